@@ -23,7 +23,7 @@ use crate::limits;
 use crate::shard::context::Context;
 use crate::shard::log_dir::{Class, LogDir, Step};
 use crate::shard::logs::Logs;
-use crate::shard::replicas::Replicas;
+use crate::shard::replicas::{LocalReplica, Replicas};
 use turn::Turn;
 
 /// The minimum interval between two searches for logs to compact, regardless of the configuration, because each search
@@ -182,7 +182,7 @@ impl Cleaner {
     async fn roll_overdue(&self, wall_ms: i64) {
         let rolled: Vec<PartitionId> = {
             let table = &mut *self.replicas.table_mut();
-            let overdue = table.iter_mut().filter(|_| !self.cx.is_stopping());
+            let overdue = table.filter_mut(is_compacted).filter(|_| !self.cx.is_stopping());
             overdue.filter_map(|replica| replica.log.roll_for_compaction(wall_ms).then_some(replica.id)).collect()
         };
         for id in rolled {
@@ -194,8 +194,8 @@ impl Cleaner {
     fn next_to_compact(&self, wall_ms: i64, skipped: &BTreeSet<PartitionId>) -> Option<PartitionId> {
         self.replicas.update(|table, effects| {
             let mut next: Option<(f64, PartitionId)> = None;
-            for replica in table.iter_mut() {
-                if replica.log.config().compaction.is_none() || self.cx.is_stopping() {
+            for replica in table.filter_mut(is_compacted) {
+                if self.cx.is_stopping() {
                     continue;
                 }
                 replica.release_tombstones(replica.id);
@@ -214,4 +214,8 @@ impl Cleaner {
             next.map(|(_, id)| id)
         })
     }
+}
+
+fn is_compacted(replica: &LocalReplica) -> bool {
+    replica.log.config().compaction.is_some()
 }

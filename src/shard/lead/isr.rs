@@ -71,20 +71,18 @@ impl Leaders {
         let has_controller = self.cx.image().controller().is_some();
         self.replicas.refuse_early(now);
         self.replicas.update(|table, effects| {
-            let mut has_more = false;
-            for replica in table.iter_mut() {
-                if let Role::Leader(leading) = &mut replica.role
-                    && leading.leader.needs_tick()
-                {
-                    has_more = true;
-                    match has_controller {
-                        true => leading.leader.on_tick(now, effects),
-                        false => leading.leader.on_tick_without_controller(now, controller_timeout, effects),
-                    }
-                    leading.on_moved(replica.id);
+            table.tick(|replica| {
+                let Role::Leader(leading) = &mut replica.role else { return false };
+                if !leading.leader.needs_tick() {
+                    return false;
                 }
-            }
-            has_more
+                match has_controller {
+                    true => leading.leader.on_tick(now, effects),
+                    false => leading.leader.on_tick_without_controller(now, controller_timeout, effects),
+                }
+                leading.on_moved(replica.id);
+                true
+            })
         })
     }
 

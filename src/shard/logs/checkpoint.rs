@@ -12,7 +12,6 @@ use storage::disk::DiskError;
 use super::Logs;
 use crate::limits;
 use crate::shard::log_dir::LogDir;
-use crate::shard::replicas::LocalReplica;
 
 /// How long a stopping shard may spend on saving the state of its logs. The next start must read the logs that were not
 /// saved. The time is limited because a process that stops too slowly is killed, and the checkpoint is written last:
@@ -23,10 +22,13 @@ impl Logs {
     /// Writes a checkpoint of this shard's partitions in a directory. An error is logged, and the checkpoint is written
     /// later: only callers that need it durable now must handle the error.
     pub(crate) async fn write_checkpoint(&self, dir: &LogDir) -> Result<(), DiskError> {
-        let entry = |replica: &LocalReplica| (replica.id, replica.checkpoint());
-        // The entry of a log that is being truncated was set by the truncation, and must not be overwritten.
-        let is_due = |replica: &&LocalReplica| dir.holds(replica) && !self.replicas.states.is_truncating(replica.id);
-        let entries = self.replicas.table().iter().filter(is_due).map(entry).collect();
+        let mut entries = Vec::new();
+        self.replicas.table_mut().checkpoint(dir.id(), |replica| {
+            // The entry of a log that is being truncated was set by the truncation, and must not be overwritten.
+            let is_due = !self.replicas.states.is_truncating(replica.id);
+            entries.extend(is_due.then(|| (replica.id, replica.checkpoint())));
+            is_due
+        });
         dir.recovery.write_checkpoint(entries).await.inspect_err(|error| dir.on_write_failed(error))
     }
 

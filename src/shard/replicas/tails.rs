@@ -68,7 +68,7 @@ impl Tails {
         if self.bytes <= self.budget() {
             return;
         }
-        for replica in table.iter_mut() {
+        for replica in table.filter_mut(|replica| replica.tail_bytes > 0) {
             self.shrink(replica);
         }
     }
