@@ -29,8 +29,8 @@ use crate::limits::MemoryLeft;
 use crate::set_aside::{AsideCommand, SetAside};
 
 pub(crate) use directories::{
-    CheckDirectories, DirectoryMove, DirectoryStart, DirectoryState, FreeSpace, ListAside, ListMoves, MoveError,
-    MoveReplicas, OldestSegments, PauseFollowing, Paused, ReplaceLost, ResumeFollowing, TakeOver,
+    Assigned, CheckDirectories, ContinueAssigning, DirectoryMove, DirectoryStart, DirectoryState, FreeSpace, ListAside,
+    ListMoves, MoveError, MoveReplicas, OldestSegments, PauseFollowing, Paused, ReplaceLost, ResumeFollowing, TakeOver,
 };
 pub(crate) use records::*;
 pub(crate) use subscriptions::*;
@@ -136,8 +136,10 @@ calls! {
         /// Raise log start offsets, and wait for the other replicas until the timeout. The reply has the new log start
         /// offsets.
         DeleteRecords(DeleteRecords) -> Vec<Result<i64, DeleteRecordsError>>,
-        /// The metadata has changed. The shard replies once it has applied the change.
-        Publish(Publication) -> (),
+        /// The metadata has changed. The shard replies once its open replicas have their new roles.
+        Publish(Publication) -> Assigned,
+        /// Open or give up some more of the logs that publications have left.
+        ContinueAssigning(ContinueAssigning) -> Assigned,
         /// Says regularly whether the shard's metadata may be outdated. The reply shows that the shard's thread runs.
         MetadataHealth(MetadataHealth) -> (),
         /// Fit the caches to the free memory. The reply says by how many bytes the read cache has grown in all.

@@ -117,6 +117,7 @@ impl Shard {
             followers: followers.clone(),
             coordinators: coordinators.clone(),
             assigning: Default::default(),
+            backlog: Default::default(),
         });
         let repairs = Rc::new(Repairs::new(cx.clone(), dialer, replicas.clone(), logs.clone(), assigner.clone()));
         let housekeeping = Rc::new(Housekeeping::new(cx.clone(), replicas.clone(), logs.clone()));
@@ -212,6 +213,9 @@ impl Shard {
             }
             ShardRequest::Publish(call) => {
                 self.serve_in_task(caller, call, async |shard, call| shard.assigner.on_publication(call).await);
+            }
+            ShardRequest::ContinueAssigning(call) => {
+                self.serve_in_task(caller, call, async |shard, _| shard.assigner.continue_backlog().await);
             }
             ShardRequest::MetadataHealth(health) => {
                 self.cx.view.health.set(health);

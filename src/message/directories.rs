@@ -110,3 +110,15 @@ pub enum MoveError {
 
 /// See [`super::ShardRequest::FreeSpace`].
 pub struct FreeSpace(pub BTreeMap<PartitionId, i64>);
+
+#[derive(Debug)]
+pub struct ContinueAssigning;
+
+/// How far a shard has come with its publications.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Assigned {
+    /// The version of the newest publication that has taken full effect, as have all before it.
+    pub version: u64,
+    /// If not, the shard needs a [`ContinueAssigning`] or another publication to go on.
+    pub is_complete: bool,
+}

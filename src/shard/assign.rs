@@ -1,13 +1,13 @@
 //! Applies new metadata: opens and closes partitions of this shard, and makes them leaders or followers.
 //!
-//! *Invariants*: metadata updates (publications) are applied one at a time. Deleted partitions are closed before new
-//! ones are opened, because a new topic may have the name of a deleted one. A publication is acknowledged once it has
-//! taken effect on the shard.
+//! *Invariants*: metadata updates (publications) are applied one at a time. Each closes replicas and changes roles at
+//! once, and leaves the work on files to the `backlog`. A publication is acknowledged once that work is done too.
 
+mod backlog;
 mod close;
 mod relocate;
 
-use std::cell::LazyCell;
+use std::cell::{LazyCell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,8 +32,11 @@ use super::lead::Leaders;
 use super::log_dir::NotOpened;
 use super::logs::Logs;
 use super::replicas::{Leading, LocalReplica, Replicas, Role};
-use crate::limits;
+use crate::message::Assigned;
 use close::Gone;
+
+/// The most open replicas that change their roles at a time. New leaders share one flush of their leader epochs.
+const ROLE_CHANGES_MAX: usize = 512;
 
 pub(super) struct Assigner {
     pub(super) cx: Rc<Context>,
@@ -44,10 +47,11 @@ pub(super) struct Assigner {
     pub(super) coordinators: Rc<GroupCoordinators>,
     /// Held while partitions are opened and closed.
     pub(super) assigning: Mutex<()>,
+    pub(super) backlog: RefCell<backlog::Backlog>,
 }
 
 impl Assigner {
-    pub(crate) async fn on_publication(&self, publication: Publication) {
+    pub(crate) async fn on_publication(&self, publication: Publication) -> Assigned {
         let _one_at_a_time = self.assigning.lock().await;
         let Publication { image, delta } = publication;
         for topic in delta.topics_deleted.values() {
@@ -65,10 +69,11 @@ impl Assigner {
         let of_created = created.flat_map(|topic| topic.partitions.iter().map(|(index, _)| (topic.clone(), *index)));
         let of_others =
             delta.partitions.iter().filter_map(|id| Some((image.topic(id.topic_id)?.clone(), id.partition)));
-        let mine: Vec<(Arc<Topic>, PartitionId)> = of_created
+        let mine: Vec<PartitionId> = of_created
             .chain(of_others)
             .map(|(topic, partition)| (topic.clone(), PartitionId { topic_id: topic.id, partition }))
             .filter(|(topic, id)| self.cx.owns(topic, *id) && may_have_files(*id))
+            .map(|(_, id)| id)
             .collect();
         if !delta.broker_configs.is_empty() {
             // Topics take the broker's value of each config that they do not set themselves, so every topic may have
@@ -85,37 +90,46 @@ impl Assigner {
                 self.coordinators.on_topic_deleted(&topic.name);
             }
         }
-        self.note_arrivals(&image, mine.iter().map(|(_, id)| *id).filter(|id| !is_here(&before, *id)));
-        self.assign_all(mine).await;
+        self.note_arrivals(&image, mine.iter().copied().filter(|id| !is_here(&before, *id)));
+        // A truncation may have taken a replica out of the table for a moment.
+        let is_open = |id| self.replicas.table().get(id).is_some() || self.replicas.states.is_truncating(id);
+        let (new, others): (Vec<_>, Vec<_>) = mine.into_iter().partition(|id| is_here(&image, *id) && !is_open(*id));
+        new.into_iter().for_each(|id| self.backlog.borrow_mut().open(id));
+        self.assign_all(others, ROLE_CHANGES_MAX).await;
         if !delta.brokers.is_empty() {
             self.on_brokers_changed(&image, &delta);
         }
-        self.replicas.leaderships_changed.notify();
+        self.begin_backlog(image.version()).await
     }
 
     /// Opens the replicas that could not be opened for lack of space.
     pub(crate) async fn assign_again(&self) {
-        let _one_at_a_time = self.assigning.lock().await;
-        let (image, ids) = (self.cx.image(), self.replicas.unopened());
-        let known = ids.into_iter().filter_map(|id| Some((image.topic(id.topic_id)?.clone(), id)));
-        self.assign_all(known.collect()).await;
-        self.replicas.leaderships_changed.notify();
+        for some in self.replicas.unopened().chunks(backlog::STEP_MAX) {
+            self.cx.rt.yield_now().await;
+            let _one_at_a_time = self.lock_to_open().await;
+            self.open_all(some.iter().copied()).await;
+        }
     }
 
     /// Opens a log again that has failed to open because it was damaged.
     pub(crate) async fn assign_repaired(&self, id: PartitionId) {
-        let _one_at_a_time = self.assigning.lock().await;
-        let topic = self.cx.image().topic(id.topic_id).cloned();
-        let Some(topic) = topic.filter(|_| self.replicas.closed_by_damage(id).is_some()) else { return };
-        self.replicas.on_log_repaired(id);
-        self.assign(topic, id).await;
-        self.replicas.on_new_image();
+        let _one_at_a_time = self.lock_to_open().await;
+        if self.replicas.closed_by_damage(id).is_some() {
+            self.replicas.on_log_repaired(id);
+            self.open_all([id]).await;
+            self.replicas.on_new_image();
+        }
+    }
+
+    async fn assign_all(&self, ids: impl IntoIterator<Item = PartitionId>, at_once: usize) {
+        let image = self.cx.image();
+        self.run_all(ids.into_iter().filter_map(|id| Some(self.assign(image.topic(id.topic_id)?, id))), at_once).await;
         self.replicas.leaderships_changed.notify();
     }
 
-    async fn assign_all(&self, partitions: Vec<(Arc<Topic>, PartitionId)>) {
-        let assigned = partitions.into_iter().map(|(topic, id)| self.assign(topic, id));
-        stream::iter(assigned).buffer_unordered(limits::PARTITIONS_OPENING_MAX).collect::<Vec<()>>().await;
+    /// Lets the shard serve clients in between: most of the jobs never wait.
+    async fn run_all(&self, jobs: impl Iterator<Item: Future<Output = ()>>, at_once: usize) {
+        stream::iter(jobs).buffer_unordered(at_once).for_each(|()| self.cx.rt.yield_if_needed()).await;
     }
 
     /// Makes `image` the shard's metadata, and applies the configs of `topics`.
@@ -145,10 +159,10 @@ impl Assigner {
     }
 
     /// Applies the metadata of one partition.
-    async fn assign(&self, topic: Arc<Topic>, id: PartitionId) {
+    async fn assign(&self, topic: &Arc<Topic>, id: PartitionId) {
         let Some(partition) = topic.partition(id.partition) else { return };
         if !partition.replicas.contains(&self.cx.me) {
-            return self.close(&topic, id, Gone::Moved).await;
+            return self.close(topic, id, Gone::Moved).await;
         }
         if self.follows_in(id, partition) {
             // Only other replicas have changed. A pending truncation of this replica must not be cancelled, because it
@@ -157,7 +171,7 @@ impl Assigner {
         }
         self.followers.cancel_truncation(id).await;
         let (is_open, has_failed) = (self.replicas.table().get(id).is_some(), self.replicas.has_failed(id));
-        if !is_open && (has_failed || !self.open(&topic, id, partition.leader_epoch).await) {
+        if !is_open && (has_failed || !Box::pin(self.open(topic, id, partition.leader_epoch)).await) {
             return;
         }
         if partition.leader == Some(self.cx.me) && !has_failed {

@@ -7,6 +7,7 @@
 
 mod background;
 mod cycles;
+mod deferred;
 mod disk_trouble;
 mod journal;
 mod not_opened;
@@ -60,6 +61,7 @@ pub(crate) struct LogDir {
     /// How an entry of the journal is made durable.
     pub(super) barrier: Barrier,
     pub(crate) cycles: FlushCycles,
+    pub(super) deferred: RefCell<deferred::Deferred>,
     pub(super) recovery: recovery::Recovery,
     /// Followers that have deleted records, and whose leaders must be told after the next checkpoint.
     pub(super) trimmed: Outbox<PartitionId>,
@@ -100,6 +102,7 @@ impl LogDir {
             at_limit: Cell::new(false),
             barrier: barrier.clone().unwrap_or_default(),
             cycles: FlushCycles::new(cx.rt.clone()),
+            deferred: RefCell::default(),
             recovery: recovery::Recovery::new(checkpoints, epochs, changes),
             trimmed: Outbox::default(),
             journal: RefCell::default(),
@@ -192,10 +195,20 @@ impl LogDir {
         }
     }
 
-    /// Gives up the directory of a partition, if it has one.
-    pub(super) async fn retire_partition(&self, topic: &str, id: PartitionId, fate: Fate) -> Result<(), DataDirError> {
-        self.count(fate, self.data_dir.retire_partition(topic, id, fate, self.unique()).await?);
-        Ok(())
+    /// Gives up the directory of a partition, and returns whether it had one. Durable after [`LogDir::flush_retired`].
+    pub(super) async fn retire_partition(
+        &self,
+        topic: &str,
+        id: PartitionId,
+        fate: Fate,
+    ) -> Result<bool, DataDirError> {
+        let was_there = self.data_dir.retire_partition(topic, id, fate, self.unique()).await?;
+        self.count(fate, was_there);
+        Ok(was_there)
+    }
+
+    pub(super) async fn flush_retired(&self) -> Result<(), DataDirError> {
+        self.data_dir.flush_retired().await
     }
 
     /// Gives up the directory of a closed log.

@@ -1,5 +1,6 @@
 //! Tests of a single shard on a simulated disk. Those of several brokers are scripts in `tools/sim/src/tests/`.
 
+mod bulk;
 mod deletion;
 mod early;
 mod failures;

@@ -18,6 +18,8 @@ use crate::disk::{Disk, DiskError, DiskErrorReason, File};
 
 /// Ends the name of a directory whose records are destroyed.
 pub(crate) const DESTROYED: &str = "delete";
+/// The space of a directory is free only after a flush, which delays other writes for longer the more it frees.
+const REMOVALS_PER_FLUSH: usize = 16;
 
 /// Why records may be destroyed. `docs/deletion.md` has the same list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
@@ -75,11 +77,16 @@ pub(crate) async fn range(file: &File, kept: &[u8], range: Range<u64>, reason: D
 }
 
 impl DataDir {
-    /// Durably gives up a directory in `partitions/`, which [`DataDir::remove_destroyed`] then removes. `unique` is the
-    /// wall-clock time in ms and a random number. Returns false if there is no such directory.
-    pub async fn destroy(&self, dir: &Path, reason: DeleteReason, unique: (i64, u64)) -> Result<bool, DataDirError> {
+    /// Gives up a directory in `partitions/`, which [`DataDir::remove_destroyed`] then removes. See
+    /// [`DataDir::retire_unflushed`].
+    pub(crate) async fn destroy(
+        &self,
+        dir: &Path,
+        reason: DeleteReason,
+        unique: (i64, u64),
+    ) -> Result<bool, DataDirError> {
         note(dir, reason);
-        self.rename_durably(dir, &name_for(dir, unique, DESTROYED)).await
+        self.rename_if_there(dir, &name_for(dir, unique, DESTROYED)).await
     }
 
     /// Frees the space of the directories that were destroyed, and returns how many there were. One that cannot be
@@ -89,10 +96,16 @@ impl DataDir {
         let mut entries = disk.list(&partitions).await?;
         entries.retain(|entry| parse_name(&entry.name).is_some_and(|name| name.suffix == DESTROYED));
         let mut outcome = Ok(entries.len());
-        for entry in &entries {
-            // Another core may be removing it too.
-            let removed = unless_missing(disk.remove_dir_all(&partitions.join(&entry.name)).await);
-            outcome = outcome.and_then(|count| removed.map(|()| count));
+        if !entries.is_empty() {
+            // Otherwise a crash could bring a half-removed directory back under its old name.
+            self.flush_retired().await?;
+        }
+        for some in entries.chunks(REMOVALS_PER_FLUSH) {
+            for entry in some {
+                // Another core may be removing it too.
+                let removed = unless_missing(disk.remove_dir_all(&partitions.join(&entry.name)).await);
+                outcome = outcome.and_then(|count| removed.map(|()| count));
+            }
             disk.sync_dir(&partitions).await?;
         }
         Ok(outcome?)

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use cluster::node::Node;
 use cluster::publish::{Publication, Subscription};
+use futures_lite::future::poll_once;
 use futures_util::future::join_all;
 use metadata::image::{Delta, Image};
 use model::ShardId;
@@ -17,7 +18,7 @@ use storage::{checkpoints, epoch_journal};
 use super::directories::{Directories, Recovered};
 use super::session::Session;
 use crate::mesh::Mesh;
-use crate::message::{Core, DirectoryStart, ShardStart, TakeOver};
+use crate::message::{Assigned, ContinueAssigning, Core, DirectoryStart, ShardStart, TakeOver};
 use crate::server::{Setup, World};
 use crate::shard::placement::ShardMap;
 
@@ -114,18 +115,32 @@ struct Publisher {
 }
 
 impl Publisher {
-    /// Returns false if the shard has stopped.
-    async fn pass(&mut self, publication: Publication) -> bool {
+    /// Runs until the node or the shard stops. A new publication goes before the rest of an earlier one's work.
+    async fn run(mut self) -> Option<()> {
+        let mut is_complete = true;
+        loop {
+            let next = self.subscription.next();
+            let next = if is_complete { Some(next.await) } else { poll_once(next).await };
+            is_complete = match next {
+                Some(publication) => self.pass(publication?).await?,
+                None => self.acknowledge(self.mesh.call(Core::Shard(self.shard), ContinueAssigning).await.ok()?),
+            };
+        }
+    }
+
+    fn acknowledge(&self, Assigned { version, is_complete }: Assigned) -> bool {
+        self.subscription.acknowledge(version);
+        is_complete
+    }
+
+    /// Returns whether the shard has no work left; `None` if it has stopped.
+    async fn pass(&mut self, publication: Publication) -> Option<bool> {
         if let Some(places) = self.directories.place(&publication).await
             && self.places.replace(places.clone()).is_none_or(|known| !Arc::ptr_eq(&known, &places))
-            && self.mesh.call(Core::Shard(self.shard), places).await.is_err()
         {
-            return false;
+            self.mesh.call(Core::Shard(self.shard), places).await.ok()?;
         }
-        let version = publication.image.version();
-        let done = self.mesh.call(Core::Shard(self.shard), publication).await;
-        self.subscription.acknowledge(version);
-        done.is_ok()
+        Some(self.acknowledge(self.mesh.call(Core::Shard(self.shard), publication).await.ok()?))
     }
 }
 
@@ -145,9 +160,5 @@ async fn publish_to(
         delta.topics_absent.extend(&missed.topics_absent);
         publisher.pass(first).await;
     }
-    async move {
-        while let Some(publication) = publisher.subscription.next().await
-            && publisher.pass(publication).await
-        {}
-    }
+    async move { _ = publisher.run().await }
 }

@@ -4,13 +4,16 @@
 //! log has ended. The files are destroyed only if the metadata shows a deletion or a finished move; otherwise they are
 //! set aside.
 
+use std::sync::Arc;
+
 use metadata::image::{Image, Partition, Topic};
 use model::PartitionId;
 use replication::AckError;
 use storage::data_dir::aside::{Cause, Fate};
 use storage::destroy::DeleteReason;
 
-use super::Assigner;
+use super::backlog::Retiree;
+use super::{Assigner, ROLE_CHANGES_MAX};
 use crate::shard::replicas::{LocalReplica, Role};
 
 /// Why a replica is closed.
@@ -26,13 +29,10 @@ pub(super) enum Gone {
 
 impl Assigner {
     /// Closes this shard's partitions of a topic that the metadata no longer has.
-    pub(super) async fn close_topic(&self, topic: &Topic, why: Gone) {
-        for (index, _) in topic.partitions.iter() {
-            let id = PartitionId { topic_id: topic.id, partition: *index };
-            if self.cx.owns(topic, id) {
-                self.close(topic, id, why).await;
-            }
-        }
+    pub(super) async fn close_topic(&self, topic: &Arc<Topic>, why: Gone) {
+        let ids = topic.partitions.iter().map(|(index, _)| PartitionId { topic_id: topic.id, partition: *index });
+        let closing = ids.filter(|id| self.cx.owns(topic, *id)).map(|id| self.close(topic, id, why));
+        self.run_all(closing, ROLE_CHANGES_MAX).await;
         self.cx.view.forget_topic(topic.id);
     }
 
@@ -46,8 +46,8 @@ impl Assigner {
         }
     }
 
-    /// Closes a partition, and gives up its files.
-    pub(super) async fn close(&self, topic: &Topic, id: PartitionId, why: Gone) {
+    /// Closes a partition, and leaves its files to the backlog.
+    pub(super) async fn close(&self, topic: &Arc<Topic>, id: PartitionId, why: Gone) {
         self.followers.cancel_truncation(id).await;
         let fate = fate(why, topic.partition(id.partition), self.replicas.table().get(id));
         if let Fate::SetAside(_) = fate {
@@ -79,13 +79,7 @@ impl Assigner {
                 self.replicas.on_not_opened(id, &error);
             }
         }
-        if let Err(error) = dir.retire_partition(&topic.directory, id, fate).await {
-            tracing::warn!(
-                "cannot give up the files of {}-{}, which has no replica here any more: {error}",
-                topic.name,
-                id.partition
-            );
-        }
+        self.backlog.borrow_mut().retire(Retiree { dir, topic: topic.clone(), id, fate });
     }
 }
 

@@ -35,27 +35,26 @@ impl Assigner {
     }
 
     pub(crate) async fn resume(&self, id: PartitionId) {
-        let _one_at_a_time = self.assigning.lock().await;
+        let _one_at_a_time = self.lock_to_open().await;
         self.replicas.states.change(id, |state| state.set_paused(false));
         let Some(topic) = self.cx.image().topic(id.topic_id).cloned() else { return };
         let place = self.logs.dirs.place_of(id);
         if self.replicas.table().get(id).is_some_and(|replica| !place.is_ok_and(|dir| dir.holds(replica))) {
             self.followers.arrived.borrow_mut().remove(&id);
             self.close(&topic, id, Gone::Relocated).await;
+            self.retire_next(1).await;
         }
-        self.assign(topic, id).await;
-        self.replicas.leaderships_changed.notify();
+        self.open_all([id]).await;
     }
 
     /// Opens replicas in their new directories. They have failed to open in the lost ones.
     pub(crate) async fn replace_lost(&self, ids: Vec<PartitionId>) {
         let _one_at_a_time = self.assigning.lock().await;
-        let image = self.cx.image();
-        let closed = ids.into_iter().filter(|id| self.replicas.table().get(*id).is_none());
-        let closed = Vec::from_iter(closed.filter_map(|id| Some((image.topic(id.topic_id)?.clone(), id))));
-        closed.iter().for_each(|(_, id)| self.replicas.on_log_repaired(*id));
-        self.assign_all(closed).await;
+        // The lock is kept throughout: an election that asked in between would hear of failed logs.
+        self.retire_next(usize::MAX).await;
+        let closed = Vec::from_iter(ids.into_iter().filter(|id| self.replicas.table().get(*id).is_none()));
+        closed.iter().for_each(|id| self.replicas.on_log_repaired(*id));
+        self.open_all(closed).await;
         self.replicas.on_new_image();
-        self.replicas.leaderships_changed.notify();
     }
 }

@@ -67,6 +67,10 @@ impl FlushCycles {
         self.epochs.set(Some(mark));
     }
 
+    pub(crate) fn epochs(&self) -> Option<Mark> {
+        self.epochs.get()
+    }
+
     pub(crate) fn take_epochs(&self) -> Option<Mark> {
         self.epochs.take()
     }

@@ -124,9 +124,14 @@ impl LogDir {
         self.failure().is_none() && self.has_stalled(self.cx.rt.now(), time)
     }
 
-    /// Has a flush cycle or a write-back in flight taken at least `time` by `now`?
-    pub(crate) fn has_stalled(&self, now: Monotonic, time: Duration) -> bool {
-        self.cycles.oldest_begun().into_iter().chain(self.writes_back_since()).any(|begun| now.since(begun) >= time)
+    /// Has a write in flight taken at least `time` by `now`?
+    pub(super) fn has_stalled(&self, now: Monotonic, time: Duration) -> bool {
+        self.writes_since().is_some_and(|begun| now.since(begun) >= time)
+    }
+
+    /// When the oldest flush cycle, write-back or deferred write in flight began.
+    pub(crate) fn writes_since(&self) -> Option<Monotonic> {
+        [self.cycles.oldest_begun(), self.writes_back_since(), self.deferred.borrow().begun].into_iter().flatten().min()
     }
 }
 

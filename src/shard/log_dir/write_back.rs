@@ -5,7 +5,7 @@
 //! *Why* a credit: logs that grow alike are due at the same time. With the credit they write back one after the other,
 //! between flush cycles, and still faster than the journal fills.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
 use model::{Monotonic, PartitionId};
 use storage::log::{FlushPlan, Log};
@@ -25,7 +25,9 @@ pub(super) struct WriteBacks {
     /// When the group in flight was planned.
     begun: Option<Monotonic>,
     credit_bytes: isize,
-    /// Logs that are due, as of the last search of all logs.
+    /// The logs whose own files lack records of the journal, or have lacked some since the last search.
+    owed: BTreeSet<PartitionId>,
+    /// Logs that are due, as of the last search.
     found: VecDeque<PartitionId>,
     /// Logs whose newest entry has a lower number than this are due.
     asked_below: u64,
@@ -66,19 +68,15 @@ impl LogDir {
             let is_wanted = log.last_journalled() < asked_below && log.is_owed(None);
             is_wanted || awaited.is_some_and(|lease| log.is_owed(Some(lease)))
         };
-        let is_here = |replica: &&LocalReplica| self.holds(replica);
+        let log_of =
+            |id: &PartitionId| table.get(*id).filter(|replica| self.holds(replica)).map(|replica| &replica.log);
         // Otherwise a list of logs that are not due any more would hide those that are.
-        while state
-            .found
-            .front()
-            .is_some_and(|id| !table.get(*id).filter(is_here).is_some_and(|replica| is_due(&replica.log)))
-        {
+        while state.found.front().is_some_and(|id| !log_of(id).is_some_and(is_due)) {
             state.found.pop_front();
         }
         if state.found.is_empty() && (asked_below > 0 || awaited.is_some()) {
-            state
-                .found
-                .extend(table.iter().filter(is_here).filter(|replica| is_due(&replica.log)).map(|replica| replica.id));
+            state.owed.retain(|id| log_of(id).is_some_and(|log| log.is_owed(None)));
+            state.found.extend(state.owed.iter().filter(|id| log_of(id).is_some_and(is_due)));
             state.asked_below = if state.found.is_empty() { 0 } else { state.asked_below };
         }
         let mut grown = grown.fuse();
@@ -96,6 +94,11 @@ impl LogDir {
         group
     }
 
+    /// The journal has records that the log's own files lack.
+    pub(crate) fn on_owed(&self, id: PartitionId) {
+        self.write_backs.borrow_mut().owed.insert(id);
+    }
+
     pub(crate) fn on_written_back(&self) {
         self.write_backs.borrow_mut().begun = None;
         self.written_back.beat();
@@ -103,7 +106,7 @@ impl LogDir {
     }
 
     /// When the group in flight was planned.
-    pub(crate) fn writes_back_since(&self) -> Option<Monotonic> {
+    pub(super) fn writes_back_since(&self) -> Option<Monotonic> {
         self.write_backs.borrow().begun
     }
 

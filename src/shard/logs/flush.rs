@@ -3,7 +3,7 @@
 //! *Invariants*: a log's flushed end moves only after its cycle and all earlier cycles are durable. So a write-back
 //! begins only after the cycles that have its batches.
 //! *Not here*: when a cycle begins (`log_dir::pacer`), which writes go into the journal (`log_dir::journal`) and when they
-//! are written back (`log_dir::write_back`).
+//! are written back (`log_dir::write_back`), the order of the writes that a cycle leaves out (`log_dir::deferred`).
 //! *Why* the flush is not linked to its writes in the ring: that is no faster.
 
 use std::rc::Rc;
@@ -21,6 +21,13 @@ use storage::log::{FlushPlan, JournalShare, LogOutcome};
 use super::Logs;
 use crate::shard::log_dir::LogDir;
 use crate::shard::replicas::LocalReplica;
+
+/// The most logs that write to their own files in one cycle, or in one group of deferred writes. Each takes a descriptor
+/// and a thread of the kernel.
+const WRITES_MAX: usize = 128;
+/// The most directories that one group creates. Their flushes take turns on the two threads of the blocking pool, which
+/// other logs need to open their files.
+const CREATIONS_MAX: usize = 8;
 
 /// The logs that a flush cycle makes durable.
 #[derive(Default)]
@@ -49,6 +56,7 @@ impl Logs {
                 continue;
             }
             let (cycle, plans, entry) = self.plan_cycle(&dir);
+            self.begin_deferred(&dir);
             let (number, is_any) = (cycles.next_number(), cycle.logs() > 0);
             if is_any {
                 cycles.begin();
@@ -66,7 +74,7 @@ impl Logs {
                     entry,
                     cycles.take_epochs(),
                 ));
-            } else if self.cx.is_stopping() && cycles.in_flight() == 0 && dir.writes_back_since().is_none() {
+            } else if self.cx.is_stopping() && dir.writes_since().is_none() {
                 return dir.all_flushed.notify();
             } else {
                 cycles.until_woken().await;
@@ -83,6 +91,21 @@ impl Logs {
         entry: Option<EntryPlan>,
         epochs: Option<Mark>,
     ) {
+        let outcome = self.make_durable(&dir, &cycle, plans, entry, epochs).await;
+        dir.cycles.until_oldest(number).await;
+        let waiting = self.replicas.produces_waiting();
+        self.apply_cycle(&dir, cycle, outcome);
+        dir.cycles.end(waiting - self.replicas.produces_waiting());
+    }
+
+    async fn make_durable(
+        &self,
+        dir: &LogDir,
+        cycle: &FlushCycle,
+        plans: Vec<FlushPlan>,
+        entry: Option<EntryPlan>,
+        epochs: Option<Mark>,
+    ) -> CycleOutcome {
         let begun = self.cx.rt.now();
         let durable = async {
             let written = flush_cycle::write(&dir.barrier, plans, entry).await;
@@ -95,11 +118,37 @@ impl Logs {
             Some(mark) => join(durable, dir.make_epochs_durable(mark)).await.0,
         };
         self.cx.metrics.cycle(self.cx.rt.now().since(begun), cycle.logs(), outcome.bytes, cycle.written.is_empty());
-        trust(&dir, &outcome);
-        dir.cycles.until_oldest(number).await;
-        let waiting = self.replicas.produces_waiting();
-        self.apply_cycle(&dir, cycle, outcome);
-        dir.cycles.end(waiting - self.replicas.produces_waiting());
+        trust(dir, &outcome);
+        outcome
+    }
+
+    /// Begins the next group of deferred writes, unless one is in flight.
+    fn begin_deferred(self: &Rc<Self>, dir: &Rc<LogDir>) {
+        let (table, deferred) = (&mut *self.replicas.table_mut(), &mut *dir.deferred.borrow_mut());
+        let (mut group, mut plans, mut creations) = (FlushCycle::default(), Vec::new(), 0);
+        while deferred.begun.is_none() && plans.len() < WRITES_MAX && creations < CREATIONS_MAX {
+            let Some(id) = deferred.pop() else { break };
+            let Some(replica) = table.get_mut(id).filter(|replica| dir.holds(replica)) else { continue };
+            replica.is_dirty = false;
+            let Some(plan) = replica.log.flush_plan(self.cx.monotonic_ms()) else { continue };
+            creations += usize::from(!replica.log.has_directory());
+            group.written.push((id, replica.at_work.enter()));
+            plans.push(plan);
+        }
+        if plans.is_empty() {
+            return;
+        }
+        deferred.begun = Some(self.cx.rt.now());
+        let (logs, dir, next_cycle, epochs) =
+            (self.clone(), dir.clone(), dir.cycles.next_number(), dir.cycles.epochs());
+        self.cx.rt.spawn(async move {
+            let outcome = logs.make_durable(&dir, &group, plans, None, epochs).await;
+            // The cycles in flight may have earlier batches of these logs, or their leader epochs.
+            dir.cycles.until_oldest(next_cycle).await;
+            logs.apply_cycle(&dir, group, outcome);
+            dir.deferred.borrow_mut().begun = None;
+            dir.cycles.wake();
+        });
     }
 
     /// Lets the logs that are due write back, beside the next cycles.
@@ -134,6 +183,9 @@ impl Logs {
             let entry = entry.as_mut().filter(|_| log.journal_bytes() <= bytes_max);
             if let Some(share) = entry.and_then(|entry| log.journal(id, entry, now_ms)) {
                 cycle.journalled.push((id, replica.at_work.enter(), share));
+            } else if plans.len() == WRITES_MAX || !log.has_directory() {
+                replica.is_dirty = true;
+                dir.deferred.borrow_mut().push(id, self.cx.rt.now());
             } else if let Some(plan) = log.flush_plan(now_ms) {
                 cycle.written.push((id, replica.at_work.enter()));
                 plans.push(plan);
@@ -166,6 +218,9 @@ impl Logs {
             let lease = cycle.entry.as_ref().filter(|_| dir.is_journal_sound());
             for (id, _pass, share) in cycle.journalled {
                 let Some(replica) = table.get_mut(id) else { continue };
+                if !replica.log.is_owed(None) {
+                    dir.on_owed(id);
+                }
                 let flushed_end = replica.log.apply_journalled(share, lease);
                 replica.on_flushed(flushed_end, effects);
                 self.after_cycle(replica, effects);

@@ -184,7 +184,7 @@ impl Replicas {
     /// Whether the replica takes a batch now.
     fn admit(&self, replica: &LocalReplica, acks: Acks, now: Monotonic) -> Result<(), ProduceError> {
         // Requests that time out release their memory budget, but their batches stay in memory until they are written.
-        if replica.dir.has_stalled(now, FLUSH_WAIT) {
+        if replica.is_backed_up(now, FLUSH_WAIT) {
             return Err(ProduceError::Storage);
         }
         match replica.role.leader() {

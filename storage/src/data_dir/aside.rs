@@ -84,20 +84,34 @@ impl DataDir {
     /// Durably renames a partition's directory, so that it is no longer found as a partition. `unique` is the wall-clock
     /// time in ms and a random number. Returns false if there is no such directory.
     pub async fn retire(&self, dir: &Path, fate: Fate, unique: (i64, u64)) -> Result<bool, DataDirError> {
+        let was_there = self.retire_unflushed(dir, fate, unique).await?;
+        if was_there {
+            self.flush_retired().await?;
+        }
+        Ok(was_there)
+    }
+
+    /// Makes the new names of all directories durable.
+    pub async fn flush_retired(&self) -> Result<(), DataDirError> {
+        Ok(self.disk.sync_dir(&self.partitions_path()).await?)
+    }
+
+    /// Like [`DataDir::retire`], but durable only after [`DataDir::flush_retired`], which many directories can share.
+    pub async fn retire_unflushed(&self, dir: &Path, fate: Fate, unique: (i64, u64)) -> Result<bool, DataDirError> {
         let cause = match fate {
             Fate::Destroy(reason) => return self.destroy(dir, reason, unique).await,
             Fate::SetAside(cause) => cause,
         };
         let to = name_for(dir, unique, cause.name());
-        let is_there = self.rename_durably(dir, &to).await?;
+        let is_there = self.rename_if_there(dir, &to).await?;
         if is_there {
             warn_of(&to, cause);
         }
         Ok(is_there)
     }
 
-    /// Like [`DataDir::retire`], but only if the directory belongs to this topic id. A newer topic with the same name may
-    /// have created a directory at the same path.
+    /// Like [`DataDir::retire_unflushed`], but only if the directory belongs to this topic id. A newer topic with the
+    /// same name may have created a directory at the same path.
     pub async fn retire_partition(
         &self,
         topic: &str,
@@ -109,7 +123,7 @@ impl DataDir {
         // The replica may come back, and must then not take its directory for granted.
         self.found.borrow_mut().remove(&id);
         match read_topic_id(&self.disk, &path).await? {
-            Some(found) if found == id.topic_id => self.retire(&path, fate, unique).await,
+            Some(found) if found == id.topic_id => self.retire_unflushed(&path, fate, unique).await,
             Some(_) | None => Ok(false),
         }
     }
@@ -140,19 +154,18 @@ impl DataDir {
 
     /// Undoes [`DataDir::bring_back`], because the topic was not created.
     pub async fn put_back(&self, aside: &Aside, topic: &str, id: PartitionId) -> Result<(), DataDirError> {
-        self.rename_durably(&self.partition_path(topic, id.partition), &aside.path).await?;
+        self.rename_if_there(&self.partition_path(topic, id.partition), &aside.path).await?;
+        self.flush_retired().await?;
         let Some(topic_id) = aside.topic_id else { return Ok(()) };
         Ok(write_topic_id(&self.disk, &aside.path, topic_id).await?)
     }
 
     /// Returns false if `from` does not exist.
-    pub(crate) async fn rename_durably(&self, from: &Path, to: &Path) -> Result<bool, DataDirError> {
+    pub(crate) async fn rename_if_there(&self, from: &Path, to: &Path) -> Result<bool, DataDirError> {
         match self.disk.rename(from, to).await {
-            Err(DiskError { reason: DiskErrorReason::NotFound, .. }) => return Ok(false),
-            renamed => renamed?,
+            Err(DiskError { reason: DiskErrorReason::NotFound, .. }) => Ok(false),
+            renamed => Ok(renamed.map(|()| true)?),
         }
-        self.disk.sync_dir(&self.partitions_path()).await?;
-        Ok(true)
     }
 }
 

@@ -101,6 +101,10 @@ impl Log {
     fn is_writable(&self) -> bool {
         self.offline.is_none() && self.segments.truncating_to().is_none()
     }
+    /// The log's first write creates its directory, which takes several flushes.
+    pub fn has_directory(&self) -> bool {
+        self.dir.is_made()
+    }
     /// Whether all records are durable in the log's own files.
     pub fn is_flushed(&self) -> bool {
         self.flushed_end_offset == self.log_end_offset

@@ -112,8 +112,11 @@ impl Directories {
                 tracing::info!("replayed {bytes} bytes from the shards' journals into their logs");
             }
         }
-        for (dir, fate) in unknown {
-            self.retire(data_dir, &dir.path, fate).await?;
+        for (dir, fate) in &unknown {
+            data_dir.retire_unflushed(&dir.path, *fate, self.unique()).await?;
+        }
+        if !unknown.is_empty() {
+            data_dir.flush_retired().await?;
         }
         let facts = disk.fs_facts(path).await?;
         tracing::info!("{}", facts.reason);
@@ -127,6 +130,10 @@ impl Directories {
     }
 
     pub(super) async fn retire(&self, data_dir: &DataDir, path: &Path, fate: Fate) -> Result<(), DataDirError> {
-        data_dir.retire(path, fate, (self.world.rt.wall_ms(), self.world.rt.random_u64())).await.map(drop)
+        data_dir.retire(path, fate, self.unique()).await.map(drop)
+    }
+
+    fn unique(&self) -> (i64, u64) {
+        (self.world.rt.wall_ms(), self.world.rt.random_u64())
     }
 }
