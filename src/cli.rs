@@ -80,7 +80,7 @@ pub enum CliError {
     #[error(transparent)]
     Usage(#[from] clap::Error),
     /// The file cannot be read.
-    #[error("{}: {error}", path.display())]
+    #[error("{}: {error}", security::misplaced::shown(path))]
     File {
         /// The path, as the user wrote it.
         path: PathBuf,

@@ -150,7 +150,10 @@ pub fn parse_archive(text: &str) -> Result<Url, String> {
     let is_known = |url: &Url| {
         matches!(ObjectStoreScheme::parse(url), Ok((ObjectStoreScheme::AmazonS3 | ObjectStoreScheme::Local, _)))
     };
-    url.filter(is_known).ok_or_else(|| "it is neither s3://BUCKET/PATH nor file:///PATH".into())
+    let mut url = url.filter(is_known).ok_or("it is neither s3://BUCKET/PATH nor file:///PATH")?;
+    // The storage takes no password from the URL, and the log shows the URL. This fails if it cannot have one.
+    let _ = url.set_password(None);
+    Ok(url)
 }
 
 pub(super) fn check_peers(text: &str) -> Result<(), String> {

@@ -32,6 +32,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::path::PathBuf;
 
+use ::security::misplaced::{self, HIDDEN};
 use model::ReplicationDefaults;
 use model::injected::InjectedFaults;
 use runtime::Options;
@@ -99,6 +100,22 @@ pub struct Given {
     pub name: String,
     pub text: String,
     pub origin: Origin,
+}
+
+impl Given {
+    /// Whether the value looks like a secret, and its setting is one whose values are shown.
+    fn has_misplaced_secret(&self) -> bool {
+        let Given { name, text, .. } = self;
+        let own = ProcessSettings::TABLE.iter().find(|setting| setting.name == name);
+        let setting = own.or_else(|| security::setting(name)).or_else(|| broker::setting(name));
+        setting.is_some_and(|setting| !matches!(setting.kind, value::Kind::Secret))
+            && (misplaced::has_secret(text) || (name.ends_with("sasl.users.file") && misplaced::is_users(text)))
+    }
+}
+
+/// Stands in for a reason, which could quote any part of the value.
+fn hidden_refusal(name: &str) -> String {
+    format!("Invalid value {HIDDEN} for configuration {name}: {}", misplaced::REMEDY)
 }
 
 /// Where settings come from, in order of increasing precedence.
@@ -271,6 +288,7 @@ impl Layers {
                 let why = format!("{} is given twice, first by {first}", given.name);
                 self.errors.push(ConfigError::Invalid { origin: given.origin, why });
             } else if let Err(why) = self.assign(&given) {
+                let why = if given.has_misplaced_secret() { hidden_refusal(&given.name) } else { why };
                 self.errors.push(ConfigError::Invalid { origin: given.origin, why });
             }
         }
@@ -294,7 +312,13 @@ impl Layers {
             // Suggestions for an unknown name include our own settings.
             return Err(broker::refusal(&given.name).unwrap_or_else(|| broker::unknown(&given.name, names())));
         };
-        self.origins.insert(given.name.clone(), (value.to_string(), given.origin.clone()));
+        let is_hidden = given.has_misplaced_secret();
+        // The location of a store may be unused. If it is used, its reader refuses it in the same way.
+        if is_hidden && misplaced::is_key(&given.text) && !given.name.ends_with(".location") {
+            return Err(hidden_refusal(&given.name));
+        }
+        let shown = if is_hidden { HIDDEN.to_owned() } else { value.to_string() };
+        self.origins.insert(given.name.clone(), (shown, given.origin.clone()));
         Ok(())
     }
 
@@ -352,7 +376,9 @@ impl Layers {
     fn refuse(mut self, refusals: impl IntoIterator<Item = Refusal>) -> ConfigErrors {
         for (name, why) in refusals {
             let origin = self.origins.get(&name).map_or(Origin::Default, |(_, origin)| origin.clone());
-            self.errors.push(ConfigError::Invalid { origin, why: format!("{name}: {why}") });
+            let is_hidden = self.origins.get(&name).is_some_and(|(value, _)| value == HIDDEN);
+            let why = if is_hidden { hidden_refusal(&name) } else { format!("{name}: {why}") };
+            self.errors.push(ConfigError::Invalid { origin, why });
         }
         ConfigErrors(self.errors)
     }

@@ -5,6 +5,8 @@
 //! *Why* defaults are commented out: some are derived from the machine or from other settings. They must still be
 //! derived when the file is used on another machine or for a cluster.
 
+use security::misplaced::HIDDEN;
+
 use super::{Line, Origin, Setting, broker, process::ProcessSettings};
 use crate::value::Kind;
 
@@ -16,7 +18,9 @@ pub(super) fn print(lines: &[Line]) -> String {
     for line in lines {
         let is_given = !matches!(line.origin, Origin::Default | Origin::Derived(_));
         let setting = match &line.value {
-            Some(_) if is_secret(&line.name) => format!("# {} is set, and not shown", key(&line.name)),
+            Some(value) if is_secret(&line.name) || value == HIDDEN => {
+                format!("# {} is set, and not shown", key(&line.name))
+            }
             Some(value) if is_given => format!("{} = {}", key(&line.name), literal(&line.name, value)),
             Some(value) => format!("# {} = {}", key(&line.name), literal(&line.name, value)),
             None => format!("# {} is not set", key(&line.name)),

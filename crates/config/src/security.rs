@@ -218,7 +218,20 @@ impl Values {
         all.into_iter()
             .filter(|it| it.0)
             .map(|(_, name, why, remedy)| Doubt { name, why: why.into(), remedy: remedy.into() })
+            .chain(process.listeners.iter().filter_map(|listener| self.ignored_client_auth(listener)))
             .collect()
+    }
+
+    /// As in Kafka, a listener with SASL does not inherit `ssl.client.auth`.
+    fn ignored_client_auth(&self, listener: &Listener) -> Option<Doubt> {
+        let name = "ssl.client.auth";
+        let (wanted, own) = (self.0.get(name)?.0.to_string(), scope::of_listener(&listener.name) + name);
+        let is_ignored = listener.tls.is_some() && listener.sasl.is_some() && !self.0.contains_key(&own);
+        (is_ignored && wanted != "none").then(|| Doubt {
+            name,
+            why: format!("listener {} has SASL, so it ignores this and asks for no certificate", listener.name),
+            remedy: format!("set {own} to {wanted}, or to none if that is meant"),
+        })
     }
 }
 

@@ -10,6 +10,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use ring::rand::{SecureRandom, SystemRandom};
 use security::credential::{Credential, ScramHash};
+use security::misplaced::shown;
 use security::settings::{Mechanism, Secret};
 
 use crate::Error;
@@ -73,7 +74,7 @@ impl Token {
             Token::Given(token) => Ok(token.clone()),
             Token::File(path) => std::fs::read_to_string(path)
                 .map(|text| Secret::new(text.trim_start_matches('\u{feff}').trim()))
-                .map_err(|error| Error::Settings(format!("cannot read the token in {}: {error}", path.display()))),
+                .map_err(|error| Error::Settings(format!("cannot read the token in {}: {error}", shown(path)))),
         }
     }
 }

@@ -1,12 +1,15 @@
-//! What the three programs have in common: the identity of their build, their man pages and their shell completions.
+//! What the three programs have in common: the identity of their build, their man pages, their shell completions,
+//! and care for secrets on their command lines.
 
 mod manual;
+mod secrets;
 
 use std::ffi::OsString;
 use std::io::Write;
 
 use clap::{Arg, ArgAction, Command, value_parser};
 use clap_complete::Shell;
+pub use secrets::refuse_misplaced_secrets;
 
 /// The version of the release.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");

@@ -6,6 +6,7 @@
 
 pub mod acl;
 pub mod credential;
+pub mod misplaced;
 pub mod principal;
 pub mod quota;
 pub mod sasl;

@@ -27,20 +27,24 @@ use std::process::ExitCode;
 use anyhow::Result;
 use clap::{CommandFactory, Parser};
 
-use crate::options::Options;
+use crate::options::{Options, Pair};
 use crate::report::Output;
 
 /// Exit status when the run could not be started or finished.
 const EXIT_UNUSABLE: u8 = 2;
 
 fn main() -> ExitCode {
+    program::refuse_misplaced_secrets(Options::command);
     program::print_docs_if_asked(Options::command);
     let options = Options::parse();
     match options.clone().with_servers().and_then(|options| measure(&options)) {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::FAILURE,
         Err(error) => {
-            let error = format!("{error:#}");
+            // The error about a setting that librdkafka refuses ends with its name and value.
+            let hide =
+                |error: String, pair: &Pair| error.replace(&format!("{} {}", pair.name, pair.value), &pair.to_string());
+            let error = options.property.iter().fold(format!("{error:#}"), hide);
             eprintln!("chronik-bench: {error}");
             if let Some(remedy) = report::missing_acls(&error, &options) {
                 eprintln!("chronik-bench: {remedy}");

@@ -86,3 +86,28 @@ fn acls_with_an_open_peer_listener_are_doubted() {
     assert!(doubts(text).is_empty());
     assert_eq!(doubts(&format!("{text}raft-addr = '127.0.0.1:1'\npeers = '2@localhost:2'")), ["peer.tls"]);
 }
+
+#[test]
+fn a_client_auth_that_a_listener_ignores_is_doubted() {
+    const OWN: &str = "listener.name.out_side.ssl.client.auth";
+    let doubts =
+        |text: &str| load_with(text, &[]).unwrap().doubts().iter().filter(|it| it.remedy.contains(OWN)).count();
+    assert_eq!((doubts(TWO), doubts(&format!("{TWO}'{OWN}' = 'none'"))), (1, 0));
+}
+
+#[test]
+fn no_setting_repeats_a_secret_that_was_meant_for_another() {
+    let shown = |name: &str, value: &str| match load_with(TWO, &[(&crate::setting::variable_of(name), value)]) {
+        Ok(config) => format!("{} {:?}", config.print(), describe::broker(&Running::from(&config))),
+        Err(error) => error,
+    };
+    for name in crate::names().chain(["peer.ssl.key.location", "listener.name.inner.ssl.truststore.location"]) {
+        for value in ["-----BEGIN PRIVATE KEY-----\nhunter\n-----END PRIVATE KEY-----", "s3://id:hunter@host"] {
+            let shown = shown(name, value);
+            // A URL is also a relative path, and a directory that the broker uses is shown.
+            let is_directory = ["data-dir", "log.dirs"].contains(&name) && value.starts_with("s3");
+            assert!(is_directory || !shown.contains("hunter"), "{name} shows {value}");
+        }
+    }
+    assert!(!shown("sasl.users.file", "alice:hunter").contains("hunter"));
+}

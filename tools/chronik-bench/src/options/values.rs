@@ -146,7 +146,9 @@ impl Serialize for Acks {
 
 /// Whether the setting of librdkafka with this name holds a secret.
 pub(crate) fn is_secret(name: &str) -> bool {
-    ["password", "passphrase", "secret", "key.pem", "oauthbearer.config"].iter().any(|part| name.contains(part))
+    ["password", "passphrase", "secret", "key.pem", "keystore.key", "jaas", "oauthbearer.config"]
+        .iter()
+        .any(|part| name.contains(part))
 }
 
 /// A name and a value, written as `name=value`.
@@ -163,6 +165,10 @@ impl FromStr for Pair {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let (name, value) = text.split_once('=').ok_or("expected NAME=VALUE")?;
+        // librdkafka's errors and the reports would repeat it.
+        if !is_secret(name) && security::misplaced::has_secret(value) {
+            return Err(security::misplaced::REMEDY.to_owned());
+        }
         Ok(Self { name: name.to_owned(), value: value.to_owned() })
     }
 }
@@ -237,6 +243,7 @@ mod tests {
     fn reports_hide_secret_properties() {
         let shown = |text: &str| serde_json::to_value(text.parse::<Pair>().unwrap()).unwrap();
         assert_eq!([shown("sasl.password=a"), shown("acks=1")], ["sasl.password=HIDDEN", "acks=1"]);
+        assert!("ssl.key.location=-----BEGIN PRIVATE KEY-----".parse::<Pair>().is_err());
     }
 
     #[test]
