@@ -10,6 +10,7 @@ mod allowances;
 pub(crate) mod audit;
 mod jwks;
 mod reload;
+pub(crate) mod stores;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -24,13 +25,13 @@ use security::acl::{CLUSTER, Client, Operation, ResourceType, Verdict};
 use security::credential::{Credential, ScramHash};
 use security::principal::Rules;
 use security::sasl::{Exchange, FileUsers, Known, Passwords, Step, Users};
-use security::settings::{OAuth, Sasl, Secret};
+use security::settings::{OAuth, Secret};
 
 pub(crate) use allowances::{Allowance, Allowances};
 use audit::{Audit, Event};
 use jwks::Jwks;
-pub use reload::Reloaded;
-use reload::Watcher;
+pub use stores::Reloaded;
+use stores::{ListenerStores, Stores};
 
 pub struct Security {
     policy: config::security::Security,
@@ -95,38 +96,28 @@ impl Security {
     pub fn start(config: &Config, metrics: &Arc<SecurityMetrics>, random: [u8; 32]) -> Result<Arc<Security>, String> {
         let policy = config.security.clone();
         let audit = policy.audit_log.as_deref().map(|path| Audit::start(path, metrics.clone())).transpose()?;
-        let mut watcher = Watcher::default();
-        let users = |watcher: &mut Watcher, owner: &str, sasl: &Option<Sasl>| {
-            let file = sasl.as_ref().and_then(|sasl| sasl.users_file.clone());
-            file.map(|file| watcher.users(format!("users of {owner}"), file, random)).transpose()
-        };
+        let Stores { listeners: files, peer, admin_tls, admin_users, all } = Stores::load(config, random).usable()?;
         let mut listeners = Vec::new();
-        for listener in &config.process.listeners {
-            let tls = listener.tls.as_ref().map(|tls| {
-                Ok::<_, String>((
-                    watcher.server(format!("listener {}", listener.name), tls)?,
-                    Rules::parse(&tls.principal_rules)?,
-                ))
-            });
+        for (listener, ListenerStores { tls, users }) in config.process.listeners.iter().zip(files) {
+            let rules = listener.tls.as_ref().map(|tls| Rules::parse(&tls.principal_rules)).transpose()?;
             let oauth = listener.sasl.as_ref().and_then(|sasl| sasl.oauth.clone());
             listeners.push(ListenerGuard {
-                tls: tls.transpose()?,
-                users: users(&mut watcher, &listener.name, &listener.sasl)?,
+                tls: tls.zip(rules),
+                users,
                 tokens: oauth.map(|oauth| Jwks::start(&oauth).map(|jwks| (oauth, jwks))).transpose()?,
             });
         }
         let security = Security {
             listeners,
-            peer: policy.peer.as_ref().map(|peer| watcher.peer(peer)).transpose()?,
-            admin_tls: policy.admin_tls.as_ref().map(|tls| watcher.server("admin".into(), tls)).transpose()?,
-            admin_users: users(&mut watcher, "admin", &policy.admin_users)?,
+            peer,
+            admin_tls,
+            admin_users,
             passwords: Passwords::new(random),
             allowances: Allowances::new(policy.quota_burst),
             audit,
             policy,
         };
-        check_roots(config)?;
-        watcher.start(metrics, security.audit.clone())?;
+        reload::start(all, metrics, security.audit.clone())?;
         Ok(Arc::new(security))
     }
 
@@ -236,21 +227,4 @@ impl Security {
     pub(crate) fn record(&self, event: impl FnOnce() -> Event) {
         self.audit.iter().zip([event]).for_each(|(audit, event)| audit.record(event()));
     }
-}
-
-/// A client's certificate must never admit a peer.
-fn check_roots(config: &Config) -> Result<(), String> {
-    let Some(peer) = config.security.peer.as_ref().filter(|peer| peer.allowed_names.is_empty()) else { return Ok(()) };
-    for listener in &config.process.listeners {
-        if let Some(trusted) = listener.tls.as_ref().and_then(|tls| tls.truststore())
-            && keys::share_a_root(trusted, &peer.truststore).map_err(|error| error.to_string())?
-        {
-            return Err(format!(
-                "listener {} and the peer listener trust the same authority, so a client could pass for a broker: name \
-                 the brokers in peer.ssl.allowed.names, or give them an authority of their own",
-                listener.name
-            ));
-        }
-    }
-    Ok(())
 }

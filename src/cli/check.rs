@@ -18,7 +18,7 @@ use std::io::IsTerminal;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use clap::{ArgMatches, Command};
+use clap::{Arg, ArgAction, ArgMatches, Command};
 use config::Config;
 
 use super::{flag, operator};
@@ -30,6 +30,13 @@ pub(super) fn command() -> Command {
     Command::new(NAME)
         .about("Checks whether this machine can run a broker with these settings (exit code 3 if not)")
         .arg(flag("no-disk-test", "Does not measure the disks, which takes a few seconds for each"))
+        .arg(
+            Arg::new("client-certificate")
+                .long("client-certificate")
+                .value_name("FILE")
+                .action(ArgAction::Append)
+                .help("Checks whether a client with this certificate and chain gets in; may be given many times"),
+        )
         .arg(flag("json", "Prints the result as JSON"))
 }
 
@@ -37,22 +44,25 @@ pub(super) fn command() -> Command {
 pub struct Check {
     config: Config,
     settings_file: Option<PathBuf>,
+    client_certificates: Vec<PathBuf>,
     tests_disks: bool,
     as_json: bool,
 }
 
 impl Check {
     pub(super) fn new(config: Config, settings_file: Option<PathBuf>, matches: &ArgMatches) -> Check {
+        let client_certificates = matches.get_many::<String>("client-certificate").into_iter().flatten();
         Check {
             config,
             settings_file,
+            client_certificates: client_certificates.map(PathBuf::from).collect(),
             tests_disks: !matches.get_flag("no-disk-test"),
             as_json: matches.get_flag("json"),
         }
     }
 
     pub(super) fn run(self) -> ExitCode {
-        let facts = gather::all(&self.config, self.settings_file.as_deref(), self.tests_disks);
+        let facts = gather::all(&self);
         let mut report = judge::all(&self.config, &facts);
         report.is_coloured = std::io::stdout().is_terminal() && std::env::var_os("NO_COLOR").is_none();
         operator::print(&report, self.as_json);

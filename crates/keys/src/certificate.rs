@@ -4,7 +4,11 @@ use std::net::IpAddr;
 use std::ops::RangeInclusive;
 
 use rustls::pki_types::CertificateDer;
-use x509_parser::prelude::{GeneralName, X509Version, parse_x509_certificate};
+use x509_parser::prelude::{GeneralName, SubjectPublicKeyInfo, X509Certificate, X509Version, parse_x509_certificate};
+use x509_parser::public_key::PublicKey;
+
+use crate::curves::ALGORITHMS;
+use crate::der;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Certificate {
@@ -14,7 +18,13 @@ pub(crate) struct Certificate {
     pub(crate) issuer: Vec<u8>,
     pub(crate) public_key: Vec<u8>,
     pub(crate) valid_ms: RangeInclusive<i64>,
-    pub(crate) is_version_3: bool,
+    pub(crate) has_supported_key: bool,
+    /// Whether it is a CA's. `None`: it does not say, which counts as no.
+    pub(crate) may_sign: Option<bool>,
+    /// How many intermediate CAs may follow it.
+    pub(crate) path_length_max: usize,
+    /// Whether it has the extended key usage that stands for all.
+    pub(crate) has_any_usage: bool,
     /// Whether its extended key usage, if it has one, allows both ends of a connection.
     pub(crate) serves_both_ends: bool,
     /// Host names, addresses and URIs.
@@ -28,7 +38,8 @@ impl Certificate {
             "holds a certificate that is damaged or not X.509; look at it with `openssl x509 -text -in {file}`"
                 .to_owned()
         })?;
-        let usage = parsed.extended_key_usage().ok().flatten();
+        let usage = parsed.extended_key_usage().ok().flatten().map(|it| it.value);
+        let constraints = parsed.basic_constraints().ok().flatten();
         let names = parsed.subject_alternative_name().ok().flatten();
         let validity = parsed.validity();
         Ok(Certificate {
@@ -36,8 +47,13 @@ impl Certificate {
             issuer: parsed.issuer().as_raw().to_vec(),
             public_key: parsed.public_key().raw.to_vec(),
             valid_ms: validity.not_before.timestamp() * 1000..=validity.not_after.timestamp() * 1000,
-            is_version_3: parsed.version() == X509Version::V3,
-            serves_both_ends: usage.is_none_or(|usage| usage.value.server_auth && usage.value.client_auth),
+            has_supported_key: is_supported(parsed.public_key()),
+            may_sign: may_sign(&parsed),
+            path_length_max: constraints
+                .and_then(|it| it.value.path_len_constraint)
+                .map_or(usize::MAX, |it| it as usize),
+            has_any_usage: usage.is_some_and(|usage| usage.any),
+            serves_both_ends: usage.is_none_or(|usage| usage.any || (usage.server_auth && usage.client_auth)),
             alternative_names: names.iter().flat_map(|names| &names.value.general_names).filter_map(text).collect(),
             der: der.clone().into(),
         })
@@ -64,6 +80,27 @@ impl Certificate {
         };
         self.alternative_names.iter().any(|own| names.iter().any(|name| is_same(own, name)))
     }
+}
+
+/// The rules of OpenSSL. Old roots are of version 1, which has no extensions.
+fn may_sign(certificate: &X509Certificate) -> Option<bool> {
+    if certificate.version() == X509Version::V1 {
+        return Some(certificate.subject().as_raw() == certificate.issuer().as_raw());
+    }
+    let (Ok(constraints), Ok(usage)) = (certificate.basic_constraints(), certificate.key_usage()) else {
+        return Some(false);
+    };
+    let statements = [constraints.map(|it| it.value.ca), usage.map(|it| it.value.key_cert_sign())];
+    statements.into_iter().flatten().reduce(|one, other| one && other)
+}
+
+fn is_supported(key: &SubjectPublicKeyInfo) -> bool {
+    let is_known = |id: &der::Field| ALGORITHMS.all.iter().any(|it| *it.public_key_alg_id() == *id.content);
+    let has_supported_size = match key.parsed() {
+        Ok(PublicKey::RSA(rsa)) => (256..=1024).contains(&rsa.modulus.iter().skip_while(|byte| **byte == 0).count()),
+        _ => true,
+    };
+    has_supported_size && der::inside(key.raw).first().is_some_and(is_known)
 }
 
 fn text(name: &GeneralName) -> Option<String> {

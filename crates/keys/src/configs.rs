@@ -7,13 +7,13 @@ use rustls::crypto::CryptoProvider;
 use rustls::server::NoServerSessionStorage;
 use rustls::version::TLS13;
 use rustls::{ALL_VERSIONS, ClientConfig, ServerConfig, SupportedProtocolVersion};
-use security::settings::{ClientAuth, KeyStore, PeerTls, Tls, TrustStore};
+use security::settings::{KeyStore, Tls, TrustStore};
 
 use crate::error::KeyError;
 use crate::identity::Identity;
+use crate::suites;
 use crate::trust::Trusted;
 use crate::verify::Verifier;
-use crate::{Loaded, suites};
 
 #[derive(Debug)]
 pub struct PeerConfigs {
@@ -21,43 +21,21 @@ pub struct PeerConfigs {
     pub client: Arc<ClientConfig>,
 }
 
-/// For a listener for clients, or the admin listener.
-pub fn server(tls: &Tls) -> Result<Loaded<ServerConfig>, KeyError> {
-    let identity = Identity::load(&tls.keystore)?;
+pub(crate) fn server(
+    tls: &Tls,
+    identity: &Identity,
+    verifier: Option<Verifier>,
+) -> Result<Arc<ServerConfig>, KeyError> {
     let (cipher_suites, versions) = suites::choose(tls, identity.key.key.algorithm())?;
-    let verifier = tls.truststore().map(Trusted::load).transpose()?.map(|trusted| {
-        let mut verifier = Verifier::new(trusted);
-        verifier.requires_certificate = matches!(tls.client_auth, ClientAuth::Required(_));
-        Arc::new(verifier)
-    });
     let provider = CryptoProvider { cipher_suites, ..crate::provider() };
-    Ok(Loaded::of(accepting(provider, &versions, &identity, verifier), &identity))
+    Ok(accepting(provider, &versions, identity, verifier.map(Arc::new)))
 }
 
-/// Mutual TLS 1.3. Each end checks the other's names against the allowed ones, and the dialer also checks the host.
-pub fn peer(tls: &PeerTls) -> Result<Loaded<PeerConfigs>, KeyError> {
-    let identity = Identity::load(&tls.keystore)?;
-    let leaf = &identity.leaf;
-    if !leaf.serves_both_ends {
-        return Err(identity.origin.error(format!(
-            "holds the certificate {}, which is not for both servers and clients; a broker is both to its peers, \
-             so have it issued with extendedKeyUsage=serverAuth,clientAuth",
-            leaf.name()
-        )));
-    }
-    if leaf.alternative_names.is_empty() {
-        return Err(identity.origin.error(format!(
-            "holds the certificate {} without a subject alternative name, so no peer can verify it; \
-             have it issued with subjectAltName=DNS:HOST or IP:ADDRESS for the host that peers dial",
-            leaf.name()
-        )));
-    }
-    let mut verifier = Verifier::new(Trusted::load(&tls.truststore)?);
-    verifier.allowed_names.clone_from(&tls.allowed_names);
+/// Mutual TLS 1.3. Both ends apply the same rules, and the dialer also checks the host.
+pub(crate) fn peer(identity: &Identity, verifier: Verifier) -> Arc<PeerConfigs> {
     let verifier = Arc::new(verifier);
-    let server = accepting(crate::provider(), &[&TLS13], &identity, Some(verifier.clone()));
-    let client = dialing(&[&TLS13], Some(&identity), verifier);
-    Ok(Loaded::of(Arc::new(PeerConfigs { server, client }), &identity))
+    let server = accepting(crate::provider(), &[&TLS13], identity, Some(verifier.clone()));
+    Arc::new(PeerConfigs { server, client: dialing(&[&TLS13], Some(identity), verifier) })
 }
 
 /// Without `trusted`, the system's roots are trusted.
@@ -66,8 +44,8 @@ pub fn client(
     identity: Option<&KeyStore>,
     checks_host: bool,
 ) -> Result<Arc<ClientConfig>, KeyError> {
-    let mut verifier = Verifier::new(trusted.map_or_else(Trusted::of_the_system, Trusted::load)?);
-    verifier.checks_host = checks_host;
+    let trusted = Arc::new(trusted.map_or_else(Trusted::of_the_system, Trusted::load)?);
+    let verifier = Verifier { checks_host, ..Verifier::new(trusted) };
     Ok(dialing(ALL_VERSIONS, identity.map(Identity::load).transpose()?.as_ref(), Arc::new(verifier)))
 }
 

@@ -3,6 +3,7 @@
 use std::io::Read;
 
 use rustls::pki_types::PrivateKeyDer;
+use security::misplaced::{HIDDEN, REMEDY, shown};
 use security::settings::{File, Secret};
 
 use crate::certificate::Certificate;
@@ -32,6 +33,14 @@ impl Password<'_> {
         self.value.map_or("", Secret::expose)
     }
 
+    /// The problem if this password does not open a key, in a store that is open.
+    pub(crate) fn fails_for_key(&self, what: &str) -> String {
+        match self.setting.strip_suffix("keystore.password") {
+            Some(prefix) => format!("holds {what} with a password of its own; set {prefix}key.password"),
+            None => self.fails(what),
+        }
+    }
+
     /// The problem if this password does not open `what`.
     pub(crate) fn fails(&self, what: &str) -> String {
         match self.value {
@@ -57,7 +66,10 @@ impl Contents {
         std::fs::File::open(&file.path)
             .and_then(|opened| opened.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes))
             .map_err(|error| {
-                origin.error(format!("cannot be read: {error}; check the path, the owner and the mode"))
+                origin.error(match &*shown(&file.path) {
+                    HIDDEN => format!("is no file: {REMEDY}"),
+                    _ => format!("cannot be read: {error}; check the path, the owner and the mode"),
+                })
             })?;
         Contents::parse(&bytes, passwords).map_err(|problem| origin.error(problem))
     }

@@ -8,6 +8,7 @@ pub(crate) const OCTET_STRING: u8 = 0x04;
 pub(crate) const OID: u8 = 0x06;
 pub(crate) const SEQUENCE: u8 = 0x30;
 pub(crate) const EXPLICIT_0: u8 = 0xa0;
+pub(crate) const EXPLICIT_3: u8 = 0xa3;
 
 #[derive(Clone, Copy)]
 pub(crate) struct Field<'a> {
@@ -32,8 +33,14 @@ pub(crate) fn inside(bytes: &[u8]) -> Vec<Field<'_>> {
     fields(bytes).first().map_or_else(Vec::new, |outer| fields(outer.content))
 }
 
+/// The fields of the one sequence that `bytes` is. `None`: anything is malformed or left over.
+pub(crate) fn sequence(bytes: &[u8]) -> Option<Vec<Field<'_>>> {
+    let fields = inside(bytes);
+    (encode(SEQUENCE, &Vec::from_iter(fields.iter().map(|it| it.whole))) == bytes).then_some(fields)
+}
+
 pub(crate) fn encode(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
     let content = parts.concat();
-    let length = Length::try_from(content.len()).and_then(|it| it.to_der()).expect("files are bounded");
+    let length = Length::try_from(content.len()).and_then(|it| it.to_der()).expect("files and handshakes are bounded");
     [&[tag][..], &length, &content].concat()
 }

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use security::misplaced::shown;
 use security::settings::File;
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -25,12 +26,12 @@ impl<'a> Origin<'a> {
     }
 
     pub(crate) fn name(&self) -> String {
-        self.path.map_or_else(|| self.setting.clone(), |path| format!("{} ({})", path.display(), self.setting))
+        self.path.map_or_else(|| self.setting.clone(), |path| format!("{} ({})", shown(path), self.setting))
     }
 
     /// `problem` continues a sentence about the file. `{file}` in it becomes the path, quoted for a shell.
     pub(crate) fn error(&self, problem: impl AsRef<str>) -> KeyError {
-        let (subject, argument) = match self.path.map(Path::to_string_lossy) {
+        let (subject, argument) = match self.path.map(shown) {
             Some(path) if path.chars().all(|it| it.is_alphanumeric() || "/._-".contains(it)) => {
                 (path.to_string(), path.to_string())
             }

@@ -2,23 +2,22 @@
 
 use std::sync::Arc;
 
-use rustls::crypto::ring::sign::any_supported_type;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::pki_types::PrivateKeyDer;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use security::settings::{File, KeyStore};
 
 use crate::certificate::Certificate;
+use crate::chain::Chain;
 use crate::contents::{Contents, Password, Passwords};
-use crate::der;
 use crate::error::{KeyError, Origin};
+use crate::{curves, der};
 
 pub(crate) struct Identity<'a> {
     pub(crate) key: Arc<CertifiedKey>,
     pub(crate) der: PrivateKeyDer<'static>,
-    pub(crate) leaf: Certificate,
+    pub(crate) chain: Chain,
     /// Of the certificates.
     pub(crate) origin: Origin<'a>,
-    pub(crate) expires_ms: i64,
 }
 
 impl<'a> Identity<'a> {
@@ -64,7 +63,7 @@ impl<'a> Identity<'a> {
     ) -> Result<Identity<'a>, KeyError> {
         let mut pairs: Vec<(&PrivateKeyDer, _, &Certificate)> = Vec::new();
         for der in keys {
-            let key = any_supported_type(der).map_err(|_| key_origin.error(unsupported(der)))?;
+            let key = curves::signing_key(der).ok_or_else(|| key_origin.error(unsupported(der)))?;
             let public_key = key.public_key();
             let own = certificates.iter().filter(|it| Some(&it.public_key[..]) == public_key.as_deref());
             // A renewed certificate may stand beside the old one.
@@ -90,16 +89,9 @@ impl<'a> Identity<'a> {
                 )));
             }
         };
-        if !leaf.is_version_3 {
-            return Err(origin.error(format!(
-                "holds the certificate {} in X.509 version 1, which is not supported; sign it again with an extension: \
-                 `openssl x509 -req -in request.csr -CA ca.pem -CAkey ca.key -extfile <(echo subjectAltName=DNS:HOST)`",
-                leaf.name()
-            )));
-        }
-        let (chain, expires_ms) = chain(leaf, certificates);
-        let key = Arc::new(CertifiedKey::new(chain, key));
-        Ok(Identity { key, der, leaf: leaf.clone(), origin: origin.clone(), expires_ms })
+        let mut ordered = ordered(leaf, certificates);
+        let key = Arc::new(CertifiedKey::new(ordered.iter().map(|it| it.der.clone()).collect(), key));
+        Ok(Identity { key, der, chain: Chain { leaf: ordered.remove(0), issuers: ordered }, origin: origin.clone() })
     }
 
     pub(crate) fn resolver(&self) -> Arc<SingleCertAndKey> {
@@ -107,24 +99,21 @@ impl<'a> Identity<'a> {
     }
 }
 
-/// The leaf, then its issuers in order, and when the first of them expires. An issuer may have several certificates, renewed or
-/// cross-signed: all are sent, and the last to expire counts.
-fn chain(leaf: &Certificate, all: &[Certificate]) -> (Vec<CertificateDer<'static>>, i64) {
-    let (mut chain, mut expires_ms, mut next) = (vec![leaf], leaf.expires_ms(), 0);
+/// The leaf, then its issuers in order. An issuer may have several certificates, renewed or cross-signed: all are sent.
+fn ordered(leaf: &Certificate, all: &[Certificate]) -> Vec<Certificate> {
+    let (mut chain, mut next) = (vec![leaf], 0);
     while let Some(&issued) = chain.get(next) {
-        let known = chain.len();
         for issuer in all.iter().filter(|it| it.subject == issued.issuer && it.public_key != leaf.public_key) {
             if !chain.contains(&issuer) {
                 chain.push(issuer);
             }
         }
-        expires_ms = chain[known..].iter().map(|it| it.expires_ms()).max().unwrap_or(i64::MAX).min(expires_ms);
         next += 1;
     }
-    (chain.into_iter().map(|it| it.der.clone()).collect(), expires_ms)
+    chain.into_iter().cloned().collect()
 }
 
-/// Names the kind of a key that `ring` has refused.
+/// Names the kind of a key that cannot be used.
 fn unsupported(key: &PrivateKeyDer) -> String {
     let rsa = |pkcs1: &[u8]| {
         let modulus = der::inside(pkcs1).get(1)?.content;
@@ -132,7 +121,6 @@ fn unsupported(key: &PrivateKeyDer) -> String {
         Some(format!("an RSA key of {bits} bits"))
     };
     let named = |oid: &[u8]| match oid {
-        b"\x2b\x81\x04\x00\x23" => Some("a P-521 key".to_owned()),
         b"\x2b\x81\x04\x00\x0a" => Some("a secp256k1 key".to_owned()),
         b"\x2b\x65\x71" => Some("an Ed448 key".to_owned()),
         b"\x2a\x86\x48\xce\x38\x04\x01" => Some("a DSA key".to_owned()),
@@ -152,8 +140,8 @@ fn unsupported(key: &PrivateKeyDer) -> String {
         _ => None,
     };
     format!(
-        "holds {} that cannot be used; supported are RSA of 2048, 3072 or 4096 bits with exponent 65537, P-256, P-384 and \
-         Ed25519. Make a key with `openssl genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-256`, and get a certificate for it",
+        "holds {} that cannot be used; supported are RSA of 2048, 3072 or 4096 bits with exponent 65537, P-256, P-384, \
+         P-521 and Ed25519. Make a key with `openssl genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-256`, and get a certificate for it",
         kind.as_deref().unwrap_or("a damaged or unusual key")
     )
 }

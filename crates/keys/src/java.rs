@@ -65,12 +65,7 @@ fn decrypt(key: &[u8], password: &Password) -> Result<PrivateKeyDer<'static>, St
         return Err(format!("is a JKS store with a key that cannot be read; {CONVERT}"));
     }
     let plain = jks::keyprotector::decrypt(key, &utf16(password), <[u8]>::to_vec);
-    plain.map(|der| PrivateKeyDer::Pkcs8(der.into())).map_err(|_| {
-        match password.setting.strip_suffix("keystore.password") {
-            Some(prefix) => format!("holds a JKS key with a password of its own; set {prefix}key.password"),
-            None => password.fails("a JKS key"),
-        }
-    })
+    plain.map(|der| PrivateKeyDer::Pkcs8(der.into())).map_err(|_| password.fails_for_key("a JKS key"))
 }
 
 struct Input<'a>(&'a [u8]);

@@ -1,5 +1,6 @@
 //! What the tests share: files that openssl and keytool make, and a handshake in memory.
 
+mod chains;
 mod formats;
 mod fuzz;
 mod handshakes;
@@ -9,8 +10,10 @@ use std::process::Command;
 use std::sync::Arc;
 
 use rustls::{ClientConfig, ClientConnection, Connection, ServerConfig, ServerConnection};
-use security::settings::{ClientAuth, File, KeyStore, Secret, Tls, TrustStore};
+use security::settings::{ClientAuth, File, KeyStore, PeerTls, Secret, Tls, TrustStore};
 use tempfile::TempDir;
+
+use crate::{KeyError, Loader, PeerConfigs};
 
 /// A root, an intermediate CA, and `leaf.pem` for localhost with `leaf.key`. `chain.pem` has the leaf and its issuer.
 const BASE: &str = r#"
@@ -79,6 +82,20 @@ fn tls(keystore: KeyStore) -> Tls {
         cipher_suites: Vec::new(),
         principal_rules: String::new(),
     }
+}
+
+fn now_ms() -> i64 {
+    rustls::pki_types::UnixTime::now().as_secs() as i64 * 1000
+}
+
+fn server(tls: &Tls) -> Result<Arc<ServerConfig>, KeyError> {
+    let loader = Loader::default();
+    Ok(loader.adopt(&loader.server("listener", tls, None, now_ms())?))
+}
+
+fn peer(tls: &PeerTls) -> Result<Arc<PeerConfigs>, KeyError> {
+    let loader = Loader::default();
+    Ok(loader.adopt(&loader.peer(tls, "localhost", &[], now_ms())?))
 }
 
 /// Returns the server's end, or the first error of either.

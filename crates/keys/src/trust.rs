@@ -1,20 +1,27 @@
-//! The certificates that are trusted.
+//! The certificates that are trusted. Each admits itself; only a CA's admits those that it has signed.
 
-use std::sync::Arc;
-
-use rustls::RootCertStore;
-use rustls::pki_types::{CertificateDer, UnixTime};
+use rustls::pki_types::TrustAnchor;
+use rustls::{DistinguishedName, RootCertStore};
 use security::settings::TrustStore;
 
 use crate::certificate::Certificate;
 use crate::contents::{Contents, Password, Passwords};
 use crate::error::{KeyError, Origin};
+use crate::flaw::{Flaw, FlawKind};
 
-#[derive(Debug)]
+const WEAK: &str = "whose key is too weak or not supported, so it admits nobody; replace it by one with RSA from 2048 \
+                    to 8192 bits, P-256, P-384, P-521 or Ed25519";
+const UNCLEAR: &str = "which does not say that it is a CA, so it admits only itself; if it signs others, issue it \
+                       again with the same key and basicConstraints=CA:TRUE";
+
+#[derive(Debug, Default)]
 pub(crate) struct Trusted {
-    /// Never empty.
-    pub(crate) roots: Arc<RootCertStore>,
+    /// The CAs.
+    pub(crate) anchors: Vec<TrustAnchor<'static>>,
     pub(crate) certificates: Vec<Certificate>,
+    /// Clients choose their certificate by these.
+    pub(crate) issuer_hints: Vec<DistinguishedName>,
+    pub(crate) doubts: Vec<Flaw>,
 }
 
 impl Trusted {
@@ -36,16 +43,18 @@ impl Trusted {
         if contents.certificates.is_empty() {
             return Err(origin.error(format!("{}; it needs the CA's certificate", contents.lack("certificate"))));
         }
-        let mut roots = RootCertStore::empty();
-        for certificate in &contents.certificates {
-            roots.add(certificate.der.clone()).map_err(|error| {
-                origin.error(format!(
-                    "holds the certificate {}, which cannot be used ({error}); remove it",
-                    certificate.name()
-                ))
-            })?;
+        let (certificates, mut roots) = (contents.certificates, RootCertStore::empty());
+        let about = |it: &Certificate, problem| origin.error(format!("holds the certificate {}, {problem}", it.name()));
+        for authority in certificates.iter().filter(|it| it.may_sign == Some(true)) {
+            roots.add(authority.der.clone()).map_err(|_| about(authority, "which is malformed; remove it"))?;
         }
-        Ok(Trusted { roots: Arc::new(roots), certificates: contents.certificates })
+        let weak = certificates.iter().find(|it| !it.has_supported_key).map(|it| about(it, WEAK));
+        let unclear =
+            certificates.iter().find(|it| it.may_sign.is_none() && it.is_self_issued()).map(|it| about(it, UNCLEAR));
+        let doubts = weak.into_iter().chain(unclear).map(|why| FlawKind::Doubt.because(why)).collect();
+        let hint = |it: &Certificate| if it.may_sign == Some(true) { it.subject.clone() } else { it.issuer.clone() };
+        let issuer_hints = certificates.iter().map(|it| hint(it).into()).collect();
+        Ok(Trusted { anchors: roots.roots, certificates, issuer_hints, doubts })
     }
 
     pub(crate) fn of_the_system() -> Result<Trusted, KeyError> {
@@ -57,20 +66,13 @@ impl Trusted {
                     .to_owned(),
             ));
         }
-        Ok(Trusted { roots: Arc::new(roots), certificates: Vec::new() })
+        Ok(Trusted { anchors: roots.roots, ..Trusted::default() })
     }
 
-    /// Whether this very certificate is trusted, and valid. Java and OpenSSL accept such a one although it calls itself a CA, as
-    /// all do that `openssl req -x509` makes.
-    pub(crate) fn has(&self, presented: &CertificateDer, now: UnixTime) -> bool {
-        let now_ms = now.as_secs() as i64 * 1000;
-        self.certificates.iter().any(|it| it.der == *presented && it.valid_ms.contains(&now_ms))
+    /// Whether the stores have a key in common, or a certificate of one was issued by one of the other.
+    pub(crate) fn overlaps(&self, other: &Trusted) -> bool {
+        let is_below = |a: &Certificate, b: &Certificate| !a.is_self_issued() && a.issuer == b.subject;
+        let meet = |a: &Certificate, b: &Certificate| a.public_key == b.public_key || is_below(a, b) || is_below(b, a);
+        self.certificates.iter().any(|a| other.certificates.iter().any(|b| meet(a, b)))
     }
-}
-
-/// Whether a certificate could be accepted by both stores: they have a CA in common, or a CA of one was issued by one of the other.
-pub fn share_a_root(one: &TrustStore, other: &TrustStore) -> Result<bool, KeyError> {
-    let (one, other) = (Trusted::load(one)?.certificates, Trusted::load(other)?.certificates);
-    let is_below = |a: &Certificate, b: &Certificate| !a.is_self_issued() && a.issuer == b.subject;
-    Ok(one.iter().any(|a| other.iter().any(|b| a.public_key == b.public_key || is_below(a, b) || is_below(b, a))))
 }

@@ -1,67 +1,51 @@
-//! Checks the other end's certificate. rustls checks chain and signatures; this adds the list of allowed names, certificates that
-//! are trusted themselves, and clients that do not check the host.
+//! Checks the other end's certificate in a handshake: its chain, its host, and whether it may be a peer's.
 
 use std::sync::Arc;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
-use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
+use rustls::crypto::{verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
-use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, OtherError, SignatureScheme};
+use rustls::{DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
+use webpki::KeyUsage;
 
-use crate::certificate::Certificate;
+use crate::boundary::{Boundary, Peers};
+use crate::chain::Chain;
+use crate::curves::ALGORITHMS;
+use crate::refusal::refused;
 use crate::trust::Trusted;
 
 #[derive(Debug)]
 pub(crate) struct Verifier {
-    trusted: Trusted,
-    of_clients: Arc<dyn ClientCertVerifier>,
-    algorithms: WebPkiSupportedAlgorithms,
-    /// Empty: any.
-    pub(crate) allowed_names: Vec<String>,
+    pub(crate) trusted: Arc<Trusted>,
+    pub(crate) admits: Admits,
     pub(crate) checks_host: bool,
     pub(crate) requires_certificate: bool,
 }
 
-/// rustls prints it with `Debug`.
-#[derive(thiserror::Error)]
-#[error("the certificate's names {0:?} are not in peer.ssl.allowed.names")]
-struct NameNotAllowed(Vec<String>);
-
-impl std::fmt::Debug for NameNotAllowed {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{self}")
-    }
+/// Which of the trusted certificates get in.
+#[derive(Debug)]
+pub(crate) enum Admits {
+    All,
+    Names(Vec<String>),
+    NoClients(Arc<Boundary>, Arc<Peers>),
 }
 
 impl Verifier {
-    pub(crate) fn new(trusted: Trusted) -> Verifier {
-        let provider = Arc::new(crate::provider());
-        let algorithms = provider.signature_verification_algorithms;
-        let of_clients = WebPkiClientVerifier::builder_with_provider(trusted.roots.clone(), provider).build();
-        let of_clients = of_clients.expect("there is a root, and no revocation list");
-        Verifier {
-            trusted,
-            of_clients,
-            algorithms,
-            allowed_names: Vec::new(),
-            checks_host: true,
-            requires_certificate: true,
-        }
+    pub(crate) fn new(trusted: Arc<Trusted>) -> Verifier {
+        Verifier { trusted, admits: Admits::All, checks_host: true, requires_certificate: true }
     }
 
-    fn check_allowed(&self, presented: &CertificateDer) -> Result<(), Error> {
-        if self.allowed_names.is_empty() {
-            return Ok(());
-        }
-        let certificate = Certificate::parse(presented.to_vec()).map_err(|_| CertificateError::BadEncoding)?;
-        match certificate.has_one_of(&self.allowed_names) {
-            true => Ok(()),
-            false => {
-                Err(CertificateError::Other(OtherError(Arc::new(NameNotAllowed(certificate.alternative_names)))).into())
-            }
+    fn check(&self, chain: &Chain, usage: KeyUsage, now: UnixTime) -> Result<(), Error> {
+        let now_ms = now.as_secs() as i64 * 1000;
+        let path = chain.verify(&self.trusted, usage, now_ms)?;
+        match &self.admits {
+            Admits::Names(names) if !chain.leaf.has_one_of(names) => Err(refused(format!(
+                "the certificate's names {:?} are not in peer.ssl.allowed.names",
+                chain.leaf.alternative_names
+            ))),
+            Admits::All | Admits::Names(_) => Ok(()),
+            Admits::NoClients(boundary, peers) => boundary.check(peers, chain, &path, now_ms),
         }
     }
 }
@@ -75,7 +59,8 @@ macro_rules! verify_signatures {
             certificate: &CertificateDer<'_>,
             signature: &DigitallySignedStruct,
         ) -> Result<HandshakeSignatureValid, Error> {
-            verify_tls12_signature(message, certificate, signature, &self.algorithms)
+            let chain = Chain::presented(certificate, &[])?;
+            verify_tls12_signature(message, &chain.adapted_leaf()?.der, signature, &ALGORITHMS)
         }
 
         fn verify_tls13_signature(
@@ -84,11 +69,12 @@ macro_rules! verify_signatures {
             certificate: &CertificateDer<'_>,
             signature: &DigitallySignedStruct,
         ) -> Result<HandshakeSignatureValid, Error> {
-            verify_tls13_signature(message, certificate, signature, &self.algorithms)
+            let chain = Chain::presented(certificate, &[])?;
+            verify_tls13_signature(message, &chain.adapted_leaf()?.der, signature, &ALGORITHMS)
         }
 
         fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-            self.algorithms.supported_schemes()
+            ALGORITHMS.supported_schemes()
         }
     };
 }
@@ -102,14 +88,12 @@ impl ServerCertVerifier for Verifier {
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let parsed = ParsedCertificate::try_from(presented)?;
-        if !self.trusted.has(presented, now) {
-            verify_server_cert_signed_by_trust_anchor(&parsed, &self.trusted.roots, issuers, now, self.algorithms.all)?;
-        }
+        let chain = Chain::presented(presented, issuers)?;
+        self.check(&chain, KeyUsage::server_auth(), now)?;
         if self.checks_host {
-            verify_server_name(&parsed, host)?;
+            chain.check_host(host)?;
         }
-        self.check_allowed(presented).map(|()| ServerCertVerified::assertion())
+        Ok(ServerCertVerified::assertion())
     }
 
     verify_signatures!();
@@ -121,7 +105,7 @@ impl ClientCertVerifier for Verifier {
     }
 
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        self.of_clients.root_hint_subjects()
+        &self.trusted.issuer_hints
     }
 
     fn verify_client_cert(
@@ -130,10 +114,8 @@ impl ClientCertVerifier for Verifier {
         issuers: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        if !self.trusted.has(presented, now) {
-            self.of_clients.verify_client_cert(presented, issuers, now)?;
-        }
-        self.check_allowed(presented).map(|()| ClientCertVerified::assertion())
+        self.check(&Chain::presented(presented, issuers)?, KeyUsage::client_auth(), now)?;
+        Ok(ClientCertVerified::assertion())
     }
 
     verify_signatures!();

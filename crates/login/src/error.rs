@@ -55,7 +55,10 @@ impl From<rustls::Error> for Error {
             rustls::Error::InvalidCertificate(
                 CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
             ) => "the broker's certificate is for another host: connect by a name that it has",
-            rustls::Error::InvalidCertificate(_) => "the broker's certificate cannot be used",
+            rustls::Error::InvalidCertificate(_) => {
+                let why = keys::explain(&error).unwrap_or_default();
+                return Error::Refused(format!("the broker's certificate cannot be used: {why}"));
+            }
             rustls::Error::AlertReceived(CertificateRequired) => {
                 "the broker asks for a client certificate: set ssl.keystore.location"
             }

@@ -16,14 +16,10 @@ pub(super) struct Facts {
 #[derive(Default)]
 pub(super) struct Keys {
     pub(super) certificates: Vec<Certificate>,
-    /// Why other brokers would refuse this broker's certificate.
-    pub(super) refused_by_peers: Vec<String>,
-    /// Each listener whose certificate lacks its advertised host, and the error.
-    pub(super) refused_by_clients: Vec<(String, String)>,
-    /// A listener whose clients' certificates the peer listener would accept.
-    pub(super) admits_peers: Option<String>,
-    /// Each file of users, and why it cannot be used.
-    pub(super) users: Vec<(PathBuf, Result<(), String>)>,
+    /// For each certificate of a client and each listener: the user that it logs in, or why it is refused.
+    pub(super) clients: Vec<Result<String, String>>,
+    /// Each file of users, or why it cannot be used.
+    pub(super) users: Vec<Result<PathBuf, String>>,
     /// The files with keys or passwords that every user may read.
     pub(super) exposed: Vec<PathBuf>,
 }
@@ -33,6 +29,7 @@ pub(super) struct Certificate {
     pub(super) owner: String,
     /// The time until it expires, or why the listener's stores cannot be used.
     pub(super) left_ms: Result<i64, String>,
+    pub(super) flaws: Vec<keys::Flaw>,
 }
 
 pub(super) struct Host {

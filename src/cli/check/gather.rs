@@ -10,21 +10,26 @@ mod network;
 
 use std::path::Path;
 
-use config::Config;
-
+use super::Check;
 use super::facts::Facts;
 use crate::server::data_dirs;
 
-pub(super) fn all(config: &Config, settings_file: Option<&Path>, tests_disks: bool) -> Facts {
+pub(super) fn all(Check { config, settings_file, client_certificates, tests_disks, .. }: &Check) -> Facts {
     let host = host::gather(config.process.shards + 1);
     let mut process = config.process.clone();
     let layout_error = data_dirs::resolve(&mut process).err();
     let mut directories: Vec<_> = process.data_dirs().map(|path| directory::gather(path, &process)).collect();
-    if tests_disks {
+    if *tests_disks {
         disk_test::run_all(&mut directories, config.broker.log_dir_usage_max_percent);
     }
     let network = network::gather(&process, config.configured("listeners").is_some());
-    Facts { host, layout_error, directories, network, keys: keys::gather(config, settings_file) }
+    Facts {
+        host,
+        layout_error,
+        directories,
+        network,
+        keys: keys::gather(config, settings_file.as_deref(), client_certificates),
+    }
 }
 
 /// The text of a file in /proc or /sys, without its line break.

@@ -191,7 +191,8 @@ fn a_certificate_is_warned_of_for_its_last_30_days() {
         (1, Warning, "less than a day"),
         (-25, Failure, "1 day ago"),
     ] {
-        let certificate = Certificate { owner: "listener SSL".into(), left_ms: Ok(hours * 3_600_000) };
+        let certificate =
+            Certificate { owner: "listener SSL".into(), left_ms: Ok(hours * 3_600_000), flaws: Vec::new() };
         finds("certificate", level, says, |it| it.keys.certificates.push(certificate));
     }
 }

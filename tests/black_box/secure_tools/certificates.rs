@@ -79,22 +79,24 @@ fn a_certificate_outside_its_dates_replaces_no_other() {
 }
 
 #[test]
-fn a_client_with_a_certificate_of_version_1_is_logged_with_the_remedy() {
+fn check_and_the_log_tell_why_a_clients_certificate_is_refused() {
     let mut site = Site::new(1);
     let instructions = site.init(&format!("--port {}", site.brokers[0].port()));
     site.shell(
         r#"echo '"ssl.truststore.location" = "../ca.pem"' >> node-1/chronik.toml
            echo '"listener.name.sasl_ssl.ssl.client.auth" = "requested"' >> node-1/chronik.toml
-           openssl req -new -newkey rsa:2048 -nodes -keyout v1.key -out v1.csr -subj /CN=old
-           # Newer releases of openssl write version 1 only if asked to.
-           openssl req -x509v1 -key v1.key -subj /CN=old -config /dev/null -out v1.pem ||
-               openssl x509 -req -in v1.csr -CA ca/clients.pem -out v1.pem"#,
+           openssl req -new -newkey rsa:2048 -nodes -keyout own.key -out own.csr -subj /CN=old
+           openssl x509 -req -in own.csr -CA ca/clients.pem -out good.pem
+           openssl x509 -req -in own.csr -CA ca/clients.pem -out web.pem -extfile <(echo extendedKeyUsage=serverAuth)"#,
     );
     site.start(0, &instructions);
     site.await_healthy(0);
-    let words = format!("s_client -connect 127.0.0.1:{} -cert v1.pem -key v1.key", site.brokers[0].port());
+    let words = format!("s_client -connect 127.0.0.1:{} -cert web.pem -key own.key", site.brokers[0].port());
     run(program("openssl").current_dir(site.path("")).args(words.split(' ')), b"", LIMIT);
-    site.brokers[0].await_logged("is of X.509 version 1, which is not supported; sign it again");
+    site.brokers[0].await_logged("forbids this use; have it issued with extendedKeyUsage=clientAuth");
+    let both = "--client-certificate keys/good.pem --client-certificate keys/web.pem";
+    let report = site.run(&format!("check --no-disk-test --config keys/node-1/chronik.toml {both}")).stdout;
+    assert!(report.contains("good.pem is admitted") && report.contains("web.pem is refused: the extended"), "{report}");
 }
 
 #[test]

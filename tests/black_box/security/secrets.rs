@@ -120,6 +120,8 @@ fn no_secret_appears_in_the_reason_for_a_failed_start() {
     for (setting, named) in [
         ("listener.name.store.ssl.keystore.password=wrong-Sesame", "broker.p12"),
         ("listener.name.locked.ssl.key.password=wrong-Sesame", "locked.key"),
+        (&format!("listener.name.locked.ssl.key.location={key}"), "ssl.key.location: (hidden) is no file"),
+        ("sasl.users.file=bob:bob-Sesame", "sasl.users.file: (hidden)"),
         (&cut_key, "ssl.keystore.key"),
         ("sasl.users.file={files}/bad-users", "bad-users"),
         ("sasl.jaas.config=PlainLoginModule required user_bob=\"bob-Sesame\";", "sasl.users.file"),

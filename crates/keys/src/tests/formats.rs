@@ -2,21 +2,21 @@
 
 use security::settings::{KeyStore, Secret};
 
-use super::{Files, handshake, tls};
+use super::{Files, handshake, server, tls};
 use crate::contents::{Contents, Password, Passwords};
 
 impl Files {
     /// A client that knows only the root needs the whole chain, in order.
     #[track_caller]
     fn serves(&self, keystore: KeyStore, trusted: &str) {
-        let server = crate::server(&tls(keystore.clone())).unwrap_or_else(|error| panic!("{error}"));
+        let server = server(&tls(keystore.clone())).unwrap_or_else(|error| panic!("{error}"));
         let client = crate::client(Some(&self.truststore(trusted)), None, true).unwrap();
-        handshake(&client, "localhost", &server.config).unwrap_or_else(|error| panic!("{keystore:?}: {error}"));
+        handshake(&client, "localhost", &server).unwrap_or_else(|error| panic!("{keystore:?}: {error}"));
     }
 
     #[track_caller]
     fn refuses(&self, words: &str, parts: &[&str]) {
-        let error = crate::server(&tls(self.keystore(words))).expect_err(words).to_string();
+        let error = server(&tls(self.keystore(words))).expect_err(words).to_string();
         assert!(error.starts_with("ssl.key") && error.contains(self.0.path().to_str().unwrap()), "{error}");
         assert!(parts.iter().all(|part| error.contains(part)) && !error.contains("hush"), "{words}: {error}");
     }
@@ -80,12 +80,21 @@ fn pkcs12_and_jks_work_whatever_the_file_is_called() {
         keytool -importcert -file root.pem -keystore trust.jks -storetype JKS -storepass hush-1
         keytool -J-Dkeystore.pkcs12.macIterationCount=2 -J-Dkeystore.pkcs12.certPbeIterationCount=2 \
             -importcert -file root.pem -keystore trust.p12 -storepass hush-1
+        # Without a terminal, openssl reads each password twice from its input.
+        two() { printf 'hush-%s\n' 1 1 2 2 | setsid -w $export -twopass "$@"; }
+        two -out two.p12; two -certpbe NONE -legacy -out two-legacy.p12
         head -c 300 keys.p12 > cut.jks; head -c 300 modern.p12 > cut.p12"#,
     );
     files.serves(files.keystore("modern.p12 password=hush-1"), "trust.p12 password=hush-1");
     files.serves(files.keystore("legacy.jks password=hush-1"), "trust.jks password=hush-1");
     files.serves(files.keystore("open.p12"), "trust.jks");
     files.serves(files.keystore("keys.p12 password=hush-1 key.password=hush-2"), "root.pem");
+    for name in ["two.p12", "two-legacy.p12"] {
+        files.serves(files.keystore(&format!("{name} password=hush-1 key.password=hush-2")), "root.pem");
+        files.refuses(&format!("{name} password=hush-1"), &["password of its own; set ssl.key.password"]);
+        files.refuses(&format!("{name} password=hush-1 key.password=hush"), &["ssl.key.password does not open"]);
+        files.refuses(&format!("{name} password=hush key.password=hush-2"), &["ssl.keystore.password does not open"]);
+    }
     files.refuses("modern.p12", &["PKCS#12", "set ssl.keystore.password"]);
     files.refuses("legacy.jks password=hush", &["PKCS#12", "ssl.keystore.password does not open"]);
     files.refuses("keys.p12 password=hush", &["JKS", "ssl.keystore.password does not open"]);
@@ -96,7 +105,7 @@ fn pkcs12_and_jks_work_whatever_the_file_is_called() {
 
     let as_truststore =
         Passwords { store: Password { setting: String::new(), value: Some(&Secret::new("hush-1")) }, key: None };
-    for name in ["modern.p12", "keys.p12"] {
+    for name in ["modern.p12", "keys.p12", "two-legacy.p12"] {
         let trusted = Contents::parse(&files.bytes(name), &as_truststore).unwrap().certificates;
         assert_eq!(trusted.iter().map(|it| it.name()).collect::<Vec<_>>(), [r#""CN=leaf""#], "{name}");
     }
@@ -109,12 +118,9 @@ fn an_unusable_file_is_refused_with_what_it_holds_and_the_remedy() {
         r#"
         openssl ec -in leaf.key -aes128 -passout pass:hush -out old.key
         openssl pkcs8 -topk8 -in leaf.key -v1 PBE-SHA1-2DES -passout pass:hush -out 2des.key
-        openssl ecparam -name secp521r1 -genkey -out p521.key; openssl pkey -in p521.key -out p521-pkcs8.key
+        openssl ecparam -name secp256k1 -genkey -out k1.key; openssl pkey -in k1.key -out k1-pkcs8.key
         openssl genrsa -out short.key 1024
         openssl req -new -key leaf.key -subj /CN=leaf -out request.pem
-        # Newer releases of openssl write version 1 only if asked to.
-        openssl req -x509v1 -key leaf.key -subj /CN=leaf -config /dev/null -out v1.pem ||
-            openssl x509 -req -in request.pem -CA root.pem -CAkey root.key -out v1.pem
         openssl crl2pkcs7 -nocrl -certfile chain.pem -out 'a chain.p7b'; cp 'a chain.p7b' chain.p7b
         cat chain.pem leaf.key middle.key > two.pem
         cat leaf.key chain.pem | head -c -100 > half.pem
@@ -122,14 +128,13 @@ fn an_unusable_file_is_refused_with_what_it_holds_and_the_remedy() {
     );
     files.refuses("chain.pem key=old.key", &["DEK-Info", "openssl pkcs8 -topk8"]);
     files.refuses("chain.pem key=2des.key key.password=hush", &["not supported", "openssl pkcs8 -topk8"]);
-    files.refuses("chain.pem key=p521.key", &["a P-521 key", "openssl genpkey"]);
-    files.refuses("chain.pem key=p521-pkcs8.key", &["a P-521 key"]);
+    files.refuses("chain.pem key=k1.key", &["a secp256k1 key", "openssl genpkey"]);
+    files.refuses("chain.pem key=k1-pkcs8.key", &["a secp256k1 key"]);
     files.refuses("chain.pem key=short.key", &["an RSA key of 1024 bits"]);
     files.refuses("chain.pem key=root.key", &["ssl.key.location", "does not match", "CN=leaf"]);
     files.refuses("chain.pem", &["no private key, only 2 certificates", "ssl.key.location"]);
     files.refuses("leaf.key", &["no certificate, only a private key"]);
     files.refuses("request.pem key=leaf.key", &["a certificate request"]);
-    files.refuses("v1.pem key=leaf.key", &["X.509 version 1", "-extfile"]);
     files.refuses("chain.p7b key=leaf.key", &["PKCS#7", "openssl pkcs7"]);
     files.refuses("two.pem", &["several keys", "CN=middle"]);
     files.refuses("half.pem", &["block 3 has no line -----END CERTIFICATE-----"]);
@@ -139,7 +144,7 @@ fn an_unusable_file_is_refused_with_what_it_holds_and_the_remedy() {
     files.refuses("empty", &["is empty"]);
     files.refuses("missing", &["cannot be read"]);
     let spaced = KeyStore { location: files.file("ssl.keystore.location", "a chain.p7b"), ..KeyStore::default() };
-    assert!(crate::server(&tls(spaced)).unwrap_err().to_string().contains("/a chain.p7b' -out"));
+    assert!(server(&tls(spaced)).unwrap_err().to_string().contains("/a chain.p7b' -out"));
     let error = crate::client(Some(&files.truststore("leaf.key")), None, true).unwrap_err().to_string();
     assert!(error.starts_with("ssl.truststore.location") && error.contains("only a PEM block PRIVATE KEY"), "{error}");
 }

@@ -3,9 +3,9 @@
 use rustls::{HandshakeKind, ProtocolVersion};
 use security::settings::{ClientAuth, KeyStore, PeerTls, Tls, TrustStore};
 
-use super::{Files, handshake, tls};
+use super::{Files, handshake, peer, server, tls};
+use crate::client;
 use crate::issue::Authority;
-use crate::{client, peer, server, share_a_root};
 
 struct Ca(Authority, TrustStore);
 
@@ -26,18 +26,17 @@ impl Ca {
 fn a_client_checks_issuer_host_and_time() {
     let ca = Ca::new();
     let (valid, expired) = (server(&tls(ca.keystore("a", 9))).unwrap(), server(&tls(ca.keystore("a", 0))).unwrap());
-    assert_eq!((valid.expires_ms - expired.expires_ms + 60_000) / 86_400_000, 9);
     let dial = |ca: &Ca, checks_host, host, to| handshake(&client(Some(&ca.1), None, checks_host).unwrap(), host, to);
-    assert!(dial(&ca, true, "a", &valid.config).is_ok() && dial(&ca, false, "b", &valid.config).is_ok());
-    assert!(dial(&ca, true, "b", &valid.config).unwrap_err().contains("not valid for name"));
-    assert!(dial(&ca, false, "a", &expired.config).unwrap_err().contains("expired"));
-    assert!(dial(&Ca::new(), false, "a", &valid.config).is_err());
+    assert!(dial(&ca, true, "a", &valid).is_ok() && dial(&ca, false, "b", &valid).is_ok());
+    assert!(dial(&ca, true, "b", &valid).unwrap_err().contains("not valid for name"));
+    assert!(dial(&ca, false, "a", &expired).unwrap_err().contains("expired"));
+    assert!(dial(&Ca::new(), false, "a", &valid).is_err());
 }
 
 #[test]
 fn a_clients_certificate_is_checked_on_every_connection() {
     let (ca, other) = (Ca::new(), Ca::new());
-    let listener = |client_auth| server(&Tls { client_auth, ..tls(ca.keystore("a", 9)) }).unwrap().config;
+    let listener = |client_auth| server(&Tls { client_auth, ..tls(ca.keystore("a", 9)) }).unwrap();
     let dialer = |identity: Option<KeyStore>| client(Some(&ca.1), identity.as_ref(), true).unwrap();
     let (requested, required) =
         (listener(ClientAuth::Requested(ca.1.clone())), listener(ClientAuth::Required(ca.1.clone())));
@@ -63,7 +62,7 @@ fn protocols_and_cipher_suites_are_chosen_by_their_names() {
     let agree = |protocols: &str, suites: &str| {
         let list = |text: &str| text.split_terminator(',').map(str::to_owned).collect();
         let settings = Tls { protocols: list(protocols), cipher_suites: list(suites), ..tls(ca.keystore("a", 9)) };
-        let config = server(&settings).map_err(|error| error.to_string())?.config;
+        let config = server(&settings).map_err(|error| error.to_string())?;
         let accepted = handshake(&client(Some(&ca.1), None, true).unwrap(), "a", &config)?;
         Ok::<_, String>((
             accepted.protocol_version().unwrap(),
@@ -87,7 +86,7 @@ fn peers_check_each_others_names() {
         let allowed_names = allowed.iter().map(|&name| name.to_owned()).collect();
         let settings =
             PeerTls { is_required: true, keystore: ca.keystore(host, 9), truststore: ca.1.clone(), allowed_names };
-        peer(&settings).unwrap().config
+        peer(&settings).unwrap()
     };
     let (a, b) = (broker(&ca, "a", &["A", "0:0::1"]), broker(&ca, "::1", &["a"]));
     assert_eq!(handshake(&a.client, "::1", &b.server).unwrap().protocol_version(), Some(ProtocolVersion::TLSv1_3));
@@ -101,13 +100,10 @@ fn peers_check_each_others_names() {
 }
 
 #[test]
-fn stores_and_certificates_that_do_not_suit_peers_are_recognised() {
+fn certificates_that_do_not_suit_peers_are_recognised() {
     let files = Files::made_by(
-        "openssl req -x509 -key leaf.key -subj /CN=web -addext extendedKeyUsage=serverAuth -out web.pem
-         cat web.pem root.pem > both.pem",
+        "openssl req -x509 -key leaf.key -subj /CN=web -addext extendedKeyUsage=serverAuth -out web.pem",
     );
-    let shares = |one, other| share_a_root(&files.truststore(one), &files.truststore(other)).unwrap();
-    assert!(shares("root.pem", "both.pem") && shares("middle.pem", "root.pem") && !shares("web.pem", "root.pem"));
     for (words, why) in [("web.pem key=leaf.key", "serverAuth,clientAuth"), ("root.pem key=root.key", "subjectAltName")]
     {
         let (keystore, truststore) = (files.keystore(words), files.truststore("root.pem"));

@@ -6,57 +6,60 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use config::Config;
-use keys::{KeyError, Loaded};
 use runtime::Rt;
-use security::sasl::FileUsers;
+use security::principal::Rules;
 use security::settings::{File, KeyStore};
 
 use crate::cli::check::facts::{Certificate, Keys};
+use crate::security::stores::{Store, Stores};
 
-pub(super) fn gather(config: &Config, settings_file: Option<&Path>) -> Keys {
-    let (listeners, policy, now_ms) = (&config.process.listeners, &config.security, Rt::Ring.wall_ms());
-    let of_clients = || listeners.iter().filter_map(|it| Some((format!("listener {}", it.name), it.tls.as_ref()?)));
-    let servers = of_clients().chain(policy.admin_tls.iter().map(|tls| ("admin listener".to_owned(), tls)));
-    let mut stores: Vec<_> =
-        servers.map(|(owner, tls)| (owner, &tls.keystore, left_ms(keys::server(tls), now_ms))).collect();
-    let peer = policy.peer.as_ref();
-    stores.extend(peer.map(|tls| ("peer listener".to_owned(), &tls.keystore, left_ms(keys::peer(tls), now_ms))));
-
-    // A store that cannot be loaded is reported once, above.
-    let refused_by_peers = peer
-        .filter(|tls| keys::peer(tls).is_ok())
-        .into_iter()
-        .flat_map(|tls| [keys::check_host(&tls.keystore, &config.process.advertised().host), keys::check_trusted(tls)]);
-    let refused_by_clients = listeners.iter().filter_map(|it| {
-        let tls = it.tls.as_ref().filter(|tls| keys::server(tls).is_ok())?;
-        Some((format!("listener {}", it.name), keys::check_host(&tls.keystore, &it.advertised.host).err()?.to_string()))
-    });
-
-    let logins = listeners.iter().map(|it| &it.sasl).chain([&policy.admin_users]).flatten();
-    let mut users: Vec<&File> = logins.filter_map(|sasl| sasl.users_file.as_ref()).collect();
-    users.dedup();
-
-    let secrets = stores.iter().filter_map(|(_, store, _)| key_file(store)).chain(users.iter().map(|it| &*it.path));
-    let secrets: BTreeSet<&Path> = secrets.chain(settings_file.filter(|path| has_secret(path))).collect();
-    let open_peers = peer.filter(|peer| peer.allowed_names.is_empty());
-    let shares_a_root =
-        |trusted| open_peers.is_some_and(|peer| keys::share_a_root(trusted, &peer.truststore) == Ok(true));
-    Keys {
-        refused_by_peers: refused_by_peers.filter_map(|checked| Some(checked.err()?.to_string())).collect(),
-        refused_by_clients: refused_by_clients.collect(),
-        exposed: secrets.into_iter().filter(|path| is_readable_by_all(path)).map(PathBuf::from).collect(),
-        users: users.into_iter().map(|file| (file.path.clone(), read_users(&file.path))).collect(),
-        admits_peers: of_clients().find(|(_, tls)| tls.truststore().is_some_and(shares_a_root)).map(|(owner, _)| owner),
-        certificates: stores.into_iter().map(|(owner, _, left_ms)| Certificate { owner, left_ms }).collect(),
+pub(super) fn gather(config: &Config, settings_file: Option<&Path>, of_clients: &[PathBuf]) -> Keys {
+    let (policy, now_ms, mut keys) = (&config.security, Rt::Ring.wall_ms(), Keys::default());
+    let servers = config.process.listeners.iter().map(|it| &it.tls).chain([&policy.admin_tls]).flatten();
+    let keystores = servers.map(|tls| &tls.keystore).chain(policy.peer.iter().map(|tls| &tls.keystore));
+    let secrets = keystores.filter_map(key_file).chain(settings_file.filter(|path| has_secret(path)));
+    let mut secrets: BTreeSet<PathBuf> = secrets.map(PathBuf::from).collect();
+    for Store { name, holds_users, files, state, .. } in Stores::load(config, [0; 32]).all {
+        if holds_users {
+            keys.users.push(state.map(|_| files[0].clone()));
+            secrets.extend(files);
+        } else {
+            let owner = if name.starts_with("listener") { name } else { format!("{name} listener") };
+            let flaws = state.iter().flat_map(|state| state.flaws.clone()).collect();
+            keys.certificates.push(Certificate { owner, left_ms: state.map(|it| it.expires_ms - now_ms), flaws });
+        }
     }
+    keys.users.dedup();
+    keys.clients = of_clients.iter().flat_map(|path| try_client(config, path, now_ms)).collect();
+    keys.exposed = secrets.into_iter().filter(|path| is_readable_by_all(path)).collect();
+    keys
 }
 
-fn left_ms<T>(loaded: Result<Loaded<T>, KeyError>, now_ms: i64) -> Result<i64, String> {
-    let loaded = loaded.map_err(|error| error.to_string())?;
-    match loaded.check_dates(now_ms) {
-        Err(early) if now_ms < loaded.starts_ms => Err(early.to_string()),
-        _ => Ok(loaded.expires_ms - now_ms),
+/// The listeners that admit a client's certificate; if none does, the reason of each.
+fn try_client(config: &Config, path: &Path, now_ms: i64) -> Vec<Result<String, String>> {
+    let mut outcomes = Vec::new();
+    for listener in &config.process.listeners {
+        let Some((tls, trusted)) = listener.tls.as_ref().and_then(|tls| Some((tls, tls.truststore()?))) else {
+            continue;
+        };
+        let file = File { setting: "--client-certificate".into(), path: path.into() };
+        let admit = || {
+            let subject = keys::check_client(&file, trusted, now_ms).map_err(|error| error.to_string())?;
+            match Rules::parse(&tls.principal_rules)?.apply(&subject) {
+                _ if listener.sasl.is_some() => Ok(format!("{} is admitted", path.display())),
+                Some(user) => Ok(format!("{} is admitted as User:{user}", path.display())),
+                None => Err(format!("no rule matches {subject:?}; add one to ssl.principal.mapping.rules")),
+            }
+        };
+        let named = |text: String| format!("listener {}: {text}", listener.name);
+        outcomes.push(admit().map(named).map_err(named));
     }
+    if outcomes.is_empty() {
+        outcomes.push(Err("no listener asks for certificates; set ssl.client.auth".into()));
+    } else if outcomes.iter().any(Result::is_ok) {
+        outcomes.retain(Result::is_ok);
+    }
+    outcomes
 }
 
 fn key_file(store: &KeyStore) -> Option<&Path> {
@@ -74,11 +77,4 @@ fn has_secret(settings_file: &Path) -> bool {
 
 fn is_readable_by_all(path: &Path) -> bool {
     fs::metadata(path).is_ok_and(|file| file.is_file() && file.permissions().mode() & 0o004 != 0)
-}
-
-fn read_users(path: &Path) -> Result<(), String> {
-    if path.exists() && !path.is_file() {
-        return Err("it is not a file".into());
-    }
-    FileUsers::parse(&fs::read(path).map_err(|error| error.to_string())?, [0; 32]).map(drop)
 }

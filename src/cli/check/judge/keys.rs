@@ -1,5 +1,7 @@
 //! Judges keys, certificates and users.
 
+use keys::{Flaw, FlawKind};
+
 use crate::cli::check::facts::{Certificate, Keys};
 use crate::cli::check::report::Finding;
 use crate::cli::table::count;
@@ -9,36 +11,37 @@ const DAY_MS: u64 = 86_400_000;
 const WARNING_DAYS: u64 = 30;
 
 pub(super) fn judge(keys: &Keys) -> Vec<Finding> {
-    let users = keys.users.iter().map(|(path, read)| match read {
-        Ok(()) => Finding::ok("users", path.display().to_string()),
-        Err(why) => Finding::failure(
-            "users",
-            format!("{}: {why}", path.display()),
-            "sasl.users.file must be a file of lines name:password that the broker's user can read",
-        ),
+    let users = keys.users.iter().map(|read| match read {
+        Ok(path) => Finding::ok("users", path.display().to_string()),
+        Err(why) => failure("users", why),
+    });
+    let clients = keys.clients.iter().map(|tried| match tried {
+        Ok(how) => Finding::ok("client", how.clone()),
+        Err(why) => failure("client", why),
     });
     let exposed = keys.exposed.iter().map(|path| {
         let remedy = "run `chmod o-r` on it, and give it to the broker's user or group";
         Finding::warning("secret", format!("every user may read {}", path.display()), remedy)
     });
-    let shared = keys.admits_peers.iter().map(|listener| {
-        Finding::failure(
-            "peers' CA",
-            format!("{listener} trusts it too, so a client could pass for a broker"),
-            "name the brokers in peer.ssl.allowed.names, or give them a CA of their own",
-        )
-    });
-    let by_peers = keys.refused_by_peers.iter().map(|why| {
-        let (found, remedy) = split(why);
-        Finding::failure(SUBJECT, format!("peer listener: {found}"), remedy)
-    });
-    // Clients may be set not to check the host.
-    let by_clients = keys.refused_by_clients.iter().map(|(owner, why)| {
-        let (found, remedy) = split(why);
-        Finding::warning(SUBJECT, format!("{owner}: {found}"), remedy)
-    });
-    let certificates = keys.certificates.iter().map(certificate).chain(by_peers).chain(by_clients);
-    certificates.chain(shared).chain(users).chain(exposed).collect()
+    let flaws =
+        keys.certificates.iter().rev().flat_map(|it| it.flaws.iter().filter_map(|flaw| of_flaw(&it.owner, flaw)));
+    keys.certificates.iter().map(certificate).chain(flaws).chain(clients).chain(users).chain(exposed).collect()
+}
+
+fn of_flaw(owner: &str, Flaw { kind, why }: &Flaw) -> Option<Finding> {
+    let (found, remedy) = split(why);
+    match kind {
+        // The certificate's own line tells of these.
+        FlawKind::Dates => None,
+        FlawKind::SharedCa | FlawKind::AlsoClient => Some(failure("peers' CA", why)),
+        FlawKind::Host | FlawKind::Untrusted => Some(failure(SUBJECT, &format!("{owner}: {why}"))),
+        FlawKind::Doubt => Some(Finding::warning(SUBJECT, format!("{owner}: {found}"), remedy)),
+    }
+}
+
+fn failure(subject: &'static str, error: &str) -> Finding {
+    let (found, remedy) = split(error);
+    Finding::failure(subject, found.to_owned(), remedy)
 }
 
 /// The loader's errors end with their remedy.
@@ -46,14 +49,11 @@ fn split(error: &str) -> (&str, &str) {
     error.split_once("; ").unwrap_or((error, "correct that, and check again"))
 }
 
-fn certificate(Certificate { owner, left_ms }: &Certificate) -> Finding {
+fn certificate(Certificate { owner, left_ms, flaws }: &Certificate) -> Finding {
     const RENEW: &str = "renew it, or its issuer's; a running broker loads the new file within seconds";
-    let left_ms = match left_ms {
-        Ok(left_ms) => *left_ms,
-        Err(why) => {
-            let (found, remedy) = split(why);
-            return Finding::failure(SUBJECT, format!("{owner}: {found}"), remedy);
-        }
+    let left_ms = match (left_ms, flaws.iter().find(|flaw| flaw.kind == FlawKind::Dates)) {
+        (Err(why), _) | (Ok(0..), Some(Flaw { why, .. })) => return failure(SUBJECT, &format!("{owner}: {why}")),
+        (Ok(left_ms), _) => *left_ms,
     };
     let days = left_ms.unsigned_abs() / DAY_MS;
     let time = if days == 0 { "less than a day".to_owned() } else { count(days as usize, "day") };
