@@ -27,7 +27,7 @@ const SECONDS_MAX: &str = "600";
 /// The tests expect these settings. The delay lets both members of a new group join its first generation.
 const SETTINGS: [&str; 2] = ["num.partitions=4", "group.initial.rebalance.delay.ms=500"];
 /// Tests that depend on timing. They fail now and then on a busy machine, so they get a second attempt.
-const TRIED_TWICE: [&str; 11] =
+pub(crate) const TRIED_TWICE: [&str; 11] =
     ["0026", "0030", "0041", "0055", "0084", "0086", "0091", "0093", "0102", "0103", "0125"];
 
 /// Tests of consumer groups, which run a second time with the protocol of KIP-848.
