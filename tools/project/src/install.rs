@@ -7,6 +7,7 @@
 //! Not here: the use of these programs (tests/black_box, tools/clients, tools/measure).
 //! Why: to pass the gate, a clone of the repository and a Rust toolchain with a C compiler must be enough.
 
+pub mod conda;
 mod debian;
 pub mod kafka;
 pub mod python;

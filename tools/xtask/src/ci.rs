@@ -47,6 +47,8 @@ pub(crate) enum Step {
     Fmt,
     /// Check the house rules.
     Tidy,
+    /// Check the licenses and sources of the dependencies, by deny.toml.
+    Deny,
     /// Check that clippy finds nothing.
     Clippy,
     /// Check the types of the status page's script and of the benchmarks' Java clients, and lint them.
@@ -67,7 +69,7 @@ pub(crate) enum Step {
     Fuzz,
 }
 
-const FIRST: [Step; 6] = [Step::Fmt, Step::Tidy, Step::Tools, Step::Scripts, Step::Build, Step::Test];
+const FIRST: [Step; 7] = [Step::Fmt, Step::Tidy, Step::Deny, Step::Tools, Step::Scripts, Step::Build, Step::Test];
 const WAITING: [Step; 3] = [Step::BlackBox, Step::Librdkafka, Step::Fuzz];
 /// The simulator comes last, because it does not hold cargo's lock while it runs.
 const COMPUTING: [Step; 3] = [Step::Clippy, Step::Doc, Step::Sim];
@@ -120,6 +122,7 @@ pub(crate) fn execute(step: Step, tests: Option<&BTreeSet<String>>, tally: &mut 
     match step {
         Step::Fmt => run_command(&mut cargo(["fmt", "--all", "--check"])),
         Step::Tidy => tidy::run(),
+        Step::Deny => run_deny(tally),
         Step::Tools => install::all(),
         Step::Scripts => scripts::check(),
         Step::Clippy => run_command(gate_cargo("clippy").args(["--quiet", "--all-targets", "--", "-D", "warnings"])),
@@ -164,6 +167,17 @@ fn run_doc_tests(tally: &mut Tally) -> Result<()> {
     tally.add(Tally::read(&lines)?);
     ensure!(succeeded, "examples in the docs have failed");
     Ok(())
+}
+
+fn run_deny(tally: &mut Tally) -> Result<()> {
+    const PROGRAM: &str = "cargo-deny";
+    // It is never compiled, because that takes minutes.
+    if !install::conda::can_provide(PROGRAM) {
+        tally.skips.push(Skip { test: "cargo deny".to_owned(), reason: format!("needs {PROGRAM} or micromamba") });
+        return Ok(());
+    }
+    let mut deny = cargo(["deny", "--workspace", "--locked", "check", "licenses", "bans", "sources"]);
+    run_command(deny.env("PATH", install::conda::path_with(PROGRAM, "cargo-deny=0.19")?))
 }
 
 fn run_librdkafka(tally: &mut Tally) -> Result<()> {
