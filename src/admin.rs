@@ -4,6 +4,7 @@
 //! *Invariants*: it reads atomics and waits for no shard; connections are bounded in number and age.
 //! *Not here*: what the numbers mean (`metrics`). It asks for no password by default, so it then binds to loopback.
 
+mod allocator;
 mod bounded;
 mod guard;
 mod history;
@@ -211,6 +212,7 @@ async fn keep_history(shared: Arc<Shared>) {
     loop {
         tokio::time::sleep(history::INTERVAL).await;
         lock(&shared.reporter).sample();
+        allocator::return_freed_memory();
     }
 }
 
