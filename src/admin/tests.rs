@@ -153,6 +153,13 @@ fn the_page_warns_of_a_transaction_that_stays_open() {
     };
     assert_eq!(warnings(899), [""; 0]);
     assert_eq!(warnings(900), ["Broker 1 coordinates a transaction that has been open for 15 min"]);
+
+    let partition = Arc::new(metrics::PartitionMetrics::new("orders".into(), 3));
+    partition.leader.set_late_transaction(Some(0));
+    metrics.shard(0).partitions.put(vec![partition.clone()]);
+    assert_eq!(warnings(0), [""; 0], "only the leader reports a partition");
+    partition.leader.set_isr(1, 1, false, false);
+    assert!(warnings(0)[0].ends_with("stop at offset 0 of orders-3"));
 }
 
 #[test]

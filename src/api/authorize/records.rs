@@ -10,7 +10,7 @@ use security::acl::{Operation, ResourceType};
 use super::{
     Access, Authorize, CLUSTER_DENIED, THE_CLUSTER, TOPIC_DENIED, TRANSACTIONAL_ID_DENIED, take_denied, topic, whole,
 };
-use crate::api::{Close, EncodedResponse, Pending, describe_producers, write_txn_markers};
+use crate::api::{Close, EncodedResponse, Pending, describe_producers, produce, write_txn_markers};
 
 // Its handler asks `Access::topic`. `replica_id` gives no right: followers do not fetch.
 whole! {
@@ -22,9 +22,7 @@ impl Authorize for ProduceRequest {
     type Answer = Result<Pending, Close>;
 
     async fn guard(self, access: Access<'_>, serve: impl AsyncFnOnce(Self) -> Self::Answer) -> Self::Answer {
-        if self
-            .transactional_id
-            .as_ref()
+        if produce::transactional_id(&self)
             .is_none_or(|id| access.permits(Operation::Write, (ResourceType::TransactionalId, id)))
         {
             return serve(self).await;

@@ -7,3 +7,4 @@ mod operator;
 mod producers;
 mod repair;
 mod replication;
+mod transactions;

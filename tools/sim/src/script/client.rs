@@ -15,7 +15,7 @@ use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::{
     AlterPartitionReassignmentsRequest, BrokerId, CreateTopicsRequest, DeleteRecordsRequest, ElectLeadersRequest,
-    FetchRequest, ListOffsetsRequest, MetadataRequest,
+    FetchRequest, ListOffsetsRequest, MetadataRequest, ProduceRequest,
 };
 use kafka_protocol::protocol::Request;
 use kafka_protocol::records::RecordBatchDecoder;
@@ -81,10 +81,27 @@ impl Cluster {
         self.finish(pending)
     }
 
+    /// Sends the first record of a transaction of version 2 to partition 0.
+    pub(crate) fn begin_transaction(
+        &self,
+        broker: i32,
+        id: &str,
+        producer: model::transaction::Producer,
+    ) -> Pending<Outcome> {
+        let batch = BatchBuilder::new(self.console.rt.wall_ms()).in_transaction(producer);
+        let batch = batch.producer(producer.id, producer.epoch, 0).with(NewRecord::value(b"record"));
+        let request = requests::produce(TOPIC, 0, batch.build(), ALL).with_transactional_id(Some(text(id).into()));
+        self.begin_request(broker, request, 12)
+    }
+
     fn begin_batch(&self, broker: i32, partition: i32, batch: BatchBuilder, acks: i16) -> Pending<Outcome> {
-        let request = requests::produce(TOPIC, partition, batch.build(), acks).with_timeout_ms(TIMEOUT_MS);
+        self.begin_request(broker, requests::produce(TOPIC, partition, batch.build(), acks), PRODUCE_VERSION)
+    }
+
+    fn begin_request(&self, broker: i32, request: ProduceRequest, version: i16) -> Pending<Outcome> {
+        let request = request.with_timeout_ms(TIMEOUT_MS);
         self.console.begin(async move |console| {
-            let answer = requests::produced(console.ask(broker, &request, PRODUCE_VERSION).await?).expect("it has one");
+            let answer = requests::produced(console.ask(broker, &request, version).await?).expect("it has one");
             outcome(answer.error_code, answer.base_offset)
         })
     }

@@ -91,13 +91,17 @@ impl Cluster {
     /// A replica's log start, high watermark and log end; `None` if it is not open. A broker lists a replica that it has
     /// opened or closed up to two seconds later.
     pub(crate) fn offsets(&self, broker: i32, partition: i32) -> Option<[i64; 3]> {
+        let counters = &self.partition_metrics(broker, partition)?.counters;
+        Some([counters.log_start_offset.get(), counters.high_watermark.get(), counters.log_end_offset.get()])
+    }
+
+    pub(crate) fn partition_metrics(&self, broker: i32, partition: i32) -> Option<Arc<metrics::PartitionMetrics>> {
         let (metrics, seen) = (self.metrics(broker)?, &mut self.node(broker).listed.borrow_mut());
         seen.resize(metrics.shards.len(), Vec::new());
         for (listed, shard) in seen.iter_mut().zip(&metrics.shards) {
             shard.partitions.take().into_iter().for_each(|changed| *listed = changed);
         }
-        let counters = &seen.iter().flatten().find(|it| &*it.topic == TOPIC && it.partition == partition)?.counters;
-        Some([counters.log_start_offset.get(), counters.high_watermark.get(), counters.log_end_offset.get()])
+        seen.iter().flatten().find(|it| &*it.topic == TOPIC && it.partition == partition).cloned()
     }
 
     /// What a power cut would leave of a replica.

@@ -1,0 +1,65 @@
+//! Tests of transactions that their coordinator cannot serve.
+
+use kafka_protocol::ResponseError::NotEnoughReplicas;
+use kafka_protocol::messages::{DeleteTopicsRequest, FindCoordinatorRequest, InitProducerIdRequest};
+use model::ProducerId;
+use model::transaction::Producer;
+
+use crate::client::requests::{text, topic_name};
+use crate::script::{Cluster, TOPIC};
+use crate::world::{Crash, SECOND};
+
+const ID: &str = "shop";
+
+/// Returns a producer, its coordinator, which no other broker can replace, and another broker that leads the topic.
+fn with_a_producer() -> (Cluster, Producer, i32, i32) {
+    let mut cluster = Cluster::ready_with(1, &[1, 1, 1], |broker| {
+        broker.settings.extend([
+            ("transaction.state.log.num.partitions", "1"),
+            ("transaction.state.log.replication.factor", "1"),
+            ("transaction.max.timeout.ms", "3000"),
+            ("delete.topic.undo.ms", "0"),
+        ]);
+    });
+    let (mut coordinator, mut producer) = (-1, None);
+    cluster.until("the id has a coordinator", |it| {
+        coordinator = it.ask(1, FindCoordinatorRequest::default().with_key_type(1).with_key(text(ID)), 3).node_id.0;
+        coordinator > 0
+    });
+    cluster.until("the producer has an id", |it| {
+        let request = InitProducerIdRequest::default().with_transactional_id(Some(text(ID).into()));
+        let answer = it.ask(coordinator, request.with_transaction_timeout_ms(3_000), 4);
+        producer = Some(Producer { id: ProducerId(answer.producer_id.0), epoch: answer.producer_epoch });
+        answer.error_code == 0
+    });
+    let leader = coordinator % 3 + 1;
+    cluster.create_topic(1, &[leader], &[]);
+    (cluster, producer.expect("it was answered"), coordinator, leader)
+}
+
+#[test]
+fn a_leader_reports_a_transaction_that_outlasts_every_timeout_until_it_ends() {
+    let (mut cluster, producer, coordinator, leader) = with_a_producer();
+    let begun = cluster.begin_transaction(leader, ID, producer);
+    assert_eq!(cluster.finish(begun), Ok(0));
+    cluster.crash(coordinator, Crash::Kill);
+    let late = |it: &Cluster| it.partition_metrics(leader, 0)?.leader.late_transaction_offset();
+    cluster.pass(3 * SECOND);
+    assert_eq!(late(&cluster), None);
+    cluster.until("it is reported", |it| late(it) == Some(0));
+    cluster.start(coordinator);
+    cluster.until("it has ended", |it| late(it).is_none());
+}
+
+#[test]
+fn a_request_stops_waiting_for_the_coordinator_when_its_topic_is_deleted() {
+    let (mut cluster, producer, coordinator, leader) = with_a_producer();
+    cluster.crash(coordinator, Crash::Kill);
+    let waiting = cluster.begin_transaction(leader, ID, producer);
+    cluster.pass(3 * SECOND);
+    let request = DeleteTopicsRequest::default().with_topic_names(vec![topic_name(TOPIC)]).with_timeout_ms(30_000);
+    assert_eq!(cluster.ask(leader, request, 4).responses[0].error_code, 0);
+    let deleted_ns = cluster.world.now_ns();
+    assert_eq!(cluster.finish(waiting), Err(NotEnoughReplicas));
+    assert!(cluster.world.now_ns() - deleted_ns < SECOND);
+}
