@@ -218,6 +218,9 @@ pub struct Image {
     partition_count: usize,
     /// Number of partitions that each broker leads. Derived from `topics`, like `partition_count`.
     leader_counts: Arc<BTreeMap<BrokerId, usize>>,
+    replica_counts: Arc<BTreeMap<BrokerId, usize>>,
+    /// The prefix of each topic's directories. Derived from `topics`, too.
+    directories: OrderedMap<(Arc<str>, TopicId), ()>,
     /// The partitions with a reassignment in progress. Derived from `topics`, too.
     moving: OrderedMap<PartitionId, ()>,
 }
@@ -246,6 +249,8 @@ impl Image {
             access: Access::default(),
             partition_count: 0,
             leader_counts: Arc::default(),
+            replica_counts: Arc::default(),
+            directories: OrderedMap::default(),
             moving: OrderedMap::default(),
         }
     }
@@ -307,6 +312,16 @@ impl Image {
     /// Number of those partitions that each broker leads; brokers that lead none are omitted.
     pub fn leader_counts(&self) -> &BTreeMap<BrokerId, usize> {
         &self.leader_counts
+    }
+
+    /// Number of replicas of those partitions on each broker; brokers without any are omitted.
+    pub(crate) fn replica_counts(&self) -> &BTreeMap<BrokerId, usize> {
+        &self.replica_counts
+    }
+
+    /// Whether the directories of a listed or hidden topic have this prefix.
+    pub(crate) fn has_directory(&self, prefix: &str) -> bool {
+        self.directories.find(|(probe, _)| (**probe).cmp(prefix)).is_some()
     }
 
     pub fn topic(&self, id: TopicId) -> Option<&Arc<Topic>> {

@@ -18,11 +18,7 @@ pub(super) struct Capacity {
 
 impl Capacity {
     pub(super) fn new(image: &Image, memory_bytes: u64) -> Capacity {
-        let mut replicas = BTreeMap::new();
-        let partitions = image.listed_topics().flat_map(|topic| topic.partitions.values());
-        for broker in partitions.flat_map(|partition| &partition.replicas) {
-            *replicas.entry(broker.0).or_default() += 1;
-        }
+        let replicas = image.replica_counts().iter().map(|(broker, count)| (broker.0, *count)).collect();
         Capacity { replicas, memory_bytes }
     }
 

@@ -96,7 +96,6 @@ pub fn create_topics(
     let (mut outcome, mut topics) = (Vec::with_capacity(requests.len()), Vec::new());
     let (mut answered, mut taken) = (BTreeSet::new(), BTreeSet::new());
     let (mut placer, mut capacity) = (Placer::new(image), Capacity::new(image, rules.memory_bytes));
-    let directories: BTreeSet<&str> = image.topics().map(|topic| &*topic.directory).collect();
     for (request, id) in requests.iter().zip(ids) {
         if !answered.insert(&request.name) {
             continue;
@@ -112,7 +111,7 @@ pub fn create_topics(
         let result = result.and_then(|record| {
             capacity.take(&record.partitions).map_err(|text| CreateTopicError::over_budget(image, text))?;
             let created = CreatedTopic::of(&record);
-            let directory = other_directory(&record.name, &directories, &topics);
+            let directory = other_directory(&record.name, image, &topics);
             topics.push(TopicRecord { directory, ..record });
             Ok(created)
         });
@@ -125,13 +124,13 @@ pub fn create_topics(
 }
 
 /// The prefix of a new topic's directories, if its name is the prefix of another topic's. No name has a '+'.
-fn other_directory(name: &str, taken: &BTreeSet<&str>, created: &[TopicRecord]) -> Option<String> {
+fn other_directory(name: &str, image: &Image, created: &[TopicRecord]) -> Option<String> {
     const NUMBER_BYTES_MAX: usize = 11;
     let stem = &name[..name.len().min(names::TOPIC_NAME_BYTES_MAX - NUMBER_BYTES_MAX)];
     let is_free = |prefix: &String| {
-        !taken.contains(&**prefix) && created.iter().all(|topic| topic.directory.as_ref() != Some(prefix))
+        !image.has_directory(prefix) && created.iter().all(|topic| topic.directory.as_ref() != Some(prefix))
     };
-    taken.contains(name).then(|| (2_u32..).map(|number| format!("{stem}+{number}")).find(is_free)).flatten()
+    image.has_directory(name).then(|| (2_u32..).map(|number| format!("{stem}+{number}")).find(is_free)).flatten()
 }
 
 fn total_partitions(requests: &[NewTopic], rules: &Rules) -> usize {

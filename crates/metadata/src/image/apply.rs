@@ -195,26 +195,21 @@ impl Image {
         Ok(())
     }
 
-    /// Updates the partition and leader counts: subtracts the partitions in `gone`, and adds those in `come`.
+    /// Updates the counts of partitions, leaders and replicas: subtracts those in `gone`, and adds those in `come`.
     pub(super) fn count_partitions<'a>(
         &mut self,
         gone: impl IntoIterator<Item = &'a Partition>,
         come: impl IntoIterator<Item = &'a Partition>,
     ) {
-        let counts = Arc::make_mut(&mut self.leader_counts);
-        for partition in come {
-            self.partition_count += 1;
-            if let Some(leader) = partition.leader {
-                *counts.entry(leader).or_default() += 1;
-            }
+        let (leaders, replicas) = (Arc::make_mut(&mut self.leader_counts), Arc::make_mut(&mut self.replica_counts));
+        for (partition, step) in come.into_iter().map(|it| (it, 1)).chain(gone.into_iter().map(|it| (it, -1))) {
+            let count = |count: &mut usize| *count = count.saturating_add_signed(step);
+            count(&mut self.partition_count);
+            partition.leader.iter().for_each(|broker| count(leaders.entry(*broker).or_default()));
+            partition.replicas.iter().for_each(|broker| count(replicas.entry(*broker).or_default()));
         }
-        for partition in gone {
-            self.partition_count -= 1;
-            if let Some(count) = partition.leader.and_then(|leader| counts.get_mut(&leader)) {
-                *count -= 1;
-            }
-        }
-        counts.retain(|_, count| *count > 0);
+        leaders.retain(|_, count| *count > 0);
+        replicas.retain(|_, count| *count > 0);
     }
 
     fn set_configs(&mut self, change: &ConfigChange, delta: &mut Delta) -> Result<(), String> {

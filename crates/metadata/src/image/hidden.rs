@@ -51,6 +51,7 @@ impl Image {
                 self.name_topic(topic.name.clone(), topic.id)?;
             }
         }
+        self.directories.insert((topic.directory.clone(), topic.id), ());
         let name = topic.name.clone();
         match self.topics.insert(topic.id, Arc::new(topic)) {
             None => Ok(()),
@@ -61,6 +62,7 @@ impl Image {
     /// The reverse of [`Image::put_topic`].
     pub(super) fn take_topic(&mut self, id: TopicId) -> Option<Arc<Topic>> {
         let topic = self.topics.remove(&id)?;
+        self.directories.remove(&(topic.directory.clone(), id));
         for (partition, _) in topic.partitions.iter().filter(|(_, partition)| partition.is_moving()) {
             self.moving.remove(&PartitionId { topic_id: id, partition: *partition });
         }

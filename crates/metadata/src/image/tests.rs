@@ -117,7 +117,14 @@ proptest! {
             *leaders.entry(leader).or_insert(0usize) += 1;
         }
         prop_assert_eq!(&leaders, image.leader_counts());
+        let mut replicas = BTreeMap::new();
+        for broker in image.topics().flat_map(|topic| topic.partitions.values()).flat_map(|partition| &partition.replicas) {
+            *replicas.entry(*broker).or_insert(0usize) += 1;
+        }
+        prop_assert_eq!(&replicas, image.replica_counts());
+        prop_assert_eq!(image.directories.len(), image.topics().count());
         for topic in image.topics() {
+            prop_assert!(image.has_directory(&topic.directory));
             prop_assert_eq!(image.topic_by_name(&topic.name).unwrap().id, topic.id);
             prop_assert!((0..).zip(topic.partitions.iter()).all(|(expected, (partition, _))| expected == *partition));
         }
