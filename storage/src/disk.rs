@@ -18,6 +18,7 @@ mod flusher;
 mod fsync;
 mod pin;
 mod ring;
+mod shrink;
 mod sim;
 #[cfg(test)]
 mod tests;
@@ -374,6 +375,21 @@ impl File {
         match self {
             File::Ring(file) => file.path(),
             File::Sim(file) => file.path(),
+        }
+    }
+    /// Whether this handle has a clone. On the real disk, an operation in flight counts as one.
+    pub(crate) fn is_shared(&self) -> bool {
+        match self {
+            File::Ring(file) => Rc::strong_count(file) > 1,
+            File::Sim(file) => Rc::strong_count(file) > 1,
+        }
+    }
+    /// Frees the blocks of a large, removed file step by step, which its last close would do at once. Does nothing while
+    /// the file has a name or another reader, in any process.
+    pub(crate) async fn free_removed(&self) {
+        match self {
+            File::Ring(file) if !self.is_shared() => file.free_removed().await,
+            File::Ring(_) | File::Sim(_) => {}
         }
     }
     /// Closes this handle. If it is the last clone, waits until the descriptor is closed. Dropping the last clone also

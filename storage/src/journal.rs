@@ -6,7 +6,8 @@
 //! are in flight, all in the same file. The journal alternates between two files:
 //! while one receives entries, the logs write the data held in the other to their own segments. A file is reused only
 //! when no log needs it any more ([`Lease`]). Segment space is already allocated for all data in the journal, so a full
-//! disk cannot stop a replay or a log from writing that data.
+//! disk cannot stop a replay or a log from writing that data. Where even an overwrite may need space, as after a copy
+//! that has cloned the blocks, a replay gets the space of a reserve.
 //! *Not here*: which logs use the journal (`log::journalled`), and when their data is written to their own files (the
 //! shard).
 //! *Why*: the journal's blocks are overwritten again and again, so their flush needs no commit of the file system's
@@ -16,6 +17,7 @@
 //!
 //! ```text
 //! <data-dir>/journal/<shard>-<0|1>-<secret>   entries, each at the start of a block; then older entries, or zeros
+//! <data-dir>/journal-reserve/<shard>          allocated and never written, so no copy shares its blocks
 //! ```
 
 mod entry;
@@ -38,6 +40,8 @@ use crate::disk::{BLOCK_BYTES, Disk, DiskError, File, IoBuffer, OpenMode};
 pub(crate) const ENTRY_BYTES_MAX: usize = 1 << 20;
 /// Maximum number of entries that are written, but not known to be durable. Any of them may be missing after a crash.
 pub const ENTRIES_IN_FLIGHT_MAX: usize = 4;
+
+const RESERVE_NAME: &str = "journal-reserve";
 
 /// Prevents reuse of a journal file. A log holds a lease while that file has data that is not yet in the log's own
 /// files.
@@ -109,6 +113,9 @@ impl Journal {
             }
         }
         disk.sync_dir(&dir).await?;
+        if let Err(error) = reserve(disk, data_dir, shard, bytes / 2).await {
+            tracing::debug!("the journal has no reserve for a start on a full disk: {error}");
+        }
         let halves = halves.try_into().unwrap_or_else(|_| unreachable!("there are two paths"));
         Ok(Journal { halves, current: 0, secret, next_number: 1, file_bytes: bytes, entry_bytes: BLOCK_BYTES })
     }
@@ -220,6 +227,19 @@ async fn zeroed_file(disk: &Disk, path: &Path, bytes: u64) -> Result<File, DiskE
     join_all(parts).await.into_iter().collect::<Result<(), _>>()?;
     file.flush().await?;
     Ok(file)
+}
+
+/// Sets `bytes` aside for the next replay, unless the file system is known to overwrite in place.
+async fn reserve(disk: &Disk, data_dir: &Path, shard: u32, bytes: u64) -> Result<(), DiskError> {
+    if disk.fs_facts(data_dir).await?.barrier_holds {
+        return Ok(());
+    }
+    let dir = data_dir.join(RESERVE_NAME);
+    disk.create_dir_all(&dir).await?;
+    let file = disk.open(&dir.join(format!("{shard:04}")), OpenMode::CreateNew).await?;
+    file.allocate(0..bytes).await?;
+    file.flush().await?;
+    disk.sync_dir(&dir).await
 }
 
 fn dir_of(data_dir: &Path) -> PathBuf {

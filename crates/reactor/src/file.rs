@@ -9,15 +9,16 @@ use std::sync::Arc;
 
 use glommio::io::DmaBuffer;
 
-use crate::{operation, unblock};
+use crate::{operation, pool, unblock};
 
 /// The alignment for file systems that state none.
 const SECTOR_BYTES: u32 = 512;
 
-/// A file that is open with O_DIRECT.
+/// A file that is open with O_DIRECT. A drop closes it on the blocking pool, because the last close of a removed file
+/// frees its blocks.
 pub struct DirectFile {
-    /// Shared with the jobs of the blocking pool, which may outlive their futures.
-    file: Arc<File>,
+    /// Shared with the jobs of the blocking pool, which may outlive their futures. `None` only while it is closed.
+    file: Option<Arc<File>>,
     device: (u32, u32),
     alignment: u32,
 }
@@ -39,7 +40,7 @@ impl DirectFile {
             checked(unsafe { libc::fcntl(descriptor, libc::F_SETFL, libc::O_DIRECT) })?;
         }
         let device = (status.stx_dev_major, status.stx_dev_minor);
-        Ok(DirectFile { file: Arc::new(file), device, alignment: status.stx_dio_offset_align.max(SECTOR_BYTES) })
+        Ok(DirectFile { file: Some(Arc::new(file)), device, alignment: status.stx_dio_offset_align.max(SECTOR_BYTES) })
     }
 
     /// The major and minor number of the file's device.
@@ -53,26 +54,43 @@ impl DirectFile {
     }
 
     pub async fn size(&self) -> io::Result<u64> {
-        operation::size(self.file.clone()).await
+        operation::size(self.file().clone()).await
     }
 
     pub async fn set_size(&self, bytes: u64) -> io::Result<()> {
-        let file = self.file.clone();
-        unblock(move || file.set_len(bytes)).await
+        self.on_pool(move |file| file.set_len(bytes)).await
     }
 
-    /// Unlike a drop, this never blocks the executor: the last close of a deleted file frees its blocks.
-    pub async fn close(self) -> io::Result<()> {
-        match Arc::into_inner(self.file) {
+    /// Runs system calls that the ring lacks.
+    pub async fn on_pool<T: Send + 'static>(&self, work: impl FnOnce(&File) -> T + Send + 'static) -> T {
+        let file = self.file().clone();
+        unblock(move || work(&file)).await
+    }
+
+    fn file(&self) -> &Arc<File> {
+        self.file.as_ref().expect("it is open")
+    }
+
+    /// Unlike a drop, this waits until the file is closed.
+    pub async fn close(mut self) -> io::Result<()> {
+        match self.file.take().and_then(Arc::into_inner) {
             Some(file) => operation::close(file.into()).await,
             None => Ok(()),
         }
     }
 }
 
+impl Drop for DirectFile {
+    fn drop(&mut self) {
+        if let Some(file) = self.file.take() {
+            pool::drop_later(file);
+        }
+    }
+}
+
 impl AsRawFd for DirectFile {
     fn as_raw_fd(&self) -> RawFd {
-        self.file.as_raw_fd()
+        self.file().as_raw_fd()
     }
 }
 

@@ -10,11 +10,15 @@ use std::os::fd::{AsRawFd, IntoRawFd, OwnedFd};
 use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use io_uring::types::{Fd, FsyncFlags};
 use io_uring::{opcode, squeue};
 
-use crate::Reactor;
+use crate::{Reactor, sleep};
+
+/// The pause before an operation is submitted again for which the kernel had no worker.
+const NO_WORKER_PAUSE: Duration = Duration::from_millis(2);
 
 /// Waits until a socket probably has data or a connection to accept, or has ended.
 pub async fn readable(socket: &impl AsRawFd) -> io::Result<()> {
@@ -41,7 +45,7 @@ where
     let room = &mut Rc::get_mut(&mut buffer).expect("it is new")[from..];
     let entry = opcode::Read::new(Fd(file.as_raw_fd()), room.as_mut_ptr(), length(room)).offset(position);
     // SAFETY: the operation has the only reference to the buffer.
-    let (read, (_, buffer)) = unsafe { Operation::begin(entry.build(), (file.clone(), buffer)) }.await;
+    let (read, (_, buffer)) = unsafe { run(entry.build(), (file.clone(), buffer)) }.await;
     Ok((Rc::into_inner(buffer).expect("it was not shared"), read?))
 }
 
@@ -56,20 +60,20 @@ where
     let entry =
         opcode::Write::new(Fd(file.as_raw_fd()), bytes.as_ptr(), length(bytes)).offset(position).rw_flags(flags);
     // SAFETY: the operation shares the buffer, which therefore cannot change.
-    unsafe { Operation::begin(entry.build(), (file.clone(), buffer.clone())) }.await.0
+    unsafe { run(entry.build(), (file.clone(), buffer.clone())) }.await.0
 }
 
 pub async fn fdatasync<F: AsRawFd + 'static>(file: &Rc<F>) -> io::Result<()> {
     let entry = opcode::Fsync::new(Fd(file.as_raw_fd())).flags(FsyncFlags::DATASYNC);
     // SAFETY: the operation uses no memory.
-    unsafe { Operation::begin(entry.build(), file.clone()) }.await.0.map(drop)
+    unsafe { run(entry.build(), file.clone()) }.await.0.map(drop)
 }
 
 /// Reserves blocks for `bytes` from `position` on, and makes the file at least long enough for them.
 pub async fn fallocate<F: AsRawFd + 'static>(file: &Rc<F>, position: u64, bytes: u64) -> io::Result<()> {
     let entry = opcode::Fallocate::new(Fd(file.as_raw_fd()), bytes).offset(position);
     // SAFETY: the operation uses no memory.
-    unsafe { Operation::begin(entry.build(), file.clone()) }.await.0.map(drop)
+    unsafe { run(entry.build(), file.clone()) }.await.0.map(drop)
 }
 
 /// Lets the reactor submit operations and collect completions, and lets the tasks that waited for them run.
@@ -87,7 +91,7 @@ pub(crate) async fn size(file: impl AsRawFd + Unpin + 'static) -> io::Result<u64
     let entry = opcode::Statx::new(Fd(file.as_raw_fd()), c"".as_ptr(), room.cast());
     let entry = entry.flags(libc::AT_EMPTY_PATH).mask(libc::STATX_SIZE);
     // SAFETY: the operation has the only reference to `status`.
-    let (result, (_, status)) = unsafe { Operation::begin(entry.build(), (file, status)) }.await;
+    let (result, (_, status)) = unsafe { run(entry.build(), (file, status)) }.await;
     result.map(|_| status.stx_size)
 }
 
@@ -95,11 +99,36 @@ pub(crate) async fn size(file: impl AsRawFd + Unpin + 'static) -> io::Result<u64
 pub(crate) async fn close(file: OwnedFd) -> io::Result<()> {
     let entry = opcode::Close::new(Fd(file.into_raw_fd())).build().flags(squeue::Flags::ASYNC);
     // SAFETY: the operation uses no memory.
-    unsafe { Operation::begin(entry, ()) }.await.0.map(drop)
+    unsafe { run(entry, ()) }.await.0.map(drop)
 }
 
 fn length(bytes: &[u8]) -> u32 {
     u32::try_from(bytes.len()).unwrap_or(u32::MAX)
+}
+
+/// Runs an operation on a file.
+///
+/// # Safety
+/// As for [`Operation::begin`].
+async unsafe fn run<T: Unpin + 'static>(entry: squeue::Entry, owned: T) -> (io::Result<usize>, T) {
+    // SAFETY: each attempt gets the same `owned`.
+    until_begun(owned, move |owned| unsafe { Operation::begin(entry.clone(), owned) }).await
+}
+
+/// Repeats an operation that the kernel has cancelled. It does so if it cannot start a thread's first worker, because of
+/// a limit on threads or a signal. The operation has not begun then, so even a flush may be repeated. We cancel only
+/// operations whose results no task waits for.
+pub(crate) async fn until_begun<T, F>(mut owned: T, attempt: impl Fn(T) -> F) -> F::Output
+where
+    F: Future<Output = (io::Result<usize>, T)>,
+{
+    loop {
+        match attempt(owned).await {
+            (Err(error), back) if error.raw_os_error() == Some(libc::ECANCELED) => owned = back,
+            outcome => return outcome,
+        }
+        sleep(NO_WORKER_PAUSE).await;
+    }
 }
 
 /// An operation in flight. It resolves to its result and to what it owned.

@@ -7,7 +7,7 @@ use std::{io, thread};
 use crossbeam_channel::Sender;
 use futures_channel::oneshot;
 
-use crate::Reactor;
+use crate::{REACTOR, Reactor};
 
 const THREADS: usize = 2;
 
@@ -24,6 +24,15 @@ impl Pool {
         }
         Ok(Pool(sender))
     }
+}
+
+/// Drops `value` on the executor's blocking pool. The drop happens here if there is no executor, or if the reactor itself
+/// drops the value's owner, as it does after a cancelled operation.
+pub(crate) fn drop_later(value: impl Send + 'static) {
+    let _dropped_here = REACTOR.try_with(|reactor| {
+        let reactor = reactor.try_borrow().ok()?;
+        reactor.as_ref()?.pool.0.send(Box::new(move || drop(value))).ok()
+    });
 }
 
 /// Runs `work` on the executor's blocking pool. If it panics, so does the caller.

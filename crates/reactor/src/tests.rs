@@ -165,3 +165,18 @@ fn an_idle_executor_sleeps_once_until_its_next_event() {
         assert!((1..8).contains(&(sleeps() - before)), "{} sleeps", sleeps() - before);
     });
 }
+
+#[test]
+fn only_an_operation_that_the_kernel_has_cancelled_is_repeated() {
+    let errors = [libc::ECANCELED, libc::ECANCELED, libc::EIO];
+    let attempt = |count: usize| async move { (Err(io::Error::from_raw_os_error(errors[count])), count + 1) };
+    let (result, attempts) = block_on(operation::until_begun(0, attempt));
+    assert_eq!((result.unwrap_err().raw_os_error(), attempts), (Some(libc::EIO), 3));
+}
+
+#[test]
+fn a_drop_that_may_block_happens_on_another_thread() {
+    let (sender, threads) = std::sync::mpsc::channel();
+    block_on(async { pool::drop_later(OnDrop(move || sender.send(thread::current().id()).unwrap())) });
+    assert_ne!(threads.recv().unwrap(), thread::current().id());
+}

@@ -1,8 +1,8 @@
-//! Keeps `xfs_fsr`, the defragmenter of XFS, away from a data directory.
+//! Keeps the defragmenters of XFS and ext4, `xfs_fsr` and `e4defrag`, away from the broker's files.
 //!
 //! *Which core*: the blocking pool.
 //! *Invariants*: errors here never prevent startup. Without permission, or on other file systems, this does nothing.
-//! *Why*: the defragmenter moves a file's blocks in a transaction that it does not flush. A flush of another file does
+//! *Why*: a defragmenter moves a file's blocks in a transaction that it does not flush. A flush of another file does
 //! not make the new location durable either. Records that are then written there and acknowledged are lost in a power
 //! cut.
 
@@ -16,25 +16,32 @@ use std::path::Path;
 const GET_ATTRIBUTES: libc::c_ulong = 0x801c_581f;
 const SET_ATTRIBUTES: libc::c_ulong = 0x401c_5820;
 const NO_DEFRAGMENTATION: u32 = 0x2000;
-const XFS_MAGIC: libc::__fsword_t = 0x5846_5342;
 
 /// Sets the no-defragmentation flag on a directory and everything in it. Files created there later inherit the flag.
 pub(super) fn forbid(directory: &Path) {
-    if is_xfs(directory).unwrap_or(false)
+    if fs::File::open(directory).is_ok_and(|directory| is_on(&directory, libc::XFS_SUPER_MAGIC))
         && let Err(error) = mark(directory)
     {
         tracing::debug!("{}: xfs_fsr is not kept away: {error}", directory.display());
     }
 }
 
-fn is_xfs(directory: &Path) -> io::Result<bool> {
-    let directory = fs::File::open(directory)?;
+/// ext4 has no such flag, but `e4defrag` skips a file that has a record lock. A shared lock hinders no reader.
+pub(super) fn forbid_while_open(file: &fs::File) {
+    let whole = libc::flock { l_type: libc::F_RDLCK as libc::c_short, l_whence: 0, l_start: 0, l_len: 0, l_pid: 0 };
+    if is_on(file, libc::EXT4_SUPER_MAGIC) {
+        // SAFETY: the call only reads the struct.
+        unsafe { libc::fcntl(file.as_raw_fd(), libc::F_OFD_SETLK, &raw const whole) };
+    }
+}
+
+fn is_on(file: &fs::File, file_system: libc::__fsword_t) -> bool {
     // SAFETY: an all-zero statfs is a valid one, and the call writes within it.
     let (returned, found) = unsafe {
         let mut found: libc::statfs = std::mem::zeroed();
-        (libc::fstatfs(directory.as_raw_fd(), &raw mut found), found)
+        (libc::fstatfs(file.as_raw_fd(), &raw mut found), found)
     };
-    Ok(returned == 0 && found.f_type == XFS_MAGIC)
+    returned == 0 && found.f_type == file_system
 }
 
 /// Sets the flag recursively. A directory is flagged after its contents, so a flagged directory can be skipped.
@@ -65,5 +72,22 @@ fn mark(path: &Path) -> io::Result<()> {
     match unsafe { libc::ioctl(file.as_raw_fd(), SET_ATTRIBUTES, &raw const attributes) } {
         0 => Ok(()),
         _ => Err(io::Error::last_os_error()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::disk::{Disk, OpenMode, ring_block_on};
+
+    #[test]
+    fn a_file_that_is_written_on_ext4_has_the_lock_that_e4defrag_looks_for() {
+        let other = tempfile::NamedTempFile::new().unwrap();
+        let _open = ring_block_on(Disk::Ring.open(other.path(), OpenMode::Write)).unwrap();
+        let mut lock =
+            libc::flock { l_type: libc::F_WRLCK as libc::c_short, l_whence: 0, l_start: 0, l_len: 0, l_pid: 0 };
+        // SAFETY: the call writes within the struct.
+        assert_eq!(unsafe { libc::fcntl(other.as_raw_fd(), libc::F_GETLK, &raw mut lock) }, 0);
+        assert_eq!(i32::from(lock.l_type) != libc::F_UNLCK, is_on(other.as_file(), libc::EXT4_SUPER_MAGIC));
     }
 }

@@ -8,7 +8,7 @@
 use super::fsync::{self, FsyncCovers};
 use super::pin::{self, reach};
 use super::ring::{blocking, detached};
-use super::{Device, DirEntry, DiskError, DiskErrorReason, SMALL_FILE_BYTES_MAX, defragment, trust};
+use super::{Device, DirEntry, DiskError, DiskErrorReason, SMALL_FILE_BYTES_MAX, defragment, shrink, trust};
 use crate::staged_file::temporary_path;
 use std::fs;
 use std::io::{self, ErrorKind, Read, Write};
@@ -21,9 +21,6 @@ use std::time::{Duration, Instant};
 /// How long a directory flush waits for a free descriptor, and the pause between attempts.
 const SHORTAGE_TIME_MAX: Duration = Duration::from_secs(60);
 const SHORTAGE_PAUSE: Duration = Duration::from_millis(20);
-/// The step in which a large file is freed, and how many steps occupy a thread of the pool at a time.
-const SHRINK_BYTES: u64 = 2 << 20;
-const SHRINK_STEPS_MAX: u64 = 16;
 
 /// Runs `work` to completion on the blocking pool, even if the caller's future is dropped.
 async fn on_pool<T: Send + 'static>(
@@ -55,14 +52,17 @@ pub(super) async fn list(path: PathBuf) -> Result<Vec<DirEntry>, DiskError> {
         let mut entries = Vec::new();
         for entry in fs::read_dir(reach(path))? {
             let entry = entry?;
-            // An entry that is removed while we list the directory is left out.
-            let metadata = match entry.metadata() {
-                Err(error) if error.kind() == ErrorKind::NotFound => continue,
-                metadata => metadata?,
+            // The type comes with the name. Only a size takes a further call.
+            let look_up = || -> io::Result<_> {
+                let kind = entry.file_type()?;
+                Ok((kind.is_dir(), if kind.is_file() { entry.metadata()?.len() } else { 0 }))
             };
-            let name = entry.file_name().to_string_lossy().into_owned();
-            let bytes = if metadata.is_file() { metadata.len() } else { 0 };
-            entries.push(DirEntry { name, is_dir: metadata.is_dir(), bytes });
+            let (is_dir, bytes) = match look_up() {
+                // The entry was removed meanwhile.
+                Err(error) if error.kind() == ErrorKind::NotFound => continue,
+                found => found?,
+            };
+            entries.push(DirEntry { name: entry.file_name().to_string_lossy().into_owned(), is_dir, bytes });
         }
         entries.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(entries)
@@ -100,27 +100,14 @@ pub(super) async fn remove(path: PathBuf) -> Result<(), DiskError> {
 
 pub(super) async fn remove_dir_all(path: PathBuf) -> Result<(), DiskError> {
     // If listing or shrinking fails, the removal says why.
-    for entry in list(path.clone()).await.unwrap_or_default().iter().filter(|entry| entry.bytes > SHRINK_BYTES) {
-        while on_pool("shrink", path.join(&entry.name), shrink).await.is_ok_and(|left| left > 0) {}
+    for entry in list(path.clone()).await.unwrap_or_default().iter().filter(|entry| entry.bytes > shrink::STEP_BYTES) {
+        while on_pool("shrink", path.join(&entry.name), shrink_by_name).await.is_ok_and(|left| left > 0) {}
     }
     on_pool("remove directory", path, |path| fs::remove_dir_all(reach(path))).await
 }
 
-/// Frees a few steps of a file, and leaves the disk to others for as long as each takes. Returns the bytes left to free.
-///
-/// On a file system that discards what it frees, removing 1 GiB at once holds up all flushes for 400 ms.
-fn shrink(path: &Path) -> io::Result<u64> {
-    let file = fs::OpenOptions::new().write(true).custom_flags(libc::O_NOFOLLOW).open(reach(path))?;
-    let metadata = file.metadata()?;
-    // Another link may be a backup.
-    let mut left = if metadata.nlink() == 1 { metadata.len() } else { 0 };
-    for _ in 0..left.div_ceil(SHRINK_BYTES).min(SHRINK_STEPS_MAX) {
-        let begun = Instant::now();
-        left = left.saturating_sub(SHRINK_BYTES);
-        file.set_len(left)?;
-        std::thread::sleep(begun.elapsed());
-    }
-    Ok(left)
+fn shrink_by_name(path: &Path) -> io::Result<u64> {
+    shrink::some_steps(&fs::OpenOptions::new().write(true).custom_flags(libc::O_NOFOLLOW).open(reach(path))?, 1)
 }
 
 pub(super) async fn birth(path: PathBuf) -> Result<u64, DiskError> {
@@ -132,8 +119,17 @@ pub(super) async fn birth(path: PathBuf) -> Result<u64, DiskError> {
     .await
 }
 
+/// Callers treat an error as a failed flush, which ends the process. A shortage of descriptors or memory is none, so this
+/// waits for it to pass. It does not wait on the pool, which closes files.
 pub(super) async fn sync_dir(path: PathBuf) -> Result<(), DiskError> {
-    on_pool("flush directory", path, sync).await
+    const OPERATION: &str = "flush directory";
+    let deadline = Instant::now() + SHORTAGE_TIME_MAX;
+    loop {
+        match on_pool(OPERATION, path.clone(), |path| Ok(prepare_sync(path)?())).await {
+            Err(error) if error.is_shortage() && Instant::now() < deadline => reactor::sleep(SHORTAGE_PAUSE).await,
+            opened => return opened?.map_err(|error| DiskError::from_io(OPERATION, &path, &error)),
+        }
+    }
 }
 
 pub(super) async fn sync_file_system(path: PathBuf) -> Result<(), DiskError> {
@@ -165,6 +161,8 @@ pub(super) async fn read_small(path: PathBuf) -> Result<Vec<u8>, DiskError> {
 /// do this for thousands of partitions.
 pub(super) async fn replace_small(path: PathBuf, contents: Vec<u8>) -> Result<(), DiskError> {
     on_pool("replace", path, move |path| {
+        // First, so that a shortage of descriptors changes nothing.
+        let sync_parent = prepare_sync(parent(path))?;
         let temporary = reach(&temporary_path(path));
         let mut file = fs::File::create(&temporary)?;
         let written = file.write_all(&contents).and_then(|()| {
@@ -177,7 +175,7 @@ pub(super) async fn replace_small(path: PathBuf, contents: Vec<u8>) -> Result<()
             return Err(error);
         }
         fs::rename(&temporary, reach(path))?;
-        sync(parent(path))
+        sync_parent()
     })
     .await
 }
@@ -235,28 +233,20 @@ pub(super) async fn lock(path: PathBuf) -> Result<fs::File, DiskError> {
     detached(blocking(take)).await
 }
 
-/// Flushes a directory. Uses fsync, not fdatasync, because fdatasync may leave out a new name on some file systems.
-///
-/// Callers treat an error as a failed flush, which ends the process. A shortage of descriptors or memory is not a
-/// failed flush, so this function waits for it to pass.
 fn sync(directory: &Path) -> io::Result<()> {
-    let deadline = Instant::now() + SHORTAGE_TIME_MAX;
-    let file = loop {
-        match fs::File::open(reach(directory)) {
-            Err(error) if is_shortage(&error) && Instant::now() < deadline => std::thread::sleep(SHORTAGE_PAUSE),
-            opened => break opened?,
-        }
-    };
-    let device = device_of(&file.metadata()?);
-    trust::trusted(FsyncCovers::of(&file)?.flush(&file), directory, device)
+    prepare_sync(directory)?()
+}
+
+/// Opens a directory, and returns its flush. That is an fsync, because fdatasync may leave out a new name on some file
+/// systems.
+fn prepare_sync(directory: &Path) -> io::Result<impl FnOnce() -> io::Result<()>> {
+    let file = fs::File::open(reach(directory))?;
+    let (device, covers) = (device_of(&file.metadata()?), FsyncCovers::of(&file)?);
+    Ok(move || trust::trusted(covers.flush(&file), directory, device))
 }
 
 fn device_of(metadata: &fs::Metadata) -> Device {
     (libc::major(metadata.dev()), libc::minor(metadata.dev()))
-}
-
-fn is_shortage(error: &io::Error) -> bool {
-    DiskErrorReason::from_errno(error.raw_os_error(), error).is_shortage()
 }
 
 /// Makes a new directory and its name durable.

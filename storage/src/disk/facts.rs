@@ -65,7 +65,9 @@ fn look_up(path: &Path) -> Result<Found, DiskError> {
     let has_fua = write_cache::has_fua(&write_cache::in_sysfs(device));
     let is_volatile = WriteCache::of(device).is_volatile();
     let sync_writes = honours_sync_writes(&mount, &options, flags) && (has_fua || barrier_obstacle.is_some());
-    let cache = match (is_volatile, has_fua) {
+    let drives = write_cache::behind_raid(&write_cache::in_sysfs(device));
+    let raid = if drives.is_some() { "software RAID, which always asks for flushes; its drives: " } else { "" };
+    let cache = match drives.unwrap_or((is_volatile, has_fua)) {
         (false, _) => "no volatile cache",
         (true, true) => "volatile cache, FUA",
         (true, false) => "volatile cache, no FUA",
@@ -77,7 +79,7 @@ fn look_up(path: &Path) -> Result<Found, DiskError> {
         (Some(why), true) => &format!("{why}: one synchronous write per cycle covers all small writes"),
         (Some(why), false) => &format!("{why}: each shard flushes its own journal"),
     };
-    let reason = format!("{name} ({cache}): {how}");
+    let reason = format!("{name} ({raid}{cache}): {how}");
     let facts = FsFacts { barrier_holds: barrier_obstacle.is_none(), sync_writes, reason };
     let warn =
         |Risk { danger, remedy }| format!("{name}, mounted at {}, {danger}. To avoid that, {remedy}", mount.point);

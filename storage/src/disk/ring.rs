@@ -10,7 +10,7 @@ use super::flusher::Flusher;
 use super::fsync::{self, FsyncCovers};
 use super::pin::reach;
 use super::write_cache::WriteCache;
-use super::{BLOCK_BYTES, DiskError, DiskErrorReason, IoBuffer, OpenMode, trust};
+use super::{BLOCK_BYTES, DiskError, DiskErrorReason, IoBuffer, OpenMode, defragment, dir, shrink, trust};
 use futures_util::future::LocalBoxFuture;
 use reactor::DirectFile;
 use std::any::Any;
@@ -60,6 +60,13 @@ impl RingFile {
         self.device.get_or_init(|| (WriteCache::of(self.device()), flusher));
         Ok(())
     }
+    pub(super) async fn free_removed(&self) {
+        let is_large = self.file.size().await.is_ok_and(|bytes| bytes > shrink::STEP_BYTES);
+        if is_large && self.file.on_pool(shrink::is_only_handle).await {
+            // After an error, the close frees the rest.
+            while self.file.on_pool(|file| shrink::some_steps(file, 0)).await.is_ok_and(|left| left > 0) {}
+        }
+    }
     fn error(&self, operation: &'static str, error: std::io::Error) -> DiskError {
         DiskError::from_io(operation, &self.path, &error)
     }
@@ -105,6 +112,9 @@ fn open_by_name(path: &Path, mode: OpenMode) -> std::io::Result<std::fs::File> {
     let mut options = std::fs::OpenOptions::new();
     options.read(true).write(mode != OpenMode::Read).create_new(mode == OpenMode::CreateNew);
     let file = options.custom_flags(libc::O_NOFOLLOW).mode(0o640).open(reach(path))?;
+    if mode != OpenMode::Read {
+        defragment::forbid_while_open(&file);
+    }
     if mode == OpenMode::TakeOver { await_writes_of_others(&file).map(|()| file) } else { Ok(file) }
 }
 
@@ -141,7 +151,9 @@ pub(super) async fn overwrite_durably(
     let file = Rc::clone(file);
     detached(async move {
         match write_whole(&file, &buffer, position, libc::RWF_DSYNC).await {
-            Err(error) if trust::precedes_device(&error) => Err(DiskError::from_io("write", &file.path, &error)),
+            Err(error) if trust::precedes_device(&error, dir::space(file.path.clone()).await.ok()) => {
+                Err(DiskError::from_io("write", &file.path, &error))
+            }
             // The kernel adds a flush unless FUA is enough, and does not say which of the two has failed.
             written => file.trusted(written),
         }

@@ -13,10 +13,14 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 
-use super::Device;
+use super::{Device, Space};
 
 /// Error message for a flush that the system reported as successful after an earlier flush had failed.
 pub(super) const LOST: &str = "an earlier flush has failed: later ones cannot be trusted";
+
+/// A file system may refuse a write while it reports this much free space, or this part of its size.
+const FULL_BYTES: u64 = 64 << 20;
+const FULL_PART: u64 = 50;
 
 static FAILURE: OnceLock<String> = OnceLock::new();
 /// Whether any flush has failed. Until then, a flush takes no lock.
@@ -64,10 +68,14 @@ pub(super) fn trusted_of_new_file(flushed: io::Result<()>, path: &Path, device: 
     }
 }
 
-/// Is this an error with which the kernel refuses a synchronous write before any flush? A lack of space counts as one:
-/// on XFS, overwriting a cloned block needs space, and a full disk must not end the process.
-pub(super) fn precedes_device(error: &io::Error) -> bool {
-    lacks_space(error) || matches!(error.raw_os_error(), Some(libc::EBADF | libc::EFBIG | libc::EPERM | libc::ENOMEM))
+/// Is this an error with which the kernel refuses a synchronous write before any flush? A full file system counts as
+/// one: on XFS, overwriting a cloned block needs space, and a full disk must not end the process. If the file system has
+/// `space`, ENOSPC comes from the device: the pool of a thin volume is used up, and cached writes may be lost.
+pub(super) fn precedes_device(error: &io::Error, space: Option<Space>) -> bool {
+    match error.raw_os_error() {
+        Some(libc::ENOSPC) => space.is_some_and(|it| it.free_bytes < FULL_BYTES.max(it.total_bytes / FULL_PART)),
+        errno => matches!(errno, Some(libc::EDQUOT | libc::EBADF | libc::EFBIG | libc::EPERM | libc::ENOMEM)),
+    }
 }
 
 pub(super) fn lacks_space(error: &io::Error) -> bool {
@@ -86,8 +94,11 @@ mod tests {
     #[test]
     fn an_error_of_the_device_may_be_that_of_a_flush() {
         for errno in [libc::EIO, libc::ETIMEDOUT, libc::ENODATA, libc::EREMOTEIO, libc::ENOLINK] {
-            assert!(!precedes_device(&io::Error::from_raw_os_error(errno)), "{errno}");
+            assert!(!precedes_device(&io::Error::from_raw_os_error(errno), None), "{errno}");
         }
+        let no_space = io::Error::from_raw_os_error(libc::ENOSPC);
+        let is_refusal = |free_bytes| precedes_device(&no_space, Some(Space { total_bytes: 1 << 40, free_bytes }));
+        assert_eq!([0, 1 << 30, 1 << 39].map(is_refusal), [true, true, false]);
     }
 
     #[test]

@@ -54,9 +54,30 @@ pub(super) fn is_rotational(device: &Path) -> bool {
     std::fs::read(queue(device).join("rotational")).is_ok_and(|text| text == b"1\n")
 }
 
-/// A partition uses the queue of its disk.
+/// Whether the drives of a device that is, or lies on, a software RAID (md) have a volatile cache, and whether all of
+/// those have FUA. md itself always claims both. This is only for reports: md may need flushes for its own state.
+pub(super) fn behind_raid(device: &Path) -> Option<(bool, bool)> {
+    let (mut left, mut volatile, mut is_raid) = (vec![device.to_owned()], Vec::new(), false);
+    while let Some(device) = left.pop() {
+        is_raid |= disk(&device).join("md").exists();
+        let count = left.len();
+        left.extend(
+            std::fs::read_dir(disk(&device).join("slaves")).into_iter().flatten().flatten().map(|it| it.path()),
+        );
+        if left.len() == count && WriteCache::at(&device).is_volatile() {
+            volatile.push(device);
+        }
+    }
+    is_raid.then(|| (!volatile.is_empty(), !volatile.is_empty() && volatile.iter().all(|drive| has_fua(drive))))
+}
+
+/// A partition has the attributes of its disk.
+fn disk(device: &Path) -> PathBuf {
+    device.join(if device.join("partition").exists() { ".." } else { "." })
+}
+
 fn queue(device: &Path) -> PathBuf {
-    device.join(if device.join("partition").exists() { "../queue" } else { "queue" })
+    disk(device).join("queue")
 }
 
 fn writes_through(attribute: &File) -> bool {
@@ -88,5 +109,21 @@ mod tests {
             fs::write(disk.join("queue/fua"), text).unwrap();
             assert_eq!(has_fua(&partition), expected);
         }
+    }
+
+    #[test]
+    fn a_volume_on_a_software_raid_is_reported_with_the_caches_of_its_drives() {
+        let volume = tempfile::tempdir().unwrap();
+        let set = |device: &str, cache, fua| {
+            let queue = volume.path().join(device).join("queue");
+            fs::create_dir_all(&queue).unwrap();
+            fs::write(queue.join("write_cache"), cache).and_then(|()| fs::write(queue.join("fua"), fua)).unwrap();
+            behind_raid(volume.path())
+        };
+        assert_eq!(set("slaves/md0", "write back\n", "1\n"), None);
+        fs::create_dir(volume.path().join("slaves/md0/md")).unwrap();
+        assert_eq!(set("slaves/md0/slaves/a", "write through\n", "0\n"), Some((false, false)));
+        assert_eq!(set("slaves/md0/slaves/b", "write back\n", "1\n"), Some((true, true)));
+        assert_eq!(set("slaves/md0/slaves/c", "write back\n", "0\n"), Some((true, false)));
     }
 }

@@ -14,7 +14,7 @@ use futures_util::stream::{self, StreamExt, TryStreamExt};
 use model::PartitionId;
 
 use super::entry::{self, Share};
-use super::{ENTRIES_IN_FLIGHT_MAX, ENTRY_BYTES_MAX, dir_of};
+use super::{ENTRIES_IN_FLIGHT_MAX, ENTRY_BYTES_MAX, RESERVE_NAME, dir_of};
 use crate::disk::{BLOCK_BYTES, Disk, DiskError, DiskErrorReason, IoBuffer, OpenMode};
 use crate::log::{parse_segment_name, segment_name};
 
@@ -26,6 +26,11 @@ const REPLAYED_NAME: &str = "journal-replayed";
 const JOURNALS_AT_ONCE: usize = 4;
 /// Maximum number of segments that are written concurrently for each journal.
 const SEGMENTS_AT_ONCE: usize = 64;
+/// Adjacent pieces are written together, about this much at a time.
+const RUN_BYTES: u64 = 128 << 10;
+/// With less free space, blocks that are right already are not written again. Otherwise they are: after a failed flush,
+/// a cache may serve what the medium lacks.
+const TIGHT_BYTES: u64 = 1 << 30;
 
 /// A position in a segment, and the bytes that belong there.
 type Piece<'a> = (u64, &'a [u8]);
@@ -35,6 +40,11 @@ type Piece<'a> = (u64, &'a [u8]);
 pub enum ReplayError {
     #[error(transparent)]
     Disk(#[from] DiskError),
+    #[error(
+        "{0}. The journal has acknowledged records for blocks that a copy or snapshot shares. No record is lost: free \
+        some space, for example by removing that copy, and start the broker again"
+    )]
+    NoSpace(DiskError),
     /// Entries that were durable are missing.
     #[error(
         "{path} is damaged before byte {position}: records that were acknowledged may be gone. Without the directory that it is in \
@@ -51,9 +61,11 @@ pub enum ReplayError {
 /// Replays all journals under `data_dir` into the partitions' directories, `homes`. Returns how many bytes it wrote.
 pub async fn replay(disk: &Disk, data_dir: &Path, homes: &BTreeMap<PartitionId, PathBuf>) -> Result<u64, ReplayError> {
     let (dir, replayed) = (dir_of(data_dir), data_dir.join(REPLAYED_NAME));
-    if disk.exists(&replayed).await? {
-        disk.remove_dir_all(&replayed).await?;
-        disk.sync_dir(data_dir).await?;
+    for spare in [&replayed, &data_dir.join(RESERVE_NAME)] {
+        if disk.exists(spare).await? {
+            disk.remove_dir_all(spare).await?;
+            disk.sync_dir(data_dir).await?;
+        }
     }
     let names = match disk.list(&dir).await {
         Err(DiskError { reason: DiskErrorReason::NotFound, .. }) => return Ok(0),
@@ -98,18 +110,27 @@ async fn replay_shard(
             by_segment.entry((*partition, *segment)).or_default().push((*position, &file.bytes[bytes.clone()]));
         }
     }
-    let replayed = by_segment.into_iter().filter_map(|((partition, segment), pieces)| {
-        // A partition without a directory was deleted.
-        let home = homes.get(&partition)?;
-        Some(async move {
-            if has_later_segment(disk, home, segment).await? {
-                return Ok(0);
-            }
-            write_pieces(disk, &home.join(segment_name(segment, "log")), &pieces).await
-        })
-    });
-    let written: Vec<u64> = stream::iter(replayed).buffer_unordered(SEGMENTS_AT_ONCE).try_collect().await?;
-    Ok(written.into_iter().sum())
+    let is_tight = disk.space(&paths[0]).await?.free_bytes < TIGHT_BYTES;
+    let replay_all = |at_once| {
+        let replayed = by_segment.iter().filter_map(|((partition, segment), pieces)| {
+            // A partition without a directory was deleted.
+            let home = homes.get(partition)?;
+            Some(async move {
+                if has_later_segment(disk, home, *segment).await? {
+                    return Ok(0);
+                }
+                write_pieces(disk, &home.join(segment_name(*segment, "log")), pieces, is_tight).await
+            })
+        });
+        // All run to their ends, so that no write is in flight when the next attempt begins.
+        stream::iter(replayed).buffer_unordered(at_once).fold(Ok(0), async |sum, bytes| Ok(sum? + bytes?))
+    };
+    let mut written: Result<u64, DiskError> = replay_all(SEGMENTS_AT_ONCE).await;
+    if written.as_ref().is_err_and(DiskError::is_shortage) {
+        // Each write takes a descriptor, and on XFS far more space than it keeps.
+        written = replay_all(1).await;
+    }
+    written.map_err(|it| if it.reason == DiskErrorReason::NoSpace { ReplayError::NoSpace(it) } else { it.into() })
 }
 
 /// The contents of one of the journal's files.
@@ -130,7 +151,8 @@ struct Contents {
 impl Contents {
     async fn read(disk: &Disk, path: &Path) -> Result<Contents, DiskError> {
         let file = disk.open(path, OpenMode::TakeOver).await?;
-        let (size, mut bytes) = (file.size().await?, Vec::new());
+        let size = file.size().await?;
+        let mut bytes = Vec::with_capacity(size as usize);
         while (bytes.len() as u64) < size {
             let piece = file.read_at(bytes.len() as u64, ENTRY_BYTES_MAX).await?;
             bytes.extend_from_slice(&piece);
@@ -197,7 +219,7 @@ async fn has_later_segment(disk: &Disk, home: &Path, segment: i64) -> Result<boo
 }
 
 /// Writes the pieces to their positions, in order, preserving the surrounding bytes. Then flushes the file.
-async fn write_pieces(disk: &Disk, path: &Path, pieces: &[Piece<'_>]) -> Result<u64, DiskError> {
+async fn write_pieces(disk: &Disk, path: &Path, pieces: &[Piece<'_>], is_tight: bool) -> Result<u64, DiskError> {
     let file = match disk.open(path, OpenMode::TakeOver).await {
         // Retention has removed the segment.
         Err(DiskError { reason: DiskErrorReason::NotFound, .. }) => return Ok(0),
@@ -209,7 +231,10 @@ async fn write_pieces(disk: &Disk, path: &Path, pieces: &[Piece<'_>]) -> Result<
         return Ok(0);
     }
     let mut written = 0;
-    for run in pieces.chunk_by(|(position, bytes), (next, _)| position + bytes.len() as u64 == *next) {
+    let is_one_run = |(position, bytes): &Piece, (next, _): &Piece| {
+        position + bytes.len() as u64 == *next && position / RUN_BYTES == next / RUN_BYTES
+    };
+    for run in pieces.chunk_by(is_one_run) {
         let (start, (last, last_bytes)) = (run[0].0, run[run.len() - 1]);
         let end = last + last_bytes.len() as u64;
         let from = start - start % BLOCK_BYTES as u64;
@@ -220,7 +245,14 @@ async fn write_pieces(disk: &Disk, path: &Path, pieces: &[Piece<'_>]) -> Result<
             let at = (position - from) as usize;
             buffer[at..at + bytes.len()].copy_from_slice(bytes);
         }
-        file.write_at(Rc::new(buffer), from).await?;
+        // Most of a journal was written back long ago, and a write to a cloned block needs space.
+        let blocks = found.chunks(BLOCK_BYTES).zip(buffer.chunks(BLOCK_BYTES));
+        let same = blocks.take_while(|(old, new)| is_tight && old == new).count() * BLOCK_BYTES;
+        if same < buffer.len() {
+            let changed = Rc::new(IoBuffer::padded(&buffer[same..]));
+            drop((found, buffer));
+            file.write_at(changed, from + same as u64).await?;
+        }
         written += end - start;
     }
     file.flush().await?;

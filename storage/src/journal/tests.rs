@@ -29,7 +29,10 @@ struct Rig {
 
 impl Rig {
     fn new(partitions: i32) -> Rig {
-        let sim = SimDisk::new(1, SimDiskOptions::default());
+        Rig::on(SimDiskOptions::default(), partitions)
+    }
+    fn on(options: SimDiskOptions, partitions: i32) -> Rig {
+        let sim = SimDisk::new(1, options);
         let disk = Disk::Sim(sim.clone());
         let homes: BTreeMap<_, _> = (0..partitions).map(|p| (id(p), PathBuf::from(format!("{DATA}/t-{p}")))).collect();
         let journal = sim_block_on(&sim, async {
@@ -276,4 +279,21 @@ fn an_entry_has_these_bytes() {
     ];
     assert_eq!(buffer[..75], expected.concat());
     assert!(buffer[75..].iter().all(|&byte| byte == 0));
+}
+
+/// The simulated disk has no clones. A block beyond the end of a file needs space in the same way.
+#[test]
+fn a_replay_that_needs_space_on_a_full_disk_gets_the_reserve() {
+    for barrier_holds in [false, true] {
+        let mut rig = Rig::on(SimDiskOptions { barrier_holds, ..SimDiskOptions::default() }, 20);
+        rig.enter(&Vec::from_iter((0..20).map(|partition| (partition, 8100, 1, 200))));
+        rig.sim.crash(1);
+        rig.sim.set_capacity_bytes(Some(rig.sim.used_bytes()));
+        if barrier_holds {
+            assert!(matches!(rig.replay(), Err(ReplayError::NoSpace(_))), "there is no reserve");
+            rig.sim.set_capacity_bytes(None);
+        }
+        assert_eq!(rig.replay(), Ok(20 * 200));
+        assert_eq!(rig.segment(19)[8100..8300], [1; 200]);
+    }
 }

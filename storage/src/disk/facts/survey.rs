@@ -46,9 +46,11 @@ impl FsFacts {
         };
         let mount = Mount::of(&mounts, device, &directory).or_else(around).ok_or(ErrorKind::NotFound)?;
         let in_sysfs = write_cache::in_sysfs(device);
+        let (has_volatile_cache, has_fua) = write_cache::behind_raid(&in_sysfs)
+            .unwrap_or_else(|| (WriteCache::of(device).is_volatile(), write_cache::has_fua(&in_sysfs)));
         let drive = in_sysfs.exists().then(|| Drive {
-            has_volatile_cache: WriteCache::of(device).is_volatile(),
-            has_fua: write_cache::has_fua(&in_sysfs),
+            has_volatile_cache,
+            has_fua,
             is_rotational: write_cache::is_rotational(&in_sysfs),
         });
         // The options of the file system and those of the mount both begin with `rw` or `ro`.
