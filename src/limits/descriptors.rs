@@ -2,9 +2,10 @@
 //!
 //! *Which core*: any; pure.
 
-/// For active logs, each of which has one or two open files.
+/// For the files of logs, however many those are: at least this many, and this part of a high limit.
 const FOR_LOGS: u64 = 16 << 10;
-/// For a shard's rings, its journals, and the 128 sealed segments that its read cache keeps open.
+const FOR_LOGS_PART: u64 = 8;
+/// For a shard's rings, its journals, and the files of a flush cycle.
 const FOR_A_SHARD: u64 = 160;
 /// For a shard's journals, barrier file and checkpoint in each further data directory.
 const FOR_A_DIRECTORY: u64 = 8;
@@ -23,6 +24,7 @@ pub(crate) fn descriptors_needed(shards: usize, dirs: usize, peers: impl Iterato
 /// Maximum number of client connections if the process may have `open_files_max` open files and sockets. Clients get at
 /// least half of them.
 pub(crate) fn connections_max(open_files_max: u64, needed: u64) -> usize {
+    let needed = needed + (open_files_max / FOR_LOGS_PART).saturating_sub(FOR_LOGS);
     usize::try_from(open_files_max - needed.min(open_files_max / 2)).unwrap_or(usize::MAX)
 }
 
@@ -32,8 +34,8 @@ mod tests {
 
     #[test]
     fn the_broker_keeps_the_descriptors_that_it_needs_but_at_most_half() {
-        let connections = [0, 300, 1024, 65_536].map(|open_files_max| connections_max(open_files_max, 20_000));
-        assert_eq!(connections, [0, 150, 512, 45_536]);
+        let connections = [0, 300, 1024, 65_536, 524_288].map(|open_files_max| connections_max(open_files_max, 20_000));
+        assert_eq!(connections, [0, 150, 512, 45_536, 455_136]);
     }
 
     #[test]

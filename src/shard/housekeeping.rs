@@ -55,6 +55,7 @@ impl Housekeeping {
                 assigner.assign_again().await;
             }
             self.logs.dirs.working().for_each(|dir| dir.write_back_idle());
+            self.replicas.limit_aborts();
             self.log_refused();
             self.replicas.update_metrics(round);
             transactions.update_metrics();

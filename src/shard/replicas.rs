@@ -9,6 +9,7 @@
 mod damage;
 mod effects;
 mod failures;
+mod log_memory;
 mod metrics;
 mod produce;
 mod readers;
@@ -64,6 +65,7 @@ pub(crate) struct Replicas {
     tails: RefCell<tails::Tails>,
     /// Data that was read from disk, for all logs.
     pub(super) read_cache: ReadCache,
+    pub(super) log_memory: log_memory::LogMemory,
     /// Reused for every update, so that a produce need not allocate a list of effects.
     effects: Cell<Effects>,
     /// When a follower's full disk was last logged.
@@ -94,6 +96,7 @@ impl Replicas {
             subscriptions: RefCell::default(),
             tails: RefCell::new(tails::Tails::new(cx.memory.tails)),
             read_cache: ReadCache::new(cx.memory.read_cache),
+            log_memory: log_memory::LogMemory::new(&cx),
             effects: Cell::default(),
             full_follower_logged: Cell::new(None),
             is_list_outdated: Cell::new(false),
@@ -120,6 +123,7 @@ impl Replicas {
             following.follower.skip_sessions(self.last_session.get());
         }
         self.table_mut().insert(replica);
+        self.limit_indexes(&mut self.table_mut());
         self.on_list_changed();
     }
 
@@ -199,13 +203,14 @@ impl Replicas {
     /// A flush cycle has ended for all its logs.
     pub(super) fn limit_tails(&self, table: &mut Table) {
         self.tails.borrow_mut().keep_within_budget(table);
+        self.limit_indexes(table);
     }
 
     /// Shrinks the caches while the process is short of memory, and lets them grow again afterwards. Returns the growth
     /// of the read cache, in bytes.
     pub(super) fn on_memory_left(&self, memory: MemoryLeft) -> usize {
         let is_short = memory.is_short();
-        let bytes_max = if is_short { self.cx.memory.read_cache / 4 } else { self.cx.memory.read_cache };
+        let bytes_max = self.read_cache_bytes() / if is_short { 4 } else { 1 };
         self.read_cache.resize(bytes_max, memory.spare_bytes(self.read_cache.grown_bytes(), self.cx.shards));
         self.tails.borrow_mut().shrink_if(is_short, &mut self.table_mut());
         self.read_cache.grown_bytes()

@@ -23,6 +23,7 @@
 mod aborts;
 mod allocate;
 mod append;
+mod budgets;
 mod cache;
 mod clock;
 mod compact;
@@ -41,6 +42,7 @@ mod name;
 mod offline;
 mod oldest;
 mod open;
+mod open_files;
 mod read;
 mod read_disk;
 mod recover;
@@ -65,8 +67,9 @@ mod times;
 mod truncate;
 mod walk;
 
-pub use aborts::Aborted;
+pub use aborts::{Aborted, AbortsDone, AbortsPlan};
 pub use append::{AppendError, Appended, FollowError};
+pub use budgets::{LogBudgets, LogLimits, Tally};
 pub use cache::ReadCache;
 pub use clock::Now;
 pub use compact::{CompactError, Compaction, CompactionConfig, CompactionPlan, Replicated};
@@ -78,7 +81,7 @@ pub(crate) use flush::FlushWritten;
 pub use flush::{FlushPlan, LogOutcome};
 pub use journalled::JournalShare;
 pub use maintenance::{MaintenanceDone, MaintenanceError, MaintenancePlan};
-pub use open::{KnownPoints, OpenError, Opened, RecoveryReport};
+pub use open::{KnownPoints, OPENING_BYTES, OpenError, Opened, RecoveryReport};
 pub use read::{Pause, ReadDone, ReadError, ReadPlan};
 pub use read_disk::ReadAhead;
 pub use repair::{Donor, Obstacle, Repair, RepairError, Sources};
@@ -100,6 +103,7 @@ use crate::data_dir::home::Home;
 use crate::disk::{Disk, DiskError};
 use crate::index::AbortIndex;
 use crate::producers::ProducerTable;
+use budgets::Charge;
 use clock::Moment;
 use compact::Compacted;
 use deleted::DeletedByReason;
@@ -138,6 +142,8 @@ pub struct Log {
     log_end_offset: i64,
     producers: ProducerTable,
     aborts: AbortIndex,
+    abort_charge: Charge,
+    index_charge: Charge,
     /// A repair has changed abort entries below this offset, and their files are not written yet.
     stale_aborts_end: i64,
     epochs: EpochCache,
@@ -176,7 +182,7 @@ pub struct Offsets {
     pub log_end_offset: i64,
 }
 
-/// Closes the segment files, because the read cache may still refer to them, and a removed file takes disk space as
+/// Closes the segment files, because planned reads may still refer to them, and a removed file takes disk space as
 /// long as it is open.
 impl Drop for Log {
     fn drop(&mut self) {

@@ -105,10 +105,18 @@ impl Cleaner {
         let turn = Turn::take(&self.cx, keys_bytes, budget_bytes).await.ok_or(CompactError::Stopped)?;
         let compacted = async {
             let (wall_ms, secret) = (self.wall_ms(), self.cx.rt.random_u128());
-            let planned = self.replicas.table_mut().get_mut(id).and_then(|replica| {
+            let try_plan = || {
+                let table = &mut *self.replicas.table_mut();
+                let replica = table.get_mut(id)?;
                 let plan = replica.log.compaction_plan(wall_ms, replica.role.replicated(), keys_bytes, secret)?;
                 Some((plan, replica.at_work.enter()))
-            });
+            };
+            let mut planned = try_plan();
+            if planned.is_none() {
+                // Abort entries may have to be loaded first.
+                or(self.logs.maintain_at_once(id), self.cx.rt.sleep(SEAL_WAIT)).await;
+                planned = try_plan();
+            }
             let (plan, _at_work) = planned.ok_or(CompactError::Stopped)?;
             self.cx.metrics.set_compaction_memory(plan.memory_bytes(), bytes_max);
             self.execute(dir, id, plan, &turn).await

@@ -7,7 +7,7 @@ use model::{LeaderEpoch, PartitionId, level};
 use replication::offsets::{FlushedEndOffset, HighWatermark, LogEndOffset, LogStartOffset, ReplicaOffsets};
 use storage::checkpoints::Checkpoint;
 use storage::epoch_journal::EpochChange;
-use storage::log::{KnownPoints, Log, LogConfig, LogFiles};
+use storage::log::{KnownPoints, Log, LogConfig, LogFiles, OPENING_BYTES};
 
 use super::Logs;
 use crate::shard::log_dir::{LogDir, NotOpened};
@@ -31,7 +31,11 @@ impl Logs {
         let config = self.log_config(&config);
         let known = self.known_of(dir, id, leader_epoch);
         let high_watermark = known.high_watermark;
-        let opened = Log::open(&dir.disk, &self.replicas.read_cache, home, config, known, self.cx.rt.wall_ms()).await?;
+        let opened = {
+            let (cache, memory) = (&self.replicas.read_cache, &self.replicas.log_memory);
+            let _memory = if home.is_made() { Some(memory.recovery.acquire(OPENING_BYTES).await) } else { None };
+            Log::open(&dir.disk, cache, &memory.budgets, home, config, known, self.cx.rt.wall_ms()).await?
+        };
         self.cx.metrics.recovered(opened.report.scanned_bytes, opened.report.torn.is_some());
         if let Some(torn) = &opened.report.torn {
             let name = &topic.name;

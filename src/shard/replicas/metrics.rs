@@ -89,7 +89,7 @@ impl Replicas {
     /// Updates the metrics that housekeeping refreshes now and then. `round` counts the calls.
     pub(crate) fn update_metrics(&self, round: usize) {
         let (metrics, cache, table) = (&self.cx.metrics, &self.read_cache, self.table());
-        metrics.set_cache_memory(cache.bytes(), self.cx.memory.read_cache + cache.grown_bytes());
+        metrics.set_cache_memory(cache.bytes(), self.read_cache_bytes() + cache.grown_bytes());
         metrics.set_partition_memory(table.len() * REPLICA_BYTES, self.cx.budgets.memory.partitions);
         let producers = storage::producers::usage();
         metrics.set_producers(producers.bytes, producers.bytes_max, producers.forgotten);

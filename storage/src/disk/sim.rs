@@ -174,6 +174,15 @@ impl SimDisk {
     pub fn used_bytes(&self) -> u64 {
         self.world.borrow().used_bytes()
     }
+    #[cfg(test)]
+    pub(crate) fn open_files(&self) -> usize {
+        self.world.borrow().tree.open_count()
+    }
+    /// Bytes that were read from the device.
+    #[cfg(test)]
+    pub(crate) fn read_bytes(&self) -> u64 {
+        self.world.borrow().read_bytes
+    }
     /// Number of operations that have failed, except those that failed for lack of space.
     pub fn error_count(&self) -> u64 {
         self.world.borrow().error_count

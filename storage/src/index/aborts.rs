@@ -91,9 +91,44 @@ impl AbortIndex {
     pub(crate) fn remove(&mut self, offsets: Range<i64>) {
         let start = self.index_of(offsets.start);
         self.entries.drain(start..self.index_of(offsets.end).max(start));
-        if self.entries.capacity() > 4 * self.entries.len() {
+        self.release_spare();
+    }
+
+    /// Removes the transactions that begin and end within `offsets`. Returns whether there were any.
+    pub(crate) fn remove_within(&mut self, offsets: Range<i64>) -> bool {
+        let (mut kept_end, end) = (self.index_of(offsets.start), self.index_of(offsets.end));
+        let marked = kept_end..end;
+        for index in marked {
+            if self.entries[index].first_offset < offsets.start {
+                self.entries.swap(kept_end, index);
+                kept_end += 1;
+            }
+        }
+        self.entries.drain(kept_end..end);
+        self.release_spare();
+        kept_end < end
+    }
+
+    /// Adds the transactions of `other` that begin and end within `offsets`.
+    pub(crate) fn restore_within(&mut self, offsets: Range<i64>, other: &AbortIndex) {
+        // Inserting each in the middle would move the later entries again and again. The first of those stays, because it
+        // limits the stable offsets.
+        let mut later = self.entries.split_off((self.index_of(offsets.end) + 1).min(self.entries.len()));
+        for entry in other.marked_in(offsets.clone()).filter(|entry| entry.first_offset >= offsets.start) {
+            self.insert(*entry);
+        }
+        self.entries.append(&mut later);
+    }
+
+    fn release_spare(&mut self) {
+        if self.entries.capacity() > 2 * self.entries.len() {
             self.entries.shrink_to_fit();
         }
+    }
+
+    /// The number of entries whose markers have this offset or a higher one.
+    pub(crate) fn count_from(&self, offset: i64) -> usize {
+        self.entries.len() - self.index_of(offset)
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {

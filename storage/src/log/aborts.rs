@@ -4,12 +4,16 @@
 //! *Invariants*: every aborted record in the log has an abort entry. No entry outlives its marker: a consumer would
 //! drop the producer's later commits.
 //! *Not here*: open transactions (`producers`), the format of the files (`index`), writing and reading them (`files`).
-//! *Why* all entries are in memory: a fetch takes them in the same step as its read plan, and aborts are rare.
+//! *Why* entries are in memory while their budget lasts (`paging`): a fetch takes them in the same step as its read plan,
+//! and aborts are rare.
 
 mod files;
+mod paging;
 mod traces;
 
-pub(super) use files::{ABORTS_EXTENSION, AbortFiles, index_extensions, load, of_segment};
+pub(super) use files::{ABORTS_EXTENSION, AbortFiles, Loaded, index_extensions, load, of_segment};
+pub(super) use paging::Paging;
+pub use paging::{AbortsDone, AbortsPlan};
 pub(super) use traces::Traces;
 
 use std::ops::Range;
@@ -31,17 +35,23 @@ impl Log {
         self.producers.stable_offset(high_watermark).max(self.log_start_offset.min(high_watermark))
     }
 
-    /// The aborted transactions that may have records among `offsets`. Call this when the read is planned: compaction
-    /// may remove entries while the read still has the old segment.
+    /// The aborted transactions that may have records among `offsets`, which [`Log::end_within_aborts`] has limited. Call
+    /// this when the read is planned: compaction may remove entries while the read still has the old segment.
     pub fn aborted(&self, offsets: Range<i64>) -> Vec<Aborted> {
         let entries = self.aborts.overlapping(offsets);
         entries.map(|entry| Aborted { producer_id: entry.producer_id, first_offset: entry.first_offset }).collect()
     }
 
-    /// Where a read of `offsets` must end to have at most `count` abort markers, which is at least 1.
+    /// Where a read of `offsets` must end to have at most `count` abort markers, which is at least 1, and only records
+    /// whose entries are in memory: see [`Log::aborts_plan`].
     pub fn end_within_aborts(&self, offsets: Range<i64>, count: usize) -> i64 {
-        let end_offset = offsets.end;
-        self.aborts.marked_in(offsets).nth(count - 1).map_or(end_offset, |entry| entry.marker_offset + 1)
+        let mut ahead = self.segments.range(self.segment_of(offsets.start)..);
+        let unloaded = ahead.find(|segment| !segment.aborts.is_loaded()).map_or(i64::MAX, |it| it.base_offset);
+        let end_offset = offsets.end.min(unloaded.max(offsets.start));
+        self.aborts
+            .marked_in(offsets.start..end_offset)
+            .nth(count - 1)
+            .map_or(end_offset, |entry| entry.marker_offset + 1)
     }
 
     /// Whether the log had a transaction below its recovery point. The checkpoint keeps this: otherwise a log whose

@@ -126,29 +126,38 @@ impl Log {
             active.begun = Some(Begun::now(header.max_timestamp, now_ms));
         }
         (active.seen_ms, active.in_use) = (now_ms, true);
+        let index_bytes = active.index_bytes();
         active.grow(header);
+        let mut has_allocated = active.index_bytes() != index_bytes;
         self.saved.bytes_since += bytes.len() as u64;
         self.epochs.assign(header.leader_epoch, header.base_offset);
         let marker = if header.is_control() { batch::read_marker(bytes) } else { None };
         if let Some(entry) = self.producers.apply(header, marker, now_ms) {
+            let abort_bytes = self.aborts.memory_bytes();
             self.aborts.insert(entry);
+            has_allocated |= self.aborts.memory_bytes() != abort_bytes;
         }
         self.log_end_offset = header.end_offset();
+        if has_allocated {
+            self.settle_budgets();
+        }
         self.assert_offsets();
     }
 
     /// Must the active segment be rolled before this batch? That depends on its size, on the time that its records span
-    /// (by their timestamps, as in Kafka), and on the 32 bits that index files have for positions and offsets.
+    /// (by their timestamps, as in Kafka), on its abort entries, and on the 32 bits that index files have for positions
+    /// and offsets.
     fn is_full_for(&self, header: &BatchHeader, now_ms: i64) -> bool {
         let active = self.active();
         let bytes_after = active.bytes + header.batch_bytes as u64;
         // A segment of unknown age is rolled: otherwise its age would begin anew with every restart.
         let has_span = |begun: Begun| begun.span_ms(header.max_timestamp, now_ms) > self.config.segment_ms;
         let is_old = active.begun.is_none_or(has_span);
+        let has_many_aborts = header.is_transactional() && self.is_full_of_aborts();
         active.bytes > 0
             && (bytes_after > self.config.segment_bytes
                 || bytes_after > i32::MAX as u64
                 || header.last_offset() - active.base_offset > i64::from(i32::MAX)
-                || (is_old && !self.is_sealing_late()))
+                || ((is_old || has_many_aborts) && !self.is_sealing_late()))
     }
 }

@@ -32,10 +32,9 @@ use growth::{Growth, Origin};
 /// Size of a page. A page is read as a whole.
 pub(super) const PAGE_BYTES: u64 = 256 << 10;
 
-/// How many indexes of sealed segments are kept in memory.
+/// How many indexes of sealed segments are kept in memory, and which part of the cache they may take.
 const INDEXES_MAX: usize = 64;
-/// How many files of sealed segments are kept open.
-const OPEN_FILES_MAX: usize = 128;
+const INDEXES_PART: usize = 8;
 
 /// A shard's read cache. Cheap to clone; every clone is the same cache.
 #[derive(Clone)]
@@ -50,8 +49,6 @@ type PageSet = HashSet<PageId, foldhash::fast::FixedState>;
 #[derive(Default)]
 struct State {
     indexes: VecDeque<(u64, Rc<SparseIndex>)>,
-    /// Handles of sealed segments, oldest first.
-    open: VecDeque<Rc<SegmentFile>>,
     /// The size limit, not counting `growth`.
     bytes_max: usize,
     growth: Growth,
@@ -136,7 +133,8 @@ impl ReadCache {
     }
     /// Bytes that the cache holds now.
     pub fn bytes(&self) -> usize {
-        self.state.borrow().bytes
+        let state = self.state.borrow();
+        state.bytes + state.index_bytes()
     }
 
     /// Offers the pages that are complete now that these `positions` of a file are flushed. `copy` returns a page's
@@ -189,8 +187,8 @@ impl ReadCache {
             return Ok(page);
         }
         let loading = Loading::begin(self, id, used);
+        let _admitted = source.file.admit_reader().await;
         let handle = source.file.open().await?;
-        self.state.borrow_mut().note_open(&source.file);
         let read = handle.read_at(start, wanted.next_multiple_of(BLOCK_BYTES)).await?;
         let page = Page { stable_bytes: wanted.min(read.len()), buffer: Rc::new(read) };
         loading.done(page.clone());
@@ -198,27 +196,24 @@ impl ReadCache {
     }
     /// The index of a sealed segment, from its files; `None` if they are missing or not valid.
     pub(super) async fn index(&self, source: &Source) -> Result<Option<Rc<SparseIndex>>, DiskError> {
+        // Many readers of one segment must not each load a copy.
+        let _one_at_a_time = source.file.indexing.lock().await;
         let is_its = |(key, _): &&(u64, Rc<SparseIndex>)| *key == source.key;
         let known = self.state.borrow().indexes.iter().find(is_its).map(|(_, index)| Rc::clone(index));
-        if known.is_some() {
-            return Ok(known);
+        if let Some(index) = known {
+            return Ok(Some(index));
         }
         let Some(index) = SparseIndex::read(&source.file, source.end, 1).await? else { return Ok(None) };
-        let index = Rc::new(index);
-        let indexes = &mut self.state.borrow_mut().indexes;
-        indexes.push_back((source.key, Rc::clone(&index)));
-        if indexes.len() > INDEXES_MAX {
-            indexes.pop_front();
+        let (index, state) = (Rc::new(index), &mut *self.state.borrow_mut());
+        state.indexes.push_back((source.key, Rc::clone(&index)));
+        while state.indexes.len() > if state.index_bytes() > state.bytes_max / INDEXES_PART { 1 } else { INDEXES_MAX } {
+            state.indexes.pop_front();
         }
         Ok(Some(index))
     }
     /// Forgets a file's index, which has turned out to be wrong.
     pub(super) fn forget_index(&self, source: &Source) {
         self.state.borrow_mut().indexes.retain(|(known, _)| *known != source.key);
-    }
-    /// Drops a file that was replaced, so that its disk space is freed when its last reader is done.
-    pub(super) fn forget_file(&self, file: &Rc<SegmentFile>) {
-        self.state.borrow_mut().open.retain(|known| !Rc::ptr_eq(known, file));
     }
     /// Forgets a page with damaged contents, so that the next read goes to the disk.
     pub(super) fn forget(&self, source: &Source, position: u64) {
@@ -228,18 +223,8 @@ impl ReadCache {
 }
 
 impl State {
-    /// Remembers that the file of a sealed segment is open. If there are too many, closes the one that was opened
-    /// first; its next read opens it again.
-    fn note_open(&mut self, file: &Rc<SegmentFile>) {
-        if !file.is_sealed.get() || file.is_replaced() || self.open.iter().any(|known| Rc::ptr_eq(known, file)) {
-            return;
-        }
-        self.open.push_back(Rc::clone(file));
-        if self.open.len() > OPEN_FILES_MAX
-            && let Some(oldest) = self.open.pop_front()
-        {
-            oldest.close();
-        }
+    fn index_bytes(&self) -> usize {
+        self.indexes.iter().map(|(_, index)| index.bytes()).sum()
     }
     /// Returns the page if the cache has it with at least `wanted` stable bytes. If another task is reading the page,
     /// `waker` is woken at the end of that read.
@@ -290,7 +275,8 @@ impl State {
         }
     }
     fn shrink(&mut self) {
-        while self.bytes > self.bytes_max + self.growth.bytes()
+        let index_bytes = self.index_bytes();
+        while self.bytes + index_bytes > self.bytes_max + self.growth.bytes()
             && let Some(id) = self.order.pop_front()
         {
             match self.pages.get_mut(&id) {

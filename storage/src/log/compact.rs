@@ -30,6 +30,7 @@ use std::sync::Arc;
 
 use model::epochs::EpochCache;
 
+use super::LogConfig;
 use super::aborts::AbortFiles;
 use super::deleted::Deleted;
 use super::file::{FileState, SegmentFile, segment_name};
@@ -37,7 +38,6 @@ use super::maintenance::StepError;
 use super::replace::{Author, Replacement};
 use super::segment::Segment;
 use super::segments::Claim;
-use super::{LogConfig, next_key};
 use crate::data_dir::home::Home;
 use crate::disk::{Disk, DiskError};
 use crate::staged_file::TEMPORARY_SUFFIX;
@@ -168,7 +168,7 @@ impl Compaction {
         pace: &impl AsyncFn(usize) -> bool,
     ) -> Result<Replacement, CompactError> {
         let (disk, base_offset) = (self.disk.clone(), self.sources[0].file.base_offset.get());
-        let file = SegmentFile::new(&disk, &self.dir, next_key(), base_offset, FileState::Named);
+        let file = self.sources[0].file.sibling(base_offset, FileState::Named);
         let number = if self.config.injected.install_unfinished_segment { 0 } else { file.key.get() };
         let temporary = self.dir.join(format!("{}.{number}{TEMPORARY_SUFFIX}", segment_name(base_offset, "log")));
         let written = self.write_segment(file, &temporary, now_ms, pace).await;

@@ -1,14 +1,16 @@
 //! The file of one segment: its name, its handle, and up to where its blocks are allocated.
 //!
 //! *Which core*: the log's; plans share it by `Rc`.
-//! *Not here*: what the bytes mean.
+//! *Not here*: what the bytes mean, how many files stay open (`open_files`).
 
 use std::cell::{Cell, RefCell};
 use std::path::PathBuf;
 use std::rc::Rc;
 
-use futures_util::lock::Mutex;
+use futures_util::lock::{Mutex, MutexGuard};
 
+use super::next_key;
+use super::open_files::{OpenFiles, Ticket};
 use crate::data_dir::home::Home;
 use crate::destroy::{self, DeleteReason};
 use crate::disk::{BLOCK_BYTES, Disk, DiskError, DiskErrorReason, File, OpenMode};
@@ -39,19 +41,42 @@ pub(super) struct SegmentFile {
     pub(super) dir_dirty: Cell<bool>,
     /// The blocks below this position are allocated, and that is durable: a write to them needs no space.
     pub(super) allocated_end: Cell<u64>,
-    /// Is the segment rolled and flushed, so that no batch is written to it any more? Then the read cache may close it.
+    /// Is the segment rolled and flushed, so that no batch is written to it any more?
     pub(super) is_sealed: Cell<bool>,
     /// Has a reader found damage in the file, or failed to read it? A repair checks that.
     pub(super) is_suspect: Cell<bool>,
-    /// Has another file taken this file's name, or will it soon? Then the handle stays open until the last user drops
-    /// the file.
-    is_replaced: Cell<bool>,
-    handle: RefCell<Option<File>>,
+    /// Set if another file has taken this file's name, or will soon. It stays open until the last user drops the file.
+    kept_open: RefCell<Option<File>>,
+    open_files: Rc<OpenFiles>,
+    ticket: Ticket,
     pub(super) opening: Mutex<()>,
+    /// Held while the read cache loads the index.
+    pub(super) indexing: Mutex<()>,
+}
+
+impl Drop for SegmentFile {
+    fn drop(&mut self) {
+        self.open_files.close(&self.ticket);
+    }
 }
 
 impl SegmentFile {
+    /// A file of a log that is not open. Its readers use [`SegmentFile::open_apart`].
     pub(super) fn new(disk: &Disk, dir: &Rc<Home>, key: u64, base_offset: i64, place: FileState) -> Rc<SegmentFile> {
+        SegmentFile::cached(&OpenFiles::new(1), disk, dir, key, base_offset, place)
+    }
+    /// Another file of the same log.
+    pub(super) fn sibling(&self, base_offset: i64, place: FileState) -> Rc<SegmentFile> {
+        SegmentFile::cached(&self.open_files, &self.disk, &self.dir, next_key(), base_offset, place)
+    }
+    pub(super) fn cached(
+        open_files: &Rc<OpenFiles>,
+        disk: &Disk,
+        dir: &Rc<Home>,
+        key: u64,
+        base_offset: i64,
+        place: FileState,
+    ) -> Rc<SegmentFile> {
         Rc::new(SegmentFile {
             key: Cell::new(key),
             base_offset: Cell::new(base_offset),
@@ -62,9 +87,11 @@ impl SegmentFile {
             allocated_end: Cell::new(0),
             is_sealed: Cell::new(false),
             is_suspect: Cell::new(false),
-            is_replaced: Cell::new(false),
-            handle: RefCell::new(None),
+            kept_open: RefCell::new(None),
+            open_files: Rc::clone(open_files),
+            ticket: Ticket::default(),
             opening: Mutex::new(()),
+            indexing: Mutex::new(()),
         })
     }
 
@@ -78,15 +105,20 @@ impl SegmentFile {
     /// Opens a file that an earlier process may have written to. Waits first until the kernel has finished that
     /// process's writes.
     pub(super) async fn take_over(&self) -> Result<File, DiskError> {
-        let file = self.disk.open(&self.path(), OpenMode::TakeOver).await?;
-        *self.handle.borrow_mut() = Some(file.clone());
-        Ok(file)
+        self.open_as(OpenMode::TakeOver).await
+    }
+    async fn open_as(&self, mode: OpenMode) -> Result<File, DiskError> {
+        // Boxed, because the future of every read and write would otherwise have room for it.
+        self.open_files.open(&self.ticket, Box::pin(self.disk.open(&self.path(), mode))).await
+    }
+    /// See [`OpenFiles::admit_reader`].
+    pub(super) async fn admit_reader(&self) -> Option<MutexGuard<'_, ()>> {
+        self.open_files.admit_reader(&self.ticket).await
     }
     /// Returns the handle; opens or creates the file if needed, and tries again if the file is renamed meanwhile.
     pub(super) async fn open(&self) -> Result<File, DiskError> {
         loop {
-            let open = self.handle.borrow().clone();
-            if let Some(file) = open {
+            if let Some(file) = self.open_files.get(&self.ticket) {
                 return Ok(file);
             }
             let _one_at_a_time = self.opening.lock().await;
@@ -100,13 +132,12 @@ impl SegmentFile {
             } else {
                 OpenMode::Write
             };
-            match self.disk.open(&self.path(), mode).await {
+            match self.open_as(mode).await {
                 Ok(file) => {
                     if place == FileState::Missing {
                         self.place.set(FileState::Named);
                         self.dir_dirty.set(true);
                     }
-                    *self.handle.borrow_mut() = Some(file.clone());
                     return Ok(file);
                 }
                 Err(error) if error.reason == DiskErrorReason::NotFound && self.place.get() != place => {}
@@ -132,24 +163,21 @@ impl SegmentFile {
     }
     /// Drops the handle, unless the file is replaced; the next use opens the file again.
     pub(super) fn close(&self) {
-        if !self.is_replaced.get() {
-            self.handle.take();
+        if self.kept_open.borrow().is_none() {
+            self.open_files.close(&self.ticket);
         }
     }
     /// Keeps this file open for its readers: another file is about to take its name, so they could not open it again.
     pub(super) async fn keep_open(&self) -> Result<(), DiskError> {
-        self.is_replaced.set(true);
-        self.open().await.map(drop)
+        self.kept_open.replace(Some(self.open().await?));
+        Ok(())
     }
     /// Undoes [`SegmentFile::keep_open`] after a replacement that did not happen: the file may be closed again.
     pub(super) fn keep_open_no_more(&self) {
-        self.is_replaced.set(false);
-    }
-    pub(super) fn is_replaced(&self) -> bool {
-        self.is_replaced.get()
+        self.kept_open.take();
     }
     pub(super) fn is_open(&self) -> bool {
-        self.handle.borrow().is_some()
+        self.open_files.holds(&self.ticket)
     }
 
     /// Records that the file was truncated, and that all its `bytes` are allocated. The new `key` makes caches treat it

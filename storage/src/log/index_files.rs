@@ -34,26 +34,27 @@ impl IndexFiles {
 }
 
 /// Advances a scan of `segment` to `place`, if the indexed batch is really there. `place` must be the last entry of
-/// `index`.
+/// `index`. Returns whether the batch is there.
 pub(super) async fn skip_to(
     segment: &mut Segment,
     scanner: &mut Scanner,
     index: SparseIndex,
     place: IndexEntry,
-) -> Result<(), DiskError> {
+) -> Result<bool, DiskError> {
     if scanner.file_bytes() < place.position + HEADER_BYTES as u64 {
-        return Ok(());
+        return Ok(false);
     }
-    match BatchHeader::parse(scanner.bytes_at(place.position, HEADER_BYTES).await?) {
+    match BatchHeader::parse(scanner.peek(place.position, HEADER_BYTES).await?) {
         Ok(header) if header.last_offset() == place.last_offset && header.base_offset >= segment.base_offset => {
             segment.max_timestamp = Some(index.newest().map_or(-1, |(timestamp, _)| timestamp));
             segment.index = Some(index);
             segment.bytes = place.position;
             (scanner.position, scanner.expected) = (place.position, header.base_offset);
+            return Ok(true);
         }
         Ok(_) | Err(_) => tracing::warn!("the index of {} is wrong", segment.file.path().display()),
     }
-    Ok(())
+    Ok(false)
 }
 
 impl SparseIndex {

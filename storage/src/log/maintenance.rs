@@ -6,6 +6,7 @@
 //! *Not here*: what each step does (name, roll, seal, save, retain, replace, date, first_seen).
 
 use super::Log;
+use super::aborts::{AbortsDone, AbortsPlan};
 use super::clock::Moment;
 use super::compact::StoreProgress;
 use super::date::{Date, Timestamps};
@@ -46,6 +47,7 @@ enum Step {
     Remove(Remove),
     Replace(Box<Replace>),
     Plant(Plant),
+    LoadAborts(Box<AbortsPlan>),
     Date(Date),
     NoteFirstSeen(NoteFirstSeen),
     StoreProgress(StoreProgress),
@@ -67,6 +69,7 @@ enum StepDone {
     Remove,
     Replace(Box<Replace>),
     Plant,
+    LoadAborts(AbortsDone),
     Date(Date, Timestamps),
     NoteFirstSeen(NoteFirstSeen),
     StoreProgress(StoreProgress),
@@ -119,6 +122,7 @@ impl MaintenancePlan {
             Step::Remove(step) => step.execute().await.map(|()| StepDone::Remove),
             Step::Replace(mut step) => step.execute().await.map(|()| StepDone::Replace(step)),
             Step::Plant(step) => step.execute().await.map(|()| StepDone::Plant),
+            Step::LoadAborts(step) => Ok(StepDone::LoadAborts(step.execute().await)),
             Step::Date(step) => step.execute().await.map(|timestamps| StepDone::Date(step, timestamps)),
             Step::NoteFirstSeen(step) => step.execute().await.map(|()| StepDone::NoteFirstSeen(step)),
             Step::StoreProgress(step) => step.execute().await.map(|()| StepDone::StoreProgress(step)),
@@ -155,7 +159,10 @@ impl Log {
         let now = Moment::at(monotonic_ms);
         let step = self.step_due(now)?;
         self.maintenance_in_flight = true;
-        let frees = matches!(step, Step::Name(_) | Step::Remove(_) | Step::Replace(_) | Step::Date(_) | Step::Plant(_));
+        let frees = matches!(
+            step,
+            Step::Name(_) | Step::Remove(_) | Step::Replace(_) | Step::Date(_) | Step::Plant(_) | Step::LoadAborts(_)
+        );
         Some(MaintenancePlan { step, planned: now, pauses: if frees { Pauses::All } else { Pauses::Writing } })
     }
 
@@ -183,7 +190,7 @@ impl Log {
         if let Some(step) = self.date_due() {
             return Some(Step::Date(step));
         }
-        self.plant_due().map(Step::Plant)
+        self.plant_due().map(Step::Plant).or_else(|| self.load_aborts_due().map(Step::LoadAborts))
     }
     /// Returns a step for a segment other than the active one. Clears `has_chores` if no step is due or waiting, so
     /// that the segments are not searched again each time.
@@ -193,6 +200,9 @@ impl Log {
         }
         if let Some(step) = self.seal_due() {
             return Some(Step::Seal(step));
+        }
+        if let Some(step) = self.load_aborts_due() {
+            return Some(Step::LoadAborts(step));
         }
         if let Some(step) = self.note_first_seen_due() {
             return Some(Step::NoteFirstSeen(step));
@@ -213,24 +223,32 @@ impl Log {
     pub fn apply_maintenance(&mut self, done: MaintenanceDone) -> Result<(), MaintenanceError> {
         assert!(self.maintenance_in_flight, "a step ended that had not begun");
         self.maintenance_in_flight = false;
-        match done.outcome {
-            Ok(StepDone::Name) => {}
-            Ok(StepDone::Prepare(step)) => self.on_prepared(&step),
-            Ok(StepDone::Seal(step, max_timestamp)) => self.on_sealed(&step, max_timestamp),
-            Ok(StepDone::Save(step)) => self.on_saved(step),
-            Ok(StepDone::Remove) => self.on_removed(),
-            Ok(StepDone::Replace(step)) => self.on_replaced(*step),
-            Ok(StepDone::Plant) => self.on_planted(),
-            Ok(StepDone::Date(step, timestamps)) => self.on_dated(&step, timestamps),
-            Ok(StepDone::NoteFirstSeen(step)) => self.on_first_seen_noted(step),
-            Ok(StepDone::StoreProgress(step)) => self.on_progress_stored(&step),
+        match done.outcome.and_then(|step| self.apply_step(step)) {
+            Ok(()) => Ok(()),
             Err(StepError::Disk(error)) if error.can_be_retried() => {
                 let is_first = self.paused.is_none();
                 self.paused = Some((done.pauses, done.planned.after_ms(POSTPONED_MS)));
-                return Err(MaintenanceError::Postponed { error, is_first });
+                Err(MaintenanceError::Postponed { error, is_first })
             }
-            Err(error) => return Err(self.on_step_failed(error)),
+            Err(error) => Err(self.on_step_failed(error)),
         }
+    }
+
+    fn apply_step(&mut self, done: StepDone) -> Result<(), StepError> {
+        match done {
+            StepDone::Name => {}
+            StepDone::Prepare(step) => self.on_prepared(&step),
+            StepDone::Seal(step, max_timestamp) => self.on_sealed(&step, max_timestamp),
+            StepDone::Save(step) => self.on_saved(step),
+            StepDone::Remove => self.on_removed(),
+            StepDone::Replace(step) => self.on_replaced(*step),
+            StepDone::Plant => self.on_planted(),
+            StepDone::LoadAborts(done) => self.apply_aborts(done)?,
+            StepDone::Date(step, timestamps) => self.on_dated(&step, timestamps),
+            StepDone::NoteFirstSeen(step) => self.on_first_seen_noted(step),
+            StepDone::StoreProgress(step) => self.on_progress_stored(&step),
+        }
+        self.settle_budgets();
         Ok(())
     }
 

@@ -14,15 +14,17 @@ use model::LeaderEpoch;
 use model::epochs::EpochCache;
 
 use super::aborts::ABORTS_EXTENSION;
+use super::budgets::{Charge, LogBudgets};
 use super::compact::{COMPACTED_NAME, Compacted};
 use super::deleted::DeletedByReason;
 use super::file::{PREPARED_NAME, parse_segment_name, segment_name};
 use super::first_seen::FIRST_SEEN_NAME;
 use super::journalled::Journalled;
 use super::oldest::MARK_EXTENSION;
-use super::recover::Recovery;
+use super::recover::{KEPT_BYTES_MAX, Recovery};
 use super::retain::Retention;
 use super::save::EPOCHS_NAME;
+use super::scan::WINDOW_BYTES_MAX;
 use super::segments::Segments;
 use super::tail::Tail;
 use super::{Log, LogConfig, ReadCache, replace};
@@ -31,6 +33,10 @@ use crate::disk::{DirEntry, Disk, DiskError};
 use crate::epoch_journal::{self, EpochChange};
 use crate::index::AbortIndex;
 use crate::staged_file::TEMPORARY_SUFFIX;
+
+/// The memory that opening a log takes, beside what the open log keeps: a window of the scan, the index that it builds,
+/// earlier indexes, and abort entries. Loading the abort entries of a segment takes about as much.
+pub const OPENING_BYTES: usize = WINDOW_BYTES_MAX + 4 * KEPT_BYTES_MAX;
 
 /// What the last checkpoint and the epoch journal say about a log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -156,15 +162,16 @@ impl Found {
                 found.leftovers.push(entry.name.clone());
             }
         }
+        found.segments.sort_unstable();
         // An index file or a mark without its segment: the crash happened while the segment's files were removed.
         for entry in entries {
             let kinds = ["index", "timeindex", ABORTS_EXTENSION, MARK_EXTENSION];
             let base_offset = kinds.iter().find_map(|kind| parse_segment_name(&entry.name, kind));
-            if base_offset.is_some_and(|base| found.segments.iter().all(|(known, _)| *known != base)) {
+            if base_offset.is_some_and(|base| found.segments.binary_search_by_key(&base, |(known, _)| *known).is_err())
+            {
                 found.leftovers.push(entry.name.clone());
             }
         }
-        found.segments.sort_unstable();
         found.snapshots.sort_unstable();
         found.indexes.sort_unstable();
         found.abort_indexes.retain(|base| found.segments.binary_search_by_key(base, |(known, _)| *known).is_ok());
@@ -182,6 +189,7 @@ impl Log {
     pub async fn open(
         disk: &Disk,
         cache: &ReadCache,
+        budgets: &LogBudgets,
         home: Home,
         config: LogConfig,
         known: KnownPoints,
@@ -201,7 +209,7 @@ impl Log {
             tracing::warn!("{}: {reason}: they count as deleted", dir.display());
         }
         let has_compacted = found.has_compacted;
-        let mut recovery = Recovery::new(disk, &dir, &config, &known, found, now_ms);
+        let mut recovery = Recovery::new(disk, budgets, &dir, &config, &known, found, now_ms);
         recovery.run().await?;
         let Recovery {
             segments, first_seen, saved, producers, aborts, mut epochs, end_offset, last_block, report, ..
@@ -217,7 +225,7 @@ impl Log {
         epochs.truncate_from_start(log_start_offset);
         let compacted =
             if has_compacted { Compacted::open(disk, &dir, end_offset).await? } else { Compacted::default() };
-        let log = Log {
+        let mut log = Log {
             disk: disk.clone(),
             cache: cache.clone(),
             dir,
@@ -236,6 +244,8 @@ impl Log {
             log_end_offset: end_offset,
             producers,
             aborts: if config.injected.lose_abort_entries { AbortIndex::default() } else { aborts },
+            abort_charge: Charge::new(&budgets.aborts),
+            index_charge: Charge::new(&budgets.indexes),
             stale_aborts_end: 0,
             epochs,
             offline: None,
@@ -248,6 +258,7 @@ impl Log {
             maintenance_in_flight: false,
             config,
         };
+        log.settle_budgets();
         log.assert_offsets();
         Ok(Opened { log, unrecorded_epochs, report })
     }

@@ -13,7 +13,7 @@ use std::rc::Rc;
 use model::epochs::EpochCache;
 use model::transaction::Marker;
 
-use super::aborts::{self, AbortFiles};
+use super::aborts::{self, AbortFiles, Loaded, Paging};
 use super::file::{FileState, PREPARED_NAME, SegmentFile, segment_name};
 use super::first_seen::{self, FirstSeen};
 use super::index_files::skip_to;
@@ -25,7 +25,7 @@ use super::scan::{Scanned, Scanner, Stop};
 use super::segment::{Begun, Segment};
 use super::sparse::SparseIndex;
 use super::tail::{Chunk, FLUSH_BYTES_MAX};
-use super::{LogConfig, next_key, small};
+use super::{LogBudgets, LogConfig, next_key, small};
 use crate::batch::{BatchHeader, HEADER_BYTES};
 use crate::data_dir::home::Home;
 use crate::destroy::{self, DeleteReason};
@@ -33,9 +33,13 @@ use crate::disk::{BLOCK_BYTES, Disk, DiskError, IoBuffer};
 use crate::index::AbortIndex;
 use crate::producers::ProducerTable;
 
+/// Recovery keeps about this much of the indexes of scanned segments, and as much of the abort entries in files.
+pub(super) const KEPT_BYTES_MAX: usize = 128 << 10;
+
 /// The state of a running recovery, and its result once it has finished.
 pub(super) struct Recovery<'a> {
     disk: &'a Disk,
+    budgets: &'a LogBudgets,
     dir: &'a Rc<Home>,
     config: &'a LogConfig,
     known: &'a KnownPoints,
@@ -50,6 +54,11 @@ pub(super) struct Recovery<'a> {
     producers_from: i64,
     /// The scanner of the last segment, at the log's end.
     scanner: Option<Scanner>,
+    clean_end: Option<CleanEnd>,
+    /// The memory of the indexes of the segments that were scanned before the last one.
+    index_bytes: usize,
+    /// See [`Loaded::on_disk`].
+    aborts_on_disk: Vec<i64>,
     pub(super) segments: VecDeque<Segment>,
     pub(super) first_seen: FirstSeen,
     pub(super) saved: Saved,
@@ -61,9 +70,16 @@ pub(super) struct Recovery<'a> {
     pub(super) report: RecoveryReport,
 }
 
+/// Only zeros follow the scanner's position.
+struct CleanEnd {
+    /// The partial last block.
+    block: Option<IoBuffer>,
+}
+
 impl<'a> Recovery<'a> {
     pub(super) fn new(
         disk: &'a Disk,
+        budgets: &'a LogBudgets,
         dir: &'a Rc<Home>,
         config: &'a LogConfig,
         known: &'a KnownPoints,
@@ -72,6 +88,7 @@ impl<'a> Recovery<'a> {
     ) -> Recovery<'a> {
         Recovery {
             disk,
+            budgets,
             dir,
             config,
             known,
@@ -81,6 +98,9 @@ impl<'a> Recovery<'a> {
             rebuilds_aborts: false,
             producers_from: 0,
             scanner: None,
+            clean_end: None,
+            index_bytes: 0,
+            aborts_on_disk: Vec::new(),
             segments: VecDeque::new(),
             first_seen: FirstSeen::new(),
             saved: Saved::default(),
@@ -126,6 +146,7 @@ impl<'a> Recovery<'a> {
         self.report = RecoveryReport::default();
         self.epochs = self.known_epochs().await?;
         self.segments.clear();
+        (self.scanner, self.index_bytes, self.aborts_on_disk) = (None, 0, Vec::new());
         let first_offset = self.found.segments.first().map_or(self.known.log_start_offset, |(base, _)| *base);
         let recovery_point = self.known.recovery_point.max(first_offset);
         // If there is no snapshot at all, no producer was known at the recovery point.
@@ -165,7 +186,7 @@ impl<'a> Recovery<'a> {
         }
         if self.producers_from > first_offset && !self.config.injected.forget_producers {
             match self.load_aborts().await? {
-                Ok(aborts) => self.aborts = aborts,
+                Ok(loaded) => (self.aborts, self.aborts_on_disk) = (loaded.aborts, loaded.on_disk),
                 Err(reason) => {
                     tracing::warn!("{}: {reason}; reading the whole log to find its transactions", self.dir.display());
                     self.useless_snapshots.append(&mut self.found.snapshots);
@@ -177,7 +198,7 @@ impl<'a> Recovery<'a> {
         self.producers.on_high_watermark(self.known.high_watermark);
         Ok(())
     }
-    async fn load_aborts(&self) -> Result<Result<AbortIndex, String>, DiskError> {
+    async fn load_aborts(&self) -> Result<Result<Loaded, String>, DiskError> {
         let has_files = self.found.abort_indexes.first().is_some_and(|base_offset| *base_offset < self.producers_from);
         if self.found.snapshots.is_empty() && (has_files || self.known.has_transactions) {
             return Ok(Err("there is no producer snapshot".to_owned()));
@@ -187,7 +208,8 @@ impl<'a> Recovery<'a> {
         if is_old && self.found.has_compacted && self.producers.open_transactions() > 0 {
             return Ok(Err("the newest producer snapshot cannot be used".to_owned()));
         }
-        aborts::load(self.disk, self.dir, &self.found, &self.producers, self.producers_from).await
+        let bytes_max = KEPT_BYTES_MAX.min(self.budgets.aborts.bytes_max());
+        aborts::load(self.disk, self.dir, &self.found, &self.producers, self.producers_from, bytes_max).await
     }
     /// Are there only segments, as when an operator has deleted all that can be rebuilt? The lack of a snapshot then
     /// proves nothing.
@@ -210,7 +232,7 @@ impl<'a> Recovery<'a> {
             let has_files = self.found.indexes.binary_search(base_offset).is_ok();
             let file = self.file(*base_offset, FileState::Named);
             file.is_sealed.set(true);
-            let empty = Segment::empty(file, 0, self.seen_ms(*base_offset));
+            let empty = self.segment(file);
             let has_no_timestamp = has_files && self.found.without_timestamps.binary_search(base_offset).is_ok();
             let (bytes, flushed_bytes) = (*bytes, *bytes);
             self.segments.push_back(Segment {
@@ -249,25 +271,33 @@ impl<'a> Recovery<'a> {
     }
 
     async fn scan_segment(&mut self, file: Rc<SegmentFile>, from_offset: i64) -> Result<Stop, OpenError> {
+        self.leave_scanned();
         let base_offset = file.base_offset.get();
         let handle = file.take_over().await?;
         let file_bytes = handle.size().await?;
         let mut scanner = Scanner::new(handle, file_bytes, 0, base_offset);
-        let seen_ms = self.seen_ms(base_offset);
-        let mut segment = Segment::empty(Rc::clone(&file), self.config.index_interval_bytes, seen_ms);
+        let mut segment = self.segment(Rc::clone(&file));
+        let mut is_indexed = false;
         if from_offset > base_offset && self.found.indexes.binary_search(&base_offset).is_ok() {
             // The scan begins at the last indexed batch below `from_offset`, if that batch is where the index says.
             if let Some(mut index) = SparseIndex::read(&file, file_bytes, self.config.index_interval_bytes).await?
                 && let Some(place) = index.lookup(from_offset - 1)
             {
                 index.restart_at(place);
-                skip_to(&mut segment, &mut scanner, index, place).await?;
+                is_indexed = skip_to(&mut segment, &mut scanner, index, place).await?;
             }
         }
         self.segments.push_back(segment);
         self.end_offset = scanner.expected;
         scanner.newest_epoch = self.known.newest_epoch;
         scanner.epoch = self.epochs.epoch_at(scanner.expected - 1).filter(|_| scanner.expected > 0);
+        if is_indexed && let Some(header) = self.pass_last(&mut scanner, from_offset).await? {
+            // The index has the batch's timestamp, which the CRC has not confirmed here.
+            self.on_batch(&BatchHeader { max_timestamp: -1, ..header }, None);
+            let stop = if scanner.position == file_bytes { Stop::EndOfFile } else { Stop::Zeros };
+            self.scanner = Some(scanner);
+            return Ok(stop);
+        }
         let scanned_from = scanner.position;
         let stop = loop {
             match scanner.next().await? {
@@ -278,6 +308,27 @@ impl<'a> Recovery<'a> {
         self.report.scanned_bytes += scanner.position - scanned_from;
         self.scanner = Some(scanner);
         Ok(stop)
+    }
+    /// After a clean stop the index names the last batch, which may be large. It is durable, and readers will check it.
+    async fn pass_last(&mut self, scanner: &mut Scanner, end_offset: i64) -> Result<Option<BatchHeader>, DiskError> {
+        let before = (scanner.position, scanner.expected, scanner.epoch);
+        let Some(header) = scanner.pass_last(end_offset).await? else { return Ok(None) };
+        let block = partial_block(scanner).await?;
+        if Remains::examine(scanner, scanner.file_bytes(), None).await?.nonzero_end > 0 {
+            (scanner.position, scanner.expected, scanner.epoch) = before;
+            return Ok(None);
+        }
+        self.clean_end = Some(CleanEnd { block });
+        Ok(Some(header))
+    }
+    /// The scan moves on to the next segment. A log may have more segments than there are descriptors, or memory for
+    /// their indexes, which sealing can rebuild.
+    fn leave_scanned(&mut self) {
+        self.clean_end = None;
+        let (Some(_), Some(segment)) = (self.scanner.take(), self.segments.back_mut()) else { return };
+        segment.file.close();
+        segment.index.take_if(|_| self.index_bytes > KEPT_BYTES_MAX.min(self.budgets.indexes.bytes_max()));
+        self.index_bytes += segment.index_bytes();
     }
     fn on_batch(&mut self, header: &BatchHeader, marker: Option<Marker>) {
         let segment = self.segments.back_mut().expect("it lies in a segment");
@@ -363,22 +414,22 @@ impl<'a> Recovery<'a> {
         // A torn write begins before the first bad byte, so its remains end within the length of one write after that
         // byte.
         let write_bytes = FLUSH_BYTES_MAX.max(self.config.max_batch_bytes) + BLOCK_BYTES;
-        let rest = Remains::examine(&mut scanner, write_bytes as u64, None).await?;
+        let (block, rest) = match self.clean_end.take() {
+            Some(CleanEnd { block }) => (block, Remains::default()),
+            None => {
+                (partial_block(&mut scanner).await?, Remains::examine(&mut scanner, write_bytes as u64, None).await?)
+            }
+        };
         if let Some(position) = rest.stray {
             let reason = format!("the log would end at byte {end_position}, but here is a good batch that came later");
             return Err(OpenError::Corrupt { path: file.path(), position, reason });
         }
         if end_position > 0 && !is_dated {
             // The scan began after the first batch, or that batch has no timestamp.
-            let first = BatchHeader::parse(scanner.bytes_at(0, HEADER_BYTES).await?).ok();
+            let first = BatchHeader::parse(scanner.peek(0, HEADER_BYTES).await?).ok();
             let last = self.segments.back_mut().expect("it was there just now");
             last.begun = first.and_then(|first| Begun::found(first.max_timestamp, self.now_ms));
         }
-        let used = end_position % BLOCK_BYTES as u64;
-        let block = match used {
-            0 => None,
-            _ => Some(IoBuffer::padded(scanner.bytes_at(end_position - used, used as usize).await?)),
-        };
         let handle = file.open().await?;
         self.report.cut_bytes = rest.nonzero_end.saturating_sub(end_position);
         if self.report.cut_bytes > 0 && !self.config.injected.keep_torn_tail {
@@ -387,7 +438,7 @@ impl<'a> Recovery<'a> {
         }
         // If the scan found no batch above the recovery point, all batches are durable already.
         let flushes = self.report.batches > 0 || self.report.cut_bytes > 0;
-        for segment in self.segments.iter_mut().filter(|segment| segment.file.is_open()) {
+        for segment in self.segments.iter_mut().filter(|segment| !segment.file.is_sealed.get()) {
             if flushes {
                 segment.file.open().await?.flush().await?;
             }
@@ -435,8 +486,9 @@ impl<'a> Recovery<'a> {
         if !self.must_save() {
             return Ok(());
         }
-        let bases = || self.segments.iter().skip_while(|it| it.has_files).map(|segment| segment.base_offset);
-        let offsets = bases().zip(bases().skip(1).chain([self.end_offset])).map(|(start, end)| start..end);
+        let unsealed = || self.segments.iter().skip_while(|it| it.has_files);
+        let ends = unsealed().skip(1).map(|next| next.base_offset).chain([self.end_offset]);
+        let offsets = unsealed().zip(ends).filter(|(it, _)| it.aborts.is_loaded()).map(|(it, end)| it.base_offset..end);
         let files = AbortFiles::of(&self.aborts, &self.producers, offsets);
         files.write(self.disk, self.dir).await.map_err(StepError::into_disk_error)?;
         let snapshot = (segment_name(self.end_offset, "snapshot"), self.producers.to_bytes());
@@ -451,15 +503,27 @@ impl<'a> Recovery<'a> {
         Ok(self.disk.sync_dir(self.dir).await?)
     }
 
-    /// When the segment was first seen. This matters if its records have no timestamps.
-    fn seen_ms(&self, base_offset: i64) -> i64 {
-        self.first_seen.get(&base_offset).copied().unwrap_or(self.now_ms)
+    /// The segment in `file`, before any batch of it is known.
+    fn segment(&self, file: Rc<SegmentFile>) -> Segment {
+        let base_offset = file.base_offset.get();
+        let seen_ms = self.first_seen.get(&base_offset).copied().unwrap_or(self.now_ms);
+        let aborts =
+            if self.aborts_on_disk.binary_search(&base_offset).is_ok() { Paging::OnDisk } else { Paging::InMemory };
+        Segment { aborts, ..Segment::empty(file, self.config.index_interval_bytes, seen_ms) }
     }
     fn file(&self, base_offset: i64, place: FileState) -> Rc<SegmentFile> {
-        SegmentFile::new(self.disk, self.dir, next_key(), base_offset, place)
+        SegmentFile::cached(&self.budgets.files, self.disk, self.dir, next_key(), base_offset, place)
     }
     async fn remove(&self, name: &str) -> Result<(), DiskError> {
         self.disk.remove_if_there(&self.dir.join(name)).await
+    }
+}
+
+/// As [`read_block`], for a segment that ends at the scanner's position.
+async fn partial_block(scanner: &mut Scanner) -> Result<Option<IoBuffer>, DiskError> {
+    match scanner.position % BLOCK_BYTES as u64 {
+        0 => Ok(None),
+        used => Ok(Some(IoBuffer::padded(scanner.peek(scanner.position - used, used as usize).await?))),
     }
 }
 

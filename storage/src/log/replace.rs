@@ -262,6 +262,12 @@ impl Log {
         let mut replace = self.segments.take_replacement()?;
         let index = self.segments.index_of(&replace.replacement.old);
         replace.is_wanted = !replace.claim().is_revoked() && index.is_some();
+        if let Some(index) = index.filter(|_| replace.is_wanted)
+            && !self.demand_aborts(index..index + replace.replacement.old.len())
+        {
+            self.segments.queue(*replace);
+            return None;
+        }
         let Replacement { segment, end_offset, author, abort_files, .. } = &mut replace.replacement;
         match author {
             Author::Compaction(_) => {
@@ -277,7 +283,6 @@ impl Log {
         let Replacement { segment, old, end_offset, deleted, author, .. } = replace.replacement;
         let (injected, offsets) = (self.config.injected, segment.base_offset..end_offset);
         if replace.is_wanted {
-            old.iter().for_each(|file| self.cache.forget_file(file));
             segment.file.is_sealed.set(true);
             self.segments.install(author.claim(), &old, segment);
             if !injected.stop_reads_at_memory {

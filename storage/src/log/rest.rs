@@ -12,8 +12,8 @@ use crate::disk::BLOCK_BYTES;
 
 /// A log that has had nothing to flush for this long is idle.
 const IDLE_MS: i64 = 10_000;
-/// Maximum number of entries per segment index that an idle log keeps in memory.
-const INDEX_ENTRIES_IDLE_MAX: usize = 256;
+/// The most memory that an idle log keeps for the index of a segment.
+const INDEX_BYTES_IDLE_MAX: usize = 8 << 10;
 
 impl Log {
     /// Has the log had nothing to flush for a while? A log that was just opened counts as used.
@@ -33,7 +33,7 @@ impl Log {
         for segment in self.segments.iter_mut() {
             segment.file.close();
             if let Some(index) = &mut segment.index {
-                index.shrink(INDEX_ENTRIES_IDLE_MAX);
+                index.shrink(INDEX_BYTES_IDLE_MAX);
             }
         }
     }
@@ -52,13 +52,13 @@ impl Log {
     pub fn tail_bytes(&self) -> usize {
         self.tail.bytes().saturating_sub(BLOCK_BYTES)
     }
-    /// How many segment files are open. The read cache may have opened those of sealed segments.
+    /// How many segment files are open.
     pub fn open_files(&self) -> usize {
         self.segments.iter().filter(|segment| segment.file.is_open()).count()
     }
     /// Approximate memory of the log, in bytes.
     pub fn memory_bytes(&self) -> usize {
-        let indexes: usize = self.segments.iter().filter_map(|segment| segment.index.as_ref()).map(|i| i.bytes()).sum();
+        let indexes: usize = self.segments.iter().map(|segment| segment.index_bytes()).sum();
         size_of::<Log>()
             + self.tail.bytes()
             + indexes

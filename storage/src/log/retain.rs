@@ -29,13 +29,20 @@ impl Remove {
     pub(super) async fn execute(&self) -> Result<(), StepError> {
         let (disk, dir, base_offset) = (&self.file.disk, &self.file.dir, self.file.base_offset.get());
         oldest::mark(disk, dir, base_offset, self.end_offset).await?;
+        // Without a handle, the removal frees all blocks at once.
+        let handle = self.file.open().await;
         destroy::segment(disk, &dir.join(segment_name(base_offset, "log")), self.reason).await?;
         for extension in [index_extensions(self.has_transactions), &[oldest::MARK_EXTENSION]].concat() {
             disk.remove_if_there(&dir.join(segment_name(base_offset, extension))).await?;
         }
-        // A late reader may have opened the file again, and a removed file takes space while it is open.
+        // A removed file takes space while it is open.
         self.file.close();
-        disk.sync_dir(dir).await.map_err(StepError::Flush)
+        disk.sync_dir(dir).await.map_err(StepError::Flush)?;
+        if let Ok(handle) = handle {
+            handle.free_removed().await;
+            handle.close().await?;
+        }
+        Ok(())
     }
 }
 
@@ -89,6 +96,7 @@ impl Log {
         self.has_chores = true;
         self.roll_if_due(wall_ms);
         self.rest_if_idle(Moment::at(monotonic_ms));
+        self.settle_budgets();
     }
 
     /// Rolls an active segment that is too old, or whose records have all expired. If nothing was appended since the
@@ -97,10 +105,10 @@ impl Log {
     fn roll_if_due(&mut self, now_ms: i64) {
         let active = self.active();
         let age_ms = active.begun.filter(|_| active.in_use).map_or(0, |begun| begun.age_ms(now_ms));
-        let is_old = age_ms > self.config.segment_ms;
+        let is_due = age_ms > self.config.segment_ms || self.is_full_of_aborts();
         let is_over = active.newest_ms().is_some_and(|newest| self.is_expired(newest));
         let may_go = is_over && self.retention.limit_offset >= self.log_end_offset;
-        if self.may_roll_by_time() && ((is_old && !self.is_sealing_late()) || may_go) {
+        if self.may_roll_by_time() && ((is_due && !self.is_sealing_late()) || may_go) {
             self.roll(now_ms);
         }
     }
@@ -119,7 +127,10 @@ impl Log {
     /// The oldest segments that end at or below `high_watermark`, as many as it takes to have `bytes`, and never the
     /// last. Returns `None` if maintenance must first find out their ages.
     pub fn oldest_segments(&mut self, high_watermark: i64, bytes: u64) -> Option<Vec<OldSegment>> {
-        let (mut found, mut sum, mut newest_ms, mut is_dated) = (Vec::new(), 0, None, true);
+        let (mut found, mut sum, mut newest_ms, mut is_dated) =
+            (Vec::new(), self.segments.outdated_bytes(), None, true);
+        // Their space is about to be free, so no other records must go for it.
+        found.extend((sum > 0).then(|| OldSegment { newest_ms, end_offset: self.segments[0].base_offset, bytes: sum }));
         for (segment, next) in self.segments.iter().zip(self.segments.iter().skip(1)) {
             if sum >= bytes || next.base_offset > high_watermark.min(self.flushed_end_offset) {
                 break;
@@ -178,8 +189,8 @@ impl Log {
         if end_offset > self.retention.limit_offset {
             return None;
         }
-        let bytes: u64 = self.segments.iter().map(|segment| segment.bytes).sum();
-        let is_too_much = self.config.retention_bytes.is_some_and(|max| bytes - oldest.bytes >= max);
+        let bytes = || self.segments.iter().map(|segment| segment.bytes).sum::<u64>();
+        let is_too_much = self.config.retention_bytes.is_some_and(|max| bytes() - oldest.bytes >= max);
         let is_too_old = || oldest.newest_ms().is_some_and(|newest| self.is_expired(newest));
         if is_too_much { Some(DeleteReason::Size) } else { is_too_old().then_some(DeleteReason::Time) }
     }

@@ -7,10 +7,10 @@
 
 use std::rc::Rc;
 
+use super::Log;
 use super::file::{FileState, SegmentFile};
 use super::maintenance::StepError;
 use super::segment::Segment;
-use super::{Log, next_key};
 use crate::disk::OpenMode;
 
 /// The base offset of a file that belongs to no segment yet.
@@ -41,7 +41,7 @@ impl Log {
                 file.base_offset.set(self.log_end_offset);
                 file
             }
-            None => SegmentFile::new(&self.disk, &self.dir, next_key(), self.log_end_offset, FileState::Missing),
+            None => self.active().file.sibling(self.log_end_offset, FileState::Missing),
         };
         self.segments.push(Segment::empty(file, self.config.index_interval_bytes, now_ms));
         if self.config.injected.evict_open_transactions {
@@ -51,8 +51,8 @@ impl Log {
         self.close_rolled();
     }
 
-    /// Closes the files of segments that are rolled and flushed; the next use opens them again. They may wait long to
-    /// be sealed, and thousands of logs that roll at the same time would use up the descriptors.
+    /// Closes the files of segments that are rolled and flushed; the next use opens them again. They would
+    /// otherwise push the files of active segments out of the cache.
     pub(super) fn close_rolled(&mut self) {
         let mut end_offset = self.active().base_offset;
         for segment in self.segments.iter().rev().skip(1) {
@@ -90,7 +90,7 @@ impl Log {
         if self.segments.iter().any(|segment| segment.file.place.get() == FileState::Prepared) {
             return None;
         }
-        let file = SegmentFile::new(&self.disk, &self.dir, next_key(), NO_OFFSET, FileState::Prepared);
+        let file = self.active().file.sibling(NO_OFFSET, FileState::Prepared);
         Some(Prepare { file })
     }
     pub(super) fn on_prepared(&mut self, prepared: &Prepare) {

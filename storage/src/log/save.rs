@@ -24,7 +24,7 @@ const SAVE_BYTES: u64 = 32 << 20;
 const SAVE_INTERVAL_MS: i64 = 5_000;
 /// The active segment's index is saved only if the segment is at least this large: recovery can scan a smaller segment
 /// as fast as it could read the index.
-const INDEX_WORTH_BYTES: u64 = 1 << 20;
+const INDEX_WORTH_BYTES: u64 = 96 << 10;
 /// How many producer snapshots are kept.
 const SNAPSHOTS_KEPT: usize = 2;
 pub(super) const EPOCHS_NAME: &str = "leader-epoch-checkpoint";
@@ -118,7 +118,8 @@ impl Log {
 
     fn is_worth_saving(&mut self, now: Moment) -> bool {
         if self.recovery_point >= self.log_end_offset {
-            return false;
+            // After a truncation, or a start that had to scan much, only the index is missing.
+            return self.saved.is_closing && self.saved.bytes_since.min(self.active().bytes) >= INDEX_WORTH_BYTES;
         }
         let has_rolled = self.recovery_point < self.active().base_offset;
         let is_due = (has_rolled || self.saved.bytes_since >= SAVE_BYTES)

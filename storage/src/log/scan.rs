@@ -12,11 +12,10 @@ use model::transaction::Marker;
 use crate::batch::{self, BatchHeader, CRC_START, HEADER_BYTES};
 use crate::disk::{BLOCK_BYTES, DiskError, File, IoBuffer};
 
-/// Minimum and maximum size of the read window. Each window is twice as large as the previous one, and extends to the
-/// end of the file if little would be left. Most scans need only the first window: a rarely used log holds just a few
-/// batches and the least space that is allocated after them.
+/// Minimum and maximum size of the read window. Each window is twice as large as the previous one. A rarely used log
+/// needs only small ones: it holds just a few batches and the least space that is allocated after them.
 const WINDOW_BYTES_MIN: usize = 64 << 10;
-const WINDOW_BYTES_MAX: usize = 1 << 20;
+pub(super) const WINDOW_BYTES_MAX: usize = 1 << 20;
 /// The maximum for a scan beside producers, whose writes may have to wait behind its reads.
 const BACKGROUND_WINDOW_BYTES_MAX: usize = 256 << 10;
 
@@ -103,6 +102,24 @@ impl Scanner {
         Ok(Scanned::Batch(header))
     }
 
+    /// Moves past the next batch without reading its records, if it ends at `end_offset`, and if the file's data seems to
+    /// end with it. That confirms its length in place of the CRC, once the caller has found only zeros after it.
+    pub(super) async fn pass_last(&mut self, end_offset: i64) -> Result<Option<BatchHeader>, DiskError> {
+        let left = self.file_bytes - self.position;
+        let header = BatchHeader::parse(self.peek(self.position, HEADER_BYTES).await?).ok();
+        let Some(header) = header.filter(|it| self.misfit(it, left).is_none() && it.end_offset() == end_offset) else {
+            return Ok(None);
+        };
+        let end = self.position + header.batch_bytes as u64;
+        let around = HEADER_BYTES + (self.file_bytes - end).min(HEADER_BYTES as u64) as usize;
+        let (before, after) = self.peek(end - HEADER_BYTES as u64, around).await?.split_at(HEADER_BYTES);
+        if before.iter().all(|byte| *byte == 0) || after.iter().any(|byte| *byte != 0) {
+            return Ok(None);
+        }
+        (self.position, self.expected, self.epoch) = (end, end_offset, Some(header.leader_epoch));
+        Ok(Some(header))
+    }
+
     /// The marker in the batch that the scan has just passed, if it is one.
     pub(super) async fn marker(&mut self, header: &BatchHeader) -> Result<Option<Marker>, DiskError> {
         if !header.may_be_marker() {
@@ -152,6 +169,13 @@ impl Scanner {
     pub(super) async fn bytes_at(&mut self, position: u64, bytes: usize) -> Result<&[u8], DiskError> {
         assert!(bytes <= WINDOW_BYTES_MIN - BLOCK_BYTES, "a window holds {bytes} bytes wherever they begin");
         self.load(position, bytes).await?;
+        self.peek(position, bytes).await
+    }
+    /// As [`Scanner::bytes_at`], but reads only the blocks that hold these bytes.
+    pub(super) async fn peek(&mut self, position: u64, bytes: usize) -> Result<&[u8], DiskError> {
+        if !self.holds(position, bytes) {
+            self.read_window(position, bytes, 0).await?;
+        }
         let (start, window) = self.window.as_ref().expect("it was just loaded");
         let index = (position - start) as usize;
         Ok(&window[index..index + bytes])
@@ -163,19 +187,26 @@ impl Scanner {
         let index = (position - start) as usize;
         Ok(&window[index..window.len().min(index + bytes_max)])
     }
-    async fn load(&mut self, position: u64, bytes: usize) -> Result<(), DiskError> {
+    fn holds(&self, position: u64, bytes: usize) -> bool {
         let end = position + bytes as u64;
-        if let Some((start, window)) = &self.window {
-            if *start <= position && end <= start + window.len() as u64 {
-                return Ok(());
-            }
+        self.window.as_ref().is_some_and(|(start, window)| *start <= position && end <= start + window.len() as u64)
+    }
+    async fn load(&mut self, position: u64, bytes: usize) -> Result<(), DiskError> {
+        if !self.holds(position, bytes) {
+            self.read_window(position, bytes, self.window_bytes).await?;
             let bytes_max = if self.seeks_damage { BACKGROUND_WINDOW_BYTES_MAX } else { WINDOW_BYTES_MAX };
             self.window_bytes = (2 * self.window_bytes).min(bytes_max);
         }
-        let start = position - position % BLOCK_BYTES as u64;
-        let left = (self.file_bytes - start).next_multiple_of(BLOCK_BYTES as u64);
-        let window = self.window_bytes as u64;
-        let wanted = if left <= 2 * window { left } else { window } as usize;
+        Ok(())
+    }
+    /// Reads the blocks with `bytes` from `position`, and further ones up to `window_bytes` in all.
+    async fn read_window(&mut self, position: u64, bytes: usize, window_bytes: usize) -> Result<(), DiskError> {
+        self.window = None;
+        let (start, end) = (position - position % BLOCK_BYTES as u64, position + bytes as u64);
+        // A few bad blocks at the end of a file must not fill a window of their own: see `read_blocks`.
+        let left = (self.file_bytes - start) as usize;
+        let ahead = if left <= (2 * window_bytes).min(WINDOW_BYTES_MAX) { left } else { window_bytes };
+        let wanted = ahead.max((end - start) as usize).next_multiple_of(BLOCK_BYTES);
         let read = match self.file.read_at(start, wanted).await {
             Err(error) if self.seeks_damage && !error.is_shortage() => {
                 self.read_blocks(start, wanted).await.ok_or(error)

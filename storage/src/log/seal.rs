@@ -70,17 +70,21 @@ impl Log {
         let closed = self.segments.len() - 1;
         let index = self.segments.iter().take(closed).position(|segment| !segment.has_files)?;
         let end_offset = self.segment_end_offset(index);
-        let segment = &self.segments[index];
-        if end_offset > self.flushed_end_offset || segment.file.place.get() != FileState::Named {
+        if end_offset > self.flushed_end_offset || self.segments[index].file.place.get() != FileState::Named {
             return None;
         }
+        let with_stale = index..index.max(self.segment_of(self.stale_aborts_end - 1)) + 1;
+        if !self.demand_aborts(with_stale.clone()) {
+            return None;
+        }
+        let segment = &self.segments[index];
         Some(Seal {
             file: Rc::clone(&segment.file),
             bytes: segment.bytes,
             end_offset,
             interval_bytes: self.config.index_interval_bytes,
             index: segment.index.clone(),
-            abort_files: self.abort_files(index..=index.max(self.segment_of(self.stale_aborts_end - 1))),
+            abort_files: self.abort_files(with_stale),
         })
     }
     pub(super) fn on_sealed(&mut self, sealed: &Seal, max_timestamp: i64) {

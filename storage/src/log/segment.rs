@@ -6,6 +6,7 @@
 
 use std::rc::Rc;
 
+use super::aborts::Paging;
 use super::file::SegmentFile;
 use super::sparse::SparseIndex;
 use crate::batch::BatchHeader;
@@ -19,6 +20,7 @@ pub(super) struct Segment {
     pub(super) flushed_bytes: u64,
     /// The in-memory index; `None` if the index is only on disk.
     pub(super) index: Option<SparseIndex>,
+    pub(super) aborts: Paging,
     /// Is the segment sealed: do its index files exist, and does its file end with the last batch?
     pub(super) has_files: bool,
     /// Largest timestamp of its records; -1: they have none; `None`: not known.
@@ -70,12 +72,16 @@ impl Segment {
             bytes: 0,
             flushed_bytes: 0,
             index: Some(SparseIndex::new(index_interval_bytes)),
+            aborts: Paging::InMemory,
             has_files: false,
             max_timestamp: Some(-1),
             seen_ms: now_ms,
             begun: None,
             in_use: false,
         }
+    }
+    pub(super) fn index_bytes(&self) -> usize {
+        self.index.as_ref().map_or(0, SparseIndex::bytes)
     }
     /// Accounts for a batch that was added at the end.
     pub(super) fn grow(&mut self, header: &BatchHeader) {

@@ -33,8 +33,8 @@ use crate::destroy::DeleteReason;
 pub(super) struct Segments {
     list: VecDeque<Segment>,
     change: Change,
-    /// Segments that have left the list, and whose files must still be removed, oldest first.
-    outdated: VecDeque<(Rc<SegmentFile>, DeleteReason)>,
+    /// Segments that have left the list, and whose files must still be removed, oldest first, with their sizes.
+    outdated: VecDeque<(Rc<SegmentFile>, u64, DeleteReason)>,
 }
 
 /// The change that is under way.
@@ -103,14 +103,17 @@ impl Segments {
         assert!(self.list.len() > 1 && self.truncating_to().is_none(), "the oldest segment is needed");
         let oldest = self.list.pop_front().expect("there is more than one");
         oldest.file.close();
-        self.outdated.push_back((Rc::clone(&oldest.file), reason));
+        self.outdated.push_back((Rc::clone(&oldest.file), oldest.bytes, reason));
         oldest
     }
     /// The segment whose files must be removed next, its end offset, and why.
     pub(super) fn next_outdated(&self) -> Option<(&Rc<SegmentFile>, i64, DeleteReason)> {
-        let (file, reason) = self.outdated.front()?;
-        let next = self.outdated.get(1).map_or(&self.list[0].file, |(next, _)| next);
+        let (file, _, reason) = self.outdated.front()?;
+        let next = self.outdated.get(1).map_or(&self.list[0].file, |(next, ..)| next);
         Some((file, next.base_offset.get(), *reason))
+    }
+    pub(super) fn outdated_bytes(&self) -> u64 {
+        self.outdated.iter().map(|(_, bytes, _)| bytes).sum()
     }
     pub(super) fn on_outdated_removed(&mut self) {
         self.outdated.pop_front();
@@ -119,7 +122,10 @@ impl Segments {
     /// May a compaction begin? Outdated files must be gone first: after a crash they would be part of the log again,
     /// with old values whose tombstones the compaction has removed.
     pub(super) fn is_settled(&self) -> bool {
-        self.outdated.is_empty() && self.truncating_to().is_none() && self.running_claim().is_none()
+        self.outdated.is_empty() && !self.is_changing()
+    }
+    pub(super) fn is_changing(&self) -> bool {
+        self.truncating_to().is_some() || self.running_claim().is_some()
     }
     /// Begins a compaction, which lasts until the claim is dropped.
     pub(super) fn claim(&mut self) -> Rc<Claim> {

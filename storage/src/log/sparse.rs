@@ -9,8 +9,12 @@
 
 use crate::index::{OffsetEntry, OffsetIndex, TimeEntry, TimeIndex};
 
-/// When there are more entries than this, every other one is removed.
-const ENTRIES_MAX: usize = 8192;
+/// An index is thinned before it gets more entries. Its files then take 80 KiB, which a start must read.
+const ENTRIES_MAX: usize = 4096;
+/// No index is thinned below this many entries. They count as part of their segment.
+const ENTRIES_MIN: usize = 4;
+/// The memory for one entry of each kind.
+const ENTRY_BYTES: usize = size_of::<IndexEntry>() + size_of::<(i64, i64)>();
 
 /// An entry of the offset index: the last offset and the position of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,6 +33,8 @@ pub(super) struct SparseIndex {
     next_position: u64,
     /// Largest timestamp so far, and the last offset of the first batch that has it; maybe not in `times` yet.
     newest: Option<(i64, i64)>,
+    /// The last batch; maybe not in `places`.
+    last: Option<IndexEntry>,
 }
 
 impl SparseIndex {
@@ -41,14 +47,13 @@ impl SparseIndex {
         if self.newest.is_none_or(|(newest, _)| max_timestamp > newest) {
             self.newest = Some((max_timestamp, last_offset));
         }
+        self.last = Some(IndexEntry { last_offset, position });
         if position < self.next_position {
             return;
         }
+        self.thin(ENTRIES_MAX - 1);
         self.places.push(IndexEntry { last_offset, position });
         self.note_time();
-        if self.places.len() > ENTRIES_MAX {
-            self.thin();
-        }
         self.next_position = position + self.interval_bytes;
     }
     fn note_time(&mut self) {
@@ -58,32 +63,38 @@ impl SparseIndex {
             self.times.push(newest);
         }
     }
-    /// Removes every other entry, but keeps the entry with the largest timestamp. A search that would have used a
-    /// removed entry just starts a little earlier.
-    fn thin(&mut self) {
-        let mut number = 0;
-        self.places.retain(|_| {
-            number += 1;
-            number % 2 == 1
-        });
-        let (mut number, last) = (0, self.times.len());
-        self.times.retain(|_| {
-            number += 1;
-            number % 2 == 0 || number == last
-        });
-        self.interval_bytes *= 2;
-    }
-    /// Thins until at most `entries_max` entries of each kind are left, and frees the memory of the others.
-    pub(super) fn shrink(&mut self, entries_max: usize) {
-        while self.places.len().max(self.times.len()) > entries_max {
-            self.thin();
+    /// If there are more than `entries_max` entries of a kind, leaves about half of that, at even distances. A search that
+    /// would have used a removed entry just starts earlier.
+    fn thin(&mut self, entries_max: usize) {
+        if self.places.len().max(self.times.len()) <= entries_max {
+            return;
         }
-        self.places.shrink_to_fit();
-        self.times.shrink_to_fit();
+        let step = self.places.last().map_or(0, |last| last.position) / (entries_max as u64 / 2) + 1;
+        // The last entry stays: recovery and truncation begin there.
+        let last = self.places.pop();
+        self.places.dedup_by_key(|place| place.position / step);
+        self.places.extend(last);
+        self.interval_bytes = self.interval_bytes.max(step);
+        // The largest timestamp up to each place stays, which a truncation needs, and the largest of all.
+        let places = &self.places;
+        self.times.reverse();
+        self.times.dedup_by_key(|(_, offset)| places.partition_point(|place| place.last_offset < *offset));
+        self.times.reverse();
+    }
+    /// Thins the index until it takes at most `bytes_max`, or has [`ENTRIES_MIN`] entries.
+    pub(super) fn shrink(&mut self, bytes_max: usize) {
+        let entries_max = (bytes_max / ENTRY_BYTES).max(ENTRIES_MIN);
+        self.thin(entries_max);
+        self.places.shrink_to(entries_max);
+        self.times.shrink_to(entries_max);
     }
     /// Memory that the index takes.
     pub(super) fn bytes(&self) -> usize {
         self.places.capacity() * size_of::<IndexEntry>() + self.times.capacity() * size_of::<(i64, i64)>()
+    }
+    /// Memory that [`SparseIndex::shrink`] could free.
+    pub(super) fn spare_bytes(&self) -> usize {
+        self.bytes().saturating_sub(ENTRIES_MIN * ENTRY_BYTES)
     }
 
     /// Returns the last indexed batch whose last offset is at most `offset`. A search for `offset` can start there.
@@ -104,6 +115,7 @@ impl SparseIndex {
     /// entries.
     pub(super) fn restart_at(&mut self, place: IndexEntry) {
         self.places.retain(|known| known.position <= place.position);
+        self.last = Some(place);
         self.next_position = place.position + self.interval_bytes;
     }
     /// Removes all entries after `place`, for a truncation of the segment somewhere after it. The caller must re-add
@@ -117,7 +129,8 @@ impl SparseIndex {
     /// The contents of the index files, for a segment that begins at `base_offset`.
     pub(super) fn to_files(&self, base_offset: i64) -> (OffsetIndex, TimeIndex) {
         let (mut offsets, mut times) = (OffsetIndex::new(base_offset), TimeIndex::new(base_offset));
-        for place in &self.places {
+        // With the last batch, a start finds the end of the log at once.
+        for place in self.places.iter().chain(&self.last) {
             offsets.append(OffsetEntry { offset: place.last_offset, position: place.position });
         }
         // A time index cannot hold -1 ("no timestamp"), which only the first entries can have.
@@ -132,9 +145,7 @@ impl SparseIndex {
         read.places
             .extend(offsets.iter().map(|entry| IndexEntry { last_offset: entry.offset, position: entry.position }));
         read.times.extend(times.iter().map(|entry| (entry.timestamp, entry.offset)));
-        while read.places.len().max(read.times.len()) > ENTRIES_MAX {
-            read.thin();
-        }
+        read.shrink(ENTRIES_MAX * ENTRY_BYTES);
         read.newest = read.times.last().copied();
         read.next_position = read.places.last().map_or(0, |last| last.position + read.interval_bytes);
         read

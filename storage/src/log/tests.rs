@@ -2,6 +2,7 @@
 
 mod aside;
 mod basics;
+mod budgets;
 mod committed;
 mod compaction;
 mod faults;

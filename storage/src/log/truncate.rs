@@ -13,7 +13,7 @@ use std::rc::Rc;
 
 use model::epochs::EpochCache;
 
-use super::aborts::{AbortFiles, index_extensions};
+use super::aborts::{AbortFiles, AbortsPlan, Paging, index_extensions};
 use super::compact::Progress;
 use super::file::{FileState, SegmentFile, segment_name};
 use super::first_seen::FIRST_SEEN_NAME;
@@ -75,6 +75,8 @@ pub struct TruncatePlan {
     markers_complete_from: i64,
     /// How many of `kept`, from the oldest on, have their index files.
     sealed_count: usize,
+    /// The abort entries that `left` still lacks for the files that are written.
+    loads: Vec<AbortsPlan>,
 }
 
 /// What remains after the truncation, apart from the segments.
@@ -82,6 +84,8 @@ pub struct TruncatePlan {
 struct Left {
     producers: ProducerTable,
     aborts: AbortIndex,
+    /// Which of the sealed segments `aborts` covers. Readers may load others into the log meanwhile.
+    paging: Vec<Paging>,
     epochs: EpochCache,
     snapshots: Vec<i64>,
     progress: Progress,
@@ -118,6 +122,10 @@ impl TruncatePlan {
 
     /// Each step may already have been done by an earlier attempt.
     async fn cut(&mut self) -> Result<(Ended, Left), StepError> {
+        while let Some(load) = self.loads.last() {
+            load.execute().await.add_to(&mut self.left.aborts)?;
+            self.loads.pop();
+        }
         let mut ended = self.find_end().await?;
         self.remove_segments().await?;
         let reason = match &self.tail {
@@ -275,9 +283,11 @@ impl Log {
         let safe = known.map_or(self.segments[last].base_offset, |place| place.last_offset + 1);
         self.recovery_point = self.recovery_point.min(safe);
         self.segments.begin_truncation(to_offset);
+        let sealed_count = self.segments.range(..last).take_while(|segment| segment.has_files).count();
         let left = Left {
             producers: self.producers.clone(),
             aborts: self.aborts.clone(),
+            paging: self.segments.range(..sealed_count).map(|segment| segment.aborts).collect(),
             epochs: self.epochs.clone(),
             snapshots: self.saved.snapshots.clone(),
             progress: self.compacted.stored,
@@ -295,7 +305,8 @@ impl Log {
             left,
             rebuilds_producers: false,
             markers_complete_from: self.segments[0].base_offset.max(self.compacted.current.compacted_end),
-            sealed_count: self.segments.range(..last).take_while(|segment| segment.has_files).count(),
+            sealed_count,
+            loads: (sealed_count..=last).filter_map(|index| self.plan_aborts_of(index)).collect(),
         }))
     }
 
@@ -318,8 +329,12 @@ impl Log {
         self.journalled = Journalled::default();
         self.recovery_point = ended.end_offset;
         self.saved = Saved::at(self.saved.is_closing(), left.snapshots, left.epochs.clone());
+        self.saved.bytes_since = self.active().bytes;
         (self.producers, self.aborts, self.epochs) = (left.producers, left.aborts, left.epochs);
         self.compacted.on_truncated(ended.end_offset);
+        let paging = left.paging.into_iter().chain(std::iter::repeat(Paging::InMemory));
+        self.segments.iter_mut().zip(paging).for_each(|(segment, aborts)| segment.aborts = aborts);
+        self.settle_budgets();
         self.assert_offsets();
         Ok(self.log_end_offset)
     }

@@ -57,6 +57,14 @@ fn idle_connections_leave_enough_descriptors_for_log_files() {
     set_descriptors_max(&broker, plenty);
 }
 
+#[test]
+fn more_partitions_than_descriptors_take_records() {
+    let broker = Broker::start_with(Options::default().shards(1).launcher(&["prlimit", "--nofile=300"]));
+    create_topic(&broker.bootstrap(), "t", 350, &[]);
+    assert_eq!(broker.connect().produce_to_all("t", 350, &batch(&[b"a"])).expect("a response"), 350);
+    assert!(!broker.log().contains("Too many open files"), "{}", broker.log_tail());
+}
+
 /// Sets the soft limit for open descriptors of the broker's process. Returns the previous limit.
 fn set_descriptors_max(broker: &Broker, soft: u64) -> u64 {
     let pid = i32::try_from(broker.pid().expect("it runs")).expect("a pid fits");

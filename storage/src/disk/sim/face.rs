@@ -19,6 +19,7 @@ use super::super::{
 };
 use super::SimDisk;
 use super::faults::FaultOn;
+use super::image::blocks_of;
 use super::tree::NodeId;
 use super::world::{Ending, World};
 use crate::disk::{Space, trust};
@@ -334,7 +335,10 @@ impl SimFile {
         let node = self.node;
         self.run(FaultOn::Read, "read", bytes, move |world, _| {
             let mut buffer = IoBuffer::zeroed(bytes);
-            let read = world.tree.file(node)?.current().read(position, &mut buffer);
+            let image = world.tree.file(node)?.current();
+            let read = image.read(position, &mut buffer);
+            let written = blocks_of(&(position..position + read as u64)).filter(|block| image.is_written(*block));
+            world.read_bytes += (written.count() * BLOCK_BYTES) as u64;
             buffer.cut(read);
             Ok(buffer)
         })

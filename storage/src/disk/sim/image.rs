@@ -112,7 +112,7 @@ impl Image {
         }
         bytes
     }
-    fn is_written(&self, block: u64) -> bool {
+    pub(super) fn is_written(&self, block: u64) -> bool {
         self.blocks.get(&block).is_some_and(|found| found.written)
     }
     fn flip(&mut self, block: u64, byte: usize, bit: u8) {

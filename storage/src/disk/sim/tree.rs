@@ -127,6 +127,10 @@ impl Tree {
             }
         }
     }
+    #[cfg(test)]
+    pub(super) fn open_count(&self) -> usize {
+        self.opens.len()
+    }
     /// Number of blocks in use: those of files with a name or an open handle.
     pub(super) fn block_count(&self) -> u64 {
         let named = self.reachable(false);

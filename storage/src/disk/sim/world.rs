@@ -62,6 +62,8 @@ pub(super) struct World {
     pub(super) failure_waiters: Vec<Waker>,
     /// Number of operations that failed, except for lack of space.
     pub(super) error_count: u64,
+    /// Bytes that were read from written blocks. A file system serves the others without its device.
+    pub(super) read_bytes: u64,
     dice: SmallRng,
     pub(super) now_ns: u64,
     next_operation: u64,
@@ -83,6 +85,7 @@ impl World {
             drain_waiters: Vec::new(),
             stalled_until_ns: 0,
             slowness: 1,
+            read_bytes: 0,
             life: 0,
             flush_failure: None,
             failure_waiters: Vec::new(),

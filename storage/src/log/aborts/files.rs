@@ -57,39 +57,61 @@ impl AbortFiles {
     }
 }
 
-/// Reads the entries of the markers below `end_offset`, up to which `producers` is known. The inner error says why they
-/// must be rebuilt.
+/// What recovery has read from the files.
+#[derive(Default)]
+pub(in crate::log) struct Loaded {
+    pub(in crate::log) aborts: AbortIndex,
+    /// The base offsets of the segments whose entries are left to their files, ascending.
+    pub(in crate::log) on_disk: Vec<i64>,
+}
+
+/// Reads the entries of the markers below `end_offset`, up to which `producers` is known. Keeps about `bytes_max`
+/// of those that need not stay in memory. The inner error says why they must be rebuilt.
 pub(in crate::log) async fn load(
     disk: &Disk,
     dir: &Path,
     found: &Found,
     producers: &ProducerTable,
     end_offset: i64,
-) -> Result<Result<AbortIndex, String>, DiskError> {
-    let mut aborts = AbortIndex::default();
+    bytes_max: usize,
+) -> Result<Result<Loaded, String>, DiskError> {
+    let (mut aborts, mut on_disk, last_end) = (AbortIndex::default(), Vec::new(), end_offset);
     let bases = || found.segments.iter().map(|(base_offset, _)| *base_offset).filter(|base| *base < end_offset);
     for (base_offset, end_offset) in bases().zip(bases().skip(1).chain([end_offset])) {
-        let name = || segment_name(base_offset, ABORTS_EXTENSION);
         if found.abort_indexes.binary_search(&base_offset).is_err() {
             if producers.transactions_start().is_some_and(|start_offset| start_offset < end_offset) {
-                return Ok(Err(format!("{} is missing", name())));
+                return Ok(Err(format!("{} is missing", segment_name(base_offset, ABORTS_EXTENSION))));
             }
             continue;
         }
-        let read = match disk.read_small(&dir.join(name())).await {
-            Ok(bytes) => AbortIndex::from_bytes(&bytes).map_err(|error| error.to_string()),
-            Err(error) if error.is_shortage() => return Err(error),
-            Err(error) => Err(error.to_string()),
-        };
-        match read {
-            Ok((index, offsets)) if offsets.start == base_offset && offsets.end >= end_offset => {
-                index.marked_in(base_offset..end_offset).for_each(|entry| _ = aborts.insert(*entry));
-            }
-            Ok(_) => return Ok(Err(format!("{} is outdated", name()))),
-            Err(reason) => return Ok(Err(format!("{} cannot be used: {reason}", name()))),
+        match read_entries(disk, dir, base_offset..end_offset).await? {
+            Ok(index) => index.marked_in(base_offset..end_offset).for_each(|entry| _ = aborts.insert(*entry)),
+            Err(reason) => return Ok(Err(reason)),
+        }
+        if end_offset < last_end && aborts.memory_bytes() > bytes_max && aborts.remove_within(base_offset..end_offset) {
+            on_disk.push(base_offset);
         }
     }
-    Ok(Ok(aborts))
+    Ok(Ok(Loaded { aborts, on_disk }))
+}
+
+/// Reads the file of the segment that begins with `offsets`. The inner error says why it does not cover them.
+pub(super) async fn read_entries(
+    disk: &Disk,
+    dir: &Path,
+    offsets: Range<i64>,
+) -> Result<Result<AbortIndex, String>, DiskError> {
+    let name = segment_name(offsets.start, ABORTS_EXTENSION);
+    let read = match disk.read_small(&dir.join(&name)).await {
+        Ok(bytes) => AbortIndex::from_bytes(&bytes).map_err(|error| error.to_string()),
+        Err(error) if error.is_shortage() => return Err(error),
+        Err(error) => Err(error.to_string()),
+    };
+    Ok(match read {
+        Ok((index, covered)) if covered.start == offsets.start && covered.end >= offsets.end => Ok(index),
+        Ok(_) => Err(format!("{name} is outdated")),
+        Err(reason) => Err(format!("{name} cannot be used: {reason}")),
+    })
 }
 
 /// The entries in one segment's file; none if it cannot be used.
@@ -112,6 +134,8 @@ impl Log {
             let (end_offset, base_offset) = (self.segment_end_offset(index), self.segments[index].base_offset);
             base_offset..end_offset.min(self.flushed_end_offset).max(base_offset)
         };
-        AbortFiles::of(&self.aborts, &self.producers, indexes.into_iter().map(offsets))
+        // The files of the others are complete.
+        let loaded = indexes.into_iter().filter(|index| self.segments[*index].aborts.is_loaded());
+        AbortFiles::of(&self.aborts, &self.producers, loaded.map(offsets))
     }
 }

@@ -1,4 +1,4 @@
-//! Finds the transactions of a repaired segment.
+//! Finds the transactions of a repaired segment, or of one whose `.txnindex` is damaged.
 //!
 //! *Why*: replicas compact on their own. Another replica's batches may hold aborted records that this log never had, or
 //! lack a marker that it had.
@@ -7,13 +7,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use model::ProducerId;
+use model::epochs::EpochCache;
 use model::transaction::{Marker, Outcome};
 
 use crate::batch::{self, BatchHeader};
 use crate::disk::DiskError;
-use crate::index::AbortEntry;
+use crate::index::{AbortEntry, AbortIndex};
 use crate::log::Log;
-use crate::log::files::LogFiles;
+use crate::log::files::{LogFiles, StoredSegment};
 use crate::log::walk::{Part, Walk};
 
 /// The transactions that have batches in a new segment.
@@ -38,7 +39,31 @@ impl Traces {
         if let Some(marker) = batch::read_marker(batch) {
             self.markers.insert(header.base_offset);
             self.end(&marker, header);
-        } else if !header.is_control() {
+        } else {
+            self.begin(header);
+        }
+    }
+
+    /// The aborted transactions that have batches and their markers in a segment. `None`: it is damaged.
+    pub(super) async fn aborts_within(
+        segment: &StoredSegment,
+        epochs: &EpochCache,
+    ) -> Result<Option<AbortIndex>, DiskError> {
+        let (mut traces, mut walk) = (Traces::default(), Walk::begin(segment, epochs, segment.offsets.start).await?);
+        while let Some(part) = walk.next().await? {
+            let Part::Batch(header) = part else { return Ok(None) };
+            match walk.marker(&header).await? {
+                Some(marker) => traces.end(&marker, &header),
+                None => traces.begin(&header),
+            }
+        }
+        let mut aborts = AbortIndex::default();
+        traces.aborted.into_iter().for_each(|entry| _ = aborts.insert(entry));
+        Ok(Some(aborts))
+    }
+
+    fn begin(&mut self, header: &BatchHeader) {
+        if header.is_transactional() && !header.is_control() {
             self.open.entry(header.producer_id).or_insert(header.base_offset);
         }
     }

@@ -8,7 +8,11 @@ use super::filter::{AbortedRanges, Filter};
 use super::latest::{KeyHasher, LatestOffsets};
 use super::{Compaction, CompactionConfig, CompactionPlan, Source};
 use crate::log::Log;
+use crate::log::aborts::Paging;
 use crate::log::segment::Segment;
+
+/// A compaction has the abort entries of this many segments loaded. Further ones without theirs wait for the next.
+const LOADED_MAX: usize = 8;
 
 /// What a compaction must know about the partition's other replicas.
 #[derive(Clone, Copy, Debug)]
@@ -59,7 +63,8 @@ impl Log {
 
     /// Plans a compaction of all eligible segments, and claims them until the compaction is dropped. Its key table takes
     /// at most `keys_bytes_max`; segments whose keys do not fit must wait for the next compaction. `secret` must be
-    /// random, so that producers cannot construct two keys with the same hash.
+    /// random, so that producers cannot construct two keys with the same hash. After `None`, maintenance may have to load
+    /// abort entries first.
     pub fn compaction_plan(
         &mut self,
         now_ms: i64,
@@ -69,6 +74,11 @@ impl Log {
     ) -> Option<CompactionPlan> {
         let (config, injected) = (self.config.compaction?, self.config.injected);
         let count = self.compactable(&config, now_ms, replicated.high_watermark);
+        let first_dirty = self.first_dirty().min(count);
+        if !self.demand_aborts(first_dirty..count.min(first_dirty + LOADED_MAX)) {
+            return None;
+        }
+        let count = (first_dirty..count).find(|index| !self.segments[*index].aborts.is_loaded()).unwrap_or(count);
         let source = |index: usize| {
             let segment = &self.segments[index];
             let (file, end_offset) = (Rc::clone(&segment.file), self.segment_end_offset(index));
@@ -82,6 +92,7 @@ impl Log {
         let tombstones_end = self.compacted.tombstones_end().min(replicated.everywhere_end);
         // Earlier compactions have removed the records of these transactions, and this one may remove their markers.
         self.aborts.remove(i64::MIN..self.compacted.current.compacted_end);
+        self.segments.iter_mut().take(first_dirty).for_each(|segment| segment.aborts = Paging::InMemory);
         let filter = Filter {
             aborted: AbortedRanges::of(self.aborts.overlapping(i64::MIN..known_end)),
             hasher: KeyHasher::new(secret),

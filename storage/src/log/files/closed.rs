@@ -31,7 +31,7 @@ impl LogFiles {
             bytes,
             index: None,
             seen_ms: 0,
-            has_transactions: found.abort_indexes.contains(&base_offset),
+            has_transactions: found.abort_indexes.binary_search(&base_offset).is_ok(),
         };
         let named = found.segments.iter().map(|(base_offset, bytes)| segment(*base_offset, *bytes, FileState::Named));
         let missing = found.missing_start(known).filter(|_| known.has_donors);

@@ -17,7 +17,6 @@ use crate::log::compact::{CompactError, Output, Progress, ProgressChange};
 use crate::log::deleted::Deleted;
 use crate::log::file::{FileState, SegmentFile, segment_name};
 use crate::log::files::{LogFiles, StoredSegment};
-use crate::log::next_key;
 use crate::log::replace::{Author, Replacement};
 use crate::log::segment::Segment;
 use crate::log::walk::{Part, Walk};
@@ -75,7 +74,7 @@ impl Rewrite<'_> {
         if offsets.end - offsets.start > i64::from(i32::MAX) {
             return Err(Failure::Error(RepairError::TooLarge));
         }
-        let file = SegmentFile::new(&old.disk, &old.dir, next_key(), offsets.start, FileState::Named);
+        let file = old.sibling(offsets.start, FileState::Named);
         let temporary = old.dir.join(format!("{}.repair{TEMPORARY_SUFFIX}", segment_name(offsets.start, "log")));
         let mut traces = Traces::default();
         let written = async {

@@ -7,6 +7,7 @@ use model::transaction::{Marker, Outcome, Producer};
 
 use super::rig::{Rig, Stored};
 use crate::batch::{self, BatchBuilder, BatchHeader, NewRecord, batches, read_marker};
+use crate::disk::sim_block_on;
 
 /// The transactions in some batches, found without any help from the log.
 #[derive(Default)]
@@ -80,6 +81,10 @@ impl Rig {
     pub(super) fn consume(&mut self, mut offset: i64, high_watermark: i64, bytes_max: usize) -> Vec<i64> {
         let (stable_offset, mut kept) = (self.log().last_stable_offset(high_watermark), Vec::new());
         while offset < stable_offset {
+            if let Some(plan) = self.log().aborts_plan(offset) {
+                let done = sim_block_on(&self.sim, plan.execute());
+                self.log().apply_aborts(done).expect("they can be read");
+            }
             let end_offset = self.log().end_within_aborts(offset..stable_offset, 3);
             let (records, next_offset) = self.read(offset, end_offset, bytes_max).expect("it can be read");
             let (mut listed, mut aborting) = (self.log().aborted(offset..next_offset), BTreeSet::new());
@@ -96,6 +101,7 @@ impl Rig {
             }
             assert!(next_offset > offset, "the last stable offset lies between two batches");
             offset = next_offset;
+            self.log().fit_aborts();
         }
         kept
     }

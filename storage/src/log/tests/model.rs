@@ -17,7 +17,7 @@ use crate::disk::{SimDisk, SimDiskOptions, sim_block_on};
 use crate::flush_cycle::Written;
 use crate::journal::{ENTRIES_IN_FLIGHT_MAX, Journal};
 use crate::log::CutTail;
-use crate::log::LogConfig;
+use crate::log::{LogBudgets, LogConfig, LogLimits};
 
 #[derive(Clone, Debug)]
 enum Op {
@@ -281,6 +281,9 @@ impl Rig {
 /// Runs all of `ops` and a last power cut on a log of tiny segments.
 fn run(seed: u64, options: SimDiskOptions, config: LogConfig, ops: Vec<Op>) {
     let mut rig = Rig::on(SimDisk::new(seed, options), config);
+    if seed.is_multiple_of(3) {
+        rig = rig.within(LogBudgets::new(LogLimits::TINY));
+    }
     // Half of the logs have no transactions, and so neither their files nor their way of truncating.
     let is_wanted = |op: &Op| seed % 2 == 1 || !matches!(op, Op::Transact { .. });
     for (number, op) in ops.into_iter().filter(is_wanted).enumerate() {

@@ -1,6 +1,7 @@
 //! Test fixture: drives a log on a simulated disk as a shard would, and tracks the batches that the log must hold.
 
 use std::path::{Path, PathBuf};
+use std::rc::Rc;
 use std::sync::Arc;
 
 use model::{LeaderEpoch, PartitionId, TopicId};
@@ -13,8 +14,8 @@ use crate::epoch_journal::EpochChange;
 use crate::flush_cycle::{self, Barrier, CycleOutcome, Written};
 use crate::journal::{self, ENTRY_BYTES_MAX, EntryPlan, Journal, Lease};
 use crate::log::{
-    AppendError, FlushPlan, JournalShare, KnownPoints, Log, LogConfig, Now, OpenError, ReadCache, ReadError,
-    RecoveryReport,
+    AppendError, FlushPlan, JournalShare, KnownPoints, Log, LogBudgets, LogConfig, LogLimits, Now, OpenError,
+    ReadCache, ReadError, RecoveryReport,
 };
 use crate::producers::ProducerVerdict;
 
@@ -59,6 +60,7 @@ pub(crate) struct Stored {
     pub(crate) bytes: Arc<[u8]>,
 }
 
+pub(crate) const ROOMY: LogLimits = LogLimits { open_files: 100, index_bytes: 1 << 30, abort_bytes: 1 << 30 };
 const PARTITION: PartitionId = PartitionId { topic_id: TopicId(Uuid::nil()), partition: 0 };
 
 /// What a flush cycle writes for the log: to its own file, to the journal, or nothing.
@@ -100,6 +102,7 @@ pub(crate) struct Rig {
     pub(crate) disk: Disk,
     pub(crate) dir: PathBuf,
     pub(crate) config: LogConfig,
+    pub(crate) budgets: Rc<LogBudgets>,
     pub(crate) barrier: Option<Barrier>,
     /// Created when it is first used.
     pub(crate) journal: Option<Journal>,
@@ -129,6 +132,7 @@ impl Rig {
             disk,
             dir,
             config,
+            budgets: Rc::new(LogBudgets::new(ROOMY)),
             barrier: None,
             journal: None,
             log: None,
@@ -143,6 +147,12 @@ impl Rig {
         sim_block_on(&rig.sim, rig.disk.create_dir_all(&rig.dir)).expect("the disk works");
         rig.open().expect("an empty directory opens");
         rig
+    }
+    /// Opens the log again, with these budgets.
+    pub(crate) fn within(mut self, budgets: impl Into<Rc<LogBudgets>>) -> Rig {
+        self.budgets = budgets.into();
+        self.try_open().expect("it opens");
+        self
     }
 
     pub(crate) fn log(&mut self) -> &mut Log {
@@ -163,7 +173,8 @@ impl Rig {
             Ok(false) => Home::missing(&self.dir, TopicId(Uuid::nil())),
             Ok(true) | Err(_) => Home::at(&self.dir),
         };
-        let opening = Log::open(&self.disk, &cache, home, self.config.clone(), self.known.clone(), self.wall_ms());
+        let opening =
+            Log::open(&self.disk, &cache, &self.budgets, home, self.config.clone(), self.known.clone(), self.wall_ms());
         let opened = sim_block_on(&self.sim, opening)?;
         (self.log, self.report) = (Some(opened.log), opened.report);
         Ok(())

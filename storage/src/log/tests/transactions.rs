@@ -16,7 +16,9 @@ use super::repair::Other;
 use super::rig::Rig;
 use crate::batch::batches;
 use crate::disk::sim_block_on;
-use crate::log::{CompactionConfig, CutTail, LogConfig, Replicated, Sources, parse_segment_name};
+use crate::log::{
+    CompactionConfig, CutTail, LogBudgets, LogConfig, LogLimits, Replicated, Sources, parse_segment_name,
+};
 use crate::records::Records;
 
 const LEADER: usize = 0;
@@ -109,8 +111,11 @@ impl Rig {
         let (now_ms, sim, pace) = (self.now_ms, self.sim.clone(), async |_| true);
         self.log().on_replicated_everywhere(replicated.everywhere_end);
         self.log().compaction_due(now_ms, replicated.high_watermark);
-        self.maintain();
-        let Some(plan) = self.log().compaction_plan(now_ms, replicated, 1 << 10, 7) else { return Some(()) };
+        let attempt = |_| {
+            self.maintain();
+            self.log().compaction_plan(now_ms, replicated, 1 << 10, 7)
+        };
+        let Some(plan) = (0..2).find_map(attempt) else { return Some(()) };
         let mut rest = Some(run_some(&sim, plan.read_keys(&pace), events)?.expect("the disk works"));
         while let Some(compaction) = rest {
             let written = run_some(&sim, compaction.write_next(now_ms, &pace), events)?;
@@ -307,6 +312,9 @@ impl Pair {
 
 fn run(ops: Vec<Op>, injected: LogFaults) {
     let mut pair = Pair::new(injected);
+    if ops.len() % 2 == 1 {
+        pair.rigs = pair.rigs.map(|rig| rig.within(LogBudgets::new(LogLimits::TINY)));
+    }
     ops.into_iter().chain([Op::Follow { percent: 100 }]).for_each(|op| pair.apply(op));
     [LEADER, FOLLOWER].into_iter().for_each(|replica| pair.restart(replica, 0));
     pair.check();

@@ -1,0 +1,158 @@
+//! What logs take of descriptors and memory, and what a start reads.
+
+use std::pin::pin;
+use std::rc::Rc;
+
+use futures_util::future::{join_all, poll_fn};
+
+use super::rig::{ROOMY, Rig, batch};
+use crate::disk::{DirEntry, DiskErrorReason, Fault, FaultOn, sim_block_on};
+use crate::log::open::Found;
+use crate::log::{CutTail, Log, LogBudgets, LogConfig, LogLimits, OpenError, segment_name};
+
+fn rigs<const N: usize>(limits: LogLimits, segment_bytes: u64) -> [Rig; N] {
+    let budgets = Rc::new(LogBudgets::new(limits));
+    let config = LogConfig {
+        segment_bytes,
+        index_interval_bytes: 1,
+        tail_cache_bytes: 0,
+        retention_ms: None,
+        ..LogConfig::default()
+    };
+    std::array::from_fn(|_| Rig::new(1, config.clone()).within(budgets.clone()))
+}
+
+impl Rig {
+    fn write(&mut self, batches: i64, bytes: usize) {
+        for number in 0..batches {
+            self.append(&batch(1, bytes, number, 1)).expect("appended");
+        }
+        self.flush_all();
+    }
+
+    fn stop_cleanly(&mut self) {
+        self.log().start_closing();
+        self.maintain();
+        self.checkpoint();
+    }
+}
+
+#[test]
+fn the_file_that_was_used_longest_ago_is_closed_and_all_are_when_descriptors_run_out() {
+    let mut rigs = rigs::<3>(LogLimits { open_files: 2, ..ROOMY }, 1 << 20);
+    [0, 1, 0, 2].into_iter().for_each(|index| rigs[index].write(1, 100));
+    assert_eq!(rigs.each_mut().map(|rig| rig.log().open_files()), [1, 0, 1]);
+    rigs[1].sim.fail(Fault::next(FaultOn::Name, "").with(DiskErrorReason::Exhausted("EMFILE".into())));
+    rigs[1].write(1, 100);
+    assert_eq!(rigs.each_mut().map(|rig| rig.log().open_files()), [0, 1, 0]);
+    rigs.iter_mut().for_each(|rig| rig.crash(1));
+}
+
+#[test]
+fn neither_a_scan_of_many_segments_nor_their_readers_keep_many_files_open() {
+    let [mut rig] = rigs(LogLimits { open_files: 3, ..LogLimits::TINY }, 1_000);
+    rig.write(300, 100);
+    let sim = rig.sim.clone();
+    let (cache, known) = (rig.log.take().expect("it is open").cache.clone(), rig.known.clone());
+    let home = crate::data_dir::home::Home::at(&rig.dir);
+    let mut work = pin!(async {
+        let mut log = Log::open(&rig.disk, &cache, &rig.budgets, home, rig.config.clone(), known, 0).await.unwrap().log;
+        assert_eq!(log.segments.iter().flat_map(|segment| &segment.index).count(), 2);
+        // The simulated disk would count the index files too.
+        log.segments.iter_mut().for_each(|segment| _ = segment.index.get_or_insert_default());
+        join_all((0..30).map(|index| log.read_plan(10 * index, 300, 1, true).unwrap().execute())).await
+    });
+    let watched = poll_fn(|context| {
+        assert!(sim.open_files() <= 5, "the cache, one more reader and the barrier, not {}", sim.open_files());
+        work.as_mut().poll(context)
+    });
+    assert!(sim_block_on(&sim, watched).into_iter().all(|read| read.unwrap().records.len() == 100));
+}
+
+#[test]
+fn indexes_share_their_budget_and_stay_even() {
+    let mut rigs = rigs::<8>(LogLimits { index_bytes: 32 << 10, ..ROOMY }, 1 << 20);
+    let budgets = rigs[0].budgets.clone();
+    for index in 0..rigs.len() {
+        rigs[index].write(1_000, 100);
+        if budgets.indexes.is_exceeded() {
+            rigs.iter_mut().for_each(|rig| rig.log().fit_indexes());
+        }
+        assert!(rigs.iter_mut().map(|rig| rig.log().active().index_bytes()).sum::<usize>() <= 33 << 10);
+    }
+    for mut rig in rigs {
+        let index = rig.log().active().index.clone().expect("it is not sealed");
+        for offset in 0..1_000 {
+            assert!((0..100).contains(&(offset - index.lookup(offset).unwrap().last_offset)), "{offset}");
+            assert!((0..100).contains(&(offset - index.lookup_time(offset).unwrap())), "{offset}");
+        }
+    }
+    assert_eq!(budgets.indexes.bytes(), 0);
+}
+
+#[test]
+fn abort_entries_beyond_their_budget_come_from_their_files_or_their_segments() {
+    let [mut rig] = rigs(LogLimits { abort_bytes: 8 << 10, ..ROOMY }, 1 << 30);
+    for number in 0..700 {
+        rig.append_record(4, 0, 1);
+        rig.append_marker(4, number % 7 == 0, false);
+        rig.flush_all();
+        rig.maintain();
+        assert!(!rig.budgets.aborts.is_exceeded(), "after {number} transactions");
+    }
+    let path = rig.path(&segment_name(0, "txnindex"));
+    let intact = rig.sim.file_bytes(&path);
+    assert!(rig.log().aborts_plan(0).is_some() && rig.sim.flip_bit(&path, 10, 0));
+    rig.check_transactions();
+    rig.stop_cleanly();
+    assert_eq!(rig.sim.file_bytes(&path), intact);
+    rig.kill(1);
+    assert!(!rig.budgets.aborts.is_exceeded());
+}
+
+#[test]
+fn a_clean_start_reads_little_of_any_log() {
+    for (batches, bytes, kib_max) in
+        [(1, 100, 12), (90, 1_000, 112), (40, 16_000, 32), (2, 1_000_000, 32), (4_090, 100, 112)]
+    {
+        let [mut rig] = rigs(ROOMY, 1 << 30);
+        rig.write(batches + 1, bytes);
+        for is_truncated in [false, true] {
+            if is_truncated {
+                let mut plan = rig.log().truncate_plan(batches, CutTail::Uncommitted, 0).unwrap().unwrap();
+                let done = sim_block_on(&rig.sim, plan.execute()).unwrap();
+                rig.acknowledged_end = rig.log().apply_truncate(done).unwrap();
+                rig.stored.pop();
+            }
+            rig.stop_cleanly();
+            let before = rig.sim.read_bytes();
+            rig.restart(1).expect("it opens");
+            // A truncation writes zeros, which a start must read until batches have taken their place.
+            let kib = if is_truncated { rig.report.scanned_bytes } else { rig.sim.read_bytes() - before } >> 10;
+            assert!(kib <= kib_max, "{kib} KiB of {batches} batches of {bytes} bytes, truncated: {is_truncated}");
+        }
+        rig.write(1, 100);
+        rig.crash(2);
+    }
+}
+
+#[test]
+fn a_start_does_not_trust_a_damaged_length_of_the_last_saved_batch() {
+    for (later_batches, bit) in [(0, 0), (0, 1), (1, 0), (1, 1)] {
+        let [mut rig] = rigs(ROOMY, 1 << 30);
+        rig.write(1, 100_000);
+        rig.stop_cleanly();
+        rig.write(later_batches, 100);
+        assert!(rig.sim.flip_bit(&rig.segment_path(0), 10, bit));
+        assert!(matches!(rig.restart(1), Err(OpenError::Corrupt { position: 0, .. })));
+    }
+}
+
+/// A search of all segments for each index file would take minutes.
+#[test]
+fn the_files_of_very_many_segments_are_sorted_out() {
+    let names =
+        (1..100_000).map(|base| segment_name(base, "log")).chain((0..100_000).map(|base| segment_name(base, "index")));
+    let entries = Vec::from_iter(names.map(|name| DirEntry { name, is_dir: false, bytes: 1 }));
+    assert_eq!(Found::new(&entries).leftovers, [segment_name(0, "index")]);
+}
