@@ -95,6 +95,8 @@ pub(crate) struct Mix {
     pub first_producer_epoch: i16,
     /// A budget so small that brokers forget producers between their transactions. All brokers share it.
     pub producer_bytes_max: Option<usize>,
+    /// Whether shards keep one file open, and as little of indexes and abort entries as they can.
+    pub has_tiny_log_limits: bool,
     pub disk: SimDiskOptions,
     /// The faults to draw from; each entry is equally likely.
     pub strikes: Vec<Strike>,
@@ -172,6 +174,7 @@ impl Mix {
             transaction_timeouts_ms: &[300, 1_000, 3_000, 3_000],
             first_producer_epoch: pick(dice, &[0, 32_740, 32_760]),
             producer_bytes_max: None,
+            has_tiny_log_limits: constraints.aim.is_none() && seed.is_multiple_of(3),
             odd_broker: None,
             slips: Vec::new(),
             features,
@@ -371,6 +374,9 @@ impl fmt::Display for Mix {
         }
         if self.has(Feature::Groups) {
             write!(f, "\n  group protocol: {:?}", self.group_protocol)?;
+        }
+        if self.has_tiny_log_limits {
+            write!(f, "\n  tiny limits for open files, indexes and abort entries")?;
         }
         if let Some(bytes) = self.producer_bytes_max {
             write!(f, "\n  memory for producers: {bytes} bytes")?;
