@@ -35,7 +35,7 @@ use crate::index::AbortIndex;
 use crate::staged_file::TEMPORARY_SUFFIX;
 
 /// The memory that opening a log takes, beside what the open log keeps: a window of the scan, the index that it builds,
-/// earlier indexes, and abort entries. Loading the abort entries of a segment takes about as much.
+/// and earlier indexes. Loading the abort entries of a segment takes about as much.
 pub const OPENING_BYTES: usize = WINDOW_BYTES_MAX + 4 * KEPT_BYTES_MAX;
 
 /// What the last checkpoint and the epoch journal say about a log.

@@ -33,8 +33,10 @@ use crate::disk::{BLOCK_BYTES, Disk, DiskError, IoBuffer};
 use crate::index::AbortIndex;
 use crate::producers::ProducerTable;
 
-/// Recovery keeps about this much of the indexes of scanned segments, and as much of the abort entries in files.
+/// Recovery keeps about this much of the indexes of scanned segments.
 pub(super) const KEPT_BYTES_MAX: usize = 128 << 10;
+/// It keeps abort entries up to this part of their budget, which is charged only when the log is open.
+const ABORTS_PART: usize = 256;
 
 /// The state of a running recovery, and its result once it has finished.
 pub(super) struct Recovery<'a> {
@@ -208,7 +210,7 @@ impl<'a> Recovery<'a> {
         if is_old && self.found.has_compacted && self.producers.open_transactions() > 0 {
             return Ok(Err("the newest producer snapshot cannot be used".to_owned()));
         }
-        let bytes_max = KEPT_BYTES_MAX.min(self.budgets.aborts.bytes_max());
+        let bytes_max = self.budgets.aborts.bytes_max() / ABORTS_PART;
         aborts::load(self.disk, self.dir, &self.found, &self.producers, self.producers_from, bytes_max).await
     }
     /// Are there only segments, as when an operator has deleted all that can be rebuilt? The lack of a snapshot then
