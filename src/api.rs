@@ -61,6 +61,7 @@ mod list_partition_reassignments;
 mod list_transactions;
 pub(crate) mod login;
 mod members;
+mod memory;
 mod metadata;
 mod offset_commit;
 mod offset_delete;
@@ -124,11 +125,11 @@ macro_rules! apis {
             $(Api { key: ApiKey::$key, min: $min, max: $max },)*
         ];
 
-        async fn call_handler(context: RequestContext, body: Bytes) -> Result<Pending, Close> {
+        async fn call_handler(context: RequestContext, body: Bytes, decoded_bytes: usize) -> Result<Pending, Close> {
             let header = context.header;
             match header.key {
                 $(ApiKey::$early => authorize::serve(&context, body, $start).await?,)*
-                $(ApiKey::$key => Ok(in_turn(context, body, $run)),)*
+                $(ApiKey::$key => Ok(in_turn(context, body, decoded_bytes, $run)),)*
                 key => Err(Close::NotServed { key: key as i16, version: header.version }),
             }
         }
@@ -200,11 +201,16 @@ apis! {
     }
 }
 
-/// Starts handling a request. `frame` excludes the length prefix. The batches of a produce request are handed to their
-/// shards before this returns, which preserves their order. This function waits only for the metadata of unknown topics
-/// and for the recompression of batches.
-pub(crate) async fn dispatch(broker: &Rc<Broker>, session: &Rc<Session>, mut frame: Bytes) -> Result<Pending, Close> {
-    let &[k0, k1, v0, v1, c0, c1, c2, c3, ..] = &frame[..] else { return Err(Close::NoHeader(frame.len())) };
+/// A request that is served here, and whose lengths have been checked.
+pub(crate) struct Checked {
+    header: Header,
+    /// The memory that it takes while it is handled, beside its frame; `None`: ApiVersions in an unknown version.
+    decoded_bytes: Option<usize>,
+}
+
+/// Checks a request without allocating for it. `frame` excludes the length prefix.
+pub(crate) fn check(broker: &Broker, session: &Session, frame: &[u8]) -> Result<Checked, Close> {
+    let &[k0, k1, v0, v1, c0, c1, c2, c3, ..] = frame else { return Err(Close::NoHeader(frame.len())) };
     let (key, version) = (i16::from_be_bytes([k0, k1]), i16::from_be_bytes([v0, v1]));
     if broker.config.process.listeners[session.listener].sasl.is_some() {
         session.login.admits(key, &broker.rt)?;
@@ -213,21 +219,50 @@ pub(crate) async fn dispatch(broker: &Rc<Broker>, session: &Rc<Session>, mut fra
     let header = Header { key: api.key, version, correlation_id: i32::from_be_bytes([c0, c1, c2, c3]) };
     if version < api.min || version > api.max {
         return match api.key {
-            ApiKey::ApiVersions => api_versions::unsupported_version()
-                .into_encoded(broker, Header { version: 0, ..header })
-                .map(Pending::Ready),
+            ApiKey::ApiVersions => Ok(Checked { header: Header { version: 0, ..header }, decoded_bytes: None }),
             // Kafka advertises Produce 0-2 for librdkafka, but refuses them. So do we: see `api_versions`.
             _ => Err(Close::NotServed { key, version }),
         };
     }
     let header_version = api.key.request_header_version(version);
-    shape::check_header(header_version, &frame).map_err(|error| header.malformed(error))?;
-    let client_id =
-        RequestHeader::decode(&mut frame, header_version).map_err(|error| header.malformed(error))?.client_id;
+    let body = &frame[shape::check_header(header_version, frame).map_err(|error| header.malformed(error))?..];
     broker.metrics.requests(key);
-    shape::check(api.key, version, &frame).map_err(|error| header.malformed(error))?;
-    let (broker, session) = (broker.clone(), session.clone());
-    call_handler(RequestContext { broker, session, header, client_id, denials: 0.into() }, frame).await
+    match shape::check(api.key, version, body, memory::decoded_bytes_max(broker, api.key)) {
+        Ok(size) => Ok(Checked { header, decoded_bytes: Some(size.decoded_bytes) }),
+        Err(shape::ShapeError::TooLarge(max)) => Err(Close::TooManyEntries { api: api.key, max }),
+        Err(error) => Err(header.malformed(error)),
+    }
+}
+
+impl Checked {
+    pub(crate) fn decoded_bytes(&self) -> usize {
+        self.decoded_bytes.unwrap_or(0)
+    }
+
+    /// Starts handling the request. The batches of a produce request are handed to their shards before this returns,
+    /// which preserves their order. This function waits only for the metadata of unknown topics and for the
+    /// recompression of batches.
+    pub(crate) async fn dispatch(
+        self,
+        broker: &Rc<Broker>,
+        session: &Rc<Session>,
+        mut frame: Bytes,
+    ) -> Result<Pending, Close> {
+        let Checked { header, decoded_bytes: Some(decoded_bytes) } = self else {
+            return api_versions::unsupported_version().into_encoded(broker, self.header).map(Pending::Ready);
+        };
+        let header_version = header.key.request_header_version(header.version);
+        let client_id =
+            RequestHeader::decode(&mut frame, header_version).map_err(|error| header.malformed(error))?.client_id;
+        let (broker, session) = (broker.clone(), session.clone());
+        let context = RequestContext { broker, session, header, client_id, denials: 0.into() };
+        call_handler(context, frame, decoded_bytes).await
+    }
+}
+
+/// Checks a request and starts handling it, for a caller that has its memory already.
+pub(crate) async fn dispatch(broker: &Rc<Broker>, session: &Rc<Session>, frame: Bytes) -> Result<Pending, Close> {
+    check(broker, session, &frame)?.dispatch(broker, session, frame).await
 }
 
 /// Decodes and handles a request once all earlier responses on its connection are ready, so that these requests run one
@@ -235,13 +270,19 @@ pub(crate) async fn dispatch(broker: &Rc<Broker>, session: &Rc<Session>, mut fra
 fn in_turn<R: Authorize<Answer: Response> + 'static>(
     context: RequestContext,
     body: Bytes,
+    decoded_bytes: usize,
     handler: impl AsyncFnOnce(&RequestContext, R) -> R::Answer + 'static,
 ) -> Pending {
     Pending::InTurn(Box::pin(async move {
         let (broker, header) = (&context.broker, context.header);
         let begun = broker.rt.now();
         context.session.login.still_admits(begun)?;
-        let response = authorize::serve(&context, body, handler).await?.into_encoded(broker, header);
+        context.reserve_request(decoded_bytes).await;
+        let answer = authorize::serve(&context, body, handler).await?;
+        if let Some(bytes) = answer.bytes_to_encode(header) {
+            context.settle_response(bytes).await;
+        }
+        let response = answer.into_encoded(broker, header);
         broker.metrics.request_time.observe(header.key as i16, broker.rt.now().since(begun));
         response
     }))
@@ -275,6 +316,11 @@ pub(crate) enum Close {
     /// The bytes are not a valid request for the API and version given in the header.
     #[error("malformed {api:?} v{version} request: {reason}")]
     Malformed { api: ApiKey, version: i16, reason: String },
+    #[error(
+        "its {api:?} request has too many entries: one request may take {max} bytes of the memory budget \
+         \"decoded_requests\". Send smaller requests, or give the broker more memory"
+    )]
+    TooManyEntries { api: ApiKey, max: usize },
     /// The request is too short for a header.
     #[error("a request of {0} bytes has no header")]
     NoHeader(usize),

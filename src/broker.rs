@@ -7,6 +7,7 @@
 
 mod batch_checks;
 mod fetch_sessions;
+mod memory;
 mod producer_ids;
 
 use std::collections::BTreeMap;
@@ -29,13 +30,14 @@ use crate::admin::Link;
 use crate::limits;
 use crate::log_limit::LogLimit;
 use crate::mesh::{Caller, Mesh, ReplyFuture};
-use crate::message::{Call, Core, FetchOutcome, ShardFetch, ShardRequest, SharedImage};
+use crate::message::{Call, Core, ShardRequest, SharedImage};
 use crate::security::Security;
 use crate::shard::Shard;
 
 pub(crate) use crate::mesh::Stopping;
 pub(crate) use batch_checks::{BatchChecks, TimeSlice};
 pub(crate) use fetch_sessions::{FetchSessions, SessionMemory};
+pub(crate) use memory::HandlerMemory;
 pub(crate) use producer_ids::ProducerIds;
 
 /// How long a change of metadata waits for a controller if the client gives no timeout.
@@ -62,8 +64,7 @@ pub(crate) struct Broker {
     /// Memory budget for small requests other than Produce. It is separate so that they do not wait behind large
     /// requests, or behind produce requests that are held up by a slow disk.
     pub small_bytes: Budget,
-    /// Memory budget for responses that have not been written yet.
-    pub response_bytes: Budget,
+    pub memory: HandlerMemory,
     pub fetch_sessions: FetchSessions,
     pub security: Arc<Security>,
     pub admin: Arc<Link>,
@@ -86,14 +87,6 @@ impl Broker {
     /// The shard that owns a partition.
     pub(crate) fn shard_of(&self, partition: PartitionId) -> ShardId {
         self.shard.cx.shard_of(partition)
-    }
-
-    /// Reads partitions of one shard.
-    pub(crate) async fn fetch(&self, shard: ShardId, call: ShardFetch) -> Result<Vec<FetchOutcome>, Stopping> {
-        if shard == self.shard.cx.id {
-            return Ok(self.shard.reads.fetch(call).await);
-        }
-        self.ask(shard, call).await
     }
 
     /// Calls a shard, which may be this one. Calls keep their order: when this returns, the call has begun here, or is

@@ -9,6 +9,7 @@
 
 mod authenticate;
 mod body;
+mod patience;
 mod reader;
 mod responses;
 mod writer;
@@ -18,6 +19,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures_lite::future::or;
+use metrics::ShardMetrics;
 use model::Monotonic;
 use net::frame::FrameError;
 use runtime::Rt;
@@ -30,6 +32,7 @@ use crate::limits::{self, ShardMemory};
 use crate::message::ClientConnection;
 use authenticate::Newcomers;
 use body::RequestMemory;
+use patience::Delay;
 use responses::Responses;
 
 /// The open connections of one shard, and the memory budgets that they share.
@@ -37,6 +40,8 @@ pub(crate) struct Connections {
     open: RefCell<Slab<Rc<Connection>>>,
     newcomers: Newcomers,
     request_memory: RequestMemory,
+    read_buffers: Budget,
+    memory: ShardMemory,
     closing: Cell<bool>,
 }
 
@@ -68,19 +73,33 @@ enum Closed {
         limits::REQUEST_PIECE_MAX.as_millis()
     )]
     TooSlow,
+    #[error(
+        "{0}, while other clients wait for its part of the memory budgets \"requests\", \"decoded_requests\", \
+         \"fetched_records\" or \"responses\""
+    )]
+    HoldsMemory(Delay),
     #[error("it has not finished its handshake and login within {} s", .0.as_secs())]
     NoLoginInTime(Duration),
 }
 
 impl Connections {
     pub(crate) fn new(memory: &ShardMemory) -> Connections {
-        let request_memory = RequestMemory::new(memory);
-        Connections { open: RefCell::default(), newcomers: Newcomers::new(), request_memory, closing: Cell::new(false) }
+        Connections {
+            open: RefCell::default(),
+            newcomers: Newcomers::new(),
+            request_memory: RequestMemory::new(memory),
+            read_buffers: Budget::new(memory.read_buffers),
+            memory: *memory,
+            closing: Cell::new(false),
+        }
     }
 
-    /// Returns the memory currently used by requests and its limit, in bytes.
-    pub(crate) fn request_bytes(&self) -> (usize, usize) {
-        self.request_memory.used_and_total()
+    pub(crate) fn show_memory(&self, metrics: &ShardMetrics) {
+        let (bytes, bytes_max) = self.request_memory.used_and_total();
+        metrics.set_request_memory(bytes, bytes_max);
+        let (buffers, each) = (&self.read_buffers, limits::CONNECTION_BYTES);
+        metrics.connection_memory.set_size(self.count() * each + buffers.used());
+        metrics.connection_memory_max.set_size(self.memory.connections * each + buffers.total());
     }
 
     /// The budget for small requests other than produce requests.
@@ -119,10 +138,11 @@ impl Connections {
 }
 
 impl Connection {
-    fn new(session: Rc<Session>, now: Monotonic) -> Connection {
+    fn new(session: Rc<Session>, memory: &ShardMemory, now: Monotonic) -> Connection {
         Connection {
             session,
-            request_bytes: Budget::new(limits::REQUEST_BYTES_PER_CONNECTION_MAX),
+            // One connection must leave room for the others.
+            request_bytes: Budget::new(limits::REQUEST_BYTES_PER_CONNECTION_MAX.min(memory.produces / 2)),
             responses: Responses::default(),
             end: Notify::default(),
             client_left: Cell::new(false),
@@ -133,6 +153,11 @@ impl Connection {
 
     fn end(&self) {
         self.end.notify();
+    }
+
+    /// What its handler and its queued requests hold of budgets for which other requests wait.
+    fn wanted_bytes(&self) -> usize {
+        self.session.held.wanted_bytes() + self.responses.wanted_bytes()
     }
 
     fn on_progress(&self, rt: &Rt) {
@@ -148,7 +173,11 @@ impl Connection {
             Closed::Request(Close::Encode(_)) => {
                 tracing::error!("closed the connection of {}: {why}", self.session);
             }
-            Closed::Frame(_) | Closed::Request(_) | Closed::TooSlow | Closed::NoLoginInTime(_) => {
+            Closed::Frame(_)
+            | Closed::Request(_)
+            | Closed::TooSlow
+            | Closed::HoldsMemory(_)
+            | Closed::NoLoginInTime(_) => {
                 broker.metrics.connection_refused_request();
                 if let Some(left_out) = broker.closing_lines.admit(broker.rt.now()) {
                     tracing::info!("closed the connection of {}: {why}{left_out}", self.session);
@@ -162,25 +191,29 @@ impl Connection {
 pub(crate) async fn serve(broker: Rc<Broker>, connections: Rc<Connections>, client: ClientConnection) {
     let ClientConnection { accepted, listener } = client;
     let session = Rc::new(Session::new(listener, accepted.peer_address()));
-    let halves = match accepted.bind() {
+    // In a container, the kernel's queues count as the broker's memory.
+    let unsent_bytes = (connections.memory.unsent / (connections.count() + 1)).max(limits::UNSENT_BYTES_MIN);
+    let halves = match accepted.limit_unsent(unsent_bytes).and_then(|()| accepted.bind()) {
         Ok(halves) => halves,
         Err(error) => {
             tracing::debug!("the connection of {session} was lost before it was served: {error}");
             return;
         }
     };
-    let connection = Rc::new(Connection::new(session, broker.rt.now()));
+    let connection = Rc::new(Connection::new(session, &connections.memory, broker.rt.now()));
     let key = connections.open.borrow_mut().insert(connection.clone());
     broker.metrics.connection_opened();
     if connections.closing.get() {
         connection.responses.stop_reading();
     }
     if let Some((frames, mut write)) = connections.newcomers.admit(&broker, &connection, halves).await {
+        let frames = frames.with_buffers(connections.read_buffers.clone());
         // The reader is a separate task, so that it notices when the client leaves while the writer waits for a long poll.
         broker.rt.spawn(reader::run(broker.clone(), connections.clone(), connection.clone(), frames));
-        or(writer::run(&broker, &connection, &mut write), connection.end.notified()).await;
+        let mut writer = writer::Writer::new(&broker, &connection, &connections.request_memory.patience);
+        or(writer.run(&mut write), connection.end.notified()).await;
         connection.end();
-        connection.responses.close();
+        writer.close();
         write.shutdown();
     }
     connections.open.borrow_mut().remove(key);

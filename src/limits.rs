@@ -12,13 +12,14 @@ use std::time::Duration;
 pub(crate) use cluster::limits::{DISK_CHECK_INTERVAL, DISK_TROUBLE_MAX};
 pub(crate) use descriptors::{connections_max, descriptors_needed};
 pub(crate) use growth::MemoryLeft;
-pub(crate) use memory::{ShardMemory, StoredMemory, compaction_bytes, metrics_page_bytes};
+pub(crate) use memory::{CONNECTION_BYTES, ShardMemory, StoredMemory, compaction_bytes, metrics_page_bytes};
 
 /// Number of messages from other cores after which an executor lets its other tasks run: many cores can keep one busy.
 pub(crate) const MESSAGES_PER_YIELD: usize = 256;
 
 /// Maximum number of partitions in one produce request: the shard has 20 bits for a part's index.
 pub(crate) const PRODUCE_PARTS_MAX: usize = 1 << 20;
+const _: () = assert!(DECODED_BYTES_PER_SHARD_MAX / ENTRY_BYTES <= PRODUCE_PARTS_MAX);
 
 /// Maximum decompressed size of the records of a produced batch. It bounds the processor time of their check.
 pub(crate) const BATCH_DECOMPRESSED_BYTES_MAX: usize = 256 << 20;
@@ -43,9 +44,30 @@ pub(crate) const REQUEST_BYTES_PER_CONNECTION_MAX: usize = 16 << 20;
 /// because they are much larger when decoded.
 pub(crate) const CONTROL_BYTES_WEIGHT: usize = 16;
 
-/// Number of bytes of a request that are read before memory is reserved from the shard's budget. A request that stalls
-/// within these bytes therefore uses none of the budget.
-pub(crate) const REQUEST_BYTES_READ_AHEAD_MAX: usize = 64 << 10;
+/// What each entry of a request's arrays is charged: for its struct, for what its handler makes of it, and for its entry
+/// in the response.
+pub(crate) const ENTRY_BYTES: usize = 512;
+
+/// Per-shard memory budget for decoded requests. One request may have about 200,000 entries.
+pub(crate) const DECODED_BYTES_PER_SHARD_MAX: usize = 128 << 20;
+
+/// A decoded request up to this size is part of its connection's memory.
+pub(crate) const FREE_DECODED_BYTES: usize = 16 * ENTRY_BYTES;
+/// So is a response up to this size.
+pub(crate) const FREE_RESPONSE_BYTES: usize = 4 << 10;
+/// A request or a response that needs no more than this never waits behind larger ones.
+pub(crate) const SMALL_AMOUNT_BYTES_MAX: usize = 64 << 10;
+
+/// Maximum number of responses of unknown size that a shard builds at a time.
+pub(crate) const LISTINGS_MAX: usize = 8;
+
+/// Longest time for which a connection may stall with memory that other connections wait for.
+pub(crate) const HOLDING_MAX: Duration = Duration::from_secs(10);
+/// The same, while the shard has recently closed a connection for that reason.
+pub(crate) const HOLDING_CROWDED_MAX: Duration = Duration::from_secs(1);
+
+/// Number of unsent bytes that the kernel may queue for any connection.
+pub(crate) const UNSENT_BYTES_MIN: usize = 32 << 10;
 
 /// Memory for large produce requests that one shard's connections are receiving. Requests that arrive slowly have a
 /// second budget of the same size.
@@ -62,11 +84,11 @@ pub(crate) const REQUEST_PIECE_MAX: Duration = Duration::from_secs(10);
 pub(crate) const REQUEST_PIECE_BYTES: usize = 32 << 10;
 
 /// Per-shard memory budget for fetched records that have not been written to their sockets yet. When the budget runs
-/// low, fetches return less data, but always some.
-pub(crate) const RESPONSE_BYTES_PER_SHARD_MAX: usize = 256 << 20;
+/// low, fetches return less data, and then wait.
+pub(crate) const FETCHED_BYTES_PER_SHARD_MAX: usize = 256 << 20;
 
-/// Number of bytes that a fetch may always return, however little is left of the budget.
-pub(crate) const RESPONSE_BYTES_MIN: usize = 64 << 10;
+/// Per-shard memory budget for other large responses that have not been written yet.
+pub(crate) const RESPONSE_BYTES_PER_SHARD_MAX: usize = 64 << 20;
 
 /// Once a socket write has reached this size, no more responses are added to it.
 pub(crate) const RESPONSE_BYTES_PER_WRITE: usize = 256 << 10;
@@ -87,6 +109,10 @@ pub(crate) const FETCH_WAIT_MAX: Duration = Duration::from_secs(300);
 /// Longest wait of a fetch while less than a quarter of the memory for small requests is free: other requests need
 /// the memory.
 pub(crate) const FETCH_WAIT_CROWDED_MAX: Duration = Duration::from_secs(1);
+
+/// Interval at which a waiting fetch looks whether other requests need its memory. It is also the least time for which
+/// a fetch waits for memory.
+pub(crate) const FETCH_MEMORY_WAIT: Duration = Duration::from_millis(250);
 
 /// Per-shard memory budget for fetch sessions: about 130,000 partitions.
 pub(crate) const SESSION_BYTES_PER_SHARD_MAX: usize = 64 << 20;
@@ -169,7 +195,7 @@ pub(crate) const PRODUCE_BYTES_PER_SHARD_MAX: usize = 128 << 20;
 /// the response queue, and a cross-core call if another shard owns its partition.
 pub(crate) const PRODUCE_BYTES_MIN: usize = 4 << 10;
 
-/// Per-shard memory budget for large non-produce requests (above [`REQUEST_BYTES_READ_AHEAD_MAX`]). It is also the
+/// Per-shard memory budget for large non-produce requests (above [`SMALL_AMOUNT_BYTES_MAX`]). It is also the
 /// maximum size of one such request.
 pub(crate) const CONTROL_BYTES_PER_SHARD_MAX: usize = 16 << 20;
 
@@ -180,8 +206,7 @@ pub(crate) const SMALL_BYTES_PER_SHARD_MAX: usize = 32 << 20;
 /// Minimum amount that a small request is charged against the memory budget.
 pub(crate) const SMALL_BYTES_MIN: usize = 1 << 10;
 
-/// Maximum number of concurrent connections per shard. Each has buffers of [`REQUEST_BYTES_READ_AHEAD_MAX`] and a
-/// little more.
+/// Maximum number of concurrent connections per shard.
 pub(crate) const CONNECTIONS_PER_SHARD_MAX: usize = 16 << 10;
 
 /// The broker warns at startup if the open-file limit allows fewer connections than this.

@@ -63,7 +63,12 @@ struct Inner {
     /// The index of this executor's inbox.
     index: usize,
     inboxes: Arc<[UnboundedSender<Envelope>]>,
-    calls: RefCell<Slab<local::OneshotSender<Reply>>>,
+    calls: RefCell<Slab<OpenCall>>,
+}
+
+struct OpenCall {
+    sender: local::OneshotSender<Reply>,
+    held: Option<Rc<local::Permit>>,
 }
 
 /// A caller that waits for one reply. Only a stopping executor drops this without a reply.
@@ -121,8 +126,13 @@ impl Mesh {
 
     /// Calls an executor, which may be this one. The message is queued when this returns, so calls keep their order.
     pub(crate) fn call<C: Call>(&self, to: Core, call: C) -> ReplyFuture<C> {
+        self.call_holding(to, call, None)
+    }
+
+    /// As [`Mesh::call`]. Keeps `held` until the reply, also if the caller stops waiting.
+    pub(crate) fn call_holding<C: Call>(&self, to: Core, call: C, held: Option<Rc<local::Permit>>) -> ReplyFuture<C> {
         let (sender, receiver) = local::oneshot();
-        let (from, number) = (self.0.index, self.0.calls.borrow_mut().insert(sender));
+        let (from, number) = (self.0.index, self.0.calls.borrow_mut().insert(OpenCall { sender, held }));
         let to = match to {
             Core::Metadata => 0,
             Core::Shard(shard) => 1 + shard.0,
@@ -144,8 +154,10 @@ impl Mesh {
                         serve(request, Caller(ReplyTo::There { mesh: self.clone(), from, number }));
                     }
                     Envelope::Return { number, reply } => {
-                        let sender = self.0.calls.borrow_mut().try_remove(number);
-                        sender.expect("a reply belongs to a call that was made").send(reply);
+                        let call = self.0.calls.borrow_mut().try_remove(number);
+                        let OpenCall { sender, held } = call.expect("a reply belongs to a call that was made");
+                        drop(held);
+                        sender.send(reply);
                     }
                 }
             }

@@ -29,6 +29,9 @@ use crate::limits;
 /// responses on the same connection wait too. A client whose topic does not exist yet asks again after about 100 ms.
 const AUTO_CREATION_WAIT: Duration = Duration::from_millis(100);
 
+/// About what a created topic takes in the response, with its configs.
+const RESULT_BYTES: usize = 1 << 10;
+
 /// The name of a topic, and whether it was created.
 type Outcome = (String, Result<CreatedTopic, CreateTopicError>);
 
@@ -41,6 +44,9 @@ pub(super) async fn run(context: &RequestContext, request: CreateTopicsRequest) 
     let topics = request.topics.into_iter().map(change).collect();
     let results = match create(broker, topics, request.validate_only, timeout(request.timeout_ms)).await {
         Ok(outcomes) => {
+            context
+                .reserve_response(outcomes.iter().filter(|(_, outcome)| outcome.is_ok()).count() * RESULT_BYTES)
+                .await;
             outcomes.into_iter().map(|(name, outcome)| result(broker, context.header, name, outcome)).collect()
         }
         Err(error) => names.into_iter().map(|name| refusal(name, error.code(), error.to_string())).collect(),

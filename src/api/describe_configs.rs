@@ -12,7 +12,7 @@ use kafka_protocol::messages::describe_configs_response::{
     DescribeConfigsResourceResult, DescribeConfigsResult, DescribeConfigsSynonym,
 };
 use kafka_protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
-use kafka_protocol::protocol::StrBytes;
+use kafka_protocol::protocol::{Encodable, StrBytes};
 use metadata::controller::topic_name_fault;
 
 use crate::api::RequestContext;
@@ -26,13 +26,18 @@ pub(super) const BROKER: i8 = 4;
 /// Resource type of a group.
 pub(super) const GROUP: i8 = 32;
 
+const TOO_MANY: &str = "The memory budget \"decoded_requests\" is used up: describe fewer resources at a time.";
+
 pub(super) async fn run(context: &RequestContext, request: DescribeConfigsRequest) -> DescribeConfigsResponse {
     let (synonyms, documentation) = (request.include_synonyms, request.include_documentation);
+    // A resource has dozens of configs, so its entry in the request does not pay for them.
+    let mut room = context.broker.memory.decoded.amount_max();
     let results = request.resources.into_iter().map(|resource| {
         let result = DescribeConfigsResult::default()
             .with_resource_type(resource.resource_type)
             .with_resource_name(resource.resource_name.clone());
-        match describe(&context.broker, &resource) {
+        let is_full = (ResponseError::PolicyViolation, TOO_MANY.to_owned());
+        match if room == 0 { Err(is_full) } else { describe(&context.broker, &resource) } {
             Ok(configs) => {
                 let wanted = |config: &Described| {
                     // Null and an empty list both mean all configs, as in Kafka.
@@ -40,7 +45,10 @@ pub(super) async fn run(context: &RequestContext, request: DescribeConfigsReques
                     keys.is_empty() || keys.iter().any(|key| key.as_str() == config.name)
                 };
                 let configs = configs.into_iter().filter(wanted).map(|config| wire(config, synonyms, documentation));
-                result.with_error_message(None).with_configs(configs.collect())
+                let result = result.with_error_message(None).with_configs(configs.collect());
+                let encoded_bytes = result.compute_size(context.header.version).unwrap_or(0);
+                room = room.saturating_sub(encoded_bytes + result.configs.iter().map(struct_bytes).sum::<usize>());
+                result
             }
             Err((error, message)) => {
                 result.with_error_code(error.code()).with_error_message(Some(StrBytes::from_string(message)))
@@ -71,21 +79,24 @@ fn describe(broker: &Broker, resource: &DescribeConfigsResource) -> Result<Vec<D
     }
 }
 
+fn struct_bytes(config: &DescribeConfigsResourceResult) -> usize {
+    size_of_val(config) + config.synonyms.capacity() * size_of::<DescribeConfigsSynonym>()
+}
+
 fn wire(config: Described, synonyms: bool, documentation: bool) -> DescribeConfigsResourceResult {
-    let text = |text: &str| StrBytes::from_string(text.to_string());
     let synonyms = config.synonyms.iter().filter(|_| synonyms).map(|synonym| {
         DescribeConfigsSynonym::default()
-            .with_name(text(synonym.name))
-            .with_value(Some(text(&synonym.value)))
+            .with_name(StrBytes::from_static_str(synonym.name))
+            .with_value(Some(synonym.value.clone().into()))
             .with_source(synonym.source as i8)
     });
     DescribeConfigsResourceResult::default()
-        .with_name(text(config.name))
+        .with_name(StrBytes::from_static_str(config.name))
         .with_synonyms(synonyms.collect())
         .with_read_only(config.read_only)
         .with_is_sensitive(config.is_sensitive())
         .with_config_source(config.source as i8)
         .with_config_type(config.config_type as i8)
-        .with_documentation(documentation.then(|| text(config.documentation)))
+        .with_documentation(documentation.then(|| StrBytes::from_static_str(config.documentation)))
         .with_value(config.value.map(StrBytes::from_string))
 }

@@ -91,8 +91,12 @@ pub(super) fn code<T>(outcome: &Result<T, Error>) -> Code {
     outcome.as_ref().err().map_or(error::NONE, |error| error.code())
 }
 
+/// Shares the text, which may be long, so that a response takes little memory until it is encoded.
 pub(super) fn text(text: &Arc<str>) -> StrBytes {
-    StrBytes::from_string(text.to_string())
+    if text.is_empty() {
+        return StrBytes::default();
+    }
+    StrBytes::from_utf8(bytes::Bytes::from_owner(Arc::<[u8]>::from(text.clone()))).expect("it is a string")
 }
 
 pub(super) fn maybe_text(text: &Option<Arc<str>>) -> Option<StrBytes> {

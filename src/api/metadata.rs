@@ -7,6 +7,7 @@
 //! new leader.
 //! *Versions*: 0 to 13. From 10 on topics may be named by id; 13 may answer with a top-level error.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
@@ -29,15 +30,18 @@ pub(super) async fn run(context: &RequestContext, request: MetadataRequest) -> R
     let (broker, header) = (&context.broker, context.header);
     let may_create = may_create(context, &request);
     // In version 0 an empty list means all topics, in later versions null does.
-    let wanted = request.topics.filter(|topics| header.version > 0 || !topics.is_empty());
+    let wanted = request.topics.filter(|topics| header.version > 0 || !topics.is_empty()).map(each_once);
     let missing = wanted.as_ref().filter(|_| may_create).map_or(Vec::new(), |topics| missing(&broker.image(), topics));
     let refused = if missing.is_empty() { Vec::new() } else { create_topics::automatically(broker, missing).await };
+    let refused = BTreeMap::from_iter(refused);
     let leads = |topic: &Topic, leader| topic.partitions.iter().any(|(_, partition)| partition.leader == Some(leader));
     let leads_any = |image: &Image, leader: BrokerId| match &wanted {
         None => image.listed_topics().any(|topic| leads(topic, leader)),
         Some(topics) => topics.iter().filter_map(|topic| named(image, topic)).any(|topic| leads(topic, leader)),
     };
     broker.shard.followers.await_successors(leads_any).await;
+    let bytes = estimate_bytes(&broker.image(), wanted.as_deref());
+    context.reserve_response(bytes).await;
     if is_stale(broker, wanted.as_deref().unwrap_or_default()) {
         return Err(Close::Stale);
     }
@@ -51,6 +55,22 @@ pub(super) async fn run(context: &RequestContext, request: MetadataRequest) -> R
     }
     let on_cluster = if request.include_cluster_authorized_operations { ON_CLUSTER } else { NOT_ASKED };
     Ok(respond(context, &image, topics).with_cluster_authorized_operations(on_cluster))
+}
+
+/// Leaves out repetitions, as Kafka does. A name beside an id is ignored.
+fn each_once(mut topics: Vec<MetadataRequestTopic>) -> Vec<MetadataRequestTopic> {
+    let mut seen = BTreeSet::new();
+    topics.retain(|it| seen.insert((it.topic_id, it.name.clone().filter(|_| it.topic_id.is_nil()))));
+    topics
+}
+
+/// The size of the topics in the response, with three replicas for each partition.
+fn estimate_bytes(image: &Image, wanted: Option<&[MetadataRequestTopic]>) -> usize {
+    let bytes = |topic: &Arc<Topic>| topic.name.len() + 50 * (1 + topic.partitions.len());
+    match wanted {
+        None => image.listed_topics().map(bytes).sum(),
+        Some(topics) => topics.iter().map(|topic| named(image, topic).map_or(50, bytes)).sum(),
+    }
 }
 
 /// Whether the request creates missing topics. Versions before 4 always allow that.
@@ -112,15 +132,15 @@ fn find(
     context: &RequestContext,
     image: &Image,
     wanted: MetadataRequestTopic,
-    refused: &[(String, Code)],
+    refused: &BTreeMap<String, Code>,
 ) -> MetadataResponseTopic {
     if let Some(topic) = named(image, &wanted) {
         return describe(context, image, topic);
     }
     let MetadataRequestTopic { topic_id: id, name, .. } = wanted;
     let code = match &name {
-        Some(name) if id.is_nil() => match refused.iter().find(|(refused, _)| refused == name.as_str()) {
-            Some((_, code)) => *code,
+        Some(name) if id.is_nil() => match refused.get(name.as_str()) {
+            Some(code) => *code,
             None => unknown_topic(name).code(),
         },
         _ => ResponseError::UnknownTopicId.code(),

@@ -5,6 +5,8 @@
 //! *Versions*: 1 to 9. From 8 on a request has several groups. The codec does not have version 10, which names topics
 //! by id.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use futures_util::future::join_all;
 use groups::{FetchOffsets, FetchedOffset, FetchedTopic, TopicPartitions};
 use kafka_protocol::ResponseError;
@@ -26,7 +28,11 @@ type Wanted = Option<Vec<(TopicName, Vec<i32>)>>;
 /// The id and epoch of a member of a KIP-848 group, from version 9 on. Other clients send the epoch -1.
 type Member = (StrBytes, i32);
 
-pub(super) async fn run(context: &RequestContext, request: OffsetFetchRequest) -> OffsetFetchResponse {
+pub(super) async fn run(context: &RequestContext, mut request: OffsetFetchRequest) -> OffsetFetchResponse {
+    drop_repetitions(&mut request);
+    if request.topics.is_none() || request.groups.iter().any(|group| group.topics.is_none()) {
+        context.reserve_listing().await;
+    }
     let (broker, header, wants_stable) = (&context.broker, context.header, request.require_stable);
     if header.version >= 8 {
         let groups = request.groups.into_iter().map(|group| {
@@ -46,6 +52,20 @@ pub(super) async fn run(context: &RequestContext, request: OffsetFetchRequest) -
         Err(error) if header.version >= 2 => OffsetFetchResponse::default().with_error_code(error.code()),
         Err(error) => OffsetFetchResponse::default().with_topics(refused(topics, error.code())),
     }
+}
+
+/// The metadata of an offset may be long, and a request must not multiply it.
+fn drop_repetitions(request: &mut OffsetFetchRequest) {
+    let (mut whole_groups, mut seen) = (BTreeSet::new(), BTreeMap::<_, BTreeSet<i32>>::new());
+    let mut keep_new = |group: &GroupId, topic: &TopicName, partitions: &mut Vec<i32>| {
+        let seen = seen.entry((group.clone(), topic.clone())).or_default();
+        partitions.retain(|partition| seen.insert(*partition));
+    };
+    request.topics.iter_mut().flatten().for_each(|it| keep_new(&request.group_id, &it.name, &mut it.partition_indexes));
+    request.groups.retain_mut(|group| {
+        group.topics.iter_mut().flatten().for_each(|it| keep_new(&group.group_id, &it.name, &mut it.partition_indexes));
+        group.topics.is_some() || whole_groups.insert(group.group_id.clone())
+    });
 }
 
 async fn of_group(

@@ -34,7 +34,6 @@ use crate::api::leader_hint::LeaderHints;
 use crate::api::response::{CloseAfter, EncodedResponse};
 use crate::api::{Close, Header, RequestContext};
 use crate::broker::{Broker, TimeSlice};
-use crate::limits;
 use crate::mesh::ReplyFuture;
 use crate::message::{InTransaction, ProduceOutcome, ProducePart, ShardProduce};
 
@@ -99,10 +98,6 @@ impl Refusal {
 pub(super) async fn start(context: &RequestContext, request: ProduceRequest) -> Result<super::Pending, Close> {
     let (broker, session, header) = (&context.broker, &context.session, context.header);
     let received = broker.rt.now();
-    let parts: usize = request.topic_data.iter().map(|topic| topic.partition_data.len()).sum();
-    if parts > limits::PRODUCE_PARTS_MAX {
-        return Err(header.malformed(format!("{parts} partitions exceed the limit of {}", limits::PRODUCE_PARTS_MAX)));
-    }
     let acks = match request.acks {
         0 => Some(Acks::None),
         1 => Some(Acks::Leader),
@@ -152,7 +147,9 @@ pub(super) async fn start(context: &RequestContext, request: ProduceRequest) -> 
                     target.slots.push(slot);
                     target.parts.push(part);
                 }
-                Err(refusal) => {
+                Err(mut refusal) => {
+                    // The entry of a record is twenty times its least size, so only one batch gets many.
+                    refusal.records.truncate(if refused { 1 } else { usize::MAX });
                     refused = true;
                     session.on_batch_refused(received);
                     refusal.describe(&mut partition_response);

@@ -4,7 +4,6 @@ use bytes::{BufMut, Bytes};
 use kafka_protocol::messages::ResponseHeader;
 use kafka_protocol::protocol::{Encodable, HeaderVersion};
 use model::Monotonic;
-use runtime::local::Permit;
 
 use crate::api::error::ErrorCodes;
 use crate::api::frame::{Frame, FrameWriter};
@@ -13,22 +12,36 @@ use crate::broker::Broker;
 
 /// What a handler may return: Kafka's response, one that it has encoded itself, or either in a `Result`.
 pub(super) trait Response {
+    /// `None`: nothing is left to encode.
+    fn bytes_to_encode(&self, header: Header) -> Option<usize>;
     fn into_encoded(self, broker: &Broker, header: Header) -> Result<EncodedResponse, Close>;
 }
 
 impl<R: Encodable + HeaderVersion + ErrorCodes> Response for R {
+    fn bytes_to_encode(&self, header: Header) -> Option<usize> {
+        self.compute_size(header.codec_version()).ok()
+    }
+
     fn into_encoded(self, broker: &Broker, header: Header) -> Result<EncodedResponse, Close> {
         EncodedResponse::new(broker, header, &self, &[])
     }
 }
 
 impl Response for EncodedResponse {
+    fn bytes_to_encode(&self, _: Header) -> Option<usize> {
+        None
+    }
+
     fn into_encoded(self, _: &Broker, _: Header) -> Result<EncodedResponse, Close> {
         Ok(self)
     }
 }
 
 impl<R: Response> Response for Result<R, Close> {
+    fn bytes_to_encode(&self, header: Header) -> Option<usize> {
+        self.as_ref().ok()?.bytes_to_encode(header)
+    }
+
     fn into_encoded(self, broker: &Broker, header: Header) -> Result<EncodedResponse, Close> {
         self?.into_encoded(broker, header)
     }
@@ -38,8 +51,6 @@ impl<R: Response> Response for Result<R, Close> {
 pub(crate) struct EncodedResponse {
     /// The frame, length included; empty if the client wants no response (acks=0).
     pub(crate) frame: Frame,
-    /// The part of the shard's memory budget that the frame holds until it is written.
-    pub(crate) held: Option<Permit>,
     pub(crate) close_after: CloseAfter,
     /// Whether the response is for a consumer that is behind. Sending it then gives way to producers.
     pub(crate) is_backlog: bool,

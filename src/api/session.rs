@@ -9,6 +9,7 @@ use model::Monotonic;
 use super::authorize::AllowedTopics;
 use super::fetch::SessionPlace;
 use super::login::Login;
+use super::memory::Held;
 use super::throttle::Throttle;
 use crate::broker::Broker;
 use crate::limits;
@@ -31,6 +32,7 @@ pub(crate) struct Session {
     pub(crate) throttle: Throttle,
     pub(super) allowed_topics: AllowedTopics,
     pub(super) fetch_session: SessionPlace,
+    pub(crate) held: Held,
     id: OnceCell<Box<str>>,
     produces_remotely: Cell<bool>,
     /// When it last produced to a topic that does not exist.
@@ -51,6 +53,7 @@ impl Session {
             throttle,
             allowed_topics,
             fetch_session,
+            held: Held::default(),
             id,
             produces_remotely,
             missed_topic_at,

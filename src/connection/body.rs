@@ -1,17 +1,17 @@
 //! Reads a request's body. Memory is granted before it is used, and slow clients do not delay other clients.
 //!
-//! *Invariants*: at most [`limits::REQUEST_BYTES_READ_AHEAD_MAX`] bytes of a request are read before its memory is
+//! *Invariants*: only what fits the connection's read buffer is read of a request before its memory is
 //! granted; granted memory is held until the request is answered. Produce requests and other requests have separate
 //! budgets, so neither kind waits for the other.
 //! *Why* two budgets for produce requests that are still arriving: a request of 1 MiB takes minutes on a slow link.
 //! After half a second it moves to the second budget, where only other slow requests wait for it.
 
-use bytes::Bytes;
 use futures_lite::future::or;
-use net::frame::FrameReader;
+use net::frame::{FrameReader, READ_BYTES_MIN};
 use runtime::Rt;
 use runtime::local::{Budget, Permit};
 
+use crate::connection::patience::{Delay, Patience};
 use crate::connection::{Closed, Connection};
 use crate::limits::{self, ShardMemory};
 
@@ -24,6 +24,7 @@ pub(super) struct RequestMemory {
     arriving_slowly: Budget,
     produce_request_max: usize,
     control_request_max: usize,
+    pub(super) patience: Patience,
 }
 
 impl RequestMemory {
@@ -36,6 +37,7 @@ impl RequestMemory {
             arriving_slowly: Budget::new(memory.arriving_slowly),
             produce_request_max: memory.produce_request_max,
             control_request_max: memory.control_request_max,
+            patience: Patience::default(),
         }
     }
 
@@ -51,41 +53,51 @@ impl RequestMemory {
         if is_produce { self.produce_request_max } else { self.control_request_max }
     }
 
-    /// Reads a body whose length is already known. Returns the body and its memory permit.
-    pub(super) async fn read(
+    /// Waits until a body of known length is buffered. Returns its memory, unless it fits the connection's buffer.
+    pub(super) async fn receive(
         &self,
         rt: &Rt,
         connection: &Connection,
         frames: &mut FrameReader,
         (is_produce, bytes): (bool, usize),
-    ) -> Result<(Bytes, Permit), Closed> {
-        let is_large = bytes > limits::REQUEST_BYTES_READ_AHEAD_MAX;
-        if is_large {
-            receive_in_time(rt, connection, frames, limits::REQUEST_BYTES_READ_AHEAD_MAX).await?;
+    ) -> Result<Option<Permit>, Closed> {
+        let room = frames.room_for(bytes);
+        if bytes <= room {
+            frames.peek(bytes).await?;
+            return Ok(None);
         }
-        let permit = match (is_produce, is_large) {
-            (true, true) => {
-                let arrived = self.receive_large(rt, connection, frames, bytes).await?;
-                let permit = self.produces.acquire(bytes).await;
-                drop(arrived);
-                permit
-            }
-            (false, true) => {
-                let permit = self.control.acquire(bytes).await;
-                frames.reserve(bytes);
-                receive_in_time(rt, connection, frames, bytes).await?;
-                permit
-            }
-            (true, false) => {
-                frames.peek(bytes).await?;
-                self.produces.acquire(bytes.max(limits::PRODUCE_BYTES_MIN)).await
-            }
-            (false, false) => {
-                frames.peek(bytes).await?;
-                self.small.acquire(bytes.max(limits::SMALL_BYTES_MIN)).await
-            }
-        };
-        Ok((frames.body(bytes).await?, permit))
+        // A request that stalls within these bytes uses no budget.
+        receive_in_time(rt, connection, frames, room).await?;
+        if is_produce {
+            return self.receive_large(rt, connection, frames, bytes).await.map(Some);
+        }
+        let permit = self.control.acquire(bytes).await;
+        frames.reserve(bytes);
+        or(receive_in_time(rt, connection, frames, bytes), self.overdue(rt, &permit)).await?;
+        Ok(Some(permit))
+    }
+
+    /// The memory of a received produce request until it is answered. `bytes` includes its decoded form.
+    pub(super) async fn admit_produce(&self, bytes: usize, _arrived: Option<Permit>) -> Permit {
+        self.produces.acquire(bytes.max(limits::PRODUCE_BYTES_MIN)).await
+    }
+
+    /// The same for any other request, without its decoded form. One tiny request is part of its connection's memory.
+    pub(super) async fn admit_other(
+        &self,
+        connection: &Connection,
+        bytes: usize,
+        arrived: Option<Permit>,
+    ) -> Option<Permit> {
+        match arrived {
+            Some(arrived) if bytes > limits::SMALL_AMOUNT_BYTES_MAX => Some(arrived),
+            _ if bytes <= READ_BYTES_MIN && connection.responses.is_idle() => None,
+            _ => Some(self.small.acquire(bytes.max(limits::SMALL_BYTES_MIN)).await),
+        }
+    }
+
+    async fn overdue<T>(&self, rt: &Rt, held: &Permit) -> Result<T, Closed> {
+        self.patience.ends(rt, Delay::Sending, || held.wanted_bytes() > 0).await
     }
 
     /// Waits until a large produce request has been fully received. Returns its permit from one of the budgets for
@@ -106,9 +118,11 @@ impl RequestMemory {
         if or(async { frames.peek(bytes).await.map(|_| true) }, is_late).await? {
             return Ok(permit);
         }
+        frames.shrink();
         permit.shrink_to(frames.buffered());
-        let slow = self.arriving_slowly.acquire(bytes).await;
+        let slow = or(async { Ok(self.arriving_slowly.acquire(bytes).await) }, self.overdue(rt, &permit)).await?;
         drop(permit);
+        frames.reserve(bytes);
         receive_in_time(rt, connection, frames, bytes).await?;
         Ok(slow)
     }

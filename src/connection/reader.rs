@@ -2,14 +2,14 @@
 
 use std::rc::Rc;
 
-use bytes::Buf;
+use bytes::{Buf, Bytes};
 use futures_lite::future::or;
 use kafka_protocol::messages::ApiKey;
 use net::frame::{FrameError, FrameReader};
 
 use crate::api::{self, Close};
 use crate::broker::Broker;
-use crate::connection::responses::InFlight;
+use crate::connection::responses::{InFlight, RequestPermits};
 use crate::connection::{Closed, Connection, Connections};
 use crate::limits;
 
@@ -79,17 +79,31 @@ async fn read_one(
     if bytes > max {
         return Err(FrameError::TooLarge { bytes, max }.into());
     }
-    let weight = if is_produce { 1 } else { limits::CONTROL_BYTES_WEIGHT };
-    let connection_permit = connection.request_bytes.acquire(bytes * weight).await;
+    let charge = if is_produce { bytes } else { bytes.max(limits::SMALL_BYTES_MIN) * limits::CONTROL_BYTES_WEIGHT };
+    let mut connection_permit = connection.request_bytes.acquire(charge).await;
     if waits_for_cycles && is_produce && frames.would_wait_for(bytes) {
         broker.shard.dirs.until_open().await;
     }
-    let read = connections.request_memory.read(&broker.rt, connection, frames, (is_produce, bytes));
-    let (frame, shard_permit) = read.await?;
-    connection.session.on_request(&frame);
+    let (memory, session) = (&connections.request_memory, &connection.session);
+    let arrived = memory.receive(&broker.rt, connection, frames, (is_produce, bytes)).await?;
+    let mut frame = frames.body(bytes).await?;
+    session.on_request(&frame);
     connection.on_progress(&broker.rt);
     broker.metrics.bytes_in(bytes + 4);
-    let pending = api::dispatch(broker, &connection.session, frame).await?;
-    connection.responses.push(InFlight { pending, held: (connection_permit, shard_permit) });
+    let checked = api::check(broker, session, &frame)?;
+    let of_shard = if is_produce {
+        let permit = memory.admit_produce(bytes + checked.decoded_bytes(), arrived).await;
+        connection_permit.resize(permit.bytes());
+        Some(permit)
+    } else {
+        if arrived.is_none() {
+            // The request may wait for long, and must not keep a whole read buffer meanwhile.
+            frame = Bytes::copy_from_slice(&frame);
+        }
+        memory.admit_other(connection, bytes, arrived).await
+    };
+    let pending = checked.dispatch(broker, session, frame).await?;
+    let held = RequestPermits { _of_connection: connection_permit, of_shard };
+    connection.responses.push(InFlight { pending, held });
     Ok(true)
 }

@@ -8,10 +8,24 @@ use runtime::local::{Notify, Permit};
 use crate::api::Pending;
 use crate::limits;
 
+/// Clients have up to five requests in flight.
+const IDLE_CAPACITY: usize = 8;
+
 /// A response that may not be ready yet, and the memory of its request, which is held until the response is written.
 pub(super) struct InFlight {
     pub(super) pending: Pending,
-    pub(super) held: (Permit, Permit),
+    pub(super) held: RequestPermits,
+}
+
+pub(super) struct RequestPermits {
+    pub(super) _of_connection: Permit,
+    pub(super) of_shard: Option<Permit>,
+}
+
+impl RequestPermits {
+    pub(super) fn wanted_bytes(&self) -> usize {
+        self.of_shard.as_ref().map_or(0, Permit::wanted_bytes)
+    }
 }
 
 /// A bounded queue between the connection's reader and its writer.
@@ -58,6 +72,8 @@ impl Responses {
             if self.read_ended.get() {
                 return None;
             }
+            // A burst of requests must not leave a long queue behind.
+            self.queue.borrow_mut().shrink_to(IDLE_CAPACITY);
             self.filled.notified().await;
         }
     }
@@ -89,13 +105,21 @@ impl Responses {
         self.filled.notify();
     }
 
-    /// Drops all queued responses, and accepts no more.
-    pub(super) fn close(&self) {
+    pub(super) fn is_idle(&self) -> bool {
+        self.unwritten.get() == 0
+    }
+
+    /// What the queued requests hold of budgets for which other requests wait.
+    pub(super) fn wanted_bytes(&self) -> usize {
+        self.queue.borrow().iter().map(|in_flight| in_flight.held.wanted_bytes()).sum()
+    }
+
+    /// Returns all queued responses, and accepts no more.
+    pub(super) fn close(&self) -> VecDeque<InFlight> {
         self.closed.set(true);
-        let dropped = std::mem::take(&mut *self.queue.borrow_mut());
-        drop(dropped);
         self.room.notify();
         self.stopped.notify();
+        self.queue.take()
     }
 
     pub(super) fn stop_reading(&self) {

@@ -3,49 +3,113 @@
 use std::io;
 
 use bytes::Bytes;
-use futures_lite::future::poll_once;
+use futures_lite::future::{or, poll_once};
 use net::stream::WriteHalf;
-use runtime::local::Permit;
 use smallvec::SmallVec;
 
-use crate::api::{Close, EncodedResponse};
+use crate::api::{EncodedResponse, Pending};
 use crate::broker::Broker;
-use crate::connection::responses::InFlight;
+use crate::connection::patience::{Delay, Patience};
+use crate::connection::responses::{InFlight, RequestPermits};
 use crate::connection::{Closed, Connection};
 use crate::limits;
 
 const RESPONSES_PER_WRITE_MAX: usize = 32;
 
-/// Writes until the reader has ended and every request is answered, or until the connection fails.
-pub(super) async fn run(broker: &Broker, connection: &Connection, write: &mut WriteHalf) {
-    // Reused for each write. A client with one request in flight never makes it grow.
-    let mut out = Batch::default();
-    let mut waiting: Option<InFlight> = None;
-    loop {
-        if waiting.is_none() {
-            waiting = connection.responses.next().await;
-        }
-        let Some(first) = waiting.take() else { return };
-        let next = out.collect(connection, first).await;
-        if let Err(error) = out.write(broker, connection, write).await {
-            return connection.on_closed(broker, &Closed::Frame(error.into()));
-        }
-        match next {
-            Next::Continue(rest) => waiting = rest,
-            Next::Close(close) => return connection.on_closed(broker, &close.into()),
-            Next::Redirect => return,
-        }
-    }
+pub(super) struct Writer<'a> {
+    broker: &'a Broker,
+    connection: &'a Connection,
+    patience: &'a Patience,
+    /// The oldest request without a response, once it has left the queue.
+    next: Option<InFlight>,
+    /// Reused for each write. A client with one request in flight never makes it grow.
+    out: Batch,
 }
 
-/// What the writer does after a write.
-enum Next {
-    /// Continues. Holds the next response if it was already taken from the queue but was not ready yet.
-    Continue(Option<InFlight>),
-    /// Closes the connection, because the next request cannot be answered.
-    Close(Close),
-    /// Closes the connection after a response, so that the client looks for another broker.
-    Redirect,
+impl<'a> Writer<'a> {
+    pub(super) fn new(broker: &'a Broker, connection: &'a Connection, patience: &'a Patience) -> Writer<'a> {
+        Writer { broker, connection, patience, next: None, out: Batch::default() }
+    }
+
+    /// Writes until the reader has ended and every request is answered, or until the connection fails.
+    pub(super) async fn run(&mut self, write: &mut WriteHalf) {
+        loop {
+            let goes_on = self.collect().await;
+            // The responses before a failure are still written.
+            match self.write(write).await.and(goes_on) {
+                Ok(true) => {}
+                Ok(false) => return,
+                Err(why) => return self.connection.on_closed(self.broker, &why),
+            }
+        }
+    }
+
+    /// Drops the requests that are not answered. Batches that other shards have yet to store keep their memory until then:
+    /// otherwise a client could escape the budget by reconnecting.
+    pub(super) fn close(self) {
+        let unanswered = self.next.into_iter().chain(self.connection.responses.close());
+        for mut produce in unanswered.filter(|it| matches!(it.pending, Pending::Produce(_))) {
+            self.broker.rt.spawn(async move {
+                drop((&mut produce.pending).await);
+                drop(produce);
+            });
+        }
+        self.connection.session.held.release();
+    }
+
+    /// Waits for the first response, then adds it and the ready responses that follow it to the batch. Returns whether
+    /// the connection stays open after them.
+    async fn collect(&mut self) -> Result<bool, Closed> {
+        let connection = self.connection;
+        if self.next.is_none() {
+            self.next = connection.responses.next().await;
+        }
+        let Some(InFlight { pending, held }) = &mut self.next else { return Ok(false) };
+        let mut outcome = if let Pending::InTurn(handler) = pending {
+            self.broker.rt.yield_if_needed().await;
+            let is_wanted = || held.wanted_bytes() + connection.wanted_bytes() > limits::SMALL_AMOUNT_BYTES_MAX;
+            or(async { Ok(handler.await) }, self.patience.ends(&self.broker.rt, Delay::Handling, is_wanted)).await?
+        } else {
+            pending.await
+        };
+        loop {
+            let out = &mut self.out;
+            out.held.extend(self.next.take().map(|answered| answered.held));
+            let EncodedResponse { frame, close_after, is_backlog } = outcome?;
+            out.bytes += frame.iter().map(Bytes::len).sum::<usize>();
+            out.has_backlog |= is_backlog;
+            out.frames.extend(frame);
+            if close_after.applies(connection.opened) {
+                return Ok(false);
+            }
+            if out.held.len() >= RESPONSES_PER_WRITE_MAX || out.bytes >= limits::RESPONSE_BYTES_PER_WRITE {
+                return Ok(true);
+            }
+            self.next = connection.responses.take();
+            // A handler takes memory, so it begins only when the responses before it have given theirs back.
+            let begun = self.next.as_mut().filter(|it| !matches!(it.pending, Pending::InTurn(_)));
+            let Some(behind) = begun else { return Ok(true) };
+            let Some(ready) = poll_once(&mut behind.pending).await else { return Ok(true) };
+            outcome = ready;
+        }
+    }
+
+    /// Writes the collected responses and releases their memory.
+    async fn write(&mut self, write: &mut WriteHalf) -> Result<(), Closed> {
+        let Writer { broker, connection, patience, next, out } = self;
+        let is_wanted = || {
+            let mut requests = out.held.iter().chain(next.iter().map(|next| &next.held));
+            requests.any(|held| held.wanted_bytes() > 0) || connection.wanted_bytes() > 0
+        };
+        let written = async { out.write(broker, write).await.map_err(|error| Closed::Frame(error.into())) };
+        or(written, patience.ends(&broker.rt, Delay::Reading, is_wanted)).await?;
+        broker.metrics.bytes_out(out.bytes);
+        connection.session.held.release();
+        connection.responses.on_written(out.held.len());
+        connection.on_progress(&broker.rt);
+        out.clear();
+        Ok(())
+    }
 }
 
 /// Responses that are sent in one write.
@@ -54,44 +118,14 @@ struct Batch {
     frames: Vec<Bytes>,
     bytes: usize,
     has_backlog: bool,
-    /// The memory that each request and its response hold until the response is written.
-    held: Vec<((Permit, Permit), Option<Permit>)>,
+    held: Vec<RequestPermits>,
 }
 
 impl Batch {
-    /// Waits for the first response, then adds it and the ready responses that follow it to the batch.
-    async fn collect(&mut self, connection: &Connection, mut in_flight: InFlight) -> Next {
-        let mut outcome = (&mut in_flight.pending).await;
-        loop {
-            let EncodedResponse { frame, held, close_after, is_backlog } = match outcome {
-                Ok(response) => response,
-                // The responses collected so far are still written.
-                Err(close) => return Next::Close(close),
-            };
-            self.bytes += frame.iter().map(Bytes::len).sum::<usize>();
-            self.has_backlog |= is_backlog;
-            self.frames.extend(frame);
-            self.held.push((in_flight.held, held));
-            if close_after.applies(connection.opened) {
-                return Next::Redirect;
-            }
-            if self.held.len() >= RESPONSES_PER_WRITE_MAX || self.bytes >= limits::RESPONSE_BYTES_PER_WRITE {
-                return Next::Continue(None);
-            }
-            let Some(behind) = connection.responses.take() else { return Next::Continue(None) };
-            in_flight = behind;
-            match poll_once(&mut in_flight.pending).await {
-                Some(ready) => outcome = ready,
-                None => return Next::Continue(Some(in_flight)),
-            }
-        }
-    }
-
-    /// Writes the responses and releases their memory. Sending megabytes takes milliseconds, so if the shard has
-    /// producers, a large write is split into pieces and yields between them.
-    async fn write(&mut self, broker: &Broker, connection: &Connection, write: &mut WriteHalf) -> io::Result<()> {
-        let has_backlog = std::mem::take(&mut self.has_backlog);
-        let piece_bytes = if has_backlog { broker.shard.dirs.busy().response_piece_bytes() } else { usize::MAX };
+    /// Sending megabytes takes milliseconds, so if the shard has producers, a large write is split into pieces and yields
+    /// between them.
+    async fn write(&self, broker: &Broker, write: &mut WriteHalf) -> io::Result<()> {
+        let piece_bytes = if self.has_backlog { broker.shard.dirs.busy().response_piece_bytes() } else { usize::MAX };
         let (mut piece, mut bytes) = (SmallVec::<[&[u8]; 8]>::new(), 0);
         for slice in self.frames.iter().flat_map(|frame| frame.chunks(piece_bytes)) {
             if bytes >= piece_bytes {
@@ -105,14 +139,14 @@ impl Batch {
         if bytes > 0 {
             write.write_all_vectored(&piece).await?;
         }
-        drop(piece);
-        broker.metrics.bytes_out(std::mem::take(&mut self.bytes));
-        connection.responses.on_written(self.held.len());
-        connection.on_progress(&broker.rt);
+        Ok(())
+    }
+
+    fn clear(&mut self) {
+        (self.bytes, self.has_backlog) = (0, false);
         self.held.clear();
         self.frames.clear();
         // A fetch response adds two entries per partition, so the vector may have grown large.
         self.frames.shrink_to(RESPONSES_PER_WRITE_MAX);
-        Ok(())
     }
 }

@@ -12,16 +12,17 @@ use config::JournalBounds;
 use metadata::limits::partitions_bytes;
 
 use super::{
-    ARRIVING_BYTES_PER_SHARD_MAX, CONNECTIONS_PER_SHARD_MAX, CONTROL_BYTES_PER_SHARD_MAX, METRICS_PAGE_BYTES_MAX,
-    PRODUCE_BYTES_MIN, PRODUCE_BYTES_PER_SHARD_MAX, READ_CACHE_BYTES_PER_SHARD, READS_AHEAD_MAX,
-    REPLICA_BYTES_PER_SHARD_MAX, REPLICA_WINDOW_BYTES_MAX, REPLICA_WINDOW_BYTES_MIN, RESPONSE_BYTES_PER_SHARD_MAX,
-    SESSION_BYTES_PER_SHARD_MAX, SMALL_BYTES_PER_SHARD_MAX, TAIL_BYTES_PER_SHARD_MAX,
+    ARRIVING_BYTES_PER_SHARD_MAX, CONNECTIONS_PER_SHARD_MAX, CONTROL_BYTES_PER_SHARD_MAX, DECODED_BYTES_PER_SHARD_MAX,
+    FETCHED_BYTES_PER_SHARD_MAX, METRICS_PAGE_BYTES_MAX, PRODUCE_BYTES_MIN, PRODUCE_BYTES_PER_SHARD_MAX,
+    READ_CACHE_BYTES_PER_SHARD, READS_AHEAD_MAX, REPLICA_BYTES_PER_SHARD_MAX, REPLICA_WINDOW_BYTES_MAX,
+    REPLICA_WINDOW_BYTES_MIN, RESPONSE_BYTES_PER_SHARD_MAX, SESSION_BYTES_PER_SHARD_MAX, SMALL_BYTES_PER_SHARD_MAX,
+    TAIL_BYTES_PER_SHARD_MAX,
 };
 
 const MIB: usize = 1 << 20;
 
-/// Memory that a connection uses apart from its requests: mostly its read-ahead buffer.
-const CONNECTION_BYTES: usize = 16 << 10;
+/// Memory that a connection uses without any budget: its tasks, a small read buffer, and one small request or response.
+pub(crate) const CONNECTION_BYTES: usize = 16 << 10;
 
 /// The size of a journal file is a multiple of this, and at least [`JOURNAL_FILE_BYTES_MIN`].
 const JOURNAL_PIECE_BYTES: usize = MIB;
@@ -51,7 +52,15 @@ pub(crate) struct ShardMemory {
     /// Budget for small non-produce requests.
     pub small: usize,
     /// Budget for fetched records that are not written to their sockets yet.
+    pub fetched: usize,
+    /// Budget for requests other than Produce while they are handled.
+    pub decoded: usize,
+    /// Budget for large responses other than those of Fetch.
     pub responses: usize,
+    /// Budget for the large read buffers of busy connections.
+    pub read_buffers: usize,
+    /// The kernel may queue this much for a shard's first connection, half of it for its second, and so on.
+    pub unsent: usize,
     /// Budget for records that leaders have sent and that are not flushed yet.
     pub replicas: usize,
     /// Size of each of the shard's two journal files. It counts as memory because logs also keep their journalled data
@@ -102,7 +111,7 @@ const SMALL: ShardMemory = ShardMemory {
     arriving_slowly: 4 * MIB,
     control: MIB,
     small: 3 * MIB,
-    responses: 8 * MIB,
+    fetched: 8 * MIB,
     replicas: 4 * MIB,
     journal_file: 4 * MIB,
     ..LARGE
@@ -115,7 +124,11 @@ const LARGE: ShardMemory = ShardMemory {
     arriving_slowly: ARRIVING_BYTES_PER_SHARD_MAX,
     control: CONTROL_BYTES_PER_SHARD_MAX,
     small: SMALL_BYTES_PER_SHARD_MAX,
+    fetched: FETCHED_BYTES_PER_SHARD_MAX,
+    decoded: DECODED_BYTES_PER_SHARD_MAX,
     responses: RESPONSE_BYTES_PER_SHARD_MAX,
+    read_buffers: 64 * MIB,
+    unsent: 128 * MIB,
     replicas: REPLICA_BYTES_PER_SHARD_MAX,
     journal_file: JournalBounds::FILE_BYTES_MAX,
     read_cache: READ_CACHE_BYTES_PER_SHARD,
@@ -152,6 +165,10 @@ impl ShardMemory {
             tails: LARGE.tails.min(share / 8),
             kept_buffers: LARGE.kept_buffers.min(share / 32),
             producers: LARGE.producers.min(share / 16),
+            decoded: LARGE.decoded.min(share / 8),
+            responses: LARGE.responses.min(share / 32),
+            read_buffers: LARGE.read_buffers.min(share / 32),
+            unsent: LARGE.unsent.min(share / 16),
             fetch_sessions: LARGE.fetch_sessions.min(share / 32),
             produce_request_max: if memory == LARGE { LARGE.produce_request_max } else { memory.produces },
             control_request_max: memory.control,
@@ -191,7 +208,7 @@ impl ShardMemory {
     /// records are copied to their logs.
     const fn held(&self) -> usize {
         let requests = 2 * self.produces + self.arriving + self.arriving_slowly + self.control + self.small;
-        requests + self.responses + self.replicas + 2 * self.journal_file
+        requests + self.fetched + self.replicas + 2 * self.journal_file
     }
 
     /// Computes each budget that is part of [`ShardMemory::held`] from its values in `self` and `other`. The rest stays
@@ -203,7 +220,7 @@ impl ShardMemory {
             arriving_slowly: make(self.arriving_slowly, other.arriving_slowly),
             control: make(self.control, other.control),
             small: make(self.small, other.small),
-            responses: make(self.responses, other.responses),
+            fetched: make(self.fetched, other.fetched),
             replicas: make(self.replicas, other.replicas),
             journal_file: make(self.journal_file, other.journal_file),
             ..self
@@ -233,7 +250,7 @@ mod tests {
     fn eight_shards_in_one_gib_take_requests_of_16_mib() {
         let memory = ShardMemory::new(GIB, 8);
         assert_eq!((memory.produce_request_max, memory.control_request_max), (16 * MIB, MIB));
-        assert_eq!((memory.responses, memory.journal_file), (8 * MIB, 4 * MIB));
+        assert_eq!((memory.fetched, memory.journal_file), (8 * MIB, 4 * MIB));
         assert_eq!((memory.read_cache, memory.tails), (16 * MIB, 16 * MIB));
         assert_eq!((memory.kept_buffers, memory.producers), (4 * MIB, 8 * MIB));
         assert_eq!((memory.reads_ahead, memory.connections), (2, 1024));
@@ -269,7 +286,7 @@ mod tests {
         let mut before = ShardMemory::new(64 << 20, 4);
         for mib in 65..=8192 {
             let now = ShardMemory::new(mib << 20, 4);
-            assert!(now.produces >= before.produces && now.responses >= before.responses, "{mib} MiB");
+            assert!(now.produces >= before.produces && now.fetched >= before.fetched, "{mib} MiB");
             assert!(now.produce_request_max >= before.produce_request_max, "{mib} MiB");
             assert!(now.small >= before.small && now.journal_file >= before.journal_file, "{mib} MiB");
             before = now;
@@ -282,7 +299,7 @@ mod tests {
         let limited = LARGE.with_queued_requests(80 << 20, 4);
         let queued = limited.produces + limited.arriving + limited.arriving_slowly + limited.control;
         assert!((19 * MIB..=20 * MIB).contains(&queued), "{queued}");
-        assert_eq!((limited.small, limited.responses), (LARGE.small, LARGE.responses));
+        assert_eq!((limited.small, limited.fetched), (LARGE.small, LARGE.fetched));
         assert_eq!(limited.control_request_max, LARGE.control_request_max);
         assert_eq!(LARGE.with_queued_requests(GIB, 4), LARGE, "it is more than the broker's own bound");
         assert_eq!(

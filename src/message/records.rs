@@ -83,9 +83,8 @@ pub struct ShardFetch {
     pub parts: Vec<FetchPart>,
     /// The limit for all parts together; the first non-empty part may exceed it by one batch.
     pub bytes_max: usize,
-    /// Whether the first batch is returned even if it exceeds `bytes_max`. True until a shard has returned records for
-    /// the request.
-    pub first_batch_always: bool,
+    /// The first batch may exceed all other limits, up to this size (KIP-74). `None`: the response has its first batch.
+    pub first_batch_bytes_max: Option<usize>,
     pub isolation: Isolation,
     /// Set if the consumer may read from followers (KIP-392).
     pub location: Option<Location>,
@@ -147,6 +146,8 @@ pub struct Fetched {
     pub preferred_replica: Option<BrokerId>,
     /// Whether the records are older than the log's tail in memory.
     pub is_backlog: bool,
+    /// The size of the next batch, if it was to be the first of the response and is too large for that.
+    pub withheld_bytes: Option<usize>,
 }
 
 impl Fetched {
@@ -162,7 +163,13 @@ impl Fetched {
             diverging: None,
             preferred_replica: None,
             is_backlog: false,
+            withheld_bytes: None,
         }
+    }
+
+    /// What the records and their aborted transactions take in a response.
+    pub(crate) fn bytes(&self) -> usize {
+        self.records.len() + self.aborted.len() * size_of::<Aborted>()
     }
 
     /// The first offset that the client may not read.
@@ -217,6 +224,12 @@ pub enum FetchError {
 
 /// Wait until partitions of one shard have more to read.
 pub struct ShardWatch {
+    pub watched: Watched,
+    /// Reply when the caller drops the other end, because it waits no longer.
+    pub is_over: tokio::sync::oneshot::Receiver<()>,
+}
+
+pub struct Watched {
     /// The partitions to watch, each with the offset up to which it was read.
     pub parts: Vec<(PartitionId, i64)>,
     /// Reply as soon as this many more bytes can be read, over all parts.
@@ -224,8 +237,6 @@ pub struct ShardWatch {
     pub isolation: Isolation,
     /// Whether to wait for followers too. Otherwise the reply comes at once if a partition is not led here.
     pub may_follow: bool,
-    /// Reply at this time at the latest.
-    pub deadline: Monotonic,
 }
 
 /// The offset that a client asks for.

@@ -7,9 +7,9 @@ use std::time::Duration;
 use cluster::peer::Dialer;
 use model::ShardId;
 use runtime::StopFlag;
-use runtime::local::{Budget, Notify};
+use runtime::local::Notify;
 
-use crate::broker::{BatchChecks, Broker, FetchSessions, ProducerIds};
+use crate::broker::{BatchChecks, Broker, FetchSessions, HandlerMemory, ProducerIds};
 use crate::connection::{self, Connections};
 use crate::limits::{self, ShardMemory};
 use crate::mesh::{Caller, Mesh, MeshEnds};
@@ -101,7 +101,6 @@ impl ShardCore {
         let producer_ids = ProducerIds::default();
         let batch_checks = BatchChecks::new(config.broker.record_validation_enable);
         let small_bytes = self.connections.small_request_bytes();
-        let response_bytes = Budget::new(self.memory.responses);
         let broker = Broker {
             fetch_sessions: FetchSessions::new(shard.clone()),
             rt,
@@ -113,7 +112,7 @@ impl ShardCore {
             producer_ids,
             batch_checks,
             small_bytes,
-            response_bytes,
+            memory: HandlerMemory::new(&self.memory),
             security: self.setup.security.clone(),
             admin: self.setup.admin.clone(),
             login_lines: Default::default(),
@@ -161,8 +160,8 @@ async fn sweep(broker: Rc<Broker>, connections: Rc<Connections>) {
     let pause = idle_max.map_or(shown_every, |idle| (idle / 4).clamp(Duration::from_millis(100), shown_every));
     loop {
         broker.rt.sleep(pause).await;
-        let (bytes, bytes_max) = connections.request_bytes();
-        broker.metrics.set_request_memory(bytes, bytes_max);
+        connections.show_memory(&broker.metrics);
+        broker.memory.show(&broker.metrics);
         let Ok(idle_max) = idle_max else { continue };
         let ended = connections.end_idle(broker.rt.now().before(idle_max));
         broker.metrics.connections_idle_ended(ended);

@@ -49,8 +49,8 @@ fn decode_or_refuse(input: &[u8], decoders: &BTreeMap<i16, Decoder>) {
     if RequestHeader::decode(&mut body, header_version).is_err() {
         return;
     }
-    if let Ok(taken) = shape::check(key, version, &body) {
-        let behind = body.len() - taken;
+    if let Ok(size) = shape::check(key, version, &body, usize::MAX) {
+        let behind = body.len() - size.encoded_bytes;
         if let Some(left) = decoders[&(key as i16)](version, body) {
             assert_eq!(left, behind, "the decoder ends where the check did");
         }
@@ -69,7 +69,8 @@ fn every_served_version_has_a_valid_sample_request() {
             shape::check_header(header_version, sample).expect("a header");
             let mut body = Bytes::copy_from_slice(sample);
             RequestHeader::decode(&mut body, header_version).expect("a header");
-            assert_eq!(shape::check(api.key, version, &body), Ok(body.len()), "{:?} {version}", api.key);
+            let size = shape::check(api.key, version, &body, usize::MAX);
+            assert_eq!(size.map(|size| size.encoded_bytes), Ok(body.len()), "{:?} {version}", api.key);
         }
     }
 }

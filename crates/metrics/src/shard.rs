@@ -133,6 +133,22 @@ metric_set! {
         request_memory_max: Gauge = "chronik_memory_limit_bytes{budget=\"requests\"}";
         /// Memory that blocks of logs may hold now, bytes. It grows with demand; a full cache is normal.
         cache_memory_max: Gauge = "chronik_memory_limit_bytes{budget=\"read_cache\"}";
+        /// Memory that requests other than Produce are charged while they are handled, bytes.
+        decoded_memory: Gauge = "chronik_memory_used_bytes{budget=\"decoded_requests\"}";
+        /// Further requests with many entries wait above this, bytes.
+        decoded_memory_max: Gauge = "chronik_memory_limit_bytes{budget=\"decoded_requests\"}";
+        /// Memory for records that consumers have fetched and not yet received, bytes.
+        fetched_memory: Gauge = "chronik_memory_used_bytes{budget=\"fetched_records\"}";
+        /// Fetches return less as this comes near, and then wait, bytes.
+        fetched_memory_max: Gauge = "chronik_memory_limit_bytes{budget=\"fetched_records\"}";
+        /// Memory for other large responses that clients have not yet received, bytes.
+        response_memory: Gauge = "chronik_memory_used_bytes{budget=\"responses\"}";
+        /// Further large responses wait above this, bytes.
+        response_memory_max: Gauge = "chronik_memory_limit_bytes{budget=\"responses\"}";
+        /// Memory that open connections and their buffers are charged, bytes.
+        connection_memory: Gauge = "chronik_memory_used_bytes{budget=\"connections\"}";
+        /// Most memory that they may take, bytes.
+        connection_memory_max: Gauge = "chronik_memory_limit_bytes{budget=\"connections\"}";
         /// Memory that fetch sessions are charged, bytes.
         session_memory: Gauge = "chronik_memory_used_bytes{budget=\"fetch_sessions\"}";
         /// New fetch sessions are declined above this, bytes.

@@ -9,6 +9,7 @@ use kafka_protocol::messages::fetch_response::{
     AbortedTransaction, EpochEndOffset, FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint, PartitionData,
 };
 use model::LeaderEpoch;
+use runtime::local::Permit;
 
 use super::round::{Round, Target};
 use crate::api::error;
@@ -65,7 +66,11 @@ pub(super) fn encode(
             !topic.partitions.is_empty()
         });
     }
-    Ok(EncodedResponse { held, close_after, is_backlog, ..EncodedResponse::new(broker, header, &response, &large)? })
+    let encoded = EncodedResponse::new(broker, header, &response, &large)?;
+    let bytes: usize = encoded.frame.iter().map(Bytes::len).sum();
+    let other_bytes = bytes.saturating_sub(held.as_ref().map_or(0, Permit::bytes));
+    context.session.held.keep(held, other_bytes);
+    Ok(EncodedResponse { close_after, is_backlog, ..encoded })
 }
 
 /// Decides whether to close the connection after the response, so that the consumer looks for another leader. This is

@@ -1,5 +1,7 @@
 //! Reads some partitions once, on all their shards, and decides whether that is enough for a response.
 
+use std::rc::Rc;
+
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use metadata::image::Topic;
@@ -7,12 +9,12 @@ use model::{PartitionId, ShardId};
 use runtime::local::Permit;
 use security::acl::Operation;
 
-use super::{Terms, epoch};
+use super::{Terms, epoch, wait};
 use crate::api::RequestContext;
 use crate::api::error::Code;
 use crate::broker::{Broker, Stopping};
 use crate::limits;
-use crate::message::{ConfirmReads, FetchOutcome, FetchPart, Fetched, ShardFetch};
+use crate::message::{ConfirmReads, Core, FetchOutcome, FetchPart, Fetched, ShardFetch};
 
 /// A partition of the request, or the code with which it is refused before any shard is asked.
 pub(super) type Target = Result<FetchPart, Code>;
@@ -44,30 +46,57 @@ impl Round {
     }
 
     /// Returns the number of bytes for which the request must still wait; `None`: it must be answered now.
-    pub(super) async fn read(&mut self, broker: &Broker, terms: &Terms) -> Result<Option<usize>, Stopping> {
+    pub(super) async fn read(&mut self, context: &RequestContext, terms: &Terms) -> Result<Option<usize>, Stopping> {
+        let (broker, budget) = (&context.broker, &context.broker.memory.records);
+        self.forget();
         let wanted = self.targets.iter().flatten().fold(0, |sum: usize, part| sum.saturating_add(part.bytes_max));
-        // Clients that do not read their responses use up the response budget, so responses shrink as the budget runs
-        // low.
-        let bytes_max = terms.bytes_max.min((broker.response_bytes.left() / 8).max(limits::RESPONSE_BYTES_MIN));
-        let mut held = broker.response_bytes.try_acquire(bytes_max.min(wanted));
-        let found = self.read_shards(broker, terms, bytes_max).await?;
-        broker.metrics.fetch_partitions.add(self.targets.len() as u64);
-        let failed = self.targets.iter().any(Result::is_err) || self.outcomes.iter().flatten().any(is_urgent);
-        // A client that lags does not wait: the read stopped at a size limit or at a segment's end, not at the end of
-        // the log.
-        let lags = || self.fetched().any(|(_, fetched)| fetched.has_more(terms.isolation));
-        if found < terms.bytes_min.min(bytes_max) && !failed && !lags() && broker.rt.now() < terms.deadline {
-            return Ok(Some(terms.bytes_min - found));
+        // Clients that do not read their responses use up the budget, so responses shrink as it runs low.
+        let small = limits::SMALL_AMOUNT_BYTES_MAX;
+        let sizes = [wanted.min(terms.bytes_max).min(budget.left() / 8).max(small), small];
+        let granted = sizes.into_iter().find_map(|bytes| Some((bytes, budget.try_acquire(bytes)?)));
+        self.read_shards(broker, terms, granted).await?;
+        if let Some(bytes) = self.lacks_memory(terms) {
+            self.forget();
+            let granted = Box::pin(wait::for_memory(context, terms, bytes)).await;
+            self.read_shards(broker, terms, granted.map(|permit| (bytes, permit))).await?;
         }
-        held.iter_mut().for_each(|held| held.shrink_to(found));
-        self.held = held;
-        Ok(None)
+        broker.metrics.fetch_partitions.add(self.targets.len() as u64);
+        let (found, bytes) = (self.records_and_bytes().1, self.fetched().map(|(_, fetched)| fetched.bytes()).sum());
+        self.held.take_if(|_| bytes <= limits::FREE_RESPONSE_BYTES);
+        self.held.iter_mut().for_each(|held| held.resize(bytes));
+        let failed = self.targets.iter().any(Result::is_err) || self.outcomes.iter().flatten().any(is_urgent);
+        let is_enough = found >= terms.bytes_min.min(terms.bytes_max);
+        let waits = !is_enough && !failed && !self.lags(terms) && broker.rt.now() < terms.deadline;
+        Ok(waits.then(|| terms.bytes_min - found))
     }
 
-    /// Reads up to `bytes_max` in total, and returns the number of bytes. The shards are called one at a time, starting
-    /// with the owner of the first partition. Clients and sessions rotate the partitions, so none is starved (KIP-74).
-    async fn read_shards(&mut self, broker: &Broker, terms: &Terms, bytes_max: usize) -> Result<usize, Stopping> {
+    fn forget(&mut self) {
         self.outcomes.clear();
+        self.held = None;
+    }
+
+    /// Whether the read has stopped at a size limit or at a segment's end, not at the end of the log.
+    fn lags(&self, terms: &Terms) -> bool {
+        self.fetched().any(|(_, fetched)| fetched.has_more(terms.isolation))
+    }
+
+    /// The memory with which the read must be repeated.
+    fn lacks_memory(&self, terms: &Terms) -> Option<usize> {
+        let withheld = self.fetched().find_map(|(_, fetched)| fetched.withheld_bytes);
+        let lacks = withheld.is_some() || self.held.is_none() && self.lags(terms);
+        lacks.then(|| withheld.unwrap_or(0).max(limits::SMALL_AMOUNT_BYTES_MAX))
+    }
+
+    /// Reads up to the granted bytes in total. The shards are called one at a time, starting with the owner of the first
+    /// partition. Clients and sessions rotate the partitions, so none is starved (KIP-74).
+    async fn read_shards(
+        &mut self,
+        broker: &Broker,
+        terms: &Terms,
+        granted: Option<(usize, Permit)>,
+    ) -> Result<(), Stopping> {
+        let room = granted.as_ref().map_or(limits::FREE_RESPONSE_BYTES, |(bytes, _)| *bytes);
+        let held = granted.map(|(_, permit)| Rc::new(permit));
         self.outcomes.resize_with(self.targets.len(), || None);
         let mut by_shard: Vec<(ShardId, Vec<(usize, FetchPart)>)> = Vec::new();
         for (index, part) in self.targets.iter().enumerate().filter_map(|(index, target)| Some((index, target.ok()?))) {
@@ -82,17 +111,25 @@ impl Round {
             let (indices, parts): (Vec<usize>, Vec<FetchPart>) = parts.into_iter().unzip();
             let call = ShardFetch {
                 parts,
-                bytes_max: bytes_max.saturating_sub(found),
-                first_batch_always: found == 0,
+                bytes_max: room.min(terms.bytes_max).saturating_sub(found),
+                first_batch_bytes_max: (found == 0).then_some(room),
                 isolation: terms.isolation,
                 location: terms.location.clone(),
             };
-            for (index, outcome) in indices.into_iter().zip(broker.fetch(shard, call).await?) {
-                found += outcome.as_ref().map_or(0, |fetched| fetched.records.len());
+            let outcomes = if shard == broker.shard.cx.id {
+                broker.shard.reads.fetch(call).await
+            } else {
+                // The read goes on if the client leaves, so its memory must stay charged.
+                broker.metrics.cross_shard_call();
+                broker.mesh.call_holding(Core::Shard(shard), call, held.clone()).await?
+            };
+            for (index, outcome) in indices.into_iter().zip(outcomes) {
+                found += outcome.as_ref().map_or(0, |fetched| fetched.withheld_bytes.unwrap_or(fetched.bytes()));
                 self.outcomes[index] = Some(outcome);
             }
         }
-        Ok(found)
+        self.held = held.and_then(Rc::into_inner);
+        Ok(())
     }
 
     /// An ACL may have been deleted while the request has waited.

@@ -170,13 +170,14 @@ impl FetchSession {
             }
             let (slots, topics) = self.partitions.take_due();
             let mut round = Round::new(context, topics);
-            let missing = round.read(broker, terms).await?;
+            let missing = round.read(context, terms).await?;
             round.refuse_revoked(context);
             self.partitions.requeue(&slots, &round, terms.isolation, missing.is_none());
             self.subscribe(broker, &slots, &round, missing.is_some());
             let Some(missing) = missing else { return Ok((slots, round)) };
-            // A stopping broker does not wait for more records: the consumer gets what there is.
-            let Some(Ok(())) = broker.shard.wait_until_stop(self.wait(broker, terms, missing)).await else {
+            let Some(Ok(())) =
+                wait::unless_needed(context, round.held.as_ref(), self.wait(broker, terms, missing)).await
+            else {
                 round.refuse_revoked(context);
                 return Ok((slots, round));
             };

@@ -86,3 +86,19 @@ fn an_array_of_more_elements_than_bytes_is_refused() {
     assert_eq!(check(ApiKey::Metadata, 1, &(-2_i32).to_be_bytes()), Err(ShapeError::Negative));
     assert_eq!(check(ApiKey::Metadata, 9, &[0xff, 0xff, 0xff, 0xff, 0x1f, 0, 0]), Err(ShapeError::Varint));
 }
+
+fn check(key: ApiKey, version: i16, body: &[u8]) -> Result<usize, ShapeError> {
+    super::check(key, version, body, usize::MAX).map(|size| size.encoded_bytes)
+}
+
+#[test]
+fn entries_are_charged_with_the_long_names_around_them() {
+    let charge = |name_bytes: u16, max| {
+        let name = [&name_bytes.to_be_bytes()[..], &vec![b'n'; name_bytes.into()]].concat();
+        let body = [&1_i32.to_be_bytes()[..], &name, &10_i32.to_be_bytes(), &[0; 40]].concat();
+        super::check(ApiKey::DescribeLogDirs, 1, &body, max).map(|size| size.decoded_bytes)
+    };
+    assert_eq!(charge(5, 50_000), Ok(11 * ENTRY_BYTES + 20));
+    assert_eq!(charge(1_000, 50_000), Ok(ENTRY_BYTES + 44_000));
+    assert_eq!(charge(2_000, 50_000), Err(ShapeError::TooLarge(50_000)));
+}

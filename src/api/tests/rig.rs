@@ -22,7 +22,7 @@ use runtime::sim::SimRuntime;
 use storage::disk::{Disk, SimDisk, SimDiskOptions};
 use uuid::Uuid;
 
-use crate::broker::{BatchChecks, Broker, FetchSessions, ProducerIds};
+use crate::broker::{BatchChecks, Broker, FetchSessions, HandlerMemory, ProducerIds};
 use crate::limits;
 use crate::mesh::{self, Mesh};
 use crate::message::{Core, MetadataRequest, Request};
@@ -101,7 +101,7 @@ impl Rig {
             shards: 1,
             producer_ids: ProducerIds::default(),
             small_bytes: Budget::new(limits::SMALL_BYTES_PER_SHARD_MAX),
-            response_bytes: Budget::new(limits::RESPONSE_BYTES_PER_SHARD_MAX),
+            memory: HandlerMemory::new(&limits::ShardMemory::new(128 << 20, 1)),
         });
         let rig = Rig { runtime, disk, broker, controller };
         let controller = rig.controller.clone();

@@ -53,10 +53,10 @@ impl Rig {
             let (_client_read, write) = accepted.expect("it connects").bind().expect("it is ours");
             rt.spawn(send(rt.clone(), write, bytes, piece));
             let begun = rt.now();
-            let connection = Connection::new(Rc::new(Session::new(0, address)), begun);
-            let mut frames = FrameReader::new(read, usize::MAX);
-            let read = memory.read(&rt, &connection, &mut frames, (true, bytes)).await;
-            let read = read.map(|(body, _permit)| assert_eq!(body.len(), bytes));
+            let connection = Connection::new(Rc::new(Session::new(0, address)), &ShardMemory::new(u64::MAX, 1), begun);
+            let mut frames = FrameReader::new(read, usize::MAX).with_buffers(Budget::new(MIB));
+            let read = memory.receive(&rt, &connection, &mut frames, (true, bytes)).await;
+            let read = read.map(|_permit| assert_eq!(frames.buffered(), bytes));
             place.replace(Some(read.map(|()| rt.now().since(begun)).map_err(|why| why.to_string())));
         });
         outcome

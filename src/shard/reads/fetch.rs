@@ -18,22 +18,25 @@ use crate::shard::replicas::{LocalReplica, Read, Role};
 #[derive(Clone, Copy)]
 struct Limit {
     bytes: usize,
-    /// Whether the next batch is returned whatever its size.
-    at_least_one: bool,
+    /// The next batch is returned up to this size, whatever the other limits.
+    first_batch_bytes: Option<usize>,
 }
 
 impl Reads {
     /// Reads the requested partitions in sequence, up to the byte limit of `call`.
     pub(crate) async fn fetch(&self, call: ShardFetch) -> Vec<FetchOutcome> {
         let mut outcomes = Vec::with_capacity(call.parts.len());
-        let mut limit = Limit { bytes: call.bytes_max, at_least_one: call.first_batch_always };
+        let mut limit = Limit { bytes: call.bytes_max, first_batch_bytes: call.first_batch_bytes_max };
         for part in &call.parts {
             let outcome = self.fetch_records(*part, limit, &call).await;
             if let Ok(fetched) = &outcome {
-                limit.bytes = limit.bytes.saturating_sub(fetched.records.len());
-                limit.at_least_one &= fetched.records.is_empty();
+                limit.bytes = limit.bytes.saturating_sub(fetched.withheld_bytes.unwrap_or(fetched.bytes()));
+                limit.first_batch_bytes.take_if(|_| !fetched.records.is_empty() || fetched.withheld_bytes.is_some());
             }
             outcomes.push(outcome);
+            if outcomes.len().is_multiple_of(limits::MESSAGES_PER_YIELD) {
+                self.cx.rt.yield_if_needed().await;
+            }
         }
         outcomes
     }
@@ -58,7 +61,7 @@ impl Reads {
         let (mut empty, read) = self.plan(&part, limit, call)?;
         let Some(read) = read else { return Ok(empty) };
         let (is_backlog, dir) = (read.is_backlog(), read.dir.clone());
-        let done = match read.execute_paced().await {
+        let done = match read.within(limit.first_batch_bytes.unwrap_or(usize::MAX), part.offset).execute_paced().await {
             Ok(done) => done,
             Err(error) => {
                 if let ReadError::Disk(_) = error {
@@ -81,7 +84,13 @@ impl Reads {
         }
         empty.aborted.retain(|aborted| aborted.first_offset < done.next_offset && !done.records.is_empty());
         empty.aborted.shrink_to_fit();
-        Ok(Fetched { records: done.records, next_offset: done.next_offset, is_backlog, ..empty })
+        Ok(Fetched {
+            records: done.records,
+            next_offset: done.next_offset,
+            is_backlog,
+            withheld_bytes: done.withheld_bytes,
+            ..empty
+        })
     }
 
     /// Returns the result without its records, and the read for those if one is needed.
@@ -119,7 +128,8 @@ impl Reads {
             }
             Role::Follower(_) => Some(self.leader_of(part.partition)?),
         };
-        if preferred_replica.is_some() || part.offset > log_end {
+        let has_no_room = limit.bytes == 0 && limit.first_batch_bytes.is_none();
+        if preferred_replica.is_some() || part.offset > log_end || has_no_room {
             return Ok((Fetched { preferred_replica, ..empty }, None));
         }
         let mut end_offset =
@@ -127,7 +137,11 @@ impl Reads {
         if call.isolation == Isolation::ReadCommitted {
             end_offset = replica.log.end_within_aborts(part.offset..end_offset, limits::ABORTS_PER_READ);
         }
-        match replica.plan_read(part.offset..end_offset, part.bytes_max.min(limit.bytes), limit.at_least_one) {
+        match replica.plan_read(
+            part.offset..end_offset,
+            part.bytes_max.min(limit.bytes),
+            limit.first_batch_bytes.is_some(),
+        ) {
             // The list belongs to the plan: compaction may replace the segment during the read.
             Ok(read) if call.isolation == Isolation::ReadCommitted && part.offset < read.end_offset_max() => {
                 let aborted = replica.log.aborted(part.offset..read.end_offset_max());

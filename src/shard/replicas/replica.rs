@@ -202,6 +202,10 @@ pub(crate) struct Read {
 }
 
 impl Read {
+    /// See [`ReadPlan::within`].
+    pub(crate) fn within(self, bytes: usize, from_offset: i64) -> Read {
+        Read { plan: self.plan.within(bytes, from_offset), ..self }
+    }
     /// Whether the records are older than the log's tail in memory.
     pub(crate) fn is_backlog(&self) -> bool {
         !self.plan.is_ready()

@@ -1,4 +1,4 @@
-//! Lets fetches wait for more records, without polling: the high watermark wakes them, or their deadline ends the wait.
+//! Lets fetches wait for more records, without polling: the high watermark wakes them.
 
 use std::rc::Rc;
 
@@ -8,7 +8,7 @@ use runtime::local::Notify;
 
 use super::subscriptions::Changed;
 use super::{LocalReplica, Readers, Replicas, Role};
-use crate::message::{Isolation, ShardWatch, Slot};
+use crate::message::{Isolation, ShardWatch, Slot, Watched};
 
 /// What a replica wakes when its offsets move or its role ends.
 pub(crate) enum Waiter {
@@ -37,7 +37,7 @@ impl Waiter {
 /// A watch that is registered with its partitions. Dropping it ends the registration.
 struct Parked<'a> {
     replicas: &'a Replicas,
-    call: &'a ShardWatch,
+    call: &'a Watched,
     ticket: FetchTicket,
     moved: Rc<Notify>,
     /// The followers among its partitions.
@@ -46,19 +46,15 @@ struct Parked<'a> {
 
 impl Replicas {
     /// Resolves once the requested minimum number of bytes can be read, a partition cannot be read any more from the
-    /// requested offset, or the deadline has come.
+    /// requested offset, or the caller has stopped waiting.
     pub(crate) async fn watch(&self, call: ShardWatch) {
-        let parked = self.park(&call);
-        loop {
-            if parked.is_ready() {
-                return;
+        let parked = self.park(&call.watched);
+        let ready = async {
+            while !parked.is_ready() {
+                parked.moved.notified().await;
             }
-            let now = self.cx.rt.now();
-            if now >= call.deadline {
-                return;
-            }
-            or(parked.moved.notified(), self.cx.rt.sleep(call.deadline.since(now))).await;
-        }
+        };
+        or(async { _ = call.is_over.await }, ready).await;
     }
 
     /// The size of what a consumer can read from `offset` on; `None`: the read would fail.
@@ -76,7 +72,7 @@ impl Replicas {
         }
     }
 
-    fn park<'a>(&'a self, call: &'a ShardWatch) -> Parked<'a> {
+    fn park<'a>(&'a self, call: &'a Watched) -> Parked<'a> {
         let table = &mut *self.table_mut();
         let moved = Rc::new(Notify::default());
         let ticket = FetchTicket(self.watches.borrow_mut().insert(Waiter::Task(moved.clone())) as u64);

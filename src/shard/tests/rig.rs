@@ -182,7 +182,7 @@ impl Rig {
         let call = ShardFetch {
             parts: vec![part],
             bytes_max,
-            first_batch_always: true,
+            first_batch_bytes_max: Some(usize::MAX),
             isolation: Isolation::ReadUncommitted,
             location: None,
         };
