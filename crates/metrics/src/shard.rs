@@ -160,6 +160,18 @@ metric_set! {
         /// Idempotent producers whose state was dropped early because it took too much memory. If such a producer
         /// retries a batch, the batch is stored twice.
         producers_forgotten: Counter = "chronik_producers_forgotten_total";
+        /// Memory that the indexes of active segments take, bytes.
+        index_memory: Gauge = "chronik_memory_used_bytes{budget=\"indexes\"}";
+        /// Indexes are thinned from three quarters of this on, bytes.
+        index_memory_max: Gauge = "chronik_memory_limit_bytes{budget=\"indexes\"}";
+        /// Memory that the lists of aborted transactions take, bytes.
+        abort_memory: Gauge = "chronik_memory_used_bytes{budget=\"aborts\"}";
+        /// From three quarters of this on, the lists of sealed segments are read from the disk when needed, bytes.
+        abort_memory_max: Gauge = "chronik_memory_limit_bytes{budget=\"aborts\"}";
+        /// Memory that logs are charged while they are opened, or load such a list, bytes.
+        recovery_memory: Gauge = "chronik_memory_used_bytes{budget=\"recovery\"}";
+        /// Further logs wait above this, bytes.
+        recovery_memory_max: Gauge = "chronik_memory_limit_bytes{budget=\"recovery\"}";
         /// Memory for the keys of the log that is being compacted, bytes.
         compaction_memory: Gauge = "chronik_memory_used_bytes{budget=\"compaction\"}";
         /// Most memory that the keys of all shards may take together, bytes; 0 before a first compaction.
@@ -388,6 +400,21 @@ impl ShardMetrics {
     pub fn set_cache_memory(&self, bytes: usize, bytes_max: usize) {
         self.cache_memory.set_size(bytes);
         self.cache_memory_max.set_size(bytes_max);
+    }
+
+    pub fn set_index_memory(&self, bytes: usize, bytes_max: usize) {
+        self.index_memory.set_size(bytes);
+        self.index_memory_max.set_size(bytes_max);
+    }
+
+    pub fn set_abort_memory(&self, bytes: usize, bytes_max: usize) {
+        self.abort_memory.set_size(bytes);
+        self.abort_memory_max.set_size(bytes_max);
+    }
+
+    pub fn set_recovery_memory(&self, bytes: usize, bytes_max: usize) {
+        self.recovery_memory.set_size(bytes);
+        self.recovery_memory_max.set_size(bytes_max);
     }
 
     /// Sets the memory that the keys of a compaction hold, and its limit.

@@ -58,6 +58,9 @@ impl Reads {
     }
 
     async fn fetch_part(&self, part: FetchPart, limit: Limit, call: &ShardFetch) -> FetchOutcome {
+        if call.isolation == Isolation::ReadCommitted {
+            self.replicas.load_aborts(part.partition, part.offset).await?;
+        }
         let (mut empty, read) = self.plan(&part, limit, call)?;
         let Some(read) = read else { return Ok(empty) };
         let (is_backlog, dir) = (read.is_backlog(), read.dir.clone());

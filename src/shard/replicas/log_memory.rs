@@ -28,8 +28,6 @@ impl LogMemory {
     pub(super) fn new(cx: &Context) -> LogMemory {
         let share = usize::try_from(cx.rt.memory_bytes()).unwrap_or(usize::MAX) / cx.shards;
         let limits = cx.config.log_limits.unwrap_or_else(|| log_limits(share, cx.rt.open_files_max(), cx.shards));
-        // Fetches do not load abort entries yet, so all must stay in memory.
-        let limits = LogLimits { abort_bytes: usize::MAX, ..limits };
         LogMemory {
             budgets: LogBudgets::new(limits),
             recovery: Budget::new((share / 16).min(limits::PARTITIONS_OPENING_MAX * OPENING_BYTES)),

@@ -90,6 +90,10 @@ impl Replicas {
     pub(crate) fn update_metrics(&self, round: usize) {
         let (metrics, cache, table) = (&self.cx.metrics, &self.read_cache, self.table());
         metrics.set_cache_memory(cache.bytes(), self.read_cache_bytes() + cache.grown_bytes());
+        let (budgets, recovery) = (&self.log_memory.budgets, &self.log_memory.recovery);
+        metrics.set_index_memory(budgets.indexes.bytes(), budgets.indexes.bytes_max());
+        metrics.set_abort_memory(budgets.aborts.bytes(), budgets.aborts.bytes_max());
+        metrics.set_recovery_memory(recovery.used(), recovery.total());
         metrics.set_partition_memory(table.len() * REPLICA_BYTES, self.cx.budgets.memory.partitions);
         let producers = storage::producers::usage();
         metrics.set_producers(producers.bytes, producers.bytes_max, producers.forgotten);
