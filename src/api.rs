@@ -103,6 +103,7 @@ pub(crate) use describe_topic_partitions::{ASYNCHRONOUS_TAG, UNCLEAN_EPOCH_TAG};
 use response::Response;
 pub(crate) use response::{CloseAfter, EncodedResponse};
 pub(crate) use session::Session;
+pub(crate) use throttle::Arrival;
 
 /// An API that this broker serves, and its first and last version.
 #[derive(Clone, Copy, Debug)]
@@ -278,10 +279,11 @@ fn in_turn<R: Authorize<Answer: Response> + 'static>(
         let begun = broker.rt.now();
         context.session.login.still_admits(begun)?;
         context.reserve_request(decoded_bytes).await;
-        let answer = authorize::serve(&context, body, handler).await?;
+        let mut answer = authorize::serve(&context, body, handler).await?;
         if let Some(bytes) = answer.bytes_to_encode(header) {
             context.settle_response(bytes).await;
         }
+        answer.name_pause(&context);
         let response = answer.into_encoded(broker, header);
         broker.metrics.request_time.observe(header.key as i16, broker.rt.now().since(begun));
         response

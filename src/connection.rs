@@ -10,11 +10,13 @@
 mod authenticate;
 mod body;
 mod patience;
+mod quota;
 mod reader;
 mod responses;
 mod writer;
 
 use std::cell::{Cell, RefCell};
+use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -26,6 +28,7 @@ use runtime::Rt;
 use runtime::local::{Budget, Notify};
 use slab::Slab;
 
+use crate::allowance::meter;
 use crate::api::{Close, Session};
 use crate::broker::Broker;
 use crate::limits::{self, ShardMemory};
@@ -211,7 +214,8 @@ pub(crate) async fn serve(broker: Rc<Broker>, connections: Rc<Connections>, clie
         // The reader is a separate task, so that it notices when the client leaves while the writer waits for a long poll.
         broker.rt.spawn(reader::run(broker.clone(), connections.clone(), connection.clone(), frames));
         let mut writer = writer::Writer::new(&broker, &connection, &connections.request_memory.patience);
-        or(writer.run(&mut write), connection.end.notified()).await;
+        let payer = || connection.session.throttle.payer();
+        or(meter::task(&broker.rt, payer, pin!(writer.run(&mut write))), connection.end.notified()).await;
         connection.end();
         writer.close();
         write.shutdown();

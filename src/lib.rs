@@ -10,11 +10,13 @@
 //! shard                a core's partitions
 //! trouble              what can be wrong with a cluster, for the status page, `health` and the alerts
 //! message, mesh        the calls between cores, and the queues that carry them
+//! allowance            what a client has used of a quota, and the meter of its time
 //! ```
 
 #![cfg_attr(not(test), warn(clippy::disallowed_methods))]
 
 pub mod admin;
+mod allowance;
 pub mod api;
 mod broker;
 pub mod cli;

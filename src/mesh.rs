@@ -21,6 +21,7 @@ use runtime::local;
 use slab::Slab;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
+use crate::allowance::meter::{self, Payer};
 use crate::limits;
 use crate::message::{Call, Core, Reply, Request};
 
@@ -30,6 +31,7 @@ enum Envelope {
         from: usize,
         number: usize,
         request: Request,
+        payer: Payer,
     },
     Return {
         number: usize,
@@ -137,7 +139,7 @@ impl Mesh {
             Core::Metadata => 0,
             Core::Shard(shard) => 1 + shard.0,
         };
-        self.send(to, Envelope::Call { from, number, request: call.into_request().into() });
+        self.send(to, Envelope::Call { from, number, request: call.into_request().into(), payer: meter::payer() });
         ReplyFuture(receiver, PhantomData)
     }
 
@@ -150,8 +152,9 @@ impl Mesh {
         loop {
             for _ in 0..limits::MESSAGES_PER_YIELD {
                 match inbox.recv().await.expect("this mesh has a sender") {
-                    Envelope::Call { from, number, request } => {
-                        serve(request, Caller(ReplyTo::There { mesh: self.clone(), from, number }));
+                    Envelope::Call { from, number, request, payer } => {
+                        let caller = Caller(ReplyTo::There { mesh: self.clone(), from, number });
+                        meter::run(&rt, payer, || serve(request, caller));
                     }
                     Envelope::Return { number, reply } => {
                         let call = self.0.calls.borrow_mut().try_remove(number);

@@ -27,7 +27,7 @@ use security::principal::Rules;
 use security::sasl::{Exchange, FileUsers, Known, Passwords, Step, Users};
 use security::settings::{OAuth, Secret};
 
-pub(crate) use allowances::{Allowance, Allowances};
+pub(crate) use allowances::Allowances;
 use audit::{Audit, Event};
 use jwks::Jwks;
 pub use stores::Reloaded;

@@ -39,6 +39,7 @@ mod streams;
 pub(crate) mod tests;
 mod view;
 
+use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -52,6 +53,7 @@ use runtime::local::Flag;
 use storage::data_dir::places::Places;
 use storage::disk::Disk;
 
+use crate::allowance::meter;
 use crate::limits::{self, MemoryLeft};
 use crate::mesh::Caller;
 use crate::message::{
@@ -269,8 +271,10 @@ impl Shard {
         call: C,
         work: impl AsyncFnOnce(Rc<Shard>, C) -> C::Reply + 'static,
     ) {
-        let shard = self.clone();
-        self.cx.rt.spawn(async move { caller.reply::<C>(work(shard, call).await) });
+        let (shard, payer) = (self.clone(), meter::payer());
+        self.cx.rt.spawn(async move {
+            caller.reply::<C>(meter::task(&shard.cx.rt, || payer.clone(), pin!(work(shard.clone(), call))).await);
+        });
     }
 
     /// Whether clients must be sent to other brokers: the disk has stalled for so long that other brokers may lead this

@@ -13,14 +13,22 @@ use model::BrokerId;
 
 use crate::api::RequestContext;
 use crate::api::error::{Code, KafkaCode};
+use crate::api::throttle::{EXCEEDED, EXCEEDED_MESSAGE, Mutations};
 use crate::broker::timeout;
 
 pub(super) async fn run(context: &RequestContext, request: CreatePartitionsRequest) -> CreatePartitionsResponse {
     let broker = &context.broker;
-    let names: Vec<String> = request.topics.iter().map(|topic| topic.name.to_string()).collect();
-    let topics = request.topics.into_iter().map(change).collect();
+    let mut topics: Vec<PartitionIncrease> = request.topics.into_iter().map(change).collect();
+    let mut quota = Mutations::of(context, request.validate_only);
+    let excess = quota.take_excess(context, &mut topics, |asked| {
+        let present = broker.image().topic_by_name(&asked.name).map_or(usize::MAX, |topic| topic.partitions.len());
+        (asked.name.clone(), usize::try_from(asked.count).unwrap_or(0).saturating_sub(present))
+    });
+    let names: Vec<String> = topics.iter().map(|topic| topic.name.clone()).collect();
     let change = CreatePartitions { topics, validate_only: request.validate_only };
     let outcomes = broker.change_metadata(change, timeout(request.timeout_ms)).await;
+    quota.refund(outcomes.as_deref());
+    quota.pause(context);
     for (name, outcome) in outcomes.iter().flatten() {
         if let Err(CreatePartitionsError::OverBudget(why)) = outcome {
             broker
@@ -30,13 +38,14 @@ pub(super) async fn run(context: &RequestContext, request: CreatePartitionsReque
                 .on_refused("partitions", format_args!("refused to add partitions to topic {name}: {why}"));
         }
     }
-    let results = match outcomes {
+    let mut results: Vec<_> = match outcomes {
         Ok(outcomes) => outcomes
             .into_iter()
             .map(|(name, outcome)| result(name, outcome.err().map(|error| (error.code(), error.to_string()))))
             .collect(),
         Err(error) => names.into_iter().map(|name| result(name, Some((error.code(), error.to_string())))).collect(),
     };
+    results.extend(excess.into_iter().map(|topic| result(topic.name, Some((EXCEEDED, EXCEEDED_MESSAGE.into())))));
     CreatePartitionsResponse::default().with_results(results)
 }
 

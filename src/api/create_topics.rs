@@ -21,6 +21,7 @@ use runtime::local;
 use uuid::Uuid;
 
 use crate::api::error::{self, Code, KafkaCode};
+use crate::api::throttle::{EXCEEDED, EXCEEDED_MESSAGE, Mutations};
 use crate::api::{DELETED_TAG, Header, RequestContext};
 use crate::broker::{Broker, timeout};
 use crate::limits;
@@ -40,9 +41,15 @@ pub(super) async fn run(context: &RequestContext, request: CreateTopicsRequest) 
     if let Some(id) = request.topics.iter().find_map(|topic| topic.unknown_tagged_fields.get(&DELETED_TAG)) {
         return CreateTopicsResponse::default().with_topics(undelete(broker, &request, id).await);
     }
-    let names: Vec<TopicName> = request.topics.iter().map(|topic| topic.name.clone()).collect();
-    let topics = request.topics.into_iter().map(change).collect();
-    let results = match create(broker, topics, request.validate_only, timeout(request.timeout_ms)).await {
+    let mut topics: Vec<NewTopic> = request.topics.into_iter().map(change).collect();
+    let mut quota = Mutations::of(context, request.validate_only);
+    let excess = quota.take_excess(context, &mut topics, |topic| cost(broker, topic));
+    let name = |topic: &NewTopic| TopicName(topic.name.clone().into());
+    let names: Vec<TopicName> = topics.iter().map(name).collect();
+    let outcomes = create(broker, topics, request.validate_only, timeout(request.timeout_ms)).await;
+    quota.refund(outcomes.as_deref());
+    quota.pause(context);
+    let mut results: Vec<_> = match outcomes {
         Ok(outcomes) => {
             context
                 .reserve_response(outcomes.iter().filter(|(_, outcome)| outcome.is_ok()).count() * RESULT_BYTES)
@@ -51,7 +58,20 @@ pub(super) async fn run(context: &RequestContext, request: CreateTopicsRequest) 
         }
         Err(error) => names.into_iter().map(|name| refusal(name, error.code(), error.to_string())).collect(),
     };
+    results.extend(excess.iter().map(|topic| refusal(name(topic), EXCEEDED, EXCEEDED_MESSAGE.into())));
     CreateTopicsResponse::default().with_topics(results)
+}
+
+/// The number of partitions that the creation would add. Applications create their topics at every start, and must learn
+/// that those exist whatever the quota says.
+fn cost(broker: &Broker, topic: &NewTopic) -> (String, usize) {
+    let asked = if topic.partitions == -1 { broker.config.broker.num_partitions } else { topic.partitions };
+    let partitions = match topic.assignments.len() {
+        _ if broker.image().topic_by_name(&topic.name).is_some() => 0,
+        0 => usize::try_from(asked).unwrap_or(0),
+        assigned => assigned,
+    };
+    (topic.name.clone(), partitions)
 }
 
 async fn undelete(broker: &Rc<Broker>, request: &CreateTopicsRequest, id: &[u8]) -> Vec<CreatableTopicResult> {
@@ -74,18 +94,25 @@ async fn undelete(broker: &Rc<Broker>, request: &CreateTopicsRequest, id: &[u8])
 /// good, with the error codes: they collide with other topics, or exceed a limit.
 ///
 /// Other failures are not returned: the Metadata response then says that the topic does not exist, and the client asks
-/// again.
-pub(crate) async fn automatically(broker: &Rc<Broker>, names: Vec<String>) -> Vec<(String, Code)> {
+/// again. The same goes for topics beyond the client's quota.
+pub(super) async fn automatically(context: &RequestContext, names: Vec<String>) -> Vec<(String, Code)> {
+    let broker = &context.broker;
     let bytes: usize = names.iter().map(|name| size_of::<NewTopic>() + name.len()).sum();
     // The creation reserves its own memory, because it may take longer than the Metadata request, which releases its
     // memory when it is answered.
     let Some(held) = broker.small_bytes.try_acquire(bytes.max(limits::SMALL_BYTES_MIN)) else { return Vec::new() };
     let change = |name| NewTopic { name, partitions: -1, replication_factor: -1, ..NewTopic::default() };
-    let topics = names.into_iter().map(change).collect();
+    let (mut topics, mut quota) = (Vec::from_iter(names.into_iter().map(change)), Mutations::of(context, false));
+    quota.take_excess(context, &mut topics, |topic| cost(broker, topic));
+    if topics.is_empty() {
+        return Vec::new();
+    }
     let (done, refused) = local::oneshot();
     let creating = broker.clone();
     broker.rt.spawn(async move {
-        let outcomes = create(&creating, topics, false, AUTO_CREATION_WAIT).await.unwrap_or_else(|error| {
+        let outcomes = create(&creating, topics, false, AUTO_CREATION_WAIT).await;
+        quota.refund(outcomes.as_deref());
+        let outcomes = outcomes.unwrap_or_else(|error| {
             tracing::debug!("topics that a client asked for are not created yet: {error}");
             Vec::new()
         });

@@ -15,6 +15,7 @@ use metadata::request::{DeleteTopics, HideTopics, PurgeTopics};
 use model::{TopicId, level};
 
 use crate::api::error::{Code, KafkaCode};
+use crate::api::throttle::{EXCEEDED, EXCEEDED_MESSAGE, Mutations};
 use crate::api::{DELETED_TAG, RequestContext};
 use crate::broker::timeout;
 
@@ -36,7 +37,17 @@ pub(super) async fn run(context: &RequestContext, request: DeleteTopicsRequest) 
         return DeleteTopicsResponse::default().with_responses(results);
     }
     let (image, wait) = (broker.image(), timeout(request.timeout_ms));
-    let outcomes = if request.unknown_tagged_fields.contains_key(&DELETED_TAG) {
+    let purges = request.unknown_tagged_fields.contains_key(&DELETED_TAG);
+    let mut quota = Mutations::of(context, purges);
+    let excess = quota.take_excess(context, &mut topics, |topic| {
+        let found = match topic {
+            TopicRef::Name(name) => image.topic_by_name(name),
+            TopicRef::Id(id) => image.listed_topic(*id),
+        };
+        (topic.clone(), found.map_or(0, |found| found.partitions.len()))
+    });
+    results.extend(excess.into_iter().map(|topic| refusal(topic, EXCEEDED, EXCEEDED_MESSAGE.into())));
+    let outcomes = if purges {
         let ids = topics.iter().filter_map(|topic| if let TopicRef::Id(id) = topic { Some(*id) } else { None });
         broker.change_metadata(PurgeTopics { ids: ids.collect() }, wait).await
     } else if image.level() >= level::UNDELETE && broker.running(&image).broker().delete_topic_undo_ms > 0 {
@@ -44,6 +55,8 @@ pub(super) async fn run(context: &RequestContext, request: DeleteTopicsRequest) 
     } else {
         broker.change_metadata(DeleteTopics { topics: topics.clone() }, wait).await
     };
+    quota.refund(outcomes.as_deref());
+    quota.pause(context);
     match outcomes {
         Ok(outcomes) => results.extend(outcomes.into_iter().map(|(topic, outcome)| result(topic, outcome))),
         Err(error) => {

@@ -16,7 +16,6 @@ mod wait;
 use config::broker::ReadPolicy;
 use kafka_protocol::messages::{FetchRequest, FetchResponse};
 use model::{LeaderEpoch, Monotonic};
-use security::quota::Rate;
 
 use crate::api::response::{EncodedResponse, Response};
 use crate::api::throttle::Metered;
@@ -46,11 +45,12 @@ pub(super) async fn run(context: &RequestContext, request: FetchRequest) -> Resu
         Ok(session) => session,
         Err(error) => return FetchResponse::default().with_error_code(error.code()).into_encoded(broker, header),
     };
-    let quota = context.metered(Rate::Consume);
+    let quota = context.metered_fetch();
     let Some(allowed_bytes) = quota.as_ref().map_or(Some(usize::MAX), Metered::readable_bytes) else {
         // Clients take an empty response to a full request for a failure, and begin again.
         let session_id = place.put_back(session.filter(|session| !session.is_new()));
-        let response = FetchResponse::default().with_throttle_time_ms(quota.map_or(0, |quota| quota.charge(0)));
+        quota.inspect(|quota| quota.charge(0));
+        let response = FetchResponse::default().with_throttle_time_ms(context.pause_ms());
         return response.with_session_id(session_id).into_encoded(broker, header);
     };
     let terms = Terms::of(context, &request, allowed_bytes);
@@ -64,7 +64,8 @@ pub(super) async fn run(context: &RequestContext, request: FetchRequest) -> Resu
     let (round, listed) = read.map_err(|Stopping| Close::Stopping)?;
     let (records, bytes) = round.records_and_bytes();
     broker.metrics.fetched(records, bytes);
-    let pause_ms = quota.map_or(0, |quota| quota.charge(bytes));
+    quota.inspect(|quota| quota.charge(bytes));
+    let pause_ms = context.pause_ms();
     let response = FetchResponse::default().with_session_id(place.put_back(session)).with_throttle_time_ms(pause_ms);
     respond::encode(context, response, round, listed)
 }

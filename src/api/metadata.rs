@@ -32,7 +32,7 @@ pub(super) async fn run(context: &RequestContext, request: MetadataRequest) -> R
     // In version 0 an empty list means all topics, in later versions null does.
     let wanted = request.topics.filter(|topics| header.version > 0 || !topics.is_empty()).map(each_once);
     let missing = wanted.as_ref().filter(|_| may_create).map_or(Vec::new(), |topics| missing(&broker.image(), topics));
-    let refused = if missing.is_empty() { Vec::new() } else { create_topics::automatically(broker, missing).await };
+    let refused = if missing.is_empty() { Vec::new() } else { create_topics::automatically(context, missing).await };
     let refused = BTreeMap::from_iter(refused);
     let leads = |topic: &Topic, leader| topic.partitions.iter().any(|(_, partition)| partition.leader == Some(leader));
     let leads_any = |image: &Image, leader: BrokerId| match &wanted {

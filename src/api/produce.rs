@@ -26,7 +26,6 @@ use metadata::image::{Image, Topic};
 use model::{PartitionId, ProducerId, ShardId};
 use replication::Acks;
 use security::acl::Operation;
-use security::quota::Rate;
 use storage::batch::{BatchHeader, ProducedError, ProducedLimits};
 
 use crate::api::error::{self, Code, KafkaCode};
@@ -106,10 +105,6 @@ pub(super) async fn start(context: &RequestContext, request: ProduceRequest) -> 
     };
     let mut by_shard = BTreeMap::<ShardId, ShardParts>::new();
     let mut response = ProduceResponse::default();
-    if let Some(quota) = context.metered(Rate::Produce) {
-        let batches = request.topic_data.iter().flat_map(|topic| &topic.partition_data).flat_map(|it| &it.records);
-        response.throttle_time_ms = quota.charge(batches.map(|batch| batch.len()).sum());
-    }
     let is_v2 = header.version >= ADDS_PARTITIONS_SINCE;
     let transaction = transactional_id(&request).map(|id| InTransaction { id: id.into(), is_v2 });
     let follows_refusal = session.follows_refusal(received);
@@ -173,6 +168,7 @@ pub(super) async fn start(context: &RequestContext, request: ProduceRequest) -> 
     if acks == Acks::None && refused {
         return Err(Close::RefusedWithoutAcks);
     }
+    response.throttle_time_ms = context.pause_ms();
     Ok(super::Pending::Produce(Pending {
         broker: broker.clone(),
         listener: session.listener,

@@ -7,17 +7,24 @@ use model::Monotonic;
 
 use crate::api::error::ErrorCodes;
 use crate::api::frame::{Frame, FrameWriter};
-use crate::api::{Close, Header};
+use crate::api::throttle::NamesPause;
+use crate::api::{Close, Header, RequestContext};
 use crate::broker::Broker;
 
 /// What a handler may return: Kafka's response, one that it has encoded itself, or either in a `Result`.
 pub(super) trait Response {
+    /// Sets `throttle_time_ms`. A handler that encodes its response has done that itself.
+    fn name_pause(&mut self, _: &RequestContext) {}
     /// `None`: nothing is left to encode.
     fn bytes_to_encode(&self, header: Header) -> Option<usize>;
     fn into_encoded(self, broker: &Broker, header: Header) -> Result<EncodedResponse, Close>;
 }
 
-impl<R: Encodable + HeaderVersion + ErrorCodes> Response for R {
+impl<R: Encodable + HeaderVersion + ErrorCodes + NamesPause> Response for R {
+    fn name_pause(&mut self, context: &RequestContext) {
+        self.set_pause(context.header.version, context.pause_ms());
+    }
+
     fn bytes_to_encode(&self, header: Header) -> Option<usize> {
         self.compute_size(header.codec_version()).ok()
     }
@@ -38,6 +45,12 @@ impl Response for EncodedResponse {
 }
 
 impl<R: Response> Response for Result<R, Close> {
+    fn name_pause(&mut self, context: &RequestContext) {
+        if let Ok(response) = self {
+            response.name_pause(context);
+        }
+    }
+
     fn bytes_to_encode(&self, header: Header) -> Option<usize> {
         self.as_ref().ok()?.bytes_to_encode(header)
     }

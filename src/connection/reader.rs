@@ -1,5 +1,6 @@
 //! Reads requests. For each one, it reads the frame length, reserves memory, reads the body and dispatches it.
 
+use std::pin::pin;
 use std::rc::Rc;
 
 use bytes::{Buf, Bytes};
@@ -7,14 +8,12 @@ use futures_lite::future::or;
 use kafka_protocol::messages::ApiKey;
 use net::frame::{FrameError, FrameReader};
 
+use crate::allowance::meter;
 use crate::api::{self, Close};
 use crate::broker::Broker;
 use crate::connection::responses::{InFlight, RequestPermits};
-use crate::connection::{Closed, Connection, Connections};
+use crate::connection::{Closed, Connection, Connections, quota};
 use crate::limits;
-
-/// How much is read ahead during the pause of a quota.
-const PAUSED_BYTES_MAX: usize = 16 << 10;
 
 /// Reads and dispatches requests until the client leaves, the connection fails or reading is stopped.
 pub(super) async fn run(
@@ -23,7 +22,8 @@ pub(super) async fn run(
     connection: Rc<Connection>,
     mut frames: FrameReader,
 ) {
-    let ended = or(read_all(&broker, &connections, &connection, &mut frames), async {
+    let reading = pin!(read_all(&broker, &connections, &connection, &mut frames));
+    let ended = or(meter::task(&broker.rt, || connection.session.throttle.payer(), reading), async {
         connection.responses.reading_stopped().await;
         Ok(())
     })
@@ -72,12 +72,14 @@ async fn read_one(
     if bytes < 8 {
         return Err(Close::NoHeader(bytes).into());
     }
-    // A client that has left must not keep its place among the connections for the rest of a pause.
-    or(connection.session.throttle.pause(broker, &connection.session), frames.until_ended(PAUSED_BYTES_MAX)).await;
     let is_produce = frames.peek(2).await?.get_i16() == ApiKey::Produce as i16;
     let max = connections.request_memory.request_bytes_max(is_produce);
     if bytes > max {
         return Err(FrameError::TooLarge { bytes, max }.into());
+    }
+    if connection.session.throttle.may_apply(broker) && !quota::admit(broker, connection, frames, bytes).await? {
+        connection.client_left.set(true);
+        return Ok(false);
     }
     let charge = if is_produce { bytes } else { bytes.max(limits::SMALL_BYTES_MIN) * limits::CONTROL_BYTES_WEIGHT };
     let mut connection_permit = connection.request_bytes.acquire(charge).await;

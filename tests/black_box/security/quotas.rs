@@ -4,6 +4,11 @@
 
 use std::time::{Duration, Instant};
 
+use harness::requests;
+use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
+use kafka_protocol::messages::create_topics_request::CreatableTopic;
+use kafka_protocol::messages::{CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest, TopicName};
+
 use super::rig::{SASL, Secured};
 use crate::support::access::Entity;
 use crate::support::cluster::LIMIT;
@@ -25,6 +30,12 @@ fn produce(wire: &mut Wire, bytes: usize) -> i32 {
     let response = wire.ask(&produce_request("t", 0, 1, batch(&[&vec![7; bytes]])), PRODUCE_VERSION);
     assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
     response.throttle_time_ms
+}
+
+/// The debt takes minutes to pay. It is not that of a first request, for which new connections would wait.
+fn run_up_a_debt(mut wire: Wire) -> i32 {
+    produce(&mut wire, 1);
+    produce(&mut wire, 500_000)
 }
 
 /// Fetches until records arrive. Returns their size, and `throttle_time_ms`.
@@ -53,12 +64,11 @@ fn the_first_matching_quota_says_who_shares_an_allowance() {
     };
     // New connections go to the shard that has fewest, so these are on both.
     let mut others = ["a", "b", "c", "d"].map(|client_id| connect("alice", client_id));
-    // This debt takes minutes to pay.
-    assert!(produce(&mut connect("alice", "a"), 500_000) > 0);
+    assert!(run_up_a_debt(connect("alice", "a")) > 0);
     assert!(others.iter_mut().all(|wire| produce(wire, 1) > 0), "all connections of a user share an allowance");
     assert_eq!(produce(&mut connect("alice", "urgent"), 500_000), 0);
 
-    assert!(produce(&mut connect("bob", "greedy"), 500_000) > 0);
+    assert!(run_up_a_debt(connect("bob", "greedy")) > 0);
     assert!(produce(&mut connect("admin", "greedy"), 1) > 0, "all users of a client id share an allowance");
     assert_eq!(produce(&mut connect("bob", "modest"), 1), 0, "a default gives each name its own allowance");
 
@@ -88,9 +98,17 @@ fn producers_and_consumers_are_held_to_their_rates_over_all_shards() {
     let consume = |wire: &mut Wire| {
         (0..).take(RECORDS).for_each(|offset| _ = fetch(wire, offset, 1));
     };
+    let reconnecting = |_: &mut Wire| {
+        let connect = || Wire::connect_as(&broker.bootstrap(), "reconnecting").logged_in("alice");
+        (0..RECORDS / 2).for_each(|_| _ = produce(&mut connect(), 2 * RECORD));
+    };
     type Work<'a> = &'a (dyn Fn(&mut Wire) + Sync);
-    let clients: [(&str, &str, Work); 3] =
-        [("acks-1", PRODUCE, &with_acks), ("acks-0", PRODUCE, &without_acks), ("consumer", CONSUME, &consume)];
+    let clients: [(&str, &str, Work); 4] = [
+        ("acks-1", PRODUCE, &with_acks),
+        ("acks-0", PRODUCE, &without_acks),
+        ("consumer", CONSUME, &consume),
+        ("reconnecting", PRODUCE, &reconnecting),
+    ];
     let pairs = clients.map(|(client_id, key, work)| {
         let (entity, rate) = ([("client-id", Some(client_id))], Some(RATE as f64));
         admin.set_quota(&entity, key, rate);
@@ -138,4 +156,55 @@ fn a_client_that_leaves_during_a_pause_frees_its_connection_and_loses_no_request
     bob.send(&produce_request("t", 0, 0, batch(&[b"last"])), PRODUCE_VERSION);
     drop(bob);
     fetch(&mut admin, 1, 1000);
+}
+
+#[test]
+fn request_time_holds_for_all_connections_of_a_user_and_for_no_other() {
+    let broker = start();
+    let (mut admin, user) = (broker.login("admin"), [("user", Some("bob"))]);
+    admin.set_quota(&user, "request_percentage", Some(0.5));
+    let mut request = requests::metadata("t", false);
+    let (since, pause_ms) = eventually(LIMIT, "the work earns a pause", || {
+        request.topics.iter_mut().filter(|all| all.len() < 4096).for_each(|all| all.extend_from_within(..));
+        let since = Instant::now();
+        Some((since, broker.login("bob").ask(&request, 12).throttle_time_ms)).filter(|(_, ms)| *ms > 50)
+    });
+    assert_eq!(admin.ask(&request, 12).throttle_time_ms, 0);
+    produce(&mut broker.login("bob"), 1);
+    assert!(since.elapsed().as_millis() as i32 >= pause_ms - 1, "a new connection waits too");
+    assert!(broker.metric("chronik_request_time_throttled_total") >= Some(1.0));
+    admin.set_quota(&user, "request_percentage", None);
+    assert_eq!(broker.login("bob").ask(&request, 12).throttle_time_ms, 0);
+}
+
+#[test]
+fn mutations_beyond_the_quota_are_refused_and_failed_ones_are_free() {
+    const EXCEEDED: i16 = 89;
+    let broker = start();
+    let mut admin = broker.login("admin");
+    ["alice", "bob"]
+        .iter()
+        .for_each(|it| admin.set_quota(&[("user", Some(it))], "controller_mutation_rate", Some(0.001)));
+    let name = |name: &'static str| TopicName(name.into());
+    let creation = |names: &[&'static str], replicas| {
+        let topic = CreatableTopic::default().with_num_partitions(2).with_replication_factor(replicas);
+        CreateTopicsRequest::default().with_topics(names.iter().map(|it| topic.clone().with_name(name(it))).collect())
+    };
+    let create = |user, request: CreateTopicsRequest, version| {
+        let response = broker.login(user).ask(&request, version);
+        (Vec::from_iter(response.topics.iter().map(|it| it.error_code)), response.throttle_time_ms > 1_000_000)
+    };
+    assert_eq!(create("bob", creation(&["a"], 9), 7), (vec![38], false));
+    assert_eq!(create("bob", creation(&["a", "b"], 1).with_validate_only(true), 7), (vec![0, 0], false));
+    assert_eq!(create("bob", creation(&["a", "t", "b"], 1), 7), (vec![0, 36, EXCEEDED], true));
+    assert_eq!(create("alice", creation(&["c", "d"], 1), 5), (vec![0, 0], true), "an old version only pauses");
+
+    let more = CreatePartitionsTopic::default().with_name(name("a")).with_count(3).with_assignments(None);
+    let more = CreatePartitionsRequest::default().with_topics(vec![more]);
+    assert_eq!(broker.login("bob").ask(&more, 3).results[0].error_code, EXCEEDED);
+    let deletion = DeleteTopicsRequest::default().with_topic_names(vec![name("a")]);
+    assert_eq!(broker.login("bob").ask(&deletion, 5).responses[0].error_code, EXCEEDED);
+    assert_eq!(broker.login("bob").ask(&requests::metadata("automatic", true), 12).topics[0].error_code, 3);
+    assert_eq!(broker.metric("chronik_mutations_refused_total"), Some(4.0));
+    assert_eq!((produce(&mut broker.login("bob"), 1), admin.ask(&deletion, 5).responses[0].error_code), (0, 0));
 }
