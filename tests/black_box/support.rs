@@ -11,6 +11,7 @@ pub(crate) mod cluster;
 pub(crate) mod commits;
 pub(crate) mod damage;
 pub(crate) mod delay;
+pub(crate) mod expensive;
 pub(crate) mod heartbeats;
 pub(crate) mod image;
 pub(crate) mod latency;

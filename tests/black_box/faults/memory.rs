@@ -1,6 +1,8 @@
 //! A broker in a container with many processors and little memory.
 
 mod budgets;
+mod crowd;
+mod requests;
 
 use crate::support::broker::{Broker, Options};
 use crate::support::cgroup::Cgroup;
@@ -42,7 +44,7 @@ fn the_memory_of_an_empty_broker_is_linear_in_its_shards() {
 fn the_request_memory_limit_follows_queued_max_request_bytes() {
     const SMALL_REQUESTS: f64 = (2 * 32 * MIB) as f64;
     let broker = Broker::start_with(Options::with(&["queued.max.request.bytes=20000000"]).shards(2));
-    let is_limit = |series: &str| series.starts_with("chronik_memory_limit_bytes") && series.contains("requests");
+    let is_limit = |series: &str| series.starts_with("chronik_memory_limit_bytes") && series.contains("\"requests\"");
     let limit = eventually(LIMIT, "both shards have shown it", || {
         let limit: f64 =
             broker.scrape().into_iter().filter(|(series, _)| is_limit(series)).map(|(_, bytes)| bytes).sum();

@@ -132,7 +132,7 @@ impl Broker {
 
     /// Memory that requests hold, in bytes, from `/metrics`; the value may be a few seconds old.
     pub(crate) fn request_bytes(&self) -> f64 {
-        let is_held = |series: &str| series.starts_with("chronik_memory_used_bytes") && series.contains("requests");
+        let is_held = |series: &str| series.starts_with("chronik_memory_used_bytes") && series.contains("\"requests\"");
         self.scrape().into_iter().filter(|(series, _)| is_held(series)).map(|(_, bytes)| bytes).sum()
     }
 

@@ -152,6 +152,20 @@ pub(crate) fn disks(options: &DisksOptions) -> Result<()> {
     rounds("one_of_two_disks_fails", "CHRONIK_DISK_ROUNDS", options.rounds)
 }
 
+/// Arguments of `cargo xtask crowd`.
+#[derive(Args)]
+pub(crate) struct CrowdOptions {
+    /// Minutes among misbehaving clients.
+    #[arg(long, default_value_t = 30)]
+    minutes: u32,
+}
+
+/// Takes a broker to the limits of its memory and its descriptors.
+pub(crate) fn crowd(options: &CrowdOptions) -> Result<()> {
+    let mut tests = black_box("memory::crowd::")?;
+    pass(tests.arg("--test-threads=1").env("CHRONIK_CROWD_MINUTES", options.minutes.to_string())).map(drop)
+}
+
 /// Arguments of `cargo xtask damage`.
 #[derive(Args)]
 pub(crate) struct DamageOptions {

@@ -75,6 +75,8 @@ enum Task {
     /// Updates compacted topics while brokers are killed, records deleted and configs changed: every replica must have
     /// the newest value of every key.
     Keys(long_tests::KeysOptions),
+    /// Puts a broker among thousands of clients, some of which misbehave, and gives one 100,000 partitions.
+    Crowd(long_tests::CrowdOptions),
     /// Reassigns all partitions of a loaded cluster again and again, and kills a broker each time: nothing is lost.
     Reassignments(long_tests::ReassignmentsOptions),
     /// Wipes the disks of a loaded cluster one after another, and lets a broker join through a real S3 server.
@@ -142,6 +144,7 @@ fn main() -> std::process::ExitCode {
         Task::Groups(options) => long_tests::groups(&options),
         Task::Compaction(options) => long_tests::compaction(&options),
         Task::Disks(options) => long_tests::disks(&options),
+        Task::Crowd(options) => long_tests::crowd(&options),
         Task::Keys(options) => long_tests::keys(&options),
         Task::Reassignments(options) => long_tests::reassignments(&options),
         Task::Members(options) => long_tests::members(&options),

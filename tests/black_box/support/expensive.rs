@@ -1,0 +1,220 @@
+//! For each served API, the small requests that cost the broker most. They are generated from the table of APIs and
+//! their schemas, so a new API is covered as soon as it is served.
+//!
+//! Invariants: the requests name what [`prepare`] has stored, and leave it as it is.
+
+use std::sync::LazyLock;
+
+use bytes::{BufMut, Bytes};
+use chronik::api::Api;
+use chronik::api::shape::{self, Field, Form};
+use kafka_protocol::messages::ApiKey;
+
+use super::commits::commit;
+use super::load::create_topic;
+use super::wire::{Wire, batch, frame};
+
+/// The name of the topic and of the group.
+const STORED: &str = "large";
+const PARTITIONS: i32 = 600;
+
+static RECORDS: LazyLock<Bytes> = LazyLock::new(|| batch(&[b""]));
+
+/// Stores what makes responses large: many partitions, a large batch, and offsets with long metadata.
+pub(crate) fn prepare(bootstrap: &str, produce: impl FnOnce(&str, &[u8])) {
+    create_topic(bootstrap, STORED, PARTITIONS, &[("retention.ms", "-1")]);
+    produce(STORED, &vec![7; 1_000_000]);
+    for partitions in [0..100, 100..200] {
+        let offsets = commit(STORED, STORED, partitions, 0, &"m".repeat(4_000));
+        assert_eq!(Wire::to_coordinator(bootstrap, STORED).commit(&offsets), 0);
+    }
+}
+
+pub(crate) struct Expensive {
+    pub(crate) description: String,
+    pub(crate) frame: Bytes,
+}
+
+/// How one array is filled. All others have one element.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Filling {
+    /// Null often asks for everything.
+    Null,
+    Repeated,
+    /// The arrays within are null.
+    RepeatedNull,
+    Distinct,
+    /// The strings around it are long.
+    UnderLongNames,
+}
+
+/// Requests with as many entries as a broker takes that allows them so much memory when decoded.
+pub(crate) fn requests(api: &Api, decoded_bytes: usize) -> Vec<Expensive> {
+    // Later versions of these two name topics by their ids.
+    let version = if matches!(api.key, ApiKey::Produce | ApiKey::Fetch) { 12 } else { api.max };
+    let plain = Recipe { key: api.key, version, path: Vec::new(), filling: Filling::Repeated, count: 1 };
+    let mut recipes = vec![plain.clone()];
+    let paths = arrays(plain.fields(), version);
+    for path in &paths {
+        let has_inner = paths.iter().any(|other| other.len() > path.len() && other.starts_with(path));
+        let fillings = [Filling::Null, Filling::Repeated, Filling::Distinct, Filling::UnderLongNames];
+        for filling in fillings.into_iter().chain(has_inner.then_some(Filling::RepeatedNull)) {
+            recipes.push(Recipe { path: path.clone(), filling, ..plain.clone() }.filled_to(decoded_bytes));
+        }
+    }
+    let mut all =
+        Vec::from_iter(recipes.iter().map(|it| Expensive { description: format!("{it:?}"), frame: it.frame() }));
+    all.dedup_by(|one, other| one.frame == other.frame);
+    all
+}
+
+/// The paths of all arrays.
+fn arrays(fields: &[Field], version: i16) -> Vec<Vec<&'static str>> {
+    let of_field = |field: &Field| {
+        let inner = match field.form {
+            Form::Array(inner) => arrays(inner, version),
+            Form::FixedArray(_) | Form::TextArray => Vec::new(),
+            _ => return Vec::new(),
+        };
+        [Vec::new()].into_iter().chain(inner).map(|path| [vec![field.name], path].concat()).collect()
+    };
+    fields.iter().filter(|field| field.exists_in(version)).flat_map(of_field).collect()
+}
+
+#[derive(Clone, Debug)]
+struct Recipe {
+    key: ApiKey,
+    version: i16,
+    path: Vec<&'static str>,
+    filling: Filling,
+    count: usize,
+}
+
+/// Where a field is, seen from the array that is filled.
+#[derive(Clone, Copy)]
+enum Place<'a> {
+    /// With the rest of the path to it.
+    Around(&'a [&'static str]),
+    Within(usize),
+    Beside,
+}
+
+impl Recipe {
+    fn fields(&self) -> &'static [Field] {
+        shape::fields(self.key).expect("it is served")
+    }
+
+    fn is_flexible(&self) -> bool {
+        self.key.request_header_version(self.version) >= 2
+    }
+
+    fn filled_to(self, decoded_bytes: usize) -> Recipe {
+        let [one, two] = [1, 2].map(|count| {
+            let body = Recipe { count, ..self.clone() }.body();
+            shape::check(self.key, self.version, &body, usize::MAX).expect("a valid shape").decoded_bytes
+        });
+        Recipe { count: decoded_bytes.saturating_sub(one).checked_div(two - one).unwrap_or(0), ..self }
+    }
+
+    fn frame(&self) -> Bytes {
+        let mut header = [self.key as i16, self.version, 0, 1, -1].map(i16::to_be_bytes).concat();
+        header.extend(self.is_flexible().then_some(0));
+        frame(&[header, self.body()].concat())
+    }
+
+    fn body(&self) -> Vec<u8> {
+        let mut out = Vec::new();
+        self.put_struct(&mut out, self.fields(), Place::Around(&self.path));
+        out
+    }
+
+    fn put_struct(&self, out: &mut Vec<u8>, fields: &[Field], place: Place<'_>) {
+        for Field { name, form, .. } in fields.iter().filter(|it| it.tag.is_none() && it.exists_in(self.version)) {
+            match form {
+                Form::Fixed(bytes) => self.put_number(out, name, *bytes, place),
+                Form::Text => self.put_text(out, name, place),
+                Form::Blob => self.put_sized(out, 4, Some(if *name == "records" { &RECORDS } else { &[] })),
+                Form::Array(inner) => self.put_array(out, name, place, |out, place| self.put_struct(out, inner, place)),
+                Form::FixedArray(bytes) => {
+                    self.put_array(out, name, place, |out, place| self.put_number(out, "index", *bytes, place));
+                }
+                Form::TextArray => self.put_array(out, name, place, |out, place| self.put_text(out, name, place)),
+                Form::Struct(inner) => self.put_struct(out, inner, place),
+                Form::MaybeStruct(_) => out.put_i8(-1),
+            }
+        }
+        out.extend(self.is_flexible().then_some(0));
+    }
+
+    fn put_array(&self, out: &mut Vec<u8>, name: &str, place: Place<'_>, put: impl Fn(&mut Vec<u8>, Place<'_>)) {
+        let inner = match (place, self.filling) {
+            (Place::Around([last]), Filling::Null) if *last == name => return self.put_length(out, 4, None),
+            (Place::Within(_), Filling::RepeatedNull) => return self.put_length(out, 4, None),
+            (Place::Around([last]), filling) if *last == name => {
+                self.put_length(out, 4, Some(self.count));
+                if filling == Filling::Repeated {
+                    let mut element = Vec::new();
+                    put(&mut element, Place::Within(0));
+                    return out.put_slice(&element.repeat(self.count));
+                }
+                return (0..self.count).for_each(|index| put(out, Place::Within(index)));
+            }
+            (Place::Around([first, rest @ ..]), _) if *first == name => Place::Around(rest),
+            (Place::Around(_), _) => Place::Beside,
+            (place, _) => place,
+        };
+        self.put_length(out, 4, Some(1));
+        put(out, inner);
+    }
+
+    /// What tells an element from the others.
+    fn mark(&self, place: Place<'_>) -> Option<usize> {
+        let is_distinct = matches!(self.filling, Filling::Distinct | Filling::UnderLongNames);
+        if let Place::Within(index) = place { is_distinct.then_some(index) } else { None }
+    }
+
+    fn put_number(&self, out: &mut Vec<u8>, name: &str, bytes: usize, place: Place<'_>) {
+        let number: i128 = match name {
+            // Thousands of new logs are a test of the disk.
+            "index" if self.key == ApiKey::Produce => 1,
+            "index" | "partition" | "partition_index" => self.mark(place).unwrap_or(0) as i128,
+            "max_bytes" | "partition_max_bytes" | "response_partition_limit" => i32::MAX.into(),
+            "acks" | "num_partitions" | "replication_factor" => -1,
+            "resource_type" => 2,
+            "allow_auto_topic_creation" | "key_type" => 0,
+            _ if name.ends_with("epoch") => -1,
+            // Flags ask for more in the response, or for no change.
+            _ => (bytes == 1).into(),
+        };
+        out.put_slice(&number.to_be_bytes()[16 - bytes..]);
+    }
+
+    fn put_text(&self, out: &mut Vec<u8>, name: &str, place: Place<'_>) {
+        let text = match (self.key, name, self.mark(place)) {
+            (ApiKey::Produce, "transactional_id", _) => return self.put_sized(out, 2, None),
+            (_, _, Some(index)) => format!("{index:06}"),
+            _ if matches!((place, self.filling), (Place::Around(_), Filling::UnderLongNames)) => "n".repeat(15_000),
+            (ApiKey::DeleteTopics | ApiKey::DeleteGroups, ..)
+            | (ApiKey::OffsetCommit | ApiKey::OffsetDelete, "group_id", _) => "other".to_owned(),
+            _ => STORED.to_owned(),
+        };
+        self.put_sized(out, 2, Some(text.as_bytes()));
+    }
+
+    fn put_sized(&self, out: &mut Vec<u8>, width: usize, bytes: Option<&[u8]>) {
+        self.put_length(out, width, bytes.map(<[u8]>::len));
+        out.put_slice(bytes.unwrap_or_default());
+    }
+
+    fn put_length(&self, out: &mut Vec<u8>, width: usize, length: Option<usize>) {
+        if !self.is_flexible() {
+            return out.put_int(length.map_or(-1, |length| length as i64), width);
+        }
+        let mut rest = length.map_or(0, |length| length + 1);
+        while rest >= 0x80 {
+            out.push(rest as u8 | 0x80);
+            rest >>= 7;
+        }
+        out.push(rest as u8);
+    }
+}
