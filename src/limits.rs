@@ -58,6 +58,9 @@ pub(crate) const FREE_RESPONSE_BYTES: usize = 4 << 10;
 /// A request or a response that needs no more than this never waits behind larger ones.
 pub(crate) const SMALL_AMOUNT_BYTES_MAX: usize = 64 << 10;
 
+/// Maximum number of groups, transactions or markers of one request that are in progress at a time.
+pub(crate) const CALLS_PER_REQUEST_MAX: usize = 256;
+
 /// Maximum number of responses of unknown size that a shard builds at a time.
 pub(crate) const LISTINGS_MAX: usize = 8;
 

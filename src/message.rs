@@ -106,7 +106,7 @@ calls! {
         Fetch(ShardFetch) -> Vec<FetchOutcome>,
         /// Reply when the replicas have everything that was acknowledged before the call. False: that is not proven.
         ConfirmReads(ConfirmReads) -> Vec<bool>,
-        /// Reply as soon as more can be read, or at the deadline.
+        /// Reply as soon as more can be read, or the caller has stopped waiting.
         Watch(ShardWatch) -> (),
         /// Note the changes of these partitions for a fetch session.
         Subscribe(Subscribe) -> (),

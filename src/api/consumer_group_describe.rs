@@ -3,7 +3,6 @@
 //! *Behaviour*: a classic group gets GROUP_ID_NOT_FOUND, like one that does not exist; tools then send DescribeGroups.
 //! *Versions*: 0 and 1.
 
-use futures_util::future::join_all;
 use groups::{AssignedTopic, DescribedConsumer, DescribedConsumerGroup, Error};
 use kafka_protocol::messages::consumer_group_describe_response::{Assignment, DescribedGroup, Member, TopicPartitions};
 use kafka_protocol::messages::{ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, GroupId, TopicName};
@@ -13,6 +12,7 @@ use crate::api::RequestContext;
 use crate::api::authorized_operations::{NOT_ASKED, ON_GROUP};
 use crate::api::catalog::Topics;
 use crate::api::groups::{ask_with_image, each_once, maybe_text, outcome, text};
+use crate::api::memory::join_bounded;
 
 /// The protocol that a member speaks.
 const CLASSIC: i8 = 0;
@@ -23,7 +23,7 @@ pub(super) async fn run(
     request: ConsumerGroupDescribeRequest,
 ) -> ConsumerGroupDescribeResponse {
     let operations = if request.include_authorized_operations { ON_GROUP } else { NOT_ASKED };
-    let groups = join_all(each_once(request.group_ids).map(|group_id| describe(context, group_id))).await;
+    let groups = join_bounded(each_once(request.group_ids).map(|group_id| describe(context, group_id))).await;
     let groups = groups.into_iter().map(|group| group.with_authorized_operations(operations));
     ConsumerGroupDescribeResponse::default().with_groups(groups.collect())
 }

@@ -2,17 +2,17 @@
 //!
 //! *Versions*: 0 to 2.
 
-use futures_util::future::join_all;
 use kafka_protocol::messages::delete_groups_response::DeletableGroupResult;
 use kafka_protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse, GroupId};
 
 use crate::api::RequestContext;
 use crate::api::groups::{ask, code, outcome};
+use crate::api::memory::join_bounded;
 use crate::broker::Broker;
 
 pub(super) async fn run(context: &RequestContext, request: DeleteGroupsRequest) -> DeleteGroupsResponse {
     let deleted = request.groups_names.into_iter().map(|group_id| delete(&context.broker, group_id));
-    DeleteGroupsResponse::default().with_results(join_all(deleted).await)
+    DeleteGroupsResponse::default().with_results(join_bounded(deleted).await)
 }
 
 async fn delete(broker: &Broker, group_id: GroupId) -> DeletableGroupResult {

@@ -3,7 +3,6 @@
 //! *Behaviour*: a group that does not exist has the state "Dead"; from version 6 on it has an error code, too.
 //! *Versions*: 0 to 6.
 
-use futures_util::future::join_all;
 use groups::DescribedMember;
 use kafka_protocol::messages::describe_groups_response::{DescribedGroup, DescribedGroupMember};
 use kafka_protocol::messages::{DescribeGroupsRequest, DescribeGroupsResponse, GroupId};
@@ -11,13 +10,15 @@ use kafka_protocol::protocol::StrBytes;
 
 use crate::api::authorized_operations::{NOT_ASKED, ON_GROUP};
 use crate::api::groups::{ask, each_once, maybe_text, outcome, text};
+use crate::api::memory::join_bounded;
 use crate::api::{Header, RequestContext};
 use crate::broker::Broker;
 
 pub(super) async fn run(context: &RequestContext, request: DescribeGroupsRequest) -> DescribeGroupsResponse {
     let operations = if request.include_authorized_operations { ON_GROUP } else { NOT_ASKED };
     let groups =
-        join_all(each_once(request.groups).map(|group_id| describe(&context.broker, context.header, group_id))).await;
+        join_bounded(each_once(request.groups).map(|group_id| describe(&context.broker, context.header, group_id)))
+            .await;
     let groups = groups.into_iter().map(|group| group.with_authorized_operations(operations));
     DescribeGroupsResponse::default().with_groups(groups.collect())
 }

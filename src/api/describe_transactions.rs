@@ -3,12 +3,12 @@
 //! *Behaviour*: an id that is named twice is described once. Topics that have been deleted are left out.
 //! *Versions*: 0.
 
-use futures_util::future::join_all;
 use kafka_protocol::messages::describe_transactions_response::{TopicData, TransactionState};
 use kafka_protocol::messages::{DescribeTransactionsRequest, DescribeTransactionsResponse, TransactionalId};
 
 use crate::api::RequestContext;
 use crate::api::groups::{each_once, text};
+use crate::api::memory::join_bounded;
 use crate::api::transactions::{ask, outcome, partition_of};
 use crate::broker::Broker;
 
@@ -16,7 +16,7 @@ pub(super) async fn run(
     context: &RequestContext,
     request: DescribeTransactionsRequest,
 ) -> DescribeTransactionsResponse {
-    let states = join_all(each_once(&request.transactional_ids).map(|id| describe(&context.broker, id))).await;
+    let states = join_bounded(each_once(&request.transactional_ids).map(|id| describe(&context.broker, id))).await;
     DescribeTransactionsResponse::default().with_transaction_states(states)
 }
 

@@ -9,6 +9,7 @@
 
 use std::cell::RefCell;
 
+use futures_util::stream::{self, StreamExt};
 use kafka_protocol::messages::ApiKey;
 use runtime::local::Permit;
 
@@ -74,6 +75,11 @@ fn is_listing(api: ApiKey) -> bool {
     )
 }
 
+/// Awaits a call for each entry of a request, some at a time: a call takes more than its entry is charged.
+pub(super) async fn join_bounded<F: Future>(calls: impl IntoIterator<Item = F>) -> Vec<F::Output> {
+    stream::iter(calls).buffered(limits::CALLS_PER_REQUEST_MAX).collect().await
+}
+
 impl RequestContext {
     /// Waits until the request may be decoded and handled.
     pub(super) async fn reserve_request(&self, charge: usize) {
@@ -119,9 +125,10 @@ impl RequestContext {
         }
     }
 
-    /// Work takes time in proportion to its memory, so producers go before a large amount.
+    /// Work takes time in proportion to its memory, so other connections, and above all producers, go before a large amount.
     async fn give_way(&self, bytes: usize) {
         if bytes > limits::SMALL_AMOUNT_BYTES_MAX {
+            self.broker.rt.poll_io().await;
             self.broker.shard.dirs.busy().give_way().await;
         }
     }

@@ -7,7 +7,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use futures_util::future::join_all;
 use groups::{FetchOffsets, FetchedOffset, FetchedTopic, TopicPartitions};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::offset_fetch_response::{
@@ -19,6 +18,7 @@ use kafka_protocol::protocol::StrBytes;
 
 use crate::api::error::{Code, NONE};
 use crate::api::groups::{ask, outcome, text};
+use crate::api::memory::join_bounded;
 use crate::api::{Header, RequestContext};
 use crate::broker::Broker;
 
@@ -41,7 +41,7 @@ pub(super) async fn run(context: &RequestContext, mut request: OffsetFetchReques
             let member = (group.member_id.unwrap_or_default(), group.member_epoch);
             of_group(broker, group.group_id, member, topics, wants_stable)
         });
-        return OffsetFetchResponse::default().with_groups(join_all(groups).await);
+        return OffsetFetchResponse::default().with_groups(join_bounded(groups).await);
     }
     // In version 1 an empty list means no partitions; from 2 on null means all.
     let topics = request.topics.map(|topics| topics.into_iter().map(|one| (one.name, one.partition_indexes)).collect());

@@ -4,7 +4,6 @@
 //! nothing. Coordinators do not use this API.
 //! *Versions*: 1.
 
-use futures_util::future::join_all;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::write_txn_markers_request::WritableTxnMarker;
 use kafka_protocol::messages::write_txn_markers_response::{
@@ -16,6 +15,7 @@ use model::transaction::{Marker, Outcome};
 
 use crate::api::RequestContext;
 use crate::api::error::{Code, KafkaCode, NONE};
+use crate::api::memory::join_bounded;
 use crate::api::transactions::producer;
 use crate::broker::Broker;
 use crate::message::WriteMarker;
@@ -25,7 +25,7 @@ pub(super) async fn run(context: &RequestContext, request: WriteTxnMarkersReques
     for (asked, result) in request.markers.iter().zip(&mut response.markers) {
         for WritableTxnMarkerTopicResult { name, partitions, .. } in &mut result.topics {
             let aborts = partitions.iter().map(|row| abort(&context.broker, asked, name, row.partition_index));
-            let outcomes = join_all(aborts).await;
+            let outcomes = join_bounded(aborts).await;
             partitions
                 .iter_mut()
                 .zip(outcomes)

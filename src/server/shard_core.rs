@@ -37,6 +37,7 @@ pub async fn run(world: World, setup: Setup, id: ShardId, ends: MeshEnds) {
         Some(bytes) => memory.with_queued_requests(bytes, setup.shards),
         None => memory,
     };
+    let memory = ShardMemory { fetched: setup.config.fetched_bytes_max.unwrap_or(memory.fetched), ..memory };
     storage::disk::keep_buffers_up_to(memory.kept_buffers);
     storage::producers::limit_memory(setup.config.producer_bytes_max.unwrap_or(memory.producers));
     let core = Rc::new(ShardCore {

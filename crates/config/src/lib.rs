@@ -64,6 +64,8 @@ pub struct Config {
     pub first_producer_epoch: i16,
     /// Replaces each shard's budget for producers. Only the simulator sets it, because its runs have few producers.
     pub producer_bytes_max: Option<usize>,
+    /// Replaces each shard's budget for fetched records. Only the simulator sets it.
+    pub fetched_bytes_max: Option<usize>,
     /// Replaces each shard's limits for its logs. Only the simulator sets it.
     pub log_limits: Option<storage::log::LogLimits>,
     lines: Vec<Line>,
@@ -370,6 +372,7 @@ impl Layers {
             journal: JournalBounds::default(),
             first_producer_epoch: 0,
             producer_bytes_max: None,
+            fetched_bytes_max: None,
             log_limits: None,
             lines,
             doubts: [doubts, open_doors].concat(),

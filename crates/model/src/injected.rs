@@ -64,6 +64,8 @@ pub struct InjectedFaults {
     pub take_any_commit: bool,
     /// A fetch session stops reading a partition whose records did not fit into a response.
     pub session_drops_unread: bool,
+    /// A fetch does not give the memory for its records back.
+    pub keep_fetched_memory: bool,
     /// A member of a KIP-848 group gets partitions that their owner has not revoked yet.
     pub assign_before_revoke: bool,
     /// Lookups by timestamp return records below the log start offset.

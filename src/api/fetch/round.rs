@@ -128,6 +128,9 @@ impl Round {
                 self.outcomes[index] = Some(outcome);
             }
         }
+        if broker.config.injected.keep_fetched_memory {
+            std::mem::forget(held.clone());
+        }
         self.held = held.and_then(Rc::into_inner);
         Ok(())
     }

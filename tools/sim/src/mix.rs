@@ -97,6 +97,8 @@ pub(crate) struct Mix {
     pub producer_bytes_max: Option<usize>,
     /// Whether shards keep one file open, and as little of indexes and abort entries as they can.
     pub has_tiny_log_limits: bool,
+    /// A budget so small that fetches wait for one another.
+    pub fetched_bytes_max: Option<usize>,
     pub disk: SimDiskOptions,
     /// The faults to draw from; each entry is equally likely.
     pub strikes: Vec<Strike>,
@@ -175,6 +177,7 @@ impl Mix {
             first_producer_epoch: pick(dice, &[0, 32_740, 32_760]),
             producer_bytes_max: None,
             has_tiny_log_limits: constraints.aim.is_none() && seed.is_multiple_of(3),
+            fetched_bytes_max: (constraints.aim.is_none() && seed.is_multiple_of(4)).then_some(8 << 10),
             odd_broker: None,
             slips: Vec::new(),
             features,
@@ -374,6 +377,9 @@ impl fmt::Display for Mix {
         }
         if self.has(Feature::Groups) {
             write!(f, "\n  group protocol: {:?}", self.group_protocol)?;
+        }
+        if let Some(bytes) = self.fetched_bytes_max {
+            write!(f, "\n  memory for fetched records: {bytes} bytes")?;
         }
         if self.has_tiny_log_limits {
             write!(f, "\n  tiny limits for open files, indexes and abort entries")?;

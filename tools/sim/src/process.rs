@@ -74,6 +74,7 @@ pub(crate) struct Broker {
     pub first_producer_epoch: i16,
     pub producer_bytes_max: Option<usize>,
     pub has_tiny_log_limits: bool,
+    pub fetched_bytes_max: Option<usize>,
     pub running: Running,
     /// When its newest process started.
     pub started_ns: Rc<Cell<u64>>,
@@ -152,6 +153,7 @@ impl Broker {
         config.injected = self.injected.broker;
         config.first_producer_epoch = self.first_producer_epoch;
         config.producer_bytes_max = self.producer_bytes_max;
+        config.fetched_bytes_max = self.fetched_bytes_max;
         config.log_limits = self.has_tiny_log_limits.then_some(storage::log::LogLimits::TINY);
         config.journal = journal::BOUNDS;
         config

@@ -96,6 +96,7 @@ impl Run {
             injected,
             first_producer_epoch: mix.first_producer_epoch,
             producer_bytes_max: mix.producer_bytes_max,
+            fetched_bytes_max: mix.fetched_bytes_max,
             has_tiny_log_limits: mix.has_tiny_log_limits,
             ..Broker::default()
         };

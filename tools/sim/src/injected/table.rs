@@ -46,6 +46,12 @@ pub(crate) const BUGS: &[Bug] = &[
         checkers: &[OneHistory, Balanced],
     },
     Bug {
+        name: "keep-fetched-memory",
+        inject: |faults| faults.broker.keep_fetched_memory = true,
+        aim: Aim { features: &[], strikes: &[Kill], tune: with_little_memory_for_fetches },
+        checkers: &[ReaderEnds],
+    },
+    Bug {
         name: "session-drops-unread",
         inject: |faults| faults.broker.session_drops_unread = true,
         aim: Aim { features: &[FetchSessions], strikes: &[Kill], tune: with_time_to_recover },

@@ -224,3 +224,8 @@ pub(super) fn missing_markers(mix: &mut Mix) {
     compacting_transactions(mix);
     (mix.faults_ms, mix.strike_pause_ms) = (30_000, 8_000);
 }
+
+pub(super) fn with_little_memory_for_fetches(mix: &mut Mix) {
+    with_time_to_recover(mix);
+    (mix.fetched_bytes_max, mix.records.sizes) = (Some(8 << 10), Sizes::Blocks);
+}
