@@ -90,8 +90,8 @@ fn may_sign(certificate: &X509Certificate) -> Option<bool> {
     let (Ok(constraints), Ok(usage)) = (certificate.basic_constraints(), certificate.key_usage()) else {
         return Some(false);
     };
-    let statements = [constraints.map(|it| it.value.ca), usage.map(|it| it.value.key_cert_sign())];
-    statements.into_iter().flatten().reduce(|one, other| one && other)
+    // As in Java, a key usage can deny it, but not grant it.
+    if usage.is_some_and(|it| !it.value.key_cert_sign()) { Some(false) } else { constraints.map(|it| it.value.ca) }
 }
 
 fn is_supported(key: &SubjectPublicKeyInfo) -> bool {

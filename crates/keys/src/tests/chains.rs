@@ -83,13 +83,14 @@ fn a_refused_certificate_has_its_cause_and_remedy() {
         sign no-usage root "$CA\nkeyUsage=digitalSignature"; sign flat flat $CA,pathlen:0; sign too-deep flat $CA
         key='-newkey rsa:1024' sign short short $CA; sign stranger stranger $CA
         sign narrow root "$CA\nnameConstraints=critical,permitted;DNS:example.com"
-        for by in shop keytool v1 pinned-v1 no-usage too-deep short stranger narrow; do sign by-$by $by $LEAF; done
+        sign usage usage keyUsage=keyCertSign
+        for by in shop usage keytool v1 pinned-v1 no-usage too-deep short stranger narrow; do sign by-$by $by $LEAF; done
         sign sha1 root $LEAF -sha1; sign web root extendedKeyUsage=serverAuth; sign odd root 1.2.3=critical,ASN1:NULL
-        cat root.pem shop.pem keytool.pem pinned-v1.pem flat.pem short.pem > trusted"#,
+        cat root.pem shop.pem usage.pem keytool.pem pinned-v1.pem flat.pem short.pem > trusted"#,
     );
     let listener = server(&files.mutual("trusted")).unwrap();
     for (names, cause) in [
-        ("by-shop by-shop.pem by-keytool by-v1 by-pinned-v1 by-no-usage", "is no CA"),
+        ("by-shop by-shop.pem by-usage by-keytool by-v1 by-pinned-v1 by-no-usage", "is no CA"),
         ("by-too-deep", "path length"),
         ("by-short", "key of the chain is too weak"),
         ("by-stranger", "not from a trusted CA"),
