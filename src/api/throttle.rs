@@ -23,6 +23,18 @@ pub(super) use mutations::{EXCEEDED, EXCEEDED_MESSAGE, Mutations};
 /// How soon a pause ends after its quota has changed.
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
 
+/// The longest pause for request time that a request of this API earns. One expensive request must not end the sessions
+/// and the connections of a user's other clients.
+fn pause_max(key: i16) -> Duration {
+    use ApiKey::{ApiVersions, ConsumerGroupHeartbeat, Heartbeat, SaslAuthenticate, SaslHandshake};
+    match ApiKey::try_from(key) {
+        Ok(ApiVersions | SaslHandshake | SaslAuthenticate | Heartbeat | ConsumerGroupHeartbeat) => {
+            Duration::from_secs(1)
+        }
+        _ => Duration::MAX,
+    }
+}
+
 #[derive(Default)]
 pub(crate) struct Throttle {
     known: RefCell<Option<Box<Known>>>,
@@ -110,7 +122,8 @@ impl Arrival<'_> {
     /// Waits until the quotas admit the request, and charges the bytes of a produce request. It may be cancelled.
     pub(crate) async fn admit(&self) {
         let (rt, throttle) = (&self.broker.rt, &self.session.throttle);
-        self.charged_afterwards().for_each(|allowance| throttle.pause_for(allowance.debt(rt.now()), rt.now()));
+        self.charged_afterwards()
+            .for_each(|allowance| throttle.pause_for(allowance.debt(rt.now()).min(pause_max(self.key)), rt.now()));
         self.pause().await;
         while let Some(allowance) = self.of_bytes() {
             let now = rt.now();
@@ -138,7 +151,7 @@ impl Arrival<'_> {
         has_entered
     }
 
-    fn is_produce(&self) -> bool {
+    pub(crate) fn is_produce(&self) -> bool {
         self.key == ApiKey::Produce as i16
     }
 
@@ -179,7 +192,8 @@ impl RequestContext {
         }
         let now = self.broker.rt.now();
         meter::settle(now);
-        let for_time = throttle.payer().map_or(Duration::ZERO, |payer| payer.debt(now));
+        let for_time =
+            throttle.payer().map_or(Duration::ZERO, |payer| payer.debt(now).min(pause_max(self.header.key as i16)));
         throttle.pause_for(for_time, now);
         let pause_ms = throttle.paused_until.get().map_or(0, |until| until.since(now).as_micros().div_ceil(1000));
         metrics.throttled.add((pause_ms > 0).into());

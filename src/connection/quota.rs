@@ -1,10 +1,11 @@
 //! Lets a request wait for its client's quotas, before its body is read.
 //!
-//! *Invariants*: a client that has left does not keep its place among the connections for the rest of a pause.
+//! *Invariants*: a client that has left does not keep its place among the connections for the rest of a pause,
+//! unless its first produce request waits.
 //! *Not here*: for how long it waits (`api::throttle`).
 
 use bytes::Buf;
-use futures_lite::future::{or, yield_now};
+use futures_lite::future::{or, pending, yield_now};
 use metadata::limits::ACCESS_NAME_BYTES_MAX;
 use net::frame::{FrameError, FrameReader};
 
@@ -51,7 +52,12 @@ async fn wait(connection: &Connection, frames: &mut FrameReader, arrival: Arriva
     };
     let abandoned = async {
         frames.until_ended(PAUSED_BYTES_MAX).await;
-        arrival.admit_abandoned()
+        let is_admitted = arrival.admit_abandoned();
+        if !is_admitted && arrival.is_produce() && frames.buffered() >= arrival.bytes {
+            // A producer with acks=0 may send one request and leave. That waits for its turn.
+            pending::<()>().await;
+        }
+        is_admitted
     };
     or(admitted, abandoned).await
 }

@@ -156,6 +156,10 @@ fn a_client_that_leaves_during_a_pause_frees_its_connection_and_loses_no_request
     bob.send(&produce_request("t", 0, 0, batch(&[b"last"])), PRODUCE_VERSION);
     drop(bob);
     fetch(&mut admin, 1, 1000);
+    // The first request of a connection waits for its turn.
+    broker.login("bob").send(&produce_request("t", 0, 0, batch(&[b"only"])), PRODUCE_VERSION);
+    admin.set_quota(&user, PRODUCE, None);
+    fetch(&mut admin, 2, 1000);
 }
 
 #[test]
