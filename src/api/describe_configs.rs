@@ -5,19 +5,24 @@
 //! that clients have changed.
 //! *Versions*: 1 to 4.
 
+mod encoded;
+
+use std::collections::BTreeSet;
+
 use config::topic::describe::{self, Described};
 use kafka_protocol::ResponseError;
+use kafka_protocol::messages::DescribeConfigsRequest;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_configs_response::{
     DescribeConfigsResourceResult, DescribeConfigsResult, DescribeConfigsSynonym,
 };
-use kafka_protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
-use kafka_protocol::protocol::{Encodable, StrBytes};
+use kafka_protocol::protocol::StrBytes;
 use metadata::controller::topic_name_fault;
 
 use crate::api::RequestContext;
 use crate::api::metadata::unknown_topic;
 use crate::broker::Broker;
+pub(super) use encoded::DescribedConfigs;
 
 /// Resource type of a topic.
 pub(super) const TOPIC: i8 = 2;
@@ -28,34 +33,34 @@ pub(super) const GROUP: i8 = 32;
 
 const TOO_MANY: &str = "The memory budget \"decoded_requests\" is used up: describe fewer resources at a time.";
 
-pub(super) async fn run(context: &RequestContext, request: DescribeConfigsRequest) -> DescribeConfigsResponse {
+pub(super) async fn run(context: &RequestContext, request: DescribeConfigsRequest) -> DescribedConfigs {
     let (synonyms, documentation) = (request.include_synonyms, request.include_documentation);
-    // A resource has dozens of configs, so its entry in the request does not pay for them.
-    let mut room = context.broker.memory.decoded.amount_max();
-    let results = request.resources.into_iter().map(|resource| {
+    let (mut response, mut seen) = (DescribedConfigs::new(context.header.version), BTreeSet::new());
+    for resource in &request.resources {
+        // Null and an empty list both mean all configs, as in Kafka.
+        let keys = resource.configuration_keys.as_deref().unwrap_or_default();
+        if !seen.insert((resource.resource_type, &resource.resource_name, keys)) {
+            continue;
+        }
+        // A resource has dozens of configs, so its entry in the request does not pay for them.
+        let described = match response.bytes() < context.broker.memory.decoded.amount_max() {
+            true => describe(&context.broker, resource),
+            false => Err((ResponseError::PolicyViolation, TOO_MANY.to_owned())),
+        };
         let result = DescribeConfigsResult::default()
             .with_resource_type(resource.resource_type)
             .with_resource_name(resource.resource_name.clone());
-        let is_full = (ResponseError::PolicyViolation, TOO_MANY.to_owned());
-        match if room == 0 { Err(is_full) } else { describe(&context.broker, &resource) } {
+        let result = match described {
             Ok(configs) => {
-                let wanted = |config: &Described| {
-                    // Null and an empty list both mean all configs, as in Kafka.
-                    let keys = resource.configuration_keys.as_deref().unwrap_or_default();
-                    keys.is_empty() || keys.iter().any(|key| key.as_str() == config.name)
-                };
+                let wanted = |config: &Described| keys.is_empty() || keys.iter().any(|key| key.as_str() == config.name);
                 let configs = configs.into_iter().filter(wanted).map(|config| wire(config, synonyms, documentation));
-                let result = result.with_error_message(None).with_configs(configs.collect());
-                let encoded_bytes = result.compute_size(context.header.version).unwrap_or(0);
-                room = room.saturating_sub(encoded_bytes + result.configs.iter().map(struct_bytes).sum::<usize>());
-                result
+                result.with_error_message(None).with_configs(configs.collect())
             }
-            Err((error, message)) => {
-                result.with_error_code(error.code()).with_error_message(Some(StrBytes::from_string(message)))
-            }
-        }
-    });
-    DescribeConfigsResponse::default().with_results(results.collect())
+            Err((error, message)) => result.with_error_code(error.code()).with_error_message(Some(message.into())),
+        };
+        response.results.extend([result]);
+    }
+    response
 }
 
 fn describe(broker: &Broker, resource: &DescribeConfigsResource) -> Result<Vec<Described>, (ResponseError, String)> {
@@ -77,10 +82,6 @@ fn describe(broker: &Broker, resource: &DescribeConfigsResource) -> Result<Vec<D
         GROUP => Ok(config::group::describe(image.group_configs(name), &broker.running(&image))),
         other => Err((ResponseError::InvalidRequest, format!("resource type {other} has no configs here"))),
     }
-}
-
-fn struct_bytes(config: &DescribeConfigsResourceResult) -> usize {
-    size_of_val(config) + config.synonyms.capacity() * size_of::<DescribeConfigsSynonym>()
 }
 
 fn wire(config: Described, synonyms: bool, documentation: bool) -> DescribeConfigsResourceResult {

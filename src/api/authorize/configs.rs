@@ -7,7 +7,7 @@ use super::{
     Access, Authorize, CLUSTER_DENIED, GROUP_DENIED, Resource, THE_CLUSTER, TOPIC_DENIED, group, message, take_denied,
     topic,
 };
-use crate::api::describe_configs::{GROUP, TOPIC};
+use crate::api::describe_configs::{DescribedConfigs, GROUP, TOPIC};
 use crate::api::error::Code;
 
 /// The resource that a request names, and the code of its denial.
@@ -40,7 +40,7 @@ macro_rules! by_resource {
 }
 
 by_resource! {
-    DescribeConfigsRequest => DescribeConfigsResponse.results of describe_configs_response::DescribeConfigsResult: DescribeConfigs;
+    DescribeConfigsRequest => DescribedConfigs.results of describe_configs_response::DescribeConfigsResult: DescribeConfigs;
     AlterConfigsRequest => AlterConfigsResponse.responses of alter_configs_response::AlterConfigsResourceResponse: AlterConfigs;
     IncrementalAlterConfigsRequest => IncrementalAlterConfigsResponse.responses
         of incremental_alter_configs_response::AlterConfigsResourceResponse: AlterConfigs;
