@@ -69,6 +69,9 @@ pub(crate) const HOLDING_MAX: Duration = Duration::from_secs(10);
 /// The same, while the shard has recently closed a connection for that reason.
 pub(crate) const HOLDING_CROWDED_MAX: Duration = Duration::from_secs(1);
 
+/// The same for a response that is being received slowly. By then, clients have given up on it.
+pub(crate) const TRICKLING_MAX: Duration = Duration::from_secs(60);
+
 /// Number of unsent bytes that the kernel may queue for any connection.
 pub(crate) const UNSENT_BYTES_MIN: usize = 32 << 10;
 

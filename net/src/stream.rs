@@ -14,8 +14,10 @@ pub mod sim;
 mod socket;
 pub mod tls;
 
+use std::cell::Cell;
 use std::io;
 use std::net::SocketAddr;
+use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::BytesMut;
@@ -198,6 +200,14 @@ impl WriteHalf {
         match &self.0 {
             WriteSide::Plain(half) => half.write_all_vectored(slices).await,
             WriteSide::Tls(half) => half.write_all_vectored(slices).await,
+        }
+    }
+
+    /// Counts the bytes that the kernel has taken, also during a write. Simulations count none.
+    pub fn sent_bytes(&self) -> Rc<Cell<usize>> {
+        match &self.0 {
+            WriteSide::Plain(half) => half.sent_bytes(),
+            WriteSide::Tls(half) => half.sent_bytes(),
         }
     }
 

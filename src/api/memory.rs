@@ -7,7 +7,7 @@
 //! *Why* small amounts are free: a connection handles one request at a time, so its own share covers them. Heartbeats
 //! and commits therefore never wait for memory.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 
 use futures_util::stream::{self, StreamExt};
 use kafka_protocol::messages::ApiKey;
@@ -22,6 +22,8 @@ use crate::limits;
 pub(crate) struct Held {
     decoded: RefCell<Option<Permit>>,
     response: RefCell<Option<Permit>>,
+    /// Whether the client took long to receive its last large response.
+    pub(crate) reads_slowly: Cell<bool>,
 }
 
 impl Held {
@@ -101,10 +103,12 @@ impl RequestContext {
     /// Waits until a response of about `bytes` may be built.
     pub(super) async fn reserve_response(&self, bytes: usize) {
         let held = &self.session.held;
-        if bytes > limits::FREE_RESPONSE_BYTES && held.response.borrow().is_none() {
+        while bytes > limits::FREE_RESPONSE_BYTES && held.response.borrow().is_none() {
             let permit = self.broker.memory.responses.acquire(bytes).await;
-            held.response.replace(Some(permit));
             self.give_way(bytes).await;
+            // A listing that was granted at the same time may have taken far more than it had reserved.
+            let stands = bytes <= limits::SMALL_AMOUNT_BYTES_MAX || !self.broker.memory.responses.is_overdrawn();
+            held.response.replace(stands.then_some(permit));
         }
     }
 

@@ -56,6 +56,16 @@ impl Lanes {
         self.small.left() + self.large.left()
     }
 
+    pub(crate) fn is_overdrawn(&self) -> bool {
+        self.large.used() > self.large.total()
+    }
+
+    /// Takes `bytes` only if that leaves a third for other large amounts, or if there are none.
+    pub(crate) fn try_acquire_spare(&self, bytes: usize) -> Option<Permit> {
+        let is_spare = self.large.used() == 0 || self.large.left() >= bytes + self.large.total() / 3;
+        is_spare.then(|| self.large.try_acquire(bytes))?
+    }
+
     pub(crate) fn try_acquire(&self, bytes: usize) -> Option<Permit> {
         self.lane(bytes).try_acquire(bytes).or_else(|| self.large.try_acquire(bytes))
     }

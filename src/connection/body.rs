@@ -67,13 +67,13 @@ impl RequestMemory {
             return Ok(None);
         }
         // A request that stalls within these bytes uses no budget.
-        receive_in_time(rt, connection, frames, room).await?;
+        self.receive_in_time(rt, connection, frames, room, None).await?;
         if is_produce {
             return self.receive_large(rt, connection, frames, bytes).await.map(Some);
         }
         let permit = self.control.acquire(bytes).await;
         frames.reserve(bytes);
-        or(receive_in_time(rt, connection, frames, bytes), self.overdue(rt, &permit)).await?;
+        self.receive_in_time(rt, connection, frames, bytes, Some(&permit)).await?;
         Ok(Some(permit))
     }
 
@@ -96,10 +96,6 @@ impl RequestMemory {
         }
     }
 
-    async fn overdue<T>(&self, rt: &Rt, held: &Permit) -> Result<T, Closed> {
-        self.patience.ends(rt, Delay::Sending, || held.wanted_bytes() > 0).await
-    }
-
     /// Waits until a large produce request has been fully received. Returns its permit from one of the budgets for
     /// arriving requests; the caller releases the permit.
     async fn receive_large(
@@ -120,31 +116,38 @@ impl RequestMemory {
         }
         frames.shrink();
         permit.shrink_to(frames.buffered());
-        let slow = or(async { Ok(self.arriving_slowly.acquire(bytes).await) }, self.overdue(rt, &permit)).await?;
+        let slow = self.arriving_slowly.acquire(bytes).await;
         drop(permit);
         frames.reserve(bytes);
-        receive_in_time(rt, connection, frames, bytes).await?;
+        self.receive_in_time(rt, connection, frames, bytes, Some(&slow)).await?;
         Ok(slow)
     }
-}
 
-/// Waits until `bytes` of the body have arrived. Fails if they arrive too slowly.
-async fn receive_in_time(
-    rt: &Rt,
-    connection: &Connection,
-    frames: &mut FrameReader,
-    bytes: usize,
-) -> Result<(), Closed> {
-    while frames.buffered() < bytes {
-        let next = bytes.min(frames.buffered() + limits::REQUEST_PIECE_BYTES);
-        let is_late = async {
-            rt.sleep(limits::REQUEST_PIECE_MAX).await;
-            Err(Closed::TooSlow)
-        };
-        or(async { frames.peek(next).await.map(drop).map_err(Closed::from) }, is_late).await?;
-        connection.on_progress(rt);
+    /// Waits until `bytes` of the body have arrived. Fails if they arrive too slowly.
+    async fn receive_in_time(
+        &self,
+        rt: &Rt,
+        connection: &Connection,
+        frames: &mut FrameReader,
+        bytes: usize,
+        held: Option<&Permit>,
+    ) -> Result<(), Closed> {
+        let is_wanted = || held.is_some_and(|held| held.wanted_bytes() > 0);
+        while frames.buffered() < bytes {
+            let next = bytes.min(frames.buffered() + limits::REQUEST_PIECE_BYTES);
+            let is_late = async {
+                rt.sleep(limits::REQUEST_PIECE_MAX).await;
+                if is_wanted() {
+                    self.patience.run_out(rt.now());
+                }
+                Err(Closed::TooSlow)
+            };
+            let ends = or(is_late, self.patience.ends(rt, Delay::Sending, is_wanted, || 0));
+            or(async { frames.peek(next).await.map(drop).map_err(Closed::from) }, ends).await?;
+            connection.on_progress(rt);
+        }
+        Ok(())
     }
-    Ok(())
 }
 
 #[cfg(test)]

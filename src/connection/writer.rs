@@ -67,8 +67,12 @@ impl<'a> Writer<'a> {
         let Some(InFlight { pending, held }) = &mut self.next else { return Ok(false) };
         let mut outcome = if let Pending::InTurn(handler) = pending {
             self.broker.rt.yield_if_needed().await;
-            let is_wanted = || held.wanted_bytes() + connection.wanted_bytes() > limits::SMALL_AMOUNT_BYTES_MAX;
-            or(async { Ok(handler.await) }, self.patience.ends(&self.broker.rt, Delay::Handling, is_wanted)).await?
+            let is_wanted = || {
+                connection.session.held.wanted_bytes() > 0
+                    || held.wanted_bytes() + connection.wanted_bytes() > limits::SMALL_AMOUNT_BYTES_MAX
+            };
+            or(async { Ok(handler.await) }, self.patience.ends(&self.broker.rt, Delay::Handling, is_wanted, || 0))
+                .await?
         } else {
             pending.await
         };
@@ -101,8 +105,13 @@ impl<'a> Writer<'a> {
             let mut requests = out.held.iter().chain(next.iter().map(|next| &next.held));
             requests.any(|held| held.wanted_bytes() > 0) || connection.wanted_bytes() > 0
         };
+        let sent_bytes = write.sent_bytes();
+        let begun = (out.bytes > limits::SMALL_AMOUNT_BYTES_MAX).then(|| broker.rt.now());
         let written = async { out.write(broker, write).await.map_err(|error| Closed::Frame(error.into())) };
-        or(written, patience.ends(&broker.rt, Delay::Reading, is_wanted)).await?;
+        or(written, patience.ends(&broker.rt, Delay::Reading, is_wanted, || sent_bytes.get())).await?;
+        if let Some(begun) = begun {
+            connection.session.held.reads_slowly.set(broker.rt.now().since(begun) > limits::FETCH_MEMORY_WAIT);
+        }
         broker.metrics.bytes_out(out.bytes);
         connection.session.held.release();
         connection.responses.on_written(out.held.len());

@@ -1,6 +1,8 @@
 //! The halves of a TCP connection, real or simulated: what a stream without TLS is, and what TLS runs over.
 
+use std::cell::Cell;
 use std::io;
+use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::BytesMut;
@@ -111,6 +113,13 @@ impl PlainWrite {
     pub(super) async fn yield_if_needed(&self) {
         if let PlainWrite::Ring(_) = self {
             reactor::yield_if_needed().await;
+        }
+    }
+
+    pub(super) fn sent_bytes(&self) -> Rc<Cell<usize>> {
+        match self {
+            PlainWrite::Ring(half) => half.sent_bytes.clone(),
+            PlainWrite::Sim(_) => Rc::default(),
         }
     }
 

@@ -54,6 +54,7 @@ pub(super) struct RingReadHalf {
 }
 
 pub(super) struct RingWriteHalf {
+    pub(super) sent_bytes: Rc<Cell<usize>>,
     connection: Rc<Connection>,
 }
 
@@ -94,7 +95,8 @@ fn end_when_silent(socket: &Socket) -> io::Result<()> {
 
 fn split(socket: Socket) -> io::Result<(RingReadHalf, RingWriteHalf)> {
     let connection = Rc::new(Connection { socket, is_handed_on: Cell::new(false) });
-    Ok((RingReadHalf { connection: connection.clone(), is_drained: false, wakes_at: 1 }, RingWriteHalf { connection }))
+    let read = RingReadHalf { connection: connection.clone(), is_drained: false, wakes_at: 1 };
+    Ok((read, RingWriteHalf { connection, sent_bytes: Rc::default() }))
 }
 
 fn ip_address(address: &socket2::SockAddr) -> io::Result<SocketAddr> {
@@ -261,7 +263,10 @@ impl RingWriteHalf {
         let mut rest = &mut slices[..];
         while !rest.is_empty() {
             match send(self.connection.fd(), rest) {
-                Ok(bytes) => IoSlice::advance_slices(&mut rest, bytes),
+                Ok(bytes) => {
+                    self.sent_bytes.update(|sent| sent + bytes);
+                    IoSlice::advance_slices(&mut rest, bytes);
+                }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                     reactor::writable(&self.connection.socket).await?;
                 }

@@ -61,7 +61,17 @@ pub(super) async fn for_memory(context: &RequestContext, terms: &Terms, bytes: u
         rt.sleep_until(terms.deadline.max(rt.now().after(limits::FETCH_MEMORY_WAIT))).await;
         None
     };
-    unless_needed(context, None, or(async { Some(memory.records.acquire(bytes).await) }, late)).await?
+    let granted = async {
+        // Slow consumers hold memory for seconds, and would leave none for those that need it for a moment.
+        while context.session.held.reads_slowly.get() && bytes > limits::SMALL_AMOUNT_BYTES_MAX {
+            match memory.records.try_acquire_spare(bytes) {
+                Some(permit) => return Some(permit),
+                None => rt.sleep(limits::FETCH_MEMORY_WAIT / 4).await,
+            }
+        }
+        Some(memory.records.acquire(bytes).await)
+    };
+    unless_needed(context, None, or(granted, late)).await?
 }
 
 /// Waits until about `missing` more bytes can be read than `round` has, or until the deadline.

@@ -5,6 +5,7 @@
 
 use std::cell::Cell;
 use std::io;
+use std::rc::Rc;
 use std::time::Duration;
 
 use super::session::{CONTROL_BYTES_MAX, Session};
@@ -61,6 +62,10 @@ impl TlsWrite {
         }
         self.shared.may_send.set(true);
         Ok(())
+    }
+
+    pub(in crate::stream) fn sent_bytes(&self) -> Rc<Cell<usize>> {
+        self.shared.transport.sent_bytes()
     }
 
     pub(in crate::stream) fn round_trip(&self) -> Duration {
