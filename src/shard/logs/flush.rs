@@ -46,6 +46,11 @@ impl FlushCycle {
 }
 
 impl Logs {
+    /// Each directory may have a cycle and a group in flight, and their files cannot be closed.
+    fn writes_max(&self) -> usize {
+        (self.replicas.log_memory.open_files / (2 * self.dirs.all().len())).clamp(CREATIONS_MAX, WRITES_MAX)
+    }
+
     /// Begins the flush cycles of a directory for as long as the shard lives.
     pub(crate) async fn run_flush_cycles(self: Rc<Self>, dir: Rc<LogDir>) {
         let cycles = &dir.cycles;
@@ -126,7 +131,7 @@ impl Logs {
     fn begin_deferred(self: &Rc<Self>, dir: &Rc<LogDir>) {
         let (table, deferred) = (&mut *self.replicas.table_mut(), &mut *dir.deferred.borrow_mut());
         let (mut group, mut plans, mut creations) = (FlushCycle::default(), Vec::new(), 0);
-        while deferred.begun.is_none() && plans.len() < WRITES_MAX && creations < CREATIONS_MAX {
+        while deferred.begun.is_none() && plans.len() < self.writes_max() && creations < CREATIONS_MAX {
             let Some(id) = deferred.pop() else { break };
             let Some(replica) = table.get_mut(id).filter(|replica| dir.holds(replica)) else { continue };
             replica.is_dirty = false;
@@ -183,7 +188,7 @@ impl Logs {
             let entry = entry.as_mut().filter(|_| log.journal_bytes() <= bytes_max);
             if let Some(share) = entry.and_then(|entry| log.journal(id, entry, now_ms)) {
                 cycle.journalled.push((id, replica.at_work.enter(), share));
-            } else if plans.len() == WRITES_MAX || !log.has_directory() {
+            } else if plans.len() == self.writes_max() || !log.has_directory() {
                 replica.is_dirty = true;
                 dir.deferred.borrow_mut().push(id, self.cx.rt.now());
             } else if let Some(plan) = log.flush_plan(now_ms) {

@@ -18,6 +18,7 @@ const OPEN_FILE_BYTES: usize = 2 << 10;
 
 pub(in crate::shard) struct LogMemory {
     pub(in crate::shard) budgets: LogBudgets,
+    pub(in crate::shard) open_files: usize,
     /// For logs that are being opened, or that load abort entries.
     pub(in crate::shard) recovery: Budget,
     /// For all three, and the read cache.
@@ -29,6 +30,7 @@ impl LogMemory {
         let share = usize::try_from(cx.rt.memory_bytes()).unwrap_or(usize::MAX) / cx.shards;
         let limits = cx.config.log_limits.unwrap_or_else(|| log_limits(share, cx.rt.open_files_max(), cx.shards));
         LogMemory {
+            open_files: limits.open_files,
             budgets: LogBudgets::new(limits),
             recovery: Budget::new((share / 16).min(limits::PARTITIONS_OPENING_MAX * OPENING_BYTES)),
             bytes_max: share / 8,
@@ -47,7 +49,7 @@ fn log_limits(share: usize, open_files_max: u64, shards: usize) -> LogLimits {
 impl Replicas {
     /// The size of the read cache without its growth.
     pub(super) fn read_cache_bytes(&self) -> usize {
-        let LogMemory { budgets, recovery, bytes_max } = &self.log_memory;
+        let LogMemory { budgets, recovery, bytes_max, .. } = &self.log_memory;
         let left = bytes_max.saturating_sub(budgets.indexes.bytes() + budgets.aborts.bytes() + recovery.used());
         left.min(self.cx.memory.read_cache)
     }

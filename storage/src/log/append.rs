@@ -100,7 +100,11 @@ impl Log {
     /// Takes over what the leader remembers of the batches that it has deleted.
     pub fn inherit_producers(&mut self, snapshot: &[u8]) -> Result<(), SnapshotError> {
         // Recovery cannot find these batches in the log.
-        self.saved.is_awaited |= self.producers.inherit(snapshot, self.log_end_offset)?;
+        if self.producers.inherit(snapshot, self.log_end_offset)? {
+            (self.saved.is_awaited, self.has_chores) = (true, true);
+            // An empty log has no directory for the snapshot yet.
+            self.retention.wants_plant |= !self.dir.is_made();
+        }
         Ok(())
     }
 

@@ -95,6 +95,8 @@ impl Log {
         let times = without_timestamp.filter_map(|segment| Some((segment.base_offset, segment.newest_ms()?)));
         let times: FirstSeen = times.collect();
         let is_due = times.keys().any(|base_offset| !self.first_seen.contains_key(base_offset));
+        // The log's first flush creates the directory.
+        let is_due = is_due && self.dir.is_made();
         is_due.then(|| NoteFirstSeen { disk: self.disk.clone(), dir: Rc::clone(&self.dir), times })
     }
     pub(super) fn on_first_seen_noted(&mut self, noted: NoteFirstSeen) {

@@ -5,6 +5,7 @@
 //! so recovery finds at most one torn write.
 //! *Not here*: the other logs (`flush_cycle`), writes to the journal (journalled).
 
+use std::cell::Cell;
 use std::ops::Range;
 use std::rc::Rc;
 
@@ -30,7 +31,8 @@ pub struct FlushPlan {
 /// A plan whose write has succeeded or failed.
 pub(crate) struct FlushWritten {
     plan: FlushPlan,
-    written: Result<File, DiskError>,
+    /// The flush takes the handle.
+    written: Result<Cell<Option<File>>, DiskError>,
 }
 
 /// The result of a log's write and flush.
@@ -48,7 +50,7 @@ impl FlushPlan {
         self.buffer.len()
     }
     pub(crate) async fn write(mut self) -> FlushWritten {
-        let written = self.allocate_and_write().await;
+        let written = self.allocate_and_write().await.map(|file| Cell::new(Some(file)));
         FlushWritten { plan: self, written }
     }
     async fn allocate_and_write(&mut self) -> Result<File, DiskError> {
@@ -70,9 +72,13 @@ impl FlushPlan {
 impl FlushWritten {
     /// Flushes the file, and its directory if the file is new there. Does nothing after a failed write.
     pub(crate) async fn flush(&self) -> Result<(), DiskError> {
-        let Some(file) = self.written.as_ref().ok().filter(|_| !self.plan.acknowledge_early) else { return Ok(()) };
+        let file = self.written.as_ref().ok().and_then(Cell::take);
+        let Some(file) = file.filter(|_| !self.plan.acknowledge_early) else { return Ok(()) };
         file.flush().await?;
         if self.plan.file.dir_dirty.get() {
+            // The directory needs a descriptor, and the writes in flight may hold all of them.
+            drop(file);
+            self.plan.file.close();
             self.plan.file.disk.sync_dir(&self.plan.file.dir).await?;
             self.plan.file.dir_dirty.set(false);
         }

@@ -118,6 +118,9 @@ impl Log {
 
     fn is_worth_saving(&mut self, now: Moment) -> bool {
         if self.recovery_point >= self.log_end_offset {
+            if self.saved.is_awaited && self.dir.is_made() {
+                return true;
+            }
             // After a truncation, or a start that had to scan much, only the index is missing.
             return self.saved.is_closing && self.saved.bytes_since.min(self.active().bytes) >= INDEX_WORTH_BYTES;
         }

@@ -248,3 +248,18 @@ fn a_log_accepts_records_again_when_descriptors_are_available() {
     assert_eq!(rig.log().offsets().flushed_end_offset, 31);
     rig.crash(1);
 }
+
+#[test]
+fn a_log_without_timestamps_may_roll_before_its_first_flush_has_made_its_directory() {
+    let mut rig = rig(config());
+    rig.dir = "/data/missing-0".into();
+    rig.try_open().expect("it opens");
+    for _ in 0..50 {
+        rig.append(&batch(1, 1_000, -1, 7)).expect("appended");
+    }
+    assert!(!rig.log().has_directory() && rig.log().segments.len() > 1);
+    rig.look_over(0);
+    rig.maintain();
+    rig.flush_all();
+    rig.check();
+}

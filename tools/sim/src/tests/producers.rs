@@ -3,7 +3,7 @@
 use kafka_protocol::ResponseError::{NotLeaderOrFollower, OutOfOrderSequenceNumber};
 
 use crate::script::Cluster;
-use crate::world::SECOND;
+use crate::world::{Crash, SECOND};
 
 const KNOWN: i64 = 1;
 const UNKNOWN: i64 = 2;
@@ -53,5 +53,10 @@ fn a_new_replica_recognises_the_retries_of_batches_that_were_deleted_before_it_b
         cluster.move_to(to);
         assert_eq!(send(&mut cluster, to), answers);
     }
+    cluster.pass(10 * SECOND);
+    cluster.crash(3, Crash::Kill);
+    cluster.start(3);
+    cluster.until("it leads again", |it| it.produce_in_sequence(3, KNOWN, 2).is_ok());
+    assert_eq!(send(&mut cluster, 3), answers);
     assert_eq!(cluster.produce_in_sequence(3, KNOWN, 3), Ok(3));
 }
