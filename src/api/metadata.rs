@@ -109,11 +109,13 @@ fn respond(context: &RequestContext, image: &Image, topics: Vec<MetadataResponse
             .with_port(endpoint.port.into());
         Some(broker.with_rack(registered.rack.clone().map(StrBytes::from_string)))
     });
-    // Every broker passes requests on to the controller.
+    let brokers: Vec<_> = brokers.collect();
+    // Admin clients wait for a controller that is not listed. Every broker passes requests on to it.
+    let is_listed = |id: &BrokerId| brokers.iter().any(|broker| broker.node_id == wire(*id));
     let controller =
-        image.controller().map(|id| if lacks_listener(context, image, id) { context.broker.shard.cx.me } else { id });
+        image.controller().map(|id| [id, context.broker.shard.cx.me].into_iter().find(is_listed).unwrap_or(id));
     MetadataResponse::default()
-        .with_brokers(brokers.collect())
+        .with_brokers(brokers)
         .with_cluster_id(Some(StrBytes::from_string(image.cluster_id().to_string())))
         .with_controller_id(controller.map_or_else(|| WireBrokerId(-1), wire))
         .with_topics(topics)

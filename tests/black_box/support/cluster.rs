@@ -248,7 +248,12 @@ impl Cluster {
     pub(crate) fn controller(&mut self, nodes: &[i32]) -> i32 {
         let running = self.running();
         eventually(LIMIT, "all know the same controller", || {
-            let mut named: Vec<i32> = nodes.iter().map(|node| self.metadata(*node).controller_id.0).collect();
+            // Metadata names another broker in place of a fenced controller.
+            let ask = |node: &i32| {
+                self[*node].connect().try_ask(&kafka_protocol::messages::DescribeClusterRequest::default(), 0)
+            };
+            let mut named: Vec<i32> =
+                nodes.iter().map(|node| Some(ask(node)?.controller_id.0)).collect::<Option<_>>()?;
             named.dedup();
             named.first().copied().filter(|node| named.len() == 1 && running.contains(node))
         })
