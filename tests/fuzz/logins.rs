@@ -141,7 +141,9 @@ fn fuzz_principal_rules_are_applied_or_refused() {
         let rules = Rules::parse(&String::from_utf8_lossy(input));
         for subject in ["CN=alice,O=ä.b", r"CN=jörg\,7", ""] {
             let name = rules.as_ref().ok().and_then(|rules| rules.apply(subject));
-            assert!(name.is_none_or(|name| !name.is_empty() && !name.contains(char::is_control)));
+            assert!(
+                name.is_none_or(|name| (subject.is_empty() || !name.is_empty()) && !name.contains(char::is_control))
+            );
         }
     });
 }

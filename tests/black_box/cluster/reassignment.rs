@@ -61,7 +61,7 @@ fn kafkas_tool_generates_throttles_lists_cancels_and_verifies() {
         verified.contains("t-0 is completed") && verified.contains("Clearing broker-level throttles"),
         "{verified}"
     );
-    assert_eq!(cluster[2].connect().config((BROKER, "2"), LEADER_RATE), i64::MAX.to_string());
+    assert_eq!(cluster[2].connect().describe_configs((BROKER, "2"), Some(&[LEADER_RATE])).configs[0].value, None);
     await_deleted(&cluster, 1, "t");
     assert_eq!(read_all(&at, "t", 0).len(), 50);
 }

@@ -74,6 +74,8 @@ const STILL: &[&str] = &[
     "chronik_metadata_conflicts",
     "chronik_duplicate_refused",
     "chronik_logins_total",
+    "chronik_request_time_throttled_total",
+    "chronik_mutations_refused_total",
     "chronik_logins_failed_total",
     "chronik_denials_total",
     "chronik_requests_throttled_total",

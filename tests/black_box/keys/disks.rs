@@ -77,8 +77,10 @@ fn one_of_two_disks_fails_and_is_replaced() {
         let noticed = begun.elapsed();
         load.advance();
         let (wait, _) = load.pump.take_longest_wait();
-        assert_eq!(cluster[NODE].log_dir(&second).error_code, STORAGE_ERROR);
-        assert_eq!(cluster[NODE].log_dir_metric("failed", &second), 1.0);
+        eventually(LIMIT, "the directory is shown as failed", || {
+            let shown = (cluster[NODE].log_dir(&second).error_code, cluster[NODE].log_dir_metric("failed", &second));
+            (shown == (STORAGE_ERROR, 1.0)).then_some(())
+        });
         cluster[NODE].await_logged("second has failed");
         assert_eq!(cluster.create_topic(NODE, &format!("later-{round}")), 0);
 

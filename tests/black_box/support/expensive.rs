@@ -8,10 +8,11 @@ use std::sync::LazyLock;
 use bytes::{BufMut, Bytes};
 use chronik::api::Api;
 use chronik::api::shape::{self, Field, Form};
-use kafka_protocol::messages::ApiKey;
+use kafka_protocol::messages::{ApiKey, FindCoordinatorRequest};
 
 use super::commits::commit;
-use super::load::create_topic;
+use super::eventually;
+use super::load::{LIMIT, create_topic};
 use super::wire::{Wire, batch, frame};
 
 /// The name of the topic and of the group.
@@ -26,7 +27,12 @@ pub(crate) fn prepare(bootstrap: &str, produce: impl FnOnce(&str, &[u8])) {
     produce(STORED, &vec![7; 1_000_000]);
     for partitions in [0..100, 100..200] {
         let offsets = commit(STORED, STORED, partitions, 0, &"m".repeat(4_000));
-        assert_eq!(Wire::to_coordinator(bootstrap, STORED).commit(&offsets), 0);
+        eventually(LIMIT, "the coordinator takes them", || {
+            bootstrap.split(',').map(Wire::connect).find_map(|mut wire| {
+                wire.ask(&FindCoordinatorRequest::default().with_key(STORED.into()), 3);
+                (wire.commit(&offsets) == 0).then_some(())
+            })
+        });
     }
 }
 

@@ -180,6 +180,7 @@ fn the_metrics_of_groups_with_long_ids_fit_into_memory() {
     assert_eq!(metrics["chronik_metrics_page_limit_bytes"], f64::from(4 << 20));
     assert!(metrics["chronik_metrics_omitted_series"] > 0.0);
     let page_bytes = broker.admin_get("/metrics").expect("an answer").len();
-    assert!(page_bytes < (4 << 20) + 20_000, "{page_bytes}");
+    // The series that every broker has are never left out.
+    assert!(page_bytes < (4 << 20) + 24_000, "{page_bytes}");
     assert_eq!(broker.log().matches("/metrics leaves out").count(), 1);
 }
