@@ -49,7 +49,7 @@ pub(crate) const BUGS: &[Bug] = &[
         name: "keep-fetched-memory",
         inject: |faults| faults.broker.keep_fetched_memory = true,
         aim: Aim { features: &[], strikes: &[Kill], tune: with_little_memory_for_fetches },
-        checkers: &[ReaderEnds],
+        checkers: &[Progress],
     },
     Bug {
         name: "session-drops-unread",
