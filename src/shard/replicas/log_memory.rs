@@ -82,6 +82,7 @@ impl Replicas {
                 if self.on_read_failed(id, &error) {
                     tracing::error!("{}: consumers of committed records get an error: {error}", self.cx.name_of(id));
                 }
+                self.look_for_damage(id);
                 return Err(FetchError::Storage);
             }
         }

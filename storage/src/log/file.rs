@@ -152,6 +152,13 @@ impl SegmentFile {
             }
         }
     }
+    /// Flushes the directory, whose descriptor takes the place of an unused file if the cache is full.
+    pub(super) async fn flush_name(&self) -> Result<(), DiskError> {
+        self.open_files.make_room();
+        self.disk.sync_dir(&self.dir).await?;
+        self.dir_dirty.set(false);
+        Ok(())
+    }
     /// Returns a handle for a long read, and leaves the file closed if it was.
     pub(super) async fn open_apart(&self) -> Result<File, DiskError> {
         let was_open = self.is_open();

@@ -78,9 +78,7 @@ impl FlushWritten {
         if self.plan.file.dir_dirty.get() {
             // The directory needs a descriptor, and the writes in flight may hold all of them.
             drop(file);
-            self.plan.file.close();
-            self.plan.file.disk.sync_dir(&self.plan.file.dir).await?;
-            self.plan.file.dir_dirty.set(false);
+            self.plan.file.flush_name().await?;
         }
         Ok(())
     }

@@ -243,7 +243,7 @@ impl Log {
             StepDone::Remove => self.on_removed(),
             StepDone::Replace(step) => self.on_replaced(*step),
             StepDone::Plant => self.on_planted(),
-            StepDone::LoadAborts(done) => self.apply_aborts(done)?,
+            StepDone::LoadAborts(done) => self.on_aborts_loaded(done)?,
             StepDone::Date(step, timestamps) => self.on_dated(&step, timestamps),
             StepDone::NoteFirstSeen(step) => self.on_first_seen_noted(step),
             StepDone::StoreProgress(step) => self.on_progress_stored(&step),

@@ -73,7 +73,7 @@ impl OpenFiles {
     }
 
     /// Closes unused files until one more fits. Returns whether it does.
-    fn make_room(&self) -> bool {
+    pub(super) fn make_room(&self) -> bool {
         let by_use = &mut *self.by_use.borrow_mut();
         while by_use.len() + Rc::strong_count(&self.opening) > self.count_max {
             let Some((&oldest, _)) = by_use.iter().find(|(_, file)| !file.is_shared()) else { return false };

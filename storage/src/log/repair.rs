@@ -280,7 +280,7 @@ impl Log {
         let saved = (0..self.segments.len() - 1).take_while(|index| self.segment_end_offset(*index) <= limit).count();
         let count = self.replaceable(saved);
         self.saved.is_awaited |= saved <= index;
-        (index < count && self.demand_aborts(index..index + 1)).then(|| {
+        (index < count && self.demand_aborts_for_repair(index)).then(|| {
             let claim = self.segments.claim();
             LogFiles { outcomes: self.outcomes(index), ..self.files(0..count, claim) }
         })

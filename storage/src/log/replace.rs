@@ -262,11 +262,16 @@ impl Log {
         let mut replace = self.segments.take_replacement()?;
         let index = self.segments.index_of(&replace.replacement.old);
         replace.is_wanted = !replace.claim().is_revoked() && index.is_some();
-        if let Some(index) = index.filter(|_| replace.is_wanted)
-            && !self.demand_aborts(index..index + replace.replacement.old.len())
-        {
-            self.segments.queue(*replace);
-            return None;
+        if let Some(index) = index.filter(|_| replace.is_wanted) {
+            let indexes = index..index + replace.replacement.old.len();
+            let is_ready = match replace.replacement.author {
+                Author::Repair(..) => self.demand_aborts_for_repair(index),
+                Author::Compaction(_) => self.demand_aborts(indexes),
+            };
+            if !is_ready {
+                self.segments.queue(*replace);
+                return None;
+            }
         }
         let Replacement { segment, end_offset, author, abort_files, .. } = &mut replace.replacement;
         match author {

@@ -3,6 +3,7 @@
 //! *Invariants*: only transactions that begin and end in the same segment leave the memory. So whatever works on one
 //! segment needs only that segment's file, and the segment alone can rebuild what a damaged file had. A segment's entries
 //! are in memory whenever it is read for `read_committed`, compacted, repaired or truncated, or its file is written.
+//! Only a repair goes on without entries that are lost.
 //! *Why* not refuse transactions: one application could stop all others until retention has removed its markers.
 
 use std::ops::Range;
@@ -15,6 +16,7 @@ use crate::index::{AbortEntry, AbortIndex};
 use crate::log::Log;
 use crate::log::file::SegmentFile;
 use crate::log::files::LogFiles;
+use crate::log::segment::Segment;
 
 /// A segment is rolled when its entries take this much, because they are loaded together.
 const SEGMENT_BYTES_MAX: usize = 512 << 10;
@@ -32,11 +34,19 @@ pub(in crate::log) enum Paging {
     Wanted,
     /// In memory until the work that wanted them has begun.
     Pinned,
+    /// Nowhere: the file and the segment are both damaged. The segment's repair finds them again.
+    Lost,
 }
 
 impl Paging {
     pub(in crate::log) fn is_loaded(self) -> bool {
         matches!(self, Paging::InMemory | Paging::Pinned)
+    }
+}
+
+impl Segment {
+    pub(in crate::log) fn has_lost_aborts(&self) -> bool {
+        self.aborts == Paging::Lost && self.file.is_suspect.get()
     }
 }
 
@@ -105,6 +115,15 @@ impl Log {
         Ok(())
     }
 
+    /// As [`Log::apply_aborts`], but damage is no reason to take the log offline.
+    pub(in crate::log) fn on_aborts_loaded(&mut self, done: AbortsDone) -> Result<(), DiskError> {
+        let key = done.key;
+        self.apply_aborts(done).or_else(|error| {
+            let damaged = self.segments.iter_mut().find(|it| it.file.key.get() == key && it.file.is_suspect.get());
+            damaged.map(|segment| segment.aborts = Paging::Lost).ok_or(error)
+        })
+    }
+
     /// Whether the entries of the segments with these indexes are in memory. If not, maintenance loads them, and the
     /// caller asks again.
     pub(in crate::log) fn demand_aborts(&mut self, indexes: Range<usize>) -> bool {
@@ -113,11 +132,16 @@ impl Log {
             segment.aborts = match (has_all, segment.aborts.is_loaded()) {
                 (true, _) => Paging::InMemory,
                 (false, true) => Paging::Pinned,
+                (false, false) if segment.has_lost_aborts() => Paging::Lost,
                 (false, false) => Paging::Wanted,
             };
         }
         self.has_chores |= !has_all;
         has_all
+    }
+
+    pub(in crate::log) fn demand_aborts_for_repair(&mut self, index: usize) -> bool {
+        self.segments[index].has_lost_aborts() || self.demand_aborts(index..index + 1)
     }
 
     pub(in crate::log) fn load_aborts_due(&self) -> Option<Box<AbortsPlan>> {

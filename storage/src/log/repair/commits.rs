@@ -31,8 +31,11 @@ pub(in crate::log) struct Outcomes {
 }
 
 impl Log {
-    /// `None`: the segment with this index has no transactions.
+    /// `None`: the segment with this index has no transactions, or their outcomes are lost.
     pub(super) fn outcomes(&self, index: usize) -> Option<Outcomes> {
+        if self.segments[index].has_lost_aborts() {
+            return None;
+        }
         let offsets = self.segments[index].base_offset..self.segment_end_offset(index);
         self.producers.transactions_start().filter(|start_offset| *start_offset < offsets.end)?;
         let within_reach = |indexes: &mut dyn Iterator<Item = usize>| {

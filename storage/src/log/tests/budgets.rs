@@ -40,6 +40,8 @@ impl Rig {
 #[test]
 fn the_file_that_was_used_longest_ago_is_closed_and_all_are_when_descriptors_run_out() {
     let mut rigs = rigs::<3>(LogLimits { open_files: 2, ..ROOMY }, 1 << 20);
+    rigs.iter_mut().for_each(|rig| rig.write(1, 100));
+    assert_eq!(rigs.each_mut().map(|rig| rig.log().open_files()), [0, 0, 1], "a new file's directory counts too");
     [0, 1, 0, 2].into_iter().for_each(|index| rigs[index].write(1, 100));
     assert_eq!(rigs.each_mut().map(|rig| rig.log().open_files()), [1, 0, 1]);
     rigs[1].sim.fail(Fault::next(FaultOn::Name, "").with(DiskErrorReason::Exhausted("EMFILE".into())));
@@ -90,8 +92,7 @@ fn indexes_share_their_budget_and_stay_even() {
     assert_eq!(budgets.indexes.bytes(), 0);
 }
 
-#[test]
-fn abort_entries_beyond_their_budget_come_from_their_files_or_their_segments() {
+fn with_aborts_beyond_their_budget() -> Rig {
     let [mut rig] = rigs(LogLimits { abort_bytes: 8 << 10, ..ROOMY }, 1 << 30);
     for number in 0..700 {
         rig.append_record(4, 0, 1);
@@ -100,6 +101,27 @@ fn abort_entries_beyond_their_budget_come_from_their_files_or_their_segments() {
         rig.maintain();
         assert!(!rig.budgets.aborts.is_exceeded(), "after {number} transactions");
     }
+    rig
+}
+
+#[test]
+fn a_repair_finds_the_abort_entries_that_a_segment_and_its_file_have_both_lost() {
+    let (mut rig, other) = (with_aborts_beyond_their_budget(), with_aborts_beyond_their_budget());
+    assert!(rig.sim.flip_bit(&rig.path(&segment_name(0, "txnindex")), 10, 0));
+    assert!(rig.sim.flip_bit(&rig.segment_path(0), 1_000, 0));
+    let plan = rig.log().aborts_plan(0).expect("they are not in memory");
+    let done = sim_block_on(&rig.sim, plan.execute());
+    rig.log().apply_aborts(done).expect_err("no reader goes on without them");
+    assert_eq!(rig.log().suspects(), [0]);
+    rig.repair(0, &[&other], &[]).expect("the other replica has the batch");
+    rig.check_transactions();
+    rig.crash(1);
+    rig.check_transactions();
+}
+
+#[test]
+fn abort_entries_beyond_their_budget_come_from_their_files_or_their_segments() {
+    let mut rig = with_aborts_beyond_their_budget();
     let path = rig.path(&segment_name(0, "txnindex"));
     let intact = rig.sim.file_bytes(&path);
     assert!(rig.log().aborts_plan(0).is_some() && rig.sim.flip_bit(&path, 10, 0));
