@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use rustls::ServerConfig;
+use security::principal::Rules;
 use security::settings::{ClientAuth, PeerTls, Tls};
 
 use crate::boundary::{Boundary, Peers, Side};
@@ -51,6 +52,8 @@ impl Loader {
         let mut flaws = Vec::from_iter(trusted.iter().flat_map(|trusted| trusted.doubts.clone()));
         // Clients may be set not to check the host.
         flaws.extend(host.and_then(|host| fit::wrong_host(&identity, host)).map(|why| FlawKind::Doubt.because(why)));
+        let rules = trusted.as_ref().and_then(|_| Rules::parse(&tls.principal_rules).ok());
+        flaws.extend(rules.and_then(|rules| rules.doubt()).map(|why| FlawKind::Doubt.because(why)));
         let side = trusted.map(|trusted| Side::Clients(name.to_owned(), trusted));
         Ok(self.judged(configs::server(tls, &identity, verifier)?, &identity, side, flaws, now_ms))
     }

@@ -13,6 +13,7 @@
 mod tests;
 
 use regex::Regex;
+use regex_syntax::hir::Look;
 
 #[derive(Clone, Debug)]
 pub struct Rules(Vec<Rule>);
@@ -54,6 +55,16 @@ impl Rules {
         }
     }
 
+    /// A warning about the first rule that may replace less or more than the whole subject.
+    pub fn doubt(&self) -> Option<String> {
+        let is_loose = |rule: &Rule| matches!(rule, Rule::Replace { pattern, .. } if !is_anchored(pattern.as_str()));
+        let number = self.0.iter().position(is_loose)? + 1;
+        Some(format!(
+            "ssl.principal.mapping.rules: rule {number} replaces every match in a subject, as in Kafka, so it may give \
+             another user name than the ACLs expect; to replace the whole subject once, write ^(?:PATTERN)$"
+        ))
+    }
+
     /// `None` if no rule matches, or if the name would have control characters. Only an empty subject may give an
     /// empty name.
     pub fn apply(&self, subject: &str) -> Option<String> {
@@ -92,6 +103,13 @@ impl Rule {
             Case::Upper => name.to_uppercase(),
         })
     }
+}
+
+/// Whether each match of the pattern spans the whole text.
+fn is_anchored(pattern: &str) -> bool {
+    regex_syntax::parse(pattern).is_ok_and(|it| {
+        it.properties().look_set_prefix().contains(Look::Start) && it.properties().look_set_suffix().contains(Look::End)
+    })
 }
 
 /// Java's `replaceAll`. Unlike that of `regex`, it also replaces an empty match that directly follows another match.

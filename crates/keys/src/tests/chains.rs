@@ -106,7 +106,7 @@ fn a_refused_certificate_has_its_cause_and_remedy() {
         }
     }
     let doubts = Trusted::load(&files.truststore("trusted")).unwrap().doubts;
-    assert!(matches!(&doubts[..], [a, b] if a.why.contains("CN=short") && b.why.contains("CN=keytool")), "{doubts:?}");
+    assert!(matches!(&doubts[..], [a, b] if a.why.contains("CN=short") && b.why.contains("CN=usage")), "{doubts:?}");
 }
 
 #[test]

@@ -67,3 +67,12 @@ fn an_error_names_the_rule_and_the_cause() {
         assert!(error.starts_with("rule 2: ") && error.contains(cause), "{rule}: {error}");
     }
 }
+
+#[test]
+fn a_pattern_that_may_match_a_part_of_a_subject_gets_a_warning() {
+    let doubt = |pattern: &str| Rules::parse(&format!("DEFAULT, RULE:{pattern}/a/")).unwrap().doubt();
+    for loose in [".*", "^CN=(.*?)", "^a|b$", r"^a\$"] {
+        assert!(doubt(loose).is_some_and(|text| text.contains("rule 2")), "{loose}");
+    }
+    assert_eq!(["^CN=(.*?),.*$", "^(?:a|b)$", "^a$|^b$"].map(doubt), [None, None, None]);
+}
