@@ -36,7 +36,10 @@ pub(crate) fn prepare(bootstrap: &str, produce: impl FnOnce(&str, &[u8])) {
     }
 }
 
+pub(crate) const CLIENT_ID: &str = "expensive";
+
 pub(crate) struct Expensive {
+    /// The same for all sizes of a request.
     pub(crate) description: String,
     pub(crate) frame: Bytes,
 }
@@ -68,8 +71,8 @@ pub(crate) fn requests(api: &Api, decoded_bytes: usize) -> Vec<Expensive> {
             recipes.push(Recipe { path: path.clone(), filling, ..plain.clone() }.filled_to(decoded_bytes));
         }
     }
-    let mut all =
-        Vec::from_iter(recipes.iter().map(|it| Expensive { description: format!("{it:?}"), frame: it.frame() }));
+    let describe = |it: &Recipe| format!("{:?} {version} with {:?} {}", it.key, it.filling, it.path.join("."));
+    let mut all = Vec::from_iter(recipes.iter().map(|it| Expensive { description: describe(it), frame: it.frame() }));
     all.dedup_by(|one, other| one.frame == other.frame);
     all
 }
@@ -123,7 +126,8 @@ impl Recipe {
     }
 
     fn frame(&self) -> Bytes {
-        let mut header = [self.key as i16, self.version, 0, 1, -1].map(i16::to_be_bytes).concat();
+        let mut header = [self.key as i16, self.version, 0, 1, CLIENT_ID.len() as i16].map(i16::to_be_bytes).concat();
+        header.extend(CLIENT_ID.as_bytes());
         header.extend(self.is_flexible().then_some(0));
         frame(&[header, self.body()].concat())
     }

@@ -1,5 +1,6 @@
 //! Long tests of a broker among thousands of clients, some of which misbehave. They print their figures.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::thread::{scope, sleep};
@@ -153,28 +154,32 @@ fn a_producer_beside_the_worst_single_client() {
         drop(broker.connect().produce(topic, 0, -1, batch(&[value])))
     });
     create_topic(&broker.bootstrap(), "t", 1, &[]);
-    let slowest = [DECODED_BYTES_MAX, 1 << 20, 60 << 10].map(|decoded_bytes| {
-        let mut requests = expensive_requests(decoded_bytes);
-        requests.sort_by_cached_key(|request| {
-            let begun = Instant::now();
-            ask(&mut broker.connect(), &request.frame).map(|_| begun.elapsed())
-        });
-        requests.split_off(requests.len() - 4)
+    let mut worst = expensive_requests(DECODED_BYTES_MAX);
+    worst.sort_by_cached_key(|request| {
+        let (answer, seconds) = broker.cpu_seconds_during(|| ask(&mut broker.connect(), &request.frame));
+        Reverse(answer.map(|_| Duration::from_secs_f64(seconds)))
     });
+    worst.truncate(4);
+    let mut smaller = expensive_requests(1 << 20);
+    smaller.retain(|request| worst.iter().any(|it| it.description == request.description));
     while_producing(&broker.bootstrap(), "t", |waits| {
-        for request in slowest.iter().flatten() {
-            let (usual, mut wire, mut count) = (waits.p99_ms(), broker.connect(), 0);
-            let beside = waits.p99_ms_during(|| {
-                let end = Instant::now() + 5 * SECOND;
-                while Instant::now() < end {
-                    count += ask(&mut wire, &request.frame).map(|_| 1).expect("it is answered");
-                }
-            });
-            println!(
-                "p99 x {:.1}: {usual:.1} ms alone, {beside:.1} beside {count} of {}",
-                beside / usual,
-                request.description
-            );
+        for quota in [None, Some(0.5)] {
+            println!("request_percentage: {quota:?}");
+            broker.connect().set_quota(&[("client-id", Some(expensive::CLIENT_ID))], "request_percentage", quota);
+            for Expensive { description, frame } in worst.iter().chain(&smaller) {
+                let (usual, mut wire, mut count) = (waits.p99_ms(), broker.connect(), 0);
+                wire.set_limit(10 * LIMIT);
+                let beside = waits.p99_ms_during(|| {
+                    let end = Instant::now() + 5 * SECOND;
+                    while Instant::now() < end {
+                        count += ask(&mut wire, frame).map(|_| 1).expect("it is answered");
+                    }
+                });
+                let (ratio, bytes) = (beside / usual, frame.len());
+                println!(
+                    "p99 x {ratio:.1}: {usual:.1} ms alone, {beside:.1} beside {count} x {bytes} B of {description}"
+                );
+            }
         }
     });
 }
