@@ -61,6 +61,7 @@ pub(crate) enum Checker {
     TransactionsEnd,
     OneHistory,
     Access,
+    Quotas,
     Availability,
     Progress,
     NoCrash,

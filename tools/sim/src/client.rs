@@ -17,6 +17,7 @@ mod recreate;
 mod relocate;
 pub(crate) mod requests;
 mod switch;
+mod tenant;
 mod transactions;
 mod vote;
 
@@ -138,6 +139,9 @@ impl Clients {
                         .spawn(Phase::Slips, |it| access::visit_often(it, ledger.clone()));
                 }
                 client(plain, "last guest".into()).spawn(Phase::LastRead, |it| access::visit_last(it, ledger));
+            }
+            if self.mix.has(Feature::Tenant) {
+                client(plain, "tenant".into()).spawn(Phase::Calm, tenant::run);
             }
             if self.mix.has(Feature::TopicDeletion) {
                 client(plain, "recreator".into()).spawn(Phase::Calm, recreate::run);

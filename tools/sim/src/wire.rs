@@ -28,6 +28,7 @@ pub(crate) struct Wire {
     next_correlation_id: i32,
     waiting: VecDeque<i32>,
     pub answer_time: Duration,
+    pub client_id: Option<&'static str>,
 }
 
 impl Wire {
@@ -41,6 +42,7 @@ impl Wire {
             next_correlation_id: 0,
             waiting: VecDeque::new(),
             answer_time: ANSWER_TIME,
+            client_id: None,
         })
     }
 
@@ -53,6 +55,7 @@ impl Wire {
             .with_request_api_key(R::KEY)
             .with_request_api_version(version)
             .with_correlation_id(correlation_id)
+            .with_client_id(self.client_id.map(Into::into))
             .encode(&mut bytes, api.request_header_version(version))?;
         request.encode(&mut bytes, version)?;
         let length = i32::try_from(bytes.len() - 4)?;

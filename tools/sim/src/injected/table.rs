@@ -52,6 +52,12 @@ pub(crate) const BUGS: &[Bug] = &[
         checkers: &[Progress],
     },
     Bug {
+        name: "reconnect-escapes-quota",
+        inject: |faults| faults.broker.reconnect_escapes_quota = true,
+        aim: Aim { features: &[Tenant], strikes: &[Kill], tune: with_time_to_recover },
+        checkers: &[Quotas],
+    },
+    Bug {
         name: "session-drops-unread",
         inject: |faults| faults.broker.session_drops_unread = true,
         aim: Aim { features: &[FetchSessions], strikes: &[Kill], tune: with_time_to_recover },

@@ -67,6 +67,8 @@ pub(crate) enum Feature {
     FinalRestart,
     /// A topic with transactional producers and read_committed consumers.
     Transactions,
+    /// All clients have quotas, and one tries to exceed its own.
+    Tenant,
     /// One broker of a cluster starts or restarts with other settings, which would delete more.
     OtherSettings,
     /// After the faults, the operator of a cluster makes a few slips.
