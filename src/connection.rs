@@ -70,6 +70,8 @@ enum Closed {
     Frame(#[from] FrameError),
     #[error(transparent)]
     Request(#[from] Close),
+    #[error("its request has {bytes} bytes, but {limit} allows {max}. Send smaller requests, or raise that limit")]
+    TooLarge { bytes: usize, max: usize, limit: &'static str },
     #[error(
         "its request arrived too slowly: {} bytes took longer than {} ms",
         limits::REQUEST_PIECE_BYTES,
@@ -83,6 +85,13 @@ enum Closed {
     HoldsMemory(Delay),
     #[error("it has not finished its handshake and login within {} s", .0.as_secs())]
     NoLoginInTime(Duration),
+}
+
+/// Closes a connection whose next request exceeds `socket.request.max.bytes`, or a further limit with its name.
+fn check_size(broker: &Broker, bytes: usize, further: (usize, &'static str)) -> Result<(), Closed> {
+    let setting = (broker.config.broker.socket_request_max_bytes, "socket.request.max.bytes");
+    let (max, limit) = if further.0 < setting.0 { further } else { setting };
+    if bytes > max { Err(Closed::TooLarge { bytes, max, limit }) } else { Ok(()) }
 }
 
 impl Connections {
@@ -178,6 +187,7 @@ impl Connection {
             }
             Closed::Frame(_)
             | Closed::Request(_)
+            | Closed::TooLarge { .. }
             | Closed::TooSlow
             | Closed::HoldsMemory(_)
             | Closed::NoLoginInTime(_) => {

@@ -55,7 +55,7 @@ impl Newcomers {
     ) -> Option<(FrameReader, WriteHalf)> {
         let listener = &broker.config.process.listeners[connection.session.listener];
         if listener.tls.is_none() && listener.sasl.is_none() {
-            return Some(framed(broker, halves));
+            return Some(framed(halves));
         }
         let number = self.arrivals.replace(self.arrivals.get() + 1);
         self.waiting.borrow_mut().insert(number, connection.clone());
@@ -63,7 +63,7 @@ impl Newcomers {
             self.waiting.borrow_mut().pop_first().inspect(|(_, oldest)| oldest.end());
         }
         let admitted = async {
-            let (mut frames, mut write) = framed(broker, shake_hands(broker, &connection.session, halves).await?);
+            let (mut frames, mut write) = framed(shake_hands(broker, &connection.session, halves).await?);
             if let Some(sasl) = &listener.sasl {
                 self.log_in(broker, number, &connection.session, sasl, &mut frames, &mut write).await?;
             }
@@ -95,9 +95,7 @@ impl Newcomers {
     ) -> Result<(), Closed> {
         for _ in 0..REQUESTS_MAX {
             let bytes = frames.next_length().await?.ok_or(FrameError::Io(io::ErrorKind::UnexpectedEof.into()))?;
-            if bytes > sasl.request_bytes_max {
-                return Err(FrameError::TooLarge { bytes, max: sasl.request_bytes_max }.into());
-            }
+            super::check_size(broker, bytes, (sasl.request_bytes_max, "sasl.server.max.receive.size"))?;
             if !session.login.expects_bare_token() && bytes >= 2 {
                 session.login.admits(frames.peek(2).await?.get_i16(), &broker.rt)?;
             }
@@ -149,8 +147,9 @@ impl Newcomers {
     }
 }
 
-fn framed(broker: &Broker, (read, write): (ReadHalf, WriteHalf)) -> (FrameReader, WriteHalf) {
-    (FrameReader::new(read, broker.config.broker.socket_request_max_bytes), write)
+/// Whoever reads a request checks its size.
+fn framed((read, write): (ReadHalf, WriteHalf)) -> (FrameReader, WriteHalf) {
+    (FrameReader::new(read, usize::MAX), write)
 }
 
 /// Does nothing on a listener without TLS. On one without SASL, the client's certificate names its user.

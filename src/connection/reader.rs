@@ -6,13 +6,13 @@ use std::rc::Rc;
 use bytes::{Buf, Bytes};
 use futures_lite::future::or;
 use kafka_protocol::messages::ApiKey;
-use net::frame::{FrameError, FrameReader};
+use net::frame::FrameReader;
 
 use crate::allowance::meter;
 use crate::api::{self, Close};
 use crate::broker::Broker;
 use crate::connection::responses::{InFlight, RequestPermits};
-use crate::connection::{Closed, Connection, Connections, quota};
+use crate::connection::{Closed, Connection, Connections, check_size, quota};
 use crate::limits;
 
 /// Reads and dispatches requests until the client leaves, the connection fails or reading is stopped.
@@ -72,11 +72,10 @@ async fn read_one(
     if bytes < 8 {
         return Err(Close::NoHeader(bytes).into());
     }
+    let by_memory = |is_produce| (connections.request_memory.request_bytes_max(is_produce), "the broker's memory");
+    check_size(broker, bytes, by_memory(true))?;
     let is_produce = frames.peek(2).await?.get_i16() == ApiKey::Produce as i16;
-    let max = connections.request_memory.request_bytes_max(is_produce);
-    if bytes > max {
-        return Err(FrameError::TooLarge { bytes, max }.into());
-    }
+    check_size(broker, bytes, by_memory(is_produce))?;
     if connection.session.throttle.may_apply(broker) && !quota::admit(broker, connection, frames, bytes).await? {
         connection.client_left.set(true);
         return Ok(false);

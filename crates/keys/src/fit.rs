@@ -95,8 +95,13 @@ pub(crate) fn untrusted(identity: &Identity, trusted: &Trusted, now_ms: i64) -> 
     ))))
 }
 
-/// The subject of the client's certificate in `file`, if a listener with this trust store admits it.
-pub fn check_client(file: &File, trusted: &TrustStore, now_ms: i64) -> Result<String, KeyError> {
+pub struct AdmittedClient {
+    pub subject: String,
+    pub is_ca: bool,
+}
+
+/// The client's certificate in `file`, if a listener with this trust store admits it.
+pub fn check_client(file: &File, trusted: &TrustStore, now_ms: i64) -> Result<AdmittedClient, KeyError> {
     let store = Password { setting: format!("{} to its certificates as PEM instead", file.setting), value: None };
     let (origin, contents) = (Origin::file(file), Contents::read(file, &Passwords { store, key: None })?);
     let all = &contents.certificates;
@@ -105,5 +110,6 @@ pub fn check_client(file: &File, trusted: &TrustStore, now_ms: i64) -> Result<St
     Chain { leaf: leaf.clone(), issuers: all.iter().filter(|it| *it != leaf).cloned().collect() }
         .verify(&Trusted::load(trusted)?, KeyUsage::client_auth(), now_ms)
         .map_err(|error| origin.error(format!("is refused: {}", words(&error))))?;
-    crate::subject(&leaf.der).ok_or_else(|| origin.error("has no usable subject; have it issued again"))
+    let subject = crate::subject(&leaf.der).ok_or_else(|| origin.error("has no usable subject; have it issued again"))?;
+    Ok(AdmittedClient { subject, is_ca: leaf.may_sign == Some(true) })
 }

@@ -31,7 +31,7 @@ mod verify;
 
 pub use configs::{PeerConfigs, client};
 pub use error::KeyError;
-pub use fit::check_client;
+pub use fit::{AdmittedClient, check_client};
 pub use flaw::{Flaw, FlawKind};
 pub use load::{Loaded, Loader};
 pub use refusal::explain;

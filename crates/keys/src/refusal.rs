@@ -109,8 +109,8 @@ fn explain_certificate(fault: &CertificateError) -> &str {
     match fault {
         CertificateError::Other(other) => other.0.downcast_ref::<Refusal>().map_or(MALFORMED, |why| &why.0),
         CertificateError::UnknownIssuer => {
-            "the certificate is not from a trusted CA; add its CA to the trust store, and intermediate CAs to the key \
-             store that holds the certificate"
+            "the certificate is not from a trusted CA; add its CA to the trust store, or itself if it is self-signed, \
+             and intermediate CAs to the key store that holds the certificate"
         }
         CertificateError::BadSignature => {
             "a signature is wrong: the trusted CA of that name has another key, or the key is not the certificate's; \

@@ -18,6 +18,8 @@ pub(super) struct Keys {
     pub(super) certificates: Vec<Certificate>,
     /// For each certificate of a client and each listener: the user that it logs in, or why it is refused.
     pub(super) clients: Vec<Result<String, String>>,
+    /// Those of them that are admitted, and have CA:TRUE.
+    pub(super) signing_clients: Vec<PathBuf>,
     /// Each file of users, or why it cannot be used.
     pub(super) users: Vec<Result<PathBuf, String>>,
     /// The files with keys or passwords that every user may read.

@@ -86,7 +86,7 @@ fn check_and_the_log_tell_why_a_clients_certificate_is_refused() {
         r#"echo '"ssl.truststore.location" = "../ca.pem"' >> node-1/chronik.toml
            echo '"listener.name.sasl_ssl.ssl.client.auth" = "requested"' >> node-1/chronik.toml
            openssl req -new -newkey rsa:2048 -nodes -keyout own.key -out own.csr -subj /CN=old
-           openssl x509 -req -in own.csr -CA ca/clients.pem -out good.pem
+           openssl x509 -req -in own.csr -CA ca/clients.pem -out good.pem -extfile <(echo basicConstraints=CA:TRUE)
            openssl x509 -req -in own.csr -CA ca/clients.pem -out web.pem -extfile <(echo extendedKeyUsage=serverAuth)"#,
     );
     site.start(0, &instructions);
@@ -97,6 +97,7 @@ fn check_and_the_log_tell_why_a_clients_certificate_is_refused() {
     let both = "--client-certificate keys/good.pem --client-certificate keys/web.pem";
     let report = site.run(&format!("check --no-disk-test --config keys/node-1/chronik.toml {both}")).stdout;
     assert!(report.contains("good.pem is admitted") && report.contains("web.pem is refused: the extended"), "{report}");
+    assert!(report.contains("good.pem has CA:TRUE"), "{report}");
 }
 
 #[test]

@@ -30,21 +30,22 @@ pub(super) fn gather(config: &Config, settings_file: Option<&Path>, of_clients: 
         }
     }
     keys.users.dedup();
-    keys.clients = of_clients.iter().flat_map(|path| try_client(config, path, now_ms)).collect();
+    of_clients.iter().for_each(|path| try_client(config, path, now_ms, &mut keys));
     keys.exposed = secrets.into_iter().filter(|path| is_readable_by_all(path)).collect();
     keys
 }
 
-/// The listeners that admit a client's certificate; if none does, the reason of each.
-fn try_client(config: &Config, path: &Path, now_ms: i64) -> Vec<Result<String, String>> {
-    let mut outcomes = Vec::new();
+/// Notes the listeners that admit a client's certificate; if none does, the reason of each.
+fn try_client(config: &Config, path: &Path, now_ms: i64, keys: &mut Keys) {
+    let (mut outcomes, mut may_sign) = (Vec::new(), false);
     for listener in &config.process.listeners {
         let Some((tls, trusted)) = listener.tls.as_ref().and_then(|tls| Some((tls, tls.truststore()?))) else {
             continue;
         };
         let file = File { setting: "--client-certificate".into(), path: path.into() };
-        let admit = || {
-            let subject = keys::check_client(&file, trusted, now_ms).map_err(|error| error.to_string())?;
+        let mut admit = || {
+            let keys::AdmittedClient { subject, is_ca } = keys::check_client(&file, trusted, now_ms).map_err(|error| error.to_string())?;
+            may_sign |= is_ca;
             match Rules::parse(&tls.principal_rules)?.apply(&subject) {
                 _ if listener.sasl.is_some() => Ok(format!("{} is admitted", path.display())),
                 Some(user) => Ok(format!("{} is admitted as User:{user}", path.display())),
@@ -59,7 +60,8 @@ fn try_client(config: &Config, path: &Path, now_ms: i64) -> Vec<Result<String, S
     } else if outcomes.iter().any(Result::is_ok) {
         outcomes.retain(Result::is_ok);
     }
-    outcomes
+    keys.clients.append(&mut outcomes);
+    keys.signing_clients.extend(may_sign.then(|| path.to_owned()));
 }
 
 fn key_file(store: &KeyStore) -> Option<&Path> {

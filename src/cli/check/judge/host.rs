@@ -97,7 +97,7 @@ fn open_files(config: &Config, host: &Host) -> Finding {
         Finding::failure("open files", format!("{limit}, but the shards alone need up to {for_shards}"), remedy)
     } else if limit < wanted {
         let found =
-            format!("{limit}: clients get {connections}, and logs and peers the rest, which many partitions exhaust");
+            format!("{limit}: clients get {connections}, and logs and peers the rest, so files may be reopened often");
         Finding::warning("open files", found, remedy)
     } else {
         Finding::ok(

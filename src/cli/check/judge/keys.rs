@@ -19,6 +19,10 @@ pub(super) fn judge(keys: &Keys) -> Vec<Finding> {
         Ok(how) => Finding::ok("client", how.clone()),
         Err(why) => failure("client", why),
     });
+    let clients = clients.chain(keys.signing_clients.iter().map(|path| {
+        let found = format!("{} has CA:TRUE, so it can sign for any user unless its CA has pathlen:0", path.display());
+        Finding::warning("client", found, "issue it again with basicConstraints=CA:FALSE")
+    }));
     let exposed = keys.exposed.iter().map(|path| {
         let remedy = "run `chmod o-r` on it, and give it to the broker's user or group";
         Finding::warning("secret", format!("every user may read {}", path.display()), remedy)
