@@ -146,6 +146,8 @@ impl FrameReader {
         if bytes > self.room() {
             // The memory goes with the body, for which the caller has paid.
             self.shrink();
+            // The next body is probably large too, and what is read of it beforehand must be copied.
+            self.read_bytes = READ_BYTES_MIN;
         }
         Ok(body)
     }

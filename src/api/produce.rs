@@ -6,7 +6,6 @@
 //! *Versions*: 3 to 13. 13 names topics by id (KIP-516).
 //! *Not here*: acks and offsets (`shard::replicas`), the order of responses (`connection`).
 
-use std::collections::BTreeMap;
 use std::future::Future;
 use std::pin::Pin;
 use std::rc::Rc;
@@ -26,6 +25,7 @@ use metadata::image::{Image, Topic};
 use model::{PartitionId, ProducerId, ShardId};
 use replication::Acks;
 use security::acl::Operation;
+use smallvec::SmallVec;
 use storage::batch::{BatchHeader, ProducedError, ProducedLimits};
 
 use crate::api::error::{self, Code, KafkaCode};
@@ -50,21 +50,33 @@ pub(crate) struct Pending {
     /// are queued for other shards.
     acks: Acks,
     response: ProduceResponse,
-    calls: Vec<ShardCall>,
+    calls: SmallVec<[ShardCall; 1]>,
 }
 
 /// The call to one shard, and where its outcomes go in the response.
 struct ShardCall {
-    /// (topic, partition) indices in the response.
-    slots: Vec<(usize, usize)>,
+    slots: Slots,
     call: ReplyFuture<ShardProduce>,
 }
 
-/// The parts for one shard, collected while the request is read.
+/// (topic, partition) indices in the response.
+type Slots = SmallVec<[(usize, usize); 1]>;
+
+/// The parts for each shard, in the order of the shards.
 #[derive(Default)]
-struct ShardParts {
-    slots: Vec<(usize, usize)>,
-    parts: Vec<ProducePart>,
+struct PartsByShard(SmallVec<[(ShardId, Slots, Vec<ProducePart>); 1]>);
+
+impl PartsByShard {
+    fn add(&mut self, shard: ShardId, slot: (usize, usize), part: ProducePart) {
+        match self.0.binary_search_by_key(&shard, |(known, ..)| *known) {
+            Ok(index) => {
+                let (_, slots, parts) = &mut self.0[index];
+                slots.push(slot);
+                parts.push(part);
+            }
+            Err(index) => self.0.insert(index, (shard, [slot].into(), vec![part])),
+        }
+    }
 }
 
 /// A batch that is refused before any shard sees it.
@@ -103,8 +115,8 @@ pub(super) async fn start(context: &RequestContext, request: ProduceRequest) -> 
         -1 => Some(Acks::All),
         _ => None,
     };
-    let mut by_shard = BTreeMap::<ShardId, ShardParts>::new();
-    let mut response = ProduceResponse::default();
+    let mut by_shard = PartsByShard::default();
+    let mut response = ProduceResponse::default().with_responses(Vec::with_capacity(request.topic_data.len()));
     let is_v2 = header.version >= ADDS_PARTITIONS_SINCE;
     let transaction = transactional_id(&request).map(|id| InTransaction { id: id.into(), is_v2 });
     let follows_refusal = session.follows_refusal(received);
@@ -114,7 +126,9 @@ pub(super) async fn start(context: &RequestContext, request: ProduceRequest) -> 
     // and the next one accepted, their order would be wrong.
     let metadata_deadline = session.awaits_topics_until(received);
     for topic_data in request.topic_data {
-        let mut topic_response = TopicProduceResponse::default().with_topic_id(topic_data.topic_id);
+        let mut topic_response = TopicProduceResponse::default()
+            .with_topic_id(topic_data.topic_id)
+            .with_partition_responses(Vec::with_capacity(topic_data.partition_data.len()));
         let find = |image: &Image| {
             let found = context.access().topic(image, Operation::Write, &topic_data.name, topic_data.topic_id);
             found.map(Option::<&Arc<Topic>>::cloned).transpose()
@@ -137,11 +151,7 @@ pub(super) async fn start(context: &RequestContext, request: ProduceRequest) -> 
                 Err(refusal) => Err(refusal),
             };
             match checked.and_then(|part| of_one_producer(part, &mut producer)) {
-                Ok(part) => {
-                    let target = by_shard.entry(broker.shard_of(part.partition)).or_default();
-                    target.slots.push(slot);
-                    target.parts.push(part);
-                }
+                Ok(part) => by_shard.add(broker.shard_of(part.partition), slot, part),
                 Err(mut refusal) => {
                     // The entry of a record is twenty times its least size, so only one batch gets many.
                     refusal.records.truncate(if refused { 1 } else { usize::MAX });
@@ -157,8 +167,8 @@ pub(super) async fn start(context: &RequestContext, request: ProduceRequest) -> 
     }
     let acks = acks.unwrap_or(Acks::Leader);
     let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
-    let mut calls = Vec::with_capacity(by_shard.len());
-    for (shard, ShardParts { slots, parts }) in by_shard {
+    let mut calls = SmallVec::with_capacity(by_shard.0.len());
+    for (shard, slots, parts) in by_shard.0 {
         if shard != broker.shard.cx.id {
             session.on_remote_produce();
         }

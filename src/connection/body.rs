@@ -61,13 +61,12 @@ impl RequestMemory {
         frames: &mut FrameReader,
         (is_produce, bytes): (bool, usize),
     ) -> Result<Option<Permit>, Closed> {
-        let room = frames.room_for(bytes);
-        if bytes <= room {
+        if bytes <= frames.room_for(bytes) {
             frames.peek(bytes).await?;
             return Ok(None);
         }
         // A request that stalls within these bytes uses no budget.
-        self.receive_in_time(rt, connection, frames, room, None).await?;
+        self.receive_in_time(rt, connection, frames, READ_BYTES_MIN, None).await?;
         if is_produce {
             return self.receive_large(rt, connection, frames, bytes).await.map(Some);
         }

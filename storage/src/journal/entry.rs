@@ -13,6 +13,7 @@
 
 use std::ops::Range;
 
+use bytes::BufMut;
 use model::{PartitionId, TopicId};
 use uuid::Uuid;
 
@@ -22,14 +23,15 @@ use crate::disk::{BLOCK_BYTES, IoBuffer};
 const MAGIC: &[u8; 8] = b"CHRTURN1";
 pub(super) const HEADER_BYTES: usize = 32;
 const SHARE_HEADER_BYTES: usize = 40;
-/// Entries above this size are padded to a multiple of it, so that their buffers can be reused.
+/// Entries above this size are padded to a multiple of it.
 const GRAIN_BYTES: usize = 64 << 10;
 
 /// An entry that is being filled.
 pub struct Entry {
     number: u64,
     lease: Lease,
-    bytes: Vec<u8>,
+    buffer: IoBuffer,
+    length: usize,
 }
 
 /// The part of an entry that belongs to one segment.
@@ -54,9 +56,7 @@ pub(super) struct EntryHeader {
 impl Entry {
     /// An empty entry, with memory for `likely_bytes`.
     pub(super) fn new(number: u64, lease: Lease, likely_bytes: usize) -> Entry {
-        let mut bytes = Vec::with_capacity(likely_bytes.max(HEADER_BYTES));
-        bytes.resize(HEADER_BYTES, 0);
-        Entry { number, lease, bytes }
+        Entry { number, lease, buffer: buffer_for(likely_bytes), length: HEADER_BYTES }
     }
     pub fn number(&self) -> u64 {
         self.number
@@ -66,7 +66,7 @@ impl Entry {
         &self.lease
     }
     pub fn is_empty(&self) -> bool {
-        self.bytes.len() == HEADER_BYTES
+        self.length == HEADER_BYTES
     }
     /// Adds `pieces`, of `bytes` in all, for `position` in the segment whose base offset is `segment`. Returns false if
     /// the entry is full.
@@ -78,37 +78,47 @@ impl Entry {
         bytes: usize,
         pieces: impl IntoIterator<Item = &'a [u8]>,
     ) -> bool {
-        let end = self.bytes.len() + SHARE_HEADER_BYTES + bytes;
+        let end = self.length + SHARE_HEADER_BYTES + bytes;
         if end > ENTRY_BYTES_MAX {
             return false;
         }
-        self.bytes.extend_from_slice(partition.topic_id.0.as_bytes());
-        self.bytes.extend_from_slice(&partition.partition.to_be_bytes());
-        self.bytes.extend_from_slice(&segment.to_be_bytes());
-        self.bytes.extend_from_slice(&position.to_be_bytes());
-        self.bytes.extend_from_slice(&(bytes as u32).to_be_bytes());
-        pieces.into_iter().for_each(|piece| self.bytes.extend_from_slice(piece));
-        assert_eq!(self.bytes.len(), end, "the pieces have another size");
+        if end > self.buffer.len() {
+            let smaller = std::mem::replace(&mut self.buffer, buffer_for(end));
+            self.buffer[..self.length].copy_from_slice(&smaller[..self.length]);
+        }
+        let mut share = &mut self.buffer[self.length..end];
+        share.put_slice(partition.topic_id.0.as_bytes());
+        share.put_i32(partition.partition);
+        share.put_i64(segment);
+        share.put_u64(position);
+        share.put_u32(bytes as u32);
+        pieces.into_iter().for_each(|piece| share.put_slice(piece));
+        assert!(share.is_empty(), "the pieces have another size");
+        self.length = end;
         true
     }
     /// The space that the entry takes in its file. Only the blocks with its bytes are written.
     pub(super) fn padded_bytes(&self) -> usize {
-        padded(self.bytes.len())
+        padded(self.length)
     }
-    pub(super) fn into_buffer(mut self, secret: u64) -> IoBuffer {
-        let length = self.bytes.len();
-        self.bytes[..8].copy_from_slice(MAGIC);
-        self.bytes[8..16].copy_from_slice(&secret.to_be_bytes());
-        self.bytes[16..24].copy_from_slice(&self.number.to_be_bytes());
-        self.bytes[24..28].copy_from_slice(&(length as u32).to_be_bytes());
-        let crc = crc(&self.bytes);
-        self.bytes[28..32].copy_from_slice(&crc.to_be_bytes());
-        let mut buffer = IoBuffer::uncleared(padded(length));
+    pub(super) fn into_buffer(self, secret: u64) -> IoBuffer {
+        let Entry { number, mut buffer, length, .. } = self;
+        let mut header = &mut buffer[..];
+        header.put_slice(MAGIC);
+        header.put_u64(secret);
+        header.put_u64(number);
+        header.put_u32(length as u32);
+        let crc = crc(&buffer[..length]);
+        buffer[28..HEADER_BYTES].copy_from_slice(&crc.to_be_bytes());
         buffer.trim(length.next_multiple_of(BLOCK_BYTES));
-        buffer[..length].copy_from_slice(&self.bytes);
         buffer[length..].fill(0);
         buffer
     }
+}
+
+/// Few sizes, because only a buffer of the same size can be reused.
+fn buffer_for(length: usize) -> IoBuffer {
+    IoBuffer::uncleared(length.next_power_of_two().max(BLOCK_BYTES))
 }
 
 /// Space that an entry of `length` bytes takes in its file.
