@@ -23,7 +23,7 @@ pub(super) async fn run(
     request: ConsumerGroupDescribeRequest,
 ) -> ConsumerGroupDescribeResponse {
     let operations = if request.include_authorized_operations { ON_GROUP } else { NOT_ASKED };
-    let groups = join_bounded(each_once(request.group_ids).map(|group_id| describe(context, group_id))).await;
+    let groups = join_bounded(context, each_once(request.group_ids).map(|group_id| describe(context, group_id))).await;
     let groups = groups.into_iter().map(|group| group.with_authorized_operations(operations));
     ConsumerGroupDescribeResponse::default().with_groups(groups.collect())
 }

@@ -21,6 +21,7 @@ use runtime::local;
 use uuid::Uuid;
 
 use crate::api::error::{self, Code, KafkaCode};
+use crate::api::memory::join_bounded;
 use crate::api::throttle::{EXCEEDED, EXCEEDED_MESSAGE, Mutations};
 use crate::api::{DELETED_TAG, Header, RequestContext};
 use crate::broker::{Broker, timeout};
@@ -54,7 +55,8 @@ pub(super) async fn run(context: &RequestContext, request: CreateTopicsRequest) 
             context
                 .reserve_response(outcomes.iter().filter(|(_, outcome)| outcome.is_ok()).count() * RESULT_BYTES)
                 .await;
-            outcomes.into_iter().map(|(name, outcome)| result(broker, context.header, name, outcome)).collect()
+            let describe = async |(name, outcome): Outcome| result(broker, context.header, name, outcome);
+            join_bounded(context, outcomes.into_iter().map(&describe)).await
         }
         Err(error) => names.into_iter().map(|name| refusal(name, error.code(), error.to_string())).collect(),
     };

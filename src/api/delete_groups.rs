@@ -12,7 +12,7 @@ use crate::broker::Broker;
 
 pub(super) async fn run(context: &RequestContext, request: DeleteGroupsRequest) -> DeleteGroupsResponse {
     let deleted = request.groups_names.into_iter().map(|group_id| delete(&context.broker, group_id));
-    DeleteGroupsResponse::default().with_results(join_bounded(deleted).await)
+    DeleteGroupsResponse::default().with_results(join_bounded(context, deleted).await)
 }
 
 async fn delete(broker: &Broker, group_id: GroupId) -> DeletableGroupResult {

@@ -16,9 +16,11 @@ use crate::broker::Broker;
 
 pub(super) async fn run(context: &RequestContext, request: DescribeGroupsRequest) -> DescribeGroupsResponse {
     let operations = if request.include_authorized_operations { ON_GROUP } else { NOT_ASKED };
-    let groups =
-        join_bounded(each_once(request.groups).map(|group_id| describe(&context.broker, context.header, group_id)))
-            .await;
+    let groups = join_bounded(
+        context,
+        each_once(request.groups).map(|group_id| describe(&context.broker, context.header, group_id)),
+    )
+    .await;
     let groups = groups.into_iter().map(|group| group.with_authorized_operations(operations));
     DescribeGroupsResponse::default().with_groups(groups.collect())
 }

@@ -16,7 +16,8 @@ pub(super) async fn run(
     context: &RequestContext,
     request: DescribeTransactionsRequest,
 ) -> DescribeTransactionsResponse {
-    let states = join_bounded(each_once(&request.transactional_ids).map(|id| describe(&context.broker, id))).await;
+    let states =
+        join_bounded(context, each_once(&request.transactional_ids).map(|id| describe(&context.broker, id))).await;
     DescribeTransactionsResponse::default().with_transaction_states(states)
 }
 

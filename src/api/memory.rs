@@ -77,9 +77,18 @@ fn is_listing(api: ApiKey) -> bool {
     )
 }
 
-/// Awaits a call for each entry of a request, some at a time: a call takes more than its entry is charged.
-pub(super) async fn join_bounded<F: Future>(calls: impl IntoIterator<Item = F>) -> Vec<F::Output> {
-    stream::iter(calls).buffered(limits::CALLS_PER_REQUEST_MAX).collect().await
+/// Awaits a call for each entry of a request, some at a time: a call takes more than its entry is charged. Other
+/// connections get their turns even if no call has to wait.
+pub(super) async fn join_bounded<F: Future>(
+    context: &RequestContext,
+    calls: impl IntoIterator<Item = F>,
+) -> Vec<F::Output> {
+    let (mut calls, mut outcomes) = (stream::iter(calls).buffered(limits::CALLS_PER_REQUEST_MAX), Vec::new());
+    while let Some(outcome) = calls.next().await {
+        outcomes.push(outcome);
+        context.broker.rt.yield_if_needed().await;
+    }
+    outcomes
 }
 
 impl RequestContext {

@@ -41,7 +41,7 @@ pub(super) async fn run(context: &RequestContext, mut request: OffsetFetchReques
             let member = (group.member_id.unwrap_or_default(), group.member_epoch);
             of_group(broker, group.group_id, member, topics, wants_stable)
         });
-        return OffsetFetchResponse::default().with_groups(join_bounded(groups).await);
+        return OffsetFetchResponse::default().with_groups(join_bounded(context, groups).await);
     }
     // In version 1 an empty list means no partitions; from 2 on null means all.
     let topics = request.topics.map(|topics| topics.into_iter().map(|one| (one.name, one.partition_indexes)).collect());

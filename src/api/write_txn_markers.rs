@@ -25,7 +25,7 @@ pub(super) async fn run(context: &RequestContext, request: WriteTxnMarkersReques
     for (asked, result) in request.markers.iter().zip(&mut response.markers) {
         for WritableTxnMarkerTopicResult { name, partitions, .. } in &mut result.topics {
             let aborts = partitions.iter().map(|row| abort(&context.broker, asked, name, row.partition_index));
-            let outcomes = join_bounded(aborts).await;
+            let outcomes = join_bounded(context, aborts).await;
             partitions
                 .iter_mut()
                 .zip(outcomes)

@@ -110,6 +110,7 @@ pub fn check_client(file: &File, trusted: &TrustStore, now_ms: i64) -> Result<Ad
     Chain { leaf: leaf.clone(), issuers: all.iter().filter(|it| *it != leaf).cloned().collect() }
         .verify(&Trusted::load(trusted)?, KeyUsage::client_auth(), now_ms)
         .map_err(|error| origin.error(format!("is refused: {}", words(&error))))?;
-    let subject = crate::subject(&leaf.der).ok_or_else(|| origin.error("has no usable subject; have it issued again"))?;
+    let subject =
+        crate::subject(&leaf.der).ok_or_else(|| origin.error("has no usable subject; have it issued again"))?;
     Ok(AdmittedClient { subject, is_ca: leaf.may_sign == Some(true) })
 }

@@ -44,7 +44,8 @@ impl Files {
     }
 
     fn checked(&self, name: &str) -> Result<String, String> {
-        check_client(&self.file("flag", name).unwrap(), &self.truststore("trusted"), now_ms()).map(|client| client.subject)
+        check_client(&self.file("flag", name).unwrap(), &self.truststore("trusted"), now_ms())
+            .map(|client| client.subject)
             .map_err(|it| it.to_string())
     }
 }

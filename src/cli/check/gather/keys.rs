@@ -44,7 +44,8 @@ fn try_client(config: &Config, path: &Path, now_ms: i64, keys: &mut Keys) {
         };
         let file = File { setting: "--client-certificate".into(), path: path.into() };
         let mut admit = || {
-            let keys::AdmittedClient { subject, is_ca } = keys::check_client(&file, trusted, now_ms).map_err(|error| error.to_string())?;
+            let keys::AdmittedClient { subject, is_ca } =
+                keys::check_client(&file, trusted, now_ms).map_err(|error| error.to_string())?;
             may_sign |= is_ca;
             match Rules::parse(&tls.principal_rules)?.apply(&subject) {
                 _ if listener.sasl.is_some() => Ok(format!("{} is admitted", path.display())),
