@@ -9,7 +9,7 @@ use kafka_protocol::messages::produce_request::{PartitionProduceData, ProduceReq
 use kafka_protocol::messages::{ApiVersionsRequest, BrokerId, InitProducerIdRequest};
 use rand::{Rng, RngCore, SeedableRng, rngs::SmallRng};
 
-use crate::support::broker::Broker;
+use crate::support::broker::{Broker, Options};
 use crate::support::shared;
 use crate::support::wire::{PRODUCE_VERSION, Wire, batch, encode, fetch_request, frame, produce_request};
 
@@ -19,6 +19,13 @@ const PATIENCE: Duration = Duration::from_millis(300);
 /// Asserts that the broker still serves clients, which must be true after each of these tests.
 fn assert_it_serves(bootstrap: &str) {
     assert_eq!(Wire::connect(bootstrap).ask(&ApiVersionsRequest::default(), 0).error_code, 0);
+}
+
+#[test]
+fn the_log_names_the_limit_that_a_request_exceeds() {
+    let broker = Broker::start_with(Options::with(&["socket.request.max.bytes=2000000"]));
+    broker.connect().send_raw(&2_000_001_i32.to_be_bytes()).expect("open");
+    broker.await_logged("its request has 2000001 bytes, but socket.request.max.bytes allows 2000000");
 }
 
 #[test]

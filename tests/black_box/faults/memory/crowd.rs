@@ -213,7 +213,7 @@ fn a_hundred_thousand_written_partitions_and_twenty_thousand_connections_fit_the
     for topic in &topics {
         eventually(20 * LIMIT, "all records are served after a kill", || {
             let mut wire = harness::wire::Wire::open(&broker.bootstrap(), "reader").ok()?;
-            let response = wire.ask(&fetch_request(topic, 0..1_000, 0, 1_000), FETCH_VERSION).ok()?;
+            let response = wire.ask(&fetch_request(topic, 0..1_000, 0, 1 << 20), FETCH_VERSION).ok()?;
             let records = response.responses[0].partitions.iter().flat_map(|partition| &partition.records);
             (records.filter(|records| !records.is_empty()).count() == 1_000).then_some(())
         });
