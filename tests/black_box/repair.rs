@@ -130,7 +130,14 @@ fn an_aged_cluster_repairs_damage_and_goes_on_without_lost_offsets() {
 
 #[test]
 fn a_repair_does_not_wait_for_a_dead_replica_that_is_being_removed() {
-    let mut cluster = filled_and_stopped(SCRUBS_OFTEN);
+    let mut cluster = Cluster::with(&[SCRUBS_OFTEN]);
+    fill(&cluster.bootstrap());
+    cluster.await_in_sync(&NODES);
+    // Broker 3 leaves first, because a repair does wait for a replica that may still lead.
+    assert!(cluster[3].stop(LIMIT).success());
+    cluster.produce(1, TOPIC, 0, -1, b"without broker 3");
+    [1, 2].into_iter().for_each(|node| cluster[node].signal(libc::SIGTERM));
+    [1, 2].into_iter().for_each(|node| assert!(cluster[node].wait(LIMIT).success()));
     let [lost, ..] = [1, 2].map(|node| segment(&cluster[node], 2).damage_batch(1));
     cluster.launch(&[1, 2]);
     cluster[1].await_logged(&format!("the repair of the offsets {} waits for broker 3", shown(&lost)));
