@@ -18,9 +18,10 @@ const CLIENT_ID: &str = "tenant";
 const REQUEST_BYTES: usize = 1_000;
 const BURST_SECONDS: u64 = 10;
 const ROUND: Duration = Duration::from_secs(3);
+/// Consumers never reach theirs: their checkers would take a throttled fetch for missing records.
 const GENEROUS: [(&str, f64); 4] = [
     ("producer_byte_rate", 1e7),
-    ("consumer_byte_rate", 1e7),
+    ("consumer_byte_rate", 1e10),
     ("request_percentage", 100.0),
     ("controller_mutation_rate", 50.0),
 ];
