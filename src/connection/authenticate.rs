@@ -147,7 +147,7 @@ impl Newcomers {
     }
 }
 
-/// Whoever reads a request checks its size.
+/// The reader has no size limit: `log_in` and `read_one` call `check_size`, whose error names the limit.
 fn framed((read, write): (ReadHalf, WriteHalf)) -> (FrameReader, WriteHalf) {
     (FrameReader::new(read, usize::MAX), write)
 }
