@@ -15,9 +15,15 @@ use crate::connection::patience::{Delay, Patience};
 use crate::connection::{Closed, Connection};
 use crate::limits::{self, ShardMemory};
 
+/// About 30 partitions.
+const LONE_DECODED_BYTES_MAX: usize = 16 << 10;
+
 /// The request memory budgets shared by all connections of a shard.
 pub(super) struct RequestMemory {
     produces: Budget,
+    /// For produce requests with few partitions that are alone on their connections. The socket takes their responses
+    /// at once, so clients that do not read hardly hold any of it.
+    lone_produces: Budget,
     control: Budget,
     pub(super) small: Budget,
     arriving: Budget,
@@ -30,7 +36,8 @@ pub(super) struct RequestMemory {
 impl RequestMemory {
     pub(super) fn new(memory: &ShardMemory) -> RequestMemory {
         RequestMemory {
-            produces: Budget::new(memory.produces),
+            produces: Budget::new(memory.produces - memory.produces / 8),
+            lone_produces: Budget::new(memory.produces / 8),
             control: Budget::new(memory.control),
             small: Budget::new(memory.small),
             arriving: Budget::new(memory.arriving),
@@ -43,7 +50,8 @@ impl RequestMemory {
 
     /// Returns the memory currently used by requests and its limit, in bytes.
     pub(super) fn used_and_total(&self) -> (usize, usize) {
-        let budgets = [&self.produces, &self.control, &self.small, &self.arriving, &self.arriving_slowly];
+        let budgets =
+            [&self.produces, &self.lone_produces, &self.control, &self.small, &self.arriving, &self.arriving_slowly];
         (budgets.iter().map(|budget| budget.used()).sum(), budgets.iter().map(|budget| budget.total()).sum())
     }
 
@@ -76,9 +84,23 @@ impl RequestMemory {
         Ok(Some(permit))
     }
 
-    /// The memory of a received produce request until it is answered. `bytes` includes its decoded form.
-    pub(super) async fn admit_produce(&self, bytes: usize, _arrived: Option<Permit>) -> Permit {
-        self.produces.acquire(bytes.max(limits::PRODUCE_BYTES_MIN)).await
+    /// The memory of a received produce request, and of its decoded form, until it is answered.
+    pub(super) async fn admit_produce(
+        &self,
+        connection: &Connection,
+        bytes: usize,
+        decoded_bytes: usize,
+        _arrived: Option<Permit>,
+    ) -> Permit {
+        let bytes = (bytes + decoded_bytes).max(limits::PRODUCE_BYTES_MIN);
+        if decoded_bytes > LONE_DECODED_BYTES_MAX || bytes > self.lone_produces.total() {
+            return self.produces.acquire(bytes).await;
+        }
+        let alone = async {
+            connection.responses.all_written().await;
+            self.lone_produces.acquire(bytes).await
+        };
+        or(self.produces.acquire(bytes), alone).await
     }
 
     /// The same for any other request, without its decoded form. One tiny request is part of its connection's memory.
@@ -88,10 +110,15 @@ impl RequestMemory {
         bytes: usize,
         arrived: Option<Permit>,
     ) -> Option<Permit> {
+        let charged = async { Some(self.small.acquire(bytes.max(limits::SMALL_BYTES_MIN)).await) };
+        let alone = async {
+            connection.responses.all_written().await;
+            None
+        };
         match arrived {
             Some(arrived) if bytes > limits::SMALL_AMOUNT_BYTES_MAX => Some(arrived),
-            _ if bytes <= READ_BYTES_MIN && connection.responses.is_idle() => None,
-            _ => Some(self.small.acquire(bytes.max(limits::SMALL_BYTES_MIN)).await),
+            _ if bytes <= READ_BYTES_MIN => or(alone, charged).await,
+            _ => charged.await,
         }
     }
 

@@ -93,7 +93,7 @@ async fn read_one(
     broker.metrics.bytes_in(bytes + 4);
     let checked = api::check(broker, session, &frame)?;
     let of_shard = if is_produce {
-        let permit = memory.admit_produce(bytes + checked.decoded_bytes(), arrived).await;
+        let permit = memory.admit_produce(connection, bytes, checked.decoded_bytes(), arrived).await;
         connection_permit.resize(permit.bytes());
         Some(permit)
     } else {

@@ -105,10 +105,6 @@ impl Responses {
         self.filled.notify();
     }
 
-    pub(super) fn is_idle(&self) -> bool {
-        self.unwritten.get() == 0
-    }
-
     /// What the queued requests hold of budgets for which other requests wait.
     pub(super) fn wanted_bytes(&self) -> usize {
         self.queue.borrow().iter().map(|in_flight| in_flight.held.wanted_bytes()).sum()

@@ -126,3 +126,15 @@ fn slow_clients_delay_no_others() {
     assert!(slow.iter().all(|outcome| outcome.borrow().is_none()));
     slow.iter().for_each(|outcome| assert_eq!(rig.result(outcome).map(|_| ()), Ok(())));
 }
+
+#[test]
+fn a_lone_produce_request_with_few_partitions_passes_those_that_wait_for_memory() {
+    let (rig, session) = (Rig::new(), Rc::new(Session::new(0, SocketAddr::from((CLIENT, 1)))));
+    let connection = Connection::new(session, &ShardMemory::new(u64::MAX, 1), rig.rt.now());
+    let admit = |bytes, decoded_bytes| {
+        futures_util::FutureExt::now_or_never(rig.memory.admit_produce(&connection, bytes, decoded_bytes, None))
+    };
+    let _unread = admit(1024 * MIB, MIB).expect("it takes the whole budget");
+    assert!(admit(1_000, MIB).is_none());
+    assert!(admit(MIB, 1_000).is_some());
+}

@@ -217,7 +217,9 @@ fn produce_requests_that_fill_the_memory_do_not_block_metadata_requests() {
                 }
             });
         }
-        eventually(LIMIT, "produces hold all that they may", || (broker.request_bytes() > 125e6).then_some(()));
+        // More than the budget that pipelined requests share: further ones have been received, and wait for it.
+        let shared = (112 * MIB) as f64;
+        eventually(LIMIT, "produces hold all that they may", || (broker.request_bytes() > shared).then_some(()));
         for _ in 0..5 {
             let mut wire = Wire::connect(&bootstrap);
             assert_eq!(wire.ask(&ApiVersionsRequest::default(), 0).error_code, 0);
