@@ -73,6 +73,7 @@ async fn read_one(
         return Err(Close::NoHeader(bytes).into());
     }
     let by_memory = |is_produce| (connections.request_memory.request_bytes_max(is_produce), "the broker's memory");
+    // A size that no request may have is refused without waiting for more bytes.
     check_size(broker, bytes, by_memory(true))?;
     let is_produce = frames.peek(2).await?.get_i16() == ApiKey::Produce as i16;
     check_size(broker, bytes, by_memory(is_produce))?;

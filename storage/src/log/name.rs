@@ -27,9 +27,7 @@ impl Name {
             self.file.place.set(FileState::Named);
             self.file.dir_dirty.set(true);
         }
-        disk.sync_dir(dir).await.map_err(StepError::Flush)?;
-        self.file.dir_dirty.set(false);
-        Ok(())
+        self.file.flush_name().await.map_err(StepError::Flush)
     }
 }
 

@@ -55,9 +55,7 @@ impl Plant {
     pub(super) async fn execute(&self) -> Result<(), StepError> {
         let handle = self.file.open().await?;
         handle.flush().await.map_err(StepError::Flush)?;
-        self.file.disk.sync_dir(&self.file.dir).await.map_err(StepError::Flush)?;
-        self.file.dir_dirty.set(false);
-        Ok(())
+        self.file.flush_name().await.map_err(StepError::Flush)
     }
 }
 

@@ -86,7 +86,8 @@ fn check_and_the_log_tell_why_a_clients_certificate_is_refused() {
         r#"echo '"ssl.truststore.location" = "../ca.pem"' >> node-1/chronik.toml
            echo '"listener.name.sasl_ssl.ssl.client.auth" = "requested"' >> node-1/chronik.toml
            openssl req -new -newkey rsa:2048 -nodes -keyout own.key -out own.csr -subj /CN=old
-           openssl x509 -req -in own.csr -CA ca/clients.pem -out good.pem -extfile <(echo basicConstraints=CA:TRUE)
+           openssl x509 -req -in own.csr -CA ca/clients.pem -out good.pem
+           openssl x509 -req -in own.csr -CA ca/clients.pem -out signs.pem -extfile <(echo basicConstraints=CA:TRUE)
            openssl x509 -req -in own.csr -CA ca/clients.pem -out web.pem -extfile <(echo extendedKeyUsage=serverAuth)"#,
     );
     site.start(0, &instructions);
@@ -94,10 +95,10 @@ fn check_and_the_log_tell_why_a_clients_certificate_is_refused() {
     let words = format!("s_client -connect 127.0.0.1:{} -cert web.pem -key own.key", site.brokers[0].port());
     run(program("openssl").current_dir(site.path("")).args(words.split(' ')), b"", LIMIT);
     site.brokers[0].await_logged("forbids this use; have it issued with extendedKeyUsage=clientAuth");
-    let both = "--client-certificate keys/good.pem --client-certificate keys/web.pem";
-    let report = site.run(&format!("check --no-disk-test --config keys/node-1/chronik.toml {both}")).stdout;
+    let all = ["good", "signs", "web"].map(|name| format!("--client-certificate keys/{name}.pem")).join(" ");
+    let report = site.run(&format!("check --no-disk-test --config keys/node-1/chronik.toml {all}")).stdout;
     assert!(report.contains("good.pem is admitted") && report.contains("web.pem is refused: the extended"), "{report}");
-    assert!(report.contains("good.pem has CA:TRUE"), "{report}");
+    assert!(report.contains("signs.pem has CA:TRUE") && !report.contains("good.pem has CA"), "{report}");
 }
 
 #[test]
