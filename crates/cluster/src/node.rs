@@ -50,6 +50,7 @@ mod planning;
 mod read_index;
 mod report;
 mod stats;
+mod turns;
 mod write;
 
 pub(crate) use machine::DialedMember;
@@ -140,6 +141,7 @@ pub struct Node {
     /// When this broker last refused a second process of another one.
     duplicate_refused: Cell<Option<Monotonic>>,
     read_rounds: read_index::Rounds,
+    client_turns: turns::Turns,
     stats: Stats,
 }
 
@@ -182,6 +184,7 @@ impl Node {
             is_settled: Cell::new(false),
             duplicate_refused: Cell::new(None),
             read_rounds: read_index::Rounds::new(seed),
+            client_turns: turns::Turns::new(rt.clone()),
             stats,
         });
         rt.spawn(node.clone().drive());
@@ -215,17 +218,17 @@ impl Node {
     }
 
     /// Submits a request. Resolves when its change has taken effect: it is committed, applied, and acknowledged by
-    /// every subscriber. Dropping the future does not cancel the change.
+    /// every subscriber. Dropping the future does not cancel a change that was proposed.
     ///
     /// # Errors
     /// See [`SubmitError`]: nothing was changed, except that after `Unknown` and `Stopping` the change may still take
     /// effect.
     pub(crate) async fn submit(&self, request: Request) -> Result<Reply, SubmitError> {
-        if self.stopping.get() {
-            return Err(SubmitError::Stopping);
-        }
-        let ids = self.fresh_ids(&request);
-        let ticket = self.machine.borrow_mut().submit(&request, &ids, self.rt.now());
+        let decide = || match self.stopping.get() {
+            true => Err(SubmitError::Stopping),
+            false => self.machine.borrow_mut().submit(&request, &self.fresh_ids(&request), self.rt.now()),
+        };
+        let ticket = if request.is_of_a_client() { self.client_turns.run(decide).await } else { decide() };
         self.work.beat();
         ticket?.await.unwrap_or(Err(SubmitError::Stopping))
     }

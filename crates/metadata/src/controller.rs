@@ -10,6 +10,7 @@
 //! *Why* the order of the checks and the texts of the errors are Kafka's: users' tools and tests match on them.
 //! Source: Kafka 4.1, `ReplicationControlManager`, `ConfigurationControlManager`, `ControllerApis`.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use model::injected::InjectedFaults;
@@ -157,10 +158,10 @@ impl<T> Decision<T> {
     }
 }
 
-/// The items that occur more than once, in order of their second occurrence.
-fn duplicates<'a, T: Ord + 'a>(items: impl Iterator<Item = &'a T>) -> Vec<&'a T> {
-    let (mut seen, mut twice) = (std::collections::BTreeSet::new(), std::collections::BTreeSet::new());
-    items.filter(|item| !seen.insert(*item) && twice.insert(*item)).collect()
+/// The items that occur more than once.
+fn duplicates<'a, T: Ord + 'a>(items: impl Iterator<Item = &'a T>) -> BTreeSet<&'a T> {
+    let mut seen = BTreeSet::new();
+    items.filter(|item| !seen.insert(*item)).collect()
 }
 
 #[cfg(test)]

@@ -37,6 +37,26 @@ impl ControllerCall for Request {
     }
 }
 
+impl Request {
+    /// Whether clients can cause any number of these, with thousands of items each.
+    pub fn is_of_a_client(&self) -> bool {
+        matches!(
+            self,
+            Request::CreateTopics(_)
+                | Request::DeleteTopics(_)
+                | Request::HideTopics(_)
+                | Request::CreatePartitions(_)
+                | Request::AlterConfigs(_)
+                | Request::ElectLeaders(_)
+                | Request::ReassignPartitions(_)
+                | Request::CreateAcls(_)
+                | Request::DeleteAcls(_)
+                | Request::AlterCredentials(_)
+                | Request::AlterQuotas(_)
+        )
+    }
+}
+
 /// Declares a struct for each request, its reply, and the protocol version that introduced it.
 macro_rules! requests {
     ($($(#[$doc:meta])* since $version:literal: $name:ident {

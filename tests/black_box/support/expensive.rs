@@ -53,6 +53,8 @@ enum Filling {
     /// The arrays within are null.
     RepeatedNull,
     Distinct,
+    /// Each element occurs twice.
+    Paired,
     /// The strings around it are long.
     UnderLongNames,
 }
@@ -66,7 +68,7 @@ pub(crate) fn requests(api: &Api, decoded_bytes: usize) -> Vec<Expensive> {
     let paths = arrays(plain.fields(), version);
     for path in &paths {
         let has_inner = paths.iter().any(|other| other.len() > path.len() && other.starts_with(path));
-        let fillings = [Filling::Null, Filling::Repeated, Filling::Distinct, Filling::UnderLongNames];
+        let fillings = [Filling::Null, Filling::Repeated, Filling::Distinct, Filling::Paired, Filling::UnderLongNames];
         for filling in fillings.into_iter().chain(has_inner.then_some(Filling::RepeatedNull)) {
             recipes.push(Recipe { path: path.clone(), filling, ..plain.clone() }.filled_to(decoded_bytes));
         }
@@ -179,8 +181,11 @@ impl Recipe {
 
     /// What tells an element from the others.
     fn mark(&self, place: Place<'_>) -> Option<usize> {
-        let is_distinct = matches!(self.filling, Filling::Distinct | Filling::UnderLongNames);
-        if let Place::Within(index) = place { is_distinct.then_some(index) } else { None }
+        match (place, self.filling) {
+            (Place::Within(index), Filling::Distinct | Filling::UnderLongNames) => Some(index),
+            (Place::Within(index), Filling::Paired) => Some(index / 2),
+            _ => None,
+        }
     }
 
     fn put_number(&self, out: &mut Vec<u8>, name: &str, bytes: usize, place: Place<'_>) {

@@ -127,6 +127,17 @@ impl Process {
         Ok(ticks / unsafe { libc::sysconf(libc::_SC_CLK_TCK) } as f64)
     }
 
+    /// CPU time of the threads with this name.
+    pub fn thread_cpu_seconds(&self, name: &str) -> Result<f64> {
+        let of_thread = |task: fs::DirEntry| {
+            let read = |file| fs::read_to_string(task.path().join(file)).ok();
+            read("comm").filter(|comm| comm.trim() == name)?;
+            read("schedstat")?.split(' ').next()?.parse::<f64>().ok()
+        };
+        let nanoseconds = fs::read_dir(self.proc("task")?)?.flatten().filter_map(of_thread).reduce(|a, b| a + b);
+        Ok(nanoseconds.with_context(|| format!("no thread is named {name}"))? / 1e9)
+    }
+
     /// Bytes written to disk.
     pub fn written_bytes(&self) -> Result<f64> {
         self.number("io", "write_bytes:")

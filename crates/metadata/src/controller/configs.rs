@@ -4,7 +4,7 @@
 //! *Invariants*: the operations on one resource succeed or fail together; a change holds the resulting values, so that
 //! applying it twice, or after other changes, gives the same configs.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use model::{BrokerId, level};
 use serde::{Deserialize, Serialize};
@@ -76,7 +76,7 @@ pub(crate) type AlterConfigsOutcome = Vec<(ConfigTarget, Result<(), AlterConfigs
 
 pub fn alter_configs(image: &Image, requests: &[ConfigAlteration], rules: &Rules) -> Decision<AlterConfigsOutcome> {
     let twice = duplicates(requests.iter().map(|request| &request.target));
-    let (mut answered, mut changes) = (std::collections::BTreeSet::new(), Vec::new());
+    let (mut answered, mut changes) = (BTreeSet::new(), Vec::new());
     let (mut outcome, mut drains) = (Vec::with_capacity(requests.len()), Vec::new());
     let mut groups_added = 0;
     for request in requests.iter().filter(|request| answered.insert(&request.target)) {
@@ -259,12 +259,12 @@ fn result(
         return Err(AlterConfigsError::InvalidConfig(text));
     };
     let mut list: Vec<&str> = parts(before.map_or(default, String::as_str)).collect();
-    for part in parts(value) {
-        match verb {
-            ConfigVerb::Subtract => list.retain(|present| *present != part),
-            ConfigVerb::Append if !list.contains(&part) => list.push(part),
-            ConfigVerb::Append | ConfigVerb::Set | ConfigVerb::Delete => {}
-        }
+    if *verb == ConfigVerb::Append {
+        let mut present = BTreeSet::from_iter(list.iter().copied());
+        list.extend(parts(value).filter(|part| present.insert(part)));
+    } else {
+        let removed = BTreeSet::from_iter(parts(value));
+        list.retain(|part| !removed.contains(part));
     }
     Ok(Some(list.join(",")))
 }

@@ -67,13 +67,12 @@ pub fn reassign_partitions(
     may_change_count: bool,
     rules: &Rules,
 ) -> Decision<Vec<Result<(), ReassignError>>> {
-    let mut twice = duplicates(requests.iter().map(|request| &request.partition));
-    twice.sort();
+    let twice = duplicates(requests.iter().map(|request| &request.partition));
     let (mut capacity, mut changed) = (Capacity::new(image, rules.memory_bytes), Vec::new());
     let mut decide = |Reassignment { partition: name, target }: &Reassignment| {
         let topic = image.topic_by_name(&name.0).ok_or(ReassignError::UnknownPartition)?;
         let before = topic.partition(name.1).ok_or(ReassignError::UnknownPartition)?;
-        if twice.binary_search(&name).is_ok() {
+        if twice.contains(name) {
             return Err(ReassignError::Duplicate);
         }
         let target = match target {

@@ -94,7 +94,7 @@ pub fn create_topics(
     let twice = duplicates(requests.iter().map(|request| &request.name));
     let too_many = total_partitions(requests, rules) > PARTITIONS_PER_REQUEST_MAX;
     let (mut outcome, mut topics) = (Vec::with_capacity(requests.len()), Vec::new());
-    let (mut answered, mut taken) = (BTreeSet::new(), BTreeSet::new());
+    let (mut answered, mut taken, mut prefixes) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
     let (mut placer, mut capacity) = (Placer::new(image), Capacity::new(image, rules.memory_bytes));
     for (request, id) in requests.iter().zip(ids) {
         if !answered.insert(&request.name) {
@@ -111,7 +111,7 @@ pub fn create_topics(
         let result = result.and_then(|record| {
             capacity.take(&record.partitions).map_err(|text| CreateTopicError::over_budget(image, text))?;
             let created = CreatedTopic::of(&record);
-            let directory = other_directory(&record.name, image, &topics);
+            let directory = other_directory(&record.name, image, &mut prefixes);
             topics.push(TopicRecord { directory, ..record });
             Ok(created)
         });
@@ -124,12 +124,10 @@ pub fn create_topics(
 }
 
 /// The prefix of a new topic's directories, if its name is the prefix of another topic's. No name has a '+'.
-fn other_directory(name: &str, image: &Image, created: &[TopicRecord]) -> Option<String> {
+fn other_directory(name: &str, image: &Image, taken: &mut BTreeSet<String>) -> Option<String> {
     const NUMBER_BYTES_MAX: usize = 11;
     let stem = &name[..name.len().min(names::TOPIC_NAME_BYTES_MAX - NUMBER_BYTES_MAX)];
-    let is_free = |prefix: &String| {
-        !image.has_directory(prefix) && created.iter().all(|topic| topic.directory.as_ref() != Some(prefix))
-    };
+    let is_free = |prefix: &String| !image.has_directory(prefix) && taken.insert(prefix.clone());
     image.has_directory(name).then(|| (2_u32..).map(|number| format!("{stem}+{number}")).find(is_free)).flatten()
 }
 

@@ -60,10 +60,13 @@ fn the_most_expensive_requests_of_every_api_stay_within_the_budgets() {
         let peak = broker.peak_resident_mib().unwrap_or(f64::INFINITY);
         assert!(peak <= allowed, "{peak} MiB instead of {allowed} after {what}");
     };
+    let controller_seconds = || broker.thread_cpu_seconds("metadata").expect("it runs");
     for api in TABLE {
         let answered = expensive::requests(api, DECODED_BYTES_MAX).into_iter().filter_map(|request| {
-            let bytes = ask(&mut broker.connect(), &request.frame);
+            let (before, bytes) = (controller_seconds(), ask(&mut broker.connect(), &request.frame));
             assert_within(&request.description);
+            let seconds = controller_seconds() - before;
+            assert!(seconds < 0.2, "raft has waited {seconds} s for {}", request.description);
             Some((bytes?, request))
         });
         let (bytes, largest) =

@@ -3,7 +3,6 @@
 //! *Which core*: metadata. Pure.
 //! *Not here*: passwords, salted or not. The broker that receives the request derives the credential.
 
-use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
 use security::credential::{Credential, ScramHash};
@@ -29,7 +28,7 @@ pub fn alter_credentials(
     image: &Image,
     alterations: &[CredentialAlteration],
 ) -> Decision<Vec<Result<(), AccessError>>> {
-    let twice = BTreeSet::from_iter(duplicates(alterations.iter().map(|alteration| &alteration.user)));
+    let twice = duplicates(alterations.iter().map(|alteration| &alteration.user));
     let mut count = Count { what: "SCRAM credentials", now: image.credential_count(), max: CREDENTIALS_MAX };
     let alter = |alteration: &CredentialAlteration, records: &mut Vec<CredentialRecord>| {
         let CredentialAlteration { user, hash, credential } = alteration;

@@ -2,8 +2,6 @@
 //!
 //! *Which core*: metadata. Pure.
 
-use std::collections::BTreeSet;
-
 use model::level;
 use security::quota::{Entity, Name, Rate};
 use serde::{Deserialize, Serialize};
@@ -35,7 +33,7 @@ impl QuotaAlteration {
 }
 
 pub fn alter_quotas(image: &Image, alterations: &[QuotaAlteration]) -> Decision<Vec<Result<(), AccessError>>> {
-    let twice = BTreeSet::from_iter(duplicates(alterations.iter().map(|alteration| &alteration.entity)));
+    let twice = duplicates(alterations.iter().map(|alteration| &alteration.entity));
     let mut count = Count { what: "quotas", now: image.quotas().len(), max: QUOTAS_MAX };
     let alter = |alteration: &QuotaAlteration, records: &mut Vec<QuotaRecord>| {
         let alteration = &alteration.clone().at_level(image.level()).map_err(AccessError::InvalidRequest)?;
