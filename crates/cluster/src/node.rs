@@ -218,18 +218,22 @@ impl Node {
     }
 
     /// Submits a request. Resolves when its change has taken effect: it is committed, applied, and acknowledged by
-    /// every subscriber. Dropping the future does not cancel a change that was proposed.
+    /// every subscriber. Dropping the future does not cancel the change.
     ///
     /// # Errors
     /// See [`SubmitError`]: nothing was changed, except that after `Unknown` and `Stopping` the change may still take
     /// effect.
-    pub(crate) async fn submit(&self, request: Request) -> Result<Reply, SubmitError> {
-        let decide = || match self.stopping.get() {
-            true => Err(SubmitError::Stopping),
-            false => self.machine.borrow_mut().submit(&request, &self.fresh_ids(&request), self.rt.now()),
+    pub(crate) async fn submit(self: &Rc<Self>, request: Request) -> Result<Reply, SubmitError> {
+        let (node, takes_turns) = (self.clone(), request.is_of_a_client());
+        let decide = move || {
+            if node.stopping.get() {
+                return Err(SubmitError::Stopping);
+            }
+            let ticket = node.machine.borrow_mut().submit(&request, &node.fresh_ids(&request), node.rt.now());
+            node.work.beat();
+            ticket
         };
-        let ticket = if request.is_of_a_client() { self.client_turns.run(decide).await } else { decide() };
-        self.work.beat();
+        let ticket = if takes_turns { self.client_turns.run(decide).await.ok_or(SubmitError::Busy)? } else { decide() };
         ticket?.await.unwrap_or(Err(SubmitError::Stopping))
     }
 

@@ -50,7 +50,7 @@ fn check_topic_configs(configs: &Configs, metadata_level: u32) -> Result<(), Str
             return Err(format!("{name} is refused until the upgrade of the cluster is complete"));
         }
     }
-    topic::validate_all(configs)
+    topic::validate_together(configs)
 }
 
 #[cfg(test)]

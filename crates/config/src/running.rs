@@ -118,6 +118,7 @@ pub(crate) fn is_changeable(name: &str) -> bool {
 
 /// Checks a change by a client. The error is a sentence that says why it is refused, and what to do instead.
 pub fn check(name: &str, value: &str) -> Result<(), String> {
+    crate::topic::check_length(name, value)?;
     match broker::check(name, value)? {
         _ if !is_changeable(name) => Err(format!(
             "{name} cannot be changed while the broker runs: set it in the configuration file, and restart the broker"

@@ -161,6 +161,15 @@ pub fn list_default(name: &str) -> Option<&'static str> {
     lists.find(|setting| setting.name == name || setting.synonyms.contains(&name))?.default
 }
 
+/// The controller reads stored values again for each entry of a request. Only lists of replicas need to be long.
+pub(crate) fn check_length(name: &str, value: &str) -> Result<(), String> {
+    const BYTES_MAX: usize = 1024;
+    match value.len() > BYTES_MAX && !name.ends_with(".throttled.replicas") {
+        true => Err(format!("The value of {name} has {} bytes, but at most {BYTES_MAX} are allowed", value.len())),
+        false => Ok(()),
+    }
+}
+
 /// Checks a config that a client sets. The error is a sentence for the client.
 pub fn validate(name: &str, value: &str) -> Result<(), String> {
     let Some(setting) = setting(name) else {
@@ -168,6 +177,7 @@ pub fn validate(name: &str, value: &str) -> Result<(), String> {
         let hint = suggest::hint(name, offered.map(|setting| setting.name));
         return Err(format!("Unknown topic config name: {name}{hint}"));
     };
+    check_length(name, value)?;
     let value = setting.kind.parse(name, value)?.to_string();
     match setting.status {
         Status::Only(taken, why) if !taken.contains(&value.as_str()) => {
@@ -177,11 +187,8 @@ pub fn validate(name: &str, value: &str) -> Result<(), String> {
     }
 }
 
-/// Checks a topic's configs individually and for consistency. The error is a sentence for the client.
-pub fn validate_all(overrides: &Overrides) -> Result<(), String> {
-    for (name, value) in overrides {
-        validate(name, value)?;
-    }
+/// Checks that a topic's configs, each of which is valid, agree. The error is a sentence for the client.
+pub fn validate_together(overrides: &Overrides) -> Result<(), String> {
     let (min, max) = (number("min.compaction.lag.ms", overrides), number("max.compaction.lag.ms", overrides));
     if min > max {
         return Err(format!(

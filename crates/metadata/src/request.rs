@@ -40,6 +40,9 @@ impl ControllerCall for Request {
 impl Request {
     /// Whether clients can cause any number of these, with thousands of items each.
     pub fn is_of_a_client(&self) -> bool {
+        if let Request::ElectLeaders(request) = self {
+            return request.election != Election::Configured;
+        }
         matches!(
             self,
             Request::CreateTopics(_)
@@ -47,7 +50,6 @@ impl Request {
                 | Request::HideTopics(_)
                 | Request::CreatePartitions(_)
                 | Request::AlterConfigs(_)
-                | Request::ElectLeaders(_)
                 | Request::ReassignPartitions(_)
                 | Request::CreateAcls(_)
                 | Request::DeleteAcls(_)

@@ -100,3 +100,21 @@ fn produces_without_acks_do_not_pile_up_for_a_blocked_shard() {
     stream.set_write_timeout(Some(Duration::from_millis(500))).expect("it is not zero");
     assert!((0..200).any(|_| stream.write_all(&megabyte).is_err()), "the broker has read everything");
 }
+
+#[test]
+fn more_requests_than_the_controller_can_take_cost_no_broker_its_leaderships() {
+    let cluster = Cluster::build(&[1, 1, 1], |_| Options::default()).started();
+    create_topic(&cluster.bootstrap(), "t", 3, &[]);
+    let forwarding = cluster.controller(&NODES) % 3 + 1;
+    let epochs = || Vec::from_iter(cluster.metadata(forwarding).topics[0].partitions.iter().map(|it| it.leader_epoch));
+    let (before, mut request) = (epochs(), crate::support::wire::grow_request("t").with_validate_only(true));
+    request.topics[0].count = 10_000;
+    runtime::raise_limits();
+    let mut wires = Vec::from_iter((0..1_100).map(|_| cluster[forwarding].connect()));
+    for wire in &mut wires {
+        wire.set_limit(crate::support::load::LIMIT);
+        wire.send_raw(&frame(&encode(&request, 1, 0)).repeat(2)).expect("it is open");
+    }
+    wires.iter_mut().for_each(|wire| drop(wire.receive_raw().expect("it is answered")));
+    assert_eq!(epochs(), before);
+}

@@ -1,32 +1,38 @@
-//! Clients' requests take turns, and together at most half of the metadata core's time.
+//! Clients' requests take turns, with a pause after each.
 //!
 //! *Why*: every shard of every broker may forward a large request at the same moment. If the controller decided them
 //! without a pause, raft would miss its heartbeats, and this broker would lose its leaderships.
 
-use std::cell::Cell;
-
-use model::Monotonic;
 use runtime::Rt;
-use runtime::local::Budget;
+use runtime::local::{Budget, oneshot};
 
+use crate::limits;
+
+#[derive(Clone)]
 pub(super) struct Turns {
     rt: Rt,
     queue: Budget,
-    paused_until: Cell<Monotonic>,
 }
 
 impl Turns {
     pub(super) fn new(rt: Rt) -> Turns {
-        Turns { rt, queue: Budget::new(1), paused_until: Cell::new(Monotonic(0)) }
+        Turns { rt, queue: Budget::new(1) }
     }
 
-    /// Runs `work` after that of earlier callers. The next one then waits for as long as it took.
-    pub(super) async fn run<T>(&self, work: impl FnOnce() -> T) -> T {
-        let _turn = self.queue.acquire(1).await;
-        self.rt.sleep_until(self.paused_until.get()).await;
-        let (begun, result, ended) = (self.rt.now(), work(), self.rt.now());
-        self.paused_until.set(ended.after(ended.since(begun)));
-        result
+    /// Runs `work` after that of earlier callers. The next one then waits for as long as it took. `None`: it has not run,
+    /// because the caller's broker would soon give up on the answer.
+    pub(super) async fn run<T: 'static>(&self, work: impl FnOnce() -> T + 'static) -> Option<T> {
+        let (Turns { rt, queue }, (sender, result)) = (self.clone(), oneshot());
+        // In a task of its own, because a caller that is not polled must not keep the turn.
+        self.rt.spawn(async move {
+            let (queued, _turn, begun) = (rt.now(), queue.acquire(1).await, rt.now());
+            if begun.since(queued) < limits::CONTROL_WAIT_MAX / 2 {
+                sender.send(work());
+                let ended = rt.now();
+                rt.sleep_until(ended.after(ended.since(begun))).await;
+            }
+        });
+        result.await
     }
 }
 
@@ -41,12 +47,13 @@ mod tests {
         const WORK: Duration = Duration::from_millis(5);
         let test = async |rt: Rt| {
             let turns = Turns::new(rt.clone());
-            let work = || {
+            let work = move || {
                 let begun = rt.now();
                 while rt.now().since(begun) < WORK {}
                 begun
             };
-            let starts = futures_util::future::join_all((0..4).map(|_| turns.run(work))).await;
+            let starts =
+                futures_util::future::join_all((0..4).map(|_| async { turns.run(work.clone()).await.unwrap() })).await;
             assert!(starts.windows(2).all(|pair| pair[1].since(pair[0]) >= 2 * WORK), "{starts:?}");
         };
         runtime::run_alone(test).unwrap();

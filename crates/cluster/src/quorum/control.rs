@@ -30,6 +30,8 @@ pub struct Control {
     node: Rc<Node>,
     peers: Rc<Peers>,
     to_controller: Client<ControlCalls>,
+    /// The requests of clients may use up all calls of a connection, and heartbeats must not depend on those.
+    for_clients: Client<ControlCalls>,
     for_questions: Client<ControlCalls>,
     /// The server sets how this broker answers them.
     pub questions: questions::Questions,
@@ -38,8 +40,8 @@ pub struct Control {
 impl Control {
     /// Control connections between this node and its peers.
     pub fn new(node: Rc<Node>, peers: Rc<Peers>) -> Rc<Control> {
-        let (to_controller, for_questions) = (Client::new(peers.rt.clone()), Client::new(peers.rt.clone()));
-        Rc::new(Control { node, peers, to_controller, for_questions, questions: Default::default() })
+        let [to_controller, for_clients, for_questions] = [(); 3].map(|()| Client::new(peers.rt.clone()));
+        Rc::new(Control { node, peers, to_controller, for_clients, for_questions, questions: Default::default() })
     }
 
     /// Sends a request to the controller, on this or another broker. Resolves when the change has taken effect on this
@@ -63,7 +65,8 @@ impl Control {
         }
         let controller = self.node.image().controller().filter(|controller| *controller != self.peers.local.node);
         let Some(controller) = controller else { return Err(SubmitError::NotController { controller: None }) };
-        let answer = self.call(&self.to_controller, controller, &request).await;
+        let client = if request.is_of_a_client() { &self.for_clients } else { &self.to_controller };
+        let answer = self.call(client, controller, &request).await;
         let Answer { outcome, version } = answer.map_err(|error| match error {
             CallError::Unreachable(_) => SubmitError::NotController { controller: None },
             CallError::EarlierBuild | CallError::Busy => SubmitError::Busy,

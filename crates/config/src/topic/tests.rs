@@ -77,12 +77,12 @@ fn a_misspelt_topic_config_gets_a_suggestion() {
 #[test]
 fn conflicting_topic_configs_are_refused() {
     let both = |min: &str, max: &str| {
-        validate_all(&overrides(&[("min.compaction.lag.ms", min), ("max.compaction.lag.ms", max)]))
+        validate_together(&overrides(&[("min.compaction.lag.ms", min), ("max.compaction.lag.ms", max)]))
     };
     assert_eq!(both("5", "5"), Ok(()));
     let message = both("5", "4").expect_err("min above max");
     assert_eq!(message, "conflict topic config setting min.compaction.lag.ms (5) > max.compaction.lag.ms (4)");
-    assert!(validate_all(&overrides(&[("segment.ms", "0")])).is_err());
+    assert!(validate("segment.ms", "0").is_err());
 }
 
 #[test]
@@ -285,4 +285,12 @@ fn dynamic_broker_configs_are_described_and_take_effect() {
     assert_eq!(find(describe::broker(&running), "leader.replication.throttled.rate").value, None, "it is not set");
     let of_all: Vec<_> = describe::all_brokers(&running).into_iter().map(|it| (it.name, it.value)).collect();
     assert_eq!(of_all, [("log.retention.ms", Some("6".into())), ("log.roll.ms", Some("7".into()))]);
+}
+
+#[test]
+fn only_lists_of_replicas_may_be_long() {
+    for check in [validate, crate::running::check] {
+        assert!(check("min.insync.replicas", &format!("{:2000}", 1)).is_err_and(|why| why.contains("at most 1024")));
+    }
+    assert_eq!(validate("leader.replication.throttled.replicas", &["0:1"; 2_000].join(",")), Ok(()));
 }

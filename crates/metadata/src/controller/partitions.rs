@@ -74,8 +74,9 @@ pub fn create_partitions(
             increase(image, request, room, &mut placer)
         };
         let result = result.and_then(|new| {
-            capacity.take(&new.partitions).map_err(|text| CreatePartitionsError::over_budget(image, text))?;
+            // Refused partitions count too: the room bounds the work of placing them.
             room -= new.partitions.len();
+            capacity.take(&new.partitions).map_err(|text| CreatePartitionsError::over_budget(image, text))?;
             topics.push(new);
             Ok(())
         });

@@ -5,6 +5,7 @@
 //! hidden or not, have the same directories.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeFrom;
 
 use model::{BrokerId, TopicId, level};
 use serde::{Deserialize, Serialize};
@@ -94,7 +95,7 @@ pub fn create_topics(
     let twice = duplicates(requests.iter().map(|request| &request.name));
     let too_many = total_partitions(requests, rules) > PARTITIONS_PER_REQUEST_MAX;
     let (mut outcome, mut topics) = (Vec::with_capacity(requests.len()), Vec::new());
-    let (mut answered, mut taken, mut prefixes) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
+    let (mut answered, mut taken, mut numbers) = (BTreeSet::new(), BTreeSet::new(), BTreeMap::new());
     let (mut placer, mut capacity) = (Placer::new(image), Capacity::new(image, rules.memory_bytes));
     for (request, id) in requests.iter().zip(ids) {
         if !answered.insert(&request.name) {
@@ -111,7 +112,7 @@ pub fn create_topics(
         let result = result.and_then(|record| {
             capacity.take(&record.partitions).map_err(|text| CreateTopicError::over_budget(image, text))?;
             let created = CreatedTopic::of(&record);
-            let directory = other_directory(&record.name, image, &mut prefixes);
+            let directory = other_directory(&record.name, image, &mut numbers);
             topics.push(TopicRecord { directory, ..record });
             Ok(created)
         });
@@ -124,11 +125,12 @@ pub fn create_topics(
 }
 
 /// The prefix of a new topic's directories, if its name is the prefix of another topic's. No name has a '+'.
-fn other_directory(name: &str, image: &Image, taken: &mut BTreeSet<String>) -> Option<String> {
+/// `numbers` has the unused numbers of each stem in this request.
+fn other_directory(name: &str, image: &Image, numbers: &mut BTreeMap<String, RangeFrom<u32>>) -> Option<String> {
     const NUMBER_BYTES_MAX: usize = 11;
     let stem = &name[..name.len().min(names::TOPIC_NAME_BYTES_MAX - NUMBER_BYTES_MAX)];
-    let is_free = |prefix: &String| !image.has_directory(prefix) && taken.insert(prefix.clone());
-    image.has_directory(name).then(|| (2_u32..).map(|number| format!("{stem}+{number}")).find(is_free)).flatten()
+    let numbers = image.has_directory(name).then(|| numbers.entry(stem.to_owned()).or_insert(2..))?;
+    numbers.map(|number| format!("{stem}+{number}")).find(|prefix| !image.has_directory(prefix))
 }
 
 fn total_partitions(requests: &[NewTopic], rules: &Rules) -> usize {
@@ -137,7 +139,8 @@ fn total_partitions(requests: &[NewTopic], rules: &Rules) -> usize {
         (0, partitions) => usize::try_from(partitions).unwrap_or(0),
         (assigned, _) => assigned,
     };
-    requests.iter().map(partitions).fold(0, usize::saturating_add)
+    // An invalid topic counts too: the limit bounds the work of checking it.
+    requests.iter().map(|request| partitions(request).max(1)).fold(0, usize::saturating_add)
 }
 
 /// `taken` has the names that were accepted so far in this request, with '.' replaced by '_': metric names do not
