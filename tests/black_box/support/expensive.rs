@@ -192,6 +192,8 @@ impl Recipe {
         let number: i128 = match name {
             // Thousands of new logs are a test of the disk.
             "index" if self.key == ApiKey::Produce => 1,
+            // No broker has these ids, so no partition moves.
+            "index" if self.key == ApiKey::AlterPartitionReassignments => 1_000 + self.mark(place).unwrap_or(0) as i128,
             "index" | "partition" | "partition_index" => self.mark(place).unwrap_or(0) as i128,
             "max_bytes" | "partition_max_bytes" | "response_partition_limit" => i32::MAX.into(),
             "acks" | "num_partitions" | "replication_factor" => -1,
