@@ -29,6 +29,10 @@ pub(crate) enum Disk {
     Memory,
     /// XFS, with the image on the disk.
     Xfs,
+    /// ext4 on a device in memory that needs no flush, like an NVMe drive with power-loss protection.
+    Fast,
+    /// XFS on such a device.
+    FastXfs,
 }
 
 /// An empty folder inside the build folder.
@@ -40,33 +44,50 @@ pub(crate) fn folder(name: &str) -> Result<PathBuf> {
 }
 
 /// A file system that is unmounted when this is dropped.
-pub(crate) struct Mounted(PathBuf);
+pub(crate) struct Mounted {
+    folder: PathBuf,
+    /// The device's setting, if it was changed. The next user of the loop device would inherit it.
+    write_cache: Option<String>,
+}
 
 impl Drop for Mounted {
     fn drop(&mut self) {
-        unmount(&self.0);
-        let _left = fs::remove_dir(&self.0);
+        let _left = self.write_cache.as_ref().map(|setting| fs::write(setting, "write back"));
+        unmount(&self.folder);
+        let _left = fs::remove_dir(&self.folder);
     }
 }
 
 impl Disk {
+    pub(crate) fn is_fast(self) -> bool {
+        matches!(self, Disk::Fast | Disk::FastXfs)
+    }
+
+    fn is_in_memory(self) -> bool {
+        self == Disk::Memory || self.is_fast()
+    }
+
     pub(crate) fn mount(self, at: &Path, gib: u64) -> Result<Mounted> {
         ensure_packages(Need::FileSystems)?;
+        let in_memory =
+            Path::new("/dev/shm").join(at.file_name().context("a folder has a name")?).with_extension("chronik-image");
         let image = match self {
-            Disk::Ext4 | Disk::Xfs => written_image(at, gib << 30)?,
-            Disk::Memory => image_in_memory(at, gib.min(MEMORY_GIB_MAX) << 30)?,
+            Disk::Ext4 | Disk::Xfs => written_image(at.with_extension("image"), gib << 30)?,
+            Disk::Memory => sparse_image(in_memory, gib.min(MEMORY_GIB_MAX) << 30)?,
+            // Written beforehand, because allocating its pages would take longer than the measured writes.
+            Disk::Fast | Disk::FastXfs => written_image(in_memory, (gib / 2) << 30)?,
         };
         // Discards are disabled because they would deallocate the image's blocks. The other options make mkfs do all
         // initialization now, so that the kernel does not do it during a measurement.
         let mut make = match self {
-            Disk::Ext4 | Disk::Memory => {
+            Disk::Ext4 | Disk::Memory | Disk::Fast => {
                 command("/sbin/mkfs.ext4", ["-q", "-F", "-E", "nodiscard,lazy_itable_init=0,lazy_journal_init=0"])
             }
-            Disk::Xfs => command("/sbin/mkfs.xfs", ["-q", "-f", "-K"]),
+            Disk::Xfs | Disk::FastXfs => command("/sbin/mkfs.xfs", ["-q", "-f", "-K"]),
         };
         quietly(make.arg(&image))?;
         let mut attach = command("/sbin/losetup", ["--find", "--show"]);
-        if self != Disk::Memory {
+        if !self.is_in_memory() {
             // Bypasses the page cache of the file system that holds the image, so that writes go to the disk.
             attach.arg("--direct-io=on");
         }
@@ -75,17 +96,20 @@ impl Disk {
         let mounted = quietly(command("mount", [device]).arg(at));
         // It is safe to release the loop device and the in-memory image now: the kernel keeps both until the unmount.
         quietly(&mut command("/sbin/losetup", ["--detach", device]))?;
-        if self == Disk::Memory {
+        if self.is_in_memory() {
             fs::remove_file(&image).with_context(|| image.display().to_string())?;
         }
-        mounted.map(|()| Mounted(at.to_owned()))
+        mounted?;
+        let write_cache = format!("/sys/block/{}/queue/write_cache", device.trim_start_matches("/dev/"));
+        let mounted = Mounted { folder: at.to_owned(), write_cache: self.is_fast().then(|| write_cache.clone()) };
+        // Always set, because a run that was killed has left its value.
+        fs::write(&write_cache, if self.is_fast() { "write through" } else { "write back" }).context(write_cache)?;
+        Ok(mounted)
     }
 }
 
-/// Returns an image file next to `folder`. Every block of the image has been written, as on a used disk. The file is
-/// kept for the next run.
-fn written_image(folder: &Path, bytes: u64) -> Result<PathBuf> {
-    let image = folder.with_extension("image");
+/// Writes every block of an image, as on a used disk, unless an earlier run has left it.
+fn written_image(image: PathBuf, bytes: u64) -> Result<PathBuf> {
     if fs::metadata(&image).is_ok_and(|file| file.len() == bytes) {
         return Ok(image);
     }
@@ -100,9 +124,7 @@ fn written_image(folder: &Path, bytes: u64) -> Result<PathBuf> {
     Ok(image)
 }
 
-fn image_in_memory(folder: &Path, bytes: u64) -> Result<PathBuf> {
-    let name = folder.file_name().context("a folder has a name")?;
-    let image = Path::new("/dev/shm").join(name).with_extension("chronik-image");
+fn sparse_image(image: PathBuf, bytes: u64) -> Result<PathBuf> {
     File::create(&image).and_then(|file| file.set_len(bytes)).with_context(|| image.display().to_string())?;
     Ok(image)
 }
@@ -139,6 +161,8 @@ pub(crate) fn describe(disk: Option<Disk>) -> Result<String> {
         Some(Disk::Ext4) => format!("ext4 with a journal, in an image on {kind}{cache}"),
         Some(Disk::Xfs) => format!("XFS, in an image on {kind}{cache}"),
         Some(Disk::Memory) => "ext4 with a journal, in an image in memory".to_owned(),
+        Some(Disk::Fast) => "ext4 with a journal, on a device in memory without a write cache".to_owned(),
+        Some(Disk::FastXfs) => "XFS, on a device in memory without a write cache".to_owned(),
     })
 }
 

@@ -2,12 +2,13 @@
 //! disk, on one broker and on three.
 //!
 //! Owns: the order of rows and turns.
-//! Map: `shapes` are the rows, and `sides` the columns. `turn` and `limit` measure a cell, after `warm` has warmed
+//! Map: `shapes` are the rows, and `sides` the columns. `turn`, `limit` and `floor` measure a cell, after `warm` has warmed
 //!   Kafka. `stored` keeps the results, and `docs` and `plot` show them.
 //! Invariants: only one side has load at a time, and the order of the sides is reversed in every other round. A row is
 //!   stored as soon as it is measured. A failed turn leaves a gap and fails the command, but only at its end.
 
 mod docs;
+mod floor;
 mod limit;
 mod options;
 mod plot;
@@ -26,8 +27,10 @@ use project::command::build_server;
 use project::install::kafka;
 use project::results::Origin;
 
-use crate::ratio::Turn;
+use crate::disk::Disk;
+use crate::ratio::{self, Turn};
 use crate::{chronik_bench, disk};
+use floor::Floor;
 use limit::Limit;
 pub(crate) use options::Options;
 use shapes::{Client, Extra, Shape};
@@ -55,11 +58,12 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     let mut matrix = Matrix { options, sides, folder, started: Instant::now(), failures: 0 };
     let mut runs = Vec::new();
     for nodes in sizes {
-        let brokers = Brokers::of_each(&matrix.sides, options, &matrix.folder, nodes)?;
+        let brokers = Brokers::of_each(&matrix.sides_on(nodes), options, &matrix.folder, nodes)?;
         let kafka = brokers.iter().find(|brokers| brokers.side.is_kafka());
         let setup = Setup::new(options, kafka.map(|kafka| warm::run(kafka, options.warm_up_max)))?;
         for shape in options.shapes(nodes) {
-            let run = Run::new(shape, nodes, matrix.row(shape, nodes, &brokers)?, setup.clone());
+            let mut run = Run::new(shape, nodes, matrix.row(shape, nodes, &brokers)?, setup.clone());
+            run.on_fast_device = options.disk.is_some_and(Disk::is_fast);
             if let Some(origin) = &origin {
                 run.store(origin)?;
                 docs::write()?;
@@ -92,9 +96,13 @@ struct Matrix<'a> {
 }
 
 impl Matrix<'_> {
+    fn sides_on(&self, nodes: u16) -> Vec<Side> {
+        self.sides.iter().copied().filter(|side| self.options.runs_on(*side, nodes)).collect()
+    }
+
     fn row(&mut self, shape: &'static Shape, nodes: u16, brokers: &[Brokers]) -> Result<Measured> {
         let options = self.options;
-        let mut sides: Vec<Side> = self.sides.iter().copied().filter(|side| options.takes_part(*side, shape)).collect();
+        let sides = Vec::from_iter(self.sides_on(nodes).into_iter().filter(|side| options.takes_part(*side, shape)));
         let brokers: BTreeMap<Side, &Brokers> =
             brokers.iter().filter(|each| sides.contains(&each.side)).map(|each| (each.side, each)).collect();
         let label = |what: &str, side: Side| format!("{} on {nodes}, {what}, {}", shape.name, side.name());
@@ -112,21 +120,19 @@ impl Matrix<'_> {
         let mut measured = Measured { seconds: options.seconds * scale, ..Measured::default() };
 
         let limit = sides.contains(&Side::Limit).then(|| Limit::prepare(&self.folder, shape, nodes)).transpose()?;
-        for round in 1..=options.rounds {
-            for &side in &sides {
-                let outcome = match &limit {
-                    // The disk has nothing to settle, and needs less time for the same precision.
-                    Some(limit) if side == Side::Limit => limit.turn(measured.seconds / 3.0),
-                    _ => {
-                        let (settle_s, measured_s) = (options.settle * scale, measured.seconds);
-                        turn::run(brokers[&side], shape, Length { settle_s, measured_s, msgs_per_s: rates[&side] })
-                    }
-                };
-                let turn =
-                    self.report(&label(&format!("round {round}"), side), outcome, Turn::line).unwrap_or_default();
-                measured.turns.entry(side).or_default().push(turn);
-            }
-            sides.reverse();
+        let floor = sides.contains(&Side::Floor).then(|| Floor::prepare(&self.folder)).transpose()?;
+        for (round, side) in ratio::turns(options.rounds, &sides) {
+            let outcome = match (side, &limit, &floor) {
+                // These have nothing to settle, and need less time for the same precision.
+                (Side::Limit, Some(limit), _) => limit.turn(measured.seconds / 3.0),
+                (Side::Floor, _, Some(floor)) => floor.turn(shape, measured.seconds / 3.0),
+                _ => {
+                    let (settle_s, measured_s) = (options.settle * scale, measured.seconds);
+                    turn::run(brokers[&side], shape, Length { settle_s, measured_s, msgs_per_s: rates[&side] })
+                }
+            };
+            let turn = self.report(&label(&format!("round {}", round + 1), side), outcome, Turn::line);
+            measured.turns.entry(side).or_default().push(turn.unwrap_or_default());
         }
 
         for (&side, brokers) in brokers.iter().filter(|(side, _)| shape.extra == Extra::NewTopic && !side.is_kafka()) {

@@ -62,10 +62,8 @@ impl Paired {
         mut turn: impl FnMut(usize) -> Result<[Turn; N]>,
     ) -> Result<Value> {
         let mut rows = titles.map(|_| [Vec::new(), Vec::new()]);
-        for round in 0..self.rounds {
-            for side in if round % 2 == 0 { [0, 1] } else { [1, 0] } {
-                rows.iter_mut().zip(turn(side)?).for_each(|(rows, result)| rows[side].push(result));
-            }
+        for (_, side) in ratio::turns(self.rounds, &[0, 1]) {
+            rows.iter_mut().zip(turn(side)?).for_each(|(rows, result)| rows[side].push(result));
         }
         let mut result = json!({});
         for (title, rows) in titles.into_iter().zip(rows) {

@@ -46,6 +46,13 @@ impl Turn {
     }
 }
 
+/// Each round, counted from 0, with each side. The turns go A B, B A, A B and so on, so that a drift favours no side.
+pub(crate) fn turns<S: Copy>(rounds: u32, sides: &[S]) -> impl Iterator<Item = (u32, S)> {
+    (0..rounds).flat_map(move |round| {
+        (0..sides.len()).map(move |turn| (round, sides[if round % 2 == 0 { turn } else { sides.len() - 1 - turn }]))
+    })
+}
+
 /// A comparison of one measurement between two brokers.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub(crate) struct Ratio {
@@ -98,6 +105,11 @@ mod tests {
 
     fn turn(msgs_per_s: f64) -> Turn {
         Turn { msgs_per_s: Some(msgs_per_s), ..Turn::default() }
+    }
+
+    #[test]
+    fn every_other_round_is_reversed() {
+        assert_eq!(String::from_iter(turns(3, &['a', 'b', 'c']).map(|(_, side)| side)), "abccbaabc");
     }
 
     #[test]

@@ -121,16 +121,13 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     crate::build()?;
     let sides = start(options)?;
     let mut rows: [Vec<Turn>; 2] = [Vec::new(), Vec::new()];
-    for round in 0..options.warm + options.rounds {
-        let order = if round % 2 == 0 { [0, 1] } else { [1, 0] };
-        for side in order {
-            let row = turn(options, &sides[side].cluster, round)?;
-            let measured = round.checked_sub(options.warm).map(|round| round + 1);
-            let label = measured.map_or_else(|| "warm-up".to_owned(), |round| format!("round {round}"));
-            println!("{label:<8} {:<12} {}", sides[side].name, row.line());
-            if measured.is_some() {
-                rows[side].push(row);
-            }
+    for (round, side) in ratio::turns(options.warm + options.rounds, &[0, 1]) {
+        let row = turn(options, &sides[side].cluster, round)?;
+        let measured = round.checked_sub(options.warm).map(|round| round + 1);
+        let label = measured.map_or_else(|| "warm-up".to_owned(), |round| format!("round {round}"));
+        println!("{label:<8} {:<12} {}", sides[side].name, row.line());
+        if measured.is_some() {
+            rows[side].push(row);
         }
     }
     let [baseline, chronik] = sides.each_ref().map(|side| side.name);

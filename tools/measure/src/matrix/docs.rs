@@ -18,7 +18,13 @@ use crate::statistics::Spread;
 
 const BEGIN: &str = "<!-- written by cargo xtask matrix -->\n";
 const END: &str = "<!-- end -->\n";
-const SIZES: [(u16, &str); 2] = [(1, "One broker"), (3, "Three brokers")];
+/// The number of brokers, whether the device is the fast one, and the title.
+const SETUPS: [(u16, bool, &str); 4] = [
+    (1, true, "One broker, fast device"),
+    (3, true, "Three brokers, fast device"),
+    (1, false, "One broker"),
+    (3, false, "Three brokers"),
+];
 const NOTHING: &str = "No results are stored: `cargo xtask matrix` measures them.\n";
 
 pub(super) fn write() -> Result<()> {
@@ -46,11 +52,15 @@ fn between_markers(page: &str, text: &str) -> Option<String> {
 
 /// The title and the rows of each size of cluster that has results.
 fn sizes(runs: &[Run]) -> impl Iterator<Item = (&'static str, Vec<Row<'_>>)> {
-    SIZES.into_iter().map(|(nodes, title)| (title, Row::all(runs, nodes))).filter(|(_, rows)| !rows.is_empty())
+    SETUPS
+        .into_iter()
+        .map(|(nodes, is_fast, title)| (title, Row::all(runs, nodes, is_fast)))
+        .filter(|(_, rows)| !rows.is_empty())
 }
 
 fn plot_path(rows: &[Row]) -> String {
-    format!("bench-results/matrix-{}.svg", rows[0].nodes)
+    let is_fast = rows[0].run_with(&[]).is_some_and(|run| run.on_fast_device);
+    format!("bench-results/matrix-{}{}.svg", rows[0].nodes, if is_fast { "-fast" } else { "" })
 }
 
 /// The tables alone, for a terminal.
@@ -76,7 +86,7 @@ fn ratios(rows: &[Row]) -> String {
     let others = others(rows);
     let cell = |name: &str, (side, title): (Side, &str), ratio: Option<Spread>, is_loss: fn(f64) -> bool| {
         let text = match ratio {
-            Some(ratio) if side != Side::Limit && is_loss(ratio.median) => format!("**{}**", spread(ratio)),
+            Some(ratio) if side.has_brokers() && is_loss(ratio.median) => format!("**{}**", spread(ratio)),
             _ => ratio.map_or_else(String::new, spread),
         };
         (format!("{name} over {title}"), text)
@@ -87,10 +97,11 @@ fn ratios(rows: &[Row]) -> String {
         [load(row)].into_iter().chain(cells).collect()
     });
     let costs = rows.iter().map(|row| {
-        let brokers = others.iter().filter(|(side, _)| *side != Side::Limit);
+        let brokers = others.iter().filter(|(side, _)| side.has_brokers());
         // Only the tail is compared with every broker, to keep the table narrow.
         let columns = brokers.clone().map(|other| ("p99", P99, other));
         let columns = columns.chain(brokers.take(1).flat_map(|other| [("p50", P50, other), ("CPU", CPU, other)]));
+        let columns = columns.chain([("CPU", CPU, &(Side::Floor, "the floor"))]);
         let cells =
             columns.map(|(name, figure, other)| cell(name, *other, row.ratio(other.0, figure), |ratio| ratio > 1.0));
         [load(row)].into_iter().chain(cells).collect()
@@ -120,7 +131,7 @@ fn figures(rows: &[Row]) -> String {
         let sides = Side::value_variants().iter().filter(|side| row.run_with(&[**side]).is_some());
         for (index, &side) in sides.enumerate() {
             let name = if index == 0 { row.shape.name } else { "" };
-            let has_failed = row.figure(side, P50).is_none();
+            let has_failed = row.figure(side, P50).or(row.figure(side, RATE)).is_none();
             let title = format!("{}{}", row.title(side), if has_failed { " (failed)" } else { "" });
             let mb_per_s = row.figure(side, MB_PER_S).map_or_else(String::new, |rate| number(rate.median));
             let mut cells = vec![("load", name.to_owned()), ("side", title), ("MB/s", mb_per_s)];
@@ -214,7 +225,7 @@ fn loads() -> String {
             }
             Pace::InFlight(_) | Pace::InFlightToEachBroker(_) => String::new(),
         };
-        let cycles = SIZES.iter().filter(|(nodes, _)| shape.runs_on(*nodes)).map(|(nodes, _)| Cycle::of(shape, *nodes));
+        let cycles = [1, 3].into_iter().filter(|nodes| shape.runs_on(*nodes)).map(|nodes| Cycle::of(shape, nodes));
         let cycles: Vec<String> = cycles.map(|cycle| format!("{} x {}", cycle.files, cycle.bytes >> 10)).collect();
         let cells = [
             ("load", shape.name.to_owned()),

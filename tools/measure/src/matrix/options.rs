@@ -8,7 +8,7 @@ use anyhow::{Result, ensure};
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use clap::{Args, ValueEnum};
 
-use super::shapes::{SHAPES, Shape};
+use super::shapes::{Client, SHAPES, Shape};
 use super::sides::Side;
 use crate::disk::Disk;
 
@@ -32,7 +32,7 @@ pub(crate) struct Options {
     /// Sizes of the clusters. With three brokers each partition has three replicas, and two must be in sync.
     #[arg(long, value_name = "COUNT,..", value_delimiter = ',', default_value = "1,3", value_parser = nodes())]
     pub(super) nodes: Vec<u16>,
-    /// Sides to measure [default: all that the other options allow].
+    /// Sides to measure [default: all that the other options allow, but not three Kafka brokers on this machine].
     #[arg(long, value_name = "SIDE,..", value_delimiter = ',', value_enum)]
     sides: Vec<Side>,
     /// Measured rounds of each row; each side has one turn in each.
@@ -104,7 +104,7 @@ impl Options {
             Side::Chronik => self.remote.chronik_at.as_deref(),
             Side::Kafka | Side::KafkaFlush => self.remote.kafka_at.as_deref(),
             Side::Baseline => self.remote.baseline_at.as_deref(),
-            Side::Limit => None,
+            Side::Limit | Side::Floor => None,
         }
     }
 
@@ -135,8 +135,21 @@ impl Options {
         SHAPES.iter().filter(|shape| is_listed(&self.only, shape) && shape.runs_on(nodes)).collect()
     }
 
+    /// Three Kafka brokers saturate a small machine, and a ratio to that says nothing. They run only if asked for.
+    pub(super) fn runs_on(&self, side: Side, nodes: u16) -> bool {
+        match side {
+            Side::Kafka | Side::KafkaFlush => nodes == 1 || self.is_remote() || self.sides.contains(&side),
+            Side::Floor => nodes == 1,
+            Side::Chronik | Side::Limit | Side::Baseline => true,
+        }
+    }
+
     pub(super) fn takes_part(&self, side: Side, shape: &Shape) -> bool {
-        side != Side::Baseline || is_listed(&self.baseline_only, shape)
+        match side {
+            Side::Baseline => is_listed(&self.baseline_only, shape),
+            Side::Floor => matches!(shape.client, Client::Raw(_)),
+            Side::Chronik | Side::Kafka | Side::KafkaFlush | Side::Limit => true,
+        }
     }
 }
 
@@ -192,7 +205,7 @@ mod tests {
 
     #[test]
     fn the_sides_are_those_that_can_run() {
-        assert_eq!(sides("").unwrap(), [Side::Chronik, Side::Kafka, Side::KafkaFlush, Side::Limit]);
+        assert_eq!(sides("").unwrap(), [Side::Chronik, Side::Kafka, Side::KafkaFlush, Side::Limit, Side::Floor]);
         assert_eq!(sides("--sides baseline,chronik --baseline old").unwrap(), [Side::Chronik, Side::Baseline]);
         assert_eq!(sides("--nodes 3 --kafka-at a:1").unwrap(), [Side::Kafka, Side::KafkaFlush]);
         for refused in ["--sides baseline", "--kafka-at a:1", "--nodes 1 --kafka-at a:1 --sides limit", "--nodes 2"] {

@@ -96,7 +96,7 @@ fn colour(side: Side) -> &'static str {
     match side {
         Side::Kafka => "#0072b2",
         Side::KafkaFlush => "#e69f00",
-        Side::Limit => "#555555",
+        Side::Limit | Side::Floor => "#555555",
         Side::Chronik | Side::Baseline => "#009e73",
     }
 }

@@ -6,8 +6,31 @@
 #[derive(Clone, Copy)]
 pub(super) enum Client {
     Bench(&'static str),
+    /// chronik-bench's raw client with a full window. The floor imitates it.
+    Raw(Window),
     /// Kafka's ProducerPerformance, with these producer properties.
     Java(&'static str),
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct Window {
+    pub connections: u64,
+    /// In flight on each connection.
+    pub requests: u64,
+    /// In each request.
+    pub batches: u64,
+    /// In each batch.
+    pub records: u64,
+}
+
+impl Window {
+    pub(super) fn arguments(self) -> String {
+        let Window { connections, requests, batches, records } = self;
+        format!(
+            "--client raw --connections {connections} --in-flight {requests} --partitions-per-request {batches} \
+             --batch-records {records}"
+        )
+    }
 }
 
 /// What limits the load.
@@ -44,28 +67,41 @@ pub(super) const FIVE_BATCHES: Client =
     Client::Bench("--in-flight 5 --batch-bytes 16384 --linger-ms 1 --concurrency 10000");
 
 #[rustfmt::skip]
-pub(super) static SHAPES: [Shape; 12] = [
+pub(super) static SHAPES: [Shape; 16] = [
     Shape {
         name: "bulk", about: "raw client: 4 connections, each with 2 batches of 500 records in flight",
-        client: Client::Bench("--client raw --connections 4 --in-flight 2 --batch-records 500"),
+        client: Client::Raw(Window { connections: 4, requests: 2, batches: 1, records: 500 }),
         record_bytes: 1024, partitions: 8, pace: Pace::InFlight(4 * 2 * 500), extra: Extra::None,
     },
     Shape {
         name: "many-producers", about: "raw client: 32 connections, each with 5 batches of 15 records in flight",
-        client: Client::Bench("--client raw --connections 32 --in-flight 5 --batch-records 15"),
+        client: Client::Raw(Window { connections: 32, requests: 5, batches: 1, records: 15 }),
         record_bytes: 1024, partitions: 32, pace: Pace::InFlight(32 * 5 * 15), extra: Extra::None,
     },
     Shape {
         name: "one-window", about: "raw client: 5 batches of 15 records in flight",
-        client: Client::Bench("--client raw --connections 1 --in-flight 5 --batch-records 15"),
+        client: Client::Raw(Window { connections: 1, requests: 5, batches: 1, records: 15 }),
         record_bytes: 1024, partitions: 4, pace: Pace::InFlight(5 * 15), extra: Extra::None,
     },
     Shape {
         name: "wide", about: "raw client: 4 connections, each with 5 requests of 25 batches of 4 records in flight",
-        client: Client::Bench(
-            "--client raw --connections 4 --in-flight 5 --partitions-per-request 25 --batch-records 4",
-        ),
+        client: Client::Raw(Window { connections: 4, requests: 5, batches: 25, records: 4 }),
         record_bytes: 1024, partitions: 100, pace: Pace::InFlight(4 * 5 * 25 * 4), extra: Extra::NewTopic,
+    },
+    Shape {
+        name: "tiny", about: "raw client: 32 connections, each with 5 single records in flight",
+        client: Client::Raw(Window { connections: 32, requests: 5, batches: 1, records: 1 }),
+        record_bytes: 256, partitions: 32, pace: Pace::InFlight(32 * 5), extra: Extra::None,
+    },
+    Shape {
+        name: "steady", about: "many-producers on a full topic, whose retention deletes as much as is written",
+        client: Client::Raw(Window { connections: 32, requests: 5, batches: 1, records: 15 }),
+        record_bytes: 1024, partitions: 32, pace: Pace::InFlight(32 * 5 * 15), extra: Extra::Retention,
+    },
+    Shape {
+        name: "consumed", about: "bulk with a consumer; latency until it has the record",
+        client: Client::Bench("--mode end-to-end --client raw --connections 4 --in-flight 2 --batch-records 500"),
+        record_bytes: 1024, partitions: 8, pace: Pace::InFlight(4 * 2 * 500), extra: Extra::None,
     },
     Shape {
         name: "unbatched", about: "librdkafka without linger: 128 records outstanding",
@@ -96,6 +132,11 @@ pub(super) static SHAPES: [Shape; 12] = [
         name: "fixed-rate", about: "librdkafka without linger",
         client: Client::Bench("--batch-bytes 16384"),
         record_bytes: 1024, partitions: 4, pace: Pace::Rate(30_000, 8_000), extra: Extra::None,
+    },
+    Shape {
+        name: "large-batches", about: "raw client: batches of 250 records",
+        client: Client::Bench("--client raw --batch-records 250"),
+        record_bytes: 1000, partitions: 4, pace: Pace::Rate(30_000, 30_000), extra: Extra::None,
     },
     Shape {
         name: "tail-100", about: "librdkafka, idempotent, linger 1 ms; latency until a consumer has the record",

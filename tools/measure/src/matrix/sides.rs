@@ -36,12 +36,18 @@ pub(super) enum Side {
     Limit,
     /// Another build of this broker.
     Baseline,
+    /// A program that only receives, checksums, writes and answers.
+    Floor,
 }
 
 impl Side {
     /// The name on the command line.
     pub(super) fn name(self) -> String {
         self.to_possible_value().expect("no side is hidden").get_name().to_owned()
+    }
+
+    pub(super) fn has_brokers(self) -> bool {
+        !matches!(self, Side::Limit | Side::Floor)
     }
 
     pub(super) fn is_kafka(self) -> bool {
@@ -64,7 +70,7 @@ impl Brokers {
     /// Starts or reaches the brokers of all sides that have some.
     pub(super) fn of_each(sides: &[Side], options: &Options, folder: &Path, nodes: u16) -> Result<Vec<Self>> {
         let mut all: Vec<Self> = Vec::new();
-        for &side in sides.iter().filter(|side| **side != Side::Limit) {
+        for &side in sides.iter().filter(|side| side.has_brokers()) {
             let brokers =
                 match (all.iter().find(|other| other.side.is_kafka() && side.is_kafka()), options.address(side)) {
                     (Some(kafka), _) => Ok(kafka.as_side(side)),

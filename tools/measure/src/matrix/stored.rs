@@ -1,4 +1,4 @@
-//! The results of the matrix: a line of bench-results/matrix.jsonl for each row, size of cluster and set of sides.
+//! The results of the matrix: a line of bench-results/matrix.jsonl for each row, size of cluster, kind of device and set of sides.
 //!
 //! Invariants: a side's figures come from the newest run that has the side. A ratio comes from the newest run that has
 //!   both sides, so it is always paired.
@@ -38,6 +38,8 @@ pub(super) struct Run {
     pub machine: Machine,
     row: String,
     pub nodes: u16,
+    #[serde(default)]
+    pub on_fast_device: bool,
     sides: Vec<Side>,
     pub result: Outcome,
 }
@@ -106,6 +108,7 @@ impl Run {
             machine: Machine::default(),
             row,
             nodes,
+            on_fast_device: false,
             sides,
             result: Outcome { setup, measured },
         }
@@ -135,8 +138,9 @@ pub(super) struct Row<'a> {
 
 impl<'a> Row<'a> {
     /// The rows that have a run, in the order of the shapes.
-    pub(super) fn all(runs: &'a [Run], nodes: u16) -> Vec<Self> {
-        let of = |shape: &Shape| runs.iter().filter(|run| run.row == shape.name && run.nodes == nodes).collect();
+    pub(super) fn all(runs: &'a [Run], nodes: u16, on_fast_device: bool) -> Vec<Self> {
+        let here = || runs.iter().filter(|run| run.nodes == nodes && run.on_fast_device == on_fast_device);
+        let of = |shape: &Shape| here().filter(|run| run.row == shape.name).collect();
         SHAPES.iter().map(|shape| Self { shape, nodes, runs: of(shape) }).filter(|row| !row.runs.is_empty()).collect()
     }
 
@@ -171,6 +175,7 @@ impl<'a> Row<'a> {
             Side::Kafka => "Kafka",
             Side::KafkaFlush => "flushing Kafka",
             Side::Limit => "the disk's limit",
+            Side::Floor => "the floor",
             Side::Baseline => self.run_with(&[side]).map_or("", |run| &run.result.setup.baseline_name),
         }
     }

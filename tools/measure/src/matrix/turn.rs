@@ -22,8 +22,9 @@ use crate::{chronik_bench, disk, producer_performance};
 
 /// The seconds of a new topic that [`new_topic`] compares: the first three, and three after twenty.
 pub(super) const NEW_TOPIC_SECONDS: [u64; 4] = [0, 3, 20, 23];
-/// Writes twice what retention keeps.
-const FILL: &str = "--message-size 1024 --batch-records 500 --records 256000 --concurrency 4000";
+const FILL: &str = "--message-size 1024 --batch-records 500 --concurrency 4000";
+/// For each partition: twice what retention keeps.
+const FILL_RECORDS: i32 = 64_000;
 /// Bounds how far a low expected rate lengthens the first try of a turn with retention.
 const RETENTION_WAIT_S_MAX: f64 = 10.0;
 /// The Java client starts cold in every turn.
@@ -52,7 +53,7 @@ pub(super) fn run(brokers: &Brokers, shape: &Shape, length: Length) -> Result<Tu
             topic.write_to_each_partition()?;
             return Ok(topic.measure(length)?.0);
         }
-        topic.write(FILL)?;
+        topic.write(&format!("{FILL} --records {}", FILL_RECORDS * shape.partitions))?;
         // The partitions fill their segments at the same pace, so all delete at about the same time.
         let between_deletions = f64::from(shape.partitions) * SEGMENT_BYTES as f64;
         let needed_s = between_deletions / (length.msgs_per_s * shape.record_bytes as f64);
@@ -200,15 +201,17 @@ impl Topic<'_> {
         let (bootstrap, topic) = (self.brokers.bootstrap(), self.name.to_owned());
         let (client, size, rate) = (self.shape.client, self.shape.record_bytes, self.shape.rate(self.brokers.nodes));
         move || {
+            let bench = |own: &str| {
+                let mut arguments = format!("--topic {topic} --message-size {size} {own}");
+                arguments += &format!(" --warm-up {:.0}ms", length.settle_s * 1e3);
+                arguments += &format!(" --duration {:.0}ms", length.measured_s * 1e3);
+                arguments.extend(rate.map(|rate| format!(" --rate {rate}")));
+                let figures = chronik_bench::run(&bootstrap, &arguments)?;
+                anyhow::Ok((figures.number("msgs_per_s")?, figures.maybe("p50_ms"), figures.maybe("p99_ms")))
+            };
             let (msgs_per_s, p50_ms, p99_ms) = match client {
-                Client::Bench(own) => {
-                    let mut arguments = format!("--topic {topic} --message-size {size} {own}");
-                    arguments += &format!(" --warm-up {:.0}ms", length.settle_s * 1e3);
-                    arguments += &format!(" --duration {:.0}ms", length.measured_s * 1e3);
-                    arguments.extend(rate.map(|rate| format!(" --rate {rate}")));
-                    let figures = chronik_bench::run(&bootstrap, &arguments)?;
-                    (figures.number("msgs_per_s")?, figures.maybe("p50_ms"), figures.maybe("p99_ms"))
-                }
+                Client::Bench(own) => bench(own)?,
+                Client::Raw(window) => bench(&window.arguments())?,
                 Client::Java(own) => {
                     let arguments = format!(
                         "--topic {topic} --record-size {size} --throughput -1 --command-property acks=all {own}"

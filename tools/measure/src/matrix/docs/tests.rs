@@ -26,7 +26,7 @@ fn losses_stand_beside_wins() {
     ];
     assert!(page(&runs).contains("| bulk | **0.50 (0.40–0.60)** |\n| unbatched | 12.0 |\n"), "{}", page(&runs));
     assert!(headline(&runs).contains("0.50 (bulk) to 12.0 (unbatched); slower in 1 of 2 loads"));
-    assert_eq!(plot::draw("", &Row::all(&runs, 1)).matches("<title>").count(), 2);
+    assert_eq!(plot::draw("", &Row::all(&runs, 1, false)).matches("<title>").count(), 2);
 }
 
 #[test]
@@ -35,10 +35,18 @@ fn a_ratio_pairs_only_turns_of_the_same_run_and_round() {
         run("bulk", &[(Side::Chronik, &[10.0, 999.0, 30.0]), (Side::Kafka, &[5.0, 0.0, 15.0])]),
         run("bulk", &[(Side::Chronik, &[80.0]), (Side::Limit, &[100.0])]),
     ];
-    let row = &Row::all(&runs, 1)[0];
+    let row = &Row::all(&runs, 1, false)[0];
     assert_eq!(row.figure(Side::Chronik, RATE).unwrap().median, 80.0);
     assert_eq!(row.rate_ratio(Side::Kafka), Some(Spread { median: 2.0, min: 2.0, max: 2.0 }));
     assert_eq!(row.rate_ratio(Side::Limit).unwrap().median, 0.8);
+}
+
+#[test]
+fn the_fast_device_has_tables_of_its_own() {
+    let mut runs = [10.0, 30.0].map(|rate| run("bulk", &[(Side::Chronik, &[rate]), (Side::Kafka, &[20.0])]));
+    runs[1].on_fast_device = true;
+    let text = headline(&runs);
+    assert!(text.contains("| one broker | 0.50") && text.contains("| one broker, fast device | 1.50"), "{text}");
 }
 
 #[test]

@@ -1,0 +1,152 @@
+//! The floor for a shape's CPU time: one thread that receives requests, checksums them, makes them durable and answers.
+//!
+//! It receives into the memory that it writes, and a cycle is one synchronous write over old blocks of one file.
+//! Not here: parsing, partitions, or any way to find a record again.
+
+use std::fs::{self, File};
+use std::io::{Error, Read, Write};
+use std::net::{Ipv4Addr, TcpListener, TcpStream};
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+use std::thread;
+use std::time::Instant;
+
+use anyhow::{Result, bail, ensure};
+
+use super::shapes::{Client, Shape};
+use crate::ratio::Turn;
+
+const BLOCK_BYTES: usize = 4096;
+/// More than any shape has in flight.
+const CYCLE_BYTES_MAX: usize = 8 << 20;
+const FILE_BYTES: usize = 8 * CYCLE_BYTES_MAX;
+const RESPONSE_BYTES: usize = 64;
+
+/// The written file. Dropping it deletes that.
+pub(super) struct Floor {
+    path: PathBuf,
+    file: File,
+}
+
+impl Floor {
+    pub(super) fn prepare(folder: &Path) -> Result<Self> {
+        let path = folder.join("floor");
+        fs::write(&path, vec![1; FILE_BYTES])?;
+        let file = File::options().write(true).custom_flags(libc::O_DIRECT | libc::O_DSYNC).open(&path)?;
+        file.sync_all()?;
+        // SAFETY: plain system call. Direct writes would otherwise have to remove the pages from the cache.
+        unsafe { libc::posix_fadvise(file.as_raw_fd(), 0, 0, libc::POSIX_FADV_DONTNEED) };
+        Ok(Self { path, file })
+    }
+
+    pub(super) fn turn(&self, shape: &Shape, seconds: f64) -> Result<Turn> {
+        let Client::Raw(window) = shape.client else { bail!("the floor imitates only the raw client") };
+        let request = vec![7; (window.batches * window.records * shape.record_bytes) as usize];
+        let (clients, servers) = Sockets::pairs(window.connections)?;
+        let (bytes, seconds, cpu_seconds) = thread::scope(|scope| {
+            // It ends with an error when the server closes its sockets.
+            scope.spawn(|| produce(clients, &request, window.requests));
+            self.serve(servers, request.len(), seconds)
+        })?;
+        Ok(Turn {
+            msgs_per_s: Some(bytes / shape.record_bytes as f64 / seconds),
+            mb_per_s: Some(bytes / 1e6 / seconds),
+            cpu_s_per_gb: Some(cpu_seconds / (bytes / 1e9)),
+            ..Turn::default()
+        })
+    }
+
+    /// Returns the bytes that it has stored, and its time and CPU time in seconds.
+    fn serve(&self, mut sockets: Sockets, request_bytes: usize, seconds: f64) -> Result<(f64, f64, f64)> {
+        let mut memory = vec![1; CYCLE_BYTES_MAX + BLOCK_BYTES];
+        let aligned = memory.as_ptr().align_offset(BLOCK_BYTES);
+        let buffer = &mut memory[aligned..][..CYCLE_BYTES_MAX];
+        let (begun, cpu_before, mut position, mut stored) = (Instant::now(), thread_seconds(), 0, 0);
+        while begun.elapsed().as_secs_f64() < seconds {
+            let bytes = sockets.receive(buffer)?;
+            std::hint::black_box(crc32c::crc32c(&buffer[..bytes]));
+            let blocks = &buffer[..bytes.next_multiple_of(BLOCK_BYTES)];
+            self.file.write_all_at(blocks, position as u64)?;
+            (position, stored) = ((position + blocks.len()) % (FILE_BYTES - CYCLE_BYTES_MAX), stored + bytes);
+            for (mut socket, count) in sockets.take_whole(request_bytes) {
+                socket.write_all(&buffer[..count * RESPONSE_BYTES])?;
+            }
+        }
+        Ok((stored as f64, begun.elapsed().as_secs_f64(), thread_seconds() - cpu_before))
+    }
+}
+
+impl Drop for Floor {
+    fn drop(&mut self) {
+        let _left = fs::remove_file(&self.path);
+    }
+}
+
+/// Fills the window, and then sends a request for each response.
+fn produce(mut sockets: Sockets, request: &[u8], in_flight: u64) -> Result<()> {
+    let (window, mut responses) = (request.repeat(in_flight as usize), vec![0; CYCLE_BYTES_MAX]);
+    sockets.0.iter_mut().try_for_each(|(socket, _)| socket.write_all(&window))?;
+    loop {
+        sockets.receive(&mut responses)?;
+        for (mut socket, count) in sockets.take_whole(RESPONSE_BYTES) {
+            socket.write_all(&window[..count * request.len()])?;
+        }
+    }
+}
+
+/// One end of each connection, with the number of received bytes that are not answered yet.
+struct Sockets(Vec<(TcpStream, usize)>);
+
+impl Sockets {
+    fn pairs(count: u64) -> Result<(Sockets, Sockets)> {
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
+        let end = |socket: TcpStream| socket.set_nodelay(true).map(|()| (socket, 0));
+        let pair = |_| Ok((end(TcpStream::connect(listener.local_addr()?)?)?, end(listener.accept()?.0)?));
+        let (clients, servers) = (0..count).map(pair).collect::<Result<_>>()?;
+        Ok((Sockets(clients), Sockets(servers)))
+    }
+
+    /// Waits for bytes, and reads once from each socket that has some. Returns how much of `buffer` they fill.
+    fn receive(&mut self, buffer: &mut [u8]) -> Result<usize> {
+        let watch = |socket: &TcpStream| libc::pollfd { fd: socket.as_raw_fd(), events: libc::POLLIN, revents: 0 };
+        let mut polled = Vec::from_iter(self.0.iter().map(|(socket, _)| watch(socket)));
+        // SAFETY: the list has the stated length.
+        let ready = unsafe { libc::poll(polled.as_mut_ptr(), polled.len() as libc::nfds_t, -1) };
+        ensure!(ready > 0, Error::last_os_error());
+        let mut filled = 0;
+        for ((socket, unanswered), _) in self.0.iter_mut().zip(polled).filter(|(_, it)| it.revents != 0) {
+            let bytes = socket.read(&mut buffer[filled..])?;
+            ensure!(bytes > 0, "the other end has closed");
+            (filled, *unanswered) = (filled + bytes, *unanswered + bytes);
+        }
+        Ok(filled)
+    }
+
+    /// Each socket with the number of whole messages that have arrived since the last call.
+    fn take_whole(&mut self, message_bytes: usize) -> impl Iterator<Item = (&TcpStream, usize)> {
+        self.0.iter_mut().map(move |(socket, unanswered)| {
+            (&*socket, std::mem::replace(unanswered, *unanswered % message_bytes) / message_bytes)
+        })
+    }
+}
+
+fn thread_seconds() -> f64 {
+    let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
+    // SAFETY: the call writes only the struct.
+    unsafe { libc::clock_gettime(libc::CLOCK_THREAD_CPUTIME_ID, &raw mut time) };
+    time.tv_sec as f64 + time.tv_nsec as f64 / 1e9
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_floor_stores_what_it_receives() {
+        let floor = Floor::prepare(&crate::disk::folder("floor-test").unwrap()).unwrap();
+        let turn = floor.turn(Shape::named("tiny"), 0.5).unwrap();
+        assert!(turn.mb_per_s > Some(0.0) && turn.cpu_s_per_gb > Some(0.0));
+        assert!(fs::read(&floor.path).unwrap().starts_with(&[7; 256]));
+    }
+}
