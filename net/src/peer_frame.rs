@@ -18,6 +18,8 @@ pub const HEADER_BYTES: usize = 8;
 /// Initial and maximum size of a read. A read exceeds the maximum only for a body that is known to be larger.
 const READ_BYTES: usize = 16 << 10;
 const READ_BYTES_MAX: usize = 128 << 10;
+/// How far a read goes beyond a large frame.
+const BEYOND_BYTES: usize = 1 << 10;
 
 /// Why a frame could not be read.
 #[derive(Debug, thiserror::Error)]
@@ -52,16 +54,20 @@ impl Header {
         Ok(Header { bytes, crc: header.get_u32() })
     }
 
-    fn check(self, body: &[u8]) -> Result<(), PeerFrameError> {
-        if crc32c::crc32c(body) == self.crc { Ok(()) } else { Err(PeerFrameError::Corrupt(self.bytes)) }
+    fn check(self, crc: u32) -> Result<(), PeerFrameError> {
+        if crc == self.crc { Ok(()) } else { Err(PeerFrameError::Corrupt(self.bytes)) }
     }
 }
 
 /// The header of a body that is sent in parts.
 pub fn header(body: &[&[u8]]) -> [u8; HEADER_BYTES] {
-    let bytes: usize = body.iter().map(|part| part.len()).sum();
-    let bytes = u32::try_from(bytes).expect("whoever makes frames bounds them far below 4 GiB");
     let crc = body.iter().fold(0, |crc, part| crc32c::crc32c_append(crc, part));
+    header_with(body.iter().map(|part| part.len()).sum(), crc)
+}
+
+/// The header of a body that is read by [`PeerFrameReader::next_checked_by`].
+pub fn header_with(bytes: usize, crc: u32) -> [u8; HEADER_BYTES] {
+    let bytes = u32::try_from(bytes).expect("whoever makes frames bounds them far below 4 GiB");
     let mut out = [0; HEADER_BYTES];
     out[..4].copy_from_slice(&bytes.to_be_bytes());
     out[4..].copy_from_slice(&crc.to_be_bytes());
@@ -88,7 +94,7 @@ pub async fn read_exactly(stream: &mut ReadHalf, bytes_max: usize) -> Result<Opt
     if !fill(stream, &mut body).await? && header.bytes > 0 {
         return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
     }
-    header.check(&body)?;
+    header.check(crc32c::crc32c(&body))?;
     Ok(Some(body.freeze()))
 }
 
@@ -117,12 +123,14 @@ pub struct PeerFrameReader {
     bytes_max: usize,
     /// Size of the next read: grows when a read fills it, and shrinks when a read gets far less.
     read_bytes: usize,
+    /// Whether the newest frame is larger than any read. The next one probably is too.
+    is_large: bool,
 }
 
 impl PeerFrameReader {
     /// Reads frames whose bodies have at most `bytes_max` bytes.
     pub fn new(stream: ReadHalf, bytes_max: usize) -> PeerFrameReader {
-        PeerFrameReader { stream, buffer: BytesMut::new(), bytes_max, read_bytes: READ_BYTES }
+        PeerFrameReader { stream, buffer: BytesMut::new(), bytes_max, read_bytes: READ_BYTES, is_large: false }
     }
 
     /// Whether the next frame needs more bytes from the socket.
@@ -138,15 +146,24 @@ impl PeerFrameReader {
     /// The next frame's body; `None`: the peer closed the stream between frames. A body that arrived in one read is not
     /// copied. If the future is dropped, nothing is lost: the next call continues.
     pub async fn next(&mut self) -> Result<Option<Bytes>, PeerFrameError> {
+        self.next_checked_by(|body| crc32c::crc32c(body)).await
+    }
+
+    /// As [`Self::next`], for bodies of which some parts have CRCs of their own.
+    pub async fn next_checked_by(
+        &mut self,
+        checksum: impl FnOnce(&Bytes) -> u32,
+    ) -> Result<Option<Bytes>, PeerFrameError> {
         if self.buffer.is_empty() && self.read(HEADER_BYTES).await? == 0 {
             return Ok(None);
         }
         self.fill_to(HEADER_BYTES).await?;
         let header = Header::read(&self.buffer[..HEADER_BYTES], self.bytes_max)?;
+        self.is_large = header.bytes > READ_BYTES_MAX;
         self.fill_to(HEADER_BYTES + header.bytes).await?;
         self.buffer.advance(HEADER_BYTES);
         let body = self.buffer.split_to(header.bytes).freeze();
-        header.check(&body)?;
+        header.check(checksum(&body))?;
         Ok(Some(body))
     }
 
@@ -161,6 +178,9 @@ impl PeerFrameReader {
 
     /// Reads once, with room for `missing` bytes at least.
     async fn read(&mut self, missing: usize) -> io::Result<usize> {
+        if self.is_large {
+            return self.read_little_beyond(missing).await;
+        }
         let spare = self.buffer.capacity() - self.buffer.len();
         if spare < missing.max(self.read_bytes / 4) {
             self.buffer.reserve(missing.max(self.read_bytes));
@@ -173,6 +193,14 @@ impl PeerFrameReader {
             self.read_bytes = (self.read_bytes / 2).max(READ_BYTES);
         }
         Ok(bytes)
+    }
+
+    /// What is read of the next frame must be moved to the buffer's start, so this reads hardly more than its header.
+    async fn read_little_beyond(&mut self, missing: usize) -> io::Result<usize> {
+        let room = missing + BEYOND_BYTES;
+        self.buffer.reserve(room);
+        drop(self.buffer.split_off(self.buffer.len() + room));
+        self.stream.read_buf(&mut self.buffer).await
     }
 }
 

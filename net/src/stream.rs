@@ -193,6 +193,20 @@ impl ReadHalf {
 }
 
 impl WriteHalf {
+    /// For slices that cannot be kept during a wait. Sends what the kernel takes at once, and appends the rest to
+    /// `unsent`, which the caller must write next. With TLS that is all of them.
+    pub fn write_or_copy(&mut self, slices: &[&[u8]], unsent: &mut Vec<u8>) {
+        let mut sent = match &self.0 {
+            WriteSide::Plain(half) => half.offer(slices),
+            WriteSide::Tls(_) => 0,
+        };
+        unsent.reserve_exact(slices.iter().map(|slice| slice.len()).sum::<usize>() - sent);
+        for slice in slices {
+            unsent.extend_from_slice(slice.get(sent..).unwrap_or_default());
+            sent = sent.saturating_sub(slice.len());
+        }
+    }
+
     /// Writes all bytes of all slices; without TLS, with one `sendmsg` if the kernel takes them at once. After an error,
     /// or if the future is dropped before it ends, an unknown part was written: the connection can only be shut down
     /// ([`WriteHalf::shutdown`]).

@@ -180,7 +180,7 @@ async fn run_connection(followers: &Rc<Followers>, stream: &Rc<StreamToLeader>, 
     followers.cx.view.changed.beat();
     tracing::debug!("{}: connected", stream.key);
     let sending = send::spawn(followers.clone(), stream.clone(), writer);
-    if let Err(reason) = receive::run(followers, stream, reader).await {
+    if let Err(reason) = receive::run(followers, stream, reader, version).await {
         tracing::info!("{}: {reason}", stream.key);
     }
     if stream.is_connected() {

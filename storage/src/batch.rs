@@ -221,6 +221,12 @@ impl BatchHeader {
     }
 }
 
+/// The size that the first batch states, whether or not it is valid.
+pub fn stated_bytes(batches: &[u8]) -> Option<usize> {
+    let length = batches.get(..LENGTH_PREFIX_BYTES)?.last_chunk()?;
+    Some(u32::from_be_bytes(*length) as usize + LENGTH_PREFIX_BYTES)
+}
+
 /// Checks the whole batch at the start of `bytes`: size, counts, codec, CRC-32C. Ignores the bytes after it.
 pub fn validate(bytes: &[u8]) -> Result<BatchHeader, BatchError> {
     let header = BatchHeader::parse(bytes)?;

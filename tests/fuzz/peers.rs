@@ -102,9 +102,10 @@ fn fuzz_a_replication_frame_is_read_or_refused() {
     leader.answer(id, 1, SessionAnswer::Diverging { leader_epoch, end_offset: 9 });
     leader.answer(id, 1, SessionAnswer::Agreed);
     let head = DataHead { leader_epoch, session: 1, high_watermark: 9, log_start_offset: 0 };
-    leader.data(id, &head, |out| out.extend_from_slice(&[7; 100]));
+    leader.data(id, &head, &[7; 2_100]);
     leader.closed(id, 1);
     crate::run(&[follower.body().to_vec(), leader.body().to_vec()], |input| {
+        cluster::peer::replica::checksum(&Bytes::copy_from_slice(input), u32::MAX);
         // The iterator must stop after the first invalid entry.
         let entries: Vec<_> = Entries::of(Bytes::copy_from_slice(input)).take(input.len() + 2).collect();
         let refused = entries.iter().position(|entry| entry.is_err());

@@ -101,11 +101,11 @@ impl PlainWrite {
         }
     }
 
-    /// Sends as much as fits without waiting. For the last bytes of a connection, which may be lost.
-    pub(super) fn offer(&self, bytes: &[u8]) {
+    /// Sends as much as fits without waiting, and returns how much that was. Errors are left to the next write.
+    pub(super) fn offer(&self, slices: &[&[u8]]) -> usize {
         match self {
-            PlainWrite::Ring(half) => half.offer(bytes),
-            PlainWrite::Sim(half) => _ = half.write_all_vectored(&[bytes]).now_or_never(),
+            PlainWrite::Ring(half) => half.offer(slices),
+            PlainWrite::Sim(half) => half.offer(slices),
         }
     }
 

@@ -277,8 +277,11 @@ impl RingWriteHalf {
         Ok(())
     }
 
-    pub(super) fn offer(&self, bytes: &[u8]) {
-        _ = send(self.connection.fd(), &[IoSlice::new(bytes)]);
+    pub(super) fn offer(&self, slices: &[&[u8]]) -> usize {
+        let slices: SmallVec<[IoSlice<'_>; 16]> = slices.iter().map(|slice| IoSlice::new(slice)).collect();
+        let bytes = send(self.connection.fd(), &slices).unwrap_or(0);
+        self.sent_bytes.update(|sent| sent + bytes);
+        bytes
     }
 
     pub(super) fn round_trip(&self) -> Duration {

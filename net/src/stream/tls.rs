@@ -57,7 +57,7 @@ impl Shared {
     /// Sends close_notify, or the alert of a failure, if that takes no wait. Some clients log an error without it.
     fn notify_of_close(&self) {
         if self.may_send.replace(false) {
-            self.transport.offer(&self.session.borrow_mut().close());
+            self.transport.offer(&[&self.session.borrow_mut().close()]);
         }
     }
 }

@@ -1,12 +1,12 @@
 //! Receives what leaders send on a stream: answers to session requests, batches, offsets.
 //!
-//! *Invariants*: every batch's CRC is checked before the batch is appended, even if the frame's CRC is right: a batch
-//! that was damaged in the leader's memory must not be stored. A leader epoch that came with a batch is queued for the
+//! *Invariants*: every batch's CRC is checked before the batch is appended: the frame's CRC does not cover the records of
+//! large batches, nor damage in the leader's memory. A leader epoch that came with a batch is queued for the
 //! journal before the batch is in the log.
 
 use std::rc::Rc;
 
-use cluster::peer::replica::{BadEntry, DataEntry, Entries, Entry, Message};
+use cluster::peer::replica::{BadEntry, DataEntry, Entries, Entry, Message, checksum};
 use metadata::controller::is_internal_topic;
 use metadata::image::Image;
 use model::replication::{BatchSpan, Data, SessionAnswer};
@@ -59,12 +59,13 @@ pub(super) async fn run(
     followers: &Rc<Followers>,
     stream: &Rc<StreamToLeader>,
     mut reader: PeerFrameReader,
+    version: u32,
 ) -> Result<(), Fault> {
     loop {
         if reader.needs_more() {
             followers.logs.dirs.until_open().await;
         }
-        let Some(body) = reader.next().await? else { return Ok(()) };
+        let Some(body) = reader.next_checked_by(|body| checksum(body, version)).await? else { return Ok(()) };
         if !stream.is_connected() {
             return Ok(());
         }

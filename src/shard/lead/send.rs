@@ -1,15 +1,16 @@
 //! Sends frames to a follower's shard: answers, batches and offsets, for many partitions in each frame.
 //!
-//! *Invariants*: each frame is one write, and its memory is reused. Batches are read only when there is room for them,
-//! in the frame and in the stream's window.
+//! *Invariants*: each frame is one write, straight from the logs' memory; only what the socket does not take at once is
+//! copied. Batches are read only when there is room for them, in the frame and in the stream's window.
 
 use std::rc::Rc;
 
-use cluster::peer::replica::{DataHead, EntryWriter};
+use cluster::peer::replica::{DataHead, EntryWriter, LeaderFrame};
 use model::PartitionId;
 use net::peer_frame;
 use net::stream::WriteHalf;
-use storage::log::Log;
+use smallvec::SmallVec;
+use storage::log::{Log, ReadDone};
 
 use super::Leaders;
 use crate::limits;
@@ -17,40 +18,68 @@ use crate::shard::replicas::{Leading, LocalReplica, Role, Table};
 use crate::shard::streams::StreamToFollower;
 use crate::shard::streams::to_follower::{Cursor, Notice, State as StreamState, Urgency};
 
+/// Records that were read from the disk, with their partition and session.
+type DiskChunk = (PartitionId, u32, ReadDone);
+
 /// Sends for as long as the stream lives.
 pub(super) async fn run(leaders: Rc<Leaders>, stream: Rc<StreamToFollower>, mut writer: WriteHalf) {
-    let mut frame = EntryWriter::default();
+    let (mut entries, mut unsent) = (EntryWriter::default(), Vec::new());
     while !stream.is_over.get() {
         stream.wake_sender.notified().await;
         // Yield, so that batches that other tasks are about to append go into the same write.
         leaders.cx.rt.yield_now().await;
-        while !stream.is_over.get() {
-            leaders.fill_frame(&stream, &mut frame);
-            if frame.is_empty() {
-                break;
-            }
-            if let Err(error) = peer_frame::write(&mut writer, &[frame.body()]).await {
+        while !stream.is_over.get() && leaders.send_frame(&stream, &mut entries, &mut writer, &mut unsent) {
+            entries.clear(limits::REPLICA_FRAME_BYTES);
+            if let Err(error) = writer.write_all_vectored(&[&unsent]).await {
                 tracing::info!("replication to broker {} ended: {error}", stream.broker.0);
                 stream.end();
             }
-            leaders.cx.metrics.replicated_out(frame.body().len());
-            frame.clear(limits::REPLICA_FRAME_BYTES);
+            unsent.clear();
         }
+        unsent = Vec::new();
     }
     writer.shutdown();
 }
 
 impl Leaders {
+    /// Begins to send the next frame, and leaves the rest of it in `unsent`. Returns whether there was one.
+    fn send_frame(
+        &self,
+        stream: &StreamToFollower,
+        entries: &mut EntryWriter,
+        writer: &mut WriteHalf,
+        unsent: &mut Vec<u8>,
+    ) -> bool {
+        let (table, from_disk) = (self.replicas.table(), stream.state.borrow_mut().disk_chunk.take());
+        let mut frame = LeaderFrame::new(entries);
+        self.fill_frame(stream, &table, from_disk.as_ref(), &mut frame);
+        if frame.bytes() == 0 {
+            return false;
+        }
+        let header = peer_frame::header_with(frame.bytes(), frame.checksum(stream.version));
+        let pieces: SmallVec<[&[u8]; 16]> = [&header[..]].into_iter().chain(frame.pieces()).collect();
+        writer.write_or_copy(&pieces, unsent);
+        self.cx.metrics.replicated_out(frame.bytes());
+        true
+    }
+
     /// Fills `frame` with what can be sent now, up to its size limit.
-    fn fill_frame(&self, stream: &StreamToFollower, frame: &mut EntryWriter) {
-        let table = &*self.replicas.table();
+    fn fill_frame<'a>(
+        &self,
+        stream: &StreamToFollower,
+        table: &'a Table,
+        from_disk: Option<&'a DiskChunk>,
+        frame: &mut LeaderFrame<'a>,
+    ) {
         let state = &mut *stream.state.borrow_mut();
-        add_notices(state, table, frame);
+        add_notices(state, table, frame.entries);
         if state.notices.is_empty() {
             stream.wake_receiver.notify();
         }
-        add_disk_chunk(stream, state, table, frame);
-        while frame.body().len() < limits::REPLICA_FRAME_BYTES
+        if let Some(chunk) = from_disk {
+            add_disk_chunk(stream, state, table, chunk, frame);
+        }
+        while frame.bytes() < limits::REPLICA_FRAME_BYTES
             && state.in_flight_bytes < stream.window.stream_bytes
             && let Some((id, cursor)) = state.next_ready()
         {
@@ -70,22 +99,22 @@ impl Leaders {
                 }
             }
         }
-        while frame.body().len() < limits::REPLICA_FRAME_BYTES
+        while frame.bytes() < limits::REPLICA_FRAME_BYTES
             && let Some((id, cursor)) = state.next_moved()
         {
             if let Some((_, leading)) = led(table, id, &cursor) {
-                frame.data(id, &header(&cursor, leading), |_| {});
+                frame.entries.data(id, &header(&cursor, leading), &[]);
             }
         }
     }
 
-    fn add_batches(
+    fn add_batches<'a>(
         &self,
         id: PartitionId,
         cursor: &Cursor,
-        (log, leading): (&Log, &Leading),
+        (log, leading): (&'a Log, &Leading),
         stream: &StreamToFollower,
-        frame: &mut EntryWriter,
+        frame: &mut LeaderFrame<'a>,
     ) -> Added {
         let end_offset = leading.end_for(stream.broker);
         if cursor.next_offset >= end_offset || cursor.in_flight_bytes >= stream.window.partition_bytes {
@@ -95,12 +124,12 @@ impl Leaders {
         if !log.holds_in_memory(cursor.next_offset) || urgency.obeys_throttles() && self.is_throttled(stream.broker) {
             return Added::OnDisk(urgency);
         }
-        let before = frame.body().len();
+        let before = frame.bytes();
         let room = limits::REPLICA_FRAME_BYTES - before;
         let bytes_max = room.min(limits::REPLICA_READ_BYTES);
-        let next_offset = frame
-            .data(id, &header(cursor, leading), |out| log.read_memory(cursor.next_offset, end_offset, bytes_max, out));
-        let bytes = frame.body().len() - before;
+        let (runs, next_offset) = log.read_memory(cursor.next_offset, end_offset, bytes_max);
+        frame.data(id, &header(cursor, leading), &runs);
+        let bytes = frame.bytes() - before;
         Added::Batches { next_offset, bytes, is_all: next_offset >= end_offset }
     }
 }
@@ -142,8 +171,13 @@ fn add_notices(state: &mut StreamState, table: &Table, frame: &mut EntryWriter) 
 }
 
 /// Adds the records that were read from the disk for a follower that is far behind.
-fn add_disk_chunk(stream: &StreamToFollower, state: &mut StreamState, table: &Table, frame: &mut EntryWriter) {
-    let Some((id, session, done)) = state.disk_chunk.take() else { return };
+fn add_disk_chunk<'a>(
+    stream: &StreamToFollower,
+    state: &mut StreamState,
+    table: &Table,
+    &(id, session, ref done): &'a DiskChunk,
+    frame: &mut LeaderFrame<'a>,
+) {
     stream.wake_disk_reader.notify();
     // If the follower has opened another session meanwhile, these records are dropped: the new session begins at
     // another offset.
@@ -152,7 +186,7 @@ fn add_disk_chunk(stream: &StreamToFollower, state: &mut StreamState, table: &Ta
     let cursor = progress.cursor;
     let Some((_, leading)) = led(table, id, &cursor) else { return };
     let is_all = done.next_offset >= leading.end_for(stream.broker);
-    frame.data(id, &header(&cursor, leading), |out| out.extend_from_slice(&done.records));
+    frame.data(id, &header(&cursor, leading), &[done.records[..].into()]);
     state.on_sent(id, done.next_offset, done.records.len());
     if !is_all {
         state.make_ready(id);

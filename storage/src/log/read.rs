@@ -16,6 +16,7 @@ use smallvec::SmallVec;
 use super::Log;
 use super::cache::Source;
 use super::read_disk::{DiskRead, ReadAhead, Start};
+use super::tail::Runs;
 use crate::batch::BatchHeader;
 use crate::disk::DiskError;
 
@@ -157,11 +158,8 @@ impl Log {
         if self.segments.iter().any(|segment| segment.base_offset == offset) {
             return Some(offset);
         }
-        let mut batch = Vec::new();
-        if self.holds_in_memory(offset) {
-            self.read_memory(offset, self.log_end_offset, 1, &mut batch);
-        }
-        BatchHeader::parse(&batch).ok().map(|header| header.base_offset)
+        let (runs, _) = self.holds_in_memory(offset).then(|| self.read_memory(offset, self.log_end_offset, 1))?;
+        BatchHeader::parse(runs.first()?).ok().map(|header| header.base_offset)
     }
     /// Is everything from `offset` on in memory?
     pub fn holds_in_memory(&self, offset: i64) -> bool {
@@ -169,11 +167,10 @@ impl Log {
         is_whole && offset >= self.tail.start_offset(self.log_end_offset) && offset <= self.log_end_offset
     }
     /// Reads from memory, from the batch that holds `from_offset` (see [`Log::holds_in_memory`]) to `end_offset`.
-    /// Appends at most `bytes_max` bytes to `out`, but at least one batch. Unlike [`Log::read_plan`], it allocates no
-    /// buffer for the result. Returns the offset at which the next read begins.
-    pub fn read_memory(&self, from_offset: i64, end_offset: i64, bytes_max: usize, out: &mut Vec<u8>) -> i64 {
+    /// Lends at most `bytes_max` bytes, but at least one batch. Also returns the offset at which the next read begins.
+    pub fn read_memory(&self, from_offset: i64, end_offset: i64, bytes_max: usize) -> (Runs<'_>, i64) {
         assert!(self.holds_in_memory(from_offset), "{}: {from_offset} is not in memory", self.dir.display());
-        self.tail.read(from_offset, end_offset.min(self.log_end_offset), bytes_max, true, out)
+        self.tail.read(from_offset, end_offset.min(self.log_end_offset), bytes_max, true)
     }
 
     /// Remembers where an executed read ended, so that the next one can begin there without a search.

@@ -6,18 +6,20 @@
 //! last block. After the last batch, an open chunk may hold any bytes; sealing zeros them up to the end of the block,
 //! because a write takes whole blocks.
 //! *Not here*: files and flushing (flush), older batches (read).
-//! *Why* one buffer: an append copies a batch once, and flushes, replication and fetches all use that copy.
+//! *Why* one buffer: an append copies a batch once, and flushes and replication use that copy. Consumers share another one.
 
 mod shared;
 
+use std::borrow::Cow;
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::rc::Rc;
 
 use bytes::Bytes;
+use smallvec::{SmallVec, smallvec};
 
 use super::file::SegmentFile;
-use crate::batch::{self, BatchHeader, HEADER_BYTES, LENGTH_PREFIX_BYTES};
+use crate::batch::{self, BatchHeader, HEADER_BYTES};
 use crate::disk::{BLOCK_BYTES, IoBuffer};
 use shared::LastRead;
 
@@ -26,6 +28,9 @@ use shared::LastRead;
 pub(super) const FLUSH_BYTES_MAX: usize = (2 << 20) + (64 << 10);
 /// Minimum distance between two entries of `Chunk::marks`.
 const MARK_INTERVAL_BYTES: usize = 4096;
+
+/// Consecutive runs of whole batches. Only a run that begins with a gap batch is a copy.
+pub(super) type Runs<'a> = SmallVec<[Cow<'a, [u8]>; 4]>;
 
 enum Memory {
     Open(IoBuffer),
@@ -296,45 +301,36 @@ impl Tail {
         self.chunks.iter().map(Chunk::capacity).sum()
     }
 
-    /// Appends whole batches to `out`, from the batch containing `offset` (which must be in memory) up to `limit_end`.
-    /// Copies at most `bytes_max` bytes; with `at_least_one`, the first batch is copied whatever its size. Returns the
-    /// offset at which the next read begins.
-    pub(super) fn read(
-        &self,
-        offset: i64,
-        limit_end: i64,
-        bytes_max: usize,
-        at_least_one: bool,
-        out: &mut Vec<u8>,
-    ) -> i64 {
-        let (mut next_offset, mut left, begin) = (offset, bytes_max, out.len());
-        let mut is_first = true;
-        let mut chunk_index = self.chunks.partition_point(|chunk| chunk.end_offset <= offset);
-        while let Some(chunk) = self.chunks.get(chunk_index).filter(|chunk| chunk.base_offset < limit_end) {
-            let start = chunk.find(next_offset.max(chunk.base_offset));
-            let (end, end_offset) = chunk.run(start, limit_end, left, at_least_one && is_first);
-            if is_first
-                && end == start
-                && batch::write_gap_within(&chunk.memory.bytes()[start..], offset..limit_end, out)
-            {
-                return limit_end;
+    /// The whole batches from the one containing `offset` (which must be in memory) up to `limit_end`, and the offset at
+    /// which the next read begins. They take at most `bytes_max`; with `at_least_one`, the first may have any size.
+    pub(super) fn read(&self, offset: i64, limit_end: i64, bytes_max: usize, at_least_one: bool) -> (Runs<'_>, i64) {
+        let (mut runs, mut next_offset, mut left) = (Runs::new(), offset, bytes_max);
+        let first = self.chunks.partition_point(|chunk| chunk.end_offset <= offset);
+        for chunk in self.chunks.range(first..).take_while(|chunk| chunk.base_offset < limit_end) {
+            let (bytes, start) = (chunk.memory.bytes(), chunk.find(next_offset.max(chunk.base_offset)));
+            let (end, end_offset) = chunk.run(start, limit_end, left, at_least_one && runs.is_empty());
+            let mut gap = Vec::new();
+            if end > start {
+                runs.push(bytes[start..end].into());
+            } else if runs.is_empty() && batch::write_gap_within(&bytes[start..], offset..limit_end, &mut gap) {
+                return (smallvec![gap.into()], limit_end);
             }
-            out.extend_from_slice(&chunk.memory.bytes()[start..end]);
-            (left, is_first) = (left.saturating_sub(end - start), is_first && end == start);
-            next_offset = next_offset.max(end_offset);
+            (left, next_offset) = (left.saturating_sub(end - start), next_offset.max(end_offset));
             if end < chunk.used {
                 break;
             }
-            chunk_index += 1;
         }
-        batch::begin_gap_at(&mut out[begin..], offset);
-        next_offset
+        if let Some(run) = runs.first_mut().filter(|run| BatchHeader::parse(run).is_ok_and(|header| header.is_gap())) {
+            batch::begin_gap_at(run.to_mut(), offset);
+        }
+        (runs, next_offset)
     }
     /// As [`Tail::read`]. Readers of the same batches get one copy, for as long as any of them holds it.
     pub(super) fn read_shared(&mut self, offsets: Range<i64>, bytes_max: usize, at_least_one: bool) -> (Bytes, i64) {
         self.last_read.get(&offsets, bytes_max, at_least_one).unwrap_or_else(|| {
-            let mut records = Vec::new();
-            let next_offset = self.read(offsets.start, offsets.end, bytes_max, at_least_one, &mut records);
+            let (runs, next_offset) = self.read(offsets.start, offsets.end, bytes_max, at_least_one);
+            let records = runs.concat();
+            drop(runs);
             (self.last_read.share(offsets.start..next_offset, records), next_offset)
         })
     }
@@ -406,7 +402,7 @@ fn last_offset(batch: &[u8]) -> i64 {
 }
 
 fn batch_bytes(batch: &[u8]) -> usize {
-    i32::from_be_bytes(field(batch, 8)) as usize + LENGTH_PREFIX_BYTES
+    batch::stated_bytes(batch).expect("a whole batch")
 }
 
 #[cfg(test)]

@@ -177,7 +177,7 @@ impl Log {
         }
         let mut tail = Vec::new();
         if limit_end > in_files {
-            self.tail.read(in_files.max(self.log_start_offset), limit_end, usize::MAX, false, &mut tail);
+            tail = self.tail.read(in_files.max(self.log_start_offset), limit_end, usize::MAX, false).0.concat();
         }
         Ok(TimePlan { query, log_start_offset: self.log_start_offset, segments, tail })
     }

@@ -2,8 +2,8 @@
 //!
 //! *Which core*: a shard of the follower at one end, a shard of the leader at the other.
 //! *Invariants*: a frame consists of complete entries. A truncated entry, or one with an invalid number, is refused
-//! with everything after it. The frame's CRC covers everything in it, including the base offsets and leader epochs of
-//! batches, which the batches' own CRCs do not cover.
+//! with everything after it. The frame's CRC covers all that no batch's own CRC does, including the base offsets and
+//! leader epochs of batches (`frame`).
 //! *Not here*: length and CRC of a frame (`net::peer_frame`), what the entries mean (`model::replication`).
 //! *Why* many entries per frame: one system call and one wake-up cost more than a hundred small entries.
 //! *Why* no messages for flow control: the leader counts the bytes that are sent but unacknowledged, and pauses when
@@ -34,10 +34,12 @@
 
 mod decode;
 mod encode;
+mod frame;
 
 pub use decode::BadEntry;
 pub use decode::Entries;
 pub use encode::{DataHead, EntryWriter};
+pub use frame::{LeaderFrame, checksum};
 
 use bytes::Bytes;
 use model::replication::{

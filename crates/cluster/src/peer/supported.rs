@@ -13,6 +13,7 @@
 //! | 5 | brokers report on themselves for the status page, and pass on changes of users, ACLs and quotas |
 //! | 6 | brokers can request the topic of transactions |
 //! | 7 | members tell each other their standings; leaders pass on the producers of deleted batches; the requests and fields of metadata level 9 |
+//! | 8 | a leader's frame leaves large batches to their own CRCs |
 
 use model::level;
 
@@ -30,9 +31,11 @@ pub const TELLS_READS: u32 = 4;
 pub(crate) const TELLS_STANDING: u32 = 7;
 /// The first protocol version in which leaders pass on what they remember of deleted batches.
 pub const TELLS_PRODUCERS: u32 = 7;
+/// The first protocol version in which the CRC of a leader's frame leaves out the records of large batches.
+pub(crate) const TRUSTS_BATCH_CRCS: u32 = 8;
 
 /// The newest version that this build supports.
-const NEWEST_VERSION: u32 = 7;
+const NEWEST_VERSION: u32 = 8;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Supported {

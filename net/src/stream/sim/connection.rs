@@ -348,12 +348,23 @@ impl SimReadHalf {
 
 impl SimWriteHalf {
     pub(in crate::stream) async fn write_all_vectored(&self, slices: &[&[u8]]) -> io::Result<()> {
+        self.write_counting(slices, &mut 0).await
+    }
+
+    pub(in crate::stream) fn offer(&self, slices: &[&[u8]]) -> usize {
+        let mut sent = 0;
+        futures_util::FutureExt::now_or_never(self.write_counting(slices, &mut sent));
+        sent
+    }
+
+    async fn write_counting(&self, slices: &[&[u8]], sent: &mut usize) -> io::Result<()> {
         let Handle { shared, id, side, .. } = &*self.0;
         for slice in slices {
             let mut rest = *slice;
             while !rest.is_empty() {
                 let taken = poll_fn(|cx| lock(shared).poll_write(*id, *side, rest, cx)).await?;
                 rest = &rest[taken..];
+                *sent += taken;
             }
         }
         Ok(())

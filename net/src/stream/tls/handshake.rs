@@ -129,7 +129,7 @@ async fn complete(
         let outcome;
         (outcome, session) = rt.compute(urgency, step).await.ok_or(HandshakeError::Busy)?;
         if let Err(error) = outcome {
-            write.offer(&session.output);
+            write.offer(&[&session.output]);
             return Err(HandshakeError::Tls(error).into());
         }
     }

@@ -40,6 +40,10 @@ impl Entries {
         Entries { body }
     }
 
+    pub(super) fn bytes_left(&self) -> usize {
+        self.body.len()
+    }
+
     fn entry(&mut self) -> Result<Entry, BadEntry> {
         let body = &mut self.body;
         let kind = body.try_get_u8()?;

@@ -1,4 +1,4 @@
-//! Encodes entries: one buffer holds all entries of a frame, including their batches.
+//! Encodes entries: one buffer holds all entries of a frame. Large batches stay outside it (`frame`).
 
 use model::replication::{
     Confirmation, ReadNotice, ReplicaAck, ReplicaLogStart, SessionAnswer, SessionRequest, TombstoneOffsets,
@@ -134,20 +134,23 @@ impl EntryWriter {
         }
     }
 
-    /// The leader sends batches. `fill` appends complete batches to the buffer, and nothing else.
-    pub fn data<T>(&mut self, partition: PartitionId, head: &DataHead, fill: impl FnOnce(&mut Vec<u8>) -> T) -> T {
+    /// The leader sends whole batches, or only its offsets.
+    pub fn data(&mut self, partition: PartitionId, head: &DataHead, batches: &[u8]) {
+        self.data_head(partition, head, batches.len());
+        self.extend(batches);
+    }
+
+    pub(super) fn data_head(&mut self, partition: PartitionId, head: &DataHead, batch_bytes: usize) {
         self.head(DATA, partition);
         self.i32(head.leader_epoch.0);
         self.u32(head.session);
         self.i64(head.high_watermark);
         self.i64(head.log_start_offset);
-        let length_at = self.bytes.len();
-        self.u32(0);
-        let filled = fill(&mut self.bytes);
-        let length = self.bytes.len() - length_at - 4;
-        let length = u32::try_from(length).expect("a frame is far below 4 GiB");
-        self.bytes[length_at..length_at + 4].copy_from_slice(&length.to_be_bytes());
-        filled
+        self.u32(u32::try_from(batch_bytes).expect("a frame is far below 4 GiB"));
+    }
+
+    pub(super) fn extend(&mut self, bytes: &[u8]) {
+        self.bytes.extend_from_slice(bytes);
     }
 
     /// The leader has ended this session.

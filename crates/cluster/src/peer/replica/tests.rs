@@ -89,7 +89,7 @@ fn write(entries: &[Entry]) -> EntryWriter {
                 let DataEntry { leader_epoch, session, high_watermark, log_start_offset, .. } = *data;
                 let head = DataHead { leader_epoch, session, high_watermark, log_start_offset };
                 let before = writer.body().len();
-                writer.data(*partition, &head, |out| out.extend_from_slice(&data.records));
+                writer.data(*partition, &head, &data.records);
                 assert_eq!(writer.body().len() - before, DATA_HEAD_BYTES + data.records.len());
             }
             Message::Read { session, notice } => writer.read(*partition, *session, *notice),
