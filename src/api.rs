@@ -10,6 +10,7 @@ mod acls;
 mod add_offsets_to_txn;
 mod add_partitions_to_txn;
 mod add_raft_voter;
+mod affinity;
 mod alter_client_quotas;
 mod alter_configs;
 mod alter_partition_reassignments;
@@ -102,7 +103,7 @@ pub(crate) use describe_log_dirs::AT_LIMIT_TAG;
 pub(crate) use describe_topic_partitions::{ASYNCHRONOUS_TAG, UNCLEAN_EPOCH_TAG};
 use response::Response;
 pub(crate) use response::{CloseAfter, EncodedResponse};
-pub(crate) use session::Session;
+pub(crate) use session::{Carried, Session};
 pub(crate) use throttle::Arrival;
 
 /// An API that this broker serves, and its first and last version.

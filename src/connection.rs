@@ -1,6 +1,6 @@
 //! One client's connection: requests in, responses out in the same order.
 //!
-//! *Which core*: the shard that got the connection from the acceptor; it never moves to another.
+//! *Which core*: the shard that got the connection from the acceptor, until it `moves`.
 //! *Invariants*: responses are sent in request order; a body is read only once it fits the memory budgets; requests in
 //! flight are bounded, so the broker stops reading from a client that does not read its responses.
 //! *Not here*: what a request means (`api`).
@@ -9,6 +9,7 @@
 
 mod authenticate;
 mod body;
+mod moves;
 mod patience;
 mod quota;
 mod reader;
@@ -22,8 +23,8 @@ use std::time::Duration;
 
 use futures_lite::future::or;
 use metrics::ShardMetrics;
-use model::Monotonic;
-use net::frame::FrameError;
+use model::{Monotonic, ShardId};
+use net::frame::{FrameError, FrameReader};
 use runtime::Rt;
 use runtime::local::{Budget, Notify};
 use slab::Slab;
@@ -35,6 +36,7 @@ use crate::limits::{self, ShardMemory};
 use crate::message::ClientConnection;
 use authenticate::Newcomers;
 use body::RequestMemory;
+use moves::Moving;
 use patience::Delay;
 use responses::Responses;
 
@@ -42,6 +44,7 @@ use responses::Responses;
 pub(crate) struct Connections {
     open: RefCell<Slab<Rc<Connection>>>,
     newcomers: Newcomers,
+    questions: moves::Questions,
     request_memory: RequestMemory,
     read_buffers: Budget,
     memory: ShardMemory,
@@ -58,6 +61,7 @@ struct Connection {
     end: Notify,
     /// The client has closed its side, so it will not read the responses in flight.
     client_left: Cell<bool>,
+    departure: moves::Departure,
     opened: Monotonic,
     last_progress: Cell<Monotonic>,
 }
@@ -99,6 +103,7 @@ impl Connections {
         Connections {
             open: RefCell::default(),
             newcomers: Newcomers::new(),
+            questions: moves::Questions::new(),
             request_memory: RequestMemory::new(memory),
             read_buffers: Budget::new(memory.read_buffers),
             memory: *memory,
@@ -158,6 +163,7 @@ impl Connection {
             responses: Responses::default(),
             end: Notify::default(),
             client_left: Cell::new(false),
+            departure: moves::Departure::new(now),
             opened: now,
             last_progress: Cell::new(now),
         }
@@ -200,26 +206,38 @@ impl Connection {
     }
 }
 
-/// Serves a connection until the client disconnects, violates the protocol or is idle for too long.
-pub(crate) async fn serve(broker: Rc<Broker>, connections: Rc<Connections>, client: ClientConnection) {
-    let ClientConnection { accepted, listener } = client;
-    let session = Rc::new(Session::new(listener, accepted.peer_address()));
+/// Serves a connection until the client disconnects, violates the protocol or is idle for too long. Returns it if it
+/// moves to another shard.
+pub(crate) async fn serve(
+    broker: Rc<Broker>,
+    connections: Rc<Connections>,
+    client: ClientConnection,
+) -> Option<(ShardId, ClientConnection)> {
+    let ClientConnection { accepted, listener, moving } = client;
+    let (address, now, settings) = (accepted.peer_address(), broker.rt.now(), &broker.config.broker);
+    let (session, received, opened) = match moving.map(|moving| *moving.downcast().expect("`moves` has packed it")) {
+        Some(Moving { session, received, opened }) => {
+            (Rc::new(Session::resume(listener, address, session)), Some(received), opened)
+        }
+        None => (Rc::new(Session::new(listener, address)), None, now),
+    };
     // In a container, the kernel's queues count as the broker's memory.
     let unsent_bytes = (connections.memory.unsent / (connections.count() + 1)).max(limits::UNSENT_BYTES_MIN);
-    let halves = match accepted.limit_unsent(unsent_bytes).and_then(|()| accepted.bind()) {
-        Ok(halves) => halves,
-        Err(error) => {
-            tracing::debug!("the connection of {session} was lost before it was served: {error}");
-            return;
-        }
-    };
-    let connection = Rc::new(Connection::new(session, &connections.memory, broker.rt.now()));
+    let lost = |error: &_| tracing::debug!("the connection of {session} was lost before it was served: {error}");
+    let (read, write) = accepted.limit_unsent(unsent_bytes).and_then(|()| accepted.bind()).inspect_err(lost).ok()?;
+    write.set_buffers(settings.socket_send_buffer_bytes, settings.socket_receive_buffer_bytes);
+    let connection = Rc::new(Connection { opened, ..Connection::new(session, &connections.memory, now) });
     let key = connections.open.borrow_mut().insert(connection.clone());
     broker.metrics.connection_opened();
     if connections.closing.get() {
         connection.responses.stop_reading();
     }
-    if let Some((frames, mut write)) = connections.newcomers.admit(&broker, &connection, halves).await {
+    let admitted = match received {
+        Some(received) => Some((FrameReader::new(read, usize::MAX).after(received), write)),
+        None => connections.newcomers.admit(&broker, &connection, (read, write)).await,
+    };
+    let mut answered = None;
+    if let Some((frames, mut write)) = admitted {
         let frames = frames.with_buffers(connections.read_buffers.clone());
         // The reader is a separate task, so that it notices when the client leaves while the writer waits for a long poll.
         broker.rt.spawn(reader::run(broker.clone(), connections.clone(), connection.clone(), frames));
@@ -227,9 +245,9 @@ pub(crate) async fn serve(broker: Rc<Broker>, connections: Rc<Connections>, clie
         let payer = || connection.session.throttle.payer();
         or(meter::task(&broker.rt, payer, pin!(writer.run(&mut write))), connection.end.notified()).await;
         connection.end();
-        writer.close();
-        write.shutdown();
+        if writer.close() { answered = Some(write) } else { write.shutdown() }
     }
     connections.open.borrow_mut().remove(key);
     broker.metrics.connection_closed();
+    moves::pack(&broker, connection, answered?)
 }

@@ -9,6 +9,8 @@ mod memory;
 
 use std::time::Duration;
 
+use runtime::Backoff;
+
 pub(crate) use cluster::limits::{DISK_CHECK_INTERVAL, DISK_TROUBLE_MAX};
 pub(crate) use descriptors::{connections_max, descriptors_needed};
 pub(crate) use growth::MemoryLeft;
@@ -231,11 +233,8 @@ pub(crate) const DRAIN_MAX: Duration = Duration::from_secs(5);
 /// Interval at which a stopping broker checks whether all connections are closed.
 pub(crate) const DRAIN_POLL: Duration = Duration::from_millis(5);
 
-/// First pause after a failed accept; doubled each time.
-pub(crate) const ACCEPT_BACKOFF_MIN: Duration = Duration::from_millis(10);
-
-/// Longest pause after a failed accept.
-pub(crate) const ACCEPT_BACKOFF_MAX: Duration = Duration::from_secs(1);
+/// The pauses after a failed accept.
+pub(crate) const ACCEPT_BACKOFF: Backoff = Backoff::from_millis(10, 1_000);
 
 /// Maximum number of connections that the kernel queues until the acceptor takes them.
 pub(crate) const LISTEN_BACKLOG: i32 = 1024;
@@ -260,11 +259,8 @@ pub(crate) const METADATA_WAIT_MAX: Duration = Duration::from_secs(60);
 /// elections.
 pub(crate) const METADATA_WAIT: Duration = Duration::from_secs(5);
 
-/// First pause before a follower dials a leader again; doubled each time.
-pub(crate) const REPLICA_BACKOFF_MIN: Duration = Duration::from_millis(50);
-
-/// Longest pause before a follower dials a leader again.
-pub(crate) const REPLICA_BACKOFF_MAX: Duration = Duration::from_secs(1);
+/// The pauses before a follower dials a leader again.
+pub(crate) const REPLICA_BACKOFF: Backoff = Backoff::from_millis(50, 1_000);
 
 /// Maximum time that clients' metadata requests wait for a new leader after the replication stream from the old leader
 /// has broken.
@@ -274,17 +270,11 @@ pub(crate) const LEADER_SUSPECTED_MAX: Duration = Duration::from_millis(500);
 /// names the directory only after it has begun the reassignment, which a small partition would complete before that.
 pub(crate) const DIRECTORY_CHOICE_WAIT: Duration = Duration::from_secs(3);
 
-/// First pause before a follower requests a session again from a leader that was not ready; doubled each time.
-pub(crate) const REPLICA_REOPEN_MIN: Duration = Duration::from_millis(3);
+/// The pauses before a follower requests a session again from a leader that was not ready.
+pub(crate) const REPLICA_REOPEN_BACKOFF: Backoff = Backoff::from_millis(3, 100);
 
-/// Longest pause before a follower requests a session again from a leader that was not ready.
-pub(crate) const REPLICA_REOPEN_MAX: Duration = Duration::from_millis(100);
-
-/// First pause before a follower reopens a partition after its leader has sent invalid data; doubled each time.
-pub(crate) const REPLICA_REFUSED_MIN: Duration = Duration::from_millis(50);
-
-/// Longest pause before a follower reopens a partition after its leader has sent invalid data.
-pub(crate) const REPLICA_REFUSED_MAX: Duration = Duration::from_secs(5);
+/// The pauses before a follower reopens a partition after its leader has sent invalid data.
+pub(crate) const REPLICA_REFUSED_BACKOFF: Backoff = Backoff::from_millis(50, 5_000);
 
 /// Longest time until followers are told a new high watermark if no data is sent to them.
 pub(crate) const REPLICA_QUIET: Duration = Duration::from_millis(5);
@@ -326,18 +316,16 @@ pub(crate) const FOLLOWER_FRAME_BYTES_MAX: usize = 64 << 20;
 /// Longest time for which a shard waits for the controller's answer. Then the result counts as unknown.
 pub(crate) const CONTROLLER_ANSWER_MAX: Duration = Duration::from_secs(3);
 
-/// First pause before a shard reports failed logs to the controller again.
-pub(crate) const FAILED_LOGS_PAUSE_MIN: Duration = Duration::from_millis(100);
-/// Longest pause before a shard reports failed logs again.
-pub(crate) const FAILED_LOGS_PAUSE_MAX: Duration = Duration::from_secs(1);
+/// The pauses before a shard reports failed logs to the controller again.
+pub(crate) const FAILED_LOGS_BACKOFF: Backoff = Backoff::from_millis(100, 1_000);
 /// Maximum number of failed logs in one report to the controller.
 pub(crate) const FAILED_LOGS_PER_REPORT_MAX: usize = 1_000;
 
 /// Interval at which leaders check whether followers still lag. There are no checks while none lags.
 pub(crate) const ISR_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Longest pause before the next attempt to truncate a busy log.
-pub(crate) const TRUNCATE_RETRY_MAX: Duration = Duration::from_millis(100);
+/// The pauses before the next attempt to truncate a busy log.
+pub(crate) const TRUNCATE_BACKOFF: Backoff = Backoff::from_millis(1, 100);
 
 /// How long the first write of a transaction waits for its coordinator. Then the producer sends it again. Between these
 /// bounds a batch waits for its request's timeout: a busy cluster could miss a short limit at every attempt.

@@ -171,8 +171,10 @@ calls! {
     ShardCore: ShardCoreRequest {
         /// Start the shard. This is the first request to the executor.
         Begin(Box<ShardStart>) -> (),
-        /// The shard takes over a client's connection, and replies when the connection ends.
-        Connection(ClientConnection) -> (),
+        /// The shard takes over a client's connection, and replies when the connection ends, or moves to another shard.
+        Connection(ClientConnection) -> Option<(model::ShardId, ClientConnection)>,
+        /// Whether the shard has room for a connection of a shard with this load.
+        HasRoom(CoreLoad) -> bool,
         /// Finish what is in flight, flush, write checkpoints, then reply.
         Stop(Stop) -> (),
     }
@@ -325,4 +327,13 @@ pub struct ClientConnection {
     pub accepted: net::stream::Accepted,
     /// An index into the listeners of the settings.
     pub listener: usize,
+    /// What it brings from its former shard, which only `connection` can read. `None` for a new connection.
+    pub moving: Option<Box<dyn std::any::Any + Send>>,
+}
+
+#[derive(Clone, Copy)]
+pub struct CoreLoad {
+    pub connections: usize,
+    /// The part of the time in which its thread runs.
+    pub busy: f64,
 }

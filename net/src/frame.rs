@@ -61,6 +61,17 @@ impl FrameReader {
         FrameReader { buffers: Some(buffers), ..self }
     }
 
+    /// Returns the stream, and the bytes that were received but not consumed.
+    pub fn into_parts(mut self) -> (ReadHalf, BytesMut) {
+        self.shrink();
+        (self.stream, self.buffer)
+    }
+
+    /// Begins with the bytes that an earlier reader of the stream has left.
+    pub fn after(self, received: BytesMut) -> FrameReader {
+        FrameReader { buffer: received, ..self }
+    }
+
     /// How much of a body of `bytes` fits the reader's own buffer. The caller must pay for more.
     pub fn room_for(&mut self, bytes: usize) -> usize {
         if bytes > READ_BYTES_MIN && self.large_buffer.is_none() {

@@ -219,18 +219,27 @@ impl WriteHalf {
 
     /// Counts the bytes that the kernel has taken, also during a write. Simulations count none.
     pub fn sent_bytes(&self) -> Rc<Cell<usize>> {
+        self.transport().sent_bytes()
+    }
+
+    /// Fixes the sizes of the socket's buffers, up to `net.core.wmem_max` and `rmem_max`. A size below 1 leaves that
+    /// buffer to the kernel, which adapts it to the link.
+    pub fn set_buffers(&self, send_bytes: i32, receive_bytes: i32) {
+        if let PlainWrite::Ring(half) = self.transport() {
+            half.set_buffers(send_bytes, receive_bytes);
+        }
+    }
+
+    fn transport(&self) -> &PlainWrite {
         match &self.0 {
-            WriteSide::Plain(half) => half.sent_bytes(),
-            WriteSide::Tls(half) => half.sent_bytes(),
+            WriteSide::Plain(half) => half,
+            WriteSide::Tls(half) => half.transport(),
         }
     }
 
     /// The round-trip time to the peer, as the kernel has measured it; zero if it is not known.
     pub fn round_trip(&self) -> Duration {
-        match &self.0 {
-            WriteSide::Plain(half) => half.round_trip(),
-            WriteSide::Tls(half) => half.round_trip(),
-        }
+        self.transport().round_trip()
     }
 
     /// Shuts down both directions now (FIN), whatever the read half is doing: a pending read returns 0.

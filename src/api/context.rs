@@ -41,7 +41,7 @@ impl RequestContext {
         let close_after = if closes { CloseAfter::Yes } else { CloseAfter::No };
         Ok(Pending::Ready(EncodedResponse {
             close_after,
-            ..EncodedResponse::new(&self.broker, self.header, response, &[])?
+            ..EncodedResponse::new(&self.broker, self.header, response)?
         }))
     }
 }

@@ -12,6 +12,8 @@ mod respond;
 mod round;
 mod session;
 mod wait;
+mod wave;
+mod wire;
 
 use config::broker::ReadPolicy;
 use kafka_protocol::messages::{FetchRequest, FetchResponse};
@@ -22,7 +24,7 @@ use crate::api::throttle::Metered;
 use crate::api::{Close, RequestContext};
 use crate::broker::{Stopping, timeout};
 use crate::limits;
-use crate::message::{Isolation, Location};
+use crate::message::{Isolation, Location, ShardFetch};
 use respond::Listed;
 use round::Round;
 pub(super) use session::SessionPlace;
@@ -45,6 +47,7 @@ pub(super) async fn run(context: &RequestContext, request: FetchRequest) -> Resu
         Ok(session) => session,
         Err(error) => return FetchResponse::default().with_error_code(error.code()).into_encoded(broker, header),
     };
+    context.session.affinity.is_bound.update(|is_bound| is_bound || session.is_some());
     let quota = context.metered_fetch();
     let Some(allowed_bytes) = quota.as_ref().map_or(Some(usize::MAX), Metered::readable_bytes) else {
         // Clients take an empty response to a full request for a failure, and begin again.
@@ -65,12 +68,17 @@ pub(super) async fn run(context: &RequestContext, request: FetchRequest) -> Resu
     let (records, bytes) = round.records_and_bytes();
     broker.metrics.fetched(records, bytes);
     quota.inspect(|quota| quota.charge(bytes));
-    let pause_ms = context.pause_ms();
-    let response = FetchResponse::default().with_session_id(place.put_back(session)).with_throttle_time_ms(pause_ms);
-    respond::encode(context, response, round, listed)
+    let head = wire::Head { pause_ms: context.pause_ms(), session_id: place.put_back(session) };
+    respond::encode(context, head, round, listed)
 }
 
 impl Terms {
+    /// A call without parts and room.
+    fn call(&self, first_batch_bytes_max: Option<usize>) -> ShardFetch {
+        let (isolation, location) = (self.isolation, self.location.clone());
+        ShardFetch { parts: Vec::new(), bytes_max: 0, first_batch_bytes_max, is_concurrent: false, isolation, location }
+    }
+
     /// `allowed_bytes` is what the client's quota leaves.
     fn of(context: &RequestContext, request: &FetchRequest, allowed_bytes: usize) -> Terms {
         let broker = &context.broker;

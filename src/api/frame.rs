@@ -1,117 +1,126 @@
-//! An encoded response. Large fields are not copied into it, but kept by reference.
+//! Writes a response. Large fields are not copied into it, but kept by reference.
 //!
 //! *Which core*: the shard that owns the connection.
-//! *Invariants*: the pieces, joined in order, are the same bytes that an ordinary buffer would hold.
-//! *Not here*: what a response says; writing it (`connection`).
-//! *Why*: a fetch response is almost entirely records, and the extra copy took a seventh of the broker's time.
+//! *Why* Produce and Fetch write their usual fields themselves: the library needs records in one piece, and several
+//! allocations for each partition. Property tests compare both with the library.
 
-use bytes::buf::UninitSlice;
-use bytes::{BufMut, Bytes, BytesMut};
-use kafka_protocol::protocol::buf::ByteBufMut;
+use bytes::{BufMut, Bytes};
+use kafka_protocol::protocol::Encodable;
 use smallvec::SmallVec;
+use uuid::Uuid;
+
+use super::{Close, Header};
 
 /// The pieces of a frame, in order.
 pub(crate) type Frame = SmallVec<[Bytes; 1]>;
 
 /// Smallest field that is kept by reference; smaller ones are cheaper to copy.
 pub(super) const LARGE_FIELD_BYTES_MIN: usize = 4096;
+/// First version of Produce and Fetch that names topics by their ids (KIP-516).
+const TOPIC_IDS_SINCE: i16 = 13;
 
-/// A buffer for encoders. It gets the large fields in advance, in the order in which they are encoded, and keeps them
-/// by reference.
-pub(super) struct FrameWriter<'a> {
-    encoded: BytesMut,
-    awaited: &'a [Bytes],
-    /// The large fields written so far, each with the position in `encoded` at which it belongs.
-    taken: SmallVec<[(usize, Bytes); 1]>,
+pub(super) struct FrameWriter {
+    pub(super) out: Vec<u8>,
+    pub(super) version: i16,
+    /// Whether lengths are compact, and structs end with tagged fields (KIP-482).
+    is_flexible: bool,
+    /// The large fields, each with the position in `out` at which it belongs.
+    large: Vec<(usize, Bytes)>,
 }
 
-impl<'a> FrameWriter<'a> {
-    /// `bytes` is the size of the whole response, large fields included.
-    pub(super) fn new(bytes: usize, large_fields: &'a [Bytes]) -> FrameWriter<'a> {
-        let by_reference: usize = large_fields.iter().map(Bytes::len).sum();
-        let encoded = BytesMut::with_capacity(bytes.saturating_sub(by_reference));
-        FrameWriter { encoded, awaited: large_fields, taken: SmallVec::new() }
+impl FrameWriter {
+    /// Begins the response to a request, with room for a body of `bytes` beside its large fields.
+    pub(super) fn new(header: Header, bytes: usize) -> FrameWriter {
+        let version = header.codec_version();
+        // KIP-511: an ApiVersions response has header version 0 in every version, so that any client can read it.
+        let is_flexible = header.key.response_header_version(version) > 0;
+        let mut writer = FrameWriter { out: Vec::with_capacity(bytes + 9), version, is_flexible, large: Vec::new() };
+        writer.out.put_i32(0);
+        writer.out.put_i32(header.correlation_id);
+        writer.end_struct();
+        writer
     }
-    pub(super) fn len(&self) -> usize {
-        self.encoded.len() + self.taken.iter().map(|(_, field)| field.len()).sum::<usize>()
+
+    pub(super) fn encode(&mut self, value: &impl Encodable) -> Result<(), Close> {
+        value.encode(&mut self.out, self.version).map_err(|error| Close::Encode(error.to_string()))
     }
-    /// Returns the frame. Writes `length` into its first four bytes.
-    pub(super) fn finish(mut self, length: i32) -> Frame {
-        debug_assert!(self.awaited.is_empty(), "a large field was copied, or never came");
-        self.encoded[..4].copy_from_slice(&length.to_be_bytes());
-        let (mut rest, mut at) = (self.encoded.freeze(), 0);
-        let mut frame = Frame::new();
-        for (before, field) in self.taken {
-            frame.push(rest.split_to(before - at));
-            frame.push(field);
+
+    /// The length of an array, or of bytes.
+    pub(super) fn length(&mut self, length: usize) {
+        if self.is_flexible { self.varint(length + 1) } else { self.out.put_i32(length as i32) }
+    }
+
+    pub(super) fn text(&mut self, text: Option<&str>) {
+        match self.is_flexible {
+            true => self.varint(text.map_or(0, |text| text.len() + 1)),
+            false => self.out.put_i16(text.map_or(-1, |text| text.len() as i16)),
+        }
+        self.out.put_slice(text.unwrap_or_default().as_bytes());
+    }
+
+    pub(super) fn topic(&mut self, name: &str, id: Uuid) {
+        if self.version >= TOPIC_IDS_SINCE { self.out.put_slice(id.as_bytes()) } else { self.text(Some(name)) }
+    }
+
+    pub(super) fn piece(&mut self, piece: &Bytes) {
+        match piece.len() {
+            LARGE_FIELD_BYTES_MIN.. => self.large.push((self.out.len(), piece.clone())),
+            _ => self.out.put_slice(piece),
+        }
+    }
+
+    /// Ends a struct without tagged fields.
+    pub(super) fn end_struct(&mut self) {
+        if self.is_flexible {
+            self.out.push(0);
+        }
+    }
+
+    /// Ends a response whose tagged field 0 lists the `endpoints` of other leaders (KIP-951).
+    pub(super) fn end_with(&mut self, endpoints: &[impl Encodable]) -> Result<(), Close> {
+        if endpoints.is_empty() {
+            self.end_struct();
+            return Ok(());
+        }
+        let start = self.out.len();
+        self.length(endpoints.len());
+        endpoints.iter().try_for_each(|endpoint| self.encode(endpoint))?;
+        let (count, tag, field) = (1, 0, self.out.split_off(start));
+        [count, tag, field.len()].into_iter().for_each(|number| self.varint(number));
+        self.out.extend(field);
+        Ok(())
+    }
+
+    fn varint(&mut self, mut number: usize) {
+        while number >= 0x80 {
+            self.out.push(number as u8 | 0x80);
+            number >>= 7;
+        }
+        self.out.push(number as u8);
+    }
+
+    pub(super) fn finish(mut self) -> Result<Frame, Close> {
+        let bytes = self.out.len() - 4 + self.large.iter().map(|(_, field)| field.len()).sum::<usize>();
+        let length = i32::try_from(bytes).map_err(|_| Close::Encode(format!("{bytes} bytes")))?;
+        self.out[..4].copy_from_slice(&length.to_be_bytes());
+        // With spare capacity, `Bytes` would allocate once more.
+        let (mut rest, mut at) = (Bytes::from(self.out.into_boxed_slice()), 0);
+        let mut frame = Frame::with_capacity(2 * self.large.len() + 1);
+        for (before, field) in self.large {
+            frame.extend([rest.split_to(before - at), field]);
             at = before;
         }
         frame.push(rest);
-        frame.retain(|piece| !piece.is_empty());
-        frame
+        Ok(frame)
     }
 }
 
-// SAFETY: all writable memory is that of `encoded`, which implements `BufMut` itself.
-unsafe impl BufMut for FrameWriter<'_> {
-    fn remaining_mut(&self) -> usize {
-        self.encoded.remaining_mut()
-    }
-    unsafe fn advance_mut(&mut self, count: usize) {
-        // SAFETY: this function's caller gives the same guarantee.
-        unsafe { self.encoded.advance_mut(count) }
-    }
-    fn chunk_mut(&mut self) -> &mut UninitSlice {
-        self.encoded.chunk_mut()
-    }
-    fn put_slice(&mut self, bytes: &[u8]) {
-        match self.awaited.split_first() {
-            Some((field, rest)) if std::ptr::eq::<[u8]>(&field[..], bytes) => {
-                self.taken.push((self.encoded.len(), field.clone()));
-                self.awaited = rest;
-            }
-            Some(_) | None => self.encoded.put_slice(bytes),
-        }
-    }
-}
-
-/// Lets codecs leave gaps and fill them later. A gap never spans a field that is kept by reference.
-impl ByteBufMut for FrameWriter<'_> {
-    fn offset(&self) -> usize {
-        self.encoded.offset()
-    }
-    fn seek(&mut self, offset: usize) {
-        self.encoded.seek(offset);
-    }
-    fn range(&mut self, range: std::ops::Range<usize>) -> &mut [u8] {
-        self.encoded.range(range)
-    }
-}
-
+/// The frame that the library makes of a response.
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use kafka_protocol::messages::FetchResponse;
-    use kafka_protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};
-    use kafka_protocol::protocol::Encodable;
-
-    #[test]
-    fn large_records_are_not_copied_and_the_frame_matches_the_codec() {
-        let records = [5000, 3, 9000].map(|bytes| Bytes::from(vec![bytes as u8; bytes]));
-        let partition = |records: &Bytes| PartitionData::default().with_records(Some(records.clone()));
-        let topic = FetchableTopicResponse::default().with_partitions(records.iter().map(partition).collect());
-        let response = FetchResponse::default().with_responses(vec![topic]);
-        let large = [records[0].clone(), records[2].clone()];
-        for version in [4, 11, 12, 18] {
-            let mut whole = BytesMut::from(&[0, 0, 0, 9][..]);
-            response.encode(&mut whole, version).expect("it is valid");
-            let mut writer = FrameWriter::new(20_000, &large);
-            writer.put_i32(0);
-            response.encode(&mut writer, version).expect("it is valid");
-            assert_eq!(writer.len(), whole.len());
-            let frame = writer.finish(9);
-            assert_eq!(frame.concat(), whole);
-            assert_eq!((frame[1].as_ptr(), frame[3].as_ptr()), (large[0].as_ptr(), large[1].as_ptr()));
-        }
-    }
+pub(super) fn by_library(header: Header, response: &impl Encodable) -> Vec<u8> {
+    let mut out = Vec::new();
+    let head = kafka_protocol::messages::ResponseHeader::default().with_correlation_id(header.correlation_id);
+    head.encode(&mut out, header.key.response_header_version(header.version)).expect("a valid header");
+    response.encode(&mut out, header.version).expect("a valid response");
+    [&(out.len() as i32).to_be_bytes()[..], &out].concat()
 }

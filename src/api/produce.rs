@@ -6,6 +6,8 @@
 //! *Versions*: 3 to 13. 13 names topics by id (KIP-516).
 //! *Not here*: acks and offsets (`shard::replicas`), the order of responses (`connection`).
 
+mod draft;
+
 use std::future::Future;
 use std::pin::Pin;
 use std::rc::Rc;
@@ -17,7 +19,7 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ProduceRequest;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::produce_response::{
-    BatchIndexAndErrorMessage, LeaderIdAndEpoch, PartitionProduceResponse, ProduceResponse, TopicProduceResponse,
+    BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse,
 };
 use kafka_protocol::protocol::StrBytes;
 use metadata::controller::is_internal_topic;
@@ -28,13 +30,14 @@ use security::acl::Operation;
 use smallvec::SmallVec;
 use storage::batch::{BatchHeader, ProducedError, ProducedLimits};
 
-use crate::api::error::{self, Code, KafkaCode};
+use crate::api::error::{Code, KafkaCode};
 use crate::api::leader_hint::LeaderHints;
 use crate::api::response::{CloseAfter, EncodedResponse};
 use crate::api::{Close, Header, RequestContext};
 use crate::broker::{Broker, TimeSlice};
 use crate::mesh::ReplyFuture;
-use crate::message::{InTransaction, ProduceOutcome, ProducePart, ShardProduce};
+use crate::message::{InTransaction, ProduceError, ProducePart, ShardProduce};
+use draft::{Blank, Draft};
 
 /// First version whose responses name the leader if it is another broker.
 const LEADER_HINTS_SINCE: i16 = 10;
@@ -49,7 +52,11 @@ pub(crate) struct Pending {
     /// With acks=0 there is no response. The request waits all the same, so that it holds its memory while its batches
     /// are queued for other shards.
     acks: Acks,
-    response: ProduceResponse,
+    pause_ms: i32,
+    /// `None` once the response has been taken.
+    draft: Option<Draft>,
+    /// The errors of the shards so far.
+    errors: Vec<(Slot, ProduceError)>,
     calls: SmallVec<[ShardCall; 1]>,
 }
 
@@ -59,15 +66,15 @@ struct ShardCall {
     call: ReplyFuture<ShardProduce>,
 }
 
-/// (topic, partition) indices in the response.
-type Slots = SmallVec<[(usize, usize); 1]>;
+type Slot = (Blank, PartitionId);
+type Slots = SmallVec<[Slot; 1]>;
 
 /// The parts for each shard, in the order of the shards.
 #[derive(Default)]
 struct PartsByShard(SmallVec<[(ShardId, Slots, Vec<ProducePart>); 1]>);
 
 impl PartsByShard {
-    fn add(&mut self, shard: ShardId, slot: (usize, usize), part: ProducePart) {
+    fn add(&mut self, shard: ShardId, slot: Slot, part: ProducePart) {
         match self.0.binary_search_by_key(&shard, |(known, ..)| *known) {
             Ok(index) => {
                 let (_, slots, parts) = &mut self.0[index];
@@ -92,16 +99,19 @@ impl Refusal {
         Refusal { code: error.code(), message: message.into(), records: Vec::new() }
     }
 
-    fn describe(self, response: &mut PartitionProduceResponse) {
+    fn entry(self, index: i32) -> PartitionProduceResponse {
         let message = StrBytes::from_string(self.message);
         let describe = |index: i32| {
             BatchIndexAndErrorMessage::default()
                 .with_batch_index(index)
                 .with_batch_index_error_message(Some(message.clone()))
         };
-        response.error_code = self.code;
-        response.record_errors = self.records.into_iter().map(describe).collect();
-        response.error_message = Some(message);
+        PartitionProduceResponse::default()
+            .with_index(index)
+            .with_error_code(self.code)
+            .with_base_offset(-1)
+            .with_record_errors(self.records.into_iter().map(describe).collect())
+            .with_error_message(Some(message))
     }
 }
 
@@ -116,7 +126,7 @@ pub(super) async fn start(context: &RequestContext, request: ProduceRequest) -> 
         _ => None,
     };
     let mut by_shard = PartsByShard::default();
-    let mut response = ProduceResponse::default().with_responses(Vec::with_capacity(request.topic_data.len()));
+    let mut draft = Draft::new(header, &request.topic_data);
     let is_v2 = header.version >= ADDS_PARTITIONS_SINCE;
     let transaction = transactional_id(&request).map(|id| InTransaction { id: id.into(), is_v2 });
     let follows_refusal = session.follows_refusal(received);
@@ -125,10 +135,8 @@ pub(super) async fn start(context: &RequestContext, request: ProduceRequest) -> 
     // The metadata of a new topic may arrive a moment later, so the request waits for it. If this batch were refused
     // and the next one accepted, their order would be wrong.
     let metadata_deadline = session.awaits_topics_until(received);
-    for topic_data in request.topic_data {
-        let mut topic_response = TopicProduceResponse::default()
-            .with_topic_id(topic_data.topic_id)
-            .with_partition_responses(Vec::with_capacity(topic_data.partition_data.len()));
+    for topic_data in &request.topic_data {
+        draft.begin_topic(topic_data);
         let find = |image: &Image| {
             let found = context.access().topic(image, Operation::Write, &topic_data.name, topic_data.topic_id);
             found.map(Option::<&Arc<Topic>>::cloned).transpose()
@@ -138,37 +146,32 @@ pub(super) async fn start(context: &RequestContext, request: ProduceRequest) -> 
             session.on_topic_missed(broker.rt.now());
         }
         for partition_data in topic_data.partition_data.iter() {
-            let slot = (response.responses.len(), topic_response.partition_responses.len());
-            let mut partition_response = PartitionProduceResponse::default()
-                .with_index(partition_data.index)
-                .with_base_offset(-1)
-                .with_log_append_time_ms(-1);
+            let blank = draft.blank(partition_data.index);
             let located = acks
                 .ok_or_else(|| Refusal::new(ResponseError::InvalidRequiredAcks, "acks must be -1, 0 or 1"))
-                .and_then(|_| locate(&topic, &topic_data, partition_data, header.version));
+                .and_then(|_| locate(&topic, topic_data, partition_data, header.version));
             let checked = match located {
                 Ok((topic, id)) => check(broker, &mut slice, topic, id, partition_data, &transaction).await,
                 Err(refusal) => Err(refusal),
             };
             match checked.and_then(|part| of_one_producer(part, &mut producer)) {
-                Ok(part) => by_shard.add(broker.shard_of(part.partition), slot, part),
+                Ok(part) => by_shard.add(broker.shard_of(part.partition), (blank, part.partition), part),
                 Err(mut refusal) => {
                     // The entry of a record is twenty times its least size, so only one batch gets many.
                     refusal.records.truncate(if refused { 1 } else { usize::MAX });
                     refused = true;
                     session.on_batch_refused(received);
-                    refusal.describe(&mut partition_response);
+                    draft.fail(blank, refusal.entry(partition_data.index));
                 }
             }
-            topic_response.partition_responses.push(partition_response);
         }
-        topic_response.name = topic_data.name;
-        response.responses.push(topic_response);
+        draft.end_topic();
     }
     let acks = acks.unwrap_or(Acks::Leader);
     let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
     let mut calls = SmallVec::with_capacity(by_shard.0.len());
     for (shard, slots, parts) in by_shard.0 {
+        session.affinity.on_call(shard);
         if shard != broker.shard.cx.id {
             session.on_remote_produce();
         }
@@ -178,13 +181,14 @@ pub(super) async fn start(context: &RequestContext, request: ProduceRequest) -> 
     if acks == Acks::None && refused {
         return Err(Close::RefusedWithoutAcks);
     }
-    response.throttle_time_ms = context.pause_ms();
     Ok(super::Pending::Produce(Pending {
         broker: broker.clone(),
         listener: session.listener,
         header,
         acks,
-        response,
+        pause_ms: context.pause_ms(),
+        draft: Some(draft),
+        errors: Vec::new(),
         calls,
     }))
 }
@@ -264,68 +268,61 @@ fn of_one_producer(part: ProducePart, first: &mut Option<(ProducerId, i16)>) -> 
 impl Pending {
     /// Waits for the acknowledgements of all parts, then builds the response.
     pub(super) fn poll_response(&mut self, context: &mut Context<'_>) -> Poll<Result<EncodedResponse, Close>> {
-        while let Some(ShardCall { slots, call }) = self.calls.last_mut() {
+        while let (Some(ShardCall { slots, call }), Some(draft)) = (self.calls.last_mut(), &mut self.draft) {
             let outcomes = ready!(Pin::new(call).poll(context)).map_err(|_| Close::Stopping)?;
-            for ((topic, partition), outcome) in slots.iter().zip(outcomes) {
-                fill(self.header, &mut self.response.responses[*topic].partition_responses[*partition], outcome);
+            for (slot, outcome) in slots.iter().zip(outcomes) {
+                match outcome {
+                    Ok(it) => draft.acknowledge(
+                        slot.0,
+                        it.base_offset,
+                        it.log_append_time_ms.unwrap_or(-1),
+                        it.log_start_offset,
+                    ),
+                    Err(error) => self.errors.push((*slot, error)),
+                }
             }
             self.calls.pop();
         }
-        if self.acks == Acks::None {
+        let Some(mut draft) = self.draft.take().filter(|_| self.acks != Acks::None) else {
             return Poll::Ready(Ok(EncodedResponse::default()));
-        }
-        if self.header.version >= LEADER_HINTS_SINCE {
-            self.hint_at_leaders();
-        }
+        };
+        let endpoints = if self.errors.is_empty() { Vec::new() } else { self.describe_errors(&mut draft) };
+        draft.error_codes().for_each(|code| self.broker.metrics.error(code));
         let close_after = if self.redirects() { CloseAfter::Yes } else { CloseAfter::No };
-        let response = EncodedResponse::new(&self.broker, self.header, &self.response, &[])?;
-        Poll::Ready(Ok(EncodedResponse { close_after, ..response }))
+        Poll::Ready(Ok(EncodedResponse {
+            frame: draft.finish(self.pause_ms, &endpoints)?,
+            close_after,
+            is_backlog: false,
+        }))
     }
 
     /// Whether to close the connection after the response. True if a batch failed for lack of replicas and no
     /// controller is known, because another broker may then have become the leader. An error code alone would make
     /// clients retry here; closing the connection makes them ask another broker for the leader.
     fn redirects(&self) -> bool {
-        let mut responses = self.response.responses.iter().flat_map(|topic| &topic.partition_responses);
-        let lacks_replicas = responses.any(|response| {
-            let error = ResponseError::try_from_code(response.error_code);
+        let lacks_replicas = self.errors.iter().any(|(_, error)| {
+            let error = ResponseError::try_from_code(self.header.code(error));
             matches!(error, Some(ResponseError::NotEnoughReplicas | ResponseError::NotEnoughReplicasAfterAppend))
         });
         lacks_replicas && self.broker.image().controller().is_none()
     }
 
-    /// Names the leader of each partition that this broker does not lead (KIP-951).
-    fn hint_at_leaders(&mut self) {
+    /// Also names the leader of each partition that this broker does not lead, and returns their addresses (KIP-951).
+    fn describe_errors(&self, draft: &mut Draft) -> Vec<NodeEndpoint> {
         let image = self.broker.image();
         let mut hints = LeaderHints::new(&image, &self.broker, self.listener);
-        for topic in &mut self.response.responses {
-            for response in &mut topic.partition_responses {
-                if response.error_code != ResponseError::NotLeaderOrFollower.code() {
-                    continue;
-                }
-                let found = self.header.topic(&image, topic.name.as_str(), topic.topic_id);
-                let partition = found.and_then(|found| found.partition(response.index));
-                if let Some((leader, epoch)) = partition.and_then(|partition| hints.elsewhere(partition)) {
-                    response.current_leader =
-                        LeaderIdAndEpoch::default().with_leader_id(leader).with_leader_epoch(epoch);
-                }
+        for &((blank, id), error) in &self.errors {
+            let code = self.header.code(&error);
+            let mut entry = Refusal { code, message: error.to_string(), records: Vec::new() }.entry(id.partition);
+            if self.header.version >= LEADER_HINTS_SINCE
+                && code == ResponseError::NotLeaderOrFollower.code()
+                && let Some(partition) = image.listed_topic(id.topic_id).and_then(|topic| topic.partition(id.partition))
+                && let Some((leader, epoch)) = hints.elsewhere(partition)
+            {
+                entry.current_leader = LeaderIdAndEpoch::default().with_leader_id(leader).with_leader_epoch(epoch);
             }
+            draft.fail(blank, entry);
         }
-        self.response.node_endpoints = hints.of_produce();
-    }
-}
-
-fn fill(header: Header, response: &mut PartitionProduceResponse, outcome: ProduceOutcome) {
-    match outcome {
-        Ok(acknowledged) => {
-            response.error_code = error::NONE;
-            response.base_offset = acknowledged.base_offset;
-            response.log_start_offset = acknowledged.log_start_offset;
-            response.log_append_time_ms = acknowledged.log_append_time_ms.unwrap_or(-1);
-        }
-        Err(error) => {
-            response.error_code = header.code(&error);
-            response.error_message = Some(StrBytes::from_string(error.to_string()));
-        }
+        hints.of_produce()
     }
 }

@@ -1,7 +1,5 @@
 //! Encodes what a handler returns, and counts the errors in it.
 
-use bytes::{BufMut, Bytes};
-use kafka_protocol::messages::ResponseHeader;
 use kafka_protocol::protocol::{Encodable, HeaderVersion};
 use model::Monotonic;
 
@@ -30,7 +28,7 @@ impl<R: Encodable + HeaderVersion + ErrorCodes + NamesPause> Response for R {
     }
 
     fn into_encoded(self, broker: &Broker, header: Header) -> Result<EncodedResponse, Close> {
-        EncodedResponse::new(broker, header, &self, &[])
+        EncodedResponse::new(broker, header, &self)
     }
 }
 
@@ -70,24 +68,16 @@ pub(crate) struct EncodedResponse {
 }
 
 impl EncodedResponse {
-    /// Does not copy the `large_fields` of the response. They must be in the order in which they are encoded.
-    pub(super) fn new<R: Encodable + HeaderVersion + ErrorCodes>(
+    pub(super) fn new(
         broker: &Broker,
         header: Header,
-        response: &R,
-        large_fields: &[Bytes],
+        response: &(impl Encodable + ErrorCodes),
     ) -> Result<EncodedResponse, Close> {
         response.error_codes().for_each(|code| broker.metrics.error(code));
-        let version = header.codec_version();
-        let size = response.compute_size(version).map_err(|error| Close::Encode(error.to_string()))?;
-        let mut out = FrameWriter::new(size + 16, large_fields);
-        out.put_i32(0);
-        let header = ResponseHeader::default().with_correlation_id(header.correlation_id);
-        // KIP-511: an ApiVersions response has header version 0 in every version, so that any client can read it.
-        header.encode(&mut out, R::header_version(version)).map_err(|error| Close::Encode(error.to_string()))?;
-        response.encode(&mut out, version).map_err(|error| Close::Encode(error.to_string()))?;
-        let length = i32::try_from(out.len() - 4).map_err(|_| Close::Encode(format!("{} bytes", out.len())))?;
-        Ok(EncodedResponse { frame: out.finish(length), ..EncodedResponse::default() })
+        let size = response.compute_size(header.codec_version()).map_err(|error| Close::Encode(error.to_string()))?;
+        let mut writer = FrameWriter::new(header, size);
+        writer.encode(response)?;
+        Ok(EncodedResponse { frame: writer.finish()?, ..EncodedResponse::default() })
     }
 }
 

@@ -5,7 +5,9 @@ use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 
 use model::Monotonic;
+use model::injected::InjectedFaults;
 
+use super::affinity::Affinity;
 use super::authorize::AllowedTopics;
 use super::fetch::SessionPlace;
 use super::login::Login;
@@ -33,6 +35,7 @@ pub(crate) struct Session {
     pub(super) allowed_topics: AllowedTopics,
     pub(super) fetch_session: SessionPlace,
     pub(crate) held: Held,
+    pub(crate) affinity: Affinity,
     id: OnceCell<Box<str>>,
     produces_remotely: Cell<bool>,
     /// When it last produced to a topic that does not exist.
@@ -41,10 +44,24 @@ pub(crate) struct Session {
     refused_batch_at: Cell<Option<Monotonic>>,
 }
 
+/// What a connection takes along to another shard. Nothing else of a [`Session`] outlasts a request, or else it is a cache.
+#[derive(Default)]
+pub(crate) struct Carried {
+    principal: OnceCell<Box<str>>,
+    login: Login,
+    throttle: Throttle,
+    id: OnceCell<Box<str>>,
+    refused_batch_at: Cell<Option<Monotonic>>,
+}
+
 impl Session {
     pub(crate) fn new(listener: usize, address: SocketAddr) -> Session {
-        let (principal, login, throttle, allowed_topics, fetch_session, id, produces_remotely) = Default::default();
-        let missed_topic_at = Cell::new(None);
+        Session::resume(listener, address, Carried::default())
+    }
+
+    pub(crate) fn resume(listener: usize, address: SocketAddr, carried: Carried) -> Session {
+        let Carried { principal, login, throttle, id, refused_batch_at } = carried;
+        let (allowed_topics, fetch_session, held, affinity, produces_remotely, missed_topic_at) = Default::default();
         Session {
             listener,
             address,
@@ -53,12 +70,19 @@ impl Session {
             throttle,
             allowed_topics,
             fetch_session,
-            held: Held::default(),
+            held,
+            affinity,
             id,
             produces_remotely,
             missed_topic_at,
-            refused_batch_at: Cell::new(None),
+            refused_batch_at,
         }
+    }
+
+    pub(crate) fn carry(self, injected: InjectedFaults) -> Carried {
+        let Session { principal, login, throttle, id, refused_batch_at, .. } = self;
+        let principal = if injected.move_forgets_principal { OnceCell::new() } else { principal };
+        Carried { principal, login, throttle, id, refused_batch_at }
     }
 
     /// Until when a produce request may wait for the metadata of an unknown topic. The connection reads nothing meanwhile,

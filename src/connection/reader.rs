@@ -12,7 +12,7 @@ use crate::allowance::meter;
 use crate::api::{self, Close};
 use crate::broker::Broker;
 use crate::connection::responses::{InFlight, RequestPermits};
-use crate::connection::{Closed, Connection, Connections, check_size, quota};
+use crate::connection::{Closed, Connection, Connections, check_size, moves, quota};
 use crate::limits;
 
 /// Reads and dispatches requests until the client leaves, the connection fails or reading is stopped.
@@ -22,14 +22,18 @@ pub(super) async fn run(
     connection: Rc<Connection>,
     mut frames: FrameReader,
 ) {
-    let reading = pin!(read_all(&broker, &connections, &connection, &mut frames));
-    let ended = or(meter::task(&broker.rt, || connection.session.throttle.payer(), reading), async {
+    let stopped = async {
         connection.responses.reading_stopped().await;
-        Ok(())
-    })
-    .await;
-    if let Err(why) = ended {
-        connection.on_closed(&broker, &why);
+        Ok(false)
+    };
+    let payer = || connection.session.throttle.payer();
+    let moves =
+        or(meter::task(&broker.rt, payer, pin!(read_all(&broker, &connections, &connection, &mut frames))), stopped)
+            .await;
+    match moves {
+        Ok(true) => connection.departure.keep(frames),
+        Ok(false) => {}
+        Err(why) => connection.on_closed(&broker, &why),
     }
     // Requests that were dispatched before are still answered. Then the writer ends and closes the connection.
     connection.responses.on_read_ended();
@@ -38,15 +42,19 @@ pub(super) async fn run(
     }
 }
 
-/// Reads until the client leaves, or the broker stops.
+/// Reads until the client leaves, or the broker stops. Returns true if the connection moves instead.
 async fn read_all(
     broker: &Rc<Broker>,
-    connections: &Connections,
+    connections: &Rc<Connections>,
     connection: &Rc<Connection>,
     frames: &mut FrameReader,
-) -> Result<(), Closed> {
-    while read_one(broker, connections, connection, frames).await? {}
-    Ok(())
+) -> Result<bool, Closed> {
+    while read_one(broker, connections, connection, frames).await? {
+        if moves::is_due(broker, connections, connection) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 async fn read_one(

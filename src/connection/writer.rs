@@ -24,11 +24,13 @@ pub(super) struct Writer<'a> {
     next: Option<InFlight>,
     /// Reused for each write. A client with one request in flight never makes it grow.
     out: Batch,
+    /// The reader has ended, all responses are written, and none of them closes the connection.
+    has_answered_all: bool,
 }
 
 impl<'a> Writer<'a> {
     pub(super) fn new(broker: &'a Broker, connection: &'a Connection, patience: &'a Patience) -> Writer<'a> {
-        Writer { broker, connection, patience, next: None, out: Batch::default() }
+        Writer { broker, connection, patience, next: None, out: Batch::default(), has_answered_all: false }
     }
 
     /// Writes until the reader has ended and every request is answered, or until the connection fails.
@@ -45,8 +47,8 @@ impl<'a> Writer<'a> {
     }
 
     /// Drops the requests that are not answered. Batches that other shards have yet to store keep their memory until then:
-    /// otherwise a client could escape the budget by reconnecting.
-    pub(super) fn close(self) {
+    /// otherwise a client could escape the budget by reconnecting. Returns whether the connection could go on elsewhere.
+    pub(super) fn close(self) -> bool {
         let unanswered = self.next.into_iter().chain(self.connection.responses.close());
         for mut produce in unanswered.filter(|it| matches!(it.pending, Pending::Produce(_))) {
             self.broker.rt.spawn(async move {
@@ -55,6 +57,7 @@ impl<'a> Writer<'a> {
             });
         }
         self.connection.session.held.release();
+        self.has_answered_all
     }
 
     /// Waits for the first response, then adds it and the ready responses that follow it to the batch. Returns whether
@@ -64,7 +67,10 @@ impl<'a> Writer<'a> {
         if self.next.is_none() {
             self.next = connection.responses.next().await;
         }
-        let Some(InFlight { pending, held }) = &mut self.next else { return Ok(false) };
+        let Some(InFlight { pending, held }) = &mut self.next else {
+            self.has_answered_all = true;
+            return Ok(false);
+        };
         let mut outcome = if let Pending::InTurn(handler) = pending {
             self.broker.rt.yield_if_needed().await;
             let is_wanted = || {
@@ -100,7 +106,7 @@ impl<'a> Writer<'a> {
 
     /// Writes the collected responses and releases their memory.
     async fn write(&mut self, write: &mut WriteHalf) -> Result<(), Closed> {
-        let Writer { broker, connection, patience, next, out } = self;
+        let Writer { broker, connection, patience, next, out, .. } = self;
         let is_wanted = || {
             let mut requests = out.held.iter().chain(next.iter().map(|next| &next.held));
             requests.any(|held| held.wanted_bytes() > 0) || connection.wanted_bytes() > 0

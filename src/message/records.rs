@@ -6,7 +6,7 @@ use bytes::Bytes;
 use model::transaction::EnlistError;
 use model::{BrokerId, LeaderEpoch, Monotonic, PartitionId};
 use replication::{Acknowledged, Acks};
-use storage::batch::BatchHeader;
+use storage::batch::{BatchHeader, SharedBatches};
 use storage::log::Aborted;
 
 /// Batches for partitions of one shard.
@@ -81,10 +81,12 @@ pub enum ProduceError {
 pub struct ShardFetch {
     /// The parts, in the client's order. Earlier parts take priority when `bytes_max` is not enough for all.
     pub parts: Vec<FetchPart>,
-    /// The limit for all parts together; the first non-empty part may exceed it by one batch.
+    /// The limit for all parts together.
     pub bytes_max: usize,
-    /// The first batch may exceed all other limits, up to this size (KIP-74). `None`: the response has its first batch.
+    /// The first part's first batch may exceed all other limits, up to this size (KIP-74).
     pub first_batch_bytes_max: Option<usize>,
+    /// Whether parts wait for the disk at the same time. Their own limits must then keep them within `bytes_max`.
+    pub is_concurrent: bool,
     pub isolation: Isolation,
     /// Set if the consumer may read from followers (KIP-392).
     pub location: Option<Location>,
@@ -135,7 +137,7 @@ pub struct Fetched {
     /// First offset in the log.
     pub log_start_offset: i64,
     /// Whole batches; they may begin before the requested offset.
-    pub records: Bytes,
+    pub records: SharedBatches,
     /// Under `read_committed`: the transactions whose records the client must drop.
     pub aborted: Vec<Aborted>,
     /// Where the next read continues; the requested offset if nothing was read.
@@ -148,6 +150,14 @@ pub struct Fetched {
     pub is_backlog: bool,
     /// The size of the next batch, if it was to be the first of the response and is too large for that.
     pub withheld_bytes: Option<usize>,
+    /// Set by a call without room, if there are records to read.
+    pub unread: Option<Unread>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Unread {
+    InMemory { bytes: usize },
+    OnDisk,
 }
 
 impl Fetched {
@@ -157,19 +167,25 @@ impl Fetched {
             high_watermark: -1,
             last_stable_offset: -1,
             log_start_offset: -1,
-            records: Bytes::new(),
+            records: SharedBatches::default(),
             aborted: Vec::new(),
             next_offset: offset,
             diverging: None,
             preferred_replica: None,
             is_backlog: false,
             withheld_bytes: None,
+            unread: None,
         }
     }
 
     /// What the records and their aborted transactions take in a response.
     pub(crate) fn bytes(&self) -> usize {
         self.records.len() + self.aborted.len() * size_of::<Aborted>()
+    }
+
+    /// The memory that they keep alive.
+    pub(crate) fn held_bytes(&self) -> usize {
+        self.bytes() - self.records.len() + self.records.held_bytes()
     }
 
     /// The first offset that the client may not read.

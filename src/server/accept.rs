@@ -2,7 +2,7 @@
 //!
 //! *Which core*: metadata. *Invariants*: open connections never exceed `max.connections`, nor the bounds set by file
 //! descriptors and memory: many clients must not keep the broker from opening its files. The call that hands a
-//! connection to a shard is answered when the connection ends; that is how open connections are counted.
+//! connection to a shard is answered when the connection ends or moves; that is how open connections are counted.
 //! *Why* not SO_REUSEPORT: the kernel would distribute connections by hash, and could put a few large producers on the
 //! same core.
 
@@ -140,7 +140,7 @@ impl Acceptor {
     async fn run(self: Rc<Self>, index: usize, listener: Listener) {
         let (rt, metrics) = (&self.world.rt, &self.setup.metrics.process);
         let (mut refusal_line, mut failure_line) = (LogThrottle::default(), LogThrottle::default());
-        let mut backoff = limits::ACCEPT_BACKOFF_MIN;
+        let mut backoff = limits::ACCEPT_BACKOFF;
         while !self.setup.stop.is_raised() {
             // `accept` does not wait while connections are queued, and raft runs on this core too.
             rt.yield_if_needed().await;
@@ -152,16 +152,15 @@ impl Acceptor {
                         tracing::warn!("cannot accept connections, retrying: {error}");
                     }
                     metrics.accept_failed();
-                    rt.sleep(backoff).await;
-                    backoff = (backoff * 2).min(limits::ACCEPT_BACKOFF_MAX);
+                    rt.sleep(backoff.pause()).await;
                     continue;
                 }
             };
-            backoff = limits::ACCEPT_BACKOFF_MIN;
+            backoff = limits::ACCEPT_BACKOFF;
             self.keep_pace().await;
             let client = accepted.peer_address();
             match self.exceeded(index, client.ip()) {
-                None => self.hand_on(ClientConnection { accepted, listener: index }),
+                None => self.hand_on(ClientConnection { accepted, listener: index, moving: None }),
                 Some((open_count, why)) => {
                     metrics.connection_refused();
                     if refusal_line.is_due(rt.now()) {
@@ -200,13 +199,20 @@ impl Acceptor {
             return metrics.connection_refused();
         }
         metrics.connection_accepted();
+        self.hand_to(ShardId(shard), client);
+    }
+
+    fn hand_to(self: &Rc<Self>, ShardId(shard): ShardId, client: ClientConnection) {
         let (acceptor, place) = (self.clone(), (shard, client.listener, client.accepted.peer_address().ip()));
         self.open.borrow_mut().count(place, 1);
         let ended = self.mesh.call(Core::Shard(ShardId(shard)), client);
         self.world.rt.spawn(async move {
             // An error means that the shard has stopped, which also closes the connection.
-            let _ended = ended.await;
+            let moved = ended.await;
             acceptor.open.borrow_mut().count(place, -1);
+            if let Ok(Some((shard, client))) = moved {
+                acceptor.hand_to(shard, client);
+            }
         });
     }
 }

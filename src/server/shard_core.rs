@@ -13,7 +13,7 @@ use crate::broker::{BatchChecks, Broker, FetchSessions, HandlerMemory, ProducerI
 use crate::connection::{self, Connections};
 use crate::limits::{self, ShardMemory};
 use crate::mesh::{Caller, Mesh, MeshEnds};
-use crate::message::{ClientConnection, Request, ShardCoreRequest, ShardStart, Stop};
+use crate::message::{ClientConnection, CoreLoad, Request, ShardCoreRequest, ShardStart, Stop};
 use crate::server::{Setup, World, end_with_a_failed_flush};
 use crate::shard::{Host, Shard};
 
@@ -68,10 +68,12 @@ impl ShardCore {
             Request::ShardCore(ShardCoreRequest::Connection(client)) => {
                 let (broker, connections) = (self.broker().clone(), self.connections.clone());
                 rt.spawn(async move {
-                    connection::serve(broker, connections, client).await;
-                    caller.reply::<ClientConnection>(());
+                    caller.reply::<ClientConnection>(connection::serve(broker, connections, client).await);
                 });
             }
+            Request::ShardCore(ShardCoreRequest::HasRoom(other)) => rt.spawn(async move {
+                caller.reply::<CoreLoad>(self.connections.has_room(&self.world.rt, other).await);
+            }),
             Request::ShardCore(ShardCoreRequest::Stop(Stop)) => rt.spawn(async move {
                 self.stop().await;
                 caller.reply::<Stop>(());

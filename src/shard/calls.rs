@@ -18,6 +18,7 @@ use metadata::controller::transactions_topic;
 use metadata::image::Image;
 use model::transaction::{Enlist, EnlistError, Enlisted, Marker, Producer};
 use model::{BrokerId, LeaderEpoch, Monotonic, PartitionId};
+use runtime::Backoff;
 use serde::{Deserialize, Serialize};
 
 use super::context::Context;
@@ -25,9 +26,8 @@ use super::replicas::{Newcomer, Replicas};
 use crate::message::{CoordinateTransaction, InTransaction, ProduceError, TransactionRequest, WriteMarker};
 use link::LeaderCalls;
 
-/// The first and the longest pause before another attempt; it doubles each time.
-const PAUSE_MIN: Duration = Duration::from_millis(2);
-const PAUSE_MAX: Duration = Duration::from_millis(250);
+/// The pauses before another attempt.
+const BACKOFF: Backoff = Backoff::from_millis(2, 250);
 /// How long a marker's attempt may take. The leader answers sooner, unless its disk is slow.
 const MARKER_WAIT: Duration = Duration::from_secs(10);
 /// After this time, a marker that is still not replicated is reported, once.
@@ -100,14 +100,14 @@ impl Calls {
         let find = |image: &Image| transactions_topic(image).map(|topic| topic.partition_for(&transaction.id));
         // Without the topic, no coordinator can have given out this producer's id.
         let coordinator = self.cx.view.await_metadata(until, find).await.ok_or(EnlistError::Unavailable)?;
-        let mut pause = PAUSE_MIN;
+        let mut backoff = BACKOFF;
         // No coordinator confirms a topic that has been deleted. The client repeats the batches of the other topics.
         let all_exist = || enlist.partitions.iter().all(|id| self.cx.view.borrow_image().topic(id.topic_id).is_some());
         while self.cx.rt.now() < until && all_exist() {
             match self.ask_leader(coordinator, until, |_| Question::Enlist(coordinator, enlist.clone())).await {
                 Some(Answer::Enlist(Ok(enlisted))) if enlisted.coordinator_epoch >= epoch_min => return Ok(()),
                 Some(Answer::Enlist(Err(error))) if error != EnlistError::Unavailable => return Err(error),
-                _ => self.pause(&mut pause).await,
+                _ => self.pause(&mut backoff).await,
             }
         }
         Err(EnlistError::Unavailable)
@@ -121,7 +121,7 @@ impl Calls {
         (marker, is_v2, prepare_offset): (Marker, bool, i64),
         is_wanted: impl Fn() -> bool,
     ) -> bool {
-        let (prepare_offset, mut pause) = (Some(prepare_offset), PAUSE_MIN);
+        let (prepare_offset, mut backoff) = (Some(prepare_offset), BACKOFF);
         let question = |leader_epoch| {
             Question::WriteMarker(WriteMarker { partition, leader_epoch, marker, is_v2, prepare_offset })
         };
@@ -135,7 +135,7 @@ impl Calls {
             }
             match self.ask_leader(partition, self.cx.rt.now().after(MARKER_WAIT), question).await {
                 Some(Answer::WriteMarker(true)) => return true,
-                _ => self.pause(&mut pause).await,
+                _ => self.pause(&mut backoff).await,
             }
         }
         false
@@ -155,9 +155,8 @@ impl Calls {
         );
     }
 
-    async fn pause(&self, pause: &mut Duration) {
-        or(self.cx.rt.sleep(*pause), self.cx.view.changed.next()).await;
-        *pause = (*pause * 2).min(PAUSE_MAX);
+    async fn pause(&self, backoff: &mut Backoff) {
+        or(self.cx.rt.sleep(backoff.pause()), self.cx.view.changed.next()).await;
     }
 
     /// One attempt; `None`: it has no answer, but may have had its effect.

@@ -127,19 +127,18 @@ impl Followers {
 
 /// Keeps a stream connected for as long as a partition is followed on it.
 async fn run(followers: Rc<Followers>, stream: Rc<StreamToLeader>) {
-    let mut pause = limits::REPLICA_BACKOFF_MIN;
+    let mut backoff = limits::REPLICA_BACKOFF;
     while !stream.is_over() {
         match dial(&followers, &stream).await {
             Ok(connection) => {
-                pause = limits::REPLICA_BACKOFF_MIN;
+                backoff = limits::REPLICA_BACKOFF;
                 run_connection(&followers, &stream, connection).await;
             }
             Err(reason) => tracing::debug!("{}: {reason}", stream.key),
         }
         if !stream.is_over() {
             // The pause ends early if the next attempt may succeed now.
-            or(stream.retry.notified(), followers.cx.rt.sleep(pause)).await;
-            pause = (2 * pause).min(limits::REPLICA_BACKOFF_MAX);
+            or(stream.retry.notified(), followers.cx.rt.sleep(backoff.pause())).await;
         }
     }
     followers.streams.borrow_mut().retain(|other| !Rc::ptr_eq(other, &stream));
@@ -176,6 +175,7 @@ async fn dial(followers: &Followers, stream: &StreamToLeader) -> Result<Connecti
 /// Sends and receives on one connection until it ends.
 async fn run_connection(followers: &Rc<Followers>, stream: &Rc<StreamToLeader>, connection: Connection) {
     let Connection { reader, writer, version, .. } = connection;
+    writer.set_buffers(-1, followers.cx.config.broker.replica_socket_receive_buffer_bytes);
     stream.on_connected(version);
     followers.cx.view.changed.beat();
     tracing::debug!("{}: connected", stream.key);

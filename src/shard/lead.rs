@@ -83,6 +83,7 @@ impl Leaders {
             }
         };
         let version = Supported::OURS.version_with(&hello.supports).unwrap_or(0);
+        write.set_buffers(self.cx.config.broker.replica_socket_receive_buffer_bytes, -1);
         let window = Window::new(window_bytes, write.round_trip());
         let moved = self.offsets_moved.clone();
         let stream = Rc::new(StreamToFollower::new(hello.node, broker_epoch, version, window, serves_reads, moved));

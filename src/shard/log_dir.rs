@@ -7,13 +7,12 @@
 
 mod background;
 mod cycles;
-mod deferred;
 mod disk_trouble;
 mod journal;
 mod not_opened;
 mod pacer;
+mod planner;
 mod recovery;
-mod write_back;
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::fmt::Display;
@@ -43,6 +42,7 @@ pub(crate) use cycles::FlushCycles;
 pub(super) use journal::JournalBudget;
 pub(crate) use not_opened::NotOpened;
 pub(crate) use pacer::{Class, Step};
+pub(super) use planner::{Dirty, Route};
 
 /// How long to wait until another shard has given up the directory of a deleted topic's partition, and how often to
 /// check.
@@ -61,7 +61,7 @@ pub(crate) struct LogDir {
     /// How an entry of the journal is made durable.
     pub(super) barrier: Barrier,
     pub(crate) cycles: FlushCycles,
-    pub(super) deferred: RefCell<deferred::Deferred>,
+    pub(super) planner: RefCell<planner::Planner>,
     pub(super) recovery: recovery::Recovery,
     /// Followers that have deleted records, and whose leaders must be told after the next checkpoint.
     pub(super) trimmed: Outbox<PartitionId>,
@@ -69,7 +69,6 @@ pub(crate) struct LogDir {
     journal_budget: Rc<JournalBudget>,
     /// Held while the journal is emptied.
     emptying: Mutex<()>,
-    write_backs: RefCell<write_back::WriteBacks>,
     /// Beats when a group of logs has written back.
     written_back: Pulse,
     readers: background::Readers,
@@ -102,13 +101,12 @@ impl LogDir {
             at_limit: Cell::new(false),
             barrier: barrier.clone().unwrap_or_default(),
             cycles: FlushCycles::new(cx.rt.clone()),
-            deferred: RefCell::default(),
+            planner: RefCell::new(planner::Planner::new(cx.config.journal)),
             recovery: recovery::Recovery::new(checkpoints, epochs, changes),
             trimmed: Outbox::default(),
             journal: RefCell::default(),
             journal_budget,
             emptying: Mutex::default(),
-            write_backs: RefCell::default(),
             written_back: Pulse::default(),
             readers: background::Readers::new(),
             health: Default::default(),

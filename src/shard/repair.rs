@@ -23,15 +23,15 @@ use cluster::peer::Dialer;
 use config::topic::loss;
 use futures_lite::future::or;
 use model::{BrokerEpoch, BrokerId, Monotonic, PartitionId};
+use runtime::Backoff;
 
 use super::assign::Assigner;
 use super::context::Context;
 use super::logs::Logs;
 use super::replicas::Replicas;
 
-/// The pause after a failed attempt doubles from the first to the second. Each attempt reads the damaged segments.
-const PAUSE_MIN: Duration = Duration::from_millis(250);
-const PAUSE_MAX: Duration = Duration::from_secs(600);
+/// The pauses after a failed attempt. Each attempt reads the damaged segments.
+const BACKOFF: Backoff = Backoff::from_millis(250, 600_000);
 /// How often a repair that waits checks whether it can go on, or must end.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -89,7 +89,7 @@ impl Repairs {
             self.publish();
             match cases.is_empty() {
                 true => self.replicas.damage.found.notified().await,
-                false => or(self.replicas.damage.found.notified(), self.cx.rt.sleep(PAUSE_MIN)).await,
+                false => or(self.replicas.damage.found.notified(), self.cx.rt.sleep(BACKOFF.after(0))).await,
             }
         }
     }
@@ -109,7 +109,7 @@ impl Repairs {
             *case = Case::default();
             return self.replicas.damage.forget(id).await;
         }
-        case.due = Some(self.cx.rt.now().after(PAUSE_MAX.min(PAUSE_MIN * (1 << case.failures.min(16)))));
+        case.due = Some(self.cx.rt.now().after(BACKOFF.after(case.failures)));
         case.failures += 1;
     }
 

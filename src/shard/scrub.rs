@@ -19,7 +19,7 @@ use storage::disk::DiskError;
 use storage::log::LogFiles;
 
 use super::context::Context;
-use super::log_dir::LogDir;
+use super::log_dir::{Class, LogDir, Step};
 use super::replicas::Replicas;
 use crate::limits;
 use position::Position;
@@ -61,11 +61,11 @@ impl Scrubber {
         let stored = dir.disk.read_small(&dir.scrub_position_path()).await.ok();
         let position = stored.and_then(|text| Position::parse(&text)).unwrap_or(Position::first(cx.rt.wall_ms()));
         let mut scrub = Scrub { scrubber: self, cx, dir, position, stored_at: begun };
-        scrub.wait(begun, |_, interval| interval.min(FIRST_PAUSE)).await;
+        scrub.wait(begun, |interval| interval.min(FIRST_PAUSE)).await;
         while !scrub.cx.is_stopping() && scrub.dir.failure().is_none() {
             if scrub.position.next.is_none() {
                 let passed = scrub.position.since_begun(scrub.cx.rt.wall_ms());
-                scrub.wait(scrub.cx.rt.now(), |_, interval| interval.saturating_sub(passed)).await;
+                scrub.wait(scrub.cx.rt.now(), |interval| interval.saturating_sub(passed)).await;
                 scrub.position.begun_ms = scrub.cx.rt.wall_ms();
             }
             scrub.pass().await;
@@ -92,7 +92,7 @@ impl Scrub {
             while let Some(files) = self.files_at(id, offset).filter(|_| offset < end_offset) {
                 if let Err(error) = self.check_segment(id, &files, offset).await {
                     tracing::warn!("{}: the scrubber skips a segment: {error}", self.cx.name_of(id));
-                    self.wait(self.cx.rt.now(), |_, _| limits::HOUSEKEEPING_INTERVAL).await;
+                    self.wait(self.cx.rt.now(), |_| limits::HOUSEKEEPING_INTERVAL).await;
                 }
                 offset = files.end_offset().max(offset + 1);
             }
@@ -125,25 +125,26 @@ impl Scrub {
             if self.cx.rt.now().since(self.stored_at) >= STORE_INTERVAL.min(interval) {
                 self.store().await;
             }
-            let of_all_shards = (bytes.max(STEP_BYTES) * self.cx.shards) as f64;
-            self.wait(begun, |rate, _| Duration::from_secs_f64(of_all_shards / rate)).await;
+            let step = Step { time: self.cx.rt.now().since(begun), bytes: bytes.max(STEP_BYTES), is_urgent: false };
+            let limit = |broker: &config::broker::BrokerConfig| {
+                self.update_age();
+                (!self.cx.is_stopping()).then(|| broker.log_scrub_bytes_per_second as f64 / self.cx.shards as f64)
+            };
+            self.dir.pace(Class::Scrub, step, limit).await;
             begun = self.cx.rt.now();
-            if self.dir.has_producers() {
-                self.dir.give_way().await;
-            }
         }
         Ok(())
     }
 
-    /// Waits until `pause` after `begun`, and for as long as the scrubber is turned off. `pause` gets the rate and the
+    /// Waits until `pause` after `begun`, and for as long as the scrubber is turned off. `pause` gets the
     /// interval, which operators may change meanwhile.
-    async fn wait(&self, begun: Monotonic, pause: impl Fn(f64, Duration) -> Duration) {
+    async fn wait(&self, begun: Monotonic, pause: impl Fn(Duration) -> Duration) {
         while !self.cx.is_stopping() {
             self.update_age();
             let broker = self.cx.running(&self.cx.image()).own();
             let left = match broker.log_scrub_bytes_per_second {
                 0 => Duration::MAX,
-                rate => pause(rate as f64, Duration::from_millis(broker.log_scrub_interval_ms))
+                _ => pause(Duration::from_millis(broker.log_scrub_interval_ms))
                     .saturating_sub(self.cx.rt.now().since(begun)),
             };
             self.cx.rt.sleep(left.min(limits::HOUSEKEEPING_INTERVAL)).await;

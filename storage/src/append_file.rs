@@ -8,9 +8,8 @@
 //! *Why* zeros first: flushing overwritten blocks does not require a commit of the file system's journal.
 
 use std::ops::Range;
-use std::rc::Rc;
 
-use crate::disk::{BLOCK_BYTES, DiskError, File, IoBuffer};
+use crate::disk::{BLOCK_BYTES, Blocks, DiskError, File, IoBuffer};
 
 /// Maximum size of a single write of zeros. Other writes may be queued behind such a write.
 pub const ZEROS_BYTES: u64 = 256 << 10;
@@ -91,7 +90,7 @@ impl AppendFile {
 
     async fn write(&mut self, bytes: &[u8]) -> Result<(), DiskError> {
         let blocks = [&self.last_block, bytes].concat();
-        self.file.write_at(Rc::new(IoBuffer::padded(&blocks)), self.end - self.end % BLOCK).await?;
+        self.file.write_at(IoBuffer::padded(&blocks).into(), self.end - self.end % BLOCK).await?;
         self.end += bytes.len() as u64;
         self.last_block = blocks[blocks.len() - blocks.len() % BLOCK_BYTES..].to_vec();
         Ok(())
@@ -103,18 +102,18 @@ impl AppendFile {
 pub(crate) async fn erase(file: &File, kept: &[u8], range: Range<u64>) -> Result<(), DiskError> {
     let used = range.start % BLOCK;
     if used > 0 {
-        file.write_at(Rc::new(IoBuffer::padded(&kept[..used as usize])), range.start - used).await?;
+        file.write_at(IoBuffer::padded(&kept[..used as usize]).into(), range.start - used).await?;
     }
     write_zeros(file, range.start.next_multiple_of(BLOCK)..range.end.next_multiple_of(BLOCK)).await
 }
 
 /// Zeros whole blocks, one write after the other and without a flush.
 pub(crate) async fn write_zeros(file: &File, blocks: Range<u64>) -> Result<(), DiskError> {
-    thread_local!(static ZEROS: Rc<IoBuffer> = Rc::new(IoBuffer::zeroed(ZEROS_BYTES as usize)));
+    thread_local!(static ZEROS: Blocks = IoBuffer::zeroed(ZEROS_BYTES as usize).into());
     for at in blocks.clone().step_by(ZEROS_BYTES as usize) {
         let zeros = match blocks.end - at {
-            ZEROS_BYTES.. => ZEROS.with(Rc::clone),
-            rest => Rc::new(IoBuffer::zeroed(rest as usize)),
+            ZEROS_BYTES.. => ZEROS.with(Blocks::clone),
+            rest => IoBuffer::zeroed(rest as usize).into(),
         };
         file.write_at(zeros, at).await?;
     }

@@ -22,6 +22,7 @@ mod iterate;
 mod marker;
 pub mod produced;
 mod recompress;
+mod shared;
 
 pub use build::{BatchBuilder, NewRecord};
 pub use check::{Checked, RecordCheck};
@@ -32,6 +33,7 @@ pub use marker::{marker, read_marker};
 pub(crate) use produced::correct;
 pub use produced::{Produced, ProducedError, ProducedLimits};
 pub use recompress::recompress;
+pub use shared::SharedBatches;
 
 use model::{LeaderEpoch, ProducerId};
 

@@ -9,6 +9,7 @@
 
 #![allow(clippy::disallowed_methods, reason = "this is the interface to the real system")]
 
+mod blocks;
 mod buffer;
 mod defragment;
 mod dir;
@@ -25,6 +26,7 @@ mod tests;
 mod trust;
 mod write_cache;
 
+pub use blocks::Blocks;
 pub use buffer::{IoBuffer, KEPT_BYTES_MAX, keep_buffers_up_to};
 pub use dir::Space;
 pub use error::{DiskError, DiskErrorReason};
@@ -290,23 +292,22 @@ enum HeldLock {
 }
 
 impl File {
-    /// Writes the whole buffer at `position` (aligned). On return the device has the data, but perhaps only in its
-    /// cache. The write completes even if this future is dropped. After an error, any part of the buffer may have been
+    /// Writes all blocks at `position` (aligned). On return the device has the data, but perhaps only in its
+    /// cache. The write completes even if this future is dropped. After an error, any part of them may have been
     /// written.
-    pub async fn write_at(&self, buffer: Rc<IoBuffer>, position: u64) -> Result<(), DiskError> {
-        assert!(!buffer.is_empty() && buffer.len().is_multiple_of(BLOCK_BYTES), "a write of {} bytes", buffer.len());
+    pub async fn write_at(&self, blocks: Blocks, position: u64) -> Result<(), DiskError> {
         assert!(position.is_multiple_of(BLOCK_BYTES as u64), "a write at {position}");
         match self {
-            File::Ring(file) => ring::write_at(file, buffer, position).await,
-            File::Sim(file) => file.write_at(buffer, position).await,
+            File::Ring(file) => ring::write_at(file, blocks, position).await,
+            File::Sim(file) => file.write_at(blocks, position).await,
         }
     }
     /// Like [`File::write_at`] to blocks that were already written and flushed, but this write, and no other, is durable
     /// on return. Valid only if [`FsFacts::sync_writes`]. An error may count as that of a [`File::flush`].
-    pub(crate) async fn overwrite_durably(&self, buffer: Rc<IoBuffer>, position: u64) -> Result<(), DiskError> {
+    pub(crate) async fn overwrite_durably(&self, blocks: Blocks, position: u64) -> Result<(), DiskError> {
         match self {
-            File::Ring(file) => ring::overwrite_durably(file, buffer, position).await,
-            File::Sim(file) => file.overwrite_durably(buffer, position).await,
+            File::Ring(file) => ring::overwrite_durably(file, blocks, position).await,
+            File::Sim(file) => file.overwrite_durably(blocks, position).await,
         }
     }
     /// Reads `bytes` from `position` (both aligned). Returns fewer bytes only at the end of the file.

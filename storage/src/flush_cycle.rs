@@ -8,7 +8,6 @@
 //! journal.
 
 use std::path::Path;
-use std::rc::Rc;
 
 use futures_util::future::join_all;
 
@@ -45,7 +44,7 @@ impl Barrier {
             opened => opened?,
         };
         // Write and flush the file at every startup, so that it is clean even after a crash.
-        file.write_at(Rc::new(IoBuffer::zeroed(BLOCK_BYTES)), 0).await?;
+        file.write_at(IoBuffer::zeroed(BLOCK_BYTES).into(), 0).await?;
         file.flush().await?;
         disk.sync_dir(data_dir).await?;
         if facts.barrier_holds {

@@ -25,7 +25,7 @@ mod replay;
 #[cfg(test)]
 mod tests;
 
-pub use entry::Entry;
+pub use entry::{ENTRY_ROOM_BYTES, Entry, SHARE_HEADER_BYTES};
 pub use replay::{ReplayError, replay};
 
 use std::path::{Path, PathBuf};
@@ -176,7 +176,7 @@ impl Journal {
                 // The rest of the block stays, so that a torn write leaves either the old entry or the empty one.
                 let mut block = plan.file.read_at(0, BLOCK_BYTES).await?;
                 block[..entry::HEADER_BYTES].copy_from_slice(&plan.buffer[..entry::HEADER_BYTES]);
-                EntryPlan { buffer: Rc::new(block), ..plan }.write().await?.flush().await?;
+                EntryPlan { buffer: block, ..plan }.write().await?.flush().await?;
             }
             Ok(())
         }
@@ -186,7 +186,7 @@ impl Journal {
         let half = &mut self.halves[half];
         let position = half.end;
         half.end += entry.padded_bytes() as u64;
-        let plan = EntryPlan { file: half.file.clone(), position, buffer: Rc::new(entry.into_buffer(self.secret)) };
+        let plan = EntryPlan { file: half.file.clone(), position, buffer: entry.into_buffer(self.secret) };
         self.next_number += 1;
         plan
     }
@@ -196,7 +196,7 @@ impl Journal {
 pub struct EntryPlan {
     file: File,
     position: u64,
-    buffer: Rc<IoBuffer>,
+    buffer: IoBuffer,
 }
 
 impl EntryPlan {
@@ -206,14 +206,14 @@ impl EntryPlan {
     }
     /// Writes the entry synchronously: it is durable on return.
     pub(crate) async fn write_durably(self) -> Result<(), DiskError> {
-        self.file.overwrite_durably(self.buffer, self.position).await
+        self.file.overwrite_durably(self.buffer.into(), self.position).await
     }
     pub(crate) fn device(&self) -> (u32, u32) {
         self.file.device()
     }
     /// Writes the entry. Returns its file, which must then be flushed.
     pub(crate) async fn write(self) -> Result<File, DiskError> {
-        self.file.write_at(self.buffer, self.position).await.map(|()| self.file)
+        self.file.write_at(self.buffer.into(), self.position).await.map(|()| self.file)
     }
 }
 

@@ -62,7 +62,7 @@ mod small;
 mod sparse;
 mod tail;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 mod times;
 mod truncate;
 mod walk;
@@ -79,7 +79,7 @@ pub(crate) use file::{parse_segment_name, segment_name};
 pub use files::{Excerpt, LogFiles};
 pub(crate) use flush::FlushWritten;
 pub use flush::{FlushPlan, LogOutcome};
-pub use journalled::JournalShare;
+pub use journalled::{JournalShare, Unwritten};
 pub use maintenance::{MaintenanceDone, MaintenanceError, MaintenancePlan};
 pub use open::{KnownPoints, OPENING_BYTES, OpenError, Opened, RecoveryReport};
 pub use read::{Pause, ReadDone, ReadError, ReadPlan};

@@ -6,7 +6,6 @@
 //! [`Disk::replace_small`] does all steps at once.
 
 use std::path::{Path, PathBuf};
-use std::rc::Rc;
 
 use crate::disk::{Disk, DiskError, File, IoBuffer, OpenMode};
 
@@ -41,7 +40,7 @@ impl StagedFile {
     pub(crate) async fn create_with(&self, contents: &[u8]) -> Result<File, DiskError> {
         let file = self.create().await?;
         if !contents.is_empty() {
-            file.write_at(Rc::new(IoBuffer::padded(contents)), 0).await?;
+            file.write_at(IoBuffer::padded(contents).into(), 0).await?;
             file.set_size(contents.len() as u64).await?;
         }
         Ok(file)

@@ -10,6 +10,7 @@ mod certificates;
 mod changes;
 mod limits;
 mod listeners;
+mod moves;
 mod oauth;
 mod quotas;
 mod reload;

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-pub(crate) use metadata::limits::PEER_BACKOFF_MAX;
+use metadata::limits::PEER_BACKOFF_MAX;
+use runtime::Backoff;
 
 /// Interval at which a shard checks whether its disk works.
 pub const DISK_CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -10,9 +11,9 @@ pub const DISK_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// How long a disk may stall or fail before this broker's leaderships are moved to other brokers.
 pub const DISK_TROUBLE_MAX: Duration = Duration::from_secs(2);
 
-/// First pause before a peer is dialed again; doubled each time. It is short so that this broker notices early when
+/// The pauses before a peer is dialed again. The first is short so that this broker notices early when
 /// the peer's process has ended: the peer's port then refuses connections.
-pub(crate) const PEER_BACKOFF_MIN: Duration = Duration::from_millis(3);
+pub(crate) const PEER_BACKOFF: Backoff = Backoff::from_millis(3, PEER_BACKOFF_MAX.as_millis() as u64);
 
 /// Maximum frame size during cluster bootstrap, bytes: enough for several hundred voters.
 pub(crate) const BOOTSTRAP_FRAME_BYTES_MAX: usize = 64 << 10;

@@ -238,6 +238,12 @@ settings! {
         replica_placement: String = "replica.placement", Kind::Text(topic::check_placement), Some("");
         /// Kafka's `LeaderSelector` means `follower.read.policy=none`; its `RackAwareReplicaSelector` is the default here.
         replica_selector_class: Option<String> = "replica.selector.class", Kind::OneOf(&[RACK_SELECTOR, LEADER_SELECTOR]), None;
+        /// The socket buffers of a replication stream, at the follower and at the leader, bytes; -1: the kernel adapts them.
+        replica_socket_receive_buffer_bytes: i32 = "replica.socket.receive.buffer.bytes", Kind::Int(at_least(-1)), Some("-1");
+        /// The receive buffer of a client's socket, bytes, up to `net.core.rmem_max`; -1: the kernel adapts it.
+        socket_receive_buffer_bytes: i32 = "socket.receive.buffer.bytes", Kind::Int(at_least(-1)), Some("-1");
+        /// The send buffer of a client's socket, bytes, up to `net.core.wmem_max`; -1: the kernel adapts it.
+        socket_send_buffer_bytes: i32 = "socket.send.buffer.bytes", Kind::Int(at_least(-1)), Some("-1");
         /// Largest request, bytes; a connection that sends more is closed.
         socket_request_max_bytes: usize = "socket.request.max.bytes", Kind::Int(at_least(1)), Some("104857600");
         /// Longest `transaction.timeout.ms` that a producer may ask for, ms.

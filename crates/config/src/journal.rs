@@ -19,13 +19,6 @@ impl JournalBounds {
     /// Maximum size of a journal file. The gain from a larger file would not justify the extra memory.
     pub const FILE_BYTES_MAX: usize = 32 << 20;
 
-    /// Of the writes of a flush cycle, those up to the returned size go into the journal. That is all of them, unless
-    /// writing them twice costs more than their files and a commit.
-    pub fn write_bytes_max(&self, writes: &[usize]) -> usize {
-        let beyond_files: usize = writes.iter().map(|bytes| bytes.saturating_sub(self.file_cost_bytes)).sum();
-        if beyond_files <= self.commit_cost_bytes { usize::MAX } else { self.file_cost_bytes }
-    }
-
     /// The largest journal file for each of this many shards. The journals of a broker are filled with zeros after each
     /// start, and read at the next; and the more shards there are, the fewer logs each has.
     pub fn file_bytes_for(shards: usize) -> u64 {
@@ -37,27 +30,9 @@ impl Default for JournalBounds {
     fn default() -> JournalBounds {
         JournalBounds {
             writes_min: 64,
-            file_cost_bytes: 12 << 10,
+            file_cost_bytes: 32 << 10,
             commit_cost_bytes: 128 << 10,
             file_bytes: JournalBounds::FILE_BYTES_MAX as u64,
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn small_cycles_and_small_writes_use_the_journal() {
-        let journalled = |writes: &[usize]| {
-            writes.iter().filter(|bytes| **bytes <= JournalBounds::default().write_bytes_max(writes)).count()
-        };
-        assert_eq!(journalled(&[100 << 10]), 1);
-        assert_eq!(journalled(&[20 << 10; 4]), 4);
-        assert_eq!(journalled(&[1 << 10; 1_000]), 1_000);
-        assert_eq!(journalled(&[512 << 10]), 0);
-        assert_eq!(journalled(&[30 << 10; 32]), 0);
-        assert_eq!(journalled(&[512 << 10, 20 << 10, 1 << 10]), 1);
     }
 }

@@ -44,6 +44,8 @@ metric_set! {
         mutations_refused: Counter = "chronik_mutations_refused_total";
         /// Parts of clients' requests that were passed to another shard. Each takes two messages between cores.
         cross_shard_calls: Counter = "chronik_cross_shard_calls_total";
+        /// Connections of clients that have moved to the shard whose partitions they mostly use.
+        connections_moved: Counter = "chronik_connections_moved_total";
         /// Bytes received from clients.
         bytes_in: Counter = "chronik_network_in_bytes_total";
         /// Bytes sent to clients.
@@ -87,12 +89,16 @@ metric_set! {
         /// 1 if one flush makes the journals of all shards durable on this file system, 0 if each needs its own.
         flush_barrier: Gauge = "chronik_flush_barrier";
         /// Time for which background work has paused for producers or to keep to a limit, us, by class: backlog,
-        /// catch_up or compaction. backlog: reading and sending old records, and any wait for a time slice.
+        /// catch_up, compaction, scrub or repair. backlog: reading and sending old records, and large requests.
         paused_backlog: Counter = "chronik_background_paused_us_total{class=\"backlog\"}";
         /// catch_up: copying records to followers that are far behind.
         paused_catch_up: Counter = "chronik_background_paused_us_total{class=\"catch_up\"}";
         /// compaction: rewriting compacted logs.
         paused_compaction: Counter = "chronik_background_paused_us_total{class=\"compaction\"}";
+        /// scrub: searching for damage.
+        paused_scrub: Counter = "chronik_background_paused_us_total{class=\"scrub\"}";
+        /// repair: replacing damaged batches.
+        paused_repair: Counter = "chronik_background_paused_us_total{class=\"repair\"}";
         /// Rebalances of consumer groups, by result. started: the members were asked to join again.
         rebalances_started: Counter = "chronik_group_rebalances_total{result=\"started\"}";
         /// completed: every member got its partitions, or no member is left.

@@ -66,6 +66,8 @@ pub struct InjectedFaults {
     pub session_drops_unread: bool,
     /// A fetch does not give the memory for its records back.
     pub keep_fetched_memory: bool,
+    /// A connection that moves to another shard is anonymous there.
+    pub move_forgets_principal: bool,
     /// The first produce request of a connection waits for no quota.
     pub reconnect_escapes_quota: bool,
     /// A member of a KIP-848 group gets partitions that their owner has not revoked yet.

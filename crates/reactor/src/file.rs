@@ -1,13 +1,10 @@
-//! Files with direct I/O, and the memory for it. Reads, writes and flushes are in `operation`.
+//! Files with direct I/O. Reads, writes and flushes are in `operation`.
 
 use std::fs::File;
 use std::io;
 use std::mem::zeroed;
-use std::ops::{Deref, DerefMut};
 use std::os::fd::{AsRawFd, RawFd};
 use std::sync::Arc;
-
-use glommio::io::DmaBuffer;
 
 use crate::{operation, pool, unblock};
 
@@ -96,30 +93,4 @@ impl AsRawFd for DirectFile {
 
 fn checked(result: libc::c_int) -> io::Result<()> {
     if result < 0 { Err(io::Error::last_os_error()) } else { Ok(()) }
-}
-
-/// Memory that is aligned for direct I/O.
-pub struct AlignedMemory(DmaBuffer);
-
-impl AlignedMemory {
-    pub fn zeroed(bytes: usize) -> AlignedMemory {
-        let mut memory = glommio::allocate_dma_buffer_global(bytes);
-        memory.as_bytes_mut().fill(0);
-        AlignedMemory(memory)
-    }
-}
-
-impl Deref for AlignedMemory {
-    type Target = [u8];
-    #[inline]
-    fn deref(&self) -> &[u8] {
-        self.0.as_bytes()
-    }
-}
-
-impl DerefMut for AlignedMemory {
-    #[inline]
-    fn deref_mut(&mut self) -> &mut [u8] {
-        self.0.as_bytes_mut()
-    }
 }

@@ -14,6 +14,7 @@
 mod doorbell;
 mod driver;
 mod file;
+mod memory;
 mod operation;
 mod pool;
 mod ring;
@@ -28,8 +29,9 @@ use std::time::{Duration, Instant};
 
 use glommio::{LocalExecutor, LocalExecutorBuilder, Placement};
 
-pub use file::{AlignedMemory, DirectFile};
+pub use file::DirectFile;
 pub use futures_lite::future::yield_now;
+pub use memory::AlignedMemory;
 pub use operation::{fallocate, fdatasync, poll_io, read, readable, writable, write};
 pub use pool::unblock;
 pub use task::{spawn, yield_if_needed};

@@ -5,13 +5,14 @@
 
 use std::io;
 use std::mem::ManuallyDrop;
-use std::ops::{Deref, DerefMut};
+use std::ops::DerefMut;
 use std::os::fd::{AsRawFd, IntoRawFd, OwnedFd};
 use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use bytes::Bytes;
 use io_uring::types::{Fd, FsyncFlags};
 use io_uring::{opcode, squeue};
 
@@ -49,18 +50,25 @@ where
     Ok((Rc::into_inner(buffer).expect("it was not shared"), read?))
 }
 
-/// Writes `buffer`, from index `from` to its end. Returns the number of bytes written. `flags` are those of
-/// pwritev2(2).
-pub async fn write<F, B>(file: &Rc<F>, buffer: &Rc<B>, from: usize, position: u64, flags: i32) -> io::Result<usize>
-where
-    F: AsRawFd + 'static,
-    B: Deref<Target = [u8]> + 'static,
-{
-    let bytes = &buffer[from..];
+/// Writes the `pieces` one after another, and returns the number of bytes written. `flags` are those of pwritev2(2).
+pub async fn write<F: AsRawFd + 'static>(
+    file: &Rc<F>,
+    pieces: &[Bytes],
+    position: u64,
+    flags: i32,
+) -> io::Result<usize> {
+    let descriptor = Fd(file.as_raw_fd());
+    if let [piece] = pieces {
+        let entry = opcode::Write::new(descriptor, piece.as_ptr(), length(piece)).offset(position).rw_flags(flags);
+        // SAFETY: the operation shares the bytes, which cannot change.
+        return unsafe { run(entry.build(), (file.clone(), piece.clone())) }.await.0;
+    }
+    let vector = |piece: &Bytes| libc::iovec { iov_base: piece.as_ptr().cast_mut().cast(), iov_len: piece.len() };
+    let vectors = Vec::from_iter(pieces.iter().take(libc::UIO_MAXIOV as usize).map(vector));
     let entry =
-        opcode::Write::new(Fd(file.as_raw_fd()), bytes.as_ptr(), length(bytes)).offset(position).rw_flags(flags);
-    // SAFETY: the operation shares the buffer, which therefore cannot change.
-    unsafe { run(entry.build(), (file.clone(), buffer.clone())) }.await.0
+        opcode::Writev::new(descriptor, vectors.as_ptr(), vectors.len() as u32).offset(position).rw_flags(flags);
+    // SAFETY: as above, and it owns the vectors.
+    unsafe { run(entry.build(), (file.clone(), pieces.to_vec(), vectors)) }.await.0
 }
 
 pub async fn fdatasync<F: AsRawFd + 'static>(file: &Rc<F>) -> io::Result<()> {

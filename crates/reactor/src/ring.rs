@@ -48,10 +48,11 @@ impl Ring {
 
     /// Unlike [`Ring::submit`], this returns an error if the process may not enter the ring.
     pub(crate) fn probe(mut self) -> io::Result<()> {
-        const OPERATIONS: [(&str, u8); 8] = [
+        const OPERATIONS: [(&str, u8); 9] = [
             ("poll", opcode::PollAdd::CODE),
             ("read", opcode::Read::CODE),
             ("write", opcode::Write::CODE),
+            ("writev", opcode::Writev::CODE),
             ("fsync", opcode::Fsync::CODE),
             ("fallocate", opcode::Fallocate::CODE),
             ("statx", opcode::Statx::CODE),

@@ -8,6 +8,7 @@
 
 #![allow(clippy::disallowed_methods, reason = "this is the interface to the real system")]
 
+mod backoff;
 mod compute;
 pub mod local;
 mod memory;
@@ -25,6 +26,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use model::Monotonic;
 use uuid::Uuid;
 
+pub use backoff::Backoff;
 pub use compute::{Urgency, compute, start_compute_threads};
 pub use process::block_stop_signals;
 pub use process::{Limits, allowed_cpus, raise_limits, usable_processors, wait_for_stop_signal};
@@ -150,6 +152,14 @@ impl Rt {
 
     pub fn random_uuid(&self) -> Uuid {
         uuid::Builder::from_random_bytes(self.random_u128().to_be_bytes()).into_uuid()
+    }
+
+    /// The processor time of this executor's thread. Work takes none in simulations.
+    pub fn cpu_time(&self) -> Duration {
+        match self {
+            Rt::Ring => process::thread_cpu_time(),
+            Rt::Sim(_) => Duration::ZERO,
+        }
     }
 
     /// Memory that this process may use, in bytes: the machine's, or the container's if that is less. Unlimited in

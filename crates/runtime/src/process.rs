@@ -106,11 +106,18 @@ pub fn raise_limits() -> Limits {
 }
 
 /// Disables huge pages for this process. On the first access to any byte of a huge page, the kernel clears all of its 2
-/// MiB. In a virtual machine that can stop a core for 5 ms. The broker gains little from huge pages, because it reuses
-/// its memory.
+/// MiB. In a virtual machine that can stop a core for 5 ms, and the kernel may first have to compact memory. That outweighs
+/// the processor time that huge pages save, which is about a tenth at most.
 pub(super) fn refuse_huge_pages() {
     // SAFETY: `prctl` takes only numbers here. An old kernel without this option returns an error, which is harmless.
     unsafe { libc::prctl(libc::PR_SET_THP_DISABLE, 1, 0, 0, 0) };
+}
+
+pub(super) fn thread_cpu_time() -> std::time::Duration {
+    let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
+    // SAFETY: `time` is a valid timespec to write to.
+    unsafe { libc::clock_gettime(libc::CLOCK_THREAD_CPUTIME_ID, &raw mut time) };
+    std::time::Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
 }
 
 /// The current RLIMIT_NOFILE. Other processes can change it.

@@ -284,6 +284,16 @@ impl RingWriteHalf {
         bytes
     }
 
+    /// The kernel refuses no size, but cuts it to its limits.
+    pub(super) fn set_buffers(&self, send_bytes: i32, receive_bytes: i32) {
+        if send_bytes > 0 {
+            let _ = self.connection.socket.set_send_buffer_size(send_bytes as usize);
+        }
+        if receive_bytes > 0 {
+            let _ = self.connection.socket.set_recv_buffer_size(receive_bytes as usize);
+        }
+    }
+
     pub(super) fn round_trip(&self) -> Duration {
         // SAFETY: the struct consists of integers.
         let mut info: libc::tcp_info = unsafe { std::mem::zeroed() };
@@ -309,4 +319,22 @@ fn send(fd: RawFd, slices: &[IoSlice<'_>]) -> io::Result<usize> {
     // SAFETY: the message and all it points to live through the call.
     let result = unsafe { libc::sendmsg(fd, &raw const message, libc::MSG_DONTWAIT | libc::MSG_NOSIGNAL) };
     usize::try_from(result).map_err(|_| io::Error::last_os_error())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_buffer_with_a_size_is_changed() {
+        let (_, write) = split(Socket::new(Domain::IPV4, Type::STREAM, None).unwrap()).unwrap();
+        let socket = &write.connection.socket;
+        let sizes = || (socket.send_buffer_size().unwrap(), socket.recv_buffer_size().unwrap());
+        let before = sizes();
+        // The kernel doubles a size, for its own records.
+        write.set_buffers(50_000, -1);
+        assert_eq!(sizes(), (100_000, before.1));
+        write.set_buffers(0, 20_000);
+        assert_eq!(sizes(), (100_000, 40_000));
+    }
 }

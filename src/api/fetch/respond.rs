@@ -4,21 +4,16 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::FetchResponse;
-use kafka_protocol::messages::fetch_response::{
-    AbortedTransaction, EpochEndOffset, FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint, PartitionData,
-};
-use model::LeaderEpoch;
-use runtime::local::Permit;
+use kafka_protocol::messages::fetch_response::{LeaderIdAndEpoch, NodeEndpoint};
+use smallvec::SmallVec;
 
 use super::round::{Round, Target};
-use crate::api::error;
-use crate::api::frame::LARGE_FIELD_BYTES_MIN;
+use super::wire::{self, Head};
 use crate::api::leader_hint::LeaderHints;
 use crate::api::response::{CloseAfter, EncodedResponse};
-use crate::api::{Close, Header, RequestContext};
+use crate::api::{Close, RequestContext};
 use crate::broker::Broker;
-use crate::message::{FetchError, FetchOutcome, Fetched};
+use crate::message::{FetchError, FetchOutcome};
 
 /// First version whose responses name the leader if it is another broker.
 const LEADER_HINTS_SINCE: i16 = 16;
@@ -33,44 +28,32 @@ pub(super) enum Listed {
     Only(Vec<bool>),
 }
 
-/// Adds the partitions to `response`, and encodes it.
 pub(super) fn encode(
     context: &RequestContext,
-    response: FetchResponse,
+    head: Head,
     round: Round,
     listed: Listed,
 ) -> Result<EncodedResponse, Close> {
     let (broker, header) = (&context.broker, context.header);
     let close_after = redirects(broker, &round.targets);
     let (leaders, endpoints) = leaders(context, &round.targets, &round.outcomes);
-    let all_records = round.fetched().map(|(_, fetched)| &fetched.records);
-    let large: Vec<Bytes> = all_records.filter(|records| records.len() >= LARGE_FIELD_BYTES_MIN).cloned().collect();
     let is_backlog = round.fetched().any(|(_, fetched)| fetched.is_backlog);
-    let Round { topics, targets, outcomes, held, .. } = round;
-    let (mut leaders, mut results) = (leaders.into_iter(), targets.into_iter().zip(outcomes));
-    let topics = topics.into_iter().map(|topic| {
-        let partitions = topic.partitions.iter().zip(results.by_ref()).map(|(partition, (target, outcome))| {
-            let leader = leaders.next().unwrap_or_default();
-            partition_data(header, partition.partition, target, outcome).with_current_leader(leader)
-        });
-        FetchableTopicResponse::default()
-            .with_partitions(partitions.collect())
-            .with_topic(topic.topic)
-            .with_topic_id(topic.topic_id)
-    });
-    let mut response = response.with_responses(topics.collect()).with_node_endpoints(endpoints);
-    if let Listed::Only(flags) = listed {
-        let mut flags = flags.into_iter();
-        response.responses.retain_mut(|topic| {
-            topic.partitions.retain(|_| flags.next() == Some(true));
-            !topic.partitions.is_empty()
-        });
-    }
-    let encoded = EncodedResponse::new(broker, header, &response, &large)?;
-    let bytes: usize = encoded.frame.iter().map(Bytes::len).sum();
-    let other_bytes = bytes.saturating_sub(held.as_ref().map_or(0, Permit::bytes));
-    context.session.held.keep(held, other_bytes);
-    Ok(EncodedResponse { close_after, is_backlog, ..encoded })
+    let entry = |index: usize| {
+        let code = match (&round.targets[index], &round.outcomes[index]) {
+            _ if matches!(&listed, Listed::Only(flags) if !flags[index]) => return None,
+            (Ok(_), Some(Ok(fetched))) => return Some(Ok(fetched)),
+            (Err(code), _) => *code,
+            (Ok(_), None) => ResponseError::UnknownServerError.code(),
+            (Ok(_), Some(Err(error))) => header.code(error),
+        };
+        Some(Err((code, leaders.get(index))))
+    };
+    let entries = SmallVec::<[_; 4]>::from_iter((0..round.targets.len()).map(entry));
+    entries.iter().flatten().filter_map(|entry| entry.err()).for_each(|(code, _)| broker.metrics.error(code));
+    let frame = wire::write(header, head, &round.topics, &entries, &endpoints)?;
+    let other_bytes = frame.iter().map(Bytes::len).sum::<usize>().saturating_sub(round.records_and_bytes().1);
+    context.session.held.keep(round.held, other_bytes);
+    Ok(EncodedResponse { frame, close_after, is_backlog })
 }
 
 /// Decides whether to close the connection after the response, so that the consumer looks for another leader. This is
@@ -111,42 +94,4 @@ fn leaders(context: &RequestContext, targets: &[Target], outcomes: &[Option<Fetc
     });
     let each = each.collect();
     (each, hints.of_fetch())
-}
-
-fn partition_data(header: Header, index: i32, target: Target, outcome: Option<FetchOutcome>) -> PartitionData {
-    // "No records" is sent as an empty field, because librdkafka and other clients do not accept null.
-    let data = PartitionData::default()
-        .with_partition_index(index)
-        .with_high_watermark(-1)
-        .with_last_stable_offset(-1)
-        .with_log_start_offset(-1)
-        .with_preferred_read_replica((-1).into())
-        .with_records(Some(Bytes::new()));
-    match (target, outcome) {
-        (Err(code), _) => data.with_error_code(code),
-        (Ok(_), None) => data.with_error_code(ResponseError::UnknownServerError.code()),
-        (Ok(_), Some(Err(error))) => data.with_error_code(header.code(&error)),
-        (Ok(_), Some(Ok(fetched))) => with_fetched(data.with_error_code(error::NONE), fetched),
-    }
-}
-
-fn with_fetched(data: PartitionData, fetched: Fetched) -> PartitionData {
-    let aborted = fetched.aborted.iter().map(|aborted| {
-        AbortedTransaction::default()
-            .with_producer_id(aborted.producer_id.0.into())
-            .with_first_offset(aborted.first_offset)
-    });
-    let data = data
-        .with_high_watermark(fetched.high_watermark)
-        .with_last_stable_offset(fetched.last_stable_offset)
-        .with_aborted_transactions(Some(aborted.collect()))
-        .with_log_start_offset(fetched.log_start_offset)
-        .with_preferred_read_replica(fetched.preferred_replica.map_or(-1, |broker| broker.0).into())
-        .with_records(Some(fetched.records));
-    match fetched.diverging {
-        Some((LeaderEpoch(epoch), end)) => {
-            data.with_diverging_epoch(EpochEndOffset::default().with_epoch(epoch).with_end_offset(end))
-        }
-        None => data,
-    }
 }

@@ -8,13 +8,15 @@ use metadata::image::Topic;
 use model::{PartitionId, ShardId};
 use runtime::local::Permit;
 use security::acl::Operation;
+use smallvec::SmallVec;
 
+use super::wave::{self, Wanted};
 use super::{Terms, epoch, wait};
 use crate::api::RequestContext;
 use crate::api::error::Code;
 use crate::broker::{Broker, Stopping};
 use crate::limits;
-use crate::message::{ConfirmReads, Core, FetchOutcome, FetchPart, Fetched, ShardFetch};
+use crate::message::{ConfirmReads, Core, FetchOutcome, FetchPart, Fetched, ShardFetch, Unread};
 
 /// A partition of the request, or the code with which it is refused before any shard is asked.
 pub(super) type Target = Result<FetchPart, Code>;
@@ -54,14 +56,15 @@ impl Round {
         let small = limits::SMALL_AMOUNT_BYTES_MAX;
         let sizes = [wanted.min(terms.bytes_max).min(budget.left() / 8).max(small), small];
         let granted = sizes.into_iter().find_map(|bytes| Some((bytes, budget.try_acquire(bytes)?)));
-        self.read_shards(broker, terms, granted).await?;
+        self.read_shards(context, terms, granted).await?;
         if let Some(bytes) = self.lacks_memory(terms) {
             self.forget();
             let granted = Box::pin(wait::for_memory(context, terms, bytes)).await;
-            self.read_shards(broker, terms, granted.map(|permit| (bytes, permit))).await?;
+            self.read_shards(context, terms, granted.map(|permit| (bytes, permit))).await?;
         }
         broker.metrics.fetch_partitions.add(self.targets.len() as u64);
-        let (found, bytes) = (self.records_and_bytes().1, self.fetched().map(|(_, fetched)| fetched.bytes()).sum());
+        let (found, bytes) =
+            (self.records_and_bytes().1, self.fetched().map(|(_, fetched)| fetched.held_bytes()).sum());
         self.held.take_if(|_| bytes <= limits::FREE_RESPONSE_BYTES);
         self.held.iter_mut().for_each(|held| held.resize(bytes));
         let failed = self.targets.iter().any(Result::is_err) || self.outcomes.iter().flatten().any(is_urgent);
@@ -87,52 +90,96 @@ impl Round {
         lacks.then(|| withheld.unwrap_or(0).max(limits::SMALL_AMOUNT_BYTES_MAX))
     }
 
-    /// Reads up to the granted bytes in total. The shards are called one at a time, starting with the owner of the first
-    /// partition. Clients and sessions rotate the partitions, so none is starved (KIP-74).
+    /// Reads up to the granted bytes in total. The shards first say what they have, and then read it in waves.
     async fn read_shards(
         &mut self,
-        broker: &Broker,
+        context: &RequestContext,
         terms: &Terms,
         granted: Option<(usize, Permit)>,
     ) -> Result<(), Stopping> {
         let room = granted.as_ref().map_or(limits::FREE_RESPONSE_BYTES, |(bytes, _)| *bytes);
         let held = granted.map(|(_, permit)| Rc::new(permit));
         self.outcomes.resize_with(self.targets.len(), || None);
-        let mut by_shard: Vec<(ShardId, Vec<(usize, FetchPart)>)> = Vec::new();
-        for (index, part) in self.targets.iter().enumerate().filter_map(|(index, target)| Some((index, target.ok()?))) {
-            let shard = broker.shard_of(part.partition);
-            match by_shard.iter_mut().find(|(known, _)| *known == shard) {
-                Some((_, parts)) => parts.push((index, part)),
-                None => by_shard.push((shard, vec![(index, part)])),
+        let all = self.targets.iter().enumerate().filter_map(|(index, target)| {
+            Some(Wanted { index, bytes_max: target.ok()?.bytes_max, unread: Unread::OnDisk })
+        });
+        let mut all = SmallVec::<[_; 4]>::from_iter(all);
+        if all.len() > 1 {
+            let without_room =
+                all.iter().map(|it| Wanted { bytes_max: 0, unread: Unread::InMemory { bytes: 0 }, ..*it });
+            self.ask_shards(context, terms, without_room, None, &held).await?;
+            all.retain(|it| {
+                self.fetched_at(it.index).and_then(|it| it.unread).map(|unread| it.unread = unread).is_some()
+            });
+        }
+        let (mut waiting, mut found) = (&all[..], 0);
+        while let Some(&first) = waiting.first() {
+            let left = room.min(terms.bytes_max).saturating_sub(found);
+            let wave = wave::next(&mut waiting, left, found == 0);
+            self.ask_shards(context, terms, wave.iter().copied(), (found == 0).then_some(room), &held).await?;
+            let read = wave.iter().filter_map(|it| self.fetched_at(it.index));
+            found += read.map(|fetched| fetched.withheld_bytes.unwrap_or(fetched.bytes())).sum::<usize>();
+            let is_cut = self.fetched_at(first.index).is_some_and(|fetched| fetched.has_more(terms.isolation));
+            if is_cut && wave[0].bytes_max == left && found > 0 {
+                break;
             }
         }
-        let mut found = 0;
-        for (shard, parts) in by_shard {
-            let (indices, parts): (Vec<usize>, Vec<FetchPart>) = parts.into_iter().unzip();
-            let call = ShardFetch {
-                parts,
-                bytes_max: room.min(terms.bytes_max).saturating_sub(found),
-                first_batch_bytes_max: (found == 0).then_some(room),
-                isolation: terms.isolation,
-                location: terms.location.clone(),
-            };
-            let outcomes = if shard == broker.shard.cx.id {
-                broker.shard.reads.fetch(call).await
-            } else {
-                // The read goes on if the client leaves, so its memory must stay charged.
-                broker.metrics.cross_shard_call();
-                broker.mesh.call_holding(Core::Shard(shard), call, held.clone()).await?
-            };
-            for (index, outcome) in indices.into_iter().zip(outcomes) {
-                found += outcome.as_ref().map_or(0, |fetched| fetched.withheld_bytes.unwrap_or(fetched.bytes()));
-                self.outcomes[index] = Some(outcome);
-            }
-        }
-        if broker.config.injected.keep_fetched_memory {
+        if context.broker.config.injected.keep_fetched_memory {
             std::mem::forget(held.clone());
         }
         self.held = held.and_then(Rc::into_inner);
         Ok(())
+    }
+
+    /// Calls the shards of these partitions, all at the same time.
+    async fn ask_shards(
+        &mut self,
+        context: &RequestContext,
+        terms: &Terms,
+        wave: impl Iterator<Item = Wanted>,
+        mut first_batch_bytes_max: Option<usize>,
+        held: &Option<Rc<Permit>>,
+    ) -> Result<(), Stopping> {
+        let broker = &context.broker;
+        let mut calls = SmallVec::<[(ShardId, SmallVec<[usize; 4]>, ShardFetch); 1]>::new();
+        for Wanted { index, bytes_max, unread } in wave {
+            let Ok(part) = self.targets[index] else { continue };
+            let shard = broker.shard_of(part.partition);
+            let place = calls.binary_search_by_key(&shard, |(known, ..)| *known).unwrap_or_else(|place| {
+                calls.insert(place, (shard, SmallVec::new(), terms.call(first_batch_bytes_max.take())));
+                place
+            });
+            let (_, indices, call) = &mut calls[place];
+            call.is_concurrent |= unread == Unread::OnDisk && !indices.is_empty();
+            call.bytes_max += bytes_max;
+            call.parts.push(FetchPart { bytes_max, ..part });
+            indices.push(index);
+        }
+        let (mut local, mut replies) = (None, SmallVec::<[_; 1]>::new());
+        for (shard, indices, call) in calls {
+            context.session.affinity.on_call(shard);
+            if shard == broker.shard.cx.id {
+                local = Some((indices, call));
+            } else {
+                // The read goes on if the client leaves, so its memory must stay charged.
+                broker.metrics.cross_shard_call();
+                replies.push((indices, broker.mesh.call_holding(Core::Shard(shard), call, held.clone())));
+            }
+        }
+        let mut put = |indices: &[usize], outcomes: Vec<FetchOutcome>| {
+            indices.iter().zip(outcomes).for_each(|(index, outcome)| self.outcomes[*index] = Some(outcome));
+        };
+        if let Some((indices, call)) = local {
+            put(&indices, broker.shard.reads.fetch(call).await);
+        }
+        for (indices, reply) in replies {
+            put(&indices, reply.await?);
+        }
+        Ok(())
+    }
+
+    fn fetched_at(&self, index: usize) -> Option<&Fetched> {
+        self.outcomes[index].as_ref()?.as_ref().ok()
     }
 
     /// An ACL may have been deleted while the request has waited.

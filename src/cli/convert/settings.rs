@@ -72,6 +72,11 @@ fn reason_to_drop(property: &Property) -> Option<&'static str> {
     if let Some((_, why)) = OBSOLETE.iter().find(|(beginning, _)| name.starts_with(beginning)) {
         return Some(why);
     }
+    // Nearly every file has these from Kafka's example.
+    if name.ends_with(".buffer.bytes") && name.contains("socket.") && matches!(property.value(), Ok("102400" | "65536"))
+    {
+        return Some("Kafka's default slows down fast links; without it, the kernel adapts the buffer");
+    }
     match broker::setting(name) {
         // An empty list is a value: `log.cleanup.policy=` keeps records for ever.
         Some(setting) if !property.is_empty() || matches!(setting.kind, Kind::ListOf(_)) => None,

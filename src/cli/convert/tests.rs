@@ -194,3 +194,9 @@ fn other_files_are_refused() {
     assert!(why(b"\x7fELF\0\0\0a").contains("not text"));
     assert!(why(b"node.id=1\nlog.dirs=C:\\users").starts_with("line 2: "));
 }
+
+#[test]
+fn only_socket_buffers_that_were_chosen_are_carried_over() {
+    let converted = Converted::with("socket.send.buffer.bytes=102400\nsocket.receive.buffer.bytes=4194304");
+    converted.has(&["\"socket.receive.buffer.bytes\" = 4194304"]).says("the kernel adapts the buffer");
+}

@@ -79,12 +79,12 @@ impl PeerListener {
     }
 
     async fn accept(self: Rc<Self>, listener: Listener) {
-        let mut backoff = limits::ACCEPT_BACKOFF_MIN;
+        let mut backoff = limits::ACCEPT_BACKOFF;
         let newcomers = Newcomers::new(self.rt.clone());
         loop {
             match listener.accept().await {
                 Ok(accepted) if self.connections.get() < limits::PEER_CONNECTIONS_MAX => {
-                    backoff = limits::ACCEPT_BACKOFF_MIN;
+                    backoff = limits::ACCEPT_BACKOFF;
                     self.connections.set(self.connections.get() + 1);
                     let (peer_listener, newcomer) = (self.clone(), newcomers.admit().await);
                     self.rt.spawn(async move {
@@ -102,10 +102,9 @@ impl PeerListener {
                 Err(error) => {
                     tracing::warn!(
                         "cannot accept connections of peers, retrying in {} ms: {error}",
-                        backoff.as_millis()
+                        backoff.after(0).as_millis()
                     );
-                    self.rt.sleep(backoff).await;
-                    backoff = (backoff * 2).min(limits::ACCEPT_BACKOFF_MAX);
+                    self.rt.sleep(backoff.pause()).await;
                 }
             }
         }

@@ -23,9 +23,8 @@ const READ_BYTES: usize = 1 << 20;
 const BATCH_BYTES_MAX: usize = 64 << 20;
 /// Interval for polling whether the high watermark is known: a new leader knows it once its followers have answered.
 const HIGH_WATERMARK_POLL: Duration = Duration::from_millis(5);
-/// The first and the longest pause after a failed load; it doubles each time.
-const RETRY_PAUSE_MIN: Duration = Duration::from_millis(100);
-const RETRY_PAUSE_MAX: Duration = Duration::from_secs(30);
+/// The pauses after a failed load.
+const BACKOFF: runtime::Backoff = runtime::Backoff::from_millis(100, 30_000);
 /// How long requests wait for a load. Most loads are shorter, and some clients retry a commit only twice.
 const REQUESTS_WAIT: Duration = Duration::from_secs(1);
 /// A load that takes this much longer is logged.
@@ -55,22 +54,22 @@ pub(super) async fn run<M: Machine>(coordinators: Rc<Coordinators<M>>, coordinat
 async fn load_with_retries<M: Machine>(coordinators: &Rc<Coordinators<M>>, coordinator: &Rc<Coordinator<M>>) {
     let begun = coordinators.cx.rt.now();
     let (what, name) = (M::NAME, coordinators.cx.name_of(coordinator.partition));
-    let mut pause = RETRY_PAUSE_MIN;
+    let mut backoff = BACKOFF;
     let Replayed { records, foreign } = loop {
         match coordinator.load(coordinators).await {
             Ok(Some(replayed)) => break replayed,
             // Another broker leads the partition by now.
             Ok(None) => return,
             Err(reason) => tracing::error!(
-                "cannot load the {what} of {name}, which are unavailable; the next attempt is in {pause:?}: {reason}"
+                "cannot load the {what} of {name}, which are unavailable; the next attempt is in {:?}: {reason}",
+                backoff.after(0)
             ),
         }
         coordinator.state.borrow_mut().machine = M::create(&coordinators.cx, coordinator.leader_epoch);
-        coordinators.cx.rt.sleep(pause).await;
-        pause = (pause * 2).min(RETRY_PAUSE_MAX);
+        coordinators.cx.rt.sleep(backoff.pause()).await;
     };
     let took_ms = coordinators.cx.rt.now().since(begun).as_millis();
-    if pause > RETRY_PAUSE_MIN {
+    if backoff != BACKOFF {
         tracing::info!("the {what} of {name} are available again after {took_ms} ms");
     }
     tracing::debug!("the {what} of {name} are loaded: {records} records in {took_ms} ms");
@@ -111,7 +110,7 @@ impl<M: Machine> Coordinator<M> {
             if read.next_offset <= offset {
                 return Err(format!("the log has no batch at offset {offset}"));
             }
-            self.replay(offset, &read.records, &mut replayed)?;
+            self.replay(offset, &read.records.joined(), &mut replayed)?;
             offset = read.next_offset;
             coordinators.cx.rt.yield_now().await;
         }

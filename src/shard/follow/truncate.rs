@@ -9,7 +9,6 @@
 
 use std::cell::Cell;
 use std::rc::Rc;
-use std::time::Duration;
 
 use model::{LeaderEpoch, PartitionId};
 use replication::offsets::{LogEndOffset, LogStartOffset};
@@ -164,7 +163,7 @@ impl Followers {
         number: u64,
         to: LogEndOffset,
     ) -> Result<Option<(Option<TruncatePlan>, Pass)>, NotOpened> {
-        let mut pause = Duration::from_millis(1);
+        let mut backoff = limits::TRUNCATE_BACKOFF;
         loop {
             {
                 let table = &mut *self.replicas.table_mut();
@@ -183,8 +182,7 @@ impl Followers {
                     Err(TruncateError::Busy) => replica.dir.write_back_soon(&replica.log),
                 }
             }
-            self.cx.rt.sleep(pause).await;
-            pause = (2 * pause).min(limits::TRUNCATE_RETRY_MAX);
+            self.cx.rt.sleep(backoff.pause()).await;
         }
     }
 

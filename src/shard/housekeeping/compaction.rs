@@ -29,8 +29,6 @@ use turn::Turn;
 /// The minimum interval between two searches for logs to compact, regardless of the configuration, because each search
 /// visits every log.
 const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(100);
-/// How often a compaction that pauses checks whether it is still wanted.
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a round waits for the maintenance of a log that it has rolled. A log that takes longer waits a round.
 const SEAL_WAIT: Duration = Duration::from_secs(1);
 /// How long to wait after a failed compaction before the same log is tried again. The pause doubles with each failure.
@@ -56,7 +54,7 @@ impl Cleaner {
     pub(in crate::shard) async fn run(mut self) {
         let interval =
             |broker: &BrokerConfig| Duration::from_millis(broker.log_cleaner_backoff_ms).max(CHECK_INTERVAL_MIN);
-        while self.pause(limits::HOUSEKEEPING_INTERVAL, interval, || !self.cx.is_stopping()).await {
+        while self.pause(interval).await {
             while self.round().await {}
         }
     }
@@ -140,20 +138,14 @@ impl Cleaner {
         }
         let resumed = Cell::new(self.cx.rt.now());
         let pace = async |bytes: usize| {
-            let time = self.cx.rt.now().since(resumed.get());
-            let pause = |broker: &BrokerConfig| {
-                let bytes_per_second = turn.share_of(broker.log_cleaner_io_max_bytes_per_second);
-                Step { time, bytes, bytes_per_second, is_urgent: false }.pause(Class::Compaction)
-            };
-            let is_wanted = || {
+            let step = Step { time: self.cx.rt.now().since(resumed.get()), bytes, is_urgent: false };
+            let limit = |broker: &BrokerConfig| {
                 turn.on_progress();
-                self.logs.runs_with(id, Log::wants_compaction)
+                self.logs
+                    .runs_with(id, Log::wants_compaction)
+                    .then(|| turn.share_of(broker.log_cleaner_io_max_bytes_per_second))
             };
-            let goes_on = self.pause(POLL_INTERVAL, pause, is_wanted).await;
-            dir.count_pause(Class::Compaction, self.cx.rt.now().since(resumed.get()) - time);
-            if dir.has_producers() {
-                dir.give_way().await;
-            }
+            let goes_on = dir.pace(Class::Compaction, step, limit).await;
             resumed.set(self.cx.rt.now());
             goes_on
         };
@@ -167,21 +159,15 @@ impl Cleaner {
         Ok(())
     }
 
-    /// Sleeps for the configured `pause`, in steps of at most `piece` because operators may change the setting
-    /// meanwhile. Returns false as soon as `goes_on` returns false.
-    async fn pause(
-        &self,
-        piece: Duration,
-        pause: impl Fn(&BrokerConfig) -> Duration,
-        goes_on: impl Fn() -> bool,
-    ) -> bool {
+    /// Sleeps for the configured `pause`, which operators may change meanwhile. Returns false if the broker stops.
+    async fn pause(&self, pause: impl Fn(&BrokerConfig) -> Duration) -> bool {
         let begun = self.cx.rt.now();
-        while goes_on() {
+        while !self.cx.is_stopping() {
             let left = begun.after(pause(&self.cx.running(&self.cx.image()).own())).since(self.cx.rt.now());
             if left.is_zero() {
                 return true;
             }
-            self.cx.rt.sleep(left.min(piece)).await;
+            self.cx.rt.sleep(left.min(limits::HOUSEKEEPING_INTERVAL)).await;
         }
         false
     }

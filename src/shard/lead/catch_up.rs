@@ -52,13 +52,8 @@ pub(super) async fn run(leaders: Rc<Leaders>, stream: Rc<StreamToFollower>) {
         in_flight.push_back((id, session, done.next_offset));
         stream.state.borrow_mut().disk_chunk = Some((id, session, done));
         stream.wake_sender.notify();
-        let mut bytes_per_second = f64::MAX;
         if urgency.obeys_throttles() {
             held_until = leaders.spend(stream.broker, bytes).await;
-        }
-        if urgency != Urgency::Awaited {
-            bytes_per_second =
-                leaders.cx.running(&leaders.cx.image()).own().replica_catch_up_bytes_per_second_max as f64;
         }
         window = dir.catch_up_chunks(window, is_urgent);
         let travelling = stream.window.travelling_chunks;
@@ -68,10 +63,13 @@ pub(super) async fn run(leaders: Rc<Leaders>, stream: Rc<StreamToFollower>) {
             or(stream.acknowledged(id, session, end_offset), leaders.cx.rt.sleep_until(deadline)).await;
         }
         // Even one chunk at a time keeps the follower's disk busy.
-        let step = Step { time: leaders.cx.rt.now().since(begun), bytes, bytes_per_second, is_urgent: window > 1 };
-        let pause = step.pause(Class::CatchUp);
-        leaders.cx.rt.sleep_until(leaders.cx.rt.now().after(pause)).await;
-        dir.count_pause(Class::CatchUp, pause);
+        let step = Step { time: leaders.cx.rt.now().since(begun), bytes, is_urgent: window > 1 };
+        let limit = |broker: &config::broker::BrokerConfig| match urgency {
+            _ if stream.is_over.get() => None,
+            Urgency::Awaited => Some(f64::MAX),
+            _ => Some(broker.replica_catch_up_bytes_per_second_max as f64),
+        };
+        dir.pace(Class::CatchUp, step, limit).await;
     }
 }
 

@@ -12,7 +12,6 @@ use model::replication::{ReplicaAck, ReplicaLogStart, SessionAnswer, SessionRequ
 use net::peer_frame::{PeerFrameError, PeerFrameReader};
 use replication::Effects;
 use replication::leader::AckBeyondLogEnd;
-use storage::batch::BatchHeader;
 use storage::log::{Log, ReadError};
 
 use super::Leaders;
@@ -181,7 +180,7 @@ impl Leaders {
             Err(error) => Err(error),
         };
         let begin = match found {
-            Ok(done) => BatchHeader::parse(&done.records).ok().map(|header| header.base_offset),
+            Ok(done) => done.records.headers().next().map(|header| header.base_offset),
             // Retention has deleted the batch meanwhile. The follower will ask for another one.
             Err(ReadError::OutOfRange) => None,
             Err(error) => {
@@ -190,7 +189,7 @@ impl Leaders {
                 tracing::error!(
                     "{name}: cannot read offset {offset}; followers that need it stay out of sync: {error}"
                 );
-                self.cx.rt.sleep(limits::REPLICA_REFUSED_MAX).await;
+                self.cx.rt.sleep(limits::REPLICA_REFUSED_BACKOFF.longest()).await;
                 None
             }
         };

@@ -5,6 +5,7 @@
 
 use std::rc::Rc;
 
+use bytes::Bytes;
 use cluster::peer::replica::{DataHead, EntryWriter, LeaderFrame};
 use model::PartitionId;
 use net::peer_frame;
@@ -51,6 +52,8 @@ impl Leaders {
         unsent: &mut Vec<u8>,
     ) -> bool {
         let (table, from_disk) = (self.replicas.table(), stream.state.borrow_mut().disk_chunk.take());
+        // A frame takes runs of whole batches, but pages end anywhere.
+        let from_disk = from_disk.map(|chunk| (chunk.2.records.joined(), chunk));
         let mut frame = LeaderFrame::new(entries);
         self.fill_frame(stream, &table, from_disk.as_ref(), &mut frame);
         if frame.bytes() == 0 {
@@ -68,7 +71,7 @@ impl Leaders {
         &self,
         stream: &StreamToFollower,
         table: &'a Table,
-        from_disk: Option<&'a DiskChunk>,
+        from_disk: Option<&'a (Bytes, DiskChunk)>,
         frame: &mut LeaderFrame<'a>,
     ) {
         let state = &mut *stream.state.borrow_mut();
@@ -175,7 +178,7 @@ fn add_disk_chunk<'a>(
     stream: &StreamToFollower,
     state: &mut StreamState,
     table: &Table,
-    &(id, session, ref done): &'a DiskChunk,
+    &(ref records, (id, session, ref done)): &'a (Bytes, DiskChunk),
     frame: &mut LeaderFrame<'a>,
 ) {
     stream.wake_disk_reader.notify();
@@ -186,7 +189,7 @@ fn add_disk_chunk<'a>(
     let cursor = progress.cursor;
     let Some((_, leading)) = led(table, id, &cursor) else { return };
     let is_all = done.next_offset >= leading.end_for(stream.broker);
-    frame.data(id, &header(&cursor, leading), &[done.records[..].into()]);
+    frame.data(id, &header(&cursor, leading), &[records[..].into()]);
     state.on_sent(id, done.next_offset, done.records.len());
     if !is_all {
         state.make_ready(id);

@@ -7,13 +7,17 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
+use config::broker::BrokerConfig;
 use futures_lite::future::or;
 use futures_util::FutureExt;
 use runtime::local::Budget;
 use storage::log::{Pause, ReadAhead, ReadDone, ReadError, ReadPlan};
 
 use super::LogDir;
-use super::pacer::{Class, SLICE_WAIT_MAX};
+use super::pacer::{Class, SLICE_WAIT_MAX, Step};
+
+/// How often paused work looks whether its limit has changed, or whether it must end.
+const LIMIT_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// State shared by all readers of a shard.
 pub(super) struct Readers {
@@ -48,12 +52,34 @@ impl LogDir {
         self.cycles.pacer.borrow().catch_up_chunks(self.cx.rt.now(), chunks, is_urgent)
     }
 
-    /// Background work has paused for `time`.
-    pub(crate) fn count_pause(&self, class: Class, time: Duration) {
+    /// All background work calls this after each step. It pauses for the share of its class, and for the operator's
+    /// `limit` in bytes per second, which may change meanwhile. Returns false as soon as `limit` returns `None`.
+    pub(crate) async fn pace(&self, class: Class, step: Step, limit: impl Fn(&BrokerConfig) -> Option<f64>) -> bool {
+        let (rt, ended) = (&self.cx.rt, self.cx.rt.now());
+        loop {
+            let Some(bytes_per_second) = limit(&self.cx.running(&self.cx.image()).own()) else { return false };
+            let pause =
+                step.pause(class, bytes_per_second).saturating_sub(rt.now().since(ended)).min(LIMIT_CHECK_INTERVAL);
+            if pause.is_zero() {
+                break;
+            }
+            rt.sleep(pause).await;
+            self.count_pause(class, pause);
+        }
+        match self.has_producers() && !step.is_urgent {
+            true => self.await_slice(class).await,
+            false => rt.yield_if_needed().await,
+        }
+        true
+    }
+
+    fn count_pause(&self, class: Class, time: Duration) {
         let counter = match class {
             Class::Backlog => &self.cx.metrics.paused_backlog,
             Class::CatchUp => &self.cx.metrics.paused_catch_up,
             Class::Compaction => &self.cx.metrics.paused_compaction,
+            Class::Scrub => &self.cx.metrics.paused_scrub,
+            Class::Repair => &self.cx.metrics.paused_repair,
         };
         counter.add(time.as_micros() as u64);
     }
@@ -61,6 +87,10 @@ impl LogDir {
     /// Yields to producers if the readers' time slice is over, so that the shard can append and flush the records that
     /// have arrived meanwhile. Readers call this between units of work.
     pub(crate) async fn give_way(&self) {
+        self.await_slice(Class::Backlog).await;
+    }
+
+    async fn await_slice(&self, class: Class) {
         let is_in_slice = || self.cycles.pacer.borrow().is_in_slice(self.cx.rt.now());
         if is_in_slice() {
             return;
@@ -76,7 +106,7 @@ impl LogDir {
         }
         let now = self.cx.rt.now();
         self.cycles.pacer.borrow_mut().open_slice(now, now.since(begun));
-        self.count_pause(Class::Backlog, now.since(begun));
+        self.count_pause(class, now.since(begun));
     }
 
     /// Executes a read for a consumer, or for a follower that is not in sync.

@@ -125,13 +125,13 @@ impl LogDir {
     }
 
     /// Has a write in flight taken at least `time` by `now`?
-    pub(super) fn has_stalled(&self, now: Monotonic, time: Duration) -> bool {
+    pub(crate) fn has_stalled(&self, now: Monotonic, time: Duration) -> bool {
         self.writes_since().is_some_and(|begun| now.since(begun) >= time)
     }
 
     /// When the oldest flush cycle, write-back or deferred write in flight began.
     pub(crate) fn writes_since(&self) -> Option<Monotonic> {
-        [self.cycles.oldest_begun(), self.writes_back_since(), self.deferred.borrow().begun].into_iter().flatten().min()
+        self.cycles.oldest_begun().into_iter().chain(self.planner.borrow().groups_since()).min()
     }
 }
 

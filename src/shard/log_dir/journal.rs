@@ -1,16 +1,15 @@
-//! The shard's journal: when it is created and emptied, and which writes of a flush cycle go into it.
+//! The shard's journal: when it is created and emptied.
 //!
 //! *Invariants*: no entry is begun while the journal is being emptied. Before a log is truncated, its batches are
 //! removed from the journal. If there is no journal, or no room in it, every log writes to its own file.
-//! *Not here*: its files (`storage::journal`), the flush cycle (`logs::flush`), writing back (`write_back`).
-//! *Why* only small writes: what goes into the journal is written twice. The busier the disk, the larger the writes of a
-//! cycle, so a busy disk gets each byte once.
+//! *Not here*: its files (`storage::journal`), the flush cycle (`logs::flush`), which writes use it (`planner`).
 
 use std::cell::Cell;
 use std::rc::Rc;
 
 use futures_lite::future::or;
 use storage::journal::{Entry, EntryPlan, Journal, Lease};
+use storage::log::Log;
 
 use super::{LogDir, NotOpened};
 use crate::limits;
@@ -69,12 +68,9 @@ impl Journalling {
 }
 
 impl LogDir {
-    /// Begins the journal's entry for a flush cycle, whose logs could put `writes` of these sizes into it. Also returns the
-    /// size of the largest write that should go there.
-    pub(crate) fn begin_entry(self: &Rc<Self>, writes: &[usize]) -> Option<(Entry, usize)> {
-        let (journalling, bytes_max) =
-            (&mut *self.journal.borrow_mut(), self.cx.config.journal.write_bytes_max(writes));
-        let small = writes.iter().filter(|bytes| **bytes <= bytes_max).count();
+    /// Begins the journal's entry for a flush cycle with this many `small` writes.
+    pub(crate) fn begin_entry(self: &Rc<Self>, small: usize) -> Option<Entry> {
+        let journalling = &mut *self.journal.borrow_mut();
         if small == 0 || journalling.is_closed || self.cx.is_stopping() {
             return None;
         }
@@ -85,7 +81,7 @@ impl LogDir {
                 self.cx.rt.spawn(self.clone().make_journal());
             }
         }
-        Some((journalling.made()?.begin()?, bytes_max))
+        journalling.made()?.begin()
     }
 
     /// Must the next entry wait until no flush cycle is in flight?
@@ -105,8 +101,37 @@ impl LogDir {
         let Stage::Made(journal) = &mut self.journal.borrow_mut().stage else { unreachable!("it was begun just now") };
         let lease = entry.lease().clone();
         let plan = journal.end(entry);
-        self.write_backs.borrow_mut().on_entry(plan.bytes());
+        self.planner.borrow_mut().write_backs.on_entry(plan.bytes());
         Some((plan, lease))
+    }
+
+    /// The lease of the journal's next file, if logs still need that file. It must not be kept.
+    pub(crate) fn awaited_lease(&self) -> Option<Lease> {
+        self.journal.borrow().made()?.awaited().cloned()
+    }
+
+    /// Asks the logs to write back that have added nothing to the journal since the last call.
+    pub(crate) fn write_back_idle(&self) {
+        if let Some(journal) = self.journal.borrow().made().filter(|journal| !journal.is_free()) {
+            self.planner.borrow_mut().write_backs.ask_idle(journal.next_number());
+            self.cycles.wake();
+        }
+    }
+
+    /// Asks a log to write back, because a task waits for that.
+    pub(crate) fn write_back_soon(&self, log: &Log) {
+        self.write_back_below(log.last_journalled() + 1);
+    }
+
+    fn write_back_below(&self, number: u64) {
+        self.planner.borrow_mut().write_backs.ask_below(number);
+        self.cycles.wake();
+    }
+
+    pub(crate) fn on_written_back(&self) {
+        self.planner.borrow_mut().write_backs.on_written();
+        self.written_back.beat();
+        self.cycles.wake();
     }
 
     /// Stops writing to the journal, and leaves it as it is for the next start.
@@ -119,7 +144,7 @@ impl LogDir {
                 "the shard writes no more to its journal, which the next start must replay; small writes are slower until then"
             );
             journalling.stage = Stage::Kept;
-            self.write_back_all();
+            self.write_back_below(u64::MAX);
         }
     }
 
@@ -164,12 +189,12 @@ impl LogDir {
             self.works()?;
             match self.journal.borrow().made() {
                 Some(journal) if journal.is_free() => break,
-                Some(_) => self.write_back_all(),
+                Some(_) => self.write_back_below(u64::MAX),
                 None => return Err(NotOpened::Failed("its shard's journal must be kept until the next start".into())),
             }
             // The last log that needed the journal may be closed meanwhile, and then nothing is written back: check
             // again after a while.
-            or(self.written_back.next(), self.cx.rt.sleep(limits::TRUNCATE_RETRY_MAX)).await;
+            or(self.written_back.next(), self.cx.rt.sleep(limits::TRUNCATE_BACKOFF.longest())).await;
             if self.cx.is_stopping() {
                 // The broker is stopping. This never returns, so that the caller truncates nothing.
                 drop(one_at_a_time);

@@ -23,11 +23,14 @@ use crate::limits;
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Class {
     /// Reading and sending records that are not in memory, in time slices between flush cycles. While the shard has
-    /// producers, the other classes also wait for these slices.
+    /// producers, the other classes also wait for these slices, which thus limit their sum.
     Backlog,
     /// Copying records to a follower that is far behind, and that no producer waits for.
     CatchUp,
     Compaction,
+    Scrub,
+    /// Rewriting a damaged segment, or reading records for another replica that does.
+    Repair,
 }
 
 /// A class pauses `pause` parts of the time for `work` parts that it works.
@@ -43,6 +46,7 @@ impl Class {
             Class::Backlog => Share { work: 1, pause: 1, pause_max: Duration::from_millis(1) },
             Class::CatchUp => Share { work: 2, pause: 1, pause_max: Duration::from_millis(10) },
             Class::Compaction => Share { work: 1, pause: 1, pause_max: Duration::MAX },
+            Class::Scrub | Class::Repair => Share { work: 1, pause: 0, pause_max: Duration::ZERO },
         }
     }
 }
@@ -65,22 +69,20 @@ const RESPONSE_PIECE_BYTES: usize = 128 << 10;
 const CATCH_UP_CHUNKS_MAX: usize = limits::REPLICA_WINDOW_BYTES_MAX / limits::REPLICA_READ_BYTES;
 
 /// A piece of background work that has just ended.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Step {
     pub(crate) time: Duration,
     pub(crate) bytes: usize,
-    /// The operator's limit.
-    pub(crate) bytes_per_second: f64,
     /// Only the operator's limit applies, not the share.
     pub(crate) is_urgent: bool,
 }
 
 impl Step {
-    /// The pause that must follow this step.
-    pub(crate) fn pause(self, class: Class) -> Duration {
+    /// The pause that must follow this step, under the operator's limit.
+    pub(super) fn pause(self, class: Class, bytes_per_second: f64) -> Duration {
         let Share { work, pause, pause_max } = class.share();
         let by_share = if self.is_urgent { Duration::ZERO } else { (self.time * pause / work).min(pause_max) };
-        let at_limit = Duration::from_secs_f64(self.bytes as f64 / self.bytes_per_second);
+        let at_limit = Duration::try_from_secs_f64(self.bytes as f64 / bytes_per_second).unwrap_or(Duration::MAX);
         by_share.max(at_limit.saturating_sub(self.time))
     }
 }
@@ -207,13 +209,17 @@ mod tests {
 
     #[test]
     fn a_step_pauses_for_its_share_or_for_the_operators_limit() {
-        let step = Step { time: 8 * MS, bytes: 1_000, bytes_per_second: f64::MAX, is_urgent: false };
-        assert_eq!([step.pause(Class::CatchUp), step.pause(Class::Compaction)], [4 * MS, 8 * MS]);
+        let step = Step { time: 8 * MS, bytes: 1_000, is_urgent: false };
+        assert_eq!([step.pause(Class::CatchUp, f64::MAX), step.pause(Class::Compaction, f64::MAX)], [4 * MS, 8 * MS]);
         let long = Step { time: 500 * MS, ..step };
-        assert_eq!([long.pause(Class::CatchUp), long.pause(Class::Compaction)], [10 * MS, 500 * MS]);
+        assert_eq!(
+            [long.pause(Class::CatchUp, f64::MAX), long.pause(Class::Compaction, f64::MAX)],
+            [10 * MS, 500 * MS]
+        );
         let urgent = Step { is_urgent: true, ..step };
-        assert_eq!(urgent.pause(Class::CatchUp), Duration::ZERO);
-        assert_eq!(Step { bytes_per_second: 1_000.0, ..urgent }.pause(Class::CatchUp), 992 * MS);
+        assert_eq!(urgent.pause(Class::CatchUp, f64::MAX), Duration::ZERO);
+        assert_eq!(urgent.pause(Class::CatchUp, 1_000.0), 992 * MS);
+        assert!(step.pause(Class::Scrub, 0.0) > u32::MAX * MS);
     }
 
     #[test]

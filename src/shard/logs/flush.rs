@@ -2,8 +2,7 @@
 //!
 //! *Invariants*: a log's flushed end moves only after its cycle and all earlier cycles are durable. So a write-back
 //! begins only after the cycles that have its batches.
-//! *Not here*: when a cycle begins (`log_dir::pacer`), which writes go into the journal (`log_dir::journal`) and when they
-//! are written back (`log_dir::write_back`), the order of the writes that a cycle leaves out (`log_dir::deferred`).
+//! *Not here*: when a cycle begins (`log_dir::pacer`), what is written where (`log_dir::planner`).
 //! *Why* the flush is not linked to its writes in the ring: that is no faster.
 
 use std::rc::Rc;
@@ -19,15 +18,8 @@ use storage::journal::{EntryPlan, Lease};
 use storage::log::{FlushPlan, JournalShare, LogOutcome};
 
 use super::Logs;
-use crate::shard::log_dir::LogDir;
+use crate::shard::log_dir::{Dirty, LogDir, Route};
 use crate::shard::replicas::LocalReplica;
-
-/// The most logs that write to their own files in one cycle, or in one group of deferred writes. Each takes a descriptor
-/// and a thread of the kernel.
-const WRITES_MAX: usize = 128;
-/// The most directories that one group creates. Their flushes take turns on the two threads of the blocking pool, which
-/// other logs need to open their files.
-const CREATIONS_MAX: usize = 8;
 
 /// The logs that a flush cycle makes durable.
 #[derive(Default)]
@@ -40,19 +32,20 @@ struct FlushCycle {
 }
 
 impl FlushCycle {
+    /// Adds a log that writes to its own file, if it has a plan.
+    fn add(&mut self, replica: &LocalReplica, plan: Option<FlushPlan>) -> Option<FlushPlan> {
+        plan.inspect(|_| self.written.push((replica.id, replica.at_work.enter())))
+    }
+
     fn logs(&self) -> usize {
         self.written.len() + self.journalled.len()
     }
 }
 
 impl Logs {
-    /// Each directory may have a cycle and a group in flight, and their files cannot be closed.
-    fn writes_max(&self) -> usize {
-        (self.replicas.log_memory.open_files / (2 * self.dirs.all().len())).clamp(CREATIONS_MAX, WRITES_MAX)
-    }
-
     /// Begins the flush cycles of a directory for as long as the shard lives.
     pub(crate) async fn run_flush_cycles(self: Rc<Self>, dir: Rc<LogDir>) {
+        dir.planner.borrow_mut().limit_files(self.replicas.log_memory.open_files / self.dirs.all().len());
         let cycles = &dir.cycles;
         loop {
             cycles.until_next_may_begin().await;
@@ -129,21 +122,24 @@ impl Logs {
 
     /// Begins the next group of deferred writes, unless one is in flight.
     fn begin_deferred(self: &Rc<Self>, dir: &Rc<LogDir>) {
-        let (table, deferred) = (&mut *self.replicas.table_mut(), &mut *dir.deferred.borrow_mut());
-        let (mut group, mut plans, mut creations) = (FlushCycle::default(), Vec::new(), 0);
-        while deferred.begun.is_none() && plans.len() < self.writes_max() && creations < CREATIONS_MAX {
-            let Some(id) = deferred.pop() else { break };
-            let Some(replica) = table.get_mut(id).filter(|replica| dir.holds(replica)) else { continue };
-            replica.is_dirty = false;
-            let Some(plan) = replica.log.flush_plan(self.cx.monotonic_ms()) else { continue };
-            creations += usize::from(!replica.log.has_directory());
-            group.written.push((id, replica.at_work.enter()));
-            plans.push(plan);
+        let (table, planner) = (&mut *self.replicas.table_mut(), &mut *dir.planner.borrow_mut());
+        let (mut group, mut plans) = (FlushCycle::default(), Vec::new());
+        while plans.is_empty() {
+            let ids =
+                planner.deferred_group(self.cx.rt.now(), |id| table.get(id).is_some_and(|it| !it.log.has_directory()));
+            if ids.is_empty() {
+                return;
+            }
+            for id in ids {
+                let Some(replica) = table.get_mut(id).filter(|replica| dir.holds(replica)) else { continue };
+                replica.is_dirty = false;
+                let plan = replica.log.flush_plan(self.cx.monotonic_ms());
+                plans.extend(group.add(replica, plan));
+            }
+            if plans.is_empty() {
+                planner.deferred.on_written();
+            }
         }
-        if plans.is_empty() {
-            return;
-        }
-        deferred.begun = Some(self.cx.rt.now());
         let (logs, dir, next_cycle, epochs) =
             (self.clone(), dir.clone(), dir.cycles.next_number(), dir.cycles.epochs());
         self.cx.rt.spawn(async move {
@@ -151,7 +147,7 @@ impl Logs {
             // The cycles in flight may have earlier batches of these logs, or their leader epochs.
             dir.cycles.until_oldest(next_cycle).await;
             logs.apply_cycle(&dir, group, outcome);
-            dir.deferred.borrow_mut().begun = None;
+            dir.planner.borrow_mut().deferred.on_written();
             dir.cycles.wake();
         });
     }
@@ -159,17 +155,31 @@ impl Logs {
     /// Lets the logs that are due write back, beside the next cycles.
     fn begin_write_backs(self: &Rc<Self>, dir: &Rc<LogDir>, grown: impl Iterator<Item = PartitionId>) {
         let table = &mut *self.replicas.table_mut();
-        let (ids, plans): (Vec<_>, Vec<_>) = dir.plan_write_backs(table, grown).into_iter().unzip();
-        if plans.is_empty() {
+        let ids = {
+            let (write_backs, awaited) = (&mut dir.planner.borrow_mut().write_backs, dir.awaited_lease());
+            if self.cx.is_stopping() {
+                write_backs.ask_below(u64::MAX);
+            }
+            write_backs.group(self.cx.rt.now(), grown, awaited.is_some(), |id| {
+                let replica = table.get(id).filter(|replica| dir.holds(replica));
+                replica.map(|replica| replica.log.unwritten(awaited.as_ref())).unwrap_or_default()
+            })
+        };
+        if ids.is_empty() {
             return;
         }
-        let written = ids.into_iter().filter_map(|id| Some((id, table.get(id)?.at_work.enter()))).collect();
+        let mut group = FlushCycle::default();
+        let plans = Vec::from_iter(ids.into_iter().filter_map(|id| {
+            let replica = table.get_mut(id)?;
+            let plan = replica.log.write_back_plan(self.cx.monotonic_ms());
+            group.add(replica, plan)
+        }));
         let (logs, dir, next_cycle) = (self.clone(), dir.clone(), dir.cycles.next_number());
         self.cx.rt.spawn(async move {
             dir.cycles.until_oldest(next_cycle).await;
             let outcome = flush_cycle::flush(&dir.barrier, plans, None).await;
             trust(&dir, &outcome);
-            logs.apply_cycle(&dir, FlushCycle { written, ..FlushCycle::default() }, outcome);
+            logs.apply_cycle(&dir, group, outcome);
             dir.on_written_back();
         });
     }
@@ -178,22 +188,27 @@ impl Logs {
         let table = &mut *self.replicas.table_mut();
         let now_ms = self.cx.monotonic_ms();
         let (mut cycle, mut plans) = (FlushCycle::default(), Vec::new());
-        let dirty = dir.cycles.take_dirty();
-        let writes: Vec<usize> = dirty.iter().filter_map(|id| table.get(*id)?.log.journal_bytes()).collect();
-        let (mut entry, bytes_max) = dir.begin_entry(&writes).unzip();
-        for id in dirty {
-            let Some(replica) = table.get_mut(id).filter(|replica| dir.holds(replica)) else { continue };
-            replica.is_dirty = false;
-            let log = &mut replica.log;
-            let entry = entry.as_mut().filter(|_| log.journal_bytes() <= bytes_max);
-            if let Some(share) = entry.and_then(|entry| log.journal(id, entry, now_ms)) {
-                cycle.journalled.push((id, replica.at_work.enter(), share));
-            } else if plans.len() == self.writes_max() || !log.has_directory() {
-                replica.is_dirty = true;
-                dir.deferred.borrow_mut().push(id, self.cx.rt.now());
-            } else if let Some(plan) = log.flush_plan(now_ms) {
-                cycle.written.push((id, replica.at_work.enter()));
-                plans.push(plan);
+        let dirty = Vec::from_iter(dir.cycles.take_dirty().into_iter().filter_map(|id| {
+            let log = &table.get(id).filter(|replica| dir.holds(replica))?.log;
+            Some(Dirty { id, journal_bytes: log.journal_bytes(), has_directory: log.has_directory() })
+        }));
+        let small_writes = dir.planner.borrow().small_writes(&dirty);
+        let mut entry = dir.begin_entry(small_writes);
+        let routes = dir.planner.borrow_mut().cycle(self.cx.rt.now(), &dirty, entry.is_some());
+        for (Dirty { id, .. }, route) in dirty.into_iter().zip(routes) {
+            let Some(replica) = table.get_mut(id) else { continue };
+            replica.is_dirty = matches!(route, Route::NextCycle | Route::Deferred);
+            match route {
+                Route::Journal => {
+                    let share = entry.as_mut().and_then(|entry| replica.log.journal(id, entry, now_ms));
+                    cycle.journalled.extend(share.map(|share| (id, replica.at_work.enter(), share)));
+                }
+                Route::File => {
+                    let plan = replica.log.flush_plan(now_ms);
+                    plans.extend(cycle.add(replica, plan));
+                }
+                Route::NextCycle => dir.cycles.add_dirty(id),
+                Route::Deferred => {}
             }
         }
         let (entry, lease) = dir.end_entry(entry).unzip();
@@ -224,7 +239,7 @@ impl Logs {
             for (id, _pass, share) in cycle.journalled {
                 let Some(replica) = table.get_mut(id) else { continue };
                 if !replica.log.is_owed(None) {
-                    dir.on_owed(id);
+                    dir.planner.borrow_mut().write_backs.on_owed(id);
                 }
                 let flushed_end = replica.log.apply_journalled(share, lease);
                 replica.on_flushed(flushed_end, effects);

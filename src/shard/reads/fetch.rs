@@ -3,16 +3,21 @@
 //! *Invariants*: nothing at or above the high watermark is served, and under `read_committed` nothing at or above the
 //! last stable offset; a batch read from disk is checked before it is served.
 //! *Why* read ahead: a consumer requests the next records only after it has processed the last ones, and the disk would
-//! be idle until then. Copying and checking the next response ahead, too, would gain at most 2 %.
+//! be idle until then. Checking the next response ahead, too, would gain at most 2 %.
 
+use std::cell::Cell;
+
+use futures_util::{StreamExt, stream};
 use model::replication::ReadNotice;
 use storage::batch::ForConsumers;
 use storage::log::ReadError;
 
 use super::Reads;
 use crate::limits;
-use crate::message::{FetchError, FetchOutcome, FetchPart, Fetched, Isolation, ShardFetch};
+use crate::message::{FetchError, FetchOutcome, FetchPart, Fetched, Isolation, ShardFetch, Unread};
 use crate::shard::replicas::{LocalReplica, Read, Role};
+
+const CONCURRENT_READS_MAX: usize = 16;
 
 /// What is left of a call's limit.
 #[derive(Clone, Copy)]
@@ -22,21 +27,32 @@ struct Limit {
     first_batch_bytes: Option<usize>,
 }
 
+impl Limit {
+    fn has_room(self) -> bool {
+        self.bytes > 0 || self.first_batch_bytes.is_some()
+    }
+}
+
 impl Reads {
-    /// Reads the requested partitions in sequence, up to the byte limit of `call`.
+    /// Reads the requested partitions, up to the byte limit of `call`.
     pub(crate) async fn fetch(&self, call: ShardFetch) -> Vec<FetchOutcome> {
-        let mut outcomes = Vec::with_capacity(call.parts.len());
-        let mut limit = Limit { bytes: call.bytes_max, first_batch_bytes: call.first_batch_bytes_max };
-        for part in &call.parts {
-            let outcome = self.fetch_records(*part, limit, &call).await;
-            if let Ok(fetched) = &outcome {
-                limit.bytes = limit.bytes.saturating_sub(fetched.withheld_bytes.unwrap_or(fetched.bytes()));
-                limit.first_batch_bytes.take_if(|_| !fetched.records.is_empty() || fetched.withheld_bytes.is_some());
-            }
-            outcomes.push(outcome);
-            if outcomes.len().is_multiple_of(limits::MESSAGES_PER_YIELD) {
+        let limit = Cell::new(Limit { bytes: call.bytes_max, first_batch_bytes: call.first_batch_bytes_max });
+        let read = async |(number, part): (usize, &FetchPart)| {
+            if number.is_multiple_of(limits::MESSAGES_PER_YIELD) {
                 self.cx.rt.yield_if_needed().await;
             }
+            let own = limit.replace(Limit { first_batch_bytes: None, ..limit.get() });
+            let fetched = self.fetch_records(*part, own, &call).await?;
+            let taken = fetched.withheld_bytes.unwrap_or(fetched.bytes());
+            limit.update(|limit| Limit { bytes: limit.bytes.saturating_sub(taken), ..limit });
+            Ok(fetched)
+        };
+        if call.is_concurrent {
+            return stream::iter((1..).zip(&call.parts)).map(&read).buffered(CONCURRENT_READS_MAX).collect().await;
+        }
+        let mut outcomes = Vec::with_capacity(call.parts.len());
+        for part in (1..).zip(&call.parts) {
+            outcomes.push(read(part).await);
         }
         outcomes
     }
@@ -58,7 +74,7 @@ impl Reads {
     }
 
     async fn fetch_part(&self, part: FetchPart, limit: Limit, call: &ShardFetch) -> FetchOutcome {
-        if call.isolation == Isolation::ReadCommitted {
+        if call.isolation == Isolation::ReadCommitted && limit.has_room() {
             self.replicas.load_aborts(part.partition, part.offset).await?;
         }
         let (mut empty, read) = self.plan(&part, limit, call)?;
@@ -131,12 +147,18 @@ impl Reads {
             }
             Role::Follower(_) => Some(self.leader_of(part.partition)?),
         };
-        let has_no_room = limit.bytes == 0 && limit.first_batch_bytes.is_none();
-        if preferred_replica.is_some() || part.offset > log_end || has_no_room {
+        if preferred_replica.is_some() || part.offset > log_end {
             return Ok((Fetched { preferred_replica, ..empty }, None));
         }
         let mut end_offset =
             if self.cx.config.injected.serve_unreplicated { log_end } else { empty.end_offset(call.isolation) };
+        if !limit.has_room() {
+            let unread = (part.offset < end_offset).then(|| match replica.log.holds_in_memory(part.offset) {
+                true => Unread::InMemory { bytes: replica.log.readable_bytes(part.offset, end_offset) },
+                false => Unread::OnDisk,
+            });
+            return Ok((Fetched { unread, ..empty }, None));
+        }
         if call.isolation == Isolation::ReadCommitted {
             end_offset = replica.log.end_within_aborts(part.offset..end_offset, limits::ABORTS_PER_READ);
         }

@@ -13,7 +13,7 @@ use storage::log::{CompactError, LogFiles, Repair, RepairError, Sources};
 
 use super::donor::Peer;
 use super::{Case, POLL_INTERVAL, Repairs};
-use crate::shard::log_dir::LogDir;
+use crate::shard::log_dir::{Class, LogDir, Step};
 use crate::shard::replicas::Missing;
 
 /// How long an attempt waits until a segment can be replaced. It may first have to be rolled, sealed and saved.
@@ -134,10 +134,7 @@ impl Repairs {
 
     /// Gives way to producers. Returns whether the repair goes on.
     async fn pace(&self, id: PartitionId, held: &Held) -> bool {
-        match held.dir.has_producers() {
-            true => held.dir.give_way().await,
-            false => self.cx.rt.yield_if_needed().await,
-        }
+        held.dir.pace(Class::Repair, Step::default(), |_| Some(f64::MAX)).await;
         self.is_wanted(id, held)
     }
 

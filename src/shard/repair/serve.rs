@@ -10,6 +10,7 @@ use storage::log::Excerpt;
 
 use super::Repairs;
 use crate::limits;
+use crate::shard::log_dir::{Class, Step};
 use crate::shard::peer;
 
 impl Repairs {
@@ -38,9 +39,7 @@ impl Repairs {
                 (files, replica.dir.clone(), replica.at_work.enter())
             }
         };
-        if dir.has_producers() {
-            dir.give_way().await;
-        }
+        dir.pace(Class::Repair, Step::default(), |_| Some(f64::MAX)).await;
         let excerpt = files.excerpt(offsets, limits::REPLICA_READ_BYTES).await;
         self.replicas.look_for_damage(id);
         excerpt.map_err(|error| error.to_string())

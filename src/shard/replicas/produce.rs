@@ -293,6 +293,15 @@ impl Replicas {
     }
 }
 
+impl LocalReplica {
+    /// Whether a new batch would be written only after others that have already waited for `time`.
+    fn is_backed_up(&self, now: Monotonic, time: Duration) -> bool {
+        let since = self.dir.planner.borrow().deferred.waits_since(self.id.topic_id);
+        let is_topic_late = since.is_some_and(|since| now.since(since) >= time);
+        self.dir.has_stalled(now, time) || (is_topic_late && (self.is_dirty || !self.log.has_directory()))
+    }
+}
+
 /// Where a batch is in the log.
 struct Appended {
     base_offset: i64,

@@ -117,9 +117,9 @@ impl Refused {
         if std::mem::replace(&mut self.is_pausing, true) {
             return None;
         }
-        let pause = limits::REPLICA_REFUSED_MIN * (1 << self.times.min(16));
+        let pause = limits::REPLICA_REFUSED_BACKOFF.after(self.times);
         self.times = self.times.saturating_add(1);
-        Some(pause.min(limits::REPLICA_REFUSED_MAX))
+        Some(pause)
     }
     pub(crate) fn end_pause(&mut self) {
         self.is_pausing = false;
@@ -191,6 +191,12 @@ impl LocalReplica {
         self.log.trim(to.0);
         following.follower.on_trimmed(to);
         true
+    }
+}
+
+impl LogDir {
+    pub(crate) fn holds(&self, replica: &LocalReplica) -> bool {
+        std::ptr::eq(self, &*replica.dir)
     }
 }
 

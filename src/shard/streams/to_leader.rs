@@ -8,7 +8,6 @@
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::time::Duration;
 
 use cluster::peer::replica::Remedy;
 use cluster::peer::supported::{TELLS_FULL, TELLS_LOG_START, TELLS_READS};
@@ -60,7 +59,7 @@ struct State {
     later_due: Option<Monotonic>,
     /// The length of the next delay. It doubles each time, and is reset when a partition is added, because a new leader
     /// may begin to lead a moment after its election.
-    later_pause: Duration,
+    later_backoff: Option<runtime::Backoff>,
 }
 
 /// The partitions for which a message must be sent, by kind of message. They are sent in this order.
@@ -109,7 +108,7 @@ impl StreamToLeader {
         {
             let state = &mut *self.state.borrow_mut();
             state.partitions.insert(id);
-            state.later_pause = Duration::ZERO;
+            state.later_backoff = None;
         }
         self.open(id);
     }
@@ -133,9 +132,8 @@ impl StreamToLeader {
     pub(crate) fn open_later(&self, id: PartitionId, now: Monotonic) {
         let state = &mut *self.state.borrow_mut();
         if state.later_due.is_none() {
-            let pause = state.later_pause.max(limits::REPLICA_REOPEN_MIN);
+            let pause = state.later_backoff.get_or_insert(limits::REPLICA_REOPEN_BACKOFF).pause();
             state.later_due = Some(now.after(pause));
-            state.later_pause = (2 * pause).min(limits::REPLICA_REOPEN_MAX);
         }
         state.later.push(id);
         self.wake_sender.notify();

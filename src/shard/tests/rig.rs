@@ -180,6 +180,7 @@ impl Rig {
             last_fetched_epoch: None,
         };
         let call = ShardFetch {
+            is_concurrent: false,
             parts: vec![part],
             bytes_max,
             first_batch_bytes_max: Some(usize::MAX),

@@ -10,10 +10,9 @@
 
 use std::ops::Range;
 
-use bytes::Bytes;
 use model::{LeaderEpoch, ProducerId};
 
-use super::{BatchHeader, HEADER_BYTES};
+use super::{BatchHeader, HEADER_BYTES, SharedBatches};
 
 impl BatchHeader {
     /// Whether this is a gap batch: a placeholder for offsets whose records compaction has removed.
@@ -73,17 +72,21 @@ pub(crate) fn write_gap_within(batches: &[u8], offsets: Range<i64>, out: &mut Ve
 
 /// What a consumer gets of some batches. Some clients fail on batches without records: kafka-go on two in a row, others
 /// on a response that has nothing else.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq)]
 pub enum ForConsumers {
     /// The batches that have records. Empty if there were no batches at all.
-    Records(Bytes),
+    Records(SharedBatches),
     /// No batch has a record. Holds the last batch, which tells a consumer where to go on.
-    OnlyOffsets(Bytes),
+    OnlyOffsets(SharedBatches),
 }
 
 impl ForConsumers {
     /// `batches` must be whole and valid. They are copied only if some of them are left out.
-    pub fn of(batches: Bytes) -> ForConsumers {
+    pub fn of(batches: SharedBatches) -> ForConsumers {
+        if batches.headers().all(|header| header.record_count > 0) {
+            return ForConsumers::Records(batches);
+        }
+        let batches = batches.joined();
         let each = || {
             let mut rest = &batches[..];
             std::iter::from_fn(move || {
@@ -91,12 +94,9 @@ impl ForConsumers {
                 Some((header.record_count > 0, rest.split_off(..header.batch_bytes)?))
             })
         };
-        if each().all(|(has_records, _)| has_records) {
-            return ForConsumers::Records(batches);
-        }
         let kept: Vec<&[u8]> = each().filter_map(|(has_records, batch)| has_records.then_some(batch)).collect();
         match each().last() {
-            Some((_, last)) if kept.is_empty() => ForConsumers::OnlyOffsets(batches.slice_ref(last)),
+            Some((_, last)) if kept.is_empty() => ForConsumers::OnlyOffsets(last.to_vec().into()),
             Some(_) | None => ForConsumers::Records(kept.concat().into()),
         }
     }

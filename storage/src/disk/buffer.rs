@@ -1,13 +1,14 @@
 //! Block-aligned memory. Each thread keeps some freed buffers for reuse, so that a flush neither maps nor unmaps pages.
 //!
-//! *Which core*: any; a buffer never leaves its thread.
+//! *Which core*: any. The thread that drops a buffer keeps it.
 //! *Invariants*: a new buffer is zeroed, because its padding is written to disk. The exception is
-//! [`IoBuffer::uncleared`], whose callers fill the buffer themselves. A buffer never changes during a write: the write
-//! holds a clone of the `Rc<IoBuffer>`, so no other code can borrow the buffer mutably.
+//! [`IoBuffer::uncleared`], whose callers fill the buffer themselves. A buffer never changes during a write: a write
+//! takes only frozen buffers.
 //! *Not here*: buffers registered with the ring: they were not faster, and they count three times against the memlock
 //! limit.
 
 use super::BLOCK_BYTES;
+use bytes::Bytes;
 use reactor::AlignedMemory;
 use std::cell::RefCell;
 use std::ops::{Deref, DerefMut};
@@ -73,10 +74,15 @@ impl IoBuffer {
     pub(super) fn cut(&mut self, bytes: usize) {
         self.bytes = self.bytes.min(bytes);
     }
-    /// Size of the allocation. Trimming shortens the buffer but frees no memory.
-    #[cfg(test)]
-    pub(crate) fn allocated_bytes(&self) -> usize {
-        self.memory.as_ref().map_or(0, |memory| memory.len())
+    /// Makes the buffer immutable, so that writes and readers on any core can share slices of it.
+    pub(crate) fn freeze(self) -> Bytes {
+        Bytes::from_owner(self)
+    }
+}
+
+impl AsRef<[u8]> for IoBuffer {
+    fn as_ref(&self) -> &[u8] {
+        self
     }
 }
 

@@ -10,7 +10,7 @@ use super::flusher::Flusher;
 use super::fsync::{self, FsyncCovers};
 use super::pin::reach;
 use super::write_cache::WriteCache;
-use super::{BLOCK_BYTES, DiskError, DiskErrorReason, IoBuffer, OpenMode, defragment, dir, shrink, trust};
+use super::{BLOCK_BYTES, Blocks, DiskError, DiskErrorReason, IoBuffer, OpenMode, defragment, dir, shrink, trust};
 use futures_util::future::LocalBoxFuture;
 use reactor::DirectFile;
 use std::any::Any;
@@ -135,22 +135,18 @@ fn await_writes_of_others(file: &std::fs::File) -> std::io::Result<()> {
     }
 }
 
-pub(super) async fn write_at(file: &Rc<RingFile>, buffer: Rc<IoBuffer>, position: u64) -> Result<(), DiskError> {
+pub(super) async fn write_at(file: &Rc<RingFile>, blocks: Blocks, position: u64) -> Result<(), DiskError> {
     let file = Rc::clone(file);
     detached(async move {
-        write_whole(&file, &buffer, position, 0).await.map_err(|error| DiskError::from_io("write", &file.path, &error))
+        write_whole(&file, blocks, position, 0).await.map_err(|error| DiskError::from_io("write", &file.path, &error))
     })
     .await
 }
 
-pub(super) async fn overwrite_durably(
-    file: &Rc<RingFile>,
-    buffer: Rc<IoBuffer>,
-    position: u64,
-) -> Result<(), DiskError> {
+pub(super) async fn overwrite_durably(file: &Rc<RingFile>, blocks: Blocks, position: u64) -> Result<(), DiskError> {
     let file = Rc::clone(file);
     detached(async move {
-        match write_whole(&file, &buffer, position, libc::RWF_DSYNC).await {
+        match write_whole(&file, blocks, position, libc::RWF_DSYNC).await {
             Err(error) if trust::precedes_device(&error, dir::space(file.path.clone()).await.ok()) => {
                 Err(DiskError::from_io("write", &file.path, &error))
             }
@@ -161,20 +157,21 @@ pub(super) async fn overwrite_durably(
     .await
 }
 
-/// Writes the whole buffer, resuming after a short write at the first incomplete block.
-async fn write_whole(file: &Rc<RingFile>, buffer: &Rc<IoBuffer>, position: u64, flags: i32) -> std::io::Result<()> {
-    let mut written = 0;
-    while written < buffer.len() {
-        let count = match reactor::write(file, buffer, written, position + written as u64, flags).await {
+/// Writes all blocks, resuming after a short write at the first incomplete one.
+async fn write_whole(file: &Rc<RingFile>, mut blocks: Blocks, position: u64, flags: i32) -> std::io::Result<()> {
+    let (bytes, mut written) = (blocks.bytes(), 0);
+    while written < bytes {
+        let count = match reactor::write(file, blocks.pieces(), position + written as u64, flags).await {
             // Some kernels pass this on when the device's queue is full, instead of retrying.
             Err(error) if error.kind() == std::io::ErrorKind::WouldBlock => continue,
             count => count?,
         };
         if count < BLOCK_BYTES {
-            let reason = format!("only {} of {} bytes at {position}", written + count, buffer.len());
+            let reason = format!("only {} of {bytes} bytes at {position}", written + count);
             return Err(std::io::Error::other(reason));
         }
-        written += count - count % BLOCK_BYTES;
+        blocks.advance(count - count % BLOCK_BYTES);
+        written = bytes - blocks.bytes();
     }
     Ok(())
 }

@@ -82,10 +82,10 @@ fn a_pinned_path_keeps_meaning_its_directory_when_another_takes_its_place() {
     });
 }
 
-fn filled(bytes: usize, value: u8) -> Rc<IoBuffer> {
+fn filled(bytes: usize, value: u8) -> crate::disk::Blocks {
     let mut buffer = IoBuffer::zeroed(bytes);
     buffer.fill(value);
-    Rc::new(buffer)
+    buffer.into()
 }
 
 async fn taking_over_a_file_keeps_its_contents(disk: Disk, base: PathBuf) {
@@ -99,7 +99,7 @@ async fn taking_over_a_file_keeps_its_contents(disk: Disk, base: PathBuf) {
 }
 
 async fn a_durable_overwrite_that_cannot_be_written_is_no_failed_flush(disk: Disk, base: PathBuf) {
-    let (path, block) = (base.join("file"), |byte| Rc::new(IoBuffer::padded(&[byte])));
+    let (path, block) = (base.join("file"), |byte| IoBuffer::padded(&[byte]).into());
     let file = disk.open(&path, OpenMode::CreateNew).await.unwrap();
     file.write_at(block(1), 0).await.unwrap();
     file.flush().await.unwrap();
@@ -262,9 +262,9 @@ async fn a_read_buffer_can_be_changed_and_written_back(disk: Disk, base: PathBuf
     let mut read = file.read_at(0, 2 * BLOCK_BYTES).await.unwrap();
     read[7] = 2;
     read.trim(BLOCK_BYTES);
-    file.write_at(Rc::new(read), 0).await.unwrap();
+    file.write_at(read.into(), 0).await.unwrap();
     let unchanged = file.read_at(BLOCK, BLOCK_BYTES).await.unwrap();
-    file.write_at(Rc::new(unchanged), 0).await.unwrap();
+    file.write_at(unchanged.into(), 0).await.unwrap();
     assert!(file.read_at(0, BLOCK_BYTES).await.unwrap().iter().all(|&byte| byte == 1));
 }
 

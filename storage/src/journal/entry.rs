@@ -22,7 +22,9 @@ use crate::disk::{BLOCK_BYTES, IoBuffer};
 
 const MAGIC: &[u8; 8] = b"CHRTURN1";
 pub(super) const HEADER_BYTES: usize = 32;
-const SHARE_HEADER_BYTES: usize = 40;
+pub const SHARE_HEADER_BYTES: usize = 40;
+/// What the shares of an entry may take, with their headers.
+pub const ENTRY_ROOM_BYTES: usize = ENTRY_BYTES_MAX - HEADER_BYTES;
 /// Entries above this size are padded to a multiple of it.
 const GRAIN_BYTES: usize = 64 << 10;
 

@@ -8,7 +8,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
-use std::rc::Rc;
 
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use model::PartitionId;
@@ -249,7 +248,7 @@ async fn write_pieces(disk: &Disk, path: &Path, pieces: &[Piece<'_>], is_tight: 
         let blocks = found.chunks(BLOCK_BYTES).zip(buffer.chunks(BLOCK_BYTES));
         let same = blocks.take_while(|(old, new)| is_tight && old == new).count() * BLOCK_BYTES;
         if same < buffer.len() {
-            let changed = Rc::new(IoBuffer::padded(&buffer[same..]));
+            let changed = IoBuffer::padded(&buffer[same..]).into();
             drop((found, buffer));
             file.write_at(changed, from + same as u64).await?;
         }

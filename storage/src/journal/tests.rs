@@ -41,7 +41,7 @@ impl Rig {
                 let file = disk.open(&home.join("00000000000000000000.log"), OpenMode::CreateNew).await?;
                 let mut sevens = IoBuffer::zeroed(2 * BLOCK_BYTES);
                 sevens.fill(7);
-                file.write_at(Rc::new(sevens), 0).await?;
+                file.write_at(sevens.into(), 0).await?;
                 file.flush().await?;
                 disk.sync_dir(home).await?;
             }

@@ -22,6 +22,7 @@ use std::ops::Range;
 use std::rc::Rc;
 use std::task::{Poll, Waker};
 
+use bytes::Bytes;
 use hashbrown::{HashMap, HashSet};
 
 use super::file::SegmentFile;
@@ -103,7 +104,7 @@ impl Source {
 /// A page. Only its first `stable_bytes` are known not to change.
 #[derive(Clone)]
 pub(super) struct Page {
-    buffer: Rc<IoBuffer>,
+    pub(super) buffer: Bytes,
     stable_bytes: usize,
 }
 
@@ -154,7 +155,7 @@ impl ReadCache {
                 && let Some(buffer) = copy(start..start + PAGE_BYTES)
             {
                 state.growth.on_kept_written();
-                let page = Page { stable_bytes: buffer.len(), buffer: Rc::new(buffer) };
+                let page = Page { stable_bytes: buffer.len(), buffer: buffer.freeze() };
                 state.insert(id, page, Use::Written);
             }
         }
@@ -190,7 +191,7 @@ impl ReadCache {
         let _admitted = source.file.admit_reader().await;
         let handle = source.file.open().await?;
         let read = handle.read_at(start, wanted.next_multiple_of(BLOCK_BYTES)).await?;
-        let page = Page { stable_bytes: wanted.min(read.len()), buffer: Rc::new(read) };
+        let page = Page { stable_bytes: wanted.min(read.len()), buffer: read.freeze() };
         loading.done(page.clone());
         Ok(page)
     }

@@ -1,4 +1,4 @@
-//! A log's write to its own file: its oldest unflushed chunk, and then a flush of that file.
+//! A log's write to its own file: its oldest unflushed chunks, and then a flush of that file.
 //!
 //! *Which core*: the log's; the plan owns what it writes, so that the log can be used while it runs.
 //! *Invariants*: `flushed_end_offset` moves only when the write is durable. A log has at most one such write in flight,
@@ -12,12 +12,12 @@ use std::rc::Rc;
 use super::clock::Moment;
 use super::file::SegmentFile;
 use super::{Log, allocate};
-use crate::disk::{DiskError, File, IoBuffer};
+use crate::disk::{Blocks, DiskError, File};
 
 /// What a log writes to its own file.
 pub struct FlushPlan {
     file: Rc<SegmentFile>,
-    buffer: Rc<IoBuffer>,
+    blocks: Blocks,
     position: u64,
     end_offset: i64,
     /// Position at which the last batch of the write ends.
@@ -47,7 +47,7 @@ pub struct LogOutcome {
 impl FlushPlan {
     /// Number of bytes that the plan writes.
     pub fn bytes(&self) -> usize {
-        self.buffer.len()
+        self.blocks.bytes()
     }
     pub(crate) async fn write(mut self) -> FlushWritten {
         let written = self.allocate_and_write().await.map(|file| Cell::new(Some(file)));
@@ -56,16 +56,16 @@ impl FlushPlan {
     async fn allocate_and_write(&mut self) -> Result<File, DiskError> {
         let file = self.file.open().await?;
         // The write may fit although the space ahead does not, and it reports any other fault.
-        if let Some(blocks) = self.allocate.clone()
-            && let Err(error) = file.allocate(blocks.clone()).await
+        if let Some(space) = self.allocate.clone()
+            && let Err(error) = file.allocate(space.clone()).await
         {
             self.allocate = None;
             if error.is_shortage() {
                 // A failed allocation keeps what it got, which other logs need.
-                file.set_size(blocks.start.max(self.position + self.buffer.len() as u64)).await?;
+                file.set_size(space.start.max(self.position + self.blocks.bytes() as u64)).await?;
             }
         }
-        file.write_at(Rc::clone(&self.buffer), self.position).await.map(|()| file)
+        file.write_at(self.blocks.clone(), self.position).await.map(|()| file)
     }
 }
 
@@ -84,8 +84,8 @@ impl FlushWritten {
     }
     /// The outcome; `flushed` is the result of the flushes that this write needed.
     pub(crate) fn outcome(self, flushed: Result<(), DiskError>) -> LogOutcome {
-        let FlushPlan { file, buffer, position, end_offset, used_end, allocate, .. } = self.plan;
-        let allocated_end = allocate.map_or(0, |blocks| blocks.end).max(position + buffer.len() as u64);
+        let FlushPlan { file, blocks, position, end_offset, used_end, allocate, .. } = self.plan;
+        let allocated_end = allocate.map_or(0, |space| space.end).max(position + blocks.bytes() as u64);
         LogOutcome { file, end_offset, used_end, allocated_end, result: self.written.map(drop).and(flushed) }
     }
 }
@@ -101,6 +101,9 @@ impl Log {
     /// one; the caller may try [`Log::flush_plan`] again after a while.
     pub fn shortage(&self) -> Option<&DiskError> {
         self.shortage.as_ref()
+    }
+    pub(super) fn can_write(&self) -> bool {
+        !self.is_flushed() && self.writing_to.is_none() && self.is_writable()
     }
     fn is_writable(&self) -> bool {
         self.offline.is_none() && self.segments.truncating_to().is_none()
@@ -118,25 +121,25 @@ impl Log {
     /// log's own files are up to date, or if the write must wait for an earlier write. After a shortage, the plan
     /// retries the failed write. `monotonic_ms` is the time on a monotonic clock.
     pub fn flush_plan(&mut self, monotonic_ms: i64) -> Option<FlushPlan> {
-        if self.is_flushed() || self.writing_to.is_some() || !self.is_writable() {
+        if !self.can_write() {
             return None;
         }
         let next = self.tail.next_to_flush(self.flushed_end_offset);
-        let (chunk, mut buffer) = next.expect("what is not flushed is in memory");
-        let (file, position) = (Rc::clone(&chunk.file), chunk.start);
-        let (mut end_offset, mut used_end) = (chunk.end_offset, chunk.end_position());
+        let (position, mut blocks, last) = next.expect("what is not flushed is in memory");
+        let (file, mut end_offset, mut used_end) = (Rc::clone(&last.file), last.end_offset, last.end_position());
         if self.shortage.is_some()
-            && let Some((blocks, upto)) = self.only_journalled(position, &buffer[..(used_end - position) as usize])
+            && let Some((journalled, upto)) =
+                self.only_journalled(position, &blocks.pieces().concat()[..(used_end - position) as usize])
         {
-            buffer = Rc::new(blocks);
+            blocks = journalled.into();
             (end_offset, used_end) = (upto.end_offset, upto.end_position);
         }
-        let write = position..position + buffer.len() as u64;
+        let write = position..position + blocks.bytes() as u64;
         let allocate = allocate::due(write, file.allocated_end.get(), self.config.segment_bytes);
         self.writing_to = Some(end_offset);
         self.last_used = Some(Moment::at(monotonic_ms));
         let acknowledge_early = self.config.injected.acknowledge_early;
-        Some(FlushPlan { file, buffer, position, end_offset, used_end, allocate, acknowledge_early })
+        Some(FlushPlan { file, blocks, position, end_offset, used_end, allocate, acknowledge_early })
     }
 
     /// Applies the outcome of a flush cycle. Returns the new flushed end offset, which has not moved if there is a
@@ -161,7 +164,7 @@ impl Log {
             self.cache.on_flushed(&segment.file, flushed, |page| self.tail.copy(&segment.file, page));
         }
         self.close_rolled();
-        self.tail.evict(self.flushed_end_offset, self.config.tail_cache_bytes);
+        self.tail.evict(self.flushed_end_offset, self.tail.useful_bytes(self.config.tail_cache_bytes));
         self.assert_offsets();
         Ok(self.offsets().flushed_end_offset)
     }

@@ -13,12 +13,23 @@ use model::PartitionId;
 use super::clock::Moment;
 use super::file::FileState;
 use super::{FlushPlan, Log};
-use crate::disk::IoBuffer;
+use crate::disk::{BLOCK_BYTES, IoBuffer};
 use crate::journal::{Entry, Lease};
 
-/// A write-back is due when the log's own file lacks this much. Each one costs a commit of the file system's journal,
-/// and delays the next flush by the time that its bytes take.
-const WRITE_BACK_BYTES: u64 = 256 << 10;
+/// What a log's own file lacks, for the decision when it writes back.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Unwritten {
+    /// In whole blocks.
+    pub bytes: usize,
+    /// The number of the log's newest journal entry, if the journal has records that the file lacks.
+    pub newest_entry: Option<u64>,
+    /// The log holds up the journal's next file.
+    pub is_awaited: bool,
+    /// The space for further shares runs out; or the recovery point waits, and with it retention and compaction.
+    pub is_pressing: bool,
+    /// Whether [`Log::write_back_plan`] has a plan now.
+    pub can_write: bool,
+}
 
 /// The part of a log that is durable only in the journal.
 #[derive(Default)]
@@ -98,18 +109,23 @@ impl Log {
         self.offsets().flushed_end_offset
     }
 
-    /// Does the log's own file lack enough for a write-back, or more than there is space left for further shares? Or does
-    /// the recovery point wait for it, and with that retention and compaction?
-    pub fn is_write_back_due(&self) -> bool {
+    /// `awaited` is the lease of the journal's next file.
+    pub fn unwritten(&self, awaited: Option<&Lease>) -> Unwritten {
         let active = self.active();
         let (lacking, allocated_end) = (active.bytes - active.flushed_bytes, active.file.allocated_end.get());
         let may_grow = allocated_end < self.config.segment_bytes;
-        lacking >= WRITE_BACK_BYTES || (may_grow && active.bytes + lacking >= allocated_end) || self.save_awaits_flush()
+        Unwritten {
+            bytes: (lacking.max(1) as usize).next_multiple_of(BLOCK_BYTES),
+            newest_entry: self.is_owed(None).then_some(self.journalled.number),
+            is_awaited: awaited.is_some() && self.is_owed(awaited),
+            is_pressing: (may_grow && active.bytes + lacking >= allocated_end) || self.save_awaits_flush(),
+            can_write: self.can_write() && !self.needs_flush() && self.shortage.is_none(),
+        }
     }
     /// Plans the write-back of what the log has in the journal. The caller executes the plan once all flush cycles that
     /// are planned by now have ended; later cycles need not wait for it. `None`: not now, or there is nothing to write.
     pub fn write_back_plan(&mut self, monotonic_ms: i64) -> Option<FlushPlan> {
-        if self.needs_flush() || self.shortage.is_some() { None } else { self.flush_plan(monotonic_ms) }
+        if self.unwritten(None).can_write { self.flush_plan(monotonic_ms) } else { None }
     }
 
     /// Returns the part of `memory` that the journal has, and where that part ends; `None` if it has nothing, or more.

@@ -8,7 +8,6 @@
 use std::cell::Cell;
 use std::path::PathBuf;
 
-use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
 use model::LeaderEpoch;
 use smallvec::SmallVec;
@@ -17,7 +16,7 @@ use super::Log;
 use super::cache::Source;
 use super::read_disk::{DiskRead, ReadAhead, Start};
 use super::tail::Runs;
-use crate::batch::BatchHeader;
+use crate::batch::{BatchHeader, SharedBatches};
 use crate::disk::DiskError;
 
 /// Maximum number of recent reads whose end positions are remembered, so that sequential readers need no search.
@@ -57,7 +56,7 @@ enum Kind {
 pub struct ReadDone {
     /// Whole batches. The first one holds the requested offset and may begin before it. Empty if there is no batch
     /// below the limit, or the first one is too large.
-    pub records: Bytes,
+    pub records: SharedBatches,
     /// The offset at which the next read begins.
     pub next_offset: i64,
     /// The size of the first batch, if [`ReadPlan::within`] has kept it out.
@@ -97,7 +96,7 @@ impl ReadPlan {
         };
         ReadPlan { kind }
     }
-    /// Executes the read. Batches in memory were copied when the plan was made, so such a read returns at once.
+    /// Executes the read. Batches in memory were taken when the plan was made, so such a read returns at once.
     pub async fn execute(self) -> Result<ReadDone, ReadError> {
         self.execute_gently(None).await
     }
@@ -140,12 +139,13 @@ impl Log {
         if from_offset < self.log_start_offset || from_offset > self.log_end_offset {
             return Err(ReadError::OutOfRange);
         }
+        self.tail.on_read();
         let end_offset = self.segments.truncating_to().unwrap_or(self.log_end_offset);
         let limit_end = limit_end_offset.min(end_offset);
         let kind = if from_offset >= limit_end {
             Kind::Done(ReadDone { next_offset: from_offset, ..ReadDone::default() })
         } else if from_offset >= self.tail.start_offset(self.log_end_offset) {
-            let (records, next_offset) = self.tail.read_shared(from_offset..limit_end, bytes_max, at_least_one);
+            let (records, next_offset) = self.tail.share(from_offset..limit_end, bytes_max, at_least_one);
             Kind::Done(ReadDone { records, next_offset, ..ReadDone::default() })
         } else {
             Kind::Disk(self.disk_read(from_offset, limit_end, bytes_max, at_least_one))
@@ -170,6 +170,7 @@ impl Log {
     /// Lends at most `bytes_max` bytes, but at least one batch. Also returns the offset at which the next read begins.
     pub fn read_memory(&self, from_offset: i64, end_offset: i64, bytes_max: usize) -> (Runs<'_>, i64) {
         assert!(self.holds_in_memory(from_offset), "{}: {from_offset} is not in memory", self.dir.display());
+        self.tail.on_read();
         self.tail.read(from_offset, end_offset.min(self.log_end_offset), bytes_max, true)
     }
 

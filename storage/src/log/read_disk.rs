@@ -8,6 +8,7 @@
 use std::cell::Cell;
 use std::ops::Range;
 
+use bytes::BufMut;
 use futures_util::future::{join_all, try_join_all};
 use model::LeaderEpoch;
 use smallvec::SmallVec;
@@ -15,12 +16,12 @@ use smallvec::SmallVec;
 use super::cache::{PAGE_BYTES, Page, ReadCache, Source};
 use super::read::{Cursor, Pause, ReadDone, ReadError};
 use super::sparse::IndexEntry;
-use crate::batch::{self, BatchHeader, CRC_START, HEADER_BYTES};
+use crate::batch::{self, BatchHeader, CRC_START, HEADER_BYTES, SharedBatches};
 use crate::disk::DiskErrorReason;
 
 /// Maximum size of a read, unless a single batch is larger.
 const READ_BYTES_MAX: usize = 8 << 20;
-/// Number of bytes that a read copies and checks between two calls to `pause`: about 20 us of work.
+/// Number of bytes that a read checks between two calls to `pause`: about 10 us of work.
 const PAUSE_EVERY_BYTES: usize = 64 << 10;
 /// Maximum size of a read-ahead.
 const READ_AHEAD_BYTES_MAX: u64 = 4 << 20;
@@ -102,12 +103,43 @@ struct Pages {
     pages: Vec<Page>,
 }
 
+/// Consecutive batches that have been checked, as parts of pages.
+#[derive(Default)]
+struct Taken {
+    parts: Vec<(Page, Range<usize>)>,
+    bytes: usize,
+}
+
+impl Taken {
+    fn is_empty(&self) -> bool {
+        self.bytes == 0
+    }
+    fn push(&mut self, page: &Page, part: Range<usize>) {
+        self.bytes += part.len();
+        match self.parts.last_mut() {
+            Some((_, last)) if last.end == part.start => last.end = part.end,
+            _ => self.parts.push((page.clone(), part)),
+        }
+    }
+    /// A gap batch at the beginning is cut so that it begins at `offset`.
+    fn share_from(self, offset: i64) -> SharedBatches {
+        let mut batches = SharedBatches::default();
+        self.parts.into_iter().for_each(|(page, part)| batches.push_part(&page.buffer, part));
+        if batches.headers().next().is_some_and(|first| first.is_gap() && first.base_offset < offset) {
+            let mut copy = batches.pieces().concat();
+            batch::begin_gap_at(&mut copy, offset);
+            return copy.into();
+        }
+        batches
+    }
+}
+
 impl DiskRead {
     pub(super) async fn execute(self, pause: Option<Pause<'_>>) -> Result<ReadDone, ReadError> {
         let bytes_max = self.bytes_max.min(READ_BYTES_MAX);
         let mut pages = Pages { first: 0, pages: Vec::new() };
         let (mut position, mut expected) = self.find_start(&mut pages).await?;
-        let (mut records, mut paused_at) = (Vec::new(), 0);
+        let (mut records, mut paused_at) = (Taken::default(), 0);
         while expected < self.limit_end {
             // The intact batches before damage are served. The next read begins at the damage, and reports it.
             let header = match self.header(&mut pages, position, expected).await {
@@ -115,18 +147,22 @@ impl DiskRead {
                 header => header?,
             };
             if header.last_offset() >= self.from_offset {
-                let fits = records.len() + header.batch_bytes <= bytes_max;
+                let fits = records.bytes + header.batch_bytes <= bytes_max;
                 if header.end_offset() > self.limit_end {
                     if records.is_empty() {
                         // The batch seems to reach beyond the limit. If its header is damaged, that must be reported:
                         // otherwise the reader would wait forever for the limit to rise.
-                        let mut batch = Vec::new();
-                        self.take(&mut pages, position, &header, &mut batch).await?;
+                        self.check(&mut pages, position, &header).await?;
+                        let mut gap = Vec::new();
                         if self.cuts_gaps
-                            && batch::write_gap_within(&batch, self.from_offset..self.limit_end, &mut records)
+                            && batch::write_gap_within(
+                                &pages.header_at(position),
+                                self.from_offset..self.limit_end,
+                                &mut gap,
+                            )
                         {
                             return Ok(ReadDone {
-                                records: records.into(),
+                                records: gap.into(),
                                 next_offset: self.limit_end,
                                 ..ReadDone::default()
                             });
@@ -145,30 +181,26 @@ impl DiskRead {
                     if pause.is_none() {
                         self.load(&mut pages, position, wanted.min(self.source.end - position)).await?;
                     }
-                    records.reserve_exact(wanted.min(self.source.end - position) as usize);
                 }
-                match self.take(&mut pages, position, &header, &mut records).await {
+                match self.check(&mut pages, position, &header).await {
                     Err(ReadError::Corrupt { .. }) if !records.is_empty() => break,
-                    taken => taken?,
+                    checked => checked?,
                 }
-                if let Some(pause) = pause.filter(|_| records.len() - paused_at >= PAUSE_EVERY_BYTES) {
-                    paused_at = records.len();
+                pages.parts(position, header.batch_bytes).for_each(|(page, part)| records.push(page, part));
+                if let Some(pause) = pause.filter(|_| records.bytes - paused_at >= PAUSE_EVERY_BYTES) {
+                    paused_at = records.bytes;
                     pause().await;
                 }
             }
             (position, expected) = (position + header.batch_bytes as u64, header.end_offset());
         }
-        if records.len() < records.capacity() / 2 {
-            // Frees unused capacity, because the records stay in memory until the reader has received them.
-            records.shrink_to_fit();
-        }
-        batch::begin_gap_at(&mut records, self.from_offset);
+        let records = records.share_from(self.from_offset);
         let next_offset = expected.max(self.from_offset);
         let cursor = (!records.is_empty()).then_some(Cursor { key: self.source.key, offset: expected, position });
         let wants_index = self.wants_index.get().then_some(self.source.key);
         let is_sequential = matches!(self.start, Start::At { .. }) && cursor.is_some();
         let ahead = if is_sequential { ReadAhead::after(&self, position) } else { None };
-        Ok(ReadDone { records: records.into(), next_offset, cursor, wants_index, ahead, withheld_bytes: None })
+        Ok(ReadDone { records, next_offset, cursor, wants_index, ahead, withheld_bytes: None })
     }
 
     /// Calls `visit` for each batch, starting at the batch containing `from_offset`, until `visit` returns `Some`. Each
@@ -186,7 +218,8 @@ impl DiskRead {
                 break;
             }
             bytes.clear();
-            self.take(&mut pages, position, &header, &mut bytes).await?;
+            self.check(&mut pages, position, &header).await?;
+            pages.slices(position, header.batch_bytes).for_each(|slice| bytes.extend_from_slice(slice));
             if header.last_offset() >= self.from_offset
                 && let Some(found) = visit(&header, &bytes)
             {
@@ -236,12 +269,7 @@ impl DiskRead {
             return Err(self.corrupt(position, format!("{left} bytes are left where a batch should begin")));
         }
         self.load(pages, position, HEADER_BYTES as u64).await?;
-        let (mut head, mut have) = ([0; HEADER_BYTES], 0);
-        pages.copy(position, HEADER_BYTES, |piece| {
-            head[have..have + piece.len()].copy_from_slice(piece);
-            have += piece.len();
-        });
-        BatchHeader::parse(&head).map_err(|error| self.corrupt(position, error.to_string()))
+        BatchHeader::parse(&pages.header_at(position)).map_err(|error| self.corrupt(position, error.to_string()))
     }
     /// The header at `position`, where the batch at offset `expected` must begin.
     async fn header(&self, pages: &mut Pages, position: u64, expected: i64) -> Result<BatchHeader, ReadError> {
@@ -260,20 +288,12 @@ impl DiskRead {
         Err(self.corrupt(position, reason))
     }
 
-    /// Appends the batch at `position` to `records`, if its CRC is right.
-    async fn take(
-        &self,
-        pages: &mut Pages,
-        position: u64,
-        header: &BatchHeader,
-        records: &mut Vec<u8>,
-    ) -> Result<(), ReadError> {
+    /// Loads the batch at `position`, and checks its CRC.
+    async fn check(&self, pages: &mut Pages, position: u64, header: &BatchHeader) -> Result<(), ReadError> {
         self.load(pages, position, header.batch_bytes as u64).await?;
-        let start = records.len();
-        pages.copy(position, header.batch_bytes, |piece| records.extend_from_slice(piece));
-        let crc = crc32c::crc32c(&records[start + CRC_START..]);
+        let crc =
+            pages.slices(position + CRC_START as u64, header.batch_bytes - CRC_START).fold(0, crc32c::crc32c_append);
         if crc != header.crc {
-            records.truncate(start);
             let reason = format!("the batch's CRC-32C is {crc:#010x}, its header says {:#010x}", header.crc);
             return Err(self.corrupt(position, reason));
         }
@@ -318,23 +338,30 @@ impl Pages {
         self.first + self.pages.len() as u64
     }
     fn end_position(&self) -> u64 {
-        let last = self.pages.last().map_or(0, |page| page.bytes().len() as u64);
-        (self.end() - self.pages.len().min(1) as u64) * PAGE_BYTES + last
+        // In a file that has lost its end, any page may be short.
+        let whole = self.pages.iter().take_while(|page| page.bytes().len() as u64 == PAGE_BYTES).count();
+        (self.first + whole as u64) * PAGE_BYTES + self.pages.get(whole).map_or(0, |page| page.bytes().len() as u64)
     }
     fn forget_before(&mut self, index: u64) {
         let count = index.saturating_sub(self.first).min(self.pages.len() as u64);
         self.pages.drain(..count as usize);
         self.first = if self.pages.is_empty() { index.max(self.first) } else { self.first + count };
     }
-    /// Calls `to` with the `bytes` bytes at `position`, one slice per page. The pages must be loaded.
-    fn copy(&self, position: u64, bytes: usize, mut to: impl FnMut(&[u8])) {
-        let (mut at, end) = (position, position + bytes as u64);
-        while at < end {
-            let (page, index) = (at / PAGE_BYTES, (at % PAGE_BYTES) as usize);
-            let whole = self.pages[(page - self.first) as usize].bytes();
-            let piece = &whole[index..whole.len().min(index + (end - at) as usize)];
-            to(piece);
-            at += piece.len() as u64;
-        }
+    /// The `bytes` bytes at `position`, one part for each page. The pages must be loaded.
+    fn parts(&self, position: u64, bytes: usize) -> impl Iterator<Item = (&Page, Range<usize>)> {
+        let end = position + bytes as u64;
+        (position / PAGE_BYTES..end.div_ceil(PAGE_BYTES)).map(move |index| {
+            let within = |position: u64| position.saturating_sub(index * PAGE_BYTES).min(PAGE_BYTES) as usize;
+            (&self.pages[(index - self.first) as usize], within(position)..within(end))
+        })
+    }
+    fn slices(&self, position: u64, bytes: usize) -> impl Iterator<Item = &[u8]> {
+        self.parts(position, bytes).map(|(page, part)| &page.bytes()[part])
+    }
+    fn header_at(&self, position: u64) -> [u8; HEADER_BYTES] {
+        let mut header = [0; HEADER_BYTES];
+        let mut room = &mut header[..];
+        self.slices(position, HEADER_BYTES).for_each(|slice| room.put_slice(slice));
+        header
     }
 }

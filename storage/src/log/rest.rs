@@ -41,9 +41,6 @@ impl Log {
     /// everything is flushed, only the partial last block stays.
     pub fn shrink_tail(&mut self, bytes_max: usize) {
         self.tail.evict(self.flushed_end_offset, bytes_max);
-        if self.tail.bytes() > bytes_max {
-            self.tail.fit_open();
-        }
         if self.tail.bytes() > bytes_max && self.flushed_end_offset == self.log_end_offset {
             self.tail.shrink();
         }

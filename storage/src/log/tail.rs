@@ -2,15 +2,15 @@
 //!
 //! *Which core*: the log's.
 //! *Invariants*: chunks hold whole batches in order and without a gap, up to the log's end; only the last chunk may
-//! still grow; memory that was given to a write never changes again: the next chunk begins with a copy of its partial
+//! still be filled; memory that was given to a write or a reader never changes again: the next chunk begins with a copy of its partial
 //! last block. After the last batch, an open chunk may hold any bytes; sealing zeros them up to the end of the block,
 //! because a write takes whole blocks.
 //! *Not here*: files and flushing (flush), older batches (read).
-//! *Why* one buffer: an append copies a batch once, and flushes and replication use that copy. Consumers share another one.
-
-mod shared;
+//! *Why* chunks are never enlarged: an append copies a batch once, and writes, followers and consumers all use that copy.
+//! One write takes several chunks.
 
 use std::borrow::Cow;
+use std::cell::Cell;
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::rc::Rc;
@@ -19,13 +19,14 @@ use bytes::Bytes;
 use smallvec::{SmallVec, smallvec};
 
 use super::file::SegmentFile;
-use crate::batch::{self, BatchHeader, HEADER_BYTES};
-use crate::disk::{BLOCK_BYTES, IoBuffer};
-use shared::LastRead;
+use crate::batch::{self, BatchHeader, HEADER_BYTES, SharedBatches};
+use crate::disk::{BLOCK_BYTES, Blocks, IoBuffer};
 
 /// Maximum number of bytes that one flush writes, unless a single batch is larger. A larger write would only make all
 /// clients of the flush cycle wait longer.
 pub(super) const FLUSH_BYTES_MAX: usize = (2 << 20) + (64 << 10);
+/// A chunk is larger than this only for a batch that needs it.
+const CHUNK_BYTES_MAX: usize = 128 << 10;
 /// Minimum distance between two entries of `Chunk::marks`.
 const MARK_INTERVAL_BYTES: usize = 4096;
 
@@ -34,9 +35,7 @@ pub(super) type Runs<'a> = SmallVec<[Cow<'a, [u8]>; 4]>;
 
 enum Memory {
     Open(IoBuffer),
-    Sealed(Rc<IoBuffer>),
-    /// Placeholder while an open chunk is being sealed.
-    Moving,
+    Sealed(Bytes),
 }
 
 impl Memory {
@@ -44,7 +43,6 @@ impl Memory {
         match self {
             Memory::Open(buffer) => buffer,
             Memory::Sealed(buffer) => buffer,
-            Memory::Moving => &[],
         }
     }
 }
@@ -62,7 +60,7 @@ pub(super) struct Chunk {
     pub(super) base_offset: i64,
     pub(super) end_offset: i64,
     /// Base offset and index of some of the batches, so that a search need not visit every batch.
-    marks: Vec<(i64, usize)>,
+    marks: SmallVec<[(i64, usize); 4]>,
 }
 
 impl Chunk {
@@ -74,31 +72,36 @@ impl Chunk {
         Chunk {
             file: Rc::clone(file),
             start: end_position - used as u64,
-            memory: Memory::Sealed(Rc::new(block)),
+            memory: Memory::Sealed(block.freeze()),
             first: used,
             used,
             base_offset: end_offset,
             end_offset,
-            marks: Vec::new(),
+            marks: SmallVec::new(),
         }
     }
     /// Position in the file after the last byte.
     pub(super) fn end_position(&self) -> u64 {
         self.start + self.used as u64
     }
-    /// Makes the chunk immutable, and returns its buffer padded to whole blocks for writing.
-    fn seal(&mut self) -> Rc<IoBuffer> {
-        let sealed = match std::mem::replace(&mut self.memory, Memory::Moving) {
+    /// Makes the chunk immutable, and returns all its memory.
+    fn seal(&mut self) -> &Bytes {
+        self.memory = match std::mem::replace(&mut self.memory, Memory::Sealed(Bytes::new())) {
             Memory::Open(mut buffer) => {
-                let whole_blocks = self.used.next_multiple_of(BLOCK_BYTES);
-                buffer[self.used..whole_blocks].fill(0);
-                Rc::new(fitted(buffer, whole_blocks))
+                buffer[self.used..self.used.next_multiple_of(BLOCK_BYTES)].fill(0);
+                Memory::Sealed(buffer.freeze())
             }
-            Memory::Sealed(buffer) => buffer,
-            Memory::Moving => unreachable!("nothing else moves it"),
+            sealed @ Memory::Sealed(_) => sealed,
         };
-        self.memory = Memory::Sealed(Rc::clone(&sealed));
-        sealed
+        let Memory::Sealed(memory) = &self.memory else { unreachable!("it was sealed just now") };
+        memory
+    }
+    /// Adds a part of the chunk to `batches`. An open chunk is sealed for that only if little of it is wasted.
+    fn share(&mut self, part: Range<usize>, batches: &mut SharedBatches) {
+        match self.is_open() && 2 * part.len() < self.capacity().max(8 * BLOCK_BYTES) {
+            true => batches.push_copy(&self.memory.bytes()[part]),
+            false => batches.push_part(self.seal(), part),
+        }
     }
     fn is_open(&self) -> bool {
         matches!(self.memory, Memory::Open(_))
@@ -107,7 +110,7 @@ impl Chunk {
         self.memory.bytes().len()
     }
     fn holds_room_for(&self, bytes: usize) -> bool {
-        self.used + bytes <= FLUSH_BYTES_MAX || self.base_offset == self.end_offset
+        self.used + bytes <= self.capacity()
     }
     /// The index of the batch that holds `offset`, which is within the chunk.
     fn find(&self, offset: i64) -> usize {
@@ -143,20 +146,31 @@ impl Chunk {
     }
 }
 
+/// A run of whole batches.
+enum Found {
+    Stored {
+        chunk: usize,
+        part: Range<usize>,
+    },
+    /// It begins with a gap batch, which is cut to the offsets that were asked for.
+    Changed(Vec<u8>),
+}
+
 /// The chunks of one log.
 pub(super) struct Tail {
     chunks: VecDeque<Chunk>,
     /// Memory that the chunks take, in bytes.
     bytes: usize,
-    /// Size of the last written chunk: the next one will probably need as much.
-    hint_bytes: usize,
-    last_read: LastRead,
+    /// What has been appended since the last write was planned.
+    unwritten_bytes: usize,
+    /// The same since the log was last read.
+    unread_bytes: Cell<usize>,
 }
 
 impl Tail {
     pub(super) fn new(last: Option<Chunk>) -> Tail {
         let bytes = last.iter().map(Chunk::capacity).sum();
-        Tail { chunks: last.into_iter().collect(), bytes, hint_bytes: BLOCK_BYTES, last_read: LastRead::default() }
+        Tail { chunks: last.into_iter().collect(), bytes, unwritten_bytes: 0, unread_bytes: Cell::new(0) }
     }
 
     /// First offset that is in memory; the log's end if none is.
@@ -183,13 +197,8 @@ impl Tail {
         assert_eq!(last.end_position(), end_position, "the tail ends elsewhere than its segment");
         let (at, end) = (last.used, last.used + batch.len());
         let Memory::Open(buffer) = &mut last.memory else { unreachable!("the last chunk is open") };
-        let capacity = buffer.len();
-        if end > capacity {
-            let mut larger = IoBuffer::uncleared(capacity_for(end, 2 * capacity));
-            larger[..at].copy_from_slice(&buffer[..at]);
-            self.bytes += larger.len() - capacity;
-            *buffer = larger;
-        }
+        self.unwritten_bytes += batch.len();
+        self.unread_bytes.update(|bytes| bytes + batch.len());
         buffer[at..end].copy_from_slice(batch);
         last.used = end;
         last.end_offset = header.end_offset();
@@ -203,8 +212,8 @@ impl Tail {
     fn begin_chunk(&mut self, file: &Rc<SegmentFile>, end_position: u64, end_offset: i64, room_bytes: usize) {
         let partial = (end_position % BLOCK_BYTES as u64) as usize;
         let start = end_position - partial as u64;
-        let mut buffer = IoBuffer::uncleared(capacity_for(partial + room_bytes, self.hint_bytes));
-        let (mut first, mut base_offset, mut marks) = (partial, end_offset, Vec::new());
+        let mut buffer = IoBuffer::uncleared(capacity_for(partial + room_bytes, self.unwritten_bytes));
+        let (mut first, mut base_offset, mut marks) = (partial, end_offset, SmallVec::new());
         if partial > 0 {
             let last = self.chunks.back_mut().expect("the partial last block is in memory");
             assert_eq!(last.end_position(), end_position, "the tail ends elsewhere than its segment");
@@ -217,32 +226,40 @@ impl Tail {
                 self.bytes -= taken.capacity();
             }
         }
-        if let Some(last) = self.chunks.len().checked_sub(1) {
-            self.seal(last);
+        if let Some(last) = self.chunks.back_mut() {
+            last.seal();
         }
         self.bytes += buffer.len();
         let (memory, file) = (Memory::Open(buffer), Rc::clone(file));
         self.chunks.push_back(Chunk { file, start, memory, first, used: partial, base_offset, end_offset, marks });
     }
 
-    /// Seals the oldest chunk that is not completely flushed, and returns it with its now immutable buffer.
-    pub(super) fn next_to_flush(&mut self, flushed_end_offset: i64) -> Option<(&Chunk, Rc<IoBuffer>)> {
-        let index = self.chunks.partition_point(|chunk| chunk.end_offset <= flushed_end_offset);
-        if index == self.chunks.len() {
-            return None;
-        }
-        let memory = self.seal(index);
-        self.hint_bytes = memory.len().min(FLUSH_BYTES_MAX);
-        Some((&self.chunks[index], memory))
-    }
-    fn seal(&mut self, index: usize) -> Rc<IoBuffer> {
-        let chunk = &mut self.chunks[index];
-        self.bytes -= chunk.capacity();
-        let memory = chunk.seal();
-        self.bytes += chunk.capacity();
-        memory
+    /// Seals the oldest chunks that are not completely flushed, as many as one write takes. Returns the position and the
+    /// blocks of that write, and its last chunk.
+    pub(super) fn next_to_flush(&mut self, flushed_end_offset: i64) -> Option<(u64, Blocks, &Chunk)> {
+        let first = self.chunks.iter().rposition(|chunk| chunk.end_offset <= flushed_end_offset).map_or(0, |it| it + 1);
+        let &Chunk { ref file, start, .. } = self.chunks.get(first)?;
+        let fits = |it: &&Chunk| Rc::ptr_eq(&it.file, file) && it.end_position() - start <= FLUSH_BYTES_MAX as u64;
+        let last = first + self.chunks.range(first + 1..).take_while(fits).count();
+        let blocks = (first..=last).map(|index| {
+            // The next chunk has the partial last block too.
+            let used = self.chunks[index].used;
+            let blocks = if index == last { used.div_ceil(BLOCK_BYTES) } else { used / BLOCK_BYTES };
+            self.chunks[index].seal().slice(..blocks * BLOCK_BYTES)
+        });
+        self.unwritten_bytes = 0;
+        Some((start, blocks.collect(), &self.chunks[last]))
     }
 
+    /// A consumer or a follower reads the log, at any offset.
+    pub(super) fn on_read(&self) {
+        self.unread_bytes.set(0);
+    }
+    /// How much of `bytes_max` is worth keeping. A log that nobody has read for twice that length, such as most followers, leaves
+    /// the memory to others, and reuses its buffers while they are still in the processor's cache.
+    pub(super) fn useful_bytes(&self, bytes_max: usize) -> usize {
+        if self.unread_bytes.get() > 2 * bytes_max { bytes_max / 16 } else { bytes_max }
+    }
     /// Drops the oldest flushed chunks until the tail takes at most `bytes_max`. The last chunk always stays, because
     /// the next one needs its partial last block.
     pub(super) fn evict(&mut self, flushed_end_offset: i64, bytes_max: usize) {
@@ -253,17 +270,6 @@ impl Tail {
             }
             self.bytes -= first.capacity();
             self.chunks.pop_front();
-        }
-    }
-    /// Frees the spare room of the open chunk. That was sized for a write like the last one, and batches that go into the
-    /// journal may keep it open for long.
-    pub(super) fn fit_open(&mut self) {
-        let Some(Chunk { memory: Memory::Open(buffer), used, .. }) = self.chunks.back_mut() else { return };
-        let capacity = capacity_for(*used, 0);
-        if capacity < buffer.len() {
-            let mut smaller = IoBuffer::uncleared(capacity);
-            smaller[..*used].copy_from_slice(&buffer[..*used]);
-            self.bytes -= std::mem::replace(buffer, smaller).len() - capacity;
         }
     }
     /// Drops the chunks of the sealed segments below `end_offset`, which a compaction has replaced. They would serve
@@ -288,7 +294,6 @@ impl Tail {
             last = Chunk::partial(&last.file, block, end_position, last.end_offset);
         }
         self.bytes = last.capacity();
-        self.hint_bytes = BLOCK_BYTES;
         self.chunks.push_back(last);
     }
     /// Memory that the tail takes, in bytes.
@@ -304,35 +309,47 @@ impl Tail {
     /// The whole batches from the one containing `offset` (which must be in memory) up to `limit_end`, and the offset at
     /// which the next read begins. They take at most `bytes_max`; with `at_least_one`, the first may have any size.
     pub(super) fn read(&self, offset: i64, limit_end: i64, bytes_max: usize, at_least_one: bool) -> (Runs<'_>, i64) {
-        let (mut runs, mut next_offset, mut left) = (Runs::new(), offset, bytes_max);
-        let first = self.chunks.partition_point(|chunk| chunk.end_offset <= offset);
-        for chunk in self.chunks.range(first..).take_while(|chunk| chunk.base_offset < limit_end) {
+        let (found, next_offset) = self.find(offset..limit_end, bytes_max, at_least_one);
+        let runs = found.into_iter().map(|run| match run {
+            Found::Stored { chunk, part } => Cow::Borrowed(&self.chunks[chunk].memory.bytes()[part]),
+            Found::Changed(copy) => Cow::Owned(copy),
+        });
+        (runs.collect(), next_offset)
+    }
+    /// As [`Tail::read`], for a reader that keeps the batches.
+    pub(super) fn share(&mut self, offsets: Range<i64>, bytes_max: usize, at_least_one: bool) -> (SharedBatches, i64) {
+        let ((found, next_offset), mut batches) =
+            (self.find(offsets, bytes_max, at_least_one), SharedBatches::default());
+        for run in found {
+            match run {
+                Found::Stored { chunk, part } => self.chunks[chunk].share(part, &mut batches),
+                Found::Changed(copy) => batches.push_copy(&copy),
+            }
+        }
+        (batches, next_offset)
+    }
+    fn find(&self, offsets: Range<i64>, bytes_max: usize, at_least_one: bool) -> (SmallVec<[Found; 4]>, i64) {
+        let (mut runs, mut next_offset, mut left) = (SmallVec::new(), offsets.start, bytes_max);
+        let first = self.chunks.partition_point(|chunk| chunk.end_offset <= offsets.start);
+        for (chunk, index) in self.chunks.range(first..).take_while(|it| it.base_offset < offsets.end).zip(first..) {
             let (bytes, start) = (chunk.memory.bytes(), chunk.find(next_offset.max(chunk.base_offset)));
-            let (end, end_offset) = chunk.run(start, limit_end, left, at_least_one && runs.is_empty());
-            let mut gap = Vec::new();
-            if end > start {
-                runs.push(bytes[start..end].into());
-            } else if runs.is_empty() && batch::write_gap_within(&bytes[start..], offset..limit_end, &mut gap) {
-                return (smallvec![gap.into()], limit_end);
+            let (end, end_offset) = chunk.run(start, offsets.end, left, at_least_one && runs.is_empty());
+            if runs.is_empty() && BatchHeader::parse(&bytes[start..]).is_ok_and(|header| header.is_gap()) {
+                let mut copy = bytes[start..end].to_vec();
+                if copy.is_empty() && batch::write_gap_within(&bytes[start..], offsets.clone(), &mut copy) {
+                    return (smallvec![Found::Changed(copy)], offsets.end);
+                }
+                batch::begin_gap_at(&mut copy, offsets.start);
+                runs.extend((end > start).then_some(Found::Changed(copy)));
+            } else if end > start {
+                runs.push(Found::Stored { chunk: index, part: start..end });
             }
             (left, next_offset) = (left.saturating_sub(end - start), next_offset.max(end_offset));
             if end < chunk.used {
                 break;
             }
         }
-        if let Some(run) = runs.first_mut().filter(|run| BatchHeader::parse(run).is_ok_and(|header| header.is_gap())) {
-            batch::begin_gap_at(run.to_mut(), offset);
-        }
         (runs, next_offset)
-    }
-    /// As [`Tail::read`]. Readers of the same batches get one copy, for as long as any of them holds it.
-    pub(super) fn read_shared(&mut self, offsets: Range<i64>, bytes_max: usize, at_least_one: bool) -> (Bytes, i64) {
-        self.last_read.get(&offsets, bytes_max, at_least_one).unwrap_or_else(|| {
-            let (runs, next_offset) = self.read(offsets.start, offsets.end, bytes_max, at_least_one);
-            let records = runs.concat();
-            drop(runs);
-            (self.last_read.share(offsets.start..next_offset, records), next_offset)
-        })
     }
     /// The bytes from `position` of `file` to the log's end, which must not be flushed yet.
     pub(super) fn since(&self, file: &Rc<SegmentFile>, mut position: u64) -> impl Iterator<Item = &[u8]> {
@@ -368,22 +385,13 @@ impl Tail {
     }
 }
 
-/// The first `bytes` of a buffer. Trimming frees no memory, so the bytes are copied if they are less than half of the
-/// buffer.
-fn fitted(mut buffer: IoBuffer, bytes: usize) -> IoBuffer {
-    if 2 * bytes >= buffer.len() {
-        buffer.trim(bytes);
-        return buffer;
+/// The size of a new chunk. The chunks of one write double in size, so they are few, and about half full at least. There
+/// are few sizes, because only a buffer of the same size can be reused.
+fn capacity_for(needed: usize, unwritten: usize) -> usize {
+    match needed {
+        ..=CHUNK_BYTES_MAX => (needed + unwritten).next_power_of_two().clamp(BLOCK_BYTES, CHUNK_BYTES_MAX),
+        _ => needed.next_multiple_of(needed.next_power_of_two() / 8),
     }
-    let mut copy = IoBuffer::uncleared(bytes);
-    copy.copy_from_slice(&buffer[..bytes]);
-    copy
-}
-
-/// The size of a new buffer: the larger of `needed` and `wanted`, where `wanted` is limited to [`FLUSH_BYTES_MAX`]. Below
-/// that it is a power of two, because only a buffer of the same size can be reused.
-fn capacity_for(needed: usize, wanted: usize) -> usize {
-    needed.max(needed.max(wanted).next_power_of_two().min(FLUSH_BYTES_MAX)).next_multiple_of(BLOCK_BYTES)
 }
 
 fn field<const N: usize>(batch: &[u8], at: usize) -> [u8; N] {
@@ -406,98 +414,4 @@ fn batch_bytes(batch: &[u8]) -> usize {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::data_dir::home::Home;
-    use crate::disk::{Disk, SimDisk, SimDiskOptions};
-    use crate::log::file::FileState;
-    use crate::log::tests::rig::batch;
-    use std::path::Path;
-
-    /// A tail, its segment, and where it ends.
-    struct Rig {
-        tail: Tail,
-        file: Rc<SegmentFile>,
-        end_position: u64,
-        end_offset: i64,
-    }
-
-    impl Rig {
-        fn new() -> Rig {
-            let disk = Disk::Sim(SimDisk::new(1, SimDiskOptions::default()));
-            let file = SegmentFile::new(&disk, &Rc::new(Home::at(Path::new("/log"))), 1, 0, FileState::Missing);
-            Rig { tail: Tail::new(None), file, end_position: 0, end_offset: 0 }
-        }
-        fn push(&mut self, bytes: usize) {
-            let mut bytes = batch(1, bytes, 5, 7);
-            let header = BatchHeader::parse(&bytes).expect("valid");
-            let header = BatchHeader { base_offset: self.end_offset, ..header };
-            crate::batch::assign(&mut bytes, self.end_offset, header.leader_epoch);
-            self.tail.push(&self.file, self.end_position, &header, &bytes);
-            (self.end_position, self.end_offset) = (self.end_position + bytes.len() as u64, self.end_offset + 1);
-            assert_eq!(self.tail.bytes(), self.tail.counted_bytes());
-        }
-        /// Writes everything; returns the sizes of the writes.
-        fn flush(&mut self) -> Vec<usize> {
-            let (mut flushed, mut writes) = (self.tail.start_offset(0), Vec::new());
-            while let Some((chunk, memory)) = self.tail.next_to_flush(flushed) {
-                writes.push(memory.len());
-                flushed = chunk.end_offset;
-            }
-            assert_eq!(self.tail.bytes(), self.tail.counted_bytes());
-            writes
-        }
-    }
-
-    #[test]
-    fn eviction_keeps_most_of_the_allowed_bytes_in_the_tail() {
-        let mut rig = Rig::new();
-        for _ in 0..5 {
-            for _ in 0..50 {
-                rig.push(100_001);
-            }
-            rig.flush();
-        }
-        rig.tail.evict(rig.end_offset, 4 << 20);
-        assert!(rig.tail.bytes() > 2 << 20, "what may stay does: {}", rig.tail.bytes());
-    }
-
-    #[test]
-    fn readers_of_the_same_batches_share_them_within_their_own_limits() {
-        let mut rig = Rig::new();
-        (0..3).for_each(|_| rig.push(100_000));
-        let (one, _) = rig.tail.read_shared(0..1, 1 << 20, true);
-        assert_eq!(rig.tail.read_shared(0..1, 1 << 20, false).0.as_ptr(), one.as_ptr());
-        assert_eq!(rig.tail.read_shared(0..3, 10, true).0.as_ptr(), one.as_ptr());
-        assert_eq!(rig.tail.read_shared(0..1, 10, false), (Bytes::new(), 0));
-        let all = rig.tail.read_shared(0..3, 1 << 20, true);
-        assert_eq!(all.1, 3);
-        assert_eq!(rig.tail.read_shared(0..3, 250_000, true).1, 2);
-        assert_eq!(rig.tail.read_shared(0..1, 1 << 20, true), (one, 1));
-    }
-
-    /// Without the padding, recovery could mistake stale bytes after the tail for the next batch.
-    #[test]
-    fn a_write_is_padded_with_zeros_in_reused_memory() {
-        let mut rig = Rig::new();
-        for bytes in [300, 5000, 100, 9000, 200_000, 700, 4096] {
-            rig.push(bytes);
-            let (chunk, memory) = rig.tail.next_to_flush(rig.end_offset - 1).expect("it is not flushed");
-            assert_eq!(memory.len(), chunk.used.next_multiple_of(BLOCK_BYTES));
-            assert!(memory[chunk.used..].iter().all(|&byte| byte == 0), "after {bytes} bytes");
-        }
-    }
-
-    #[test]
-    fn a_small_write_after_a_large_one_keeps_no_large_memory() {
-        let mut rig = Rig::new();
-        for _ in 0..20 {
-            rig.push(100_000);
-        }
-        rig.flush();
-        rig.push(300);
-        let (_, memory) = rig.tail.next_to_flush(rig.end_offset - 1).expect("it is not flushed");
-        assert_eq!(memory.len(), BLOCK_BYTES);
-        assert!(memory.allocated_bytes() <= 2 * BLOCK_BYTES);
-    }
-}
+mod tests;

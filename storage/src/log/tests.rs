@@ -12,5 +12,5 @@ mod life;
 mod model;
 mod repair;
 mod retention;
-pub(super) mod rig;
+pub(crate) mod rig;
 mod transactions;

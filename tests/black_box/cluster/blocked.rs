@@ -103,7 +103,7 @@ fn produces_without_acks_do_not_pile_up_for_a_blocked_shard() {
 
 #[test]
 fn more_requests_than_the_controller_can_take_cost_no_broker_its_leaderships() {
-    let cluster = Cluster::build(&[1, 1, 1], |_| Options::default()).started();
+    let mut cluster = Cluster::build(&[1, 1, 1], |_| Options::default()).started();
     create_topic(&cluster.bootstrap(), "t", 3, &[]);
     let forwarding = cluster.controller(&NODES) % 3 + 1;
     let epochs = || Vec::from_iter(cluster.metadata(forwarding).topics[0].partitions.iter().map(|it| it.leader_epoch));

@@ -31,6 +31,13 @@ impl Wire {
         Self::connect_as(bootstrap, CLIENT_ID)
     }
 
+    /// Connects with TLS, and trusts the authority in this file.
+    pub(crate) fn connect_securely(bootstrap: &str, authority: &std::path::Path) -> Self {
+        let pairs = [("security.protocol", "SSL"), ("ssl.ca.location", authority.to_str().expect("it is text"))];
+        let settings = login::Settings::from_pairs(pairs).expect("they are valid");
+        Self(harness::wire::Wire::open_with(bootstrap, CLIENT_ID, &settings).expect("the broker listens"))
+    }
+
     pub(crate) fn connect_as(bootstrap: &str, client_id: &'static str) -> Self {
         Self(harness::wire::Wire::open(bootstrap, client_id).expect("the broker listens"))
     }

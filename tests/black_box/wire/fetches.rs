@@ -64,3 +64,31 @@ fn a_fetch_that_reaches_its_partition_max_bytes_is_answered_at_once() {
     let found = Wire::connect(&bootstrap).ask(&fetch(&topic, 1 << 20, 100, 60_000), FETCH_VERSION);
     assert!(bytes_of(&found) > 0);
 }
+
+#[test]
+fn a_small_response_goes_to_the_first_partitions_whatever_their_shards_from_memory_and_from_disk() {
+    let mut broker = Broker::start_with(Options::default().shards(3));
+    create_topic(&broker.bootstrap(), "t", PARTITIONS, &[("retention.ms", "-1")]);
+    let records = batch(&[&[7; 200_000]]);
+    assert_eq!(broker.connect().produce_to_all("t", PARTITIONS, &records), Some(PARTITIONS));
+    for is_from_disk in [false, true] {
+        if is_from_disk {
+            broker.stop(crate::support::load::LIMIT);
+            broker.launch();
+        }
+        for (bytes_max, partition_bytes_max, count) in
+            [(1, 1, 1), (900_000, 300_000, 4), (9 << 20, 1, 1), (9 << 20, 1 << 20, 8)]
+        {
+            let response =
+                broker.connect().ask(&fetch("t", 1, partition_bytes_max, 0).with_max_bytes(bytes_max), FETCH_VERSION);
+            let is_whole = |found: &bytes::Bytes| found.get(16..) == records.get(16..);
+            let filled = response.responses[0].partitions.iter().filter(|it| it.records.as_ref().is_some_and(is_whole));
+            assert_eq!(
+                Vec::from_iter(filled.map(|it| it.partition_index)),
+                Vec::from_iter(0..count),
+                "{bytes_max} bytes"
+            );
+            assert_eq!(bytes_of(&response), count as usize * records.len());
+        }
+    }
+}

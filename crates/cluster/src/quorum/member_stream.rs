@@ -141,13 +141,13 @@ impl MemberStream {
 
     /// Keeps the member connected until the stream is closed.
     pub(super) async fn run(self: Rc<Self>) {
-        let (mut backoff, mut outage) = (limits::PEER_BACKOFF_MIN, None);
+        let (mut backoff, mut outage) = (limits::PEER_BACKOFF, None);
         let peer = self.member.node_id.0;
         while !self.state.borrow().is_closed {
             match self.connect().await {
                 Ok(connection) => {
                     tracing::info!("metadata: connected to broker {peer}");
-                    (backoff, outage) = (limits::PEER_BACKOFF_MIN, None);
+                    (backoff, outage) = (limits::PEER_BACKOFF, None);
                     self.send_over(connection).await;
                 }
                 Err(error) => {
@@ -156,8 +156,7 @@ impl MemberStream {
                     outage.get_or_insert_with(|| Outage::since(now)).report(peer, error, is_planned, now);
                 }
             }
-            or(self.retry.notified(), self.peers.rt.sleep(backoff)).await;
-            backoff = (backoff * 2).min(limits::PEER_BACKOFF_MAX);
+            or(self.retry.notified(), self.peers.rt.sleep(backoff.pause())).await;
         }
     }
 

@@ -292,10 +292,7 @@ pub(super) const GROUPS: &[(&str, &[&str])] = &[
             "producer.purgatory.purge.interval.requests",
         ],
     ),
-    (
-        "sockets are sized by the kernel, and the backlog by the broker",
-        &["socket.listen.backlog.size", "socket.receive.buffer.bytes", "socket.send.buffer.bytes"],
-    ),
+    ("the broker sizes the backlog", &["socket.listen.backlog.size"]),
     ("fetch sessions are limited by their memory, not by their number", &["max.incremental.fetch.session.cache.slots"]),
     (
         "the metadata log has its own format, with snapshots by its size (metadata.log.max.record.bytes.between.snapshots)",
@@ -342,7 +339,6 @@ pub(super) const GROUPS: &[(&str, &[&str])] = &[
             "replica.fetch.min.bytes",
             "replica.fetch.response.max.bytes",
             "replica.fetch.wait.max.ms",
-            "replica.socket.receive.buffer.bytes",
             "replica.socket.timeout.ms",
             "request.timeout.ms",
             "socket.connection.setup.timeout.max.ms",

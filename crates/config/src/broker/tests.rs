@@ -99,7 +99,7 @@ fn rolling_goes_by_the_finest_unit_given() {
 
 #[test]
 fn defaults_match_kafka_except_for_the_listed_settings() {
-    const OTHER_DEFAULTS: [&str; 9] = [
+    const OTHER_DEFAULTS: [&str; 12] = [
         "broker.heartbeat.interval.ms",
         "broker.session.timeout.ms",
         "leader.imbalance.check.interval.seconds",
@@ -107,6 +107,9 @@ fn defaults_match_kafka_except_for_the_listed_settings() {
         "metadata.log.max.record.bytes.between.snapshots",
         "offsets.topic.replication.factor",
         "replica.lag.time.max.ms",
+        "replica.socket.receive.buffer.bytes",
+        "socket.receive.buffer.bytes",
+        "socket.send.buffer.bytes",
         "transaction.state.log.min.isr",
         "transaction.state.log.replication.factor",
     ];

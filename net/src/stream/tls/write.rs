@@ -5,8 +5,6 @@
 
 use std::cell::Cell;
 use std::io;
-use std::rc::Rc;
-use std::time::Duration;
 
 use super::session::{CONTROL_BYTES_MAX, Session};
 use super::{Handle, RECORD_BYTES, RECORD_OVERHEAD_BYTES};
@@ -64,12 +62,8 @@ impl TlsWrite {
         Ok(())
     }
 
-    pub(in crate::stream) fn sent_bytes(&self) -> Rc<Cell<usize>> {
-        self.shared.transport.sent_bytes()
-    }
-
-    pub(in crate::stream) fn round_trip(&self) -> Duration {
-        self.shared.transport.round_trip()
+    pub(in crate::stream) fn transport(&self) -> &super::PlainWrite {
+        &self.shared.transport
     }
 
     pub(in crate::stream) fn shutdown(&self) {

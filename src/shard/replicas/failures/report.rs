@@ -18,13 +18,12 @@ impl Replicas {
     pub(crate) async fn report_failures(self: Rc<Self>) {
         loop {
             self.failing.notified().await;
-            let mut pause = limits::FAILED_LOGS_PAUSE_MIN;
+            let mut backoff = limits::FAILED_LOGS_BACKOFF;
             while let Some(is_accepted) = self.send_report().await {
-                self.cx.rt.sleep(pause).await;
-                pause = match is_accepted {
-                    true => limits::FAILED_LOGS_PAUSE_MIN,
-                    false => (2 * pause).min(limits::FAILED_LOGS_PAUSE_MAX),
-                };
+                self.cx.rt.sleep(backoff.pause()).await;
+                if is_accepted {
+                    backoff = limits::FAILED_LOGS_BACKOFF;
+                }
             }
         }
     }

@@ -15,7 +15,7 @@ use std::rc::Rc;
 use std::task::{Poll, Waker};
 
 use super::super::{
-    BLOCK_BYTES, DirEntry, Disk, DiskError, DiskErrorReason, FsFacts, IoBuffer, OpenMode, SMALL_FILE_BYTES_MAX,
+    BLOCK_BYTES, Blocks, DirEntry, Disk, DiskError, DiskErrorReason, FsFacts, IoBuffer, OpenMode, SMALL_FILE_BYTES_MAX,
 };
 use super::SimDisk;
 use super::faults::FaultOn;
@@ -307,19 +307,15 @@ impl SimFile {
     pub(in crate::disk) fn path(&self) -> &Path {
         &self.path
     }
-    pub(in crate::disk) async fn write_at(&self, buffer: Rc<IoBuffer>, position: u64) -> Result<(), DiskError> {
-        let node = self.node;
+    pub(in crate::disk) async fn write_at(&self, blocks: Blocks, position: u64) -> Result<(), DiskError> {
+        let (node, buffer) = (self.node, blocks.pieces().concat());
         self.run(FaultOn::Write, "write", buffer.len(), move |world, ending| {
             world.write(node, position, &buffer, ending)
         })
         .await
     }
-    pub(in crate::disk) async fn overwrite_durably(
-        &self,
-        buffer: Rc<IoBuffer>,
-        position: u64,
-    ) -> Result<(), DiskError> {
-        let (node, block) = (self.node, BLOCK_BYTES as u64);
+    pub(in crate::disk) async fn overwrite_durably(&self, blocks: Blocks, position: u64) -> Result<(), DiskError> {
+        let (node, block, buffer) = (self.node, BLOCK_BYTES as u64, blocks.pieces().concat());
         self.run(FaultOn::Write, "write", buffer.len(), move |world, ending| {
             world.write(node, position, &buffer, ending)?;
             if ending == Ending::Whole && !world.options.bug_skip_flush {

@@ -8,10 +8,10 @@ use std::collections::BTreeSet;
 const BLOCK: u64 = BLOCK_BYTES as u64;
 const SEEDS: u64 = 60;
 
-fn filled(blocks: usize, value: u8) -> Rc<IoBuffer> {
+fn filled(blocks: usize, value: u8) -> crate::disk::Blocks {
     let mut buffer = IoBuffer::zeroed(blocks * BLOCK_BYTES);
     buffer.fill(value);
-    Rc::new(buffer)
+    buffer.into()
 }
 
 fn path(name: &str) -> &Path {

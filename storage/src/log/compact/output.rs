@@ -4,7 +4,6 @@
 //! such names.
 
 use std::path::Path;
-use std::rc::Rc;
 
 use crate::batch::BatchHeader;
 use crate::disk::{Disk, DiskError, File, IoBuffer, OpenMode};
@@ -57,7 +56,7 @@ impl Output {
 
     async fn write(&mut self, bytes: usize) -> Result<(), DiskError> {
         let buffer = IoBuffer::padded(&self.unwritten[..bytes]);
-        self.file.write_at(Rc::new(buffer), self.position).await?;
+        self.file.write_at(buffer.into(), self.position).await?;
         self.unwritten.drain(..bytes);
         self.position += bytes as u64;
         Ok(())

@@ -444,7 +444,8 @@ fn a_reader_goes_on_in_a_segment_that_is_replaced() {
     let plan = log.rig.log().read_plan(3, end, 500, true).expect("planned");
     log.compact(u32::MAX, 0);
     let read = sim_block_on(&sim, plan.execute()).expect("the old file is still there for it");
-    let (header, batch) = batches(&read.records).next().expect("a batch").expect("a good one");
+    let records = read.records.joined();
+    let (header, batch) = batches(&records).next().expect("a batch").expect("a good one");
     assert_eq!((header.base_offset, header.record_count), (3, 3), "as it was");
     assert_eq!(Records::of(batch, 1 << 20).expect("readable").iter().count(), 3);
 }

@@ -34,7 +34,7 @@ fn a_small_batch_is_journalled_while_the_earlier_ones_are_written_back() {
         }
         assert_eq!(rig.acknowledged_end, i64::from(n) + 1);
         let is_awaited = rig.journal.as_ref().is_some_and(|journal| journal.awaited().is_some());
-        write_back = (is_awaited || rig.log().is_write_back_due()).then(|| rig.plan_write_back());
+        write_back = (is_awaited || is_due(rig.log().unwritten(None))).then(|| rig.plan_write_back());
         write_backs += usize::from(write_back.is_some());
     }
     assert_eq!(own_writes, 1, "only the write that creates the file");
@@ -63,7 +63,7 @@ fn a_trickle_of_small_batches_does_not_stop_retention() {
     let mut rig = Rig::new(1, LogConfig { segment_bytes: 20_000, retention_ms: Some(5_000), ..LogConfig::default() });
     for bytes in [15_000, 15_000, 10_000].into_iter().chain([100; 20]) {
         rig.store(bytes);
-        if rig.log().is_write_back_due() {
+        if is_due(rig.log().unwritten(None)) {
             let write_back = rig.plan_write_back();
             rig.run(write_back);
         }
@@ -94,4 +94,8 @@ fn a_small_batch_after_a_large_one_keeps_no_large_memory() {
     rig.log().shrink_tail(10_000);
     assert!(rig.log().tail_bytes() <= 10_000, "{} bytes", rig.log().tail_bytes());
     rig.check();
+}
+
+fn is_due(log: crate::log::Unwritten) -> bool {
+    log.bytes >= 256 << 10 || log.is_pressing
 }

@@ -291,7 +291,7 @@ impl Rig {
         let plan = self.log().read_plan(from, limit, bytes_max, true)?;
         let done = sim_block_on(&self.sim, plan.execute())?;
         self.log().apply_read(&done);
-        Ok((done.records.to_vec(), done.next_offset))
+        Ok((done.records.pieces().concat(), done.next_offset))
     }
     /// Reads the log from `from` to its end, piece by piece.
     pub(crate) fn read_all(&mut self, from: i64, bytes_max: usize) -> Result<Vec<u8>, ReadError> {

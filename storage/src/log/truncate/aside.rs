@@ -3,8 +3,6 @@
 //! *Invariants*: a batch is durable in the other directory before it leaves the log. The tail goes from its end on, so
 //! after a crash both directories hold offsets without a gap. Only a part of one segment is copied, and needs space.
 
-use std::rc::Rc;
-
 use super::{Ended, TruncatePlan};
 use crate::data_dir::home::Home;
 use crate::disk::{BLOCK_BYTES, IoBuffer};
@@ -41,7 +39,7 @@ impl TruncatePlan {
                 let read = source.read_at(position - skipped as u64, COPY_BYTES + BLOCK_BYTES).await?;
                 let piece = read.get(skipped..read.len().min(skipped + COPY_BYTES)).unwrap_or_default();
                 if !piece.is_empty() {
-                    copy.write_at(Rc::new(IoBuffer::padded(piece)), position - start).await?;
+                    copy.write_at(IoBuffer::padded(piece).into(), position - start).await?;
                 }
             }
             copy.set_size(end - start).await?;

@@ -100,6 +100,12 @@ pub(crate) const BUGS: &[Bug] = &[
         checkers: &[Access],
     },
     Bug {
+        name: "move-forgets-principal",
+        inject: |faults| faults.broker.move_forgets_principal = true,
+        aim: Aim { features: &[Security], strikes: &[Kill], tune: with_time_to_recover },
+        checkers: &[Access, Progress],
+    },
+    Bug {
         name: "acknowledge-early",
         inject: |faults| faults.broker.log.acknowledge_early = true,
         aim: Aim { features: &[SlowFlushes], strikes: &[Power], tune: quickly },

@@ -7,11 +7,12 @@
 //! *Why* topics take turns: the first record of a small topic must not wait for the thousands of logs of a large one.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::time::Duration;
 
 use model::{Monotonic, PartitionId, TopicId};
 
-use crate::shard::replicas::LocalReplica;
+/// The most directories that one group creates. Their flushes take turns on the two threads of the blocking pool, which
+/// other logs need to open their files.
+pub(super) const CREATIONS_MAX: usize = 8;
 
 #[derive(Default)]
 pub(crate) struct Deferred {
@@ -19,11 +20,11 @@ pub(crate) struct Deferred {
     waiting: BTreeMap<TopicId, VecDeque<(i32, Monotonic)>>,
     turns: VecDeque<TopicId>,
     /// When the group in flight was planned.
-    pub(crate) begun: Option<Monotonic>,
+    pub(super) begun: Option<Monotonic>,
 }
 
 impl Deferred {
-    pub(crate) fn push(&mut self, id: PartitionId, now: Monotonic) {
+    pub(super) fn push(&mut self, id: PartitionId, now: Monotonic) {
         let queue = self.waiting.entry(id.topic_id).or_default();
         if queue.is_empty() {
             self.turns.push_back(id.topic_id);
@@ -31,7 +32,33 @@ impl Deferred {
         queue.push_back((id.partition, now));
     }
 
-    pub(crate) fn pop(&mut self) -> Option<PartitionId> {
+    /// The logs of the next group; none while one is in flight. The caller ends it with [`Deferred::on_written`].
+    pub(super) fn group(
+        &mut self,
+        now: Monotonic,
+        files_max: usize,
+        is_new: impl Fn(PartitionId) -> bool,
+    ) -> Vec<PartitionId> {
+        let (mut group, mut creations) = (Vec::new(), 0);
+        while self.begun.is_none() && group.len() < files_max && creations < CREATIONS_MAX {
+            let Some(id) = self.pop() else { break };
+            creations += usize::from(is_new(id));
+            group.push(id);
+        }
+        self.begun = self.begun.or(group.first().map(|_| now));
+        group
+    }
+
+    pub(crate) fn on_written(&mut self) {
+        self.begun = None;
+    }
+
+    /// Since when the next log of a topic waits.
+    pub(crate) fn waits_since(&self, topic_id: TopicId) -> Option<Monotonic> {
+        self.waiting.get(&topic_id)?.front().map(|(_, since)| *since)
+    }
+
+    fn pop(&mut self) -> Option<PartitionId> {
         let topic_id = self.turns.pop_front()?;
         let queue = self.waiting.get_mut(&topic_id)?;
         let (partition, _) = queue.pop_front()?;
@@ -40,15 +67,5 @@ impl Deferred {
             false => self.turns.push_back(topic_id),
         }
         Some(PartitionId { topic_id, partition })
-    }
-}
-
-impl LocalReplica {
-    /// Whether a new batch would be written only after others that have already waited for `time`.
-    pub(crate) fn is_backed_up(&self, now: Monotonic, time: Duration) -> bool {
-        let deferred = self.dir.deferred.borrow();
-        let next = deferred.waiting.get(&self.id.topic_id).and_then(VecDeque::front);
-        let is_topic_late = next.is_some_and(|(_, since)| now.since(*since) >= time);
-        self.dir.has_stalled(now, time) || (is_topic_late && (self.is_dirty || !self.log.has_directory()))
     }
 }

@@ -1,0 +1,110 @@
+//! Decides how each log's new batches reach the disk. Pure: facts about logs and the time go in, and the ids of the logs
+//! to write come out.
+//!
+//! ```text
+//!              ┌─ small ──────────────► the cycle's journal entry ──later──► its own file, in a group (`write_backs`)
+//! a dirty log ─┼─ large ──────────────► its own file, in the cycle
+//!              └─ new, or too many ───► its own file, in a group (`deferred`)
+//! ```
+//!
+//! *Not here*: when a cycle begins (`pacer`), the writing (`logs::flush`).
+//! *Why* only small writes use the journal: they are written twice. The busier the disk, the larger the writes of a cycle,
+//! so a busy disk gets each byte once.
+
+mod deferred;
+#[cfg(test)]
+mod tests;
+mod write_backs;
+
+use config::JournalBounds;
+use model::{Monotonic, PartitionId};
+use storage::journal::{ENTRY_ROOM_BYTES, SHARE_HEADER_BYTES};
+
+use deferred::{CREATIONS_MAX, Deferred};
+use write_backs::WriteBacks;
+
+/// The most logs that write to their own files in one cycle, or in one group of deferred writes. Each takes a descriptor
+/// and a thread of the kernel.
+const FILES_MAX: usize = 128;
+
+pub(crate) struct Planner {
+    bounds: JournalBounds,
+    files_max: usize,
+    pub(crate) deferred: Deferred,
+    pub(crate) write_backs: WriteBacks,
+}
+
+/// A log with batches that no cycle has taken yet.
+#[derive(Clone, Copy)]
+pub(crate) struct Dirty {
+    pub(crate) id: PartitionId,
+    /// Their size, if the journal could take them.
+    pub(crate) journal_bytes: Option<usize>,
+    pub(crate) has_directory: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Route {
+    Journal,
+    File,
+    /// The entry is full. The log comes first in the next cycle.
+    NextCycle,
+    /// The planner keeps the log for a group.
+    Deferred,
+}
+
+impl Planner {
+    pub(super) fn new(bounds: JournalBounds) -> Planner {
+        Planner { bounds, files_max: FILES_MAX, deferred: Deferred::default(), write_backs: WriteBacks::default() }
+    }
+
+    /// A cycle and a group may be in flight, and together they must not keep more files open than this.
+    pub(crate) fn limit_files(&mut self, open_files: usize) {
+        self.files_max = (open_files / 2).clamp(CREATIONS_MAX, FILES_MAX);
+    }
+
+    /// The size of a log's write, if that counts as small. All do, unless writing them twice costs more than their files
+    /// and a commit.
+    fn small_among(&self, dirty: &[Dirty]) -> impl Fn(&Dirty) -> Option<usize> + use<> {
+        let JournalBounds { file_cost_bytes, commit_cost_bytes, .. } = self.bounds;
+        let beyond_files = dirty.iter().filter_map(|log| log.journal_bytes?.checked_sub(file_cost_bytes));
+        let bytes_max = if beyond_files.sum::<usize>() <= commit_cost_bytes { usize::MAX } else { file_cost_bytes };
+        move |log| log.journal_bytes.filter(|bytes| *bytes <= bytes_max.min(ENTRY_ROOM_BYTES - SHARE_HEADER_BYTES))
+    }
+
+    /// How many of these logs would use a journal.
+    pub(crate) fn small_writes(&self, dirty: &[Dirty]) -> usize {
+        dirty.iter().filter_map(self.small_among(dirty)).count()
+    }
+
+    /// Plans a cycle: one route for each log.
+    pub(crate) fn cycle(&mut self, now: Monotonic, dirty: &[Dirty], has_entry: bool) -> Vec<Route> {
+        let (small, mut room, mut files) = (self.small_among(dirty), ENTRY_ROOM_BYTES, 0);
+        let route = |log: &Dirty| match small(log).filter(|_| has_entry).map(|bytes| bytes + SHARE_HEADER_BYTES) {
+            Some(bytes) if bytes <= room => {
+                room -= bytes;
+                Route::Journal
+            }
+            Some(_) => Route::NextCycle,
+            None if files < self.files_max && log.has_directory => {
+                files += 1;
+                Route::File
+            }
+            None => {
+                self.deferred.push(log.id, now);
+                Route::Deferred
+            }
+        };
+        dirty.iter().map(route).collect()
+    }
+
+    /// Plans a group of deferred writes; see [`Deferred::group`].
+    pub(crate) fn deferred_group(&mut self, now: Monotonic, is_new: impl Fn(PartitionId) -> bool) -> Vec<PartitionId> {
+        self.deferred.group(now, self.files_max, is_new)
+    }
+
+    /// When the oldest group in flight was planned.
+    pub(super) fn groups_since(&self) -> Option<Monotonic> {
+        self.deferred.begun.into_iter().chain(self.write_backs.begun).min()
+    }
+}

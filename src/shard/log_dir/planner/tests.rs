@@ -1,0 +1,88 @@
+//! Each test is a transcript: the sizes of some logs in KiB, and what the planner makes of them.
+
+use model::TopicId;
+use storage::log::Unwritten;
+
+use super::*;
+
+const NOW: Monotonic = Monotonic(1);
+
+fn id(topic: u128, partition: i32) -> PartitionId {
+    PartitionId { topic_id: TopicId(uuid::Uuid::from_u128(topic)), partition }
+}
+
+fn numbers(group: Vec<PartitionId>) -> Vec<i32> {
+    group.into_iter().map(|id| id.partition).collect()
+}
+
+fn cycle(sizes: &[usize], has_entry: bool) -> String {
+    let log =
+        |(kib, number): (&usize, i32)| Dirty { id: id(1, number), journal_bytes: Some(kib << 10), has_directory: true };
+    let routes =
+        Planner::new(JournalBounds::default()).cycle(NOW, &Vec::from_iter(sizes.iter().zip(0..).map(log)), has_entry);
+    Vec::from_iter(routes.chunk_by(PartialEq::eq).map(|run| format!("{} {:?}", run.len(), run[0]))).join(", ")
+}
+
+#[test]
+fn small_cycles_and_small_writes_use_the_journal() {
+    assert_eq!(cycle(&[100], true), "1 Journal");
+    assert_eq!(cycle(&[20; 4], true), "4 Journal");
+    assert_eq!(cycle(&[512], true), "1 File");
+    assert_eq!(cycle(&[100; 32], true), "32 File");
+    assert_eq!(cycle(&[512, 100, 1], true), "2 File, 1 Journal");
+}
+
+#[test]
+fn the_work_of_a_cycle_is_bounded() {
+    assert_eq!(cycle(&[1; 1_000], true), "985 Journal, 15 NextCycle");
+    assert_eq!(cycle(&[1; 1_000], false), "128 File, 872 Deferred");
+}
+
+#[test]
+fn new_logs_are_written_in_small_groups_in_which_topics_take_turns() {
+    let mut planner = Planner::new(JournalBounds::default());
+    let ids = (0..9).map(|number| id(1, number)).chain([id(2, 77)]);
+    let dirty = Vec::from_iter(ids.map(|id| Dirty { id, journal_bytes: None, has_directory: false }));
+    assert_eq!(planner.cycle(NOW, &dirty, true), [Route::Deferred; 10]);
+    assert_eq!(numbers(planner.deferred_group(NOW, |_| true)), [0, 77, 1, 2, 3, 4, 5, 6]);
+    assert_eq!((planner.deferred_group(NOW, |_| true), planner.groups_since()), (Vec::new(), Some(NOW)));
+    planner.deferred.on_written();
+    assert_eq!(numbers(planner.deferred_group(NOW, |_| true)), [7, 8]);
+}
+
+/// Each log has grown, and its number is that of its newest entry.
+fn write_back(state: &mut WriteBacks, sizes: &[usize], awaited: Option<i32>) -> Vec<i32> {
+    let ids = (0..sizes.len() as i32).map(|number| id(1, number));
+    ids.clone().for_each(|id| state.on_owed(id));
+    let group = state.group(NOW, ids, awaited.is_some(), |id| Unwritten {
+        bytes: sizes[id.partition as usize] << 10,
+        newest_entry: Some(id.partition as u64),
+        is_awaited: awaited == Some(id.partition),
+        is_pressing: false,
+        can_write: true,
+    });
+    state.on_written();
+    numbers(group)
+}
+
+#[test]
+fn logs_that_are_due_together_write_back_as_the_journal_grows() {
+    let mut state = WriteBacks::default();
+    state.on_entry(100 << 10);
+    assert_eq!(write_back(&mut state, &[300, 8, 300, 300], None), [0, 2]);
+    state.on_entry(40 << 10);
+    assert_eq!(write_back(&mut state, &[8, 8, 8, 300], None), [0; 0]);
+    state.on_entry(40 << 10);
+    assert_eq!(write_back(&mut state, &[8, 8, 8, 300], Some(3)), [3]);
+}
+
+#[test]
+fn small_logs_write_back_when_they_are_idle_or_hold_up_the_journal() {
+    let mut state = WriteBacks::default();
+    state.on_entry(4 << 10);
+    assert_eq!(write_back(&mut state, &[8; 4], Some(2)), [2]);
+    state.ask_idle(2);
+    assert_eq!(write_back(&mut state, &[8; 4], None), [0; 0]);
+    state.ask_idle(4);
+    assert_eq!(write_back(&mut state, &[8; 4], None), [0, 1]);
+}

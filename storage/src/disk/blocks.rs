@@ -1,0 +1,57 @@
+//! What one write takes: whole, aligned blocks from one or more frozen buffers.
+
+use bytes::{Buf, Bytes};
+use smallvec::SmallVec;
+
+use super::{BLOCK_BYTES, IoBuffer};
+
+#[derive(Clone)]
+pub struct Blocks(SmallVec<[Bytes; 2]>);
+
+impl Blocks {
+    pub(crate) fn bytes(&self) -> usize {
+        self.0.iter().map(Bytes::len).sum()
+    }
+
+    pub(crate) fn pieces(&self) -> &[Bytes] {
+        &self.0
+    }
+
+    /// Removes the first `bytes`.
+    pub(super) fn advance(&mut self, mut bytes: usize) {
+        self.0.retain(|piece| {
+            let skipped = bytes.min(piece.len());
+            bytes -= skipped;
+            piece.advance(skipped);
+            !piece.is_empty()
+        });
+    }
+}
+
+impl FromIterator<Bytes> for Blocks {
+    fn from_iter<I: IntoIterator<Item = Bytes>>(pieces: I) -> Blocks {
+        let blocks = Blocks(pieces.into_iter().filter(|piece| !piece.is_empty()).collect());
+        let is_aligned = |piece: &Bytes| (piece.as_ptr().addr() | piece.len()).is_multiple_of(BLOCK_BYTES);
+        assert!(!blocks.0.is_empty() && blocks.0.iter().all(is_aligned), "a write of {} bytes", blocks.bytes());
+        blocks
+    }
+}
+
+impl From<IoBuffer> for Blocks {
+    fn from(buffer: IoBuffer) -> Blocks {
+        Blocks::from_iter([buffer.freeze()])
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_short_write_goes_on_within_a_later_piece() {
+        let piece = |byte, blocks| IoBuffer::padded(&vec![byte; blocks * BLOCK_BYTES]).freeze();
+        let mut blocks = Blocks::from_iter([piece(1, 1), piece(2, 3), piece(3, 1)]);
+        blocks.advance(2 * BLOCK_BYTES);
+        assert_eq!(blocks.pieces(), [piece(2, 2), piece(3, 1)]);
+    }
+}
