@@ -216,7 +216,8 @@ pub(crate) async fn serve(
     let ClientConnection { accepted, listener, moving } = client;
     let (address, now, settings) = (accepted.peer_address(), broker.rt.now(), &broker.config.broker);
     let (session, received, opened) = match moving.map(|moving| *moving.downcast().expect("`moves` has packed it")) {
-        Some(Moving { session, received, opened }) => {
+        Some(Moving { session, received, opened, from }) => {
+            broker.metrics.connections_moved.add((from != broker.shard.cx.id).into());
             (Rc::new(Session::resume(listener, address, session)), Some(received), opened)
         }
         None => (Rc::new(Session::new(listener, address)), None, now),

@@ -16,7 +16,7 @@ pub(crate) struct Affinity {
     lead: Cell<u8>,
     has_changed: Cell<bool>,
     /// The connection has had a fetch session, which cannot leave its shard.
-    pub(super) is_bound: Cell<bool>,
+    pub(crate) is_bound: Cell<bool>,
 }
 
 impl Affinity {

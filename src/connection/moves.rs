@@ -13,8 +13,10 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
+use futures_lite::future::or;
+use futures_util::FutureExt;
 use model::{Monotonic, ShardId};
-use net::frame::FrameReader;
+use net::frame::{FrameReader, READ_BYTES_MIN};
 use net::stream::{Accepted, WriteHalf};
 use runtime::Rt;
 use runtime::local::Budget;
@@ -37,6 +39,7 @@ pub(super) struct Moving {
     /// Bytes of its next requests.
     pub(super) received: bytes::BytesMut,
     pub(super) opened: Monotonic,
+    pub(super) from: ShardId,
 }
 
 /// The questions of other shards.
@@ -77,7 +80,7 @@ impl Departure {
 
 impl CoreLoad {
     /// Whether this shard can take an average connection of `other`.
-    fn has_room_for_one_of(self, other: CoreLoad) -> bool {
+    pub(crate) fn has_room_for_one_of(self, other: CoreLoad) -> bool {
         let busy_after = self.busy + other.busy / other.connections.max(1) as f64;
         self.connections <= other.connections + other.connections / 4 + 1 && busy_after <= (other.busy + 0.1).max(0.8)
     }
@@ -97,7 +100,7 @@ impl Connections {
     }
 }
 
-/// Called after each request. Returns whether the reader must end, because the connection moves.
+/// Called after each request. Returns whether another shard has agreed to take the connection.
 pub(super) fn is_due(broker: &Rc<Broker>, connections: &Rc<Connections>, connection: &Rc<Connection>) -> bool {
     let (stage, now) = (&connection.departure.stage, connection.last_progress.get());
     match stage.get() {
@@ -117,6 +120,17 @@ pub(super) fn is_due(broker: &Rc<Broker>, connections: &Rc<Connections>, connect
     false
 }
 
+/// Waits until all requests are answered. Returns false if the connection stays after all: its client has left, or has
+/// opened a fetch session.
+pub(super) async fn drain(connection: &Connection, frames: &mut FrameReader) -> bool {
+    let (answered, left) = (connection.responses.all_written(), frames.until_ended(READ_BYTES_MIN));
+    let moves = or(answered.map(|()| true), left.map(|()| false)).await && !connection.session.affinity.is_bound.get();
+    if !moves {
+        connection.departure.stage.set(Stage::StaysUntil(connection.last_progress.get().after(FAVOURITE_TIME)));
+    }
+    moves
+}
+
 /// Takes apart a connection whose requests are all answered. `None`: it ends instead.
 pub(super) fn pack(
     broker: &Broker,
@@ -131,8 +145,7 @@ pub(super) fn pack(
     let Connection { session, opened, .. } = Rc::into_inner(connection)?;
     let (session, (read, received)) = (Rc::into_inner(session)?, frames.into_parts());
     let (accepted, listener) = (Accepted::unbind(read, write).ok()?, session.listener);
-    let moving = Moving { session: session.carry(broker.config.injected), received, opened };
-    broker.metrics.connections_moved.add(1);
+    let moving = Moving { session: session.carry(broker.config.injected), received, opened, from: broker.shard.cx.id };
     Some((shard, ClientConnection { accepted, listener, moving: Some(Box::new(moving)) }))
 }
 

@@ -50,7 +50,7 @@ async fn read_all(
     frames: &mut FrameReader,
 ) -> Result<bool, Closed> {
     while read_one(broker, connections, connection, frames).await? {
-        if moves::is_due(broker, connections, connection) {
+        if moves::is_due(broker, connections, connection) && Box::pin(moves::drain(connection, frames)).await {
             return Ok(true);
         }
     }

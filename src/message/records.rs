@@ -81,7 +81,7 @@ pub enum ProduceError {
 pub struct ShardFetch {
     /// The parts, in the client's order. Earlier parts take priority when `bytes_max` is not enough for all.
     pub parts: Vec<FetchPart>,
-    /// The limit for all parts together.
+    /// The limit for all parts together, with their aborted transactions.
     pub bytes_max: usize,
     /// The first part's first batch may exceed all other limits, up to this size (KIP-74).
     pub first_batch_bytes_max: Option<usize>,
@@ -157,7 +157,7 @@ pub struct Fetched {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unread {
     InMemory { bytes: usize },
-    OnDisk,
+    OnDisk { bytes_max: usize },
 }
 
 impl Fetched {

@@ -22,7 +22,7 @@ use runtime::Rt;
 
 use crate::limits::{self, ShardMemory};
 use crate::mesh::Mesh;
-use crate::message::{ClientConnection, Core};
+use crate::message::{ClientConnection, Core, CoreLoad};
 use crate::server::metadata_core::BlockedShards;
 use crate::server::{Setup, World};
 
@@ -209,10 +209,13 @@ impl Acceptor {
         self.world.rt.spawn(async move {
             // An error means that the shard has stopped, which also closes the connection.
             let moved = ended.await;
-            acceptor.open.borrow_mut().count(place, -1);
-            if let Ok(Some((shard, client))) = moved {
-                acceptor.hand_to(shard, client);
+            if let Ok(Some((wanted, client))) = moved {
+                // That shard may have agreed long ago, and to many connections.
+                let load = |shard: usize| CoreLoad { connections: acceptor.open.borrow().by_shard[shard], busy: 0.0 };
+                let has_room = load(wanted.0).has_room_for_one_of(load(shard)) && !acceptor.blocked.contains(wanted);
+                acceptor.hand_to(if has_room { wanted } else { ShardId(shard) }, client);
             }
+            acceptor.open.borrow_mut().count(place, -1);
         });
     }
 }

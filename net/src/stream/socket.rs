@@ -40,9 +40,8 @@ pub struct RingAccepted {
 
 /// A connection on its executor, shared by its halves.
 struct Connection {
-    socket: Socket,
-    /// Whether the socket stays in use under another descriptor, so that dropping this must not shut it down.
-    is_handed_on: Cell<bool>,
+    /// `None` only while it is handed on to another executor.
+    socket: Option<Socket>,
 }
 
 pub(super) struct RingReadHalf {
@@ -94,7 +93,7 @@ fn end_when_silent(socket: &Socket) -> io::Result<()> {
 }
 
 fn split(socket: Socket) -> io::Result<(RingReadHalf, RingWriteHalf)> {
-    let connection = Rc::new(Connection { socket, is_handed_on: Cell::new(false) });
+    let connection = Rc::new(Connection { socket: Some(socket) });
     let read = RingReadHalf { connection: connection.clone(), is_drained: false, wakes_at: 1 };
     Ok((read, RingWriteHalf { connection, sent_bytes: Rc::default() }))
 }
@@ -146,23 +145,28 @@ impl RingAccepted {
 
     pub(super) fn unbind(mut read: RingReadHalf, write: RingWriteHalf) -> io::Result<RingAccepted> {
         read.wake_at(1)?;
-        assert!(Rc::ptr_eq(&read.connection, &write.connection), "the halves are of one connection");
-        let socket = read.connection.socket.try_clone()?;
+        drop(write);
+        let socket = Rc::into_inner(read.connection)
+            .and_then(|mut it| it.socket.take())
+            .expect("the halves are of one connection");
         let peer_address = ip_address(&socket.peer_addr()?)?;
-        read.connection.is_handed_on.set(true);
         let peer_address = SocketAddr::new(peer_address.ip().to_canonical(), peer_address.port());
         Ok(RingAccepted { socket, peer_address })
     }
 }
 
 impl Connection {
+    fn socket(&self) -> &Socket {
+        self.socket.as_ref().expect("it is bound")
+    }
+
     fn fd(&self) -> RawFd {
-        self.socket.as_raw_fd()
+        self.socket().as_raw_fd()
     }
 
     fn shutdown(&self) {
         // This fails only if the connection has ended already.
-        let _ = self.socket.shutdown(std::net::Shutdown::Both);
+        let _ = self.socket().shutdown(std::net::Shutdown::Both);
     }
 }
 
@@ -170,7 +174,7 @@ impl Drop for Connection {
     fn drop(&mut self) {
         // A poll that is pending in the kernel keeps the socket open until the reactor runs again, so shut the socket
         // down now.
-        if !self.is_handed_on.get() {
+        if self.socket.is_some() {
             self.shutdown();
         }
     }
@@ -220,7 +224,7 @@ impl RingReadHalf {
 
     pub(super) async fn readable(&mut self) -> io::Result<()> {
         if self.is_drained {
-            reactor::readable(&self.connection.socket).await?;
+            reactor::readable(self.connection.socket()).await?;
             self.is_drained = false;
         }
         Ok(())
@@ -268,7 +272,7 @@ impl RingWriteHalf {
                     IoSlice::advance_slices(&mut rest, bytes);
                 }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                    reactor::writable(&self.connection.socket).await?;
+                    reactor::writable(self.connection.socket()).await?;
                 }
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 Err(error) => return Err(error),
@@ -287,10 +291,10 @@ impl RingWriteHalf {
     /// The kernel refuses no size, but cuts it to its limits.
     pub(super) fn set_buffers(&self, send_bytes: i32, receive_bytes: i32) {
         if send_bytes > 0 {
-            let _ = self.connection.socket.set_send_buffer_size(send_bytes as usize);
+            let _ = self.connection.socket().set_send_buffer_size(send_bytes as usize);
         }
         if receive_bytes > 0 {
-            let _ = self.connection.socket.set_recv_buffer_size(receive_bytes as usize);
+            let _ = self.connection.socket().set_recv_buffer_size(receive_bytes as usize);
         }
     }
 
@@ -328,7 +332,7 @@ mod tests {
     #[test]
     fn only_a_buffer_with_a_size_is_changed() {
         let (_, write) = split(Socket::new(Domain::IPV4, Type::STREAM, None).unwrap()).unwrap();
-        let socket = &write.connection.socket;
+        let socket = write.connection.socket();
         let sizes = || (socket.send_buffer_size().unwrap(), socket.recv_buffer_size().unwrap());
         let before = sizes();
         // The kernel doubles a size, for its own records.

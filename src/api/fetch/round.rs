@@ -63,14 +63,27 @@ impl Round {
             self.read_shards(context, terms, granted.map(|permit| (bytes, permit))).await?;
         }
         broker.metrics.fetch_partitions.add(self.targets.len() as u64);
-        let (found, bytes) =
-            (self.records_and_bytes().1, self.fetched().map(|(_, fetched)| fetched.held_bytes()).sum());
-        self.held.take_if(|_| bytes <= limits::FREE_RESPONSE_BYTES);
-        self.held.iter_mut().for_each(|held| held.resize(bytes));
+        self.settle_memory(broker);
+        let found = self.records_and_bytes().1;
         let failed = self.targets.iter().any(Result::is_err) || self.outcomes.iter().flatten().any(is_urgent);
         let is_enough = found >= terms.bytes_min.min(terms.bytes_max);
         let waits = !is_enough && !failed && !self.lags(terms) && broker.rt.now() < terms.deadline;
         Ok(waits.then(|| terms.bytes_min - found))
+    }
+
+    /// Charges what the records keep alive. If that is much more than was granted, and memory is short, they are copied.
+    fn settle_memory(&mut self, broker: &Broker) {
+        let held_bytes = |round: &Round| round.fetched().map(|(_, fetched)| fetched.held_bytes()).sum::<usize>();
+        let granted = self.held.as_ref().map_or(limits::FREE_RESPONSE_BYTES, Permit::bytes);
+        let excess = held_bytes(self).saturating_sub(granted);
+        let is_spare =
+            || granted > limits::SMALL_AMOUNT_BYTES_MAX && broker.memory.records.try_acquire_spare(excess).is_some();
+        if excess > granted / 4 && !is_spare() {
+            self.outcomes.iter_mut().flatten().flatten().for_each(|fetched| fetched.records.shrink_to_fit());
+        }
+        let bytes = held_bytes(self);
+        self.held.take_if(|_| bytes <= limits::FREE_RESPONSE_BYTES);
+        self.held.iter_mut().for_each(|held| held.resize(bytes));
     }
 
     fn forget(&mut self) {
@@ -101,7 +114,7 @@ impl Round {
         let held = granted.map(|(_, permit)| Rc::new(permit));
         self.outcomes.resize_with(self.targets.len(), || None);
         let all = self.targets.iter().enumerate().filter_map(|(index, target)| {
-            Some(Wanted { index, bytes_max: target.ok()?.bytes_max, unread: Unread::OnDisk })
+            Some(Wanted { index, bytes_max: target.ok()?.bytes_max, unread: Unread::OnDisk { bytes_max: usize::MAX } })
         });
         let mut all = SmallVec::<[_; 4]>::from_iter(all);
         if all.len() > 1 {
@@ -150,7 +163,7 @@ impl Round {
                 place
             });
             let (_, indices, call) = &mut calls[place];
-            call.is_concurrent |= unread == Unread::OnDisk && !indices.is_empty();
+            call.is_concurrent |= matches!(unread, Unread::OnDisk { .. }) && !indices.is_empty();
             call.bytes_max += bytes_max;
             call.parts.push(FetchPart { bytes_max, ..part });
             indices.push(index);

@@ -9,7 +9,7 @@ use smallvec::SmallVec;
 use crate::message::Unread;
 
 /// A read from disk takes a page of the cache, however little it returns.
-const DISK_READ_BYTES_MIN: usize = 256 << 10;
+const PAGE_BYTES: usize = 256 << 10;
 
 /// A partition that has records for the consumer.
 #[derive(Clone, Copy)]
@@ -29,7 +29,7 @@ pub(super) fn next(waiting: &mut &[Wanted], room: usize, is_first: bool) -> Smal
     while let Some((&wanted, rest)) = waiting.split_first() {
         let (size, cost_min) = match wanted.unread {
             Unread::InMemory { bytes } => (bytes + slack, 0),
-            Unread::OnDisk => (usize::MAX, DISK_READ_BYTES_MIN),
+            Unread::OnDisk { bytes_max } => (bytes_max.saturating_add(slack), bytes_max.min(PAGE_BYTES)),
         };
         let bytes_max = size.min(wanted.bytes_max);
         let cost = if is_first && wave.is_empty() { size } else { bytes_max.max(cost_min) };
@@ -47,6 +47,7 @@ mod tests {
     use super::*;
 
     const MIB: usize = 1 << 20;
+    const LONG: Unread = Unread::OnDisk { bytes_max: 1 << 30 };
 
     fn limits(count: usize, bytes_max: usize, unread: Unread, room: usize, is_first: bool) -> Vec<usize> {
         let waiting = vec![Wanted { index: 0, bytes_max, unread }; count];
@@ -56,17 +57,18 @@ mod tests {
     #[test]
     fn a_consumer_at_the_ends_of_many_logs_needs_one_wave() {
         assert_eq!(limits(1_024, MIB, Unread::InMemory { bytes: 4_000 }, 8 * MIB, true), [4_000 + 4_096; 1_024]);
+        assert_eq!(limits(300, MIB, Unread::OnDisk { bytes_max: 170 }, MIB, true).len(), 300);
     }
 
     #[test]
     fn a_first_batch_of_unknown_size_may_take_all_room() {
-        assert_eq!(limits(9, MIB, Unread::OnDisk, 4 * MIB, true), [MIB]);
-        assert_eq!(limits(9, MIB, Unread::OnDisk, 4 * MIB, false), [MIB; 4]);
-        assert_eq!(limits(9, MIB, Unread::OnDisk, 1_000, false), [1_000]);
+        assert_eq!(limits(9, MIB, LONG, 4 * MIB, true), [MIB]);
+        assert_eq!(limits(9, MIB, LONG, 4 * MIB, false), [MIB; 4]);
+        assert_eq!(limits(9, MIB, LONG, 1_000, false), [1_000]);
     }
 
     #[test]
     fn tiny_limits_do_not_multiply_the_reads_from_disk() {
-        assert_eq!(limits(30_000, 1, Unread::OnDisk, MIB, false), [1; 4]);
+        assert_eq!(limits(30_000, 1, LONG, MIB, false), [1; 4]);
     }
 }

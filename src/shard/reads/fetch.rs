@@ -43,7 +43,10 @@ impl Reads {
             }
             let own = limit.replace(Limit { first_batch_bytes: None, ..limit.get() });
             let fetched = self.fetch_records(*part, own, &call).await?;
-            let taken = fetched.withheld_bytes.unwrap_or(fetched.bytes());
+            // The caller has kept room apart for what a first batch has beyond its part's limit.
+            let taken = fetched
+                .withheld_bytes
+                .unwrap_or(fetched.bytes() - fetched.records.len().saturating_sub(part.bytes_max));
             limit.update(|limit| Limit { bytes: limit.bytes.saturating_sub(taken), ..limit });
             Ok(fetched)
         };
@@ -155,7 +158,7 @@ impl Reads {
         if !limit.has_room() {
             let unread = (part.offset < end_offset).then(|| match replica.log.holds_in_memory(part.offset) {
                 true => Unread::InMemory { bytes: replica.log.readable_bytes(part.offset, end_offset) },
-                false => Unread::OnDisk,
+                false => Unread::OnDisk { bytes_max: replica.log.stored_bytes_from(part.offset) },
             });
             return Ok((Fetched { unread, ..empty }, None));
         }

@@ -49,6 +49,13 @@ impl SharedBatches {
         self.held_bytes
     }
 
+    /// Copies them, if they keep more than their own size alive.
+    pub fn shrink_to_fit(&mut self) {
+        if self.held_bytes > self.bytes {
+            *self = self.pieces.concat().into();
+        }
+    }
+
     pub fn pieces(&self) -> &[Bytes] {
         &self.pieces
     }
@@ -111,5 +118,7 @@ mod tests {
         assert!(buffer.is_unique());
         batches.push_part(&buffer, 0..250);
         assert_eq!((batches.len(), batches.held_bytes(), batches.pieces()[1].as_ptr()), (499, 1249, buffer.as_ptr()));
+        batches.shrink_to_fit();
+        assert!(buffer.is_unique() && batches.held_bytes() == 499);
     }
 }

@@ -216,6 +216,11 @@ impl Log {
         ((whole + end).saturating_sub(within(first, from_offset)) as usize).max(1)
     }
 
+    /// The size of the segment that holds `offset`, and of all later ones.
+    pub fn stored_bytes_from(&self, offset: i64) -> usize {
+        self.segments.range(self.segment_of(offset)..).map(|segment| segment.bytes as usize).sum()
+    }
+
     fn disk_read(&self, from_offset: i64, limit_end: i64, bytes_max: usize, at_least_one: bool) -> DiskRead {
         let in_memory = self.tail.start_offset(self.log_end_offset);
         DiskRead { bytes_max, at_least_one, ..self.flushed_read(from_offset, limit_end.min(in_memory)) }

@@ -110,7 +110,8 @@ impl Chunk {
         self.memory.bytes().len()
     }
     fn holds_room_for(&self, bytes: usize) -> bool {
-        self.used + bytes <= self.capacity()
+        // A chunk is written whole, and recovery allows a larger torn write only for a single batch.
+        self.used + bytes <= self.capacity().min(FLUSH_BYTES_MAX)
     }
     /// The index of the batch that holds `offset`, which is within the chunk.
     fn find(&self, offset: i64) -> usize {

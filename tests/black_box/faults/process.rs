@@ -100,6 +100,7 @@ const STILL: &[&str] = &[
     "chronik_connections_accept_errors_total",
     "chronik_connections_idle_closed_total",
     "chronik_cross_shard_calls_total",
+    "chronik_connections_moved_total",
     "chronik_memory_used_bytes",
     "chronik_fetch_sessions",
     "chronik_fetch_sessions_declined_total",

@@ -92,3 +92,14 @@ fn a_small_response_goes_to_the_first_partitions_whatever_their_shards_from_memo
         }
     }
 }
+
+#[test]
+fn a_first_batch_beyond_its_limit_leaves_the_other_partitions_their_room() {
+    let broker = Broker::start_with(Options::default().shards(1));
+    create_topic(&broker.bootstrap(), "t", PARTITIONS, &[("retention.ms", "-1")]);
+    let (mut wire, large, small) = (broker.connect(), batch(&[&[7; 60_000]]), batch(&[b"value"]));
+    for (partition, records) in [(0, &large), (1, &small)] {
+        assert_eq!(wire.produce("t", partition, -1, records.clone()).error_code, 0);
+    }
+    assert_eq!(bytes_of(&wire.ask(&fetch("t", 1, 16_000, 0), FETCH_VERSION)), large.len() + small.len());
+}

@@ -132,3 +132,10 @@ fn only_a_log_that_is_read_keeps_a_long_tail() {
     };
     assert_eq!([kept(false), kept(true)], [32, 512]);
 }
+
+#[test]
+fn a_batch_that_is_larger_than_a_write_is_written_alone() {
+    let mut rig = Rig::new();
+    [BLOCK_BYTES, 660 * BLOCK_BYTES, BLOCK_BYTES].into_iter().for_each(|bytes| rig.push(bytes));
+    assert_eq!(rig.flush(), [BLOCK_BYTES, 660 * BLOCK_BYTES, BLOCK_BYTES]);
+}

@@ -102,3 +102,27 @@ fn clients_that_do_not_read_are_closed_once_others_wait_for_their_memory() {
     assert!(wire.try_ask(&fetch_request("large", 0..13_000, 0, 1), FETCH_VERSION).is_none());
     broker.await_logged("its Fetch request has too many entries: one request may take 6291456 bytes");
 }
+
+#[test]
+#[ignore = "needs cgroups"]
+fn unread_slices_of_larger_pages_stay_within_the_budget() {
+    let cgroup = Cgroup::with_mib(256);
+    let mut broker = Broker::start_with(
+        cgroup.confine(Options::with(&["log.retention.ms=-1", "socket.send.buffer.bytes=4096"]).shards(1)),
+    );
+    assert_eq!(broker.connect().create_topic("t", 20, 1).error_code, 0);
+    (0..4).for_each(|_| assert_eq!(broker.connect().produce_to_all("t", 20, &batch(&[&[7; 66_000]])), Some(20)));
+    broker.stop(LIMIT);
+    broker.launch();
+    let mut unread = Vec::from_iter((0..100).map(|_| broker.connect()));
+    unread.iter_mut().for_each(|wire| drop(wire.ask(&metadata("t", false), 12)));
+    // All fetches get their memory before the first read ends.
+    broker.signal(libc::SIGSTOP);
+    unread
+        .iter_mut()
+        .for_each(|wire| _ = wire.send(&fetch_request("t", 0..20, 0, 70_000).with_max_bytes(50 << 20), FETCH_VERSION));
+    broker.signal(libc::SIGCONT);
+    let mib = |family| budget_mib(&broker, family, |budget| budget == "fetched_records");
+    let share = eventually(LIMIT, "they hold the budget", || Some(mib("used") / mib("limit")).filter(|it| *it > 0.5));
+    assert!(share <= 1.25, "{share} of the budget");
+}
