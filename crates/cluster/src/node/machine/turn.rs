@@ -130,7 +130,8 @@ impl Machine {
     }
 
     /// Ends this node's term as the controller if it has lost leadership. It cannot know whether its proposals will be
-    /// committed, so requests whose changes are not applied yet get `Unknown`.
+    /// committed, so requests whose changes are not applied yet get `Unknown`. Those that have proposed nothing may
+    /// be repeated.
     pub(super) fn watch_leadership(&mut self) {
         let raft = &self.raw.raft;
         let leads = raft.state == StateRole::Leader && self.controller_term == Some(raft.term);
@@ -138,7 +139,8 @@ impl Machine {
             self.controller_term = None;
             let applied = self.waiting.partition_point(|waiting| waiting.version <= self.image.version());
             for waiting in self.waiting.drain(applied..) {
-                waiting.answer.send(Err(SubmitError::Unknown));
+                let repeat = SubmitError::NotController { controller: None };
+                waiting.answer.send(Err(if waiting.in_flight { SubmitError::Unknown } else { repeat }));
             }
         }
     }

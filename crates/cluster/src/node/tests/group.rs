@@ -300,12 +300,17 @@ fn an_isolated_controller_does_not_acknowledge_uncommitted_changes() {
     group.join(leader, 0);
     group.members[leader].cut_off = true;
     let node = group.members[leader].node.clone().unwrap();
-    let lost = group.spawn(leader, async move { node.submit(create(["lost".to_owned()])).await });
+    // The second request is refused because of the first, so it changes nothing.
+    let twice =
+        async move { futures_util::future::join_all([(); 2].map(|()| node.submit(create(["lost".to_owned()])))).await };
+    let lost = group.spawn(leader, twice);
     let next = group.elect();
     assert_eq!(created(&group.submit(next, create(["kept".to_owned()])).unwrap()), Ok(()));
     group.members[leader].cut_off = false;
     group.run_until(|_| lost.borrow().is_some());
-    assert_eq!(lost.borrow_mut().take().unwrap(), Err(SubmitError::Unknown));
+    let answers = lost.borrow_mut().take().unwrap();
+    let expected = [SubmitError::Unknown, SubmitError::NotController { controller: None }];
+    assert!(expected.into_iter().all(|error| answers.contains(&Err(error))), "{answers:?}");
     group.run_until(Group::all_alike);
     assert!(group.image(leader).topic_by_name("lost").is_none() && group.image(leader).topic_by_name("kept").is_some());
 }
