@@ -26,7 +26,10 @@ const STEPS: [(Kind, Change); 4] = [
 ];
 /// The number of users that the operator and the guests work with at a time: the newest ones.
 const ACTIVE_USERS: usize = 6;
-const FETCHES_PER_LOGIN: usize = 4;
+/// The fetches of a visit, and the longest pause between them in ms.
+const SHORT_VISIT: (usize, u64) = (4, 300);
+/// Enough for the connection to move to the partition's shard.
+const LONG_VISIT: (usize, u64) = (60, 100);
 
 #[derive(Clone, Copy, Debug)]
 enum Kind {
@@ -165,12 +168,14 @@ async fn visit(
     if !is_admitted {
         return Ok(());
     }
-    for _ in 0..FETCHES_PER_LOGIN {
+    let stays = matches!(ledger.next_step(user), Some((Kind::Acl, Change::Revoke))) && client.random(2) == 0;
+    let (fetches, pause_ms_max) = if stays { LONG_VISIT } else { SHORT_VISIT };
+    for _ in 0..fetches {
         check(Kind::Acl, probe(), requests::may_fetch(wire, client.topic.mix.name).await?);
         if settled_ns.is_some() {
             break;
         }
-        client.pause(300).await;
+        client.pause(pause_ms_max).await;
     }
     Ok(())
 }

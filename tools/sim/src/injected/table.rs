@@ -102,8 +102,8 @@ pub(crate) const BUGS: &[Bug] = &[
     Bug {
         name: "move-forgets-principal",
         inject: |faults| faults.broker.move_forgets_principal = true,
-        aim: Aim { features: &[Security], strikes: &[Kill], tune: with_time_to_recover },
-        checkers: &[Access, Progress],
+        aim: Aim { features: &[Security], strikes: &[Kill], tune: with_connections_that_move },
+        checkers: &[Access],
     },
     Bug {
         name: "acknowledge-early",

@@ -229,3 +229,9 @@ pub(super) fn with_little_memory_for_fetches(mix: &mut Mix) {
     with_time_to_recover(mix);
     (mix.fetched_bytes_max, mix.records.sizes) = (Some(8 << 10), Sizes::Blocks);
 }
+
+/// Connections live long, and most begin on another shard than their partition's.
+pub(super) fn with_connections_that_move(mix: &mut Mix) {
+    with_time_to_recover(mix);
+    (mix.shards, mix.strike_pause_ms) = (3..=3, 8_000);
+}
