@@ -99,9 +99,9 @@ pub(super) static SHAPES: [Shape; 16] = [
         record_bytes: 1024, partitions: 32, pace: Pace::InFlight(32 * 5 * 15), extra: Extra::Retention,
     },
     Shape {
-        name: "consumed", about: "bulk with a consumer; latency until it has the record",
-        client: Client::Bench("--mode end-to-end --client raw --connections 4 --in-flight 2 --batch-records 500"),
-        record_bytes: 1024, partitions: 8, pace: Pace::InFlight(4 * 2 * 500), extra: Extra::None,
+        name: "consumed", about: "librdkafka, linger 5 ms: 4,000 records outstanding; latency until a consumer has the record",
+        client: Client::Bench("--mode end-to-end --concurrency 4000 --linger-ms 5"),
+        record_bytes: 1024, partitions: 8, pace: Pace::InFlight(4_000), extra: Extra::None,
     },
     Shape {
         name: "unbatched", about: "librdkafka without linger: 128 records outstanding",
