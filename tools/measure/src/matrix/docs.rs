@@ -246,7 +246,7 @@ fn headline(runs: &[Run]) -> String {
             rows.iter().filter_map(|row| Some((ratio(row)?.median, row.shape.name))).collect();
         all.sort_by(|one, other| one.0.total_cmp(&other.0));
         let [low, high] = [all.first()?, all.last()?].map(|(ratio, name)| format!("{} ({name})", number(*ratio)));
-        Some(format!("{low} to {high}"))
+        Some(if low == high { low } else { format!("{low} to {high}") })
     };
     let line = |(title, rows): (&str, Vec<Row>)| {
         let rates = rows.iter().filter_map(|row| row.figure(Side::Chronik, MB_PER_S));
