@@ -2,7 +2,7 @@
 //! data.
 //!
 //! *Which core*: one per shard executor.
-//! *Invariants*: one message per (request, shard).
+//! *Invariants*: one message per shard for each step of a request.
 //! *Not here*: Kafka's wire structs (`api`), partitions (`shard`).
 
 mod batch_checks;

@@ -1,7 +1,7 @@
 //! All messages between cores. Cores exchange nothing else.
 //!
 //! *Which core*: made on one executor, consumed on another; all of it is `Send` and owned.
-//! *Invariants*: one message per (request, shard), never one per partition.
+//! *Invariants*: one message per shard for each step of a request, never one per partition.
 //! *Not here*: Kafka's wire structs (they stop at `api`), and how messages travel (`mesh`).
 
 mod directories;

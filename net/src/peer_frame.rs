@@ -67,7 +67,7 @@ pub fn header(body: &[&[u8]]) -> [u8; HEADER_BYTES] {
 
 /// The header of a body that is read by [`PeerFrameReader::next_checked_by`].
 pub fn header_with(bytes: usize, crc: u32) -> [u8; HEADER_BYTES] {
-    let bytes = u32::try_from(bytes).expect("whoever makes frames bounds them far below 4 GiB");
+    let bytes = u32::try_from(bytes).expect("the sender keeps a frame far below 4 GiB");
     let mut out = [0; HEADER_BYTES];
     out[..4].copy_from_slice(&bytes.to_be_bytes());
     out[4..].copy_from_slice(&crc.to_be_bytes());

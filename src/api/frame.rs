@@ -17,7 +17,7 @@ pub(crate) type Frame = SmallVec<[Bytes; 1]>;
 /// Smallest field that is kept by reference; smaller ones are cheaper to copy.
 pub(super) const LARGE_FIELD_BYTES_MIN: usize = 4096;
 /// First version of Produce and Fetch that names topics by their ids (KIP-516).
-const TOPIC_IDS_SINCE: i16 = 13;
+pub(super) const TOPIC_IDS_SINCE: i16 = 13;
 
 pub(super) struct FrameWriter {
     pub(super) out: Vec<u8>,

@@ -70,7 +70,7 @@ mod walk;
 pub use aborts::{Aborted, AbortsDone, AbortsPlan};
 pub use append::{AppendError, Appended, FollowError};
 pub use budgets::{LogBudgets, LogLimits, Tally};
-pub use cache::ReadCache;
+pub use cache::{PAGE_BYTES, ReadCache};
 pub use clock::Now;
 pub use compact::{CompactError, Compaction, CompactionConfig, CompactionPlan, Replicated};
 pub use config::LogConfig;

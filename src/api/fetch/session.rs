@@ -26,6 +26,7 @@ use super::respond::Listed;
 use super::round::Round;
 use super::{Terms, wait};
 use crate::api::RequestContext;
+use crate::api::frame::TOPIC_IDS_SINCE;
 use crate::broker::{Broker, SessionMemory, Stopping};
 use crate::message::{Change, Slot};
 use partitions::{Partitions, Size};
@@ -34,8 +35,6 @@ use subscriptions::Subscriptions;
 const NO_SESSION: i32 = 0;
 const FIRST_EPOCH: i32 = 0;
 const FINAL_EPOCH: i32 = -1;
-/// First version that names topics by their ids.
-const TOPIC_IDS_SINCE: i16 = 13;
 
 /// Holds a connection's session between its fetches, which run one at a time.
 #[derive(Default)]

@@ -9,7 +9,7 @@ use smallvec::SmallVec;
 use crate::message::Unread;
 
 /// A read from disk takes a page of the cache, however little it returns.
-const PAGE_BYTES: usize = 256 << 10;
+const PAGE_BYTES: usize = storage::log::PAGE_BYTES as usize;
 
 /// A partition that has records for the consumer.
 #[derive(Clone, Copy)]

@@ -31,7 +31,7 @@ use crate::disk::{BLOCK_BYTES, DiskError, IoBuffer};
 use growth::{Growth, Origin};
 
 /// Size of a page. A page is read as a whole.
-pub(super) const PAGE_BYTES: u64 = 256 << 10;
+pub const PAGE_BYTES: u64 = 256 << 10;
 
 /// How many indexes of sealed segments are kept in memory, and which part of the cache they may take.
 const INDEXES_MAX: usize = 64;

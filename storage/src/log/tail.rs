@@ -256,8 +256,8 @@ impl Tail {
     pub(super) fn on_read(&self) {
         self.unread_bytes.set(0);
     }
-    /// How much of `bytes_max` is worth keeping. A log that nobody has read for twice that length, such as most followers, leaves
-    /// the memory to others, and reuses its buffers while they are still in the processor's cache.
+    /// How much of `bytes_max` is worth keeping. A log that has grown by twice that without a read, as most followers do,
+    /// leaves the memory to other logs, and reuses its buffers while they are still in the processor's cache.
     pub(super) fn useful_bytes(&self, bytes_max: usize) -> usize {
         if self.unread_bytes.get() > 2 * bytes_max { bytes_max / 16 } else { bytes_max }
     }
