@@ -128,6 +128,7 @@ impl Shard {
         for dir in dirs.all() {
             cx.rt.spawn(scrubber.clone().run(dir.clone()));
             cx.rt.spawn(logs.clone().run_flush_cycles(dir.clone()));
+            cx.rt.spawn(logs.clone().watch_reuse(dir.clone()));
             cx.rt.spawn(logs.clone().close_when_failed(dir.clone()));
             cx.rt.spawn(followers.clone().send_log_starts(dir.clone()));
         }

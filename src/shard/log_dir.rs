@@ -31,6 +31,7 @@ use storage::data_dir::{DataDir, DataDirError};
 use storage::disk::{Disk, DiskError, DiskErrorReason, Space};
 use storage::epoch_journal::EpochJournal;
 use storage::flush_cycle::Barrier;
+use storage::log::reuse::Reuse;
 use uuid::Uuid;
 
 use super::context::Context;
@@ -58,8 +59,8 @@ pub(crate) struct LogDir {
     failed: Flag,
     /// Whether the disk is so full that producers are refused.
     pub(super) at_limit: Cell<bool>,
-    /// How an entry of the journal is made durable.
     pub(super) barrier: Barrier,
+    pub(super) reuse: Rc<Reuse>,
     pub(crate) cycles: FlushCycles,
     pub(super) planner: RefCell<planner::Planner>,
     pub(super) recovery: recovery::Recovery,
@@ -95,11 +96,13 @@ impl LogDir {
         let checkpoints = Checkpoints::new(&disk, path, generation, number, known);
         let (generation, changes) = start.epochs;
         let epochs = EpochJournal::new(&disk, path, generation, number, limits::EPOCH_JOURNAL_BYTES, changes.clone());
+        let (keep_ms, bytes_min) = (cx.config.broker.log_segment_reuse_ms, cx.config.journal.reused_bytes_min);
         let dir = LogDir {
             failure: OnceCell::new(),
             failed: Flag::default(),
             at_limit: Cell::new(false),
             barrier: barrier.clone().unwrap_or_default(),
+            reuse: Reuse::new(&disk, path, keep_ms, bytes_min, cx.rt.random_u64()),
             cycles: FlushCycles::new(cx.rt.clone()),
             planner: RefCell::new(planner::Planner::new(cx.config.journal)),
             recovery: recovery::Recovery::new(checkpoints, epochs, changes),

@@ -9,6 +9,7 @@ mod flush;
 mod maintenance;
 mod open;
 mod replace;
+mod reuse;
 
 use std::rc::Rc;
 

@@ -58,6 +58,12 @@ pub(crate) async fn segment(disk: &Disk, path: &Path, reason: DeleteReason) -> R
     unless_missing(disk.remove(path).await)
 }
 
+/// Makes a segment's file a spare, which is overwritten or removed soon.
+pub(crate) async fn for_reuse(disk: &Disk, path: &Path, spare: &Path, reason: DeleteReason) -> Result<(), DiskError> {
+    note(path, reason);
+    unless_missing(disk.rename(path, spare).await)
+}
+
 /// Gives the file `new` the name of the segment `old`.
 pub(crate) async fn by_rename(disk: &Disk, new: &Path, old: &Path, reason: DeleteReason) -> Result<(), DiskError> {
     note(old, reason);

@@ -14,6 +14,7 @@ mod buffer;
 mod defragment;
 mod dir;
 mod error;
+mod extents;
 mod facts;
 mod flusher;
 mod fsync;
@@ -383,6 +384,13 @@ impl File {
         match self {
             File::Ring(file) => Rc::strong_count(file) > 1,
             File::Sim(file) => Rc::strong_count(file) > 1,
+        }
+    }
+    /// Whether the first `bytes` are written, and no other name, copy or reader in any process shares them.
+    pub(crate) async fn can_overwrite(&self, bytes: u64) -> bool {
+        match self {
+            File::Ring(file) => file.can_overwrite(bytes).await,
+            File::Sim(file) => file.can_overwrite(bytes),
         }
     }
     /// Frees the blocks of a large, removed file step by step, which its last close would do at once. Does nothing while

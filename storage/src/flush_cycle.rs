@@ -1,5 +1,5 @@
 //! A flush cycle makes the new data of all dirty logs durable. Small writes share one entry of the journal; each other
-//! log writes to its own file, and flushes that.
+//! log writes to its own file, and flushes that, unless it has only overwritten a reused segment.
 //!
 //! *Which core*: that of a shard.
 //! *Invariants*: a log's outcome is `Ok` only if both its write and the flushes succeeded.
@@ -8,15 +8,17 @@
 //! journal.
 
 use std::path::Path;
+use std::rc::Rc;
 
-use futures_util::future::join_all;
+use futures_util::future::{OptionFuture, join_all};
 
 use crate::disk::{BLOCK_BYTES, Disk, DiskError, DiskErrorReason, File, IoBuffer, OpenMode};
 use crate::journal::EntryPlan;
+use crate::log::reuse::EndTable;
 use crate::log::{FlushPlan, FlushWritten, LogOutcome};
 
-/// How an entry of the journal is made durable: by a synchronous write, or else by a flush of the device, through a file
-/// that never changes. The shards share such flushes. Where the file system allows neither, the journal's file is flushed.
+/// How overwrites are made durable: by a flush of the device, through a file that never changes, which the shards share.
+/// An entry of the journal may use a synchronous write instead. Where the file system allows neither, each file is flushed.
 #[derive(Clone, Default)]
 pub struct Barrier {
     file: Option<File>,
@@ -64,6 +66,8 @@ pub struct CycleOutcome {
     /// Set if a flush failed. Unflushed data can then no longer be trusted in any log: **the directory has failed**.
     pub flush_error: Option<DiskError>,
     pub bytes: u64,
+    /// The part of `bytes` that went to reused files.
+    pub reused_bytes: u64,
 }
 
 /// A flush cycle whose writes have completed. All of them are durable after [`Written::flush`].
@@ -71,6 +75,8 @@ pub struct Written {
     logs: Vec<FlushWritten>,
     /// The journal's file, if the entry still needs a flush.
     entry: Result<Option<File>, DiskError>,
+    /// The end marks of the logs that have reused files. They are nearly always in one table.
+    tables: Vec<Rc<EndTable>>,
     bytes: u64,
 }
 
@@ -89,24 +95,36 @@ pub async fn write(barrier: &Barrier, plans: Vec<FlushPlan>, entry: Option<Entry
             None => Ok(None),
         }
     };
-    let (entry, logs) = futures_util::join!(write_entry, join_all(plans.into_iter().map(FlushPlan::write)));
-    Written { logs, entry, bytes }
+    let mut tables: Vec<Rc<EndTable>> = Vec::new();
+    for table in plans.iter().filter_map(FlushPlan::end_table) {
+        if !tables.iter().any(|known| Rc::ptr_eq(known, table)) {
+            tables.push(Rc::clone(table));
+        }
+    }
+    let write_marks = join_all(tables.iter().map(|table| table.write()));
+    let (entry, marks, mut logs) =
+        futures_util::join!(write_entry, write_marks, join_all(plans.into_iter().map(FlushPlan::write)));
+    if let Some(error) = marks.into_iter().find_map(Result::err) {
+        logs.iter_mut().for_each(|log| log.on_marks_failed(&error));
+    }
+    Written { logs, entry, tables, bytes }
 }
 
 impl Written {
     /// Makes the writes durable.
     pub async fn flush(self, barrier: &Barrier) -> CycleOutcome {
-        let flush_entry = async {
-            let Ok(Some(journal)) = &self.entry else { return Ok(()) };
-            match &barrier.file {
-                Some(file) if file.device() == journal.device() => file.flush_overwrites().await,
-                Some(_) | None => journal.flush().await,
-            }
-        };
-        let (entry, logs) = futures_util::join!(flush_entry, join_all(self.logs.iter().map(FlushWritten::flush)));
-        let flushed = logs.into_iter().fold(entry, Result::and);
+        let overwritten = || self.entry.iter().flatten().chain(self.tables.iter().map(|table| &table.file));
+        let barrier = barrier.file.as_ref().filter(|it| overwritten().any(|file| file.device() == it.device()));
+        let device = barrier.map(File::device);
+        let (shared, others, logs) = futures_util::join!(
+            OptionFuture::from(barrier.map(File::flush_overwrites)),
+            join_all(overwritten().filter(|file| Some(file.device()) != device).map(File::flush)),
+            join_all(self.logs.iter().map(|log| log.flush(device))),
+        );
+        let flushed: Result<(), DiskError> = shared.into_iter().chain(others).chain(logs).collect();
         CycleOutcome {
             bytes: self.bytes,
+            reused_bytes: self.logs.iter().map(FlushWritten::reused_bytes).sum(),
             logs: self.logs.into_iter().map(|log| log.outcome(flushed.clone())).collect(),
             entry: self.entry.map(drop).and(flushed.clone()),
             flush_error: flushed.err(),

@@ -2,7 +2,7 @@
 //!
 //! *Which core*: every shard's core, and the metadata core for the raft log. Nothing here is shared between cores.
 //! *Invariants*: `log_start_offset <= flushed_end_offset <= log_end_offset`; the bytes after a log's tail on disk are
-//! zeros.
+//! zeros, unless its file's name says that it is reused.
 //! *Not here*: sockets, API keys, replicas, shards, raft. This crate does not use `net`.
 
 #![cfg_attr(not(test), warn(clippy::disallowed_methods))]

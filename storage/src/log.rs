@@ -2,8 +2,8 @@
 //!
 //! *Which core*: that of the shard that owns the partition; nothing here is shared with other cores.
 //! *Invariants*: `log_start_offset <= flushed_end_offset <= log_end_offset`, asserted after every change; offsets have
-//! no gaps; at most one write is in flight on the device; on disk, only zeros follow the last batch; after a failed
-//! write nothing is appended or read any more.
+//! no gaps; at most one write is in flight on the device; on disk, only zeros follow the last batch (but see `reuse`);
+//! after a failed write nothing is appended or read any more.
 //! *Not here*: changes of the list of segments (`segments`); the high watermark, acknowledgements, leadership
 //! (`replication`); when to flush (the shard).
 //! *Why* plan, execute, apply: making a plan borrows the log briefly, and executing it needs no borrow. So no borrow
@@ -52,6 +52,7 @@ mod replace;
 mod rest;
 mod resync;
 mod retain;
+pub mod reuse;
 mod roll;
 mod save;
 mod scan;
@@ -113,6 +114,7 @@ use journalled::Journalled;
 use maintenance::Pauses;
 use read::Cursor;
 use retain::Retention;
+use reuse::Spares;
 use save::Saved;
 use segment::Segment;
 use segments::Segments;
@@ -126,6 +128,7 @@ pub struct Log {
     segments: Segments,
     /// The file of the next segment, created in advance.
     prepared: Option<Rc<SegmentFile>>,
+    spares: Spares,
     tail: Tail,
     saved: Saved,
     retention: Retention,

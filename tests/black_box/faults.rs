@@ -14,4 +14,5 @@ mod growth;
 mod memory;
 mod process;
 mod retention;
+mod reuse;
 mod waiting;

@@ -5,8 +5,8 @@
 //! which records had been acknowledged by then. So for a cut at any point in the log, the test knows which records must
 //! be found. If the data directory is copied before each start, the marks also say which copy was in use. If the cut
 //! came before the first mark, the test uses the previous copy again, which no process has changed.
-//! Invariants: segments are small, so that cuts happen while segments are started and removed. The broker deletes no
-//! records unless this test asks for it, so any other record that is missing at the beginning of a log was lost.
+//! Invariants: segments are small, so that cuts happen while segments are started, removed and reused. The broker
+//! deletes no records unless this test asks for it, so any other record that is missing at the beginning of a log was lost.
 
 mod device;
 mod mark;
@@ -17,9 +17,9 @@ use std::time::{Duration, Instant};
 use rdkafka::consumer::{BaseConsumer, Consumer};
 
 use crate::support::broker::{Broker, Options};
-use crate::support::clients;
 use crate::support::load::{LIMIT, config, create_topic, offsets};
 use crate::support::pump::{Pump, audit};
+use crate::support::{clients, reused};
 use mark::Marker;
 
 const TOPIC: &str = "powercut";
@@ -83,7 +83,9 @@ fn acknowledged_records_survive_the_power_cut() {
     if std::env::var_os("CHRONIK_POWERCUT_COPIED").is_some() {
         ledger.copy = copy_data(Path::new(&disk), ledger.copy);
     }
-    let mut broker = Broker::start_with(Options::default().data_dir(data_dir(Path::new(&disk), ledger.copy)));
+    let data_dir = data_dir(Path::new(&disk), ledger.copy);
+    println!("{} reused segments", reused::imitate_next_batches(&data_dir));
+    let mut broker = Broker::start_with(Options::default().data_dir(data_dir));
     find(&broker, &mut ledger);
     println!("everything is there");
     if seconds > 0 {

@@ -23,6 +23,7 @@ pub(crate) mod page;
 pub(crate) mod pump;
 pub(crate) mod reader;
 pub(crate) mod replicas;
+pub(crate) mod reused;
 pub(crate) mod session;
 pub(crate) mod shared;
 pub(crate) mod transactional_ids;

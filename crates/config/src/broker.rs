@@ -175,6 +175,8 @@ settings! {
         log_scrub_interval_ms: u64 = "log.scrub.interval.ms", Kind::Long(at_least(100)), Some("3600000");
         /// Size at which the active segment is rolled, bytes.
         log_segment_bytes: i32 = "log.segment.bytes", Kind::Int(at_least(1 << 20)), Some("1073741824");
+        /// How long a busy partition may keep the file of a deleted segment to overwrite it, ms; 0: it is removed at once.
+        log_segment_reuse_ms: i64 = "log.segment.reuse.ms", Kind::Long(at_least(0)), Some("900000");
         /// Most client connections at once; never more than 16,384 for each shard.
         max_connections: usize = "max.connections", Kind::Int(at_least(0)), Some("2147483647");
         /// Largest record batch, bytes, as sent by the producer and as stored.

@@ -13,6 +13,8 @@ pub struct JournalBounds {
     /// Size of each of the journal's two files. Whenever one is full, every log must write the data that it has in that
     /// file to its own segments. The contents are also held in memory, and the next start after a crash reads them.
     pub file_bytes: u64,
+    /// The smallest segment whose file is reused, which saves commits as the journal does.
+    pub reused_bytes_min: u64,
 }
 
 impl JournalBounds {
@@ -33,6 +35,7 @@ impl Default for JournalBounds {
             file_cost_bytes: 32 << 10,
             commit_cost_bytes: 128 << 10,
             file_bytes: JournalBounds::FILE_BYTES_MAX as u64,
+            reused_bytes_min: 256 << 10,
         }
     }
 }

@@ -82,6 +82,8 @@ metric_set! {
         flush_turn_bytes: SizeBytes = "chronik_flush_turn_bytes";
         /// Logs that a flush cycle made durable through the shard's journal; they are written to their own files later.
         flush_journalled: Counter = "chronik_flush_journalled_logs_total";
+        /// Bytes that were written over deleted segments, which is cheaper than writing into new space.
+        reused_bytes: Counter = "chronik_flush_reused_bytes_total";
         /// Flush cycles, by method. barrier: all logs of the cycle went through the journal.
         flush_turns_barrier: Counter = "chronik_flush_turns_total{by=\"barrier\"}";
         /// files: some logs wrote to their own files, and each of these was flushed.

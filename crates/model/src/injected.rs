@@ -113,6 +113,8 @@ pub struct LogFaults {
     pub keep_torn_tail: bool,
     /// A flush is reported as done as soon as its write is done.
     pub acknowledge_early: bool,
+    /// A write to a reused segment is acknowledged without its end mark.
+    pub skip_end_marks: bool,
     /// Recovery begins with an empty producer table.
     pub forget_producers: bool,
     /// Records that only the journal holds are not replayed into the log's own files.

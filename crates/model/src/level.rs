@@ -16,7 +16,7 @@
 //! | 6 | `__consumer_offsets` is compacted; unclean elections and brokers' defaults are recorded; leaders step down; partitions have a budget; partitions and brokers have strides; replicas can be reassigned; brokers join and leave; replicas can be asynchronous |
 //! | 7 | users' SCRAM credentials, ACLs and client quotas |
 //! | 8 | transactions and `__transaction_state`; groups of KIP-848, and configs of groups |
-//! | 9 | brokers' settings that delete are recorded; a deleted topic is hidden before it is purged; quotas of request time and of mutations |
+//! | 9 | brokers' settings that delete are recorded; a deleted topic is hidden before it is purged; quotas of request time and of mutations; segments are reused |
 
 pub const FEATURE: &str = "chronik.version";
 /// The level of a cluster whose image has no level.
@@ -73,6 +73,8 @@ pub const HISTORIES: u32 = 9;
 pub const DELETIONS: u32 = 9;
 /// From this level on, the metadata holds quotas of request time and of mutations. Earlier builds cannot read them.
 pub const WORK_QUOTAS: u32 = 9;
+/// From this level on, busy logs overwrite deleted segments. Earlier builds would not find the records in such a file.
+pub const REUSE: u32 = 9;
 /// From this level on, `replica-directories` may have a supplement. Earlier builds would not read it.
 pub const SUPPLEMENTS: u32 = 9;
 /// The newest level that this build supports.

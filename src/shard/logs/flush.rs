@@ -231,6 +231,7 @@ impl Logs {
                 self.after_cycle(replica, effects);
             }
             self.cx.metrics.journalled(cycle.journalled.len());
+            self.cx.metrics.reused_bytes.add(outcome.reused_bytes);
             if let Err(error) = &outcome.entry {
                 tracing::error!("cannot write the shard's journal; each log writes to its own file instead: {error}");
                 dir.keep_journal();

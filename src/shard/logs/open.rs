@@ -31,11 +31,12 @@ impl Logs {
         let config = self.log_config(&config);
         let known = self.known_of(dir, id, leader_epoch);
         let high_watermark = known.high_watermark;
-        let opened = {
+        let mut opened = {
             let (cache, memory) = (&self.replicas.read_cache, &self.replicas.log_memory);
             let _memory = if home.is_made() { Some(memory.recovery.acquire(OPENING_BYTES).await) } else { None };
             Log::open(&dir.disk, cache, &memory.budgets, home, config, known, self.cx.rt.wall_ms()).await?
         };
+        opened.log.reuse_segments(&dir.reuse);
         self.cx.metrics.recovered(opened.report.scanned_bytes, opened.report.torn.is_some());
         if let Some(torn) = &opened.report.torn {
             let name = &topic.name;

@@ -19,7 +19,7 @@ use super::partitions::parse_index;
 use super::{DataDir, DataDirError};
 use crate::destroy::{DESTROYED, DeleteReason};
 use crate::disk::{DiskError, DiskErrorReason};
-use crate::log::detached;
+use crate::log::{detached, reuse};
 
 /// Longest name of a file, in bytes.
 const NAME_BYTES_MAX: usize = 255;
@@ -102,6 +102,8 @@ impl DataDir {
             Fate::Destroy(reason) => return self.destroy(dir, reason, unique).await,
             Fate::SetAside(cause) => cause,
         };
+        // If this fails, the next start or the next reader does it.
+        let _ = reuse::cut_left(&self.disk, dir).await;
         let to = name_for(dir, unique, cause.name());
         let is_there = self.rename_if_there(dir, &to).await?;
         if is_there {

@@ -16,15 +16,22 @@ impl Blocks {
     pub(crate) fn pieces(&self) -> &[Bytes] {
         &self.0
     }
+}
 
-    /// Removes the first `bytes`.
-    pub(super) fn advance(&mut self, mut bytes: usize) {
-        self.0.retain(|piece| {
-            let skipped = bytes.min(piece.len());
-            bytes -= skipped;
-            piece.advance(skipped);
-            !piece.is_empty()
-        });
+impl Buf for Blocks {
+    fn remaining(&self) -> usize {
+        self.bytes()
+    }
+
+    fn chunk(&self) -> &[u8] {
+        self.0.first().map_or(&[], |piece| piece)
+    }
+
+    fn advance(&mut self, mut bytes: usize) {
+        while bytes > 0 && bytes >= self.0[0].len() {
+            bytes -= self.0.remove(0).len();
+        }
+        self.0.first_mut().into_iter().for_each(|piece| piece.advance(bytes));
     }
 }
 

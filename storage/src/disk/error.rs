@@ -35,7 +35,7 @@ pub enum DiskErrorReason {
 }
 
 impl DiskError {
-    pub(super) fn new(operation: &'static str, path: &Path, reason: DiskErrorReason) -> DiskError {
+    pub(crate) fn new(operation: &'static str, path: &Path, reason: DiskErrorReason) -> DiskError {
         DiskError { operation, path: path.to_owned(), reason }
     }
     /// Like [`DiskError::new`], with the reason taken from the system's error.

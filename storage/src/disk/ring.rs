@@ -10,7 +10,10 @@ use super::flusher::Flusher;
 use super::fsync::{self, FsyncCovers};
 use super::pin::reach;
 use super::write_cache::WriteCache;
-use super::{BLOCK_BYTES, Blocks, DiskError, DiskErrorReason, IoBuffer, OpenMode, defragment, dir, shrink, trust};
+use super::{
+    BLOCK_BYTES, Blocks, DiskError, DiskErrorReason, IoBuffer, OpenMode, defragment, dir, extents, shrink, trust,
+};
+use bytes::Buf;
 use futures_util::future::LocalBoxFuture;
 use reactor::DirectFile;
 use std::any::Any;
@@ -18,7 +21,7 @@ use std::cell::{Cell, OnceCell, RefCell};
 use std::future::{Future, poll_fn};
 use std::ops::Range;
 use std::os::fd::{AsRawFd, BorrowedFd, RawFd};
-use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -66,6 +69,12 @@ impl RingFile {
             // After an error, the close frees the rest.
             while self.file.on_pool(|file| shrink::some_steps(file, 0)).await.is_ok_and(|left| left > 0) {}
         }
+    }
+    pub(super) async fn can_overwrite(&self, bytes: u64) -> bool {
+        let has_one_name = |file: &std::fs::File| file.metadata().is_ok_and(|found| found.nlink() == 1);
+        self.file
+            .on_pool(move |it| has_one_name(it) && shrink::is_only_handle(it) && extents::are_plain(it, bytes))
+            .await
     }
     fn error(&self, operation: &'static str, error: std::io::Error) -> DiskError {
         DiskError::from_io(operation, &self.path, &error)

@@ -14,7 +14,8 @@ use model::PartitionId;
 
 use super::entry::{self, Share};
 use super::{ENTRIES_IN_FLIGHT_MAX, ENTRY_BYTES_MAX, RESERVE_NAME, dir_of};
-use crate::disk::{BLOCK_BYTES, Disk, DiskError, DiskErrorReason, IoBuffer, OpenMode};
+use crate::disk::{BLOCK_BYTES, DirEntry, Disk, DiskError, DiskErrorReason, IoBuffer, OpenMode};
+use crate::log::reuse::{cut_all, list_cut};
 use crate::log::{parse_segment_name, segment_name};
 
 /// The journal directory is renamed to this before it is removed, so that all files disappear atomically. A journal
@@ -66,6 +67,7 @@ pub async fn replay(disk: &Disk, data_dir: &Path, homes: &BTreeMap<PartitionId, 
             disk.sync_dir(data_dir).await?;
         }
     }
+    cut_all(disk, &data_dir.join("partitions")).await?;
     let names = match disk.list(&dir).await {
         Err(DiskError { reason: DiskErrorReason::NotFound, .. }) => return Ok(0),
         listed => listed?.into_iter().filter(|entry| !entry.is_dir).map(|entry| entry.name),
@@ -115,7 +117,8 @@ async fn replay_shard(
             // A partition without a directory was deleted.
             let home = homes.get(partition)?;
             Some(async move {
-                if has_later_segment(disk, home, *segment).await? {
+                // Its batches must not be dropped just because a reused file could not be cut.
+                if has_later_segment(&list_cut(disk, home).await?, *segment) {
                     return Ok(0);
                 }
                 write_pieces(disk, &home.join(segment_name(*segment, "log")), pieces, is_tight).await
@@ -209,12 +212,8 @@ fn refuse_to_lose(files: &[Contents]) -> Result<(), ReplayError> {
 /// Does the log have a later segment? If so, this segment needs no replay, because it had all its data before the later
 /// one was created. Replay could even damage it: its file may have been replaced since, and the positions of the pieces
 /// would be wrong.
-async fn has_later_segment(disk: &Disk, home: &Path, segment: i64) -> Result<bool, DiskError> {
-    let entries = disk.list(home).await?;
-    Ok(entries
-        .iter()
-        .filter_map(|entry| parse_segment_name(&entry.name, "log"))
-        .any(|base_offset| base_offset > segment))
+fn has_later_segment(entries: &[DirEntry], segment: i64) -> bool {
+    entries.iter().filter_map(|entry| parse_segment_name(&entry.name, "log")).any(|base_offset| base_offset > segment)
 }
 
 /// Writes the pieces to their positions, in order, preserving the surrounding bytes. Then flushes the file.

@@ -7,8 +7,7 @@
 //! a busy one seldom allocates.
 //! *Why* no zeros, although a flush of overwritten blocks needs no commit of the file system's journal: the device would
 //! get every byte twice, and other flushes would wait for the zeros. Small writes use the shard's journal instead.
-//! *Why* deleted segments are not reused, which would give such blocks for free: recovery relies on zeros after the last
-//! batch. In an old file, a record's value could imitate the next batch at the place where a torn write ends.
+//! A busy log gets such blocks for free, from its deleted segments (`reuse`).
 
 use std::ops::Range;
 

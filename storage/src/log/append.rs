@@ -120,7 +120,7 @@ impl Log {
         assert_eq!(bytes.len(), header.batch_bytes, "one whole batch");
         assert!(self.segments.truncating_to().is_none(), "an append while the log is being cut");
         if self.is_full_for(header, now_ms) {
-            self.roll(now_ms);
+            self.roll_for_batch(now_ms);
         }
         let active = self.segments.active_mut();
         let slot = self.tail.push(&active.file, active.bytes, header, bytes);

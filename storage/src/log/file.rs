@@ -11,6 +11,8 @@ use futures_util::lock::{Mutex, MutexGuard};
 
 use super::next_key;
 use super::open_files::{OpenFiles, Ticket};
+use super::reuse::Reused;
+use super::reuse::cut::reused_name;
 use crate::data_dir::home::Home;
 use crate::destroy::{self, DeleteReason};
 use crate::disk::{BLOCK_BYTES, Disk, DiskError, DiskErrorReason, File, OpenMode};
@@ -41,6 +43,7 @@ pub(super) struct SegmentFile {
     pub(super) dir_dirty: Cell<bool>,
     /// The blocks below this position are allocated, and that is durable: a write to them needs no space.
     pub(super) allocated_end: Cell<u64>,
+    pub(super) reused: RefCell<Option<Rc<Reused>>>,
     /// Is the segment rolled and flushed, so that no batch is written to it any more?
     pub(super) is_sealed: Cell<bool>,
     /// Has a reader found damage in the file, or failed to read it? A repair checks that.
@@ -85,6 +88,7 @@ impl SegmentFile {
             place: Cell::new(place),
             dir_dirty: Cell::new(false),
             allocated_end: Cell::new(0),
+            reused: RefCell::new(None),
             is_sealed: Cell::new(false),
             is_suspect: Cell::new(false),
             kept_open: RefCell::new(None),
@@ -97,10 +101,27 @@ impl SegmentFile {
 
     /// The current path, or the one under which the file will be created.
     pub(super) fn path(&self) -> PathBuf {
-        match self.place.get() {
-            FileState::Prepared => self.dir.join(PREPARED_NAME),
-            FileState::Missing | FileState::Named => self.dir.join(segment_name(self.base_offset.get(), "log")),
+        self.path_as(self.place.get())
+    }
+    pub(super) fn path_as(&self, place: FileState) -> PathBuf {
+        let name = self.ordinary_name(place);
+        self.dir.join(match self.reused() {
+            Some(reused) => reused_name(&name, reused.mark.id),
+            None => name,
+        })
+    }
+    /// The name of a file that is not reused.
+    pub(super) fn ordinary_name(&self, place: FileState) -> String {
+        match place {
+            FileState::Prepared => PREPARED_NAME.to_owned(),
+            FileState::Missing | FileState::Named => segment_name(self.base_offset.get(), "log"),
         }
+    }
+    pub(super) fn reused(&self) -> Option<Rc<Reused>> {
+        self.reused.borrow().clone()
+    }
+    pub(super) fn is_reused(&self) -> bool {
+        self.reused.borrow().is_some()
     }
     /// Opens a file that an earlier process may have written to. Waits first until the kernel has finished that
     /// process's writes.
@@ -108,6 +129,7 @@ impl SegmentFile {
         self.open_as(OpenMode::TakeOver).await
     }
     async fn open_as(&self, mode: OpenMode) -> Result<File, DiskError> {
+        self.reused().inspect(|reused| reused.is_in_place.set(false));
         // Boxed, because the future of every read and write would otherwise have room for it.
         self.open_files.open(&self.ticket, Box::pin(self.disk.open(&self.path(), mode))).await
     }

@@ -9,10 +9,13 @@ use std::cell::Cell;
 use std::ops::Range;
 use std::rc::Rc;
 
+use model::injected::LogFaults;
+
 use super::clock::Moment;
 use super::file::SegmentFile;
+use super::reuse::{EndTable, Reused};
 use super::{Log, allocate};
-use crate::disk::{Blocks, DiskError, File};
+use crate::disk::{Blocks, Device, DiskError, File};
 
 /// What a log writes to its own file.
 pub struct FlushPlan {
@@ -24,8 +27,8 @@ pub struct FlushPlan {
     used_end: u64,
     /// The space to allocate before the write.
     allocate: Option<Range<u64>>,
-    /// An injected fault: [`model::injected::LogFaults::acknowledge_early`].
-    acknowledge_early: bool,
+    reused: Option<Rc<Reused>>,
+    injected: LogFaults,
 }
 
 /// A plan whose write has succeeded or failed.
@@ -49,6 +52,15 @@ impl FlushPlan {
     pub fn bytes(&self) -> usize {
         self.blocks.bytes()
     }
+    /// The table that must be written and flushed with this plan.
+    pub(crate) fn end_table(&self) -> Option<&Rc<EndTable>> {
+        self.reused.as_ref().filter(|_| !self.injected.skip_end_marks).map(|reused| &reused.mark.table)
+    }
+    /// Does the write change nothing but the contents of blocks whose place is durable?
+    fn is_overwrite(&self) -> bool {
+        let end = self.position + self.bytes() as u64;
+        self.allocate.is_none() && self.reused.as_ref().is_some_and(|it| it.is_in_place.get() && end <= it.written_end)
+    }
     pub(crate) async fn write(mut self) -> FlushWritten {
         let written = self.allocate_and_write().await.map(|file| Cell::new(Some(file)));
         FlushWritten { plan: self, written }
@@ -70,11 +82,24 @@ impl FlushPlan {
 }
 
 impl FlushWritten {
-    /// Flushes the file, and its directory if the file is new there. Does nothing after a failed write.
-    pub(crate) async fn flush(&self) -> Result<(), DiskError> {
+    pub(crate) fn reused_bytes(&self) -> u64 {
+        self.plan.reused.as_ref().map_or(0, |_| self.plan.bytes() as u64)
+    }
+    /// A write to a reused file fails with that of its end mark.
+    pub(crate) fn on_marks_failed(&mut self, error: &DiskError) {
+        if self.plan.reused.is_some() && self.written.is_ok() {
+            self.written = Err(error.clone());
+        }
+    }
+    /// Flushes the file, unless the caller flushes the overwrites of `device` and that is enough; and its directory, if the
+    /// file is new there. Does nothing after a failed write.
+    pub(crate) async fn flush(&self, device: Option<Device>) -> Result<(), DiskError> {
         let file = self.written.as_ref().ok().and_then(Cell::take);
-        let Some(file) = file.filter(|_| !self.plan.acknowledge_early) else { return Ok(()) };
-        file.flush().await?;
+        let Some(file) = file.filter(|_| !self.plan.injected.acknowledge_early) else { return Ok(()) };
+        if device != Some(file.device()) || !self.plan.is_overwrite() {
+            file.flush().await?;
+            self.plan.reused.iter().for_each(|reused| reused.is_in_place.set(true));
+        }
         if self.plan.file.dir_dirty.get() {
             // The directory needs a descriptor, and the writes in flight may hold all of them.
             drop(file);
@@ -138,8 +163,17 @@ impl Log {
         let allocate = allocate::due(write, file.allocated_end.get(), self.config.segment_bytes);
         self.writing_to = Some(end_offset);
         self.last_used = Some(Moment::at(monotonic_ms));
-        let acknowledge_early = self.config.injected.acknowledge_early;
-        Some(FlushPlan { file, blocks, position, end_offset, used_end, allocate, acknowledge_early })
+        let reused = file.reused().inspect(|reused| reused.mark.on_planned(blocks.clone(), position, used_end));
+        Some(FlushPlan {
+            file,
+            blocks,
+            position,
+            end_offset,
+            used_end,
+            allocate,
+            reused,
+            injected: self.config.injected,
+        })
     }
 
     /// Applies the outcome of a flush cycle. Returns the new flushed end offset, which has not moved if there is a
@@ -157,6 +191,7 @@ impl Log {
             // The disk is not full. A write to space that was allocated before would not show that.
             self.paused = None;
         }
+        outcome.file.reused().inspect(|reused| reused.mark.durable_end.set(outcome.used_end));
         self.flushed_end_offset = outcome.end_offset;
         self.journalled.release_below(self.flushed_end_offset);
         if let Some(segment) = self.segments.iter_mut().rfind(|segment| Rc::ptr_eq(&segment.file, &outcome.file)) {

@@ -3,7 +3,7 @@
 //! *Which core*: the log's.
 //! *Invariants*: at most one step is in flight per log; a flush never waits for a step. After a shortage, only the steps
 //! that need space pause; deletion goes on, because it frees space.
-//! *Not here*: what each step does (name, roll, seal, save, retain, replace, date, first_seen).
+//! *Not here*: what each step does (name, roll, seal, save, retain, reuse, replace, date, first_seen).
 
 use super::Log;
 use super::aborts::{AbortsDone, AbortsPlan};
@@ -15,6 +15,8 @@ use super::first_seen::NoteFirstSeen;
 use super::name::Name;
 use super::replace::Replace;
 use super::retain::{Plant, Remove};
+use super::reuse::cut::Cut;
+use super::reuse::{Discard, Spare};
 use super::roll::Prepare;
 use super::save::Save;
 use super::seal::Seal;
@@ -45,6 +47,8 @@ enum Step {
     Seal(Seal),
     Save(Save),
     Remove(Remove),
+    Cut(Cut),
+    Discard(Discard),
     Replace(Box<Replace>),
     Plant(Plant),
     LoadAborts(Box<AbortsPlan>),
@@ -66,7 +70,9 @@ enum StepDone {
     Prepare(Prepare),
     Seal(Seal, i64),
     Save(Save),
-    Remove,
+    Remove(Option<Spare>),
+    Cut,
+    Discard,
     Replace(Box<Replace>),
     Plant,
     LoadAborts(AbortsDone),
@@ -119,7 +125,9 @@ impl MaintenancePlan {
             Step::Prepare(step) => step.execute().await.map(|()| StepDone::Prepare(step)),
             Step::Seal(step) => step.execute().await.map(|max_timestamp| StepDone::Seal(step, max_timestamp)),
             Step::Save(mut step) => step.execute().await.map(|()| StepDone::Save(step)),
-            Step::Remove(step) => step.execute().await.map(|()| StepDone::Remove),
+            Step::Remove(step) => step.execute().await.map(StepDone::Remove),
+            Step::Cut(step) => step.execute().await.map(|()| StepDone::Cut),
+            Step::Discard(step) => step.execute().await.map(|()| StepDone::Discard),
             Step::Replace(mut step) => step.execute().await.map(|()| StepDone::Replace(step)),
             Step::Plant(step) => step.execute().await.map(|()| StepDone::Plant),
             Step::LoadAborts(step) => Ok(StepDone::LoadAborts(step.execute().await)),
@@ -159,29 +167,40 @@ impl Log {
         let now = Moment::at(monotonic_ms);
         let step = self.step_due(now)?;
         self.maintenance_in_flight = true;
-        let frees = matches!(
+        let needs_space = matches!(
             step,
-            Step::Name(_) | Step::Remove(_) | Step::Replace(_) | Step::Date(_) | Step::Plant(_) | Step::LoadAborts(_)
+            Step::Prepare(_) | Step::Seal(_) | Step::Save(_) | Step::NoteFirstSeen(_) | Step::StoreProgress(_)
         );
-        Some(MaintenancePlan { step, planned: now, pauses: if frees { Pauses::All } else { Pauses::Writing } })
+        Some(MaintenancePlan { step, planned: now, pauses: if needs_space { Pauses::Writing } else { Pauses::All } })
     }
 
     fn step_due(&mut self, now: Moment) -> Option<Step> {
-        if let Some((pauses, _)) = self.paused.filter(|(_, until)| now < *until) {
-            return if self.has_chores && pauses == Pauses::Writing { self.freeing_step_due() } else { None };
+        let paused = self.paused.filter(|(_, until)| now < *until).map(|(pauses, _)| pauses);
+        if paused == Some(Pauses::All) {
+            return None;
+        }
+        if let Some(step) = self.discard_due(now) {
+            return Some(Step::Discard(step));
+        }
+        if paused.is_some() {
+            return if self.has_chores { self.freeing_step_due(now) } else { None };
         }
         if let Some(step) = self.prepare_due() {
             return Some(Step::Prepare(step));
         }
-        let chore = if self.has_chores { self.chore_due() } else { None };
+        let chore = if self.has_chores { self.chore_due(now) } else { None };
         chore.or_else(|| self.save_due(now).map(Step::Save))
     }
     /// Returns a due step that helps to free disk space and needs none itself.
-    fn freeing_step_due(&mut self) -> Option<Step> {
+    fn freeing_step_due(&mut self, now: Moment) -> Option<Step> {
         if let Some(step) = self.name_due() {
             return Some(Step::Name(step));
         }
-        if let Some(step) = self.remove_due() {
+        // Before all steps that take a rolled segment for an ordinary file.
+        if let Some(step) = self.cut_due() {
+            return Some(Step::Cut(step));
+        }
+        if let Some(step) = self.remove_due(now) {
             return Some(Step::Remove(step));
         }
         if let Some(step) = self.replace_due() {
@@ -194,8 +213,8 @@ impl Log {
     }
     /// Returns a step for a segment other than the active one. Clears `has_chores` if no step is due or waiting, so
     /// that the segments are not searched again each time.
-    fn chore_due(&mut self) -> Option<Step> {
-        if let Some(step) = self.freeing_step_due() {
+    fn chore_due(&mut self, now: Moment) -> Option<Step> {
+        if let Some(step) = self.freeing_step_due(now) {
             return Some(step);
         }
         if let Some(step) = self.seal_due() {
@@ -236,11 +255,12 @@ impl Log {
 
     fn apply_step(&mut self, done: StepDone) -> Result<(), StepError> {
         match done {
-            StepDone::Name => {}
+            StepDone::Name | StepDone::Cut => {}
             StepDone::Prepare(step) => self.on_prepared(&step),
             StepDone::Seal(step, max_timestamp) => self.on_sealed(&step, max_timestamp),
             StepDone::Save(step) => self.on_saved(step),
-            StepDone::Remove => self.on_removed(),
+            StepDone::Remove(spare) => self.on_removed(spare),
+            StepDone::Discard => self.spares.on_discarded(),
             StepDone::Replace(step) => self.on_replaced(*step),
             StepDone::Plant => self.on_planted(),
             StepDone::LoadAborts(done) => self.on_aborts_loaded(done)?,

@@ -8,7 +8,7 @@
 use std::rc::Rc;
 
 use super::Log;
-use super::file::{FileState, PREPARED_NAME, SegmentFile, segment_name};
+use super::file::{FileState, SegmentFile};
 use super::maintenance::StepError;
 
 /// Renames the file and flushes its directory.
@@ -18,12 +18,10 @@ pub(super) struct Name {
 
 impl Name {
     pub(super) async fn execute(&self) -> Result<(), StepError> {
-        let (disk, dir) = (&self.file.disk, &self.file.dir);
-        let name = segment_name(self.file.base_offset.get(), "log");
         {
             // The lock keeps other tasks from opening the file between the rename and the update of `place`.
             let _nobody_opens = self.file.opening.lock().await;
-            disk.rename(&dir.join(PREPARED_NAME), &dir.join(name)).await?;
+            self.file.disk.rename(&self.file.path(), &self.file.path_as(FileState::Named)).await?;
             self.file.place.set(FileState::Named);
             self.file.dir_dirty.set(true);
         }

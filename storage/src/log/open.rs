@@ -23,6 +23,7 @@ use super::journalled::Journalled;
 use super::oldest::MARK_EXTENSION;
 use super::recover::{KEPT_BYTES_MAX, Recovery};
 use super::retain::Retention;
+use super::reuse::{Spares, cut_left};
 use super::save::EPOCHS_NAME;
 use super::scan::WINDOW_BYTES_MAX;
 use super::segments::Segments;
@@ -196,7 +197,7 @@ impl Log {
         now_ms: i64,
     ) -> Result<Opened, OpenError> {
         let dir = Rc::new(home);
-        let mut entries = if dir.is_made() { disk.list(&dir).await? } else { Vec::new() };
+        let mut entries = if dir.is_made() { cut_left(disk, &dir).await? } else { Vec::new() };
         if replace::finish_left(disk, &dir, &entries).await? {
             entries = disk.list(&dir).await?;
         }
@@ -231,6 +232,7 @@ impl Log {
             dir,
             segments: Segments::new(segments),
             prepared: None,
+            spares: Spares::default(),
             saved,
             retention: Retention::default(),
             deleted: DeletedByReason::default(),

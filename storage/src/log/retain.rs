@@ -13,6 +13,7 @@ use super::aborts::index_extensions;
 use super::clock::{Moment, Now};
 use super::file::{FileState, SegmentFile, segment_name};
 use super::maintenance::StepError;
+use super::reuse::{self, Spare};
 use super::segment::Segment;
 use super::{Log, oldest};
 use crate::destroy::{self, DeleteReason};
@@ -23,26 +24,33 @@ pub(super) struct Remove {
     end_offset: i64,
     has_transactions: bool,
     reason: DeleteReason,
+    spare: Option<Spare>,
 }
 
 impl Remove {
-    pub(super) async fn execute(&self) -> Result<(), StepError> {
+    /// Returns the spare file that the segment has become.
+    pub(super) async fn execute(self) -> Result<Option<Spare>, StepError> {
         let (disk, dir, base_offset) = (&self.file.disk, &self.file.dir, self.file.base_offset.get());
         oldest::mark(disk, dir, base_offset, self.end_offset).await?;
         // Without a handle, the removal frees all blocks at once.
         let handle = self.file.open().await;
-        destroy::segment(disk, &dir.join(segment_name(base_offset, "log")), self.reason).await?;
+        let (path, mut spare) = (self.file.path(), self.spare);
+        if let Some(kept) = &spare
+            && destroy::for_reuse(disk, &path, &kept.path, self.reason).await.is_err()
+        {
+            spare = None;
+        }
+        if spare.is_none() {
+            destroy::segment(disk, &path, self.reason).await?;
+        }
         for extension in [index_extensions(self.has_transactions), &[oldest::MARK_EXTENSION]].concat() {
             disk.remove_if_there(&dir.join(segment_name(base_offset, extension))).await?;
         }
         // A removed file takes space while it is open.
         self.file.close();
         disk.sync_dir(dir).await.map_err(StepError::Flush)?;
-        if let Ok(handle) = handle {
-            handle.free_removed().await;
-            handle.close().await?;
-        }
-        Ok(())
+        reuse::free(handle).await?;
+        Ok(spare)
     }
 }
 
@@ -126,7 +134,7 @@ impl Log {
     /// last. Returns `None` if maintenance must first find out their ages.
     pub fn oldest_segments(&mut self, high_watermark: i64, bytes: u64) -> Option<Vec<OldSegment>> {
         let (mut found, mut sum, mut newest_ms, mut is_dated) =
-            (Vec::new(), self.segments.outdated_bytes(), None, true);
+            (Vec::new(), self.segments.outdated_bytes() + self.spares.bytes(), None, true);
         // Their space is about to be free, so no other records must go for it.
         found.extend((sum > 0).then(|| OldSegment { newest_ms, end_offset: self.segments[0].base_offset, bytes: sum }));
         for (segment, next) in self.segments.iter().zip(self.segments.iter().skip(1)) {
@@ -198,14 +206,16 @@ impl Log {
         self.config.retention_ms.is_some_and(|max| age_ms > max)
     }
 
-    pub(super) fn remove_due(&mut self) -> Option<Remove> {
+    pub(super) fn remove_due(&mut self, now: Moment) -> Option<Remove> {
         if self.segments.next_outdated().is_none() {
             self.delete_segments();
         }
-        let (file, end_offset, reason) = self.segments.next_outdated()?;
-        Some(Remove { file: Rc::clone(file), end_offset, has_transactions: self.has_transactions(), reason })
+        let ((file, bytes, reason), end_offset) = self.segments.next_outdated()?;
+        let spare = self.spare_for(file.base_offset.get(), bytes, now);
+        Some(Remove { file, end_offset, has_transactions: self.has_transactions(), reason, spare })
     }
-    pub(super) fn on_removed(&mut self) {
+    pub(super) fn on_removed(&mut self, spare: Option<Spare>) {
+        self.spares.on_kept(spare);
         self.segments.on_outdated_removed();
         // The disk has space again.
         self.paused = None;

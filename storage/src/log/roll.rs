@@ -10,6 +10,7 @@ use std::rc::Rc;
 use super::Log;
 use super::file::{FileState, SegmentFile};
 use super::maintenance::StepError;
+use super::reuse::Spare;
 use super::segment::Segment;
 use crate::disk::OpenMode;
 
@@ -19,24 +20,38 @@ const NO_OFFSET: i64 = -1;
 /// recovery.
 const UNSEALED_MAX: usize = 4;
 
-/// Creates `prepared.log`.
+/// Creates `prepared.log`, from a spare file if possible.
 pub(super) struct Prepare {
     file: Rc<SegmentFile>,
+    spare: Option<Spare>,
 }
 
 impl Prepare {
     pub(super) async fn execute(&self) -> Result<(), StepError> {
         let (disk, path) = (&self.file.disk, self.file.path());
         disk.remove_if_there(&path).await?;
-        disk.open(&path, OpenMode::CreateNew).await?.close().await?;
+        match &self.spare {
+            Some(spare) if spare.prepare(&self.file).await? => {}
+            Some(_) | None => disk.open(&path, OpenMode::CreateNew).await?.close().await?,
+        }
         disk.sync_dir(&self.file.dir).await.map_err(StepError::Flush)
     }
 }
 
 impl Log {
-    /// Begins a new segment at the log's end.
+    /// Begins a new segment at the log's end. It may stay empty, so it gets no reused file.
     pub(super) fn roll(&mut self, now_ms: i64) {
-        let file = match self.prepared.take() {
+        let prepared = self.prepared.take_if(|file| !file.is_reused());
+        self.roll_to(prepared, now_ms);
+    }
+    /// Begins a new segment for the batch that is being appended.
+    pub(super) fn roll_for_batch(&mut self, now_ms: i64) {
+        self.spares.on_filled(self.last_used);
+        let prepared = self.prepared.take();
+        self.roll_to(prepared, now_ms);
+    }
+    fn roll_to(&mut self, prepared: Option<Rc<SegmentFile>>, now_ms: i64) {
+        let file = match prepared {
             Some(file) => {
                 file.base_offset.set(self.log_end_offset);
                 file
@@ -91,9 +106,12 @@ impl Log {
             return None;
         }
         let file = self.active().file.sibling(NO_OFFSET, FileState::Prepared);
-        Some(Prepare { file })
+        Some(Prepare { file, spare: self.spares.newest() })
     }
     pub(super) fn on_prepared(&mut self, prepared: &Prepare) {
+        if prepared.spare.is_some() {
+            self.spares.on_tried(prepared.file.is_reused());
+        }
         self.prepared = Some(Rc::clone(&prepared.file));
     }
 }

@@ -14,7 +14,7 @@ use crate::batch::BatchHeader;
 pub(super) struct Segment {
     pub(super) file: Rc<SegmentFile>,
     pub(super) base_offset: i64,
-    /// Total size of the segment's batches. The rest of the file is zeros.
+    /// Total size of the segment's batches. The rest of the file is zeros, unless it is reused.
     pub(super) bytes: u64,
     /// How many of `bytes` are flushed.
     pub(super) flushed_bytes: u64,

@@ -33,9 +33,12 @@ use crate::destroy::DeleteReason;
 pub(super) struct Segments {
     list: VecDeque<Segment>,
     change: Change,
-    /// Segments that have left the list, and whose files must still be removed, oldest first, with their sizes.
-    outdated: VecDeque<(Rc<SegmentFile>, u64, DeleteReason)>,
+    /// Oldest first.
+    outdated: VecDeque<Outdated>,
 }
+
+/// A segment that has left the list, and whose files must still be removed: its file, its size, and why.
+type Outdated = (Rc<SegmentFile>, u64, DeleteReason);
 
 /// The change that is under way.
 enum Change {
@@ -106,11 +109,10 @@ impl Segments {
         self.outdated.push_back((Rc::clone(&oldest.file), oldest.bytes, reason));
         oldest
     }
-    /// The segment whose files must be removed next, its end offset, and why.
-    pub(super) fn next_outdated(&self) -> Option<(&Rc<SegmentFile>, i64, DeleteReason)> {
-        let (file, _, reason) = self.outdated.front()?;
+    /// The segment whose files must be removed next, and its end offset.
+    pub(super) fn next_outdated(&self) -> Option<(Outdated, i64)> {
         let next = self.outdated.get(1).map_or(&self.list[0].file, |(next, ..)| next);
-        Some((file, next.base_offset.get(), *reason))
+        Some((self.outdated.front()?.clone(), next.base_offset.get()))
     }
     pub(super) fn outdated_bytes(&self) -> u64 {
         self.outdated.iter().map(|(_, bytes, _)| bytes).sum()

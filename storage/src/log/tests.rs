@@ -12,5 +12,6 @@ mod life;
 mod model;
 mod repair;
 mod retention;
+mod reuse;
 pub(crate) mod rig;
 mod transactions;

@@ -21,6 +21,7 @@ use super::index_files::skip_to;
 use super::journalled::Journalled;
 use super::maintenance::{MaintenanceError, StepError};
 use super::recover::read_block;
+use super::reuse::cut::Cut;
 use super::save::{EPOCHS_NAME, Saved};
 use super::scan::Scanner;
 use super::segment::Segment;
@@ -125,6 +126,9 @@ impl TruncatePlan {
         while let Some(load) = self.loads.last() {
             load.execute().await.add_to(&mut self.left.aborts)?;
             self.loads.pop();
+        }
+        for file in self.kept.iter().map(|(file, _)| file).chain(&self.removed) {
+            Cut(Rc::clone(file)).execute().await?;
         }
         let mut ended = self.find_end().await?;
         self.remove_segments().await?;

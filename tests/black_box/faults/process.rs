@@ -71,6 +71,7 @@ fn wrong_settings_are_refused_with_a_helpful_error() {
 /// Metrics that change only when something fails, or that may stay zero in this test.
 const STILL: &[&str] = &[
     "chronik_troubles",
+    "chronik_flush_reused_bytes_total",
     "chronik_metadata_conflicts",
     "chronik_duplicate_refused",
     "chronik_logins_total",

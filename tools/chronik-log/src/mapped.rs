@@ -3,14 +3,21 @@
 //! Why a mapping: only the parts of a large segment that are used are read, and the page cache holds them. If the file
 //! is truncated while it is mapped, the process dies; the help therefore says to use copies, or a stopped broker.
 
-use std::fs::File;
+use std::fs::{self, File};
 use std::path::Path;
 
 use anyhow::{Context, Result};
 use memmap2::{Advice, Mmap};
+use storage::log::reuse;
 
-/// A file that is mapped for reading; `None` if it is empty.
-pub(crate) struct Mapped(Option<Mmap>);
+/// A file that is mapped for reading.
+#[derive(Default)]
+pub(crate) struct Mapped {
+    /// `None` if the file is empty.
+    map: Option<Mmap>,
+    /// Its size, without the deleted records at the end of a reused segment.
+    bytes: usize,
+}
 
 impl Mapped {
     pub(crate) fn open(path: &Path) -> Result<Mapped> {
@@ -18,17 +25,27 @@ impl Mapped {
         let file = File::open(path).with_context(what)?;
         // An empty file cannot be mapped.
         if file.metadata().with_context(what)?.len() == 0 {
-            return Ok(Mapped(None));
+            return Ok(Mapped::default());
         }
         // SAFETY: the mapping is read-only, and its bytes are used only as plain bytes. If another process changes the
         // file meanwhile, the report mixes old and new content.
         let mapped = unsafe { Mmap::map(&file) }.with_context(what)?;
         // The advice is only a hint, so its failure does not matter.
         let _unheard = mapped.advise(Advice::Sequential);
-        Ok(Mapped(Some(mapped)))
+        let bytes = match path.file_name().and_then(|name| reuse::split_name(name.to_str()?)) {
+            Some((_, id)) => reuse::proven_part(&mapped, id, end_tables(path)?).with_context(what)?.len(),
+            None => mapped.len(),
+        };
+        Ok(Mapped { map: Some(mapped), bytes })
     }
 
     pub(crate) fn bytes(&self) -> &[u8] {
-        self.0.as_deref().unwrap_or_default()
+        &self.map.as_deref().unwrap_or_default()[..self.bytes]
     }
+}
+
+/// The readable tables of end marks in the data directory of `segment`.
+fn end_tables(segment: &Path) -> Result<impl Iterator<Item = Vec<u8>>> {
+    let dir = reuse::tables_of(&segment.canonicalize()?.with_file_name(""));
+    Ok(fs::read_dir(dir).into_iter().flatten().filter_map(|entry| fs::read(entry.ok()?.path()).ok()))
 }

@@ -7,6 +7,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
+use storage::log::reuse;
 
 /// Name of the file that holds the partition's topic id. The broker writes it before the first segment.
 const METADATA_NAME: &str = "partition.metadata";
@@ -61,8 +62,9 @@ impl Partition {
 }
 
 fn segment(path: &Path) -> Option<SegmentFile> {
-    let is_prepared = path.file_name().is_some_and(|name| name == PREPARED_NAME);
-    let base_offset = offset_in_name(path, "log");
+    let name = path.file_name()?.to_str()?;
+    let name = reuse::split_name(name).map_or(name, |(name, _)| name);
+    let (is_prepared, base_offset) = (name == PREPARED_NAME, offset_in_name(Path::new(name), "log"));
     (is_prepared || base_offset.is_some()).then(|| SegmentFile { path: path.to_path_buf(), base_offset })
 }
 

@@ -142,7 +142,8 @@ impl<W: Write> Check<'_, W> {
         if let Some(reason) = contradiction {
             self.finding(&path.with_file_name(EPOCHS_NAME), 0, &reason)?;
         }
-        if segment.base_offset.is_some() {
+        if let Some(base_offset) = segment.base_offset {
+            let path = path.with_file_name(format!("{base_offset:020}"));
             self.index(&path.with_extension("index"), |bytes| places.check_offsets(bytes))?;
             self.index(&path.with_extension("timeindex"), |bytes| places.check_times(bytes))?;
             let end_offset = newest.map_or(0, |last| last.end_offset());

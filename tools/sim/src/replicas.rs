@@ -20,6 +20,7 @@ use storage::batch::{BatchHeader, validate};
 use storage::data_dir::places::{self, Places};
 use storage::disk::{BLOCK_BYTES, Disk, SimDisk, SimDiskOptions, sim_block_on};
 use storage::epoch_journal::{self, EpochChange, EpochChanges};
+use storage::log::reuse;
 
 use crate::check::keys::Table;
 use crate::check::transactions::stored::Scan;
@@ -143,7 +144,7 @@ impl ReplicaLog {
         journals: &Journals,
     ) -> Result<ReplicaLog> {
         let (dir, (batches, epochs)) = (data_dir.join("partitions").join(name), &journals.dirs[data_dir]);
-        let (mut files, pieces) = (world.disk(machine).at(&dir).1.durable_files(&dir), batches.pieces_of(id));
+        let (mut files, pieces) = (files_after_cuts(&world.disk(machine).at(&dir).1, &dir)?, batches.pieces_of(id));
         world.rots.iter().filter(|rot| rot.machine == machine).for_each(|rot| _ = rot.undo(&mut files));
         let recorded_epochs = recorded_epochs(files.get(&dir.join("leader-epoch-checkpoint")), epochs.get(&id));
         let mut log = ReplicaLog { recorded_epochs, ..ReplicaLog::default() };
@@ -198,6 +199,18 @@ impl ReplicaLog {
         }
         log.with_table()
     }
+}
+
+/// The durable files of a log, with only the proven part of each reused one. Fails if such a file has no durable mark.
+fn files_after_cuts(disk: &SimDisk, dir: &Path) -> Result<Files> {
+    let cut = |(path, bytes): (PathBuf, Vec<u8>)| {
+        let Some((name, id)) = path.file_name().and_then(|name| reuse::split_name(name.to_str()?)) else {
+            return Ok((path, bytes));
+        };
+        let tables = disk.durable_files(&reuse::tables_of(dir));
+        Ok((dir.join(name), reuse::proven_part(&bytes, id, tables.values())?.to_vec()))
+    };
+    disk.durable_files(dir).into_iter().map(cut).collect()
 }
 
 fn recorded_epochs(checkpoint: Option<&Vec<u8>>, changes: Option<&Vec<EpochChange>>) -> BTreeSet<i32> {

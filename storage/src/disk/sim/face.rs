@@ -363,6 +363,11 @@ impl SimFile {
         })
         .await
     }
+    pub(in crate::disk) fn can_overwrite(&self, bytes: u64) -> bool {
+        let tree = &self.disk.world.borrow().tree;
+        let is_written = |block| tree.file(self.node).is_ok_and(|file| file.current().is_written(block));
+        tree.handles(self.node) == 1 && blocks_of(&(0..bytes)).all(is_written)
+    }
     pub(in crate::disk) async fn size(&self) -> Result<u64, DiskError> {
         let node = self.node;
         self.run(FaultOn::Read, "size", 0, move |world, _| Ok(world.tree.file(node)?.current().bytes)).await

@@ -127,6 +127,9 @@ impl Tree {
             }
         }
     }
+    pub(super) fn handles(&self, node: NodeId) -> u32 {
+        self.opens.get(&node).copied().unwrap_or(0)
+    }
     #[cfg(test)]
     pub(super) fn open_count(&self) -> usize {
         self.opens.len()

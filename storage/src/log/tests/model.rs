@@ -284,9 +284,16 @@ fn run(seed: u64, options: SimDiskOptions, config: LogConfig, ops: Vec<Op>) {
     if seed.is_multiple_of(3) {
         rig = rig.within(LogBudgets::new(LogLimits::TINY));
     }
+    if seed % 5 >= 3 {
+        rig = rig.reusing();
+    }
     // Half of the logs have no transactions, and so neither their files nor their way of truncating.
     let is_wanted = |op: &Op| seed % 2 == 1 || !matches!(op, Op::Transact { .. });
     for (number, op) in ops.into_iter().filter(is_wanted).enumerate() {
+        // A restart ends the reuse, and random operations would seldom get there again.
+        if rig.reuse.is_some() && number % 8 == 0 {
+            rig.fill_until_reused(2_500 + number);
+        }
         rig.apply(op, number);
     }
     rig.check();
@@ -401,6 +408,7 @@ fn the_model_finds_every_deliberate_fault() {
         (healthy.clone(), LogFaults { keep_tail_on_truncation: true, ..LogFaults::default() }),
         (healthy.clone(), LogFaults { acknowledge_early: true, ..LogFaults::default() }),
         (healthy.clone(), LogFaults { forget_producers: true, ..LogFaults::default() }),
+        (healthy.clone(), LogFaults { skip_end_marks: true, ..LogFaults::default() }),
         (healthy.clone(), LogFaults { skip_replay: true, ..LogFaults::default() }),
         (healthy.clone(), LogFaults { replay_what_was_cut: true, ..LogFaults::default() }),
         (SimDiskOptions { bug_skip_flush: true, ..healthy.clone() }, LogFaults::default()),

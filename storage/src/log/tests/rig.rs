@@ -13,6 +13,7 @@ use crate::disk::{Disk, SimDisk, SimDiskOptions, sim_block_on};
 use crate::epoch_journal::EpochChange;
 use crate::flush_cycle::{self, Barrier, CycleOutcome, Written};
 use crate::journal::{self, ENTRY_BYTES_MAX, EntryPlan, Journal, Lease};
+use crate::log::reuse::Reuse;
 use crate::log::{
     AppendError, FlushPlan, JournalShare, KnownPoints, Log, LogBudgets, LogConfig, LogLimits, Now, OpenError,
     ReadCache, ReadError, RecoveryReport,
@@ -61,6 +62,7 @@ pub(crate) struct Stored {
 }
 
 pub(crate) const ROOMY: LogLimits = LogLimits { open_files: 100, index_bytes: 1 << 30, abort_bytes: 1 << 30 };
+pub(crate) const REUSE_MS: i64 = 60_000;
 const PARTITION: PartitionId = PartitionId { topic_id: TopicId(Uuid::nil()), partition: 0 };
 
 /// What a flush cycle writes for the log: to its own file, to the journal, or nothing.
@@ -106,6 +108,8 @@ pub(crate) struct Rig {
     pub(crate) barrier: Option<Barrier>,
     /// Created when it is first used.
     pub(crate) journal: Option<Journal>,
+    /// Set if the log reuses segments.
+    pub(crate) reuse: Option<Rc<Reuse>>,
     pub(crate) log: Option<Log>,
     pub(crate) known: KnownPoints,
     pub(crate) report: RecoveryReport,
@@ -135,6 +139,7 @@ impl Rig {
             budgets: Rc::new(LogBudgets::new(ROOMY)),
             barrier: None,
             journal: None,
+            reuse: None,
             log: None,
             known: KnownPoints::default(),
             report: RecoveryReport::default(),
@@ -153,6 +158,20 @@ impl Rig {
         self.budgets = budgets.into();
         self.try_open().expect("it opens");
         self
+    }
+    /// Moves the empty log to where a broker has its logs, and lets it reuse segments.
+    pub(crate) fn reusing(mut self) -> Rig {
+        self.dir = PathBuf::from("/data/partitions/topic-0");
+        sim_block_on(&self.sim, self.disk.create_dir_all(&self.dir)).expect("the disk works");
+        self.try_open().expect("it opens");
+        self.allow_reuse();
+        self
+    }
+    fn allow_reuse(&mut self) {
+        let reuse = Reuse::new(&self.disk, Path::new("/data"), REUSE_MS, 0, self.sim.trace());
+        reuse.is_allowed.set(true);
+        self.log().reuse_segments(&reuse);
+        self.reuse = Some(reuse);
     }
 
     pub(crate) fn log(&mut self) -> &mut Log {
@@ -177,9 +196,16 @@ impl Rig {
             Log::open(&self.disk, &cache, &self.budgets, home, self.config.clone(), self.known.clone(), self.wall_ms());
         let opened = sim_block_on(&self.sim, opening)?;
         (self.log, self.report) = (Some(opened.log), opened.report);
+        if self.reuse.is_some() {
+            self.allow_reuse();
+        }
         Ok(())
     }
     pub(crate) fn open(&mut self) -> Result<(), OpenError> {
+        if self.reuse.is_some() {
+            // As `DataDir::open` does, before the marks are removed.
+            sim_block_on(&self.sim, self.disk.sync_file_system(Path::new("/data")))?;
+        }
         if !self.config.injected.skip_replay {
             let homes = [(PARTITION, self.dir.clone())].into();
             let replayed = sim_block_on(&self.sim, journal::replay(&self.disk, Path::new("/data"), &homes));

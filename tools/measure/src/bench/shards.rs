@@ -1,4 +1,4 @@
-//! Counts how the cost of a produce request, and of an idle broker, grows with the number of shards.
+//! Counts how the cost of a produce request, of a fetch, and of an idle broker, grows with the number of shards.
 //!
 //! Why counts: unlike times, they mean something on a machine with fewer cores than shards. `perf stat` takes them, and
 //! must be allowed to read tracepoints.
@@ -7,9 +7,13 @@ use std::io::Read;
 use std::process::{Child, Stdio};
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use harness::broker::{Broker, Options};
 use harness::cluster::Cluster;
+use harness::requests::topic_name;
+use harness::wire::Wire;
+use kafka_protocol::messages::FetchRequest;
+use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use project::command::command;
 use project::workspace;
 use serde_json::{Map, Value, json};
@@ -20,6 +24,7 @@ use crate::disk::folder;
 const PORT: u16 = 27_492;
 const SHARDS: [u32; 5] = [1, 2, 4, 16, 64];
 const IDLE: Duration = Duration::from_secs(2);
+const FETCHES: u32 = 200;
 const LOAD: &str = "--client raw --message-size 1024 --batch-records 4 --connections 16 --in-flight 5 --partitions 64 \
                     --topic shards --warm-up 0s --duration 4s";
 
@@ -32,7 +37,7 @@ pub(crate) fn many_shards() -> Result<Value> {
     Ok(figures.into())
 }
 
-fn measure(shards: u32) -> Result<[(&'static str, f64); 8]> {
+fn measure(shards: u32) -> Result<[(&'static str, f64); 11]> {
     let cluster =
         Cluster::chronik(&workspace::server(), &folder("chronik")?, PORT, 1, |_| Options::default().shards(shards))?;
     let broker = &cluster.brokers[0];
@@ -45,6 +50,9 @@ fn measure(shards: u32) -> Result<[(&'static str, f64); 8]> {
     // Creates the topic and its files.
     load()?;
     let loaded = count(broker, load)?;
+    // Fills the read cache.
+    fetch_all(broker)?;
+    let (fetched, fetches) = (count(broker, || fetch_all(broker))?, f64::from(FETCHES));
     Ok([
         ("idle_mib", idle_mib),
         ("idle_context_switches_per_s", idle.context_switches / IDLE.as_secs_f64()),
@@ -54,7 +62,24 @@ fn measure(shards: u32) -> Result<[(&'static str, f64); 8]> {
         ("messages_per_request", 2.0 * loaded.cross_shard_calls / loaded.requests),
         ("flush_cycles_per_request", loaded.flush_cycles / loaded.requests),
         ("flushes_per_request", loaded.flushes / loaded.requests),
+        ("system_calls_per_fetch", fetched.system_calls / fetches),
+        ("context_switches_per_fetch", fetched.context_switches / fetches),
+        ("messages_per_fetch", 2.0 * fetched.cross_shard_calls / fetches),
     ])
+}
+
+/// Fetches the first batch of all partitions, again and again.
+fn fetch_all(broker: &Broker) -> Result<()> {
+    let partitions =
+        (0..64).map(|index| FetchPartition::default().with_partition(index).with_partition_max_bytes(6_000));
+    let topic = FetchTopic::default().with_topic(topic_name("shards")).with_partitions(partitions.collect());
+    let (mut wire, fetch) =
+        (Wire::open(&broker.bootstrap(), "shards")?, FetchRequest::default().with_topics(vec![topic]));
+    for _ in 0..FETCHES {
+        let answers = wire.ask(&fetch, 12)?.responses.into_iter().flat_map(|topic| topic.partitions);
+        ensure!(answers.filter_map(|it| it.records).filter(|it| !it.is_empty()).count() == 64, "a fetch lacks records");
+    }
+    Ok(())
 }
 
 /// What all threads of a broker have done, including the kernel's workers for its rings.

@@ -136,6 +136,12 @@ pub(crate) const BUGS: &[Bug] = &[
         checkers: &[InSync, OneValue, Sequence, NoFatalError, Offsets],
     },
     Bug {
+        name: "skip-end-marks",
+        inject: |faults| faults.broker.log.skip_end_marks = true,
+        aim: Aim { features: &[crate::mix::Feature::Retention], strikes: &[Power, Kill], tune: reusing_segments },
+        checkers: &[InSync, OneValue, Sequence, NoFatalError, Offsets],
+    },
+    Bug {
         name: "skip-replay",
         inject: |faults| faults.broker.log.skip_replay = true,
         aim: Aim { features: &[SlowFlushes], strikes: &[Power], tune: on_one_busy_shard },

@@ -23,6 +23,17 @@ pub(super) fn in_blocks(mix: &mut Mix) {
     mix.records.sizes = Sizes::Blocks;
 }
 
+/// Logs fill and delete many segments between two crashes.
+pub(super) fn reusing_segments(mix: &mut Mix) {
+    in_blocks(mix);
+    (mix.strike_pause_ms, mix.down_ms_max, mix.faults_ms, mix.audit_pause_ms) = (10_000, 50, 30_000, 1_000);
+    (mix.records.partitions, mix.records.pause_ms_max) = (1, 200);
+    mix.set("log.retention.check.interval.ms", "500");
+    mix.records.set("internal.segment.bytes", &[32_768]);
+    mix.records.set("retention.bytes", &[65_536]);
+    mix.records.set("segment.ms", &[i64::MAX]);
+}
+
 /// Writes are so slow that most crashes interrupt one.
 pub(super) fn during_writes(mix: &mut Mix) {
     quickly(mix);

@@ -22,6 +22,7 @@ pub(crate) const BOUNDS: JournalBounds = JournalBounds {
     file_cost_bytes: 1 << 10,
     commit_cost_bytes: 4 << 10,
     file_bytes: (1 << 20) + (256 << 10),
+    reused_bytes_min: 0,
 };
 
 /// A chunk of a partition's data, and where it belongs in a segment.
