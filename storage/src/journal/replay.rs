@@ -6,6 +6,7 @@
 //! Regardless of an entry's contents, replay writes only to a log's last segment, and only if that segment exists.
 //! *Not here*: which of the replayed bytes are valid batches (log recovery, which comes after).
 
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
@@ -15,8 +16,8 @@ use model::PartitionId;
 use super::entry::{self, Share};
 use super::{ENTRIES_IN_FLIGHT_MAX, ENTRY_BYTES_MAX, RESERVE_NAME, dir_of};
 use crate::disk::{BLOCK_BYTES, DirEntry, Disk, DiskError, DiskErrorReason, IoBuffer, OpenMode};
-use crate::log::reuse::{cut_all, list_cut};
-use crate::log::{parse_segment_name, segment_name};
+use crate::log::parse_segment_name;
+use crate::log::reuse::{self, Durable};
 
 /// The journal directory is renamed to this before it is removed, so that all files disappear atomically. A journal
 /// with only one of its two files left would look damaged.
@@ -58,8 +59,14 @@ pub enum ReplayError {
     },
 }
 
-/// Replays all journals under `data_dir` into the partitions' directories, `homes`. Returns how many bytes it wrote.
-pub async fn replay(disk: &Disk, data_dir: &Path, homes: &BTreeMap<PartitionId, PathBuf>) -> Result<u64, ReplayError> {
+/// Replays all journals under `data_dir` into the partitions' directories, `homes`, and cuts their reused files.
+/// `checkpointed` gives the offset below which a log is known to be durable. Returns how many bytes it wrote.
+pub async fn replay(
+    disk: &Disk,
+    data_dir: &Path,
+    homes: &BTreeMap<PartitionId, PathBuf>,
+    checkpointed: impl Fn(&PartitionId) -> i64,
+) -> Result<u64, ReplayError> {
     let (dir, replayed) = (dir_of(data_dir), data_dir.join(REPLAYED_NAME));
     for spare in [&replayed, &data_dir.join(RESERVE_NAME)] {
         if disk.exists(spare).await? {
@@ -67,18 +74,21 @@ pub async fn replay(disk: &Disk, data_dir: &Path, homes: &BTreeMap<PartitionId, 
             disk.sync_dir(data_dir).await?;
         }
     }
-    cut_all(disk, &data_dir.join("partitions")).await?;
-    let names = match disk.list(&dir).await {
-        Err(DiskError { reason: DiskErrorReason::NotFound, .. }) => return Ok(0),
-        listed => listed?.into_iter().filter(|entry| !entry.is_dir).map(|entry| entry.name),
+    let entries = match disk.list(&dir).await {
+        Err(DiskError { reason: DiskErrorReason::NotFound, .. }) => Vec::new(),
+        listed => listed?,
     };
+    let durable = |id| Durable { end_offset: checkpointed(id), replayed: None };
+    let logs = RefCell::new(homes.iter().map(|(id, home)| (&**home, durable(id))).collect());
+    let names = entries.into_iter().filter(|entry| !entry.is_dir).map(|entry| entry.name);
     let names: Vec<String> = names.filter(|name| shard_of(name).is_some()).collect();
     let shards: BTreeSet<&str> = names.iter().filter_map(|name| shard_of(name)).collect();
     let replays = shards.into_iter().map(|shard| {
         let of_shard = names.iter().filter(|name| shard_of(name) == Some(shard));
-        replay_shard(disk, of_shard.map(|name| dir.join(name)).collect(), homes)
+        replay_shard(disk, of_shard.map(|name| dir.join(name)).collect(), homes, &logs)
     });
     let written: Vec<u64> = stream::iter(replays).buffer_unordered(JOURNALS_AT_ONCE).try_collect().await?;
+    reuse::cut_all(disk, &data_dir.join("partitions"), &logs.into_inner()).await?;
     if !names.is_empty() {
         disk.rename(&dir, &replayed).await?;
         disk.sync_dir(data_dir).await?;
@@ -98,6 +108,7 @@ async fn replay_shard(
     disk: &Disk,
     paths: Vec<PathBuf>,
     homes: &BTreeMap<PartitionId, PathBuf>,
+    logs: &RefCell<BTreeMap<&Path, Durable>>,
 ) -> Result<u64, ReplayError> {
     let mut files = Vec::new();
     for path in &paths {
@@ -117,11 +128,14 @@ async fn replay_shard(
             // A partition without a directory was deleted.
             let home = homes.get(partition)?;
             Some(async move {
-                // Its batches must not be dropped just because a reused file could not be cut.
-                if has_later_segment(&list_cut(disk, home).await?, *segment) {
-                    return Ok(0);
+                let Some(name) = name_if_last(disk.list(home).await?, *segment) else { return Ok(0) };
+                if reuse::split_name(&name).is_some()
+                    && let Some(log) = logs.borrow_mut().get_mut(&**home)
+                {
+                    let end = pieces.iter().map(|(position, bytes)| position + bytes.len() as u64).max();
+                    log.replayed = end.map(|end| (home.join(&name), end));
                 }
-                write_pieces(disk, &home.join(segment_name(*segment, "log")), pieces, is_tight).await
+                write_pieces(disk, &home.join(name), pieces, is_tight).await
             })
         });
         // All run to their ends, so that no write is in flight when the next attempt begins.
@@ -209,20 +223,18 @@ fn refuse_to_lose(files: &[Contents]) -> Result<(), ReplayError> {
     }
 }
 
-/// Does the log have a later segment? If so, this segment needs no replay, because it had all its data before the later
-/// one was created. Replay could even damage it: its file may have been replaced since, and the positions of the pieces
+/// The name of the segment's file, if it is the log's last. Any other needs no replay, because it had all its data before the
+/// next was created. Replay could even damage it: its file may have been replaced since, and the positions of the pieces
 /// would be wrong.
-fn has_later_segment(entries: &[DirEntry], segment: i64) -> bool {
-    entries.iter().filter_map(|entry| parse_segment_name(&entry.name, "log")).any(|base_offset| base_offset > segment)
+fn name_if_last(entries: Vec<DirEntry>, segment: i64) -> Option<String> {
+    let base_offset = |name: &str| parse_segment_name(reuse::split_name(name).map_or(name, |(name, _)| name), "log");
+    let (last, name) = entries.into_iter().filter_map(|entry| Some((base_offset(&entry.name)?, entry.name))).max()?;
+    (last == segment).then_some(name)
 }
 
 /// Writes the pieces to their positions, in order, preserving the surrounding bytes. Then flushes the file.
 async fn write_pieces(disk: &Disk, path: &Path, pieces: &[Piece<'_>], is_tight: bool) -> Result<u64, DiskError> {
-    let file = match disk.open(path, OpenMode::TakeOver).await {
-        // Retention has removed the segment.
-        Err(DiskError { reason: DiskErrorReason::NotFound, .. }) => return Ok(0),
-        file => file?,
-    };
+    let file = disk.open(path, OpenMode::TakeOver).await?;
     let size = file.size().await?;
     if !size.is_multiple_of(BLOCK_BYTES as u64) {
         // The segment is sealed, so it already has all its data. Writing a whole block would extend the file.

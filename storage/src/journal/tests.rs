@@ -67,7 +67,7 @@ impl Rig {
         lease
     }
     fn replay(&self) -> Result<u64, ReplayError> {
-        sim_block_on(&self.sim, replay(&self.disk, Path::new(DATA), &self.homes))
+        sim_block_on(&self.sim, replay(&self.disk, Path::new(DATA), &self.homes, |_| 0))
     }
     fn segment(&self, partition: i32) -> Vec<u8> {
         let path = self.homes[&id(partition)].join("00000000000000000000.log");

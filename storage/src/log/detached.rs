@@ -14,7 +14,7 @@ use super::file::{FileState, SegmentFile, segment_name};
 use super::files::{StoredSegment, first_offset};
 use super::oldest::MARK_EXTENSION;
 use super::open::Found;
-use super::reuse::cut_left;
+use super::reuse::{Durable, cut_left};
 use super::save::EPOCHS_NAME;
 use super::walk::scanner_near;
 use super::{next_key, replace};
@@ -32,7 +32,7 @@ pub struct Extent {
 
 /// Reads the end of the log in `dir`. `None`: it has no intact batch.
 pub async fn extent(disk: &Disk, dir: &Path) -> Result<Option<Extent>, DiskError> {
-    replace::finish_left(disk, dir, &cut_left(disk, dir).await?).await?;
+    replace::finish_left(disk, dir, &cut_left(disk, dir, &Durable::default()).await?).await?;
     let (found, home) = (Found::new(&disk.list(dir).await?), Rc::new(Home::at(dir)));
     let file = |base_offset, state| SegmentFile::new(disk, &home, next_key(), base_offset, state);
     let mut files = Vec::from_iter(found.segments.iter().map(|(base_offset, _)| file(*base_offset, FileState::Named)));

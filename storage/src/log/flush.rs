@@ -163,7 +163,8 @@ impl Log {
         let allocate = allocate::due(write, file.allocated_end.get(), self.config.segment_bytes);
         self.writing_to = Some(end_offset);
         self.last_used = Some(Moment::at(monotonic_ms));
-        let reused = file.reused().inspect(|reused| reused.mark.on_planned(blocks.clone(), position, used_end));
+        let reused =
+            file.reused().inspect(|reused| reused.mark.on_planned(blocks.clone(), position, used_end, end_offset));
         Some(FlushPlan {
             file,
             blocks,

@@ -23,7 +23,7 @@ use super::journalled::Journalled;
 use super::oldest::MARK_EXTENSION;
 use super::recover::{KEPT_BYTES_MAX, Recovery};
 use super::retain::Retention;
-use super::reuse::{Spares, cut_left};
+use super::reuse::{Durable, Spares, cut_left};
 use super::save::EPOCHS_NAME;
 use super::scan::WINDOW_BYTES_MAX;
 use super::segments::Segments;
@@ -59,6 +59,10 @@ pub struct KnownPoints {
 }
 
 impl KnownPoints {
+    pub(super) fn durable(&self) -> Durable {
+        Durable { end_offset: self.recovery_point.max(self.high_watermark), replayed: None }
+    }
+
     /// The log's leader epochs, given those in its `leader-epoch-checkpoint`.
     ///
     /// The journal may have a truncation that is older than that file. A trim since then has moved the start of the first
@@ -197,7 +201,7 @@ impl Log {
         now_ms: i64,
     ) -> Result<Opened, OpenError> {
         let dir = Rc::new(home);
-        let mut entries = if dir.is_made() { cut_left(disk, &dir).await? } else { Vec::new() };
+        let mut entries = if dir.is_made() { cut_left(disk, &dir, &known.durable()).await? } else { Vec::new() };
         if replace::finish_left(disk, &dir, &entries).await? {
             entries = disk.list(&dir).await?;
         }

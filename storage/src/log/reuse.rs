@@ -5,7 +5,7 @@
 //! *Invariants*: old bytes follow the last batch only in a file whose name says so. Recovery, truncation and sealing first
 //! cut such a file (`cut`), so they may all rely on zeros. Deleted records stay in their own partition's directory, and
 //! only while the log is busy, the disk has room, and they are younger than [`Reuse::keep_ms`].
-//! *Not here*: the proof of where the new batches end (`ends`).
+//! *Not here*: the proof of where the new batches end (`ends`), recovery (`left`).
 //!
 //! ```text
 //!          Remove               Prepare                           roll, Name                  roll, Cut
@@ -14,7 +14,8 @@
 //! ```
 
 pub(super) mod cut;
-pub(super) mod ends;
+mod ends;
+mod left;
 
 use std::cell::Cell;
 use std::collections::VecDeque;
@@ -25,13 +26,14 @@ use super::Log;
 use super::clock::Moment;
 use super::file::{SegmentFile, segment_name};
 use super::maintenance::StepError;
-use crate::disk::{BLOCK_BYTES, Disk, DiskError, OpenMode};
+use crate::disk::{BLOCK_BYTES, Disk, DiskError, File, OpenMode};
 use cut::Cut;
 use ends::{EndMark, EndTables};
 
-pub use cut::{Unproven, proven_part, split_name, tables_of};
-pub(crate) use cut::{cut_all, cut_left, list_cut};
+pub use cut::split_name;
 pub(crate) use ends::EndTable;
+pub(crate) use left::{Durable, cut_all, cut_left};
+pub use left::{Unproven, proven_part, tables_of};
 
 pub(super) const SPARE_EXTENSION: &str = "spare";
 /// The most spare files of one log.
@@ -122,7 +124,7 @@ impl Discard {
 }
 
 /// Frees the space of a removed file.
-pub(super) async fn free(handle: Result<crate::disk::File, DiskError>) -> Result<(), DiskError> {
+pub(super) async fn free(handle: Result<File, DiskError>) -> Result<(), DiskError> {
     let Ok(handle) = handle else { return Ok(()) };
     handle.free_removed().await;
     handle.close().await

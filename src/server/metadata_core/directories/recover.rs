@@ -107,7 +107,9 @@ impl Directories {
             // The newest records of a directory that will be set aside may be in a journal, too.
             let kept = unknown.iter().filter(|(_, fate)| matches!(fate, Fate::SetAside(_)));
             let kept = kept.filter_map(|(dir, _)| Some((dir.id()?, dir.path.clone())));
-            let bytes = journal::replay(disk, path, &kept.chain(homes.clone()).collect()).await?;
+            let checkpointed =
+                |id: &_| loaded.checkpoints.get(id).map_or(0, |it| it.recovery_point.max(it.high_watermark));
+            let bytes = journal::replay(disk, path, &kept.chain(homes.clone()).collect(), checkpointed).await?;
             if bytes > 0 {
                 tracing::info!("replayed {bytes} bytes from the shards' journals into their logs");
             }

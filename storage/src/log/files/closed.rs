@@ -25,7 +25,7 @@ impl LogFiles {
     /// The files of a log for which [`crate::log::Log::open`] has failed. The arguments are the same.
     pub async fn of_closed(disk: &Disk, home: Home, config: LogConfig, known: &KnownPoints) -> Result<Self, DiskError> {
         let dir = Rc::new(home);
-        let found = Found::new(&if dir.is_made() { cut_left(disk, &dir).await? } else { Vec::new() });
+        let found = Found::new(&if dir.is_made() { cut_left(disk, &dir, &known.durable()).await? } else { Vec::new() });
         let segment = |base_offset, bytes, state| StoredSegment {
             file: SegmentFile::new(disk, &dir, next_key(), base_offset, state),
             offsets: base_offset..base_offset,

@@ -5,14 +5,17 @@
 //! *Invariants*: a mark is durable before a file gets its id, and stays until no file has the id. A write to the file is
 //! acknowledged only when its mark is durable, too. The two may reach the disk in any order: the mark also has the end of
 //! the previous write, which counts if the headers of this one do not match.
-//! *Why* one block for all logs: a cycle then has only one more write. It is overwritten in place, and a write that is torn
+//! *Why* one table for all logs: a cycle then has only one more write. It is overwritten in place, and a write that is torn
 //! between sectors leaves each mark old or new.
 //! *Why* only headers are hashed: they contain the batches' checksums, which recovery checks anyway.
 //!
 //! ```text
-//! <data-dir>/ends/<random>    128 marks, big-endian; a free one is zeros
+//! <data-dir>/ends/<random>    128 marks of 64 bytes, big-endian; a free one is zeros
 //!
-//! id of the file: u64 | durable end: u64 | size of the next write's batches: u32 | SipHash-1-3 of their headers: u64 | CRC-32C
+//!  0  id of the file                     24  end offset of the last write; -1: there is none
+//!  8  position of the last write's       32  SipHash-1-3 of its batches' headers, keyed with the id
+//!     first batch                        40  zeros
+//! 16  end position of its last batch     60  CRC-32C
 //! ```
 
 use std::cell::{Cell, RefCell};
@@ -26,13 +29,14 @@ use futures_util::lock::Mutex;
 use siphasher::sip::SipHasher13;
 
 use crate::batch::{BatchHeader, HEADER_BYTES};
-use crate::disk::{BLOCK_BYTES, Blocks, Disk, DiskError, File, IoBuffer, OpenMode};
+use crate::disk::{Blocks, Disk, DiskError, File, IoBuffer, OpenMode};
 use crate::log::maintenance::StepError;
 
 pub(super) const DIR_NAME: &str = "ends";
-const MARK_BYTES: usize = 32;
+const MARK_BYTES: usize = 64;
 const CHECKED_BYTES: usize = MARK_BYTES - 4;
-const MARKS: usize = BLOCK_BYTES / MARK_BYTES;
+const MARKS: usize = 128;
+pub(super) const TABLE_BYTES: usize = MARKS * MARK_BYTES;
 
 /// The contents of a mark.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,6 +44,7 @@ pub(super) struct End {
     id: u64,
     /// The batches of the last write, which may be torn. All before them are durable.
     pub(super) last: Range<u64>,
+    pub(super) end_offset: i64,
     digest: u64,
 }
 
@@ -50,15 +55,16 @@ impl End {
         let (mut fields, _) = all.find(|(fields, crc)| {
             fields.starts_with(&id.to_be_bytes()) && crc32c::crc32c(fields).to_be_bytes() == **crc
         })?;
-        let (id, start) = (fields.get_u64(), fields.get_u64());
-        Some(End { id, last: start..start.checked_add(fields.get_u32().into())?, digest: fields.get_u64() })
+        let (id, last) = (fields.get_u64(), fields.get_u64()..fields.get_u64());
+        (last.start <= last.end).then(|| End { id, last, end_offset: fields.get_i64(), digest: fields.get_u64() })
     }
 
     fn encode(&self, mark: &mut [u8]) {
         let mut fields = &mut *mark;
         fields.put_u64(self.id);
         fields.put_u64(self.last.start);
-        fields.put_u32((self.last.end - self.last.start) as u32);
+        fields.put_u64(self.last.end);
+        fields.put_i64(self.end_offset);
         fields.put_u64(self.digest);
         let crc = crc32c::crc32c(&mark[..CHECKED_BYTES]);
         mark[CHECKED_BYTES..].copy_from_slice(&crc.to_be_bytes());
@@ -91,7 +97,7 @@ pub(crate) struct EndTable {
     marks: RefCell<[[u8; MARK_BYTES]; MARKS]>,
     /// The number of marks whose logs were closed in mid-use. Their files may still exist.
     abandoned: Cell<usize>,
-    /// Two writes of the same block could complete in either order.
+    /// Two writes of the same blocks could complete in either order.
     writing: Mutex<()>,
 }
 
@@ -129,7 +135,7 @@ impl EndTables {
             return Ok(None);
         };
         let mark = EndMark { table, index: Some(index).into(), id: self.next_id(), durable_end: 0.into() };
-        mark.set(0..0, 0);
+        mark.set(0..0, -1, 0);
         mark.table.write().await?;
         mark.table.file.flush().await.map_err(StepError::Flush)?;
         Ok(Some(mark))
@@ -163,15 +169,16 @@ pub(in crate::log) struct EndMark {
 
 impl EndMark {
     /// Describes the file's next write, for the next [`EndTable::write`]: `blocks` at `position`, with batches up to `end`.
-    pub(in crate::log) fn on_planned(&self, mut blocks: Blocks, position: u64, end: u64) {
+    pub(in crate::log) fn on_planned(&self, mut blocks: Blocks, position: u64, end: u64, end_offset: i64) {
         let start = self.durable_end.get();
         blocks.advance((start - position) as usize);
-        self.set(start..end, digest(self.id, blocks.take((end - start) as usize)).expect("a write has whole batches"));
+        let digest = digest(self.id, blocks.take((end - start) as usize)).expect("a write has whole batches");
+        self.set(start..end, end_offset, digest);
     }
 
-    fn set(&self, last: Range<u64>, digest: u64) {
+    fn set(&self, last: Range<u64>, end_offset: i64, digest: u64) {
         let index = self.index.get().expect("a released mark has no file");
-        End { id: self.id, last, digest }.encode(&mut self.table.marks.borrow_mut()[index]);
+        End { id: self.id, last, end_offset, digest }.encode(&mut self.table.marks.borrow_mut()[index]);
     }
 
     /// No file has the id any more, and that is durable.

@@ -6,7 +6,7 @@ use super::model::run_events;
 use super::rig::{REUSE_MS, Rig, batch};
 use crate::batch;
 use crate::disk::{BLOCK_BYTES, Fault, FaultOn, OpenMode, SimDisk, SimDiskOptions, sim_block_on};
-use crate::log::LogConfig;
+use crate::log::{LogConfig, OpenError};
 
 const SEGMENT_BYTES: usize = 16 * BLOCK_BYTES;
 
@@ -63,6 +63,9 @@ fn old_bytes_that_imitate_the_next_batches_are_never_taken() {
         let cycle = rig.plan_cycle(seed % 7 == 0).execute(rig.barrier.clone().unwrap());
         if let Some(done) = run_events(&rig.sim, cycle, (seed % 4) as u8) {
             rig.apply_cycle(done);
+            if seed % 8 > 3 {
+                rig.checkpoint();
+            }
         }
         // Both compare the log with what was appended.
         if seed % 3 == 0 {
@@ -115,19 +118,39 @@ fn deleted_bytes_go_when_the_log_is_idle_or_closed_the_disk_is_tight_or_their_ti
 }
 
 #[test]
-fn without_its_mark_a_file_stays_as_it_is_and_the_log_closed() {
+fn with_a_damaged_or_outdated_mark_a_file_stays_as_it_is_and_the_log_closed() {
     let mut rig = rig(1, 3_000);
     let path = rig.log().active().file.path();
-    let (table, marks) = rig.sim.durable_files(Path::new("/data/ends")).pop_first().unwrap();
-    let before = rig.sim.file_bytes(&path);
+    let (table, outdated) = rig.sim.durable_files(Path::new("/data/ends")).pop_first().unwrap();
+    rig.replace_all(3_000);
+    let (before, marks) = (rig.sim.file_bytes(&path), rig.sim.file_bytes(&table).unwrap());
+    let mut damaged = marks.clone();
+    damaged[15] ^= 1;
     (rig.log, rig.barrier) = (None, None);
-    rig.sim.crash(1);
-    rig.sim.flip_bit(&table, 15, 0);
-    assert!(rig.open().unwrap_err().to_string().contains("does not say where"));
-    assert!(rig.sim.file_bytes(&path) == before);
+    for wrong in [damaged, outdated] {
+        rig.sim.crash(1);
+        rig.sim.set_file_bytes(&table, &wrong);
+        assert!(rig.open().unwrap_err().to_string().contains("no current end mark"));
+        assert!(rig.sim.file_bytes(&path) == before);
+    }
     rig.sim.set_file_bytes(&table, &marks);
     rig.crash(2);
     assert_eq!(rig.sim.file_bytes(&table), None, "the marks go once all files are cut");
+}
+
+#[test]
+fn a_damaged_header_in_an_acknowledged_write_costs_no_other_batch() {
+    let mut rig = rig(1, BLOCK_BYTES);
+    let path = rig.log().active().file.path();
+    (0..3).for_each(|_| _ = rig.append(&batch(1, BLOCK_BYTES, 0, 2)).unwrap());
+    rig.flush_all();
+    rig.checkpoint();
+    (rig.log, rig.barrier) = (None, None);
+    rig.sim.crash(1);
+    rig.sim.flip_bit(&path, BLOCK_BYTES as u64 + 30, 0);
+    assert!(matches!(rig.open(), Err(OpenError::Corrupt { .. })));
+    let left = rig.sim.file_bytes(&path.with_extension("").with_extension("")).unwrap();
+    assert!(left.ends_with(&rig.stored.last().unwrap().bytes));
 }
 
 #[test]

@@ -208,7 +208,10 @@ impl Rig {
         }
         if !self.config.injected.skip_replay {
             let homes = [(PARTITION, self.dir.clone())].into();
-            let replayed = sim_block_on(&self.sim, journal::replay(&self.disk, Path::new("/data"), &homes));
+            let replayed = sim_block_on(
+                &self.sim,
+                journal::replay(&self.disk, Path::new("/data"), &homes, |_| self.known.durable().end_offset),
+            );
             replayed.expect("the journal can be replayed");
         }
         self.try_open()?;

@@ -23,8 +23,8 @@ use crate::{chronik_bench, disk, producer_performance};
 /// The seconds of a new topic that [`new_topic`] compares: the first three, and three after twenty.
 pub(super) const NEW_TOPIC_SECONDS: [u64; 4] = [0, 3, 20, 23];
 const FILL: &str = "--message-size 1024 --batch-records 500 --concurrency 4000";
-/// For each partition: twice what retention keeps.
-const FILL_RECORDS: i32 = 64_000;
+/// For each partition: three times what retention keeps, so that the space of deleted segments is in use again.
+const FILL_RECORDS: i32 = 96_000;
 /// Bounds how far a low expected rate lengthens the first try of a turn with retention.
 const RETENTION_WAIT_S_MAX: f64 = 10.0;
 /// The Java client starts cold in every turn.
