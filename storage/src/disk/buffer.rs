@@ -4,8 +4,8 @@
 //! *Invariants*: a new buffer is zeroed, because its padding is written to disk. The exception is
 //! [`IoBuffer::uncleared`], whose callers fill the buffer themselves. A buffer never changes during a write: a write
 //! takes only frozen buffers.
-//! *Not here*: buffers registered with the ring: they were not faster, and they count three times against the memlock
-//! limit.
+//! *Not here*: buffers registered with the ring. They save about a twentieth of the CPU time of large writes, but need a
+//! fixed arena that is locked and never given back, and a newer kernel for a write of several chunks.
 
 use super::BLOCK_BYTES;
 use bytes::Bytes;
