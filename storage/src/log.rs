@@ -76,7 +76,7 @@ pub use clock::Now;
 pub use compact::{CompactError, Compaction, CompactionConfig, CompactionPlan, Replicated};
 pub use config::LogConfig;
 pub use deleted::Deleted;
-pub(crate) use file::{parse_segment_name, segment_name};
+pub(crate) use file::parse_segment_name;
 pub use files::{Excerpt, LogFiles};
 pub(crate) use flush::FlushWritten;
 pub use flush::{FlushPlan, LogOutcome};

@@ -6,7 +6,7 @@ use super::*;
 
 /// Settings that are not in Kafka's configuration file: it lacks them, or takes them only at run time or in
 /// its authorizer.
-const OURS: [&str; 29] = [
+const OURS: [&str; 30] = [
     "active.site",
     "admin.authentication",
     "allow.everyone.if.no.acl.found",
@@ -24,6 +24,7 @@ const OURS: [&str; 29] = [
     "log.dir.usage.policy",
     "log.scrub.bytes.per.second",
     "log.scrub.interval.ms",
+    "log.segment.reuse.ms",
     "metadata.log.max.entries.between.snapshots",
     "peer.ssl.allowed.names",
     "peer.tls",

@@ -10,9 +10,8 @@ use super::rig::{Rig, batch};
 use crate::batch::{self, HEADER_BYTES, batches};
 use crate::data_dir::home::Home;
 use crate::disk::{Fault, FaultOn, sim_block_on};
-use crate::log::{
-    CutTail, Donor, Excerpt, LogConfig, LogFiles, Obstacle, OpenError, Repair, RepairError, Sources, segment_name,
-};
+use crate::log::file::segment_name;
+use crate::log::{CutTail, Donor, Excerpt, LogConfig, LogFiles, Obstacle, OpenError, Repair, RepairError, Sources};
 
 const BATCH_BYTES: usize = 100;
 /// Each batch has two offsets.

@@ -276,7 +276,7 @@ impl Pair {
                 let rig = &mut self.rigs[replica];
                 let offsets = rig.offsets_of_files(extension);
                 let Some(offset) = offsets.get(number % offsets.len().max(1)) else { return };
-                let path = rig.path(&crate::log::segment_name(*offset, extension));
+                let path = rig.path(&crate::log::file::segment_name(*offset, extension));
                 if number < 50 || !rig.sim.flip_bit(&path, 10, 0) {
                     sim_block_on(&rig.sim, rig.disk.remove_if_there(&path)).expect("the disk works");
                     sim_block_on(&rig.sim, rig.disk.sync_dir(&rig.dir)).expect("the disk works");

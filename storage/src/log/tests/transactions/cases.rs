@@ -4,7 +4,8 @@ use model::ProducerId;
 
 use super::*;
 use crate::batch::read_marker;
-use crate::log::{Aborted, segment_name};
+use crate::log::Aborted;
+use crate::log::file::segment_name;
 
 impl Pair {
     /// Appends plain records, which fill some segments, and replicates them.
