@@ -50,9 +50,8 @@ fn measure(shards: u32) -> Result<[(&'static str, f64); 11]> {
     // Creates the topic and its files.
     load()?;
     let loaded = count(broker, load)?;
-    // Fills the read cache.
-    fetch_all(broker)?;
-    let (fetched, fetches) = (count(broker, || fetch_all(broker))?, f64::from(FETCHES));
+    let fetch = newest_batches(broker)?;
+    let (fetched, fetches) = (count(broker, || repeat(broker, &fetch))?, f64::from(FETCHES));
     Ok([
         ("idle_mib", idle_mib),
         ("idle_context_switches_per_s", idle.context_switches / IDLE.as_secs_f64()),
@@ -68,15 +67,22 @@ fn measure(shards: u32) -> Result<[(&'static str, f64); 11]> {
     ])
 }
 
-/// Fetches the first batch of all partitions, again and again.
-fn fetch_all(broker: &Broker) -> Result<()> {
-    let partitions =
-        (0..64).map(|index| FetchPartition::default().with_partition(index).with_partition_max_bytes(6_000));
-    let topic = FetchTopic::default().with_topic(topic_name("shards")).with_partitions(partitions.collect());
-    let (mut wire, fetch) =
-        (Wire::open(&broker.bootstrap(), "shards")?, FetchRequest::default().with_topics(vec![topic]));
+/// A fetch of the newest batch of each partition, with a consumer's usual limit.
+fn newest_batches(broker: &Broker) -> Result<FetchRequest> {
+    let request = |partitions| {
+        let topic = FetchTopic::default().with_topic(topic_name("shards")).with_partitions(partitions);
+        FetchRequest::default().with_topics(vec![topic])
+    };
+    let partition = |index| FetchPartition::default().with_partition(index).with_partition_max_bytes(1 << 20);
+    let answer = Wire::open(&broker.bootstrap(), "shards")?.ask(&request((0..64).map(partition).collect()), 12)?;
+    let ends = answer.responses.into_iter().flat_map(|topic| topic.partitions);
+    Ok(request(ends.map(|it| partition(it.partition_index).with_fetch_offset(it.high_watermark - 1)).collect()))
+}
+
+fn repeat(broker: &Broker, fetch: &FetchRequest) -> Result<()> {
+    let mut wire = Wire::open(&broker.bootstrap(), "shards")?;
     for _ in 0..FETCHES {
-        let answers = wire.ask(&fetch, 12)?.responses.into_iter().flat_map(|topic| topic.partitions);
+        let answers = wire.ask(fetch, 12)?.responses.into_iter().flat_map(|topic| topic.partitions);
         ensure!(answers.filter_map(|it| it.records).filter(|it| !it.is_empty()).count() == 64, "a fetch lacks records");
     }
     Ok(())
