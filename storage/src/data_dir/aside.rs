@@ -103,7 +103,7 @@ impl DataDir {
             Fate::SetAside(cause) => cause,
         };
         // If this fails, the next start or the next reader does it.
-        let _ = reuse::cut_left(&self.disk, dir, &reuse::Durable::default()).await;
+        let _ = reuse::cut_left(&self.disk, dir, &reuse::Durable::ALL).await;
         let to = name_for(dir, unique, cause.name());
         let is_there = self.rename_if_there(dir, &to).await?;
         if is_there {

@@ -32,7 +32,7 @@ pub struct Extent {
 
 /// Reads the end of the log in `dir`. `None`: it has no intact batch.
 pub async fn extent(disk: &Disk, dir: &Path) -> Result<Option<Extent>, DiskError> {
-    replace::finish_left(disk, dir, &cut_left(disk, dir, &Durable::default()).await?).await?;
+    replace::finish_left(disk, dir, &cut_left(disk, dir, &Durable::ALL).await?).await?;
     let (found, home) = (Found::new(&disk.list(dir).await?), Rc::new(Home::at(dir)));
     let file = |base_offset, state| SegmentFile::new(disk, &home, next_key(), base_offset, state);
     let mut files = Vec::from_iter(found.segments.iter().map(|(base_offset, _)| file(*base_offset, FileState::Named)));

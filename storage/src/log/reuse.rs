@@ -26,7 +26,7 @@ use super::Log;
 use super::clock::Moment;
 use super::file::{SegmentFile, segment_name};
 use super::maintenance::StepError;
-use crate::disk::{BLOCK_BYTES, Disk, DiskError, File, OpenMode};
+use crate::disk::{BLOCK_BYTES, Disk, DiskError, File, IoBuffer, OpenMode};
 use cut::Cut;
 use ends::{EndMark, EndTables};
 
@@ -48,7 +48,7 @@ pub struct Reuse {
     tables: EndTables,
     /// The shard sets this while the disk has room.
     pub is_allowed: Cell<bool>,
-    /// A busy log sets this when it has filled a segment.
+    /// A busy log sets this when it has filled a segment, or kept a deleted one.
     pub is_wanted: Cell<bool>,
 }
 
@@ -90,6 +90,9 @@ impl Spare {
         if !file.can_overwrite(written_end).await {
             return Ok(false);
         }
+        // Recovery can then tell a file with new batches from one without, even if its mark is outdated.
+        file.write_at(IoBuffer::zeroed(BLOCK_BYTES).into(), 0).await?;
+        file.flush().await.map_err(StepError::Flush)?;
         let Some(mark) = self.shared.tables.new_mark().await? else { return Ok(false) };
         // The journal's replay takes a file with a partial block for a sealed one.
         file.set_size(written_end).await?;
@@ -148,7 +151,7 @@ impl Spares {
         self.files.back().filter(|spare| spare.reused.is_none()).cloned()
     }
     pub(super) fn on_kept(&mut self, spare: Option<Spare>) {
-        self.files.extend(spare);
+        self.files.extend(spare.inspect(|spare| spare.shared.is_wanted.set(true)));
     }
     /// [`Spares::newest`] was prepared, or has proved unfit.
     pub(super) fn on_tried(&mut self, is_reused: bool) {
@@ -192,7 +195,6 @@ impl Log {
         let is_useful =
             self.spares.files.len() + 1 < rolls && bytes >= shared.file_bytes_min.max(self.config.segment_bytes / 2);
         (is_useful && self.may_keep_deleted(now)).then(|| {
-            shared.is_wanted.set(true);
             let path = self.dir.join(segment_name(base_offset, SPARE_EXTENSION));
             Spare { path, bytes, expires: now.after_ms(shared.keep_ms), shared, reused: None }
         })

@@ -36,7 +36,7 @@ impl LogFiles {
         };
         let named = found.segments.iter().map(|(base_offset, bytes)| segment(*base_offset, *bytes, FileState::Named));
         let missing = found.missing_start(known).filter(|_| known.has_donors);
-        let end_min = known.recovery_point.max(known.high_watermark);
+        let end_min = known.durable().end_offset;
         let missing = missing.map(|offsets| segment(base_of_missing(offsets, known), 0, FileState::Missing));
         let mut segments: Vec<StoredSegment> = missing.into_iter().chain(named).collect();
         if found.has_prepared

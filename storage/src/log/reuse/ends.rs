@@ -41,7 +41,7 @@ pub(super) const TABLE_BYTES: usize = MARKS * MARK_BYTES;
 /// The contents of a mark.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct End {
-    id: u64,
+    pub(super) id: u64,
     /// The batches of the last write, which may be torn. All before them are durable.
     pub(super) last: Range<u64>,
     pub(super) end_offset: i64,

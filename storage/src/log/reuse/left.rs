@@ -26,12 +26,17 @@ const DIRECTORIES_AT_ONCE: usize = 8;
 pub struct Unproven;
 
 /// What is known to be durable in a log, apart from its marks.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub(crate) struct Durable {
     /// From the checkpoint.
     pub(crate) end_offset: i64,
     /// The reused file into which the journal was replayed, and up to which position.
     pub(crate) replayed: Option<(PathBuf, u64)>,
+}
+
+impl Durable {
+    /// For a log without a checkpoint, in which any write may have been acknowledged.
+    pub(crate) const ALL: Durable = Durable { end_offset: i64::MAX, replayed: None };
 }
 
 /// The directory with the marks for the log in `dir`.
@@ -55,7 +60,7 @@ pub(crate) async fn cut_all(disk: &Disk, partitions: &Path, logs: &BTreeMap<&Pat
     }
     let cuts = stream::iter(disk.list(partitions).await?).map(async |entry| {
         let dir = partitions.join(entry.name);
-        let durable = logs.get(&*dir).cloned().unwrap_or_default();
+        let durable = logs.get(&*dir).cloned().unwrap_or(Durable::ALL);
         // Any other entry may be a link to a directory.
         let error = cut_left(disk, &dir, &durable).await.err().filter(|_| entry.is_dir)?;
         tracing::warn!("{error}");
@@ -74,8 +79,7 @@ pub(crate) async fn cut_left(disk: &Disk, dir: &Path, durable: &Durable) -> Resu
     for entry in entries.iter().filter(|entry| !entry.is_dir) {
         if let Some((name, id)) = split_name(&entry.name) {
             let file = disk.open(&dir.join(&entry.name), OpenMode::TakeOver).await?;
-            let mut mark = find_mark(disk, &tables_of(dir), id).await?.ok_or_else(|| unproven(&file))?;
-            mark.end_offset = mark.end_offset.max(parse_segment_name(name, "log").unwrap_or(-1));
+            let mark = find_mark(disk, &tables_of(dir), id).await?.ok_or_else(|| unproven(&file))?;
             let end = end_of(disk, dir, &file, &mark, durable).await?;
             cut(&file, end).await.map_err(StepError::into_disk_error)?;
             // A prepared file that was being discarded must not replace the next one.
@@ -125,28 +129,30 @@ async fn end_of(disk: &Disk, dir: &Path, file: &File, mark: &End, durable: &Dura
         return Ok(end);
     }
     // The last write was acknowledged, so a header that does not match is damage, which a repair mends.
-    let is_outdated = durable.end_offset > mark.end_offset
-        && has_batch(file, mark.last.end, mark.end_offset).await?
-        && !has_successor(disk, dir, file, mark.end_offset).await?;
-    if is_outdated { Err(unproven(file)) } else { Ok(mark.last.end) }
+    let next_offset = offset_at(file, mark.last.end).await?.filter(|offset| *offset < durable.end_offset);
+    // Before the first write, the file begins with zeros, so any offset there is a new batch's.
+    match next_offset.filter(|offset| *offset == mark.end_offset || mark.last.end == 0 && *offset > 0) {
+        Some(offset) if !has_successor(disk, dir, mark, offset).await? => Err(unproven(file)),
+        Some(_) | None => Ok(mark.last.end),
+    }
 }
 
-/// Does another file than `file` begin at `offset`?
-async fn has_successor(disk: &Disk, dir: &Path, file: &File, offset: i64) -> Result<bool, DiskError> {
+/// Does another file than that of `mark` begin at `offset`?
+async fn has_successor(disk: &Disk, dir: &Path, mark: &End, offset: i64) -> Result<bool, DiskError> {
     for DirEntry { name, .. } in disk.list(dir).await? {
-        let path = dir.join(&name);
         let begins_there = name.starts_with(&segment_name(offset, "log"))
             || name.starts_with(PREPARED_NAME)
-                && has_batch(&disk.open(&path, OpenMode::Read).await?, 0, offset).await?;
-        if begins_there && path != file.path() {
+                && offset_at(&disk.open(&dir.join(&name), OpenMode::Read).await?, 0).await? == Some(offset);
+        if begins_there && split_name(&name).is_none_or(|(_, id)| id != mark.id) {
             return Ok(true);
         }
     }
     Ok(false)
 }
 
-async fn has_batch(file: &File, position: u64, base_offset: i64) -> Result<bool, DiskError> {
-    Ok(read(file, position, 8).await?.starts_with(&base_offset.to_be_bytes()))
+/// The base offset of the batch that would begin at `position`.
+async fn offset_at(file: &File, position: u64) -> Result<Option<i64>, DiskError> {
+    Ok(read(file, position, 8).await?.first_chunk().copied().map(i64::from_be_bytes))
 }
 
 /// Returns at least `bytes`, unless the file ends.

@@ -6,7 +6,7 @@ use super::model::run_events;
 use super::rig::{REUSE_MS, Rig, batch};
 use crate::batch;
 use crate::disk::{BLOCK_BYTES, Fault, FaultOn, OpenMode, SimDisk, SimDiskOptions, sim_block_on};
-use crate::log::{LogConfig, OpenError};
+use crate::log::{LogConfig, OpenError, detached};
 
 const SEGMENT_BYTES: usize = 16 * BLOCK_BYTES;
 
@@ -131,6 +131,7 @@ fn with_a_damaged_or_outdated_mark_a_file_stays_as_it_is_and_the_log_closed() {
         rig.sim.crash(1);
         rig.sim.set_file_bytes(&table, &wrong);
         assert!(rig.open().unwrap_err().to_string().contains("no current end mark"));
+        assert!(sim_block_on(&rig.sim, detached::extent(&rig.disk, &rig.dir)).is_err(), "nor without a checkpoint");
         assert!(rig.sim.file_bytes(&path) == before);
     }
     rig.sim.set_file_bytes(&table, &marks);
@@ -139,18 +140,53 @@ fn with_a_damaged_or_outdated_mark_a_file_stays_as_it_is_and_the_log_closed() {
 }
 
 #[test]
+fn a_mark_from_before_the_first_write_is_outdated_under_either_name_of_the_file() {
+    for is_named in [false, true] {
+        let mut rig = rig(1, 5_000);
+        rig.fill_until(5_000, |rig| rig.names_ending(".reused").len() == 2);
+        let file = rig.log().prepared.clone().unwrap();
+        let (table, outdated) = rig.sim.durable_files(Path::new("/data/ends")).pop_first().unwrap();
+        while rig.log().active().file.path() != file.path() {
+            rig.append(&batch(1, 5_000, rig.now_ms, 2)).unwrap();
+            rig.flush_all();
+        }
+        if is_named {
+            rig.maintain();
+        }
+        rig.checkpoint();
+        assert_eq!(file.path().to_str().unwrap().contains("prepared"), !is_named);
+        (rig.log, rig.barrier) = (None, None);
+        rig.sim.crash(1);
+        // Only this file's mark is outdated.
+        let (before, mut marks) = (rig.sim.file_bytes(&file.path()), rig.sim.file_bytes(&table).unwrap());
+        let id = file.reused().unwrap().mark.id.to_be_bytes();
+        let (mark, old) = marks.chunks_mut(64).zip(outdated.chunks(64)).find(|(it, _)| it.starts_with(&id)).unwrap();
+        mark.copy_from_slice(old);
+        rig.sim.set_file_bytes(&table, &marks);
+        assert!(rig.open().unwrap_err().to_string().contains("no current end mark"));
+        assert!(before.is_some() && rig.sim.file_bytes(&file.path()) == before);
+    }
+}
+
+#[test]
 fn a_damaged_header_in_an_acknowledged_write_costs_no_other_batch() {
-    let mut rig = rig(1, BLOCK_BYTES);
-    let path = rig.log().active().file.path();
-    (0..3).for_each(|_| _ = rig.append(&batch(1, BLOCK_BYTES, 0, 2)).unwrap());
-    rig.flush_all();
-    rig.checkpoint();
-    (rig.log, rig.barrier) = (None, None);
-    rig.sim.crash(1);
-    rig.sim.flip_bit(&path, BLOCK_BYTES as u64 + 30, 0);
-    assert!(matches!(rig.open(), Err(OpenError::Corrupt { .. })));
-    let left = rig.sim.file_bytes(&path.with_extension("").with_extension("")).unwrap();
-    assert!(left.ends_with(&rig.stored.last().unwrap().bytes));
+    for is_set_aside in [false, true] {
+        let mut rig = rig(1, BLOCK_BYTES);
+        let path = rig.log().active().file.path();
+        (0..3).for_each(|_| _ = rig.append(&batch(1, BLOCK_BYTES, 0, 2)).unwrap());
+        rig.flush_all();
+        rig.checkpoint();
+        (rig.log, rig.barrier) = (None, None);
+        rig.sim.crash(1);
+        rig.sim.flip_bit(&path, BLOCK_BYTES as u64 + 30, 0);
+        if is_set_aside {
+            sim_block_on(&rig.sim, detached::extent(&rig.disk, &rig.dir)).unwrap();
+        } else {
+            assert!(matches!(rig.open(), Err(OpenError::Corrupt { .. })));
+        }
+        let left = rig.sim.file_bytes(&path.with_extension("").with_extension("")).unwrap();
+        assert!(left.ends_with(&rig.stored.last().unwrap().bytes));
+    }
 }
 
 #[test]
