@@ -175,9 +175,14 @@ fn headers(record: &Record) -> Option<OwnedHeaders> {
     })
 }
 
-/// The first offset and the end offset of a partition.
+/// The first offset and the end offset of a partition. Waits until a leader serves them: librdkafka asks only once, and
+/// a broker can be a member, or elected, before it has opened the log.
 pub(crate) fn offsets(bootstrap: &str, topic: &str, partition: i32) -> (i64, i64) {
-    try_offsets(bootstrap, topic, partition).expect("the partition has offsets")
+    use RDKafkaErrorCode::{LeaderNotAvailable, NotLeaderForPartition, OffsetNotAvailable};
+    super::eventually(LIMIT, "a leader serves the offsets", || match try_offsets(bootstrap, topic, partition) {
+        Err(KafkaError::MetadataFetch(LeaderNotAvailable | NotLeaderForPartition | OffsetNotAvailable)) => None,
+        outcome => Some(outcome.expect("the partition has offsets")),
+    })
 }
 
 /// As [`offsets`], but returns errors, which are possible while leaders change.
