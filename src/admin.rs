@@ -28,6 +28,7 @@ use axum::{Router, middleware};
 use bytes::Bytes;
 use config::Config;
 use config::running::Running;
+use extensions::trouble::{KINDS, Kind};
 use metadata::image::Image;
 use metrics::{Metrics, Renderer};
 use runtime::Rt;
@@ -35,7 +36,6 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
 use crate::limits;
 use crate::security::Security;
-use crate::trouble::{KINDS, Kind};
 use bounded::{Bounded, Client};
 pub use link::Link;
 pub(crate) use link::ToPeer;

@@ -5,30 +5,9 @@
 //! *Not here*: what settings mean (`config`), the subcommands that run no broker (`operator`).
 //! *Why not clap's derive*: the setting's row already has a flag's name, text and check.
 
-mod accept_loss;
-mod balance;
-mod brokers;
 mod check;
-mod client;
-mod convert;
-mod deleted;
-mod fail_over;
-mod finish_upgrade;
-mod health;
-mod init_secure;
 pub mod log;
-mod moves;
-mod operator;
-mod partitions;
-mod plan;
 mod recover_metadata;
-mod remove_node;
-mod set_aside;
-mod sites;
-mod survey;
-mod switch_site;
-mod table;
-mod voters;
 
 use std::ffi::OsString;
 use std::fs;
@@ -36,14 +15,13 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::parser::ValueSource;
-use clap::{Arg, ArgAction, ArgMatches, Command};
+use clap::{Arg, ArgAction, ArgMatches, Command, FromArgMatches, Subcommand};
 use config::cluster::Mode;
 use config::process::{Machine, ProcessSettings};
 use config::value::Kind;
 use config::{CONFIG_VARIABLE, Config, ConfigErrors, Given, Origin, Setting, Sources, VARIABLE_PREFIX, reference};
 
 use check::Check;
-pub use operator::Operation;
 
 /// What the command line asks for.
 #[derive(Debug)]
@@ -68,9 +46,23 @@ impl Tool {
     pub fn run(self) -> ExitCode {
         match self {
             Tool::Check(check) => check.run(),
-            Tool::Other(operation) => operation.run(),
+            Tool::Other(operation) => {
+                let outcome = match *operation {
+                    Operation::Shared(task) => task.run(),
+                    Operation::RecoverMetadata(args) => recover_metadata::run(&args),
+                };
+                operator::exit_code("chronik-server", outcome)
+            }
         }
     }
+}
+
+#[derive(Debug, Subcommand)]
+pub enum Operation {
+    #[command(flatten)]
+    Shared(operator::Task),
+    /// Makes a stopped broker the only voter, after the majority of the voters is lost for good
+    RecoverMetadata(recover_metadata::Args),
 }
 
 /// Why the command line is refused.
@@ -118,7 +110,7 @@ pub fn command() -> Command {
     let raft_cluster =
         Command::new(RAFT_CLUSTER).about("Runs a broker of a cluster (--raft-addr, --peers, --bootstrap)");
     let root = with_arguments(root).subcommands([run, standalone, raft_cluster, check::command()].map(with_arguments));
-    Operation::add_all_to(root)
+    Operation::augment_subcommands(root)
 }
 
 /// Adds every flag: the root and the subcommands that run or check a broker accept all of them.
@@ -176,13 +168,13 @@ pub fn parse(
     machine: &Machine,
 ) -> Result<Action, CliError> {
     let matches = command().try_get_matches_from(args)?;
-    if let Some(operation) = Operation::of(&matches) {
+    if matches.subcommand_name().is_some_and(Operation::has_subcommand) {
         let is_given = |id: &&clap::Id| matches.value_source(id.as_str()) == Some(ValueSource::CommandLine);
         if let Some(flag) = matches.ids().find(is_given) {
             let why = format!("--{flag} is for running a broker; give a subcommand's flags after its name");
             return Err(command().error(clap::error::ErrorKind::ArgumentConflict, why).into());
         }
-        return Ok(Action::Operate(Tool::Other(Box::new(operation?))));
+        return Ok(Action::Operate(Tool::Other(Box::new(Operation::from_arg_matches(&matches)?))));
     }
     let levels: Vec<&ArgMatches> =
         [Some(&matches), matches.subcommand().map(|(_, after)| after)].into_iter().flatten().collect();

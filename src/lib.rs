@@ -8,7 +8,6 @@
 //! api, broker          one file for each Kafka API; what those files may ask of the shards and the controller
 //! security             what all cores share to admit clients: keys, users, allowances, the audit log
 //! shard                a core's partitions
-//! trouble              what can be wrong with a cluster, for the status page, `health` and the alerts
 //! message, mesh        the calls between cores, and the queues that carry them
 //! allowance            what a client has used of a quota, and the meter of its time
 //! ```
@@ -21,13 +20,10 @@ pub mod api;
 mod broker;
 pub mod cli;
 mod connection;
-mod damage;
 mod limits;
 mod log_limit;
 pub mod mesh;
 mod message;
 pub mod security;
 pub mod server;
-mod set_aside;
 mod shard;
-mod trouble;

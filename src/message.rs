@@ -16,6 +16,8 @@ use std::time::Duration;
 use cluster::peer::hello::Hello;
 use cluster::publish::Publication;
 use config::running::Throttles;
+use extensions::damage::DamagedOffsets;
+use extensions::set_aside::{AsideCommand, SetAside};
 use metadata::controller::balancer::{DiskSpace, PartitionLoad};
 use metadata::image::Image;
 use metadata::request as metadata_request;
@@ -24,9 +26,7 @@ use storage::data_dir::places::Places;
 use storage::log::OldSegment;
 use uuid::Uuid;
 
-use crate::damage::DamagedOffsets;
 use crate::limits::MemoryLeft;
-use crate::set_aside::{AsideCommand, SetAside};
 
 pub(crate) use directories::{
     Assigned, CheckDirectories, ContinueAssigning, DirectoryMove, DirectoryStart, DirectoryState, FreeSpace, ListAside,

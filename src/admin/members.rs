@@ -1,12 +1,12 @@
 //! The troubles of the metadata group: voters that fall short of their goal, and `--peers` that lead nowhere. Pure.
 
 use config::cluster::ClusterConfig;
+use extensions::trouble::{Kind, Trouble};
 use metadata::controller::{VoterGap, voter_gaps};
 use metadata::image::Image;
 use model::BrokerId;
 
 use super::page::units::count;
-use crate::trouble::{Kind, Trouble};
 
 pub(super) fn of_voters(image: &Image) -> impl Iterator<Item = Trouble> {
     voter_gaps(image).into_iter().map(|gap| match gap {

@@ -22,6 +22,7 @@ use std::time::Duration;
 use cluster::quorum::Unanswered;
 use config::deleting::Disagreement;
 use config::running::Running;
+use extensions::trouble::Trouble;
 use futures_util::future::join_all;
 use maud::{DOCTYPE, Markup, html};
 use metadata::image::Image;
@@ -30,7 +31,6 @@ use model::BrokerId;
 use super::history::Sample;
 use super::report::{Question, Report};
 use super::{Shared, ToPeer, lock, now};
-use crate::trouble::Trouble;
 use rows::{Rows, Wish};
 
 /// How long the page waits for the reports of other brokers.

@@ -10,13 +10,13 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use extensions::trouble::Trouble;
 use metrics::{Lists, Metrics, State};
 use model::BrokerId;
 use serde::{Deserialize, Serialize};
 
 use super::history::{self, History, Sample};
 use super::now;
-use crate::trouble::Trouble;
 pub(super) use groups::{GROUPS_MAX, Group};
 pub(super) use troubles::FULL_SHARE;
 

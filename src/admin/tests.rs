@@ -170,7 +170,7 @@ fn clients_and_the_metric_get_the_troubles_of_the_page_and_only_some_fail_health
     metrics.shard(0).transaction_age.set(900);
     metrics.shard(0).logs_offline.set(1);
     let json = futures_lite::future::block_on(link.troubles.ask(())).expect("an answer");
-    let troubles: Vec<crate::trouble::Trouble> = serde_json::from_slice(&json).expect("a list");
+    let troubles: Vec<extensions::trouble::Trouble> = serde_json::from_slice(&json).expect("a list");
     let kinds = Vec::from_iter(troubles.iter().map(|it| (&*it.kind, it.fails_health())));
     assert_eq!(kinds, [("no-controller", true), ("logs-failed", true), ("transaction-open", false)]);
     let [page, scraped] = ["/", "/metrics"].map(|path| ask(admin.local_addr(), path).1);

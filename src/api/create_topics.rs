@@ -8,6 +8,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use config::topic::describe;
+use extensions::DELETED_TAG;
 use futures_lite::future::or;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
@@ -23,7 +24,7 @@ use uuid::Uuid;
 use crate::api::error::{self, Code, KafkaCode};
 use crate::api::memory::join_bounded;
 use crate::api::throttle::{EXCEEDED, EXCEEDED_MESSAGE, Mutations};
-use crate::api::{DELETED_TAG, Header, RequestContext};
+use crate::api::{Header, RequestContext};
 use crate::broker::{Broker, timeout};
 use crate::limits;
 

@@ -5,6 +5,7 @@
 //! be undeleted. A request with a tagged field purges hidden topics (`deleted_topics`).
 //! *Versions*: 1 to 6.
 
+use extensions::DELETED_TAG;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::delete_topics_response::DeletableTopicResult;
@@ -14,9 +15,9 @@ use metadata::controller::{DeleteTopicError, DeletedTopic, TopicRef};
 use metadata::request::{DeleteTopics, HideTopics, PurgeTopics};
 use model::{TopicId, level};
 
+use crate::api::RequestContext;
 use crate::api::error::{Code, KafkaCode};
 use crate::api::throttle::{EXCEEDED, EXCEEDED_MESSAGE, Mutations};
-use crate::api::{DELETED_TAG, RequestContext};
 use crate::broker::timeout;
 
 pub(super) async fn run(context: &RequestContext, request: DeleteTopicsRequest) -> DeleteTopicsResponse {

@@ -6,25 +6,11 @@
 //! | a topic of CreateTopics | a hidden topic's id | that topic is undeleted under this name |
 //! | DeleteTopics | empty | the hidden topics with these ids are purged |
 
+use extensions::deleted::DeletedTopic;
 use metadata::image::Image;
-use serde::{Deserialize, Serialize};
 use storage::data_dir::kafka_id;
 
 use crate::broker::Broker;
-
-/// Far above the tags that Kafka assigns.
-pub(crate) const DELETED_TAG: i32 = 17_250;
-
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct DeletedTopic {
-    pub(crate) name: String,
-    /// As Kafka's tools write it.
-    pub(crate) id: String,
-    pub(crate) partitions: usize,
-    pub(crate) deleted_ms_ago: u64,
-    /// The time until it is purged, unless its room is needed earlier.
-    pub(crate) left_ms: u64,
-}
 
 /// The oldest deletion comes first.
 pub(super) fn list(broker: &Broker, image: &Image) -> Vec<DeletedTopic> {

@@ -10,6 +10,7 @@
 
 use std::time::Duration;
 
+use extensions::{BALANCE_TAG, DELETED_TAG, TROUBLES_TAG};
 use futures_lite::future::or;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
@@ -19,14 +20,10 @@ use metadata::request::DescribeBalance;
 
 use crate::api::RequestContext;
 use crate::api::authorized_operations::{NOT_ASKED, ON_CLUSTER};
-use crate::api::deleted_topics::{self, DELETED_TAG};
+use crate::api::deleted_topics;
 use crate::api::error::KafkaCode;
 use crate::broker::UNTIMED_WAIT;
 
-/// Far above the tags that Kafka assigns. In a response, the field holds JSON.
-pub(crate) const BALANCE_TAG: i32 = 17_224;
-/// The same for a list of [`crate::trouble::Trouble`].
-pub(crate) const TROUBLES_TAG: i32 = 17_260;
 pub(super) const OUR_TAGS: [i32; 3] = [BALANCE_TAG, DELETED_TAG, TROUBLES_TAG];
 
 /// The admin thread may first finish a round of questions for other clients, and each round takes up to 3 s.

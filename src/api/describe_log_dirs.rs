@@ -3,13 +3,15 @@
 //! *Behaviour*: a data directory that has failed has an error and no partitions. The reported size of a partition counts
 //! only its records. Until a replica that changes its directory is in sync again, it is listed in the old one, and as a
 //! future replica in the new one.
-//! *Versions*: 1 to 4. From 2 on fields of our own name damaged offsets (`crate::damage`) and directories at their limits.
+//! *Versions*: 1 to 4. From 2 on fields of our own name damaged offsets (`extensions::damage`) and directories at their limits.
 //! Another lists what is set aside (`set_aside`).
 //! From 4 on the response has the file system's total and free space.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use extensions::AT_LIMIT_TAG;
+use extensions::damage::DamagedOffsets;
 use futures_util::future::join_all;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::describe_log_dirs_response::{
@@ -22,11 +24,7 @@ use model::{PartitionId, ShardId};
 use uuid::Uuid;
 
 use crate::api::{RequestContext, set_aside};
-use crate::damage::DamagedOffsets;
 use crate::message::{Core, DescribeDamage, DescribeLogs, DirectoryMove, ListMoves, LogSize};
-
-/// The tag of an empty field of our own: the directory is at `log.dir.usage.max.percent`.
-pub(crate) const AT_LIMIT_TAG: i32 = 10_041;
 
 pub(super) async fn run(context: &RequestContext, request: DescribeLogDirsRequest) -> DescribeLogDirsResponse {
     let broker = &context.broker;

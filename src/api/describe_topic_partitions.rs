@@ -8,6 +8,7 @@
 
 use std::collections::BTreeSet;
 
+use extensions::{ASYNCHRONOUS_TAG, UNCLEAN_EPOCH_TAG};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::describe_topic_partitions_response::{
     Cursor, DescribeTopicPartitionsResponsePartition, DescribeTopicPartitionsResponseTopic,
@@ -21,11 +22,6 @@ use crate::api::RequestContext;
 use crate::api::authorized_operations::ON_TOPIC;
 use crate::api::metadata::{leader, offline_replicas, unknown_topic, wire, wire_all};
 use crate::limits;
-
-/// The tag of a field of our own: the ids of the asynchronous replicas, four bytes each, big-endian.
-pub(crate) const ASYNCHRONOUS_TAG: i32 = 10_042;
-/// The tag of another: the leader epoch that began with the last unclean election, in four bytes, big-endian.
-pub(crate) const UNCLEAN_EPOCH_TAG: i32 = 10_065;
 
 pub(super) async fn run(
     context: &RequestContext,

@@ -4,11 +4,12 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use extensions::SET_ASIDE_TAG;
+use extensions::set_aside::AsideCommand;
 use serde::Serialize;
 
 use crate::api::RequestContext;
 use crate::message::{Core, ListAside};
-use crate::set_aside::{AsideCommand, SET_ASIDE_TAG};
 
 type Fields = BTreeMap<i32, Bytes>;
 

@@ -21,7 +21,7 @@ use std::process::ExitCode;
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use config::Config;
 
-use super::{flag, operator};
+use super::flag;
 
 pub(super) const NAME: &str = "check";
 
@@ -66,6 +66,6 @@ impl Check {
         let mut report = judge::all(&self.config, &facts);
         report.is_coloured = std::io::stdout().is_terminal() && std::env::var_os("NO_COLOR").is_none();
         operator::print(&report, self.as_json);
-        if report.failures == 0 { ExitCode::SUCCESS } else { ExitCode::from(super::operator::TROUBLE_EXIT_CODE) }
+        if report.failures == 0 { ExitCode::SUCCESS } else { ExitCode::from(operator::TROUBLE_EXIT_CODE) }
     }
 }

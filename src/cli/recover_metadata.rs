@@ -17,6 +17,7 @@ use futures_util::future::join_all;
 use metadata::image::{History, Member};
 use model::{BrokerId, level};
 use net::stream::Net;
+use operator::{Failure, Outcome, Verdict, note, print};
 use runtime::{ExecutorSpec, Rt};
 use serde::Serialize;
 use storage::data_dir::DataDir;
@@ -24,13 +25,11 @@ use storage::data_dir::identity::Identity;
 use storage::disk::Disk;
 use url::Url;
 
-use super::operator::{Failure, Outcome, Verdict, note, print};
-
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = "Stop all surviving brokers. Run this on each without --lost, and then with --lost and \
     --cluster-id on ONE of them: the one with the highest last term, and among those the highest last index. Changes \
     of the metadata that only the lost brokers had are gone. See docs/members.md.")]
-pub(super) struct Args {
+pub struct Args {
     /// The id of the surviving broker
     #[arg(long, value_name = "N")]
     node_id: i32,

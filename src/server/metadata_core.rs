@@ -28,6 +28,7 @@ use std::time::Duration;
 use cluster::node::{Node, NodeFailure};
 use cluster::quorum::Control;
 use config::security::PLAINTEXT;
+use extensions::set_aside::AsideCommand;
 use futures_lite::future::or;
 use futures_util::future::join_all;
 use metadata::controller::BrokerRegistration;
@@ -48,7 +49,6 @@ use crate::message::{
     Stop,
 };
 use crate::server::{Setup, World, accept, cannot_listen, end_with_a_failed_flush};
-use crate::set_aside::AsideCommand;
 use crate::shard::placement::ShardMap;
 use compactions::Compactions;
 use directories::Directories;

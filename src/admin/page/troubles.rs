@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use cluster::quorum::Unanswered;
 use config::deleting::Disagreement;
+use extensions::trouble::{Kind, Severity, Trouble};
 use maud::{Markup, html};
 use metadata::image::{Broker, Image};
 
@@ -13,7 +14,6 @@ use super::rows::State;
 use super::units::count;
 use crate::admin::members;
 use crate::admin::report::{CATCHING_UP, READY};
-use crate::trouble::{Kind, Severity, Trouble};
 
 /// Number of troubles that are listed. One cause can be a trouble on every broker.
 const TROUBLES_MAX: usize = 20;

@@ -1,5 +1,6 @@
 //! The troubles that a broker finds in itself. Those that the metadata shows are found by the page.
 
+use extensions::trouble::{Kind, Trouble};
 use metrics::instrument::Gauge;
 use metrics::{Lists, Metrics, ShardMetrics, StoreMetrics};
 use model::BrokerId;
@@ -8,7 +9,6 @@ use runtime::Rt;
 use super::{Group, Report};
 use crate::admin::history::Sample;
 use crate::admin::page::units::{self, count};
-use crate::trouble::{Kind, Trouble};
 
 /// A disk or a memory budget is nearly full from this share on.
 pub(in crate::admin) const FULL_SHARE: f64 = 0.9;

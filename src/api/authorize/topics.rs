@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use extensions::DELETED_TAG;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::delete_topics_response::DeletableTopicResult;
 use kafka_protocol::messages::describe_topic_partitions_request::TopicRequest;
@@ -14,7 +15,7 @@ use security::acl::Operation;
 use uuid::Uuid;
 
 use super::{Access, Authorize, THE_CLUSTER, TOPIC_DENIED, message, take_denied, topic};
-use crate::api::{Close, DELETED_TAG, create_topics, describe_topic_partitions, metadata};
+use crate::api::{Close, create_topics, describe_topic_partitions, metadata};
 
 impl Authorize for MetadataRequest {
     type Answer = Result<MetadataResponse, Close>;

@@ -8,10 +8,10 @@ mod network;
 use std::time::Duration;
 
 use config::Config;
+use operator::table::count;
 
 use super::facts::Facts;
 use super::report::{Finding, Report, Section};
-use crate::cli::table::count;
 
 pub(super) fn all(config: &Config, facts: &Facts) -> Report {
     let section = |title: &str, findings| Section { title: title.to_owned(), findings };

@@ -4,9 +4,8 @@
 
 use std::fmt;
 
+use operator::table::{count, printable};
 use serde::Serialize;
-
-use crate::cli::table::{count, printable};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]

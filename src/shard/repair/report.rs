@@ -5,11 +5,11 @@
 use std::ops::Range;
 
 use config::topic::loss::show_offsets;
+use extensions::damage::DamagedOffsets;
 use model::PartitionId;
 use storage::log::Obstacle;
 
 use super::{Case, Repairs};
-use crate::damage::DamagedOffsets;
 use crate::shard::replicas::Missing;
 
 /// Most ranges of offsets in a log line, and in a description for each segment.

@@ -4,11 +4,11 @@ use std::path::Path;
 use std::time::Duration;
 
 use config::Config;
+use operator::table::size;
 
 use super::milliseconds;
 use crate::cli::check::facts::{Directory, DiskTest, Drive, FileSystem, Obstacle, Speed, User};
 use crate::cli::check::report::Finding;
-use crate::cli::table::size;
 
 /// With less room, not even a shard's journal fits.
 const ROOM_BYTES_MIN: u64 = 64 << 20;

@@ -1,10 +1,10 @@
 //! Judges the kernel, the limits, the memory, the processors and the clock.
 
 use config::Config;
+use operator::table::{count, size};
 
 use crate::cli::check::facts::{Host, IoUring};
 use crate::cli::check::report::Finding;
-use crate::cli::table::{count, size};
 use crate::limits::{self, ShardMemory};
 
 const KERNEL_MIN: (u32, u32) = (6, 1);

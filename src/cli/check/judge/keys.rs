@@ -1,10 +1,10 @@
 //! Judges keys, certificates and users.
 
 use keys::{Flaw, FlawKind};
+use operator::table::count;
 
 use crate::cli::check::facts::{Certificate, Keys};
 use crate::cli::check::report::Finding;
-use crate::cli::table::count;
 
 const SUBJECT: &str = "certificate";
 const DAY_MS: u64 = 86_400_000;

@@ -13,6 +13,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use cluster::quorum::Control;
+use extensions::set_aside::{AsideCommand, SetAside};
 use futures_util::lock::Mutex;
 use model::{Monotonic, PartitionId};
 use storage::data_dir::aside::{Aside, Fate};
@@ -23,7 +24,6 @@ use uuid::Uuid;
 
 use super::limit::Usage;
 use super::{Directories, Directory};
-use crate::set_aside::{AsideCommand, SetAside};
 use standing::Standing;
 
 /// How long a spare copy is kept, in ms: an operator has that long to notice a mistake.

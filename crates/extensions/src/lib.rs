@@ -1,0 +1,26 @@
+//! What brokers and our own commands exchange beyond Kafka's protocol.
+//!
+//! It all travels in tagged fields of Kafka's requests, so it needs their login and ACLs, and other clients skip it.
+//! *Invariants*: a tag never changes its meaning. Ours are far above Kafka's, which count from 0.
+
+pub mod damage;
+pub mod deleted;
+pub mod set_aside;
+pub mod trouble;
+
+/// DescribeLogDirs: a list of [`damage::DamagedOffsets`], in JSON.
+const DAMAGE_TAG: i32 = 10_040;
+/// DescribeLogDirs: an empty field. The directory is at `log.dir.usage.max.percent`.
+pub const AT_LIMIT_TAG: i32 = 10_041;
+/// DescribeTopicPartitions: the ids of the asynchronous replicas, four bytes each, big-endian.
+pub const ASYNCHRONOUS_TAG: i32 = 10_042;
+/// DescribeTopicPartitions: the leader epoch that began with the last unclean election, in four bytes, big-endian.
+pub const UNCLEAN_EPOCH_TAG: i32 = 10_065;
+/// DescribeLogDirs and AlterReplicaLogDirs: see [`set_aside`].
+pub const SET_ASIDE_TAG: i32 = 10_070;
+/// DescribeCluster: the balancer's report, in JSON.
+pub const BALANCE_TAG: i32 = 17_224;
+/// DescribeCluster: a list of [`deleted::DeletedTopic`], in JSON. CreateTopics: undelete. DeleteTopics: purge.
+pub const DELETED_TAG: i32 = 17_250;
+/// DescribeCluster: a list of [`trouble::Trouble`], in JSON.
+pub const TROUBLES_TAG: i32 = 17_260;

@@ -1,0 +1,50 @@
+//! The flags of every command that talks to a cluster.
+
+use std::fmt::Display;
+use std::time::Duration;
+
+use serde::Serialize;
+
+use crate::client::Client;
+use crate::print;
+
+// The flags of every subcommand that talks to a cluster. (A doc comment would replace the subcommand's help.)
+#[derive(Debug, clap::Args)]
+pub struct Common {
+    /// Kafka listeners of one or more brokers; the first that answers is used [default: bootstrap.servers of
+    /// --command-config, else localhost:9092]
+    #[arg(short, long, value_name = "HOST:PORT,..")]
+    #[arg(value_delimiter = ',', value_parser = address)]
+    bootstrap_server: Vec<String>,
+    /// How long to wait for each response
+    #[arg(long, value_name = "SECONDS", default_value_t = 30, value_parser = clap::value_parser!(u64).range(1..=86_400))]
+    timeout: u64,
+    /// A client's properties file with the settings for TLS and SASL, in Java's or librdkafka's form
+    #[arg(long, value_name = "FILE", value_parser = |path: &str| login::Settings::read(path.as_ref()))]
+    command_config: Option<login::Settings>,
+    /// Prints the result as JSON
+    #[arg(long)]
+    json: bool,
+}
+
+impl Common {
+    pub fn client(&self) -> Client {
+        let settings = self.command_config.clone().unwrap_or_default();
+        let addresses = match (&self.bootstrap_server[..], settings.bootstrap_servers()) {
+            ([], []) => vec!["localhost:9092".to_owned()],
+            ([], given) | (given, _) => given.to_vec(),
+        };
+        Client::new(addresses, Duration::from_secs(self.timeout), settings)
+    }
+
+    pub fn print(&self, result: &(impl Serialize + Display)) {
+        print(result, self.json);
+    }
+}
+
+fn address(text: &str) -> Result<String, &'static str> {
+    match text.trim().rsplit_once(':') {
+        Some((host, port)) if !host.is_empty() && port.parse::<u16>().is_ok() => Ok(text.trim().to_owned()),
+        _ => Err("give a host and a port, such as localhost:9092"),
+    }
+}

@@ -1,0 +1,66 @@
+//! How a command ends, and what it prints.
+//!
+//! *Invariants*: results go to standard output, progress and errors to standard error.
+
+use std::fmt::Display;
+use std::io::Write;
+use std::process::ExitCode;
+
+use serde::Serialize;
+
+use crate::table::printable;
+
+/// The exit code of a subcommand that has worked, and has found trouble. 1 is a failure, 2 an invalid command line.
+pub const TROUBLE_EXIT_CODE: u8 = 3;
+
+pub type Outcome = Result<Verdict, Failure>;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Verdict {
+    Fine,
+    Trouble,
+}
+
+impl Verdict {
+    pub fn fine_if(is_fine: bool) -> Verdict {
+        if is_fine { Verdict::Fine } else { Verdict::Trouble }
+    }
+}
+
+/// Why a subcommand has not done its work.
+#[derive(Debug, thiserror::Error)]
+pub enum Failure {
+    /// No broker has answered, or the answer says to try again. A change may have taken effect.
+    #[error("{0}")]
+    Transient(String),
+    /// Trying again will not help.
+    #[error("{0}")]
+    Final(String),
+}
+
+/// Prints a failure under the program's name.
+pub fn exit_code(program: &str, outcome: Outcome) -> ExitCode {
+    match outcome {
+        Ok(Verdict::Fine) => ExitCode::SUCCESS,
+        Ok(Verdict::Trouble) => ExitCode::from(TROUBLE_EXIT_CODE),
+        Err(failure) => {
+            failure.to_string().lines().for_each(|line| note(format_args!("{program}: {line}")));
+            ExitCode::FAILURE
+        }
+    }
+}
+
+/// Prints a result. Its text ends with a line break.
+pub fn print(result: &(impl Serialize + Display), as_json: bool) {
+    let text = match as_json {
+        true => serde_json::to_string_pretty(result).expect("plain data can be written") + "\n",
+        false => result.to_string(),
+    };
+    // An error is ignored: the reader of a pipe may have closed it early.
+    let _ = std::io::stdout().write_all(text.as_bytes());
+}
+
+/// Prints one line to standard error.
+pub fn note(line: impl Display) {
+    let _ = writeln!(std::io::stderr(), "{}", printable(&line.to_string()));
+}

@@ -1,0 +1,65 @@
+//! The steps that `switch-site` and `fail-over` share.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
+use kafka_protocol::messages::{ElectLeadersRequest, TopicName};
+use metadata::controller::Election;
+
+use crate::client::{Client, check, text};
+use crate::survey::{Partition, Survey};
+use crate::voters;
+use crate::{Failure, note};
+
+/// What is said after the name of a partition that neither command can help.
+pub(crate) const LEADERLESS: &str = "has no leader: no live replica may lead it (see docs/sites.md)";
+
+/// Fails unless the site has a broker. The error names the sites that exist.
+pub(crate) fn check_exists(survey: &Survey, site: &str) -> Result<(), Failure> {
+    let sites: BTreeSet<&str> = survey.brokers.iter().filter_map(|broker| survey.site(broker.id)).collect();
+    match Vec::from_iter(sites) {
+        sites if sites.contains(&site) => Ok(()),
+        sites if sites.is_empty() => {
+            Err(Failure::Final("no broker has a broker.rack, so there are no sites".to_owned()))
+        }
+        sites => Err(Failure::Final(format!("no broker is in the site {site}; the sites are {}", sites.join(", ")))),
+    }
+}
+
+/// Asks for elections. The metadata shows which of them have taken place.
+pub(crate) fn elect<'a>(
+    client: &mut Client,
+    partitions: impl IntoIterator<Item = &'a Partition>,
+    election: Election,
+) -> Result<(), Failure> {
+    let mut by_topic = BTreeMap::<&str, Vec<i32>>::new();
+    partitions.into_iter().for_each(|it| by_topic.entry(&it.topic).or_default().push(it.partition));
+    let topic = |(name, indexes)| TopicPartitions::default().with_topic(TopicName(text(name))).with_partitions(indexes);
+    let request = ElectLeadersRequest::default()
+        .with_election_type((election == Election::Unclean).into())
+        .with_topic_partitions(Some(by_topic.into_iter().map(topic).collect()));
+    check("cannot elect leaders", client.call(&request)?.error_code, None)
+}
+
+/// Makes brokers of `site` the only voters, and returns the voters. Voters in three or more sites stay: they survive
+/// the loss of any one.
+pub(crate) fn move_voters(client: &mut Client, site: &str) -> Result<Vec<i32>, Failure> {
+    let (survey, before) = client.persist(|client| Ok((Survey::take(client)?, voters::current(client)?)))?;
+    let mut by_site = BTreeMap::<Option<&str>, usize>::new();
+    before.iter().for_each(|voter| *by_site.entry(survey.site(*voter)).or_default() += 1);
+    let live = survey.brokers.iter().filter(|broker| !broker.fenced && survey.site(broker.id) == Some(site));
+    let mut wanted: Vec<i32> = live.map(|broker| broker.id).collect();
+    wanted.sort_by_key(|broker| !before.contains(broker));
+    wanted.truncate(by_site.values().copied().fold(3, usize::max));
+    if by_site.len() > 2 {
+        return Ok(before);
+    } else if wanted.len() < 3 {
+        note(format_args!("the voters stay as they are: {site} has fewer than 3 live brokers (see add-voter)"));
+        return Ok(before);
+    }
+    let leaving = before.iter().filter(|voter| survey.site(**voter) != Some(site));
+    for (node, votes) in wanted.iter().map(|node| (*node, true)).chain(leaving.map(|node| (*node, false))) {
+        client.persist(|client| voters::set_vote(client, node, votes))?;
+    }
+    client.persist(voters::current)
+}

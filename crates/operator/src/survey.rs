@@ -1,0 +1,317 @@
+//! Reads the state of a cluster through Kafka's admin APIs, for the subcommands that show it.
+//!
+//! *Invariants*: brokers and partitions come from the metadata of the broker that answers, so they can be read without
+//! a controller. They may then be outdated.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use extensions::damage::DamagedOffsets;
+use extensions::trouble::Trouble;
+use extensions::{ASYNCHRONOUS_TAG, AT_LIMIT_TAG, BALANCE_TAG, TROUBLES_TAG, UNCLEAN_EPOCH_TAG};
+use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use kafka_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
+use kafka_protocol::messages::describe_topic_partitions_request::Cursor;
+use kafka_protocol::messages::{
+    BrokerId, DescribeClusterRequest, DescribeConfigsRequest, DescribeLogDirsRequest, DescribeQuorumRequest,
+    DescribeTopicPartitionsRequest, ListConfigResourcesRequest, ListPartitionReassignmentsRequest, TopicName,
+    describe_quorum_response,
+};
+use metadata::controller::CLUSTER_METADATA;
+use metadata::controller::balancer::BalanceReport;
+use metadata::image::site_of;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use crate::client::{Client, check, check_allowed, text};
+use crate::{Failure, note};
+
+pub(crate) const TOPIC_RESOURCE: i8 = 2;
+/// Number of topics whose configs one request asks for.
+const TOPICS_PER_REQUEST: usize = 500;
+/// A directory with less free space than this counts as full: segments grow in steps.
+const FULL_BELOW_BYTES: i64 = 16 << 20;
+
+pub(crate) struct Survey {
+    pub(crate) cluster_id: String,
+    pub(crate) controller: Option<i32>,
+    /// By id.
+    pub(crate) brokers: Vec<Broker>,
+    /// By topic and index.
+    pub(crate) partitions: Vec<Partition>,
+}
+
+#[derive(Clone, Serialize)]
+pub(crate) struct Broker {
+    pub(crate) id: i32,
+    pub(crate) address: String,
+    pub(crate) rack: Option<String>,
+    pub(crate) fenced: bool,
+}
+
+#[derive(Clone, Default, Serialize)]
+pub(crate) struct Partition {
+    pub(crate) topic: String,
+    pub(crate) partition: i32,
+    pub(crate) leader: Option<i32>,
+    pub(crate) leader_epoch: i32,
+    /// The leader epoch that began with the last unclean election.
+    #[serde(skip)]
+    pub(crate) unclean_epoch: Option<i32>,
+    pub(crate) replicas: Vec<i32>,
+    pub(crate) isr: Vec<i32>,
+    pub(crate) eligible: Vec<i32>,
+    pub(crate) asynchronous: Vec<i32>,
+    /// Replicas on fenced brokers, and those whose logs have failed.
+    pub(crate) offline: Vec<i32>,
+    /// Also true while only the roles of its replicas change.
+    pub(crate) is_moving: bool,
+    pub(crate) adding: Vec<i32>,
+    pub(crate) removing: Vec<i32>,
+    /// Empty before [`Survey::find_damage`].
+    pub(crate) damaged: Vec<DamagedOffsets>,
+}
+
+impl Partition {
+    pub(crate) fn name(&self) -> String {
+        format!("{}-{}", self.topic, self.partition)
+    }
+
+    /// The synchronous replicas that are not in sync.
+    pub(crate) fn behind(&self) -> impl Iterator<Item = &i32> {
+        self.replicas.iter().filter(|broker| !self.isr.contains(broker) && !self.asynchronous.contains(broker))
+    }
+}
+
+/// What one broker stores.
+#[derive(Default)]
+pub(crate) struct Stored {
+    /// The size of each replica, by the name of its partition.
+    pub(crate) replicas: BTreeMap<String, u64>,
+    /// The names of the partitions whose directories are full, or at their limits.
+    pub(crate) without_space: BTreeSet<String>,
+    pub(crate) free_bytes: Option<u64>,
+    pub(crate) failed_directories: Vec<String>,
+}
+
+impl Survey {
+    pub(crate) fn take(client: &mut Client) -> Result<Survey, Failure> {
+        let cluster = client.call(&DescribeClusterRequest::default().with_include_fenced_brokers(true))?;
+        check("cannot describe the cluster", cluster.error_code, cluster.error_message.as_ref())?;
+        if let Some(hidden) = cluster.brokers.iter().find(|broker| broker.host.is_empty() && !broker.is_fenced) {
+            let id = hidden.broker_id.0;
+            return Err(Failure::Final(format!(
+                "broker {id} lacks this listener: connect to one that all brokers have"
+            )));
+        }
+        let brokers = cluster.brokers.iter().map(|broker| {
+            let host = broker.host.as_str();
+            let host = if host.contains(':') { format!("[{host}]") } else { host.to_owned() };
+            let rack = broker.rack.as_ref().map(|rack| rack.to_string());
+            Broker {
+                id: broker.broker_id.0,
+                address: if host.is_empty() { "-".into() } else { format!("{host}:{}", broker.port) },
+                rack,
+                fenced: broker.is_fenced,
+            }
+        });
+        Ok(Survey {
+            cluster_id: cluster.cluster_id.to_string(),
+            controller: known(cluster.controller_id),
+            brokers: brokers.collect(),
+            partitions: partitions(client)?,
+        })
+    }
+
+    /// Fails if ACLs have hidden topics from this user.
+    pub(crate) fn check_whole(&self, client: &mut Client) -> Result<(), Failure> {
+        let all = client.call(&ListConfigResourcesRequest::default().with_resource_types(vec![TOPIC_RESOURCE]))?;
+        check("cannot list the topics", all.error_code, None)?;
+        let seen: BTreeSet<&str> = self.partitions.iter().map(|it| it.topic.as_str()).collect();
+        if all.config_resources.iter().all(|topic| seen.contains(topic.resource_name.as_str())) {
+            return Ok(());
+        }
+        Err(Failure::Final("this user may not describe all topics: log in as a super user".into()))
+    }
+
+    pub(crate) fn broker(&self, id: i32) -> Option<&Broker> {
+        self.brokers.iter().find(|broker| broker.id == id)
+    }
+
+    pub(crate) fn site(&self, broker: i32) -> Option<&str> {
+        self.broker(broker)?.rack.as_deref().map(site_of)
+    }
+
+    /// What the live brokers among `wanted` store.
+    pub(crate) fn stored(&self, client: &Client, wanted: impl Fn(i32) -> bool) -> BTreeMap<i32, Stored> {
+        self.ask_each(client, wanted, stored)
+    }
+
+    /// Adds the damage that the live brokers have not been able to repair.
+    pub(crate) fn find_damage(&mut self, client: &Client) {
+        for damaged in self.ask_each(client, |_| true, damage).into_values().flatten() {
+            let place = self
+                .partitions
+                .binary_search_by_key(&(&damaged.topic, damaged.partition), |it| (&it.topic, it.partition));
+            if let Ok(index) = place {
+                self.partitions[index].damaged.push(damaged);
+            }
+        }
+    }
+
+    /// Asks the live brokers among `wanted`, all at once. One that does not answer is left out.
+    fn ask_each<T: Send>(
+        &self,
+        client: &Client,
+        wanted: impl Fn(i32) -> bool,
+        ask: fn(&mut Client) -> Result<T, Failure>,
+    ) -> BTreeMap<i32, T> {
+        std::thread::scope(|scope| {
+            let asked = self.brokers.iter().filter(|broker| !broker.fenced && wanted(broker.id));
+            let asked: Vec<_> = asked.map(|it| (it.id, scope.spawn(|| ask(&mut client.to(&it.address))))).collect();
+            let answers = asked.into_iter().filter_map(|(id, thread)| {
+                let answer = thread.join().ok()?.inspect_err(|failure| note(format_args!("broker {id}: {failure}")));
+                Some((id, answer.ok()?))
+            });
+            answers.collect()
+        })
+    }
+
+    /// The voters of the metadata group. Only a controller can name them.
+    pub(crate) fn voters(&self, client: &mut Client) -> Result<Option<Vec<i32>>, Failure> {
+        if self.controller.is_none() {
+            return Ok(None);
+        }
+        Ok(Some(quorum(client)?.current_voters.iter().map(|voter| voter.replica_id.0).collect()))
+    }
+}
+
+/// The members of the metadata group, as the controller describes them.
+pub(crate) fn quorum(client: &mut Client) -> Result<describe_quorum_response::PartitionData, Failure> {
+    let topic = TopicData::default()
+        .with_topic_name(TopicName(text(CLUSTER_METADATA)))
+        .with_partitions(vec![PartitionData::default()]);
+    let response = client.call(&DescribeQuorumRequest::default().with_topics(vec![topic]))?;
+    check("cannot describe the voters", response.error_code, response.error_message.as_ref())?;
+    let group = response.topics.into_iter().flat_map(|topic| topic.partitions).next();
+    group.ok_or_else(|| Failure::Final("the broker does not describe the voters".to_owned()))
+}
+
+/// Reads `what` from one of our tagged fields of DescribeCluster; `None` if the broker's build lacks that field.
+pub(crate) fn tagged<T: DeserializeOwned>(client: &mut Client, tag: i32, what: &str) -> Result<Option<T>, Failure> {
+    let cluster = client.call(&DescribeClusterRequest::default().with_unknown_tagged_field(tag, Bytes::new()))?;
+    check(&format!("cannot ask for {what}"), cluster.error_code, cluster.error_message.as_ref())?;
+    let read = cluster.unknown_tagged_fields.get(&tag).map(|json| serde_json::from_slice(json));
+    read.transpose().map_err(|error| Failure::Final(format!("cannot read {what}: {error}")))
+}
+
+/// The balancer's report. It takes a controller.
+pub(crate) fn balance(client: &mut Client) -> Result<BalanceReport, Failure> {
+    let report = tagged(client, BALANCE_TAG, "the balancer's report")?;
+    report.ok_or_else(|| Failure::Final("the broker's build has no balancer: upgrade it first".to_owned()))
+}
+
+/// The troubles of the status page; `None` if the broker's build does not tell them.
+pub(crate) fn troubles(client: &mut Client) -> Result<Option<Vec<Trouble>>, Failure> {
+    tagged(client, TROUBLES_TAG, "the troubles")
+}
+
+fn known(broker: BrokerId) -> Option<i32> {
+    (broker.0 >= 0).then_some(broker.0)
+}
+
+fn plain(brokers: &[BrokerId]) -> Vec<i32> {
+    brokers.iter().map(|broker| broker.0).collect()
+}
+
+fn partitions(client: &mut Client) -> Result<Vec<Partition>, Failure> {
+    let (mut all, mut cursor) = (BTreeMap::new(), None);
+    loop {
+        let page = client.call(&DescribeTopicPartitionsRequest::default().with_cursor(cursor))?;
+        for (topic, it) in page.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |it| (topic, it))) {
+            let topic = topic.name.as_ref().map(|name| name.to_string()).unwrap_or_default();
+            let asynchronous = it.unknown_tagged_fields.get(&ASYNCHRONOUS_TAG).map_or(&[][..], |ids| ids.as_chunks().0);
+            let unclean_epoch = it.unknown_tagged_fields.get(&UNCLEAN_EPOCH_TAG);
+            let partition = Partition {
+                unclean_epoch: unclean_epoch.and_then(|bytes| Some(i32::from_be_bytes(*bytes.first_chunk()?))),
+                asynchronous: asynchronous.iter().copied().map(i32::from_be_bytes).collect(),
+                leader_epoch: it.leader_epoch,
+                topic: topic.clone(),
+                partition: it.partition_index,
+                leader: known(it.leader_id),
+                replicas: plain(&it.replica_nodes),
+                isr: plain(&it.isr_nodes),
+                eligible: plain(it.eligible_leader_replicas.as_deref().unwrap_or_default()),
+                offline: plain(&it.offline_replicas),
+                ..Partition::default()
+            };
+            all.insert((topic, it.partition_index), partition);
+        }
+        let Some(next) = page.next_cursor else { break };
+        cursor = Some(Cursor::default().with_topic_name(next.topic_name).with_partition_index(next.partition_index));
+    }
+    let moving = client.call(&ListPartitionReassignmentsRequest::default().with_topics(None))?;
+    check("cannot list the reassignments", moving.error_code, moving.error_message.as_ref())?;
+    for (topic, it) in moving.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |it| (topic, it))) {
+        if let Some(partition) = all.get_mut(&(topic.name.to_string(), it.partition_index)) {
+            (partition.is_moving, partition.replicas) = (true, plain(&it.replicas));
+            (partition.adding, partition.removing) = (plain(&it.adding_replicas), plain(&it.removing_replicas));
+        }
+    }
+    Ok(all.into_values().collect())
+}
+
+fn stored(client: &mut Client) -> Result<Stored, Failure> {
+    let mut stored = Stored::default();
+    let response = client.call(&DescribeLogDirsRequest::default().with_topics(None))?;
+    check_allowed("cannot describe the data directories", response.error_code)?;
+    for directory in response.results {
+        if directory.error_code != 0 {
+            stored.failed_directories.push(directory.log_dir.to_string());
+        }
+        if let Ok(free_bytes) = u64::try_from(directory.usable_bytes) {
+            *stored.free_bytes.get_or_insert(0) += free_bytes;
+        }
+        let is_full = directory.unknown_tagged_fields.contains_key(&AT_LIMIT_TAG)
+            || (0..FULL_BELOW_BYTES).contains(&directory.usable_bytes);
+        for topic in &directory.topics {
+            for it in topic.partitions.iter().filter(|it| !it.is_future_key) {
+                let name = format!("{}-{}", topic.name.as_str(), it.partition_index);
+                stored.without_space.extend(is_full.then(|| name.clone()));
+                stored.replicas.insert(name, u64::try_from(it.partition_size).unwrap_or(0));
+            }
+        }
+    }
+    Ok(stored)
+}
+
+fn damage(client: &mut Client) -> Result<Vec<DamagedOffsets>, Failure> {
+    let response = client.call(&DescribeLogDirsRequest::default().with_topics(Some(Vec::new())))?;
+    check_allowed("cannot describe the data directories", response.error_code)?;
+    DamagedOffsets::from_fields(&response.unknown_tagged_fields).map_err(|error| Failure::Final(error.to_string()))
+}
+
+/// One config of these topics. A topic that was deleted meanwhile is left out.
+pub(crate) fn configs<T>(
+    client: &mut Client,
+    topics: BTreeSet<&str>,
+    name: &str,
+    parse: impl Fn(&str) -> Option<T>,
+) -> Result<BTreeMap<String, T>, Failure> {
+    let resource = |topic: &&str| {
+        DescribeConfigsResource::default()
+            .with_resource_type(TOPIC_RESOURCE)
+            .with_resource_name(text(topic))
+            .with_configuration_keys(Some(vec![text(name)]))
+    };
+    let mut values = BTreeMap::new();
+    for topics in Vec::from_iter(topics).chunks(TOPICS_PER_REQUEST) {
+        let request = DescribeConfigsRequest::default().with_resources(topics.iter().map(resource).collect());
+        for result in client.call(&request)?.results {
+            check_allowed(&format!("cannot read {name} of {}", result.resource_name.as_str()), result.error_code)?;
+            let value = result.configs.first().and_then(|config| parse(config.value.as_ref()?));
+            values.extend(value.map(|value| (result.resource_name.to_string(), value)));
+        }
+    }
+    Ok(values)
+}

@@ -1,0 +1,66 @@
+//! Text for a terminal: tables, lists of brokers, and sizes.
+//!
+//! *Invariants*: text from the cluster cannot break a line or steer the terminal.
+
+use std::fmt;
+
+/// Writes a head and rows in aligned columns.
+pub fn table<const N: usize>(
+    f: &mut fmt::Formatter<'_>,
+    head: [&str; N],
+    rows: impl IntoIterator<Item = [String; N]>,
+) -> fmt::Result {
+    let rows = rows.into_iter().map(|row| row.map(|cell| printable(&cell)));
+    let rows: Vec<[String; N]> = [head.map(str::to_owned)].into_iter().chain(rows).collect();
+    let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0);
+    let widths: [usize; N] = std::array::from_fn(width);
+    for row in &rows {
+        let cells =
+            row.iter().zip(widths).map(|(cell, width)| cell.clone() + &" ".repeat(width - cell.chars().count()));
+        writeln!(f, "{}", cells.collect::<Vec<_>>().join("  ").trim_end())?;
+    }
+    Ok(())
+}
+
+/// Escapes control characters.
+pub fn printable(text: &str) -> String {
+    text.chars().map(|it| if it.is_control() { it.escape_default().to_string() } else { it.to_string() }).collect()
+}
+
+/// A cell whose value may be missing.
+pub fn or_dash(value: Option<impl ToString>) -> String {
+    value.map_or_else(|| "-".to_owned(), |value| value.to_string())
+}
+
+pub fn ids(brokers: &[i32]) -> String {
+    or_dash((!brokers.is_empty()).then(|| brokers.iter().map(i32::to_string).collect::<Vec<_>>().join(",")))
+}
+
+pub fn size(bytes: u64) -> String {
+    let units = [("TiB", 40), ("GiB", 30), ("MiB", 20), ("KiB", 10)];
+    match units.into_iter().find(|(_, shift)| bytes >> shift > 0) {
+        Some((unit, shift)) => format!("{:.1} {unit}", bytes as f64 / (1_u64 << shift) as f64),
+        None => format!("{bytes} B"),
+    }
+}
+
+/// `1 partition`, `2 partitions`.
+pub fn count(number: usize, noun: &str) -> String {
+    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn columns_are_aligned_and_control_characters_escaped() {
+        struct Racks;
+        impl fmt::Display for Racks {
+            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                table(f, ["RACK", "SIZE"], [["a\n\u{1b}".to_owned(), size(1536)], [ids(&[]), size(7)]])
+            }
+        }
+        assert_eq!(Racks.to_string(), "RACK       SIZE\na\\n\\u{1b}  1.5 KiB\n-          7 B\n");
+    }
+}
