@@ -1,4 +1,4 @@
-# An image with the three programs. docs/deployment.md says how to run it: it needs packaging/seccomp.json.
+# An image with the four programs. docs/deployment.md says how to run it: it needs packaging/seccomp.json.
 #
 #   docker build --build-arg BUILD_COMMIT=$(git rev-parse --short=8 HEAD) -t chronik .
 
@@ -6,7 +6,7 @@ FROM rust:1-bookworm AS build
 WORKDIR /source
 COPY . .
 ARG BUILD_COMMIT
-RUN cargo build --release --locked --bin chronik-server --bin chronik-bench --bin chronik-log
+RUN cargo build --release --locked --bin chronik --bin chronik-server --bin chronik-bench --bin chronik-log
 
 FROM debian:bookworm-slim
 # The certificates are for a metadata archive behind TLS. libssl is for librdkafka in chronik-bench.
@@ -17,7 +17,7 @@ RUN apt-get update \
     && useradd --uid 10001 --gid chronik --home-dir /var/lib/chronik --shell /usr/sbin/nologin chronik \
     && install -d -o chronik -g chronik -m 0750 /var/lib/chronik
 COPY --from=build /source/target/release/chronik-server /source/target/release/chronik-bench \
-    /source/target/release/chronik-log /usr/bin/
+    /source/target/release/chronik-log /source/target/release/chronik /usr/bin/
 USER 10001:10001
 # Published ports do not reach the container's loopback interface.
 ENV CHRONIK_DATA_DIR=/var/lib/chronik CHRONIK_BIND_ADDR=0.0.0.0 CHRONIK_ADMIN_BIND_ADDR=0.0.0.0

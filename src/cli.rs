@@ -89,6 +89,34 @@ pub enum CliError {
     Settings(#[from] ConfigErrors),
 }
 
+/// What `-h` prints.
+pub const OVERVIEW: &str = "\
+A Kafka-protocol broker whose acknowledged records are on the disk.
+
+Usage: chronik-server COMMAND [OPTIONS]
+
+  run               Runs a broker: of a cluster if the settings name one, else by itself
+  check             Checks whether this machine can run a broker with these settings
+  recover-metadata  Makes a stopped broker the only voter, after a majority is lost
+
+Settings:
+  --config FILE             Reads settings from a TOML file
+  --set NAME=VALUE          Sets one of Kafka's broker settings
+  --data-dir DIR            Where the broker stores its data [default: ./data]
+  --kafka-port N            The port for clients [default: 9092]
+  --advertised-addr HOST    The host that clients connect to [default: localhost]
+
+In a cluster:
+  --node-id N               The number of this broker
+  --raft-addr ADDRESS:PORT  Where it listens for the other brokers
+  --peers ID@HOST:PORT,..   The other brokers
+  --bootstrap               Creates the cluster, if no peer has data
+
+Example: chronik-server run --config /etc/chronik/chronik.toml
+
+--help lists every command and flag. The program `chronik` manages topics, users and brokers.
+";
+
 const RUN: &str = "run";
 const STANDALONE: &str = "standalone";
 const RAFT_CLUSTER: &str = "raft-cluster";
@@ -103,20 +131,25 @@ pub fn command() -> Command {
              capitals, _ for - and .); flags win over the environment, the environment over the file.",
         )
         .subcommand_value_name("COMMAND")
-        .subcommand_help_heading("Commands")
-        .disable_help_subcommand(true);
+        .subcommand_help_heading("Commands");
     let run = Command::new(RUN).about("Runs a broker: of a cluster if the settings name one, else by itself");
     let standalone = Command::new(STANDALONE).about("Runs a broker by itself");
     let raft_cluster =
         Command::new(RAFT_CLUSTER).about("Runs a broker of a cluster (--raft-addr, --peers, --bootstrap)");
     let root = with_arguments(root).subcommands([run, standalone, raft_cluster, check::command()].map(with_arguments));
-    Operation::augment_subcommands(root)
+    // Only `chronik` asks questions: scripts call this program's subcommands without --yes.
+    let unasked = |flag: Arg| if flag.get_id() == "yes" { flag.default_value("true").hide(true) } else { flag };
+    Operation::augment_subcommands(root).mut_subcommands(|command| command.mut_args(unasked))
 }
 
 /// Adds every flag: the root and the subcommands that run or check a broker accept all of them.
 fn with_arguments(command: Command) -> Command {
-    let command = ProcessSettings::TABLE.iter().fold(command, |command, setting| command.args(arguments(setting)));
+    let flags = ProcessSettings::TABLE.iter().flat_map(arguments).map(|flag| {
+        let is_rare = !OVERVIEW.contains(&format!("--{} ", flag.get_id()));
+        flag.hide_short_help(is_rare)
+    });
     command
+        .args(flags)
         .arg(Arg::new("config").long("config").value_name("FILE").help("Reads settings from a TOML file"))
         .arg(
             Arg::new("set")

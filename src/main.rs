@@ -18,6 +18,7 @@ const USAGE_EXIT_CODE: u8 = 2;
 
 fn main() -> ExitCode {
     program::refuse_misplaced_secrets(cli::command);
+    program::print_overview_if_asked(cli::OVERVIEW);
     program::print_docs_if_asked(cli::command);
     match cli::parse(std::env::args_os(), std::env::vars_os(), &cli::machine()) {
         Ok(Action::Run(config)) => run(*config),

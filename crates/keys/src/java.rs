@@ -1,10 +1,11 @@
-//! Java's JKS key stores. The `jks` crate decrypts the keys. Its reader of the file is not used: that allocates whatever a damaged
-//! length says, and cannot open a trust store without the password, which Java can.
+//! Java's JKS key stores. *Why not* the `jks` crate: it allocates whatever a damaged length says, and cannot open a trust
+//! store without the password, which Java can.
 //!
 //! ```text
 //! store        magic u32, version u32, count u32, entries, SHA-1 of (password, SALT, all before)
 //! entry        kind u32, alias text, time u64, then for kind 1: key bytes, count u32, certificates; for kind 2: certificate
 //! certificate  type text (not in version 1), bytes
+//! key          DER of an algorithm and: salt, PKCS #8 xor a chain of SHA-1 of (password, salt), SHA-1 of (password, PKCS #8)
 //! ```
 //! A text has a length of 16 bits, bytes one of 32. Everything is big-endian, also the password, which is UTF-16.
 
@@ -13,7 +14,7 @@ use rustls::pki_types::PrivateKeyDer;
 
 use crate::certificate::Certificate;
 use crate::contents::{Contents, Password, Passwords};
-use crate::der::{self, OCTET_STRING, OID, SEQUENCE};
+use crate::der;
 
 pub(crate) const JKS: [u8; 4] = [0xfe, 0xed, 0xfe, 0xed];
 pub(crate) const JCEKS: [u8; 4] = [0xce; 4];
@@ -57,15 +58,14 @@ fn utf16(password: &Password) -> Vec<u8> {
 }
 
 fn decrypt(key: &[u8], password: &Password) -> Result<PrivateKeyDer<'static>, String> {
-    // The crate indexes without checks, so it gets only what has the right shape.
-    let is_well_formed = matches!(der::inside(key)[..], [algorithm, data] if algorithm.tag == SEQUENCE
-        && data.tag == OCTET_STRING
-        && der::fields(algorithm.content).first().is_some_and(|oid| oid.tag == OID && oid.whole.len() == 12));
-    if !is_well_formed {
-        return Err(format!("is a JKS store with a key that cannot be read; {CONVERT}"));
-    }
-    let plain = jks::keyprotector::decrypt(key, &utf16(password), <[u8]>::to_vec);
-    plain.map(|der| PrivateKeyDer::Pkcs8(der.into())).map_err(|_| password.fails_for_key("a JKS key"))
+    let unreadable = || format!("is a JKS store with a key that cannot be read; {CONVERT}");
+    let [_algorithm, data] = der::inside(key)[..] else { return Err(unreadable()) };
+    let (salt, rest) = data.content.split_at_checked(SHA1_OUTPUT_LEN).ok_or_else(unreadable)?;
+    let (encrypted, sum) = rest.split_last_chunk::<SHA1_OUTPUT_LEN>().ok_or_else(unreadable)?;
+    let hash = |bytes: &[u8]| digest(&SHA1_FOR_LEGACY_USE_ONLY, &[&utf16(password), bytes].concat()).as_ref().to_vec();
+    let masks = std::iter::successors(Some(hash(salt)), |block| Some(hash(block))).flatten();
+    let plain = Vec::from_iter(encrypted.iter().zip(masks).map(|(byte, mask)| byte ^ mask));
+    if hash(&plain) == sum { Ok(PrivateKeyDer::Pkcs8(plain.into())) } else { Err(password.fails_for_key("a JKS key")) }
 }
 
 struct Input<'a>(&'a [u8]);

@@ -34,6 +34,13 @@ impl From<io::Error> for Error {
     }
 }
 
+/// Finds the cause of an error of [`crate::wire`].
+impl From<anyhow::Error> for Error {
+    fn from(error: anyhow::Error) -> Error {
+        error.downcast().unwrap_or_else(|other| other.downcast().unwrap_or_else(io::Error::other).into())
+    }
+}
+
 impl From<Error> for io::Error {
     fn from(error: Error) -> io::Error {
         match error {
@@ -73,7 +80,7 @@ impl From<rustls::Error> for Error {
 }
 
 /// Recognises a TLS alert in the four bytes that should be the length of a response.
-pub fn explain_length(prefix: [u8; 4]) -> Option<Error> {
+pub(crate) fn explain_length(prefix: [u8; 4]) -> Option<Error> {
     const ALERT: u8 = 0x15;
     let remedy = "the listener expects TLS: give --command-config a file with security.protocol=SSL or SASL_SSL";
     matches!(prefix, [ALERT, 3, ..]).then(|| Error::Refused(remedy.to_owned()))

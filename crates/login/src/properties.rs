@@ -21,7 +21,7 @@ pub(crate) fn parse(bytes: &[u8]) -> Result<Vec<(String, String)>, String> {
         let (name, rest) = line.split_at(line.find(['=', ':', ' ', '\t']).unwrap_or(line.len()));
         let rest = rest.trim_start();
         let mut value = rest.strip_prefix(['=', ':']).unwrap_or(rest).to_owned();
-        if !LITERAL.iter().any(|literal| name.starts_with(literal)) {
+        if !is_literal(name) {
             while value.bytes().rev().take_while(|byte| *byte == b'\\').count() % 2 == 1 {
                 value.pop();
                 value += lines.next().map_or("", |(line, _)| line);
@@ -31,6 +31,16 @@ pub(crate) fn parse(bytes: &[u8]) -> Result<Vec<(String, String)>, String> {
         pairs.push((name.to_owned(), value.trim().to_owned()));
     }
     Ok(pairs)
+}
+
+/// A line that [`parse`] reads as this pair.
+pub(crate) fn line(name: &str, value: &str) -> String {
+    let escaped = value.replace('\\', r"\\").replace('\n', r"\n").replace('\r', r"\r");
+    format!("{name}={}\n", if is_literal(name) { value } else { &escaped })
+}
+
+fn is_literal(name: &str) -> bool {
+    LITERAL.iter().any(|literal| name.starts_with(literal))
 }
 
 /// UTF-16 after its byte order mark, else UTF-8, else Latin-1, which is what Java reads.

@@ -2,21 +2,19 @@
 //!
 //! *Invariants*: the socket blocks, and no other request is outstanding.
 
-use std::io::{self, ErrorKind, Read, Write};
+use std::io::{self, ErrorKind, Write};
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::{RequestHeader, ResponseHeader, SaslAuthenticateRequest, SaslHandshakeRequest};
-use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes};
+use kafka_protocol::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
+use kafka_protocol::protocol::{Request, StrBytes};
 
-use crate::{Conversation, Credentials, Error, Stream, explain_length};
+use crate::{Conversation, Credentials, Error, Stream, wire};
 
 /// Of both requests: the first version in which a session can expire. Kafka has it since 2.2.
 const VERSION: i16 = 1;
 /// Java's client reserves the highest ids for SASL too.
 const CORRELATION_ID: i32 = i32::MAX;
-const RESPONSE_BYTES_MAX: u32 = 1 << 20;
 /// SCRAM and a refused token take two.
 const MESSAGES_MAX: usize = 2;
 /// The share of a session's lifetime after which it is renewed.
@@ -105,42 +103,14 @@ impl Stream {
     }
 
     fn ask<R: Request>(&mut self, request: &R, client_id: &'static str) -> Result<R::Response, Error> {
-        let header = RequestHeader::default()
-            .with_request_api_key(R::KEY)
-            .with_request_api_version(VERSION)
-            .with_correlation_id(CORRELATION_ID)
-            .with_client_id(Some(StrBytes::from_static_str(client_id)));
-        let mut frame = vec![0; 4];
-        header.encode(&mut frame, R::header_version(VERSION)).map_err(io::Error::other)?;
-        request.encode(&mut frame, VERSION).map_err(io::Error::other)?;
-        let length = u32::try_from(frame.len() - 4).map_err(io::Error::other)?;
-        frame[..4].copy_from_slice(&length.to_be_bytes());
-        let mut frame = self.transfer(&frame).map_err(|error| match error.kind() {
+        let frame = wire::encode(request, VERSION, CORRELATION_ID, client_id)?;
+        self.write_all(&frame).and_then(|()| self.flush())?;
+        let mut frame = wire::read_frame(self).map_err(|error| match error.kind() {
             ErrorKind::UnexpectedEof => {
                 io::Error::new(error.kind(), "the broker closed the connection during the login")
             }
             _ => error,
         })?;
-        let header = ResponseHeader::decode(&mut frame, R::Response::header_version(VERSION));
-        if header.map_err(io::Error::other)?.correlation_id != CORRELATION_ID {
-            return Err(io::Error::other("the response belongs to another request").into());
-        }
-        Ok(R::Response::decode(&mut frame, VERSION).map_err(io::Error::other)?)
-    }
-
-    fn transfer(&mut self, frame: &[u8]) -> io::Result<Bytes> {
-        self.write_all(frame)?;
-        self.flush()?;
-        let mut prefix = [0; 4];
-        self.read_exact(&mut prefix)?;
-        let length = u32::from_be_bytes(prefix);
-        if length > RESPONSE_BYTES_MAX {
-            return Err(
-                explain_length(prefix).map_or_else(|| io::Error::other("this is not a Kafka listener"), Into::into)
-            );
-        }
-        let mut response = vec![0; length as usize];
-        self.read_exact(&mut response)?;
-        Ok(response.into())
+        Ok(wire::decode::<R>(&mut frame, VERSION, CORRELATION_ID)?)
     }
 }

@@ -5,6 +5,7 @@
 //! programs. As in Kafka's tools, a relative path starts at the working directory; if nothing is there, at the directory
 //! of the file.
 
+mod save;
 #[cfg(test)]
 mod tests;
 
@@ -24,6 +25,8 @@ pub struct Settings {
     pub(crate) tls: Option<Tls>,
     credentials: Option<Credentials>,
     bootstrap_servers: Vec<String>,
+    /// All that was given, with absolute paths.
+    given: BTreeMap<String, Secret>,
 }
 
 #[derive(Clone)]
@@ -107,7 +110,12 @@ impl<'a> Given<'a> {
             Some(_) => return Err("security.protocol must be PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL".to_owned()),
         };
         let credentials = has_sasl.then(|| self.credentials()).transpose()?;
-        Ok(Settings { tls: has_tls.then(|| self.tls()).transpose()?, credentials, bootstrap_servers: self.servers() })
+        Ok(Settings {
+            tls: has_tls.then(|| self.tls()).transpose()?,
+            credentials,
+            bootstrap_servers: self.servers(),
+            given: self.with_absolute_paths(),
+        })
     }
 
     /// Clients also take `PROTOCOL://HOST:PORT`, and librdkafka a host without a port.

@@ -1,4 +1,4 @@
-//! `chronik-server accept-loss`: lets a partition go on without offsets that no replica has any more.
+//! `chronik accept-loss`: lets a partition go on without offsets that no replica has any more.
 //!
 //! *Invariants*: only offsets that a broker reports as lost are accepted, so that a typing error is an error. The
 //! command ends when no replica lacks them any longer.

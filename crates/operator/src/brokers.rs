@@ -1,4 +1,4 @@
-//! `chronik-server brokers`: each broker's state, partitions and disk space.
+//! `chronik brokers`: each broker's state, partitions and disk space.
 
 use std::fmt;
 

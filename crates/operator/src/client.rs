@@ -1,23 +1,20 @@
-//! A blocking Kafka client for the operator's subcommands.
+//! Calls whichever of some brokers answers, and says in an operator's words why a call has failed.
 //!
-//! *Invariants*: every wait has a time limit; a frame's length is checked before it is read. A request is sent once:
+//! *Invariants*: every wait has a time limit. A request is sent once:
 //! the caller knows whether it may be repeated. After a failure the next call connects again, and so does a call
 //! whose session is about to expire. A refused certificate, login or ACL is a final failure.
 //! *Not here*: finding the controller. Every broker passes requests on to it.
 
-use std::collections::BTreeMap;
-use std::io::{self, ErrorKind, Read, Write};
-use std::net::{TcpStream, ToSocketAddrs};
+use std::io::ErrorKind;
+use std::ops::RangeInclusive;
 use std::time::{Duration, Instant};
 
-use bytes::{BufMut, Bytes};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
-use kafka_protocol::messages::{
-    ApiKey, ApiVersionsRequest, IncrementalAlterConfigsRequest, RequestHeader, ResponseHeader,
-};
-use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes};
-use login::{Settings, Stream};
+use kafka_protocol::messages::{ApiKey, IncrementalAlterConfigsRequest};
+use kafka_protocol::protocol::{Request, StrBytes};
+use login::Settings;
+use login::wire::{self, Wire};
 use metadata::request::SubmitError;
 
 use crate::Failure;
@@ -25,9 +22,8 @@ use crate::Failure;
 /// How long a broker may take to accept a connection, and again for each answer until it has named its APIs. A frozen
 /// broker costs no more.
 const GREETING_TIME_MAX: Duration = Duration::from_secs(3);
-const CLIENT_ID: &str = "chronik-server";
-const FRAME_BYTES_MAX: u32 = 128 << 20;
-const RETRY_PAUSE: Duration = Duration::from_millis(200);
+const CLIENT_ID: &str = "chronik";
+pub const RETRY_PAUSE: Duration = Duration::from_millis(200);
 const BROKER_RESOURCE: i8 = 4;
 const SET: i8 = 0;
 const DELETE: i8 = 1;
@@ -39,14 +35,7 @@ pub struct Client {
     addresses: Vec<String>,
     timeout: Duration,
     settings: Settings,
-    connection: Option<Connection>,
-}
-
-struct Connection {
-    stream: Stream,
-    /// The lowest and highest version of each API, by key.
-    versions: BTreeMap<i16, (i16, i16)>,
-    correlation_id: i32,
+    connection: Option<Wire>,
 }
 
 impl Client {
@@ -62,16 +51,21 @@ impl Client {
 
     /// Sends a request in the highest version that both sides know, and waits for the response.
     pub fn call<R: Request>(&mut self, request: &R) -> Result<R::Response, Failure> {
-        let mut connection =
-            self.connection.take().filter(|it| !it.stream.is_expiring()).map_or_else(|| self.connect(), Ok)?;
-        let address = &self.addresses[0];
+        self.call_in(R::VERSIONS.min..=R::VERSIONS.max, request)
+    }
+
+    /// As [`Client::call`], for a request whose fields only these versions have.
+    pub fn call_in<R: Request>(&mut self, versions: RangeInclusive<i16>, request: &R) -> Result<R::Response, Failure> {
+        self.connection.take_if(|it| it.stream().is_expiring());
+        let mut connection = self.connection.take().map_or_else(|| self.connect(), Ok)?;
+        let address = self.address();
         let api = ApiKey::try_from(R::KEY).map_or_else(|_| format!("API {}", R::KEY), |key| format!("{key:?}"));
-        let offered = connection.versions.get(&R::KEY);
-        let shared = offered.filter(|(min, max)| *min <= R::VERSIONS.max && R::VERSIONS.min <= *max);
-        let Some(&(_, max)) = shared else {
+        let Ok(version) = wire::agreed_version(connection.versions(), R::KEY, *versions.start(), *versions.end())
+        else {
             return Err(Failure::Final(format!("the broker at {address} does not support {api}: upgrade it first")));
         };
-        match connection.exchange(request, max.min(R::VERSIONS.max), self.timeout).map_err(login::Error::from) {
+        let limited = wire::set_limits(connection.stream().socket(), self.timeout).map_err(login::Error::from);
+        match limited.and_then(|()| Ok(connection.ask(request, version)?)) {
             Ok(response) => {
                 self.connection = Some(connection);
                 Ok(response)
@@ -90,8 +84,31 @@ impl Client {
         if !is_closed || self.settings.credentials().is_some() {
             return None;
         }
-        let connection = Connection::open(&self.addresses[0], self.timeout.min(GREETING_TIME_MAX), &self.settings);
-        connection.ok()?.stream.explain_close(CLIENT_ID)
+        self.greet().ok()?.explain_close()
+    }
+
+    fn greet(&self) -> Result<Wire, login::Error> {
+        Ok(Wire::greet_within(self.address(), self.timeout.min(GREETING_TIME_MAX), CLIENT_ID, &self.settings)?)
+    }
+
+    /// The address that has answered last, or that is tried next.
+    pub fn address(&self) -> &str {
+        &self.addresses[0]
+    }
+
+    /// Whether the broker that has answered the last call has this API.
+    pub fn supports<R: Request>(&self) -> bool {
+        self.connection.as_ref().is_some_and(|it| it.versions().contains_key(&R::KEY))
+    }
+
+    pub fn timeout(&self) -> Duration {
+        self.timeout
+    }
+
+    /// Lets the next call try another broker first: this one may be cut off from the others.
+    pub fn move_on(&mut self) {
+        self.connection = None;
+        self.addresses.rotate_left(1);
     }
 
     /// Repeats `attempt` while it fails for a passing reason, until the timeout is over.
@@ -102,9 +119,7 @@ impl Client {
                 Err(Failure::Transient(_))
                     if failing_since.get_or_insert_with(Instant::now).elapsed() < self.timeout =>
                 {
-                    // The broker may be the one that is cut off from the others.
-                    self.connection = None;
-                    self.addresses.rotate_left(1);
+                    self.move_on();
                     std::thread::sleep(RETRY_PAUSE);
                 }
                 outcome => return outcome,
@@ -133,11 +148,11 @@ impl Client {
     }
 
     /// Leaves the address that has answered at the front.
-    fn connect(&mut self) -> Result<Connection, Failure> {
+    fn connect(&mut self) -> Result<Wire, Failure> {
         let (mut errors, mut refusal, timeout) = (Vec::new(), None, self.timeout.min(GREETING_TIME_MAX));
         for _ in 0..self.addresses.len() {
             let address = &self.addresses[0];
-            match Connection::open(address, timeout, &self.settings) {
+            match self.greet() {
                 Ok(connection) => return Ok(connection),
                 Err(error) if error.is_final() => refusal = Some(Failure::Final(format!("{address}: {error}"))),
                 Err(error) => errors.push(format!("{address}: {}", describe(&error, timeout))),
@@ -146,69 +161,6 @@ impl Client {
         }
         Err(refusal.unwrap_or_else(|| Failure::Transient(format!("no broker answers at {}", errors.join("; ")))))
     }
-}
-
-impl Connection {
-    fn open(address: &str, timeout: Duration, settings: &Settings) -> Result<Connection, login::Error> {
-        let mut socket = Err(io::Error::other("the name has no address"));
-        for resolved in address.to_socket_addrs()? {
-            socket = socket.or_else(|_| TcpStream::connect_timeout(&resolved, timeout));
-        }
-        let socket = socket?;
-        // The last message of the TLS handshake and the first request are two small writes.
-        socket.set_nodelay(true)?;
-        limit(&socket, timeout)?;
-        let stream = Stream::open(socket, address, CLIENT_ID, settings)?;
-        let mut connection = Connection { stream, versions: BTreeMap::new(), correlation_id: 0 };
-        let apis = connection.exchange(&ApiVersionsRequest::default(), 0, timeout)?.api_keys;
-        connection.versions.extend(apis.iter().map(|api| (api.api_key, (api.min_version, api.max_version))));
-        Ok(connection)
-    }
-
-    fn exchange<R: Request>(&mut self, request: &R, version: i16, timeout: Duration) -> io::Result<R::Response> {
-        self.correlation_id = self.correlation_id.wrapping_add(1);
-        let header = RequestHeader::default()
-            .with_request_api_key(R::KEY)
-            .with_request_api_version(version)
-            .with_correlation_id(self.correlation_id)
-            .with_client_id(Some(StrBytes::from_static_str(CLIENT_ID)));
-        let mut frame = Vec::new();
-        frame.put_u32(0);
-        header.encode(&mut frame, R::header_version(version)).map_err(io::Error::other)?;
-        request.encode(&mut frame, version).map_err(io::Error::other)?;
-        let length = u32::try_from(frame.len() - 4).map_err(io::Error::other)?;
-        frame[..4].copy_from_slice(&length.to_be_bytes());
-        let mut frame = self.transfer(&frame, timeout)?;
-        let header = ResponseHeader::decode(&mut frame, R::Response::header_version(version));
-        if header.map_err(io::Error::other)?.correlation_id != self.correlation_id {
-            return Err(io::Error::other("the response belongs to another request"));
-        }
-        R::Response::decode(&mut frame, version).map_err(io::Error::other)
-    }
-
-    /// Writes a frame, and reads the next one without its length.
-    fn transfer(&mut self, frame: &[u8], timeout: Duration) -> io::Result<Bytes> {
-        limit(self.stream.socket(), timeout)?;
-        self.stream.write_all(frame)?;
-        self.stream.flush()?;
-        let mut length = [0; 4];
-        self.stream.read_exact(&mut length)?;
-        if let Some(refusal) = login::explain_length(length) {
-            return Err(refusal.into());
-        }
-        let length = u32::from_be_bytes(length);
-        if length > FRAME_BYTES_MAX {
-            return Err(io::Error::other("this is not a Kafka listener"));
-        }
-        let mut response = vec![0; length as usize];
-        self.stream.read_exact(&mut response)?;
-        Ok(response.into())
-    }
-}
-
-fn limit(socket: &TcpStream, timeout: Duration) -> io::Result<()> {
-    socket.set_write_timeout(Some(timeout))?;
-    socket.set_read_timeout(Some(timeout))
 }
 
 fn describe(error: &login::Error, timeout: Duration) -> String {
@@ -226,17 +178,21 @@ pub fn check_allowed(what: &str, code: i16) -> Result<(), Failure> {
         Some(ResponseError::ClusterAuthorizationFailed) => {
             ("the cluster", "Describe to look at it; also Alter, AlterConfigs and DescribeConfigs to change it")
         }
-        Some(ResponseError::TopicAuthorizationFailed) => {
-            ("the topic", "Describe and DescribeConfigs to look at it; also AlterConfigs to change it")
-        }
+        Some(ResponseError::TopicAuthorizationFailed) => (
+            "the topic",
+            "Describe and DescribeConfigs to look at it; Write to produce; Read to consume; Create, Alter, \
+             AlterConfigs or Delete to change it",
+        ),
         Some(ResponseError::GroupAuthorizationFailed) => {
-            ("the group", "Describe to look at it; Read to change its offsets")
+            ("the group", "Describe to look at it; Read to consume or to change its offsets; Delete to delete it")
+        }
+        Some(ResponseError::TransactionalIdAuthorizationFailed) => {
+            ("the transactional id", "Describe to look at it; Write to abort")
         }
         _ => return Ok(()),
     };
     Err(Failure::Final(format!(
-        "{what}: this user lacks an ACL on {resource} ({needed}). \"ACLs\" in docs/security.md lists what each \
-         subcommand needs. Add it with kafka-acls.sh, or give --command-config the file of a super user"
+        "{what}: this user lacks an ACL on {resource} ({needed}). A super user can add it with `chronik acl add`"
     )))
 }
 

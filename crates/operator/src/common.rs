@@ -6,14 +6,13 @@ use std::time::Duration;
 use serde::Serialize;
 
 use crate::client::Client;
-use crate::print;
+use crate::{print, profiles};
 
 // The flags of every subcommand that talks to a cluster. (A doc comment would replace the subcommand's help.)
 #[derive(Debug, clap::Args)]
 pub struct Common {
-    /// Kafka listeners of one or more brokers; the first that answers is used [default: bootstrap.servers of
-    /// --command-config, else localhost:9092]
-    #[arg(short, long, value_name = "HOST:PORT,..")]
+    /// One or more brokers [default: those of the profile or file, else localhost:9092]
+    #[arg(short, long, value_name = "HOST:PORT,..", alias = "bootstrap-servers")]
     #[arg(value_delimiter = ',', value_parser = address)]
     bootstrap_server: Vec<String>,
     /// How long to wait for each response
@@ -22,19 +21,28 @@ pub struct Common {
     /// A client's properties file with the settings for TLS and SASL, in Java's or librdkafka's form
     #[arg(long, value_name = "FILE", value_parser = |path: &str| login::Settings::read(path.as_ref()))]
     command_config: Option<login::Settings>,
+    /// The addresses and login that `chronik profile save` has saved under this name
+    #[arg(long, value_name = "NAME", value_parser = profiles::read, conflicts_with = "command_config")]
+    profile: Option<login::Settings>,
     /// Prints the result as JSON
     #[arg(long)]
-    json: bool,
+    pub json: bool,
 }
 
 impl Common {
     pub fn client(&self) -> Client {
-        let settings = self.command_config.clone().unwrap_or_default();
-        let addresses = match (&self.bootstrap_server[..], settings.bootstrap_servers()) {
+        Client::new(self.addresses(), Duration::from_secs(self.timeout), self.settings())
+    }
+
+    pub fn settings(&self) -> login::Settings {
+        self.command_config.as_ref().or(self.profile.as_ref()).cloned().unwrap_or_default()
+    }
+
+    pub fn addresses(&self) -> Vec<String> {
+        match (&self.bootstrap_server[..], self.settings().bootstrap_servers()) {
             ([], []) => vec!["localhost:9092".to_owned()],
             ([], given) | (given, _) => given.to_vec(),
-        };
-        Client::new(addresses, Duration::from_secs(self.timeout), settings)
+        }
     }
 
     pub fn print(&self, result: &(impl Serialize + Display)) {

@@ -1,4 +1,4 @@
-//! `chronik-server convert`: turns Kafka's `server.properties` into a settings file.
+//! `chronik convert`: turns Kafka's `server.properties` into a settings file.
 //!
 //! Map: `properties` reads the file. `listeners`, `security`, `quorum` and `directories` take the properties that they translate,
 //! and `settings` takes the rest, by its tables. All write into a `draft`, which `report` prints.

@@ -1,4 +1,4 @@
-//! `chronik-server deleted`, `undelete` and `purge`: the topics whose deletion can still be undone.
+//! `chronik deleted`, `undelete` and `purge`: the topics whose deletion can still be undone.
 //!
 //! *Invariants*: a name that several deleted topics have had is never guessed at: the operator gives the id.
 
@@ -17,8 +17,8 @@ use uuid::Uuid;
 
 use crate::client::{Client, check, text};
 use crate::survey;
-use crate::table::{count, printable, table};
-use crate::{Common, Failure, Outcome, Verdict};
+use crate::table::{count, printable, table, time};
+use crate::{Common, Consent, Failure, Outcome, Verdict};
 
 const TIMEOUT_MS: i32 = 20_000;
 
@@ -45,6 +45,8 @@ pub struct PurgeArgs {
     /// The deleted topic's name, or its id as `deleted` lists it
     #[arg(allow_hyphen_values = true)]
     topic: String,
+    #[command(flatten)]
+    consent: Consent,
     #[command(flatten)]
     common: Common,
 }
@@ -90,6 +92,8 @@ pub fn undelete(args: &UndeleteArgs) -> Outcome {
 pub fn purge(args: &PurgeArgs) -> Outcome {
     let client = &mut args.common.client();
     let (id, topic) = find(client, &args.topic)?;
+    let preview = Listed { topics: vec![topic.clone()] }.to_string();
+    args.consent.ask(client, &preview, "destroy the records of this topic for good")?;
     let request = DeleteTopicsRequest::default()
         .with_topics(vec![DeleteTopicState::default().with_name(None).with_topic_id(id)])
         .with_timeout_ms(TIMEOUT_MS)
@@ -101,7 +105,7 @@ pub fn purge(args: &PurgeArgs) -> Outcome {
     Ok(Verdict::Fine)
 }
 
-fn ask(client: &mut Client) -> Result<Vec<DeletedTopic>, Failure> {
+pub fn ask(client: &mut Client) -> Result<Vec<DeletedTopic>, Failure> {
     let topics = survey::tagged(client, DELETED_TAG, "the deleted topics")?;
     topics.ok_or_else(|| Failure::Final("the broker's build keeps no deleted topics".to_owned()))
 }
@@ -115,20 +119,12 @@ fn find(client: &mut Client, wanted: &str) -> Result<(Uuid, DeletedTopic), Failu
             Some(id) => return Ok((id, topic.clone())),
             None => format!("the broker names a topic with the malformed id {}", topic.id),
         },
-        [] => format!("no deleted topic {wanted} is kept; `chronik-server deleted` lists those that are"),
+        [] => format!("no deleted topic {wanted} is kept; `chronik topic deleted` lists those that are"),
         _ => {
             format!("{} deleted topics had the name {wanted}; give the id of one:\n{}", topics.len(), Listed { topics })
         }
     };
     Err(Failure::Final(why))
-}
-
-fn time(ms: u64) -> String {
-    match ms / 1000 {
-        seconds @ ..120 => format!("{seconds} s"),
-        seconds @ ..7200 => format!("{} min", seconds / 60),
-        seconds => format!("{} h", seconds / 3600),
-    }
 }
 
 impl fmt::Display for Listed {

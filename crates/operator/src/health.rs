@@ -1,4 +1,4 @@
-//! `chronik-server health`: whether a cluster is healthy, and what is wrong with it.
+//! `chronik health`: whether a cluster is healthy, and what is wrong with it.
 //!
 //! The troubles are those of the status page, from the broker that answers. The command adds what it has seen itself
 //! and that list lacks: a Kafka listener may fail while the brokers reach each other, and an earlier build has no list.

@@ -1,4 +1,4 @@
-//! `chronik-server init-secure`: writes the keys, users and settings of a secure broker or cluster.
+//! `chronik init-secure`: writes the keys, users and settings of a secure broker or cluster.
 //!
 //! Map: `layout` says which brokers there are, `folder` creates files, `texts` has their contents and the instructions.
 //! *Invariants*: a run only adds what is missing, so it may be repeated. No password is printed. A broker's folder has no
@@ -11,7 +11,7 @@ mod tests;
 mod texts;
 
 use std::io::Write;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use config::address::Advertised;
 use keys::issue::{Authority, CERTIFICATE_DAYS, Issued};
@@ -19,6 +19,7 @@ use security::settings::Secret;
 
 use crate::{Failure, Outcome, Verdict};
 use folder::{Folder, PRIVATE, PUBLIC};
+pub use layout::{ADMIN_OFFSET, PEER_OFFSET};
 use layout::{Layout, Node, Role};
 
 const BROKERS: &str = "brokers.txt";
@@ -46,6 +47,12 @@ pub(crate) fn run(args: &Args) -> Outcome {
     // An error is ignored: the reader of a pipe may have closed it early.
     let _ = std::io::stdout().write_all(instructions.as_bytes());
     Ok(Verdict::Fine)
+}
+
+/// Writes the files for brokers on this machine, with consecutive ports.
+pub fn write_local(folder: &Path, brokers: usize, port: u16) -> Result<(), String> {
+    let hosts = vec![Advertised { host: "localhost".into(), port: None }; if brokers > 1 { brokers } else { 0 }];
+    write(&Args { folder: folder.to_owned(), hosts, port }).map(drop)
 }
 
 /// Returns the instructions.

@@ -10,16 +10,18 @@ mod balance;
 mod brokers;
 pub mod client;
 mod common;
+mod consent;
 mod convert;
 pub mod deleted;
 mod fail_over;
 mod finish_upgrade;
 mod health;
-mod init_secure;
+pub mod init_secure;
 mod moves;
 mod outcome;
 mod partitions;
 mod plan;
+pub mod profiles;
 mod remove_node;
 mod set_aside;
 mod sites;
@@ -29,6 +31,7 @@ pub mod table;
 mod voters;
 
 pub use common::Common;
+pub use consent::Consent;
 pub use outcome::{Failure, Outcome, TROUBLE_EXIT_CODE, Verdict, exit_code, note, print};
 
 #[derive(Debug, clap::Subcommand)]

@@ -38,6 +38,12 @@ pub enum Failure {
     Final(String),
 }
 
+impl From<String> for Failure {
+    fn from(why: String) -> Failure {
+        Failure::Final(why)
+    }
+}
+
 /// Prints a failure under the program's name.
 pub fn exit_code(program: &str, outcome: Outcome) -> ExitCode {
     match outcome {

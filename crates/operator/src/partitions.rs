@@ -1,4 +1,4 @@
-//! `chronik-server partitions`: the partitions that are in trouble, the worst first.
+//! `chronik partitions`: the partitions that are in trouble, the worst first.
 //!
 //! *Invariants*: a replica that a move is still copying is no trouble, and neither is an asynchronous one.
 

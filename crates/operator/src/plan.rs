@@ -1,4 +1,4 @@
-//! `chronik-server plan`: what the balancer will move, what it advises, and what is stuck.
+//! `chronik plan`: what the balancer will move, what it advises, and what is stuck.
 
 use std::fmt;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! `chronik-server set-aside`: lists the directories that brokers have set aside, brings one back as a new topic, or
+//! `chronik set-aside`: lists the directories that brokers have set aside, brings one back as a new topic, or
 //! discards some.
 //!
 //! *Invariants*: nothing is changed unless every name is found.
@@ -17,7 +17,7 @@ use serde::de::DeserializeOwned;
 use crate::client::{Client, check_allowed};
 use crate::survey::Survey;
 use crate::table::{or_dash, printable, size, table};
-use crate::{Common, Failure, Outcome, Verdict, note};
+use crate::{Common, Consent, Failure, Outcome, Verdict, note};
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
@@ -30,6 +30,8 @@ pub struct Args {
     /// Destroys these directories for good
     #[arg(long, value_name = "NAME", num_args = 1..)]
     discard: Vec<String>,
+    #[command(flatten)]
+    consent: Consent,
     #[command(flatten)]
     common: Common,
 }
@@ -57,6 +59,10 @@ pub(crate) fn run(args: &Args) -> Outcome {
     if directories.is_empty() {
         args.common.print(&listing);
         return Ok(Verdict::Fine);
+    }
+    if !args.discard.is_empty() {
+        let preview = Listing { directories: directories.clone(), silent_brokers: Vec::new() }.to_string();
+        args.consent.ask(client, &preview, "destroy these records for good")?;
     }
     for directory in &directories {
         let name = directory.name.clone();

@@ -6,7 +6,7 @@ use std::fmt;
 
 /// Writes a head and rows in aligned columns.
 pub fn table<const N: usize>(
-    f: &mut fmt::Formatter<'_>,
+    f: &mut impl fmt::Write,
     head: [&str; N],
     rows: impl IntoIterator<Item = [String; N]>,
 ) -> fmt::Result {
@@ -41,6 +41,14 @@ pub fn size(bytes: u64) -> String {
     match units.into_iter().find(|(_, shift)| bytes >> shift > 0) {
         Some((unit, shift)) => format!("{:.1} {unit}", bytes as f64 / (1_u64 << shift) as f64),
         None => format!("{bytes} B"),
+    }
+}
+
+pub fn time(ms: u64) -> String {
+    match ms / 1000 {
+        seconds @ ..120 => format!("{seconds} s"),
+        seconds @ ..7200 => format!("{} min", seconds / 60),
+        seconds => format!("{} h", seconds / 3600),
     }
 }
 

@@ -1,4 +1,4 @@
-//! `chronik-server add-voter` and `remove-voter`. Unlike Kafka's tool, they look the broker's directory id up.
+//! `chronik add-voter` and `remove-voter`. Unlike Kafka's tool, they look the broker's directory id up.
 
 use std::fmt;
 

@@ -1,14 +1,15 @@
-//! What the three programs have in common: the identity of their build, their man pages, their shell completions,
+//! What the programs have in common: the identity of their build, their man pages, their shell completions,
 //! and care for secrets on their command lines.
 
 mod manual;
+pub mod reference;
 mod secrets;
 
 use std::ffi::OsString;
 use std::io::Write;
 
 use clap::{Arg, ArgAction, Command, value_parser};
-use clap_complete::Shell;
+pub use clap_complete::Shell;
 pub use secrets::refuse_misplaced_secrets;
 
 /// The version of the release.
@@ -21,9 +22,10 @@ pub const COMMIT: &str = env!("COMMIT");
 pub const BUILD: &str = concat!(env!("CARGO_PKG_VERSION"), " (", env!("COMMIT"), ")");
 
 const MAN: &str = "print-man";
+const MARKDOWN: &str = "print-markdown";
 const COMPLETIONS: &str = "print-completions";
 
-/// Prints the man page or completions and exits, if the command line is `--print-man` or `--print-completions SHELL`.
+/// Prints documentation and exits, if the command line is `--print-man`, `--print-markdown` or `--print-completions SHELL`.
 ///
 /// These flags are not part of `command`, so its required arguments and its checks do not apply to them.
 pub fn print_docs_if_asked(command: fn() -> Command) {
@@ -35,21 +37,42 @@ pub fn print_docs_if_asked(command: fn() -> Command) {
     }
 }
 
+/// Prints `overview` and exits, if the command line is `-h`. clap cannot group subcommands, and has one layout for
+/// `-h` and `--help`.
+pub fn print_overview_if_asked(overview: &str) {
+    if std::env::args_os().skip(1).eq(["-h"]) {
+        let _ = std::io::stdout().write_all(overview.as_bytes());
+        std::process::exit(0);
+    }
+}
+
+/// The visible commands that have no subcommands, with the words that lead to each.
+pub fn leaves(command: &Command) -> Vec<(String, &Command)> {
+    let mut all = Vec::new();
+    for child in command.get_subcommands().filter(|child| !child.is_hide_set()) {
+        let name = child.get_name();
+        all.extend(leaves(child).into_iter().map(|(words, leaf)| (format!("{name} {words}"), leaf)));
+        all.extend((!child.has_subcommands()).then(|| (name.to_owned(), child)));
+    }
+    all
+}
+
 /// `None`: the command line asks for something else. It begins with the program's name.
 fn docs(command: fn() -> Command, words: &[OsString]) -> Option<Result<String, clap::Error>> {
     let first_flag = words.get(1)?.to_str()?.strip_prefix("--")?.split('=').next()?;
-    [MAN, COMPLETIONS].contains(&first_flag).then(|| {
+    [MAN, MARKDOWN, COMPLETIONS].contains(&first_flag).then(|| {
         let flags = Command::new("program")
-            .arg(Arg::new(MAN).long(MAN).action(ArgAction::SetTrue).exclusive(true))
+            .args([MAN, MARKDOWN].map(|name| Arg::new(name).long(name).action(ArgAction::SetTrue).exclusive(true)))
             .arg(Arg::new(COMPLETIONS).long(COMPLETIONS).value_name("SHELL").value_parser(value_parser!(Shell)));
         match flags.try_get_matches_from(words)?.get_one::<Shell>(COMPLETIONS) {
             Some(shell) => Ok(completions(command(), *shell)),
+            None if first_flag == MARKDOWN => Ok(reference::markdown(command())),
             None => Ok(manual::page(command())?),
         }
     })
 }
 
-fn completions(mut command: Command, shell: Shell) -> String {
+pub fn completions(mut command: Command, shell: Shell) -> String {
     let (name, mut script) = (command.get_name().to_owned(), Vec::new());
     clap_complete::generate(shell, &mut command, &name, &mut script);
     let script = String::from_utf8_lossy(&script);

@@ -23,8 +23,8 @@ pub(crate) fn page(command: Command) -> io::Result<String> {
     if command.has_subcommands() {
         page += ".SH COMMANDS\n";
     }
-    for subcommand in command.get_subcommands().filter(|subcommand| !subcommand.is_hide_set()) {
-        page += &format!(".SS {}\n", subcommand.get_name());
+    for (words, subcommand) in crate::leaves(&command) {
+        page += &format!(".SS {words}\n");
         page += &subsection(subcommand, &command)?;
     }
     Ok(page + &notes(&command)?)

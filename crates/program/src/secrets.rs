@@ -4,8 +4,8 @@ use clap::Command;
 use clap::error::{ContextKind, ErrorKind};
 use security::misplaced::{REMEDY, has_secret, is_key};
 
-/// The flags whose values may hold a secret. Their readers keep it out of errors.
-const WITH_SECRETS: [&str; 3] = ["--set", "--property", "--metadata-archive"];
+/// The flags and commands whose values may hold a secret. Their readers keep it out of errors.
+const WITH_SECRETS: [&str; 4] = ["--set", "set", "--property", "--metadata-archive"];
 
 /// Ends the process if the command line has a secret where none belongs, or has one and is malformed: clap and the
 /// readers of files would quote it.

@@ -12,7 +12,8 @@ pub mod kafka;
 pub mod process;
 pub mod requests;
 pub mod secrets;
-pub mod wire;
+
+pub use login::wire;
 
 use std::time::{Duration, Instant};
 

@@ -16,7 +16,7 @@ use project::command::{capture, cargo, command, quietly, run as run_command};
 use project::install::{self, Need, ensure_packages};
 use project::workspace;
 
-const PROGRAMS: [&str; 3] = ["chronik-server", "chronik-bench", "chronik-log"];
+const PROGRAMS: [&str; 4] = ["chronik", "chronik-server", "chronik-bench", "chronik-log"];
 const CARGO_DEB: &str = "cargo-deb@3.8.0";
 
 /// Arguments of `cargo xtask package`.

@@ -8,9 +8,9 @@ use std::net::IpAddr;
 
 use config::address::Advertised;
 
-pub(super) const PEER_OFFSET: u16 = 100;
+pub const PEER_OFFSET: u16 = 100;
 /// The broker's own default.
-pub(super) const ADMIN_OFFSET: u16 = 4000;
+pub const ADMIN_OFFSET: u16 = 4000;
 const VOTERS_MAX: usize = 5;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -72,7 +72,7 @@ fn servers(layout: &Layout) -> String {
 /// The CA's certificate is in the file, so that it works wherever it is copied.
 pub(super) fn client_properties(layout: &Layout, certificate: &str, password: &Secret) -> String {
     format!(
-        r#"# For Java clients, Kafka's tools and chronik-server: --command-config FILE
+        r#"# For Java clients, Kafka's tools and chronik: --command-config FILE
 bootstrap.servers={}
 security.protocol=SASL_SSL
 sasl.mechanism=SCRAM-SHA-512
@@ -151,8 +151,8 @@ Or run it as the packaged service, one broker for each machine:
   sudo systemctl enable --now chronik
 
 Connect as the super user admin, whose password is in {password}:
-  chronik-server health --command-config {properties}
-  kafka-topics.sh --bootstrap-server {server} --command-config {properties} --list
+  chronik profile save admin --command-config {properties}
+  chronik health --profile admin
   kcat -F {kcat} -L
   curl --cacert {ca} -u admin https://localhost:{admin_port}/metrics    # on the broker's machine
 
@@ -162,7 +162,6 @@ its broker.pem or peer.pem here, run this command again, and give the broker the
         ports = layout.nodes.iter().map(ports).collect::<String>(),
         starts = layout.nodes.iter().map(start).collect::<String>(),
         password = path(super::PASSWORD),
-        server = quoted(&first.address.to_string()),
         properties = path("client.properties"),
         kcat = path("kcat.conf"),
         ca = path("ca.pem"),

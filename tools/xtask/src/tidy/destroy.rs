@@ -14,7 +14,7 @@ const FREE: [&str; 3] = ["storage/src/destroy.rs", "storage/src/disk.rs", "stora
 /// Each call, and the files in which it touches no batch of a log.
 const CALLS: [(&str, &[&str]); 7] = [
     ("remove_dir_all(", &["storage/src/journal/replay.rs", "storage/src/log/reuse/left.rs"]),
-    ("remove_file(", &["crates/operator/src/init_secure/folder.rs"]),
+    ("remove_file(", &[]),
     ("disk.remove(", &["storage/src/data_dir/generations.rs"]),
     ("disk().remove(", &["src/server/metadata_core/directories/refill.rs"]),
     ("erase(", &["storage/src/append_file.rs"]),

@@ -15,7 +15,9 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, RequestHeader, ResponseHeader};
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes};
-use login::{Settings, Stream};
+
+use crate::error::explain_length;
+use crate::{Error, Settings, Stream};
 
 /// Largest response that is accepted.
 const FRAME_BYTES_MAX: usize = 128 << 20;
@@ -43,7 +45,7 @@ impl Wire {
         Ok(Self::over(Stream::plain(socket), client_id))
     }
 
-    /// Connects to `host:port`, with TLS and a login if `settings` have them. A refusal is a [`login::Error`].
+    /// Connects to `host:port`, with TLS and a login if `settings` have them. A refusal is a [`Error`].
     pub fn open_with(address: &str, client_id: &'static str, settings: &Settings) -> Result<Self> {
         let stream = secure(address, TIMEOUT, client_id, settings);
         Ok(Self::over(stream.with_context(|| format!("cannot connect to {address}"))?, client_id))
@@ -56,13 +58,7 @@ impl Wire {
 
     /// As [`Wire::greet`], with TLS and a login if `settings` have them.
     pub fn greet_with(addresses: &str, client_id: &'static str, settings: &Settings) -> Result<Self> {
-        let greet = |address| {
-            let mut wire = Self::over(secure(address, CONNECT_TIMEOUT, client_id, settings)?, client_id);
-            let response = wire.ask(&ApiVersionsRequest::default(), 0)?;
-            ensure!(response.error_code == 0, "ApiVersions: {}", error_name(response.error_code));
-            wire.versions.extend(response.api_keys.iter().map(|api| (api.api_key, (api.min_version, api.max_version))));
-            Ok(wire)
-        };
+        let greet = |address| Self::greet_over(secure(address, CONNECT_TIMEOUT, client_id, settings)?, client_id);
         let mut last = anyhow!("no bootstrap servers");
         for address in addresses.split(',').map(str::trim).filter(|address| !address.is_empty()) {
             match greet(address) {
@@ -71,6 +67,21 @@ impl Wire {
             }
         }
         Err(last)
+    }
+
+    /// Greets one broker. The connection and each answer may take `limit`.
+    pub fn greet_within(address: &str, limit: Duration, client_id: &'static str, settings: &Settings) -> Result<Self> {
+        let socket = connect(address, limit)?;
+        set_limits(&socket, limit)?;
+        Self::greet_over(Stream::open(socket, address, client_id, settings)?, client_id)
+    }
+
+    fn greet_over(stream: Stream, client_id: &'static str) -> Result<Self> {
+        let mut wire = Self::over(stream, client_id);
+        let response = wire.ask(&ApiVersionsRequest::default(), 0)?;
+        ensure!(response.error_code == 0, "ApiVersions: {}", error_name(response.error_code));
+        wire.versions.extend(response.api_keys.iter().map(|api| (api.api_key, (api.min_version, api.max_version))));
+        Ok(wire)
     }
 
     fn over(stream: Stream, client_id: &'static str) -> Self {
@@ -83,7 +94,7 @@ impl Wire {
     }
 
     /// See [`Stream::explain_close`].
-    pub fn explain_close(self) -> Option<login::Error> {
+    pub fn explain_close(self) -> Option<Error> {
         self.stream.explain_close(self.client_id)
     }
 
@@ -104,16 +115,12 @@ impl Wire {
 
     /// Reads the next response, without its length prefix.
     pub fn receive_raw(&mut self) -> io::Result<Bytes> {
-        let mut length = [0; 4];
-        self.stream.read_exact(&mut length)?;
-        let mut frame = vec![0; frame_length(length)?];
-        self.stream.read_exact(&mut frame)?;
-        Ok(frame.into())
+        read_frame(&mut self.stream)
     }
 
     /// Sends a request, and returns its correlation id.
     pub fn send<R: Request>(&mut self, request: &R, version: i16) -> Result<i32> {
-        (self.correlation_id, self.version) = (self.correlation_id + 1, version);
+        (self.correlation_id, self.version) = (self.correlation_id.wrapping_add(1), version);
         self.send_raw(&encode(request, version, self.correlation_id, self.client_id)?)?;
         Ok(self.correlation_id)
     }
@@ -174,9 +181,23 @@ pub fn secure(address: &str, limit: Duration, client_id: &'static str, settings:
 
 fn connect_for_requests(address: &str, limit: Duration) -> Result<TcpStream> {
     let socket = connect(address, limit)?;
-    socket.set_read_timeout(Some(TIMEOUT))?;
-    socket.set_write_timeout(Some(TIMEOUT))?;
+    set_limits(&socket, TIMEOUT)?;
     Ok(socket)
+}
+
+/// Sets how long a read and a write may wait.
+pub fn set_limits(socket: &TcpStream, limit: Duration) -> io::Result<()> {
+    socket.set_read_timeout(Some(limit))?;
+    socket.set_write_timeout(Some(limit))
+}
+
+/// Reads a frame, and returns it without its length prefix.
+pub(crate) fn read_frame(stream: &mut Stream) -> io::Result<Bytes> {
+    let mut length = [0; 4];
+    stream.read_exact(&mut length)?;
+    let mut frame = vec![0; frame_length(length)?];
+    stream.read_exact(&mut frame)?;
+    Ok(frame.into())
 }
 
 /// The highest version of an API within `min..=max` that the broker offers.
@@ -221,11 +242,12 @@ fn codec_version<R: Request>(version: i16) -> i16 {
 
 /// Decodes a frame's four-byte length prefix. Fails if the length is out of range.
 pub fn frame_length(prefix: [u8; 4]) -> io::Result<usize> {
-    if let Some(refusal) = login::explain_length(prefix) {
+    if let Some(refusal) = explain_length(prefix) {
         return Err(refusal.into());
     }
     let length = i32::from_be_bytes(prefix);
-    let wrong = || io::Error::new(ErrorKind::InvalidData, format!("not a Kafka response: a frame of {length} bytes"));
+    let wrong =
+        || io::Error::new(ErrorKind::InvalidData, format!("this is not a Kafka listener (a frame of {length} bytes)"));
     usize::try_from(length).ok().filter(|length| (4..=FRAME_BYTES_MAX).contains(length)).ok_or_else(wrong)
 }
 

@@ -1,0 +1,35 @@
+//! Shows what a command is about to destroy, and asks.
+//!
+//! *Invariants*: only a terminal can answer, so no text in a pipe is ever taken for a yes.
+
+use std::io::{self, IsTerminal, Write};
+
+use crate::client::Client;
+use crate::{Failure, note};
+
+#[derive(Debug, clap::Args)]
+pub struct Consent {
+    /// Does not ask before it destroys something; needed without a terminal
+    #[arg(short, long)]
+    yes: bool,
+}
+
+impl Consent {
+    /// `deed` completes "this would ...". The question names the cluster, which a profile may have chosen unseen.
+    pub fn ask(&self, client: &Client, preview: &str, deed: &str) -> Result<(), Failure> {
+        if self.yes {
+            return Ok(());
+        }
+        preview.lines().for_each(note);
+        note(format_args!("In the cluster at {}, this would {deed}.", client.address()));
+        if !io::stdin().is_terminal() {
+            return Err(Failure::Final("nothing was changed: add --yes to go ahead".to_owned()));
+        }
+        let mut answer = String::new();
+        let asked = write!(io::stderr(), "Go ahead? [y/N] ").and_then(|()| io::stdin().read_line(&mut answer));
+        match &*answer.trim().to_lowercase() {
+            "y" | "yes" if asked.is_ok() => Ok(()),
+            _ => Err(Failure::Final("nothing was changed".to_owned())),
+        }
+    }
+}

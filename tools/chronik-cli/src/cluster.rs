@@ -1,0 +1,267 @@
+//! Takes a request to the broker that can answer it: any broker, a partition's leader, or a coordinator.
+//!
+//! *Invariants*: no request creates a topic by naming it. After a failure, leaders and coordinators are looked up again.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+use std::{fmt, thread};
+
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
+use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
+use kafka_protocol::messages::{FindCoordinatorRequest, MetadataRequest, TopicName};
+use operator::client::{Client, RETRY_PAUSE, check, text};
+use operator::{Common, Failure, note};
+use serde::Serialize;
+
+use crate::Result;
+
+/// A longer wait is explained to the user.
+const SILENT_WAIT_MAX: Duration = Duration::from_secs(3);
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+pub(crate) struct Partition {
+    pub topic: String,
+    #[serde(rename = "partition")]
+    pub index: i32,
+}
+
+pub(crate) type Each<T> = BTreeMap<Partition, T>;
+pub(crate) type Topics = BTreeMap<String, MetadataResponseTopic>;
+/// What one leader says about its partitions.
+pub(crate) type Answers<T> = Result<Each<Result<T>>>;
+
+/// What a coordinator is for, with Kafka's codes.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Of {
+    Group = 0,
+    Transaction = 1,
+}
+
+pub(crate) struct Cluster {
+    pub any: Client,
+    brokers: BTreeMap<i32, Client>,
+    leaders: Each<i32>,
+    coordinators: BTreeMap<(Of, String), i32>,
+}
+
+impl Cluster {
+    /// Tries each address once, so that a mistyped one gets a quick error.
+    pub(crate) fn connect(common: &Common) -> Result<Cluster> {
+        let (brokers, leaders, coordinators) = Default::default();
+        let mut cluster = Cluster { any: common.client(), brokers, leaders, coordinators };
+        cluster.metadata(Some(&[]))?;
+        Ok(cluster)
+    }
+
+    /// For a request's own timeout. It ends before the client's, so that the broker can still say what went wrong.
+    pub(crate) fn timeout_ms(&self) -> i32 {
+        (self.any.timeout().as_millis() * 3 / 4) as i32
+    }
+
+    /// Repeats `attempt` while it fails for a passing reason, until the timeout is over.
+    pub(crate) fn persist<T>(&mut self, mut attempt: impl FnMut(&mut Cluster) -> Result<T>) -> Result<T> {
+        let (mut failing_since, mut has_explained) = (None, false);
+        loop {
+            let outcome = attempt(self);
+            let waited = failing_since.get_or_insert_with(Instant::now).elapsed();
+            let (Err(Failure::Transient(why)), true) = (&outcome, waited < self.any.timeout()) else { return outcome };
+            if waited > SILENT_WAIT_MAX && !std::mem::replace(&mut has_explained, true) {
+                note(format_args!("{why}; trying again for up to {} s", self.any.timeout().as_secs()));
+            }
+            self.coordinators.clear();
+            self.any.move_on();
+            thread::sleep(RETRY_PAUSE);
+        }
+    }
+
+    /// `None` asks for all topics. Each topic has an error code of its own.
+    pub(crate) fn metadata(&mut self, names: Option<&[String]>) -> Result<Topics> {
+        let named = |name: &String| MetadataRequestTopic::default().with_name(Some(text(name).into()));
+        let topics = names.map(|names| BTreeSet::from_iter(names).into_iter().map(named).collect());
+        let response =
+            self.any.call(&MetadataRequest::default().with_topics(topics).with_allow_auto_topic_creation(false))?;
+        self.brokers.retain(|id, _| response.brokers.iter().any(|it| it.node_id == *id));
+        for broker in &response.brokers {
+            self.learn(*broker.node_id, &broker.host, broker.port);
+        }
+        let mut topics = Topics::new();
+        for mut topic in response.topics {
+            let name = topic.name.take().unwrap_or_default().to_string();
+            topic.partitions.sort_by_key(|it| it.partition_index);
+            self.leaders
+                .extend(topic.partitions.iter().map(|it| (Partition::new(&name, it.partition_index), *it.leader_id)));
+            topics.insert(name, topic);
+        }
+        Ok(topics)
+    }
+
+    fn learn(&mut self, id: i32, host: &str, port: i32) {
+        let address = if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
+        if self.brokers.get(&id).is_none_or(|known| known.address() != address) {
+            self.brokers.insert(id, self.any.to(&address));
+            self.any.also([address]);
+        }
+    }
+
+    /// Fails unless all these topics exist.
+    pub(crate) fn topics(&mut self, names: &[String]) -> Result<Topics> {
+        self.persist(|cluster| {
+            let topics = cluster.metadata(Some(names))?;
+            for (name, topic) in &topics {
+                if topic.error_code == ResponseError::UnknownTopicOrPartition.code() {
+                    return Err(format!("there is no topic {name}; see `chronik topic list`").into());
+                }
+                check(&format!("topic {name}"), topic.error_code, None)?;
+            }
+            Ok(topics)
+        })
+    }
+
+    /// The partitions of these topics that have one of `indexes`, or all if there are none.
+    pub(crate) fn partitions(&mut self, names: &[String], indexes: &[i32]) -> Result<Vec<Partition>> {
+        let topics = self.topics(names)?;
+        for (name, topic) in &topics {
+            let last = topic.partitions.len() as i32 - 1;
+            if let Some(index) = indexes.iter().find(|index| !(0..=last).contains(index)) {
+                return Err(format!("topic {name} has no partition {index}: its last is {last}").into());
+            }
+        }
+        Ok(partitions_of(&topics).into_iter().filter(|it| indexes.is_empty() || indexes.contains(&it.index)).collect())
+    }
+
+    /// The brokers that were live at the last look.
+    pub(crate) fn broker_ids(&self) -> Vec<i32> {
+        self.brokers.keys().copied().collect()
+    }
+
+    pub(crate) fn broker(&mut self, id: i32) -> Result<&mut Client> {
+        self.brokers.get_mut(&id).ok_or_else(|| format!("the cluster has no live broker {id}").into())
+    }
+
+    /// Joins the lists of all live brokers.
+    pub(crate) fn ask_brokers<T>(&mut self, ask: impl Fn(i32, &mut Client) -> Result<Vec<T>>) -> Result<Vec<T>> {
+        self.persist(|cluster| {
+            let mut all = Vec::new();
+            cluster.metadata(Some(&[]))?;
+            for (id, broker) in &mut cluster.brokers {
+                all.extend(ask(*id, broker)?);
+            }
+            Ok(all)
+        })
+    }
+
+    pub(crate) fn ask_coordinator<T>(
+        &mut self,
+        of: Of,
+        name: &str,
+        mut ask: impl FnMut(&mut Client) -> Result<T>,
+    ) -> Result<T> {
+        self.persist(|cluster| ask(cluster.coordinator(of, name)?))
+    }
+
+    pub(crate) fn coordinator(&mut self, of: Of, name: &str) -> Result<&mut Client> {
+        let key = (of, name.to_owned());
+        if !self.coordinators.get(&key).is_some_and(|id| self.brokers.contains_key(id)) {
+            let request = FindCoordinatorRequest::default().with_key_type(of as i8).with_key(text(name));
+            let found = self.any.call_in(1..=3, &request)?;
+            check(&format!("cannot find the coordinator of {name}"), found.error_code, found.error_message.as_ref())?;
+            self.learn(*found.node_id, &found.host, found.port);
+            self.coordinators.insert(key.clone(), *found.node_id);
+        }
+        self.broker(self.coordinators[&key])
+    }
+
+    /// Asks again for the partitions that have no answer yet, until all have one.
+    pub(crate) fn ask_leaders<T: Send>(
+        &mut self,
+        partitions: &[Partition],
+        ask: impl Fn(&mut Client, &[Partition]) -> Answers<T> + Sync,
+    ) -> Result<Each<T>> {
+        let mut answers = Each::new();
+        self.persist(|cluster| cluster.ask_leaders_once(partitions, &mut answers, &ask))?;
+        Ok(answers)
+    }
+
+    /// Asks all leaders at the same time for what `answers` lacks. Adds what it gets, and fails if that is not all.
+    pub(crate) fn ask_leaders_once<T: Send>(
+        &mut self,
+        partitions: &[Partition],
+        answers: &mut Each<T>,
+        ask: &(impl Fn(&mut Client, &[Partition]) -> Answers<T> + Sync),
+    ) -> Result<()> {
+        let open = Vec::from_iter(partitions.iter().filter(|it| !answers.contains_key(it)));
+        let unknown =
+            Vec::from_iter(open.iter().filter(|it| !self.leaders.contains_key(it)).map(|it| it.topic.clone()));
+        if !unknown.is_empty() {
+            self.metadata(Some(&unknown))?;
+        }
+        let mut shares: BTreeMap<Option<i32>, Vec<Partition>> = BTreeMap::new();
+        for &partition in &open {
+            shares.entry(self.leaders.get(partition).copied()).or_default().push(partition.clone());
+        }
+        let mut failures = Vec::new();
+        thread::scope(|scope| {
+            let leaders = self.brokers.iter_mut().filter_map(|(id, client)| Some((client, shares.get(&Some(*id))?)));
+            for call in Vec::from_iter(leaders.map(|(client, share)| scope.spawn(|| ask(client, share)))) {
+                let share = call.join().expect("a call does not panic").map_err(|failure| failures.push(failure));
+                for (partition, answer) in share.unwrap_or_default() {
+                    answers.extend(answer.map(|answer| (partition, answer)).map_err(|failure| failures.push(failure)));
+                }
+            }
+        });
+        for partition in open.into_iter().filter(|it| !answers.contains_key(it)) {
+            let why = if self.leaders.remove(partition).is_some() { "has no leader" } else { "does not exist" };
+            failures.push(Failure::Transient(format!("partition {partition} {why}")));
+        }
+        failures.into_iter().min_by_key(|failure| matches!(failure, Failure::Transient(_))).map_or(Ok(()), Err)
+    }
+}
+
+impl Partition {
+    pub(crate) fn new(topic: &str, index: i32) -> Partition {
+        Partition { topic: topic.to_owned(), index }
+    }
+
+    pub(crate) fn all(topic: &str, indexes: &[i32]) -> impl Iterator<Item = Partition> {
+        indexes.iter().map(|index| Partition::new(topic, *index))
+    }
+
+    /// An entry of [`Answers`].
+    pub(crate) fn answer<T>(self, error_code: i16, value: T) -> (Partition, Result<T>) {
+        let answer = check(&format!("partition {self}"), error_code, None).map(|()| value);
+        (self, answer)
+    }
+}
+
+impl fmt::Display for Partition {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}-{}", self.topic, self.index)
+    }
+}
+
+pub(crate) fn partitions_of(topics: &Topics) -> Vec<Partition> {
+    topics
+        .iter()
+        .flat_map(|(name, topic)| topic.partitions.iter().map(|it| Partition::new(name, it.partition_index)))
+        .collect()
+}
+
+pub(crate) fn keys<T>(each: &Each<T>) -> Vec<Partition> {
+    each.keys().cloned().collect()
+}
+
+/// Nests sorted partitions under their topics, as requests have them.
+pub(crate) fn by_topic<P, T>(
+    partitions: &[Partition],
+    entry: impl Fn(&Partition) -> P,
+    topic: impl Fn(TopicName, Vec<P>) -> T,
+) -> Vec<T> {
+    let runs = partitions.chunk_by(|one, next| one.topic == next.topic);
+    runs.map(|run| topic(text(&run[0].topic).into(), run.iter().map(&entry).collect())).collect()
+}
+
+/// The result in the response to a request with one entry.
+pub(crate) fn only<T>(results: Vec<T>) -> Result<T> {
+    results.into_iter().next().ok_or_else(|| "the broker's response is empty".to_owned().into())
+}

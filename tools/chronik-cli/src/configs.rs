@@ -1,0 +1,175 @@
+//! Reads and changes the configs of a topic, of brokers, or of a broker's loggers.
+
+use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use kafka_protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};
+use operator::Consent;
+use operator::client::{Client, check, text};
+use operator::table::or_dash;
+use serde::Serialize;
+
+use crate::Result;
+use crate::cluster::{Cluster, only};
+use crate::terminal::table;
+
+/// A name and its new value. `None` brings the default back.
+pub(crate) type Change = (String, Option<String>);
+
+#[derive(Clone, Copy)]
+pub(crate) enum Resource<'a> {
+    Topic(&'a str),
+    Cluster,
+    Broker(i32),
+    Loggers(i32),
+}
+
+#[derive(Serialize)]
+pub(crate) struct Config {
+    pub name: String,
+    /// `None` also for a secret.
+    pub value: Option<String>,
+    pub source: &'static str,
+}
+
+impl Resource<'_> {
+    pub(crate) fn describe(self, cluster: &mut Cluster) -> Result<Vec<Config>> {
+        let (code, name) = self.address();
+        let resource = DescribeConfigsResource::default().with_resource_type(code).with_resource_name(text(&name));
+        let request = DescribeConfigsRequest::default().with_resources(vec![resource.with_configuration_keys(None)]);
+        let found = cluster.persist(|cluster| {
+            let found = only(self.owner(cluster)?.call(&request)?.results)?;
+            check("cannot read the configs", found.error_code, found.error_message.as_ref()).map(|()| found.configs)
+        })?;
+        let mut configs = Vec::from_iter(found.into_iter().map(|it| Config {
+            name: it.name.to_string(),
+            value: it.value.map(|value| value.to_string()),
+            source: match it.config_source {
+                1 => "topic",
+                2 | 6 => "broker",
+                3 => "cluster",
+                4 => "startup",
+                _ => "default",
+            },
+        }));
+        configs.sort_by(|one, other| one.name.cmp(&other.name));
+        Ok(configs)
+    }
+
+    /// Has the broker check the changes, and asks the user about those that can delete records.
+    pub(crate) fn review(self, cluster: &mut Cluster, changes: &[Change], consent: &Consent) -> Result<()> {
+        self.send(cluster, changes, true)?;
+        // The cluster's own resource lacks the values that brokers have started with.
+        let holders = match self {
+            Resource::Cluster => cluster.broker_ids().into_iter().map(Resource::Broker).collect(),
+            other => vec![other],
+        };
+        let mut rows = std::collections::BTreeSet::new();
+        for holder in holders {
+            // A user who may not read the configs is asked about every such change.
+            let current = holder.describe(cluster).unwrap_or_default();
+            for (name, new) in changes {
+                let old = current.iter().find(|it| it.name == *name).and_then(|it| it.value.as_deref());
+                if can_delete(name, old, new.as_deref()) {
+                    rows.insert([name.clone(), or_dash(old), new.as_deref().unwrap_or("the default").to_owned()]);
+                }
+            }
+        }
+        match rows.is_empty() {
+            true => Ok(()),
+            false => consent.ask(
+                &cluster.any,
+                &table(["CONFIG", "NOW", "THEN"], rows),
+                "allow brokers to delete data that they keep now",
+            ),
+        }
+    }
+
+    pub(crate) fn alter(self, cluster: &mut Cluster, changes: &[Change]) -> Result<()> {
+        self.send(cluster, changes, false)
+    }
+
+    fn send(self, cluster: &mut Cluster, changes: &[Change], validate_only: bool) -> Result<()> {
+        const SET: i8 = 0;
+        const DELETE: i8 = 1;
+        let configs = changes.iter().map(|(name, value)| {
+            let config = AlterableConfig::default().with_name(text(name)).with_value(value.as_deref().map(text));
+            config.with_config_operation(if value.is_some() { SET } else { DELETE })
+        });
+        let (code, name) = self.address();
+        let resource = AlterConfigsResource::default().with_resource_type(code).with_resource_name(text(&name));
+        let request = IncrementalAlterConfigsRequest::default()
+            .with_resources(vec![resource.with_configs(configs.collect())])
+            .with_validate_only(validate_only);
+        cluster.persist(|cluster| {
+            let result = only(self.owner(cluster)?.call(&request)?.responses)?;
+            check("cannot change the configs", result.error_code, result.error_message.as_ref())
+        })
+    }
+
+    /// Kafka's type and name.
+    fn address(self) -> (i8, String) {
+        match self {
+            Resource::Topic(name) => (2, name.to_owned()),
+            Resource::Cluster => (4, String::new()),
+            Resource::Broker(id) => (4, id.to_string()),
+            Resource::Loggers(id) => (8, id.to_string()),
+        }
+    }
+
+    fn owner(self, cluster: &mut Cluster) -> Result<&mut Client> {
+        match self {
+            Resource::Topic(_) | Resource::Cluster => Ok(&mut cluster.any),
+            Resource::Broker(id) | Resource::Loggers(id) => cluster.broker(id),
+        }
+    }
+}
+
+pub(crate) fn changes(set: &[(String, String)], unset: &[String]) -> Vec<Change> {
+    let set = set.iter().map(|(name, value)| (name.clone(), Some(value.clone())));
+    set.chain(unset.iter().map(|name| (name.clone(), None))).collect()
+}
+
+pub(crate) fn listing(configs: &[Config]) -> String {
+    table(
+        ["CONFIG", "SOURCE", "VALUE"],
+        configs.iter().map(|it| [it.name.clone(), it.source.to_owned(), or_dash(it.value.as_ref())]),
+    )
+}
+
+/// Whether brokers may keep less after this change. An unknown value counts as the worst one.
+fn can_delete(name: &str, old: Option<&str>, new: Option<&str>) -> bool {
+    const LIMITS: [&str; 6] =
+        ["retention.ms", "retention.minutes", "retention.hours", "retention.bytes", "min.compaction.lag.ms", "undo.ms"];
+    // A negative limit is none.
+    let limit = |value: Option<&str>| Some(u64::try_from(value?.trim().parse::<i64>().ok()?).unwrap_or(u64::MAX));
+    match name {
+        _ if LIMITS.iter().any(|it| name.ends_with(it)) => limit(new).unwrap_or(0) < limit(old).unwrap_or(u64::MAX),
+        "cleanup.policy" | "log.cleanup.policy" => new.is_none() || new != old,
+        "unclean.leader.election.enable" => new.is_some_and(|it| it != "false") && new != old,
+        "log.dir.usage.policy" => new.is_some_and(|it| it != "refuse") && new != old,
+        _ => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_change_that_can_delete_is_questioned() {
+        for (name, old, new, expected) in [
+            ("retention.ms", Some("10"), Some("9"), true),
+            ("retention.ms", Some("10"), Some("11"), false),
+            ("retention.ms", Some("10"), None, true),
+            ("log.retention.bytes", Some("-1"), Some("99"), true),
+            ("log.retention.ms", None, Some("99"), true),
+            ("log.retention.ms", None, Some("-1"), false),
+            ("cleanup.policy", Some("compact"), Some("delete"), true),
+            ("cleanup.policy", Some("compact"), Some("compact"), false),
+            ("unclean.leader.election.enable", Some("false"), Some("TRUE"), true),
+            ("segment.ms", Some("10"), Some("9"), false),
+        ] {
+            assert_eq!(can_delete(name, old, new), expected, "{name}: {old:?} to {new:?}");
+        }
+    }
+}

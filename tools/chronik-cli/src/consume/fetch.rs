@@ -1,0 +1,127 @@
+//! Fetches from the leaders, and finds the records that a consumer may see.
+
+use std::collections::BTreeSet;
+use std::error::Error;
+use std::ops::Range;
+use std::time::{Duration, Instant};
+
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::FetchRequest;
+use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use kafka_protocol::messages::fetch_response::PartitionData;
+use operator::client::Client;
+use operator::{Failure, note};
+use storage::batch;
+use storage::records::{Record, Records};
+
+use crate::Result;
+use crate::cluster::{Cluster, Each, Partition, by_topic};
+use crate::position::Isolation;
+use crate::record::BYTES_MAX;
+
+/// A round ends when its slowest leader answers, so a new record can be this late.
+const WAIT: Duration = Duration::from_millis(200);
+const PARTITION_BYTES_MAX: i32 = 1 << 20;
+const RESPONSE_BYTES_MAX: i32 = 16 << 20;
+
+pub(super) struct Fetcher {
+    pub isolation: Isolation,
+    /// The last round has brought nothing.
+    is_idle: bool,
+    failing_since: Option<Instant>,
+    rounds: usize,
+}
+
+impl Fetcher {
+    pub(super) fn new(isolation: Isolation) -> Fetcher {
+        Fetcher { isolation, is_idle: false, failing_since: None, rounds: 0 }
+    }
+
+    /// `None`: the offset is out of range. A partition without a leader holds up no other, until the timeout is over.
+    pub(super) fn fetch(
+        &mut self,
+        cluster: &mut Cluster,
+        wanted: &Each<Range<i64>>,
+    ) -> Result<Each<Option<PartitionData>>> {
+        let request = FetchRequest::default()
+            .with_isolation_level(self.isolation as i8)
+            .with_min_bytes(1)
+            .with_max_bytes(RESPONSE_BYTES_MAX)
+            .with_max_wait_ms(if self.is_idle { WAIT.as_millis() as i32 } else { 0 });
+        let ask = |leader: &mut Client, partitions: &[Partition]| {
+            // Only the first partition with records may exceed the limits, so each must come first in turn.
+            let mut partitions = partitions.to_vec();
+            let first = self.rounds % partitions.len();
+            partitions.rotate_left(first);
+            let entry = FetchPartition::default().with_partition_max_bytes(PARTITION_BYTES_MAX);
+            let topics = by_topic(
+                &partitions,
+                |it| entry.clone().with_partition(it.index).with_fetch_offset(wanted[it].start),
+                |name, partitions| FetchTopic::default().with_topic(name).with_partitions(partitions),
+            );
+            // A throttled response leaves partitions out.
+            let mut answers =
+                Each::from_iter(partitions.into_iter().map(|it| (it, Ok(Some(PartitionData::default())))));
+            for topic in leader.call_in(4..=12, &request.clone().with_topics(topics))?.responses {
+                answers.extend(topic.partitions.into_iter().map(|it| {
+                    match (Partition::new(&topic.topic, it.partition_index), it.error_code) {
+                        (partition, code) if code == ResponseError::OffsetOutOfRange.code() => (partition, Ok(None)),
+                        (partition, code) => partition.answer(code, Some(it)),
+                    }
+                }));
+            }
+            Ok(answers)
+        };
+        let open = Vec::from_iter(wanted.iter().filter(|(_, range)| !range.is_empty()).map(|(it, _)| it.clone()));
+        let mut fetched = Each::new();
+        match (cluster.ask_leaders_once(&open, &mut fetched, &ask), self.failing_since) {
+            (Ok(()), _) => self.failing_since = None,
+            (Err(Failure::Transient(why)), None) => {
+                note(format_args!("{why}; trying again"));
+                self.failing_since = Some(Instant::now());
+            }
+            (Err(Failure::Transient(_)), Some(since)) if since.elapsed() < cluster.any.timeout() => {
+                cluster.any.move_on()
+            }
+            (Err(failure), _) => return Err(failure),
+        }
+        self.rounds += 1;
+        self.is_idle = fetched.values().flatten().all(|it| it.records.as_ref().is_none_or(|bytes| bytes.is_empty()));
+        if self.is_idle && (open.is_empty() || self.failing_since.is_some()) {
+            std::thread::sleep(WAIT);
+        }
+        Ok(fetched)
+    }
+}
+
+/// Offers the wanted records to `take` until it refuses one, and moves the start of `wanted` past all before that one.
+pub(super) fn read(
+    fetched: &PartitionData,
+    wanted: &mut Range<i64>,
+    mut take: impl FnMut(&Record<'_>) -> bool,
+) -> Result<(), Box<dyn Error>> {
+    let aborts =
+        BTreeSet::from_iter(fetched.aborted_transactions.iter().flatten().map(|it| (it.first_offset, *it.producer_id)));
+    let (mut aborts, mut aborting) = (aborts.into_iter().peekable(), BTreeSet::new());
+    let mut rest = fetched.records.as_deref().unwrap_or_default();
+    // Kafka cuts a response in the middle of a batch.
+    while let Some(bytes) = batch::stated_bytes(rest).and_then(|length| rest.split_off(..length)) {
+        let header = batch::validate(bytes)?;
+        while let Some((_, producer)) = aborts.next_if(|(first_offset, _)| *first_offset < header.end_offset()) {
+            aborting.insert(producer);
+        }
+        if header.is_control() {
+            aborting.remove(&header.producer_id.0);
+        } else if !(header.is_transactional() && aborting.contains(&header.producer_id.0)) {
+            for record in Records::of(bytes, BYTES_MAX)?.iter() {
+                let record = record?;
+                if wanted.contains(&record.offset) && !take(&record) {
+                    wanted.start = record.offset;
+                    return Ok(());
+                }
+            }
+        }
+        wanted.start = header.end_offset().min(wanted.end).max(wanted.start);
+    }
+    Ok(())
+}

@@ -1,0 +1,66 @@
+//! Reads and writes the committed offsets of a group.
+
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
+use kafka_protocol::messages::{OffsetCommitRequest, OffsetFetchRequest};
+use kafka_protocol::protocol::StrBytes;
+use operator::client::{check, text};
+
+use crate::Result;
+use crate::cluster::{Cluster, Each, Of, Partition, by_topic, keys};
+use crate::position::Isolation;
+
+/// With [`Isolation::Committed`], it waits for the offsets of open transactions.
+pub(crate) fn read(cluster: &mut Cluster, group: &str, isolation: Isolation) -> Result<Each<i64>> {
+    let request = OffsetFetchRequest::default()
+        .with_group_id(text(group).into())
+        .with_topics(None)
+        .with_require_stable(isolation == Isolation::Committed);
+    let what = format!("cannot read the offsets of group {group}");
+    cluster.ask_coordinator(Of::Group, group, |coordinator| {
+        let (response, mut offsets) = (coordinator.call_in(7..=7, &request)?, Each::new());
+        check(&what, response.error_code, None)?;
+        for topic in response.topics {
+            for it in topic.partitions {
+                check(&what, it.error_code, None)?;
+                offsets.insert(Partition::new(&topic.name, it.partition_index), it.committed_offset);
+            }
+        }
+        offsets.retain(|_, offset| *offset >= 0);
+        Ok(offsets)
+    })
+}
+
+/// Commits as a member with this id and generation, or for an empty group. `false`: the group's members have changed.
+pub(crate) fn write(
+    cluster: &mut Cluster,
+    group: &str,
+    member: Option<(StrBytes, i32)>,
+    offsets: &Each<i64>,
+) -> Result<bool> {
+    let topics = by_topic(
+        &keys(offsets),
+        |it| OffsetCommitRequestPartition::default().with_partition_index(it.index).with_committed_offset(offsets[it]),
+        |name, partitions| OffsetCommitRequestTopic::default().with_name(name).with_partitions(partitions),
+    );
+    let (id, generation) = member.unwrap_or((StrBytes::default(), -1));
+    let request = OffsetCommitRequest::default()
+        .with_group_id(text(group).into())
+        .with_member_id(id)
+        .with_generation_id_or_member_epoch(generation)
+        .with_topics(topics);
+    cluster.ask_coordinator(Of::Group, group, |coordinator| {
+        let results = coordinator.call_in(2..=9, &request)?.topics.into_iter().flat_map(|it| it.partitions);
+        let code = results.map(|it| it.error_code).find(|code| *code != 0).unwrap_or(0);
+        is_current(&format!("cannot commit the offsets of group {group}"), code)
+    })
+}
+
+/// As [`check`], but an error that tells a member to join again is `false`.
+pub(crate) fn is_current(what: &str, code: i16) -> Result<bool> {
+    use ResponseError::{IllegalGeneration, MemberIdRequired, RebalanceInProgress, UnknownMemberId};
+    match ResponseError::try_from_code(code) {
+        Some(IllegalGeneration | MemberIdRequired | RebalanceInProgress | UnknownMemberId) => Ok(false),
+        _ => check(what, code, None).map(|()| true),
+    }
+}

@@ -1,0 +1,49 @@
+//! `chronik log-level`: each broker keeps its own levels, so each is asked.
+
+use operator::table::or_dash;
+use operator::{Common, Outcome};
+use serde_json::json;
+
+use crate::cluster::Cluster;
+use crate::configs::Resource;
+use crate::terminal::{show, table};
+
+const ROOT: &str = "root";
+
+#[derive(clap::Args)]
+pub(crate) struct Args {
+    /// The new level
+    #[arg(ignore_case = true, value_parser = ["error", "warn", "info", "debug", "trace"])]
+    level: Option<String>,
+    /// The part of the broker, as its log lines name it
+    #[arg(long, value_name = "NAME", default_value = ROOT)]
+    logger: String,
+    /// Takes back the level of that logger
+    #[arg(long, conflicts_with = "level", requires = "logger")]
+    reset: bool,
+    /// Only this broker [default: all live brokers]
+    #[arg(long, value_name = "ID")]
+    broker: Option<i32>,
+    #[command(flatten)]
+    common: Common,
+}
+
+pub(crate) fn run(args: &Args) -> Outcome {
+    let (cluster, mut levels) = (&mut Cluster::connect(&args.common)?, Vec::new());
+    for broker in args.broker.map_or_else(|| cluster.broker_ids(), |id| vec![id]) {
+        let loggers = Resource::Loggers(broker);
+        if args.reset || args.level.is_some() {
+            loggers.alter(cluster, &[(args.logger.clone(), args.level.as_deref().map(str::to_uppercase))])?;
+        }
+        let mut all = loggers.describe(cluster)?;
+        let usual = all.iter().find(|it| it.name == ROOT).and_then(|it| it.value.clone());
+        all.retain(|it| it.name == ROOT || it.name == args.logger || it.value != usual);
+        all.sort_by_key(|it| it.name != ROOT);
+        levels.extend(all.into_iter().map(|it| (broker, it.name, or_dash(it.value).to_lowercase())));
+    }
+    let json = Vec::from_iter(
+        levels.iter().map(|(broker, logger, level)| json!({"broker": broker, "logger": logger, "level": level})),
+    );
+    let rows = levels.into_iter().map(|(broker, logger, level)| [broker.to_string(), logger, level]);
+    show(&args.common, json!({"levels": json}), table(["BROKER", "LOGGER", "LEVEL"], rows))
+}
