@@ -19,6 +19,7 @@ mod alter_user_scram_credentials;
 mod api_versions;
 mod authorize;
 mod authorized_operations;
+mod broker_loggers;
 mod catalog;
 mod consumer_group_describe;
 mod consumer_group_heartbeat;
@@ -324,7 +325,7 @@ pub(crate) enum Close {
     #[error("a request of {0} bytes has no header")]
     NoHeader(usize),
     /// This API or version is not served. Kafka closes the connection, too.
-    #[error("API key {key} version {version} is not served")]
+    #[error("{}", not_served(*.key, *.version))]
     NotServed { key: i16, version: i16 },
     /// A batch with acks=0 was refused. There is no response, so closing is the only way to report it.
     #[error("an acks=0 batch was refused")]
@@ -346,6 +347,15 @@ pub(crate) enum Close {
     /// This broker's metadata is probably outdated, so the client must ask another broker.
     #[error("no controller is known here")]
     Stale,
+}
+
+fn not_served(key: i16, version: i16) -> String {
+    let Ok(name) = ApiKey::try_from(key) else { return format!("it has sent the unknown API key {key}") };
+    let Some(Api { min, max, .. }) = TABLE.iter().find(|api| api.key == name) else {
+        return format!("it has sent {name:?} (API key {key}), which Chronik does not serve");
+    };
+    let remedy = if version < *min { "upgrade the client" } else { "let the client negotiate its versions" };
+    format!("it has sent {name:?} version {version}, but Chronik serves versions {min} to {max}: {remedy}")
 }
 
 #[cfg(test)]

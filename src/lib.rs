@@ -21,6 +21,7 @@ mod broker;
 pub mod cli;
 mod connection;
 mod limits;
+mod log_levels;
 mod log_limit;
 pub mod mesh;
 mod message;

@@ -120,6 +120,15 @@ impl Accepted {
         }
     }
 
+    /// Whether the peer is on this machine: it has the address that it connected to, or 127.0.0.1.
+    pub fn is_local(&self) -> bool {
+        match self {
+            Accepted::Ring(accepted) => accepted.is_local(),
+            Accepted::Sim(_) => false,
+            Accepted::Tls(accepted) => accepted.transport.is_local(),
+        }
+    }
+
     /// Makes the connection end within seconds when the peer's machine stops answering. Connections that
     /// [`Net::connect`] makes always do so. For connections between brokers only: a client may be silent for longer.
     pub fn end_when_silent(&self) -> io::Result<()> {

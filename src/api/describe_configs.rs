@@ -2,7 +2,7 @@
 //!
 //! *Behaviour*: returns every config of a topic, a group or this broker, with its value, the value's source and its
 //! documentation. A broker resource with an empty name stands for all brokers: the response then has only the configs
-//! that clients have changed.
+//! that clients have changed. For log levels, see `broker_loggers`.
 //! *Versions*: 1 to 4.
 
 mod encoded;
@@ -19,8 +19,8 @@ use kafka_protocol::messages::describe_configs_response::{
 use kafka_protocol::protocol::StrBytes;
 use metadata::controller::topic_name_fault;
 
-use crate::api::RequestContext;
 use crate::api::metadata::unknown_topic;
+use crate::api::{RequestContext, broker_loggers};
 use crate::broker::Broker;
 pub(super) use encoded::DescribedConfigs;
 
@@ -28,6 +28,8 @@ pub(super) use encoded::DescribedConfigs;
 pub(super) const TOPIC: i8 = 2;
 /// Resource type of a broker.
 pub(super) const BROKER: i8 = 4;
+/// Resource type of a broker's log levels.
+pub(super) const BROKER_LOGGER: i8 = 8;
 /// Resource type of a group.
 pub(super) const GROUP: i8 = 32;
 
@@ -78,6 +80,7 @@ fn describe(broker: &Broker, resource: &DescribeConfigsResource) -> Result<Vec<D
         BROKER => {
             Err((ResponseError::InvalidRequest, format!("this is broker {}, not '{name}'", broker.shard.cx.me.0)))
         }
+        BROKER_LOGGER => broker_loggers::describe(broker, name),
         GROUP if name.is_empty() => Err((ResponseError::InvalidRequest, "The group id is empty.".to_owned())),
         GROUP => Ok(config::group::describe(image.group_configs(name), &broker.running(&image))),
         other => Err((ResponseError::InvalidRequest, format!("resource type {other} has no configs here"))),

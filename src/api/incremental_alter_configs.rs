@@ -2,7 +2,7 @@
 //!
 //! *Behaviour*: sets and deletes topic, broker and group configs, and adds or removes elements of list-valued configs. All
 //! values are validated first: either all changes to a resource are made, or none. If a request names a resource more
-//! than once, all entries for that resource are refused.
+//! than once, all entries for that resource are refused. For log levels, see `broker_loggers`.
 //! *Versions*: 0 and 1.
 
 use std::collections::BTreeMap;
@@ -17,18 +17,21 @@ use metadata::image::Image;
 use metadata::request::{AlterConfigs, SubmitError};
 use model::{BrokerId, level};
 
-use crate::api::RequestContext;
-use crate::api::describe_configs::{BROKER, GROUP, TOPIC};
+use crate::api::describe_configs::{BROKER, BROKER_LOGGER, GROUP, TOPIC};
 use crate::api::error::{self, Code, KafkaCode};
+use crate::api::{RequestContext, broker_loggers};
 use crate::broker::{Broker, UNTIMED_WAIT};
 
 pub(super) async fn run(
     context: &RequestContext,
     request: IncrementalAlterConfigsRequest,
 ) -> IncrementalAlterConfigsResponse {
-    let changes = request.resources.iter().map(|resource| alteration(&context.broker.image(), resource)).collect();
-    let outcomes = alter(&context.broker, changes, request.validate_only).await;
-    let responses = request.resources.into_iter().zip(outcomes).map(|(resource, (code, message))| {
+    let (loggers, stored): (Vec<_>, Vec<_>) =
+        request.resources.into_iter().partition(|resource| resource.resource_type == BROKER_LOGGER);
+    let mut outcomes = alter_loggers(context, &loggers, request.validate_only);
+    let changes = stored.iter().map(|resource| alteration(&context.broker.image(), resource)).collect();
+    outcomes.extend(alter(&context.broker, changes, request.validate_only).await);
+    let responses = loggers.into_iter().chain(stored).zip(outcomes).map(|(resource, (code, message))| {
         AlterConfigsResourceResponse::default()
             .with_resource_type(resource.resource_type)
             .with_resource_name(resource.resource_name)
@@ -36,6 +39,21 @@ pub(super) async fn run(
             .with_error_message(message)
     });
     IncrementalAlterConfigsResponse::default().with_responses(responses.collect())
+}
+
+/// Needs no controller, so it works during an outage too.
+fn alter_loggers(
+    context: &RequestContext,
+    resources: &[AlterConfigsResource],
+    validate_only: bool,
+) -> Vec<(Code, Option<StrBytes>)> {
+    let mut counts = BTreeMap::<_, usize>::new();
+    resources.iter().for_each(|resource| *counts.entry(&resource.resource_name).or_default() += 1);
+    let outcomes = resources.iter().map(|resource| match counts[&resource.resource_name] {
+        1 => broker_loggers::alter(context, resource, validate_only),
+        _ => Err((ResponseError::InvalidRequest, "Each resource must appear at most once.".to_owned())),
+    });
+    outcomes.map(|it| it.err().map_or((error::NONE, None), |(error, why)| (error.code(), Some(why.into())))).collect()
 }
 
 /// Asks the controller to alter the configs. Returns the error code and message of each alteration, in order. An
@@ -83,6 +101,7 @@ pub(super) fn target(image: &Image, resource_type: i8, name: &str) -> Result<Con
             Err("configs of groups are refused until the upgrade of the cluster is complete".to_owned())
         }
         GROUP => Ok(ConfigTarget::Group(name.to_owned())),
+        BROKER_LOGGER => Err("log levels can only be changed with IncrementalAlterConfigs".to_owned()),
         other => Err(format!("resource type {other} has no configs here")),
     }
 }
@@ -90,19 +109,22 @@ pub(super) fn target(image: &Image, resource_type: i8, name: &str) -> Result<Con
 fn alteration(image: &Image, resource: &AlterConfigsResource) -> Result<ConfigAlteration, String> {
     let target = target(image, resource.resource_type, &resource.resource_name)?;
     let operation = |config: &AlterableConfig| {
-        let verb = match config.config_operation {
-            0 => ConfigVerb::Set,
-            1 => ConfigVerb::Delete,
-            2 => ConfigVerb::Append,
-            3 => ConfigVerb::Subtract,
-            other => return Err(format!("config operation {other} is unknown")),
-        };
         Ok(ConfigOperation {
             name: config.name.to_string(),
-            verb,
+            verb: verb(config)?,
             value: config.value.as_ref().map(|value| value.to_string()),
         })
     };
     let operations = resource.configs.iter().map(operation).collect::<Result<_, String>>()?;
     Ok(ConfigAlteration { target, operations })
+}
+
+pub(super) fn verb(config: &AlterableConfig) -> Result<ConfigVerb, String> {
+    match config.config_operation {
+        0 => Ok(ConfigVerb::Set),
+        1 => Ok(ConfigVerb::Delete),
+        2 => Ok(ConfigVerb::Append),
+        3 => Ok(ConfigVerb::Subtract),
+        other => Err(format!("config operation {other} is unknown")),
+    }
 }

@@ -1,7 +1,7 @@
 //! ListConfigResources (API 74).
 //!
-//! *Behaviour*: lists all topics and brokers, and the groups that have configs. Version 0 asks only for client metrics
-//! (KIP-714), which are not supported: its list is empty.
+//! *Behaviour*: lists all topics, brokers and their loggers, and the groups that have configs. Version 0 asks only for
+//! client metrics (KIP-714), which are not supported: its list is empty.
 //! *Versions*: 0 and 1.
 
 use kafka_protocol::messages::list_config_resources_response::ConfigResource;
@@ -9,7 +9,7 @@ use kafka_protocol::messages::{ListConfigResourcesRequest, ListConfigResourcesRe
 use kafka_protocol::protocol::StrBytes;
 
 use crate::api::RequestContext;
-use crate::api::describe_configs::{BROKER, GROUP, TOPIC};
+use crate::api::describe_configs::{BROKER, BROKER_LOGGER, GROUP, TOPIC};
 
 pub(super) async fn run(context: &RequestContext, request: ListConfigResourcesRequest) -> ListConfigResourcesResponse {
     if context.header.version == 0 {
@@ -22,7 +22,8 @@ pub(super) async fn run(context: &RequestContext, request: ListConfigResourcesRe
     };
     let topics =
         image.listed_topics().filter(|_| is_wanted(TOPIC)).map(|topic| resource(TOPIC, topic.name.to_string()));
-    let brokers = image.brokers().keys().filter(|_| is_wanted(BROKER)).map(|id| resource(BROKER, id.0.to_string()));
+    let of_brokers = [BROKER, BROKER_LOGGER].into_iter().filter(|kind| is_wanted(*kind));
+    let brokers = of_brokers.flat_map(|kind| image.brokers().keys().map(move |id| resource(kind, id.0.to_string())));
     let groups = image.configured_groups().filter(|_| is_wanted(GROUP)).map(|(id, _)| resource(GROUP, id.to_owned()));
     ListConfigResourcesResponse::default().with_config_resources(topics.chain(brokers).chain(groups).collect())
 }

@@ -51,8 +51,9 @@ pub fn start(directives: &str) -> io::Result<Log> {
     let log = Log::to(io::stderr())?;
     let lines = log.lines.clone();
     let format = tracing_subscriber::fmt::layer().with_ansi(false).event_format(targets::Line::for_standard_error());
-    let filter = targets::filter(directives).map_err(io::Error::other)?;
-    let subscriber = tracing_subscriber::registry().with(format.with_writer(move || lines.clone())).with(filter);
+    crate::log_levels::start(directives).map_err(io::Error::other)?;
+    let subscriber =
+        tracing_subscriber::registry().with(format.with_writer(move || lines.clone())).with(targets::filter());
     subscriber.try_init().map_err(io::Error::other)?;
     Ok(log)
 }

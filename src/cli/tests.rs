@@ -168,7 +168,7 @@ fn a_missing_subcommand_is_an_error_that_suggests_standalone() {
 fn settings_and_reference_are_printed_without_a_subcommand() {
     assert!(printed("--print-config --kafka-port 7").contains("kafka-port = 7 "));
     assert!(printed("standalone --print-config").contains("kafka-port = 9092 "));
-    assert!(printed("--print-reference").starts_with("# Configuration\n"));
+    assert!(printed("--print-reference").starts_with("# Settings\n"));
 }
 
 #[test]

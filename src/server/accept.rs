@@ -1,8 +1,10 @@
 //! The acceptor: hands each new connection to the shard with the fewest connections, among those that run.
 //!
-//! *Which core*: metadata. *Invariants*: open connections never exceed `max.connections`, nor the bounds set by file
+//! *Which core*: metadata. *Invariants*: no connection is accepted beyond the limits in force, or the bounds of file
 //! descriptors and memory: many clients must not keep the broker from opening its files. The call that hands a
 //! connection to a shard is answered when the connection ends or moves; that is how open connections are counted.
+//! A limit that was changed at run time never refuses the first few connections from the broker's own machine, so that
+//! an operator can always undo it there.
 //! *Why* not SO_REUSEPORT: the kernel would distribute connections by hash, and could put a few large producers on the
 //! same core.
 
@@ -15,9 +17,10 @@ use std::time::Duration;
 
 use cluster::node::Node;
 use config::Config;
+use config::connections::{CONNECTIONS_MIN, ConnectionLimits};
 use config::running::Running;
 use model::{BrokerId, Monotonic, ShardId};
-use net::stream::Listener;
+use net::stream::{Accepted, Listener};
 use runtime::Rt;
 
 use crate::limits::{self, ShardMemory};
@@ -35,6 +38,9 @@ struct Bounds {
     dirs: usize,
     config: Arc<Config>,
     memory: usize,
+    at_start: ConnectionLimits,
+    /// The limits in force, and the version of the metadata that they come from.
+    cached: Cell<Option<(u64, Rc<ConnectionLimits>)>>,
 }
 
 impl Bounds {
@@ -44,17 +50,28 @@ impl Bounds {
         let memory = if setup.config.process.listeners.iter().any(|it| it.tls.is_some()) { memory / 2 } else { memory };
         let (me, config) = (setup.config.process.node_id, setup.config.clone());
         let dirs = setup.config.process.data_dirs().count();
-        Bounds { rt: world.rt.clone(), node, me, shards: setup.shards, dirs, config, memory }
+        let (at_start, cached) = (ConnectionLimits::of(&Running::from(&*config)), Cell::new(None));
+        Bounds { rt: world.rt.clone(), node, me, shards: setup.shards, dirs, config, memory, at_start, cached }
+    }
+
+    fn in_force(&self) -> Rc<ConnectionLimits> {
+        let image = self.node.image();
+        let configured = match self.cached.take() {
+            Some((version, configured)) if version == image.version() => configured,
+            Some(_) | None => Rc::new(ConnectionLimits::of(&Running::of(&self.config, &image, self.me))),
+        };
+        self.cached.set(Some((image.version(), configured.clone())));
+        configured
     }
 
     /// The smallest bound, and where it comes from. All but the memory can change while the broker runs.
-    fn smallest(&self) -> (usize, Bound) {
+    fn smallest(&self, configured: &ConnectionLimits) -> (usize, Bound) {
         let open_files_max = self.rt.open_files_max();
         let image = self.node.image();
         let peers = image.brokers().values().filter(|broker| broker.id != self.me).map(|broker| broker.shards);
         let needed = limits::descriptors_needed(self.shards, self.dirs, peers);
         let bounds = [
-            (Running::of(&self.config, &image, self.me).own().max_connections, Bound::Configured),
+            (configured.total, Bound::Configured),
             (limits::connections_max(open_files_max, needed), Bound::OpenFiles(open_files_max)),
             (self.memory, Bound::Memory),
         ];
@@ -120,7 +137,7 @@ pub(crate) fn start(
     blocked: BlockedShards,
 ) {
     let bounds = Bounds::new(world, setup, node);
-    let (connections_max, why) = bounds.smallest();
+    let (connections_max, why) = bounds.smallest(&bounds.in_force());
     if connections_max < limits::CONNECTIONS_MIN && !matches!(why, Bound::Configured) {
         tracing::warn!("at most {connections_max} connections of clients are accepted: {why}");
     }
@@ -159,7 +176,7 @@ impl Acceptor {
             backoff = limits::ACCEPT_BACKOFF;
             self.keep_pace().await;
             let client = accepted.peer_address();
-            match self.exceeded(index, client.ip()) {
+            match self.refusal(index, &accepted) {
                 None => self.hand_on(ClientConnection { accepted, listener: index, moving: None }),
                 Some((open_count, why)) => {
                     metrics.connection_refused();
@@ -174,20 +191,27 @@ impl Acceptor {
     /// Waits as long as `max.connection.creation.rate` demands. A second's worth may come at once.
     async fn keep_pace(&self) {
         const BURST: Duration = Duration::from_secs(1);
-        let Some(rate) = self.setup.config.security.connections_per_second else { return };
+        let Some(rate) = self.bounds.in_force().per_second else { return };
         let rt = &self.world.rt;
         self.paced_until.set(self.paced_until.get().max(rt.now()).after(BURST.div_f64(rate as f64)));
         rt.sleep_until(self.paced_until.get().before(BURST)).await;
     }
 
+    /// Why a connection is refused, if it is.
+    fn refusal(&self, listener: usize, accepted: &Accepted) -> Option<(usize, Bound)> {
+        let ip = accepted.peer_address().ip();
+        let exceeded = self.exceeded(&self.bounds.in_force(), listener, ip)?;
+        let has_few = self.open.borrow().by_ip.get(&ip).is_none_or(|count| *count < CONNECTIONS_MIN);
+        if has_few && accepted.is_local() { self.exceeded(&self.bounds.at_start, listener, ip) } else { Some(exceeded) }
+    }
+
     /// The bound that another connection would exceed, and how many count against it.
-    fn exceeded(&self, listener: usize, ip: IpAddr) -> Option<(usize, Bound)> {
+    fn exceeded(&self, configured: &ConnectionLimits, listener: usize, ip: IpAddr) -> Option<(usize, Bound)> {
         let (open, config) = (self.open.borrow(), &self.setup.config);
-        let of_ip = config.security.connections_of_ip.get(&ip).copied().unwrap_or(config.security.connections_per_ip);
         let all = [
-            (open.by_shard.iter().sum(), self.bounds.smallest()),
+            (open.by_shard.iter().sum(), self.bounds.smallest(configured)),
             (open.by_listener[listener], (config.process.listeners[listener].max_connections, Bound::Listener)),
-            (open.by_ip.get(&ip).copied().unwrap_or(0), (of_ip, Bound::Address)),
+            (open.by_ip.get(&ip).copied().unwrap_or(0), (configured.of_address(ip), Bound::Address)),
         ];
         all.into_iter().find(|(count, (max, _))| count >= max).map(|(count, (_, why))| (count, why))
     }

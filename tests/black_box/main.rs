@@ -19,6 +19,7 @@ mod crash;
 mod faults;
 mod groups;
 mod keys;
+mod log;
 mod migration;
 mod monitoring;
 mod package;

@@ -16,8 +16,6 @@ use super::cluster::Peer;
 use super::process::{Conflict, ProcessConfig};
 use super::security::Listener;
 
-const NEW_PARTITIONS_MAX: i32 = metadata::controller::PARTITIONS_PER_REQUEST_MAX as i32;
-
 /// A setting that probably does not do what the operator wants.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Doubt {
@@ -161,10 +159,6 @@ impl Review {
     }
 
     fn topics(&mut self, process: &ProcessConfig, broker: &BrokerConfig, is_given: impl Fn(&str) -> bool) {
-        if broker.num_partitions > NEW_PARTITIONS_MAX {
-            let why = format!("no topic can be created with {} partitions", broker.num_partitions);
-            self.refuse("num.partitions", why, &format!("give at most {NEW_PARTITIONS_MAX}"));
-        }
         let (replicas, in_sync) = (broker.default_replication_factor, broker.min_insync_replicas);
         if process.cluster.is_none() {
             for (name, replicas, effect) in [
@@ -239,7 +233,7 @@ mod tests {
     #[test]
     fn what_cannot_work_is_refused_with_its_line() {
         for (lines, says) in [
-            ("num.partitions = 10001", "c.toml:1: num.partitions: no topic can be created"),
+            ("num.partitions = 10001", "c.toml:1: Invalid value 10001 for configuration num.partitions"),
             ("admin-port = 9092", "c.toml:1: admin-port: port 9092 is also kafka-port"),
             ("bootstrap = true; raft-addr = '[::]:9092'", "c.toml:2: raft-addr: port 9092 is also kafka-port"),
             ("bootstrap = true; raft-addr = '0.0.0.0:13092'", "is also admin-port (kafka-port + 4000)"),

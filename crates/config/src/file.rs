@@ -43,15 +43,16 @@ pub(crate) fn read(path: &Path, text: &str) -> Result<Vec<Given>, ConfigError> {
 }
 
 /// The first line that shows the file to be Kafka's: it has none of our own keys, and one that only Kafka has. A file
-/// with nothing but numbers is TOML too; it counts as Kafka's only if it sets the node's id as Kafka's files do.
+/// with nothing but numbers is TOML too; it is read like any other.
 fn line_of_kafkas(text: &str, is_toml: bool) -> Option<usize> {
     if text.lines().any(|line| ProcessSettings::TABLE.iter().any(|setting| setting.name == key_of(line))) {
         return None;
     }
     let is_kafkas = |line: &str| match key_of(line) {
         "zookeeper.connect" => true,
-        "node.id" | "broker.id" if line.contains(".id=") => true,
+        "node.id" | "broker.id" => !is_toml && line.contains(".id="),
         "listeners" | "advertised.listeners" => !is_toml && !line.contains(['"', '\'']),
+        key if broker::why_ignored(key, "").is_some() => !is_toml && !line.contains(" = "),
         key => !is_toml && broker::refusal(key).is_some(),
     };
     text.lines().position(is_kafkas).map(|index| index + 1)
@@ -164,13 +165,13 @@ mod tests {
         let error = |text| read(Path::new("c.toml"), text).expect_err("refused").to_string();
         for text in [
             "\u{feff}process.roles=broker\r\n",
-            "broker.id=1\nnum.partitions=3\n",
+            "broker.id=1\nhost.name=a\n",
             "! old\nzookeeper.connect : z:2181\n",
             "log.dirs=/data\n",
         ] {
             assert!(error(text).contains("chronik-server convert"), "{text}");
         }
-        assert!(!error("node-id = 1\nnum.io.threads = = 2\n").contains("convert"));
+        assert!(!error("node.id = 1\nnum.io.threads = = 2\n").contains("convert"));
         assert!(error("node-id = 1\npeers = FILL IN\n").starts_with("c.toml:2: replace FILL IN"));
     }
 }

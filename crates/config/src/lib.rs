@@ -2,7 +2,7 @@
 //!
 //! *Which core*: the main thread loads; any core reads.
 //! *Invariants*: flags override the environment, the environment overrides the file, the file overrides defaults;
-//! unknown settings and settings without effect are refused; every value knows where it comes from.
+//! unknown settings are refused, and no setting is ignored silently; every value knows where it comes from.
 //! *Not here*: the command line (`cli`); reading the environment or the disk: callers pass in the sources, so that all
 //! of this is pure.
 //! *Why one table per kind*: flags, variables, keys, checks, `--print-config` and the reference are all generated from
@@ -12,6 +12,7 @@ pub mod address;
 pub mod broker;
 pub mod cluster;
 mod combinations;
+pub mod connections;
 pub mod deleting;
 mod file;
 pub mod group;
@@ -70,6 +71,7 @@ pub struct Config {
     pub log_limits: Option<storage::log::LogLimits>,
     lines: Vec<Line>,
     doubts: Vec<Doubt>,
+    notices: Vec<String>,
 }
 
 /// A setting, its value and where it comes from.
@@ -110,6 +112,7 @@ impl Given {
     /// Whether the value looks like a secret, and its setting is one whose values are shown.
     fn has_misplaced_secret(&self) -> bool {
         let Given { name, text, .. } = self;
+        let name = if broker::NODE_ID_NAMES.contains(&name.as_str()) { "node-id" } else { name };
         let own = ProcessSettings::TABLE.iter().find(|setting| setting.name == name);
         let setting = own.or_else(|| security::setting(name)).or_else(|| broker::setting(name));
         setting.is_some_and(|setting| !matches!(setting.kind, value::Kind::Secret))
@@ -259,10 +262,16 @@ impl Config {
         &self.doubts
     }
 
+    /// A sentence for each setting of Kafka's that was given and is ignored.
+    pub fn notices(&self) -> &[String] {
+        &self.notices
+    }
+
     /// Prints every setting with its value and origin, as a configuration file that gives the same settings.
     pub fn print(&self) -> String {
         let warnings = self.doubts.iter().map(|doubt| format!("# WARNING {doubt}\n"));
-        warnings.chain([print::print(&self.lines)]).collect()
+        let notices = self.notices.iter().map(|notice| format!("# NOTICE {notice}\n"));
+        warnings.chain(notices).chain([print::print(&self.lines)]).collect()
     }
 }
 
@@ -280,6 +289,9 @@ struct Layers {
     broker: BrokerConfig,
     security: security::Values,
     origins: BTreeMap<String, (String, Origin)>,
+    /// The node's id under Kafka's names.
+    node_ids: BTreeMap<String, (value::Value, Origin)>,
+    notices: Vec<String>,
     errors: Vec<ConfigError>,
 }
 
@@ -312,6 +324,13 @@ impl Layers {
             let value = broker::check_at_start(&given.name, &given.text)?;
             self.broker.assign(setting.name, value.clone());
             value
+        } else if broker::NODE_ID_NAMES.contains(&given.name.as_str()) {
+            let id = process::NODE_ID.parse(&given.name, &given.text)?;
+            self.node_ids.insert(given.name.clone(), (id, given.origin.clone()));
+            return Ok(());
+        } else if let Some(why) = broker::why_ignored(&given.name, &given.text) {
+            self.notices.push(format!("{}: {} is ignored: {why}", given.origin, given.name));
+            return Ok(());
         } else {
             // Suggestions for an unknown name include our own settings.
             return Err(broker::refusal(&given.name).unwrap_or_else(|| broker::unknown(&given.name, names())));
@@ -326,7 +345,21 @@ impl Layers {
         Ok(())
     }
 
+    /// Lets Kafka's names set `node-id`. Different names must agree, whatever their sources.
+    fn merge_node_ids(&mut self) {
+        for (name, (id, origin)) in std::mem::take(&mut self.node_ids) {
+            let (first, by) = self.origins.entry("node-id".into()).or_insert_with(|| (id.to_string(), origin.clone()));
+            if *first == id.to_string() {
+                self.process.assign("node-id", id);
+            } else {
+                let why = format!("{name} is {id}, but {by} sets the broker's id to {first}; remove one of them");
+                self.errors.push(ConfigError::Invalid { origin, why });
+            }
+        }
+    }
+
     fn finish(mut self, mode: Option<Mode>, machine: &Machine) -> Result<Config, ConfigErrors> {
+        self.merge_node_ids();
         let listeners = match self.security.listeners(&mut self.process, |name| self.origins.contains_key(name)) {
             Ok(listeners) => listeners,
             Err(_) if !self.errors.is_empty() => return Err(ConfigErrors(self.errors)),
@@ -376,6 +409,7 @@ impl Layers {
             log_limits: None,
             lines,
             doubts: [doubts, open_doors].concat(),
+            notices: self.notices,
         })
     }
 

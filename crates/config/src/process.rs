@@ -26,68 +26,77 @@ const PIN_CORES_MIN: usize = 4;
 /// Memory for each shard by default. With less, a shard refuses requests of 16 MiB.
 const SHARD_BYTES_MIN: u64 = 128 << 20;
 const PORT: Kind = Kind::Int(between(0, u16::MAX as i64));
+pub(crate) const NODE_ID: Kind = Kind::Int(between(0, i32::MAX as i64));
 const SHARDS_MAX: i64 = 1024;
 
 settings! {
     /// The settings as given; [`resolve`] computes the missing ones.
     pub struct ProcessSettings {
-        /// Port of the listener for Kafka's clients; 0: any free one.
+        /// The port for Kafka clients. With 0, the broker takes any free port.
         kafka_port: u16 = "kafka-port", PORT, Some("9092");
-        /// Host that clients are told to connect to, with a port if it is not the listener's: behind a forwarded port,
-        /// NAT or a load balancer.
+        /// Clients are told to connect to this host. Add a port if it differs from the listener's, as behind a
+        /// forwarded port, NAT or a load balancer.
         advertised_addr: String = "advertised-addr", Kind::Text(check_advertised), Some("localhost");
-        /// Address that the listener binds to; `::` takes IPv4 and IPv6. Default: loopback while the advertised host is
-        /// a loopback name, else all interfaces. In a container whose port is forwarded, give `0.0.0.0` or `::`.
+        /// The listener binds to this address, and `::` covers IPv4 and IPv6. The default is loopback if the advertised
+        /// host is a loopback name, and otherwise all interfaces. In a container whose port is forwarded, give
+        /// `0.0.0.0` or `::`.
         bind_addr: Option<String> = "bind-addr", Kind::Text(check_bind), None;
-        /// Port of metrics, health and the status page; 0: any free one. Default: the Kafka port plus 4000.
+        /// The port for metrics, health checks and the status page. With 0, the broker takes any free port. The default
+        /// is the Kafka port plus 4000.
         admin_port: Option<u16> = "admin-port", PORT, None;
-        /// Address that the admin listener binds to. Its connections are not authenticated, unless
+        /// The address that the admin listener binds to. Its connections are not authenticated, unless
         /// `admin.authentication` is set.
         admin_bind_addr: String = "admin-bind-addr", Kind::Text(check_bind), Some("127.0.0.1");
-        /// Directory for the metadata, and for all replicas unless `log.dirs` is set. Only one process can use it at a
-        /// time. Default: `./data`, in a cluster `./data/node-<node-id>`; with `log.dirs`, one of those.
+        /// This directory holds the metadata, and all replicas unless `log.dirs` is set. Only one process can use it at
+        /// a time. The default is `./data`, or `./data/node-<node-id>` in a cluster. With `log.dirs`, the default is
+        /// one of those directories.
         data_dir: Option<String> = "data-dir", Kind::Text(check_path), None;
-        /// Number of this broker in its cluster.
-        node_id: i32 = "node-id", Kind::Int(between(0, i32::MAX as i64)), Some("1");
-        /// In a cluster: address and port that the listener for the other brokers binds to. They are told the
-        /// advertised host and this port.
+        /// The id of this broker in its cluster. Kafka's settings `node.id` and `broker.id` set it too, and must not
+        /// contradict it.
+        node_id: i32 = "node-id", NODE_ID, Some("1");
+        /// The broker listens for other brokers on this address and port. They are told the advertised host and this
+        /// port.
         raft_addr: Option<String> = "raft-addr", Kind::Text(check_raft_addr), None;
-        /// In a cluster: brokers of it, as `ID@HOST:PORT`, separated by commas; this broker may be among them. To create
+        /// The brokers of the cluster, as `ID@HOST:PORT`, separated by commas. This broker may be among them. To create
         /// a cluster, name all its voters. To join one, any member is enough. `srv:NAME` stands for the targets of that
         /// name's SRV records.
         peers: Option<String> = "peers", Kind::Text(cluster::check_peers), None;
-        /// In a cluster: the only DNS server that is asked for other brokers, as `IP` or `IP:PORT`. Default: the system's.
+        /// The broker asks only this DNS server (`IP` or `IP:PORT`) for the addresses of other brokers. By default it
+        /// uses the system's resolver.
         dns_server: Option<String> = "dns-server", Kind::Text(|text| cluster::parse_dns_server(text).map(drop)), None;
-        /// With `srv:NAME` among the peers: how many brokers a new cluster needs; those with the lowest ids vote. Default:
-        /// 3.
+        /// If the peers include `srv:NAME`, a new cluster waits for this many brokers. Those with the lowest ids become
+        /// voters. The default is 3.
         initial_voters: Option<usize> = "initial-voters", Kind::Int(between(1, 9)), None;
-        /// In a cluster: creates it together with the peers, if none of them has any data. Without this flag the broker
-        /// waits until one of its peers is in a cluster, and joins that.
+        /// Creates a cluster together with the peers, if none of them has any data. Without this flag the broker waits
+        /// until one of its peers is in a cluster, and joins that cluster.
         bootstrap: bool = "bootstrap", Kind::Bool, Some("false");
-        /// In a cluster: its id. The broker then joins only this cluster and never creates one, even with `bootstrap`.
+        /// The broker joins only the cluster with this id. It never creates a cluster, even with `bootstrap`.
         cluster_id: Option<String> = "cluster-id", Kind::Text(cluster::check_id), None;
-        /// In a cluster: lets a broker without metadata take over its id although it has another address than the
-        /// earlier broker, or although its data directory has records.
+        /// Lets a broker without metadata take over the id of an earlier broker, even at another address or with
+        /// records in its data directory.
         replace: bool = "replace", Kind::Bool, Some("false");
         /// Keeps the metadata level after an upgrade, so that the brokers can go back to the earlier build, until
-        /// `chronik-server finish-upgrade` raises it.
+        /// `chronik finish-upgrade` raises it.
         hold_upgrade: bool = "hold-upgrade", Kind::Bool, Some("false");
-        /// In a cluster: object storage for snapshots of the metadata, `s3://BUCKET/PATH` or `file:///PATH`. The
-        /// controller stores the newest snapshot there, and a broker that was offline loads it. Set
-        /// `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY` and `AWS_REGION`, also `AWS_ENDPOINT` for other storage than
-        /// Amazon's, and `AWS_ALLOW_HTTP=true` for storage without TLS. Without a key, the role of the pod, container
-        /// or instance is used; profiles and `~/.aws` are not read.
+        /// Object storage for snapshots of the metadata, `s3://BUCKET/PATH` or `file:///PATH`. The controller stores
+        /// the newest snapshot there, and a broker that was offline loads it. Set `AWS_ACCESS_KEY_ID`,
+        /// `AWS_SECRET_ACCESS_KEY` and `AWS_REGION`, also `AWS_ENDPOINT` for other storage than Amazon's, and
+        /// `AWS_ALLOW_HTTP=true` for storage without TLS. Without a key, the role of the pod, container or instance is
+        /// used. Profiles and `~/.aws` are not read.
         metadata_archive: Option<String> = "metadata-archive", Kind::Text(cluster::check_archive), None;
-        /// Executors for connections and partitions; changing it moves no data. Default: one less than there are
-        /// processors, or with `pin` one physical core less; at most one for each 128 MiB of memory, at least one.
+        /// The number of threads that serve connections and partitions. Changing it moves no data. By default they use
+        /// all processors but one, or with `pin` all physical cores but one. The default is at least 1, and at most one
+        /// for each 128 MiB of memory.
         shards: Option<usize> = "shards", Kind::Int(between(1, SHARDS_MAX)), None;
-        /// Binds each executor to a processor of its own. Default: on if there are at least 4 physical cores, no CPU
-        /// quota, and no peer on the same host.
+        /// Binds each shard to a processor of its own. This is the default if there are at least 4 physical cores, no
+        /// CPU quota, and no peer on the same host.
         pin: Option<bool> = "pin", Kind::Bool, None;
-        /// How long a pinned executor polls for work before it sleeps, us: lower latency for more processor time.
+        /// A pinned shard polls for work for this many microseconds before it sleeps. This lowers latency and costs
+        /// processor time.
         spin_us: u64 = "spin-us", Kind::Long(between(0, 1_000_000)), Some("0");
-        /// What is logged to standard error: off, error, warn, info, debug or trace. Also by the beginning of the
-        /// target that a line shows, as in `info,chronik::shard=debug`; without the first level, other targets are off.
+        /// The level of the log on standard error: off, error, warn, info, debug or trace. You can add levels for the
+        /// targets that log lines show, as in `info,chronik::shard=debug`. If you name only targets, nothing else is
+        /// logged. `chronik log-level` changes levels while the broker runs.
         log_level: String = "log-level", Kind::Text(check_log_level), Some("info");
         /// Shows metrics for each partition, on the broker that leads it. Metrics for each topic are always shown.
         partition_metrics: bool = "partition-metrics", Kind::Bool, Some("true");

@@ -1,8 +1,7 @@
-//! Generates the Markdown reference for flags, variables, settings and topic configs from the tables that the code
-//! uses.
+//! Generates the Markdown reference for flags, variables, settings, topic configs and metrics from the tables that the
+//! code uses.
 //!
 //! *Which core*: the main thread. *Invariants*: everything that a table contains is taken from it, not repeated here.
-//! *Not here*: the tables of metrics; the caller passes them in.
 
 use std::fmt::Write;
 
@@ -15,27 +14,90 @@ use super::topic::{self, Status};
 use super::value::Kind;
 use super::{CONFIG_VARIABLE, Setting, running};
 
-const HEAD: &str = "# Configuration
+const HEAD: &str = "# Settings
 
-Every flag, setting, topic config and metric. `chronik-server --print-reference` prints this page.
+This page lists every flag and setting of `chronik-server`, and every topic config. It is generated:
+`chronik-server --print-reference` prints it, followed by [Metrics](metrics.md).
 
-Every setting may be given by a flag, by a variable of the environment, or in a TOML file (`--config FILE`, or the
-variable `CHRONIK_CONFIG`). Flags win over the environment, the environment over the file, the file over the default.
-`--print-config` shows what came of it, and from where. What is unknown is refused, and so is what would have no effect.
-Variables that Kubernetes makes for a Service (`CHRONIK_SERVICE_HOST`, `CHRONIK_KAFKA_PORT=tcp://10.0.0.1:9092`) are ignored.
+You can give a setting as a flag, as an environment variable, or in a TOML file. A flag overrides a variable, and a
+variable overrides the file. These three commands do the same:
+
+```sh
+chronik-server run --set num.partitions=3
+CHRONIK_NUM_PARTITIONS=3 chronik-server run
+echo 'num.partitions = 3' > chronik.toml && chronik-server run --config chronik.toml
+```
+
+A broker does not start with an unknown setting, or with an unknown variable that begins with `CHRONIK_`. It ignores
+`CHRONIK_PROFILE`, `CHRONIK_TEST_*`, and the variables that Kubernetes makes for a Service, such as
+`CHRONIK_SERVICE_HOST` and `CHRONIK_KAFKA_PORT=tcp://10.0.0.1:9092`.
 ";
 
+const OF_BROKER: &str = "
+## Settings of the broker
+
+Most of these settings have the same name and meaning as in Apache Kafka. Some can change while the brokers run. Such a
+change overrides the file and outlasts restarts. If the column \"Changes while it runs\" is empty, a change needs a
+[restart](../operate/brokers.md).
+
+```sh
+chronik config set message.max.bytes=2000000          # for all brokers
+chronik config set max.connections=5000 --broker 2    # for one broker
+chronik config unset message.max.bytes
+```
+
+";
+
+const OF_TOPICS: &str = "
+## Configs of topics
+
+Chronik validates and stores these configs as Kafka does. A config with \"no\" in the column \"Acts here\" is accepted, but
+has no effect. If the default is the name of a broker setting, the topic inherits that setting.
+[Topics](../operate/topics.md) explains retention and compaction.
+
+```sh
+chronik topic alter orders --set retention.ms=86400000
+chronik topic describe orders --all-configs
+```
+
+";
+
+const METRICS_HEAD: &str = "# Metrics
+
+This page lists every metric. It is generated: `chronik-server --print-reference` prints it after
+[Settings](settings.md). [Monitoring](../operate/monitoring.md) says which metrics to watch.
+
+Each broker serves its metrics on its admin port, in the text format of Prometheus. A histogram consists of series
+whose names end in `_bucket`, `_sum` and `_count`.
+
+```sh
+curl http://localhost:13092/metrics
+```
+";
+
+/// The two pages, one after the other.
 pub fn markdown() -> String {
+    format!("{}\n{}", settings_page(), metrics_page())
+}
+
+fn settings_page() -> String {
     let mut text = HEAD.to_owned();
     own_settings(&mut text);
     kafkas_settings(&mut text);
+    security_settings(&mut text);
+    settings_without_effect(&mut text);
     topic_configs(&mut text);
+    text
+}
+
+fn metrics_page() -> String {
+    let mut text = METRICS_HEAD.to_owned();
     metric_tables(&mut text);
     text
 }
 
 fn own_settings(text: &mut String) {
-    text.push_str("\n## Settings of the process\n\nThe key in the file is the flag without its dashes.\n\n");
+    text.push_str("\n## Settings of the process\n\nIn the file, write a flag without its leading dashes, as in `node-id = 2`.\n\n");
     table(text, &["Flag", "Variable", "Takes", "Default", "What it does"]);
     for setting in ProcessSettings::TABLE {
         let flag = match setting.kind {
@@ -44,34 +106,53 @@ fn own_settings(text: &mut String) {
         };
         row(text, &[&flag, &code(&setting.variable()), &takes(setting), &default(setting.default), setting.doc]);
     }
-    row(text, &["`--config`", &code(CONFIG_VARIABLE), "path", "", "TOML file with settings."]);
-    row(text, &["`--set NAME=VALUE`", "", "", "", "One of the broker's settings below; may be given many times."]);
-    row(text, &["`--print-config`", "", "", "", "Prints every setting, its value and its origin, and ends."]);
+    row(text, &["`--config`", &code(CONFIG_VARIABLE), "path", "", "Reads settings from this TOML file."]);
+    row(text, &["`--set NAME=VALUE`", "", "", "", "Sets a setting of the broker. You can repeat this flag."]);
+    row(text, &["`--print-config`", "", "", "", "Prints every setting, its value and its origin, and exits."]);
 }
 
 fn kafkas_settings(text: &mut String) {
-    text.push_str(
-        "\n## Settings of the broker\n\nThose of Apache Kafka, by Kafka's names: in the file, by `--set`, or as a variable. Some may be changed \
-         while brokers run (`kafka-configs.sh --entity-type brokers`).\n\n",
-    );
+    text.push_str(OF_BROKER);
     table(text, &["Name", "Variable", "Takes", "Default", "Changes while it runs", "What it does"]);
     for setting in BrokerConfig::TABLE {
         let (name, variable, default) = (code(setting.name), code(&setting.variable()), default(setting.default));
         let changes = match (RUN_TIME_ONLY.contains(&setting.name), CLUSTER_WIDE.contains(&setting.name)) {
-            (true, true) => "only then, for all brokers",
-            (true, false) => "only then",
-            (false, true) => "for all brokers",
-            (false, false) if running::is_changeable(setting.name) => "yes",
+            (true, true) => "Yes, for all brokers together. It cannot be set at the start.",
+            (true, false) => "Yes. It cannot be set at the start.",
+            (false, true) => "Yes, for all brokers together.",
+            (false, false) if running::is_changeable(setting.name) => "Yes.",
             (false, false) => "",
         };
         row(text, &[&name, &variable, &takes(setting), &default, changes, setting.doc]);
     }
-    security_settings(text);
-    text.push_str("\n### Refused settings\n\nEvery other setting of Kafka's does nothing here and is refused:\n\n");
+}
+
+fn settings_without_effect(text: &mut String) {
+    text.push_str(
+        "\n### Ignored settings\n\nThese settings of Kafka's have no effect in Chronik. A broker starts with them, and logs \
+         a notice for each.\nYou cannot set them on a running broker.\n\n",
+    );
+    reasons(text, broker::ignored::GROUPS);
+    text.push_str(
+        "\n### Refused settings\n\nA broker does not start with one of these settings of Kafka's, because ignoring it could \
+         weaken security or put records\nat risk. `chronik convert` [translates](../start/migration.md) a \
+         `server.properties` file.\n\n",
+    );
+    reasons(text, broker::refused::GROUPS);
+    text.push_str(
+        "\nThe following values ask for what Chronik does anyway, so a broker accepts them with a notice:\n\n",
+    );
+    for (name, value) in broker::refused::HARMLESS_VALUES {
+        let _ = writeln!(text, "* `{name}={value}`");
+    }
+}
+
+fn reasons(text: &mut String, groups: &[(&str, &[&str])]) {
     table(text, &["Why", "Names"]);
-    for (why, names) in broker::refused_groups() {
+    for (why, names) in groups {
+        let (first, rest) = why.split_at(1);
         let names: Vec<String> = names.iter().map(|name| code(name)).collect();
-        row(text, &[why, &names.join(", ")]);
+        row(text, &[&format!("{}{rest}.", first.to_uppercase()), &names.join(", ")]);
     }
 }
 
@@ -79,13 +160,15 @@ fn security_settings(text: &mut String) {
     let tables = [
         (
             "Listeners and security",
-            "See [Security](security.md). A relative path in the file begins at that file's folder.",
+            "[Security](../operate/security.md) shows how to use these settings. A relative path in the settings file begins at that\n\
+             file's folder. A change needs a restart, unless the table says otherwise.",
             SecuritySettings::TABLE,
         ),
         (
             "TLS and SASL",
-            "`listener.name.NAME.` before one of these, or before `max.connections`, sets it for one listener. `peer.` before those of \
-             the key and trust stores sets it for the peer listener, and `admin.` before those of the key store turns on HTTPS.",
+            "To set one of these, or `max.connections`, for one listener, put `listener.name.NAME.` before its name. The prefix\n\
+             `peer.` gives the peer listener its key store and trust store. A key store with the prefix `admin.` turns on HTTPS\n\
+             for the admin listener. A change of any of these settings needs a restart.",
             ListenerSettings::TABLE,
         ),
     ];
@@ -108,7 +191,7 @@ fn security_settings(text: &mut String) {
 }
 
 fn topic_configs(text: &mut String) {
-    text.push_str("\n## Configs of topics\n\nAll are validated as Kafka does, kept, and described.\n\n");
+    text.push_str(OF_TOPICS);
     table(text, &["Name", "Takes", "Default", "Acts here", "What it does"]);
     for setting in topic::TABLE.iter().filter(|setting| setting.status != Status::Internal) {
         let acts = match setting.status {
@@ -116,7 +199,7 @@ fn topic_configs(text: &mut String) {
             Status::Stored => "no".to_owned(),
             Status::Only(taken, why) => {
                 let taken: Vec<String> = taken.iter().map(|value| format!("`{value}`")).collect();
-                format!("only {}: {why}", taken.join(" or ").replace("``", "empty"))
+                format!("Only {} is accepted, because {why}.", taken.join(" or ").replace("``", "empty"))
             }
         };
         let takes = setting.kind.to_string();
@@ -128,10 +211,9 @@ fn topic_configs(text: &mut String) {
 }
 
 fn metric_tables(text: &mut String) {
-    text.push_str("\n## Metrics\n\n`/metrics` of the admin listener, in Prometheus' text format. A histogram has `_bucket`, `_sum` and `_count`.\n");
     for (title, labels, rows) in metrics::tables() {
-        let labels = if labels.is_empty() { String::new() } else { format!("Labels: {labels}.\n\n") };
-        let _ = write!(text, "\n### {title}\n\n{labels}");
+        let labels = if labels.is_empty() { String::new() } else { format!("{labels}\n\n") };
+        let _ = write!(text, "\n## {title}\n\n{labels}");
         table(text, &["Name", "Type", "What it counts"]);
         for metric in rows {
             let kind = format!("{:?}", metric.kind).to_lowercase();
@@ -182,9 +264,15 @@ mod tests {
     }
 
     #[test]
-    fn the_page_in_the_docs_is_this_reference() {
-        let page = include_str!("../../../docs/configuration.md");
-        assert!(page == markdown(), "outdated: cargo run -- --print-reference > docs/configuration.md");
+    fn the_pages_in_the_docs_are_this_reference() {
+        for (name, text) in [("settings", settings_page()), ("metrics", metrics_page())] {
+            let path = format!("{}/../../docs/reference/{name}.md", env!("CARGO_MANIFEST_DIR"));
+            if std::env::var_os("CHRONIK_TEST_WRITE_DOCS").is_some() {
+                std::fs::write(&path, &text).unwrap();
+            }
+            let is_current = std::fs::read_to_string(&path).is_ok_and(|page| page == text);
+            assert!(is_current, "{name}.md is outdated: run this test with CHRONIK_TEST_WRITE_DOCS=1");
+        }
     }
 
     #[test]

@@ -5,17 +5,19 @@
 //! *Not here*: where changes are kept (the metadata image); the settings that delete, which depend on the other
 //! brokers too (`deleting`).
 
+use metadata::controller::CONNECTION_LIMITS;
 use metadata::image::Image;
 use model::{BrokerId, ReplicationDefaults};
 
 use super::Config;
 use super::broker::{self, BrokerConfig};
+use super::connections::CONNECTIONS_MIN;
 use super::deleting::Disagreement;
 use super::topic::Overrides;
 use super::topic::describe::{Source, Synonym};
 use super::value::Value;
 
-/// The settings that clients may change. Whatever uses one must read it through [`Running`].
+/// The settings of [`BrokerConfig`] that clients may change. Whatever uses one must read it through [`Running`].
 const CHANGEABLE: &[&str] = &[
     "active.site",
     "balance.absence.ms",
@@ -57,9 +59,6 @@ const CHANGEABLE: &[&str] = &[
     "replica.placement",
     "unclean.leader.election.enable",
 ];
-
-/// The lowest `max.connections` that a client may set. The change outlasts restarts, and a tool must be able to undo it.
-const CONNECTIONS_MIN: i64 = 4;
 
 /// The limits on copying to a throttled replica, in bytes per second.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -113,7 +112,7 @@ impl<'a> Running<'a> {
 
 /// May clients change the setting while brokers run?
 pub(crate) fn is_changeable(name: &str) -> bool {
-    CHANGEABLE.contains(&name)
+    CHANGEABLE.contains(&name) || CONNECTION_LIMITS.contains(&name)
 }
 
 /// Checks a change by a client. The error is a sentence that says why it is refused, and what to do instead.
@@ -123,7 +122,7 @@ pub fn check(name: &str, value: &str) -> Result<(), String> {
         _ if !is_changeable(name) => Err(format!(
             "{name} cannot be changed while the broker runs: set it in the configuration file, and restart the broker"
         )),
-        Value::Int(..CONNECTIONS_MIN) if name == "max.connections" => {
+        Value::Int(count) if count < CONNECTIONS_MIN as i64 && name.starts_with("max.connection") => {
             Err(format!("{name} must be at least {CONNECTIONS_MIN}, or no client could change it again"))
         }
         _ => Ok(()),
@@ -222,6 +221,9 @@ mod tests {
             ("num.partitions", "7", "restart the broker"),
             ("log.segment.bytes", "1", "at least 1048576"),
             ("max.connections", "0", "at least 4"),
+            ("max.connections.per.ip", "1", "at least 4"),
+            ("max.connections.per.ip.overrides", "host:1", "IP:COUNT"),
+            ("node.id", "2", "cannot be changed"),
             ("num.io.threads", "9", "does nothing here"),
         ] {
             let said = check(name, value).expect_err(name);

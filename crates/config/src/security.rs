@@ -1,7 +1,7 @@
 //! The settings of security, by Kafka's names: listeners, TLS, SASL, ACLs, limits, the peer and admin listeners.
 //!
-//! *Invariants*: no client can change one of them, so none can make the broker read a file or a URL. A broker without
-//! them has one listener, `PLAINTEXT`, and protects nothing.
+//! *Invariants*: clients can change only the limits on connections, so no client can make the broker read a file or a
+//! URL. A broker without these settings has one listener, `PLAINTEXT`, and protects nothing.
 //! *Not here*: reading the files that they name (`keys`, the server).
 
 mod listeners;
@@ -9,7 +9,6 @@ mod scope;
 mod table;
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -21,6 +20,7 @@ use crate::{Doubt, Origin, Setting};
 pub use listeners::{Listener, PLAINTEXT};
 use scope::Scope;
 pub(crate) use scope::{name_of_variable, setting};
+pub(crate) use table::limits_by_ip;
 pub use table::{ListenerSettings, SecuritySettings};
 
 /// What protects the broker, apart from its listeners.
@@ -31,9 +31,6 @@ pub struct Security {
     pub super_users: Vec<String>,
     pub allows_without_acl: bool,
     pub failed_login_delay: Duration,
-    pub connections_per_ip: usize,
-    pub connections_of_ip: BTreeMap<IpAddr, usize>,
-    pub connections_per_second: Option<u64>,
     /// For how long a client that was idle may exceed its quota.
     pub quota_burst: Duration,
     pub audit_log: Option<PathBuf>,
@@ -105,10 +102,6 @@ impl Values {
             super_users: table::principals(&settings.super_users).map(str::to_owned).collect(),
             allows_without_acl: settings.allow_everyone_if_no_acl_found,
             failed_login_delay: Duration::from_millis(settings.connection_failed_authentication_delay_ms),
-            connections_per_ip: settings.max_connections_per_ip,
-            connections_of_ip: table::limits_by_ip(&settings.max_connections_per_ip_overrides)
-                .expect("checked by its kind"),
-            connections_per_second: Some(settings.max_connection_creation_rate).filter(|rate| *rate < i32::MAX as u64),
             quota_burst: Duration::from_secs(
                 (settings.quota_window_num - 1).max(1) * settings.quota_window_size_seconds,
             ),

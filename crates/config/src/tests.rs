@@ -70,7 +70,7 @@ fn an_unknown_variable_is_refused_with_a_suggestion() {
         "environment CHRONIK_CONIFG: there is no such variable; did you mean CHRONIK_CONFIG?"
     );
     assert_eq!(refused("", &[("CHRONIK_FOO", "x")], &[]), "environment CHRONIK_FOO: there is no such variable");
-    load("", &[("CHRONIK_CONFIG", "/etc/chronik.toml")], &[]);
+    load("", &[("CHRONIK_CONFIG", "/etc/chronik.toml"), ("CHRONIK_PROFILE", "x"), ("CHRONIK_TEST_KEEP", "1")], &[]);
 }
 
 #[test]
@@ -88,6 +88,36 @@ fn a_setting_without_effect_is_refused_in_every_layer() {
     assert_eq!(refused("ssl.protocol = \"TLSv1.3\"", &[], &[]), format!("chronik.toml:1: {why}"));
     assert_eq!(refused("", &[("CHRONIK_SSL_PROTOCOL", "x")], &[]), format!("environment CHRONIK_SSL_PROTOCOL: {why}"));
     assert_eq!(refused("", &[], &[("ssl.protocol", "x")]), format!("flag --set ssl.protocol: {why}"));
+}
+
+#[test]
+fn harmless_settings_are_ignored_with_a_notice() {
+    let config = load("num.io.threads = 8", &[("CHRONIK_LOG_PREALLOCATE", "true")], &[("log.cleaner.enable", "true")]);
+    assert_eq!((config.notices().len(), &config.broker), (3, &Config::default().broker));
+    assert!(config.print().starts_with("# NOTICE chronik.toml:1: num.io.threads is ignored: "));
+}
+
+#[test]
+fn settings_that_protect_clients_or_records_are_never_ignored() {
+    let beginnings = ["ssl.", "sasl.", "security.", "log.cleaner.enable", "controller.quorum.voters", "create.topic."];
+    let names = broker::without_effect().map(|(name, _)| name);
+    for name in names.filter(|name| beginnings.iter().any(|it| name.starts_with(it))).chain(["log.dir"]) {
+        assert!(refused("", &[], &[(name, "false")]).contains("does nothing here"), "{name}");
+    }
+}
+
+#[test]
+fn kafkas_names_set_the_node_id_unless_they_contradict_it() {
+    for file in ["node.id=2", "'broker.id' = 2", "node.id = 2\nbroker.id = 2\nnode-id = 2"] {
+        assert_eq!(load(&load(file, &[], &[]).print(), &[], &[]).process.node_id.0, 2, "{file}");
+    }
+    assert_eq!(load("broker.id = 2", &[("CHRONIK_BROKER_ID", "3")], &[]).process.node_id.0, 3);
+    assert_eq!(
+        refused("node.id = 2", &[], &[("node-id", "3")]),
+        "chronik.toml:1: node.id is 2, but flag --node-id sets the broker's id to 3; remove one of them"
+    );
+    assert!(refused("node.id = 2\nbroker.id = 3", &[], &[]).contains("remove one of them"));
+    assert!(refused("broker.id = -1", &[], &[]).contains("at least 0"));
 }
 
 #[test]
@@ -152,7 +182,7 @@ fn settings_that_cannot_change_dynamically_are_accepted_in_the_file() {
 
 #[test]
 fn every_flag_and_setting_that_a_reason_names_is_there() {
-    let reasons = broker::refused_groups().iter().map(|(why, _)| *why);
+    let reasons = broker::without_effect().map(|(_, why)| why);
     let mut named = 0;
     for why in reasons {
         for word in why.split([' ', ',', '(', ')']) {
@@ -204,7 +234,7 @@ fn every_variable_is_of_one_setting() {
     let variables: Vec<String> = names().map(setting::variable_of).collect();
     let is_shared = |variable: &&String| variables.iter().filter(|other| other == variable).count() > 1;
     let shared: Vec<&String> = variables.iter().filter(is_shared).collect();
-    // Kafka's `node.id` is refused, our `node-id` is not.
+    // Kafka's `node.id` means the same as our `node-id`.
     assert_eq!(shared, ["CHRONIK_NODE_ID", "CHRONIK_NODE_ID"]);
     assert_eq!(load("", &[("CHRONIK_NODE_ID", "7")], &[]).process.node_id.0, 7);
 }

@@ -1,6 +1,7 @@
 //! Reads settings from environment variables: `CHRONIK_` and the setting's name in capitals.
 //!
-//! *Invariants*: a variable with our prefix is a setting or was made by Kubernetes for a Service; any other is refused.
+//! *Invariants*: a variable with our prefix is a setting, belongs to another of our programs, or was made by Kubernetes
+//! for a Service; any other is refused.
 //! *Why Kubernetes*: it gives every container variables named after each Service of its namespace, and a Service in
 //! front of this broker is often called `chronik` or `chronik-kafka`. The variable
 //! `CHRONIK_KAFKA_PORT=tcp://10.0.0.1:9092` then has the name of a setting, so only its value shows where it comes
@@ -22,7 +23,7 @@ pub(super) fn read(variables: &[(String, String)]) -> (Vec<Given>, Vec<ConfigErr
         broker::names().chain(own).map(|name| (setting::variable_of(name), name)).collect();
     let (mut given, mut unknown) = (Vec::new(), Vec::new());
     let ours = variables.iter().filter(|(variable, text)| {
-        variable.starts_with(VARIABLE_PREFIX) && variable != CONFIG_VARIABLE && !is_of_a_service(variable, text)
+        variable.starts_with(VARIABLE_PREFIX) && !is_read_elsewhere(variable) && !is_of_a_service(variable, text)
     });
     for (variable, text) in ours {
         let origin = Origin::Environment(variable.clone());
@@ -36,6 +37,11 @@ pub(super) fn read(variables: &[(String, String)]) -> (Vec<Given>, Vec<ConfigErr
         }
     }
     (given, unknown)
+}
+
+/// The variables of the command line, of the program `chronik`, and of tests.
+fn is_read_elsewhere(variable: &str) -> bool {
+    [CONFIG_VARIABLE, "CHRONIK_PROFILE"].contains(&variable) || variable.starts_with("CHRONIK_TEST_")
 }
 
 fn hint(variable: &str, known: &BTreeMap<String, &str>) -> String {

@@ -59,7 +59,7 @@ pub use brokers::{
 };
 pub use brokers::{HeartbeatReply, IncarnationError, heartbeat};
 pub use configs::alter_configs;
-pub use configs::{AlterConfigsError, ConfigAlteration, ConfigOperation, ConfigTarget, ConfigVerb};
+pub use configs::{AlterConfigsError, CONNECTION_LIMITS, ConfigAlteration, ConfigOperation, ConfigTarget, ConfigVerb};
 pub use defaults::{CLUSTER_WIDE, ElectionConfigs, declare_defaults, declare_settings};
 pub use deletion::{DeleteTopicError, DeletedTopic, TopicRef};
 pub use deletion::{delete_topics, hide_topics, make_room, purge_topics, undelete_topic, without_hidden_replicas};

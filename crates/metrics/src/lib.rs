@@ -71,11 +71,11 @@ impl Metrics {
 
 /// The process's state and version. They are computed at each scrape, not read from an instrument.
 const OF_PROCESS: [Metric; 3] = [
-    Metric { name: "chronik_ready", kind: Type::Gauge, help: "1 while clients are served." },
+    Metric { name: "chronik_ready", kind: Type::Gauge, help: "The value is 1 while clients are served." },
     Metric {
         name: "chronik_build_info",
         kind: Type::Gauge,
-        help: "Always 1; the labels `version` and `commit` say which build this is.",
+        help: "Always 1. The labels `version` and `commit` say which build this is.",
     },
     Metric {
         name: "chronik_troubles",
@@ -86,44 +86,50 @@ const OF_PROCESS: [Metric; 3] = [
 
 /// The page of metrics itself.
 const OF_PAGE: [Metric; 3] = [
-    Metric { name: "chronik_metrics_page_bytes", kind: Type::Gauge, help: "Size of this page, bytes." },
-    Metric { name: "chronik_metrics_page_limit_bytes", kind: Type::Gauge, help: "Largest size of this page, bytes." },
+    Metric { name: "chronik_metrics_page_bytes", kind: Type::Gauge, help: "The size of the metrics page, in bytes." },
+    Metric {
+        name: "chronik_metrics_page_limit_bytes",
+        kind: Type::Gauge,
+        help: "The largest size of the metrics page, in bytes.",
+    },
     Metric {
         name: "chronik_metrics_omitted_series",
         kind: Type::Gauge,
-        help: "Series of topics, partitions and groups that this page has no room for.",
+        help: "Series of topics, partitions and groups that the metrics page has no room for.",
     },
 ];
 
-/// Every metric that is rendered, in groups. Each group has a title, the labels that all its metrics share, and its
-/// metrics.
+/// Every metric that is rendered, in groups. Each group has a title, sentences about its labels, and its metrics.
 pub fn tables() -> [(&'static str, &'static str, &'static [Metric]); 14] {
     [
-        ("Requests, produce, flush, memory", "gauges: `shard`", ShardMetrics::TABLE),
+        ("Requests, produce, flush, memory", "The gauges have the label `shard`.", ShardMetrics::TABLE),
         (
             "Topics and partitions",
-            "`topic`; `chronik_partition_*`: `partition`, where it is led, unless `--no-partition-metrics`",
+            "These metrics have the label `topic`, and those of a partition also have `partition`. Only the leader reports a\n\
+             partition. `--no-partition-metrics` turns the metrics of partitions off.",
             PartitionCounters::TABLE,
         ),
         (
             "Replicas of one partition",
-            "`topic`, `partition`, of followers `follower_id`; where it is led, unless `--no-partition-metrics`",
+            "The leader reports these metrics with the labels `topic` and `partition`. Those of a follower also have\n\
+             `follower_id`. `--no-partition-metrics` turns them all off.",
             LeaderMetrics::TABLE,
         ),
-        ("Replicas of all partitions", "of a topic: `topic`", &OF_LED),
+        ("Replicas of all partitions", "The metrics of a topic have the label `topic`.", &OF_LED),
         (
             "Consumer groups, by the broker that coordinates them",
-            "`state`; `group`, `topic`, `partition`: those with `partition` unless `--no-partition-metrics`",
+            "The labels are `state`, `group`, `topic` and `partition`. `--no-partition-metrics` turns the metrics of\n\
+             partitions off.",
             &OF_GROUPS,
         ),
-        ("Data directories", "`dir`", DirectoryMetrics::TABLE),
+        ("Data directories", "These metrics have the label `dir`.", DirectoryMetrics::TABLE),
         ("Metadata", "", MetadataMetrics::TABLE),
         ("Connections", "", ProcessMetrics::TABLE),
-        ("Keys and users", "`store`", StoreMetrics::TABLE),
+        ("Keys and users", "These metrics have the label `store`.", StoreMetrics::TABLE),
         ("Audit log", "", SecurityMetrics::TABLE),
         ("Process", "", system::TABLE),
         ("Shards", "", &[system::SHARD_CPU]),
-        ("This page", "", &OF_PAGE),
+        ("The metrics page", "", &OF_PAGE),
         ("State", "", &OF_PROCESS),
     ]
 }

@@ -9,15 +9,15 @@ metric_set! {
     /// Counters of the metadata core. Only its executor writes them.
     #[repr(align(128))]
     pub struct MetadataMetrics {
-        /// Time from the proposal of a metadata change on this node until it is committed.
+        /// The time from the proposal of a metadata change on this node until it is committed.
         raft_commit_latency: LatencyMs = "chronik_raft_commit_latency_ms";
         /// Elections of a metadata leader that this node has seen since its start.
         raft_election_count: Counter = "chronik_raft_election_count";
         /// Partitions that each node leads.
         raft_leader_count: ByNode = "chronik_raft_leader_count";
-        /// 1 while this node is the active controller.
+        /// The value is 1 while this node is the active controller.
         raft_active_controller: Gauge = "chronik_raft_active_controller";
-        /// The node that leads the metadata group; -1 while none is known here.
+        /// The node that leads the metadata group. It is -1 while none is known here.
         raft_leader_id: Gauge = "chronik_raft_leader_id";
         /// The term of the metadata group.
         raft_term: Gauge = "chronik_raft_term";
@@ -25,16 +25,16 @@ metric_set! {
         raft_applied_index: Gauge = "chronik_raft_applied_index";
         /// Connected brokers whose metadata has another history than this broker's.
         metadata_conflicts: Gauge = "chronik_metadata_conflicts";
-        /// 1 for ten minutes after this broker has refused a clone of another one.
+        /// The value is 1 for ten minutes after this broker has refused a clone of another one.
         duplicate_refused: Gauge = "chronik_duplicate_refused";
-        /// Level of features that the metadata may use. It rises at the end of an upgrade, once every broker supports
-        /// more.
+        /// The level of features that the metadata may use. It rises at the end of an upgrade, once every broker
+        /// supports more.
         metadata_level: Gauge = "chronik_metadata_level";
-        /// Moves that the balancer's latest plan will begin; on the controller only.
+        /// Moves that the balancer's latest plan will begin. Only the controller reports it.
         balancer_planned_moves: Gauge = "chronik_balancer_planned_moves";
-        /// Moves that the balancer's latest plan only advises; on the controller only.
+        /// Moves that the balancer's latest plan only advises. Only the controller reports it.
         balancer_advised_moves: Gauge = "chronik_balancer_advised_moves";
-        /// Replicas that cannot leave a draining or lost broker; on the controller only.
+        /// Replicas that cannot leave a draining or lost broker. Only the controller reports it.
         balancer_stuck_replicas: Gauge = "chronik_balancer_stuck_replicas";
         /// Topics of the cluster.
         topics: Gauge = "chronik_topics";
@@ -44,11 +44,12 @@ metric_set! {
         offline_partitions: Gauge = "chronik_offline_partitions";
         /// Partitions of the cluster with a reassignment in progress.
         moving_partitions: Gauge = "chronik_moving_partitions";
-        /// Times that a replica has left the in-sync replicas, also for a planned stop or a move; on the controller only.
+        /// Times that a replica has left the in-sync replicas, also for a planned stop or a move. Only the controller
+        /// reports it.
         isr_shrinks: Counter = "chronik_isr_shrinks_total";
-        /// Times that a replica has joined the in-sync replicas; on the controller only.
+        /// Times that a replica has joined the in-sync replicas. Only the controller reports it.
         isr_expands: Counter = "chronik_isr_expands_total";
-        /// Elections of a leader that may lack acknowledged records; on the controller only.
+        /// Elections of a leader that may lack acknowledged records. Only the controller reports it.
         unclean_elections: Counter = "chronik_unclean_elections_total";
         /// Brokers that are registered.
         brokers: Gauge = "chronik_brokers";

@@ -25,9 +25,9 @@ metric_set! {
         bytes_in: Counter = "chronik_topic_in_bytes_total";
         /// Bytes of record batches read for consumers of a topic.
         bytes_out: Counter = "chronik_topic_out_bytes_total";
-        /// Size of a topic's replicas on this broker, bytes.
+        /// The size of a topic's replicas on this broker, in bytes.
         topic_size: Gauge = "chronik_topic_size_bytes";
-        /// Size of the records that are kept, bytes. A shard updates the sizes of 1,000 replicas a second.
+        /// The size of the records that are kept, in bytes. A shard updates the sizes of 1,000 replicas a second.
         size: Gauge = "chronik_partition_size_bytes";
         /// The first offset that is kept.
         log_start_offset: Gauge = "chronik_partition_log_start_offset";
@@ -52,7 +52,8 @@ metric_set! {
         isr_size: Gauge = "chronik_raft_isr_size";
         /// Records that a follower has not flushed yet.
         lag_entries: ByFollower = "chronik_raft_follower_lag_entries";
-        /// Time since the append of the oldest record that a follower has not flushed yet, ms; 0 if it has flushed all.
+        /// The time since the append of the oldest record that a follower has not flushed yet, in milliseconds. It is 0
+        /// if it has flushed all.
         lag_ms: MsSinceByFollower = "chronik_raft_follower_lag_ms";
     }
     also {
@@ -131,46 +132,46 @@ pub(super) const OF_LED: [Metric; 10] = [
         kind: Type::Gauge,
         help: "As chronik_raft_follower_lag_entries, for dashboards that know a partition by one label: `TOPIC-PARTITION`.",
     },
-    Metric { name: "chronik_led_partitions", kind: Type::Gauge, help: "Partitions that are led here." },
+    Metric { name: "chronik_led_partitions", kind: Type::Gauge, help: "Partitions that this broker leads." },
     Metric {
         name: "chronik_under_replicated_partitions",
         kind: Type::Gauge,
-        help: "Partitions led here of which a replica is not in sync.",
+        help: "Partitions that this broker leads and in which a replica is not in sync.",
     },
     Metric {
         name: "chronik_under_min_isr_partitions",
         kind: Type::Gauge,
-        help: "Partitions led here of which too few replicas are in sync for acks=-1.",
+        help: "Partitions that this broker leads and in which too few replicas are in sync for acks=-1.",
     },
     Metric {
         name: "chronik_topic_under_replicated_partitions",
         kind: Type::Gauge,
-        help: "Partitions of a topic, led here, of which a replica is not in sync.",
+        help: "Partitions of a topic, led by this broker, of which a replica is not in sync.",
     },
     Metric {
         name: "chronik_topic_follower_lag_entries",
         kind: Type::Gauge,
-        help: "Records of a topic, led here, that followers have not flushed yet, over all followers.",
+        help: "Records of a topic, led by this broker, that followers have not flushed yet, over all followers.",
     },
     Metric {
         name: "chronik_failover_loss_records",
         kind: Type::Gauge,
-        help: "Acknowledged records of partitions led here that no replica in another site has yet. Only topics whose placement has several sites count.",
+        help: "Acknowledged records of partitions led by this broker that no replica in another site has yet. Only topics whose placement has several sites count.",
     },
     Metric {
         name: "chronik_failover_loss_ms",
         kind: Type::Gauge,
-        help: "The age of the oldest of those records, ms; it begins anew with each new leader.",
+        help: "The age of the oldest record that chronik_failover_loss_records counts, in milliseconds. It begins anew with each new leader.",
     },
     Metric {
         name: "chronik_topic_failover_loss_records",
         kind: Type::Gauge,
-        help: "As chronik_failover_loss_records, for one topic; only shown above 0.",
+        help: "As chronik_failover_loss_records, for one topic. It is shown only above 0.",
     },
     Metric {
         name: "chronik_late_transaction_partitions",
         kind: Type::Gauge,
-        help: "Partitions led here in which one transaction has held up read_committed consumers for longer than `transaction.max.timeout.ms`.",
+        help: "Partitions led by this broker in which one transaction has held up read_committed consumers for longer than `transaction.max.timeout.ms`.",
     },
 ];
 

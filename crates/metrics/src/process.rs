@@ -15,7 +15,7 @@ metric_set! {
     pub struct ProcessMetrics {
         /// Connections accepted.
         connections_accepted: Counter = "chronik_connections_accepted_total";
-        /// Connections refused because of `max.connections`, or because descriptors or memory would not suffice.
+        /// Connections refused because of a configured limit, or because descriptors or memory would not suffice.
         connections_refused: Counter = "chronik_connections_refused_total";
         /// Failures to accept, such as too many open files.
         accept_errors: Counter = "chronik_connections_accept_errors_total";

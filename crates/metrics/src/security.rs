@@ -10,9 +10,9 @@ use super::table::metric_set;
 metric_set! {
     /// The keys of a listener, or its file of users.
     pub struct StoreMetrics {
-        /// When the certificate in use expires, seconds since 1970.
+        /// When the certificate in use expires, in seconds since 1970.
         expires: Gauge = "chronik_certificate_expiry_seconds";
-        /// 1 while changed files cannot be used, so that the earlier ones stay in use. The log says why.
+        /// The value is 1 while changed files cannot be used, so that the earlier ones stay in use. The log says why.
         reload_failed: Gauge = "chronik_reload_failed";
     }
     also {

@@ -23,8 +23,8 @@ metric_set! {
     pub struct ShardMetrics {
         /// Requests of clients, by API.
         requests: ByApi = "chronik_requests_total";
-        /// Time of a request from its turn until its response is ready, by API; with the waits of Fetch, JoinGroup and
-        /// SyncGroup. Produce has chronik_produce_ms instead.
+        /// The time of a request from the start of its handling until its response is ready, by API. It includes the
+        /// waits of Fetch, JoinGroup and SyncGroup. Produce has chronik_produce_ms instead.
         request_time: SecondsByApi = "chronik_request_seconds";
         /// Errors sent to clients, by code: one for each partition or request that has one.
         errors: ByError = "chronik_errors_total";
@@ -38,7 +38,7 @@ metric_set! {
         denials: Counter = "chronik_denials_total";
         /// Requests after which a client had to pause because of its quota.
         throttled: Counter = "chronik_requests_throttled_total";
-        /// Those of them where the quota was `request_percentage`.
+        /// Requests after which a client had to pause because of `request_percentage`.
         throttled_for_time: Counter = "chronik_request_time_throttled_total";
         /// Topics that were not created, enlarged or deleted because of `controller_mutation_rate`.
         mutations_refused: Counter = "chronik_mutations_refused_total";
@@ -64,59 +64,63 @@ metric_set! {
         fetch_sessions: Gauge = "chronik_fetch_sessions";
         /// Fetch sessions that were declined or closed for lack of memory. Their consumers go on with full fetches.
         fetch_sessions_declined: Counter = "chronik_fetch_sessions_declined_total";
-        /// Time of a produce request on the partitions' shard, from its arrival until its answer.
+        /// The time of a produce request on the partitions' shard, from its arrival until its answer.
         produce: LatencyMs = "chronik_produce_ms";
-        /// Time of a produce request by stage. queue: from its last byte until the partitions' shard handles it.
+        /// The time of a produce request by stage. The stage `queue` lasts from the request's last byte until the
+        /// partitions' shard handles it.
         stage_queue: LatencyMs = "chronik_produce_stage_ms{stage=\"queue\"}";
-        /// append: checks, assignment of offsets, copy to the log.
+        /// The stage `append` checks the batches, assigns offsets and copies the batches to the log.
         stage_append: LatencyMs = "chronik_produce_stage_ms{stage=\"append\"}";
-        /// acks: from the append until the records are durable on all replicas that the request's acks require.
+        /// The stage `acks` lasts from the append until the records are durable on all replicas that the request's acks
+        /// require.
         stage_acks: LatencyMs = "chronik_produce_stage_ms{stage=\"acks\"}";
-        /// Time that a flush cycle takes for its writes and its flush.
+        /// The time that a flush cycle takes for its writes and its flush.
         flush_turn: LatencyMs = "chronik_flush_turn_ms";
-        /// Time that a flush cycle takes for its writes alone.
+        /// The time that a flush cycle takes for its writes alone.
         flush_write: LatencyMs = "chronik_flush_write_ms";
         /// Logs that one flush cycle made durable.
         flush_turn_logs: Amount = "chronik_flush_turn_logs";
         /// Bytes that one flush cycle made durable.
         flush_turn_bytes: SizeBytes = "chronik_flush_turn_bytes";
-        /// Logs that a flush cycle made durable through the shard's journal; they are written to their own files later.
+        /// Logs that a flush cycle made durable through the shard's journal. They are written to their own files later.
         flush_journalled: Counter = "chronik_flush_journalled_logs_total";
         /// Bytes that were written over deleted segments, which is cheaper than writing into new space.
         reused_bytes: Counter = "chronik_flush_reused_bytes_total";
-        /// Flush cycles, by method. barrier: all logs of the cycle went through the journal.
+        /// Flush cycles, by method. With `barrier`, all logs of the cycle went through the journal.
         flush_turns_barrier: Counter = "chronik_flush_turns_total{by=\"barrier\"}";
-        /// files: some logs wrote to their own files, and each of these was flushed.
+        /// Flush cycles in which some logs wrote to their own files, and each of these was flushed.
         flush_turns_files: Counter = "chronik_flush_turns_total{by=\"files\"}";
-        /// 1 if one flush makes the journals of all shards durable on this file system, 0 if each needs its own.
+        /// The value is 1 if one flush makes the journals of all shards durable on this file system, 0 if each needs
+        /// its own.
         flush_barrier: Gauge = "chronik_flush_barrier";
-        /// Time for which background work has paused for producers or to keep to a limit, us, by class: backlog,
-        /// catch_up, compaction, scrub or repair. backlog: reading and sending old records, and large requests.
+        /// The time for which background work has paused for producers or to keep to a limit, in microseconds, by
+        /// class: backlog, catch_up, compaction, scrub or repair. The class `backlog` is reading and sending old
+        /// records, and large requests.
         paused_backlog: Counter = "chronik_background_paused_us_total{class=\"backlog\"}";
-        /// catch_up: copying records to followers that are far behind.
+        /// The class `catch_up` is copying records to followers that are far behind.
         paused_catch_up: Counter = "chronik_background_paused_us_total{class=\"catch_up\"}";
-        /// compaction: rewriting compacted logs.
+        /// The class `compaction` is rewriting compacted logs.
         paused_compaction: Counter = "chronik_background_paused_us_total{class=\"compaction\"}";
-        /// scrub: searching for damage.
+        /// The class `scrub` is searching for damage.
         paused_scrub: Counter = "chronik_background_paused_us_total{class=\"scrub\"}";
-        /// repair: replacing damaged batches.
+        /// The class `repair` is replacing damaged batches.
         paused_repair: Counter = "chronik_background_paused_us_total{class=\"repair\"}";
-        /// Rebalances of consumer groups, by result. started: the members were asked to join again.
+        /// Rebalances of consumer groups, by result. A rebalance has started when the members were asked to join again.
         rebalances_started: Counter = "chronik_group_rebalances_total{result=\"started\"}";
-        /// completed: every member got its partitions, or no member is left.
+        /// Rebalances after which every member got its partitions, or no member is left.
         rebalances_completed: Counter = "chronik_group_rebalances_total{result=\"completed\"}";
-        /// failed: a member was missing or the assignment was not stored, so that another rebalance began; or another
-        /// broker became the coordinator.
+        /// Rebalances that failed because a member was missing, the assignment was not stored, or another broker became
+        /// the coordinator.
         rebalances_failed: Counter = "chronik_group_rebalances_total{result=\"failed\"}";
         /// Transactions that this broker's coordinators have ended, by outcome: committed or aborted.
         transactions_committed: Counter = "chronik_transactions_total{outcome=\"committed\"}";
-        /// aborted: by the producer, by its successor, or because of its timeout.
+        /// Transactions that were aborted by the producer, by its successor, or because of its timeout.
         transactions_aborted: Counter = "chronik_transactions_total{outcome=\"aborted\"}";
         /// Transactions that were aborted because they were open for longer than their `transaction.timeout.ms`.
         transactions_timed_out: Counter = "chronik_transactions_timed_out_total";
         /// Transactions that are ongoing, or whose markers are not all written.
         transactions_open: Gauge = "chronik_transactions_open";
-        /// Age of the oldest of them, seconds. Consumers with read_committed wait for it.
+        /// The age of the oldest open transaction, in seconds. Consumers with read_committed wait for it.
         transaction_age: Gauge = "chronik_transaction_oldest_seconds";
         /// Transactional ids that this broker coordinates.
         transactional_ids: Gauge = "chronik_transactional_ids";
@@ -124,95 +128,99 @@ metric_set! {
         replicated_in: Counter = "chronik_replication_in_bytes_total";
         /// Bytes sent to followers on other brokers.
         replicated_out: Counter = "chronik_replication_out_bytes_total";
-        /// Number of times that this broker refused a leader's data for a partition; it requests the data again.
+        /// The number of times that this broker refused a leader's data for a partition. It requests the data again.
         replication_errors: Counter = "chronik_replication_errors_total";
-        /// Time from an append here until another replica has flushed the records. Measured for one append per ms and
-        /// partition.
+        /// The time from an append here until another replica has flushed the records. Measured for one append per ms
+        /// and partition.
         replication_lag: LatencyMs = "chronik_replication_lag_ms";
         /// Open connections.
         connections_open: Gauge = "chronik_connections_open";
         /// Connections closed because they were idle for too long.
         connections_idle_closed: Counter = "chronik_connections_idle_closed_total";
-        /// Memory that requests hold, bytes.
+        /// The memory that requests hold, in bytes.
         request_memory: Gauge = "chronik_memory_used_bytes{budget=\"requests\"}";
-        /// Memory that holds blocks of logs for readers that are behind, bytes.
+        /// The memory that holds blocks of logs for readers that are behind, in bytes.
         cache_memory: Gauge = "chronik_memory_used_bytes{budget=\"read_cache\"}";
-        /// Most memory that requests may hold, bytes.
+        /// The maximum memory that requests may hold, in bytes.
         request_memory_max: Gauge = "chronik_memory_limit_bytes{budget=\"requests\"}";
-        /// Memory that blocks of logs may hold now, bytes. It grows with demand; a full cache is normal.
+        /// The memory that blocks of logs may hold now, in bytes. It grows with demand. A full cache is normal.
         cache_memory_max: Gauge = "chronik_memory_limit_bytes{budget=\"read_cache\"}";
-        /// Memory that requests other than Produce are charged while they are handled, bytes.
+        /// The memory that requests other than Produce are charged while they are handled, in bytes.
         decoded_memory: Gauge = "chronik_memory_used_bytes{budget=\"decoded_requests\"}";
-        /// Further requests with many entries wait above this, bytes.
+        /// Further requests with many entries wait when the budget holds this many bytes.
         decoded_memory_max: Gauge = "chronik_memory_limit_bytes{budget=\"decoded_requests\"}";
-        /// Memory for records that consumers have fetched and not yet received, bytes.
+        /// The memory for records that consumers have fetched and not yet received, in bytes.
         fetched_memory: Gauge = "chronik_memory_used_bytes{budget=\"fetched_records\"}";
-        /// Fetches return less as this comes near, and then wait, bytes.
+        /// Fetches return less as their memory nears this many bytes, and then wait.
         fetched_memory_max: Gauge = "chronik_memory_limit_bytes{budget=\"fetched_records\"}";
-        /// Memory for other large responses that clients have not yet received, bytes.
+        /// The memory for other large responses that clients have not yet received, in bytes.
         response_memory: Gauge = "chronik_memory_used_bytes{budget=\"responses\"}";
-        /// Further large responses wait above this, bytes.
+        /// Further large responses wait when the budget holds this many bytes.
         response_memory_max: Gauge = "chronik_memory_limit_bytes{budget=\"responses\"}";
-        /// Memory that open connections and their buffers are charged, bytes.
+        /// The memory that open connections and their buffers are charged, in bytes.
         connection_memory: Gauge = "chronik_memory_used_bytes{budget=\"connections\"}";
-        /// Most memory that they may take, bytes.
+        /// The maximum memory that connections may take, in bytes.
         connection_memory_max: Gauge = "chronik_memory_limit_bytes{budget=\"connections\"}";
-        /// Memory that fetch sessions are charged, bytes.
+        /// The memory that fetch sessions are charged, in bytes.
         session_memory: Gauge = "chronik_memory_used_bytes{budget=\"fetch_sessions\"}";
-        /// New fetch sessions are declined above this, bytes.
+        /// New fetch sessions are declined when the budget holds this many bytes.
         session_memory_max: Gauge = "chronik_memory_limit_bytes{budget=\"fetch_sessions\"}";
-        /// Memory that the state of idempotent producers takes, bytes.
+        /// The memory that the state of idempotent producers takes, in bytes.
         producer_memory: Gauge = "chronik_memory_used_bytes{budget=\"producers\"}";
-        /// Most memory that this state may take, bytes.
+        /// The maximum memory that the state of idempotent producers may take, in bytes.
         producer_memory_max: Gauge = "chronik_memory_limit_bytes{budget=\"producers\"}";
         /// Idempotent producers whose state was dropped early because it took too much memory. If such a producer
         /// retries a batch, the batch is stored twice.
         producers_forgotten: Counter = "chronik_producers_forgotten_total";
-        /// Memory that the indexes of active segments take, bytes.
+        /// The memory that the indexes of active segments take, in bytes.
         index_memory: Gauge = "chronik_memory_used_bytes{budget=\"indexes\"}";
-        /// Indexes are thinned from three quarters of this on, bytes.
+        /// Indexes are thinned once they take three quarters of this many bytes.
         index_memory_max: Gauge = "chronik_memory_limit_bytes{budget=\"indexes\"}";
-        /// Memory that the lists of aborted transactions take, bytes.
+        /// The memory that the lists of aborted transactions take, in bytes.
         abort_memory: Gauge = "chronik_memory_used_bytes{budget=\"aborts\"}";
-        /// From three quarters of this on, the lists of sealed segments are read from the disk when needed, bytes.
+        /// Above three quarters of this many bytes, the aborted transactions of sealed segments are read from the disk
+        /// when needed.
         abort_memory_max: Gauge = "chronik_memory_limit_bytes{budget=\"aborts\"}";
-        /// Memory that logs are charged while they are opened, or load such a list, bytes.
+        /// The memory that logs are charged while they are opened, or load their lists of aborted transactions, in
+        /// bytes.
         recovery_memory: Gauge = "chronik_memory_used_bytes{budget=\"recovery\"}";
-        /// Further logs wait above this, bytes.
+        /// Further logs wait when the budget holds this many bytes.
         recovery_memory_max: Gauge = "chronik_memory_limit_bytes{budget=\"recovery\"}";
-        /// Memory for the keys of the log that is being compacted, bytes.
+        /// The memory for the keys of the log that is being compacted, in bytes.
         compaction_memory: Gauge = "chronik_memory_used_bytes{budget=\"compaction\"}";
-        /// Most memory that the keys of all shards may take together, bytes; 0 before a first compaction.
+        /// The maximum memory that the keys of all shards may take together, in bytes. It is 0 before a first
+        /// compaction.
         compaction_memory_max: Gauge = "chronik_memory_limit_bytes{budget=\"compaction\"}";
-        /// Memory that the replicas of partitions are charged, bytes.
+        /// The memory that the replicas of partitions are charged, in bytes.
         partition_memory: Gauge = "chronik_memory_used_bytes{budget=\"partitions\"}";
-        /// No partitions are created once the sum over a broker's shards would exceed this sum, bytes.
+        /// No partitions are created once their memory would exceed this many bytes, summed over the broker's shards.
         partition_memory_max: Gauge = "chronik_memory_limit_bytes{budget=\"partitions\"}";
-        /// Memory that consumer groups and their committed offsets are charged, bytes.
+        /// The memory that consumer groups and their committed offsets are charged, in bytes.
         group_memory: Gauge = "chronik_memory_used_bytes{budget=\"groups\"}";
-        /// New offsets are refused above this, and new groups above three quarters of it, bytes.
+        /// New offsets are refused above this many bytes, and new groups above three quarters of that.
         group_memory_max: Gauge = "chronik_memory_limit_bytes{budget=\"groups\"}";
-        /// Memory that the members of groups are charged, bytes.
+        /// The memory that the members of groups are charged, in bytes.
         member_memory: Gauge = "chronik_memory_used_bytes{budget=\"group_members\"}";
-        /// New members are refused above this, and those of new groups above three quarters of it, bytes.
+        /// New members are refused above this many bytes, and those of new groups above three quarters of that.
         member_memory_max: Gauge = "chronik_memory_limit_bytes{budget=\"group_members\"}";
-        /// Memory that transactional ids and their transactions would be charged if each of the shard's partitions of `__transaction_state` were like its fullest, bytes.
+        /// The memory that transactional ids and their transactions would be charged if each of the shard's partitions
+        /// of `__transaction_state` were like its fullest, in bytes.
         transaction_memory: Gauge = "chronik_memory_used_bytes{budget=\"transactions\"}";
-        /// Transactions cannot grow above this, and new ids are refused above three quarters of it, bytes.
+        /// Transactions cannot grow above this many bytes, and new ids are refused above three quarters of that.
         transaction_memory_max: Gauge = "chronik_memory_limit_bytes{budget=\"transactions\"}";
         /// Bytes that compaction has removed from logs.
         compaction_removed: Counter = "chronik_compaction_removed_bytes_total";
-        /// 1 while the disk stalls, is full or cannot be read, so that other brokers should lead.
+        /// The value is 1 while the disk stalls, is full or cannot be read, so that other brokers should lead.
         disk_trouble: Gauge = "chronik_disk_trouble";
         /// Open partitions.
         partitions_open: Gauge = "chronik_partitions_open";
         /// Logs that failed and stay offline until they are repaired or the broker is restarted.
         logs_offline: Gauge = "chronik_logs_offline";
-        /// Number of times that a replica has set records aside since the start.
+        /// The number of times that a replica has set records aside since the start.
         set_aside: Counter = "chronik_set_aside_total";
         /// Bytes of logs that the scrubber has checked.
         scrubbed: Counter = "chronik_scrub_bytes_total";
-        /// Time since the scrubber last completed a pass, or since it began its first, s.
+        /// The time since the scrubber last completed a pass, or since it began its first, in seconds.
         scrub_age: Gauge = "chronik_scrub_age_seconds";
         /// Segments in which damage was found.
         damage_found: Counter = "chronik_damaged_segments_total";

@@ -15,15 +15,15 @@ pub(crate) const TABLE: &[Metric] = &[
         kind: Type::Counter,
         help: "Processor time used, user and system.",
     },
-    Metric { name: "chronik_process_resident_memory_bytes", kind: Type::Gauge, help: "Memory resident." },
-    Metric { name: "chronik_process_virtual_memory_bytes", kind: Type::Gauge, help: "Address space in use." },
+    Metric { name: "chronik_process_resident_memory_bytes", kind: Type::Gauge, help: "The memory resident." },
+    Metric { name: "chronik_process_virtual_memory_bytes", kind: Type::Gauge, help: "The address space in use." },
     Metric { name: "chronik_process_threads", kind: Type::Gauge, help: "Threads." },
     Metric { name: "chronik_process_open_fds", kind: Type::Gauge, help: "Open files and sockets." },
     Metric { name: "chronik_process_max_fds", kind: Type::Gauge, help: "Files and sockets that may be open at once." },
     Metric {
         name: "chronik_process_start_time_seconds",
         kind: Type::Gauge,
-        help: "When the process was started, seconds since 1970.",
+        help: "When the process was started, in seconds since 1970.",
     },
 ];
 
@@ -48,7 +48,7 @@ pub(crate) fn read() -> Vec<Option<f64>> {
 pub(crate) const SHARD_CPU: Metric = Metric {
     name: "chronik_shard_cpu_seconds_total",
     kind: Type::Counter,
-    help: "Processor time of each shard's thread; label `shard`. A shard whose rate nears 1 limits the broker.",
+    help: "Processor time of each shard's thread, with the label `shard`. A shard whose rate nears 1 limits the broker.",
 };
 
 /// The processor time of one thread. Other threads read it from the kernel, so it costs that thread nothing.

@@ -126,6 +126,11 @@ impl RingListener {
 }
 
 impl RingAccepted {
+    pub(super) fn is_local(&self) -> bool {
+        let (peer, own) = (self.peer_address.ip(), self.socket.local_addr().and_then(|own| ip_address(&own)));
+        peer == Ipv4Addr::LOCALHOST || own.is_ok_and(|own| own.ip().to_canonical() == peer)
+    }
+
     pub(super) fn peer_address(&self) -> SocketAddr {
         self.peer_address
     }

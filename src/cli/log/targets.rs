@@ -7,7 +7,7 @@ use std::fmt;
 use std::os::unix::fs::MetadataExt;
 
 use tracing::{Event, Level, Subscriber};
-use tracing_subscriber::filter::{FilterFn, ParseError, Targets, filter_fn};
+use tracing_subscriber::filter::FilterFn;
 use tracing_subscriber::fmt::FmtContext;
 use tracing_subscriber::fmt::format::{FormatEvent, FormatFields, Writer};
 use tracing_subscriber::fmt::time::{FormatTime, SystemTime};
@@ -41,12 +41,9 @@ fn target_of(module: &str) -> Cow<'_, str> {
     moved.map_or(Cow::Borrowed(module), Cow::Owned)
 }
 
-/// The filter for `directives`, such as `info,chronik::shard=debug`. It runs once for each place that logs.
-pub(super) fn filter(
-    directives: &str,
-) -> Result<FilterFn<impl Fn(&tracing::Metadata<'_>) -> bool + use<>>, ParseError> {
-    let targets: Targets = directives.parse()?;
-    Ok(filter_fn(move |line| targets.would_enable(&target_of(line.target()), line.level())))
+/// The filter runs once for each place that logs, and again when a level changes.
+pub(super) fn filter() -> FilterFn {
+    FilterFn::new(|line| crate::log_levels::is_enabled(&target_of(line.target()), *line.level()))
 }
 
 /// Formats a line as `TIME LEVEL TARGET: MESSAGE`.

@@ -6,9 +6,10 @@ use serde_json::Value;
 use super::rig::{ACLS, SASL, Secured};
 use crate::support::access::Kind::Topic;
 use crate::support::access::Operation::Write;
-use crate::support::access::{DENY, LOGIN_FAILED, TOPIC_DENIED, allow};
+use crate::support::access::{CLUSTER_DENIED, DENY, LOGIN_FAILED, TOPIC_DENIED, allow};
 use crate::support::cluster::LIMIT;
 use crate::support::eventually;
+use crate::support::wire::{BROKER_LOGGER, SET};
 
 const KEYS: [&str; 11] =
     ["time", "event", "listener", "address", "principal", "client_id", "api", "operation", "resource", "result", "acl"];
@@ -68,4 +69,15 @@ fn logins_denials_changes_and_first_uses_are_recorded_also_after_a_rotation() {
     assert_eq!(count(&write("forbidden", "denied")), 10, "every denial is counted");
     assert_eq!(count(&write("hers", "allowed")), 1, "once for a session and a topic");
     assert_eq!(count(&[by_alice[0], ("resource", "filtered")]), 0, "a filter is no denial");
+}
+
+#[test]
+fn log_levels_need_the_clusters_acls_and_do_not_silence_the_audit_log() {
+    let broker = Secured::new(SASL).with(&ACLS).with(&["audit.log.file={files}/audit.log"]).started();
+    for (user, code, result) in [("admin", 0, "allowed"), ("alice", CLUSTER_DENIED, "denied")] {
+        let mut wire = broker.login(user);
+        assert_eq!(wire.alter_config((BROKER_LOGGER, "1"), SET, "root", "FATAL").0, code);
+        assert_eq!(wire.describe_configs((BROKER_LOGGER, "1"), None).error_code, code);
+        await_entry(&broker, &[("principal", user), ("api", "IncrementalAlterConfigs"), ("result", result)]);
+    }
 }

@@ -8,7 +8,7 @@ use kafka_protocol::messages::ApiVersionsRequest;
 use super::rig::{Files, Link, SASL, Secured, plain, start_cluster};
 use crate::support::cluster::{LIMIT, NODES};
 use crate::support::eventually;
-use crate::support::wire::{Wire, batch};
+use crate::support::wire::{BROKER, DELETE, SET, Wire, batch};
 
 /// The default of `sasl.server.max.receive.size`.
 const REQUEST_BYTES_MAX: i32 = 524_288;
@@ -93,6 +93,36 @@ fn connections_are_limited_for_each_address_and_each_listener() {
     assert_eq!(admitted(5, "SMALL").len(), 2);
     open[0].pop();
     eventually(LIMIT, "a closed connection makes room", || admitted(2, "LARGE").pop());
+}
+
+#[test]
+fn connection_limits_change_at_run_time_and_can_be_undone_from_the_brokers_machine() {
+    const OVERRIDES: &str = "max.connections.per.ip.overrides";
+    let mut broker = Secured::new(&[("OPEN", "PLAINTEXT")]).started();
+    let address = broker.address("OPEN");
+    let admitted = |host| {
+        let links = (0..8).map(|_| Link::from_host(host, &address));
+        links.filter_map(|mut link| link.is_served().then_some(link)).collect::<Vec<_>>()
+    };
+    let mut wire = broker.connect();
+    for (id, name, value) in [
+        ("", "max.connections.per.ip", "4"),
+        ("1", OVERRIDES, "127.0.0.1:0,127.0.0.3:6,127.0.0.4:0"),
+        ("", "max.connection.creation.rate", "1000"),
+    ] {
+        assert_eq!(wire.alter_config((BROKER, id), SET, name, value), (0, String::new()));
+        assert_eq!(wire.config((BROKER, id), name), value);
+    }
+    assert_eq!([2, 3, 4].map(|host| admitted(host).len()), [4, 6, 0]);
+
+    assert_eq!(wire.alter_config((BROKER, ""), SET, "max.connections", "4").0, 0);
+    broker.kill();
+    broker.launch();
+    let _crowd = eventually(LIMIT, "others take all connections", || Some(admitted(3)).filter(|it| it.len() == 4));
+    let mut wire = broker.connect();
+    assert_eq!(wire.alter_config((BROKER, ""), DELETE, "max.connections", "").0, 0);
+    assert_eq!(wire.alter_config((BROKER, "1"), DELETE, OVERRIDES, "").0, 0);
+    assert_eq!(admitted(4).len(), 4);
 }
 
 #[test]

@@ -55,7 +55,7 @@ fn every_setting_of_kafka_is_known_once() {
 
 #[test]
 fn every_refused_setting_says_why() {
-    for (name, why) in refused() {
+    for (name, why) in without_effect() {
         assert!(why.split(' ').count() >= 4, "{name}: {why}");
         assert!(why_not(name, "1").ends_with(why));
     }

@@ -18,11 +18,12 @@ const STORE_TYPE: Kind = Kind::Text(check_store_type);
 settings! {
     /// The settings that apply to the whole broker.
     pub struct SecuritySettings {
-        /// Listeners for clients, as `NAME://HOST:PORT`, separated by commas; no host: all interfaces. They replace
-        /// `--kafka-port`, `--bind-addr` and `--advertised-addr`. Other brokers are told the advertised host of the first.
+        /// The listeners for clients, as `NAME://HOST:PORT`, separated by commas. An empty host means all interfaces.
+        /// This setting replaces `--kafka-port`, `--bind-addr` and `--advertised-addr`. Other brokers are told the
+        /// advertised host of the first listener.
         listeners: Option<String> = "listeners", TEXT, None;
-        /// What the clients of each listener are told to connect to. Default: its own host and port; `localhost` if it
-        /// binds to all interfaces.
+        /// The clients of each listener are told to connect to these addresses. The default is the listener's own host
+        /// and port, with `localhost` if it binds to all interfaces.
         advertised_listeners: String = "advertised.listeners", TEXT, Some("");
         /// `NAME:PROTOCOL` for each listener that is not named after its protocol: PLAINTEXT, SSL, SASL_PLAINTEXT or
         /// SASL_SSL.
@@ -33,27 +34,32 @@ settings! {
         super_users: String = "super.users", Kind::Text(check_principals), Some("");
         /// Lets everyone use a resource that has no ACL at all.
         allow_everyone_if_no_acl_found: bool = "allow.everyone.if.no.acl.found", Kind::Bool, Some("false");
-        /// Time before a failed login is answered, ms.
+        /// The time before a failed login is answered, in milliseconds.
         connection_failed_authentication_delay_ms: u64 =
             "connection.failed.authentication.delay.ms", Kind::Int(between(0, 5000)), Some("100");
-        /// Most client connections from one address.
+        /// The broker accepts at most this many client connections from one address. `chronik config set` can change it
+        /// at run time, to 4 or more.
         max_connections_per_ip: usize = "max.connections.per.ip", Kind::Int(at_least(0)), Some(NO_LIMIT);
-        /// Other limits for single addresses, as `IP:COUNT`, separated by commas.
+        /// Gives single addresses their own limits, as `IP:COUNT`, separated by commas. `chronik config set` can change
+        /// it at run time.
         max_connections_per_ip_overrides: String =
             "max.connections.per.ip.overrides", Kind::Text(|text| limits_by_ip(text).map(drop)), Some("");
-        /// Most client connections that are accepted in a second; further ones wait.
+        /// The broker accepts at most this many client connections in a second, and lets further ones wait. `chronik
+        /// config set` can change it at run time, to 4 or more.
         max_connection_creation_rate: u64 = "max.connection.creation.rate", Kind::Int(at_least(1)), Some(NO_LIMIT);
-        /// A client that was idle may use its quota for this many windows, less one, at once.
+        /// An idle client saves up its quota for a burst. It can save for this many windows, minus one.
         quota_window_num: u64 = "quota.window.num", Kind::Int(between(1, 3600)), Some("11");
-        /// The length of such a window, s.
+        /// A quota window lasts this many seconds.
         quota_window_size_seconds: u64 = "quota.window.size.seconds", Kind::Int(between(1, 3600)), Some("1");
-        /// File for the audit log: logins, denials and changes, one JSON object a line.
+        /// The file for the audit log: logins, denials and changes, one JSON object a line.
         audit_log_file: Option<String> = "audit.log.file", PATH, None;
-        /// Mutual TLS between brokers, with the stores of `peer.ssl.*`. prefer: connections without it still work.
+        /// Turns on mutual TLS between brokers, with the stores of `peer.ssl.*`. With `prefer`, connections without TLS
+        /// still work.
         peer_tls: String = "peer.tls", Kind::OneOf(&["off", "prefer", "require"]), Some("off");
-        /// Subject alternative names, separated by commas; a peer's certificate must have one of them. Default: any.
+        /// A peer's certificate must have one of these subject alternative names, separated by commas. By default any
+        /// name is allowed.
         peer_ssl_allowed_names: String = "peer.ssl.allowed.names", TEXT, Some("");
-        /// basic: the admin listener asks for the name and password of a user, except on `/live` and `/ready`.
+        /// With `basic`, the admin listener asks for the name and password of a user, except on `/live` and `/ready`.
         admin_authentication: String = "admin.authentication", Kind::OneOf(&["none", "basic"]), Some("none");
     }
 }
@@ -61,48 +67,51 @@ settings! {
 settings! {
     /// The settings that a listener may have for itself.
     pub struct ListenerSettings {
-        /// File with the key and its certificates: PEM, PKCS#12 or JKS.
+        /// The file with the key and its certificates: PEM, PKCS#12 or JKS.
         ssl_keystore_location: Option<String> = "ssl.keystore.location", PATH, None;
-        /// Password of that file.
+        /// The password of the key store.
         ssl_keystore_password: Option<Secret> = "ssl.keystore.password", Kind::Secret, None;
-        /// PEM, PKCS12 or JKS. The file's content decides, whatever this says.
+        /// Accepts PEM, PKCS12 or JKS. The broker detects the format from the file's content in any case.
         ssl_keystore_type: Option<String> = "ssl.keystore.type", STORE_TYPE, None;
         /// PEM file with the key, if the key store has only certificates.
         ssl_key_location: Option<String> = "ssl.key.location", PATH, None;
-        /// Password of the key, if it is encrypted.
+        /// The password of the key, if it is encrypted.
         ssl_key_password: Option<Secret> = "ssl.key.password", Kind::Secret, None;
         /// The key as PEM, instead of a file.
         ssl_keystore_key: Option<Secret> = "ssl.keystore.key", Kind::Secret, None;
-        /// That key's certificates as PEM.
+        /// The certificates of `ssl.keystore.key`, as PEM.
         ssl_keystore_certificate_chain: Option<Secret> = "ssl.keystore.certificate.chain", Kind::Secret, None;
-        /// File with the certificates that clients' certificates must lead to. The system's are never used.
+        /// This file holds the authorities that sign clients' certificates. The broker never uses the system's trust
+        /// store for clients.
         ssl_truststore_location: Option<String> = "ssl.truststore.location", PATH, None;
-        /// Password of that file.
+        /// The password of the trust store.
         ssl_truststore_password: Option<Secret> = "ssl.truststore.password", Kind::Secret, None;
-        /// As `ssl.keystore.type`.
+        /// Accepts PEM, PKCS12 or JKS. The broker detects the format from the file's content in any case.
         ssl_truststore_type: Option<String> = "ssl.truststore.type", STORE_TYPE, None;
         /// The trusted certificates as PEM, instead of a file.
         ssl_truststore_certificates: Option<Secret> = "ssl.truststore.certificates", Kind::Secret, None;
-        /// Whether clients show a certificate. On a listener with SASL only its own setting counts.
+        /// Decides whether clients show a certificate. For a listener with SASL, set it with that listener's prefix.
         ssl_client_auth: String = "ssl.client.auth", Kind::OneOf(&["none", "requested", "required"]), Some("none");
         /// How the subject of a client's certificate becomes a user's name: `RULE:regex/replacement/[LU]` or `DEFAULT`,
         /// separated by commas.
         ssl_principal_mapping_rules: String =
             "ssl.principal.mapping.rules", Kind::Text(|text| Rules::parse(text).map(drop)), Some("DEFAULT");
-        /// Versions of TLS.
+        /// Clients may use these versions of TLS.
         ssl_enabled_protocols: Vec<String> = "ssl.enabled.protocols", Kind::ListOf(&["TLSv1.2", "TLSv1.3"]), Some("TLSv1.2,TLSv1.3");
-        /// Cipher suites by IANA's names, separated by commas. Default: all with forward secrecy and AEAD.
+        /// Clients may use these cipher suites, given by their IANA names and separated by commas. The default is all
+        /// suites with forward secrecy and AEAD.
         ssl_cipher_suites: String = "ssl.cipher.suites", TEXT, Some("");
-        /// Mechanisms of SASL. Kafka's default is GSSAPI.
+        /// Clients may use these SASL mechanisms. Kafka's default is GSSAPI.
         sasl_enabled_mechanisms: Vec<String> =
             "sasl.enabled.mechanisms", Kind::ListOf(&Mechanism::NAMES), Some("SCRAM-SHA-256,SCRAM-SHA-512");
-        /// File with lines `name:password`: users for PLAIN and SCRAM that need no running cluster.
+        /// This file has a line `name:password` for each user. These users can log in with PLAIN or SCRAM, and you need
+        /// no running cluster to create them.
         sasl_users_file: Option<String> = "sasl.users.file", PATH, None;
-        /// Largest request before a login, bytes.
+        /// The largest request before a login, in bytes.
         sasl_server_max_receive_size: usize = "sasl.server.max.receive.size", Kind::Int(between(1024, 1 << 20)), Some("524288");
         /// Where the keys for tokens come from: `https://` or `file://`.
         sasl_oauthbearer_jwks_endpoint_url: Option<String> = "sasl.oauthbearer.jwks.endpoint.url", Kind::Text(check_jwks_url), None;
-        /// Time between two loads of those keys, ms.
+        /// The broker reloads the keys for tokens after this many milliseconds.
         sasl_oauthbearer_jwks_endpoint_refresh_ms: u64 =
             "sasl.oauthbearer.jwks.endpoint.refresh.ms", Kind::Long(at_least(1000)), Some("3600000");
         /// The `iss` that a token must have.
@@ -111,9 +120,10 @@ settings! {
         sasl_oauthbearer_expected_audience: Option<String> = "sasl.oauthbearer.expected.audience", PATH, None;
         /// The claim with the user's name.
         sasl_oauthbearer_sub_claim_name: String = "sasl.oauthbearer.sub.claim.name", PATH, Some("sub");
-        /// How far the clocks of the broker and of the issuer may differ, s.
+        /// How far the clocks of the broker and of the issuer may differ, in seconds.
         sasl_oauthbearer_clock_skew_seconds: u64 = "sasl.oauthbearer.clock.skew.seconds", Kind::Int(at_least(0)), Some("30");
-        /// Time after which a client of SASL must log in again, ms; 0: only when its token expires.
+        /// A SASL client must log in again after this many milliseconds. With 0, it must do so only when its token
+        /// expires.
         connections_max_reauth_ms: u64 = "connections.max.reauth.ms", Kind::Long(between(0, 1 << 40)), Some("0");
     }
 }
@@ -157,7 +167,7 @@ fn check_jwks_url(text: &str) -> Result<(), String> {
     }
 }
 
-pub(super) fn limits_by_ip(text: &str) -> Result<BTreeMap<IpAddr, usize>, String> {
+pub(crate) fn limits_by_ip(text: &str) -> Result<BTreeMap<IpAddr, usize>, String> {
     let parse = |word: &str| {
         let (ip, count) = word.rsplit_once(':')?;
         Some((ip.trim().trim_matches(['[', ']']).parse::<IpAddr>().ok()?.to_canonical(), count.trim().parse().ok()?))

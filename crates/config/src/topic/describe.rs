@@ -30,6 +30,7 @@ pub enum Source {
     /// `min.insync.replicas` is derived from the number of brokers.
     StaticBroker = 4,
     Default = 5,
+    DynamicBrokerLogger = 6,
     /// Set on the group.
     DynamicGroup = 8,
 }

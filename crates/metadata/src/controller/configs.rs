@@ -18,6 +18,10 @@ use super::{drain, group_configs};
 use crate::change::{Action, Change, ConfigChange, ConfigOwner, ConfigRecord, PartitionChange, Reason, SetConfigs};
 use crate::image::{ACTIVE_SITE, Configs, Image, PLACEMENT, Placement};
 
+/// The broker settings that clients may change from [`level::CONNECTION_LIMITS`] on.
+pub const CONNECTION_LIMITS: [&str; 3] =
+    ["max.connection.creation.rate", "max.connections.per.ip", "max.connections.per.ip.overrides"];
+
 /// The topic, broker or group whose configs a client changes.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum ConfigTarget {
@@ -162,6 +166,12 @@ fn alter(
     let mut configs = results(&request.operations, present, check, rules)?;
     let mut cluster_wide = configs.keys().filter(|name| CLUSTER_WIDE.contains(&name.as_str()));
     cluster_wide.try_for_each(|name| check_reach(image, &request.target, name))?;
+    if image.level() < level::CONNECTION_LIMITS
+        && let Some(name) = CONNECTION_LIMITS.iter().find(|name| configs.contains_key(**name))
+    {
+        let text = format!("{name} cannot be changed until the upgrade of the cluster is complete");
+        return Err(AlterConfigsError::InvalidConfig(text));
+    }
     check_sites(image, &configs).map_err(AlterConfigsError::InvalidConfig)?;
     if request.target == ConfigTarget::Topic(CONSUMER_OFFSETS.to_owned()) {
         // Other changes of the policy are ignored, not refused: AlterConfigs resets every config that it does not name.

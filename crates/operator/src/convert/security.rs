@@ -93,7 +93,7 @@ pub(super) fn protect_peers(listeners: &Listeners, draft: &mut Draft) {
 }
 
 fn drop_unsupported(property: &Property, plain: &str, draft: &mut Draft) {
-    let refusal = broker::refused().find(|(refused, _)| *refused == plain).map(|(_, why)| why);
+    let refusal = broker::without_effect().find(|(refused, _)| *refused == plain).map(|(_, why)| why);
     match refusal {
         _ if plain.contains("kerberos") || plain.starts_with("gssapi.") => {
             draft.lose(Loss::Kerberos, property.origin())

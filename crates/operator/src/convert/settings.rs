@@ -82,7 +82,7 @@ fn reason_to_drop(property: &Property) -> Option<&'static str> {
         Some(setting) if !property.is_empty() || matches!(setting.kind, Kind::ListOf(_)) => None,
         _ if property.is_empty() && is_kafkas(name) => Some("it is empty"),
         _ => {
-            let refusal = broker::refused().find(|(refused, _)| *refused == name);
+            let refusal = broker::without_effect().find(|(refused, _)| *refused == name);
             Some(refusal.map_or("neither Kafka 4 nor this broker has such a setting", |(_, why)| why))
         }
     }

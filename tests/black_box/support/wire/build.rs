@@ -17,6 +17,7 @@ use kafka_protocol::records::{Compression, Record, RecordBatchEncoder, RecordEnc
 pub(crate) type Resource<'a> = (i8, &'a str);
 pub(crate) const TOPIC: i8 = 2;
 pub(crate) const BROKER: i8 = 4;
+pub(crate) const BROKER_LOGGER: i8 = 8;
 /// Operations of IncrementalAlterConfigs.
 pub(crate) const SET: i8 = 0;
 pub(crate) const DELETE: i8 = 1;

@@ -57,7 +57,7 @@ impl Client {
             // Version 0 lists only subscriptions to client metrics.
             assert_eq!((all.error_code, kinds), (0, Vec::new()));
         } else {
-            assert_eq!((all.error_code, kinds), (0, vec![TOPIC, BROKER]));
+            assert_eq!((all.error_code, kinds), (0, vec![TOPIC, BROKER, BROKER_LOGGER]));
             let brokers = self.ask(&ListConfigResourcesRequest::default().with_resource_types(vec![BROKER]));
             let names: Vec<&str> = brokers.config_resources.iter().map(|one| one.resource_name.as_str()).collect();
             assert_eq!(names, [self.broker.0.to_string()]);
