@@ -1,11 +1,13 @@
 //! The admin listener: metrics, health, and a status page.
 //!
 //! *Which core*: a thread of its own, unpinned, with a runtime of its own; nothing here may run on an executor.
-//! *Invariants*: it reads atomics and waits for no shard; connections are bounded in number and age.
+//! *Invariants*: it reads atomics, and only the page of a group waits for a shard, briefly; connections are bounded in
+//! number and age.
 //! *Not here*: what the numbers mean (`metrics`). It asks for no password by default, so it then binds to loopback.
 
 mod allocator;
 mod bounded;
+mod excerpt;
 mod guard;
 mod history;
 mod link;
@@ -110,6 +112,15 @@ impl Shared {
         }));
         report
     }
+
+    /// The report, with the group that the question opens.
+    async fn answer(&self, question: &Question) -> Report {
+        let mut report = self.report(question);
+        if let Some(asked) = &question.group {
+            report.group = Some(report::group::open(self, asked).await);
+        }
+        report
+    }
 }
 
 #[expect(clippy::disallowed_methods, reason = "the simulator has no admin thread")]
@@ -211,7 +222,7 @@ async fn serve(listener: TcpListener, shared: Arc<Shared>, stopped: oneshot::Rec
 async fn keep_history(shared: Arc<Shared>) {
     loop {
         tokio::time::sleep(history::INTERVAL).await;
-        lock(&shared.reporter).sample();
+        lock(&shared.reporter).sample(lock(&shared.renderer).lists());
         allocator::return_freed_memory();
     }
 }
@@ -219,8 +230,12 @@ async fn keep_history(shared: Arc<Shared>) {
 async fn answer_peers(shared: Arc<Shared>) {
     loop {
         let (question, reply) = shared.link.from_peers.next().await;
-        let report = shared.report(&serde_json::from_str(&question).unwrap_or_default());
-        reply(serde_json::to_string(&report).expect("plain data can be written"));
+        let shared = shared.clone();
+        // A question that waits for a shard must not delay the others.
+        tokio::spawn(async move {
+            let report = shared.answer(&serde_json::from_str(&question).unwrap_or_default()).await;
+            reply(serde_json::to_string(&report).expect("plain data can be written"));
+        });
     }
 }
 

@@ -167,6 +167,9 @@ pub(crate) const GROUP_OFFSETS_PER_LOOK: usize = 1_000;
 /// Pause between two collections of group metrics, as a multiple of the time that the last one took.
 pub(crate) const GROUPS_SHOWN_PAUSE: u32 = 100;
 
+/// The pause after a shard has listed the members of a group for the status page.
+pub(crate) const MEMBERS_SHOWN_PAUSE: Duration = Duration::from_millis(10);
+
 /// Size of a shard's cache of log data that was read from disk.
 pub(crate) const READ_CACHE_BYTES_PER_SHARD: usize = 64 << 20;
 

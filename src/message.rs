@@ -119,6 +119,8 @@ calls! {
         EpochEnds(EpochEnds) -> Vec<EpochEndOutcome>,
         /// Pass a request to the coordinator of a consumer group.
         CoordinateGroup(CoordinateGroup) -> Result<groups::Response, groups::Error>,
+        /// List the members of a consumer group, for the status page.
+        ListMembers(ListMembers) -> Result<Vec<groups::MemberStatus>, groups::Error>,
         /// Pass a commit of offsets to the coordinator of a group, once its partition belongs to the open transaction.
         CommitInTransaction(CommitInTransaction) -> Result<Result<groups::Response, groups::Error>, ProduceError>,
         /// Pass a request to the coordinator of a transactional id.
@@ -296,6 +298,13 @@ pub struct CoordinateGroup {
 /// The image is that of the coordinator's shard.
 pub(crate) type GroupRequest =
     Box<dyn FnOnce(&mut groups::Groups, &Image, groups::Now, groups::Ticket, &mut groups::Effects) + Send + Sync>;
+
+/// See [`ShardRequest::ListMembers`].
+pub struct ListMembers {
+    /// The partition of `__consumer_offsets` that stores the group.
+    pub partition: PartitionId,
+    pub group_id: Arc<str>,
+}
 
 /// See [`ShardRequest::ReplicaStream`].
 pub struct ReplicaStream {

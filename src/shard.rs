@@ -57,8 +57,8 @@ use crate::allowance::meter;
 use crate::limits::{self, MemoryLeft};
 use crate::mesh::Caller;
 use crate::message::{
-    Call, CheckDirectories, DescribeDamage, DescribeLogs, DescribeProducers, EpochEnds, MetadataHealth, ShardLoad,
-    ShardRequest, ShardStart, Subscribe, Unsubscribe,
+    Call, CheckDirectories, DescribeDamage, DescribeLogs, DescribeProducers, EpochEnds, ListMembers, MetadataHealth,
+    ShardLoad, ShardRequest, ShardStart, Subscribe, Unsubscribe,
 };
 use assign::Assigner;
 use calls::Calls;
@@ -200,6 +200,7 @@ impl Shard {
             }),
             ShardRequest::DescribeDamage(_) => caller.reply::<DescribeDamage>(self.repairs.describe()),
             ShardRequest::CoordinateGroup(call) => self.coordinators.coordinate(call.partition, call.ask, caller),
+            ShardRequest::ListMembers(call) => caller.reply::<ListMembers>(self.coordinators.members(&call)),
             ShardRequest::CommitInTransaction(call) => self.serve_in_task(caller, call, async |shard, call| {
                 shard.coordinators.commit_in_transaction(call, &shard.calls).await
             }),

@@ -9,6 +9,8 @@ use metrics::latest::Latest;
 use model::BrokerId;
 use tokio::sync::oneshot;
 
+use crate::message::ListMembers;
+
 /// Maximum number of questions that wait in each direction. Further ones get no answer.
 const QUESTIONS_MAX: usize = 1024;
 
@@ -22,6 +24,8 @@ pub struct Link {
     pub(crate) from_peers: Calls<String, String>,
     /// A shard asks for the cluster's troubles, in JSON, on behalf of a client.
     pub(crate) troubles: Calls<(), Bytes>,
+    /// The page of a group asks the shards for its members.
+    pub(crate) members: Calls<ListMembers, Result<Vec<groups::MemberStatus>, groups::Error>>,
 }
 
 pub(crate) struct ToPeer {

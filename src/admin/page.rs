@@ -1,4 +1,4 @@
-//! The status page: the whole cluster as this broker sees it, trouble first.
+//! The status page: the whole cluster as this broker sees it, trouble first. `?topic=` and `?group=` go one level deeper.
 //!
 //! *Which core*: the admin thread.
 //! *Invariants*: it changes nothing, and loads nothing from elsewhere. Every table has a bounded number of rows. All
@@ -9,9 +9,12 @@
 //! image -> rows (what to show) -> question -> a report from each broker -> troubles, charts, tables
 //! ```
 
+mod cells;
 mod charts;
+mod group;
 mod rows;
 mod tables;
+mod topic;
 mod troubles;
 pub(super) mod units;
 
@@ -20,6 +23,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster::quorum::Unanswered;
+use config::Config;
 use config::deleting::Disagreement;
 use config::running::Running;
 use extensions::trouble::Trouble;
@@ -39,6 +43,7 @@ const ANSWER_MAX: Duration = Duration::from_millis(1500);
 /// All that one page shows.
 struct View<'a> {
     me: BrokerId,
+    config: &'a Config,
     image: &'a Image,
     wish: &'a Wish,
     rows: Rows<'a>,
@@ -49,16 +54,18 @@ struct View<'a> {
 
 impl<'a> View<'a> {
     /// Without reports.
-    fn new(shared: &Shared, image: &'a Image, wish: &'a Wish) -> View<'a> {
+    fn new(shared: &'a Shared, image: &'a Image, wish: &'a Wish) -> View<'a> {
         let me = shared.config.process.node_id;
         let running = Running::of(&shared.config, image, me);
         let (rows, disagreements) = (Rows::choose(image, &running.broker(), wish), running.disagreements().collect());
-        View { me, image, wish, rows, disagreements, reports: BTreeMap::new() }
+        View { me, config: &shared.config, image, wish, rows, disagreements, reports: BTreeMap::new() }
     }
 
     /// Gets the reports that are missing.
     async fn ask(&mut self, shared: &Shared, question: &Question) {
-        self.reports.entry(self.me).or_insert_with(|| Ok(shared.report(question)));
+        if self.report(self.me).is_none() {
+            self.reports.insert(self.me, Ok(shared.answer(question).await));
+        }
         let missing = self.image.brokers().values().filter(|broker| self.report(broker.id).is_none());
         let missing: Vec<(BrokerId, bool)> = missing.map(|broker| (broker.id, broker.fenced)).collect();
         let asked =
@@ -84,7 +91,7 @@ pub(super) async fn status(shared: &Shared, query: &str) -> String {
     page(&view, &history).into_string()
 }
 
-/// The troubles that the page would show, for `chronik-server health`.
+/// The troubles that the page would show, for `chronik health`.
 pub(super) async fn cluster_troubles(shared: &Shared) -> Vec<Trouble> {
     let (image, wish, question) = (known_image(shared), Wish::default(), Question::default());
     let mut view = View::new(shared, &image, &wish);
@@ -130,7 +137,7 @@ fn page(view: &View<'_>, history: &[Sample]) -> Markup {
             head {
                 meta charset="utf-8";
                 meta name="viewport" content="width=device-width, initial-scale=1";
-                title { (troubles::headline(&troubles)) " · Chronik" }
+                title { (troubles::headline(&troubles)) @if let Some(name) = view.wish.subject() { " · " (name) } " · Chronik" }
                 link rel="icon" href="data:,";
                 link rel="stylesheet" href="page.css";
                 script src="page.js" defer {}
@@ -147,8 +154,11 @@ fn page(view: &View<'_>, history: &[Sample]) -> Markup {
                     }
                     (troubles::section(view, &troubles))
                     @if !silent.is_empty() { p .note { "Rates, disks and groups lack the figures of broker " (silent.join(", ")) "." } }
+                    @if let Some(name) = view.wish.subject() { nav { a href="." { "Cluster" } " › " bdi { (name) } } }
                     @if view.wish.topic.is_some() {
-                        (tables::topic(view))
+                        (topic::sections(view))
+                    } @else if let Some(label) = &view.wish.group {
+                        (group::sections(view, label))
                     } @else {
                         @if view.wish.filter.is_empty() {
                             (charts::section(history))

@@ -3,25 +3,24 @@
 //! *Which core*: the admin thread. *Invariants*: a report's size depends on the rows that the page shows, not on the
 //! number of topics or groups. Fields may come and go between builds, so each has a default.
 
+pub(super) mod group;
 mod groups;
+mod rates;
 mod troubles;
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use extensions::trouble::Trouble;
 use metrics::{Lists, Metrics, State};
 use model::BrokerId;
 use serde::{Deserialize, Serialize};
 
-use super::history::{self, History, Sample};
+use super::history::{History, Sample};
 use super::now;
 pub(super) use groups::{GROUPS_MAX, Group};
 pub(super) use troubles::FULL_SHARE;
-
-/// Earlier totals of a topic are forgotten after this time, because no page shows that topic any more.
-const TOTALS_KEPT: Duration = Duration::from_secs(30);
 
 /// The rows that the page shows.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -31,6 +30,9 @@ pub(super) struct Question {
     pub(super) partitions: Vec<(String, i32)>,
     /// Only groups whose ids contain this, in lower case.
     pub(super) filter: String,
+    /// Only groups with offsets in this topic, and only their lag there.
+    pub(super) groups_of: Option<String>,
+    pub(super) group: Option<group::Asked>,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -52,6 +54,10 @@ pub(super) struct Report {
     pub(super) groups: Vec<Group>,
     /// The number of groups that match the filter.
     pub(super) group_count: usize,
+    /// Repeats [`Question::groups_of`]. An earlier build ignores that, and lists the groups of all topics.
+    pub(super) groups_of: Option<String>,
+    /// The answer to [`Question::group`]. An earlier build gives none.
+    pub(super) group: Option<group::Opened>,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -84,7 +90,7 @@ impl Disk {
 pub(super) struct Topic {
     /// Of the partitions that this broker leads.
     pub(super) size: i64,
-    /// Bytes produced and consumed per second; `None` until a page has shown the topic for a moment.
+    /// Bytes produced and consumed per second. An earlier build has none at the first question.
     pub(super) rates: Option<[f64; 2]>,
 }
 
@@ -96,34 +102,28 @@ pub(super) struct Replica {
     pub(super) high_watermark: i64,
 }
 
-/// The bytes that a topic had taken and given at some time, and the rates up to then.
-struct Totals {
-    time: Instant,
-    bytes: [u64; 2],
-    rates: Option<[f64; 2]>,
-}
-
 pub(super) struct Reporter {
     me: BrokerId,
     metrics: Arc<Metrics>,
     started: Instant,
     history: History,
-    totals: HashMap<String, Totals>,
+    rates: rates::Rates,
     progress: groups::Progress,
 }
 
 impl Reporter {
     pub(super) fn new(metrics: Arc<Metrics>, me: BrokerId) -> Reporter {
-        let (started, totals, progress) = (now(), HashMap::new(), groups::Progress::default());
-        Reporter { me, history: History::new(metrics.shards.len(), started), metrics, started, totals, progress }
+        let (started, rates, progress) = (now(), rates::Rates::new(now()), groups::Progress::default());
+        Reporter { me, history: History::new(metrics.shards.len(), started), metrics, started, rates, progress }
     }
 
-    pub(super) fn sample(&mut self) {
+    pub(super) fn sample(&mut self, lists: &Lists) {
+        self.rates.sample(lists, now());
         self.history.sample(&self.metrics, now());
     }
 
     pub(super) fn report(&mut self, question: &Question, lists: &Lists) -> Report {
-        let groups = self.progress.look(lists, &question.filter, now());
+        let groups = self.progress.look(lists, question, now());
         let (topics, metrics) = (self.topics(question, lists), &self.metrics);
         let shards = metrics.shards.iter().zip(&self.history.shards).map(|(shard, last)| Shard {
             busy: last.busy,
@@ -150,31 +150,22 @@ impl Reporter {
             replicas: replicas(question, lists),
             groups: groups.shown,
             group_count: groups.matching,
+            groups_of: question.groups_of.clone(),
+            group: None,
         };
         report.troubles = troubles::find(self.me, &report, &groups.stuck, metrics, lists);
         report
     }
 
-    fn topics(&mut self, question: &Question, lists: &Lists) -> BTreeMap<String, Topic> {
-        let mut sums: HashMap<&str, (i64, [u64; 2])> = question.topics.iter().map(|it| (&**it, (0, [0; 2]))).collect();
-        for partition in lists.partitions() {
-            let Some((size, [produced, consumed])) = sums.get_mut(&*partition.topic) else { continue };
-            *size += if partition.leader.leads() { partition.counters.size.get() } else { 0 };
-            *produced += partition.counters.bytes_in.get();
-            *consumed += partition.counters.bytes_out.get();
-        }
-        let time = now();
-        self.totals.retain(|_, totals| time - totals.time < TOTALS_KEPT);
-        let topic = |(name, (size, bytes)): (&str, (i64, [u64; 2]))| {
-            let before = self.totals.entry(name.to_owned()).or_insert(Totals { time, bytes, rates: None });
-            let passed = time - before.time;
-            if passed >= history::INTERVAL / 2 {
-                let rate = |kind: usize| bytes[kind].saturating_sub(before.bytes[kind]) as f64 / passed.as_secs_f64();
-                *before = Totals { time, bytes, rates: Some([0, 1].map(rate)) };
+    fn topics(&self, question: &Question, lists: &Lists) -> BTreeMap<String, Topic> {
+        let mut sizes: HashMap<&str, i64> = question.topics.iter().map(|name| (&**name, 0)).collect();
+        for partition in lists.partitions().filter(|it| it.leader.leads()) {
+            if let Some(size) = sizes.get_mut(&*partition.topic) {
+                *size += partition.counters.size.get();
             }
-            (name.to_owned(), Topic { size, rates: before.rates })
-        };
-        sums.into_iter().map(topic).collect()
+        }
+        let topic = |(name, size): (&str, i64)| (name.to_owned(), Topic { size, rates: Some(self.rates.of(name)) });
+        sizes.into_iter().map(topic).collect()
     }
 }
 

@@ -180,3 +180,52 @@ fn clients_and_the_metric_get_the_troubles_of_the_page_and_only_some_fail_health
     }
     admin.stop();
 }
+
+#[test]
+fn the_first_report_has_the_rates_of_a_topic() {
+    let metrics = Arc::new(Metrics::new(1));
+    let mut reporter = report::Reporter::new(metrics.clone(), BrokerId(1));
+    let mut renderer = Renderer::new(metrics.clone(), false, usize::MAX);
+    let partition = Arc::new(metrics::PartitionMetrics::new("orders".into(), 0));
+    partition.counters.bytes_in.add(1000);
+    metrics.shard(0).partitions.put(vec![partition]);
+    let mut flows = || {
+        reporter.sample(renderer.lists());
+        let report =
+            reporter.report(&Question { topics: vec!["orders".into()], ..Default::default() }, renderer.lists());
+        report.topics["orders"].rates.map(|rates| rates.map(|rate| rate > 0.0))
+    };
+    assert_eq!([flows(), flows()], [Some([true, false]), Some([false, false])]);
+}
+
+#[test]
+fn pages_say_why_a_coordinator_shows_no_group() {
+    let (link, mut config) = (Arc::<Link>::default(), config());
+    config.process.node_id = BrokerId(1);
+    let topic = TopicRecord {
+        id: Id { high: 8, low: 8 },
+        name: "__consumer_offsets".into(),
+        partitions: vec![PartitionRecord { replicas: vec![2], isr: vec![2], leader: 2, ..Default::default() }],
+        configs: [("cleanup.policy".to_owned(), "compact".to_owned())].into(),
+        directory: None,
+    };
+    let create = Change::new(Action::CreateTopics(CreateTopics { topics: vec![topic] }));
+    link.images.put(image_of(&[1, 2, 3]).apply(5, &create).expect("it fits").0.into());
+    let admin = start(&config, Arc::new(Metrics::new(1)), link.clone()).expect("a free port");
+    let page = |path: &'static str, report: Option<&str>| {
+        let address = admin.local_addr();
+        let page = thread::spawn(move || ask(address, path).1);
+        for _ in 0..2 {
+            let (_, reply) = futures_lite::future::block_on(link.to_peers.next());
+            reply(report.map(str::to_owned).ok_or(cluster::quorum::Unanswered::Silent));
+        }
+        page.join().expect("a page")
+    };
+    let earlier = Some(r#"{"groups": [{"id": "g", "lag": 1234}], "group_count": 1}"#);
+    let [group, topic] = ["/?group=g", "/?topic=orders"].map(|path| page(path, earlier));
+    assert!(group.contains("Broker 2 coordinates this group, but runs an earlier build") && group.contains("1,234"));
+    assert!(topic.contains("lacks the groups of broker 2, 3") && !topic.contains("1,234"));
+    assert!(page("/?group=g", None).contains("this group, but does not answer"));
+    assert!(page("/?group=g", Some(r#"{"group": "Pending"}"#)).contains("still loading"));
+    admin.stop();
+}

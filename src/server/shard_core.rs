@@ -123,6 +123,9 @@ impl ShardCore {
         };
         assert!(self.broker.set(Rc::new(broker)).is_ok(), "a shard begins once");
         self.world.rt.spawn(sweep(self.broker().clone(), self.connections.clone()));
+        if self.id.0 == 0 {
+            self.world.rt.spawn(list_members(self.broker().clone()));
+        }
         let stop = self.setup.stop.clone();
         self.world.rt.spawn(redirect_clients(self.broker().clone(), self.connections.clone(), stop));
     }
@@ -141,6 +144,16 @@ impl ShardCore {
         }
         self.connections.end_all();
         broker.shard.stop().await;
+    }
+}
+
+/// Passes the status page's questions to the coordinators of groups. It passes one at a time and pauses after each, so
+/// that no number of open pages keeps a shard busy.
+async fn list_members(broker: Rc<Broker>) {
+    loop {
+        let (call, reply) = broker.admin.members.next().await;
+        reply(broker.ask(broker.shard_of(call.partition), call).await.unwrap_or(Err(groups::Error::NotCoordinator)));
+        broker.rt.sleep(limits::MEMBERS_SHOWN_PAUSE).await;
     }
 }
 

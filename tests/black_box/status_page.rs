@@ -1,6 +1,7 @@
 //! The status page, in a browser that keeps it open while things happen to the cluster.
 
 mod browser;
+mod groups;
 
 use harness::broker::ADMIN_OFFSET;
 use kafka_protocol::messages::FindCoordinatorRequest;
@@ -9,8 +10,8 @@ use crate::support::broker::{Broker, Options};
 use crate::support::cluster::{Cluster, LIMIT};
 use crate::support::commits::commit;
 use crate::support::pump::Pump;
-use crate::support::wire::batch;
-use crate::support::{eventually, temporary_folder};
+use crate::support::wire::{Wire, batch};
+use crate::support::{eventually, heartbeats, temporary_folder};
 use browser::Browser;
 
 const MARKUP: &str = "<img src=x onerror=\"document.title='hit'\"><script>alert(1)</script>&amp;";
@@ -27,6 +28,15 @@ fn await_no_trouble(browser: &Browser, summary: &str) {
     });
 }
 
+/// Commits an offset for partition 0, and returns the group's coordinator.
+fn commit_offset(cluster: &Cluster, group: &str, topic: &str, offset: i64) -> i32 {
+    let find = FindCoordinatorRequest::default().with_key(group.to_owned().into());
+    eventually(LIMIT, "the offset is committed", || {
+        let node = Some(cluster[1].connect().ask(&find, 3)).filter(|found| found.error_code == 0)?.node_id.0;
+        (cluster[node].connect().commit(&commit(group, topic, 0..1, offset, "")) == 0).then_some(node)
+    })
+}
+
 #[test]
 fn an_open_page_follows_the_whole_cluster_into_trouble() {
     let mut cluster = Cluster::with(&["offsets.topic.num.partitions=3", "log.retention.ms=-1"]);
@@ -34,19 +44,14 @@ fn an_open_page_follows_the_whole_cluster_into_trouble() {
     browser.open(&url(&cluster[1]));
     await_no_trouble(&browser, "3 brokers, 0 topics");
     for broker in ["1\t", "2\t", "3\t"] {
-        browser.await_text("#brokers tr", &[broker, "ready", program::BUILD]);
+        browser.await_text("#brokers tr", &[broker, "live", program::BUILD]);
     }
     assert_eq!(browser.texts("#disks tbody tr").len(), 3);
     assert_eq!(browser.texts("#brokers td b").iter().filter(|role| *role == "controller").count(), 1);
 
     assert_eq!(cluster.create_topic(1, "quiet"), 0);
     (0..7).for_each(|_| cluster.produce(1, "quiet", 0, -1, b"value"));
-    let (find, commit) =
-        (FindCoordinatorRequest::default().with_key(MARKUP.into()), commit(MARKUP, "quiet", 0..1, 2, ""));
-    eventually(LIMIT, "the offset is committed", || {
-        let found = Some(cluster[1].connect().ask(&find, 3)).filter(|found| found.error_code == 0)?;
-        (cluster[found.node_id.0].connect().commit(&commit) == 0).then_some(())
-    });
+    commit_offset(&cluster, MARKUP, "quiet", 2);
     browser.await_text("#groups tr", &[MARKUP, "\tquiet\t0\t5\t"]);
     assert!(browser.texts("main img, main script").is_empty());
 
@@ -65,6 +70,8 @@ fn an_open_page_follows_the_whole_cluster_into_trouble() {
     cluster.kill(&[3]);
     browser
         .await_text("#troubles", &["Broker 3 (localhost) is down", "9 partitions with a replica that is not in sync"]);
+    browser.await_text("#brokers tr", &["3\tfenced"]);
+    browser.await_text("#disks tr", &["iB\t"]);
     browser.await_text("#partitions tr", &["quiet-0", "under-replicated", "\t7\t"]);
     let count = |name: &str| [1, 2].iter().map(|node| cluster[*node].metric(name).expect("a metric")).sum::<f64>();
     assert_eq!((count("chronik_isr_shrinks_total"), count("chronik_unclean_elections_total")), (9.0, 0.0));
@@ -118,6 +125,19 @@ fn ten_thousand_partitions_make_a_small_page_that_can_be_searched() {
     browser.await_text("#partitions h2", &["1 to 50 of 9,900"]);
     browser.act_on("#partitions h2 a", "click", "");
     browser.await_text("#partitions tbody tr:first-child", &["wide-50", "\t0\t3\t"]);
+
+    let mut wire = Wire::to_coordinator(&format!("127.0.0.1:{}", broker.port()), "large");
+    assert_eq!(wire.commit(&commit("large", "wide", 0..9_900, 0, "")), 0);
+    for member in 0..60 {
+        assert_eq!(wire.ask(&heartbeats::join("large", &format!("m{member:02}"), &["t00"]), 1).error_code, 0);
+    }
+    browser.act_on("#groups a", "click", "");
+    browser.await_text("#lag tbody tr:first-child", &["wide-50\t0\t3\t3"]);
+    assert!(broker.admin_get("/?group=large").expect("an answer").len() < 50_000);
+    browser.act_on("#members h2 a", "click", "");
+    browser.await_text("#members", &["51 to 60 of 60", "m59"]);
+    browser.act_on("#lag h2 a", "click", "");
+    browser.await_text("main", &["51 to 60 of 60", "51 to 100 of 9,901"]);
     assert_eq!(browser.complaints(), serde_json::json!([]));
 }
 

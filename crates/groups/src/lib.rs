@@ -43,7 +43,7 @@ mod settings;
 pub mod subscription;
 
 pub use catalog::{Catalog, GroupConfig};
-pub use coordinator::{GroupStatus, Groups, Rebalances};
+pub use coordinator::{Assigned, GroupStatus, Groups, MemberStatus, Rebalances};
 pub use effects::{Effect, Effects, Missed, Notice, Removal};
 pub use error::{Error, Refusal};
 pub use memory::{Allowance, Budget, Memory};

@@ -61,16 +61,25 @@ impl Lists {
 pub struct Readable<'a>(HashMap<(&'a str, i32), Range<i64>>);
 
 impl Readable<'_> {
+    pub fn end_offset(&self, topic: &str, partition: i32) -> Option<i64> {
+        self.0.get(&(topic, partition)).map(|offsets| offsets.end)
+    }
+
     /// Number of offsets from the committed offset to the partition's end, without those that are deleted; `None` if
     /// the end is not known.
-    pub(crate) fn lag(&self, topic: &str, partition: i32, committed: i64) -> Option<i64> {
+    pub fn lag(&self, topic: &str, partition: i32, committed: i64) -> Option<i64> {
         let Range { start, end } = self.0.get(&(topic, partition))?;
         Some(end.saturating_sub(committed.max(*start)).max(0))
     }
 
     /// The group's lag over the partitions whose ends are known, and whether those are all.
     pub fn total_lag(&self, group: &GroupStatus) -> (i64, bool) {
-        let each = group.offsets.iter().map(|(topic, partition, offset)| self.lag(topic, *partition, *offset));
+        self.lag_of(&group.offsets)
+    }
+
+    /// The same for some of a group's committed offsets.
+    pub fn lag_of(&self, offsets: &[(Arc<str>, i32, i64)]) -> (i64, bool) {
+        let each = offsets.iter().map(|(topic, partition, offset)| self.lag(topic, *partition, *offset));
         each.fold((0, true), |(sum, is_whole), lag| (sum.saturating_add(lag.unwrap_or(0)), is_whole && lag.is_some()))
     }
 }

@@ -6,7 +6,7 @@ use super::units;
 use crate::admin::history::{INTERVAL, Sample};
 
 /// The plot's place in the picture.
-const LEFT: f64 = 64.0;
+const LEFT: f64 = 80.0;
 const RIGHT: f64 = 592.0;
 const TOP: f64 = 8.0;
 const BOTTOM: f64 = 128.0;
@@ -30,11 +30,11 @@ pub(super) fn section(samples: &[Sample]) -> Markup {
         section #charts {
             figure {
                 h2 { "Throughput" small { (units::count(now.records.round() as u64, "record")) " a second" } }
-                (chart(&throughput, false, units::rate))
+                (chart(&throughput, false, units::rate, round_up_bytes))
             }
             figure {
                 h2 { "Where a produce's time goes" small { (units::millis(stages_ms(&now).iter().sum())) " on average" } }
-                (chart(&stages, true, units::millis))
+                (chart(&stages, true, units::millis, round_up))
             }
         }
     }
@@ -48,14 +48,14 @@ fn stages_ms(sample: &Sample) -> [f64; 4] {
     [queue, append, disk, acks - disk]
 }
 
-fn chart(series: &[Series], is_stacked: bool, show: fn(f64) -> String) -> Markup {
+fn chart(series: &[Series], is_stacked: bool, show: fn(f64) -> String, round: fn(f64) -> f64) -> Markup {
     let length = series[0].values.len();
     let height = |index: usize, age: usize| -> f64 {
         series[if is_stacked { 0 } else { index }..=index].iter().map(|it| it.values[age]).sum()
     };
     let highest =
         (0..series.len()).flat_map(|index| (0..length).map(move |age| height(index, age))).fold(0.0, f64::max);
-    let (top, span) = (round_up(highest), length.next_multiple_of(SAMPLES_MIN).max(SAMPLES_MIN));
+    let (top, span) = (round(highest), length.next_multiple_of(SAMPLES_MIN).max(SAMPLES_MIN));
     let x = |age: usize| RIGHT - (RIGHT - LEFT) * age as f64 / span as f64;
     let y = |value: f64| BOTTOM - (BOTTOM - TOP) * value / top;
     let line =
@@ -86,6 +86,12 @@ fn chart(series: &[Series], is_stacked: bool, show: fn(f64) -> String) -> Markup
             }
         }
     }
+}
+
+/// As [`round_up`], in the binary unit in which the value is shown.
+fn round_up_bytes(value: f64) -> f64 {
+    let unit = 1024_f64.powf(value.max(1.0).log(1024.0).floor());
+    round_up(value / unit).min(1024.0) * unit
 }
 
 /// The next round number whose half is round, too.

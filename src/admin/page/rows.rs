@@ -4,44 +4,53 @@ use config::broker::BrokerConfig;
 use metadata::image::{Image, Partition, Topic};
 use url::form_urlencoded;
 
-use crate::admin::report::Question;
+use crate::admin::excerpt::{Excerpt, PAGE_ROWS, label};
+use crate::admin::report::{Question, group};
 
-/// Number of rows of the tables that have pages: topics, and the partitions of one topic.
-pub(super) const PAGE_ROWS: usize = 50;
 /// Number of rows of the tables that show only the worst or the first.
 const SHORT_ROWS: usize = 10;
 /// Longer texts in a query are cut; no topic has a longer name.
 const QUERY_CHARS_MAX: usize = 250;
 
-/// What the query of the URL asks for.
-#[derive(Debug, Default, PartialEq)]
+/// What the query of the URL asks for. Names are never part of the path, where a browser would resolve `..`.
+#[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Wish {
     /// In lower case.
     pub(super) filter: String,
     pub(super) topic: Option<String>,
-    /// From 0.
+    /// The [`label`] of a group's id. A query that has a topic has no group.
+    pub(super) group: Option<String>,
+    /// Of topics or partitions, from 0.
     pub(super) page: usize,
+    pub(super) member_page: usize,
 }
 
 impl Wish {
     pub(super) fn parse(query: &str) -> Wish {
-        let value = |name: &str| {
-            let (_, value) = form_urlencoded::parse(query.as_bytes()).find(|(key, _)| key == name)?;
-            Some(value.trim().chars().take(QUERY_CHARS_MAX).collect::<String>())
-        };
-        let page = value("page").and_then(|page| page.parse::<u32>().ok()).unwrap_or(1).saturating_sub(1) as usize;
-        Wish { filter: value("filter").unwrap_or_default().to_lowercase(), topic: value("topic"), page }
+        let exact = |name: &str| form_urlencoded::parse(query.as_bytes()).find(|(key, _)| key == name).map(|it| it.1);
+        let value = |name: &str| Some(exact(name)?.trim().chars().take(QUERY_CHARS_MAX).collect::<String>());
+        let page = |name| value(name).and_then(|page| page.parse::<u32>().ok()).unwrap_or(1).saturating_sub(1) as usize;
+        let (filter, topic) = (value("filter").unwrap_or_default().to_lowercase(), value("topic"));
+        let group = exact("group").filter(|_| topic.is_none()).map(|id| label(&id).into_owned());
+        Wish { filter, topic, group, page: page("page"), member_page: page("members") }
     }
 
     pub(super) fn link(&self, page: usize) -> String {
         let mut query = form_urlencoded::Serializer::for_suffix(String::from("?"), 1);
         query.extend_pairs(self.topic.iter().map(|topic| ("topic", topic)));
+        query.extend_pairs(self.group.iter().map(|group| ("group", group)));
         query.extend_pairs((!self.filter.is_empty()).then_some(("filter", &self.filter)));
-        query.extend_pairs((page > 0).then(|| ("page", (page + 1).to_string()))).finish()
+        let pages = [("page", page), ("members", self.member_page)].into_iter().filter(|(_, page)| *page > 0);
+        query.extend_pairs(pages.map(|(name, page)| (name, (page + 1).to_string()))).finish()
+    }
+
+    /// The name of the topic or group that the page is about.
+    pub(super) fn subject(&self) -> Option<&str> {
+        self.topic.as_deref().or(self.group.as_deref())
     }
 }
 
-/// The worst comes first. The names are those of `chronik-server partitions`.
+/// The worst comes first. The names are those of `chronik partitions`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum State {
     NoLeader,
@@ -86,21 +95,6 @@ pub(super) struct TopicRow<'a> {
     pub(super) affected: usize,
 }
 
-/// Some rows of a table.
-pub(super) struct Excerpt<T> {
-    pub(super) rows: Vec<T>,
-    pub(super) skipped: usize,
-    pub(super) total: usize,
-}
-
-impl<T> Excerpt<T> {
-    /// A page beyond the last one is the last one.
-    fn page(all: Vec<T>, page: usize, rows: usize) -> Excerpt<T> {
-        let (total, skipped) = (all.len(), page.min(all.len().saturating_sub(1) / rows) * rows);
-        Excerpt { rows: all.into_iter().skip(skipped).take(rows).collect(), skipped, total }
-    }
-}
-
 pub(super) struct Rows<'a> {
     /// The number of the cluster's partitions in each state, whatever the filter.
     pub(super) counts: [usize; 4],
@@ -117,7 +111,7 @@ impl<'a> Rows<'a> {
         let (mut in_trouble, mut moves, mut of_topic) = (Vec::new(), Vec::new(), Vec::new());
         for topic in image.listed_topics() {
             let is_opened = wish.topic.as_deref() == Some(&topic.name);
-            let is_shown = is_opened || (wish.topic.is_none() && topic.name.to_lowercase().contains(&wish.filter));
+            let is_shown = is_opened || (wish.subject().is_none() && topic.name.to_lowercase().contains(&wish.filter));
             let minimum =
                 std::cell::LazyCell::new(|| config::topic::effective(&topic.configs, config).min_insync_replicas);
             let mut row = TopicRow { topic, worst: State::Ok, affected: 0 };
@@ -152,7 +146,14 @@ impl<'a> Rows<'a> {
         Question {
             topics: self.topics.rows.iter().map(|row| row.topic.name.to_string()).collect(),
             partitions: partitions.map(|row| (row.topic.name.to_string(), row.index)).collect(),
-            filter: wish.filter.clone(),
+            // An earlier build cannot open a group, but this filter finds its summary.
+            filter: wish.group.as_ref().map_or_else(|| wish.filter.clone(), |group| group.to_lowercase()),
+            groups_of: wish.topic.clone(),
+            group: wish.group.clone().map(|label| group::Asked {
+                label,
+                member_page: wish.member_page,
+                partition_page: wish.page,
+            }),
         }
     }
 }
@@ -177,7 +178,7 @@ mod tests {
 
     #[test]
     fn links_keep_the_wish_and_absurd_pages_are_the_last() {
-        let wish = Wish { filter: "a&b=\"c".into(), topic: Some("t".into()), page: 2 };
+        let wish = Wish { filter: "a&b=\"c".into(), topic: Some("t".into()), page: 2, ..Wish::default() };
         assert_eq!(Wish::parse(&wish.link(2)[1..]), wish);
         assert_eq!(["page=0", "page=-1", "page=x", "%"].map(|query| Wish::parse(query).page), [0; 4]);
         assert_eq!(Excerpt::page(Vec::from_iter(0..7), Wish::parse("page=4000000000").page, 3).rows, [6]);

@@ -8,61 +8,12 @@ use metadata::image::{Broker, DRAINING};
 use model::BrokerId;
 
 use super::View;
-use super::rows::{Excerpt, PAGE_ROWS, PartitionRow, State, TopicRow, Wish};
+use super::cells::{DASH, badge, bar, extent, figure, group_link, ids, pages, table, topic_link};
+use super::rows::{PartitionRow, State, TopicRow};
 use super::units::{self, bytes, number, rate};
+use crate::admin::excerpt::Excerpt;
 use crate::admin::history::Sample;
-use crate::admin::report::{FULL_SHARE, GROUPS_MAX, READY, Replica, Shard};
-
-const DASH: &str = "–";
-
-/// A column whose name begins with `>` holds numbers.
-fn table(id: &str, title: &str, note: &Markup, columns: &[&str], rows: impl IntoIterator<Item = Markup>) -> Markup {
-    html! {
-        section id=(id) {
-            h2 { (title) small { (note) } }
-            div { table {
-                thead { tr { @for name in columns { th .number[name.starts_with('>')] { (name.trim_start_matches('>')) } } } }
-                tbody { @for row in rows { tr { (row) } } }
-            } }
-        }
-    }
-}
-
-fn figure(text: Option<String>) -> Markup {
-    html! { td .number { (text.as_deref().unwrap_or(DASH)) } }
-}
-
-fn badge(class: &str, text: &str) -> Markup {
-    html! { span .badge.(class) { (text) } }
-}
-
-fn bar(share: f64, is_alarming: bool) -> Markup {
-    html! {
-        svg .bar viewBox="0 0 100 8" preserveAspectRatio="none" {
-            rect width="100" height="8" {}
-            rect .filled.alarming[is_alarming] width=(format!("{:.1}", share.clamp(0.0, 1.0) * 100.0)) height="8" {}
-        }
-        (units::percent(share))
-    }
-}
-
-fn ids(brokers: &[BrokerId]) -> String {
-    let ids: Vec<String> = brokers.iter().map(|broker| broker.0.to_string()).collect();
-    if ids.is_empty() { DASH.to_owned() } else { ids.join(", ") }
-}
-
-/// Says which rows are shown, and links to the other pages if `wish` is given.
-fn extent<T>(Excerpt { rows, skipped, total }: &Excerpt<T>, wish: Option<&Wish>) -> Markup {
-    let (end, page) = (skipped + rows.len(), skipped / PAGE_ROWS);
-    html! {
-        @if rows.len() < *total { (number(skipped + 1)) " to " (number(end)) " of " }
-        (number(total))
-        @if let Some(wish) = wish {
-            @if page > 0 { a href=(wish.link(page - 1)) { "previous" } }
-            @if end < *total { a href=(wish.link(page + 1)) { "next" } }
-        }
-    }
-}
+use crate::admin::report::{FULL_SHARE, GROUPS_MAX, Group, READY, Replica, Shard};
 
 pub(super) fn brokers(view: &View<'_>) -> Markup {
     let (image, columns) = (
@@ -72,7 +23,7 @@ pub(super) fn brokers(view: &View<'_>) -> Markup {
             "State",
             "Address",
             "Role",
-            ">Leads",
+            ">Leaders",
             ">Produced",
             ">Consumed",
             ">Flush",
@@ -115,16 +66,18 @@ pub(super) fn brokers(view: &View<'_>) -> Markup {
     )
 }
 
+/// The state that `chronik brokers` prints, and beside it what else the page knows.
 fn broker_state(view: &View<'_>, broker: &Broker) -> Markup {
-    match &view.reports[&broker.id] {
-        Ok(report) if report.state != READY => badge("warning", &report.state),
-        Ok(_) if broker.is_live() => badge("healthy", READY),
-        Ok(_) => badge("warning", "fenced"),
-        Err(Unanswered::EarlierBuild) if broker.is_live() => badge("healthy", "live"),
-        Err(_) if broker.leaving.is_some() => badge("warning", "stopped"),
-        Err(_) if broker.fenced => badge("critical", "down"),
-        Err(_) => badge("critical", "silent"),
-    }
+    let detail = match view.report(broker.id) {
+        Some(report) => Some(&*report.state).filter(|state| *state != READY),
+        None => broker.leaving.is_some().then_some("stopped"),
+    };
+    let (class, state) = match &view.reports[&broker.id] {
+        _ if broker.fenced => ("critical", "fenced"),
+        Err(Unanswered::Silent) => ("critical", "silent"),
+        Ok(_) | Err(Unanswered::EarlierBuild) => ("healthy", "live"),
+    };
+    html! { @if let Some(detail) = detail { (badge("warning", state)) small { (detail) } } @else { (badge(class, state)) } }
 }
 
 /// One column for each shard, as high as its share of a processor.
@@ -177,15 +130,11 @@ fn state(state: State) -> (&'static str, &'static str) {
     }
 }
 
-fn topic_link(name: &str, text: &str) -> Markup {
-    html! { td .name { a href=(Wish { topic: Some(name.to_owned()), ..Wish::default() }.link(0)) { (text) } } }
-}
-
 fn replica<'a>(view: &'a View<'_>, row: &PartitionRow<'_>, broker: Option<BrokerId>) -> Option<&'a Replica> {
     view.report(broker?)?.replicas.get(&row.name())
 }
 
-fn partitions(view: &View<'_>, title: &str, rows: &Excerpt<PartitionRow<'_>>, wish: Option<&Wish>) -> Markup {
+pub(super) fn partitions(view: &View<'_>, title: &str, rows: &Excerpt<PartitionRow<'_>>, note: &Markup) -> Markup {
     let row = |row: &PartitionRow<'_>| {
         let (partition, (class, text)) = (row.partition, state(row.state));
         let (led, behind) =
@@ -204,11 +153,12 @@ fn partitions(view: &View<'_>, title: &str, rows: &Excerpt<PartitionRow<'_>>, wi
     };
     let columns =
         ["Partition", "State", "Leader", "In sync", "Behind", "Replicas", ">First offset", ">High watermark", ">Size"];
-    table("partitions", title, &extent(rows, wish), &columns, rows.rows.iter().map(row))
+    table("partitions", title, note, &columns, rows.rows.iter().map(row))
 }
 
 pub(super) fn partitions_in_trouble(view: &View<'_>) -> Markup {
-    html! { @if view.rows.in_trouble.total > 0 { (partitions(view, "Partitions in trouble", &view.rows.in_trouble, None)) } }
+    let rows = &view.rows.in_trouble;
+    html! { @if rows.total > 0 { (partitions(view, "Partitions in trouble", rows, &extent(rows))) } }
 }
 
 pub(super) fn moves(view: &View<'_>) -> Markup {
@@ -225,18 +175,25 @@ pub(super) fn moves(view: &View<'_>) -> Markup {
         }
     };
     let (moves, columns) = (&view.rows.moves, ["Partition", "From", "To", "Copied", ">Size"]);
-    html! { @if moves.total > 0 { (table("moves", "Moves", &extent(moves, None), &columns, moves.rows.iter().map(row))) } }
+    html! { @if moves.total > 0 { (table("moves", "Moves", &extent(moves), &columns, moves.rows.iter().map(row))) } }
 }
 
+/// The worst groups of the cluster, or of the topic that the page is about.
 pub(super) fn groups(view: &View<'_>) -> Markup {
-    let all = view.answers().flat_map(|(broker, report)| report.groups.iter().map(move |group| (broker, group)));
+    let reports = || view.answers().filter(|(_, report)| report.groups_of == view.wish.topic);
+    let all = reports().flat_map(|(broker, report)| report.groups.iter().map(move |group| (broker, group)));
     let mut rows: Vec<_> = all.collect();
     rows.sort_by_key(|(_, group)| group.rank());
     rows.truncate(GROUPS_MAX);
-    let groups = Excerpt { rows, skipped: 0, total: view.answers().map(|(_, report)| report.group_count).sum() };
-    let rows = groups.rows.iter().map(|(broker, group)| {
+    let groups = Excerpt { rows, skipped: 0, total: reports().map(|(_, report)| report.group_count).sum() };
+    some_groups(view, "Consumer groups", &extent(&groups), &groups.rows)
+}
+
+/// Each group comes with its coordinator.
+pub(super) fn some_groups(view: &View<'_>, title: &str, note: &Markup, groups: &[(BrokerId, &Group)]) -> Markup {
+    let rows = groups.iter().map(|(broker, group)| {
         html! {
-            td .name { bdi { (group.id) } }
+            (group_link(&group.id))
             td { (group.state) @if group.stuck_seconds.is_some() { " " (badge("warning", "stuck")) } }
             td .name { (group.topics) }
             (figure(Some(number(group.members))))
@@ -244,13 +201,8 @@ pub(super) fn groups(view: &View<'_>) -> Markup {
             (figure(Some(broker.0.to_string())))
         }
     });
-    table(
-        "groups",
-        "Consumer groups",
-        &extent(&groups, None),
-        &["Group", "State", "Topics", ">Members", ">Lag", ">Coordinator"],
-        rows,
-    )
+    let lag = if view.wish.topic.is_some() { ">Lag in this topic" } else { ">Lag" };
+    table("groups", title, note, &["Group", "State", "Topics", ">Members", lag, ">Coordinator"], rows)
 }
 
 pub(super) fn topics(view: &View<'_>) -> Markup {
@@ -272,21 +224,9 @@ pub(super) fn topics(view: &View<'_>) -> Markup {
     };
     let (topics, columns) =
         (&view.rows.topics, ["Topic", "State", ">Partitions", ">Replicas", ">Produced", ">Consumed", ">Size"]);
-    let note = if view.wish.topic.is_some() {
-        html! { a href="." { "all topics" } }
-    } else {
-        extent(topics, Some(view.wish))
+    let (title, note) = match view.wish.topic {
+        Some(_) => ("Topic", html! {}),
+        None => ("Topics", pages(topics, |page| view.wish.link(page))),
     };
-    table("topics", "Topics", &note, &columns, topics.rows.iter().map(row))
-}
-
-/// One topic with its partitions.
-pub(super) fn topic(view: &View<'_>) -> Markup {
-    html! {
-        @if view.rows.topics.total == 0 {
-            p .note { "There is no such topic. " a href="." { "All topics" } }
-        } @else {
-            (topics(view)) (moves(view)) (partitions(view, "Partitions", &view.rows.of_topic, Some(view.wish)))
-        }
-    }
+    table("topics", title, &note, &columns, topics.rows.iter().map(row))
 }

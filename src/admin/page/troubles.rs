@@ -27,7 +27,7 @@ pub(super) fn find(view: &View<'_>) -> Vec<Trouble> {
             State::NoLeader,
             Kind::NoLeader,
             "without a leader",
-            "Clients can neither write nor read them. Start a broker that `chronik-server partitions` lists as in sync or \
+            "Clients can neither write nor read them. Start a broker that `chronik partitions` lists as in sync or \
              eligible. If there is none, or those are lost for good, see “Unclean elections” in docs/durability.md.",
         ),
         (
@@ -61,14 +61,14 @@ pub(super) fn find(view: &View<'_>) -> Vec<Trouble> {
 fn of_deleted_topics(image: &Image) -> Option<Trouble> {
     let offline = image.hidden_topics().find(|topic| topic.partitions.values().any(|it| it.leader.is_none()))?;
     let what = format!("The deleted topic {} has a partition without a leader", offline.name);
-    let remedy = "Transactions that wrote to it cannot end. Start its broker, or run `chronik-server purge`.";
+    let remedy = "Transactions that wrote to it cannot end. Start its broker, or run `chronik topic purge`.";
     Some(Kind::DeletedOffline.trouble(what, remedy))
 }
 
 fn of_disagreement(Disagreement { name, in_force, overruled }: &Disagreement) -> Trouble {
     let others = Vec::from_iter(overruled.iter().map(|(broker, value)| format!("broker {} has {value}", broker.0)));
     let what = format!("Brokers differ in {name}: all use {in_force}, which keeps most, but {}", others.join(", "));
-    let remedy = "Give all brokers the same value, or set one for all with `kafka-configs.sh --entity-default`.";
+    let remedy = "Give all brokers the same value, or set one for all with `chronik config set`.";
     Kind::SettingsDiffer.trouble(what, remedy)
 }
 

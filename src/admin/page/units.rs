@@ -29,10 +29,9 @@ pub(super) fn short(value: f64) -> String {
     if decimals == 0 { text } else { text.trim_end_matches('0').trim_end_matches('.').to_owned() }
 }
 
+/// As the commands print sizes.
 pub(in crate::admin) fn bytes(bytes: f64) -> String {
-    let units = [("TB", 1e12), ("GB", 1e9), ("MB", 1e6), ("kB", 1e3)];
-    let (unit, size) = units.into_iter().find(|(_, size)| bytes >= size * 0.9995).unwrap_or(("B", 1.0));
-    format!("{} {unit}", short(if size == 1.0 { bytes.round() } else { bytes / size }))
+    operator::table::size(bytes.round() as u64)
 }
 
 pub(super) fn rate(per_second: f64) -> String {
@@ -65,7 +64,7 @@ mod tests {
         assert_eq!([0, 999, 1000, -123_456, 1_234_567].map(number), ["0", "999", "1,000", "-123,456", "1,234,567"]);
         assert_eq!(
             [0.0, 999.0, 1500.0, 999_999.0, 20e6, 123.4e9].map(bytes),
-            ["0 B", "999 B", "1.5 kB", "1 MB", "20 MB", "123 GB"]
+            ["0 B", "999 B", "1.5 KiB", "976.6 KiB", "19.1 MiB", "114.9 GiB"]
         );
         assert_eq!([0.004, 0.25, 100.0, 2500.0].map(millis), ["0.004 ms", "0.25 ms", "100 ms", "2.5 s"]);
         assert_eq!((percent(0.999), count(1, "log")), ("99 %".to_owned(), "1 log".to_owned()));

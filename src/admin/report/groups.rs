@@ -9,14 +9,15 @@ use groups::GroupStatus;
 use metrics::Lists;
 use serde::{Deserialize, Serialize};
 
+use super::Question;
+use crate::admin::excerpt::label;
+
 /// Maximum number of groups in a report, and on the page.
 pub(in crate::admin) const GROUPS_MAX: usize = 25;
 /// Maximum number of stuck groups that a broker names as troubles.
 const STUCK_MAX: usize = 3;
 /// Maximum number of topics that are named for a group.
 const TOPICS_MAX: usize = 3;
-/// Longer ids are cut.
-const ID_CHARS_MAX: usize = 200;
 /// A group counts as stuck if its lag grows while it commits nothing new for this long. Kafka Connect commits every
 /// minute.
 const STUCK_AFTER: Duration = Duration::from_secs(150);
@@ -26,6 +27,7 @@ const ABANDONED_AFTER: Duration = Duration::from_secs(15);
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(in crate::admin) struct Group {
+    /// The [`label`] of its id.
     pub(in crate::admin) id: String,
     pub(in crate::admin) state: String,
     pub(in crate::admin) members: usize,
@@ -59,27 +61,36 @@ struct Mark {
 
 /// The groups of a report.
 pub(super) struct Found {
-    /// The worst that match the filter.
+    /// The worst that match the question.
     pub(super) shown: Vec<Group>,
     pub(super) matching: usize,
-    /// Whatever the filter, the worst first.
+    /// Whatever the question, the worst first.
     pub(super) stuck: Vec<Group>,
 }
 
 impl Progress {
-    pub(super) fn look(&mut self, lists: &Lists, filter: &str, now: Instant) -> Found {
+    pub(super) fn look(&mut self, lists: &Lists, question: &Question, now: Instant) -> Found {
         let (readable, before) = (lists.readable(), std::mem::take(&mut self.0));
         let mut all = Vec::from_iter(lists.groups().map(|group| {
             let lag = readable.total_lag(group);
             (group, lag, self.follow(group, lag, before.get(&group.group_id).copied(), now))
         }));
-        all.sort_unstable_by_key(|(group, (lag, _), stuck)| (stuck.is_none(), Reverse(*lag), &group.group_id));
-        let matching = all.iter().filter(|it| filter.is_empty() || it.0.group_id.to_lowercase().contains(filter));
-        Found {
-            shown: matching.clone().take(GROUPS_MAX).map(describe).collect(),
-            matching: matching.count(),
-            stuck: all.iter().take_while(|it| it.2.is_some()).take(STUCK_MAX).map(describe).collect(),
+        sort(&mut all);
+        let stuck = all.iter().take_while(|it| it.2.is_some()).take(STUCK_MAX).map(describe).collect();
+        if let Some(asked) = &question.group {
+            all.retain(|it| label(&it.0.group_id) == asked.label);
+        } else if !question.filter.is_empty() {
+            all.retain(|it| it.0.group_id.to_lowercase().contains(&question.filter));
         }
+        if let Some(topic) = &question.groups_of {
+            all.retain_mut(|(group, lag, _)| {
+                let offsets = group.offsets.chunk_by(|one, other| one.0 == other.0).find(|it| *it[0].0 == **topic);
+                *lag = readable.lag_of(offsets.unwrap_or_default());
+                offsets.is_some()
+            });
+            sort(&mut all);
+        }
+        Found { shown: all.iter().take(GROUPS_MAX).map(describe).collect(), matching: all.len(), stuck }
     }
 
     /// Keeps the group's mark. Returns for how many seconds the group has been stuck, if it is.
@@ -101,9 +112,16 @@ impl Progress {
     }
 }
 
-fn describe(&(group, (lag, is_whole), stuck_seconds): &(&GroupStatus, (i64, bool), Option<u64>)) -> Group {
-    let is_cut = group.group_id.chars().nth(ID_CHARS_MAX).is_some();
-    let id = group.group_id.chars().take(ID_CHARS_MAX).chain(is_cut.then_some('…')).collect();
+/// A group, its lag and whether that is complete, and for how many seconds the group has been stuck.
+type Rated<'a> = (&'a GroupStatus, (i64, bool), Option<u64>);
+
+/// Puts the worst first.
+fn sort(groups: &mut [Rated<'_>]) {
+    groups.sort_unstable_by_key(|&(group, (lag, _), stuck)| (stuck.is_none(), Reverse(lag), &group.group_id));
+}
+
+fn describe(&(group, (lag, is_whole), stuck_seconds): &Rated<'_>) -> Group {
+    let id = label(&group.group_id).into_owned();
     let (state, members) = (group.state.name().to_owned(), group.members);
     let mut names = group.offsets.chunk_by(|one, other| one.0 == other.0).map(|of_topic| &*of_topic[0].0);
     let named = Vec::from_iter(names.by_ref().take(TOPICS_MAX)).join(", ");

@@ -73,11 +73,10 @@ pub(super) fn find(
         add(
             Kind::LostOffsets,
             what,
-            "Consumers cannot read past them. `chronik-server partitions` lists them; see `accept-loss`.",
+            "Consumers cannot read past them. `chronik partitions` lists them; see `chronik accept-loss`.",
         );
     } else if let damaged @ 1.. = sum(|shard| &shard.logs_damaged) {
-        let remedy =
-            "It repairs them from other replicas. If this lasts, `chronik-server partitions` says what it waits for.";
+        let remedy = "It repairs them from other replicas. If this lasts, `chronik partitions` says what it waits for.";
         add(Kind::LogsDamaged, format!("Broker {me} has {}", count(damaged, "damaged log")), remedy);
     }
     if let offline @ 1.. = sum(|shard| &shard.logs_offline) {
@@ -86,7 +85,7 @@ pub(super) fn find(
     }
     if let aside @ 1.. = metrics.directories.get().into_iter().flatten().map(|it| it.only_copies.get()).sum::<i64>() {
         let what = format!("Broker {me} has set aside {} whose records may exist nowhere else", count(aside, "log"));
-        add(Kind::SetAside, what, "`chronik-server set-aside` lists them, brings them back, or discards them.");
+        add(Kind::SetAside, what, "`chronik set-aside` lists them, brings them back, or discards them.");
     }
     if let busy @ 1.. = report.shards.iter().filter(|shard| shard.busy >= BUSY_SHARE).count() {
         let what =
@@ -119,7 +118,7 @@ pub(super) fn find(
     }
     if let Some(age @ TRANSACTION_AGE_SECONDS..) = metrics.shards.iter().map(|it| it.transaction_age.get()).max() {
         let age = units::duration(age.cast_unsigned());
-        let remedy = "Consumers with read_committed wait for it. `kafka-transactions.sh list` finds it.";
+        let remedy = "Consumers with read_committed wait for it. `chronik transaction list` finds it.";
         add(
             Kind::TransactionOpen,
             format!("Broker {me} coordinates a transaction that has been open for {age}"),
@@ -138,7 +137,7 @@ pub(super) fn find(
     }
     if let stuck @ 1.. = metrics.metadata.balancer_stuck_replicas.get() {
         let what = format!("{} cannot leave a draining or lost broker", count(stuck, "replica"));
-        add(Kind::ReplicasStuck, what, "`chronik-server plan` says why.");
+        add(Kind::ReplicasStuck, what, "`chronik plan` says why.");
     }
     for (group, seconds) in stuck.iter().filter_map(|it| Some((it, it.stuck_seconds?))) {
         let (time, lag) = (units::duration(seconds), count(group.lag, "record"));

@@ -190,7 +190,7 @@ impl Group {
         self.join_with(&[("group.protocol", "consumer"), ("group.remote.assignor", assignor)])
     }
 
-    fn join_with(&self, settings: &[(&str, &str)]) -> Member {
+    pub(crate) fn join_with(&self, settings: &[(&str, &str)]) -> Member {
         let member = self.next_member.fetch_add(1, Ordering::SeqCst);
         let mut config = config(&self.bootstrap);
         config.set("group.id", &self.name);

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::{CONSUMER, Group, Phase};
-use crate::{DescribedGroup, DescribedMember, GroupType, ListedGroup, subscription};
+use crate::{Assigned, DescribedGroup, DescribedMember, GroupType, ListedGroup, MemberStatus, subscription};
 
 /// The topics that the group consumes.
 #[derive(Debug, PartialEq, Eq)]
@@ -51,6 +51,18 @@ impl Group {
         });
         let members = members.collect();
         DescribedGroup { state: self.state(), protocol_type: self.protocol_type.clone(), protocol, members }
+    }
+
+    pub(crate) fn member_statuses(&self) -> Vec<MemberStatus> {
+        let is_known = matches!(self.phase, Phase::Stable { .. }) && *self.protocol_type == *CONSUMER;
+        let members = self.members.iter().map(|member| MemberStatus {
+            member_id: member.id.clone(),
+            instance_id: member.instance_id.clone(),
+            client_id: member.client_id.clone(),
+            client_host: member.client_host.clone(),
+            assigned: if is_known { Assigned::Classic(member.assignment.clone()) } else { Assigned::Unknown },
+        });
+        members.collect()
     }
 
     pub(crate) fn list(&self) -> ListedGroup {

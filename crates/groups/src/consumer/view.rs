@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::member::without_epochs;
 use super::{Group, assign};
 use crate::assignor::Assignment;
-use crate::{AssignedTopic, Catalog, DescribedConsumer, DescribedConsumerGroup};
+use crate::{Assigned, AssignedTopic, Catalog, DescribedConsumer, DescribedConsumerGroup, MemberStatus};
 
 impl Group {
     pub(crate) fn describe(&self, catalog: &dyn Catalog) -> DescribedConsumerGroup {
@@ -24,6 +24,17 @@ impl Group {
             assignor: assign::preferred(self.members.values()),
             members: members.collect(),
         }
+    }
+
+    pub(crate) fn member_statuses(&self) -> Vec<MemberStatus> {
+        let members = self.members.values().map(|member| MemberStatus {
+            member_id: member.id.clone(),
+            instance_id: member.profile.instance_id.clone(),
+            client_id: member.profile.client_id.clone(),
+            client_host: member.profile.client_host.clone(),
+            assigned: Assigned::Consumer(member.current.clone()),
+        });
+        members.collect()
     }
 
     /// The topics that the members subscribe to, by name or by regular expression.

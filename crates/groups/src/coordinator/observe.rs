@@ -5,7 +5,12 @@
 use std::ops::Bound;
 use std::sync::Arc;
 
-use crate::{GroupState, Groups};
+use bytes::Bytes;
+use model::TopicId;
+
+use crate::record::consumer::Current;
+use crate::subscription::{self, Partitions};
+use crate::{Error, GroupState, Groups};
 
 /// Rebalance counters for one leadership of the partition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -27,6 +32,40 @@ pub struct GroupStatus {
     pub members: usize,
     /// Topic, partition and committed offset, in this order.
     pub offsets: Vec<(Arc<str>, i32, i64)>,
+}
+
+/// A member of either protocol. Every field is shared with the group, so its cost does not depend on the assignment.
+#[derive(Clone, Debug)]
+pub struct MemberStatus {
+    pub member_id: Arc<str>,
+    pub instance_id: Option<Arc<str>>,
+    pub client_id: Arc<str>,
+    pub client_host: Arc<str>,
+    pub assigned: Assigned,
+}
+
+/// A member's assignment, as its group keeps it.
+#[derive(Clone, Debug)]
+pub enum Assigned {
+    /// A classic group is rebalancing, or its members are not consumers.
+    Unknown,
+    Classic(Bytes),
+    Consumer(Arc<Current>),
+}
+
+impl Assigned {
+    /// The partitions that the member may be consuming; `None` if they are unknown or malformed.
+    pub fn partitions<'a>(&'a self, name_of: impl Fn(TopicId) -> Option<&'a str>) -> Option<Partitions<'a>> {
+        match self {
+            Assigned::Unknown => None,
+            Assigned::Classic(bytes) if bytes.is_empty() => Some(Vec::new()),
+            Assigned::Classic(bytes) => subscription::assigned(bytes).ok(),
+            Assigned::Consumer(current) => {
+                let held = current.assigned.iter().chain(&current.revoking);
+                Some(held.filter_map(|(id, held)| Some((name_of(*id)?, held.keys().copied().collect()))).collect())
+            }
+        }
+    }
 }
 
 impl Rebalances {
@@ -55,6 +94,13 @@ impl Groups {
     /// [`Groups::rebalances`] changes, or while a rebalance is in progress.
     pub fn end_offset(&self) -> i64 {
         self.end_offset
+    }
+
+    /// The members of a group, including changes that are not replicated yet.
+    pub fn member_statuses(&self, group_id: &str) -> Result<Vec<MemberStatus>, Error> {
+        self.check_loaded()?;
+        let group = &self.entries.get(group_id).ok_or(Error::GroupIdNotFound)?.group;
+        Ok(group.consumer().map_or_else(|| group.classic.member_statuses(), |group| group.member_statuses()))
     }
 
     /// Returns the next page of groups after `group_id`, sorted by id. The page ends once its number of groups plus

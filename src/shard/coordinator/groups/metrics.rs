@@ -6,11 +6,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use groups::{GroupStatus, Groups, Rebalances};
+use groups::{Error, GroupStatus, Groups, MemberStatus, Rebalances};
 use model::{LeaderEpoch, Monotonic, PartitionId};
 
-use super::{Coordinator, GroupCoordinators};
+use super::{Coordinator, GroupCoordinators, Machine};
 use crate::limits;
+use crate::message::ListMembers;
 
 /// The status that was shown last.
 pub(crate) struct Published {
@@ -63,6 +64,11 @@ impl GroupCoordinators {
         }
         let now = self.cx.rt.now();
         published.next = now.after(now.since(begun) * limits::GROUPS_SHOWN_PAUSE);
+    }
+
+    pub(crate) fn members(&self, call: &ListMembers) -> Result<Vec<MemberStatus>, Error> {
+        let coordinator = self.current(call.partition).map_err(<Groups as Machine>::error)?;
+        coordinator.state.borrow().machine.member_statuses(&call.group_id)
     }
 
     async fn group_statuses(&self, coordinator: &Coordinator<Groups>) -> Vec<GroupStatus> {
