@@ -25,7 +25,7 @@ mod topic;
 use std::process::ExitCode;
 
 use anyhow::Result;
-use clap::{CommandFactory, Parser};
+use clap::{CommandFactory, FromArgMatches};
 
 use crate::options::{Options, Pair};
 use crate::report::Output;
@@ -36,8 +36,12 @@ const EXIT_UNUSABLE: u8 = 2;
 fn main() -> ExitCode {
     program::refuse_misplaced_secrets(Options::command);
     program::print_docs_if_asked(Options::command);
-    let options = Options::parse();
-    match options.clone().with_servers().and_then(|options| measure(&options)) {
+    let mut command = Options::command();
+    if std::env::args_os().any(|word| word == "-h") {
+        command = command.override_help(options::SUMMARY);
+    }
+    let options = Options::from_arg_matches(&command.get_matches()).unwrap_or_else(|error| error.exit()).with_servers();
+    match measure(&options) {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::FAILURE,
         Err(error) => {

@@ -16,11 +16,13 @@ use std::time::Duration;
 use anyhow::{Result, bail, ensure};
 use clap::{ArgAction, Parser, ValueEnum};
 use command_config::CommandConfig;
+pub(crate) use help::SUMMARY;
 use help::{ABOUT, EXAMPLES, LONG_ABOUT};
 use serde::Serialize;
 pub(crate) use target::{TARGETS_MAX, Target};
 pub(crate) use values::{Acks, Pair, SizeRange, Sweep};
 
+const SERVER_DEFAULT: &str = "localhost:9092";
 /// Number of partitions of a new topic if `--partitions` is not given.
 pub(crate) const PARTITIONS_DEFAULT: i32 = 4;
 /// Number of outstanding records in a closed loop if `--concurrency` is not given.
@@ -90,12 +92,22 @@ impl Compression {
 #[command(name = "chronik-bench", version = program::BUILD, about = ABOUT, long_about = LONG_ABOUT, after_long_help = EXAMPLES)]
 #[command(args_override_self = true, max_term_width = 120)]
 pub(crate) struct Options {
-    /// Brokers to start from, host:port, comma-separated [default: bootstrap.servers of --command-config]
-    #[arg(long, value_name = "HOST:PORT,..", required_unless_present_any = ["targets", "command_config"])]
-    #[arg(default_value = "", hide_default_value = true)]
+    /// Brokers [default: bootstrap.servers of --command-config, or localhost:9092]
+    #[arg(
+        short,
+        long = "bootstrap-server",
+        value_name = "HOST:PORT,..",
+        default_value = "",
+        hide_default_value = true
+    )]
     pub bootstrap_servers: String,
-    /// Instead of --bootstrap-servers: a named broker or cluster (repeatable); the targets are measured in turns
-    #[arg(long = "target", value_name = "NAME=HOST:PORT,..", action = ArgAction::Append, conflicts_with = "bootstrap_servers")]
+    /// The same as --bootstrap-server
+    #[arg(long = "bootstrap-servers", value_name = "HOST:PORT,..", overrides_with = "bootstrap_servers")]
+    #[serde(skip)]
+    pub servers_alias: Option<String>,
+    /// Instead of -b: a named broker or cluster (repeatable); the targets are measured in turns
+    #[arg(long = "target", value_name = "NAME=HOST:PORT,..", action = ArgAction::Append)]
+    #[arg(conflicts_with_all = ["bootstrap_servers", "servers_alias"])]
     #[serde(skip)]
     pub targets: Vec<Target>,
     /// TLS and SASL: a properties file as for Kafka's tools or for librdkafka; of its other settings, only bootstrap.servers counts
@@ -319,16 +331,14 @@ impl Options {
         Ok(())
     }
 
-    /// Takes the brokers from `--command-config`, unless a flag names them.
-    pub(crate) fn with_servers(mut self) -> Result<Self> {
+    /// Takes the brokers from a flag, or else from `--command-config`, or else the default.
+    pub(crate) fn with_servers(mut self) -> Self {
+        self.bootstrap_servers = self.servers_alias.take().unwrap_or(self.bootstrap_servers);
         if self.bootstrap_servers.is_empty() && self.targets.is_empty() {
-            self.bootstrap_servers = self.login().bootstrap_servers().join(",");
-            ensure!(
-                !self.bootstrap_servers.is_empty(),
-                "give --bootstrap-servers, or set bootstrap.servers in the file of --command-config"
-            );
+            let in_file = self.login().bootstrap_servers().join(",");
+            self.bootstrap_servers = if in_file.is_empty() { SERVER_DEFAULT.to_owned() } else { in_file };
         }
-        Ok(self)
+        self
     }
 
     /// How every connection is secured.

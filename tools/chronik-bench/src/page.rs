@@ -5,6 +5,7 @@
 mod origin;
 mod style;
 
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
 pub(crate) use origin::Origin;
@@ -76,21 +77,25 @@ fn put_table(html: &mut String, results: &Results) {
     );
     let figures = [results.unit(), "MB/s", "p50", "p90", "p99", "p99.9", "p99.99", "max", "client CPU", "failed"];
     let flag = results.flag.as_deref();
-    put_row(html, "th", flag, "target", &figures.map(str::to_owned), "outcome");
+    // A single target needs no column, and its name may be a long list of addresses.
+    let compares = results.clusters.len() > 1;
+    put_row(html, "th", flag, compares.then_some("target"), &figures.map(str::to_owned), "outcome");
     for run in &results.runs {
         let troubles = run.troubles();
         let clean = if run.figures.audit.is_some() { "ok, audited" } else { "ok" };
         let outcome = if troubles.is_empty() { clean.to_owned() } else { troubles.join("; ") };
         html.push_str(if troubles.is_empty() { "<tr>" } else { "<tr class=\"alert\">" });
         let value = flag.map(|_| results.values[run.step].as_str());
-        put_row(html, "td", value, &results.clusters[run.cluster].target.name, &cells(run), &outcome);
+        let target = compares.then_some(results.clusters[run.cluster].target.name.as_str());
+        put_row(html, "td", value, target, &cells(run), &outcome);
     }
     html.push_str("</table></div>\n");
 }
 
-fn put_row(html: &mut String, tag: &str, value: Option<&str>, target: &str, figures: &[String], outcome: &str) {
+fn put_row(html: &mut String, tag: &str, value: Option<&str>, target: Option<&str>, figures: &[String], outcome: &str) {
     let figures = figures.iter().map(|figure| (" class=\"number\"", figure.as_str()));
-    let names = value.into_iter().chain([target]).map(|name| (" class=\"name\"", name));
+    let names = [(" class=\"name\"", value), (" class=\"target\"", target)];
+    let names = names.into_iter().filter_map(|(class, name)| Some((class, name?)));
     for (class, cell) in names.chain(figures).chain([("", outcome)]) {
         let _ = write!(html, "<{tag}{class}>{}</{tag}>", escaped(cell));
     }
@@ -122,10 +127,15 @@ fn put_origin(html: &mut String, results: &Results, origin: &Origin) {
     let mut put = |term: &str, text: &str| {
         let _ = writeln!(html, "<dt>{}</dt><dd>{}</dd>", escaped(term), escaped(text));
     };
-    for cluster in &results.clusters {
+    for (index, cluster) in results.clusters.iter().enumerate() {
+        // The subtitle has the factor only if all targets share it.
+        let runs = results.runs.iter().filter(|run| run.cluster == index);
+        let factors = BTreeSet::from_iter(runs.map(|run| run.options.replication_factor).filter(|factor| *factor > 0));
+        let factors = Vec::from_iter(factors.iter().map(i16::to_string)).join(" and ");
+        let replicas = if factors.is_empty() { factors } else { format!(", replication factor {factors}") };
         put(
             &format!("Target {}", cluster.target.name),
-            &format!("{} at {}", cluster.size(), cluster.target.bootstrap_servers),
+            &format!("{} at {}{replicas}", cluster.size(), cluster.target.bootstrap_servers),
         );
     }
     if results.clusters.len() > 1 {
@@ -176,6 +186,7 @@ mod tests {
         (results.runs[1].figures.messages, results.runs[1].figures.msgs_per_s) = (500, 500.0);
         let html = page(&results);
         assert!(html.contains("1 of 2 runs") && html.contains("<td>missed the rate: reached 25 %</td>"));
+        assert!(!html.contains(">target</th>"), "a single target leaves its room to the outcome");
     }
 
     #[test]

@@ -52,6 +52,7 @@ fn resolved(options: &Options, plan: &Plan) -> Options {
         concurrency: closed.then(|| options.concurrency()),
         warm_up: Some(options.warm_up()),
         partitions: Some(plan.topic.partitions() as i32),
+        replication_factor: plan.topic.replication_factor,
         ..options.clone()
     }
 }

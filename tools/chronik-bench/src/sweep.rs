@@ -57,7 +57,7 @@ fn steps(options: &Options, arguments: &[String]) -> Result<Vec<Options>> {
     let Some(sweep) = &options.sweep else { return options.check().map(|()| vec![options.clone()]) };
     let step = |value: &String| {
         let said_again = format!("--{}={value}", sweep.flag);
-        let options = Options::try_parse_from(arguments.iter().chain([&said_again]))?;
+        let options = Options::try_parse_from(arguments.iter().chain([&said_again]))?.with_servers();
         options.check().with_context(|| said_again)?;
         Ok(options)
     };

@@ -35,6 +35,8 @@ pub(crate) struct Topic {
     pub name: String,
     /// Broker id of each partition's leader; the index is the partition.
     pub leaders: Vec<i32>,
+    /// Of the partition with the fewest replicas.
+    pub replication_factor: i16,
     /// Address (host:port) of each broker, by id.
     pub brokers: BTreeMap<i32, String>,
 }
@@ -97,7 +99,9 @@ fn from_metadata(response: &MetadataResponse, name: &str) -> Result<Option<Topic
         .map(|broker| (broker.node_id.0, format!("{}:{}", broker.host.as_str(), broker.port)))
         .collect();
     let all_led = !leaders.is_empty() && leaders.iter().all(|leader| brokers.contains_key(leader));
-    Ok(all_led.then(|| Topic { name: name.to_owned(), leaders, brokers }))
+    let replicas = topic.partitions.iter().map(|partition| partition.replica_nodes.len()).min();
+    let replication_factor = replicas.and_then(|count| i16::try_from(count).ok()).unwrap_or(-1);
+    Ok(all_led.then(|| Topic { name: name.to_owned(), leaders, replication_factor, brokers }))
 }
 
 /// Creates the topic. Returns false if the broker does not offer CreateTopics.

@@ -1,7 +1,33 @@
-//! The text of `--help` around the list of flags.
+//! The text of `-h`, and that of `--help` around the list of flags.
 
 pub(super) const ABOUT: &str =
     "Measures a Kafka broker: how fast, how late, and whether everything it acknowledged is really there.";
+
+/// `-h`: the common flags, on a terminal of 80 by 24.
+pub(crate) const SUMMARY: &str = "\
+Measures the throughput and latency of a Kafka broker.
+Usage: chronik-bench [OPTIONS]             (--help has all flags, and examples)
+
+Brokers:
+  -b, --bootstrap-server HOST:PORT,..  [default: from FILE, or localhost:9092]
+  --command-config FILE     A client's properties, for TLS and SASL
+  --target NAME=HOST:PORT   Compare clusters: give one for each, instead of -b
+What to run:
+  --mode MODE               produce, consume, end-to-end, commit or rebalance
+  --duration TIME           Measured time [default: 30s]
+  --concurrency RECORDS     Records outstanding [default: 128]
+  --rate RECORDS/S          Send at a fixed rate instead
+  --audit                   Check that every acknowledged record is there
+Topic and records:
+  --topic NAME              Created if missing [default: chronik-bench]
+  --partitions COUNT        Of a new topic [default: 4]
+  --message-size BYTES      256, 4KiB, or a range 100-1000 [default: 256]
+  --acks ACKS               all, 1 or 0 [default: all]
+Output:
+  --sweep FLAG=V1,V2,..     Run once for each value: concurrency=1,8,64
+  --html FILE               Write a page with charts and figures
+  --json FILE               Write a line of JSON; - is standard output
+";
 
 pub(super) const LONG_ABOUT: &str = "\
 Measures a Kafka broker: how fast, how late, and whether everything it acknowledged is really there.
@@ -13,40 +39,40 @@ to the topic `chronik-bench`, which is created if it is missing.";
 pub(super) const EXAMPLES: &str = "\
 Examples:
   128 callers that each await their own record of 256 bytes, acks=all, for 30 seconds
-    chronik-bench --bootstrap-servers localhost:9092 --duration 30s --concurrency 128 --message-size 256
+    chronik-bench -b broker1:9092 --duration 30s --concurrency 128 --message-size 256
 
   Latency at a fixed rate. Each record has an intended send time; its latency counts from then, so a broker
   that stalls is charged for every record that had to wait (no coordinated omission)
-    chronik-bench --bootstrap-servers localhost:9092 --rate 20000 --duration 60s
+    chronik-bench --rate 20000 --duration 60s
 
   Is everything that was acknowledged really there, once, in order?
-    chronik-bench --bootstrap-servers localhost:9092 --audit --idempotence
+    chronik-bench --audit --idempotence
 
   What the broker can do when the client costs next to nothing: 1 MiB batches, 4 connections, 4 requests each
-    chronik-bench --bootstrap-servers localhost:9092 --client raw --batch-records 3900 --connections 4 --in-flight 4
+    chronik-bench --client raw --batch-records 3900 --connections 4 --in-flight 4
 
   What a durable write adds to an empty request on the same connection
-    chronik-bench --bootstrap-servers localhost:9092 --client raw --concurrency 1 --probe
+    chronik-bench --client raw --concurrency 1 --probe
 
   How throughput and latency move with concurrency, as a table and a picture
-    chronik-bench --bootstrap-servers localhost:9092 --duration 10s --sweep concurrency=1,8,64,256 --svg sweep.svg
+    chronik-bench --duration 10s --sweep concurrency=1,8,64,256 --svg sweep.svg
 
   Two brokers in turns at rising rates, as one HTML page: latency against throughput, percentiles, all figures
     chronik-bench --target chronik=a1:9092 --target kafka=b1:9092 --sweep rate=1000,10000,100000 --html report.html
 
   Fill a topic, then see how fast the backlog can be read
-    chronik-bench --bootstrap-servers localhost:9092 --topic backlog --records 5000000 --linger-ms 5 --concurrency 100000
-    chronik-bench --bootstrap-servers localhost:9092 --topic backlog --mode consume
+    chronik-bench --topic backlog --records 5000000 --linger-ms 5 --concurrency 100000
+    chronik-bench --topic backlog --mode consume
 
   How many offset commits 128 consumers get through, and how long a group of 100 members takes to rebalance
-    chronik-bench --bootstrap-servers localhost:9092 --client raw --mode commit
-    chronik-bench --bootstrap-servers localhost:9092 --client raw --mode rebalance --concurrency 100 --records 20
+    chronik-bench --client raw --mode commit
+    chronik-bench --client raw --mode rebalance --concurrency 100 --records 20
 
   A cluster with TLS or SASL, with the file that Kafka's tools or kcat use
-    chronik-bench --bootstrap-servers localhost:9092 --command-config client.properties
+    chronik-bench --command-config client.properties
 
   For scripts: one line of JSON with configuration and figures on standard output, the report on standard error
-    chronik-bench --bootstrap-servers localhost:9092 --json -
+    chronik-bench --json -
 
 What the figures mean:
   messages, msg/s, MB/s   acknowledged (or received) within the measured time, over that time; MB = 1,000,000 bytes of values

@@ -3,8 +3,7 @@
 use super::*;
 
 fn parse(arguments: &str) -> Result<Options> {
-    let all =
-        ["chronik-bench", "--bootstrap-servers", "localhost:9092"].into_iter().chain(arguments.split_whitespace());
+    let all = ["chronik-bench", "-b", "localhost:9092"].into_iter().chain(arguments.split_whitespace());
     let options = Options::try_parse_from(all)?;
     options.check()?;
     Ok(options)
@@ -65,4 +64,13 @@ fn in_flight_requests_set_the_concurrency_of_the_raw_client() {
     assert_eq!(options.concurrency(), 2000);
     assert_eq!(parse("--client raw").unwrap().concurrency(), CONCURRENCY_DEFAULT);
     assert_eq!(parse("--acks -1").unwrap().acks, Acks::All);
+}
+
+#[test]
+fn the_summary_fits_a_screen_and_names_only_real_flags() {
+    assert!(SUMMARY.lines().count() < 24 && SUMMARY.lines().all(|line| line.len() <= 80));
+    let command = <Options as clap::CommandFactory>::command();
+    for flag in SUMMARY.split_whitespace().filter_map(|word| word.strip_prefix("--")) {
+        assert!(command.get_arguments().any(|known| known.get_long() == Some(flag)), "{flag}");
+    }
 }

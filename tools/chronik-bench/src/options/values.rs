@@ -204,7 +204,7 @@ impl FromStr for Sweep {
         if flag.is_empty() || values.iter().any(String::is_empty) {
             return Err("expected FLAG=VALUE,VALUE,..".to_owned());
         }
-        if ["bootstrap-servers", "target"].contains(&flag.as_str()) {
+        if ["bootstrap-server", "bootstrap-servers", "target"].contains(&flag.as_str()) {
             return Err("to compare brokers, give --target NAME=HOST:PORT for each".to_owned());
         }
         if ["sweep", "svg", "html", "broker-hardware", "json", "quiet"].contains(&flag.as_str()) {

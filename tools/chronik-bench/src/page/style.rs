@@ -21,6 +21,7 @@ p.alert { padding: 10px 14px; border-left: 4px solid }
 table { width: 100%; border-collapse: collapse; font-size: 14px }
 th, td { padding: 5px 9px; text-align: left; border-bottom: 1px solid var(--rule) }
 .name { white-space: nowrap }
+.target { min-width: 9em; overflow-wrap: anywhere }
 .number { text-align: right; white-space: nowrap; font-variant-numeric: tabular-nums }
 pre { padding: 12px 14px; background: var(--box); font-size: 13px; white-space: pre-wrap }
 dl { display: grid; grid-template-columns: fit-content(40%) 1fr; gap: 4px 24px }

@@ -6,8 +6,7 @@ use super::*;
 use crate::audit::Audit;
 
 fn options(arguments: &str) -> Options {
-    let all =
-        ["chronik-bench", "--bootstrap-servers", "localhost:9092"].into_iter().chain(arguments.split_whitespace());
+    let all = ["chronik-bench", "-b", "localhost:9092"].into_iter().chain(arguments.split_whitespace());
     Options::try_parse_from(all).unwrap()
 }
 

@@ -21,7 +21,7 @@ impl Cluster {
 
     fn options(&self, arguments: &str) -> Options {
         let bootstrap = self.mock.bootstrap_servers();
-        let fixed = ["chronik-bench", "--bootstrap-servers", &bootstrap, "--topic", "t", "--quiet", "--timeout", "5s"];
+        let fixed = ["chronik-bench", "-b", &bootstrap, "--topic", "t", "--quiet", "--timeout", "5s"];
         let options = Options::try_parse_from(fixed.into_iter().chain(arguments.split_whitespace())).unwrap();
         options.check().unwrap();
         options

@@ -35,21 +35,29 @@ pub(crate) fn results(line: &str) -> Results {
 }
 
 #[test]
-fn brokers_must_be_named_in_one_way() {
-    assert!(Options::try_parse_from(["chronik-bench", "--duration", "1s"]).is_err());
+fn every_step_has_the_brokers_of_any_spelling_or_the_default() {
+    let servers = |flags: &str| {
+        let (options, arguments) = parse(&format!("{flags} --sweep rate=1"));
+        steps(&options, &arguments).unwrap().remove(0).bootstrap_servers
+    };
+    assert_eq!(servers(""), "localhost:9092");
+    assert_eq!(
+        ["--bootstrap-server x:1", "--bootstrap-servers x:1", "--bootstrap-servers y:1 -b x:1"].map(servers),
+        ["x:1"; 3]
+    );
     assert_eq!(parse("--target a=x:1 --target b=y:1").0.targets.len(), 2);
 }
 
 #[test]
 fn each_step_overrides_the_swept_flag_of_the_command_line() {
-    let (options, arguments) = parse("--bootstrap-servers x:1 --concurrency 3 --sweep concurrency=1,8 --svg a.svg");
+    let (options, arguments) = parse("-b x:1 --concurrency 3 --sweep concurrency=1,8 --svg a.svg");
     assert_eq!(steps(&options, &arguments).unwrap().iter().map(Options::concurrency).collect::<Vec<_>>(), [1, 8]);
 }
 
 #[test]
 fn a_value_that_cannot_be_run_is_refused_before_the_first_run() {
     for wrong in ["concurrency=1,0", "concurrency=1,x", "no-such-flag=1", "probe=1"] {
-        let (options, arguments) = parse(&format!("--bootstrap-servers x:1 --sweep {wrong}"));
+        let (options, arguments) = parse(&format!("-b x:1 --sweep {wrong}"));
         assert!(steps(&options, &arguments).is_err(), "{wrong}");
     }
 }
@@ -114,5 +122,5 @@ fn a_sweep_over_two_clusters_writes_its_files_even_if_it_ends_early() {
     assert_eq!(lines[1]["config"]["bootstrap_servers"], large);
     assert!(plot.contains("small: 1 broker") && plot.contains("large: 3 brokers"), "{plot}");
     assert!(page.contains("ended early") && page.contains("has 2 partitions, not 5"), "{page}");
-    assert!(page.contains("Latency by percentile"), "{page}");
+    assert!(page.contains("Latency by percentile") && page.contains("replication factor 1"), "{page}");
 }

@@ -122,7 +122,7 @@ mod tests {
     #[test]
     fn each_leader_is_asked_for_what_it_leads() {
         let brokers = BTreeMap::from([(1, "a:1".to_owned()), (2, "b:1".to_owned())]);
-        let topic = Topic { name: "t".to_owned(), leaders: vec![1, 2, 1], brokers };
+        let topic = Topic { name: "t".to_owned(), leaders: vec![1, 2, 1], replication_factor: 1, brokers };
         let request = request(&topic, 1, At::Start);
         let asked: Vec<(i32, i64)> =
             request.topics[0].partitions.iter().map(|p| (p.partition_index, p.timestamp)).collect();
