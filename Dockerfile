@@ -1,4 +1,4 @@
-# An image with the four programs. docs/deployment.md says how to run it: it needs packaging/seccomp.json.
+# An image with the four programs. docs/operate/install.md says how to run it: it needs packaging/seccomp.json.
 #
 #   docker build --build-arg BUILD_COMMIT=$(git rev-parse --short=8 HEAD) -t chronik .
 

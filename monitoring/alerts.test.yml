@@ -51,7 +51,7 @@ tests:
         eval_time: 5m
         exp_alerts:
           - exp_labels: {severity: warning, job: chronik, cluster: bad, instance: "2"}
-            exp_annotations: {summary: 2 does not answer, runbook: "docs/troubleshooting.md#chronikbrokerdown"}
+            exp_annotations: {summary: 2 does not answer, runbook: "docs/operate/troubleshooting.md#chronikbrokerdown"}
 
   - name: three brokers reboot one after the other, each for four minutes, and catch up for eight
     interval: 1m
@@ -607,4 +607,4 @@ tests:
           - exp_labels: {severity: info, cluster: bad, kind: new}
             exp_annotations:
               summary: "The cluster has the trouble new: chronik-server health says what to do"
-              runbook: docs/troubleshooting.md#chroniktrouble
+              runbook: docs/operate/troubleshooting.md#chroniktrouble

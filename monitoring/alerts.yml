@@ -1,4 +1,4 @@
-# Alert rules for Chronik. docs/alerts.md explains the set-up; docs/troubleshooting.md has a section for each alert.
+# Alert rules for Chronik. docs/operate/monitoring.md explains the set-up; docs/operate/troubleshooting.md has a section for each alert.
 #
 # The rules expect all brokers in the job "chronik", and tell clusters apart by the label "cluster".
 # critical: clients fail or records are lost. warning: act within hours. info: look at it some day.
@@ -14,7 +14,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Prometheus has no target in the job chronik, so it cannot notice that a broker is down"
-          runbook: docs/troubleshooting.md#chroniknotscraped
+          runbook: docs/operate/troubleshooting.md#chroniknotscraped
 
       - alert: ChronikClusterDown
         expr: max by (cluster) (up{job="chronik"}) == 0
@@ -22,7 +22,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "No broker of the cluster answers"
-          runbook: docs/troubleshooting.md#chronikclusterdown
+          runbook: docs/operate/troubleshooting.md#chronikclusterdown
 
       # Five minutes leave time for a reboot.
       - alert: ChronikBrokerDown
@@ -31,7 +31,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} does not answer"
-          runbook: docs/troubleshooting.md#chronikbrokerdown
+          runbook: docs/operate/troubleshooting.md#chronikbrokerdown
 
       # An upgrade may restart each broker twice.
       - alert: ChronikBrokerRestarting
@@ -39,7 +39,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has started {{ $value }} times in 15 minutes"
-          runbook: docs/troubleshooting.md#chronikbrokerrestarting
+          runbook: docs/operate/troubleshooting.md#chronikbrokerrestarting
 
       - alert: ChronikNoController
         expr: max by (cluster) (chronik_raft_leader_id) < 0
@@ -47,7 +47,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "No broker reaches a majority of the voters: leaders and topics cannot change"
-          runbook: docs/troubleshooting.md#chroniknocontroller
+          runbook: docs/operate/troubleshooting.md#chroniknocontroller
 
       - alert: ChronikBrokerNotReady
         expr: chronik_ready == 0 unless on (cluster) ALERTS{alertname="ChronikNoController"}
@@ -55,7 +55,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} is still starting or catching up"
-          runbook: docs/troubleshooting.md#chronikbrokernotready
+          runbook: docs/operate/troubleshooting.md#chronikbrokernotready
 
       # Only the controller's view of the cluster is current. Brokers that are down or starting have their own alerts.
       - alert: ChronikBrokerFenced
@@ -66,7 +66,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Brokers that are cut off from the controller, or down and not scraped: {{ $value }}"
-          runbook: docs/troubleshooting.md#chronikbrokerfenced
+          runbook: docs/operate/troubleshooting.md#chronikbrokerfenced
 
       - alert: ChronikControllerUnstable
         expr: |
@@ -75,14 +75,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The controller changes again and again, although no broker has restarted"
-          runbook: docs/troubleshooting.md#chronikcontrollerunstable
+          runbook: docs/operate/troubleshooting.md#chronikcontrollerunstable
 
       - alert: ChronikDiskFailed
         expr: chronik_log_dir_failed == 1
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.dir }} of {{ $labels.instance }} has failed, and its replicas are offline"
-          runbook: docs/troubleshooting.md#chronikdiskfailed
+          runbook: docs/operate/troubleshooting.md#chronikdiskfailed
 
       - alert: ChronikDiskUnusable
         expr: |
@@ -92,7 +92,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "A disk of {{ $labels.instance }} stalls, is full or cannot be read"
-          runbook: docs/troubleshooting.md#chronikdiskunusable
+          runbook: docs/operate/troubleshooting.md#chronikdiskunusable
 
       - alert: ChronikDiskRefusing
         expr: chronik_log_dir_refusing == 1
@@ -100,14 +100,14 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.dir }} of {{ $labels.instance }} is at its limit, and its partitions refuse producers"
-          runbook: docs/troubleshooting.md#chronikdiskrefusing
+          runbook: docs/operate/troubleshooting.md#chronikdiskrefusing
 
       - alert: ChronikDiskDeleting
         expr: increase(chronik_log_dir_deleted_bytes_total[6h]) > 0
         labels: {severity: info}
         annotations:
           summary: "{{ $labels.dir }} of {{ $labels.instance }} is at its limit, and records are deleted before their retention ends"
-          runbook: docs/troubleshooting.md#chronikdiskdeleting
+          runbook: docs/operate/troubleshooting.md#chronikdiskdeleting
 
       # Less than 10 % is free, or the limit is near, or the last hour's trend fills the disk within four hours.
       - alert: ChronikDiskFilling
@@ -123,7 +123,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.dir }} of {{ $labels.instance }} is running out of space"
-          runbook: docs/troubleshooting.md#chronikdiskfilling
+          runbook: docs/operate/troubleshooting.md#chronikdiskfilling
 
       - alert: ChronikOffsetsLost
         expr: max by (cluster) (chronik_unrepairable_offsets) > 0
@@ -131,7 +131,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "No replica has an intact copy of some records, and consumers stop before them"
-          runbook: docs/troubleshooting.md#chronikoffsetslost
+          runbook: docs/operate/troubleshooting.md#chronikoffsetslost
 
       - alert: ChronikDamageNotRepaired
         expr: |
@@ -141,14 +141,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Damaged logs on {{ $labels.instance }} that wait for a repair: {{ $value }}"
-          runbook: docs/troubleshooting.md#chronikdamagenotrepaired
+          runbook: docs/operate/troubleshooting.md#chronikdamagenotrepaired
 
       - alert: ChronikDamageRecurs
         expr: increase(chronik_damaged_segments_total[1d]) > 2.5
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has found several damaged segments within a day"
-          runbook: docs/troubleshooting.md#chronikdamagerecurs
+          runbook: docs/operate/troubleshooting.md#chronikdamagerecurs
 
       - alert: ChronikLogsOffline
         expr: |
@@ -158,7 +158,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Logs on {{ $labels.instance }} that have failed: {{ $value }}"
-          runbook: docs/troubleshooting.md#chroniklogsoffline
+          runbook: docs/operate/troubleshooting.md#chroniklogsoffline
 
       - alert: ChronikPartitionsOffline
         expr: max by (cluster) (chronik_offline_partitions and chronik_raft_active_controller == 1) > 0
@@ -166,7 +166,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Partitions without a leader: {{ $value }}"
-          runbook: docs/troubleshooting.md#chronikpartitionsoffline
+          runbook: docs/operate/troubleshooting.md#chronikpartitionsoffline
 
       - alert: ChronikUnderMinIsr
         expr: sum by (cluster) (chronik_under_min_isr_partitions) > 0
@@ -174,7 +174,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Partitions that refuse writes with acks=-1: {{ $value }}"
-          runbook: docs/troubleshooting.md#chronikunderminisr
+          runbook: docs/operate/troubleshooting.md#chronikunderminisr
 
       - alert: ChronikUnderReplicated
         expr: |
@@ -185,7 +185,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Partitions with a replica that is not in sync, although all brokers run: {{ $value }}"
-          runbook: docs/troubleshooting.md#chronikunderreplicated
+          runbook: docs/operate/troubleshooting.md#chronikunderreplicated
 
       # One failure shrinks many ISRs at once, so this counts the occasions and not the replicas.
       - alert: ChronikIsrFlapping
@@ -195,14 +195,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Replicas fall out of sync again and again, although no broker has restarted"
-          runbook: docs/troubleshooting.md#chronikisrflapping
+          runbook: docs/operate/troubleshooting.md#chronikisrflapping
 
       - alert: ChronikUncleanElection
         expr: sum by (cluster) (increase(chronik_unclean_elections_total[1h])) > 0
         labels: {severity: critical}
         annotations:
           summary: "A replica that was not in sync has become a leader: acknowledged records may be lost"
-          runbook: docs/troubleshooting.md#chronikuncleanelection
+          runbook: docs/operate/troubleshooting.md#chronikuncleanelection
 
       - alert: ChronikFailoverLoss
         expr: max by (cluster) (chronik_failover_loss_ms) / 1000 > 60
@@ -210,7 +210,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A failover to the other site would lose the records of {{ $value | humanizeDuration }}"
-          runbook: docs/troubleshooting.md#chronikfailoverloss
+          runbook: docs/operate/troubleshooting.md#chronikfailoverloss
 
       - alert: ChronikMovesTakeLong
         expr: max by (cluster) (chronik_moving_partitions) > 0
@@ -218,7 +218,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Replicas have been moving for six hours"
-          runbook: docs/troubleshooting.md#chronikmovestakelong
+          runbook: docs/operate/troubleshooting.md#chronikmovestakelong
 
       - alert: ChronikBalancerStuck
         expr: |
@@ -228,7 +228,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Replicas that the balancer cannot move to where they belong: {{ $value }}"
-          runbook: docs/troubleshooting.md#chronikbalancerstuck
+          runbook: docs/operate/troubleshooting.md#chronikbalancerstuck
 
       - alert: ChronikShardSaturated
         expr: rate(chronik_shard_cpu_seconds_total[5m]) > 0.9
@@ -236,7 +236,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Shard {{ $labels.shard }} of {{ $labels.instance }} uses {{ $value | humanizePercentage }} of its processor"
-          runbook: docs/troubleshooting.md#chronikshardsaturated
+          runbook: docs/operate/troubleshooting.md#chronikshardsaturated
 
       - alert: ChronikSlowFlushes
         expr: histogram_quantile(0.99, rate(chronik_flush_turn_ms_bucket[5m])) / 1000 > 0.25
@@ -244,7 +244,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "One flush in a hundred on {{ $labels.instance }} takes {{ $value | humanizeDuration }} or more"
-          runbook: docs/troubleshooting.md#chronikslowflushes
+          runbook: docs/operate/troubleshooting.md#chronikslowflushes
 
       # A produce request waits for the disks and shards of all replicas, so a cause on any broker explains it.
       - alert: ChronikSlowProduces
@@ -255,7 +255,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "One produce request in a hundred on {{ $labels.instance }} takes {{ $value | humanizeDuration }} or more"
-          runbook: docs/troubleshooting.md#chronikslowproduces
+          runbook: docs/operate/troubleshooting.md#chronikslowproduces
 
       # A shard refuses new groups from 75 % of its own budgets on. The budget for partitions applies to the whole broker.
       - alert: ChronikMemoryBudget
@@ -268,7 +268,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its memory budget for {{ $labels.budget }}"
-          runbook: docs/troubleshooting.md#chronikmemorybudget
+          runbook: docs/operate/troubleshooting.md#chronikmemorybudget
 
       # Longer than the default of transaction.max.timeout.ms. Raise both together.
       - alert: ChronikTransactionOpen
@@ -277,7 +277,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} coordinates a transaction that has been open for {{ $value | humanizeDuration }}"
-          runbook: docs/troubleshooting.md#chroniktransactionopen
+          runbook: docs/operate/troubleshooting.md#chroniktransactionopen
 
       - alert: ChronikTransactionLate
         expr: chronik_late_transaction_partitions > 0
@@ -285,14 +285,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} leads {{ $value }} partitions in which a transaction stops read_committed consumers"
-          runbook: docs/troubleshooting.md#chroniktransactionlate
+          runbook: docs/operate/troubleshooting.md#chroniktransactionlate
 
       - alert: ChronikProducersForgotten
         expr: increase(chronik_producers_forgotten_total[1h]) > 0
         labels: {severity: info}
         annotations:
           summary: "{{ $labels.instance }} forgets idempotent producers early: a batch that they retry is stored twice"
-          runbook: docs/troubleshooting.md#chronikproducersforgotten
+          runbook: docs/operate/troubleshooting.md#chronikproducersforgotten
 
       - alert: ChronikConnectionsRefused
         expr: rate(chronik_connections_refused_total[2m]) + rate(chronik_connections_accept_errors_total[2m]) > 0
@@ -300,7 +300,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} refuses connections of clients"
-          runbook: docs/troubleshooting.md#chronikconnectionsrefused
+          runbook: docs/operate/troubleshooting.md#chronikconnectionsrefused
 
       - alert: ChronikFewDescriptors
         expr: |
@@ -310,14 +310,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its file descriptors"
-          runbook: docs/troubleshooting.md#chronikfewdescriptors
+          runbook: docs/operate/troubleshooting.md#chronikfewdescriptors
 
       - alert: ChronikCertificateExpired
         expr: chronik_certificate_expiry_seconds - time() < 86400
         labels: {severity: critical}
         annotations:
           summary: "The certificate of {{ $labels.store }} on {{ $labels.instance }} has expired, or does within a day"
-          runbook: docs/troubleshooting.md#chronikcertificateexpired
+          runbook: docs/operate/troubleshooting.md#chronikcertificateexpired
 
       - alert: ChronikCertificateExpiring
         expr: |
@@ -326,7 +326,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The certificate of {{ $labels.store }} on {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
-          runbook: docs/troubleshooting.md#chronikcertificateexpiring
+          runbook: docs/operate/troubleshooting.md#chronikcertificateexpiring
 
       # A certificate and its key may be replaced a moment apart.
       - alert: ChronikReloadFailed
@@ -335,7 +335,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} cannot use the changed files of {{ $labels.store }}, and would not start with them"
-          runbook: docs/troubleshooting.md#chronikreloadfailed
+          runbook: docs/operate/troubleshooting.md#chronikreloadfailed
 
       - alert: ChronikLoginsFailing
         expr: |
@@ -345,7 +345,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value | humanize }} logins fail each second"
-          runbook: docs/troubleshooting.md#chronikloginsfailing
+          runbook: docs/operate/troubleshooting.md#chronikloginsfailing
 
       # The series of a group moves with its coordinator, so the broker's labels are dropped before the comparison.
       - alert: ChronikGroupLagGrows
@@ -356,7 +356,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Group {{ $labels.group }} is {{ $value | humanize }} records behind in {{ $labels.topic }}, and falls further behind"
-          runbook: docs/troubleshooting.md#chronikgrouplaggrows
+          runbook: docs/operate/troubleshooting.md#chronikgrouplaggrows
 
       - alert: ChronikMixedBuilds
         expr: count by (cluster) (count by (cluster, version, commit) (chronik_build_info)) > 1
@@ -364,9 +364,9 @@ groups:
         labels: {severity: info}
         annotations:
           summary: "The brokers have run {{ $value }} different builds for six hours"
-          runbook: docs/troubleshooting.md#chronikmixedbuilds
+          runbook: docs/operate/troubleshooting.md#chronikmixedbuilds
 
-      # Every other trouble of the status page and of `chronik-server health`, also those that a later build adds.
+      # Every other trouble of the status page and of `chronik health`, also those that a later build adds.
       # The kinds that are left out have a rule above.
       - alert: ChronikTrouble
         expr: |
@@ -382,4 +382,4 @@ groups:
         labels: {severity: '{{ if eq $labels.severity "notice" }}info{{ else }}{{ $labels.severity }}{{ end }}'}
         annotations:
           summary: "The cluster has the trouble {{ $labels.kind }}: chronik-server health says what to do"
-          runbook: docs/troubleshooting.md#chroniktrouble
+          runbook: docs/operate/troubleshooting.md#chroniktrouble

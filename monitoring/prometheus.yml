@@ -1,4 +1,4 @@
-# Prometheus for one cluster of three brokers. docs/alerts.md explains the steps.
+# Prometheus for one cluster of three brokers. docs/operate/monitoring.md explains the steps.
 global:
   scrape_interval: 15s
   evaluation_interval: 15s

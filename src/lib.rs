@@ -1,6 +1,6 @@
 //! Chronik: a Kafka-protocol broker for bare-metal Linux.
 //!
-//! This crate is the server; `docs/architecture.md` shows the crates below it, and follows requests through them. Its
+//! This crate is the server; `docs/internals/architecture.md` shows the crates below it, and follows requests through them. Its
 //! modules, from the top:
 //! ```text
 //! server, cli, admin   the process and its executors; the command line; metrics and health over HTTP

@@ -22,7 +22,7 @@ pub(super) fn check_authorizer(context: &RequestContext) -> Result<(), Outcome> 
     if context.broker.config.security.has_authorizer {
         return Ok(());
     }
-    let message = "No Authorizer is configured on the broker: set authorizer.class.name, see docs/security.md.";
+    let message = "No Authorizer is configured on the broker: set authorizer.class.name, see docs/operate/security.md.";
     Err(refusal(&ResponseError::SecurityDisabled, message.to_owned()))
 }
 

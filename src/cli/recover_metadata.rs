@@ -28,7 +28,7 @@ use url::Url;
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = "Stop all surviving brokers. Run this on each without --lost, and then with --lost and \
     --cluster-id on ONE of them: the one with the highest last term, and among those the highest last index. Changes \
-    of the metadata that only the lost brokers had are gone. See docs/members.md.")]
+    of the metadata that only the lost brokers had are gone. See docs/operate/recovery.md.")]
 pub struct Args {
     /// The id of the surviving broker
     #[arg(long, value_name = "N")]

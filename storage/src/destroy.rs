@@ -21,7 +21,7 @@ pub(crate) const DESTROYED: &str = "delete";
 /// The space of a directory is free only after a flush, which delays other writes for longer the more it frees.
 const REMOVALS_PER_FLUSH: usize = 16;
 
-/// Why records may be destroyed. `docs/deletion.md` has the same list.
+/// Why records may be destroyed. `docs/reference/guarantees.md` has the same list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
 pub enum DeleteReason {
     #[error("its partitions were larger than retention.bytes")]

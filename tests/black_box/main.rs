@@ -8,11 +8,12 @@
 //! Time limits only detect a hang: no test that the gate runs asserts a latency.
 //! Not here: anything that a unit test, a transcript or the simulator can show.
 //!
-//! docs/testing.md lists the environment variables, and the reasons for `#[ignore]` that the gate knows.
+//! docs/internals/testing.md lists the environment variables, and the reasons for `#[ignore]` that the gate knows.
 
 mod check;
 mod clients;
 mod cluster;
+mod commands;
 mod compaction;
 mod configs;
 mod crash;

@@ -9,15 +9,14 @@ use kafka_protocol::messages::MetadataRequest;
 use crate::support::broker::{Broker, Options, free_port};
 use crate::support::clients::{self, Output};
 use crate::support::load::{LIMIT, Record, create_topic, produce, read_all};
-use crate::support::page::Page;
+use crate::support::manual::Manual;
 use crate::support::{eventually, temporary_folder};
 
 /// Saves the properties as Windows does, and converts them. Returns the command's output and the settings file.
 fn convert(folder: &Path, name: &str, properties: &str) -> (Output, PathBuf) {
     let (input, settings) = (folder.join(format!("{name}.properties")), folder.join(format!("{name}.toml")));
     fs::write(&input, format!("\u{feff}{}", properties.replace('\n', "\r\n"))).expect("it can be written");
-    let output =
-        Page::open("migration.md", "").with("FILE", input.display()).shell(r#"chronik-server convert "$FILE""#);
+    let output = Manual::open("").with("FILE", input.display()).shell(r#"chronik-server convert "$FILE""#);
     fs::write(&settings, &output.stdout).expect("it can be written");
     (output, settings)
 }
@@ -97,7 +96,7 @@ fn a_converted_broker_keeps_its_key_store_and_asks_clients_for_certificates() {
         openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=localhost -keyout own.key -out own.pem
         openssl pkcs12 -export -in own.pem -inkey own.key -passout 'pass:hush #=1' -out keys.p12
         chronik-server convert server.properties > chronik.toml"#;
-    let output = Page::open("migration.md", "").with("FOLDER", &path).shell(script);
+    let output = Manual::open("").with("FOLDER", &path).shell(script);
     assert!(output.status.success() && !output.stderr.contains("hush"), "{}", output.stderr);
     let settings = folder.path().join("chronik.toml");
     assert_eq!(fs::metadata(&settings).unwrap().permissions().mode() & 0o777, 0o640);

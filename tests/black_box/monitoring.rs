@@ -61,12 +61,12 @@ fn every_alert_has_a_test_and_links_its_section_of_the_guide() {
     let mut alerts = BTreeSet::new();
     for rule in rules.split("- alert: ").skip(1) {
         let alert = rule.lines().next().expect("a name");
-        let link = format!("runbook: docs/troubleshooting.md#{}\n", alert.to_lowercase());
+        let link = format!("runbook: docs/operate/troubleshooting.md#{}\n", alert.to_lowercase());
         assert!(rule.contains(&link), "{alert} lacks {link}");
         alerts.insert(alert);
     }
     assert_eq!(names(&tests, "Chronik"), alerts);
-    let guide = read("docs/troubleshooting.md");
+    let guide = read("docs/operate/troubleshooting.md");
     let headings = guide.lines().filter_map(|line| line.strip_prefix("### "));
     assert_eq!(headings.filter(|heading| heading.starts_with("Chronik")).collect::<BTreeSet<_>>(), alerts);
 }

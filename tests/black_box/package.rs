@@ -115,7 +115,7 @@ fn the_man_page_and_the_completions_have_every_subcommand_and_flag() {
         "${function%% *}" chronik-server -- "$1"; printf '%s\n' "${COMPREPLY[@]}""#;
     let subcommands = listed(&server(&["--help"]), "Commands:");
     assert!(subcommands.contains(&"raft-cluster".to_owned()), "{subcommands:?}");
-    for subcommand in &subcommands {
+    for subcommand in subcommands.iter().filter(|name| *name != "help") {
         assert!(page.contains(&format!(".SS {subcommand}\n")), "{subcommand}");
         let offered = succeed(Command::new("bash").args(["-c", offer, "bash", subcommand]).current_dir(&folder));
         let flags = listed(&server(&[subcommand, "--help"]), "Options:");

@@ -1,4 +1,4 @@
-//! Damage on several replicas, and the procedures of docs/repair.md.
+//! Damage on several replicas, and the procedures of docs/operate/recovery.md.
 //!
 //! Not here: repairs under load (`keys::damaged`).
 
@@ -13,7 +13,7 @@ use crate::support::cluster::{Cluster, LIMIT, NODES};
 use crate::support::damage::Segment;
 use crate::support::eventually;
 use crate::support::load::{Record, create_topic, delete_topic, produce, reader};
-use crate::support::page::Page;
+use crate::support::manual::Manual;
 use crate::support::pump::audit;
 use crate::support::replicas::segment_files;
 
@@ -70,7 +70,7 @@ fn replicas_that_are_all_damaged_at_different_offsets_repair_each_other() {
     audit(&cluster.bootstrap(), TOPIC, 0, 0, RECORDS);
     assert!(damaged.iter().any(Segment::is_replaced), "a read has found the damage");
 
-    Page::open("repair.md", &cluster.bootstrap()).run("Checking everything now");
+    Manual::open(&cluster.bootstrap()).run("Checking everything now");
     for node in NODES {
         await_metric(&cluster[node], "chronik_repaired_segments_total", 1.0);
         assert_eq!(cluster[node].metric("chronik_damaged_segments_total"), Some(1.0));
@@ -83,7 +83,7 @@ fn offsets_that_no_replica_has_are_reported_and_dropped_only_by_an_operator() {
     let mut cluster = filled_and_stopped(SCRUBS_OFTEN);
     let [lost, ..] = NODES.map(|node| segment(&cluster[node], 2).damage_batch(1));
     cluster.launch(&[1, 2]);
-    let page = Page::open("repair.md", &cluster.bootstrap()).with("PARTITION", "orders-0");
+    let page = Manual::open(&cluster.bootstrap()).with("PARTITION", "orders-0");
     let page = page.with("OFFSETS", shown(&lost));
     cluster[1].await_logged(&format!("the repair of the offsets {} waits for broker 3", shown(&lost)));
     let refused = page.try_run("Going on without them", 0);
@@ -92,14 +92,14 @@ fn offsets_that_no_replica_has_are_reported_and_dropped_only_by_an_operator() {
     cluster.launch(&[3]);
     for node in NODES {
         await_metric(&cluster[node], "chronik_unrepairable_offsets", (lost.end - lost.start) as f64);
-        cluster[node].await_logged(&format!("chronik-server accept-loss orders-0 {}", shown(&lost)));
+        cluster[node].await_logged(&format!("chronik accept-loss orders-0 {}", shown(&lost)));
     }
     let listed = page.try_run("Lost offsets", 0);
     assert_eq!(listed.status.code(), TROUBLE);
     assert_eq!(listed.stdout.matches(&format!("offsets {} are damaged", shown(&lost))).count(), 3, "{}", listed.stdout);
     assert_eq!(page.json("health")["lost_offsets"], json!(1));
     let too_many = shown(&(lost.start..lost.end + 1));
-    assert!(!page.shell(&format!("chronik-server accept-loss orders-0 {too_many} -b $BROKERS")).status.success());
+    assert!(!page.shell(&format!("chronik accept-loss orders-0 {too_many} -b $BROKERS")).status.success());
 
     page.run("Going on without them");
     assert_read_without(&cluster.bootstrap(), &[lost]);
@@ -121,7 +121,7 @@ fn an_aged_cluster_repairs_damage_and_goes_on_without_lost_offsets() {
     for node in AGED {
         await_metric(&cluster[node], "chronik_unrepairable_offsets", (lost.end - lost.start) as f64);
     }
-    let page = Page::open("repair.md", &cluster.bootstrap()).with("PARTITION", "orders-0");
+    let page = Manual::open(&cluster.bootstrap()).with("PARTITION", "orders-0");
     page.with("OFFSETS", shown(&lost)).run("Going on without them");
     await_metric(&cluster[4], "chronik_repaired_segments_total", 2.0);
     assert_read_without(&cluster.bootstrap(), &[lost]);
@@ -157,7 +157,7 @@ fn a_standalone_broker_goes_on_without_a_missing_segment_and_a_damaged_batch() {
     // The scrubber finds the batch only once the log is open.
     for offsets in lost.iter().map(shown) {
         broker.await_logged(&format!("the offsets {offsets} are lost"));
-        let page = Page::open("repair.md", &broker.bootstrap()).with("PARTITION", "orders-0").with("OFFSETS", offsets);
+        let page = Manual::open(&broker.bootstrap()).with("PARTITION", "orders-0").with("OFFSETS", offsets);
         assert!(page.try_run("Going on without them", 0).stdout.contains("is accepted"));
     }
     assert_read_without(&broker.bootstrap(), &lost);
@@ -179,7 +179,7 @@ fn the_damage_of_a_deleted_topic_is_not_blamed_on_its_successor() {
     fill(&broker.bootstrap());
     await_metric(&broker, "chronik_logs_damaged", 0.0);
     await_metric(&broker, "chronik_unrepairable_offsets", 0.0);
-    assert!(Page::open("repair.md", &broker.bootstrap()).try_run("Lost offsets", 0).status.success());
+    assert!(Manual::open(&broker.bootstrap()).try_run("Lost offsets", 0).status.success());
 }
 
 #[test]

@@ -180,5 +180,5 @@ fn a_subcommand_names_the_acl_that_its_user_lacks() {
     site.start(0, &instructions);
     site.await_healthy(0);
     let refused = site.run("balance off --command-config keys/shop.properties").stderr;
-    assert!(refused.contains("AlterConfigs") && refused.contains("docs/security.md"), "{refused}");
+    assert!(refused.contains("AlterConfigs") && refused.contains("chronik acl add"), "{refused}");
 }

@@ -1,4 +1,4 @@
-//! Records that a broker must give up without a reason to destroy them, and the commands of docs/deletion.md.
+//! Records that a broker must give up without a reason to destroy them, and the commands of docs/operate/recovery.md.
 
 use std::fs;
 use std::ops::Range;
@@ -10,7 +10,7 @@ use crate::support::broker::{Broker, Options};
 use crate::support::clients::copy_folder;
 use crate::support::cluster::{Cluster, LIMIT, NODES};
 use crate::support::load::delete_topic;
-use crate::support::page::Page;
+use crate::support::manual::Manual;
 use crate::support::wire::{FETCH_VERSION, SET, TOPIC, batch, fetch_request};
 use crate::support::{eventually, temporary_folder};
 
@@ -38,7 +38,7 @@ fn await_records(broker: &Broker, topic: &str, offsets: Range<u8>) {
     });
 }
 
-fn listed(page: &Page) -> Vec<Value> {
+fn listed(page: &Manual) -> Vec<Value> {
     page.json("set-aside")["directories"].as_array().expect("a list").clone()
 }
 
@@ -46,7 +46,7 @@ fn name_of(directory: &Value) -> &str {
     directory["name"].as_str().expect("a name")
 }
 
-fn await_health(page: &Page, mentions_it: bool) {
+fn await_health(page: &Manual, mentions_it: bool) {
     let health = || page.shell("chronik-server health -b $BROKERS").stdout;
     eventually(LIMIT, "health follows", || (health().contains("set-aside") == mentions_it).then_some(()));
 }
@@ -74,7 +74,7 @@ fn what_an_unclean_election_overrules_comes_back_with_its_offsets_and_a_deleted_
     cluster.await_in_sync(&NODES);
     assert!(!cluster[1].partition_dir("deleted", 0).exists() && !cluster[1].log().contains("-absent"));
 
-    let page = Page::open("deletion.md", &cluster.bootstrap());
+    let page = Manual::open(&cluster.bootstrap());
     let [aside] = &listed(&page)[..] else { panic!("{}", page.run("Listing it")) };
     let seen = json!([aside["broker"], aside["cause"], aside["offsets"], aside["spare"]]);
     assert_eq!(seen, json!([1, "overruled", [5, 9], false]));
@@ -115,7 +115,7 @@ fn topics_that_older_metadata_lacks_are_kept_whole_until_they_are_restored_or_di
     copy_folder(&older.path().join("copy"), &metadata, "always");
     broker.launch();
 
-    let page = Page::open("deletion.md", &broker.bootstrap());
+    let page = Manual::open(&broker.bootstrap());
     let mut all = listed(&page);
     assert_eq!(
         Vec::from_iter(all.iter().map(|it| json!([it["cause"], it["offsets"]]))),

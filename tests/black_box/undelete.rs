@@ -1,4 +1,4 @@
-//! Undoing the deletion of a topic, by the commands of docs/operations.md.
+//! Undoing the deletion of a topic, by the commands of docs/operate/topics.md.
 
 use harness::requests::metadata;
 use kafka_protocol::ResponseError;
@@ -11,21 +11,21 @@ use crate::support::commits::commit;
 use crate::support::eventually;
 use crate::support::image::Image;
 use crate::support::load::{self, LIMIT, Record};
-use crate::support::page::Page;
+use crate::support::manual::Manual;
 use crate::support::wire::{BROKER, SET, TOPIC, Wire, batch, long_poll};
 
 const UNDO: &str = "Undoing the deletion of a topic";
 const ONE_PARTITION: [&str; 2] = ["offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1"];
 
-fn page(brokers: &str) -> Page {
-    Page::open("operations.md", brokers)
+fn page(brokers: &str) -> Manual {
+    Manual::open(brokers)
 }
 
 fn values(bootstrap: &str, topic: &str) -> Vec<Vec<u8>> {
     load::read_all(bootstrap, topic, 0).into_iter().filter_map(|record| record.value).collect()
 }
 
-fn await_none_deleted(page: &Page) {
+fn await_none_deleted(page: &Manual) {
     eventually(LIMIT, "the topic is purged", || (page.json("deleted")["topics"] == json!([])).then_some(()));
 }
 

@@ -17,8 +17,8 @@ use kafka_protocol::messages::FindCoordinatorRequest;
 use crate::support::broker::{Broker, Options};
 use crate::support::cluster::{Cluster, LIMIT, NODES};
 use crate::support::load::create_topic;
+use crate::support::manual::Manual;
 use crate::support::members::{Group, Member};
-use crate::support::page::Page;
 use crate::support::pump::Pump;
 use crate::support::{eventually, number_from_environment};
 use crate::transactions::commit_and_abort;
@@ -78,7 +78,7 @@ fn a_rolling_upgrade_loses_nothing_and_no_client_gets_an_error() {
         let find = FindCoordinatorRequest::default().with_key_type(1).with_key(text("shop"));
         assert_eq!(cluster[1].connect().ask(&find, 3).error_code, ResponseError::CoordinatorNotAvailable.code());
     }
-    let page = Page::open("upgrade.md", &bootstrap);
+    let page = Manual::open(&bootstrap);
     eventually(LIMIT, "the upgrade is finished", || {
         page.try_run("Holding an upgrade, and going back", 0).status.success().then_some(())
     });

@@ -1,4 +1,4 @@
-//! The one list of what can be wrong with a cluster. The status page, `chronik-server health` and the metric
+//! The one list of what can be wrong with a cluster. The status page, `chronik health` and the metric
 //! `chronik_troubles` all show it.
 //!
 //! *Invariants*: the name of a kind never changes, because alert rules and scripts match it. A [`Trouble`] carries all
@@ -46,7 +46,7 @@ macro_rules! kinds {
     };
 }
 
-// A new kind needs a row here and one in docs/monitoring.md. The alert `ChronikTrouble` then fires for it.
+// A new kind needs a row here and one in docs/operate/monitoring.md. The alert `ChronikTrouble` then fires for it.
 kinds! {
     NoController = "no-controller", Critical, FAILS;
     BrokerDown = "broker-down", Warning, FAILS;
@@ -131,10 +131,10 @@ mod tests {
 
     #[test]
     fn the_manual_lists_every_kind() {
-        let manual = include_str!("../../../docs/monitoring.md");
+        let manual = include_str!("../../../docs/operate/monitoring.md");
         for (name, severity, fails) in KINDS {
             let row = format!("| `{name}` | {} | {} |", severity.name(), if *fails { "fails" } else { "passes" });
-            assert!(manual.contains(&row), "docs/monitoring.md lacks a row that begins with {row}");
+            assert!(manual.contains(&row), "docs/operate/monitoring.md lacks a row that begins with {row}");
             assert!(*fails || *severity != Severity::Critical, "{name} is critical, so `health` fails");
         }
     }

@@ -228,7 +228,7 @@ metric_set! {
         damage_repaired: Counter = "chronik_repaired_segments_total";
         /// Logs with damage that is not repaired yet.
         logs_damaged: Gauge = "chronik_logs_damaged";
-        /// Damaged offsets of which no replica has a usable copy. They need an operator: see docs/repair.md.
+        /// Damaged offsets of which no replica has a usable copy. They need an operator: see docs/operate/recovery.md.
         offsets_lost: Gauge = "chronik_unrepairable_offsets";
         /// Logs recovered since the start.
         logs_recovered: Counter = "chronik_recovery_logs_total";

@@ -29,7 +29,7 @@ const SET: i8 = 0;
 const DELETE: i8 = 1;
 
 pub const NO_CONTROLLER: &str = "no controller: the broker that answers reaches no majority of the voters. Start \
-                                        them; if they are lost for good, see \"A lost majority\" in docs/members.md";
+                                        them; if they are lost for good, see \"A lost majority\" in docs/operate/recovery.md";
 
 pub struct Client {
     addresses: Vec<String>,

@@ -24,7 +24,7 @@ use offsets::{Lowered, Offsets};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Make sure that no client can reach the lost site, and stop all clients. If the lost site had \
-    the majority of the voters, run recover-metadata first. See docs/sites.md.")]
+    the majority of the voters, run recover-metadata first. See docs/operate/sites.md.")]
 pub struct Args {
     /// The site that is lost
     #[arg(long, value_name = "SITE")]
@@ -119,9 +119,9 @@ fn check_lost(client: &Client, survey: &Survey, Args { from, to, .. }: &Args) ->
     }
     match survey.controller {
         Some(_) => Ok(()),
-        None => {
-            Err(Failure::Final("there is no controller: run recover-metadata first (see docs/sites.md)".to_owned()))
-        }
+        None => Err(Failure::Final(
+            "there is no controller: run recover-metadata first (see docs/operate/sites.md)".to_owned(),
+        )),
     }
 }
 

@@ -12,7 +12,7 @@ use crate::voters;
 use crate::{Failure, note};
 
 /// What is said after the name of a partition that neither command can help.
-pub(crate) const LEADERLESS: &str = "has no leader: no live replica may lead it (see docs/sites.md)";
+pub(crate) const LEADERLESS: &str = "has no leader: no live replica may lead it (see docs/operate/sites.md)";
 
 /// Fails unless the site has a broker. The error names the sites that exist.
 pub(crate) fn check_exists(survey: &Survey, site: &str) -> Result<(), Failure> {

@@ -10,7 +10,7 @@ use std::io::Write;
 
 use clap::{Arg, ArgAction, Command, value_parser};
 pub use clap_complete::Shell;
-pub use secrets::refuse_misplaced_secrets;
+pub use secrets::{refuse_misplaced_secrets, refuse_secrets_among};
 
 /// The version of the release.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");

@@ -10,7 +10,12 @@ const WITH_SECRETS: [&str; 4] = ["--set", "set", "--property", "--metadata-archi
 /// Ends the process if the command line has a secret where none belongs, or has one and is malformed: clap and the
 /// readers of files would quote it.
 pub fn refuse_misplaced_secrets(command: fn() -> Command) {
-    let words = Vec::from_iter(std::env::args_os().map(|word| word.to_string_lossy().into_owned()));
+    refuse_secrets_among(&Vec::from_iter(std::env::args_os()), command);
+}
+
+/// The same, for a command line that the program has rearranged.
+pub fn refuse_secrets_among(words: &[std::ffi::OsString], command: fn() -> Command) {
+    let words = Vec::from_iter(words.iter().map(|word| word.to_string_lossy().into_owned()));
     if let Some(why) = refusal(command, &words) {
         command().error(ErrorKind::InvalidValue, why).exit();
     }

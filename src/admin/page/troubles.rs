@@ -28,7 +28,7 @@ pub(super) fn find(view: &View<'_>) -> Vec<Trouble> {
             Kind::NoLeader,
             "without a leader",
             "Clients can neither write nor read them. Start a broker that `chronik partitions` lists as in sync or \
-             eligible. If there is none, or those are lost for good, see “Unclean elections” in docs/durability.md.",
+             eligible. If there is none, or those are lost for good, see “Unclean elections” in docs/reference/guarantees.md.",
         ),
         (
             State::UnderMinIsr,
@@ -79,7 +79,7 @@ pub(super) fn of_controller(view: &View<'_>) -> Option<Trouble> {
     }
     let remedy = "It reaches no majority of the voters: start them, or mend the network. After a restore, its log says \
                   which brokers it waits for. Until then no leader can change, and the broker shows the last metadata \
-                  that it knew. Ask another broker too. If the voters are lost for good, see “A lost majority” in docs/members.md.";
+                  that it knew. Ask another broker too. If the voters are lost for good, see “A lost majority” in docs/operate/recovery.md.";
     view.image
         .controller()
         .is_none()

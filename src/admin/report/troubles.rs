@@ -132,7 +132,7 @@ pub(super) fn find(
     }
     if metrics.metadata.duplicate_refused.get() > 0 {
         let remedy = "Two processes have one id; its log has the address of the later one. Find out which is the original \
-                      before you empty a directory: see “A clone of a broker” in docs/members.md.";
+                      before you empty a directory: see “A clone of a broker” in docs/operate/brokers.md.";
         add(Kind::CloneRefused, format!("Broker {me} has refused a clone of another broker"), remedy);
     }
     if let stuck @ 1.. = metrics.metadata.balancer_stuck_replicas.get() {

@@ -1,4 +1,4 @@
-//! Checks that docs/compatibility.md lists exactly the APIs that the code serves.
+//! Checks that docs/reference/compatibility.md lists exactly the APIs that the code serves.
 //!
 //! `UPDATE_TRANSCRIPTS=1 cargo test the_compatibility_page` updates the list.
 
@@ -8,7 +8,7 @@ use std::{env, fs};
 
 use super::super::TABLE;
 
-const PAGE: &str = "docs/compatibility.md";
+const PAGE: &str = "docs/reference/compatibility.md";
 const BEGIN: &str = "<!-- from src/api.rs -->\n";
 const END: &str = "<!-- end -->\n";
 

@@ -37,7 +37,7 @@ impl Repairs {
         let (name, before) = (self.cx.name_of(id), self.replicas.damage.set_missing(id, missing.clone()));
         for Missing { offsets, obstacle } in missing.iter().filter(|missing| !before.contains(missing)) {
             let offsets = show(offsets);
-            let command = format!("chronik-server accept-loss {name} {offsets}");
+            let command = format!("chronik accept-loss {name} {offsets}");
             match obstacle {
                 Obstacle::Lost => tracing::error!(
                     "{name}: the offsets {offsets} are lost: no replica has them intact. Consumers stop there. To go on \

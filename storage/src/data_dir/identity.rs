@@ -74,8 +74,7 @@ pub(super) fn parse(text: &[u8]) -> Result<Identity, Mismatch> {
     let required = |wanted: &str| value(wanted).ok_or_else(|| Mismatch::Damaged(format!("{wanted} is missing")));
     let wrong = |wanted: &str| Mismatch::Damaged(format!("{wanted} has no valid value"));
     if value("chronik.format.version").is_none() && value("version").is_some() {
-        let why =
-            "it is Apache Kafka's, whose files this broker cannot read: use an empty directory (see docs/migration.md)";
+        let why = "it is Apache Kafka's, whose files this broker cannot read: use an empty directory (see docs/start/migration.md)";
         return Err(Mismatch::Damaged(why.to_owned()));
     }
     let format: u32 = required("chronik.format.version")?.parse().map_err(|_| wrong("chronik.format.version"))?;

@@ -4,7 +4,7 @@ use crate::support::broker::Options;
 use crate::support::cluster::{Cluster, LIMIT};
 use crate::support::eventually;
 use crate::support::load::read_all;
-use crate::support::page::Page;
+use crate::support::manual::Manual;
 use crate::support::wire::{BROKER, SET};
 
 const EAST: [i32; 3] = [2, 3, 4];
@@ -55,8 +55,7 @@ fn it_is_restored_beside_its_original_gets_a_new_disk_and_recovers_from_a_lost_m
     cluster.await_healthy();
     let id = cluster.metadata(3).cluster_id.expect("it has one").to_string();
     cluster.kill(&[8, 9, 2, 4, 3]);
-    let page =
-        Page::open("members.md", &cluster.bootstrap()).with("CLUSTER_ID", id).replacing("--lost 1,2", "--lost 2,4");
+    let page = Manual::open(&cluster.bootstrap()).with("CLUSTER_ID", id).replacing("--lost 1,2", "--lost 2,4");
     let output = page.replacing("/var/lib/chronik", cluster[3].data_dir().display()).try_run("A lost majority", 1);
     assert!(output.status.success(), "{}", output.stderr);
     cluster.launch(&[3, 8, 9]);
@@ -72,7 +71,7 @@ fn its_votes_follow_a_switch_of_sites_and_return_after_a_renewal() {
     WEST.iter().for_each(|node| cluster.add(*node, 2, &options(*node)));
     cluster.launch(&WEST);
     assert_eq!(cluster[2].connect().alter_config((BROKER, ""), SET, "replica.placement", "east:2,west:2:async").0, 0);
-    let page = Page::open("sites.md", &cluster.bootstrap());
+    let page = Manual::open(&cluster.bootstrap());
     page.run("Switch as planned");
     cluster.await_members(&WEST, &EAST);
     assert_serves(&cluster, 5);
@@ -89,9 +88,7 @@ fn its_votes_follow_a_switch_of_sites_and_return_after_a_renewal() {
 
     cluster.remove_node(8);
     await_stand_in(&cluster, true);
-    assert!(
-        Page::open("members.md", &cluster.bootstrap()).shell("chronik-server add-voter 2 -b $BROKERS").status.success()
-    );
+    assert!(Manual::open(&cluster.bootstrap()).shell("chronik-server add-voter 2 -b $BROKERS").status.success());
     await_stand_in(&cluster, false);
 }
 

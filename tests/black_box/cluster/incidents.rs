@@ -1,10 +1,10 @@
-//! The commands of docs/incidents.md, while a cluster loses one broker after the other.
+//! The commands of docs/operate/monitoring.md, while a cluster loses one broker after the other.
 
 use serde_json::json;
 
 use crate::support::cluster::{Cluster, LIMIT};
 use crate::support::eventually;
-use crate::support::page::Page;
+use crate::support::manual::Manual;
 
 const TROUBLE: Option<i32> = Some(3);
 
@@ -13,7 +13,7 @@ fn the_subcommands_say_what_is_wrong_while_brokers_fail() {
     let mut cluster = Cluster::start();
     assert_eq!(cluster.create_topic_with(1, "orders", 3, 3), 0);
     cluster.produce(1, "orders", 0, -1, b"a record");
-    let page = Page::open("incidents.md", &cluster.bootstrap());
+    let page = Manual::open(&cluster.bootstrap());
     assert!(page.run("Is the cluster healthy?").contains("is healthy"));
     assert_eq!(page.run("Which partitions?"), "no partition is in trouble\n");
     assert_eq!(page.run("What is being moved?"), "no replica is being moved\n");

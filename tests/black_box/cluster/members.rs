@@ -11,7 +11,7 @@ use crate::support::broker::{Broker, Options};
 use crate::support::cluster::{Cluster, LIMIT, NODES};
 use crate::support::eventually;
 use crate::support::load::{self, Record};
-use crate::support::page::Page;
+use crate::support::manual::Manual;
 use crate::support::wire::{SET, TOPIC};
 
 /// Starts a broker that must exit, and checks its reason.
@@ -32,7 +32,7 @@ fn a_fourth_broker_joins_through_any_member_and_inherits_the_vote_of_one_that_le
     let controller = cluster.controller(&NODES);
     cluster.add(4, 1, &Options::default());
     let via = 1 + controller % 3;
-    let page = Page::open("members.md", &cluster.bootstrap())
+    let page = Manual::open(&cluster.bootstrap())
         .replacing("0.0.0.0:9192", format!("127.0.0.1:{}", cluster.raft_port(4)))
         .replacing("1@kafka1.example.com:9192", format!("{via}@localhost:{}", cluster.raft_port(via)))
         .replacing("kafka4.example.com --data-dir /var/lib/chronik", "localhost");

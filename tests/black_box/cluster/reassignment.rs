@@ -1,4 +1,4 @@
-//! Replicas move between brokers as docs/reassignment.md says.
+//! Replicas move between brokers as docs/operate/brokers.md says.
 //!
 //! Not here: moves under load with brokers that are killed (`keys::moves`).
 

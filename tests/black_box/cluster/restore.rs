@@ -7,7 +7,7 @@ use kafka_protocol::records::RecordBatchDecoder;
 
 use crate::support::cluster::{Backup, Cluster, LIMIT, NODES};
 use crate::support::eventually;
-use crate::support::page::Page;
+use crate::support::manual::Manual;
 use crate::support::wire::{FETCH_VERSION, fetch_request};
 
 const TOPIC: &str = "t";
@@ -24,7 +24,7 @@ fn snapshot(cluster: &Cluster, node: i32) -> Backup {
 
 /// Starts a restored broker that the operator has told not to wait for the voters that are down.
 fn launch_without_waiting(cluster: &mut Cluster, node: i32) {
-    let page = Page::open("backup.md", "").replacing("/var/lib/chronik", cluster[node].data_dir().display());
+    let page = Manual::open("").replacing("/var/lib/chronik", cluster[node].data_dir().display());
     page.run("How the metadata is protected");
     cluster.launch(&[node]);
 }

@@ -1,4 +1,4 @@
-//! Three brokers in each of two sites, 100 ms apart. The tests follow `docs/sites.md`.
+//! Three brokers in each of two sites, 100 ms apart. The tests follow `docs/operate/sites.md`.
 //!
 //! `CHRONIK_CUT_SECONDS` is the length of the cut.
 

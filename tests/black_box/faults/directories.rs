@@ -8,7 +8,7 @@ use crate::support::broker::{Broker, Options};
 use crate::support::cluster::{Cluster, LIMIT};
 use crate::support::commits::commit;
 use crate::support::eventually;
-use crate::support::page::Page;
+use crate::support::manual::Manual;
 use crate::support::wire::{BROKER, SET, TOPIC, Wire, batch};
 
 const PARTITIONS: i32 = 4;
@@ -113,7 +113,7 @@ fn an_unclean_election_gives_up_the_replicas_of_a_replaced_disk_also_in_internal
 
     fs::create_dir(&second).expect("ours");
     broker.launch();
-    let page = Page::open("disks.md", &broker.bootstrap());
+    let page = Manual::open(&broker.bootstrap());
     page.run("The last replica was on the disk");
     for round in 0..2 {
         assert!(page.shell("chronik-server partitions -b $BROKERS").status.success(), "all partitions have leaders");

@@ -10,7 +10,7 @@ use crate::support::commits::commit;
 use crate::support::eventually;
 use crate::support::image::Image;
 use crate::support::load::{Record, delete_topic, offsets, produce};
-use crate::support::page::Page;
+use crate::support::manual::Manual;
 use crate::support::wire::{BROKER, SET, Wire, batch};
 
 const DISK_BYTES: u64 = 128 << 20;
@@ -44,7 +44,7 @@ fn a_move_to_a_disk_at_its_limit_waits_and_deletes_nothing() {
         0
     );
     cluster.reassign(1, "t", 0, &[1, 3]);
-    let page = Page::open("incidents.md", &cluster.bootstrap());
+    let page = Manual::open(&cluster.bootstrap());
     eventually(LIMIT, "the move waits", || {
         page.run("What is being moved?").contains("space on broker 3").then_some(())
     });
@@ -129,7 +129,7 @@ fn a_disk_at_its_limit_refuses_producers_or_has_the_oldest_segments_deleted() {
         eventually(LIMIT, "the group has a coordinator", || Some(leader.ask(&find, 3)).filter(|it| it.error_code == 0));
     let mut coordinator = Wire::to_coordinator(&cluster[found.node_id.0].bootstrap(), "group");
 
-    let page = Page::open("disks.md", &bootstrap).with("PERCENT", 50).with("POLICY", "refuse");
+    let page = Manual::open(&bootstrap).with("PERCENT", 50).with("POLICY", "refuse");
     page.run("A limit for the whole disk");
     let mut written = 0;
     while grow(&mut leader, "new") == 0 {
@@ -180,10 +180,7 @@ fn the_limit_acts_on_a_replaced_disk_of_an_aged_cluster() {
 
     let limit = (100.0 * used_share(&cluster, &dir)) as u32 - 5;
     let set_policy = |policy| {
-        Page::open("disks.md", &bootstrap)
-            .with("PERCENT", limit)
-            .with("POLICY", policy)
-            .run("A limit for the whole disk")
+        Manual::open(&bootstrap).with("PERCENT", limit).with("POLICY", policy).run("A limit for the whole disk")
     };
     set_policy("refuse");
     eventually(LIMIT, "the disk refuses", || (cluster[3].log_dir_metric("refusing", &dir) == 1.0).then_some(()));

@@ -1,4 +1,4 @@
-//! A loaded cluster grows and shrinks by the procedures of docs/balance.md. No record is lost or duplicated, no deleted
+//! A loaded cluster grows and shrinks by the procedures of docs/operate/brokers.md. No record is lost or duplicated, no deleted
 //! key comes back, no committed offset is lost, and no error reaches a producer or a consumer.
 
 use std::time::Duration;
@@ -10,8 +10,8 @@ use super::{PARTITIONS, Topic, advance};
 use crate::support::broker::Options;
 use crate::support::cluster::{Cluster, LIMIT, NODES};
 use crate::support::load::create_topic;
+use crate::support::manual::Manual;
 use crate::support::members::Group;
-use crate::support::page::Page;
 use crate::support::pump::Pump;
 use crate::support::wire::{BROKER, SET};
 use crate::support::{eventually, random_from_environment};
@@ -33,7 +33,7 @@ fn leaders(cluster: &Cluster, topic: &str, partitions: i32, nodes: &[i32]) -> Ve
     counts
 }
 
-fn await_rest(page: &Page) {
+fn await_rest(page: &Manual) {
     eventually(LIMIT * 3, "the balancer is at rest", || {
         let plan = page.json("plan");
         let is_done = plan["move_count"] == 0 && plan["is_planning"] == false;
@@ -60,7 +60,7 @@ fn a_fourth_broker_gets_its_share_and_is_removed_again_under_load() {
 
     cluster.add(4, 1, &Options::with(&SETTINGS));
     cluster.launch(&[4]);
-    let page = Page::open("balance.md", &bootstrap).with("NODE", 4);
+    let page = Manual::open(&bootstrap).with("NODE", 4);
     for (topic, partitions, even) in [("orders", 9, [2, 2, 2, 3]), ("__consumer_offsets", 8, [2; 4])] {
         let is_even = || (leaders(&cluster, topic, partitions, &[1, 2, 3, 4]) == even).then_some(());
         eventually(LIMIT * 3, &format!("the leaders of {topic} are spread"), is_even);
@@ -96,7 +96,7 @@ fn advice_waits_for_the_operator_and_a_dead_voter_is_rebuilt_and_removed() {
     let mut cluster = Cluster::new(3, &options).started();
     assert_eq!(cluster.create_topic_with(1, "orders", 4, 3), 0);
     (0..4).for_each(|partition| cluster.produce(1, "orders", partition, -1, b"a record"));
-    let page = Page::open("balance.md", &cluster.bootstrap()).with("NODE", 1);
+    let page = Manual::open(&cluster.bootstrap()).with("NODE", 1);
     let replicas = |node: usize| page.json("brokers")["brokers"][node - 1]["replicas"].clone();
     for (node, why) in
         [(1, "factor of orders is higher"), (2, "default.replication.factor is 3"), (9, "No broker with id 9")]

@@ -15,7 +15,7 @@ use crate::support::broker::Options;
 use crate::support::cluster::{Cluster, LIMIT, NODES};
 use crate::support::load::create_topic;
 use crate::support::log_dirs::Replica;
-use crate::support::page::Page;
+use crate::support::manual::Manual;
 use crate::support::pump::Pump;
 use crate::support::{eventually, number_from_environment};
 
@@ -148,7 +148,7 @@ fn kafkas_tool_moves_replicas_between_directories() {
         let dirs = [cluster[node].data_dir(), cluster[node].second_dir()];
         dirs.into_iter().find(|dir| !cluster[node].log_dir(dir).replicas.contains(&replica)).expect("one of two")
     });
-    let page = (1..).zip(&targets).fold(Page::open("disks.md", &cluster.bootstrap()), |page, (node, target)| {
+    let page = (1..).zip(&targets).fold(Manual::open(&cluster.bootstrap()), |page, (node, target)| {
         page.with(&format!("DIR{node}"), target.display())
     });
     page.with("TOPIC", "plain").run("Moving a replica to another directory");

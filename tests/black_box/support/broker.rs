@@ -187,6 +187,13 @@ pub(super) fn server() -> PathBuf {
     std::env::var_os("CHRONIK_TEST_SERVER").map_or_else(|| env!("CARGO_BIN_EXE_chronik-server").into(), PathBuf::from)
 }
 
+/// The program `chronik`. Cargo builds it with the tests of the whole workspace, but not for this package alone.
+pub(crate) fn cli() -> PathBuf {
+    let path = PathBuf::from(env!("CARGO_BIN_EXE_chronik-server")).with_file_name("chronik");
+    assert!(path.exists(), "{} is missing: build it with `cargo build --bin chronik`", path.display());
+    path
+}
+
 /// Returns a free port whose corresponding admin port is also free. Ports are below the ephemeral range, and no port is
 /// returned twice in this process.
 pub(crate) fn free_port() -> u16 {

@@ -23,12 +23,19 @@ pub(crate) struct Output {
 /// The command for `org.apache.kafka.tools.<class>`, or for a class of `kafka.` with its full name. The arguments are
 /// separated by spaces.
 pub(crate) fn kafka_tool(class: &str, arguments: &str) -> Command {
+    let (mut java, package) =
+        (java("-Xmx256m"), if class.starts_with("kafka.") { "" } else { "org.apache.kafka.tools." });
+    java.arg(format!("{package}{class}")).args(arguments.split_whitespace());
+    java
+}
+
+/// A JVM with Kafka's jars.
+pub(crate) fn java(heap: &str) -> Command {
     let (jars, mut java) = (installed("kafka-tools"), program("java"));
     // A tool runs for about a second: the simple compiler and garbage collector start fastest.
-    java.args(["-Xmx256m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]);
+    java.args([heap, "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]);
     java.arg(format!("-Dlog4j2.configurationFile={}", jars.join("log4j2.properties").display()));
-    let package = if class.starts_with("kafka.") { "" } else { "org.apache.kafka.tools." };
-    java.arg("-cp").arg(jars.join("*")).arg(format!("{package}{class}")).args(arguments.split_whitespace());
+    java.arg("-cp").arg(jars.join("*"));
     java
 }
 

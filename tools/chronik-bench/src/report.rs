@@ -20,7 +20,7 @@ pub(crate) fn missing_acls(error: &str, options: &Options) -> Option<String> {
     error.to_ascii_lowercase().replace(' ', "").contains("authorizationfailed").then(|| {
         format!(
             "this user needs ACLs: Create, Write and Read on the topic {}, Delete to remove it, and Read on the \
-             run's groups. Add them with kafka-acls.sh, or name a topic that the user may use with --topic",
+             run's groups. Add them with `chronik acl add`, or name a topic that the user may use with --topic",
             options.topic
         )
     })

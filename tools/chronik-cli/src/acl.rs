@@ -9,7 +9,7 @@ use std::fmt::Debug;
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
 use kafka_protocol::messages::{CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest};
-use operator::client::{check, text};
+use operator::client::{Client, check, text};
 use operator::table::count;
 use operator::{Common, Consent, Outcome};
 use security::acl::{Acl, CLUSTER, EVERY_PRINCIPAL, Operation, Pattern, Permission, ResourceType, WILDCARD};
@@ -77,13 +77,15 @@ impl Task {
     pub(crate) fn run(self) -> Outcome {
         match self {
             Task::List(flags) => {
-                let mut acls = list(&mut Cluster::connect(&flags.common)?)?;
+                let mut acls = list(&mut flags.common.client())?;
                 acls.retain(|acl| flags.concern(acl));
                 flags.show("", &acls)
             }
             Task::Add(flags) => {
                 let acls = flags.spell_out()?;
-                add(&mut Cluster::connect(&flags.common)?, &acls)?;
+                let cluster = &mut Cluster::connect(&flags.common)?;
+                add(cluster, &acls)?;
+                cluster.await_spread(|broker| Ok(list(broker)?.is_superset(&acls)));
                 flags.show(&format!("added {}\n", count(acls.len(), "ACL")), &acls)
             }
             Task::Delete { flags, consent } => {
@@ -93,7 +95,7 @@ impl Task {
                         .into());
                 }
                 let cluster = &mut Cluster::connect(&flags.common)?;
-                let mut acls = list(cluster)?;
+                let mut acls = list(&mut cluster.any)?;
                 acls.retain(|acl| flags.name_exactly(acl));
                 if acls.is_empty() {
                     return Err("no ACL has these names; a denial needs --deny, and a prefix --prefixed"
@@ -102,6 +104,7 @@ impl Task {
                 }
                 consent.ask(&cluster.any, &listing(&acls), "delete these ACLs")?;
                 delete(cluster, &acls)?;
+                cluster.await_spread(|broker| Ok(list(broker)?.is_disjoint(&acls)));
                 flags.show(&format!("deleted {}\n", count(acls.len(), "ACL")), &acls)
             }
         }
@@ -204,16 +207,15 @@ impl Flags {
     }
 }
 
-fn list(cluster: &mut Cluster) -> Result<BTreeSet<Acl>> {
+fn list(broker: &mut Client) -> Result<BTreeSet<Acl>> {
     const ANY: i8 = 1;
     let request = DescribeAclsRequest::default()
         .with_resource_type_filter(ANY)
         .with_pattern_type_filter(ANY)
         .with_operation(ANY)
         .with_permission_type(ANY);
-    let listed = cluster
-        .any
-        .call(&request.with_resource_name_filter(None).with_principal_filter(None).with_host_filter(None))?;
+    let listed =
+        broker.call(&request.with_resource_name_filter(None).with_principal_filter(None).with_host_filter(None))?;
     check("cannot list the ACLs", listed.error_code, listed.error_message.as_ref())?;
     let acls = listed.resources.iter().flat_map(|resource| {
         resource.acls.iter().map(|it| {

@@ -151,6 +151,18 @@ impl Cluster {
         })
     }
 
+    /// Waits until every broker that answers has a change, so that the next command of a script may go to any.
+    pub(crate) fn await_spread(&mut self, has_it: impl Fn(&mut Client) -> Result<bool>) {
+        let mut behind = self.broker_ids();
+        let spread = self.persist(|cluster| {
+            behind.retain(|id| matches!(cluster.broker(*id).and_then(&has_it), Ok(false)));
+            behind
+                .first()
+                .map_or(Ok(()), |id| Err(Failure::Transient(format!("broker {id} does not have the change yet"))))
+        });
+        spread.unwrap_or_else(note);
+    }
+
     pub(crate) fn ask_coordinator<T>(
         &mut self,
         of: Of,

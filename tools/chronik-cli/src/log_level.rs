@@ -1,5 +1,6 @@
 //! `chronik log-level`: each broker keeps its own levels, so each is asked.
 
+use clap::builder::{StringValueParser, TypedValueParser};
 use operator::table::or_dash;
 use operator::{Common, Outcome};
 use serde_json::json;
@@ -15,11 +16,11 @@ pub(crate) struct Args {
     /// The new level
     #[arg(ignore_case = true, value_parser = ["error", "warn", "info", "debug", "trace"])]
     level: Option<String>,
-    /// The part of the broker, as its log lines name it
-    #[arg(long, value_name = "NAME", default_value = ROOT)]
+    /// The part of the broker, such as chronik.shard
+    #[arg(long, value_name = "NAME", default_value = ROOT, value_parser = StringValueParser::new().map(|it| it.replace("::", ".")))]
     logger: String,
     /// Takes back the level of that logger
-    #[arg(long, conflicts_with = "level", requires = "logger")]
+    #[arg(long, conflicts_with = "level")]
     reset: bool,
     /// Only this broker [default: all live brokers]
     #[arg(long, value_name = "ID")]

@@ -106,7 +106,6 @@ impl Task {
 }
 
 fn main() -> ExitCode {
-    program::refuse_misplaced_secrets(help::command);
     program::print_overview_if_asked(help::OVERVIEW);
     program::print_docs_if_asked(help::command);
     operator::exit_code("chronik", run())
@@ -114,6 +113,7 @@ fn main() -> ExitCode {
 
 fn run() -> Outcome {
     let words = help::with_flags_last(std::env::args_os().collect());
+    program::refuse_secrets_among(&words, help::command);
     if words.len() < 2 {
         return terminal::say(help::OVERVIEW);
     }

@@ -10,7 +10,7 @@ use kafka_protocol::messages::alter_user_scram_credentials_request::{
     ScramCredentialDeletion, ScramCredentialUpsertion,
 };
 use kafka_protocol::messages::{AlterUserScramCredentialsRequest, DescribeUserScramCredentialsRequest};
-use operator::client::{check, text};
+use operator::client::{Client, check, text};
 use operator::{Common, Consent, Outcome};
 use security::credential::ScramHash;
 use security::settings::Mechanism;
@@ -62,20 +62,22 @@ impl Task {
     pub(crate) fn run(self) -> Outcome {
         match self {
             Task::List(common) => {
-                let users = list(&mut Cluster::connect(&common)?)?;
+                let users = list(&mut common.client())?;
                 let json =
                     Vec::from_iter(users.iter().map(|(name, it)| json!({"name": name, "mechanisms": names(it)})));
                 show(&common, json!({"users": json}), listing(&users))
             }
             Task::Create { name, mechanism, common } => {
                 let cluster = &mut Cluster::connect(&common)?;
-                if list(cluster)?.contains_key(&name) {
+                if list(&mut cluster.any)?.contains_key(&name) {
                     return Err(
                         format!("user {name} exists already; `chronik user password` changes the password").into()
                     );
                 }
                 let hashes = ScramHash::ALL.into_iter().filter(|hash| mechanism.is_none_or(|it| it == *hash));
-                set_password(cluster, &name, hashes.map(|hash| (hash, ITERATIONS)).collect())?;
+                let credentials = Vec::from_iter(hashes.map(|hash| (hash, ITERATIONS)));
+                set_password(cluster, &name, credentials.clone())?;
+                cluster.await_spread(|broker| Ok(list(broker)?.get(&name) == Some(&credentials)));
                 done(&common, json!({"created": name}), format!("created user {name}"))
             }
             Task::Password { name, common } => {
@@ -99,8 +101,8 @@ impl Task {
     }
 }
 
-fn list(cluster: &mut Cluster) -> Result<BTreeMap<String, Credentials>> {
-    let listed = cluster.any.call(&DescribeUserScramCredentialsRequest::default().with_users(None))?;
+fn list(broker: &mut Client) -> Result<BTreeMap<String, Credentials>> {
+    let listed = broker.call(&DescribeUserScramCredentialsRequest::default().with_users(None))?;
     check("cannot list the users", listed.error_code, listed.error_message.as_ref())?;
     let users = listed.results.iter().map(|user| {
         let of = |hash: ScramHash| {
@@ -113,7 +115,7 @@ fn list(cluster: &mut Cluster) -> Result<BTreeMap<String, Credentials>> {
 
 fn find(cluster: &mut Cluster, name: &str) -> Result<Credentials> {
     let why = || format!("there is no user {name}, unless in the brokers' users file; see `chronik user list`").into();
-    list(cluster)?.remove(name).ok_or_else(why)
+    list(&mut cluster.any)?.remove(name).ok_or_else(why)
 }
 
 /// Kafka refuses a request that names a user twice.

@@ -312,3 +312,10 @@ fn bytes_are_escaped_and_long_values_are_shortened() {
     assert_eq!(print::text(b"\x00\xff\xc3", 0), "\\u{0}\\xff\\xc3");
     assert_eq!(print::text(b"abcdef", 3), "abc... (6 bytes)");
 }
+
+#[test]
+fn the_manual_has_todays_commands() {
+    let page = program::reference::markdown(<crate::Options as clap::CommandFactory>::command());
+    let is_current = page == include_str!("../../../docs/reference/chronik-log.md");
+    assert!(is_current, "outdated: chronik-log --print-markdown > docs/reference/chronik-log.md");
+}

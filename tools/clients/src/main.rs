@@ -1,5 +1,5 @@
 //! Runs the clients' own test suites and our tests with other clients against this broker, and updates the table in
-//! docs/compatibility.md. `cargo xtask clients` and `cargo xtask exactly-once` forward to this program.
+//! docs/reference/compatibility.md. `cargo xtask clients` and `cargo xtask exactly-once` forward to this program.
 //!
 //! Owns: the list of suites, and the verdict. Each suite has a module, which installs and runs it.
 //! Invariants: every test must pass, unless `tests/clients/skips.txt` says why it is left out; only a suite that passed
@@ -54,7 +54,7 @@ const LONG_SESSIONS: &str = "broker.session.timeout.ms=9000";
 /// Holds the keys and the brokers' data. Runs of different suites share no folder, so they can go on at the same time.
 static RUN_FOLDER: OnceLock<PathBuf> = OnceLock::new();
 
-/// Runs the clients' own test suites, and updates the table in docs/compatibility.md.
+/// Runs the clients' own test suites, and updates the table in docs/reference/compatibility.md.
 #[derive(Parser)]
 #[command(name = "cargo xtask clients", bin_name = "cargo xtask clients")]
 struct Options {

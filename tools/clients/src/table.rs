@@ -1,4 +1,4 @@
-//! Updates the table of clients in docs/compatibility.md. The table is between two marker comments; the rest of the
+//! Updates the table of clients in docs/reference/compatibility.md. The table is between two marker comments; the rest of the
 //! page is written by hand.
 //!
 //! Invariants: a run changes only the rows of clients that it has tested.
@@ -12,7 +12,7 @@ use super::Skip;
 use super::go::{RACY, RACY_ATTEMPTS};
 use super::librdkafka::TRIED_TWICE;
 
-const PAGE: &str = "docs/compatibility.md";
+const PAGE: &str = "docs/reference/compatibility.md";
 const BEGIN: &str = "<!-- written by cargo xtask clients -->\n";
 const END: &str = "<!-- end -->\n";
 const HEAD: &str = "| Client | Version | Tests | Passed | Left out |\n|---|---|---|---|---|\n";

@@ -33,7 +33,7 @@ use project::workspace;
 #[derive(Parser)]
 #[command(name = "cargo xtask", bin_name = "cargo xtask")]
 enum Task {
-    /// Measures everyday loads on this broker, a warm Apache Kafka and the bare disk; writes docs/benchmarks.md.
+    /// Measures everyday loads on this broker, a warm Apache Kafka and the bare disk; writes docs/internals/benchmarks.md.
     Matrix(matrix::Options),
     /// Compares this broker with Apache Kafka under one load of your choice, in turns.
     Versus(versus::Options),

@@ -1,4 +1,4 @@
-//! The benchmark of the docs: everyday loads on this broker, a warm Apache Kafka with and without flushes, and the bare
+//! The benchmark of the docs: everyday loads on Chronik, a warm Apache Kafka with and without flushes, and the bare
 //! disk, on one broker and on three.
 //!
 //! Owns: the order of rows and turns.

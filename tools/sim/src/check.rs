@@ -25,7 +25,7 @@ use std::fmt;
 
 use clap::ValueEnum;
 
-/// `docs/simulator.md` says what each checker requires.
+/// `docs/internals/simulator.md` says what each checker requires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 pub(crate) enum Checker {
     OneValue,

@@ -3,7 +3,7 @@
 //! Owns: the command line. A seed draws a `mix`; `run` builds its `world`, in which the brokers (`process`) serve the
 //! clients (`client`) while the `nemesis` causes faults, and the `operator` makes slips.
 //! The checkers (`check`) examine what clients are told and what
-//! the disks hold (`audit`). `injected` lists the deliberate bugs that they must find. See `docs/simulator.md`.
+//! the disks hold (`audit`). `injected` lists the deliberate bugs that they must find. See `docs/internals/simulator.md`.
 
 mod audit;
 mod check;

@@ -245,6 +245,11 @@ pub(crate) fn black_box(tests: &str) -> Result<Command> {
     // The gate's profile, in which the tests are usually built already.
     let mut command = gate_cargo("test");
     command.args(["--test", "black_box", tests, "--", "--include-ignored", "--nocapture"]);
+    // The tests of `chronik` make Cargo build that program too.
+    ensure!(
+        gate_cargo("test").args(["--quiet", "--test", "*", "--no-run"]).status()?.success(),
+        "the build has failed"
+    );
     build_server()?;
     command.env("CHRONIK_TEST_SERVER", workspace::server());
     Ok(command)

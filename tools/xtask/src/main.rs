@@ -50,7 +50,7 @@ enum Task {
     Tools,
     /// Builds a .deb and a tarball in target/packages.
     Package(package::Options),
-    /// Runs the clients' own test suites, and updates the table in docs/compatibility.md.
+    /// Runs the clients' own test suites, and updates the table in docs/reference/compatibility.md.
     Clients(Forwarded),
     /// Kills brokers, Kafka Streams, Flink and Kafka's transactional copier again and again: each input must be in the
     /// output exactly once.
@@ -91,7 +91,7 @@ enum Task {
     FollowerReads,
     /// Damages segments of a loaded cluster: each must be repaired, and no client may notice.
     Damage(long_tests::DamageOptions),
-    /// Measures everyday loads on this broker, a warm Apache Kafka and the bare disk; writes docs/benchmarks.md.
+    /// Measures everyday loads on this broker, a warm Apache Kafka and the bare disk; writes docs/internals/benchmarks.md.
     Matrix(Forwarded),
     /// Compares this broker with Apache Kafka under one load of your choice, in turns.
     Versus(Forwarded),

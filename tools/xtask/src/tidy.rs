@@ -1,11 +1,12 @@
 //! Checks the house rules that the compiler does not check.
 //!
 //! Owns: walking the tree, and the report. The rules are in `words` (names that are not allowed in some files),
-//!   `skips` (tests that do not run) and `destroy` (calls that could destroy records).
+//!   `skips` (tests that do not run), `links` (into the manual) and `destroy` (calls that could destroy records).
 //! Invariants: a finding fails the run, a notice does not; both name the file.
 //! Why: a rule that is documented but not enforced is soon broken.
 
 mod destroy;
+mod links;
 mod skips;
 mod source;
 mod words;
@@ -50,6 +51,7 @@ pub(crate) fn run() -> Result<()> {
         let bytes = fs::read(workspace::root().join(file)).with_context(|| file.display().to_string())?;
         let Ok(text) = String::from_utf8(bytes) else { continue };
         findings.extend(words::in_any_text(file, &text));
+        findings.extend(links::in_text(file, &text));
         if file.extension().is_some_and(|extension| extension == "rs") {
             sources.push(Source::new(file, &text));
         }

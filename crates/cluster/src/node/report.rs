@@ -26,14 +26,14 @@ pub(super) fn report_no_controller(time: Duration, awaited: &[BrokerId], ahead: 
     if !ahead.is_empty() {
         return tracing::warn!(
             "metadata: no controller is elected, because the brokers {} have newer metadata than every voter that runs. \
-             Start the other voters. To go on with the older metadata, stop those brokers: see docs/backup.md",
+             Start the other voters. To go on with the older metadata, stop those brokers: see docs/operate/recovery.md",
             BrokerId::list(ahead)
         );
     }
     if !awaited.is_empty() {
         return tracing::warn!(
             "metadata: this data directory is a copy, so this broker waits for the voters {} before it votes. If they \
-             are lost for good, see docs/backup.md",
+             are lost for good, see docs/operate/recovery.md",
             BrokerId::list(awaited)
         );
     }
@@ -84,7 +84,7 @@ pub(super) fn report(before: &Image, after: &Image, change: &Change) {
         }
         Action::HideTopics(hide) => {
             let hidden = hide.ids.iter().filter_map(|&id| before.topic(id.into()));
-            let line = |name| format!("{name} is deleted; `chronik-server undelete {name}` brings it back");
+            let line = |name| format!("{name} is deleted; `chronik topic undelete {name}` brings it back");
             return report_topics(hidden.map(|topic| line(&topic.name)));
         }
         Action::UndeleteTopic(undelete) => return report_topics(grown(undelete.id, "is undeleted").into_iter()),
@@ -158,7 +158,7 @@ fn report_split_voters(image: &Image) {
     if sites.iter().all(has_half) {
         tracing::warn!(
             "each of two sites has half of the voters, so neither has a controller without the other: keep the \
-             voters in one site (see docs/sites.md)"
+             voters in one site (see docs/operate/sites.md)"
         );
     }
 }

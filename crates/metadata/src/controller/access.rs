@@ -31,7 +31,7 @@ const RECORDS_PER_CHANGE_MAX: usize = 2_000;
 pub enum AccessError {
     #[error(
         "Users, ACLs and quotas cannot be stored until the cluster's metadata level is {}: upgrade every broker, see \
-         docs/upgrade.md.",
+         docs/operate/upgrade.md.",
         level::SECURITY
     )]
     LevelTooLow,

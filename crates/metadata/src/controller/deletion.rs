@@ -129,7 +129,7 @@ pub fn without_hidden_replicas(
             let Some(after) = without_replica(image, before, broker, Policy::of(&topic.configs, rules)) else {
                 return Decision::nothing(Err(MembersError::Later(format!(
                     "partition {index} of the deleted topic '{}' is being moved, or has no other running replica in \
-                     sync: start its brokers, or give the topic up with `chronik-server purge`",
+                     sync: start its brokers, or give the topic up with `chronik topic purge`",
                     topic.name
                 ))));
             };

@@ -55,7 +55,10 @@ pub enum ReassignError {
     /// The added replicas exceed a broker's memory budget.
     #[error("{0}")]
     OverBudget(String),
-    #[error("Replicas cannot move until the cluster's metadata level is {}: see docs/upgrade.md.", level::REASSIGNMENT)]
+    #[error(
+        "Replicas cannot move until the cluster's metadata level is {}: see docs/operate/upgrade.md.",
+        level::REASSIGNMENT
+    )]
     LevelTooLow,
 }
 

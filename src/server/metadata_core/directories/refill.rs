@@ -13,7 +13,8 @@ use uuid::Uuid;
 use super::{Directories, Directory, Recovered};
 
 const MARKER: &str = "refilling";
-const MARKER_TEXT: &str = "While this file exists, delete-oldest deletes nothing for this disk: see docs/disks.md.\n";
+const MARKER_TEXT: &str =
+    "While this file exists, delete-oldest deletes nothing for this disk: see docs/operate/disks.md.\n";
 
 impl Directories {
     pub(in crate::server) async fn note_refills(&self, recovered: &[Recovered]) {

@@ -18,7 +18,7 @@ use crate::log::compact::Progress;
 use crate::log::files::{Excerpt, LogFiles};
 
 const OTHER_EPOCH: &str = "a replica that has these offsets under another leader epoch. If it is in sync, this replica's \
-                           leader-epoch-checkpoint is wrong: replace this replica (docs/backup.md)";
+                           leader-epoch-checkpoint is wrong: replace this replica (docs/operate/recovery.md)";
 
 pub(super) struct Filler<'a> {
     files: &'a LogFiles,

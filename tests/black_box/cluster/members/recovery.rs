@@ -3,7 +3,7 @@
 use crate::support::broker::Options;
 use crate::support::cluster::{Cluster, NODES};
 use crate::support::load::create_topic;
-use crate::support::page::Page;
+use crate::support::manual::Manual;
 use crate::support::pump::Pump;
 
 #[test]
@@ -18,12 +18,10 @@ fn a_lost_majority_is_recovered_only_on_request_and_the_records_stay() {
     cluster.add(4, 1, &Options::default());
     cluster.launch(&[4]);
     let page = |lost: &str, id: &str| {
-        let page = Page::open("members.md", &bootstrap)
-            .with("CLUSTER_ID", id)
-            .replacing("--lost 1,2", format!("--lost {lost}"));
+        let page = Manual::open(&bootstrap).with("CLUSTER_ID", id).replacing("--lost 1,2", format!("--lost {lost}"));
         page.replacing("/var/lib/chronik", data_dir.display())
     };
-    let refuses = |page: Page, block, reason: &str| {
+    let refuses = |page: Manual, block, reason: &str| {
         let output = page.try_run("A lost majority", block);
         assert!(!output.status.success() && output.stderr.contains(reason), "{}", output.stderr);
     };

@@ -3,19 +3,21 @@
 use crate::support::broker::Options;
 use crate::support::clients::run_tool;
 use crate::support::cluster::{Cluster, NODES};
-use crate::support::page::Page;
+use crate::support::manual::Manual;
 
 #[test]
 fn our_subcommands_and_kafkas_quorum_tool_add_and_remove_voters() {
     let mut cluster = Cluster::start();
     cluster.add(4, 1, &Options::default());
     cluster.launch(&[4]);
-    let page = Page::open("members.md", &cluster.bootstrap());
+    let page = Manual::open(&cluster.bootstrap());
     assert!(page.run("Changing the voters").ends_with("the voters are [2, 3, 4]\n"));
     // The tool reads the ids from the files of the broker that is added.
     let properties = cluster[1].data_dir().with_file_name("controller.properties");
-    let text =
-        include_str!("../../../../docs/members.md").split("```properties").nth(1).expect("the page has the file");
+    let text = include_str!("../../../../docs/operate/brokers.md")
+        .split("```properties")
+        .nth(1)
+        .expect("the page has the file");
     let text = text.split("```").next().expect("it ends").replace("node.id=4", "node.id=1");
     let text = text.replace("/var/lib/chronik", &cluster[1].data_dir().display().to_string());
     std::fs::write(&properties, text).expect("it can be written");
@@ -48,7 +50,7 @@ fn a_standalone_broker_grows_to_three_voters() {
     cluster.launch(&[3]);
     cluster.await_members(&NODES, &[]);
     cluster.produce(3, "early", 0, -1, b"after");
-    Page::open("members.md", &cluster.bootstrap()).run("From one broker to three");
+    Manual::open(&cluster.bootstrap()).run("From one broker to three");
     cluster.await_reassigned(1);
     assert_eq!(cluster.replicas(1, "early", 0).len(), 3);
     cluster.kill(&[1]);

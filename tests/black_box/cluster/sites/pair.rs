@@ -9,8 +9,8 @@ use kafka_protocol::messages::{FindCoordinatorRequest, OffsetCommitRequest};
 use crate::support::broker::Options;
 use crate::support::cluster::{Cluster, LIMIT};
 use crate::support::delay::Link;
+use crate::support::manual::Manual;
 use crate::support::network::Network;
-use crate::support::page::Page;
 use crate::support::wire::{BROKER, SET, Wire};
 use crate::support::{eventually, replicas};
 
@@ -38,8 +38,8 @@ impl Pair {
         Pair { cluster, link, network }
     }
 
-    pub(super) fn page(&self) -> Page {
-        Page::open("sites.md", &self.cluster.bootstrap())
+    pub(super) fn page(&self) -> Manual {
+        Manual::open(&self.cluster.bootstrap())
     }
 
     pub(super) fn place_by_default(&self, placement: &str) {

@@ -6,7 +6,7 @@ use crate::support::broker::Options;
 use crate::support::cluster::{Cluster, LIMIT};
 use crate::support::commits::{OFFSETS, commit};
 use crate::support::eventually;
-use crate::support::page::Page;
+use crate::support::manual::Manual;
 use crate::support::wire::{BROKER, SET, Wire};
 
 const FAIL_OVER: &str = "chronik-server fail-over --from east --to west --confirm -b $BROKERS";
@@ -38,7 +38,7 @@ fn a_failover_waits_for_all_replicas_and_lost_commits_stay_lost() {
     cluster.kill(&[1]);
     cluster.launch(&[2]);
 
-    let page = Page::open("sites.md", &cluster[2].bootstrap());
+    let page = Manual::open(&cluster[2].bootstrap());
     eventually(LIMIT, "it names the broker that is down", || {
         let output = page.shell(FAIL_OVER);
         assert!(!output.status.success(), "{}", output.stdout);
@@ -86,7 +86,7 @@ fn an_election_takes_the_longest_log_and_a_repeated_failover_lowers_offsets() {
     cluster[3].connect().ask(&unclean.with_timeout_ms(25_000), 2);
     assert_eq!(cluster.leader(3, "t", 0), Some(current));
     (0..2).for_each(|_| cluster.produce(3, "t", 0, -1, b"new"));
-    let report = Page::open("sites.md", &cluster[3].bootstrap()).json("fail-over --from east --to west --confirm");
+    let report = Manual::open(&cluster[3].bootstrap()).json("fail-over --from east --to west --confirm");
     let of = |group| serde_json::json!([{"group": group, "topic": "t", "partition": 0, "from": 5, "to": 4}]);
     assert_eq!((&report["lowered"], &report["doubtful"]), (&of("g"), &of("without")));
     let coordinator = cluster.leader(3, OFFSETS, 0).expect("west has taken over");
@@ -97,7 +97,7 @@ fn an_election_takes_the_longest_log_and_a_repeated_failover_lowers_offsets() {
 fn a_switch_names_what_stays_behind() {
     let mut cluster = start();
     cluster[1].connect().create_topic_on("local", &[1], &[("replica.placement", "east:1")]);
-    let page = Page::open("sites.md", &cluster.bootstrap());
+    let page = Manual::open(&cluster.bootstrap());
     assert!(page.shell("chronik-server switch-site north -b $BROKERS").stderr.contains("nothing can move there"));
     assert!(page.run("Switch as planned").contains("local is not led in west"));
     cluster.kill(&[1]);

@@ -4,7 +4,7 @@ use super::{Cluster, LIMIT};
 use crate::support::broker::{Broker, Options, free_port};
 use crate::support::clients::copy_folder;
 use crate::support::eventually;
-use crate::support::page::Page;
+use crate::support::manual::Manual;
 
 impl Cluster {
     /// Replaces every disk, adds the broker `new`, and removes the first one. No member is then as the cluster created it.
@@ -26,7 +26,7 @@ impl Cluster {
 
     /// Runs `remove-node` for a broker that may be down, and forgets it.
     pub(crate) fn remove_node(&mut self, node: i32) {
-        let page = Page::open("members.md", &self.bootstrap());
+        let page = Manual::open(&self.bootstrap());
         let output = page.shell(&format!("chronik-server remove-node {node} -b $BROKERS"));
         assert!(output.status.success(), "{}", output.stderr);
         self.remove(node);
@@ -47,7 +47,7 @@ impl Cluster {
 
     /// Waits until `health` passes, and returns the kinds of its notes.
     pub(crate) fn await_healthy(&self) -> Vec<String> {
-        let page = Page::open("incidents.md", &self.bootstrap());
+        let page = Manual::open(&self.bootstrap());
         let health = eventually(2 * LIMIT, "the cluster is healthy", || {
             let output = page.shell("chronik-server health -b $BROKERS --json");
             serde_json::from_str::<serde_json::Value>(&output.stdout).ok().filter(|_| output.status.success())

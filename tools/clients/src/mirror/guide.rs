@@ -1,4 +1,4 @@
-//! Runs the code blocks of docs/migration.md as a reader would: in bash, with Kafka's scripts in `PATH`.
+//! Runs the code blocks of docs/start/migration.md as a reader would: in bash, with Kafka's scripts in `PATH`.
 //!
 //! Invariants: a block is named by the comment in its first line, and runs as it is written.
 
@@ -15,7 +15,7 @@ use project::workspace;
 use super::{GROUP, NAME};
 use crate::{java, logs};
 
-const PAGE: &str = "docs/migration.md";
+const PAGE: &str = "docs/start/migration.md";
 const FUNCTIONS: &str = "Define the functions";
 const MIRROR_MAKER: &str = "connect-mirror-maker.sh";
 /// Kafka's scripts are not among its jars. Each only runs a class.

@@ -1,4 +1,4 @@
-//! Shows the stored results: the tables and plots of docs/benchmarks.md, and the README's headline.
+//! Shows the stored results: the tables and plots of docs/internals/benchmarks.md, and the README's headline.
 //!
 //! Invariants: only text between the markers changes, and it depends on nothing but the shapes and the stored results.
 //!   No row is left out, and losses are marked.
@@ -37,7 +37,7 @@ pub(super) fn write() -> Result<()> {
 /// The path and the whole text of each file that shows results.
 fn files(runs: &[Run]) -> Result<Vec<(String, String)>> {
     let mut files = Vec::new();
-    for (path, text) in [("README.md", headline(runs)), ("docs/benchmarks.md", page(runs))] {
+    for (path, text) in [("README.md", headline(runs)), ("docs/internals/benchmarks.md", page(runs))] {
         let page = between_markers(&workspace::read(path)?, &text).with_context(|| format!("{path} has no markers"))?;
         files.push((path.to_owned(), page));
     }
@@ -73,7 +73,8 @@ pub(super) fn tables(runs: &[Run]) -> String {
 fn page(runs: &[Run]) -> String {
     let mut page = if runs.is_empty() { format!("{NOTHING}\n") } else { String::new() };
     for (title, rows) in sizes(runs) {
-        page += &format!("### {title}\n\n![{title}: this broker over the other sides](../{})\n\n", plot_path(&rows));
+        page +=
+            &format!("### {title}\n\n![{title}: Chronik divided by the other sides](../../{})\n\n", plot_path(&rows));
         page += &format!("{}{}", ratios(&rows), new_topic(&rows));
         page += &format!("<details><summary>The figures of each side</summary>\n\n{}</details>\n\n", figures(&rows));
         page += &(origins(&rows) + &shortened(&rows));
@@ -239,41 +240,36 @@ fn loads() -> String {
     markdown(SHAPES.iter().map(line))
 }
 
-/// For each size of cluster: the worst and the best load beside each Kafka.
+/// The loads of the README, with words for a reader who knows no other: the largest and the smallest requests, and
+/// ordinary ones.
+const HEADLINE: [(&str, &str); 3] = [
+    ("bulk", "4 producers, batches of 500 KiB"),
+    ("many-producers", "32 producers, batches of 15 KiB"),
+    ("one-record", "one record of 256 bytes at a time"),
+];
+
+/// One broker beside Kafka. Both figures of a pair are from the same run, and the better one is bold.
 fn headline(runs: &[Run]) -> String {
-    let range = |rows: &[Row], ratio: &dyn Fn(&Row) -> Option<Spread>| {
-        let mut all: Vec<(f64, &str)> =
-            rows.iter().filter_map(|row| Some((ratio(row)?.median, row.shape.name))).collect();
-        all.sort_by(|one, other| one.0.total_cmp(&other.0));
-        let [low, high] = [all.first()?, all.last()?].map(|(ratio, name)| format!("{} ({name})", number(*ratio)));
-        Some(if low == high { low } else { format!("{low} to {high}") })
-    };
-    let line = |(title, rows): (&str, Vec<Row>)| {
-        let rates = rows.iter().filter_map(|row| row.figure(Side::Chronik, MB_PER_S));
-        let ratios: Vec<Spread> = rows.iter().filter_map(|row| row.rate_ratio(Side::Kafka)).collect();
-        let losses = ratios.iter().filter(|ratio| ratio.median < 1.0).count();
-        let over_kafka = range(&rows, &|row| row.rate_ratio(Side::Kafka));
-        let cells = [
-            ("", Some(title.to_lowercase())),
-            ("most MB/s", rates.map(|rate| rate.median).reduce(f64::max).map(number)),
-            (
-                "rate over Kafka's",
-                over_kafka.map(|range| format!("{range}; slower in {losses} of {} loads", ratios.len())),
-            ),
-            ("rate over that of a Kafka that flushes", range(&rows, &|row| row.rate_ratio(Side::KafkaFlush))),
-            (
-                "p99 over Kafka's, at fixed rates",
-                range(&rows, &|row| row.ratio(Side::Kafka, P99).filter(|_| row.has_fixed_rate())),
-            ),
-        ];
-        cells.map(|(head, text)| (head, text.unwrap_or_default())).to_vec()
-    };
-    let Some(newest) = runs.last() else { return NOTHING.to_owned() };
-    let place = match newest.result.setup.is_remote {
-        true => "With the brokers on machines of their own".to_owned(),
-        false => format!("With all brokers and the load on {} cores and one disk", newest.machine.cores),
-    };
-    format!("{place}:\n\n{}", markdown(sizes(runs).map(line)))
+    let mut lines = Vec::new();
+    for (is_fast, device) in [(true, "fast device"), (false, "slow disk")] {
+        for row in Row::all(runs, 1, is_fast) {
+            let Some((_, load)) = HEADLINE.iter().find(|(name, _)| *name == row.shape.name) else { continue };
+            let Some(run) = row.run_with(&[Side::Chronik, Side::Kafka]) else { continue };
+            let paired = &Row::all(std::slice::from_ref(run), 1, is_fast)[0];
+            let pair = |figure, is_better: fn(&f64, &f64) -> bool| {
+                let [ours, theirs] =
+                    [Side::Chronik, Side::Kafka].map(|side| paired.figure(side, figure).map(|it| it.median));
+                [(ours, theirs), (theirs, ours)].map(|cell| match cell {
+                    (Some(own), Some(other)) if is_better(&own, &other) => format!("**{}**", number(own)),
+                    (own, _) => own.map_or_else(|| "failed".to_owned(), number),
+                })
+            };
+            let cells = [[device.to_owned(), (*load).to_owned()], pair(MB_PER_S, f64::gt), pair(P99, f64::lt)].concat();
+            let heads = ["Storage", "Load", "Chronik, MB/s", "Kafka, MB/s", "Chronik, p99 in ms", "Kafka, p99 in ms"];
+            lines.push(heads.into_iter().zip(cells).collect());
+        }
+    }
+    if lines.is_empty() { NOTHING.to_owned() } else { markdown(lines) }
 }
 
 fn spread(spread: Spread) -> String {

@@ -51,7 +51,7 @@ pub(crate) struct Options {
     /// folder]. An image on the disk stays in target/peers for the next run.
     #[arg(long, value_enum, conflicts_with = "remote")]
     pub(super) disk: Option<Disk>,
-    /// Another build of this broker, for the side `baseline`. It runs with its defaults.
+    /// Another build of Chronik, for the side `baseline`. It runs with its defaults.
     #[arg(long, value_name = "BINARY", conflicts_with = "remote")]
     pub(super) baseline: Option<PathBuf>,
     /// What the docs call the baseline, such as its commit.
@@ -60,10 +60,10 @@ pub(crate) struct Options {
     /// Rows in which the baseline takes part [default: all].
     #[arg(long, value_name = "ROW,..", value_delimiter = ',', value_parser = rows())]
     baseline_only: Vec<String>,
-    /// A setting of this broker (may be repeated).
+    /// A setting of Chronik (may be repeated).
     #[arg(long = "set", value_name = "NAME=VALUE", conflicts_with = "remote")]
     pub(super) settings: Vec<String>,
-    /// Shards of this broker [default: its own].
+    /// Shards of Chronik [default: its own].
     #[arg(long, conflicts_with = "remote")]
     pub(super) shards: Option<u32>,
     /// First of the 50 ports that the brokers use.
@@ -83,7 +83,7 @@ pub(crate) struct Options {
 #[group(id = "remote", multiple = true)]
 #[command(next_help_heading = "Brokers on other machines (nothing is started; no CPU, bytes written or disk's limit)")]
 struct Remote {
-    /// A running cluster of this broker.
+    /// A running cluster of Chronik.
     #[arg(long, value_name = "HOST:PORT,..")]
     chronik_at: Option<String>,
     /// A running cluster of Apache Kafka.

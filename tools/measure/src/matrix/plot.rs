@@ -1,7 +1,7 @@
 //! Draws the ratios of one size of cluster as SVG: a panel of rates, and one of p99 latencies.
 //!
 //! A mark is the median of the rounds, and its line their range. The axes are logarithmic, so that half and double lie
-//! equally far from 1. The side of 1 on which this broker loses is shaded.
+//! equally far from 1. The side of 1 on which Chronik loses is shaded.
 
 use super::sides::Side;
 use super::stored::{P99, Row, others};
@@ -39,7 +39,7 @@ pub(super) fn draw(title: &str, rows: &[Row]) -> String {
     let mut svg = vec![
         format!(r#"<svg xmlns="http://www.w3.org/2000/svg" {size} font-family="sans-serif" font-size="13">"#),
         rectangle(0.0, 0.0, width, height, "white"),
-        text(10.0, 24.0, "start", &format!("{title}: this broker over")),
+        text(10.0, 24.0, "start", &format!("{title}: Chronik divided by")),
     ];
     for (index, (side, title)) in others(rows).into_iter().enumerate() {
         let x = 250.0 + 150.0 * index as f64;

@@ -34,7 +34,7 @@ pub(super) enum Side {
     KafkaFlush,
     /// The disk alone, without a broker.
     Limit,
-    /// Another build of this broker.
+    /// Another build of Chronik.
     Baseline,
     /// A program that only receives, checksums, writes and answers.
     Floor,

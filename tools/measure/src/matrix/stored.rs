@@ -171,7 +171,7 @@ impl<'a> Row<'a> {
     /// What the docs call a side.
     pub(super) fn title(&self, side: Side) -> &'a str {
         match side {
-            Side::Chronik => "this broker",
+            Side::Chronik => "Chronik",
             Side::Kafka => "Kafka",
             Side::KafkaFlush => "flushing Kafka",
             Side::Limit => "the disk's limit",
@@ -181,7 +181,7 @@ impl<'a> Row<'a> {
     }
 }
 
-/// The sides that this broker is compared with in any of these rows, with their titles.
+/// The sides that Chronik is compared with in any of these rows, with their titles.
 pub(super) fn others<'a>(rows: &[Row<'a>]) -> Vec<(Side, &'a str)> {
     let titled =
         |side| Some((side, rows.iter().find(|row| row.run_with(&[Side::Chronik, side]).is_some())?.title(side)));

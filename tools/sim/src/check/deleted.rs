@@ -32,7 +32,7 @@ impl Deleted {
         self.on_trimmed(end);
     }
 
-    /// A replica that may lead has gone back to this log start, and no broker can know it (docs/backup.md).
+    /// A replica that may lead has gone back to this log start, and no broker can know it (docs/operate/recovery.md).
     pub(crate) fn on_rolled_back(&mut self, log_start: i64) {
         self.told_ends.values_mut().for_each(|end| *end = log_start.min(*end));
     }

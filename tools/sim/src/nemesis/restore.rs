@@ -79,7 +79,7 @@ impl Nemesis {
             }
             return None;
         }
-        // A restored leader waits only briefly for the intact replicas: they must be able to reach it (docs/backup.md).
+        // A restored leader waits only briefly for the intact replicas: they must be able to reach it (docs/operate/recovery.md).
         let is_cut = loss == Loss::SinceCopy && self.mends.iter().any(|(_, mend)| matches!(mend, Mend::Heal(..)));
         let Some(images) = images_if_safe(world, &self.victims, restore.victim, loss).filter(|_| !is_cut) else {
             restore.next_ns += RETRY_NS;

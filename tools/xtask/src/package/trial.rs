@@ -1,4 +1,4 @@
-//! Takes the packages through their life on a fresh Debian system, with the commands of docs/deployment.md.
+//! Takes the packages through their life on a fresh Debian system, with the commands of docs/operate/install.md.
 //!
 //! Not here: the checks of single files, which are quick enough for the gate (tests/black_box/package.rs).
 

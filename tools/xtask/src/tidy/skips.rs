@@ -9,7 +9,8 @@ use super::source::Source;
 use crate::ci::Need;
 
 const RETURNS: &str = "a test that returns early counts as passed: let it fail, or give it #[ignore = \"reason\"]";
-const NO_REASON: &str = "an ignored test lists needs that the gate knows (docs/testing.md), or names a cargo command";
+const NO_REASON: &str =
+    "an ignored test lists needs that the gate knows (docs/internals/testing.md), or names a cargo command";
 
 pub(crate) fn in_source(source: &Source) -> Vec<Finding> {
     let finding = |at, what: &str| Finding::new(&source.file, source.line(at), what);

@@ -105,7 +105,7 @@ impl Machine {
                     && standing.serving.get(&self.me.raft_id).is_some_and(is_forgotten)
                 {
                     tracing::warn!(
-                        "metadata: this data directory is a copy: the broker has run with a newer one. See docs/backup.md"
+                        "metadata: this data directory is a copy: the broker has run with a newer one. See docs/operate/recovery.md"
                     );
                     self.standings.is_copy = true;
                 }
@@ -242,7 +242,7 @@ impl Machine {
         if diverged > self.image.voters().len() / 2 || has_diverged(self.raw.raft.leader_id) {
             self.fault = Some(
                 "this broker's metadata differs from the cluster's: a controller was elected with the vote of a broker \
-                 that was restored from an older copy. This broker keeps its records; see docs/backup.md"
+                 that was restored from an older copy. This broker keeps its records; see docs/operate/recovery.md"
                     .to_owned(),
             );
         }
@@ -253,14 +253,16 @@ impl Machine {
         if self.standings.disowning.contains(&raft_id) {
             tracing::error!(
                 "metadata: {broker} has gone on from a recovery in which this broker is no longer a member. This broker \
-                 elects no controller while that one runs: stop one of the two (see docs/members.md)"
+                 elects no controller while that one runs: stop one of the two (see docs/operate/brokers.md)"
             );
         } else if self.kinship_of(raft_id) == Kinship::Diverged {
-            tracing::error!("metadata: {broker} has other metadata than this one, and is ignored; see docs/backup.md");
+            tracing::error!(
+                "metadata: {broker} has other metadata than this one, and is ignored; see docs/operate/recovery.md"
+            );
         } else {
             tracing::warn!(
                 "metadata: {broker} has gone on from a recovery. This broker follows it only if it finds no other \
-                 controller; see docs/members.md"
+                 controller; see docs/operate/brokers.md"
             );
         }
     }

@@ -25,7 +25,9 @@ impl QuotaAlteration {
         let is_known = |rate: &Rate| rate.is_of_bytes() || level >= level::WORK_QUOTAS;
         if let Some((rate, _)) = self.rates.iter().find(|(rate, value)| !is_known(rate) && value.is_some()) {
             let (key, needed) = (rate.key(), level::WORK_QUOTAS);
-            return Err(format!("{key} needs the metadata level {needed}: upgrade every broker, see docs/upgrade.md."));
+            return Err(format!(
+                "{key} needs the metadata level {needed}: upgrade every broker, see docs/operate/upgrade.md."
+            ));
         }
         self.rates.retain(|(rate, _)| is_known(rate));
         Ok(self)

@@ -6,7 +6,11 @@ use crate::ratio::Turn;
 
 /// A run on one broker, with the rate of each side in each round. 0 is a failed turn.
 fn run(name: &str, rates: &[(Side, &[f64])]) -> Run {
-    let turn = |rate: &f64| Turn { msgs_per_s: Some(*rate).filter(|rate| *rate > 0.0), ..Turn::default() };
+    let turn = |rate: &f64| Turn {
+        msgs_per_s: Some(*rate).filter(|rate| *rate > 0.0),
+        mb_per_s: Some(*rate),
+        ..Turn::default()
+    };
     let turns = rates.iter().map(|(side, rates)| (*side, rates.iter().map(turn).collect())).collect();
     Run::new(Shape::named(name), 1, Measured { turns, ..Measured::default() }, Setup::default())
 }
@@ -25,7 +29,7 @@ fn losses_stand_beside_wins() {
         run("unbatched", &[(Side::Chronik, &[120.0]), (Side::Kafka, &[10.0])]),
     ];
     assert!(page(&runs).contains("| bulk | **0.50 (0.40–0.60)** |\n| unbatched | 12.0 |\n"), "{}", page(&runs));
-    assert!(headline(&runs).contains("0.50 (bulk) to 12.0 (unbatched); slower in 1 of 2 loads"));
+    assert!(headline(&runs).contains("| 50.0 | **100** |"));
     assert_eq!(plot::draw("", &Row::all(&runs, 1, false)).matches("<title>").count(), 2);
 }
 
@@ -46,7 +50,11 @@ fn the_fast_device_has_tables_of_its_own() {
     let mut runs = [10.0, 30.0].map(|rate| run("bulk", &[(Side::Chronik, &[rate]), (Side::Kafka, &[20.0])]));
     runs[1].on_fast_device = true;
     let text = headline(&runs);
-    assert!(text.contains("| one broker | 0.50") && text.contains("| one broker, fast device | 1.50"), "{text}");
+    assert!(
+        text.contains("slow disk | 4 producers, batches of 500 KiB | 10.0 | **20.0** |")
+            && text.contains("| **30.0** | 20.0 |"),
+        "{text}"
+    );
 }
 
 #[test]

@@ -1,14 +1,14 @@
-//! Runs the commands of a page of the docs as they are written there.
+//! Runs the commands of the README and the manual as they are written there.
 //!
-//! A procedure is a block of `sh` under a heading. Bash runs it, and stops at the first command that fails. It finds
-//! `chronik-server`, which is the server under test, and Kafka's tools by the names of their scripts. `$BROKERS` has the
+//! A procedure is a block of `sh` under a heading, on any page. Bash runs it, and stops at the first command that
+//! fails. It finds `chronik`, `chronik-server`, and Kafka's tools by the names of their scripts. `$BROKERS` has the
 //! brokers' addresses.
 
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use super::broker::{server, without_test_variables};
+use super::broker::{cli, server, without_test_variables};
 use super::clients::{Output, run};
 use super::temporary_folder;
 
@@ -24,31 +24,38 @@ const KAFKA_TOOLS: [(&str, &str); 6] = [
     ("kafka-topics.sh", "TopicCommand"),
 ];
 
-pub(crate) struct Page {
-    name: String,
+pub(crate) struct Manual {
     text: String,
     variables: Vec<(String, String)>,
     /// The working directory of all procedures.
     folder: tempfile::TempDir,
 }
 
-impl Page {
-    /// `name` is a file in `docs/`.
-    pub(crate) fn open(name: &str, brokers: &str) -> Page {
-        let text = std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("docs").join(name));
-        let (text, folder) = (text.expect("the page exists"), temporary_folder("page-"));
-        Page { name: name.to_owned(), text, variables: Vec::new(), folder }.with("BROKERS", brokers)
+impl Manual {
+    pub(crate) fn open(brokers: &str) -> Manual {
+        let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+        let pages = ["docs/start", "docs/operate"].iter().flat_map(|it| root.join(it).read_dir().expect("it exists"));
+        let pages = pages.map(|page| page.expect("it is listed").path()).chain([root.join("README.md")]);
+        let text = pages.map(|page| std::fs::read_to_string(page).expect("it is text")).collect();
+        let folder = temporary_folder("manual-");
+        // Profiles stay in the folder.
+        let settings = folder.path().display().to_string();
+        Manual { text, variables: Vec::new(), folder }.with("BROKERS", brokers).with("XDG_CONFIG_HOME", settings)
+    }
+
+    pub(crate) fn folder(&self) -> &Path {
+        self.folder.path()
     }
 
     /// Sets a shell variable that the page uses.
-    pub(crate) fn with(mut self, variable: &str, value: impl ToString) -> Page {
+    pub(crate) fn with(mut self, variable: &str, value: impl ToString) -> Manual {
         self.variables.push((variable.to_owned(), value.to_string()));
         self
     }
 
     /// Replaces an example, such as a host or a path, wherever the page has it.
-    pub(crate) fn replacing(mut self, example: &str, actual: impl ToString) -> Page {
-        assert!(self.text.contains(example), "{} does not have {example:?}", self.name);
+    pub(crate) fn replacing(mut self, example: &str, actual: impl ToString) -> Manual {
+        assert!(self.text.contains(example), "the manual does not have {example:?}");
         self.text = self.text.replace(example, &actual.to_string());
         self
     }
@@ -62,19 +69,20 @@ impl Page {
     /// Runs the first block under a heading, and returns its standard output. Panics if it fails.
     pub(crate) fn run(&self, heading: &str) -> String {
         let Output { status, stdout, stderr } = self.try_run(heading, 0);
-        assert!(status.success(), "{}, {heading:?} ended with {status}\n{stdout}\n{stderr}", self.name);
+        assert!(status.success(), "{heading:?} ended with {status}\n{stdout}\n{stderr}");
         stdout
     }
 
     /// Runs one of the blocks under a heading; the first has index 0.
     pub(crate) fn try_run(&self, heading: &str, index: usize) -> Output {
         let block = self.blocks(heading).into_iter().nth(index);
-        self.shell(&block.unwrap_or_else(|| panic!("{} has no block {index} under {heading:?}", self.name)))
+        self.shell(&block.unwrap_or_else(|| panic!("there is no block {index} under {heading:?}")))
     }
 
     /// Runs commands of the test's own, in the same setting.
     pub(crate) fn shell(&self, commands: &str) -> Output {
-        let mut script = function("chronik-server", &Command::new(server()));
+        let mut script =
+            function("chronik-server", &Command::new(server())) + &function("chronik", &Command::new(cli()));
         for (name, class) in KAFKA_TOOLS.iter().filter(|(name, _)| commands.contains(name)) {
             script += &function(name, &super::clients::kafka_tool(class, ""));
         }
@@ -92,12 +100,15 @@ impl Page {
     /// The blocks of `sh` between a heading and the next one.
     fn blocks(&self, heading: &str) -> Vec<String> {
         let (mut blocks, mut is_wanted, mut lines) = (Vec::new(), false, self.text.lines());
+        let mut was_found = false;
         while let Some(line) = lines.next() {
             if let Some(language) = line.trim_start().strip_prefix("```") {
                 let block: Vec<&str> = lines.by_ref().take_while(|line| line.trim() != "```").collect();
                 blocks.extend((is_wanted && language == "sh").then(|| block.join("\n")));
             } else if line.starts_with('#') {
                 is_wanted = line.trim_start_matches('#').trim() == heading;
+                assert!(!(is_wanted && was_found), "the manual has the heading {heading:?} twice");
+                was_found |= is_wanted;
             }
         }
         blocks

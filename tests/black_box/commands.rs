@@ -1,0 +1,4 @@
+//! The program `chronik`: the first steps of the manual, and the same commands against Chronik and Apache Kafka.
+
+mod daily;
+mod first_steps;
