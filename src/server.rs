@@ -114,7 +114,7 @@ pub fn run(mut config: Config) -> ExitCode {
         Ok(executors) => executors,
         Err(error) => return fail(&error.to_string()),
     };
-    setup.config.notices().iter().for_each(|notice| tracing::info!("{notice}"));
+    setup.config.notices().iter().for_each(|notice| tracing::warn!("{notice}"));
     setup.config.doubts().iter().for_each(|doubt| tracing::warn!("{doubt}"));
     let signal = runtime::wait_for_stop_signal();
     tracing::info!("{signal:?}: stopping");

@@ -4,7 +4,7 @@
 //! descriptors and memory: many clients must not keep the broker from opening its files. The call that hands a
 //! connection to a shard is answered when the connection ends or moves; that is how open connections are counted.
 //! A limit that was changed at run time never refuses the first few connections from the broker's own machine, so that
-//! an operator can always undo it there.
+//! an operator can undo it there. An override for that address, given at the start, makes this reserve larger.
 //! *Why* not SO_REUSEPORT: the kernel would distribute connections by hash, and could put a few large producers on the
 //! same core.
 
@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use cluster::node::Node;
 use config::Config;
-use config::connections::{CONNECTIONS_MIN, ConnectionLimits};
+use config::connections::ConnectionLimits;
 use config::running::Running;
 use model::{BrokerId, Monotonic, ShardId};
 use net::stream::{Accepted, Listener};
@@ -174,7 +174,10 @@ impl Acceptor {
                 }
             };
             backoff = limits::ACCEPT_BACKOFF;
-            self.keep_pace().await;
+            // Refused connections do not count, or a banned client could use up the rate.
+            if self.refusal(index, &accepted).is_none() {
+                self.keep_pace().await;
+            }
             let client = accepted.peer_address();
             match self.refusal(index, &accepted) {
                 None => self.hand_on(ClientConnection { accepted, listener: index, moving: None }),
@@ -201,7 +204,8 @@ impl Acceptor {
     fn refusal(&self, listener: usize, accepted: &Accepted) -> Option<(usize, Bound)> {
         let ip = accepted.peer_address().ip();
         let exceeded = self.exceeded(&self.bounds.in_force(), listener, ip)?;
-        let has_few = self.open.borrow().by_ip.get(&ip).is_none_or(|count| *count < CONNECTIONS_MIN);
+        let has_few =
+            self.open.borrow().by_ip.get(&ip).is_none_or(|count| *count < self.bounds.at_start.reserve_of(ip));
         if has_few && accepted.is_local() { self.exceeded(&self.bounds.at_start, listener, ip) } else { Some(exceeded) }
     }
 

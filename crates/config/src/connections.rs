@@ -31,6 +31,11 @@ impl ConnectionLimits {
         }
     }
 
+    /// For the limits of the start: the connections from a local address that no later change refuses.
+    pub fn reserve_of(&self, ip: IpAddr) -> usize {
+        self.overrides.get(&ip).copied().unwrap_or(CONNECTIONS_MIN)
+    }
+
     pub fn of_address(&self, ip: IpAddr) -> usize {
         self.overrides.get(&ip).copied().unwrap_or(self.per_ip)
     }

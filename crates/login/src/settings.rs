@@ -22,8 +22,8 @@ use crate::{Credentials, Error, Token, jaas, properties};
 /// The default is plain text without a login.
 #[derive(Clone, Debug, Default)]
 pub struct Settings {
-    pub(crate) tls: Option<Tls>,
-    credentials: Option<Credentials>,
+    pub(crate) tls: Option<Box<Tls>>,
+    credentials: Option<Box<Credentials>>,
     bootstrap_servers: Vec<String>,
     /// All that was given, with absolute paths.
     given: BTreeMap<String, Secret>,
@@ -73,7 +73,7 @@ impl Settings {
     }
 
     pub fn credentials(&self) -> Option<&Credentials> {
-        self.credentials.as_ref()
+        self.credentials.as_deref()
     }
 
     /// The `HOST:PORT` of `bootstrap.servers`; empty if it is not set.
@@ -109,9 +109,9 @@ impl<'a> Given<'a> {
             Some("SASL_SSL") => (true, true),
             Some(_) => return Err("security.protocol must be PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL".to_owned()),
         };
-        let credentials = has_sasl.then(|| self.credentials()).transpose()?;
+        let credentials = has_sasl.then(|| self.credentials().map(Box::new)).transpose()?;
         Ok(Settings {
-            tls: has_tls.then(|| self.tls()).transpose()?,
+            tls: has_tls.then(|| self.tls().map(Box::new)).transpose()?,
             credentials,
             bootstrap_servers: self.servers(),
             given: self.with_absolute_paths(),

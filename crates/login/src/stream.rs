@@ -68,6 +68,12 @@ impl Stream {
         self.socket.get_ref()
     }
 
+    /// Whether the broker has closed an idle connection. The socket must block, and no request may be outstanding.
+    pub fn is_closed(&self) -> bool {
+        let peeked = self.socket().set_nonblocking(true).and_then(|()| self.socket().peek(&mut [0]));
+        self.socket().set_nonblocking(false).is_err() || !peeked.is_err_and(|it| it.kind() == ErrorKind::WouldBlock)
+    }
+
     pub fn is_encrypted(&self) -> bool {
         self.tls.is_some()
     }

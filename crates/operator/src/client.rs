@@ -56,7 +56,7 @@ impl Client {
 
     /// As [`Client::call`], for a request whose fields only these versions have.
     pub fn call_in<R: Request>(&mut self, versions: RangeInclusive<i16>, request: &R) -> Result<R::Response, Failure> {
-        self.connection.take_if(|it| it.stream().is_expiring());
+        self.connection.take_if(|it| it.stream().is_expiring() || it.stream().is_closed());
         let mut connection = self.connection.take().map_or_else(|| self.connect(), Ok)?;
         let address = self.address();
         let api = ApiKey::try_from(R::KEY).map_or_else(|_| format!("API {}", R::KEY), |key| format!("{key:?}"));
@@ -103,6 +103,14 @@ impl Client {
 
     pub fn timeout(&self) -> Duration {
         self.timeout
+    }
+
+    /// As [`Client::call`], for a request that the broker may hold for this long.
+    pub fn call_held<R: Request>(&mut self, held: Duration, request: &R) -> Result<R::Response, Failure> {
+        self.timeout += held;
+        let outcome = self.call(request);
+        self.timeout -= held;
+        outcome
     }
 
     /// Lets the next call try another broker first: this one may be cut off from the others.

@@ -14,7 +14,7 @@ use crate::client::{Client, check};
 use crate::moves::waits_for;
 use crate::survey::{self, Survey};
 use crate::table::{count, size};
-use crate::{Common, Failure, Outcome, Verdict, note};
+use crate::{Common, Consent, Failure, Outcome, Verdict, note};
 
 /// The pause between two looks at the drain. Each reads all partitions, so it grows with their number.
 const PAUSE_MIN: Duration = Duration::from_millis(500);
@@ -33,6 +33,8 @@ pub struct Args {
     /// Stops the drain, and keeps the broker
     #[arg(long, conflicts_with = "no_wait")]
     cancel: bool,
+    #[command(flatten)]
+    consent: Consent,
     #[command(flatten)]
     common: Common,
 }
@@ -55,7 +57,13 @@ pub(crate) fn run(args: &Args) -> Outcome {
     let (client, broker) = (&mut args.common.client(), args.node);
     let goal = (!args.cancel).then_some("true");
     // A wrong address fails at once. The given one may be that of the broker which is about to go.
-    let others = Survey::take(client)?.brokers.into_iter().filter(|other| other.id != broker);
+    let survey = Survey::take(client)?;
+    if let Some(found) = survey.brokers.iter().find(|it| it.id == broker && !args.cancel && !args.no_wait) {
+        let replicas = survey.partitions.iter().filter(|it| it.replicas.contains(&broker)).count();
+        let preview = format!("broker {broker} at {} has {}", found.address, count(replicas, "replica"));
+        args.consent.ask(client, &preview, "move its replicas away, and remove the broker for good")?;
+    }
+    let others = survey.brokers.into_iter().filter(|other| other.id != broker);
     client.also(others.map(|other| other.address));
     client.persist(|client| client.set_broker_config(Some(broker), DRAINING, goal))?;
     let state = match (args.cancel, args.no_wait) {

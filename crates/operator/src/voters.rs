@@ -86,6 +86,8 @@ impl fmt::Display for Voters {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "the voters are {:?}", self.voters)?;
         match self.voters.len() {
+            1 => writeln!(f, "only that broker has the vote, so the cluster does not survive its loss"),
+            2 => writeln!(f, "2 voters survive no more failures than 1: add one more"),
             count if count.is_multiple_of(2) => {
                 writeln!(f, "{count} voters survive no more failures than {}: add or remove one more", count - 1)
             }

@@ -128,7 +128,7 @@ impl Acl {
             && (self.host == WILDCARD || self.host.parse().is_ok_and(is_address))
     }
 
-    fn includes(&self, operation: Operation) -> bool {
+    pub fn includes(&self, operation: Operation) -> bool {
         use Operation::{All, Alter, AlterConfigs, Delete, Describe, DescribeConfigs, Read, Write};
         match (self.operation, operation) {
             (All, _) => true,

@@ -21,6 +21,8 @@ use crate::message::ListMembers;
 
 /// How long a report waits for the coordinator's shard. The page waits longer for the report.
 const SHARD_WAIT_MAX: Duration = Duration::from_millis(750);
+/// How much of a group's assignments is decoded. This thread also serves the metrics and the health routes.
+const ASSIGNMENT_BYTES_MAX: usize = 256 << 10;
 /// Maximum number of topics that are named for a member.
 const TOPICS_MAX: usize = 5;
 /// Maximum number of ranges of partitions that are named for each of those.
@@ -90,11 +92,13 @@ pub(in crate::admin) async fn open(shared: &Shared, asked: &Asked) -> Opened {
     let led = coordinator(&image, &group_id).filter(|(_, leader)| *leader == Some(shared.config.process.node_id));
     let Some((partition, _)) = led else { return Opened::Absent };
     let call = shared.link.members.ask(ListMembers { partition, group_id });
-    let members = match tokio::time::timeout(SHARD_WAIT_MAX, call).await.ok().flatten() {
+    let mut members = match tokio::time::timeout(SHARD_WAIT_MAX, call).await.ok().flatten() {
         Some(Ok(members)) => members,
         Some(Err(Error::GroupIdNotFound)) => return Opened::Absent,
         Some(Err(_)) | None => return Opened::Pending,
     };
+    let mut budget_bytes = ASSIGNMENT_BYTES_MAX;
+    members.iter_mut().for_each(|member| member.assigned.charge(&mut budget_bytes));
     let mut renderer = lock(&shared.renderer);
     let lists = renderer.lists();
     let Some(group) = lists.groups().find(is_asked) else { return Opened::Pending };

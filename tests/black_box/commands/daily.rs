@@ -35,6 +35,39 @@ fn the_commands_work_against_apache_kafka() {
     Cli(kafka.bootstrap()).try_all();
 }
 
+#[test]
+fn a_consumer_finds_new_partitions_and_takes_no_other_topic_for_its_own() {
+    let (broker, folder) = (Broker::start(), temporary_folder("consumer-"));
+    let cli = Cli(broker.bootstrap());
+    cli.run("topic create t");
+    let mut consumer = Process::new(cli.command("consume t"), folder.path().join("log")).unwrap();
+    consumer.start().unwrap();
+    for index in 0..2 {
+        cli.run(&format!("topic alter t -p {}", index + 1));
+        cli.feed(&format!("produce t -p {index}"), &format!("old {index}"));
+        eventually(LIMIT, "it prints the record", || consumer.log().contains(&format!("old {index}")).then_some(()));
+    }
+    consumer.signal(libc::SIGSTOP).unwrap();
+    cli.run("topic delete t --yes");
+    cli.run("topic create t -p 2");
+    cli.feed("produce t", "fresh\nfresh");
+    consumer.signal(libc::SIGCONT).unwrap();
+    assert!(!consumer.wait(LIMIT).unwrap().success() && !consumer.log().contains("fresh"), "{}", consumer.log());
+}
+
+#[test]
+fn a_member_whose_output_blocks_still_sends_heartbeats() {
+    let broker = Broker::start_with(Options::with(&SETTINGS));
+    let cli = Cli(broker.bootstrap());
+    cli.run("topic create t");
+    cli.feed("produce t", &numbers(0..30_000));
+    let member =
+        harness::process::spawn(cli.command("consume t -g a -e").stdout(std::process::Stdio::piped())).unwrap();
+    let is_beating = |(name, count): (String, f64)| name.contains("requests_total{api=\"Heartbeat\"") && count >= 2.0;
+    eventually(LIMIT, "it sends heartbeats", || broker.scrape().into_iter().any(is_beating).then_some(()));
+    assert!(member.wait_with_output().unwrap().stdout == numbers(0..30_000).as_bytes());
+}
+
 /// Runs commands against this address.
 struct Cli(String);
 

@@ -123,6 +123,17 @@ fn connection_limits_change_at_run_time_and_can_be_undone_from_the_brokers_machi
     assert_eq!(wire.alter_config((BROKER, ""), DELETE, "max.connections", "").0, 0);
     assert_eq!(wire.alter_config((BROKER, "1"), DELETE, OVERRIDES, "").0, 0);
     assert_eq!(admitted(4).len(), 4);
+
+    // Local clients may hold the whole reserve.
+    broker.kill();
+    broker.options.settings.push(format!("{OVERRIDES}=127.0.0.1:99"));
+    broker.launch();
+    let mut wire = broker.connect();
+    assert_eq!(wire.alter_config((BROKER, ""), SET, OVERRIDES, "127.0.0.1:0,127.0.0.4:0").0, 0);
+    assert_eq!(wire.alter_config((BROKER, ""), SET, "max.connection.creation.rate", "8").0, 0);
+    // At that rate, these would take longer than a test waits.
+    (0..800).for_each(|_| drop(Link::from_host(4, &address)));
+    assert_eq!(admitted(1).len(), 8);
 }
 
 #[test]

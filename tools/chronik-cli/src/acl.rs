@@ -11,7 +11,7 @@ use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
 use kafka_protocol::messages::{CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest};
 use operator::client::{Client, check, text};
 use operator::table::count;
-use operator::{Common, Consent, Outcome};
+use operator::{Common, Consent, Outcome, note};
 use security::acl::{Acl, CLUSTER, EVERY_PRINCIPAL, Operation, Pattern, Permission, ResourceType, WILDCARD};
 use serde_json::json;
 
@@ -37,7 +37,7 @@ pub(crate) enum Task {
 #[derive(clap::Args)]
 pub(crate) struct Flags {
     /// The user, or `*` for all users
-    #[arg(long, value_name = "NAME", value_parser = principal)]
+    #[arg(long, alias = "principal", value_name = "NAME", value_parser = principal)]
     user: Option<String>,
     /// What a producer needs: write, describe and create on the topic; write and describe on the transactional id
     #[arg(long, requires = "topic")]
@@ -83,6 +83,9 @@ impl Task {
             }
             Task::Add(flags) => {
                 let acls = flags.spell_out()?;
+                if flags.consumer && flags.group.is_empty() && !flags.deny {
+                    note("without --group, these ACLs let the user join no consumer group");
+                }
                 let cluster = &mut Cluster::connect(&flags.common)?;
                 add(cluster, &acls)?;
                 cluster.await_spread(|broker| Ok(list(broker)?.is_superset(&acls)));
@@ -183,9 +186,7 @@ impl Flags {
         (resources.is_empty() || resources.iter().any(|(kind, _, name)| *kind == acl.resource_type && acl.covers(name)))
             && self.user.as_deref().is_none_or(|user| [user, EVERY_PRINCIPAL].contains(&&*acl.principal))
             && self.host.as_deref().is_none_or(|host| [host, WILDCARD].contains(&&*acl.host))
-            && self
-                .operations(acl.resource_type)
-                .is_none_or(|all| acl.operation == Operation::All || all.contains(&acl.operation))
+            && self.operations(acl.resource_type).is_none_or(|all| all.iter().any(|it| acl.includes(*it)))
             && (!self.prefixed || acl.pattern == Pattern::Prefixed)
             && (!self.deny || acl.permission == Permission::Deny)
     }

@@ -1,7 +1,9 @@
 //! Takes a request to the broker that can answer it: any broker, a partition's leader, or a coordinator.
 //!
 //! *Invariants*: no request creates a topic by naming it. After a failure, leaders and coordinators are looked up again.
+//! A name means one topic for the whole command: it is a failure if another topic takes the name.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 use std::{fmt, thread};
@@ -13,9 +15,11 @@ use kafka_protocol::messages::{FindCoordinatorRequest, MetadataRequest, TopicNam
 use operator::client::{Client, RETRY_PAUSE, check, text};
 use operator::{Common, Failure, note};
 use serde::Serialize;
+use uuid::Uuid;
 
 use crate::Result;
 
+const LOOK_PAUSE: Duration = Duration::from_secs(2);
 /// A longer wait is explained to the user.
 const SILENT_WAIT_MAX: Duration = Duration::from_secs(3);
 
@@ -42,16 +46,30 @@ pub(crate) struct Cluster {
     pub any: Client,
     brokers: BTreeMap<i32, Client>,
     leaders: Each<i32>,
-    coordinators: BTreeMap<(Of, String), i32>,
+    /// With connections of their own, which no quota of bytes holds up.
+    coordinators: BTreeMap<(Of, String), Client>,
+    topic_ids: BTreeMap<String, Uuid>,
+    looked_at: Instant,
 }
 
 impl Cluster {
     /// Tries each address once, so that a mistyped one gets a quick error.
     pub(crate) fn connect(common: &Common) -> Result<Cluster> {
-        let (brokers, leaders, coordinators) = Default::default();
-        let mut cluster = Cluster { any: common.client(), brokers, leaders, coordinators };
+        let mut cluster = Cluster::over(common.client());
         cluster.metadata(Some(&[]))?;
         Ok(cluster)
+    }
+
+    /// The same cluster, for another thread.
+    pub(crate) fn twin(&self) -> Cluster {
+        let mut any = self.any.to(self.any.address());
+        any.also(self.brokers.values().map(|it| it.address().to_owned()));
+        Cluster::over(any)
+    }
+
+    fn over(any: Client) -> Cluster {
+        let (brokers, leaders, coordinators, topic_ids) = Default::default();
+        Cluster { any, brokers, leaders, coordinators, topic_ids, looked_at: Instant::now() }
     }
 
     /// For a request's own timeout. It ends before the client's, so that the broker can still say what went wrong.
@@ -83,11 +101,16 @@ impl Cluster {
             self.any.call(&MetadataRequest::default().with_topics(topics).with_allow_auto_topic_creation(false))?;
         self.brokers.retain(|id, _| response.brokers.iter().any(|it| it.node_id == *id));
         for broker in &response.brokers {
-            self.learn(*broker.node_id, &broker.host, broker.port);
+            self.learn(*broker.node_id, address(&broker.host, broker.port));
         }
         let mut topics = Topics::new();
         for mut topic in response.topics {
             let name = topic.name.take().unwrap_or_default().to_string();
+            if !topic.topic_id.is_nil()
+                && *self.topic_ids.entry(name.clone()).or_insert(topic.topic_id) != topic.topic_id
+            {
+                return Err(format!("topic {name} was deleted meanwhile, and another topic has its name").into());
+            }
             topic.partitions.sort_by_key(|it| it.partition_index);
             self.leaders
                 .extend(topic.partitions.iter().map(|it| (Partition::new(&name, it.partition_index), *it.leader_id)));
@@ -96,8 +119,20 @@ impl Cluster {
         Ok(topics)
     }
 
-    fn learn(&mut self, id: i32, host: &str, port: i32) {
-        let address = if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
+    pub(crate) fn topic_ids(&self) -> &BTreeMap<String, Uuid> {
+        &self.topic_ids
+    }
+
+    /// True every few seconds: a command that runs for long should then look for new partitions.
+    pub(crate) fn is_look_due(&mut self) -> bool {
+        let is_due = self.looked_at.elapsed() > LOOK_PAUSE;
+        if is_due {
+            self.looked_at = Instant::now();
+        }
+        is_due
+    }
+
+    fn learn(&mut self, id: i32, address: String) {
         if self.brokers.get(&id).is_none_or(|known| known.address() != address) {
             self.brokers.insert(id, self.any.to(&address));
             self.any.also([address]);
@@ -173,15 +208,19 @@ impl Cluster {
     }
 
     pub(crate) fn coordinator(&mut self, of: Of, name: &str) -> Result<&mut Client> {
-        let key = (of, name.to_owned());
-        if !self.coordinators.get(&key).is_some_and(|id| self.brokers.contains_key(id)) {
-            let request = FindCoordinatorRequest::default().with_key_type(of as i8).with_key(text(name));
-            let found = self.any.call_in(1..=3, &request)?;
-            check(&format!("cannot find the coordinator of {name}"), found.error_code, found.error_message.as_ref())?;
-            self.learn(*found.node_id, &found.host, found.port);
-            self.coordinators.insert(key.clone(), *found.node_id);
+        match self.coordinators.entry((of, name.to_owned())) {
+            Entry::Occupied(known) => Ok(known.into_mut()),
+            Entry::Vacant(place) => {
+                let request = FindCoordinatorRequest::default().with_key_type(of as i8).with_key(text(name));
+                let found = self.any.call_in(1..=3, &request)?;
+                check(
+                    &format!("cannot find the coordinator of {name}"),
+                    found.error_code,
+                    found.error_message.as_ref(),
+                )?;
+                Ok(place.insert(self.any.to(&address(&found.host, found.port))))
+            }
         }
-        self.broker(self.coordinators[&key])
     }
 
     /// Asks again for the partitions that have no answer yet, until all have one.
@@ -250,6 +289,19 @@ impl fmt::Display for Partition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}-{}", self.topic, self.index)
     }
+}
+
+fn address(host: &str, port: i32) -> String {
+    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
+}
+
+/// The broker reads no request meanwhile, so an earlier one would time out.
+pub(crate) fn obey_quota(throttle_time_ms: i32) {
+    let pause = Duration::from_millis(throttle_time_ms.max(0) as u64);
+    if pause > SILENT_WAIT_MAX {
+        note(format_args!("a quota makes this client wait for {} s", pause.as_secs()));
+    }
+    thread::sleep(pause);
 }
 
 pub(crate) fn partitions_of(topics: &Topics) -> Vec<Partition> {

@@ -7,7 +7,7 @@ use serde_json::json;
 use crate::Result;
 use crate::cluster::{Cluster, only};
 use crate::configs::{self, Change, Config, Resource};
-use crate::terminal::{done, pair, show};
+use crate::terminal::{pair, show};
 
 #[derive(clap::Subcommand)]
 pub(crate) enum Task {
@@ -87,13 +87,12 @@ impl Scope {
         let (cluster, resource) =
             (&mut Cluster::connect(&self.common)?, self.broker.map_or(Resource::Cluster, Resource::Broker));
         resource.review(cluster, changes, consent)?;
+        let mut before = self.read().map(|(_, configs)| configs).unwrap_or_default();
+        before.retain(|it| changes.iter().any(|(name, _)| *name == it.name));
         resource.alter(cluster, changes)?;
         let names = Vec::from_iter(changes.iter().map(|(name, _)| name.as_str()));
         let scope = self.broker.map_or_else(|| "all brokers".to_owned(), |id| format!("broker {id}"));
-        done(
-            &self.common,
-            json!({"broker": self.broker, "changed": names}),
-            format!("changed {} for {scope}", names.join(", ")),
-        )
+        let text = format!("changed {} for {scope}. Until now:\n{}", names.join(", "), configs::listing(&before));
+        show(&self.common, json!({"broker": self.broker, "changed": names, "before": before}), text)
     }
 }

@@ -68,7 +68,11 @@ impl Resource<'_> {
             // A user who may not read the configs is asked about every such change.
             let current = holder.describe(cluster).unwrap_or_default();
             for (name, new) in changes {
-                let old = current.iter().find(|it| it.name == *name).and_then(|it| it.value.as_deref());
+                let config = current.iter().find(|it| it.name == *name);
+                let old = config.and_then(|it| it.value.as_deref());
+                if new.is_none() && config.is_some_and(|it| ["default", "startup"].contains(&it.source)) {
+                    continue;
+                }
                 if can_delete(name, old, new.as_deref()) {
                     rows.insert([name.clone(), or_dash(old), new.as_deref().unwrap_or("the default").to_owned()]);
                 }
@@ -145,8 +149,8 @@ fn can_delete(name: &str, old: Option<&str>, new: Option<&str>) -> bool {
     match name {
         _ if LIMITS.iter().any(|it| name.ends_with(it)) => limit(new).unwrap_or(0) < limit(old).unwrap_or(u64::MAX),
         "cleanup.policy" | "log.cleanup.policy" => new.is_none() || new != old,
-        "unclean.leader.election.enable" => new.is_some_and(|it| it != "false") && new != old,
-        "log.dir.usage.policy" => new.is_some_and(|it| it != "refuse") && new != old,
+        "unclean.leader.election.enable" => new != Some("false") && new != old,
+        "log.dir.usage.policy" => new != Some("refuse") && new != old,
         _ => false,
     }
 }

@@ -8,17 +8,22 @@ pub(crate) mod member;
 
 use std::io::{self, BufWriter, IsTerminal, StdoutLock, Write};
 use std::ops::Range;
+use std::time::{Duration, Instant};
 
 use operator::{Common, Outcome, Verdict, note};
 
 use crate::Result;
 use crate::cluster::{Cluster, Each, Partition};
-use crate::group::commits;
+use crate::group::{commits, is_stable};
 use crate::position::{self, FORMS, Isolation, Position};
-use crate::terminal::{Progress, Stop, is_written};
+use crate::stop::Stop;
+use crate::terminal::{Progress, is_written};
 use fetch::Fetcher;
 use format::Format;
 use member::Member;
+
+/// With a slow reader, a round is cut short, so that a member commits and takes part in rebalances.
+const PRINT_TIME_MAX: Duration = Duration::from_secs(1);
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
@@ -38,7 +43,8 @@ pub(crate) struct Args {
     /// Only these partitions [default: all]
     #[arg(short, long, value_name = "N,..", value_delimiter = ',', conflicts_with = "group")]
     partition: Vec<i32>,
-    /// Joins this consumer group, and commits the offsets of what it prints
+    /// Joins this consumer group, and commits the offsets of what it prints. To take only some records, use -n:
+    /// what `head` drops counts as printed
     #[arg(short, long)]
     group: Option<String>,
     /// Stops after this many records
@@ -74,7 +80,7 @@ pub(crate) fn run(args: &Args) -> Outcome {
         cluster: Cluster::connect(&args.common)?,
         fetcher: Fetcher::new(if args.uncommitted { Isolation::Uncommitted } else { Isolation::Committed }),
         wanted: Each::new(),
-        output: BufWriter::with_capacity(64 << 10, io::stdout().lock()),
+        output: BufWriter::new(io::stdout().lock()),
         printed: 0,
     };
     let partitions = consumer.cluster.partitions(&args.topics, &args.partition)?;
@@ -86,7 +92,13 @@ pub(crate) fn run(args: &Args) -> Outcome {
         outcome?;
     } else {
         consumer.begin(&partitions, &Each::new())?;
-        while !consumer.is_done() && consumer.round(&mut progress)? {}
+        while !consumer.has_enough() && !consumer.is_at_end() && consumer.round(&mut progress)? {
+            if !args.until_end && consumer.cluster.is_look_due() {
+                for partition in consumer.cluster.partitions(&args.topics, &args.partition)? {
+                    consumer.wanted.entry(partition).or_insert(0..i64::MAX);
+                }
+            }
+        }
     }
     Ok(Verdict::Fine)
 }
@@ -94,13 +106,15 @@ pub(crate) fn run(args: &Args) -> Outcome {
 impl Consumer<'_> {
     fn run_in(&mut self, group: &str, member: &mut Member, stop: &Stop, progress: &mut Progress) -> Result<()> {
         while !stop.is_asked() {
-            let Some(partitions) = member.join(&mut self.cluster)? else { continue };
+            let Some(partitions) = stop.at_once_during(|| member.join(&mut self.cluster))? else { continue };
             let commits = commits::read(&mut self.cluster, group, Isolation::Committed)?;
             self.begin(&partitions, &commits)?;
             while member
                 .report(&mut self.cluster, self.wanted.iter().map(|(it, range)| (it.clone(), range.start)).collect())?
             {
-                if stop.is_asked() || self.is_done() || !self.round(progress)? {
+                // Under the newer protocol, partitions arrive after the first assignment.
+                let is_done = self.has_enough() || (self.is_at_end() && is_stable(&mut self.cluster, group)?);
+                if stop.is_asked() || is_done || !self.round(progress)? {
                     return Ok(());
                 }
             }
@@ -116,25 +130,35 @@ impl Consumer<'_> {
             let start = commits.get(&partition).copied().unwrap_or(start);
             (partition, start..end)
         }));
-        Ok(())
+        let mut ahead = self.wanted.iter().filter(|(it, wanted)| wanted.start > ranges[it].end);
+        ahead.try_for_each(|(it, wanted)| skip_deleted(&mut self.cluster, it, wanted.start).map(drop))
     }
 
-    fn is_done(&self) -> bool {
-        self.args.count == Some(self.printed) || (self.args.until_end && self.wanted.values().all(Range::is_empty))
+    fn has_enough(&self) -> bool {
+        self.args.count == Some(self.printed)
+    }
+
+    fn is_at_end(&self) -> bool {
+        self.args.until_end && self.wanted.values().all(Range::is_empty)
     }
 
     /// Fetches once, and prints. `false`: nobody reads the output any more.
     fn round(&mut self, progress: &mut Progress) -> Result<bool> {
         let format = if self.args.common.json { &Format::Json } else { &self.args.format };
         let (is_terminal, mut written) = (io::stdout().is_terminal(), Ok(()));
-        for (partition, fetched) in self.fetcher.fetch(&mut self.cluster, &self.wanted)? {
+        let all = self.fetcher.fetch(&mut self.cluster, &self.wanted)?;
+        let share = PRINT_TIME_MAX / all.len().max(1) as u32;
+        for (partition, fetched) in all {
             let Some(wanted) = self.wanted.get_mut(&partition) else { continue };
             let Some(fetched) = fetched else {
                 wanted.start = skip_deleted(&mut self.cluster, &partition, wanted.start)?;
                 continue;
             };
+            let mut began = None;
             let read = fetch::read(&fetched, wanted, |record| {
-                let has_room = written.is_ok() && self.args.count != Some(self.printed);
+                let has_time = self.args.group.is_none() || began.is_none_or(|it: Instant| it.elapsed() < share);
+                began.get_or_insert_with(Instant::now);
+                let has_room = has_time && written.is_ok() && self.args.count != Some(self.printed);
                 if has_room {
                     written = format.write(&mut self.output, &partition, record, is_terminal);
                     self.printed += 1;

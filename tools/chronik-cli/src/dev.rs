@@ -19,7 +19,8 @@ use operator::{Outcome, Verdict, note};
 
 use crate::Result;
 use crate::profile::{self, DEV, DevProfile, at};
-use crate::terminal::{Stop, say, table};
+use crate::stop::Stop;
+use crate::terminal::{say, table};
 
 const SERVER: &str = "chronik-server";
 const START_TIME_MAX: Duration = Duration::from_secs(120);

@@ -7,7 +7,7 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{DeleteGroupsRequest, ListGroupsRequest};
 use operator::client::{check, text};
 use operator::table::{count, or_dash};
-use operator::{Common, Consent, Outcome};
+use operator::{Common, Consent, Outcome, note};
 use serde::Serialize;
 use serde_json::json;
 
@@ -128,6 +128,9 @@ impl Seek {
         if topics.is_empty() {
             return Err(format!("group {group} has no committed offsets: check its name, or give --topic").into());
         }
+        if old.is_empty() {
+            note(format_args!("group {group} is new, or has no committed offsets"));
+        }
         let partitions = cluster.partitions(&topics, &self.partition)?;
         let ranges = position::ranges(cluster, &partitions, Isolation::Uncommitted)?;
         self.to.check_reached(&ranges)?;
@@ -151,4 +154,9 @@ fn check_stopped(cluster: &mut Cluster, group: &str) -> Result<()> {
         0 => Ok(()),
         members => Err(format!("group {group} has {}: stop its consumers first", count(members, "member")).into()),
     }
+}
+
+/// Whether every member has the partitions that it is meant to have.
+pub(crate) fn is_stable(cluster: &mut Cluster, group: &str) -> Result<bool> {
+    Ok(description::membership(cluster, group)?.is_none_or(|it| it.state == "Stable"))
 }

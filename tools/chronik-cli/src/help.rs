@@ -2,7 +2,6 @@
 
 use std::ffi::OsString;
 
-use clap::builder::ArgPredicate;
 use clap::{Arg, Args, Command, CommandFactory};
 use operator::Common;
 
@@ -51,12 +50,8 @@ pub(crate) fn command() -> Command {
     })
 }
 
-/// The profile gives way to an address or a file, so that its password never goes to another cluster unasked.
 pub(crate) fn with_default_profile(command: Command, name: &'static str) -> Command {
-    let unless = ["bootstrap_server", "command_config"].map(|id| (id, ArgPredicate::IsPresent, None::<&str>));
-    map_flags(command, &|flag| {
-        if flag.get_id() == "profile" { flag.default_value(name).default_value_ifs(unless.clone()) } else { flag }
-    })
+    map_flags(command, &|flag| if flag.get_id() == "profile" { flag.default_value(name) } else { flag })
 }
 
 /// Moves shared flags from before the command to after it: `chronik -b HOST topic list` is what an alias expands to.

@@ -2,11 +2,12 @@
 
 use clap::builder::{StringValueParser, TypedValueParser};
 use operator::table::or_dash;
-use operator::{Common, Outcome};
+use operator::{Common, Outcome, Verdict};
 use serde_json::json;
 
+use crate::Result;
 use crate::cluster::Cluster;
-use crate::configs::Resource;
+use crate::configs::{Config, Resource};
 use crate::terminal::{show, table};
 
 const ROOT: &str = "root";
@@ -30,21 +31,28 @@ pub(crate) struct Args {
 }
 
 pub(crate) fn run(args: &Args) -> Outcome {
-    let (cluster, mut levels) = (&mut Cluster::connect(&args.common)?, Vec::new());
+    let (cluster, mut levels, mut failures) = (&mut Cluster::connect(&args.common)?, Vec::new(), Vec::new());
     for broker in args.broker.map_or_else(|| cluster.broker_ids(), |id| vec![id]) {
-        let loggers = Resource::Loggers(broker);
-        if args.reset || args.level.is_some() {
-            loggers.alter(cluster, &[(args.logger.clone(), args.level.as_deref().map(str::to_uppercase))])?;
-        }
-        let mut all = loggers.describe(cluster)?;
-        let usual = all.iter().find(|it| it.name == ROOT).and_then(|it| it.value.clone());
-        all.retain(|it| it.name == ROOT || it.name == args.logger || it.value != usual);
-        all.sort_by_key(|it| it.name != ROOT);
-        levels.extend(all.into_iter().map(|it| (broker, it.name, or_dash(it.value).to_lowercase())));
+        let all = apply(args, cluster, broker).map_err(|why| failures.push(format!("broker {broker}: {why}")));
+        levels.extend(all.into_iter().flatten().map(|it| (broker, it.name, or_dash(it.value).to_lowercase())));
     }
     let json = Vec::from_iter(
         levels.iter().map(|(broker, logger, level)| json!({"broker": broker, "logger": logger, "level": level})),
     );
     let rows = levels.into_iter().map(|(broker, logger, level)| [broker.to_string(), logger, level]);
-    show(&args.common, json!({"levels": json}), table(["BROKER", "LOGGER", "LEVEL"], rows))
+    show(&args.common, json!({"levels": json}), table(["BROKER", "LOGGER", "LEVEL"], rows))?;
+    if failures.is_empty() { Ok(Verdict::Fine) } else { Err(failures.join("\n").into()) }
+}
+
+/// Returns the root logger, the named one, and those with a level of their own.
+fn apply(args: &Args, cluster: &mut Cluster, broker: i32) -> Result<Vec<Config>> {
+    let loggers = Resource::Loggers(broker);
+    if args.reset || args.level.is_some() {
+        loggers.alter(cluster, &[(args.logger.clone(), args.level.as_deref().map(str::to_uppercase))])?;
+    }
+    let mut all = loggers.describe(cluster)?;
+    let usual = all.iter().find(|it| it.name == ROOT).and_then(|it| it.value.clone());
+    all.retain(|it| it.name == ROOT || it.name == args.logger || it.value != usual);
+    all.sort_by_key(|it| it.name != ROOT);
+    Ok(all)
 }

@@ -19,6 +19,7 @@ mod produce;
 mod profile;
 mod quota;
 mod record;
+mod stop;
 mod terminal;
 mod topic;
 mod transaction;
@@ -33,11 +34,12 @@ type Result<T, E = Failure> = std::result::Result<T, E>;
 
 /// Manages the topics, groups, users and brokers of a Chronik cluster
 ///
-/// The commands for topics, records, groups, transactions, users, ACLs, quotas and configs also work against Apache Kafka
-/// 3.0 and later. Only Chronik can bring a deleted topic back.
+/// The commands for topics, records, groups, transactions, users, ACLs, quotas and configs also work against Apache Kafka.
+/// Only Chronik can bring a deleted topic back.
 ///
 /// Without -b, --command-config or --profile, a command uses the profile that CHRONIK_PROFILE names. If that is not set,
-/// it uses the current profile, then a running `chronik dev`, and then localhost:9092.
+/// it uses the current profile, then a running `chronik dev`, and then localhost:9092. With -b, it uses that profile
+/// only if the profile has the same addresses.
 ///
 /// The exit code is 0 for success, 1 for a failure, 2 for an invalid command line, and 3 if a command has found trouble.
 #[derive(clap::Parser)]
@@ -117,9 +119,9 @@ fn run() -> Outcome {
     if words.len() < 2 {
         return terminal::say(help::OVERVIEW);
     }
-    let mut command = help::command();
-    if let Some(name) = profile::current()? {
-        command = help::with_default_profile(command, name.leak());
+    let mut matches = help::command().get_matches_from(&words);
+    if let Some(name) = profile::implied_by(&matches)? {
+        matches = help::with_default_profile(help::command(), name.leak()).get_matches_from(words);
     }
-    Task::from_arg_matches(&command.get_matches_from(words)).unwrap_or_else(|error| error.exit()).run()
+    Task::from_arg_matches(&matches).unwrap_or_else(|error| error.exit()).run()
 }

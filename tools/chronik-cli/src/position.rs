@@ -12,8 +12,8 @@ use operator::note;
 use crate::Result;
 use crate::cluster::{Answers, Cluster, Each, Partition, by_topic, keys};
 
-pub(crate) const FORMS: &str =
-    "`start`, `end`, an offset, `-N` for N before the end, a time such as 2026-01-31T12:00:00Z, or an age such as 15m";
+pub(crate) const FORMS: &str = "`start`, `end`, an offset, `-N` for N offsets before the end (the end of a transaction takes one too), \
+    a time such as 2026-01-31T12:00:00Z, or an age such as 15m";
 const EARLIEST: i64 = -2;
 const LATEST: i64 = -1;
 

@@ -58,7 +58,13 @@ pub(crate) fn run(args: &Args) -> Outcome {
     let summary = format!("produced {} to {}", count(producer.stored(), "record"), args.topic);
     match outcome {
         Ok(()) => done(&args.common, json!({"topic": args.topic, "records": producer.stored()}), summary),
-        Err(failure) => Err(format!("{failure}\n{summary} before that").into()),
+        Err(failure) => {
+            let which = match producer.first_open_line() {
+                Some(line) => format!("all lines before line {line}, and perhaps later ones of other partitions"),
+                None => "all lines before that one".to_owned(),
+            };
+            Err(format!("{failure}\n{summary}: {which}").into())
+        }
     }
 }
 
@@ -74,7 +80,7 @@ fn send_lines(args: &Args, producer: &mut Producer) -> Result<()> {
             Ok(_) => args.parse(line.strip_prefix("\u{feff}".as_bytes()).filter(|_| number == 1).unwrap_or(&line)),
             Err(error) => Err(error.to_string()),
         };
-        let added = record.and_then(|record| record.map_or(Ok(()), |record| producer.add(record)));
+        let added = record.and_then(|record| record.map_or(Ok(()), |record| producer.add(number, record)));
         if added.is_err() || !input.buffer().contains(&b'\n') {
             producer.flush()?;
             progress.show(format_args!("produced {} records", producer.stored()));

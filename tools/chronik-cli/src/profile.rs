@@ -108,6 +108,26 @@ impl Task {
     }
 }
 
+/// The current profile, unless the command line names another cluster: a password never goes there unasked.
+pub(crate) fn implied_by(matches: &clap::ArgMatches) -> Result<Option<String>> {
+    if let Some((_, inner)) = matches.subcommand() {
+        return implied_by(inner);
+    }
+    let has = |flag: &str| matches.ids().any(|id| id == flag);
+    // Every command that connects has a timeout.
+    if !has("timeout") || has("profile") || has("command_config") {
+        return Ok(None);
+    }
+    let Some(name) = current()? else { return Ok(None) };
+    let applies = match (profiles::read(&name), matches.get_many::<String>("bootstrap_server")) {
+        (profile, Some(mut given)) => {
+            profile.is_ok_and(|it| given.all(|address| it.bootstrap_servers().contains(address)))
+        }
+        (profile, None) => profile.map(|_| true)?,
+    };
+    Ok(applies.then_some(name))
+}
+
 /// The profile of a command that names no cluster.
 pub(crate) fn current() -> Result<Option<String>> {
     match std::env::var_os(VARIABLE).filter(|name| !name.is_empty()) {

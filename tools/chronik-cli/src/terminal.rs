@@ -1,16 +1,13 @@
-//! Talks to the user: results, progress, passwords and Ctrl-C.
+//! Talks to the user: results, progress and passwords.
 
 use std::fmt::Display;
 use std::io::{self, BufRead, IsTerminal, Read, Write};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use operator::table::printable;
 use operator::{Common, Outcome, Verdict};
 use security::settings::Secret;
 use serde_json::Value;
-use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 
 use crate::Result;
 
@@ -102,24 +99,5 @@ impl Drop for Progress {
         if self.shown_at.is_some() {
             let _ = write!(io::stderr(), "\x1b[K");
         }
-    }
-}
-
-/// Whether the user has asked the program to stop.
-pub(crate) struct Stop(Arc<AtomicBool>);
-
-impl Stop {
-    /// From now on a signal only asks. A second Ctrl-C ends the process at once.
-    pub(crate) fn on_signals() -> Stop {
-        let stop = Stop(Arc::default());
-        signal_hook::flag::register_conditional_default(SIGINT, stop.0.clone()).expect("it can be handled");
-        for signal in [SIGINT, SIGTERM, SIGHUP] {
-            signal_hook::flag::register(signal, stop.0.clone()).expect("it can be handled");
-        }
-        stop
-    }
-
-    pub(crate) fn is_asked(&self) -> bool {
-        self.0.load(Ordering::Relaxed)
     }
 }

@@ -6,6 +6,8 @@ mod show;
 
 use operator::{Outcome, deleted};
 
+use crate::{consume, produce};
+
 #[derive(clap::Subcommand)]
 pub(crate) enum Task {
     /// Creates topics
@@ -26,6 +28,11 @@ pub(crate) enum Task {
     Undelete(deleted::UndeleteArgs),
     /// Makes the deletion of a topic final, and frees its space
     Purge(deleted::PurgeArgs),
+    // Users of other tools look for these two here.
+    #[command(hide = true)]
+    Produce(produce::Args),
+    #[command(hide = true)]
+    Consume(consume::Args),
 }
 
 impl Task {
@@ -40,6 +47,8 @@ impl Task {
             Task::Deleted(args) => deleted::list(&args),
             Task::Undelete(args) => deleted::undelete(&args),
             Task::Purge(args) => deleted::purge(&args),
+            Task::Produce(args) => produce::run(&args),
+            Task::Consume(args) => consume::run(&args),
         }
     }
 }

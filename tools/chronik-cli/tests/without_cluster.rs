@@ -30,7 +30,7 @@ fn a_profile_is_private_and_its_login_goes_to_no_other_address() {
     assert!(run("profile save a --command-config file").1.contains("the current one"));
     assert_eq!(saved("a").metadata().unwrap().permissions().mode() & 0o777, 0o600);
     assert_eq!(
-        ["profile save copy", "-b b.invalid:1 profile save b", "profile save a", "profile save ../a"]
+        ["profile save copy -b a.invalid:1", "-b b.invalid:1 profile save b", "profile save a", "profile save ../a"]
             .map(|it| run(it).0),
         [0, 0, 1, 1]
     );

@@ -179,10 +179,7 @@ pub(crate) const GROUPS: &[(&str, &[&str])] = &[
         "segment files, their index and the space ahead of them are sized by the broker",
         &["log.index.size.max.bytes", "log.preallocate"],
     ),
-    (
-        "files of deleted segments are removed at once, and rolls by age are not spread out",
-        &["log.roll.jitter.hours", "log.roll.jitter.ms", "log.segment.delete.delay.ms"],
-    ),
+    ("rolls by age are not spread out", &["log.roll.jitter.hours", "log.roll.jitter.ms"]),
     (
         "work runs on one executor per core (--shards), not on pools of threads",
         &[

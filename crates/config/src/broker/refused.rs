@@ -6,6 +6,7 @@
 /// Values that ask only for what Chronik does anyway. With these, a setting is ignored instead.
 pub(crate) const HARMLESS_VALUES: &[(&str, &str)] = &[
     ("log.cleaner.enable", "true"),
+    ("log.segment.delete.delay.ms", "60000"),
     ("process.roles", "broker,controller"),
     ("process.roles", "controller,broker"),
     ("remote.log.storage.system.enable", "false"),
@@ -24,6 +25,7 @@ pub(crate) const GROUPS: &[(&str, &[&str])] = &[
             "security.inter.broker.protocol",
         ],
     ),
+    ("files of deleted segments are removed at once", &["log.segment.delete.delay.ms"]),
     ("every process is broker and controller at once", &["process.roles"]),
     ("every directory in log.dirs gets new replicas", &["cordoned.log.dirs"]),
     (

@@ -54,6 +54,16 @@ pub enum Assigned {
 }
 
 impl Assigned {
+    /// Pays for decoding out of `budget_bytes`, or else becomes unknown. Clients choose the size of a classic assignment.
+    pub fn charge(&mut self, budget_bytes: &mut usize) {
+        if let Assigned::Classic(bytes) = self {
+            match budget_bytes.checked_sub(bytes.len()) {
+                Some(left) => *budget_bytes = left,
+                None => *self = Assigned::Unknown,
+            }
+        }
+    }
+
     /// The partitions that the member may be consuming; `None` if they are unknown or malformed.
     pub fn partitions<'a>(&'a self, name_of: impl Fn(TopicId) -> Option<&'a str>) -> Option<Partitions<'a>> {
         match self {

@@ -9,13 +9,13 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::FetchRequest;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::fetch_response::PartitionData;
-use operator::client::Client;
+use operator::client::{Client, check};
 use operator::{Failure, note};
 use storage::batch;
 use storage::records::{Record, Records};
 
 use crate::Result;
-use crate::cluster::{Cluster, Each, Partition, by_topic};
+use crate::cluster::{Cluster, Each, Partition, by_topic, obey_quota};
 use crate::position::Isolation;
 use crate::record::BYTES_MAX;
 
@@ -48,6 +48,7 @@ impl Fetcher {
             .with_min_bytes(1)
             .with_max_bytes(RESPONSE_BYTES_MAX)
             .with_max_wait_ms(if self.is_idle { WAIT.as_millis() as i32 } else { 0 });
+        let ids = cluster.topic_ids().clone();
         let ask = |leader: &mut Client, partitions: &[Partition]| {
             // Only the first partition with records may exceed the limits, so each must come first in turn.
             let mut partitions = partitions.to_vec();
@@ -57,14 +58,25 @@ impl Fetcher {
             let topics = by_topic(
                 &partitions,
                 |it| entry.clone().with_partition(it.index).with_fetch_offset(wanted[it].start),
-                |name, partitions| FetchTopic::default().with_topic(name).with_partitions(partitions),
+                |name, partitions| {
+                    FetchTopic::default()
+                        .with_topic_id(ids.get(name.as_str()).copied().unwrap_or_default())
+                        .with_topic(name)
+                        .with_partitions(partitions)
+                },
             );
             // A throttled response leaves partitions out.
             let mut answers =
                 Each::from_iter(partitions.into_iter().map(|it| (it, Ok(Some(PartitionData::default())))));
-            for topic in leader.call_in(4..=12, &request.clone().with_topics(topics))?.responses {
+            let response = leader.call(&request.clone().with_topics(topics))?;
+            check("cannot fetch", response.error_code, None)?;
+            obey_quota(response.throttle_time_ms);
+            for topic in response.responses {
+                // It has the id or the name, depending on the version.
+                let name =
+                    ids.iter().find(|(_, id)| **id == topic.topic_id).map_or(topic.topic.as_str(), |(name, _)| name);
                 answers.extend(topic.partitions.into_iter().map(|it| {
-                    match (Partition::new(&topic.topic, it.partition_index), it.error_code) {
+                    match (Partition::new(name, it.partition_index), it.error_code) {
                         (partition, code) if code == ResponseError::OffsetOutOfRange.code() => (partition, Ok(None)),
                         (partition, code) => partition.answer(code, Some(it)),
                     }

@@ -4,7 +4,8 @@
 //! protocol admits such members.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::sync::mpsc::{self, Receiver, TrySendError};
+use std::time::Duration;
 
 use bytes::Bytes;
 use groups::subscription;
@@ -26,7 +27,8 @@ use crate::cluster::{Cluster, Each, Of, Partition};
 use crate::group::commits::{self, is_current};
 
 pub(crate) const PROTOCOL_TYPE: &str = "consumer";
-/// Below the default of `--timeout`, so that the next run outwaits a member that was killed.
+/// The default of Kafka's clients, for which a rebalance may wait.
+const REBALANCE_TIME_MAX: Duration = Duration::from_secs(300);
 const SESSION_TIMEOUT_MS: i32 = 20_000;
 const HEARTBEAT_PAUSE: Duration = Duration::from_secs(1);
 
@@ -36,7 +38,8 @@ pub(super) struct Member {
     id: StrBytes,
     generation: i32,
     committed: Each<i64>,
-    heard_at: Instant,
+    /// What the heartbeats of this generation have returned.
+    heartbeats: Option<Receiver<Result<bool>>>,
     /// As the group's leader: the number of partitions of each topic that it has assigned.
     sizes: BTreeMap<String, usize>,
 }
@@ -44,24 +47,25 @@ pub(super) struct Member {
 impl Member {
     pub(super) fn new(group: &str, topics: &[String]) -> Member {
         let (topics, (id, committed, sizes)) = (topics.iter().map(|it| text(it)).collect(), Default::default());
-        Member { group: text(group), topics, id, generation: -1, committed, heard_at: Instant::now(), sizes }
+        Member { group: text(group), topics, id, generation: -1, committed, heartbeats: None, sizes }
     }
 
     /// Takes part in a rebalance, and returns this member's partitions. `None`: it must join again.
     pub(super) fn join(&mut self, cluster: &mut Cluster) -> Result<Option<Vec<Partition>>> {
+        self.heartbeats = None;
         let what = format!("cannot join group {}", self.group);
         let subscription = embedded(&ConsumerProtocolSubscription::default().with_topics(self.topics.clone()))?;
         let request = JoinGroupRequest::default()
             .with_group_id(self.group.clone().into())
             .with_member_id(self.id.clone())
             .with_session_timeout_ms(SESSION_TIMEOUT_MS)
-            .with_rebalance_timeout_ms(SESSION_TIMEOUT_MS)
+            .with_rebalance_timeout_ms(REBALANCE_TIME_MAX.as_millis() as i32)
             .with_protocol_type(text(PROTOCOL_TYPE))
             .with_protocols(vec![
                 JoinGroupRequestProtocol::default().with_name(text("range")).with_metadata(subscription),
             ]);
         let joined = cluster.ask_coordinator(Of::Group, &self.group, |coordinator| {
-            let joined = coordinator.call(&request)?;
+            let joined = coordinator.call_held(REBALANCE_TIME_MAX, &request)?;
             is_current(&what, joined.error_code).map(|_| joined)
         })?;
         let is_forgotten = joined.error_code == ResponseError::UnknownMemberId.code();
@@ -77,6 +81,7 @@ impl Member {
             .with_generation_id(self.generation)
             .with_assignments(assignments);
         self.committed.clear();
+        self.heartbeats = Some(self.beat(cluster.twin()));
         cluster.ask_coordinator(Of::Group, &self.group, |coordinator| {
             let synced = coordinator.call_in(0..=4, &request)?;
             Ok(is_current(&what, synced.error_code)?.then(|| assigned(&synced.assignment)))
@@ -113,7 +118,7 @@ impl Member {
         assignments.collect()
     }
 
-    /// Commits offsets that have changed, and sends a heartbeat when one is due. `false`: it must join again.
+    /// Commits offsets that have changed. `false`: it must join again.
     pub(super) fn report(&mut self, cluster: &mut Cluster, offsets: Each<i64>) -> Result<bool> {
         if offsets != self.committed {
             if !commits::write(cluster, &self.group, Some((self.id.clone(), self.generation)), &offsets)? {
@@ -122,18 +127,29 @@ impl Member {
             }
             self.committed = offsets;
         }
-        if self.heard_at.elapsed() < HEARTBEAT_PAUSE {
-            return Ok(true);
-        }
-        self.heard_at = Instant::now();
+        let is_member = self.heartbeats.as_ref().and_then(|it| it.try_recv().ok()).unwrap_or(Ok(true))?;
+        Ok(is_member && (!cluster.is_look_due() || sizes(cluster, self.sizes.keys().cloned().collect())? == self.sizes))
+    }
+
+    /// Sends heartbeats until the receiver is dropped. A thread does that, because the output may block for any time.
+    fn beat(&self, mut cluster: Cluster) -> Receiver<Result<bool>> {
         let request = HeartbeatRequest::default()
             .with_group_id(self.group.clone().into())
             .with_member_id(self.id.clone())
             .with_generation_id(self.generation);
-        let is_member = cluster.ask_coordinator(Of::Group, &self.group, |it| {
-            is_current("cannot stay in the group", it.call(&request)?.error_code)
-        })?;
-        Ok(is_member && sizes(cluster, self.sizes.keys().cloned().collect())? == self.sizes)
+        let (sender, receiver) = mpsc::sync_channel(1);
+        std::thread::spawn(move || {
+            loop {
+                std::thread::sleep(HEARTBEAT_PAUSE);
+                let outcome = cluster.ask_coordinator(Of::Group, &request.group_id, |it| {
+                    is_current("cannot stay in the group", it.call(&request)?.error_code)
+                });
+                if let Err(TrySendError::Disconnected(_)) = sender.try_send(outcome) {
+                    return;
+                }
+            }
+        });
+        receiver
     }
 
     /// Tries once. Otherwise the session expires.

@@ -21,14 +21,14 @@ pub(super) struct Description {
     name: String,
     #[serde(flatten)]
     membership: Membership,
-    /// Over the partitions with a committed offset. `None`: the end of one is unknown.
+    /// Over the partitions with a committed offset. `None`: there is none, or the end of one is unknown.
     lag: Option<i64>,
     partitions: Vec<Progress>,
 }
 
 #[derive(Serialize)]
 pub(super) struct Membership {
-    state: String,
+    pub state: String,
     protocol: &'static str,
     pub members: Vec<Member>,
 }
@@ -67,7 +67,8 @@ impl Description {
             let lag = end_offset.zip(committed_offset).map(|(end, committed)| end - committed);
             Progress { partition, committed_offset, end_offset, lag, member }
         }));
-        let lag = partitions.iter().filter(|it| it.committed_offset.is_some()).map(|it| Some(it.lag?.max(0))).sum();
+        let lag = partitions.iter().filter(|it| it.committed_offset.is_some()).map(|it| Some(it.lag?.max(0)));
+        let lag = if commits.is_empty() { None } else { lag.sum() };
         Ok(Description { name: name.to_owned(), membership, lag, partitions })
     }
 }
@@ -120,7 +121,11 @@ fn consumer(coordinator: &mut Client, group: &str) -> Result<Option<Membership>>
 impl fmt::Display for Description {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Membership { state, members, .. } = &self.membership;
-        let lag = self.lag.map_or_else(|| "an unknown lag".to_owned(), |lag| format!("a lag of {lag}"));
+        let lag = match self.lag {
+            Some(lag) => format!("a lag of {lag}"),
+            None if self.partitions.iter().all(|it| it.committed_offset.is_none()) => "no committed offsets".to_owned(),
+            None => "an unknown lag".to_owned(),
+        };
         let head = format!("group {} is {state}, with {} and {lag}", self.name, count(members.len(), "member"));
         writeln!(f, "{}\n", printable(&head))?;
         if !members.is_empty() {

@@ -13,7 +13,7 @@ use operator::table::size;
 use storage::batch::{BatchBuilder, Compression, NewRecord};
 
 use crate::Result;
-use crate::cluster::{Answers, Cluster, Each, Partition, by_topic, keys};
+use crate::cluster::{Answers, Cluster, Each, Partition, by_topic, keys, obey_quota};
 use crate::position::now_ms;
 use crate::record::Record;
 
@@ -33,7 +33,8 @@ pub(super) struct Producer {
 
 #[derive(Default)]
 struct Queue {
-    records: Vec<Record>,
+    /// With the numbers of their lines.
+    records: Vec<(u64, Record)>,
     stored: usize,
 }
 
@@ -64,14 +65,23 @@ impl Producer {
         self.queues.iter().map(|queue| queue.stored).sum()
     }
 
-    pub(super) fn add(&mut self, record: Record) -> Result<(), String> {
+    /// The first line that was added and is not acknowledged.
+    pub(super) fn first_open_line(&self) -> Option<u64> {
+        self.queues.iter().filter_map(|queue| Some(queue.records.first()?.0)).min()
+    }
+
+    pub(super) fn add(&mut self, line: u64, record: Record) -> Result<(), String> {
+        if self.cluster.is_look_due() {
+            let all = self.cluster.partitions(std::slice::from_ref(&self.topic), &[]).map_err(|it| it.to_string())?;
+            self.queues.resize_with(all.len().max(self.queues.len()), Queue::default);
+        }
         let hash = record.key.as_deref().map_or(self.sticky, |key| (murmur2(key) & 0x7fff_ffff) as usize);
         let index = record.partition.unwrap_or((hash % self.queues.len().max(1)) as i32);
         let queue = self
             .queues
             .get_mut(index as usize)
             .ok_or_else(|| format!("topic {} has no partition {index}", self.topic))?;
-        queue.records.push(record);
+        queue.records.push((line, record));
         Ok(())
     }
 
@@ -109,11 +119,11 @@ impl Producer {
         const OVERHEAD_BYTES: usize = 16;
         let now_ms = now_ms();
         let timestamp = |record: &Record| record.timestamp.filter(|ms| *ms >= 0).unwrap_or(now_ms);
-        let (base_ms, sequence) = (timestamp(&queue.records[0]), queue.stored as i32 & i32::MAX);
+        let (base_ms, sequence) = (timestamp(&queue.records[0].1), queue.stored as i32 & i32::MAX);
         let mut builder =
             BatchBuilder::new(base_ms).producer(self.id, self.producer_epoch, sequence).compression(self.compression);
         let (mut records, mut bytes) = (0, 0);
-        for record in &queue.records {
+        for (_, record) in &queue.records {
             let headers = Vec::from_iter(record.headers.iter().map(|it| (it.key.as_str(), it.value.as_deref())));
             let (key, value) = (record.key.as_deref(), record.value.as_deref());
             let parts = headers.iter().flat_map(|(key, value)| [Some(key.as_bytes()), *value]).chain([key, value]);
@@ -141,8 +151,9 @@ fn send(
         |name, partitions| TopicProduceData::default().with_name(name).with_partition_data(partitions),
     );
     // Later versions have a topic's id in place of its name.
-    let results = leader.call_in(3..=12, &request.with_topic_data(topics))?.responses.into_iter();
-    let answers = results.flat_map(|it| it.partition_responses).filter_map(|it| {
+    let response = leader.call_in(3..=12, &request.with_topic_data(topics))?;
+    obey_quota(response.throttle_time_ms);
+    let answers = response.responses.into_iter().flat_map(|it| it.partition_responses).filter_map(|it| {
         let (partition, batch) = batches.get_key_value(&Partition::new(&partitions[0].topic, it.index))?;
         let answer = match ResponseError::try_from_code(it.error_code) {
             Some(ResponseError::DuplicateSequenceNumber) => Ok(true),

@@ -113,6 +113,8 @@ impl Alter {
         }
         if !changes.is_empty() {
             Resource::Topic(topic).review(cluster, &changes, &self.consent)?;
+            // Fails if the name is another topic's by now.
+            cluster.topics(std::slice::from_ref(topic))?;
             Resource::Topic(topic).alter(cluster, &changes)?;
         }
         if after != before {

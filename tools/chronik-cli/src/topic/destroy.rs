@@ -11,7 +11,6 @@ use operator::{Common, Consent, Outcome, deleted};
 use serde_json::json;
 use storage::data_dir::kafka_id;
 
-use crate::Result;
 use crate::cluster::{Cluster, Partition, by_topic, only, partitions_of};
 use crate::position::{self, FORMS, Isolation, Position};
 use crate::terminal::{show, table};
@@ -88,9 +87,7 @@ pub(crate) struct Trim {
 impl Trim {
     pub(super) fn run(&self) -> Outcome {
         let (cluster, names) = (&mut Cluster::connect(&self.common)?, std::slice::from_ref(&self.topic));
-        let id =
-            |cluster: &mut Cluster| -> Result<_> { Ok(cluster.topics(names)?.pop_first().map(|(_, it)| it.topic_id)) };
-        let (shown_id, mut partitions) = (id(cluster)?, cluster.partitions(names, &self.partition)?);
+        let mut partitions = cluster.partitions(names, &self.partition)?;
         let ranges = position::ranges(cluster, &partitions, Isolation::Uncommitted)?;
         self.before.check_reached(&ranges)?;
         let starts = self.before.within(cluster, &ranges)?;
@@ -104,9 +101,8 @@ impl Trim {
         let plan = table(["PARTITION", "OLD START", "NEW START", "END"], rows);
         let records = count(partitions.iter().map(|it| (starts[it] - ranges[it].start) as usize).sum(), "record");
         self.consent.ask(&cluster.any, &plan, &format!("destroy up to {records} of topic {} for good", self.topic))?;
-        if id(cluster)? != shown_id {
-            return Err(format!("another topic has the name {} now; nothing was changed", self.topic).into());
-        }
+        // Fails if the name is another topic's by now.
+        cluster.topics(names)?;
 
         let request = DeleteRecordsRequest::default().with_timeout_ms(cluster.timeout_ms());
         let trimmed = cluster.ask_leaders(&partitions, |leader, partitions| {
