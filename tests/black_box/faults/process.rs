@@ -57,7 +57,7 @@ fn wrong_settings_are_refused_with_a_helpful_error() {
         (["--advertised-addr", "host:1:2"], "host:1:2"),
         (["--set", "num.partition=3"], "num.partitions"),
         (["--set", "num.partitions=many"], "num.partitions"),
-        (["--set", "log.cleaner.enable=true"], "log.cleaner.enable"),
+        (["--set", "log.cleaner.enable=false"], "log.cleaner.enable"),
     ] {
         let all =
             [&["standalone", "--kafka-port", "0", "--admin-port", "0", "--data-dir", &data], &arguments[..]].concat();
