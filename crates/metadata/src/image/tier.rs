@@ -1,0 +1,85 @@
+//! What the metadata holds of a partition's records in the store (`docs/internals/tiering.md`).
+//!
+//! *Invariants*: `start_offset <= local_start_offset <= end_offset`. The first two never fall.
+//! *Not here*: the list of uploads, which is in the store: snapshots of the metadata have no room for it.
+
+use serde::{Deserialize, Serialize};
+
+/// A partition's tier. Only its leader proposes a new one.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, prost::Message)]
+pub struct Tier {
+    /// Rises with every change.
+    #[prost(uint64, tag = "1")]
+    pub number: u64,
+    /// The records below this offset are deleted.
+    #[prost(int64, tag = "2")]
+    pub start_offset: i64,
+    /// The replicas need not keep the records below this offset.
+    #[prost(int64, tag = "3")]
+    pub local_start_offset: i64,
+    #[prost(int64, tag = "4")]
+    pub end_offset: i64,
+    /// `None` if the store has no records of the partition.
+    #[prost(message, optional, tag = "5")]
+    pub stored: Option<Stored>,
+    #[prost(message, required, tag = "6")]
+    pub mark: Mark,
+}
+
+/// The name of a manifest, and enough of its content to apply retention without reading it.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, prost::Message)]
+pub struct Stored {
+    #[prost(string, tag = "1")]
+    pub manifest: String,
+    /// Lags behind [`Tier::start_offset`] until the leader has written a new manifest.
+    #[prost(int64, tag = "2")]
+    pub start_offset: i64,
+    /// The leader epoch of the last record.
+    #[prost(int32, tag = "3")]
+    pub last_epoch: i32,
+    #[prost(uint64, tag = "4")]
+    pub bytes: u64,
+    /// The time from which the age of the newest upload counts.
+    #[prost(int64, tag = "5")]
+    pub newest_ms: i64,
+    #[prost(uint64, tag = "6")]
+    pub first_bytes: u64,
+    /// The time from which the age of the first upload counts.
+    #[prost(int64, tag = "7")]
+    pub first_ms: i64,
+}
+
+/// The tier as it was at one time. What it did not refer to then may be removed once the deletion delay has passed.
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize, prost::Message)]
+pub struct Mark {
+    #[prost(int64, tag = "1")]
+    pub at_ms: i64,
+    #[prost(uint64, tag = "2")]
+    pub number: u64,
+    #[prost(int64, tag = "3")]
+    pub start_offset: i64,
+    /// The number in the name of its manifest; 0 if it had none.
+    #[prost(uint64, tag = "4")]
+    pub manifest_number: u64,
+}
+
+impl Tier {
+    /// This tier without the records below `offset`, which may lie beyond its end.
+    #[must_use]
+    pub fn trimmed(&self, offset: i64) -> Tier {
+        Tier {
+            start_offset: self.start_offset.max(offset),
+            local_start_offset: self.local_start_offset.max(offset),
+            end_offset: self.end_offset.max(offset),
+            stored: self.stored.clone().filter(|_| offset < self.end_offset),
+            ..*self
+        }
+    }
+
+    /// This tier without its records in the store. The partition keeps what its replicas have.
+    #[must_use]
+    pub fn switched_off(&self) -> Tier {
+        let offset = self.local_start_offset;
+        Tier { number: self.number + 1, start_offset: offset, end_offset: offset, stored: None, ..*self }
+    }
+}
