@@ -1,0 +1,184 @@
+//! A directory as a store. Several brokers may share it, as over NFS.
+//!
+//! *Which core*: none; all calls block.
+//! *Invariants*: a file gets its key only after it is flushed. Until then it lies in the root under a hidden name, so
+//! one listing finds what crashes have left. A folder goes with its last object. The marker is checked before and after
+//! each request, so an empty mount point is never taken for an empty store.
+//! *Why* not the library's directory store: it never flushes.
+
+use std::fs::{self, File};
+use std::io::{self, BufWriter, ErrorKind, Read, Seek, SeekFrom, Write};
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use uuid::Uuid;
+
+use crate::{Change, NAMES_MAX, Part, StoreError};
+
+/// The file by which the operator declares a directory to be a store.
+pub const MARKER: &str = "chronik-store";
+/// How the names of unfinished files begin.
+const PARTIAL: &str = ".chronik-partial-";
+/// Unfinished files are removed at this age. If a clock is wrong, a put in progress fails and nothing is lost.
+const PARTIAL_AGE_MAX: Duration = Duration::from_secs(3600);
+/// How often a put creates its folders, which a concurrent delete removes while they are empty.
+const RENAMES_MAX: usize = 16;
+
+pub(crate) struct Directory {
+    root: PathBuf,
+    needs_marker: bool,
+    last_sweep: Mutex<Option<Instant>>,
+}
+
+impl Directory {
+    pub(crate) fn new(root: PathBuf, needs_marker: bool) -> Directory {
+        Directory { root, needs_marker, last_sweep: Mutex::new(None) }
+    }
+
+    pub(crate) fn read(&self, key: &str, part: Part) -> Result<Bytes, StoreError> {
+        let path = self.root.join(key);
+        let failed = |error| failure("read", &path, &error);
+        self.while_marked(|| {
+            let not_found = || StoreError::NotFound(key.to_owned());
+            let mut file = if_present(File::open(&path)).map_err(failed)?.ok_or_else(not_found)?;
+            let facts = Some(file.metadata().map_err(failed)?).filter(fs::Metadata::is_file).ok_or_else(not_found)?;
+            let range = part.within(key, facts.len())?;
+            let wanted = range.end - range.start;
+            let mut bytes = Vec::with_capacity(wanted as usize);
+            file.seek(SeekFrom::Start(range.start)).map_err(failed)?;
+            let read = file.take(wanted).read_to_end(&mut bytes).map_err(failed)?;
+            if read as u64 == wanted { Ok(bytes.into()) } else { Err(StoreError::TooShort(key.to_owned())) }
+        })
+    }
+
+    pub(crate) fn list(&self, folder: &str) -> Result<Vec<String>, StoreError> {
+        let path = self.root.join(folder);
+        let names = || -> io::Result<Vec<String>> {
+            let entries = if_present(fs::read_dir(&path))?.into_iter().flatten().take(NAMES_MAX + 1);
+            entries.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect()
+        };
+        self.while_marked(|| names().map_err(|error| failure("list", &path, &error)))
+    }
+
+    pub(crate) fn change(&self, key: &str, change: Change) -> Result<(), StoreError> {
+        let path = self.root.join(key);
+        let pruned = |removed| if_present(removed).and_then(|_| self.prune(&path));
+        self.while_marked(|| {
+            self.sweep();
+            let (verb, done) = match change {
+                Change::Put(pieces) => ("write", self.put(&path, &pieces)),
+                Change::Delete => ("delete", pruned(fs::remove_file(&path))),
+                Change::DeleteFolder => ("delete", pruned(fs::remove_dir_all(&path))),
+            };
+            done.map_err(|error| failure(verb, &path, &error))
+        })
+    }
+
+    fn put(&self, path: &Path, pieces: &[Bytes]) -> io::Result<()> {
+        if !self.needs_marker {
+            self.create_root()?;
+        }
+        let partial = self.root.join(format!("{PARTIAL}{}", Uuid::new_v4().simple()));
+        if let Err(error) = write(&partial, pieces).and_then(|()| self.rename(&partial, path)) {
+            _ = (fs::remove_file(&partial), self.prune(path));
+            return Err(error);
+        }
+        // Also the folders that existed: the put that created them may not have flushed them yet.
+        self.folders_above(path).chain([self.root.as_path()]).try_for_each(flush)
+    }
+
+    fn create_root(&self) -> io::Result<()> {
+        let missing = Vec::from_iter(self.root.ancestors().take_while(|folder| !folder.exists()));
+        fs::create_dir_all(&self.root)?;
+        missing.into_iter().filter_map(Path::parent).try_for_each(flush)
+    }
+
+    fn rename(&self, partial: &Path, path: &Path) -> io::Result<()> {
+        let attempt = || {
+            self.folders_above(path).take(1).try_for_each(fs::create_dir_all)?;
+            fs::rename(partial, path)
+        };
+        let lost_folder = [ErrorKind::NotFound, ErrorKind::AlreadyExists, ErrorKind::StaleNetworkFileHandle];
+        for _ in 1..RENAMES_MAX {
+            match attempt() {
+                Err(error) if lost_folder.contains(&error.kind()) => {}
+                done => return done,
+            }
+        }
+        attempt()
+    }
+
+    /// Removes the empty folders above a removed path, and flushes the removal.
+    fn prune(&self, path: &Path) -> io::Result<()> {
+        let kept = self.folders_above(path).find(|folder| if_present(fs::remove_dir(folder)).is_err());
+        if_present(flush(kept.unwrap_or(&self.root))).map(drop)
+    }
+
+    /// Innermost first, without the root.
+    fn folders_above<'a>(&'a self, path: &'a Path) -> impl Iterator<Item = &'a Path> {
+        path.ancestors().skip(1).take_while(|folder| *folder != self.root)
+    }
+
+    /// Now and then removes what crashed puts have left. After a failure, the next sweep tries again.
+    fn sweep(&self) {
+        {
+            let mut last = self.last_sweep.lock().unwrap_or_else(PoisonError::into_inner);
+            if last.is_some_and(|last| last.elapsed() < PARTIAL_AGE_MAX) {
+                return;
+            }
+            *last = Some(Instant::now());
+        }
+        for entry in fs::read_dir(&self.root).into_iter().flatten().map_while(Result::ok).take(NAMES_MAX) {
+            let age = || entry.metadata().ok()?.modified().ok()?.elapsed().ok();
+            if entry.file_name().to_string_lossy().starts_with(PARTIAL) && age() > Some(PARTIAL_AGE_MAX) {
+                _ = fs::remove_file(entry.path());
+            }
+        }
+    }
+
+    fn while_marked<T>(&self, work: impl FnOnce() -> Result<T, StoreError>) -> Result<T, StoreError> {
+        self.check_marker()?;
+        let done = work();
+        self.check_marker().and(done)
+    }
+
+    fn check_marker(&self) -> Result<(), StoreError> {
+        let marker = self.root.join(MARKER);
+        if !self.needs_marker || marker.try_exists().map_err(|error| failure("read", &marker, &error))? {
+            return Ok(());
+        }
+        Err(StoreError::failed(
+            format!("the store's directory {} has no file {MARKER}", self.root.display()),
+            format!("mount it, or for a new store run `touch {}` once", marker.display()),
+        ))
+    }
+}
+
+fn write(path: &Path, pieces: &[Bytes]) -> io::Result<()> {
+    // Large pieces bypass the buffer.
+    let mut file = BufWriter::with_capacity(64 << 10, File::create_new(path)?);
+    pieces.iter().try_for_each(|piece| file.write_all(piece))?;
+    file.into_inner()?.sync_all()
+}
+
+fn flush(folder: &Path) -> io::Result<()> {
+    File::open(folder)?.sync_all()
+}
+
+/// As in S3, an object and a folder of the same name are different things.
+fn if_present<T>(done: io::Result<T>) -> io::Result<Option<T>> {
+    let absent = [ErrorKind::NotFound, ErrorKind::NotADirectory, ErrorKind::IsADirectory];
+    done.map(Some).or_else(|error| if absent.contains(&error.kind()) { Ok(None) } else { Err(error) })
+}
+
+fn failure(verb: &str, path: &Path, error: &io::Error) -> StoreError {
+    let remedy = match error.kind() {
+        ErrorKind::PermissionDenied => "let the user of each broker read and write the store's directory",
+        ErrorKind::ReadOnlyFilesystem => "mount it for writing, and under systemd add it to ReadWritePaths",
+        ErrorKind::StorageFull | ErrorKind::QuotaExceeded => "add space to the store, or lower the topics' retention",
+        _ => "check the store's file system",
+    };
+    StoreError::failed(format!("cannot {verb} {}: {error}", path.display()), remedy)
+}

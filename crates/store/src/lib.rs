@@ -1,0 +1,130 @@
+//! An object store: S3, a directory, or a simulated one.
+//!
+//! *Which core*: any executor asks; the real stores work on threads of their own.
+//! *Invariants*: every request ends within a time limit. A put or delete that failed or was dropped may still take
+//! effect, even much later. Keys are relative paths, and none of their names is empty or begins with a dot.
+//! *Not here*: what the objects hold (`tier`, `cluster::archive`), and budgets for their memory.
+
+mod directory;
+mod error;
+mod location;
+mod real;
+mod s3;
+pub mod sim;
+
+use std::ops::Range;
+
+use bytes::Bytes;
+
+pub use directory::MARKER;
+pub use error::StoreError;
+pub use location::parse_url;
+pub use real::{Options, RealStore};
+
+/// Maximum number of names in a listing.
+const NAMES_MAX: usize = 1 << 20;
+
+/// An executor's handle to a store. Cheap to clone; not `Send`.
+#[derive(Clone)]
+pub enum Store {
+    Real(RealStore),
+    Sim(sim::Attached),
+}
+
+/// The part of an object to read.
+enum Part {
+    Whole { bytes_max: u64 },
+    Range(Range<u64>),
+}
+
+enum Change {
+    Put(Vec<Bytes>),
+    Delete,
+    DeleteFolder,
+}
+
+impl Store {
+    /// Stores the pieces as one object, atomically and durably.
+    pub async fn put(&self, key: &str, pieces: Vec<Bytes>) -> Result<(), StoreError> {
+        self.change(key, Change::Put(pieces)).await
+    }
+
+    /// Fails if the object has more than `bytes_max` bytes.
+    pub async fn get(&self, key: &str, bytes_max: u64) -> Result<Bytes, StoreError> {
+        self.read(key, Part::Whole { bytes_max }).await
+    }
+
+    /// Fails if the object ends before the range does.
+    pub async fn get_range(&self, key: &str, range: Range<u64>) -> Result<Bytes, StoreError> {
+        // HTTP cannot express an empty range.
+        if range.is_empty() { Ok(Bytes::new()) } else { self.read(key, Part::Range(range)).await }
+    }
+
+    /// The sorted names of the objects and folders directly in a folder. `""` is the root. A missing folder is empty.
+    pub async fn list(&self, folder: &str) -> Result<Vec<String>, StoreError> {
+        if !folder.is_empty() {
+            check_key(folder)?;
+        }
+        let mut names = match self {
+            Store::Real(store) => store.list(folder.to_owned()).await?,
+            Store::Sim(store) => store.list(folder).await?,
+        };
+        if names.len() > NAMES_MAX {
+            return Err(StoreError::failed(
+                format!("the store's folder `{folder}` has more than {NAMES_MAX} entries"),
+                "move other programs' data out of it",
+            ));
+        }
+        names.retain(|name| is_name(name));
+        names.sort_unstable();
+        names.dedup();
+        Ok(names)
+    }
+
+    /// Succeeds also if the object is missing.
+    pub async fn delete(&self, key: &str) -> Result<(), StoreError> {
+        self.change(key, Change::Delete).await
+    }
+
+    /// Deletes everything below a folder other than the root. After a failure, some of it may be gone.
+    pub async fn delete_folder(&self, folder: &str) -> Result<(), StoreError> {
+        self.change(folder, Change::DeleteFolder).await
+    }
+
+    async fn read(&self, key: &str, part: Part) -> Result<Bytes, StoreError> {
+        check_key(key)?;
+        match self {
+            Store::Real(store) => store.read(key.to_owned(), part).await,
+            Store::Sim(store) => store.read(key, part).await,
+        }
+    }
+
+    async fn change(&self, key: &str, change: Change) -> Result<(), StoreError> {
+        check_key(key)?;
+        match self {
+            Store::Real(store) => store.change(key.to_owned(), change).await,
+            Store::Sim(store) => store.change(key, change).await,
+        }
+    }
+}
+
+impl Part {
+    /// The positions to read in an object of this size.
+    fn within(self, key: &str, bytes: u64) -> Result<Range<u64>, StoreError> {
+        match self {
+            Part::Whole { bytes_max } if bytes <= bytes_max => Ok(0..bytes),
+            Part::Whole { bytes_max } => Err(StoreError::TooLarge { key: key.to_owned(), bytes_max }),
+            Part::Range(range) if range.end <= bytes => Ok(range),
+            Part::Range(_) => Err(StoreError::TooShort(key.to_owned())),
+        }
+    }
+}
+
+/// Keys may come from objects in the store, and must not lead out of it.
+fn check_key(key: &str) -> Result<(), StoreError> {
+    if key.split('/').all(is_name) { Ok(()) } else { Err(StoreError::InvalidKey(key.to_owned())) }
+}
+
+fn is_name(name: &str) -> bool {
+    !name.is_empty() && !name.starts_with('.') && name != MARKER && !name.contains(char::is_control)
+}
