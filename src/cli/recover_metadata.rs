@@ -118,7 +118,7 @@ async fn recover(rt: Rt, args: &Args) -> Result<Report, Failure> {
     if let Some(url) = args.metadata_archive.clone() {
         let archive = Archive::new(url, &identity.cluster_id).of(survivor.image.history());
         let indexes = survivor.image.version() + 1..=survivor.image.version() + History::REACH;
-        let newer = rt.unblock(move || archive.newest_in(indexes)).await.map_err(|it| failure(it.with_causes()))?;
+        let newer = rt.unblock(move || archive.newest_in(indexes)).await.map_err(failure)?;
         newer.map_or(Ok(()), |newer| survivor.take(&newer)).map_err(failure)?;
     }
     let lost: BTreeSet<BrokerId> = args.lost.iter().copied().map(BrokerId).collect();

@@ -2,28 +2,21 @@
 //!
 //! *Which core*: none. All calls block, up to their time limits, so they run on a separate thread.
 //! *Invariants*: an object is a snapshot file, byte for byte, and is read with the same checks; a snapshot of another
-//! cluster is never returned. The library's own retries end before a call's time limit, so that the caller gets the
-//! library's last error and not just a timeout.
+//! cluster is never returned.
 //! *Not here*: when snapshots are stored and fetched (`server::metadata_core::archive`).
-//! *Why* a tokio runtime for each call: the library needs tokio, and calls are rare (one per few thousand changes).
+//! *Why* each call opens the store: calls are rare (one per few thousand changes), and no thread stays between them.
 //!
 //! ```text
 //! <url>/<cluster id>/snapshot-<index, 20 digits>
 //! <url>/<cluster id>.<lineage, 16 hex digits>/snapshot-<index, 20 digits>     after a recovery or a restore
 //! ```
 
-use std::error::Error;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use metadata::image::{History, Image};
-use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
-use object_store::local::LocalFileSystem;
-use object_store::path::Path;
-use object_store::{
-    BackoffConfig, ClientConfigKey, ObjectStore, ObjectStoreExt, ObjectStoreScheme, PutPayload, RetryConfig,
-};
 use storage::disk::SMALL_FILE_BYTES_MAX;
+use store::{Options, RealStore, Store, StoreError};
 use url::Url;
 
 use super::raft_log::snapshot;
@@ -34,6 +27,7 @@ const PUT_LIMIT: Duration = Duration::from_secs(120);
 /// Time limit for fetching a snapshot. It is short because a starting broker waits for it, and can get the metadata
 /// from the other brokers instead.
 const GET_LIMIT: Duration = Duration::from_secs(5);
+const RETRIES_MAX: usize = 10;
 /// Number of snapshots that stay in the archive. With two, a broker that has just listed the newest one can still read
 /// it after another one was stored.
 const KEPT: usize = 2;
@@ -44,8 +38,7 @@ pub struct Archive {
     url: Url,
     cluster_id: String,
     lineage: u64,
-    /// The `AWS_` variables of the environment: credentials, region, endpoint.
-    variables: Vec<(String, String)>,
+    options: Options,
 }
 
 /// Why a snapshot was not stored or fetched.
@@ -53,48 +46,22 @@ pub struct Archive {
 pub enum ArchiveError {
     /// The storage refuses the request or cannot be reached.
     #[error(transparent)]
-    Storage(#[from] object_store::Error),
-    /// The call did not end within its time limit.
-    #[error("the archive did not answer within {0:?}")]
-    Late(Duration),
-    /// The tokio runtime could not be created, for example because file descriptors ran out.
-    #[error(transparent)]
-    Runtime(std::io::Error),
+    Storage(#[from] StoreError),
     /// An object is damaged, or its content does not match its name.
     #[error("{object}: {reason}")]
     Corrupt {
-        object: Path,
+        object: String,
         /// Why the object cannot be used.
         reason: String,
     },
 }
 
-impl ArchiveError {
-    /// The error with all its causes. The library's own text often ends with "error sending request", without the
-    /// reason.
-    pub fn with_causes(&self) -> String {
-        let mut text = self.to_string();
-        let mut next = self.source();
-        while let Some(cause) = next {
-            let said = cause.to_string();
-            if !text.contains(&said) {
-                text = format!("{text}: {said}");
-            }
-            next = cause.source();
-        }
-        text
-    }
-}
-
 impl Archive {
     /// Creates a handle to a cluster's archive, without connecting to the storage.
     pub fn new(url: Url, cluster_id: &str) -> Archive {
-        // Pass on only variables with this prefix: the library also reads `TOKEN` and `REGION`, which may be meant for
-        // another program.
-        let ours = |name: &String| name.starts_with("AWS_");
-        let variables = std::env::vars_os()
-            .filter_map(|(name, value)| Some((name.into_string().ok().filter(ours)?, value.into_string().ok()?)));
-        Archive { url, cluster_id: cluster_id.to_owned(), lineage: 0, variables: variables.collect() }
+        let options =
+            Options { retries_max: RETRIES_MAX, threads: 1, needs_marker: false, ..Options::from_environment() };
+        Archive { url, cluster_id: cluster_id.to_owned(), lineage: 0, options }
     }
 
     /// The same cluster's snapshots of this history.
@@ -109,15 +76,14 @@ impl Archive {
     /// # Errors
     /// See [`ArchiveError`]; the snapshot may have been stored nevertheless.
     pub fn put(&self, held: &SnapshotImage) -> Result<(), ArchiveError> {
-        self.run(PUT_LIMIT, async |store, dir| {
-            let mut before = list(store, dir).await?;
+        self.run(PUT_LIMIT, async |store| {
+            let mut before = list(store).await?;
             // A recovery below the metadata level of histories stays in the same folder.
             before.retain(|(index, _)| index.abs_diff(held.index) <= History::REACH);
             if before.last().is_some_and(|(newest, _)| *newest >= held.index) {
                 return Ok(());
             }
-            let object = dir.clone().join(snapshot::file_name(held.index));
-            store.put(&object, PutPayload::from(snapshot::to_bytes(held))).await?;
+            store.put(&snapshot::file_name(held.index), vec![snapshot::to_bytes(held).into()]).await?;
             for (_, outdated) in before.iter().rev().skip(KEPT - 1) {
                 // Another controller may have removed it already, or the credentials may not allow deletion. An old
                 // snapshot does no harm.
@@ -134,11 +100,11 @@ impl Archive {
     /// # Errors
     /// See [`ArchiveError`].
     pub fn newest_in(&self, indexes: RangeInclusive<u64>) -> Result<Option<SnapshotImage>, ArchiveError> {
-        self.run(GET_LIMIT, async |store, dir| {
-            let newer = list(store, dir).await?.into_iter().rev().filter(|(index, _)| indexes.contains(index));
+        self.run(GET_LIMIT, async |store| {
+            let newer = list(store).await?.into_iter().rev().filter(|(index, _)| indexes.contains(index));
             let mut unreadable = None;
             for (index, object) in newer {
-                match self.get(store, object, index).await {
+                match self.get(store, &object, index).await {
                     Err(error @ ArchiveError::Corrupt { .. }) => {
                         tracing::warn!("metadata: a snapshot in the archive is skipped: {error}");
                         unreadable = Some(error);
@@ -150,11 +116,12 @@ impl Archive {
         })
     }
 
-    async fn get(&self, store: &dyn ObjectStore, object: Path, index: u64) -> Result<SnapshotImage, ArchiveError> {
-        let found = store.get(&object).await?;
-        let bytes = if found.meta.size > SMALL_FILE_BYTES_MAX { None } else { Some(found.bytes().await?) };
-        let read = bytes.ok_or_else(|| "too large".to_owned()).and_then(|bytes| self.read(&bytes, index));
-        read.map_err(|reason| ArchiveError::Corrupt { object, reason })
+    async fn get(&self, store: &Store, name: &str, index: u64) -> Result<SnapshotImage, ArchiveError> {
+        let read = match store.get(name, SMALL_FILE_BYTES_MAX).await {
+            Err(StoreError::TooLarge { .. }) => Err("too large".to_owned()),
+            bytes => self.read(&bytes?, index),
+        };
+        read.map_err(|reason| ArchiveError::Corrupt { object: format!("{}/{name}", self.folder()), reason })
     }
 
     /// Decodes and fully validates a snapshot. Installing one that is damaged or belongs to another cluster would
@@ -174,53 +141,28 @@ impl Archive {
     fn run<T>(
         &self,
         limit: Duration,
-        work: impl AsyncFnOnce(&dyn ObjectStore, &Path) -> Result<T, ArchiveError>,
+        work: impl AsyncFnOnce(&Store) -> Result<T, ArchiveError>,
     ) -> Result<T, ArchiveError> {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-        let runtime = runtime.map_err(ArchiveError::Runtime)?;
-        let (store, root) = self.open(limit)?;
-        let dir = match self.lineage {
-            0 => root.join(self.cluster_id.as_str()),
-            id => root.join(format!("{}.{id:016x}", self.cluster_id).as_str()),
+        let options = Options { limit, retry_pause: limit / 50, ..self.options.clone() };
+        let store = RealStore::open(&self.folder(), &options)?;
+        store.block_on(work(&Store::Real(store.clone())))?
+    }
+
+    fn folder(&self) -> Url {
+        let name = match self.lineage {
+            0 => self.cluster_id.clone(),
+            id => format!("{}.{id:016x}", self.cluster_id),
         };
-        let done = runtime.block_on(async { tokio::time::timeout(limit, work(&*store, &dir)).await });
-        // Dropping the runtime would wait for file system calls that hang; this does not.
-        runtime.shutdown_background();
-        done.unwrap_or(Err(ArchiveError::Late(limit)))
+        let mut url = self.url.clone();
+        url.set_path(&format!("{}/{name}", self.url.path().trim_end_matches('/')));
+        url
     }
-
-    /// Returns the storage client and the archive's path within the storage.
-    fn open(&self, limit: Duration) -> object_store::Result<(Box<dyn ObjectStore>, Path)> {
-        let (scheme, root) = ObjectStoreScheme::parse(&self.url)?;
-        if scheme == ObjectStoreScheme::Local {
-            return Ok((Box::new(LocalFileSystem::new()), root));
-        }
-        let known = self.variables.iter().filter_map(|(name, value)| {
-            let key: AmazonS3ConfigKey = name.to_ascii_lowercase().parse().ok()?;
-            Some((key, value))
-        });
-        let builder = AmazonS3Builder::new().with_url(self.url.as_str()).with_retry(retries(limit));
-        let builder = known.fold(builder, |builder, (key, value)| builder.with_config(key, value));
-        let millis = |time: Duration| format!("{}ms", time.as_millis());
-        let builder = builder
-            .with_config(AmazonS3ConfigKey::Client(ClientConfigKey::ConnectTimeout), millis(limit / 5))
-            .with_config(AmazonS3ConfigKey::Client(ClientConfigKey::Timeout), millis(limit * 3 / 5));
-        Ok((Box::new(builder.build()?), root))
-    }
-}
-
-/// The library begins no retry after a fifth of the limit. An attempt takes at most three fifths (see `open`), so the
-/// last one also ends within the limit.
-fn retries(limit: Duration) -> RetryConfig {
-    let backoff = BackoffConfig { init_backoff: limit / 50, max_backoff: limit / 10, base: 2.0 };
-    RetryConfig { backoff, retry_timeout: limit / 5, ..RetryConfig::default() }
 }
 
 /// The snapshots in the archive, oldest first.
-async fn list(store: &dyn ObjectStore, dir: &Path) -> Result<Vec<(u64, Path)>, ArchiveError> {
-    let objects = store.list_with_delimiter(Some(dir)).await?.objects.into_iter().map(|object| object.location);
-    let mut snapshots: Vec<_> =
-        objects.filter_map(|path| Some((snapshot::index_in_name(path.filename()?)?, path))).collect();
+async fn list(store: &Store) -> Result<Vec<(u64, String)>, ArchiveError> {
+    let names = store.list("").await?.into_iter();
+    let mut snapshots: Vec<_> = names.filter_map(|name| Some((snapshot::index_in_name(&name)?, name))).collect();
     snapshots.sort_unstable_by_key(|(index, _)| *index);
     Ok(snapshots)
 }
@@ -290,7 +232,7 @@ mod tests {
         assert!(matches!(ours.newest_in(1..=999), Err(ArchiveError::Corrupt { .. })));
     }
 
-    /// A power cut may leave the newest file empty: the library does not flush it.
+    /// Earlier releases did not flush the file, so a power cut may have left it empty.
     #[test]
     fn an_older_snapshot_stands_in_for_a_damaged_one() {
         let folder = tempfile::tempdir().unwrap();
@@ -326,12 +268,13 @@ mod tests {
             ("AWS_ALLOW_HTTP", "true".to_owned()),
         ];
         let variables = variables.map(|(name, value)| (name.to_owned(), value)).to_vec();
-        Archive { url: "s3://bucket/path".parse().unwrap(), cluster_id: "ours".to_owned(), lineage: 0, variables }
+        let archive = Archive::new("s3://bucket/path".parse().unwrap(), "ours");
+        Archive { options: Options { variables, ..archive.options }, ..archive }
     }
 
     #[test]
     fn a_storage_failure_is_reported_with_its_cause_before_the_timeout() {
-        let report = |answer| in_storage_at(server(answer)).newest_in(1..=999).unwrap_err().with_causes();
+        let report = |answer| in_storage_at(server(answer)).newest_in(1..=999).unwrap_err().to_string();
         // The library retries after both kinds of failure.
         let refusal =
             report("HTTP/1.1 503 Slow Down\r\nContent-Length: 15\r\nConnection: close\r\n\r\nout of capacity");

@@ -6,7 +6,6 @@
 use std::net::{IpAddr, SocketAddr};
 
 use model::BrokerId;
-use object_store::ObjectStoreScheme;
 use url::Url;
 
 use super::address::{Advertised, check_name};
@@ -146,11 +145,7 @@ pub(super) fn check_archive(text: &str) -> Result<(), String> {
 /// # Errors
 /// The text is not the URL of a storage that this build supports.
 pub fn parse_archive(text: &str) -> Result<Url, String> {
-    let url = Url::parse(text).ok();
-    let is_known = |url: &Url| {
-        matches!(ObjectStoreScheme::parse(url), Ok((ObjectStoreScheme::AmazonS3 | ObjectStoreScheme::Local, _)))
-    };
-    let mut url = url.filter(is_known).ok_or("it is neither s3://BUCKET/PATH nor file:///PATH")?;
+    let mut url = store::parse_url(text)?;
     // The storage takes no password from the URL, and the log shows the URL. This fails if it cannot have one.
     let _ = url.set_password(None);
     Ok(url)

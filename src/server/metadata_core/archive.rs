@@ -79,5 +79,5 @@ async fn on_own_thread<T: Send + 'static>(
     while !thread.is_finished() {
         rt.sleep(POLL).await;
     }
-    thread.join().map_err(|_| "its thread panicked")?.map_err(|error| error.with_causes())
+    thread.join().map_err(|_| "its thread panicked")?.map_err(|error| error.to_string())
 }
