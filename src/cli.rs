@@ -181,7 +181,7 @@ fn arguments(setting: &'static Setting) -> Vec<Arg> {
     let name = match setting.kind {
         Kind::Int(_) | Kind::Long(_) => "N",
         _ if setting.name == "raft-addr" => "ADDRESS:PORT",
-        _ if setting.name == "metadata-archive" => "URL",
+        _ if matches!(setting.name, "metadata-archive" | "remote-storage") => "URL",
         _ if setting.name == "peers" => "ID@HOST:PORT,..",
         _ if setting.name.ends_with("-addr") => "HOST",
         _ if setting.name.ends_with("-dir") => "DIR",

@@ -60,7 +60,9 @@ impl Levels {
     /// The most specific logger that has a level decides.
     fn of(&self, target: &str) -> LevelFilter {
         let mut covering = self.0.iter().rev().filter(|(prefix, _)| target.starts_with(*prefix));
-        covering.find_map(|(_, logger)| logger.changed.or(logger.at_start)).unwrap_or(LevelFilter::OFF)
+        let level = covering.find_map(|(_, logger)| logger.changed.or(logger.at_start)).unwrap_or(LevelFilter::OFF);
+        // This library logs each retry as information, which would flood the log while a store is down.
+        if level == LevelFilter::INFO && target.starts_with("object_store") { LevelFilter::WARN } else { level }
     }
 
     /// Returns the logger's new level, if anything has changed.

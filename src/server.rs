@@ -29,18 +29,21 @@ use net::stream::Net;
 use runtime::topology::Topology;
 use runtime::{ExecutorSpec, Rt, StopFlag};
 use storage::disk::Disk;
+use store::{RealStore, Store};
 
 use crate::admin::{self, Link};
 use crate::limits::ShardMemory;
 use crate::mesh::{self, MeshEnds};
 use crate::security::Security;
 
-/// An executor's runtime, disk and network: real or simulated.
+/// An executor's runtime, disk, network and store: real or simulated.
 #[derive(Clone)]
 pub struct World {
     pub rt: Rt,
     pub disk: Disk,
     pub net: Net,
+    /// `None` without `--remote-storage`.
+    pub store: Option<Store>,
 }
 
 /// The data that every executor of a broker gets when it starts.
@@ -97,6 +100,11 @@ pub fn run(mut config: Config) -> ExitCode {
     if config.is_protected() {
         runtime::start_compute_threads();
     }
+    let open = |url| RealStore::open(url, &store::Options::from_environment());
+    let store = match config.process.remote_storage.as_ref().map(open).transpose() {
+        Ok(store) => store,
+        Err(error) => return fail(&format!("--remote-storage: {error}")),
+    };
     let setup =
         Setup { metrics, security, stop: stop_flag.clone(), shards, config: Arc::new(config), admin: Arc::default() };
     // The executors open these listeners later, but their addresses are checked here: a second broker on the same ports would
@@ -110,7 +118,7 @@ pub fn run(mut config: Config) -> ExitCode {
         Ok(admin) => admin,
         Err(error) => return fail(&error.to_string()),
     };
-    let executors = match runtime::start(executors(&setup), &setup.config.executor_options()) {
+    let executors = match runtime::start(executors(&setup, store), &setup.config.executor_options()) {
         Ok(executors) => executors,
         Err(error) => return fail(&error.to_string()),
     };
@@ -172,7 +180,7 @@ fn fail(message: &str) -> ExitCode {
     ExitCode::FAILURE
 }
 
-fn executors(setup: &Setup) -> Vec<ExecutorSpec> {
+fn executors(setup: &Setup, store: Option<RealStore>) -> Vec<ExecutorSpec> {
     let mut ends = mesh::full_mesh(setup.shards).into_iter();
     let placement = &setup.config.process.placement;
     let mut specs = Vec::with_capacity(setup.shards + 1);
@@ -180,20 +188,20 @@ fn executors(setup: &Setup) -> Vec<ExecutorSpec> {
     specs.push(ExecutorSpec {
         name: "metadata".into(),
         placement: placement.metadata,
-        main: metadata_main(setup.clone(), metadata_ends),
+        main: metadata_main(setup.clone(), store.clone(), metadata_ends),
     });
     for (index, ends) in ends.enumerate() {
         specs.push(ExecutorSpec {
             name: format!("shard-{index}"),
             placement: placement.shards.get(index).copied().flatten(),
-            main: shard_main(setup.clone(), ShardId(index), ends),
+            main: shard_main(setup.clone(), store.clone(), ShardId(index), ends),
         });
     }
     specs
 }
 
-fn world(rt: Rt) -> World {
-    World { rt, disk: Disk::Ring, net: Net::Ring }
+fn world(rt: Rt, store: Option<RealStore>) -> World {
+    World { rt, disk: Disk::Ring, net: Net::Ring, store: store.map(Store::Real) }
 }
 
 /// Exits the process as soon as a flush fails, even if no task waits for that flush. The devices of further data
@@ -203,13 +211,13 @@ async fn end_with_a_failed_flush(world: World) {
     world.rt.die(&format!("a flush failed, so later flushes cannot be trusted: {what}"));
 }
 
-fn metadata_main(setup: Setup, ends: MeshEnds) -> runtime::Main {
-    Box::new(move |rt| Box::pin(metadata_core::run(world(rt), setup, ends)))
+fn metadata_main(setup: Setup, store: Option<RealStore>, ends: MeshEnds) -> runtime::Main {
+    Box::new(move |rt| Box::pin(metadata_core::run(world(rt, store), setup, ends)))
 }
 
-fn shard_main(setup: Setup, id: ShardId, ends: MeshEnds) -> runtime::Main {
+fn shard_main(setup: Setup, store: Option<RealStore>, id: ShardId, ends: MeshEnds) -> runtime::Main {
     Box::new(move |rt| {
         setup.metrics.shard(id.0).cpu.attach();
-        Box::pin(shard_core::run(world(rt), setup, id, ends))
+        Box::pin(shard_core::run(world(rt, store), setup, id, ends))
     })
 }

@@ -88,7 +88,7 @@ impl ShardCore {
     }
 
     async fn begin(&self, start: ShardStart) {
-        let World { rt, disk, net } = self.world.clone();
+        let World { rt, disk, net, store } = self.world.clone();
         let Setup { config, metrics, shards, .. } = self.setup.clone();
         let metrics = metrics.shard(self.id.0).clone();
         let mesh = self.mesh.get().expect("calls arrive only over the mesh").clone();
@@ -99,6 +99,7 @@ impl ShardCore {
             mesh: mesh.clone(),
             config: config.clone(),
             metrics: metrics.clone(),
+            store,
         };
         let shard = Shard::start(host, disk, Dialer { net, tls: self.setup.peer_tls() }, start).await;
         let producer_ids = ProducerIds::default();

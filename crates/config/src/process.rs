@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use model::BrokerId;
 use runtime::topology::{Placement, Topology};
+use url::Url;
 
 use super::address::{Advertised, parse_bind};
 use super::cluster::{self, ClusterConfig, Mode};
@@ -84,6 +85,10 @@ settings! {
         /// `AWS_ALLOW_HTTP=true` for storage without TLS. Without a key, the role of the pod, container or instance is
         /// used. Profiles and `~/.aws` are not read.
         metadata_archive: Option<String> = "metadata-archive", Kind::Text(cluster::check_archive), None;
+        /// The store for the records of topics with `remote.storage.enable`, `s3://BUCKET/PATH` or `file:///PATH`. All
+        /// brokers of a cluster need the same store. S3 takes the same `AWS_` variables as `metadata-archive`. A
+        /// directory must contain a file named `chronik-store`, which you create once.
+        remote_storage: Option<String> = "remote-storage", Kind::Text(|text| parse_remote_storage(text).map(drop)), None;
         /// The number of threads that serve connections and partitions. Changing it moves no data. By default they use
         /// all processors but one, or with `pin` all physical cores but one. The default is at least 1, and at most one
         /// for each 128 MiB of memory.
@@ -138,6 +143,8 @@ pub struct ProcessConfig {
     pub cluster: Option<ClusterConfig>,
     /// Whether this broker keeps the metadata level from rising by itself.
     pub hold_upgrade: bool,
+    /// The store for tiered topics.
+    pub remote_storage: Option<Url>,
     /// Number of executors for connections and partitions.
     pub shards: usize,
     pub placement: Placement,
@@ -257,6 +264,10 @@ pub(crate) fn resolve(
         seeks_data_dir: false,
         cluster,
         hold_upgrade: given.hold_upgrade,
+        remote_storage: given
+            .remote_storage
+            .as_deref()
+            .map(|it| parse_remote_storage(it).expect("checked by its kind")),
         shards,
         placement: if pin { machine.topology.place(shards) } else { Placement::unpinned(shards) },
         spin_before_park: Duration::from_micros(given.spin_us),
@@ -309,6 +320,17 @@ fn check_bind(text: &str) -> Result<(), String> {
 
 fn check_path(text: &str) -> Result<(), String> {
     if text.is_empty() { Err("it is empty".into()) } else { Ok(()) }
+}
+
+fn parse_remote_storage(text: &str) -> Result<Url, String> {
+    let url = store::parse_url(text)?;
+    // The store would ignore these parts, and the log shows the URL.
+    let has_login = !url.username().is_empty() || url.password().is_some();
+    if has_login || url.port().is_some() || url.query().or(url.fragment()).is_some() {
+        let variables = "AWS_ENDPOINT, AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY";
+        return Err(format!("give only a bucket and a path; the server and the credentials belong in {variables}"));
+    }
+    Ok(url)
 }
 
 fn check_raft_addr(text: &str) -> Result<(), String> {
