@@ -6,6 +6,7 @@
 //! A shard is made of parts. Each has private state, and may use only parts from lower rows:
 //! ```text
 //! housekeeping                    what is due by the clock: checkpoints, metrics, retention, compaction
+//! tiering                         uploads segments of tiered topics, and applies their retention
 //! repair, scrub                   repairs damaged logs from other replicas; looks for damage
 //! assign                          applies new metadata: opens and closes replicas, and sets their roles
 //! lead, follow                    replication, on the leaders' side and on the followers'
@@ -13,9 +14,11 @@
 //! calls                           calls between the coordinators of transactions and leaders, also on other brokers
 //! replicas                        the table of replicas; appends; the requests that wait for a replica
 //! log_dirs, log_dir, streams      the data directories, their flush cycles and pacers; what is queued for other brokers
+//! remote                          memory, caches and rate limits for the store of tiered topics
 //! context                         the shard's ids, runtime and settings, and its view of the cluster
 //! ```
 
+mod age_clock;
 mod assign;
 mod budgets;
 mod calls;
@@ -31,12 +34,14 @@ mod outbox;
 mod peer;
 pub(crate) mod placement;
 mod reads;
+mod remote;
 mod repair;
 mod replicas;
 mod scrub;
 mod streams;
 #[cfg(test)]
 pub(crate) mod tests;
+mod tiering;
 mod view;
 
 use std::pin::pin;
@@ -73,6 +78,7 @@ use reads::Reads;
 use repair::Repairs;
 use replicas::Replicas;
 use scrub::Scrubber;
+use tiering::Tiering;
 
 pub(crate) use context::Host;
 
@@ -145,6 +151,7 @@ impl Shard {
         cx.rt.spawn(calls.clone().enlist_newcomers(replicas.clone()));
         cx.rt.spawn(coordinators.clone().keep_time());
         cx.rt.spawn(coordinators.clone().track_remote_offsets());
+        Tiering::start(cx.clone(), replicas.clone(), logs.clone());
         let waiting_is_over = Flag::default();
         Rc::new(Shard {
             cx,

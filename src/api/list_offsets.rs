@@ -1,8 +1,8 @@
 //! ListOffsets (API 2).
 //!
 //! *Behaviour*: returns the earliest offset (-2), the latest offset (-1: the high watermark), the offset of the record
-//! with the largest timestamp (-3, KIP-734), or the offset of the first record at or after a given time. There is no
-//! tiered storage, so of the queries for it, -4 returns the earliest offset, and -5 and -6 find nothing.
+//! with the largest timestamp (-3, KIP-734), or the offset of the first record at or after a given time. For tiered
+//! storage, -4 returns the first local offset, -5 the last uploaded one, and -6 the first that is still to be uploaded.
 //! Under `read_committed`, the last stable offset takes the place of the high watermark in all queries.
 //! *Versions*: 1 to 11. Each special value needs a minimum version. A partition that is named twice gets
 //! INVALID_REQUEST.
@@ -21,8 +21,6 @@ use crate::message::{ListOffsets, ListOffsetsOutcome, ListOffsetsPart, OffsetQue
 
 enum Slot {
     Refused(Code),
-    /// The query cannot match any record, so no shard is called.
-    Nothing,
     Asked,
 }
 
@@ -44,8 +42,7 @@ pub(super) async fn run(context: &RequestContext, request: ListOffsetsRequest) -
                 }
                 (_, Err(error)) => Slot::Refused(error.code()),
                 (None, _) => Slot::Refused(ResponseError::UnknownTopicOrPartition.code()),
-                (Some(_), Ok(None)) => Slot::Nothing,
-                (Some(found), Ok(Some(query))) => {
+                (Some(found), Ok(query)) => {
                     let partition_id = PartitionId { topic_id: found.id, partition: index };
                     let current_leader_epoch = epoch(partition.current_leader_epoch);
                     let part = ListOffsetsPart { partition: partition_id, query, isolation, current_leader_epoch };
@@ -65,17 +62,16 @@ pub(super) async fn run(context: &RequestContext, request: ListOffsetsRequest) -
     respond(header, request, slots, outcomes)
 }
 
-/// Converts a request's timestamp to a query. Fails if this version does not support the value. Returns `None` for
-/// queries that can only match records in tiered storage.
-fn query(timestamp: i64, version: i16) -> Result<Option<OffsetQuery>, ResponseError> {
+/// Converts a request's timestamp to a query. Fails if this version does not support the value.
+fn query(timestamp: i64, version: i16) -> Result<OffsetQuery, ResponseError> {
     let (since, query) = match timestamp {
-        0.. => (1, Some(OffsetQuery::AtOrAfter(timestamp))),
-        -1 => (1, Some(OffsetQuery::Latest)),
-        -2 => (1, Some(OffsetQuery::Earliest)),
-        -3 => (7, Some(OffsetQuery::MaxTimestamp)),
-        -4 => (8, Some(OffsetQuery::Earliest)),
-        -5 => (9, None),
-        -6 => (11, None),
+        0.. => (1, OffsetQuery::AtOrAfter(timestamp)),
+        -1 => (1, OffsetQuery::Latest),
+        -2 => (1, OffsetQuery::Earliest),
+        -3 => (7, OffsetQuery::MaxTimestamp),
+        -4 => (8, OffsetQuery::EarliestLocal),
+        -5 => (9, OffsetQuery::LatestTiered),
+        -6 => (11, OffsetQuery::EarliestPendingUpload),
         _ => return Err(ResponseError::UnsupportedVersion),
     };
     if version < since { Err(ResponseError::UnsupportedVersion) } else { Ok(query) }
@@ -109,7 +105,7 @@ fn respond(
             match slots.next() {
                 Some(Slot::Refused(code)) => response.with_error_code(code),
                 Some(Slot::Asked) => fill(header, response, outcomes.next().flatten()),
-                Some(Slot::Nothing) | None => response,
+                None => response,
             }
         });
         topics.push(ListOffsetsTopicResponse::default().with_partitions(partitions.collect()).with_name(topic.name));

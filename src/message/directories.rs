@@ -109,7 +109,7 @@ pub enum MoveError {
 }
 
 /// See [`super::ShardRequest::FreeSpace`].
-pub struct FreeSpace(pub BTreeMap<PartitionId, i64>);
+pub struct FreeSpace(pub BTreeMap<PartitionId, OldSegment>);
 
 #[derive(Debug)]
 pub struct ContinueAssigning;

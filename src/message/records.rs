@@ -152,6 +152,8 @@ pub struct Fetched {
     pub withheld_bytes: Option<usize>,
     /// Set by a call without room, if there are records to read.
     pub unread: Option<Unread>,
+    /// The records are on their way from the store. Their arrival wakes the fetch.
+    pub is_loading: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -175,6 +177,7 @@ impl Fetched {
             is_backlog: false,
             withheld_bytes: None,
             unread: None,
+            is_loading: false,
         }
     }
 
@@ -196,9 +199,9 @@ impl Fetched {
         }
     }
 
-    /// Whether the read has stopped before the end of what the client may read.
+    /// Whether another read would return more now.
     pub(crate) fn has_more(&self, isolation: Isolation) -> bool {
-        self.next_offset < self.end_offset(isolation)
+        self.next_offset < self.end_offset(isolation) && !self.is_loading
     }
 
     /// Whether the client must go on at another offset, or with another replica.
@@ -264,6 +267,12 @@ pub enum OffsetQuery {
     Latest,
     /// The record with the largest timestamp (-3, KIP-734).
     MaxTimestamp,
+    /// The first offset on the leader's disk (-4, KIP-405).
+    EarliestLocal,
+    /// The last offset in the store (-5, KIP-1005).
+    LatestTiered,
+    /// The first offset of a tiered partition that is not in the store (-6, KIP-1023).
+    EarliestPendingUpload,
     /// The first record at or after this time, ms since the Unix epoch.
     AtOrAfter(i64),
 }

@@ -83,6 +83,7 @@ impl Assigner {
         } else {
             self.adopt(&image, delta.topics_created.iter().chain(&delta.topics_changed));
         }
+        delta.tiers.iter().for_each(|id| self.replicas.on_tier(*id));
         // A topic that was hidden before has given up its name, and a newer topic may have offsets under it.
         let touched = delta.topics_deleted.keys().chain(&delta.topics_changed);
         for topic in touched.filter_map(|id| before.listed_topic(*id)) {
@@ -224,6 +225,7 @@ impl Assigner {
         if goes_on != Some(false) {
             return Ok(());
         }
+        Box::pin(self.followers.yield_to_tier(id)).await?;
         // The start offset of the leader epoch must be durable before the leadership begins.
         let begin = {
             let table = self.replicas.table();
@@ -268,7 +270,8 @@ impl Assigner {
             injected: self.cx.config.injected,
         };
         let offsets = *replica.role.offsets();
-        let leader = Leader::new(leadership, offsets, &assignment, config.min_insync_replicas, self.cx.rt.now());
+        let mut leader = Leader::new(leadership, offsets, &assignment, config.min_insync_replicas, self.cx.rt.now());
+        leader.set_tier_start(replica.tier_start());
         replica.role = Role::Leader(Leading::new(leader, self.cx.rt.now()));
         self.replicas.on_open(id);
         replica.update_metrics();

@@ -32,6 +32,7 @@ pub(crate) struct Host {
     pub(crate) mesh: Mesh,
     pub(crate) config: Arc<Config>,
     pub(crate) metrics: Arc<ShardMetrics>,
+    pub(crate) store: Option<store::Store>,
 }
 
 pub(crate) struct Context {
@@ -42,6 +43,8 @@ pub(crate) struct Context {
     pub(crate) rt: Rt,
     pub(crate) config: Arc<Config>,
     pub(crate) metrics: Arc<ShardMetrics>,
+    /// `None` without `--remote-storage`.
+    pub(crate) store: Option<store::Store>,
     /// The shard's share of the memory, by purpose.
     pub(crate) memory: ShardMemory,
     pub(crate) budgets: Budgets,
@@ -52,12 +55,26 @@ pub(crate) struct Context {
 
 impl Context {
     pub(super) fn new(host: Host, me: BrokerId, image: SharedImage) -> Context {
-        let Host { id, shards, rt, mesh, config, metrics } = host;
+        let Host { id, shards, rt, mesh, config, metrics, store } = host;
         let memory = ShardMemory::new(rt.memory_bytes(), shards);
         let budgets = Budgets::new(rt.clone(), StoredMemory::new(rt.memory_bytes(), shards));
         let map = ShardMap::local(&image, me, shards);
         let view = View::new(rt.clone(), image);
-        Context { id, shards, map, me, rt, config, metrics, memory, budgets, view, mesh, is_stopping: Cell::new(false) }
+        Context {
+            id,
+            shards,
+            map,
+            me,
+            rt,
+            config,
+            metrics,
+            store,
+            memory,
+            budgets,
+            view,
+            mesh,
+            is_stopping: Cell::new(false),
+        }
     }
 
     /// The shard that a replica of the partition on this broker would belong to.

@@ -2,7 +2,6 @@
 //!
 //! *Invariants*: an idle shard only checks its clock now and then.
 
-mod age_clock;
 mod compaction;
 mod notices;
 mod refused;

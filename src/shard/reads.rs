@@ -6,12 +6,14 @@ mod confirm;
 mod fetch;
 mod nearest;
 mod offsets;
+mod tiered;
 
 use std::rc::Rc;
 
 use super::context::Context;
 use super::replicas::Replicas;
 
+#[derive(Clone)]
 pub(crate) struct Reads {
     cx: Rc<Context>,
     replicas: Rc<Replicas>,

@@ -19,6 +19,7 @@ mod state;
 mod subscriptions;
 mod table;
 mod tails;
+mod tiers;
 mod tombstones;
 mod transactions;
 mod watch;
@@ -26,16 +27,17 @@ mod watch;
 use std::cell::{Cell, Ref, RefCell, RefMut};
 use std::rc::Rc;
 
-use metadata::controller::{LogEnd, ReplicaLog};
+use metadata::controller::{LogEnd, ReplicaLog, TierCommit};
 use model::{IsrProposal, LeaderEpoch, Monotonic, PartitionId};
 use replication::Effects;
-use runtime::local::Notify;
+use runtime::local::{Notify, OneshotSender};
 use slab::Slab;
 use storage::log::ReadCache;
 
 use super::Map;
 use super::context::Context;
 use super::outbox::Outbox;
+use super::remote::Remote;
 use crate::limits::MemoryLeft;
 use crate::message::{FetchError, Subscriber};
 
@@ -45,6 +47,7 @@ pub(super) use readers::Readers;
 pub(super) use replica::{BeginOffset, Following, Leading, LocalReplica, Read, Refused, Role};
 pub(super) use state::{Progress, ReplicaState};
 pub(super) use table::Table;
+pub(super) use tiers::continues;
 pub(super) use transactions::Guard;
 pub(super) use watch::Waiter;
 
@@ -66,6 +69,9 @@ pub(crate) struct Replicas {
     /// Data that was read from disk, for all logs.
     pub(super) read_cache: ReadCache,
     pub(super) log_memory: log_memory::LogMemory,
+    pub(super) remote: Remote,
+    /// Changes of tiers for the controller, each with the task that waits for its answer.
+    tier_commits: Outbox<(TierCommit, OneshotSender<bool>)>,
     /// Reused for every update, so that a produce need not allocate a list of effects.
     effects: Cell<Effects>,
     /// When a follower's full disk was last logged.
@@ -85,6 +91,7 @@ pub(crate) struct Replicas {
 
 impl Replicas {
     pub(super) fn new(cx: Rc<Context>) -> Replicas {
+        let log_memory = log_memory::LogMemory::new(&cx);
         Replicas {
             table: RefCell::default(),
             states: Default::default(),
@@ -96,7 +103,9 @@ impl Replicas {
             subscriptions: RefCell::default(),
             tails: RefCell::new(tails::Tails::new(cx.memory.tails)),
             read_cache: ReadCache::new(cx.memory.read_cache),
-            log_memory: log_memory::LogMemory::new(&cx),
+            remote: Remote::new(cx.clone(), log_memory.tier_bytes),
+            tier_commits: Outbox::default(),
+            log_memory,
             effects: Cell::default(),
             full_follower_logged: Cell::new(None),
             is_list_outdated: Cell::new(false),
@@ -122,6 +131,7 @@ impl Replicas {
         if let Role::Follower(following) = &mut replica.role {
             following.follower.skip_sessions(self.last_session.get());
         }
+        replica.tier = self.cx.view.borrow_image().tier(replica.id).cloned();
         self.table_mut().insert(replica);
         self.limit_indexes(&mut self.table_mut());
         self.on_list_changed();

@@ -30,6 +30,12 @@ pub enum DeleteReason {
     Time,
     #[error("DeleteRecords, or the partition's leader, has moved the log start")]
     LogStart,
+    #[error("the topic is tiered, and they were beyond retention.ms or retention.bytes")]
+    Expired,
+    #[error("they are in the store or deleted, so the disks need not keep them")]
+    LocalStart,
+    #[error("their partition has not referred to them for remote.log.delete.delay.ms")]
+    Unreferenced,
     #[error("a disk with one of its replicas was above log.dir.usage.max.percent")]
     Space,
     #[error("newer records have the same keys, or tombstones were old (cleanup.policy=compact)")]

@@ -23,6 +23,7 @@
 mod aborts;
 mod allocate;
 mod append;
+mod block;
 mod budgets;
 mod cache;
 mod clock;
@@ -43,6 +44,7 @@ mod offline;
 mod oldest;
 mod open;
 mod open_files;
+mod outline;
 mod read;
 mod read_disk;
 mod recover;
@@ -70,6 +72,7 @@ mod walk;
 
 pub use aborts::{Aborted, AbortsDone, AbortsPlan};
 pub use append::{AppendError, Appended, FollowError};
+pub use block::{Block, NewBlock};
 pub use budgets::{LogBudgets, LogLimits, Tally};
 pub use cache::{PAGE_BYTES, ReadCache};
 pub use clock::Now;
@@ -83,6 +86,7 @@ pub use flush::{FlushPlan, LogOutcome};
 pub use journalled::{JournalShare, Unwritten};
 pub use maintenance::{MaintenanceDone, MaintenanceError, MaintenancePlan};
 pub use open::{KnownPoints, OPENING_BYTES, OpenError, Opened, RecoveryReport};
+pub use outline::{ClosedSegment, Outline};
 pub use read::{Pause, ReadDone, ReadError, ReadPlan};
 pub use read_disk::ReadAhead;
 pub use repair::{Donor, Obstacle, Repair, RepairError, Sources};
@@ -177,7 +181,7 @@ fn next_key() -> u64 {
 /// The offsets of a log: `log_start_offset <= flushed_end_offset <= log_end_offset`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Offsets {
-    /// First offset that is not deleted.
+    /// First offset that is not deleted from this log. A tiered partition has earlier records in the store.
     pub log_start_offset: i64,
     /// First offset that is not known to be durable.
     pub flushed_end_offset: i64,
@@ -221,6 +225,10 @@ impl Log {
     /// The error that took the log offline, if it is offline.
     pub fn is_offline(&self) -> Option<&DiskError> {
         self.offline.as_ref()
+    }
+    /// Whether a segment may be due for maintenance.
+    pub fn has_chores(&self) -> bool {
+        self.has_chores
     }
     pub fn dir(&self) -> &Path {
         &self.dir

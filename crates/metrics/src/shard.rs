@@ -186,6 +186,10 @@ metric_set! {
         recovery_memory: Gauge = "chronik_memory_used_bytes{budget=\"recovery\"}";
         /// Further logs wait when the budget holds this many bytes.
         recovery_memory_max: Gauge = "chronik_memory_limit_bytes{budget=\"recovery\"}";
+        /// The budget `tier` holds uploads, downloads and the lists of tiered partitions, in bytes.
+        tier_memory: Gauge = "chronik_memory_used_bytes{budget=\"tier\"}";
+        /// Uploads and downloads wait, so that the budget holds at most this many bytes.
+        tier_memory_max: Gauge = "chronik_memory_limit_bytes{budget=\"tier\"}";
         /// The memory for the keys of the log that is being compacted, in bytes.
         compaction_memory: Gauge = "chronik_memory_used_bytes{budget=\"compaction\"}";
         /// The maximum memory that the keys of all shards may take together, in bytes. It is 0 before a first
@@ -426,6 +430,11 @@ impl ShardMetrics {
     pub fn set_abort_memory(&self, bytes: usize, bytes_max: usize) {
         self.abort_memory.set_size(bytes);
         self.abort_memory_max.set_size(bytes_max);
+    }
+
+    pub fn set_tier_memory(&self, bytes: usize, bytes_max: usize) {
+        self.tier_memory.set_size(bytes);
+        self.tier_memory_max.set_size(bytes_max);
     }
 
     pub fn set_recovery_memory(&self, bytes: usize, bytes_max: usize) {

@@ -7,6 +7,18 @@
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct InjectedFaults {
     pub log: LogFaults,
+    /// A leader deletes segments that it has uploaded before the upload is committed.
+    pub evict_before_commit: bool,
+    /// A sweep removes objects that the tier refers to.
+    pub sweep_referenced: bool,
+    /// A leader keeps a log that does not continue the tier.
+    pub lead_beside_tier: bool,
+    /// The objects of a purged topic stay.
+    pub forget_purged_tier: bool,
+    /// A fetch waits for the store, with all its partitions.
+    pub await_store_in_fetch: bool,
+    /// Uploads lack the aborted transactions.
+    pub upload_without_aborts: bool,
     /// Consumers get records that are not replicated yet.
     pub serve_unreplicated: bool,
     /// A follower reports records as flushed when it has only appended them.

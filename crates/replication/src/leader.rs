@@ -66,6 +66,8 @@ pub struct Leader {
     flushed_waiters: ProduceWaiters,
     replicated_waiters: ProduceWaiters,
     fetches: FetchWaiters,
+    /// Where the partition begins, if it has records in the store.
+    tier_start: Option<LogStartOffset>,
     /// How long followers may take to acknowledge while no controller is known; `None`: a controller is known.
     ack_timeout: Option<Duration>,
     /// A follower has taken longer than `ack_timeout`. Another broker may lead by now, so acks=-1 produces are refused.
@@ -98,6 +100,7 @@ impl Leader {
             probation,
             flushed_waiters: ProduceWaiters::default(),
             replicated_waiters: ProduceWaiters::default(),
+            tier_start: None,
             fetches: FetchWaiters::default(),
             ack_timeout: None,
             is_deserted: false,
@@ -149,12 +152,12 @@ impl Leader {
     /// or earlier if it is a duplicate. If it has reached that level already, the request is answered immediately.
     pub fn on_waiter(&mut self, acks: Acks, waiter: Waiter, fx: &mut Effects) {
         let (queue, reached) = match acks {
-            Acks::None => return fx.push(acknowledge(&waiter, self.offsets.log_start())),
+            Acks::None => return fx.push(acknowledge(&waiter, self.client_start())),
             Acks::Leader => (&mut self.flushed_waiters, self.offsets.flushed_end().0),
             Acks::All => (&mut self.replicated_waiters, self.offsets.high_watermark().0),
         };
         if waiter.end_offset <= reached {
-            fx.push(acknowledge(&waiter, self.offsets.log_start()));
+            fx.push(acknowledge(&waiter, self.client_start()));
         } else {
             queue.park(waiter);
         }
@@ -163,7 +166,7 @@ impl Leader {
     /// The leader's own log is durable up to `end`.
     pub fn on_flushed(&mut self, end: FlushedEndOffset, fx: &mut Effects) {
         self.offsets.flush_to(end);
-        let log_start = self.offsets.log_start();
+        let log_start = self.client_start();
         self.flushed_waiters.release(end.0, |waiter| fx.push(acknowledge(&waiter, log_start)));
         self.advance_high_watermark(fx);
     }
@@ -297,7 +300,20 @@ impl Leader {
     /// Records below `to` were deleted. All waiting fetches are woken, since their offsets may be among them.
     pub fn on_trimmed(&mut self, to: LogStartOffset, fx: &mut Effects) {
         self.offsets.trim_to(to);
+        self.wake_fetches(fx);
+    }
+
+    pub fn wake_fetches(&self, fx: &mut Effects) {
         self.fetches.wake_all(|ticket| fx.push(Effect::Wake(ticket)));
+    }
+
+    pub fn set_tier_start(&mut self, start: Option<LogStartOffset>) {
+        self.tier_start = start;
+    }
+
+    /// The log start offset that producers are told.
+    fn client_start(&self) -> LogStartOffset {
+        self.tier_start.unwrap_or(self.offsets.log_start())
     }
 
     pub fn on_tick(&mut self, now: Monotonic, fx: &mut Effects) {
@@ -393,7 +409,7 @@ impl Leader {
             return;
         };
         if self.offsets.raise_high_watermark(target) {
-            let log_start = self.offsets.log_start();
+            let log_start = self.client_start();
             self.replicated_waiters.release(target.0, |waiter| fx.push(acknowledge(&waiter, log_start)));
             self.fetches.on_high_watermark(target.0, |ticket| fx.push(Effect::Wake(ticket)));
         }

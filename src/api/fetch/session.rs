@@ -109,7 +109,7 @@ impl FetchSession {
             uses_topic_ids,
             partitions,
             subscriptions: Subscriptions::new(broker.clone()),
-            version: broker.shard.cx.view.borrow_image().version(),
+            version: broker.shard.cx.view.borrow_image().version_without_tiers(),
             memory,
         }))
     }
@@ -163,7 +163,7 @@ impl FetchSession {
             changes.extend(self.subscriptions.arrived().await?);
             changes.drain(..).for_each(|change| self.partitions.make_due(change.slot));
             // Any change may concern ACLs, topics or the nearest replica.
-            let version = broker.shard.cx.view.borrow_image().version();
+            let version = broker.shard.cx.view.borrow_image().version_without_tiers();
             if std::mem::replace(&mut self.version, version) != version {
                 self.partitions.make_all_due();
             }

@@ -11,7 +11,7 @@ use std::cell::Cell;
 use std::rc::Rc;
 
 use model::{LeaderEpoch, PartitionId};
-use replication::offsets::{LogEndOffset, LogStartOffset};
+use replication::offsets::{LogEndOffset, LogStartOffset, ReplicaOffsets};
 use runtime::local::{Budget, Pass, Pulse};
 use runtime::shortage;
 use storage::checkpoints::Checkpoint;
@@ -24,7 +24,7 @@ use storage::log::{CutTail, MaintenanceError, TruncateDone, TruncateError, Trunc
 use crate::limits;
 use crate::shard::follow::Followers;
 use crate::shard::log_dir::{LogDir, NotOpened};
-use crate::shard::replicas::{LocalReplica, Progress, ReplicaState, Role};
+use crate::shard::replicas::{LocalReplica, Progress, ReplicaState, Role, continues};
 
 /// What to do with a follower's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -251,6 +251,46 @@ impl Followers {
     async fn begin_at(&self, id: PartitionId, at: LogStartOffset) -> Result<(), NotOpened> {
         self.set_progress(id, Progress::HasBegun);
         let Some(fate) = self.replicas.table().get(id).map(|replica| self.fate_of(replica, at)) else { return Ok(()) };
+        self.replace_log(id, at, fate, |role, _| {
+            tracing::info!(
+                "{}: copying the leader's log anew from offset {}: the leader has deleted records or tombstones that \
+                 this replica lacks",
+                self.cx.name_of(id),
+                at.0
+            );
+            if let Role::Follower(following) = role {
+                following.follower.on_begun(at);
+            }
+        })
+        .await
+    }
+
+    /// Makes a replica that is about to lead begin at the end of its tier, unless its log continues the tier. So no
+    /// election loses an uploaded record, or gives its offset to another.
+    pub(crate) async fn yield_to_tier(&self, id: PartitionId) -> Result<(), NotOpened> {
+        let behind = self.replicas.table().get(id).and_then(|LocalReplica { log, tier, .. }| {
+            Some((tier.as_ref().filter(|tier| !continues(log, tier))?.end_offset, log.offsets()))
+        });
+        let Some((at, had)) = behind.filter(|_| !self.cx.config.injected.lead_beside_tier) else { return Ok(()) };
+        let fate = match had.log_start_offset < had.log_end_offset {
+            true => Fate::SetAside(Cause::Overruled),
+            false => Fate::Destroy(DeleteReason::LogStart),
+        };
+        self.replace_log(id, LogStartOffset(at), fate, |role, offsets| {
+            tracing::info!("{}: the log begins anew at offset {at}, after the uploaded records", self.cx.name_of(id));
+            *role = Role::without_leader(role.leader_epoch(), offsets, self.cx.config.injected);
+        })
+        .await
+    }
+
+    /// Replaces the log by an empty one. `on_begun` gets the offsets of that.
+    async fn replace_log(
+        &self,
+        id: PartitionId,
+        at: LogStartOffset,
+        fate: Fate,
+        on_begun: impl FnOnce(&mut Role, ReplicaOffsets),
+    ) -> Result<(), NotOpened> {
         let is_kept = matches!(fate, Fate::SetAside(_));
         if is_kept {
             self.logs.complete_files(id).await;
@@ -277,16 +317,8 @@ impl Followers {
             self.logs.open_log(&dir, id, role.leader_epoch()).await
         };
         match opening.await {
-            Ok((log, _)) => {
-                let name = self.cx.name_of(id);
-                tracing::info!(
-                    "{name}: copying the leader's log anew from offset {}: the leader has deleted records or tombstones \
-                     that this replica lacks",
-                    at.0
-                );
-                if let Role::Follower(following) = &mut role {
-                    following.follower.on_begun(at);
-                }
+            Ok((log, offsets)) => {
+                on_begun(&mut role, offsets);
                 self.replicas.insert(LocalReplica::new(id, dir, role, log, metrics));
                 Ok(())
             }

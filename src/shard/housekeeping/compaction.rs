@@ -18,8 +18,8 @@ use futures_lite::future::or;
 use model::{Monotonic, PartitionId};
 use storage::log::{CompactError, CompactionPlan, Log};
 
-use super::age_clock::AgeClock;
 use crate::limits;
+use crate::shard::age_clock::AgeClock;
 use crate::shard::context::Context;
 use crate::shard::log_dir::{Class, LogDir, Step};
 use crate::shard::logs::Logs;

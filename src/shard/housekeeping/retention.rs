@@ -15,8 +15,8 @@ use storage::destroy::DeleteReason;
 use storage::log::Now;
 
 use super::Housekeeping;
-use super::age_clock::AgeClock;
 use super::notices::{Notices, Sum};
+use crate::shard::age_clock::AgeClock;
 use crate::shard::replicas::Role;
 
 /// Delay between startup and the first check, as in Kafka. It is also the check interval while a log lacks space or

@@ -3,14 +3,16 @@
 use std::time::Duration;
 
 use futures_lite::future::or;
+use futures_util::stream::{self, StreamExt};
 use model::{Monotonic, PartitionId};
-use replication::offsets::LogStartOffset;
 
 use super::Leaders;
 use crate::message::{DeleteRecordsError, DeleteRecordsPart, FetchError};
 
 /// How often a deletion that waits for replicas checks which of them are in sync.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// The commits of so many tiered partitions share a request to the controller.
+const TRIMS_AT_ONCE: usize = 256;
 
 impl Leaders {
     /// Raises log start offsets, durably: after the reply, neither a restart nor another leader brings the records
@@ -21,7 +23,7 @@ impl Leaders {
         timeout: Duration,
     ) -> Vec<Result<i64, DeleteRecordsError>> {
         let answer_by = self.cx.rt.now().after(timeout);
-        let outcomes: Vec<_> = parts.iter().map(|part| self.trim(part)).collect();
+        let outcomes: Vec<_> = stream::iter(&parts).map(|part| self.trim(part)).buffered(TRIMS_AT_ONCE).collect().await;
         let trimmed = parts.iter().zip(&outcomes).filter(|(_, outcome)| outcome.is_ok());
         if self.logs.write_checkpoints_of(&Vec::from_iter(trimmed.map(|(part, _)| part.partition))).await.is_err() {
             // The records are not served any more, but a restart may bring them back: the client must repeat the
@@ -60,21 +62,24 @@ impl Leaders {
         }
     }
 
-    fn trim(&self, part: &DeleteRecordsPart) -> Result<i64, DeleteRecordsError> {
-        let offsets = *self.replicas.led(part.partition, None)?.role.offsets();
-        let (log_start_offset, high_watermark) = (offsets.log_start().0, offsets.high_watermark().0);
+    async fn trim(&self, part: &DeleteRecordsPart) -> Result<i64, DeleteRecordsError> {
+        let id = part.partition;
+        let (log_start_offset, high_watermark, leader_epoch, is_tiered) = self.replicas.led(id, None).map(|it| {
+            (it.start_offset(), it.role.offsets().high_watermark().0, it.role.leader_epoch(), it.log.config().is_tiered)
+        })?;
         let to = part.before_offset.unwrap_or(high_watermark);
         if to > high_watermark {
             return Err(FetchError::OffsetOutOfRange { log_start_offset, high_watermark }.into());
         }
-        if to > log_start_offset {
-            self.replicas.update(|table, effects| {
-                let replica = table.get_mut(part.partition).expect("it is led here");
-                replica.log.trim(to);
-                replica.role.on_trimmed(part.partition, LogStartOffset(to), effects);
-                replica.update_metrics();
-            });
+        if is_tiered && to > log_start_offset {
+            let is_committed = self.replicas.change_tier((id, leader_epoch), |tier, _| Some(tier.trimmed(to))).await;
+            self.replicas.led(id, Some(leader_epoch)).map_err(|_| FetchError::NotLeader)?;
+            if !is_committed {
+                return Err(DeleteRecordsError::TimedOut);
+            }
         }
-        Ok(to.max(log_start_offset))
+        let to = to.max(log_start_offset);
+        self.replicas.update(|table, effects| table.get_mut(id).expect("it is led here").trim(to, effects));
+        Ok(to)
     }
 }

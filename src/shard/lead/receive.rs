@@ -71,7 +71,7 @@ impl Leaders {
                 let replica = table.get_mut(id);
                 replica
                     .into_iter()
-                    .for_each(|replica| self.replicas.on_full_follower(replica, stream.broker, remedy, effects));
+                    .for_each(|replica| self.replicas.on_full_replica(replica, stream.broker, remedy, effects));
             }
             Message::Ack(ack) => {
                 if let Err(fault) = self.on_ack(table, stream, id, &ack, effects) {

@@ -74,10 +74,10 @@ impl Logs {
         call.oldest_of(all)
     }
 
-    /// Has the records below these offsets deleted, and removes the segments of those that are.
-    pub(crate) async fn free_space(self: &Rc<Self>, offsets: BTreeMap<PartitionId, i64>) {
-        offsets.iter().for_each(|(id, offset)| self.replicas.delete_below(*id, *offset));
-        for id in offsets.into_keys() {
+    /// Gives up the segments up to these, and removes those that the leaders have given up.
+    pub(crate) async fn free_space(self: &Rc<Self>, lasts: BTreeMap<PartitionId, OldSegment>) {
+        lasts.iter().for_each(|(id, last)| self.replicas.make_room(*id, *last));
+        for id in lasts.into_keys() {
             self.maintain_at_once(id).await;
         }
     }

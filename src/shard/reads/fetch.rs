@@ -21,14 +21,14 @@ const CONCURRENT_READS_MAX: usize = 16;
 
 /// What is left of a call's limit.
 #[derive(Clone, Copy)]
-struct Limit {
-    bytes: usize,
+pub(super) struct Limit {
+    pub(super) bytes: usize,
     /// The next batch is returned up to this size, whatever the other limits.
-    first_batch_bytes: Option<usize>,
+    pub(super) first_batch_bytes: Option<usize>,
 }
 
 impl Limit {
-    fn has_room(self) -> bool {
+    pub(super) fn has_room(self) -> bool {
         self.bytes > 0 || self.first_batch_bytes.is_some()
     }
 }
@@ -65,6 +65,10 @@ impl Reads {
     async fn fetch_records(&self, mut part: FetchPart, limit: Limit, call: &ShardFetch) -> FetchOutcome {
         loop {
             let mut fetched = self.fetch_part(part, limit, call).await?;
+            if fetched.is_loading && self.cx.config.injected.await_store_in_fetch {
+                self.cx.rt.sleep(limits::FETCH_MEMORY_WAIT).await;
+                continue;
+            }
             match ForConsumers::of(std::mem::take(&mut fetched.records)) {
                 ForConsumers::OnlyOffsets(_) if fetched.has_more(call.isolation) => {
                     (part.offset, part.last_fetched_epoch) = (fetched.next_offset, None);
@@ -85,6 +89,10 @@ impl Reads {
         let (is_backlog, dir) = (read.is_backlog(), read.dir.clone());
         let done = match read.within(limit.first_batch_bytes.unwrap_or(usize::MAX), part.offset).execute_paced().await {
             Ok(done) => done,
+            // The segment has left the disk meanwhile. The next fetch finds out whether the store has its records.
+            Err(ReadError::OutOfRange) if self.cx.view.borrow_image().tier(part.partition).is_some() => {
+                return Ok(empty);
+            }
             Err(error) => {
                 if let ReadError::Disk(_) = error {
                     dir.on_disk_unreadable();
@@ -129,7 +137,7 @@ impl Reads {
         };
         let offsets = replica.role.offsets();
         let (log_start_offset, high_watermark, log_end) =
-            (offsets.log_start().0, offsets.high_watermark().0, offsets.log_end().0);
+            (replica.start_offset(), offsets.high_watermark().0, offsets.log_end().0);
         let last_stable_offset = self.replicas.readable_end(replica, Isolation::ReadCommitted);
         let empty = Fetched { high_watermark, last_stable_offset, log_start_offset, ..Fetched::unknown(part.offset) };
         // KIP-595: the client's last record may be one that this log does not have.
@@ -137,14 +145,20 @@ impl Reads {
             let known = replica.log.epochs().end_offset_for(last_fetched, log_end);
             known.filter(|(epoch, end)| *epoch < last_fetched || *end < part.offset)
         });
+        let is_in_store = replica.is_only_in_store(part.offset);
+        // A follower may learn of a tier later than of the local start that it allows.
+        let is_here = match &replica.tier {
+            Some(tier) if is_in_store => part.offset < tier.end_offset,
+            Some(_) | None => part.offset >= log_start_offset,
+        };
         let preferred_replica = match &mut replica.role {
             Role::Leader(_) if part.is_in_doubt => return Err(FetchError::NotLeader),
             Role::Leader(_) if diverging.is_some() => return Ok((Fetched { diverging, ..empty }, None)),
             Role::Leader(_) if part.offset < log_start_offset || part.offset > log_end => {
                 return Err(FetchError::OffsetOutOfRange { log_start_offset, high_watermark });
             }
-            Role::Leader(leading) => from.and_then(|from| self.nearer_follower(leading, part, from)),
-            Role::Follower(following) if diverging.is_none() && self.follower_serves(following, part) => {
+            Role::Leader(leading) => from.and_then(|from| self.nearer_follower(leading, part, from, is_in_store)),
+            Role::Follower(following) if diverging.is_none() && is_here && self.follower_serves(following, part) => {
                 following.readers(part.partition);
                 None
             }
@@ -152,6 +166,10 @@ impl Reads {
         };
         if preferred_replica.is_some() || part.offset > log_end {
             return Ok((Fetched { preferred_replica, ..empty }, None));
+        }
+        if is_in_store {
+            let read = self.read_tiered(replica, (part, limit, call.isolation), empty.clone());
+            return Ok((read.or_else(|error| self.on_unread(Some(replica), empty, error))?, None));
         }
         let mut end_offset =
             if self.cx.config.injected.serve_unreplicated { log_end } else { empty.end_offset(call.isolation) };

@@ -36,12 +36,19 @@ impl Reads {
     }
 
     /// The follower that should serve a read in this leader's place.
-    pub(super) fn nearer_follower(&self, leading: &Leading, part: &FetchPart, from: &Location) -> Option<BrokerId> {
+    pub(super) fn nearer_follower(
+        &self,
+        leading: &Leading,
+        part: &FetchPart,
+        from: &Location,
+        is_in_store: bool,
+    ) -> Option<BrokerId> {
         let (rack, listener) = (&*from.rack, &self.cx.config.process.listeners[from.listener].name);
         let (image, now, id) = (self.cx.view.borrow_image(), self.cx.rt.now(), part.partition);
         let (status, offsets) = (leading.leader.replica_status(), leading.leader.offsets());
         let own = distance(&image, rack, self.cx.me);
-        let has_offset = |broker| (status.log_start(broker)..=offsets.high_watermark().0).contains(&part.offset);
+        let has_offset =
+            |broker| is_in_store || (status.log_start(broker)..=offsets.high_watermark().0).contains(&part.offset);
         let willing = leading.streams.iter().filter(|stream| stream.takes_readers(id, now)).map(|stream| stream.broker);
         let current =
             willing.filter(|broker| status.is_current(*broker, offsets.log_end().0, now) && has_offset(*broker));
@@ -53,13 +60,11 @@ impl Reads {
         nearer.min_by_key(|(to, broker)| (*to, place(*broker))).map(|(_, broker)| broker)
     }
 
-    /// Whether a follower has the offset, or is about to get it.
+    /// Whether a follower has reached the offset, or is about to.
     pub(super) fn follower_serves(&self, following: &Following, part: &FetchPart) -> bool {
         let (follower, offsets) = (&following.follower, following.follower.offsets());
         let end = offsets.log_end().0.max(follower.leader_high_watermark());
-        self.replicas.serves_readers(part.partition, following)
-            && (offsets.log_start().0..=end).contains(&part.offset)
-            && !part.is_in_doubt
+        self.replicas.serves_readers(part.partition, following) && part.offset <= end && !part.is_in_doubt
     }
 
     /// The leader to which a follower sends a consumer that it cannot serve.

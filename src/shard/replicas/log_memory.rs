@@ -15,13 +15,16 @@ use crate::shard::context::Context;
 
 /// The kernel's memory for an open file, with its inode and name. It counts in a container.
 const OPEN_FILE_BYTES: usize = 2 << 10;
+/// Enough for all uploads of a shard, and for some dozen consumers that read ahead.
+const TIER_BYTES_MAX: usize = 512 << 20;
 
 pub(in crate::shard) struct LogMemory {
     pub(in crate::shard) budgets: LogBudgets,
     pub(in crate::shard) open_files: usize,
     /// For logs that are being opened, or that load abort entries.
     pub(in crate::shard) recovery: Budget,
-    /// For all three, and the read cache.
+    pub(super) tier_bytes: usize,
+    /// For all of these, and the read cache.
     bytes_max: usize,
 }
 
@@ -31,6 +34,7 @@ impl LogMemory {
         let limits = cx.config.log_limits.unwrap_or_else(|| log_limits(share, cx.rt.open_files_max(), cx.shards));
         LogMemory {
             open_files: limits.open_files,
+            tier_bytes: limits.tier_bytes,
             budgets: LogBudgets::new(limits),
             recovery: Budget::new((share / 16).min(limits::PARTITIONS_OPENING_MAX * OPENING_BYTES)),
             bytes_max: share / 8,
@@ -43,7 +47,12 @@ fn log_limits(share: usize, open_files_max: u64, shards: usize) -> LogLimits {
     let reserve = open_files_max as usize - limits::connections_max(open_files_max, needed);
     // The other half is for rings, journals, small files, and segments that are in use beyond the cache.
     let open_files = (reserve / 2 / shards).min(share / 64 / OPEN_FILE_BYTES);
-    LogLimits { open_files, index_bytes: share / 32, abort_bytes: share / 32 }
+    LogLimits {
+        open_files,
+        index_bytes: share / 32,
+        abort_bytes: share / 32,
+        tier_bytes: (share / 16).min(TIER_BYTES_MAX),
+    }
 }
 
 impl Replicas {
@@ -51,7 +60,7 @@ impl Replicas {
     pub(super) fn read_cache_bytes(&self) -> usize {
         let LogMemory { budgets, recovery, bytes_max, .. } = &self.log_memory;
         let left = bytes_max.saturating_sub(budgets.indexes.bytes() + budgets.aborts.bytes() + recovery.used());
-        left.min(self.cx.memory.read_cache)
+        left.saturating_sub(self.remote.memory().0).min(self.cx.memory.read_cache)
     }
 
     pub(super) fn limit_indexes(&self, table: &mut Table) {

@@ -25,7 +25,7 @@ impl LocalReplica {
     /// Updates the metrics of the replica's offsets and, if it leads, of its followers.
     pub(crate) fn update_metrics(&self) {
         let (offsets, counters) = (self.role.offsets(), &self.metrics.counters);
-        counters.log_start_offset.set(offsets.log_start().0);
+        counters.log_start_offset.set(self.start_offset());
         counters.high_watermark.set(offsets.high_watermark().0);
         counters.log_end_offset.set(offsets.log_end().0);
         let replicas = &self.metrics.leader;
@@ -94,6 +94,8 @@ impl Replicas {
         metrics.set_index_memory(budgets.indexes.bytes(), budgets.indexes.bytes_max());
         metrics.set_abort_memory(budgets.aborts.bytes(), budgets.aborts.bytes_max());
         metrics.set_recovery_memory(recovery.used(), recovery.total());
+        let (tier_bytes, tier_bytes_max) = self.remote.memory();
+        metrics.set_tier_memory(tier_bytes, tier_bytes_max);
         metrics.set_partition_memory(table.len() * REPLICA_BYTES, self.cx.budgets.memory.partitions);
         let producers = storage::producers::usage();
         metrics.set_producers(producers.bytes, producers.bytes_max, producers.forgotten);
@@ -101,6 +103,7 @@ impl Replicas {
         let (now_ms, timeout_ms) = (self.cx.monotonic_ms(), self.cx.config.broker.transaction_max_timeout_ms.into());
         for replica in table.iter().skip(skipped).take(SIZES_PER_ROUND) {
             replica.metrics.counters.set_size(replica.stored_bytes());
+            replica.metrics.tier.is_tiered.set(replica.log.config().is_tiered.into());
             // Followers watch too, so that a change of leader hides nothing.
             let late = replica.log.producers().watch_oldest_open(now_ms).filter(|(_, open_ms)| *open_ms > timeout_ms);
             replica.metrics.leader.set_late_transaction(late.map(|(first_offset, _)| first_offset));

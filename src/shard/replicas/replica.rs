@@ -9,6 +9,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use metadata::image::Tier;
 use metrics::PartitionMetrics;
 use model::injected::InjectedFaults;
 use model::replication::SessionRequest;
@@ -37,6 +38,8 @@ pub(crate) struct LocalReplica {
     pub(crate) dir: Rc<LogDir>,
     pub(crate) role: Role,
     pub(crate) log: Log,
+    /// As in the shard's metadata.
+    pub(crate) tier: Option<Arc<Tier>>,
     pub(crate) metrics: Arc<PartitionMetrics>,
     /// Does the log wait for a flush cycle?
     pub(crate) is_dirty: bool,
@@ -70,6 +73,8 @@ pub(crate) struct Leading {
     pub(super) markers: Markers,
     /// Until then, the disk of an in-sync follower counts as at its limit.
     pub(super) follower_full_until: Monotonic,
+    /// A replica's disk needs the space of the uploaded records below this offset.
+    pub(crate) evict_below: i64,
     /// The first offsets that followers need, each paired with the base offset of the batch that contains it (`None`
     /// while the search is running).
     begins: SmallVec<[(i64, Option<i64>); 1]>,
@@ -138,7 +143,18 @@ impl LocalReplica {
         metrics: Arc<PartitionMetrics>,
     ) -> LocalReplica {
         let at_work = Gate::default();
-        LocalReplica { id, dir, role, log, metrics, is_dirty: false, tail_bytes: 0, at_work, proof: Proof::default() }
+        LocalReplica {
+            id,
+            dir,
+            role,
+            log,
+            tier: None,
+            metrics,
+            is_dirty: false,
+            tail_bytes: 0,
+            at_work,
+            proof: Proof::default(),
+        }
     }
 
     /// Adds the log to the next flush cycle.
@@ -269,6 +285,7 @@ impl Leading {
             tombstones: LeaderTombstones::default(),
             markers: Markers::default(),
             follower_full_until: Monotonic(0),
+            evict_below: 0,
             begins: SmallVec::new(),
         }
     }

@@ -3,7 +3,8 @@
 //!
 //! *Invariants*: only a leader raises a log start, never above its high watermark, and only if the topic's
 //! `cleanup.policy` contains `delete`. The topic of committed offsets is neither refused nor deleted from. Only a replica
-//! that is in sync, and not being added, has records deleted: both its broker and the leader check that.
+//! that is in sync, and not being added, has records deleted: both its broker and the leader check that. A tiered
+//! partition gives up only what is uploaded: a higher start would delete its whole history.
 //! *Not here*: when a disk is at its limit, and which segments are the oldest of all shards (the metadata core).
 //! *Why* an in-sync follower has its leader refuse, and does not leave the ISR: the disks of a cluster usually fill
 //! alike, so its partitions would lose their redundancy and then refuse all the same.
@@ -32,7 +33,8 @@ impl Replicas {
     }
 
     fn may_delete(&self, id: PartitionId) -> bool {
-        self.cx.view.topic_config(id.topic_id).is_some_and(|config| config.is_deleted) && !self.keeps_offsets(id)
+        self.cx.view.topic_config(id.topic_id).is_some_and(|config| config.is_deleted && config.tiering.is_none())
+            && !self.keeps_offsets(id)
     }
 
     /// Whether the partition relies on a broker's replica. Any other must pause, and not cost the partition its records.
@@ -56,7 +58,7 @@ impl Replicas {
         }
     }
 
-    /// The oldest segments that [`Replicas::delete_below`] can have deleted, up to `bytes`. Returns `None` if the log's
+    /// The oldest segments that [`Replicas::make_room`] can have deleted, up to `bytes`. Returns `None` if the log's
     /// maintenance must run first.
     pub(crate) fn deletable_segments(&self, id: PartitionId, bytes: u64) -> Option<Vec<OldSegment>> {
         let table = &mut *self.table_mut();
@@ -64,22 +66,30 @@ impl Replicas {
             Role::Leader(leading) => leading.leader.serves(),
             Role::Follower(following) => following.stream.as_ref().is_some_and(|stream| stream.hears_of_full_disks()),
         };
-        match table.get_mut(id).filter(reaches_leader).filter(|_| self.may_delete(id) && self.is_needed(id, self.cx.me))
-        {
-            Some(replica) => replica.log.oldest_segments(replica.role.offsets().high_watermark().0, bytes),
-            None => Some(Vec::new()),
+        let Some(replica) = table.get_mut(id).filter(reaches_leader) else { return Some(Vec::new()) };
+        let high_watermark = replica.role.offsets().high_watermark().0;
+        if let Some(tier) = replica.tier.as_ref().filter(|_| replica.log.config().is_tiered) {
+            let uploaded = replica.log.oldest_segments(high_watermark.min(tier.end_offset), bytes)?;
+            return Some(uploaded.into_iter().map(|segment| OldSegment { newest_ms: None, ..segment }).collect());
+        }
+        match self.may_delete(id) && self.is_needed(id, self.cx.me) {
+            true => replica.log.oldest_segments(high_watermark, bytes),
+            false => Some(Vec::new()),
         }
     }
 
-    /// Deletes records to free space on this broker, or asks their leader to.
-    pub(crate) fn delete_below(&self, id: PartitionId, offset: i64) {
+    /// Gives up the segments up to `last` to free space on this broker, or asks their leader to.
+    pub(crate) fn make_room(&self, id: PartitionId, last: OldSegment) {
         self.update(|table, effects| {
             let Some(replica) = table.get_mut(id) else { return };
+            let remedy = match last.newest_ms {
+                Some(_) => Remedy::DeleteBelow(last.end_offset),
+                None if replica.tier.is_some() => Remedy::EvictBelow(last.end_offset),
+                None => return,
+            };
             match &replica.role {
-                Role::Leader(_) => self.delete_as_leader(replica, offset, effects),
-                Role::Follower(following) => {
-                    following.stream.iter().for_each(|stream| stream.queue_full(id, Remedy::DeleteBelow(offset)));
-                }
+                Role::Leader(_) => self.on_full_replica(replica, self.cx.me, remedy, effects),
+                Role::Follower(following) => following.stream.iter().for_each(|stream| stream.queue_full(id, remedy)),
             }
         });
     }
@@ -95,29 +105,30 @@ impl Replicas {
         }
     }
 
-    /// The disk of a follower on another broker is at its limit.
-    pub(crate) fn on_full_follower(
+    /// The disk of the replica on `broker` is at its limit.
+    pub(crate) fn on_full_replica(
         &self,
         replica: &mut LocalReplica,
-        follower: BrokerId,
+        broker: BrokerId,
         remedy: Remedy,
         effects: &mut Effects,
     ) {
         let (Role::Leader(leading), now) = (&mut replica.role, self.cx.rt.now()) else { return };
         match remedy {
-            Remedy::Refuse if leading.leader.replica_status().waits_for(follower) => {
+            Remedy::Refuse if leading.leader.replica_status().waits_for(broker) => {
                 leading.follower_full_until = now.after(REFUSAL_LASTS)
             }
-            Remedy::DeleteBelow(offset) if self.is_needed(replica.id, follower) => {
+            Remedy::DeleteBelow(offset) if self.is_needed(replica.id, broker) => {
                 return self.delete_as_leader(replica, offset, effects);
             }
+            Remedy::EvictBelow(offset) => return leading.evict_below = leading.evict_below.max(offset),
             Remedy::Refuse | Remedy::DeleteBelow(_) => return,
         }
         if self.full_follower_logged.get().is_none_or(|logged| now.since(logged) >= LOGGED_EVERY) {
             self.full_follower_logged.set(Some(now));
             tracing::warn!(
                 "a disk of broker {} is at its limit: partitions with an in-sync replica there refuse producers",
-                follower.0
+                broker.0
             );
         }
     }

@@ -107,13 +107,14 @@ impl Replicas {
     }
 
     /// Whether the session may rely on its last read until the replica wakes it. A follower that is behind stops
-    /// serving after a time, without any event.
+    /// serving after a time, without any event, and a download may have ended since the read.
     fn is_as_read(&self, part: &SubscribedPart) -> bool {
         self.table().get(part.partition).is_some_and(|replica| {
             let offsets = replica.role.offsets();
             let is_behind = matches!(&replica.role, Role::Follower(following) if following.behind_since().is_some());
-            (offsets.log_start().0, offsets.high_watermark().0) == (part.log_start_offset, part.high_watermark)
+            (replica.start_offset(), offsets.high_watermark().0) == (part.log_start_offset, part.high_watermark)
                 && !is_behind
+                && !replica.is_only_in_store(part.offset)
         })
     }
 

@@ -114,7 +114,7 @@ fn a_new_leader_waits_neither_for_a_large_creation_nor_for_a_deletion() {
     assert_eq!(epochs, [Some(LeaderEpoch(1)), None], "logs open as the newest metadata says");
 
     rig.produce(last, 10);
-    elect_during(Action::DeleteTopics(DeleteTopics { ids: vec![LARGE] }), 2);
+    elect_during(Action::DeleteTopics(DeleteTopics { ids: vec![LARGE], at_ms: 0 }), 2);
     assert!(rig.has_directory(last));
     publish(&rig, create(Id { high: 1, low: 3 }, "topic", PARTITIONS));
     complete(&rig);

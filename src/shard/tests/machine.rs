@@ -34,7 +34,15 @@ pub(crate) fn config() -> Config {
 
 /// The executor of a broker's only shard.
 pub(crate) fn host(rt: Rt, mesh: Mesh) -> Host {
-    Host { id: ShardId(0), shards: 1, rt, mesh, config: Arc::new(config()), metrics: Metrics::new(1).shard(0).clone() }
+    Host {
+        id: ShardId(0),
+        shards: 1,
+        rt,
+        mesh,
+        config: Arc::new(config()),
+        metrics: Metrics::new(1).shard(0).clone(),
+        store: None,
+    }
 }
 
 /// Starts the only shard of broker 1 on an empty disk.

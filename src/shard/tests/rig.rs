@@ -80,13 +80,13 @@ impl Rig {
             name: "topic".into(),
             partitions: records.collect(),
             configs,
-            directory: None,
+            ..Default::default()
         };
         self.change(Action::CreateTopics(CreateTopics { topics: vec![topic] }))
     }
     /// Deletes the topic whose id has this lower half.
     pub(super) fn delete_topic(&self, low: u64) {
-        let deleted = self.change(Action::DeleteTopics(DeleteTopics { ids: vec![Id { high: 1, low }] }));
+        let deleted = self.change(Action::DeleteTopics(DeleteTopics { ids: vec![Id { high: 1, low }], at_ms: 0 }));
         self.run(deleted).expect("it is not given up");
     }
     /// Makes this shard follow broker 2, which never answers.

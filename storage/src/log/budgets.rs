@@ -20,11 +20,13 @@ pub struct LogLimits {
     pub open_files: usize,
     pub index_bytes: usize,
     pub abort_bytes: usize,
+    /// For blocks on their way to and from the store.
+    pub tier_bytes: usize,
 }
 
 impl LogLimits {
     /// For tests: files are closed, indexes thinned and abort entries dropped at every chance.
-    pub const TINY: LogLimits = LogLimits { open_files: 1, index_bytes: 0, abort_bytes: 0 };
+    pub const TINY: LogLimits = LogLimits { open_files: 1, index_bytes: 0, abort_bytes: 0, tier_bytes: 32 << 10 };
 }
 
 pub struct LogBudgets {

@@ -34,6 +34,10 @@ impl DeletedByReason {
 }
 
 impl Log {
+    /// Counts records that retention has deleted from the tier in front of this log.
+    pub fn count_expired(&mut self, records: i64) {
+        self.deleted.add(DeleteReason::Expired, records, 0);
+    }
     /// What was deleted since the last call.
     pub fn take_deleted(&mut self) -> BTreeMap<DeleteReason, Deleted> {
         std::mem::take(&mut self.deleted).0

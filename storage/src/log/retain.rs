@@ -83,7 +83,7 @@ pub(super) struct Retention {
 /// A segment that could be deleted to free space.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct OldSegment {
-    /// The newest timestamp in it and in the segments before it. `None`: its records are deleted already.
+    /// The newest timestamp in it and in the segments before it. `None`: its removal costs no records.
     pub newest_ms: Option<i64>,
     pub end_offset: i64,
     pub bytes: u64,
@@ -122,7 +122,7 @@ impl Log {
     /// Deletes the records below `to_offset`, which is at most the high watermark. They are not served any more;
     /// maintenance removes their files. The deletion is durable once the caller's checkpoint has the new log start.
     pub fn trim(&mut self, to_offset: i64) {
-        self.deleted.add(DeleteReason::LogStart, to_offset - self.log_start_offset, 0);
+        self.deleted.add(self.why_trimmed(), to_offset - self.log_start_offset, 0);
         self.move_log_start(to_offset);
     }
     /// As [`Log::trim`], because a disk is at its limit.
@@ -153,6 +153,13 @@ impl Log {
             self.has_chores = true;
         }
         is_dated.then_some(found)
+    }
+    /// Has maintenance find out the ages of all closed segments.
+    pub fn date_segments(&mut self) {
+        (self.retention.wants_ages_below, self.has_chores) = (self.active().base_offset, true);
+    }
+    fn why_trimmed(&self) -> DeleteReason {
+        if self.config.is_tiered { DeleteReason::LocalStart } else { DeleteReason::LogStart }
     }
     fn move_log_start(&mut self, to_offset: i64) {
         assert!(to_offset <= self.offsets().flushed_end_offset, "only what is durable can be deleted");
@@ -190,9 +197,9 @@ impl Log {
     pub(super) fn why_delete_oldest(&self) -> Option<DeleteReason> {
         let (oldest, end_offset) = (&self.segments[0], self.segments.get(1)?.base_offset);
         if end_offset <= self.log_start_offset {
-            return Some(DeleteReason::LogStart);
+            return Some(self.why_trimmed());
         }
-        if end_offset > self.retention.limit_offset {
+        if end_offset > self.retention.limit_offset || self.config.is_tiered {
             return None;
         }
         let bytes = || self.segments.iter().map(|segment| segment.bytes).sum::<u64>();

@@ -8,6 +8,7 @@
 //! *Why* from disk even if the records are in memory: such searches are rare. The few batches that the log's own files
 //! lack are copied from memory.
 
+use bytes::Bytes;
 use model::LeaderEpoch;
 
 use super::Log;
@@ -36,11 +37,11 @@ pub struct TimePlan {
     /// The segments to search, in order, each from its `from_offset` on.
     segments: Vec<DiskRead>,
     /// A copy of the batches that are not in the log's own files yet.
-    tail: Vec<u8>,
+    tail: Bytes,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Query {
+pub(super) enum Query {
     AtOrAfter(i64),
     Newest,
 }
@@ -55,6 +56,11 @@ impl TimePlan {
             Query::AtOrAfter(timestamp) => self.first_since(timestamp).await,
             Query::Newest => self.newest().await,
         }
+    }
+
+    pub(super) async fn in_memory(query: Query, log_start_offset: i64, batches: Bytes) -> Option<FoundOffset> {
+        let plan = TimePlan { query, log_start_offset, segments: Vec::new(), tail: batches };
+        plan.execute().await.expect("only a read from the disk can fail")
     }
 
     /// An injected fault: finds deleted records, too.
@@ -179,7 +185,7 @@ impl Log {
         if limit_end > in_files {
             tail = self.tail.read(in_files.max(self.log_start_offset), limit_end, usize::MAX, false).0.concat();
         }
-        Ok(TimePlan { query, log_start_offset: self.log_start_offset, segments, tail })
+        Ok(TimePlan { query, log_start_offset: self.log_start_offset, segments, tail: tail.into() })
     }
 }
 

@@ -28,8 +28,9 @@
 //! 16 question   session u32 | number u64
 //! 17 confirmed  session u32 | number u64 | high watermark i64, -1: none
 //! 18 producers  session u32 | length u32 | a producer snapshot
+//! 19 evict   offset i64, for a tiered partition (metadata level 9)
 //! ```
-//! Followers send kinds 1 to 3, 7 and 9 to 16, leaders the others. Every change of this format needs a new protocol
+//! Followers send kinds 1 to 3, 7, 9 to 16 and 19, leaders the others. Every change of this format needs a new protocol
 //! version: see [`super::supported`].
 
 mod decode;
@@ -69,6 +70,7 @@ const UNREADABLE: u8 = 15;
 const QUESTION: u8 = 16;
 const CONFIRMED: u8 = 17;
 const PRODUCERS: u8 = 18;
+const EVICT_BELOW: u8 = 19;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
@@ -111,6 +113,8 @@ pub enum Remedy {
     /// Refuse producers. The follower repeats this for as long as it applies.
     Refuse,
     DeleteBelow(i64),
+    /// Drop the uploaded records below this offset from the disks. Only for a tiered partition.
+    EvictBelow(i64),
 }
 
 /// A part of the leader's log.

@@ -1,5 +1,6 @@
 //! Frees space in the data directories that have reached their limit: removes what is destroyed or spare, and then, if
-//! the policy says so, has the oldest segments of all shards deleted.
+//! the policy says so, has the oldest segments of all shards deleted. Uploaded segments go first, under both policies,
+//! and already above the low mark.
 //!
 //! *Invariants*: no more is deleted than brings the usage down to the low mark, plus one segment. Segments whose records
 //! are deleted already count first, and the space is looked up after the segments: so a round that comes before the last
@@ -31,6 +32,7 @@ impl Directories {
         // For each directory, the version of the metadata that the shards must have acted on, so that purged topics are
         // out of the way. `None` while it still has a hidden topic to purge.
         let mut purged_by = vec![Some(0); self.all.len()];
+        let from = if self.world.store.is_some() { Usage::High } else { Usage::Deleting };
         while !self.setup.stop.is_raised() {
             self.world.rt.sleep(limits::DISK_CHECK_INTERVAL).await;
             self.sweep_aside_if_due().await;
@@ -40,7 +42,7 @@ impl Directories {
                 let has_to_purge = dir.needs_space() && self.hidden_in(dir, &image).next().is_some();
                 *purged_by = if has_to_purge { None } else { purged_by.or(Some(image.version())) };
                 let is_purged = purged_by.is_some_and(|version| self.node.acted_on() >= version);
-                let Some(data_dir) = dir.working().filter(|_| dir.usage.get() >= Usage::Deleting) else { continue };
+                let Some(data_dir) = dir.working().filter(|_| dir.usage.get() >= from) else { continue };
                 let has_freed = remove_destroyed(data_dir).await;
                 if let Ok(device) = self.world.disk.device(&dir.path).await {
                     let (dirs, waits) = by_device.entry(device).or_default();
@@ -49,8 +51,12 @@ impl Directories {
                 }
             }
             let before = std::mem::take(&mut chosen);
-            for (dirs, _) in by_device.values().filter(|(_, waits)| !waits) {
-                let Some(limit) = self.limit().filter(|limit| limit.deletes) else { break };
+            for (dirs, waits) in by_device.values() {
+                let Some(mut limit) = self.limit() else { break };
+                limit.deletes &= !waits && dirs.iter().any(|dir| dir.usage.get() >= Usage::Deleting);
+                if !limit.deletes && self.world.store.is_none() {
+                    continue;
+                }
                 for (segment, id) in self.delete_oldest(&mesh, dirs, limit).await.unwrap_or_default() {
                     if segment.newest_ms.is_some() && before.get(&id) < Some(&segment.end_offset) {
                         dirs[0].metrics.deleted.add(segment.bytes);
@@ -73,11 +79,12 @@ impl Directories {
         let offered = join_all(shards().map(|shard| mesh.call(shard, wanted.clone()))).await;
         let offered: Vec<Segments> = offered.into_iter().collect::<Result<_, _>>().ok()?;
         let wanted = OldestSegments { bytes: wanted.bytes.min(excess_bytes().await?), ..wanted };
-        let oldest = wanted.oldest_of(offered.concat());
+        let mut oldest = wanted.oldest_of(offered.concat());
+        oldest.retain(|(segment, _)| limit.deletes || segment.newest_ms.is_none());
         let newest = oldest.last()?;
         let calls = shards().zip(&offered).map(|(shard, segments)| {
             let chosen = segments.iter().take_while(|segment| *segment <= newest);
-            mesh.call(shard, FreeSpace(chosen.map(|(segment, id)| (*id, segment.end_offset)).collect()))
+            mesh.call(shard, FreeSpace(chosen.map(|(segment, id)| (*id, *segment)).collect()))
         });
         join_all(calls).await;
         Some(oldest)

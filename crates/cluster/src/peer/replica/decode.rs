@@ -8,8 +8,9 @@ use model::{LeaderEpoch, PartitionEpoch, PartitionId, TopicId};
 use uuid::Uuid;
 
 use super::{
-    ACK, ANSWER, CLOSED, CONFIRMED, DATA, DELETE_BELOW, DELETED, DataEntry, Entry, FULL, HAS_READERS, LEAVE, Message,
-    OBJECT, OBJECT_REASSIGNED, OPEN, OPEN_REASSIGNED, PRODUCERS, QUESTION, Remedy, TOMBSTONES, UNREADABLE,
+    ACK, ANSWER, CLOSED, CONFIRMED, DATA, DELETE_BELOW, DELETED, DataEntry, EVICT_BELOW, Entry, FULL, HAS_READERS,
+    LEAVE, Message, OBJECT, OBJECT_REASSIGNED, OPEN, OPEN_REASSIGNED, PRODUCERS, QUESTION, Remedy, TOMBSTONES,
+    UNREADABLE,
 };
 
 /// A frame that does not consist of valid entries. The caller must close the stream.
@@ -73,6 +74,7 @@ impl Entries {
             }),
             FULL => Message::Full(Remedy::Refuse),
             DELETE_BELOW => Message::Full(Remedy::DeleteBelow(i64_of(body, "offset")?)),
+            EVICT_BELOW => Message::Full(Remedy::EvictBelow(i64_of(body, "offset")?)),
             HAS_READERS => Message::Read { session: body.try_get_u32()?, notice: ReadNotice::HasReaders },
             UNREADABLE => Message::Read { session: body.try_get_u32()?, notice: ReadNotice::Unreadable },
             QUESTION => {

@@ -6,8 +6,8 @@ use model::replication::{
 use model::{LeaderEpoch, PartitionId};
 
 use super::{
-    ACK, ANSWER, CLOSED, CONFIRMED, DATA, DELETE_BELOW, DELETED, FULL, HAS_READERS, LEAVE, OBJECT, OBJECT_REASSIGNED,
-    OPEN, OPEN_REASSIGNED, PRODUCERS, QUESTION, Remedy, TOMBSTONES, UNREADABLE,
+    ACK, ANSWER, CLOSED, CONFIRMED, DATA, DELETE_BELOW, DELETED, EVICT_BELOW, FULL, HAS_READERS, LEAVE, OBJECT,
+    OBJECT_REASSIGNED, OPEN, OPEN_REASSIGNED, PRODUCERS, QUESTION, Remedy, TOMBSTONES, UNREADABLE,
 };
 
 /// Collects the entries of a frame. The next frame reuses its memory.
@@ -81,6 +81,10 @@ impl EntryWriter {
     pub fn full(&mut self, partition: PartitionId, remedy: Remedy) {
         match remedy {
             Remedy::Refuse => self.head(FULL, partition),
+            Remedy::EvictBelow(offset) => {
+                self.head(EVICT_BELOW, partition);
+                self.i64(offset);
+            }
             Remedy::DeleteBelow(offset) => {
                 self.head(DELETE_BELOW, partition);
                 self.i64(offset);

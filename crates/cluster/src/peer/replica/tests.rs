@@ -64,6 +64,7 @@ fn message() -> impl Strategy<Value = Message> {
             Message::Deleted(ReplicaLogStart { leader_epoch, session, log_start_offset })
         }),
         proptest::option::of(offset()).prop_map(|it| Message::Full(it.map_or(Remedy::Refuse, Remedy::DeleteBelow))),
+        offset().prop_map(|it| Message::Full(Remedy::EvictBelow(it))),
         Just(Message::Leave),
         any::<(u32, Vec<u8>)>().prop_map(|(session, bytes)| Message::Producers { session, snapshot: bytes.into() }),
         (any::<u32>(), answer()).prop_map(|(session, answer)| Message::Answer { session, answer }),

@@ -1,0 +1,90 @@
+//! Makes a partition's next manifest.
+//!
+//! *Invariants*: a page is never written again. It may name deleted uploads, so every reader goes by the manifest's
+//! start. The manifest's entry for the page counts only the others.
+
+use metadata::image::{Stored, Tier};
+
+use crate::retain::Limits;
+use crate::{Entry, Folder, Kind, List, Name, TierError, Writer};
+
+pub(crate) fn is_page(entry: &Entry) -> bool {
+    Name::parse(&entry.name).is_some_and(|name| name.kind == Kind::Page)
+}
+
+impl Folder {
+    /// The tier's manifest, without what was deleted since it was written.
+    pub async fn manifest_of(&self, tier: &Tier) -> Result<List, TierError> {
+        let mut manifest = match &tier.stored {
+            Some(stored) => List::clone(&*self.read_list(&stored.manifest).await?),
+            None => List::default(),
+        };
+        self.trim(&mut manifest, tier.start_offset).await?;
+        Ok(manifest)
+    }
+
+    async fn trim(&self, manifest: &mut List, offset: i64) -> Result<(), TierError> {
+        manifest.start_offset = offset;
+        manifest.entries.retain(|entry| entry.end_offset > offset);
+        if let Some(first) = manifest.entries.first_mut() {
+            *first = Entry::over(first.name.clone(), &self.uploads_in(first, offset).await?);
+        }
+        Ok(())
+    }
+
+    /// The uploads with records at or above `offset` that an entry of a manifest stands for.
+    pub async fn uploads_in(&self, entry: &Entry, offset: i64) -> Result<Vec<Entry>, TierError> {
+        Ok(if is_page(entry) { self.read_list(&entry.name).await?.from(offset).to_vec() } else { vec![entry.clone()] })
+    }
+
+    /// Drops the uploads that retention deletes. `later_bytes` is the size of the records after the manifest's end.
+    pub async fn expire(&self, manifest: &mut List, limits: Limits, later_bytes: u64) -> Result<(), TierError> {
+        let mut bytes = later_bytes + manifest.entries.iter().map(|entry| entry.bytes).sum::<u64>();
+        let mut offset = manifest.start_offset;
+        'entries: for entry in &manifest.entries {
+            for upload in self.uploads_in(entry, offset).await? {
+                bytes = bytes.saturating_sub(upload.bytes);
+                if !limits.drops(upload.newest_ms, bytes) {
+                    break 'entries;
+                }
+                offset = upload.end_offset;
+            }
+        }
+        self.trim(manifest, offset).await
+    }
+
+    /// Stores the manifest, unless it is empty. To keep it small, its uploads become a page once there are `page_entries`.
+    pub async fn write_manifest(
+        &self,
+        writer: Writer,
+        mut manifest: List,
+        page_entries: usize,
+    ) -> Result<Option<Stored>, TierError> {
+        let Some(end_offset) = manifest.entries.last().map(|last| last.end_offset) else { return Ok(None) };
+        let pages = manifest.entries.partition_point(is_page);
+        if manifest.entries.len() - pages >= page_entries {
+            let page = List { entries: manifest.entries.split_off(pages), ..List::default() };
+            manifest.entries.push(self.write_list(writer.name(Kind::Page, end_offset), &page).await?);
+        }
+        let name = writer.name(Kind::Manifest, end_offset);
+        self.write_list(name, &manifest).await?;
+        // Replicas will delete records on its word, so it must be readable.
+        self.summarize(name).await.map(Some)
+    }
+
+    /// What a tier says of a manifest.
+    pub async fn summarize(&self, name: Name) -> Result<Stored, TierError> {
+        let manifest = self.read_list(&name.to_string()).await?;
+        let all = Entry::over(name.to_string(), &manifest.entries);
+        let uploads = self.uploads_in(&manifest.entries[0], manifest.start_offset).await?;
+        Ok(Stored {
+            manifest: all.name,
+            start_offset: manifest.start_offset,
+            last_epoch: all.last_epoch,
+            bytes: all.bytes,
+            newest_ms: all.newest_ms,
+            first_bytes: uploads[0].bytes,
+            first_ms: uploads[0].newest_ms,
+        })
+    }
+}

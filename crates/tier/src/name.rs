@@ -1,0 +1,83 @@
+//! The names in a partition's folder. A name alone tells who may remove its object, and when.
+//!
+//! ```text
+//! END_OFFSET-NUMBER-OWNER-TERM-INDEX-RANDOM.KIND      the first two are decimal, the next four hexadecimal
+//! ```
+
+use std::fmt;
+
+use metadata::image::Image;
+use model::TopicId;
+use ring::digest;
+
+/// In the order of their removal, so that no list outlives what it names.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Kind {
+    Manifest,
+    Page,
+    Upload,
+}
+
+impl Kind {
+    fn extension(self) -> &'static str {
+        match self {
+            Kind::Manifest => "manifest",
+            Kind::Page => "page",
+            Kind::Upload => "upload",
+        }
+    }
+}
+
+/// One attempt to change a tier.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Writer {
+    /// Higher than the number of the tier with which the attempt began.
+    pub number: u64,
+    pub(crate) owner: u64,
+    /// See [`metadata::image::History::stamp`].
+    pub(crate) stamp: (u32, u64),
+    random: u32,
+}
+
+impl Writer {
+    pub fn new(image: &Image, topic: TopicId, number: u64, random: u64) -> Writer {
+        Writer { number, owner: owner(image, topic), stamp: image.history().stamp(), random: random as u32 }
+    }
+
+    pub fn name(self, kind: Kind, end_offset: i64) -> Name {
+        Name { kind, writer: self, end_offset }
+    }
+}
+
+pub(crate) fn owner(image: &Image, topic: TopicId) -> u64 {
+    let identity = format!("{} {} {}", image.cluster_id(), image.history().lineage(), topic.0);
+    let hash = digest::digest(&digest::SHA256, identity.as_bytes());
+    u64::from_be_bytes(*hash.as_ref().first_chunk().expect("a digest has 32 bytes"))
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Name {
+    pub kind: Kind,
+    pub writer: Writer,
+    pub end_offset: i64,
+}
+
+impl Name {
+    /// Returns `None` for any text that a broker would not have written.
+    pub fn parse(text: &str) -> Option<Name> {
+        let (stem, extension) = text.split_once('.')?;
+        let kind = [Kind::Manifest, Kind::Page, Kind::Upload].into_iter().find(|it| it.extension() == extension)?;
+        let mut fields = stem.split('-');
+        let (end_offset, number) = (fields.next()?.parse().ok()?, fields.next()?.parse().ok()?);
+        let mut hex = || u64::from_str_radix(fields.next()?, 16).ok();
+        let writer = Writer { number, owner: hex()?, stamp: (hex()? as u32, hex()?), random: hex()? as u32 };
+        Some(writer.name(kind, end_offset)).filter(|name| name.to_string() == text)
+    }
+}
+
+impl fmt::Display for Name {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Writer { number, owner, stamp: (term, index), random } = self.writer;
+        write!(f, "{}-{number}-{owner:x}-{term:x}-{index:x}-{random:x}.{}", self.end_offset, self.kind.extension())
+    }
+}

@@ -1,0 +1,49 @@
+//! What retention can decide from the tier and the leader's log alone, also while the store is down. Pure.
+//!
+//! *Invariants*: no byte counts twice. A segment that is partly uploaded counts only with that part, so an error keeps
+//! records longer.
+
+use metadata::image::Tier;
+use storage::log::Outline;
+
+/// Total or local retention, as of one time.
+#[derive(Clone, Copy, Debug)]
+pub struct Limits {
+    pub ms: Option<i64>,
+    pub bytes: Option<u64>,
+    pub now_ms: i64,
+}
+
+impl Limits {
+    /// Whether the oldest records go, if `later_bytes` follow them.
+    pub fn drops(self, newest_ms: i64, later_bytes: u64) -> bool {
+        self.ms.is_some_and(|max| self.now_ms.saturating_sub(newest_ms) > max)
+            || self.bytes.is_some_and(|max| later_bytes >= max)
+    }
+}
+
+/// The start of the partition. It moves only if all uploads go: see [`needs_manifest`].
+pub fn start_offset(tier: &Tier, log: &Outline, limits: Limits) -> i64 {
+    if tier.stored.as_ref().is_some_and(|it| !limits.drops(it.newest_ms, log.bytes_from(tier.end_offset))) {
+        return tier.start_offset;
+    }
+    let later = log.closed.iter().filter(|segment| segment.offsets.end > tier.end_offset);
+    let dropped = later.take_while(|segment| limits.drops(segment.newest_ms, segment.later_bytes));
+    dropped.last().map_or(tier.end_offset, |last| last.offsets.end)
+}
+
+/// Whether the manifest names deleted records, or retention drops its first upload.
+pub fn needs_manifest(tier: &Tier, log: &Outline, limits: Limits) -> bool {
+    tier.stored.as_ref().is_some_and(|stored| {
+        let later_bytes = stored.bytes.saturating_sub(stored.first_bytes) + log.bytes_from(tier.end_offset);
+        stored.start_offset < tier.start_offset || limits.drops(stored.first_ms, later_bytes)
+    })
+}
+
+/// The end of the uploaded segments that local retention drops.
+pub fn local_start_offset(tier: &Tier, log: &Outline, limits: Limits) -> i64 {
+    let uploaded = log.closed.iter().take_while(|segment| segment.offsets.end <= tier.end_offset);
+    // A timestamp in the future must not keep a segment on the disk.
+    let dropped = uploaded.take_while(|it| limits.drops(it.newest_ms.min(it.seen_ms), it.later_bytes));
+    dropped.map(|segment| segment.offsets.end).fold(tier.local_start_offset, i64::max)
+}

@@ -1,0 +1,91 @@
+//! Finds blocks by offset and by time.
+
+use std::ops::Range;
+use std::rc::Rc;
+
+use storage::log::{Block, FoundOffset};
+
+use crate::{Entry, Folder, List, TierError};
+
+/// A block in an upload.
+pub struct Place {
+    pub upload: String,
+    pub entry: Entry,
+    /// The largest timestamp in all later blocks of the partition.
+    later_timestamp: i64,
+}
+
+impl Place {
+    /// The size of the block, with its aborted transactions.
+    pub fn bytes(&self) -> usize {
+        self.entry.block.map_or(0, |location| location.bytes as usize)
+    }
+}
+
+impl Folder {
+    /// The block that holds `offset`, which is below `end_offset`.
+    pub async fn locate(&self, manifest: &str, offset: i64, end_offset: i64) -> Result<Place, TierError> {
+        match self.next_block(manifest, offset..i64::MAX, i64::MIN).await? {
+            Some(place) if place.entry.start_offset <= offset => Ok(place),
+            later => Err(TierError::Lost(offset..later.map_or(end_offset, |place| place.entry.start_offset))),
+        }
+    }
+
+    /// The first block with any of `offsets` whose largest timestamp is at least `timestamp`.
+    async fn next_block(
+        &self,
+        manifest: &str,
+        mut offsets: Range<i64>,
+        timestamp: i64,
+    ) -> Result<Option<Place>, TierError> {
+        let (mut name, mut later_timestamp) = (manifest.to_owned(), -1);
+        loop {
+            let list: Rc<List> = self.read_list(&name).await?;
+            let mut entries = list.from(offsets.start).iter();
+            let found = entries.find(|entry| entry.max_timestamp >= timestamp);
+            later_timestamp = entries.map(|later| later.max_timestamp).fold(later_timestamp, i64::max);
+            match found {
+                Some(entry) if entry.start_offset >= offsets.end => return Ok(None),
+                Some(entry) if entry.block.is_some() => {
+                    return Ok(Some(Place { upload: name, entry: entry.clone(), later_timestamp }));
+                }
+                Some(entry) => name.clone_from(&entry.name),
+                None if name == manifest => return Ok(None),
+                // The timestamp that led here is that of a deleted record.
+                None => {
+                    offsets.start = list.entries.last().map_or(i64::MAX, |last| last.end_offset);
+                    (name, later_timestamp) = (manifest.to_owned(), -1);
+                }
+            }
+        }
+    }
+
+    /// The first record among `offsets` at or after `timestamp`. `load` gets a block, within the caller's budget.
+    pub async fn first_since(
+        &self,
+        manifest: &str,
+        mut offsets: Range<i64>,
+        timestamp: i64,
+        load: &impl AsyncFn(&Place) -> Result<Rc<Block>, TierError>,
+    ) -> Result<Option<FoundOffset>, TierError> {
+        while let Some(place) = self.next_block(manifest, offsets.clone(), timestamp).await? {
+            match load(&place).await?.first_since(timestamp, offsets.start).await {
+                Some(found) => return Ok(Some(found).filter(|found| found.offset < offsets.end)),
+                None => offsets.start = place.entry.end_offset,
+            }
+        }
+        Ok(None)
+    }
+
+    /// The largest timestamp from `offset` on; -1 if there is none.
+    pub async fn max_timestamp(
+        &self,
+        manifest: &str,
+        offset: i64,
+        load: &impl AsyncFn(&Place) -> Result<Rc<Block>, TierError>,
+    ) -> Result<i64, TierError> {
+        let Some(first) = self.next_block(manifest, offset..i64::MAX, i64::MIN).await? else { return Ok(-1) };
+        // Only the first block can have deleted records.
+        Ok(load(&first).await?.max_timestamp(offset).await.max(first.later_timestamp))
+    }
+}

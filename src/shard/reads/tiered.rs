@@ -1,0 +1,190 @@
+//! Reads the records that only the store has.
+//!
+//! *Invariants*: a fetch never waits here. A failure is never "out of range", after which a consumer would skip the
+//! records, and is never blamed on the local disk.
+
+use std::collections::btree_map::Entry;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use metrics::PartitionMetrics;
+use model::PartitionId;
+use storage::log::{Block, FoundOffset, ReadError};
+use tier::{Place, TierError};
+
+use super::Reads;
+use super::fetch::Limit;
+use crate::message::{FetchPart, Fetched, Isolation, Unread};
+use crate::shard::remote::{Need, Wanted};
+use crate::shard::replicas::LocalReplica;
+
+/// Further offsets get an error, which clients retry.
+const WANTED_MAX: usize = 1024;
+const BLOCKS_AHEAD: usize = 8;
+/// Clients retry at once after an error, so a failure is not reported sooner than this.
+const FAILURE_DELAY: Duration = Duration::from_millis(500);
+/// How long a failure waits for the fetch that reports it.
+const FAILURE_KEPT: Duration = Duration::from_secs(5);
+
+/// The records of a partition that only the store has, as of one moment.
+pub(super) struct History {
+    reads: Reads,
+    id: PartitionId,
+    manifest: String,
+    offsets: std::ops::Range<i64>,
+    newest_ms: i64,
+    metrics: Arc<PartitionMetrics>,
+}
+
+impl Reads {
+    pub(super) fn history(&self, replica: &LocalReplica) -> Option<History> {
+        let stored = replica.tier.as_ref()?.stored.as_ref()?;
+        let offsets = Some(replica.start_offset()..replica.local_start_offset()).filter(|it| !it.is_empty())?;
+        let (manifest, metrics) = (stored.manifest.clone(), replica.metrics.clone());
+        Some(History { reads: self.clone(), id: replica.id, manifest, offsets, newest_ms: stored.newest_ms, metrics })
+    }
+
+    /// Adds records to `empty` if their block has arrived, and otherwise has it downloaded.
+    pub(super) fn read_tiered(
+        &self,
+        replica: &LocalReplica,
+        (part, limit, isolation): (&FetchPart, Limit, Isolation),
+        empty: Fetched,
+    ) -> Result<Fetched, ReadError> {
+        let (blocks, offset) = (&self.replicas.remote.blocks, part.offset);
+        let Some((end_offset, Some(block))) = blocks.find(replica.id, offset) else {
+            return self
+                .want(replica, offset)
+                .map(|()| Fetched { is_loading: true, ..empty })
+                .ok_or(ReadError::Offline);
+        };
+        if !limit.has_room() {
+            return Ok(Fetched { unread: Some(Unread::OnDisk { bytes_max: usize::MAX }), ..empty });
+        }
+        let bytes_max = part.bytes_max.min(limit.bytes);
+        let done = block.read(offset..empty.end_offset(isolation), bytes_max, limit.first_batch_bytes);
+        if !done.records.is_empty()
+            && blocks.on_read((replica.id, end_offset), done.next_offset)
+            && let Some(history) = self.history(replica)
+        {
+            // A consumer that only looks at a few records costs one more block.
+            let count = if done.next_offset < end_offset { 1 } else { BLOCKS_AHEAD };
+            self.cx.rt.spawn(history.read_ahead(end_offset, count));
+        }
+        replica.metrics.counters.bytes_out.add(done.records.len() as u64);
+        let aborted = (isolation == Isolation::ReadCommitted).then(|| block.aborted(offset..done.next_offset));
+        let (records, next_offset, withheld_bytes) = (done.records, done.next_offset, done.withheld_bytes);
+        Ok(Fetched {
+            records,
+            next_offset,
+            withheld_bytes,
+            aborted: aborted.unwrap_or_default(),
+            is_backlog: true,
+            ..empty
+        })
+    }
+
+    /// Returns `None` if the consumer must get an error.
+    fn want(&self, replica: &LocalReplica, offset: i64) -> Option<()> {
+        let wanted = &mut *self.replicas.remote.wanted.borrow_mut();
+        let has_room = wanted.len() < WANTED_MAX;
+        match wanted.entry((replica.id, offset)) {
+            Entry::Occupied(known) if *known.get() == Wanted::Loading => Some(()),
+            Entry::Occupied(failed) => {
+                failed.remove();
+                None
+            }
+            Entry::Vacant(new) => {
+                self.cx.rt.spawn(self.history(replica).filter(|_| has_room)?.supply(offset));
+                new.insert(Wanted::Loading);
+                Some(())
+            }
+        }
+    }
+}
+
+impl History {
+    /// Gets the block that holds `offset`, and wakes the fetches.
+    async fn supply(self, offset: i64) {
+        let (Reads { cx, replicas }, key) = (&self.reads, (self.id, offset));
+        let (wanted, reported_at) = (&replicas.remote.wanted, cx.rt.now().after(FAILURE_DELAY));
+        if self.reported(Box::pin(async { self.load(&self.locate(offset).await?).await }).await).is_some() {
+            wanted.borrow_mut().remove(&key);
+            return replicas.wake_fetches(self.id);
+        }
+        cx.rt.sleep_until(reported_at).await;
+        wanted.borrow_mut().insert(key, Wanted::Failed);
+        replicas.wake_fetches(self.id);
+        cx.rt.sleep(FAILURE_KEPT).await;
+        wanted.borrow_mut().extract_if(key..=key, |_, state| *state == Wanted::Failed).for_each(drop);
+    }
+
+    /// Ignores failures: the consumer that needs the block tries again.
+    async fn read_ahead(self, mut offset: i64, count: usize) {
+        let (history, remote, mut downloads) = (&self, &self.reads.replicas.remote, Vec::new());
+        for _ in 0..count {
+            if let Some((end_offset, _)) = remote.blocks.find(self.id, offset) {
+                offset = end_offset;
+                continue;
+            }
+            if offset >= self.offsets.end || remote.searches.left() == 0 {
+                break;
+            }
+            let Ok(place) = self.locate(offset).await else { break };
+            offset = place.entry.end_offset;
+            let block = (self.id, place.entry.start_offset..offset);
+            let Some(claim) = remote.blocks.claim(block, place.bytes(), Need::Ahead) else { break };
+            downloads.push(async move { history.download(&place).await.map(|block| drop(claim.fill(block))) });
+        }
+        join_all(downloads).await;
+    }
+
+    async fn locate(&self, offset: i64) -> Result<Place, TierError> {
+        let remote = &self.reads.replicas.remote;
+        let _slot = remote.searches.acquire(1).await;
+        Box::pin(remote.folder(self.id)?.locate(&self.manifest, offset, self.offsets.end)).await
+    }
+
+    async fn load(&self, place: &Place) -> Result<Rc<Block>, TierError> {
+        let block = (self.id, place.entry.start_offset..place.entry.end_offset);
+        self.reads.replicas.remote.blocks.get(block, place.bytes(), self.download(place)).await
+    }
+
+    async fn download(&self, place: &Place) -> Result<Block, TierError> {
+        let remote = &self.reads.replicas.remote;
+        remote.download_rate.admit(&self.reads.cx, place.bytes()).await;
+        let block = Box::pin(remote.folder(self.id)?.read_block(&place.upload, &place.entry)).await?;
+        self.metrics.tier.downloaded.add(place.entry.bytes);
+        self.metrics.tier.read_error.clear_if(|_| true);
+        Ok(block)
+    }
+
+    /// The first record at or after `timestamp`. With `is_newest`, only one with the largest timestamp counts. Returns
+    /// `None` if the store has failed.
+    pub(super) async fn search(&self, mut timestamp: i64, is_newest: bool) -> Option<Option<FoundOffset>> {
+        if timestamp > self.newest_ms {
+            return Some(None);
+        }
+        let remote = &self.reads.replicas.remote;
+        let _slot = remote.searches.acquire(1).await;
+        let load = async |place: &Place| {
+            let key = (self.id, place.entry.end_offset);
+            self.load(place).await.inspect(|_| _ = remote.blocks.on_read(key, key.1))
+        };
+        let search = async {
+            let folder = remote.folder(self.id)?;
+            if is_newest {
+                timestamp = timestamp.max(folder.max_timestamp(&self.manifest, self.offsets.start, &load).await?);
+            }
+            folder.first_since(&self.manifest, self.offsets.clone(), timestamp, &load).await
+        };
+        self.reported(Box::pin(search).await)
+    }
+
+    fn reported<T>(&self, outcome: Result<T, TierError>) -> Option<T> {
+        let (remote, last) = (&self.reads.replicas.remote, &self.metrics.tier.read_error);
+        outcome.map_err(|error| remote.report(&self.metrics, last, format_args!("cannot read: {error}"))).ok()
+    }
+}

@@ -1,0 +1,103 @@
+//! A shard's way to the store of tiered topics: its memory, caches and rate limits.
+//!
+//! *Not here*: reads for clients (`reads::tiered`), uploads and removals (`tiering`).
+
+mod blocks;
+mod throttle;
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::fmt::Display;
+use std::rc::Rc;
+use std::time::Duration;
+
+use metrics::{LastError, PartitionMetrics};
+use model::{Monotonic, PartitionId};
+use runtime::local::{Budget, Notify};
+use tier::{Folder, ListCache, TierError};
+
+use super::context::Context;
+use blocks::Blocks;
+pub(super) use blocks::Need;
+use throttle::Throttle;
+
+/// A request to the store takes about as long to begin as to send this much.
+const BLOCK_BYTES_MAX: usize = 1 << 20;
+const PAGE_ENTRIES_MAX: usize = 256;
+/// A store that is down fails for all partitions at once.
+const LOGGED_EVERY: Duration = Duration::from_secs(10);
+
+pub(crate) struct Remote {
+    cx: Rc<Context>,
+    lists: ListCache,
+    pub(super) blocks: Blocks,
+    /// The offsets that fetches have asked for, and not got.
+    pub(super) wanted: RefCell<BTreeMap<(PartitionId, i64), Wanted>>,
+    /// Limits the searches through lists, each of which holds a list that the cache may not have room for.
+    pub(super) searches: Budget,
+    pub(super) upload_memory: Budget,
+    pub(super) upload_rate: Throttle,
+    pub(super) download_rate: Throttle,
+    /// Notified when a replica's partition may be about to have its first upload.
+    pub(super) has_empty_tier: Notify,
+    bytes_max: usize,
+    logged_at: Cell<Option<Monotonic>>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Wanted {
+    Loading,
+    Failed,
+}
+
+impl Remote {
+    pub(super) fn new(cx: Rc<Context>, bytes_max: usize) -> Remote {
+        Remote {
+            lists: ListCache::new(bytes_max / 8),
+            blocks: Blocks::new(cx.rt.clone(), bytes_max / 8 * 5),
+            upload_memory: Budget::new(bytes_max / 4),
+            wanted: RefCell::default(),
+            searches: Budget::new((bytes_max >> 22).clamp(2, 32)),
+            upload_rate: Throttle::new(|config| config.remote_log_manager_copy_max_bytes_per_second),
+            download_rate: Throttle::new(|config| config.remote_log_manager_fetch_max_bytes_per_second),
+            has_empty_tier: Notify::default(),
+            logged_at: Cell::new(None),
+            bytes_max,
+            cx,
+        }
+    }
+
+    /// A shard with little memory writes smaller blocks and pages, so that many fit into its caches.
+    pub(super) fn block_bytes(&self) -> usize {
+        (self.bytes_max / 32).min(BLOCK_BYTES_MAX)
+    }
+
+    pub(super) fn page_entries(&self) -> usize {
+        (self.bytes_max >> 14).clamp(3, PAGE_ENTRIES_MAX)
+    }
+
+    /// The memory in use, and its limit.
+    pub(super) fn memory(&self) -> (usize, usize) {
+        (self.lists.bytes() + self.blocks.bytes() + self.upload_memory.used(), self.bytes_max)
+    }
+
+    pub(super) fn folder(&self, id: PartitionId) -> Result<Folder, TierError> {
+        let topic = self.cx.view.borrow_image().topic(id.topic_id).map_or(id.topic_id, |topic| topic.tier_folder());
+        Ok(Folder::new(self.cx.store.clone().ok_or(TierError::NoStore)?, self.lists.clone(), topic, id.partition))
+    }
+
+    /// Tells the operator of a failure. `last` is one of the errors of `partition`.
+    pub(super) fn report(&self, partition: &PartitionMetrics, last: &LastError, error: impl Display) {
+        partition.tier.errors.add(1);
+        last.set(error.to_string().into(), self.cx.rt.now());
+        self.warn(format_args!("{}-{}: {error}", partition.topic, partition.partition));
+    }
+
+    pub(super) fn warn(&self, line: impl Display) {
+        let now = self.cx.rt.now();
+        if self.logged_at.get().is_none_or(|at| now.since(at) >= LOGGED_EVERY) {
+            self.logged_at.set(Some(now));
+            tracing::warn!("tiered storage: {line}");
+        }
+    }
+}

@@ -1,0 +1,144 @@
+//! A replica's tier: where the partition begins for clients, and how its leader changes that.
+//!
+//! *Invariants*: a leader trims its log only to a local start that is committed.
+//! *Not here*: the store (`remote`), and what a leader wants to change (`tiering`).
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use metadata::controller::TierCommit;
+use metadata::image::{Mark, Tier};
+use metadata::request::CommitTiers;
+use model::{LeaderEpoch, PartitionId};
+use replication::Effects;
+use replication::offsets::LogStartOffset;
+use runtime::local;
+use storage::log::Log;
+
+use super::{LocalReplica, Replicas, Role};
+
+const COMMITS_PER_REQUEST: usize = 500;
+/// A commit is refused if another one of the same leader has come first.
+const ATTEMPTS: usize = 3;
+const METADATA_WAIT: Duration = Duration::from_millis(500);
+
+/// Whether a log has, or has deleted, the last record of the tier.
+pub(crate) fn continues(log: &Log, tier: &Tier) -> bool {
+    let (offsets, epoch) = (log.offsets(), log.epochs().epoch_at(tier.end_offset - 1));
+    let agrees = tier.stored.as_ref().is_none_or(|stored| epoch == Some(LeaderEpoch(stored.last_epoch)));
+    offsets.log_start_offset >= tier.end_offset || offsets.log_end_offset >= tier.end_offset && agrees
+}
+
+impl LocalReplica {
+    /// The log start offset that clients see.
+    pub(crate) fn start_offset(&self) -> i64 {
+        match self.tier_start() {
+            Some(start) => start.0.min(self.local_start_offset()),
+            None => self.local_start_offset(),
+        }
+    }
+
+    /// The first offset that is read from the log. The log may begin earlier, but a repair may have left out there what
+    /// other replicas have dropped.
+    pub(crate) fn local_start_offset(&self) -> i64 {
+        let (offsets, of_tier) = (self.role.offsets(), self.tier.as_ref().map_or(0, |tier| tier.local_start_offset));
+        of_tier.clamp(offsets.log_start().0, offsets.high_watermark().0)
+    }
+
+    pub(crate) fn is_only_in_store(&self, offset: i64) -> bool {
+        self.tier.is_some() && (self.start_offset()..self.local_start_offset()).contains(&offset)
+    }
+
+    pub(crate) fn tier_start(&self) -> Option<LogStartOffset> {
+        self.tier.as_ref().filter(|tier| tier.stored.is_some()).map(|tier| LogStartOffset(tier.start_offset))
+    }
+
+    /// Drops the records below `offset` from a leader's log, and so from those of its followers.
+    pub(crate) fn trim(&mut self, offset: i64, effects: &mut Effects) {
+        if offset > self.role.offsets().log_start().0 && self.role.serves() {
+            self.log.trim(offset);
+            self.role.on_trimmed(self.id, LogStartOffset(offset), effects);
+            self.update_metrics();
+            self.dir.recovery.on_moved();
+        }
+    }
+}
+
+impl Replicas {
+    /// The metadata has a new tier for the partition.
+    pub(crate) fn on_tier(&self, id: PartitionId) {
+        {
+            let table = &mut *self.table_mut();
+            let Some(replica) = table.get_mut(id) else { return };
+            replica.tier = self.cx.view.borrow_image().tier(id).cloned();
+            let start = replica.tier_start();
+            replica.role.leader_mut().into_iter().for_each(|leader| leader.set_tier_start(start));
+            replica.update_metrics();
+            if start.is_none() {
+                self.remote.blocks.forget(id);
+                self.remote.has_empty_tier.notify();
+            }
+        }
+        self.trim_to_tier(id);
+        self.wake_fetches(id);
+    }
+
+    pub(crate) fn trim_to_tier(&self, id: PartitionId) {
+        let is_due = |replica: &&LocalReplica| replica.local_start_offset() > replica.role.offsets().log_start().0;
+        let Some(offset) = self.table().get(id).filter(is_due).map(LocalReplica::local_start_offset) else { return };
+        self.update(|table, effects| table.get_mut(id).map(|replica| replica.trim(offset, effects)));
+    }
+
+    pub(crate) fn wake_fetches(&self, id: PartitionId) {
+        self.update(|table, effects| match table.get(id).map(|replica| &replica.role) {
+            Some(Role::Leader(leading)) => leading.leader.wake_fetches(effects),
+            Some(Role::Follower(following)) => following.wake_readers(),
+            None => {}
+        });
+    }
+
+    /// Commits what `change` makes of the current tier. Returns true once this shard uses the result. After false, the
+    /// change may still be committed.
+    pub(crate) async fn change_tier(
+        &self,
+        (id, leader_epoch): (PartitionId, LeaderEpoch),
+        change: impl Fn(&Tier, &LocalReplica) -> Option<Tier>,
+    ) -> bool {
+        for _ in 0..ATTEMPTS {
+            let commit = self.led(id, Some(leader_epoch)).ok().and_then(|replica| {
+                let first = Tier { mark: Mark { at_ms: self.cx.rt.wall_ms(), ..Mark::default() }, ..Tier::default() };
+                let current = replica.tier.as_deref().unwrap_or(&first);
+                let next = change(current, &replica)?;
+                let tier = Tier { number: next.number.max(current.number + 1), ..next };
+                Some(TierCommit { partition: id, leader_epoch, previous: current.number, tier })
+            });
+            let Some(commit) = commit else { break };
+            let (previous, (sender, answer)) = (commit.previous, local::oneshot());
+            self.tier_commits.push((commit, sender));
+            let is_accepted = answer.await.unwrap_or(false);
+            let until = self.cx.rt.now().after(METADATA_WAIT);
+            let changed = self.cx.view.await_metadata(until, |image| (image.tier(id)?.number > previous).then_some(()));
+            match changed.await {
+                Some(()) if is_accepted => return true,
+                Some(()) => {}
+                None => break,
+            }
+        }
+        false
+    }
+
+    /// Sends the commits of all partitions to the controller, for as long as the shard lives.
+    pub(crate) async fn commit_tiers(self: Rc<Self>) {
+        loop {
+            self.tier_commits.filled().await;
+            self.cx.rt.yield_now().await;
+            let mut waiting = self.tier_commits.take().into_iter();
+            while let Some(epoch) = self.cx.broker_epoch().filter(|_| waiting.len() > 0) {
+                let (commits, senders): (Vec<_>, Vec<_>) = waiting.by_ref().take(COMMITS_PER_REQUEST).unzip();
+                let request = CommitTiers { broker: self.cx.me, epoch, commits };
+                let Some(Ok(answers)) = self.cx.ask_controller(request).await else { break };
+                senders.into_iter().zip(answers).for_each(|(sender, is_accepted)| sender.send(is_accepted));
+            }
+        }
+    }
+}

@@ -1,0 +1,45 @@
+//! Removes the objects of purged topics. One shard of the controller's broker does so for the cluster.
+//!
+//! *Invariants*: the metadata remembers a folder until it is empty. A restore takes the folder off that list, so the
+//! list must be current before each removal.
+
+use std::rc::Rc;
+
+use metadata::image::PurgedTier;
+use metadata::request::ForgetTier;
+use tier::destroy::Remover;
+use tier::{Folder, ListCache, TierError};
+
+use super::Tiering;
+
+impl Tiering {
+    pub(super) async fn purge_regularly(self: Rc<Self>) {
+        loop {
+            self.cx.rt.sleep(self.interval()).await;
+            let is_due =
+                |it: &&PurgedTier| self.cx.image().controller() == Some(self.cx.me) && it.at_ms <= self.delayed_ms();
+            let due = Vec::from_iter(self.cx.image().purged_tiers().filter(is_due).cloned());
+            for purged in due {
+                if let Err(error) = Box::pin(self.purge(&purged)).await {
+                    self.replicas.remote.warn(format_args!("cannot remove the objects of a deleted topic: {error}"));
+                }
+            }
+        }
+    }
+
+    async fn purge(&self, purged: &PurgedTier) -> Result<(), TierError> {
+        let (store, topic) = (self.cx.store.as_ref().ok_or(TierError::NoStore)?, purged.topic_id);
+        for partition in (0..purged.partitions).filter(|_| !self.cx.config.injected.forget_purged_tier) {
+            let folder = Folder::new(store.clone(), ListCache::default(), purged.folder, partition);
+            let names = folder.names().await?;
+            let (is_current, image) = (self.cx.await_current().await, self.cx.image());
+            if !is_current || image.purged_tiers().all(|listed| listed.topic_id != topic) {
+                return Ok(());
+            }
+            folder.purge(names, &Remover { image: &image, topic, deletes_inherited: purged.deletes_inherited }).await?;
+        }
+        tracing::info!("removed the objects of the deleted topic {topic:?} from the store");
+        self.cx.ask_controller(ForgetTier { topic_id: topic }).await;
+        Ok(())
+    }
+}
