@@ -112,7 +112,7 @@ pub(super) fn image_of(isr: &[i32]) -> Arc<Image> {
         name: "orders".into(),
         partitions: vec![partition],
         configs,
-        directory: None,
+        ..Default::default()
     };
     let create = Action::CreateTopics(CreateTopics { topics: vec![topic] });
     let actions = [broker(1), broker(2), broker(3), create];
@@ -207,7 +207,7 @@ fn pages_say_why_a_coordinator_shows_no_group() {
         name: "__consumer_offsets".into(),
         partitions: vec![PartitionRecord { replicas: vec![2], isr: vec![2], leader: 2, ..Default::default() }],
         configs: [("cleanup.policy".to_owned(), "compact".to_owned())].into(),
-        directory: None,
+        ..Default::default()
     };
     let create = Change::new(Action::CreateTopics(CreateTopics { topics: vec![topic] }));
     link.images.put(image_of(&[1, 2, 3]).apply(5, &create).expect("it fits").0.into());

@@ -39,7 +39,7 @@ impl<'a> Topics<'a> {
 
 impl Catalog for Topics<'_> {
     fn version(&self) -> i64 {
-        self.image.version().cast_signed()
+        self.image.version_without_tiers().cast_signed()
     }
 
     fn topic(&self, name: &str) -> Option<(TopicId, i32)> {

@@ -150,6 +150,9 @@ async fn start(world: &World, setup: &Setup, mesh: &Mesh, control: &OnceCell<Ser
     readable::serve(&forwarding, mesh.clone(), node.clone(), map);
     replica_logs::serve(&forwarding, mesh.clone(), node.clone(), directories.clone(), map);
     world.rt.spawn(directories.clone().replace_lost(mesh.clone()));
+    if peer_listener.is_none() {
+        session.declare_store(setup.config.declared()).await;
+    }
     let session = peer_listener.map(|peer_listener| {
         peer_listener.open_shards(mesh.clone());
         session
@@ -161,7 +164,7 @@ async fn start(world: &World, setup: &Setup, mesh: &Mesh, control: &OnceCell<Ser
         // The defaults rise as the cluster grows to three brokers.
         let config = setup.config.clone();
         let defaults = move |image: &Image| config.replication_defaults(initial_voters.max(image.brokers().len()));
-        world.rt.spawn(session.clone().keep(defaults, setup.config.broker.deleting(), blocked.clone()));
+        world.rt.spawn(session.clone().keep(defaults, setup.config.declared(), blocked.clone()));
         world.rt.spawn(directories.clone().move_regularly(mesh.clone(), session.clone()));
         world.rt.spawn(load::report(world.rt.clone(), setup.clone(), mesh.clone(), node.clone(), forwarding));
         session.unfenced().await;

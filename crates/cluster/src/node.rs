@@ -229,7 +229,8 @@ impl Node {
             if node.stopping.get() {
                 return Err(SubmitError::Stopping);
             }
-            let ticket = node.machine.borrow_mut().submit(&request, &node.fresh_ids(&request), node.rt.now());
+            let ids = node.fresh_ids(&request);
+            let ticket = node.machine.borrow_mut().submit(&request, &ids, node.rt.now(), node.rt.wall_ms());
             node.work.beat();
             ticket
         };

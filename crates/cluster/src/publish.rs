@@ -141,7 +141,7 @@ mod tests {
             name: format!("t{low}"),
             partitions: vec![partition],
             configs: Default::default(),
-            directory: None,
+            ..Default::default()
         };
         step(image, Action::CreateTopics(CreateTopics { topics: vec![topic] }))
     }
@@ -164,7 +164,8 @@ mod tests {
             publisher.publish(&latest);
             assert_eq!(block_on(quick.next()).unwrap().delta.topics_created.len(), 1);
         }
-        latest = step(&latest.image, Action::DeleteTopics(DeleteTopics { ids: vec![Id { high: 0, low: 5 }] }));
+        latest =
+            step(&latest.image, Action::DeleteTopics(DeleteTopics { ids: vec![Id { high: 0, low: 5 }], at_ms: 0 }));
         publisher.publish(&latest);
         let joined = block_on(slow.next()).unwrap();
         assert_eq!(joined.image.version(), latest.image.version());

@@ -24,6 +24,8 @@ use super::{suggest, topic};
 
 const NEW_PARTITIONS_MAX: i64 = metadata::controller::PARTITIONS_PER_REQUEST_MAX as i64;
 const LOG_DIRS_MAX: usize = 64;
+/// Lower values are raised and not refused, because Kafka and earlier releases start with them.
+const TIER_INTERVAL_MS_MIN: u64 = 10;
 const NO_LIMIT: &str = "9223372036854775807";
 const RACK_SELECTOR: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
 pub(crate) const LEADER_SELECTOR: &str = "org.apache.kafka.common.replica.LeaderSelector";
@@ -153,6 +155,12 @@ settings! {
         log_dirs: Option<String> = "log.dirs", Kind::Text(check_log_dirs), None;
         /// Bytes of a log between two entries of its index.
         log_index_interval_bytes: usize = "log.index.interval.bytes", Kind::Int(at_least(0)), Some("4096");
+        /// Bytes of a tiered partition beyond which uploaded segments leave the brokers' disks. The value -2 means the
+        /// topic's `retention.bytes`.
+        log_local_retention_bytes: i64 = "log.local.retention.bytes", Kind::Long(at_least(-2)), Some("-2");
+        /// The age at which uploaded segments of a tiered topic leave the brokers' disks, in milliseconds. The value -2
+        /// means the topic's `retention.ms`.
+        log_local_retention_ms: i64 = "log.local.retention.ms", Kind::Long(at_least(-2)), Some("-2");
         /// How far a record's timestamp may lie after the broker's clock, in milliseconds.
         log_message_timestamp_after_max_ms: i64 =
             "log.message.timestamp.after.max.ms", Kind::Long(at_least(0)), Some("3600000");
@@ -236,6 +244,22 @@ settings! {
         /// Checks the records inside compressed and very large batches. Turning it off saves processor time, but a
         /// faulty producer can then store a batch that stops consumers. Kafka always checks them.
         record_validation_enable: bool = "record.validation.enable", Kind::Bool, Some("true");
+        /// The shortest time that an object stays in the store after its last use, in milliseconds. A longer
+        /// `delete.topic.undo.ms` overrides it. Kafka has no such setting.
+        remote_log_delete_delay_ms: i64 = "remote.log.delete.delay.ms", Kind::Long(at_least(0)), Some("86400000");
+        /// Bytes per second that this broker uploads to the store.
+        remote_log_manager_copy_max_bytes_per_second: u64 =
+            "remote.log.manager.copy.max.bytes.per.second", Kind::Long(at_least(1)), Some(NO_LIMIT);
+        /// Bytes per second that this broker downloads from the store.
+        remote_log_manager_fetch_max_bytes_per_second: u64 =
+            "remote.log.manager.fetch.max.bytes.per.second", Kind::Long(at_least(1)), Some(NO_LIMIT);
+        /// The time between two checks of tiered partitions for segments to upload or delete, in milliseconds. A value
+        /// below 10 counts as 10. Kafka's default is 30000.
+        remote_log_manager_task_interval_ms: u64 =
+            "remote.log.manager.task.interval.ms", Kind::Long(at_least(1)), Some("5000");
+        /// You need not set this, because `remote-storage` enables tiered storage. If the two contradict each other,
+        /// the broker does not start.
+        remote_log_storage_system_enable: Option<bool> = "remote.log.storage.system.enable", Kind::Bool, None;
         /// Chronik accepts this setting for Kafka's tool, but does not use it. A replica that changes its directory is
         /// copied from its leader.
         replica_alter_log_dirs_io_max_bytes_per_second: u64 =
@@ -290,6 +314,7 @@ settings! {
 impl BrokerConfig {
     /// Derives the settings that depend on the number of initial voters, unless they were given.
     pub(super) fn derive(&mut self, voters: usize, is_given: impl Fn(&str) -> bool) -> Vec<Derived> {
+        self.remote_log_manager_task_interval_ms = self.remote_log_manager_task_interval_ms.max(TIER_INTERVAL_MS_MIN);
         let ReplicationDefaults { min_insync_replicas: in_sync, replication_factor: replicas, .. } =
             ReplicationDefaults::of_cluster(voters);
         let mut derived = Vec::new();
@@ -329,6 +354,11 @@ impl BrokerConfig {
         self.log_retention_ms
             .or(self.log_retention_minutes.map(|minutes| in_ms(minutes, 60_000)))
             .unwrap_or(in_ms(self.log_retention_hours, 3_600_000))
+    }
+
+    /// How long an object stays in the store after its last use.
+    pub fn remote_delete_delay_ms(&self) -> i64 {
+        self.remote_log_delete_delay_ms.max(self.delete_topic_undo_ms)
     }
 
     /// The settings of the coordinators of consumer groups.

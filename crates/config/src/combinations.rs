@@ -44,6 +44,7 @@ impl Review {
         review.times(process, broker, &is_given);
         review.topics(process, broker, &is_given);
         review.clients(broker);
+        review.store(process, broker);
         review
     }
 
@@ -53,6 +54,19 @@ impl Review {
 
     fn doubt(&mut self, name: &'static str, why: String, remedy: &str) {
         self.doubts.push(Doubt { name, why, remedy: remedy.into() });
+    }
+
+    fn store(&mut self, process: &ProcessConfig, broker: &BrokerConfig) {
+        let name = "remote.log.storage.system.enable";
+        match (broker.remote_log_storage_system_enable, &process.remote_storage) {
+            (Some(true), None) => {
+                self.refuse(name, "tiered storage needs a store".into(), "set remote-storage to its URL")
+            }
+            (Some(false), Some(_)) => {
+                self.refuse(name, "false contradicts remote-storage".into(), "remove one of them")
+            }
+            _ => {}
+        }
     }
 
     fn ports(&mut self, process: &ProcessConfig, is_given: impl Fn(&str) -> bool) {
@@ -234,6 +248,8 @@ mod tests {
     fn what_cannot_work_is_refused_with_its_line() {
         for (lines, says) in [
             ("num.partitions = 10001", "c.toml:1: Invalid value 10001 for configuration num.partitions"),
+            ("remote.log.storage.system.enable = true", "set remote-storage"),
+            ("remote.log.storage.system.enable = false; remote-storage = 'file:///s'", "contradicts"),
             ("admin-port = 9092", "c.toml:1: admin-port: port 9092 is also kafka-port"),
             ("bootstrap = true; raft-addr = '[::]:9092'", "c.toml:2: raft-addr: port 9092 is also kafka-port"),
             ("bootstrap = true; raft-addr = '0.0.0.0:13092'", "is also admin-port (kafka-port + 4000)"),

@@ -7,9 +7,11 @@
 //! *Why*: a leader deletes on all replicas. So one broker that was started without its settings would otherwise delete
 //! what the others were told to keep.
 
+use metadata::controller::STORE;
 use metadata::image::Configs;
 use model::BrokerId;
 
+use crate::Config;
 use crate::broker::BrokerConfig;
 use crate::running::{self, Running};
 
@@ -24,7 +26,7 @@ const DISK_POLICY: Deleting = Deleting { name: "log.dir.usage.policy", of: |it| 
 const DISK_LIMIT: Deleting =
     Deleting { name: "log.dir.usage.max.percent", of: |it| it.log_dir_usage_max_percent.to_string() };
 
-const TABLE: [Deleting; 8] = [
+const TABLE: [Deleting; 9] = [
     Deleting { name: "delete.topic.undo.ms", of: |it| it.delete_topic_undo_ms.to_string() },
     Deleting { name: "log.cleaner.delete.retention.ms", of: |it| it.log_cleaner_delete_retention_ms.to_string() },
     Deleting { name: "log.cleaner.min.compaction.lag.ms", of: |it| it.log_cleaner_min_compaction_lag_ms.to_string() },
@@ -33,6 +35,7 @@ const TABLE: [Deleting; 8] = [
     Deleting { name: "log.retention.bytes", of: |it| it.log_retention_bytes.to_string() },
     Deleting { name: "log.retention.ms", of: |it| it.retention_ms().to_string() },
     Deleting { name: "offsets.retention.minutes", of: |it| it.offsets_retention_minutes.to_string() },
+    Deleting { name: "remote.log.delete.delay.ms", of: |it| it.remote_log_delete_delay_ms.to_string() },
 ];
 
 /// Orders the values of one setting by how much they keep. -1 means "no limit" in all of them.
@@ -53,9 +56,16 @@ pub struct Disagreement {
 }
 
 impl BrokerConfig {
-    /// What a broker with these settings declares to its cluster.
-    pub fn deleting(&self) -> Configs {
+    fn deleting(&self) -> Configs {
         TABLE.iter().map(|setting| (setting.name.to_owned(), (setting.of)(self))).collect()
+    }
+}
+
+impl Config {
+    /// What this broker declares to its cluster: its settings that delete, and its store.
+    pub fn declared(&self) -> Configs {
+        let store = self.process.remote_storage.as_ref().map(|url| url.as_str().trim_end_matches('/').to_owned());
+        self.broker.deleting().into_iter().chain(store.map(|url| (STORE.to_owned(), url))).collect()
     }
 }
 

@@ -195,18 +195,14 @@ fn topic_configs(text: &mut String) {
     table(text, &["Name", "Takes", "Default", "Acts here", "What it does"]);
     for setting in topic::TABLE.iter().filter(|setting| setting.status != Status::Internal) {
         let acts = match setting.status {
-            Status::Acts | Status::Internal => "yes".to_owned(),
-            Status::Stored => "no".to_owned(),
-            Status::Only(taken, why) => {
-                let taken: Vec<String> = taken.iter().map(|value| format!("`{value}`")).collect();
-                format!("Only {} is accepted, because {why}.", taken.join(" or ").replace("``", "empty"))
-            }
+            Status::Acts | Status::Internal => "yes",
+            Status::Stored => "no",
         };
         let takes = setting.kind.to_string();
         let broker: Vec<String> =
             setting.synonyms.iter().filter(|s| broker::setting(s).is_some()).map(|s| code(s)).collect();
         let default = if broker.is_empty() { default(setting.default) } else { broker.join(", ") };
-        row(text, &[&code(setting.name), &takes, &default, &acts, setting.doc]);
+        row(text, &[&code(setting.name), &takes, &default, acts, setting.doc]);
     }
 }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use metadata::controller::balancer::{BalancerSettings, Mode};
 use metadata::controller::{ElectionConfigs, Rules};
-use metadata::image::{Configs, PLACEMENT};
+use metadata::image::{Configs, DELETE_INHERITED, PLACEMENT};
 use model::level;
 
 use crate::{Config, running, topic};
@@ -45,7 +45,9 @@ fn check_topic_configs(configs: &Configs, metadata_level: u32) -> Result<(), Str
     if metadata_level < level::COMPACTION && topic::is_compacted(configs) {
         return Err("cleanup.policy=compact is refused until every broker runs a build that compacts logs".to_owned());
     }
-    for (name, since) in [(topic::loss::NAME, level::REPAIR), (PLACEMENT, level::SITES)] {
+    for (name, since) in
+        [(topic::loss::NAME, level::REPAIR), (PLACEMENT, level::SITES), (DELETE_INHERITED, level::TIERING)]
+    {
         if metadata_level < since && configs.contains_key(name) {
             return Err(format!("{name} is refused until the upgrade of the cluster is complete"));
         }

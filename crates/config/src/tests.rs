@@ -168,7 +168,11 @@ fn settings_that_cannot_change_dynamically_are_accepted_in_the_file() {
     let mut followed = 0;
     // Those of security work only together, and have their own tests.
     for name in broker::names().filter(|name| security::setting(name).is_none()) {
-        let example = if name == "replica.selector.class" { broker::LEADER_SELECTOR } else { "1" };
+        let example = match name {
+            "replica.selector.class" => broker::LEADER_SELECTOR,
+            "remote.log.storage.system.enable" => "false",
+            _ => "1",
+        };
         let value = broker::setting(name).and_then(|setting| setting.default).unwrap_or(example);
         if running::check(name, value).is_err_and(|why| why.contains("set it in the configuration file")) {
             assert_eq!(load(&format!("{name} = \"{value}\""), &[], &[]).configured(name), Some(value));

@@ -1,21 +1,23 @@
 //! Topic configs: every config of Kafka 4.3, its allowed values, whether it has an effect, and the values that a log
 //! uses.
 //!
-//! *Which core*: any. *Invariants*: stored configs have passed [`validate`]. A config without effect is refused if
-//! users would rely on it.
+//! *Which core*: any. *Invariants*: stored configs have passed [`validate`].
 //! *Not here*: where overrides are kept (the metadata image); the answer to DescribeConfigs (`describe`).
 //! *Why store configs without effect*: tools copy a topic's configs from cluster to cluster, and read them back.
 
 pub mod describe;
 pub mod loss;
+mod tiering;
 
 use std::collections::BTreeMap;
 
-use metadata::image::{PLACEMENT, Placement};
+use metadata::controller::{COPY_DISABLE, DELETE_ON_DISABLE};
+use metadata::image::{DELETE_INHERITED, PLACEMENT, Placement, TIERED, deletes_inherited, is_tiered};
 use storage::batch::Compression;
 use storage::compression::Codec;
 use storage::log::CompactionConfig;
 
+pub use self::tiering::Tiering;
 use super::broker::BrokerConfig;
 use super::suggest;
 use super::value::{ANY, ConfigType, Kind, Value, at_least, between};
@@ -40,8 +42,6 @@ pub enum Status {
     Acts,
     /// It is stored and described, but has no effect.
     Stored,
-    /// Only these values are accepted; the text says why.
-    Only(&'static [&'static str], &'static str),
     /// It has an effect, but is hidden from DescribeConfigs, so that no tool copies it to another topic.
     Internal,
 }
@@ -95,9 +95,9 @@ pub const TABLE: &[TopicSetting] = &[
     row("leader.replication.throttled.replicas", Kind::ThrottledReplicas, Some(""), &[],
         Status::Acts, "Leaders whose followers the throttles also slow when they have fallen out of sync."),
     row("local.retention.bytes", Kind::Long(at_least(-2)), Some("-2"), &["log.local.retention.bytes"],
-        Status::Stored, "In Kafka's tiered storage, this limits the bytes that stay on the broker. The value -2 means `retention.bytes`."),
+        Status::Acts, "Bytes of a tiered partition beyond which uploaded segments leave the brokers' disks. The value -2 means `retention.bytes`."),
     row("local.retention.ms", Kind::Long(at_least(-2)), Some("-2"), &["log.local.retention.ms"],
-        Status::Stored, "In Kafka's tiered storage, records stay on the broker for this many milliseconds. The value -2 means `retention.ms`."),
+        Status::Acts, "The age at which uploaded segments of a tiered topic leave the brokers' disks, in milliseconds. The value -2 means `retention.ms`."),
     row("max.compaction.lag.ms", Kind::Long(at_least(1)), MAX, &["log.cleaner.max.compaction.lag.ms"],
         Status::Acts, "The longest time until a record is compacted, in milliseconds."),
     row("max.message.bytes", Kind::Int(at_least(0)), Some("1048588"), &["message.max.bytes"],
@@ -118,13 +118,14 @@ pub const TABLE: &[TopicSetting] = &[
         Status::Acts, "In-sync replicas that a write with acks=-1 needs. A topic with fewer replicas needs them all."),
     row("preallocate", Kind::Bool, Some("false"), &["log.preallocate"],
         Status::Stored, "Whether files are allocated ahead. Chronik always allocates ahead, in steps that follow the topic's rate."),
-    row("remote.log.copy.disable", Kind::Bool, Some("false"), &[],
-        Status::Stored, "In Kafka's tiered storage, this stops the copying of segments."),
-    row("remote.log.delete.on.disable", Kind::Bool, Some("false"), &[],
-        Status::Stored, "In Kafka, this deletes the remote segments when tiered storage is turned off."),
-    row("remote.storage.enable", Kind::Bool, Some("false"), &[],
-        Status::Only(&["false"], "tiered storage is not built into Chronik"),
-        "Whether segments are copied to remote storage."),
+    row(COPY_DISABLE, Kind::Bool, Some("false"), &[],
+        Status::Acts, "Stops the uploads of a tiered topic. Its records in the store stay readable. Local retention must then equal total retention."),
+    row(DELETE_INHERITED, Kind::Bool, Some("false"), &[],
+        Status::Acts, "Lets a restored topic, or a recovered or copied cluster, remove objects that its original wrote. Set it only if the original is gone. Kafka has no such config."),
+    row(DELETE_ON_DISABLE, Kind::Bool, Some("false"), &[],
+        Status::Acts, "Allows `remote.storage.enable` to be switched off, which deletes the records that are only in the store."),
+    row(TIERED, Kind::Bool, Some("false"), &[],
+        Status::Acts, "Uploads closed segments to the store. Every broker needs the same `remote-storage`, and the topic cannot be compacted."),
     row(PLACEMENT, Kind::Text(check_placement), Some(""), &[PLACEMENT],
         Status::Acts, "How many replicas each site has, the leaders' site first, as in east:3,west:2:async. If it is empty, replicas go to any brokers. Kafka has no such config."),
     row("retention.bytes", Kind::Long(ANY), Some("-1"), &["log.retention.bytes"],
@@ -178,13 +179,7 @@ pub fn validate(name: &str, value: &str) -> Result<(), String> {
         return Err(format!("Unknown topic config name: {name}{hint}"));
     };
     check_length(name, value)?;
-    let value = setting.kind.parse(name, value)?.to_string();
-    match setting.status {
-        Status::Only(taken, why) if !taken.contains(&value.as_str()) => {
-            Err(format!("{name}={value} is refused: {why}"))
-        }
-        Status::Only(..) | Status::Acts | Status::Stored | Status::Internal => Ok(()),
-    }
+    setting.kind.parse(name, value).map(drop)
 }
 
 /// Checks that a topic's configs, each of which is valid, agree. The error is a sentence for the client.
@@ -231,6 +226,10 @@ pub struct TopicConfig {
     pub segment_bytes: u64,
     /// The age at which the active segment is rolled, in milliseconds.
     pub segment_ms: i64,
+    /// `None` if the topic is not tiered.
+    pub tiering: Option<Tiering>,
+    /// `remote.log.delete.inherited`. It also applies after tiering was switched off.
+    pub deletes_inherited: bool,
 }
 
 /// Computes a topic's effective configs by applying its overrides to the broker's defaults. An invalid override, for
@@ -253,7 +252,8 @@ pub fn effective(overrides: &Overrides, broker: &BrokerConfig) -> TopicConfig {
             _ => broker.log_cleaner_min_cleanable_ratio,
         },
     };
-    let compaction = has("compact").then_some(compaction);
+    // The controller refuses both together, but a tiered topic may be undeleted under another default policy.
+    let compaction = (has("compact") && !is_tiered(overrides)).then_some(compaction);
     // The active segment is not compacted, so it must be rolled before records reach the maximum compaction lag.
     let segment_ms_max = compaction.map_or(i64::MAX, |compaction| compaction.lag_max_ms);
     let word = |name, default: &str| match self::given(name, overrides) {
@@ -275,6 +275,10 @@ pub fn effective(overrides: &Overrides, broker: &BrokerConfig) -> TopicConfig {
         }),
         _ => None,
     };
+    let retention_bytes =
+        u64::try_from(given("retention.bytes").unwrap_or(broker.log_retention_bytes)).ok().filter(|_| is_deleted);
+    let retention_ms =
+        Some(given("retention.ms").unwrap_or(broker.retention_ms())).filter(|age_ms| *age_ms >= 0 && is_deleted);
     TopicConfig {
         is_deleted,
         compaction,
@@ -289,15 +293,14 @@ pub fn effective(overrides: &Overrides, broker: &BrokerConfig) -> TopicConfig {
         is_log_append_time: word("message.timestamp.type", &broker.log_message_timestamp_type) == "LogAppendTime",
         producer_id_expiration_ms: broker.producer_id_expiration_ms,
         min_insync_replicas: size(or("min.insync.replicas", broker.min_insync_replicas)),
-        retention_bytes: u64::try_from(given("retention.bytes").unwrap_or(broker.log_retention_bytes))
-            .ok()
-            .filter(|_| is_deleted),
-        retention_ms: Some(given("retention.ms").unwrap_or(broker.retention_ms()))
-            .filter(|age_ms| *age_ms >= 0 && is_deleted),
+        retention_bytes,
+        retention_ms,
         segment_bytes: given("internal.segment.bytes")
             .unwrap_or_else(|| or("segment.bytes", broker.log_segment_bytes))
             .unsigned_abs(),
         segment_ms: given("segment.ms").unwrap_or(broker.roll_ms()).min(segment_ms_max),
+        tiering: is_tiered(overrides).then(|| Tiering::of(overrides, broker, retention_ms, retention_bytes)),
+        deletes_inherited: deletes_inherited(overrides),
     }
 }
 

@@ -8,7 +8,7 @@
 //! (controller).
 //! *Why* hand-written prost messages: building needs no protoc, and these files show the format.
 
-use model::BrokerId;
+use model::{BrokerId, Id};
 use prost::Message;
 
 mod access;
@@ -27,7 +27,7 @@ pub use configs::{
 pub use members::{ChangeMember, MemberStep, SetSeats, VoterGoal};
 pub use topics::{
     ChangePartitions, CreatePartitions, CreateTopics, DeleteTopics, HideTopics, NewPartitions, PartitionChange,
-    PartitionRecord, Reason, RenameTopic, TopicRecord,
+    PartitionRecord, Reason, RenameTopic, SetTiers, TierChange, TopicRecord,
 };
 
 /// The version of the format that this build writes, and the newest that it reads.
@@ -47,7 +47,7 @@ pub struct Change {
     /// Always present in what [`Change::from_bytes`] returns.
     #[prost(
         oneof = "Action",
-        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 20, 21, 22, 23, 35, 40, 50, 51, 52, 55, 56, 57, 60"
+        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 20, 21, 22, 23, 35, 40, 50, 51, 52, 55, 56, 57, 60, 80, 81"
     )]
     pub action: Option<Action>,
 }
@@ -127,6 +127,12 @@ pub enum Action {
     /// Changes users' credentials, ACLs and client quotas.
     #[prost(message, tag = "40")]
     ChangeAccess(ChangeAccess),
+    /// Replaces the tiers of partitions. Their partition epochs stay.
+    #[prost(message, tag = "80")]
+    SetTiers(SetTiers),
+    /// The objects of this purged topic have been removed from the store.
+    #[prost(message, tag = "81")]
+    ForgetTier(Id),
 }
 
 /// Why a change cannot be encoded or decoded.

@@ -34,6 +34,8 @@ mod quotas;
 mod recover;
 mod sites;
 mod snapshot;
+mod tier;
+mod tiers;
 
 use access::Access;
 pub use acls::Acls;
@@ -47,6 +49,8 @@ pub(crate) use ordered_map::OrderedMap;
 pub use quotas::Quotas;
 pub use sites::{ACTIVE_SITE, PLACEMENT, Placement, SiteReplicas, site_of};
 pub use snapshot::ImageError;
+pub use tier::{Mark, Stored, Tier};
+pub use tiers::{DELETE_INHERITED, PurgedTier, TIERED, deletes_inherited, is_tiered};
 
 /// A short list of brokers.
 pub type BrokerList = SmallVec<[BrokerId; 4]>;
@@ -139,6 +143,8 @@ pub struct Topic {
     pub partitions: OrderedMap<i32, Arc<Partition>>,
     /// The wall-clock time at which a client deleted the topic. It is then *hidden* until it is purged or undeleted.
     pub deleted_at_ms: Option<i64>,
+    /// The folder in the store from which the topic was restored.
+    pub restored_from: Option<TopicId>,
 }
 
 /// An address of a broker for clients.
@@ -196,6 +202,8 @@ impl Broker {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Image {
     version: u64,
+    /// The number of entries at the end that have changed only tiers.
+    tier_entries: u64,
     cluster_id: Arc<str>,
     history: Arc<History>,
     controller: Option<BrokerId>,
@@ -207,6 +215,9 @@ pub struct Image {
     hidden: OrderedMap<(i64, TopicId), ()>,
     /// The topics that were deleted last, the oldest first.
     deletions: Arc<VecDeque<TopicId>>,
+    tiers: OrderedMap<PartitionId, Arc<Tier>>,
+    /// By the id of the purged topic.
+    purged_tiers: OrderedMap<TopicId, PurgedTier>,
     broker_configs: Arc<BTreeMap<Option<BrokerId>, Arc<Configs>>>,
     group_configs: OrderedMap<Arc<str>, Arc<Configs>>,
     defaults: Arc<BTreeMap<BrokerId, ReplicationDefaults>>,
@@ -230,6 +241,7 @@ impl Image {
     pub fn empty(cluster_id: &str, voters: impl IntoIterator<Item = Member>) -> Image {
         Image {
             version: 0,
+            tier_entries: 0,
             cluster_id: cluster_id.into(),
             history: Arc::default(),
             controller: None,
@@ -239,6 +251,8 @@ impl Image {
             names: OrderedMap::default(),
             hidden: OrderedMap::default(),
             deletions: Arc::default(),
+            tiers: OrderedMap::default(),
+            purged_tiers: OrderedMap::default(),
             broker_configs: Arc::default(),
             group_configs: OrderedMap::default(),
             defaults: Arc::default(),
@@ -258,6 +272,11 @@ impl Image {
     /// The index of the last entry that this image includes.
     pub fn version(&self) -> u64 {
         self.version
+    }
+
+    /// As [`Image::version`], but commits of tiers leave it as it is. They are frequent, and outdate few caches.
+    pub fn version_without_tiers(&self) -> u64 {
+        self.version.saturating_sub(self.tier_entries)
     }
 
     pub fn cluster_id(&self) -> &str {

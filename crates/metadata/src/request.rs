@@ -19,7 +19,8 @@ use crate::controller::{
     BrokerRegistration, Claim, ConfigAlteration, ConfigTarget, CreatePartitionsError, CreateTopicError, CreatedTopic,
     CredentialAlteration, DeleteTopicError, DeletedTopic, ElectLeadersOutcome, Election, FailedLog, HeartbeatReply,
     IncarnationError, MembersError, MissingLog, NewTopic, OffsetsTopic, PartitionIncrease, PartitionName,
-    ProducerIdBlock, QuotaAlteration, ReassignError, Reassignment, RegisterBrokerError, TopicRef, TransactionsTopic,
+    ProducerIdBlock, QuotaAlteration, ReassignError, Reassignment, RegisterBrokerError, TierCommit, TopicRef,
+    TransactionsTopic,
 };
 
 /// A request whose type determines the type of its reply.
@@ -201,6 +202,11 @@ requests! {
         -> Vec<crate::controller::ReplicaLog>;
     /// Creates a topic around a log that a broker has set aside.
     since 7: AdoptLog { log: AdoptedLog } -> Result<(), CreateTopicError>;
+    /// A leader proposes tiers. The reply says of each whether it is committed.
+    since 8: CommitTiers { broker: BrokerId, epoch: BrokerEpoch, commits: Vec<TierCommit> }
+        -> Result<Vec<bool>, IncarnationError>;
+    /// The objects of a purged topic have been removed from the store.
+    since 8: ForgetTier { topic_id: model::TopicId } -> ();
 }
 
 /// Whether a broker's request was accepted; the metadata shows what has changed.

@@ -14,7 +14,7 @@ use std::time::Duration;
 use cluster::node::Node;
 use cluster::quorum::Control;
 use futures_lite::future::or;
-use metadata::controller::{BrokerRegistration, HeartbeatReply, IncarnationError, MissingLog};
+use metadata::controller::{BrokerRegistration, HeartbeatReply, IncarnationError, MissingLog, STORE};
 use metadata::image::{Configs, Image};
 use metadata::request::{
     ControllerCall, DeclareDefaults, DeclareSettings, HandOver, Heartbeat, RegisterBroker, ReleaseReplica,
@@ -157,6 +157,22 @@ impl Session {
         {
             tracing::debug!(%error, "cannot declare the settings that delete; retrying after the next heartbeat");
         }
+    }
+
+    /// Declares the settings of a standalone broker, which sends no heartbeats, if it has or once had a store.
+    pub(super) async fn declare_store(self: &Rc<Self>, settings: Configs) {
+        if !settings.contains_key(STORE) && self.node.image().declared_settings(self.broker).is_none() {
+            return;
+        }
+        self.declare_deleting(&settings).await;
+        let session = self.clone();
+        // The metadata level may rise only later.
+        self.rt.spawn(async move {
+            while session.node.image().declared_settings(session.broker) != Some(&settings) {
+                session.rt.sleep(session.interval).await;
+                session.declare_deleting(&settings).await;
+            }
+        });
     }
 
     /// Asks the controller to move leaderships away while the local disk is failing. Repeated with each heartbeat,

@@ -14,7 +14,8 @@ use metadata::controller::{
     step_down, unregister_broker,
 };
 use metadata::controller::{
-    declare_settings, hide_topics, make_room, purge_topics, undelete_topic, without_hidden_replicas,
+    commit_tiers, declare_settings, forget_tier, hide_topics, make_room, purge_topics, undelete_topic,
+    without_hidden_replicas,
 };
 use metadata::image::Image;
 use metadata::request::{
@@ -24,7 +25,7 @@ use metadata::request::{
     ReassignPartitions, RegisterBroker, ReleaseReplica, Reply, ReportFailedLogs, ReportLostReplicas, ReportMissingLogs,
     ReportRepairedLogs, Request, SetVote, StepDown, UnregisterBroker,
 };
-use metadata::request::{DeclareSettings, HideTopics, PurgeTopics, UndeleteTopic};
+use metadata::request::{CommitTiers, DeclareSettings, ForgetTier, HideTopics, PurgeTopics, UndeleteTopic};
 use model::{BrokerEpoch, BrokerId, Monotonic, TopicId};
 
 /// What a decision depends on besides the request.
@@ -95,6 +96,10 @@ pub(super) fn decide(request: &Request, inputs: &DecisionInputs<'_>) -> Decision
             let may_join = |member, id| liveness.has_disk_for(member, id, now);
             alter_isr(image, *broker, *epoch, proposals, may_join, rules).map(Reply::AlterIsr)
         }
+        Request::CommitTiers(CommitTiers { broker, epoch, commits }) => {
+            commit_tiers(image, *broker, *epoch, commits).map(Reply::CommitTiers)
+        }
+        Request::ForgetTier(ForgetTier { topic_id }) => forget_tier(image, *topic_id).map(Reply::ForgetTier),
         Request::ReportFailedLogs(ReportFailedLogs { broker, epoch, logs }) => {
             report_failed_logs(image, *broker, *epoch, logs, rules).map(Reply::ReportFailedLogs)
         }

@@ -88,7 +88,7 @@ pub(super) fn report(before: &Image, after: &Image, change: &Change) {
             return report_topics(hidden.map(|topic| line(&topic.name)));
         }
         Action::UndeleteTopic(undelete) => return report_topics(grown(undelete.id, "is undeleted").into_iter()),
-        Action::DeclareSettings(_) => return,
+        Action::DeclareSettings(_) | Action::SetTiers(_) | Action::ForgetTier(_) => return,
         Action::CreatePartitions(create) => {
             return report_topics(create.topics.iter().filter_map(|topic| grown(topic.topic_id, "grows")));
         }

@@ -13,7 +13,7 @@
 //! | 5 | brokers report on themselves for the status page, and pass on changes of users, ACLs and quotas |
 //! | 6 | brokers can request the topic of transactions |
 //! | 7 | members tell each other their standings; leaders pass on the producers of deleted batches; the requests and fields of metadata level 9 |
-//! | 8 | a leader's frame leaves large batches to their own CRCs |
+//! | 8 | a leader's frame leaves large batches to their own CRCs; the requests and fields of tiered storage |
 
 use model::level;
 

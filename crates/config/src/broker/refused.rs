@@ -9,7 +9,6 @@ pub(crate) const HARMLESS_VALUES: &[(&str, &str)] = &[
     ("log.segment.delete.delay.ms", "60000"),
     ("process.roles", "broker,controller"),
     ("process.roles", "controller,broker"),
-    ("remote.log.storage.system.enable", "false"),
     ("transaction.two.phase.commit.enable", "false"),
 ];
 
@@ -101,7 +100,6 @@ pub(crate) const GROUPS: &[(&str, &[&str])] = &[
     ),
     ("quotas have no plugins", &["client.quota.callback.class"]),
     ("two-phase commit (KIP-939) is not built into Chronik", &["transaction.two.phase.commit.enable"]),
-    ("tiered storage is not built into Chronik", &["remote.log.storage.system.enable"]),
     ("compaction cannot be turned off", &["log.cleaner.enable"]),
     (
         "brokers agree on metadata by a protocol of their own (--raft-addr, --peers, --bootstrap)",

@@ -6,7 +6,7 @@ use super::*;
 
 /// Settings that are not in Kafka's configuration file: it lacks them, or takes them only at run time or in
 /// its authorizer.
-const OURS: [&str; 30] = [
+const OURS: [&str; 31] = [
     "active.site",
     "admin.authentication",
     "allow.everyone.if.no.acl.found",
@@ -29,6 +29,7 @@ const OURS: [&str; 30] = [
     "peer.ssl.allowed.names",
     "peer.tls",
     "record.validation.enable",
+    "remote.log.delete.delay.ms",
     "replica.alter.log.dirs.io.max.bytes.per.second",
     "replica.catch.up.bytes.per.second.max",
     "replica.lag.max.messages",
@@ -100,13 +101,15 @@ fn rolling_goes_by_the_finest_unit_given() {
 
 #[test]
 fn defaults_match_kafka_except_for_the_listed_settings() {
-    const OTHER_DEFAULTS: [&str; 12] = [
+    const OTHER_DEFAULTS: [&str; 14] = [
         "broker.heartbeat.interval.ms",
         "broker.session.timeout.ms",
         "leader.imbalance.check.interval.seconds",
         "log.cleaner.io.max.bytes.per.second",
         "metadata.log.max.record.bytes.between.snapshots",
         "offsets.topic.replication.factor",
+        "remote.log.manager.task.interval.ms",
+        "remote.log.storage.system.enable",
         "replica.lag.time.max.ms",
         "replica.socket.receive.buffer.bytes",
         "socket.receive.buffer.bytes",

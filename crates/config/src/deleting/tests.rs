@@ -56,6 +56,7 @@ fn the_value_that_keeps_most_is_in_force_on_every_broker() {
         ("log.retention.bytes", "1000", "-1"),
         ("log.retention.ms", "1000", "20000"),
         ("offsets.retention.minutes", "1", "2"),
+        ("remote.log.delete.delay.ms", "0", "5"),
     ] {
         assert_eq!(Cluster::of(&[&[(name, less)], &[(name, more)], &[(name, less)]]).in_force(name), [more; 3]);
         assert_eq!(Cluster::of(&[&[(name, less)], &[(name, less)]]).in_force(name), [less; 2]);

@@ -47,14 +47,12 @@ fn every_config_judges_values_as_kafka_does() {
 fn every_config_of_kafka_is_known_once() {
     let kafka: BTreeSet<&str> = verdicts().map(|(name, _, _)| name).collect();
     let ours: BTreeSet<&str> = TABLE.iter().map(|setting| setting.name).collect();
-    assert_eq!(ours.symmetric_difference(&kafka).collect::<Vec<_>>(), [&loss::NAME, &PLACEMENT]);
+    assert_eq!(ours.symmetric_difference(&kafka).collect::<Vec<_>>(), [&loss::NAME, &DELETE_INHERITED, &PLACEMENT]);
     assert_eq!(ours.len(), TABLE.len());
 }
 
 #[test]
-fn an_unsupported_topic_config_is_refused_with_a_reason() {
-    let message = validate("remote.storage.enable", "TRUE").expect_err("it has no effect");
-    assert!(message.contains("is refused: ") && message.contains("tiered storage"), "{message}");
+fn the_values_that_choose_a_feature_are_accepted() {
     for (name, value) in [
         ("cleanup.policy", " delete "),
         ("cleanup.policy", ""),
@@ -66,6 +64,32 @@ fn an_unsupported_topic_config_is_refused_with_a_reason() {
     ] {
         assert_eq!(validate(name, value), Ok(()));
     }
+}
+
+#[test]
+fn local_retention_is_capped_by_total_retention() {
+    let broker = BrokerConfig { log_local_retention_ms: 50, log_retention_ms: Some(90), ..BrokerConfig::default() };
+    for (config, local_ms, local_bytes) in [
+        (("local.retention.ms", "0"), 0, None),
+        (("local.retention.ms", "-2"), 90, None),
+        (("local.retention.ms", "-1"), 90, None),
+        (("retention.ms", "7"), 7, None),
+        (("retention.bytes", "8"), 50, Some(8)),
+        (("local.retention.bytes", "9"), 50, Some(9)),
+        (("cleanup.policy", ""), 50, None),
+        ((COPY_DISABLE, "true"), 90, None),
+    ] {
+        let copies = config.0 != COPY_DISABLE;
+        let expected = Tiering { local_retention_ms: Some(local_ms), local_retention_bytes: local_bytes, copies };
+        assert_eq!(effective(&overrides(&[(TIERED, " TRUE"), config]), &broker).tiering, Some(expected), "{config:?}");
+    }
+}
+
+#[test]
+fn a_default_policy_does_not_compact_a_tiered_topic() {
+    let broker = BrokerConfig { log_cleanup_policy: vec!["compact".into()], ..BrokerConfig::default() };
+    let config = effective(&overrides(&[(TIERED, "true")]), &broker);
+    assert_eq!((config.tiering.is_some(), config.compaction, config.retention_ms), (true, None, None));
 }
 
 #[test]
@@ -104,6 +128,8 @@ fn a_topic_without_overrides_has_the_brokers_defaults() {
         retention_ms: Some(604_800_000),
         segment_bytes: 1 << 30,
         segment_ms: 604_800_000,
+        tiering: None,
+        deletes_inherited: false,
     };
     assert_eq!(config, kafkas);
     let broker = BrokerConfig { log_retention_minutes: Some(1), log_retention_bytes: 7, ..BrokerConfig::default() };

@@ -10,6 +10,7 @@ use super::{
     Action, AllocateProducerIds, CHANGE_FORMAT, Change, ChangeError, ConfigChange, ConfigOwner, MemberStep, NO_LEADER,
     PartitionChange, PartitionRecord, RegisterBroker, TopicRecord,
 };
+use crate::image::Tier;
 
 pub(super) fn change(change: &Change) -> Result<(), ChangeError> {
     let Some(action) = change.action.as_ref().filter(|_| change.format == CHANGE_FORMAT) else {
@@ -18,6 +19,8 @@ pub(super) fn change(change: &Change) -> Result<(), ChangeError> {
     match action {
         Action::CreateTopics(create) => create.topics.iter().try_for_each(topic),
         Action::DeleteTopics(delete) => delete.ids.iter().try_for_each(id),
+        Action::SetTiers(set) => set.tiers.iter().try_for_each(|change| tier(&change.tier)),
+        Action::ForgetTier(topic) => id(topic),
         Action::HideTopics(hide) => hide.ids.iter().try_for_each(id),
         Action::DeclareSettings(declare) => broker_ids("brokers", &[declare.broker]),
         Action::CreatePartitions(create) => create.topics.iter().try_for_each(|new| {
@@ -71,7 +74,13 @@ pub(crate) fn topic(topic: &TopicRecord) -> Result<(), ChangeError> {
     id(&topic.id)?;
     ensure(!topic.name.is_empty() && topic.directory.as_deref() != Some(""), || "a topic without a name".to_owned())?;
     ensure(!topic.partitions.is_empty(), || format!("topic {} without partitions", topic.name))?;
+    topic.restored_from.iter().try_for_each(id)?;
+    topic.tiers.values().try_for_each(tier)?;
     partitions(&topic.partitions, 0)
+}
+
+fn tier(tier: &Tier) -> Result<(), ChangeError> {
+    ensure(tier.is_valid(), || format!("{tier:?}"))
 }
 
 fn partitions(partitions: &[PartitionRecord], first: i32) -> Result<(), ChangeError> {

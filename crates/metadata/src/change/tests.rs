@@ -7,6 +7,7 @@ use security::credential::{Credential, ScramHash};
 use security::quota::{Entity, Name, Rate};
 
 use super::*;
+use crate::image::{Mark, Stored, Tier};
 
 fn id(low: u64) -> Id {
     Id { high: 0, low }
@@ -29,7 +30,8 @@ fn partition(partition: i32) -> PartitionRecord {
 fn samples() -> Vec<Action> {
     let configs = [("retention.ms".to_owned(), "1".to_owned())].into();
     let partitions = vec![partition(0), partition(1)];
-    let topic = TopicRecord { id: id(7), name: "t".into(), partitions, configs, directory: None };
+    let topic = TopicRecord { id: id(7), name: "t".into(), partitions, configs, ..Default::default() };
+    let restored = TopicRecord { restored_from: Some(id(6)), tiers: [(1, tier())].into(), ..topic.clone() };
     let elsewhere = TopicRecord { directory: Some("u".into()), ..topic.clone() };
     let endpoint = EndpointRecord { listener: "PLAINTEXT".into(), host: "h".into(), port: 9092 };
     let set = |value: Option<&str>| ConfigRecord { name: "a".into(), value: value.map(str::to_owned) };
@@ -42,7 +44,7 @@ fn samples() -> Vec<Action> {
         PartitionChange { topic_id: id(7), partition: PartitionRecord { offline: vec![1, 3], ..partition(0) } };
     vec![
         Action::CreateTopics(CreateTopics { topics: vec![topic] }),
-        Action::DeleteTopics(DeleteTopics { ids: vec![id(7), Id { high: u64::MAX, low: 1 }] }),
+        Action::DeleteTopics(DeleteTopics { ids: vec![id(7), Id { high: u64::MAX, low: 1 }], at_ms: 0 }),
         Action::CreatePartitions(CreatePartitions {
             topics: vec![NewPartitions { topic_id: id(7), partitions: vec![partition(2)] }],
         }),
@@ -78,7 +80,25 @@ fn samples() -> Vec<Action> {
         Action::RenameTopic(RenameTopic { id: id(7), name: "u".into() }),
         Action::CreateTopics(CreateTopics { topics: vec![elsewhere] }),
         Action::ChangeAccess(access()),
+        Action::SetTiers(SetTiers { tiers: vec![TierChange { topic_id: id(7), partition: 1, tier: tier() }] }),
+        Action::ForgetTier(id(7)),
+        Action::DeleteTopics(DeleteTopics { ids: vec![id(7)], at_ms: 9 }),
+        Action::CreateTopics(CreateTopics { topics: vec![restored] }),
     ]
+}
+
+fn tier() -> Tier {
+    let stored = Stored {
+        manifest: "m".into(),
+        start_offset: 1,
+        last_epoch: 2,
+        bytes: 3,
+        newest_ms: 4,
+        first_bytes: 5,
+        first_ms: 6,
+    };
+    let mark = Mark { at_ms: 1, number: 2, start_offset: 3, manifest_number: 4 };
+    Tier { number: 5, start_offset: 6, local_start_offset: 7, end_offset: 8, stored: Some(stored), mark }
 }
 
 fn access() -> ChangeAccess {

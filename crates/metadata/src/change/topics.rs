@@ -2,7 +2,11 @@
 //!
 //! *Which core*: metadata. Pure.
 
-use model::Id;
+use std::collections::BTreeMap;
+
+use model::{Id, PartitionId};
+
+use crate::image::Tier;
 
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct PartitionRecord {
@@ -64,10 +68,16 @@ pub struct TopicRecord {
     pub partitions: Vec<PartitionRecord>,
     /// Configs that differ from the defaults, by name.
     #[prost(btree_map = "string, string", tag = "4")]
-    pub configs: std::collections::BTreeMap<String, String>,
+    pub configs: BTreeMap<String, String>,
     /// The prefix of the partition directory names, if it differs from the topic's name.
     #[prost(string, optional, tag = "5")]
     pub directory: Option<String>,
+    /// See [`crate::image::Topic::restored_from`].
+    #[prost(message, optional, tag = "6")]
+    pub restored_from: Option<Id>,
+    /// By partition. A new topic has tiers only if it is restored.
+    #[prost(btree_map = "int32, message", tag = "7")]
+    pub tiers: BTreeMap<i32, Tier>,
 }
 
 /// See [`super::Action::CreateTopics`].
@@ -82,6 +92,32 @@ pub struct CreateTopics {
 pub struct DeleteTopics {
     #[prost(message, repeated, tag = "1")]
     pub ids: Vec<Id>,
+    /// See [`crate::image::PurgedTier::at_ms`]; 0 if none of the topics leaves one.
+    #[prost(int64, tag = "2")]
+    pub at_ms: i64,
+}
+
+/// See [`super::Action::SetTiers`].
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct SetTiers {
+    #[prost(message, repeated, tag = "1")]
+    pub tiers: Vec<TierChange>,
+}
+
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct TierChange {
+    #[prost(message, required, tag = "1")]
+    pub topic_id: Id,
+    #[prost(int32, tag = "2")]
+    pub partition: i32,
+    #[prost(message, required, tag = "3")]
+    pub tier: Tier,
+}
+
+impl TierChange {
+    pub fn id(&self) -> PartitionId {
+        PartitionId { topic_id: self.topic_id.into(), partition: self.partition }
+    }
 }
 
 /// See [`super::Action::HideTopics`].

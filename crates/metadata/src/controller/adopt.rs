@@ -63,5 +63,6 @@ fn record(image: &Image, log: &AdoptedLog, rules: &Rules) -> Result<TopicRecord,
         partitions,
         configs,
         directory: Some(log.directory()),
+        ..Default::default()
     })
 }

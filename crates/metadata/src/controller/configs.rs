@@ -14,7 +14,7 @@ use super::offsets_topic::CLEANUP_POLICY;
 use super::succession::{self, Policy};
 use super::transactions_topic::FIXED;
 use super::{CLUSTER_WIDE, ConfigCheck, Decision, Rules, duplicates};
-use super::{drain, group_configs};
+use super::{drain, group_configs, tier_configs};
 use crate::change::{Action, Change, ConfigChange, ConfigOwner, ConfigRecord, PartitionChange, Reason, SetConfigs};
 use crate::image::{ACTIVE_SITE, Configs, Image, PLACEMENT, Placement};
 
@@ -193,12 +193,15 @@ fn alter(
     }
     let record = |(name, value)| ConfigRecord { name, value };
     let change = ConfigChange { owner: Some(owner), configs: configs.into_iter().map(record).collect() };
-    if let ConfigTarget::Topic(_) = request.target {
-        let mut together = present.clone();
-        change.apply_to(&mut together);
-        (rules.check_topic_configs)(&together, image.level()).map_err(AlterConfigsError::InvalidConfig)?;
-    }
-    Ok(change)
+    let mut together = present.clone();
+    change.apply_to(&mut together);
+    let checked = match &request.target {
+        ConfigTarget::Topic(name) => (rules.check_topic_configs)(&together, image.level())
+            .and_then(|()| tier_configs::check_topic(image, name, present, &together)),
+        ConfigTarget::AllBrokers => tier_configs::check_defaults(image, present, &together),
+        ConfigTarget::Broker(_) | ConfigTarget::Group(_) => Ok(()),
+    };
+    checked.map(|()| change).map_err(AlterConfigsError::InvalidConfig)
 }
 
 fn alter_group(
@@ -279,6 +282,6 @@ fn result(
     Ok(Some(list.join(",")))
 }
 
-fn parts(list: &str) -> impl Iterator<Item = &str> {
+pub(super) fn parts(list: &str) -> impl Iterator<Item = &str> {
     list.split(',').map(str::trim).filter(|part| !part.is_empty())
 }

@@ -161,7 +161,7 @@ fn after(image: &Image, changes: &[Change]) -> Option<Image> {
 
 fn removal(topics: impl IntoIterator<Item = TopicId>) -> Option<Change> {
     let ids: Vec<Id> = topics.into_iter().map(Into::into).collect();
-    (!ids.is_empty()).then(|| Change::new(Action::DeleteTopics(DeleteTopics { ids })))
+    (!ids.is_empty()).then(|| Change::new(Action::DeleteTopics(DeleteTopics { ids, at_ms: 0 })))
 }
 
 /// The answer to a client that deletes topics, and their ids.

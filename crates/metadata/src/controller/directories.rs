@@ -150,7 +150,7 @@ mod tests {
         let (isr, elr, replicas) = (isr.to_vec(), elr.to_vec(), vec![1, 2, 3]);
         let partitions = vec![PartitionRecord { leader: isr[0], replicas, isr, elr, ..PartitionRecord::default() }];
         let configs = [("min.insync.replicas".to_owned(), "2".to_owned())].into();
-        let topics = vec![TopicRecord { id: TOPIC, name: "topic".into(), partitions, configs, directory: None }];
+        let topics = vec![TopicRecord { id: TOPIC, name: "topic".into(), partitions, configs, ..Default::default() }];
         let apply = |image: Image, change: &Change| image.apply(image.version() + 1, change).unwrap().0;
         let image = register_and_unfence(image_of(3), 3);
         let image = apply(image, &Change::new(Action::CreateTopics(CreateTopics { topics })));

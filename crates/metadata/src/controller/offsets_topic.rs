@@ -83,6 +83,7 @@ pub fn create_offsets_topic(
         partitions: request.partitions,
         replication_factor: request.replication_factor,
         assignments: Vec::new(),
+        restored: None,
         configs: configs.into_iter().map(|(name, value)| (name.to_owned(), Some(value))).collect(),
     };
     create_internal(image, &request, "groups", id, rules)

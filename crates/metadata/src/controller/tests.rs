@@ -399,6 +399,7 @@ fn a_single_broker_registers_again_without_partition_changes() {
 fn a_broker_with_a_failed_disk_leads_only_where_no_other_replica_is_in_sync() {
     let mut image = register_and_unfence(image_of(3), 3);
     let assigned = |name: &str, replicas: &[i32]| NewTopic {
+        restored: None,
         name: name.into(),
         assignments: vec![ManualAssignment {
             partition: 0,

@@ -12,9 +12,10 @@ use serde::{Deserialize, Serialize};
 
 use super::capacity::Capacity;
 use super::placement::Placer;
-use super::{Decision, PARTITIONS_PER_REQUEST_MAX, Rules, duplicates, names, placement};
+use super::{Decision, PARTITIONS_PER_REQUEST_MAX, Restored, Rules, duplicates, names, placement, tier_configs};
 use crate::change::{Action, CreateTopics, PartitionRecord, TopicRecord};
 use crate::image::{Configs, Image, PLACEMENT, Placement};
+use crate::request::wire::Since;
 
 /// A client's request for a new topic.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,6 +29,9 @@ pub struct NewTopic {
     pub assignments: Vec<ManualAssignment>,
     /// A config without a value is refused.
     pub configs: Vec<(String, Option<String>)>,
+    /// The records in the store with which the topic begins.
+    #[serde(with = "Since::<8>")]
+    pub restored: Option<Restored>,
 }
 
 /// The brokers for one partition, the preferred leader first.
@@ -109,7 +113,10 @@ pub fn create_topics(
             check_name(image, &request.name, &mut taken)
                 .and_then(|()| create_topic(image, request, *id, rules, &mut placer))
         };
-        let result = result.and_then(|record| {
+        let result = result.and_then(|mut record| {
+            if let Some(restored) = &request.restored {
+                restored.add_to(&mut record, image, &topics).map_err(CreateTopicError::InvalidRequest)?;
+            }
             capacity.take(&record.partitions).map_err(|text| CreateTopicError::over_budget(image, text))?;
             let created = CreatedTopic::of(&record);
             let directory = other_directory(&record.name, image, &mut numbers);
@@ -176,6 +183,8 @@ pub(super) fn create_topic(
     placer: &mut Placer,
 ) -> Result<TopicRecord, CreateTopicError> {
     let configs = check_configs(image, &request.configs, rules)?;
+    tier_configs::check_topic(image, &request.name, &Configs::new(), &configs)
+        .map_err(CreateTopicError::InvalidConfig)?;
     let placement = image.placement(&configs);
     let partitions = match &placement {
         _ if !request.assignments.is_empty() => take_assignments(image, request, placement.as_ref())?,
@@ -192,7 +201,7 @@ pub(super) fn create_topic(
             placed.map_err(CreateTopicError::InvalidReplicationFactor)?
         }
     };
-    Ok(TopicRecord { id: id.into(), name: request.name.clone(), partitions, configs, directory: None })
+    Ok(TopicRecord { id: id.into(), name: request.name.clone(), partitions, configs, ..Default::default() })
 }
 
 fn check_configs(

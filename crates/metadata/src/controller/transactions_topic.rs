@@ -60,6 +60,7 @@ pub fn create_transactions_topic(
         partitions: request.partitions,
         replication_factor: request.replication_factor,
         assignments: Vec::new(),
+        restored: None,
         configs: configs.map(|(name, value)| (name.to_owned(), Some(value))).collect(),
     };
     create_internal(image, &request, "transactions", id, rules)

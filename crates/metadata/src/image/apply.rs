@@ -11,7 +11,7 @@ use std::sync::Arc;
 use model::{BrokerEpoch, BrokerId, LeaderEpoch, PartitionEpoch, PartitionId, TopicId};
 
 use super::balance::CREATED_FEATURE;
-use super::{Broker, Configs, Delta, Endpoint, Image, OrderedMap, Partition, PeerAddress, Topic, TopicName};
+use super::{Broker, Configs, Delta, Endpoint, Image, OrderedMap, Partition, PeerAddress, Topic, TopicName, is_tiered};
 use crate::change::{
     Action, AllocateProducerIds, BeginLeaving, Change, ConfigChange, ConfigOwner, ConfigRecord, EndpointRecord,
     FenceBrokers, NO_LEADER, NewPartitions, PartitionChange, PartitionRecord, RegisterBroker, RenameTopic, SetFeature,
@@ -36,7 +36,8 @@ impl Image {
         if index <= self.version {
             return Err(fault(format!("applied already: the image is at {}", self.version)));
         }
-        let mut image = Image { version: index, ..self.clone() };
+        let tier_entries = if matches!(change.action, Some(Action::SetTiers(_))) { self.tier_entries + 1 } else { 0 };
+        let mut image = Image { version: index, tier_entries, ..self.clone() };
         let mut delta = Delta::default();
         image.take(change, &mut delta).map_err(fault)?;
         image.extend_term();
@@ -47,16 +48,23 @@ impl Image {
     #[must_use]
     pub fn skip(&self, index: u64) -> Image {
         assert!(index > self.version);
-        Image { version: index, ..self.clone() }
+        Image { version: index, tier_entries: 0, ..self.clone() }
     }
 
     fn take(&mut self, change: &Change, delta: &mut Delta) -> Result<(), String> {
         match change.action.as_ref().ok_or("no action")? {
             Action::CreateTopics(create) => create.topics.iter().try_for_each(|topic| {
                 delta.topics_created.insert(topic.id.into());
-                self.put_topic(Topic::from(topic))
+                self.put_topic(Topic::from(topic))?;
+                self.put_tiers(topic, delta)
             }),
-            Action::DeleteTopics(delete) => delete.ids.iter().try_for_each(|id| self.delete_topic((*id).into(), delta)),
+            Action::DeleteTopics(delete) => {
+                delete.ids.iter().try_for_each(|id| self.delete_topic((*id).into(), delete.at_ms, delta))
+            }
+            Action::SetTiers(set) => set.tiers.iter().try_for_each(|it| self.set_tier(it.id(), &it.tier, delta)),
+            Action::ForgetTier(id) => {
+                self.purged_tiers.remove(&(*id).into()).map(drop).ok_or_else(|| format!("no purged tier {id:?}"))
+            }
             Action::HideTopics(hide) => self.hide_topics(hide, delta),
             Action::UndeleteTopic(undelete) => self.undelete_topic(undelete, delta),
             Action::DeclareSettings(declare) => {
@@ -122,9 +130,10 @@ impl Image {
         })
     }
 
-    fn delete_topic(&mut self, id: TopicId, delta: &mut Delta) -> Result<(), String> {
+    fn delete_topic(&mut self, id: TopicId, at_ms: i64, delta: &mut Delta) -> Result<(), String> {
         let topic = self.take_topic(id).ok_or_else(|| format!("no topic {id:?} to delete"))?;
         self.remember_deletion(id);
+        self.purge_tiers(&topic, at_ms);
         delta.topics_deleted.insert(id, topic);
         Ok(())
     }
@@ -214,13 +223,7 @@ impl Image {
 
     fn set_configs(&mut self, change: &ConfigChange, delta: &mut Delta) -> Result<(), String> {
         let owner = match *change.owner.as_ref().ok_or("configs of nobody")? {
-            ConfigOwner::Topic(id) => {
-                delta.topics_changed.insert(id.into());
-                return self.change_topic(id.into(), |topic| {
-                    change.apply_to(Arc::make_mut(&mut topic.configs));
-                    Ok(())
-                });
-            }
+            ConfigOwner::Topic(id) => return self.set_topic_configs(id.into(), change, delta),
             ConfigOwner::Group(ref id) => {
                 self.set_group_configs(id, change);
                 return Ok(());
@@ -235,6 +238,20 @@ impl Image {
             owners.remove(&owner);
         }
         delta.broker_configs.insert(owner);
+        Ok(())
+    }
+
+    fn set_topic_configs(&mut self, id: TopicId, change: &ConfigChange, delta: &mut Delta) -> Result<(), String> {
+        let is_tiered_in = |image: &Image| image.topic(id).is_some_and(|topic| is_tiered(&topic.configs));
+        let was_tiered = is_tiered_in(self);
+        delta.topics_changed.insert(id);
+        self.change_topic(id, |topic| {
+            change.apply_to(Arc::make_mut(&mut topic.configs));
+            Ok(())
+        })?;
+        if was_tiered && !is_tiered_in(self) {
+            self.switch_tiers_off(id, delta);
+        }
         Ok(())
     }
 
@@ -318,6 +335,7 @@ impl From<&TopicRecord> for Topic {
             configs: Arc::new(record.configs.clone()),
             partitions: record.partitions.iter().map(numbered).collect(),
             deleted_at_ms: None,
+            restored_from: record.restored_from.map(Into::into),
         }
     }
 }

@@ -31,5 +31,5 @@ impl Image {
 
 /// Values are stored as the client wrote them.
 pub(crate) fn is_true(value: &str) -> bool {
-    value.trim().eq_ignore_ascii_case("true")
+    value.trim_matches(|c| c <= ' ').eq_ignore_ascii_case("true")
 }

@@ -69,7 +69,7 @@ mod tests {
     }
 
     fn delete(image: &Image, count: usize) -> (Image, Delta) {
-        apply(image, Action::DeleteTopics(DeleteTopics { ids: (0..count).map(id).collect() }))
+        apply(image, Action::DeleteTopics(DeleteTopics { ids: (0..count).map(id).collect(), at_ms: 0 }))
     }
 
     #[test]

@@ -2,8 +2,8 @@
 //!
 //! *Which core*: created on the metadata core, read on all cores.
 //! *Invariants*: a topic is in at most one of created, deleted and changed; changes within a created or deleted topic
-//! are not listed separately. `between(a, b)` equals the joined deltas of all steps from a to b, except that it omits
-//! what changed and changed back.
+//! are not listed separately, except for the tiers of a created one. `between(a, b)` equals the joined deltas of all
+//! steps from a to b, except that it omits what changed and changed back.
 //! *Not here*: the new values, which are in the newer image.
 //! *Why* deltas can be joined: a slow subscriber gets one larger delta instead of a growing queue.
 
@@ -24,6 +24,8 @@ pub struct Delta {
     pub topics_absent: BTreeSet<TopicId>,
     /// Partitions that were added or changed, in topics that exist in both images.
     pub partitions: BTreeSet<PartitionId>,
+    /// Partitions of the newer image whose tiers differ. A tier alone does not put a partition into `partitions`.
+    pub tiers: BTreeSet<PartitionId>,
     /// Topics that exist in both images and whose configs or names changed, or that were hidden or undeleted.
     pub topics_changed: BTreeSet<TopicId>,
     /// Brokers that are new or changed.
@@ -46,6 +48,7 @@ impl Delta {
     pub fn join(&mut self, later: Delta) {
         for (id, topic) in later.topics_deleted {
             self.partitions.retain(|partition| partition.topic_id != id);
+            self.tiers.retain(|partition| partition.topic_id != id);
             self.topics_changed.remove(&id);
             if !self.topics_created.remove(&id) {
                 self.topics_deleted.insert(id, topic);
@@ -56,6 +59,7 @@ impl Delta {
         let created = &self.topics_created;
         self.partitions.extend(later.partitions.into_iter().filter(|id| !created.contains(&id.topic_id)));
         self.topics_changed.extend(later.topics_changed.into_iter().filter(|id| !created.contains(id)));
+        self.tiers.extend(later.tiers);
         self.brokers.extend(later.brokers);
         self.broker_configs.extend(later.broker_configs);
         self.features.extend(later.features);
@@ -73,6 +77,8 @@ impl Delta {
             }
         }
         delta.topics_absent.extend(delta.topics_deleted.keys().filter(|id| !newer.was_deleted(**id)));
+        let tiers = changes(older.tiers.iter(), newer.tiers.iter(), Arc::ptr_eq).map(|(id, ..)| *id);
+        delta.tiers.extend(tiers.filter(|id| newer.partition(*id).is_some()));
         delta.brokers.extend(changes(older.brokers.iter(), newer.brokers.iter(), Arc::ptr_eq).map(|(id, ..)| *id));
         let configs = changes(older.broker_configs.iter(), newer.broker_configs.iter(), Arc::ptr_eq);
         delta.broker_configs.extend(configs.map(|(owner, ..)| *owner));

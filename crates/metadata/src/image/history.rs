@@ -70,6 +70,18 @@ impl History {
         self.terms.last().map(|term| term.id)
     }
 
+    /// Identifies the last change: the low bits of its term's id, and its index. Both are 0 before the first term.
+    pub fn stamp(&self) -> (u32, u64) {
+        self.terms.last().map_or((0, 0), |term| (term.id as u32, term.last_index))
+    }
+
+    /// Whether this history once had that stamp. One that is older than the history remembers counts as its own.
+    pub fn has(&self, (id, index): (u32, u64)) -> bool {
+        let is_forgotten = self.terms.len() >= TERMS_MAX && index < self.terms[0].first_index;
+        let includes = |term: &Term| term.id as u32 == id && (term.first_index..=term.last_index).contains(&index);
+        (id, index) == (0, 0) || is_forgotten || self.terms.iter().any(includes)
+    }
+
     /// Whether this history has gone past the last change of `other` without including it.
     fn excludes(&self, other: &History) -> bool {
         let (Some(oldest), Some(latest), Some(theirs)) = (self.terms.first(), self.terms.last(), other.terms.last())
@@ -173,6 +185,7 @@ mod tests {
         let images: Vec<Image> = (0..=entries.len()).map(|end| after(&String::from_iter(&entries[..end]))).collect();
         for (ours, theirs) in images.iter().flat_map(|ours| images.iter().map(move |theirs| (ours, theirs))) {
             assert_eq!(kinship(ours, theirs), Kinship::Same, "{} and {}", ours.version(), theirs.version());
+            assert!(ours.version() < theirs.version() || ours.history().has(theirs.history().stamp()));
         }
         let last = images.last().unwrap();
         assert_eq!(last.history().terms.len(), TERMS_MAX);
@@ -191,6 +204,8 @@ mod tests {
         ] {
             assert_eq!(kinship(&after(one), &after(other)), Kinship::Diverged, "{one} and {other}");
             assert_eq!(kinship(&after(other), &after(one)), Kinship::Diverged, "{other} and {one}");
+            let has = |ours, theirs| after(ours).history().has(after(theirs).history().stamp());
+            assert!(!has(one, other) && !has(other, one), "{one} and {other}");
         }
     }
 

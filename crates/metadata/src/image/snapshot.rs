@@ -12,16 +12,20 @@ use std::sync::Arc;
 use model::{BrokerEpoch, BrokerId, Id};
 use prost::Message;
 
-use super::{Broker, Configs, History, Image, Member, Topic, apply};
+use super::{Broker, Configs, Delta, History, Image, Member, PurgedTier, Tier, Topic, apply};
 use crate::change::{
     self, ChangeAccess, ConfigChange, ConfigOwner, ConfigRecord, DeclareDefaults, DeclareSettings, RegisterBroker,
     TopicRecord,
 };
+use crate::limits::{MANIFEST_NAME_BYTES_MAX, TIERS_MAX};
 
 /// The version of the format that this build writes, and the newest that it reads.
 const IMAGE_FORMAT: u32 = 1;
 /// Maximum size of a decompressed image, in bytes: enough for some ten million partitions.
 pub(crate) const IMAGE_BYTES_MAX: usize = 1 << 30;
+/// A tier's 14 numbers take at most 11 bytes each; its key and the headers take the rest.
+const TIER_BYTES_MAX: usize = 180 + MANIFEST_NAME_BYTES_MAX;
+const _: () = assert!(TIERS_MAX * TIER_BYTES_MAX < IMAGE_BYTES_MAX / 3);
 const ZSTD_LEVEL: i32 = 3;
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -66,6 +70,24 @@ struct ImageRecord {
     declared_settings: Vec<DeclareSettings>,
     #[prost(message, repeated, tag = "70")]
     deletions: Vec<Id>,
+    #[prost(message, repeated, tag = "80")]
+    purged_tiers: Vec<PurgedRecord>,
+    #[prost(uint64, tag = "81")]
+    tier_entries: u64,
+}
+
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+struct PurgedRecord {
+    #[prost(message, required, tag = "1")]
+    topic_id: Id,
+    #[prost(message, required, tag = "2")]
+    folder: Id,
+    #[prost(int32, tag = "3")]
+    partitions: i32,
+    #[prost(int64, tag = "4")]
+    at_ms: i64,
+    #[prost(bool, tag = "5")]
+    deletes_inherited: bool,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -143,6 +165,7 @@ impl Image {
         ImageRecord {
             format: IMAGE_FORMAT,
             version: self.version,
+            tier_entries: self.tier_entries,
             cluster_id: self.cluster_id.to_string(),
             history: (*self.history != History::default()).then(|| History::clone(&self.history)),
             voters: self.voters().values().map(MemberRecord::of).collect(),
@@ -150,11 +173,16 @@ impl Image {
             seats: self.members.seats.iter().map(|node| node.0).collect(),
             voter_goal: self.members.goal.clone(),
             brokers: self.brokers.values().map(|broker| BrokerRecord::of(broker)).collect(),
-            topics: self.topics.values().filter(|topic| !topic.is_hidden()).map(|topic| topic_record(topic)).collect(),
+            topics: self
+                .topics
+                .values()
+                .filter(|topic| !topic.is_hidden())
+                .map(|topic| topic_record(self, topic))
+                .collect(),
             hidden_topics: self
                 .hidden_topics()
                 .filter_map(|topic| {
-                    Some(HiddenRecord { deleted_at_ms: topic.deleted_at_ms?, topic: topic_record(topic) })
+                    Some(HiddenRecord { deleted_at_ms: topic.deleted_at_ms?, topic: topic_record(self, topic) })
                 })
                 .collect(),
             declared_settings: self
@@ -162,6 +190,7 @@ impl Image {
                 .iter()
                 .map(|(broker, settings)| DeclareSettings { broker: broker.0, settings: settings.clone() })
                 .collect(),
+            purged_tiers: self.purged_tiers().map(PurgedRecord::of).collect(),
             deletions: self.deletions.iter().map(|id| (*id).into()).collect(),
             broker_configs: self
                 .broker_configs
@@ -201,7 +230,9 @@ impl ImageRecord {
         for (topic, deleted_at_ms) in self.topics.iter().map(|topic| (topic, None)).chain(hidden) {
             change::check_topic(topic).map_err(invalid)?;
             image.put_topic(Topic { deleted_at_ms, ..Topic::from(topic) })?;
+            image.put_tiers(topic, &mut Delta::default())?;
         }
+        image.purged_tiers = self.purged_tiers.iter().map(|it| (it.topic_id.into(), it.purged())).collect();
         self.declared_settings.iter().for_each(|declare| image.declare_settings(declare));
         image.deletions = Arc::new(self.deletions.iter().map(|id| (*id).into()).collect());
         let brokers = Arc::make_mut(&mut image.brokers);
@@ -230,6 +261,7 @@ impl ImageRecord {
         self.defaults.iter().try_for_each(|declare| image.declare_defaults(declare))?;
         self.access.iter().try_for_each(|access| image.access.change(access))?;
         image.version = self.version;
+        image.tier_entries = self.tier_entries.min(self.version);
         image.history = Arc::new(self.history.unwrap_or_default());
         image.next_producer_id = self.next_producer_id;
         if image.next_producer_id < 0 { Err(format!("next producer id {}", image.next_producer_id)) } else { Ok(image) }
@@ -251,13 +283,27 @@ fn config_record(owner: ConfigOwner, configs: &Configs) -> ConfigChange {
     ConfigChange { owner: Some(owner), configs: configs.iter().map(record).collect() }
 }
 
-fn topic_record(topic: &Topic) -> TopicRecord {
+fn topic_record(image: &Image, topic: &Topic) -> TopicRecord {
     TopicRecord {
         id: topic.id.into(),
         name: topic.name.to_string(),
         partitions: topic.partitions.records(),
         configs: Configs::clone(&topic.configs),
         directory: (topic.directory != topic.name).then(|| topic.directory.to_string()),
+        restored_from: topic.restored_from.map(Into::into),
+        tiers: image.tiers_of(topic.id).map(|(id, tier)| (id.partition, Tier::clone(tier))).collect(),
+    }
+}
+
+impl PurgedRecord {
+    fn of(purged: &PurgedTier) -> PurgedRecord {
+        let PurgedTier { topic_id, folder, partitions, at_ms, deletes_inherited } = *purged;
+        PurgedRecord { topic_id: topic_id.into(), folder: folder.into(), partitions, at_ms, deletes_inherited }
+    }
+
+    fn purged(self) -> PurgedTier {
+        let PurgedRecord { topic_id, folder, partitions, at_ms, deletes_inherited } = self;
+        PurgedTier { topic_id: topic_id.into(), folder: folder.into(), partitions, at_ms, deletes_inherited }
     }
 }
 

@@ -16,7 +16,13 @@ fn partition(partition: i32) -> PartitionRecord {
 
 fn topic(low: u64, name: &str, partitions: i32) -> TopicRecord {
     let partitions = (0..partitions).map(partition).collect();
-    TopicRecord { id: Id { high: 1, low }, name: name.into(), partitions, configs: Configs::new(), directory: None }
+    TopicRecord {
+        id: Id { high: 1, low },
+        name: name.into(),
+        partitions,
+        configs: Configs::new(),
+        ..Default::default()
+    }
 }
 
 fn create(topics: Vec<TopicRecord>) -> Action {
@@ -34,7 +40,7 @@ fn fit(image: &Image, kind: u8, pick: usize, value: u8) -> Option<Action> {
     let low = image.version() + 1;
     Some(match kind % 10 {
         0 | 1 => create((0..u64::from(value % 3) + 1).map(|n| topic(low * 8 + n, &format!("t{low}.{n}"), 3)).collect()),
-        2 => Action::DeleteTopics(DeleteTopics { ids: vec![picked?.id.into()] }),
+        2 => Action::DeleteTopics(DeleteTopics { ids: vec![picked?.id.into()], at_ms: 0 }),
         8 => Action::RenameTopic(RenameTopic { id: picked?.id.into(), name: format!("r{low}") }),
         3 => {
             let first = picked?.partition_count();
@@ -165,7 +171,7 @@ fn a_command_that_contradicts_the_image_is_refused() {
         create(vec![topic(2, "new", 1), topic(3, "a_b", 1)]),
         create(vec![topic(1, "other", 1)]),
         Action::RenameTopic(RenameTopic { id: Id { high: 1, low: 3 }, name: "new".into() }),
-        Action::DeleteTopics(DeleteTopics { ids: vec![topic_id, topic_id] }),
+        Action::DeleteTopics(DeleteTopics { ids: vec![topic_id, topic_id], at_ms: 0 }),
         Action::CreatePartitions(CreatePartitions {
             topics: vec![NewPartitions { topic_id, partitions: vec![partition(3)] }],
         }),

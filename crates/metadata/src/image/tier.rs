@@ -5,6 +5,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::limits::MANIFEST_NAME_BYTES_MAX;
+
 /// A partition's tier. Only its leader proposes a new one.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, prost::Message)]
 pub struct Tier {
@@ -64,6 +66,22 @@ pub struct Mark {
 }
 
 impl Tier {
+    /// Whether the metadata may hold this tier.
+    pub fn is_valid(&self) -> bool {
+        self.number > 0
+            && [0, self.start_offset, self.local_start_offset, self.end_offset].is_sorted()
+            && self.stored.is_some() == (self.start_offset < self.end_offset)
+            && self.stored.iter().all(|stored| (1..=MANIFEST_NAME_BYTES_MAX).contains(&stored.manifest.len()))
+    }
+
+    /// Whether a leader may replace `before` with this tier.
+    pub fn follows(&self, before: &Tier) -> bool {
+        self.number > before.number
+            && self.start_offset >= before.start_offset
+            && self.local_start_offset >= before.local_start_offset
+            && self.end_offset >= before.end_offset
+    }
+
     /// This tier without the records below `offset`, which may lie beyond its end.
     #[must_use]
     pub fn trimmed(&self, offset: i64) -> Tier {
@@ -80,6 +98,6 @@ impl Tier {
     #[must_use]
     pub fn switched_off(&self) -> Tier {
         let offset = self.local_start_offset;
-        Tier { number: self.number + 1, start_offset: offset, end_offset: offset, stored: None, ..*self }
+        Tier { number: self.number.saturating_add(1), start_offset: offset, end_offset: offset, stored: None, ..*self }
     }
 }

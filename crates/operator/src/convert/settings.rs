@@ -59,6 +59,13 @@ pub(super) fn convert(mut properties: Properties, draft: &mut Draft) {
             newer.iter().for_each(|name| carry_over(&property, name, draft));
         }
     }
+    if let Some(property) = properties.take("remote.log.storage.system.enable") {
+        draft.discard(&property, "remote-storage enables tiered storage");
+        if property.value().is_ok_and(|text| text.eq_ignore_ascii_case("true")) {
+            let why = "tiered storage needs a path of its own: this broker cannot read the objects of Kafka's plugin";
+            draft.gap("remote-storage", why, Some("s3://bucket/chronik"));
+        }
+    }
     for property in properties.into_rest() {
         match reason_to_drop(&property) {
             Some(why) => draft.discard(&property, why),

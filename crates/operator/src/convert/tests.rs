@@ -200,3 +200,10 @@ fn only_socket_buffers_that_were_chosen_are_carried_over() {
     let converted = Converted::with("socket.send.buffer.bytes=102400\nsocket.receive.buffer.bytes=4194304");
     converted.has(&["\"socket.receive.buffer.bytes\" = 4194304"]).says("the kernel adapts the buffer");
 }
+
+#[test]
+fn tiered_storage_keeps_its_retention_and_asks_for_a_store() {
+    let converted = Converted::with("remote.log.storage.system.enable=true\nlog.local.retention.ms=-2\n");
+    assert_eq!(converted.has(&["\"log.local.retention.ms\" = -2"]).gaps, ["remote-storage"]);
+    assert!(Converted::with("remote.log.storage.system.enable=false\n").gaps.is_empty());
+}

@@ -89,7 +89,7 @@ mod tests {
             Action::CreateTopics(CreateTopics { topics: vec![topic] })
         };
         let level = Action::SetFeature(SetFeature { name: level::FEATURE.into(), level: level::DELETIONS });
-        let delete = Action::DeleteTopics(DeleteTopics { ids: vec![id(DELETED).topic_id.into()] });
+        let delete = Action::DeleteTopics(DeleteTopics { ids: vec![id(DELETED).topic_id.into()], at_ms: 0 });
         let apply = |image: Image, action| image.apply(image.version() + 1, &Change::new(action)).unwrap().0;
         [level, create(DELETED), delete, create(LIVE)].into_iter().fold(Image::empty("c", []), apply)
     }

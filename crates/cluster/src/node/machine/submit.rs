@@ -5,7 +5,7 @@
 
 use metadata::change::Change;
 use metadata::controller::balancer::hold_balancer;
-use metadata::controller::{Decision, Rules};
+use metadata::controller::{Decision, Rules, date_purges};
 use metadata::request::{Reply, Request, SubmitError};
 use model::{Monotonic, TopicId};
 use runtime::local::{OneshotReceiver, OneshotSender, oneshot};
@@ -36,6 +36,7 @@ impl Machine {
         request: &Request,
         ids: &[TopicId],
         now: Monotonic,
+        wall_ms: i64,
     ) -> Result<OneshotReceiver<Outcome>, SubmitError> {
         self.watch_leadership();
         if self.controller_term.is_none() {
@@ -57,7 +58,8 @@ impl Machine {
             quorum: &|| self.quorum(now),
             builds: &self.builds,
         };
-        let Decision { outcome, changes } = decide(request, &inputs);
+        let Decision { outcome, mut changes } = decide(request, &inputs);
+        date_purges(&self.proposed, &mut changes, wall_ms);
         // The hold comes first: a broker that gets a replica must know whether an operator has assigned it.
         let changes = Vec::from_iter(hold_balancer(&self.proposed, request, &outcome).into_iter().chain(changes));
         if must_hand_over(&outcome) {

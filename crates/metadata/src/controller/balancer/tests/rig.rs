@@ -96,6 +96,7 @@ impl Rig {
                 partitions,
                 replication_factor,
                 assignments: Vec::new(),
+                restored: None,
                 configs: Vec::new(),
             });
         }
