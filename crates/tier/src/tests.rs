@@ -1,1 +1,262 @@
+use std::collections::BTreeSet;
+use std::rc::Rc;
 
+use metadata::image::{Image, Tier};
+use model::{LeaderEpoch, ProducerId, TopicId};
+use runtime::sim::SimRuntime;
+use storage::batch::{BatchBuilder, NewRecord};
+use storage::index::AbortEntry;
+use storage::log::{Block, ClosedSegment, NewBlock, Outline, ReadDone};
+use store::sim::SimStore;
+
+use super::destroy::{self, Remover};
+use super::retain::{self, Limits};
+use super::*;
+
+/// A leader and its controller. Each upload has two blocks of two records, and three uploads make a page.
+struct Rig {
+    store: SimStore,
+    folder: Folder,
+    image: Image,
+    tier: Tier,
+    attempts: u64,
+}
+
+fn topic() -> TopicId {
+    TopicId(Default::default())
+}
+
+fn with_rig(test: impl AsyncFnOnce(&mut Rig) + 'static) {
+    let (runtime, store) = (SimRuntime::new(1), SimStore::default());
+    let (executor, rt) = runtime.new_executor("shard");
+    let folder = Folder::new(store.attach(&rt), ListCache::default(), topic(), 0);
+    let mut rig = Rig { store, folder, image: Image::empty("ours", []), tier: Tier::default(), attempts: 0 };
+    rt.spawn(async move { test(&mut rig).await });
+    runtime.run_ready();
+    while let Some(due) = runtime.next_due() {
+        runtime.run_due(due);
+        runtime.run_ready();
+    }
+    assert_eq!(runtime.task_count(executor), 0);
+}
+
+/// Out of order, and with repetitions.
+fn timestamp(offset: i64) -> i64 {
+    offset * 17 % 29
+}
+
+async fn block(offsets: Range<i64>, aborts: &[AbortEntry]) -> NewBlock {
+    let batch = |offset| BatchBuilder::new(timestamp(offset)).at(offset, LeaderEpoch(1)).with(NewRecord::value(b"v"));
+    let mut read = ReadDone::default();
+    read.records = Vec::from_iter(offsets.clone().flat_map(|offset| batch(offset).build())).into();
+    read.next_offset = offsets.end;
+    NewBlock::of(offsets.start, &read, aborts).await.unwrap()
+}
+
+impl Rig {
+    /// Writes the next tier, without committing it.
+    async fn attempt(&mut self, uploads: usize) -> Tier {
+        self.attempts += 1;
+        let (number, mut end_offset) = (self.tier.number + 1, self.tier.end_offset);
+        let writer = Writer::new(&self.image, topic(), number, self.attempts);
+        let mut manifest = self.folder.manifest_of(&self.tier).await.unwrap();
+        for _ in 0..uploads {
+            end_offset += 4;
+            let (name, mut part) = (writer.name(Kind::Upload, end_offset), Part::new(0));
+            for start in [end_offset - 4, end_offset - 2] {
+                part.push(block(start..start + 2, &[]).await, 100 * end_offset);
+            }
+            let entries = self.folder.write_part(name, part).await.unwrap();
+            manifest.entries.push(self.folder.write_list(name, &List { entries, ..List::default() }).await.unwrap());
+        }
+        let stored = self.folder.write_manifest(writer, manifest, 3).await.unwrap();
+        Tier { number, end_offset, stored, ..self.tier }
+    }
+
+    async fn upload(&mut self, count: usize) {
+        for _ in 0..count {
+            self.tier = self.attempt(1).await;
+        }
+    }
+
+    async fn trim(&mut self, offset: i64) {
+        self.tier = self.tier.trimmed(offset);
+        self.tier = self.attempt(0).await;
+    }
+
+    async fn sweep(&mut self, deletes_inherited: bool) -> Result<(), TierError> {
+        let by = Remover { image: &self.image, topic: topic(), deletes_inherited };
+        self.folder.sweep(self.folder.names().await?, &self.tier, &by).await?;
+        (self.tier.mark, self.tier.number) = (destroy::mark(&self.tier, 0), self.tier.number + 1);
+        Ok(())
+    }
+
+    async fn names(&self) -> BTreeSet<Name> {
+        self.folder.names().await.unwrap().into_iter().collect()
+    }
+
+    async fn referenced(&self) -> BTreeSet<Name> {
+        self.folder.referenced(&self.tier).await.unwrap()
+    }
+
+    fn manifest(&self) -> &str {
+        &self.tier.stored.as_ref().unwrap().manifest
+    }
+}
+
+#[test]
+fn searches_by_time_find_what_a_scan_finds_from_every_start() {
+    with_rig(async |rig| {
+        rig.upload(7).await;
+        let load = async |place: &Place| rig.folder.read_block(&place.upload, &place.entry).await.map(Rc::new);
+        for start in 0..28 {
+            let newest = rig.folder.max_timestamp(rig.manifest(), start, &load).await.unwrap();
+            assert_eq!(Some(newest), (start..28).map(timestamp).max());
+            for wanted in [0, 14, 25, 28, 29] {
+                let found = rig.folder.first_since(rig.manifest(), start..27, wanted, &load).await.unwrap();
+                assert_eq!(found.map(|it| it.offset), (start..27).find(|offset| timestamp(*offset) >= wanted));
+            }
+        }
+    });
+}
+
+#[test]
+fn a_trim_into_an_old_page_outlasts_uploads_and_a_restore() {
+    with_rig(async |rig| {
+        rig.upload(7).await;
+        rig.trim(5).await;
+        rig.upload(3).await;
+        let (_, found) = find::topic(&rig.folder.store, topic()).await.unwrap().unwrap().tiers.remove(0);
+        assert_eq!((found.start_offset, found.end_offset, &found.stored), (5, 40, &rig.tier.stored));
+        let stored = found.stored.unwrap();
+        assert_eq!((stored.bytes, stored.first_ms), (9 * stored.first_bytes, 800));
+    });
+}
+
+#[test]
+fn retention_drops_whole_uploads_across_pages() {
+    with_rig(async |rig| {
+        rig.upload(7).await;
+        let each = rig.tier.stored.as_ref().unwrap().first_bytes;
+        for (ms, bytes, start) in
+            [(None, None, 0), (Some(1000), None, 16), (None, Some(3 * each), 20), (None, Some(3 * each + 1), 16)]
+        {
+            let mut manifest = rig.folder.manifest_of(&rig.tier).await.unwrap();
+            rig.folder.expire(&mut manifest, Limits { ms, bytes, now_ms: 3000 }, each).await.unwrap();
+            assert_eq!(manifest.start_offset, start, "{ms:?} {bytes:?}");
+        }
+    });
+}
+
+#[test]
+fn a_sweep_removes_only_what_was_unused_at_the_last_mark() {
+    with_rig(async |rig| {
+        rig.upload(4).await;
+        for round in 0..8 {
+            let (at_mark, before) = (rig.referenced().await, rig.names().await);
+            rig.sweep(false).await.unwrap();
+            rig.attempt(1).await;
+            rig.upload(round % 3).await;
+            rig.trim(7 * round as i64).await;
+            rig.attempt(2).await;
+            let newer = &rig.names().await - &before;
+            rig.sweep(false).await.unwrap();
+            assert!(rig.names().await.is_superset(&(&at_mark | &newer)), "{round}");
+            rig.sweep(false).await.unwrap();
+            assert_eq!(rig.names().await, rig.referenced().await, "{round}");
+        }
+    });
+}
+
+#[test]
+fn another_cluster_removes_the_originals_objects_only_on_an_operators_word() {
+    with_rig(async |rig| {
+        rig.upload(4).await;
+        let originals = rig.names().await;
+        rig.image = Image::empty("restored", []);
+        rig.upload(1).await;
+        rig.trim(20).await;
+        for (deletes_inherited, left) in [(false, None), (false, Some(originals)), (true, Some(BTreeSet::new()))] {
+            rig.sweep(deletes_inherited).await.unwrap();
+            assert!(left.is_none() || left == Some(rig.names().await));
+        }
+    });
+}
+
+#[test]
+fn an_object_from_a_term_of_another_history_stops_all_removals() {
+    with_rig(async |rig| {
+        rig.upload(2).await;
+        rig.sweep(false).await.unwrap();
+        let mut twin = Name::parse(rig.manifest()).unwrap();
+        twin.writer.stamp = (7, 7);
+        rig.folder.write_list(twin, &List::default()).await.unwrap();
+        let before = rig.names().await;
+        assert!(matches!(rig.sweep(false).await, Err(TierError::Shared(_))));
+        assert_eq!(rig.names().await, before);
+    });
+}
+
+#[test]
+fn a_list_survives_a_wrong_bit_and_a_block_reports_it() {
+    with_rig(async |rig| {
+        rig.upload(3).await;
+        for (key, intact) in rig.store.objects() {
+            for bit in (0..8 * intact.len() as u64).step_by(397) {
+                rig.store.damage(&key, bit);
+                let mut damaged = 0;
+                for offset in (0..12).step_by(2) {
+                    let place = rig.folder.locate(rig.manifest(), offset, 12).await.unwrap();
+                    damaged += usize::from(rig.folder.read_block(&place.upload, &place.entry).await.is_err());
+                }
+                assert_eq!(damaged, usize::from(key.ends_with("/0")), "{key}");
+                rig.store.set_object(&key, Some(intact.clone()));
+            }
+        }
+    });
+}
+
+#[test]
+fn a_read_of_a_block_keeps_its_limits_and_lists_only_the_aborts_that_overlap() {
+    with_rig(async |_| {
+        let abort = |first_offset, marker_offset| AbortEntry {
+            producer_id: ProducerId(1),
+            first_offset,
+            marker_offset,
+            stable_offset: 0,
+        };
+        let new = block(10..20, &[abort(3, 12), abort(15, 40)]).await;
+        let (each, block) = (new.batch_bytes / 10, Block::from_bytes(new.pieces.concat().into()).unwrap());
+        let end = |offsets, bytes, first| block.read(offsets, bytes, first).next_offset;
+        assert_eq!([end(11..99, 3 * each, None), end(11..13, 9 * each, None), end(11..99, 1, None)], [14, 13, 11]);
+        assert_eq!((end(11..99, 1, Some(each)), block.read(11..99, 1, Some(1)).withheld_bytes), (12, Some(each)));
+        assert_eq!([12..16, 13..15, 13..16, 11..11].map(|offsets| block.aborted(offsets).len()), [2, 0, 1, 0]);
+    });
+}
+
+#[test]
+fn a_segment_that_is_partly_uploaded_neither_counts_twice_nor_leaves_the_disk() {
+    with_rig(async |rig| {
+        rig.upload(2).await;
+        let each = rig.tier.stored.as_ref().unwrap().first_bytes;
+        let segment =
+            |offsets, later_bytes| ClosedSegment { offsets, bytes: 5000, later_bytes, newest_ms: 9999, seen_ms: 0 };
+        let log = Outline { closed: vec![segment(0..5, 5010), segment(5..10, 10)], lacks_ages: false, rest: (10, 10) };
+        let at_most = |bytes| Limits { ms: None, bytes: Some(bytes), now_ms: 50 };
+        assert_eq!(
+            [each + 10, each + 11].map(|it| retain::needs_manifest(&rig.tier, &log, at_most(it))),
+            [true, false]
+        );
+        assert_eq!([10, 11].map(|it| retain::start_offset(&rig.tier, &log, at_most(it))), [10, 0]);
+        assert_eq!(retain::local_start_offset(&rig.tier, &log, Limits { ms: Some(1), ..at_most(u64::MAX) }), 5);
+    });
+}
+
+#[test]
+fn only_names_that_a_broker_writes_are_parsed() {
+    assert!(Name::parse("10-2-a-b-c-d.page").is_some());
+    for other in ["", "notes.txt", "10-2-a-b-c-d.page.bak", "010-2-a-b-c-d.page", "10-2-a-b-c-d-e.page", "10-2-a.page"]
+    {
+        assert_eq!(Name::parse(other), None, "{other}");
+    }
+}
