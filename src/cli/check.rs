@@ -1,8 +1,8 @@
 //! `chronik-server check`: whether this machine can run a broker with the given settings, and run it well.
 //!
 //! *Which core*: the main thread of a process that runs no broker.
-//! *Invariants*: the check changes nothing, takes no lock, and creates no name in any directory, so it may run as any
-//! user and beside a broker.
+//! *Invariants*: the check changes nothing, takes no lock, and creates no name in a data directory, so it may run as
+//! any user and beside a broker. In the remote store, it writes one small object and deletes it.
 //!
 //! [`gather`] asks the system for [`facts`], [`judge`] turns them into findings without any I/O, and [`report`] prints
 //! those.

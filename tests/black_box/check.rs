@@ -10,6 +10,7 @@ use serde_json::Value;
 
 use crate::support::broker::{Broker, Options, free_port};
 use crate::support::load::{LIMIT, Record, create_topic, produce, read_all};
+use crate::support::store::Store;
 use crate::support::{clients, eventually, temporary_folder};
 
 const NO_DISK_TEST: &str = "--no-disk-test";
@@ -64,6 +65,16 @@ fn listener() -> (TcpListener, u16) {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a free port");
     let port = listener.local_addr().expect("bound").port();
     (listener, port)
+}
+
+#[test]
+fn a_check_tries_the_store() {
+    let (mut store, folder) = (Store::directory(), temporary_folder("check-"));
+    let options = store.attach(Options::default()).arguments(&[NO_DISK_TEST]);
+    Checked::run(options.clone(), 0, folder.path()).has("store", "ok", "deleted an object");
+    assert!(store.objects().is_empty());
+    store.stop();
+    Checked::run(options, 0, folder.path()).has("store", "failure", "mount it");
 }
 
 #[test]

@@ -11,6 +11,8 @@ pub(super) struct Facts {
     pub(super) directories: Vec<Directory>,
     pub(super) network: Network,
     pub(super) keys: Keys,
+    /// How long a trial of `--remote-storage` took.
+    pub(super) remote: Option<Result<Duration, store::StoreError>>,
 }
 
 #[derive(Default)]

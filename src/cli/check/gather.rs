@@ -7,6 +7,7 @@ mod disk_test;
 mod host;
 mod keys;
 mod network;
+mod remote;
 
 use std::path::Path;
 
@@ -29,6 +30,7 @@ pub(super) fn all(Check { config, settings_file, client_certificates, tests_disk
         directories,
         network,
         keys: keys::gather(config, settings_file.as_deref(), client_certificates),
+        remote: process.remote_storage.as_ref().map(remote::gather),
     }
 }
 

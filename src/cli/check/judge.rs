@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use config::Config;
 use operator::table::count;
+use store::StoreError;
 
 use super::facts::Facts;
 use super::report::{Finding, Report, Section};
@@ -20,6 +21,9 @@ pub(super) fn all(config: &Config, facts: &Facts) -> Report {
     for directory in &facts.directories {
         let findings = directory::judge(config, &facts.host.user, directory);
         sections.push(section(&format!("Data directory {}", directory.path.display()), findings));
+    }
+    if let Some((url, trial)) = config.process.remote_storage.as_ref().zip(facts.remote.as_ref()) {
+        sections.push(section(&format!("Remote storage {url}"), vec![remote(trial)]));
     }
     let broker_pid = facts.directories.iter().find_map(|directory| directory.broker_pid);
     sections.push(section("Network", network::judge(config, &facts.network, broker_pid)));
@@ -37,6 +41,16 @@ fn settings(config: &Config, facts: &Facts) -> Vec<Finding> {
     let layout = facts.layout_error.iter();
     findings.extend(layout.map(|why| Finding::failure("log.dirs", why, "correct that, and check again")));
     findings
+}
+
+fn remote(trial: &Result<Duration, StoreError>) -> Finding {
+    match trial {
+        Ok(time) => {
+            Finding::ok("store", format!("wrote, read, listed and deleted an object in {}", milliseconds(*time)))
+        }
+        Err(StoreError::Failed { cause, remedy }) => Finding::failure("store", cause, remedy),
+        Err(error) => Finding::failure("store", error.to_string(), "correct that, and check again"),
+    }
 }
 
 fn milliseconds(time: Duration) -> String {

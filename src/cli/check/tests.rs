@@ -59,7 +59,7 @@ fn good_machine() -> Facts {
         advertised: vec![Ok(Resolved { addresses: vec![[192, 0, 2, 1].into()], is_local: true })],
         peers: vec![Peer { id: Some(2), address: "b:9192".into(), reach: Reach::Connected(Duration::ZERO) }],
     };
-    Facts { host, layout_error: None, directories: vec![directory], network, keys: Keys::default() }
+    Facts { host, layout_error: None, directories: vec![directory], network, keys: Keys::default(), remote: None }
 }
 
 fn measured(bytes_per_second: f64, latency_us: u64) -> Option<DiskTest> {

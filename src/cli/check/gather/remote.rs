@@ -1,0 +1,35 @@
+//! Tries each kind of request that a broker sends to its store.
+
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use store::{Options, RealStore, Store, StoreError};
+use url::Url;
+use uuid::Uuid;
+
+/// Time limit for each request.
+const LIMIT: Duration = Duration::from_secs(10);
+const CONTENT: &[u8] = b"written by chronik-server check, and safe to delete\n";
+
+/// Returns how long the requests took together.
+pub(super) fn gather(url: &Url) -> Result<Duration, StoreError> {
+    let store = Store::Real(RealStore::open(url, &Options { limit: LIMIT, ..Options::from_environment() })?);
+    // In no folder: one that root had created would be closed to the broker.
+    let (key, began) = (format!("check-{}", Uuid::new_v4().simple()), Instant::now());
+    futures_lite::future::block_on(async {
+        store.put(&key, vec![Bytes::from_static(CONTENT)]).await?;
+        let read = read_back(&store, &key).await;
+        read.and(store.delete(&key).await)
+    })?;
+    Ok(began.elapsed())
+}
+
+async fn read_back(store: &Store, key: &str) -> Result<(), StoreError> {
+    if store.get_range(key, 3..20).await? == CONTENT[3..20] && store.list("").await?.iter().any(|name| name == key) {
+        return Ok(());
+    }
+    Err(StoreError::Failed {
+        cause: "the store does not return or list an object that it has just accepted".to_owned(),
+        remedy: "use a store with strong consistency, and no cache in front of it".to_owned(),
+    })
+}
