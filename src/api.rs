@@ -72,6 +72,7 @@ mod offset_for_leader_epoch;
 mod produce;
 mod remove_raft_voter;
 mod response;
+mod restore;
 mod sasl_authenticate;
 mod sasl_handshake;
 mod schemas;

@@ -1,14 +1,14 @@
 //! CreateTopics (API 19), and the automatic creation of topics for Metadata requests.
 //!
 //! *Behaviour*: one metadata command creates all topics of a request. The response is sent once every shard of this
-//! broker knows about them. A topic with a tagged field is undeleted instead (`deleted_topics`).
+//! broker knows about them. A topic with a tagged field is undeleted (`deleted_topics`) or restored (`restore`).
 //! *Versions*: 2 to 7.
 
 use std::rc::Rc;
 use std::time::Duration;
 
 use config::topic::describe;
-use extensions::DELETED_TAG;
+use extensions::{DELETED_TAG, RESTORE_TAG};
 use futures_lite::future::or;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
@@ -24,7 +24,7 @@ use uuid::Uuid;
 use crate::api::error::{self, Code, KafkaCode};
 use crate::api::memory::join_bounded;
 use crate::api::throttle::{EXCEEDED, EXCEEDED_MESSAGE, Mutations};
-use crate::api::{Header, RequestContext};
+use crate::api::{Header, RequestContext, restore};
 use crate::broker::{Broker, timeout};
 use crate::limits;
 
@@ -43,10 +43,17 @@ pub(super) async fn run(context: &RequestContext, request: CreateTopicsRequest) 
     if let Some(id) = request.topics.iter().find_map(|topic| topic.unknown_tagged_fields.get(&DELETED_TAG)) {
         return CreateTopicsResponse::default().with_topics(undelete(broker, &request, id).await);
     }
+    let folder = request.topics.iter().find_map(|topic| topic.unknown_tagged_fields.get(&RESTORE_TAG).cloned());
     let mut topics: Vec<NewTopic> = request.topics.into_iter().map(change).collect();
+    let name = |topic: &NewTopic| TopicName(topic.name.clone().into());
+    if let Some(folder) = folder
+        && let Err(error) = restore::fill(broker, &mut topics, &folder).await
+    {
+        let refusals = topics.iter().map(|topic| refusal(name(topic), error.code(), error.to_string()));
+        return CreateTopicsResponse::default().with_topics(refusals.collect());
+    }
     let mut quota = Mutations::of(context, request.validate_only);
     let excess = quota.take_excess(context, &mut topics, |topic| cost(broker, topic));
-    let name = |topic: &NewTopic| TopicName(topic.name.clone().into());
     let names: Vec<TopicName> = topics.iter().map(name).collect();
     let outcomes = create(broker, topics, request.validate_only, timeout(request.timeout_ms)).await;
     quota.refund(outcomes.as_deref());
@@ -160,6 +167,7 @@ fn change(topic: CreatableTopic) -> NewTopic {
         partitions: topic.num_partitions,
         replication_factor: topic.replication_factor,
         assignments: assignments.collect(),
+        restored: None,
         configs: topic.configs.into_iter().map(|c| (c.name.to_string(), c.value.map(|v| v.to_string()))).collect(),
     }
 }

@@ -10,7 +10,7 @@
 
 use std::time::Duration;
 
-use extensions::{BALANCE_TAG, DELETED_TAG, TROUBLES_TAG};
+use extensions::{BALANCE_TAG, DELETED_TAG, RESTORE_TAG, TROUBLES_TAG};
 use futures_lite::future::or;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
@@ -20,11 +20,11 @@ use metadata::request::DescribeBalance;
 
 use crate::api::RequestContext;
 use crate::api::authorized_operations::{NOT_ASKED, ON_CLUSTER};
-use crate::api::deleted_topics;
 use crate::api::error::KafkaCode;
+use crate::api::{deleted_topics, restore};
 use crate::broker::UNTIMED_WAIT;
 
-pub(super) const OUR_TAGS: [i32; 3] = [BALANCE_TAG, DELETED_TAG, TROUBLES_TAG];
+pub(super) const OUR_TAGS: [i32; 4] = [BALANCE_TAG, DELETED_TAG, RESTORE_TAG, TROUBLES_TAG];
 
 /// The admin thread may first finish a round of questions for other clients, and each round takes up to 3 s.
 const TROUBLES_WAIT: Duration = Duration::from_secs(15);
@@ -65,6 +65,14 @@ pub(super) async fn run(context: &RequestContext, request: DescribeClusterReques
             return response.with_error_code(ResponseError::RequestTimedOut.code());
         };
         response.unknown_tagged_fields.insert(TROUBLES_TAG, json);
+    }
+    if let Some(question) = request.unknown_tagged_fields.get(&RESTORE_TAG) {
+        match restore::answer(&context.broker, question).await {
+            Ok(json) => _ = response.unknown_tagged_fields.insert(RESTORE_TAG, json),
+            Err(error) => {
+                return response.with_error_code(error.code()).with_error_message(Some(error.to_string().into()));
+            }
+        }
     }
     let image = context.broker.image();
     if request.unknown_tagged_fields.contains_key(&DELETED_TAG) {

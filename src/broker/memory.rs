@@ -16,12 +16,14 @@ pub(crate) struct HandlerMemory {
     pub(crate) records: Lanes,
     /// Other responses, if they are larger than their decoded requests.
     pub(crate) responses: Lanes,
+    /// Searches of the store for topics to restore, by their number.
+    pub(crate) store_searches: Budget,
 }
 
 impl HandlerMemory {
     pub(crate) fn new(memory: &ShardMemory) -> HandlerMemory {
         let [decoded, records, responses] = [memory.decoded, memory.fetched, memory.responses].map(Lanes::new);
-        HandlerMemory { decoded, records, responses }
+        HandlerMemory { decoded, records, responses, store_searches: Budget::new(1) }
     }
 
     pub(crate) fn show(&self, metrics: &ShardMetrics) {

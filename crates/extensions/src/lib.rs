@@ -5,6 +5,8 @@
 
 pub mod damage;
 pub mod deleted;
+pub mod remote;
+pub mod restore;
 pub mod set_aside;
 pub mod trouble;
 
@@ -18,6 +20,10 @@ pub const ASYNCHRONOUS_TAG: i32 = 10_042;
 pub const UNCLEAN_EPOCH_TAG: i32 = 10_065;
 /// DescribeLogDirs and AlterReplicaLogDirs: see [`set_aside`].
 pub const SET_ASIDE_TAG: i32 = 10_070;
+/// DescribeLogDirs: a partition's [`remote::Remote`], in JSON.
+const REMOTE_TAG: i32 = 10_080;
+/// DescribeCluster: a [`restore::Question`] and its answer, in JSON. CreateTopics: the id of the folder to restore.
+pub const RESTORE_TAG: i32 = 10_090;
 /// DescribeCluster: the balancer's report, in JSON.
 pub const BALANCE_TAG: i32 = 17_224;
 /// DescribeCluster: a list of [`deleted::DeletedTopic`], in JSON. CreateTopics: undelete. DeleteTopics: purge.

@@ -61,6 +61,7 @@ impl Store {
     }
 
     /// The sorted names of the objects and folders directly in a folder. `""` is the root. A missing folder is empty.
+    /// SeaweedFS may still list a folder whose objects are all deleted.
     pub async fn list(&self, folder: &str) -> Result<Vec<String>, StoreError> {
         if !folder.is_empty() {
             check_key(folder)?;

@@ -62,7 +62,10 @@ impl Authorize for DescribeClusterRequest {
     async fn guard(self, access: Access<'_>, serve: impl AsyncFnOnce(Self) -> Self::Answer) -> Self::Answer {
         // Each of our tagged fields asks for more than every client may know.
         let asks_for_more = OUR_TAGS.iter().any(|tag| self.unknown_tagged_fields.contains_key(tag));
-        if asks_for_more && !access.permits(Operation::Describe, THE_CLUSTER) {
+        // The store has the names and configs of all topics, even of other clusters.
+        let searches_store = self.unknown_tagged_fields.contains_key(&extensions::RESTORE_TAG);
+        let needed = if searches_store { Operation::Alter } else { Operation::Describe };
+        if asks_for_more && !access.permits(needed, THE_CLUSTER) {
             return DescribeClusterResponse::default().with_error_code(CLUSTER_DENIED).with_error_message(message());
         }
         let mut response = serve(self).await;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use extensions::DELETED_TAG;
+use extensions::{DELETED_TAG, RESTORE_TAG};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::delete_topics_response::DeletableTopicResult;
 use kafka_protocol::messages::describe_topic_partitions_request::TopicRequest;
@@ -95,9 +95,9 @@ impl Authorize for CreateTopicsRequest {
 
     async fn guard(mut self, access: Access<'_>, serve: impl AsyncFnOnce(Self) -> Self::Answer) -> Self::Answer {
         let denied = take_denied(&mut self.topics, |it| {
-            // Undeleting gives another topic's records this name, and so to the clients that may read it.
-            let undeletes = it.unknown_tagged_fields.contains_key(&DELETED_TAG);
-            (!undeletes || access.permits(Operation::Alter, THE_CLUSTER))
+            // Undeleting or restoring gives another topic's records this name, and so to the clients that may read it.
+            let inherits = [DELETED_TAG, RESTORE_TAG].iter().any(|tag| it.unknown_tagged_fields.contains_key(tag));
+            (!inherits || access.permits(Operation::Alter, THE_CLUSTER))
                 && access.permits_by_cluster_or(Operation::Create, topic(&it.name))
         });
         let mut response = if self.topics.is_empty() { CreateTopicsResponse::default() } else { serve(self).await };

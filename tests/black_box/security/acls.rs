@@ -216,6 +216,21 @@ fn a_regex_matches_only_the_topics_that_the_member_may_describe() {
 }
 
 #[test]
+fn only_those_who_may_alter_the_cluster_reach_the_store() {
+    use kafka_protocol::ResponseError::{ClusterAuthorizationFailed, InvalidRequest};
+    const RESTORE_TAG: i32 = 10_090;
+    let (_broker, mut admin, mut alice) = start(&[], &[]);
+    let search = DescribeClusterRequest::default().with_unknown_tagged_field(RESTORE_TAG, "malformed".into());
+    let mut restore = requests::create_topic("hers", 1, 1, &[]);
+    restore.topics[0].unknown_tagged_fields.insert(RESTORE_TAG, "malformed".into());
+    let denied = [ClusterAuthorizationFailed.code(), TOPIC_DENIED];
+    for (operation, codes) in [(Describe, denied), (Alter, [InvalidRequest.code(); 2])] {
+        admin.set_acls("alice", &[allow("alice", All, Topic, "hers"), allow("alice", operation, Cluster, CLUSTER)]);
+        assert_eq!([alice.ask(&search, 1).error_code, alice.ask(&restore, 7).topics[0].error_code], codes);
+    }
+}
+
+#[test]
 fn the_right_to_create_a_topic_does_not_bring_a_deleted_one_back() {
     const DELETED_TAG: i32 = 17_250;
     let (broker, mut admin, mut alice) = start(&[], &[]);

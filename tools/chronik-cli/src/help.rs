@@ -14,7 +14,7 @@ Start     dev                runs a local cluster until Ctrl-C
           profile            save, use, list, delete: addresses and logins
 
 Records   topic              create, list, describe, alter, trim, delete,
-                             deleted, undelete, purge
+                             deleted, undelete, purge, restore
           produce, consume   write and read records
           group              list, describe (with lag), seek, delete
           transaction        list, describe, producers, abort

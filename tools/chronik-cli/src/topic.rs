@@ -2,6 +2,7 @@
 
 mod change;
 mod destroy;
+mod restore;
 mod show;
 
 use operator::{Outcome, deleted};
@@ -28,6 +29,8 @@ pub(crate) enum Task {
     Undelete(deleted::UndeleteArgs),
     /// Makes the deletion of a topic final, and frees its space
     Purge(deleted::PurgeArgs),
+    /// Lists the tiered topics in the store, or creates one again from there
+    Restore(restore::Restore),
     // Users of other tools look for these two here.
     #[command(hide = true)]
     Produce(produce::Args),
@@ -47,6 +50,7 @@ impl Task {
             Task::Deleted(args) => deleted::list(&args),
             Task::Undelete(args) => deleted::undelete(&args),
             Task::Purge(args) => deleted::purge(&args),
+            Task::Restore(args) => args.run(),
             Task::Produce(args) => produce::run(&args),
             Task::Consume(args) => consume::run(&args),
         }

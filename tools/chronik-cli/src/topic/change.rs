@@ -138,7 +138,7 @@ impl Alter {
 }
 
 /// Waits until the next command of a script can use the partitions. The change is made, so this cannot fail.
-fn await_leaders(cluster: &mut Cluster, topic: &str, partitions: i32) {
+pub(super) fn await_leaders(cluster: &mut Cluster, topic: &str, partitions: i32) {
     let all = Vec::from_iter((0..partitions).map(|index| Partition::new(topic, index)));
     if let Err(Failure::Transient(why)) = position::ranges(cluster, &all, Isolation::Uncommitted) {
         note(format_args!("topic {topic} is not ready yet: {why}"));

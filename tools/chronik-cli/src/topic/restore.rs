@@ -1,0 +1,156 @@
+//! `chronik topic restore`. The broker reads the store, so this command needs no credentials for it.
+//!
+//! *Invariants*: a name that several topics in the store have had is never guessed at: the operator gives the id.
+
+use extensions::RESTORE_TAG;
+use extensions::restore::{Page, Plan, Question, SEARCH_TIME_MAX, StoredTopic};
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::create_topics_request::CreatableTopic;
+use kafka_protocol::messages::{CreateTopicsRequest, DescribeClusterRequest};
+use operator::client::{check, text};
+use operator::table::{count, or_dash, printable, size};
+use operator::{Common, Consent, Outcome, note};
+use serde::de::DeserializeOwned;
+use serde_json::json;
+
+use super::change::await_leaders;
+use crate::Result;
+use crate::cluster::{Cluster, only};
+use crate::position::time_text;
+use crate::terminal::{show, table};
+
+const RETENTION: [&str; 2] = ["retention.ms", "retention.bytes"];
+
+#[derive(clap::Args)]
+pub(crate) struct Restore {
+    /// The topic's name in the store; without it, the topics in the store are listed
+    topic: Option<String>,
+    /// Its id in that list, if several topics have had the name
+    #[arg(long, requires = "topic", allow_hyphen_values = true)]
+    id: Option<String>,
+    /// Another name for it
+    #[arg(long = "as", value_name = "NAME", requires = "topic")]
+    name: Option<String>,
+    /// The number of replicas of each partition [default: the cluster's]
+    #[arg(short, long, value_name = "N", requires = "topic", value_parser = clap::value_parser!(i16).range(1..))]
+    replicas: Option<i16>,
+    #[command(flatten)]
+    consent: Consent,
+    #[command(flatten)]
+    common: Common,
+}
+
+impl Restore {
+    pub(super) fn run(&self) -> Outcome {
+        let cluster = &mut Cluster::connect(&self.common)?;
+        let stored = list(cluster)?;
+        stored.unreadable.iter().for_each(|(id, why)| note(printable(&format!("cannot read the topic {id}: {why}"))));
+        let Some(wanted) = &self.topic else {
+            let json = json!({"topics": stored.topics, "unreadable": stored.unreadable});
+            return show(&self.common, json, listing(&stored.topics));
+        };
+        let (id, name) = (self.choose(stored, wanted)?, self.name.as_ref().unwrap_or(wanted));
+        self.create(cluster, name, &id, true)?;
+        let plan: Plan = ask(cluster, &Question::Plan { id: id.clone() })?;
+        self.consent.ask(&cluster.any, &preview(&plan), &format!("create the topic {name} with these records"))?;
+        self.create(cluster, name, &id, false)?;
+        await_leaders(cluster, name, plan.topic.partitions);
+        show(&self.common, json!({"restored": name, "found": plan}), report(name, &plan))
+    }
+
+    fn choose(&self, Page { mut topics, unreadable, .. }: Page, wanted: &str) -> Result<String> {
+        topics.retain(|topic| topic.name == wanted && self.id.as_ref().is_none_or(|id| *id == topic.id));
+        let why = match &topics[..] {
+            [topic] if unreadable.is_empty() || self.id.is_some() => return Ok(topic.id.clone()),
+            [] => {
+                let with_id = self.id.as_ref().map(|id| format!(" with the id {id}")).unwrap_or_default();
+                format!("no topic {wanted}{with_id} was found in the store; `chronik topic restore` lists its topics")
+            }
+            [_] => format!("an unreadable topic may have the same name; confirm with --id:\n{}", listing(&topics)),
+            _ => format!("{} topics had the name {wanted}; choose one with --id:\n{}", topics.len(), listing(&topics)),
+        };
+        Err(why.into())
+    }
+
+    fn create(&self, cluster: &mut Cluster, name: &str, id: &str, validate_only: bool) -> Result<()> {
+        // Without partitions, no broker can take the request for that of an empty topic.
+        let topic = CreatableTopic::default()
+            .with_name(text(name).into())
+            .with_num_partitions(0)
+            .with_replication_factor(self.replicas.unwrap_or(-1))
+            .with_unknown_tagged_field(RESTORE_TAG, id.to_owned().into());
+        let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(cluster.timeout_ms());
+        let result = only(cluster.any.call_held(SEARCH_TIME_MAX, &request.with_validate_only(validate_only))?.topics)?;
+        if result.error_code == ResponseError::TopicAlreadyExists.code() {
+            return Err(format!("the cluster has a topic {name}: choose a free name with --as").into());
+        }
+        check("cannot restore the topic", result.error_code, result.error_message.as_ref())
+    }
+}
+
+/// All pages in one.
+fn list(cluster: &mut Cluster) -> Result<Page> {
+    let mut all: Page = ask(cluster, &Question::Topics { after: None })?;
+    while let after @ Some(_) = all.next.take() {
+        let page: Page = ask(cluster, &Question::Topics { after })?;
+        all.topics.extend(page.topics);
+        all.unreadable.extend(page.unreadable);
+        all.next = page.next;
+    }
+    all.topics.sort_by(|a, b| (&a.name, a.written_ms).cmp(&(&b.name, b.written_ms)));
+    Ok(all)
+}
+
+fn ask<T: DeserializeOwned>(cluster: &mut Cluster, question: &Question) -> Result<T> {
+    let request =
+        DescribeClusterRequest::default().with_unknown_tagged_field(RESTORE_TAG, json!(question).to_string().into());
+    let response = cluster.any.call_held(SEARCH_TIME_MAX, &request)?;
+    check("cannot search the store", response.error_code, response.error_message.as_ref())?;
+    let answer = response.unknown_tagged_fields.get(&RESTORE_TAG);
+    let answer = answer.ok_or_else(|| "the broker's build cannot restore topics".to_owned())?;
+    Ok(serde_json::from_slice(answer).map_err(|error| format!("the broker's answer is malformed: {error}"))?)
+}
+
+fn listing(topics: &[StoredTopic]) -> String {
+    if topics.is_empty() {
+        return "no topic was found in the store".to_owned();
+    }
+    let rows = topics.iter().map(|it| {
+        let (written, used_by) = (time_text(it.written_ms), or_dash(it.used_by.as_ref()));
+        [it.name.clone(), it.id.clone(), it.partitions.to_string(), written, it.cluster_id.clone(), used_by]
+    });
+    table(["TOPIC", "ID", "PARTITIONS", "WRITTEN", "BY CLUSTER", "HERE AS"], rows)
+}
+
+fn preview(plan: &Plan) -> String {
+    let rows = plan.partitions.iter().map(|it| {
+        let [start, end] = [it.start_offset, it.end_offset].map(|offset| offset.to_string());
+        [it.partition.to_string(), start, end, size(it.bytes), time_text(it.newest_ms)]
+    });
+    format!(
+        "{}The store has records of {} of {}. Records that were never uploaded do not come back.\n{}",
+        table(["PARTITION", "START", "END", "SIZE", "NEWEST RECORD"], rows),
+        plan.partitions.len(),
+        count(plan.topic.partitions as usize, "partition"),
+        config_notes(plan),
+    )
+}
+
+fn report(name: &str, plan: &Plan) -> String {
+    format!(
+        "restored topic {name} with {} and {} in the store\n{}\n\
+         Its groups have no committed offsets: set them before you start the consumers.",
+        count(plan.topic.partitions as usize, "partition"),
+        size(plan.partitions.iter().map(|it| it.bytes).sum()),
+        config_notes(plan),
+    )
+}
+
+fn config_notes(plan: &Plan) -> String {
+    let old = |name| plan.old_configs.get(name).map_or("its cluster's default".to_owned(), |value| printable(value));
+    let retention =
+        RETENTION.map(|name| format!("{name} is -1, so that nothing expires; the old topic had {}.", old(name)));
+    let dropped = plan.old_configs.iter().filter(|(name, _)| !plan.configs.contains_key(*name));
+    let dropped = dropped.map(|(name, value)| printable(&format!("{name}={value} is not taken over.")));
+    Vec::from_iter(retention.into_iter().chain(dropped)).join("\n")
+}
