@@ -164,7 +164,7 @@ impl Machine {
             gone_leader: None,
             builds: BTreeMap::from([(me.node_id, Build { level: level::NEWEST, holds_upgrade })]),
             memory_bytes: BTreeMap::from([(me.node_id, rules.memory_bytes)]),
-            standings: Standings::new(if options.has_peer_listener { origin } else { Origin::Original }),
+            standings: Standings::new(origin, options.has_peer_listener),
             writing: Writing::default(),
             leader_heard: None,
             waiting: VecDeque::new(),

@@ -43,6 +43,13 @@ impl Topic {
 }
 
 impl Image {
+    /// Whether the cluster has objects in a store, or a broker that could write some.
+    pub fn may_use_store(&self) -> bool {
+        self.declared_settings.values().any(|settings| settings.contains_key(crate::controller::STORE))
+            || self.tiers().next().is_some()
+            || self.purged_tiers().next().is_some()
+    }
+
     pub fn tier(&self, id: PartitionId) -> Option<&Arc<Tier>> {
         self.tiers.get(&id)
     }

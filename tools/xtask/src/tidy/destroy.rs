@@ -1,5 +1,5 @@
 //! Checks that the broker removes and shortens files only where that cannot hit records, or through `storage::destroy`,
-//! which demands a reason.
+//! which demands a reason. Objects in the store go through `tier::destroy`.
 //!
 //! Not here: `Disk::remove_if_there`, which refuses segments by itself; the raft log, which holds no records.
 
@@ -7,12 +7,15 @@ use super::Finding;
 use super::source::Source;
 
 /// The code that handles the files of partitions.
-const CHECKED: [&str; 2] = ["src", "storage/src"];
+const CHECKED: [&str; 3] = ["crates/tier/src", "src", "storage/src"];
 /// The interface itself, and the disk below it.
-const FREE: [&str; 3] = ["storage/src/destroy.rs", "storage/src/disk.rs", "storage/src/disk"];
+const FREE: [&str; 4] =
+    ["crates/tier/src/destroy.rs", "storage/src/destroy.rs", "storage/src/disk.rs", "storage/src/disk"];
 
 /// Each call, and the files in which it touches no batch of a log.
-const CALLS: [(&str, &[&str]); 7] = [
+const CALLS: [(&str, &[&str]); 9] = [
+    ("delete_folder(", &["src/cli/check"]),
+    ("store.delete(", &["src/cli/check"]),
     ("remove_dir_all(", &["storage/src/journal/replay.rs", "storage/src/log/reuse/left.rs"]),
     ("remove_file(", &[]),
     ("disk.remove(", &["storage/src/data_dir/generations.rs"]),

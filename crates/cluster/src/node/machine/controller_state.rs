@@ -94,12 +94,12 @@ impl Machine {
     }
 
     /// Gives this controller's term its id in the history. A lone member has no peer to compare it with, unless it is a
-    /// copy that has forgotten its peers.
+    /// copy that has forgotten its peers, or may meet a copy of itself in a store.
     fn name_term(&mut self) {
         let id = self.seed.wrapping_add(self.raw.raft.term);
         if self.proposed.level() >= level::HISTORIES
             && self.proposed.history().latest_term_id() != Some(id)
-            && (self.proposed.members().nth(1).is_some() || self.standings.is_copy)
+            && (self.proposed.members().nth(1).is_some() || self.standings.is_copy || self.proposed.may_use_store())
         {
             // If raft does not accept the proposal now, it is repeated before the next one.
             let restored = self.mark_of_restore(id);

@@ -39,6 +39,8 @@ const HEARTBEATS_AS_PROOF: usize = 3 * ELECTION_TICKS / HEARTBEAT_TICKS;
 pub(super) struct Standings {
     /// Whether this node's directory is a copy that has not caught up yet.
     pub(super) is_copy: bool,
+    /// The same for a standalone broker. It has nobody to wait for, but may share a store with its original.
+    is_lone_copy: bool,
     /// Whether the operator has told a copy to go on with the members that run.
     awaits_nobody: bool,
     /// Whether a copy is sure that it has caught up with the terms that it may have forgotten.
@@ -55,9 +57,14 @@ pub(super) struct Standings {
 }
 
 impl Standings {
-    pub(super) fn new(origin: Origin) -> Standings {
+    pub(super) fn new(origin: Origin, has_peers: bool) -> Standings {
         let (is_copy, awaits_nobody) = (origin != Origin::Original, origin == Origin::CopyWithLostVoters);
-        Standings { is_copy, awaits_nobody, ..Standings::default() }
+        Standings {
+            is_copy: is_copy && has_peers,
+            is_lone_copy: is_copy && !has_peers,
+            awaits_nobody,
+            ..Standings::default()
+        }
     }
 
     pub(super) fn on_tick(&mut self, has_leader: bool) {
@@ -139,7 +146,7 @@ impl Machine {
 
     /// This process's registration is applied, and with it every entry that an earlier process has acknowledged.
     pub(in crate::node) fn on_registered(&mut self) {
-        self.standings.is_copy = false;
+        (self.standings.is_copy, self.standings.is_lone_copy) = (false, false);
     }
 
     /// The brokers that may be voters, and for which this node waits before it takes part in an election.
@@ -189,7 +196,7 @@ impl Machine {
         // A broker with an empty directory has no history, and no records either.
         let is_any_intact = self.all_of_same().any(|(_, it)| !it.is_copy && it.history.latest_term_id().is_some());
         let mark = if is_any_intact { Action::MarkVotersRestored(id) } else { Action::MarkRestored(id) };
-        (self.standings.is_copy && self.intact_voters() == 0).then_some(mark)
+        (self.standings.is_lone_copy || self.standings.is_copy && self.intact_voters() == 0).then_some(mark)
     }
 
     /// Whether raft may see the message.
