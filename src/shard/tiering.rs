@@ -23,8 +23,8 @@ use tier::retain;
 use super::age_clock::AgeClock;
 use super::context::Context;
 use super::logs::Logs;
-use super::replicas::{LocalReplica, Replicas, Role};
-use job::Job;
+use super::replicas::{Leading, LocalReplica, Replicas, Role};
+use job::{Failure, Job};
 
 const JOBS_AT_ONCE: usize = 4;
 /// Their commits share a request to the controller.
@@ -33,6 +33,7 @@ const LOGS_MAINTAINED_AT_ONCE: usize = 4;
 /// How long a failed read stays a trouble if no consumer tries again.
 const READ_ERROR_SHOWN: Duration = Duration::from_secs(120);
 const PAUSE_AFTER_FAILURE_MAX: Duration = Duration::from_secs(1);
+const PAUSE_DOUBLINGS_MAX: u32 = 8;
 
 pub(super) struct Tiering {
     cx: Rc<Context>,
@@ -146,16 +147,29 @@ impl Tiering {
         holes.map(|hole| hole.end).fold(leading.evict_below.max(leading.leader.offsets().log_start().0), i64::max)
     }
 
+    /// What a failed step has uploaded stays in the store for the deletion delay. So each such failure in a row doubles
+    /// the pause before the partition's next step.
+    async fn step(&self, id: PartitionId) -> Result<bool, Failure> {
+        let job = Job::of(self, id, self.delayed_ms()).filter(|job| job.is_due() && job.may_begin());
+        let Some(job) = job else { return Ok(false) };
+        let (metrics, uploaded) = (job.metrics.clone(), job.metrics.tier.uploaded.get());
+        let outcome = job.run().await;
+        if metrics.tier.uploaded.get() > uploaded
+            && let Some(Leading { wasted_uploads: (count, until), .. }) = self.replicas.table_mut().leading(id)
+        {
+            *count = if outcome.is_ok() { 0 } else { (*count + 1).min(PAUSE_DOUBLINGS_MAX) };
+            *until = self.cx.rt.now().after(self.interval() * ((1 << *count) / 4));
+        }
+        outcome
+    }
+
     async fn run_jobs(self: Rc<Self>) {
         while !self.cx.is_stopping() {
             let Some(id) = self.queue.borrow_mut().pop_front() else {
                 self.queued.next().await;
                 continue;
             };
-            let outcome = match Job::of(&self, id, self.delayed_ms()).filter(Job::is_due) {
-                Some(job) => Box::pin(job.run()).await,
-                None => Ok(false),
-            };
+            let outcome = Box::pin(self.step(id)).await;
             // One step at a time, so that a long backlog does not hold up the other partitions.
             if let Ok(true) = outcome {
                 self.queue.borrow_mut().push_back(id);

@@ -75,6 +75,8 @@ pub(crate) struct Leading {
     pub(super) follower_full_until: Monotonic,
     /// A replica's disk needs the space of the uploaded records below this offset.
     pub(crate) evict_below: i64,
+    /// How many uploads in a row were not committed, and when the next may begin.
+    pub(crate) wasted_uploads: (u32, Monotonic),
     /// The first offsets that followers need, each paired with the base offset of the batch that contains it (`None`
     /// while the search is running).
     begins: SmallVec<[(i64, Option<i64>); 1]>,
@@ -286,6 +288,7 @@ impl Leading {
             markers: Markers::default(),
             follower_full_until: Monotonic(0),
             evict_below: 0,
+            wasted_uploads: (0, Monotonic(0)),
             begins: SmallVec::new(),
         }
     }

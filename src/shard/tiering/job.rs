@@ -90,6 +90,13 @@ impl<'a> Job<'a> {
         self.has_gap() || self.is_sweep_due || self.expiry().is_some() || self.backlog().next().is_some()
     }
 
+    /// Without a controller, the step could not be committed.
+    pub(super) fn may_begin(&self) -> bool {
+        let Tiering { cx, replicas, .. } = self.tiering;
+        let is_rested = replicas.table_mut().leading(self.id).is_some_and(|it| it.wasted_uploads.1 <= cx.rt.now());
+        is_rested && cx.image().controller().is_some()
+    }
+
     /// Returns whether the next step may follow at once.
     pub(super) async fn run(self) -> Result<bool, Failure> {
         let (remote, last) = (&self.tiering.replicas.remote, &self.metrics.tier.write_error);
