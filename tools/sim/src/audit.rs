@@ -3,11 +3,13 @@
 //!
 //! *Not here*: how disks are read (`replicas`), what must hold (`check`).
 
+mod tiers;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::rc::Rc;
 
-use metadata::image::{self, Image};
+use metadata::image::{self, Image, Tier};
 use model::{BrokerId, PartitionId, TopicId};
 
 use crate::check::availability::Availability;
@@ -15,7 +17,7 @@ use crate::check::history::Topic;
 use crate::check::lost_directory::LostDirectory;
 use crate::check::one_history::{Heirs, OneHistory};
 use crate::check::replicas::{check_complete, check_copies, check_epochs, check_equal};
-use crate::check::{Breach, Checker, balance, compaction, deleted, keys, nothing_lost, placed, sequence};
+use crate::check::{Breach, Checker, balance, compaction, deleted, keys, nothing_lost, placed, sequence, tier};
 use crate::mix::{Feature, Mix};
 use crate::process::Running;
 use crate::replicas::{self, Journals, ReplicaLog};
@@ -30,6 +32,7 @@ pub(crate) struct Audit {
     /// The id of each topic, as of the last full audit.
     topic_ids: BTreeMap<&'static str, TopicId>,
     metadata: OneHistory,
+    objects: tier::Objects,
     availability: BTreeMap<String, Availability>,
     /// The brokers that got older copies of their directories, or empty ones, until they have all records again.
     restored: BTreeSet<MachineId>,
@@ -45,11 +48,12 @@ struct Stored {
     id: PartitionId,
     index: i32,
     configs: image::Configs,
+    tier: Tier,
     /// The replicas' brokers, each with whether it may become the leader.
     brokers: Vec<(MachineId, bool)>,
     /// Those of `brokers` whose replicas are asynchronous.
     asynchronous: Vec<MachineId>,
-    /// The log of each of `brokers`.
+    /// The log of each of `brokers`, with the uploads in front of it.
     logs: Vec<ReplicaLog>,
 }
 
@@ -62,6 +66,7 @@ impl Audit {
             topics,
             topic_ids: BTreeMap::new(),
             metadata: OneHistory::default(),
+            objects: tier::Objects::default(),
             availability: BTreeMap::new(),
             restored: BTreeSet::new(),
             lost: None,
@@ -74,7 +79,7 @@ impl Audit {
     }
 
     pub(crate) fn on_failover(&mut self, heirs: Heirs) {
-        self.metadata.heirs = heirs;
+        heirs.into_iter().for_each(|(id, brokers)| self.metadata.heirs.entry(id).or_default().extend(brokers));
     }
 
     pub(crate) fn on_restored(&mut self, world: &World, machine: MachineId) -> Result<(), Breach> {
@@ -112,6 +117,7 @@ impl Audit {
     /// Checks what must hold whatever the operator does. At other times, [`Audit::check`] demands more.
     pub(crate) fn check_during_slip(&mut self, world: &World) -> Result<(), Breach> {
         self.read_entries(world).and_then(|()| self.metadata.replay()).map_err(|it| Checker::OneHistory.breach(it))?;
+        self.note_tiers(world)?;
         self.check_nothing_lost(world)
     }
 
@@ -120,6 +126,8 @@ impl Audit {
             let Some(topic_id) = self.topic_ids.get(topic.mix.name).copied() else { return Ok(()) };
             let (name, id) = (topic.name_of(partition), PartitionId { topic_id, partition });
             let logs = self.brokers.iter().flat_map(|broker| ReplicaLog::all_durable(world, *broker, &name, id));
+            let uploads = self.checked_uploads(world, &topic, id)?;
+            let logs = logs.flat_map(|log| uploads.in_front_of(log)).chain([uploads.log.clone()]);
             let history = topic.history(partition).borrow();
             Checker::NothingLost.of(&name, nothing_lost::check(&history, self.mix.has(Feature::Retention), logs))
         })
@@ -137,12 +145,14 @@ impl Audit {
     /// As [`Audit::check`]. Also returns the first thing that idle brokers must do soon, and have not done yet.
     pub(crate) fn unsettled(&mut self, world: &World) -> Result<Option<Breach>, Breach> {
         let check = |stored: &Stored, all| stored.check_settled(world).and_then(|()| stored.check_removed(world, all));
-        let replicas = self.read_and_check(world)?.iter().try_for_each(|stored| check(stored, &self.brokers));
+        let all = self.read_and_check(world)?;
+        let replicas = all.iter().try_for_each(|stored| check(stored, &self.brokers));
         let rot = world.rots.iter().find(|rot| rot.is_left(world));
         let damaged = rot.map(|rot| format!("{} on {} is damaged", rot.path.display(), world.name(rot.machine)));
         Ok(damaged
             .map(|what| Checker::Repaired.breach(what))
-            .or_else(|| replicas.and_then(|()| self.check_balanced()).err()))
+            .or_else(|| replicas.and_then(|()| self.check_balanced()).err())
+            .or_else(|| self.check_tiers_settled(world, &all).err()))
     }
 
     fn check_balanced(&self) -> Result<(), Breach> {
@@ -180,6 +190,7 @@ impl Audit {
         }
         let journals = self.brokers.iter().map(|id| Journals::durable(world.disk(*id))).collect::<Result<Vec<_>, _>>();
         let journals = journals.map_err(|error| Checker::LeaderEpochs.breach(error))?;
+        self.note_tiers(world)?;
         let mut all = Vec::new();
         for (topic, index) in self.partitions() {
             match self.read_partition(world, &images, &journals, &topic, index)? {
@@ -238,15 +249,17 @@ impl Audit {
             let is_listed = |it: &image::Partition| it.isr.contains(broker) || it.elr.contains(broker);
             images.iter().all(|image| image.partition(id).is_some_and(is_listed))
         };
-        let configs = (*described.configs).clone();
+        let uploads = self.checked_uploads(world, topic, id)?;
+        let (configs, tier) = ((*described.configs).clone(), uploads.tier.clone());
         let (brokers, asynchronous, logs) = Default::default();
-        let mut stored = Stored { topic: topic.clone(), id, index, configs, brokers, asynchronous, logs };
+        let mut stored = Stored { topic: topic.clone(), id, index, configs, tier, brokers, asynchronous, logs };
         // While the end of a reassignment may or may not be committed, the replicas from before and after it count.
         let assigned = images.iter().filter_map(|image| image.partition(id));
         for broker in assigned.flat_map(|partition| &partition.replicas).collect::<BTreeSet<_>>() {
             let place = broker.0.unsigned_abs() as usize - 1;
             let (machine, name) = (self.brokers[place], topic.name_of(index));
-            let log = ReplicaLog::durable(world, machine, &name, id, &journals[place]);
+            let log =
+                ReplicaLog::durable(world, machine, &name, id, &journals[place]).and_then(|it| uploads.in_front_of(it));
             stored.logs.push(log.map_err(|error| Checker::OneValue.breach(error.context(name)))?);
             stored.brokers.push((machine, may_lead(broker)));
             let is_asynchronous =
@@ -276,6 +289,7 @@ impl Audit {
             Checker::Retention.of(&name, deleted::check_retention(history, retention_ms, world.latest_wall_ms()))?;
         }
         for (replica, log) in complete() {
+            Checker::TierWhole.of(&replica, tier::check_seam(history, &stored.tier, log))?;
             Checker::NewestValue.of(&replica, keys::check_newest(history, &log.table, log.end_offset))?;
             Checker::InSync.of(&replica, check_complete(history, log))?;
             Checker::LeaderEpochs.of(&replica, check_epochs(history, log))?;

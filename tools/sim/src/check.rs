@@ -19,6 +19,7 @@ pub(crate) mod one_history;
 pub(crate) mod placed;
 pub(crate) mod replicas;
 pub(crate) mod sequence;
+pub(crate) mod tier;
 pub(crate) mod transactions;
 
 use std::fmt;
@@ -59,6 +60,9 @@ pub(crate) enum Checker {
     ExactlyOnce,
     CommittedView,
     TransactionsEnd,
+    TierWhole,
+    TierEqual,
+    TierEnds,
     OneHistory,
     Access,
     Quotas,

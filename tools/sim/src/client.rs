@@ -18,6 +18,7 @@ mod relocate;
 pub(crate) mod requests;
 mod switch;
 mod tenant;
+mod tiering;
 mod transactions;
 mod vote;
 
@@ -34,7 +35,8 @@ use runtime::Rt;
 
 use crate::check::Checker;
 use crate::check::history::Topic;
-use crate::mix::{Feature, Mix};
+use crate::mix::{Feature, Mix, Tiered};
+use crate::process::Running;
 use crate::status::{Phase, Status};
 use crate::trace::Trace;
 use crate::wire::Wire;
@@ -54,6 +56,7 @@ pub(crate) struct Clients {
     pub addresses: Vec<SocketAddr>,
     /// When the newest process of each broker started.
     pub started_ns: Vec<Rc<Cell<u64>>>,
+    pub running: Vec<Running>,
     pub status: Status,
 }
 
@@ -67,6 +70,7 @@ impl Clients {
             mix: self.mix.clone(),
             status: self.status.clone(),
             topic: topic.clone(),
+            running: self.running.clone(),
             leaders: RefCell::new(Leaders::new(self.addresses.clone())),
         }
     }
@@ -93,6 +97,9 @@ impl Clients {
                     client(topic, "auditor".into()).spawn(Phase::LastRead, transactions::check_last_offset);
                 } else if self.mix.has(Feature::FollowerReads) {
                     client(topic, format!("{name} rack consumer")).spawn(Phase::Slips, nearby::run);
+                }
+                if matches!(topic.mix.tiered, Tiered::Later | Tiered::ByTurns) {
+                    client(topic, format!("{name} switcher")).spawn(Phase::Slips, tiering::switch);
                 }
                 if self.mix.moves_between_dirs {
                     client(topic, format!("{name} mover")).spawn(Phase::Slips, relocate::run);
@@ -140,6 +147,9 @@ impl Clients {
                 }
                 client(plain, "last guest".into()).spawn(Phase::LastRead, |it| access::visit_last(it, ledger));
             }
+            if self.mix.breaks_only_the_store() {
+                client(plain, "prober".into()).spawn(Phase::Slips, tiering::probe);
+            }
             if self.mix.has(Feature::Tenant) {
                 client(plain, "tenant".into()).spawn(Phase::Calm, tenant::run);
             }
@@ -158,6 +168,8 @@ struct Client {
     mix: Rc<Mix>,
     status: Status,
     topic: Rc<Topic>,
+    /// Only for the checkers.
+    running: Vec<Running>,
     leaders: RefCell<Leaders>,
 }
 

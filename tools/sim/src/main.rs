@@ -24,6 +24,7 @@ mod status;
 #[cfg(test)]
 mod tests;
 mod trace;
+mod uploads;
 mod wire;
 mod world;
 
@@ -139,6 +140,7 @@ fn main() -> ExitCode {
         Cli::parse();
     let short = [(cluster, Feature::Cluster), (compacted, Feature::Compaction), (groups, Feature::Groups)];
     with.extend(slips.first().map(|_| Feature::CarelessOperator));
+    with.extend(slips.contains(&Slip::StaleLeader).then_some(Feature::Tiering));
     with.extend(short.into_iter().filter_map(|(is_given, feature)| is_given.then_some(feature)));
     let options = Options { with, without, slips, aim, bug, steps_max: steps };
     if let Some(filter) = log {

@@ -5,9 +5,11 @@
 //! dilute.
 
 mod feature;
+mod tiering;
 mod topic;
 
 pub(crate) use feature::Feature;
+pub(crate) use tiering::Tiered;
 pub(crate) use topic::{RECORD_AGE_MS, Sizes, TopicMix};
 
 use std::collections::BTreeSet;
@@ -126,9 +128,10 @@ impl Mix {
     pub(crate) fn draw(seed: u64, constraints: &Constraints) -> Mix {
         // The world draws from the seed itself.
         let dice = &mut SmallRng::seed_from_u64(!seed);
-        // With dice of its own, the operator leaves the rest of a seed's mix as it is.
+        // With dice of their own, the operator and tiering leave the rest of a seed's mix as it is.
         let operator_dice = &mut SmallRng::seed_from_u64(!seed.rotate_left(32));
-        let features = draw_features((dice, operator_dice), constraints);
+        let tiering_dice = &mut SmallRng::seed_from_u64(!seed.rotate_left(48));
+        let features = draw_features([dice, operator_dice, tiering_dice], constraints);
         let has = |feature| features.contains(&feature);
         let is_cluster = has(Feature::Cluster);
         let mut mix = Mix {
@@ -230,6 +233,9 @@ impl Mix {
             mix.slips = draw_slips(operator_dice, &mix.features, &constraints.slips);
             // A slip may take one copy away.
             mix.min_insync_replicas = 2;
+        }
+        if mix.has(Feature::Tiering) {
+            mix.draw_tiering(tiering_dice);
         }
         if let Some(aim) = constraints.aim {
             mix.strikes = aim.strikes.to_vec();
@@ -352,6 +358,7 @@ fn draw_strikes(dice: &mut SmallRng, features: &BTreeSet<Feature>) -> Vec<Strike
 fn draw_slips(dice: &mut SmallRng, features: &BTreeSet<Feature>, forced: &[Slip]) -> Vec<Slip> {
     let mut slips = Slip::value_variants().to_vec();
     slips.retain(|slip| *slip != Slip::MissingDisk || features.contains(&Feature::SeveralDirectories));
+    slips.retain(|slip| *slip != Slip::StaleLeader || features.contains(&Feature::Tiering));
     slips.shuffle(dice);
     slips.truncate(dice.random_range(1..=2));
     if forced.is_empty() { slips } else { forced.to_vec() }

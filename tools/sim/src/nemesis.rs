@@ -7,6 +7,7 @@ mod disk;
 mod network;
 mod restore;
 mod rot;
+mod store;
 
 use std::ops::RangeInclusive;
 
@@ -18,6 +19,7 @@ use crate::world::{Crash, MS, MachineId, SECOND, World};
 use restore::Restore;
 
 pub(crate) use rot::Rot;
+pub(crate) use store::StoreFault;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Strike {
@@ -75,6 +77,7 @@ pub(crate) enum Strike {
     Clock,
     /// The wall clock is set up to 9 days ahead, or up to 12 hours back.
     ClockByDays,
+    Store(StoreFault),
 }
 
 /// The faults for worlds with one broker. A fault that is listed more often is drawn more often.
@@ -137,6 +140,7 @@ enum Mend {
     WakeDisk(MachineId),
     Heal(MachineId, MachineId),
     ShowNames,
+    HealStore(StoreFault),
 }
 
 pub(crate) struct Nemesis {
@@ -253,6 +257,7 @@ impl Nemesis {
                     self.break_disk(world, id, Fault::next(on, path).after(skip_count));
                 }
             }
+            Mend::HealStore(fault) => fault.end(world),
             Mend::ShowNames => self.show_names(world),
             Mend::Heal(from, to) => {
                 world.log("nemesis", format_args!("heals {} to {}", world.name(from), world.name(to)));
@@ -291,6 +296,7 @@ impl Nemesis {
             Strike::BreakEpochJournals => self.break_epoch_journals(world, victim),
             Strike::Rot => self.rot(world, victim),
             Strike::RemoveOldest => self.remove_oldest(world, victim),
+            Strike::Store(fault) => self.break_store(world, fault),
             Strike::Clock => {
                 let by_ms = world.dice.random_range(-3_600_000..=3_600_000);
                 world.log("nemesis", format_args!("sets the wall clock {by_ms} ms on"));

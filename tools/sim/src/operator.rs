@@ -6,7 +6,8 @@
 //! *Why* the faults have ended by then: together with a slip, a fault can take the last copy away.
 
 mod disks;
-mod failover;
+pub(crate) mod failover;
+mod stale_leader;
 mod topics;
 mod voters;
 
@@ -44,6 +45,8 @@ pub(crate) enum Slip {
     AllReplaced,
     /// A topic is deleted while it is in use, and undeleted.
     DeletedTopic,
+    /// An unclean election gives a tiered topic a leader that lacks uploaded records.
+    StaleLeader,
 }
 
 impl fmt::Display for Slip {
@@ -100,6 +103,7 @@ pub(crate) fn make_slips(run: &mut Run) -> Step {
             Slip::Failover => operator.fail_over()?,
             Slip::AllReplaced => operator.replace_all()?,
             Slip::DeletedTopic => operator.delete_topic()?,
+            Slip::StaleLeader => operator.elect_stale_leader()?,
         }
     }
     operator.until_whole().map(drop)

@@ -21,6 +21,8 @@ use crate::world::{Boot, Process};
 pub(crate) const KAFKA_PORT: u16 = 9092;
 pub(crate) const SASL_PORT: u16 = 9093;
 pub(crate) const PEER_PORT: u16 = 9192;
+/// The setting that gives a broker the world's store. The URL is never opened.
+pub(crate) const WITH_STORE: (&str, &str) = ("remote-storage", "file:///simulated");
 
 /// What a machine's current or most recent process shows to its admin thread.
 #[derive(Clone, Default)]
@@ -30,6 +32,8 @@ struct Shown {
     setup: Setup,
     /// The process publishes each image only once.
     image: Option<Arc<Image>>,
+    /// The newest image of the earlier processes.
+    earlier: Option<Arc<Image>>,
 }
 
 impl Running {
@@ -44,9 +48,15 @@ impl Running {
     /// The metadata that the process uses.
     pub(crate) fn image(&self) -> Option<Arc<Image>> {
         let mut shown = self.0.borrow_mut();
-        let Shown { setup, image } = shown.as_mut()?;
+        let Shown { setup, image, .. } = shown.as_mut()?;
         *image = setup.admin.images.take().or(image.take());
         image.clone()
+    }
+
+    /// The newest metadata that any process of these machines has used. No broker has acted on a later change.
+    pub(crate) fn newest_image<'a>(all: impl IntoIterator<Item = &'a Running>) -> Option<Arc<Image>> {
+        let earlier = |running: &Running| running.0.borrow().as_ref()?.earlier.clone();
+        all.into_iter().flat_map(|it| [earlier(it), it.image()]).flatten().max_by_key(|image| image.version())
     }
 }
 
@@ -84,7 +94,7 @@ impl Broker {
     /// Runs the metadata core on the first executor, and a shard on each of the others.
     pub(crate) fn boot(self) -> Boot {
         Rc::new(move |process: Process| {
-            let Process { executors, ip, net, disk } = process;
+            let Process { executors, ip, net, disk, store } = process;
             let shards = executors.len() - 1;
             let metrics = Arc::new(Metrics::new(shards));
             self.started_ns.set(executors[0].now().0);
@@ -93,9 +103,11 @@ impl Broker {
             let security =
                 chronik::security::Security::start(&config, &metrics.security, [0; 32]).expect("it has no files");
             let setup = Setup { config, metrics, stop, shards, admin: Arc::default(), security };
-            self.running.0.replace(Some(Shown { setup: setup.clone(), image: None }));
+            let earlier = Running::newest_image([&self.running]);
+            self.running.0.replace(Some(Shown { setup: setup.clone(), image: None, earlier }));
             for (executor, (rt, ends)) in executors.into_iter().zip(mesh::full_mesh(shards)).enumerate() {
-                let world = server::World { rt: rt.clone(), disk: disk.clone(), net: net.clone() };
+                let store = setup.config.process.remote_storage.as_ref().map(|_| store.attach(&rt));
+                let world = server::World { rt: rt.clone(), disk: disk.clone(), net: net.clone(), store };
                 match executor.checked_sub(1) {
                     None => rt.spawn(metadata_core::run(world, setup.clone(), ends)),
                     Some(shard) => rt.spawn(shard_core::run(world, setup.clone(), ShardId(shard), ends)),

@@ -88,6 +88,10 @@ pub(crate) struct ReplicaLog {
     pub start_offset: i64,
     pub active_base_offset: i64,
     pub end_offset: i64,
+    /// The batches below this offset are from the store, and `start_offset` is then that of the tier.
+    pub local_start_offset: i64,
+    /// The base offsets of the segments on the disk.
+    pub segment_bases: Vec<i64>,
     pub batches: Vec<Batch>,
     /// Without markers.
     pub records: BTreeMap<i64, Record>,
@@ -149,30 +153,43 @@ impl ReplicaLog {
         let recorded_epochs = recorded_epochs(files.get(&dir.join("leader-epoch-checkpoint")), epochs.get(&id));
         let mut log = ReplicaLog { recorded_epochs, ..ReplicaLog::default() };
         let mut segments = segments(files).into_iter().peekable();
-        let mut is_first = true;
         while let Some((base_offset, mut bytes)) = segments.next() {
             // The journal may still have pieces of a segment that compaction has replaced. Such a segment is complete.
             if segments.peek().is_none_or(|(next, _)| end_of(&bytes) != Some(*next)) {
                 pieces.iter().filter(|piece| piece.segment == base_offset).for_each(|piece| piece.apply(&mut bytes));
             }
-            if std::mem::take(&mut is_first) {
-                (log.start_offset, log.end_offset) = (base_offset, base_offset);
+            if log.segment_bases.is_empty() {
+                log.begin_at(base_offset);
             }
             log.active_base_offset = base_offset;
-            let mut rest = Bytes::from(bytes);
-            while let Some(header) = whole_batch(&rest).filter(|header| header.base_offset == log.end_offset) {
-                let bytes = rest.split_to(header.batch_bytes);
-                let batch = Batch { end_offset: header.end_offset(), leader_epoch: header.leader_epoch.0, bytes };
-                let records = Record::all_of(&header, batch.bytes.clone())?;
-                log.transactions.add(&header, &records);
-                log.add(if header.is_control() { Vec::new() } else { records }, batch);
-            }
-            log.has_remains = !rest.chunks(BLOCK_BYTES).all(is_zeros);
+            log.segment_bases.push(base_offset);
+            log.has_remains = !log.append(bytes.into())?.chunks(BLOCK_BYTES).all(is_zeros);
         }
         Ok(log.with_table())
     }
 
-    fn with_table(mut self) -> ReplicaLog {
+    pub(crate) fn begin_at(&mut self, offset: i64) {
+        (self.start_offset, self.end_offset) = (offset, offset);
+    }
+
+    /// Adds the valid batches that continue the log, and returns the bytes after them.
+    pub(crate) fn append(&mut self, mut bytes: Bytes) -> Result<Bytes> {
+        while let Some(header) = whole_batch(&bytes).filter(|header| header.base_offset == self.end_offset) {
+            self.add_batch(bytes.split_to(header.batch_bytes))?;
+        }
+        Ok(bytes)
+    }
+
+    pub(crate) fn add_batch(&mut self, bytes: Bytes) -> Result<()> {
+        let header = BatchHeader::parse(&bytes)?;
+        let records = Record::all_of(&header, bytes.clone())?;
+        self.transactions.add(&header, &records);
+        let batch = Batch { end_offset: header.end_offset(), leader_epoch: header.leader_epoch.0, bytes };
+        self.add(if header.is_control() { Vec::new() } else { records }, batch);
+        Ok(())
+    }
+
+    pub(crate) fn with_table(mut self) -> ReplicaLog {
         let unaborted = self.records.iter().filter(|(offset, _)| !self.transactions.is_aborted(**offset));
         unaborted.for_each(|(offset, record)| self.table.add(*offset, record));
         self

@@ -104,12 +104,18 @@ impl Run {
         let add = |broker: &Broker| world.add_machine(&format!("broker {}", broker.number), broker.clone().boot());
         let machines = Vec::from_iter(brokers.iter().map(add));
         let started_ns = brokers.iter().map(|broker| broker.started_ns.clone()).collect();
+        let running = Vec::from_iter(brokers.iter().map(|broker| broker.running.clone()));
         let topics: Vec<Rc<Topic>> = mix.topics().map(Topic::new).collect();
         let addresses = machines.iter().map(|id| SocketAddr::new(world.ip(*id), KAFKA_PORT)).collect();
-        let clients =
-            Clients { mix: mix.clone(), topics: topics.clone(), addresses, started_ns, status: status.clone() };
+        let clients = Clients {
+            mix: mix.clone(),
+            topics: topics.clone(),
+            addresses,
+            started_ns,
+            running: running.clone(),
+            status: status.clone(),
+        };
         let clients = world.add_machine("clients", clients.boot(world.trace.clone()));
-        let running = brokers.iter().map(|broker| broker.running.clone()).collect();
         let audit = Audit::new(mix.clone(), machines.clone(), running, topics);
         Run { world, mix, brokers, machines, clients, status, audit }
     }

@@ -11,10 +11,12 @@
 //!
 //! *Invariants*: time passes only within a call that waits, and no wait lasts longer than [`WAIT_NS_MAX`]. A broker that
 //! exits on its own fails the test, unless its disk has failed. Brokers are named by their node ids, from 1.
-//! *Not here*: requests (`client`), and looking at a broker's metadata, metrics and disks (`observe`).
+//! *Not here*: requests (`client`), looking at a broker's metadata, metrics and disks (`observe`), and
+//! tiered topics (`tiering`).
 
 mod client;
 mod observe;
+mod tiering;
 
 pub(crate) use client::{ALL, LEADER};
 
@@ -24,11 +26,12 @@ use std::time::Duration;
 
 use metrics::PartitionMetrics;
 use net::stream::sim::SimNetOptions;
-use storage::disk::SimDisk;
+use storage::disk::{Disk, SimDisk};
 
 use crate::console::{Console, Pending};
+use crate::operator::failover;
 use crate::process::{Broker, Running};
-use crate::replicas::Files;
+use crate::replicas::{self, Files};
 use crate::world::{Crash, MS, MachineId, SECOND, Stopped, World, WorldOptions};
 
 /// The topic that the calls are about.
@@ -154,6 +157,13 @@ impl Cluster {
     /// Gives a broker that is down a disk with these files.
     pub(crate) fn restore(&mut self, broker: i32, copy: &Files) {
         self.world.replace_disk(self.machine(broker), copy);
+    }
+
+    /// Does what `recover-metadata` does, on a broker that is down.
+    pub(crate) fn recover_metadata(&mut self, broker: i32, lost: &[i32]) {
+        let (disk, lost) = (self.disk(broker).clone(), lost.iter().copied().map(model::BrokerId).collect());
+        let identity = replicas::identity(&disk).expect("it has metadata");
+        self.run(async move |_| failover::recover(Disk::Sim(disk), identity, lost, 7).await).expect("it is recovered");
     }
 
     // Time.

@@ -7,4 +7,5 @@ mod operator;
 mod producers;
 mod repair;
 mod replication;
+mod tiering;
 mod transactions;

@@ -17,6 +17,7 @@ use rand::{Rng, RngCore, SeedableRng};
 use runtime::Rt;
 use runtime::sim::{Death, SimExecutor, SimRuntime};
 use storage::disk::{Disk, SimDisk, SimDiskOptions};
+use store::sim::SimStore;
 
 use crate::nemesis::Rot;
 use crate::trace::Trace;
@@ -66,6 +67,7 @@ pub(crate) struct Process {
     /// The network, as seen from the process's machine.
     pub net: Net,
     pub disk: Disk,
+    pub store: SimStore,
 }
 
 /// Starts the tasks of a process.
@@ -119,6 +121,7 @@ pub(crate) struct WorldOptions {
 pub(crate) struct World {
     pub runtime: SimRuntime,
     pub net: SimNet,
+    pub store: SimStore,
     pub trace: Trace,
     /// Random numbers for the code that drives the world. The executors, the network and the disks have separate
     /// generators.
@@ -145,6 +148,7 @@ impl World {
         World {
             runtime: SimRuntime::new(dice.next_u64()),
             net: SimNet::new(dice.next_u64(), options.net),
+            store: SimStore::default(),
             trace: Trace::default(),
             dice,
             rots: Vec::new(),
@@ -195,6 +199,7 @@ impl World {
             ip: machine.ip,
             net: self.net.host(machine.ip),
             disk: Disk::Sim(machine.disk.clone()),
+            store: self.store.clone(),
         };
         (machine.boot)(process);
     }

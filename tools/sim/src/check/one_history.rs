@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, Result, ensure};
 use metadata::change::{Action, Reason};
-use metadata::image::{Image, Partition};
+use metadata::image::{Image, Partition, is_tiered};
 use model::{BrokerId, PartitionId};
 
 use super::balance;
@@ -91,6 +91,23 @@ impl OneHistory {
             newer.fold(image.clone(), |image, (index, entry)| self.apply(&image, *index, entry).unwrap_or(image))
         });
         Ok(tails.collect())
+    }
+
+    /// For each time that a partition's tiering was switched off, its local start just before. Changes that may yet be
+    /// committed count too.
+    pub(crate) fn switched_off(&self) -> Vec<(PartitionId, i64)> {
+        let committed = Vec::from_iter(self.images().map_while(Result::ok));
+        let tails = self.tails.values().map(|tail| {
+            let next = |it: &Image| tail.get(&(it.version() + 1))?.applied_to(it, it.version() + 1);
+            Vec::from_iter(std::iter::successors(committed.last().cloned(), next))
+        });
+        let tails = Vec::from_iter(tails);
+        let tiers = |image: &Image, id: &PartitionId| image.topic(id.topic_id).map(|it| is_tiered(&it.configs));
+        let steps = tails.iter().chain([&committed]).flat_map(|images| images.iter().zip(images.iter().skip(1)));
+        let ended = steps.flat_map(|(before, after)| {
+            before.tiers().filter(move |(id, _)| (tiers(before, id), tiers(after, id)) == (Some(true), Some(false)))
+        });
+        ended.map(|(id, tier)| (id, tier.local_start_offset)).collect()
     }
 
     /// The first committed image for which `holds` is true.

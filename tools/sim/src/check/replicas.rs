@@ -44,7 +44,7 @@ pub(crate) fn check_complete(history: &History, log: &ReplicaLog) -> Result<()> 
 
 /// Checks that the leader epoch of every acknowledged or consumed batch is recorded outside the batch.
 pub(crate) fn check_epochs(history: &History, log: &ReplicaLog) -> Result<()> {
-    let told = log.batches_after(history.deleted.possible_end());
+    let told = log.batches_after(history.deleted.possible_end().max(log.local_start_offset));
     for Batch { end_offset, leader_epoch, .. } in told.take_while(|batch| batch.end_offset <= history.told_end()) {
         let recorded = &log.recorded_epochs;
         ensure!(

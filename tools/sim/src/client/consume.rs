@@ -141,7 +141,9 @@ impl Read<'_> {
         let taken = self.take(&part, offsets);
         client.check(Checker::OneValue, partition, taken);
         client.log(format_args!("{partition}: {before} to {} of {end}", self.due));
-        client.check(Checker::ReaderEnds, partition, offsets.on_advanced(before, self.due));
+        if self.due > before || !client.is_remote(partition, before) {
+            client.check(Checker::ReaderEnds, partition, offsets.on_advanced(before, self.due));
+        }
         Ok(self.due < end)
     }
 

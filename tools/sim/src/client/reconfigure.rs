@@ -8,7 +8,7 @@ use super::Client;
 use super::requests::text;
 use crate::status::Phase;
 
-pub(super) const TOPIC_RESOURCE: i8 = 2;
+pub(crate) const TOPIC_RESOURCE: i8 = 2;
 /// The resource of the defaults for all brokers.
 pub(crate) const ALL_BROKERS: (i8, &str) = (4, "");
 
@@ -32,19 +32,24 @@ pub(super) async fn shrink(client: Client, topic: &str) {
     }
 }
 
-pub(crate) fn request((kind, owner): (i8, &str), name: &str, value: &str) -> IncrementalAlterConfigsRequest {
-    let config = AlterableConfig::default().with_name(text(name)).with_value(Some(text(value)));
+pub(crate) fn request((kind, owner): (i8, &str), configs: &[(&str, &str)]) -> IncrementalAlterConfigsRequest {
+    let config =
+        |(name, value): &(&str, &str)| AlterableConfig::default().with_name(text(name)).with_value(Some(text(value)));
     let resource = AlterConfigsResource::default()
         .with_resource_type(kind)
         .with_resource_name(text(owner))
-        .with_configs(vec![config]);
+        .with_configs(configs.iter().map(config).collect());
     IncrementalAlterConfigsRequest::default().with_resources(vec![resource])
 }
 
 pub(super) async fn set(client: &Client, owner: (i8, &str), name: &str, value: &str) -> Result<()> {
-    let answer = client.connect_to_any().await?.ask(&request(owner, name, value), 1).await?;
+    set_all(client, owner, &[(name, value)]).await
+}
+
+pub(super) async fn set_all(client: &Client, owner: (i8, &str), configs: &[(&str, &str)]) -> Result<()> {
+    let answer = client.connect_to_any().await?.ask(&request(owner, configs), 1).await?;
     let answer = answer.responses.first().context("no resource")?;
-    ensure!(answer.error_code == 0, "{name}={value}: error {} {:?}", answer.error_code, answer.error_message);
-    client.log(format_args!("sets {name}={value}"));
+    ensure!(answer.error_code == 0, "{configs:?}: error {} {:?}", answer.error_code, answer.error_message);
+    client.log(format_args!("sets {configs:?}"));
     Ok(())
 }

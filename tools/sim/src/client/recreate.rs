@@ -19,7 +19,7 @@ use super::Client;
 use super::leaders::Leaders;
 use super::requests::{self, PRODUCE_VERSION, TIMEOUT_MS};
 use crate::check::Checker;
-use crate::mix::RECORD_AGE_MS;
+use crate::mix::{Feature, RECORD_AGE_MS};
 use crate::wire::Wire;
 
 const TOPIC: &str = "passing";
@@ -57,7 +57,9 @@ impl Recreator {
     async fn step(&mut self) -> Result<()> {
         let mut wire = self.client.connect_to_any().await?;
         let Some(metadata) = requests::metadata(&mut wire, TOPIC).await? else {
-            return requests::create_topic(&mut wire, &self.client.mix, TOPIC, 1, [("retention.ms", "-1")]).await;
+            let mix = &self.client.mix;
+            let tiering = mix.eager_tiering().into_iter().filter(|_| mix.has(Feature::Tiering));
+            return requests::create_topic(&mut wire, mix, TOPIC, 1, tiering.chain([("retention.ms", "-1")])).await;
         };
         let id = TopicId(metadata.topics[0].topic_id);
         if self.full.contains(&id) {

@@ -1,7 +1,9 @@
 //! Requests that several kinds of clients send.
 
 use anyhow::{Context, Result, bail, ensure};
-use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use kafka_protocol::messages::create_topics_request::{
+    CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig,
+};
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
@@ -10,7 +12,7 @@ use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::produce_response::PartitionProduceResponse;
 use kafka_protocol::messages::{
-    CreateTopicsRequest, FetchRequest, GroupId, MetadataRequest, MetadataResponse, OffsetCommitRequest,
+    BrokerId, CreateTopicsRequest, FetchRequest, GroupId, MetadataRequest, MetadataResponse, OffsetCommitRequest,
     OffsetFetchRequest, ProduceRequest, ProduceResponse, TopicName,
 };
 use kafka_protocol::protocol::StrBytes;
@@ -21,7 +23,7 @@ use crate::wire::Wire;
 pub(crate) const PRODUCE_VERSION: i16 = 8;
 pub(super) const OFFSET_COMMIT_VERSION: i16 = 7;
 pub(crate) const TIMEOUT_MS: i32 = 2_000;
-pub(super) const READ_COMMITTED: i8 = 1;
+pub(crate) const READ_COMMITTED: i8 = 1;
 const UNKNOWN_TOPIC_OR_PARTITION: i16 = 3;
 const TOPIC_ALREADY_EXISTS: i16 = 36;
 
@@ -67,6 +69,27 @@ pub(super) async fn create_topic(
     let (code, message) = (created.error_code, &created.error_message);
     ensure!([0, TOPIC_ALREADY_EXISTS].contains(&code), "CreateTopics: error {code} {message:?}");
     Ok(())
+}
+
+/// The request for a topic with all partitions on `replicas`.
+pub(crate) fn create_on(
+    name: &str,
+    partitions: i32,
+    replicas: &[i32],
+    configs: &[(&str, &str)],
+) -> CreateTopicsRequest {
+    let assigned =
+        CreatableReplicaAssignment::default().with_broker_ids(replicas.iter().map(|it| BrokerId(*it)).collect());
+    let config = |(name, value): &(&str, &str)| {
+        CreatableTopicConfig::default().with_name(text(name)).with_value(Some(text(value)))
+    };
+    let topic = CreatableTopic::default()
+        .with_name(topic_name(name))
+        .with_num_partitions(-1)
+        .with_replication_factor(-1)
+        .with_assignments((0..partitions).map(|index| assigned.clone().with_partition_index(index)).collect())
+        .with_configs(configs.iter().map(config).collect());
+    CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS)
 }
 
 pub(crate) fn produce(topic: &str, partition: i32, batch: Vec<u8>, acks: i16) -> ProduceRequest {

@@ -6,6 +6,7 @@ use super::tunes::*;
 use crate::check::Checker::*;
 use crate::mix::Feature::*;
 use crate::mix::{Aim, GroupProtocol};
+use crate::nemesis::StoreFault;
 use crate::nemesis::Strike::*;
 
 pub(crate) const BUGS: &[Bug] = &[
@@ -437,5 +438,45 @@ pub(crate) const BUGS: &[Bug] = &[
         inject: |faults| faults.broker.log.remove_markers_early = true,
         aim: Aim { features: &[Cluster, Transactions, TinySegments], strikes: &[Absence], tune: missing_markers },
         checkers: &[CommittedView, AbortedReads, WholeTransactions, NewestValue],
+    },
+    Bug {
+        name: "evict-before-commit",
+        inject: |faults| faults.broker.evict_before_commit = true,
+        aim: Aim { features: &[Tiering, TinySegments], strikes: &[Kill], tune: evicting_before_slow_commits },
+        checkers: &[TierWhole, InSync],
+    },
+    Bug {
+        name: "sweep-referenced",
+        inject: |faults| faults.broker.sweep_referenced = true,
+        aim: Aim { features: &[Tiering, TinySegments], strikes: &[Reset], tune: tiering_eagerly },
+        checkers: &[TierWhole],
+    },
+    Bug {
+        name: "lead-beside-tier",
+        inject: |faults| faults.broker.lead_beside_tier = true,
+        aim: Aim { features: &[Cluster, Tiering, CarelessOperator], strikes: &[Reset], tune: electing_a_stale_leader },
+        checkers: &[TierEqual],
+    },
+    Bug {
+        name: "forget-purged-tier",
+        inject: |faults| faults.broker.forget_purged_tier = true,
+        aim: Aim { features: &[Tiering, TopicDeletion], strikes: &[Reset], tune: tiering_eagerly },
+        checkers: &[TierEnds],
+    },
+    Bug {
+        name: "await-store-in-fetch",
+        inject: |faults| faults.broker.await_store_in_fetch = true,
+        aim: Aim {
+            features: &[Cluster, LoneFault, Tiering, TinySegments],
+            strikes: &[Store(StoreFault::Frozen)],
+            tune: with_cold_uploads,
+        },
+        checkers: &[Availability],
+    },
+    Bug {
+        name: "upload-without-aborts",
+        inject: |faults| faults.broker.upload_without_aborts = true,
+        aim: Aim { features: &[Tiering, Transactions, TinySegments], strikes: &[Reset], tune: tiering_transactions },
+        checkers: &[AbortedReads, WholeTransactions],
     },
 ];

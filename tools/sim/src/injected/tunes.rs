@@ -2,7 +2,7 @@
 
 use storage::disk::FaultOn;
 
-use crate::mix::{Mix, SNAPSHOT_ENTRIES, Sizes, TopicMix};
+use crate::mix::{Mix, SNAPSHOT_ENTRIES, Sizes, Tiered, TopicMix};
 use crate::operator::Slip;
 use crate::world::MS;
 
@@ -245,4 +245,41 @@ pub(super) fn with_little_memory_for_fetches(mix: &mut Mix) {
 pub(super) fn with_connections_that_move(mix: &mut Mix) {
     with_time_to_recover(mix);
     (mix.shards, mix.strike_pause_ms) = (3..=3, 8_000);
+}
+
+/// A short run in which segments leave the disks as soon as they are uploaded.
+pub(super) fn tiering_eagerly(mix: &mut Mix) {
+    (mix.faults_ms, mix.strike_pause_ms, mix.down_ms_max) = (5_000, 3_000, 200);
+    (mix.records.idempotent_producers, mix.records.plain_producers) = (1, 0);
+    mix.set("remote.log.manager.task.interval.ms", "200");
+    mix.set("remote.log.delete.delay.ms", "2000");
+    for topic in [&mut mix.records, &mut mix.payments] {
+        topic.tiered = Tiered::Always;
+        topic.set("remote.storage.enable", &[true]);
+        topic.set("internal.segment.bytes", &[2_000]);
+        topic.set("local.retention.bytes", &[1]);
+    }
+}
+
+/// Audits fall between an upload and its commit.
+pub(super) fn evicting_before_slow_commits(mix: &mut Mix) {
+    tiering_eagerly(mix);
+    (mix.audit_pause_ms, mix.disk.flush_ns) = (100, 20 * MS..=40 * MS);
+    mix.records.set("local.retention.bytes", &[4_000]);
+}
+
+pub(super) fn electing_a_stale_leader(mix: &mut Mix) {
+    tiering_eagerly(mix);
+    (mix.slips, mix.faults_ms, mix.records.consumers) = (vec![Slip::StaleLeader], 3_000, 0);
+}
+
+/// No consumer has brought the blocks into memory when the store fails.
+pub(super) fn with_cold_uploads(mix: &mut Mix) {
+    tiering_eagerly(mix);
+    (mix.faults_ms, mix.strike_pause_ms, mix.records.consumers, mix.records.pause_ms_max) = (9_000, 4_000, 0, 200);
+}
+
+pub(super) fn tiering_transactions(mix: &mut Mix) {
+    tiering_eagerly(mix);
+    transacting(mix);
 }

@@ -73,6 +73,8 @@ pub(crate) enum Feature {
     OtherSettings,
     /// After the faults, the operator of a cluster makes a few slips.
     CarelessOperator,
+    /// Topics keep their older records in a store, which has faults of its own.
+    Tiering,
 }
 
 /// These draw from the operator's dice.
@@ -102,12 +104,13 @@ impl fmt::Display for Feature {
 }
 
 pub(super) fn draw_features(
-    (dice, operator_dice): (&mut SmallRng, &mut SmallRng),
+    [dice, operator_dice, tiering_dice]: [&mut SmallRng; 3],
     Constraints { with, without, aim, .. }: &Constraints,
 ) -> BTreeSet<Feature> {
     let all = Feature::value_variants().iter().copied();
     let is_drawn = |feature: &Feature| match OF_OPERATOR.contains(feature) {
         true => operator_dice.random_bool(feature.share()),
+        false if *feature == Feature::Tiering => tiering_dice.random_bool(feature.share()),
         false => dice.random_bool(feature.share()),
     };
     let mut features: BTreeSet<Feature> = all.filter(is_drawn).collect();

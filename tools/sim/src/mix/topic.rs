@@ -7,13 +7,13 @@ use rand::Rng;
 use rand::rngs::SmallRng;
 use rand::seq::SliceRandom;
 
-use super::{Feature, pick};
+use super::{Feature, Tiered, pick};
 
 const DAY_MS: i64 = 86_400_000;
 /// The age of a new record, by its timestamp. So no timestamp is in the future when the clock is set back.
 pub(crate) const RECORD_AGE_MS: i64 = DAY_MS;
 /// Kafka's default for `retention.ms`.
-const WEEK_MS: i64 = 7 * DAY_MS;
+pub(super) const WEEK_MS: i64 = 7 * DAY_MS;
 
 /// How large batches are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,7 +28,7 @@ pub(crate) enum Sizes {
 
 impl Sizes {
     /// A small segment that has room for the largest batch.
-    fn segment_bytes(self) -> i64 {
+    pub(super) fn segment_bytes(self) -> i64 {
         match self {
             Sizes::Small => 2_000,
             Sizes::Mixed => 170_000,
@@ -44,6 +44,7 @@ pub(crate) struct TopicMix {
     pub is_compacted: bool,
     /// Whether it also has transactional producers. Its consumers then use read_committed.
     pub is_transactional: bool,
+    pub tiered: Tiered,
     pub partitions: i32,
     pub idempotent_producers: i32,
     /// Producers with acks=1, which never retry.
@@ -69,6 +70,7 @@ impl TopicMix {
             name: "records",
             is_compacted: false,
             is_transactional: false,
+            tiered: Tiered::Never,
             partitions: pick(dice, &[2, 3]),
             idempotent_producers: 3,
             plain_producers: 1,
@@ -89,6 +91,7 @@ impl TopicMix {
             name: "table",
             is_compacted: true,
             is_transactional: false,
+            tiered: Tiered::Never,
             partitions: pick(dice, &[1, 1, 2]),
             idempotent_producers: 2,
             plain_producers: 0,
@@ -159,7 +162,7 @@ impl TopicMix {
     }
 
     /// Lets a config have these values, in a random order.
-    fn draw(&mut self, dice: &mut SmallRng, name: &'static str, values: &[impl ToString + Clone]) {
+    pub(super) fn draw(&mut self, dice: &mut SmallRng, name: &'static str, values: &[impl ToString + Clone]) {
         let mut values = values.to_vec();
         values.shuffle(dice);
         self.set(name, &values);
@@ -171,7 +174,7 @@ impl TopicMix {
     }
 
     /// Keeps only the first value of each config, unless configs change.
-    fn settle(mut self, features: &BTreeSet<Feature>) -> TopicMix {
+    pub(super) fn settle(mut self, features: &BTreeSet<Feature>) -> TopicMix {
         if !features.contains(&Feature::ConfigChanges) {
             self.configs.values_mut().for_each(|values| values.truncate(1));
         }
@@ -189,7 +192,7 @@ impl fmt::Display for TopicMix {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let TopicMix { name, partitions, idempotent_producers, plain_producers, pause_ms_max, sizes, .. } = self;
         write!(f, "topic {name}: {partitions} partitions, {idempotent_producers}+{plain_producers} producers, ")?;
-        write!(f, "pauses up to {pause_ms_max} ms, {sizes:?},")?;
+        write!(f, "pauses up to {pause_ms_max} ms, {sizes:?}, tiered: {:?},", self.tiered)?;
         self.configs.iter().try_for_each(|(name, values)| write!(f, " {name}={}", values.join("|")))
     }
 }

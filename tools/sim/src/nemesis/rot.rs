@@ -126,7 +126,7 @@ impl Nemesis {
     }
 
     fn may_delete_records(&self) -> bool {
-        self.mix.has(Feature::Retention) || self.mix.has(Feature::DeleteRecords)
+        [Feature::Retention, Feature::DeleteRecords, Feature::Tiering].into_iter().any(|it| self.mix.has(it))
     }
 
     fn is_harmless(&self, world: &World, rot: &Rot, header: &BatchHeader) -> bool {

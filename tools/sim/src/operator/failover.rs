@@ -153,7 +153,7 @@ impl Operator<'_> {
                 && !lost.iter().any(lives))
         })?;
         if self.run.mix.has(Feature::Sites) && survivors.iter().all(|broker| *broker > EAST_BROKERS as i32) {
-            self.ask(survivors[0], reconfigure::request(ALL_BROKERS, ACTIVE_SITE, "west"), 1)?;
+            self.ask(survivors[0], reconfigure::request(ALL_BROKERS, &[(ACTIVE_SITE, "west")]), 1)?;
             self.pause(0..1_000)?;
         }
         self.until("every partition has a leader", PATIENCE_NS, |it| {
@@ -165,7 +165,7 @@ impl Operator<'_> {
     }
 }
 
-async fn recover(
+pub(crate) async fn recover(
     disk: Disk,
     identity: cluster::raft_log::Identity,
     lost: BTreeSet<BrokerId>,

@@ -6,16 +6,13 @@ use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use kafka_protocol::error::ParseResponseErrorCode;
 use kafka_protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
-use kafka_protocol::messages::create_topics_request::{
-    CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig,
-};
 use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::{
-    AlterPartitionReassignmentsRequest, BrokerId, CreateTopicsRequest, DeleteRecordsRequest, ElectLeadersRequest,
-    FetchRequest, ListOffsetsRequest, MetadataRequest, ProduceRequest,
+    AlterPartitionReassignmentsRequest, BrokerId, DeleteRecordsRequest, ElectLeadersRequest, FetchRequest,
+    ListOffsetsRequest, MetadataRequest, ProduceRequest,
 };
 use kafka_protocol::protocol::Request;
 use kafka_protocol::records::RecordBatchDecoder;
@@ -34,7 +31,7 @@ const TIMEOUT_MS: i32 = 30_000;
 /// An offset, or Kafka's error. A broken connection is `NetworkException`.
 pub(crate) type Outcome = Result<i64, ResponseError>;
 
-fn outcome(error_code: i16, offset: i64) -> Outcome {
+pub(super) fn outcome(error_code: i16, offset: i64) -> Outcome {
     error_code.err().map_or(Ok(offset), Err)
 }
 
@@ -46,18 +43,7 @@ impl Cluster {
 
     /// Creates the topic with all partitions on `replicas`, and waits until the first of them leads.
     pub(crate) fn create_topic(&mut self, partitions: i32, replicas: &[i32], configs: &[(&str, &str)]) {
-        let assigned =
-            CreatableReplicaAssignment::default().with_broker_ids(replicas.iter().map(|it| BrokerId(*it)).collect());
-        let config = |(name, value): &(&str, &str)| {
-            CreatableTopicConfig::default().with_name(text(name)).with_value(Some(text(value)))
-        };
-        let topic = CreatableTopic::default()
-            .with_name(topic_name(TOPIC))
-            .with_num_partitions(-1)
-            .with_replication_factor(-1)
-            .with_assignments((0..partitions).map(|index| assigned.clone().with_partition_index(index)).collect())
-            .with_configs(configs.iter().map(config).collect());
-        let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS);
+        let request = requests::create_on(TOPIC, partitions, replicas, configs).with_timeout_ms(TIMEOUT_MS);
         let created = self.ask(replicas[0], request, 4).topics.remove(0);
         assert_eq!(created.error_code, 0, "{:?}", created.error_message);
         (0..partitions).for_each(|partition| self.until_led(replicas[0], partition));
@@ -94,7 +80,7 @@ impl Cluster {
         self.begin_request(broker, request, 12)
     }
 
-    fn begin_batch(&self, broker: i32, partition: i32, batch: BatchBuilder, acks: i16) -> Pending<Outcome> {
+    pub(crate) fn begin_batch(&self, broker: i32, partition: i32, batch: BatchBuilder, acks: i16) -> Pending<Outcome> {
         self.begin_request(broker, requests::produce(TOPIC, partition, batch.build(), acks), PRODUCE_VERSION)
     }
 

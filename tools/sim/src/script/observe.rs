@@ -51,7 +51,7 @@ impl Cluster {
         std::array::from_fn(|index| brokers[index])
     }
 
-    fn id(&self, partition: i32) -> PartitionId {
+    pub(super) fn id(&self, partition: i32) -> PartitionId {
         PartitionId { topic_id: self.image().topic_by_name(TOPIC).expect("the topic exists").id, partition }
     }
 

@@ -1,0 +1,71 @@
+//! An unclean election of a replica that lacks uploaded records. The tier must win.
+//!
+//! *Why* the operator uses a topic of its own: the election loses the records that were not uploaded, which the clients'
+//! checkers would not forgive.
+
+use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
+use kafka_protocol::messages::{DeleteTopicsRequest, ElectLeadersRequest};
+use model::{BrokerId, PartitionId};
+use storage::batch::{BatchBuilder, NewRecord};
+
+use super::{Operator, PATIENCE_NS, Step};
+use crate::check::history::History;
+use crate::check::{Checker, tier};
+use crate::client::requests::{self, PRODUCE_VERSION, TIMEOUT_MS, topic_name};
+use crate::uploads::Uploads;
+use crate::world::{Crash, SECOND};
+
+const TOPIC: &str = "careless";
+
+impl Operator<'_> {
+    pub(super) fn elect_stale_leader(&mut self) -> Step {
+        if self.image().voters().len() < 3 {
+            return Ok(());
+        }
+        let brokers = self.shuffled(self.all());
+        let configs = [&self.run.mix.eager_tiering()[..], &[("min.insync.replicas", "1")]].concat();
+        self.ask(brokers[0], requests::create_on(TOPIC, 1, &brokers[..2], &configs), 4)?;
+        let Some(topic_id) = self.image().topic_by_name(TOPIC).map(|topic| topic.id) else { return Ok(()) };
+        self.replace_leader(PartitionId { topic_id, partition: 0 }, brokers[0], brokers[1])?;
+        self.start(&brokers);
+        self.until_whole()?;
+        let delete = DeleteTopicsRequest::default().with_topic_names(vec![topic_name(TOPIC)]);
+        self.ask(brokers[2], delete.with_timeout_ms(TIMEOUT_MS), 5).map(drop)
+    }
+
+    fn replace_leader(&mut self, id: PartitionId, leader: i32, stale: i32) -> Step {
+        let tier_end = |it: &Self| it.image().tier(id).map_or(0, |tier| tier.end_offset);
+        let shared = self.produce(leader)?.unwrap_or(0);
+        self.crash(&[stale], Crash::Kill);
+        if !self
+            .until("records are uploaded", 10 * SECOND, |it| it.produce(leader).map(|_| tier_end(it) > shared + 2))?
+        {
+            return Ok(());
+        }
+        self.crash(&[leader], Crash::Kill);
+        self.start(&[stale]);
+        let heirs = self.all().into_iter().map(BrokerId).collect();
+        self.run.audit.on_failover([(id, heirs)].into());
+        let topic = TopicPartitions::default().with_topic(topic_name(TOPIC)).with_partitions(vec![0]);
+        let unclean = ElectLeadersRequest::default().with_election_type(1).with_topic_partitions(Some(vec![topic]));
+        let end = tier_end(self);
+        self.until("the stale replica uploads", PATIENCE_NS, |it| {
+            it.ask(stale, unclean.clone(), 2)?;
+            if let Some(offset) = it.produce(stale)?.filter(|offset| *offset < end) {
+                let what = format_args!("{TOPIC}-0: a new record gets offset {offset}, but the tier ends at {end}");
+                return Err(Checker::TierEqual.breach(what).into());
+            }
+            Ok(tier_end(it) > end)
+        })?;
+        let uploads = Uploads::read(&self.run.world.store, &self.image(), id);
+        let checked = uploads.and_then(|it| tier::check_start(&History::default(), &it.tier));
+        Ok(Checker::TierWhole.of(TOPIC, checked)?)
+    }
+
+    /// Returns the record's offset if it was acknowledged.
+    fn produce(&mut self, broker: i32) -> Step<Option<i64>> {
+        let batch = BatchBuilder::new(self.console.rt.wall_ms()).with(NewRecord::value(b"record")).build();
+        let answer = self.ask(broker, requests::produce(TOPIC, 0, batch, -1), PRODUCE_VERSION)?;
+        Ok(answer.and_then(|it| requests::produced(it).ok()).filter(|it| it.error_code == 0).map(|it| it.base_offset))
+    }
+}

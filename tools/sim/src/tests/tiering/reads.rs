@@ -1,0 +1,86 @@
+//! What consumers get from both tiers.
+
+use kafka_protocol::messages::{EndTxnRequest, FindCoordinatorRequest, InitProducerIdRequest};
+use model::ProducerId;
+use model::transaction::Producer;
+use storage::batch::{BatchBuilder, NewRecord};
+use store::sim::Faults;
+
+use super::restart;
+use crate::client::requests::text;
+use crate::script::{ALL, Cluster};
+use crate::world::{MS, SECOND};
+
+/// Redpanda 7819.
+#[test]
+fn an_aborted_record_stays_hidden_whichever_tier_has_its_marker() {
+    const ID: &str = "shop";
+    let mut cluster = Cluster::tiered(1, 1, &[1], &[]);
+    let mut producer = Producer { id: ProducerId(-1), epoch: -1 };
+    cluster.until("the producer has an id", |it| {
+        it.ask(1, FindCoordinatorRequest::default().with_key_type(1).with_key(text(ID)), 3);
+        let request = InitProducerIdRequest::default().with_transactional_id(Some(text(ID).into()));
+        let answer = it.ask(1, request.with_transaction_timeout_ms(60_000), 4);
+        producer = Producer { id: ProducerId(answer.producer_id.0), epoch: answer.producer_epoch };
+        answer.error_code == 0
+    });
+    let begun = cluster.begin_transaction(1, ID, producer);
+    assert_eq!(cluster.finish(begun), Ok(0));
+    cluster.fill(1, 1..5);
+    cluster.pass(SECOND);
+    assert_eq!(cluster.tier().end_offset, 0, "an open transaction is not uploaded");
+    let abort = EndTxnRequest::default().with_transactional_id(text(ID).into()).with_producer_id(producer.id.0.into());
+    assert_eq!(cluster.ask(1, abort.with_producer_epoch(producer.epoch), 5).error_code, 0);
+    cluster.until_evicted(4);
+    restart(&mut cluster, 1);
+    assert_eq!(cluster.consume(1, 0), [1, 2, 3, 4]);
+    cluster.fill(1, 6..9);
+    cluster.until_evicted(8);
+    assert_eq!(cluster.consume(1, 0), [1, 2, 3, 4, 6, 7, 8]);
+}
+
+/// KAFKA-15388.
+#[test]
+fn a_consumer_passes_the_offsets_that_compaction_has_removed_at_the_end_of_an_upload() {
+    let compacted =
+        [("remote.storage.enable", "false"), ("cleanup.policy", "compact"), ("min.cleanable.dirty.ratio", "0")];
+    let mut cluster = Cluster::tiered(1, 1, &[1], &compacted);
+    for (offset, key) in (0..).zip(b"abcdcdefeg".chunks(1)) {
+        let value = format!("{offset:<1000}");
+        let record = NewRecord { key: Some(key), ..NewRecord::value(value.as_bytes()) };
+        let batch = cluster.begin_batch(1, 0, BatchBuilder::new(cluster.world.latest_wall_ms()).with(record), ALL);
+        assert_eq!(cluster.finish(batch), Ok(offset));
+    }
+    let kept = [0, 1, 4, 5, 7, 8, 9];
+    cluster.until("the log is compacted", |it| {
+        it.pass(500 * MS);
+        it.consume(1, 0) == kept
+    });
+    cluster.configure(&[("cleanup.policy", "delete"), ("remote.storage.enable", "true")]);
+    cluster.until_evicted(9);
+    for due in 0..10 {
+        assert_eq!(cluster.consume(1, due), kept[kept.partition_point(|offset| *offset < due)..]);
+    }
+}
+
+/// KAFKA-19763.
+#[test]
+fn a_fetch_with_a_remote_and_a_local_partition_neither_waits_nor_keeps_memory() {
+    let mut cluster = Cluster::tiered(1, 2, &[1], &[]);
+    cluster.fill(1, 0..10);
+    cluster.produce_batch(1, 1, 1);
+    cluster.until_evicted(9);
+    let mut fetch_often = |is_frozen| {
+        cluster.world.store.set_faults(Faults { is_frozen, ..Faults::default() });
+        for offset in (0..9).cycle().take(27) {
+            let began_ns = cluster.now_ns();
+            assert!(cluster.fetch(1, &[offset, 0])[1].records.as_ref().is_some_and(|records| !records.is_empty()));
+            assert!(cluster.now_ns() - began_ns < 50 * MS);
+        }
+        cluster.pass(8 * SECOND);
+        cluster.metrics(1).expect("it runs").shards[0].tier_memory.get()
+    };
+    let [_, first, _, second] = [true, false, true, false].map(&mut fetch_often);
+    assert!(0 < first && second <= first, "{first} bytes, and then {second}");
+    cluster.assert_has(1, 0..10);
+}
