@@ -578,6 +578,32 @@ tests:
         exp_samples:
           - {labels: '{alertname="ChronikGroupLagGrows", cluster="bad"}', value: 1}
 
+  - name: the store fails, which explains the backlog; a short outage is no trouble
+    interval: 1m
+    input_series:
+      - *scraped
+      - {series: 'chronik_troubles{cluster="bad", instance="1", kind="store-failing", severity="warning"}', values: 1x120}
+      - {series: 'chronik_topic_remote_backlog_bytes{cluster="bad", instance="1", topic="t"}', values: 0+1000x120}
+      - {series: 'chronik_troubles{cluster="good", instance="1", kind="store-unreadable", severity="warning"}', values: 1x7 0x113}
+    promql_expr_test:
+      - expr: *fired
+        eval_time: 120m
+        exp_samples:
+          - {labels: '{alertname="ChronikStoreFailing", cluster="bad"}', value: 1}
+
+  - name: a backlog grows while the leader changes; that of a newly tiered topic shrinks
+    interval: 1m
+    input_series:
+      - *scraped
+      - {series: 'chronik_topic_remote_backlog_bytes{cluster="bad", instance="1", topic="t"}', values: 0+1000x49 0x70}
+      - {series: 'chronik_topic_remote_backlog_bytes{cluster="bad", instance="2", topic="t"}', values: 0x49 50000+1000x70}
+      - {series: 'chronik_topic_remote_backlog_bytes{cluster="good", instance="1", topic="t"}', values: 0x9 900000-1000x110}
+    promql_expr_test:
+      - expr: *fired
+        eval_time: 120m
+        exp_samples:
+          - {labels: '{alertname="ChronikUploadBacklogGrows", cluster="bad"}', value: 1}
+
   - name: an upgrade is left half done
     interval: 1m
     input_series:

@@ -212,6 +212,26 @@ groups:
           summary: "A failover to the other site would lose the records of {{ $value | humanizeDuration }}"
           runbook: docs/operate/troubleshooting.md#chronikfailoverloss
 
+      - alert: ChronikStoreFailing
+        expr: sum by (cluster) (chronik_troubles{kind=~"store-failing|store-unreadable"}) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Requests to the remote store fail: disks fill up, and consumers of old records wait"
+          runbook: docs/operate/troubleshooting.md#chronikstorefailing
+
+      # Each closed segment raises the backlog for a while, so the rule compares its lowest points.
+      - alert: ChronikUploadBacklogGrows
+        expr: |
+          min_over_time(sum by (cluster, topic) (chronik_topic_remote_backlog_bytes)[30m:1m])
+            > min_over_time(sum by (cluster, topic) (chronik_topic_remote_backlog_bytes)[30m:1m] offset 30m)
+          unless on (cluster) ALERTS{alertname="ChronikStoreFailing"}
+        for: 45m
+        labels: {severity: warning}
+        annotations:
+          summary: "Uploads of topic {{ $labels.topic }} do not keep up with its producers"
+          runbook: docs/operate/troubleshooting.md#chronikuploadbackloggrows
+
       - alert: ChronikMovesTakeLong
         expr: max by (cluster) (chronik_moving_partitions) > 0
         for: 6h
@@ -375,6 +395,7 @@ groups:
             kind!~"no-leader|under-min-isr|under-replicated|replicas-stuck|site-behind",
             kind!~"lost-offsets|logs-damaged|logs-failed",
             kind!~"disk-failed|disk-unusable|disk-refusing|disk-filling|disk-slow",
+            kind!~"store-unreadable|store-failing|store-behind",
             kind!~"connections-refused|shard-saturated|memory-budget|transaction-open|group-stuck",
             kind!~"certificate-expired|certificate-expiring|reload-failed"
           }) > 0

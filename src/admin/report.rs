@@ -6,6 +6,7 @@
 pub(super) mod group;
 mod groups;
 mod rates;
+mod tiers;
 mod troubles;
 
 use std::collections::{BTreeMap, HashMap};
@@ -100,6 +101,8 @@ pub(super) struct Replica {
     pub(super) size: i64,
     pub(super) log_start: i64,
     pub(super) high_watermark: i64,
+    /// Bytes that the leader has yet to upload.
+    pub(super) backlog: i64,
 }
 
 pub(super) struct Reporter {
@@ -174,7 +177,10 @@ fn replicas(question: &Question, lists: &Lists) -> BTreeMap<String, Replica> {
     let found = lists.partitions().filter(|it| wanted.contains(&(&it.topic, it.partition))).map(|it| {
         let (size, log_start, high_watermark) =
             (it.counters.size.get(), it.counters.log_start_offset.get(), it.counters.high_watermark.get());
-        (format!("{}-{}", it.topic, it.partition), Replica { size, log_start, high_watermark })
+        (
+            format!("{}-{}", it.topic, it.partition),
+            Replica { size, log_start, high_watermark, backlog: it.tier.backlog.get() },
+        )
     });
     found.collect()
 }

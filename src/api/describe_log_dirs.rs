@@ -4,7 +4,7 @@
 //! only its records. Until a replica that changes its directory is in sync again, it is listed in the old one, and as a
 //! future replica in the new one.
 //! *Versions*: 1 to 4. From 2 on fields of our own name damaged offsets (`extensions::damage`) and directories at their limits.
-//! Another lists what is set aside (`set_aside`).
+//! Another lists what is set aside (`set_aside`), and another what a partition has in the store (`extensions::remote`).
 //! From 4 on the response has the file system's total and free space.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,6 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use extensions::AT_LIMIT_TAG;
 use extensions::damage::DamagedOffsets;
+use extensions::remote::Remote;
 use futures_util::future::join_all;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::describe_log_dirs_response::{
@@ -45,8 +46,11 @@ pub(super) async fn run(context: &RequestContext, request: DescribeLogDirsReques
             continue;
         };
         let logs = sizes.iter().flatten().flatten();
-        result.topics =
-            topics(&image, logs.filter_map(|log| listed(log, moves.get(&log.partition), dir.id())), is_wanted);
+        let logs = logs.filter_map(|log| listed(log, moves.get(&log.partition), dir.id())).map(|(id, mut listed)| {
+            listed.unknown_tagged_fields.extend(remote(&image, id).filter(|_| context.header.version >= 2));
+            (id, listed)
+        });
+        result.topics = topics(&image, logs, is_wanted);
         if context.header.version >= 2 && dir.is_at_limit() {
             result.unknown_tagged_fields.insert(AT_LIMIT_TAG, Bytes::new());
         }
@@ -66,6 +70,12 @@ async fn damage(context: &RequestContext) -> BTreeMap<i32, Bytes> {
     let shards = if context.header.version >= 2 { context.broker.shards } else { 0 };
     let of_shards = join_all((0..shards).map(|shard| context.broker.ask(ShardId(shard), DescribeDamage))).await;
     DamagedOffsets::to_fields(&of_shards.into_iter().flatten().flatten().collect::<Vec<_>>())
+}
+
+fn remote(image: &Image, partition: PartitionId) -> Option<(i32, Bytes)> {
+    let tier = image.tier(partition)?;
+    let exclusive_offsets = tier.local_start_offset.abs_diff(tier.start_offset);
+    Remote { bytes: tier.stored.as_ref()?.bytes, exclusive_offsets }.to_field()
 }
 
 /// How a log is listed in a directory, if it is.

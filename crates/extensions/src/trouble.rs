@@ -82,6 +82,10 @@ kinds! {
     DiskFilling = "disk-filling", Warning, ADVISES;
     DiskSlow = "disk-slow", Warning, ADVISES;
 
+    StoreUnreadable = "store-unreadable", Warning, FAILS;
+    StoreFailing = "store-failing", Warning, ADVISES;
+    StoreBehind = "store-behind", Warning, ADVISES;
+
     ConnectionsRefused = "connections-refused", Critical, FAILS;
     ShardSaturated = "shard-saturated", Warning, ADVISES;
     MemoryBudget = "memory-budget", Warning, ADVISES;
@@ -142,7 +146,7 @@ mod tests {
     #[test]
     fn the_general_alert_leaves_out_only_kinds_that_exist() {
         let (_, rest) =
-            include_str!("../../../monitoring/alerts.yml").split_once("chronik_troubles").expect("the rule");
+            include_str!("../../../monitoring/alerts.yml").rsplit_once("chronik_troubles").expect("the rule");
         let (selector, _) = rest.split_once('}').expect("its end");
         let left_out = Vec::from_iter(selector.split('"').skip(1).step_by(2).flat_map(|names| names.split('|')));
         assert!(!left_out.is_empty());

@@ -22,6 +22,7 @@ mod security;
 mod shard;
 mod system;
 pub mod table;
+mod tier;
 
 use std::sync::{Arc, OnceLock};
 
@@ -35,6 +36,7 @@ pub use process::State;
 pub use render::Renderer;
 pub use security::{SecurityMetrics, StoreMetrics};
 pub use shard::ShardMetrics;
+pub use tier::{LastError, TierMetrics};
 
 use groups::OF_GROUPS;
 use instrument::Type;
@@ -100,7 +102,7 @@ const OF_PAGE: [Metric; 3] = [
 ];
 
 /// Every metric that is rendered, in groups. Each group has a title, sentences about its labels, and its metrics.
-pub fn tables() -> [(&'static str, &'static str, &'static [Metric]); 14] {
+pub fn tables() -> [(&'static str, &'static str, &'static [Metric]); 15] {
     [
         ("Requests, produce, flush, memory", "The gauges have the label `shard`.", ShardMetrics::TABLE),
         (
@@ -122,6 +124,7 @@ pub fn tables() -> [(&'static str, &'static str, &'static [Metric]); 14] {
              partitions off.",
             &OF_GROUPS,
         ),
+        ("Tiered storage", "These metrics have the label `topic`. Only tiered topics have them.", TierMetrics::TABLE),
         ("Data directories", "These metrics have the label `dir`.", DirectoryMetrics::TABLE),
         ("Metadata", "", MetadataMetrics::TABLE),
         ("Connections", "", ProcessMetrics::TABLE),

@@ -181,11 +181,12 @@ pub struct PartitionMetrics {
     pub counters: PartitionCounters,
     /// The leader's metrics. They are shown only while this broker leads the partition.
     pub leader: LeaderMetrics,
+    pub tier: crate::TierMetrics,
 }
 
 impl PartitionMetrics {
     pub fn new(topic: Arc<str>, partition: i32) -> PartitionMetrics {
-        PartitionMetrics { topic, partition, counters: PartitionCounters::default(), leader: LeaderMetrics::default() }
+        PartitionMetrics { topic, partition, counters: PartitionCounters::default(), leader: LeaderMetrics::default(), tier: Default::default() }
     }
 }
 

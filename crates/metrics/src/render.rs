@@ -7,6 +7,7 @@
 
 mod groups;
 mod partitions;
+mod tiers;
 
 use std::fmt::Write;
 use std::sync::Arc;
@@ -86,6 +87,7 @@ impl Renderer {
         self.lists.refresh(metrics);
         // Partitions leave a quarter of the page to the groups.
         page.bytes_max = Some(self.page_bytes_max / 4 * 3);
+        tiers::render(&mut page, &self.lists);
         partitions::render(&mut page, self.lists.partitions(), self.with_partitions);
         page.bytes_max = Some(self.page_bytes_max);
         groups::render(&mut page, &self.lists, self.with_partitions);

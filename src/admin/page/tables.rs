@@ -4,8 +4,8 @@
 
 use cluster::quorum::Unanswered;
 use maud::{Markup, html};
-use metadata::image::{Broker, DRAINING};
-use model::BrokerId;
+use metadata::image::{Broker, DRAINING, Topic, is_tiered};
+use model::{BrokerId, PartitionId};
 
 use super::View;
 use super::cells::{DASH, badge, bar, extent, figure, group_link, ids, pages, table, topic_link};
@@ -134,7 +134,14 @@ fn replica<'a>(view: &'a View<'_>, row: &PartitionRow<'_>, broker: Option<Broker
     view.report(broker?)?.replicas.get(&row.name())
 }
 
+/// The size of these partitions in the store. `None` if the topic is not tiered.
+fn remote_size(view: &View<'_>, topic: &Topic, indexes: impl IntoIterator<Item = i32>) -> Option<String> {
+    let size = |partition| Some(view.image.tier(PartitionId { topic_id: topic.id, partition })?.stored.as_ref()?.bytes);
+    is_tiered(&topic.configs).then(|| bytes(indexes.into_iter().filter_map(size).sum::<u64>() as f64))
+}
+
 pub(super) fn partitions(view: &View<'_>, title: &str, rows: &Excerpt<PartitionRow<'_>>, note: &Markup) -> Markup {
+    let has_tiers = rows.rows.iter().any(|row| is_tiered(&row.topic.configs));
     let row = |row: &PartitionRow<'_>| {
         let (partition, (class, text)) = (row.partition, state(row.state));
         let (led, behind) =
@@ -149,11 +156,15 @@ pub(super) fn partitions(view: &View<'_>, title: &str, rows: &Excerpt<PartitionR
             (figure(led.map(|it| number(it.log_start))))
             (figure(led.map(|it| number(it.high_watermark))))
             (figure(led.map(|it| bytes(it.size as f64))))
+            @if has_tiers {
+                (figure(remote_size(view, row.topic, [row.index])))
+                (figure(led.map(|it| bytes(it.backlog as f64))))
+            }
         }
     };
-    let columns =
-        ["Partition", "State", "Leader", "In sync", "Behind", "Replicas", ">First offset", ">High watermark", ">Size"];
-    table("partitions", title, note, &columns, rows.rows.iter().map(row))
+    let columns = ["Partition", "State", "Leader", "In sync", "Behind", "Replicas", ">First offset", ">High watermark"];
+    let sizes: &[&str] = if has_tiers { &[">Local size", ">Remote size", ">To upload"] } else { &[">Size"] };
+    table("partitions", title, note, &[&columns, sizes].concat(), rows.rows.iter().map(row))
 }
 
 pub(super) fn partitions_in_trouble(view: &View<'_>) -> Markup {
@@ -206,6 +217,7 @@ pub(super) fn some_groups(view: &View<'_>, title: &str, note: &Markup, groups: &
 }
 
 pub(super) fn topics(view: &View<'_>) -> Markup {
+    let has_tiers = view.rows.topics.rows.iter().any(|row| is_tiered(&row.topic.configs));
     let row = |TopicRow { topic, worst, affected }: &TopicRow<'_>| {
         let is_known =
             topic.partitions.values().all(|it| it.leader.is_some_and(|leader| view.report(leader).is_some()));
@@ -220,13 +232,15 @@ pub(super) fn topics(view: &View<'_>) -> Markup {
             (figure(sum(0).map(rate)))
             (figure(sum(1).map(rate)))
             (figure(is_known.then(|| bytes(parts().map(|it| it.size as f64).sum()))))
+            @if has_tiers { (figure(remote_size(view, topic, topic.partitions.iter().map(|(index, _)| *index)))) }
         }
     };
     let (topics, columns) =
-        (&view.rows.topics, ["Topic", "State", ">Partitions", ">Replicas", ">Produced", ">Consumed", ">Size"]);
+        (&view.rows.topics, ["Topic", "State", ">Partitions", ">Replicas", ">Produced", ">Consumed"]);
+    let sizes: &[&str] = if has_tiers { &[">Local size", ">Remote size"] } else { &[">Size"] };
     let (title, note) = match view.wish.topic {
         Some(_) => ("Topic", html! {}),
         None => ("Topics", pages(topics, |page| view.wish.link(page))),
     };
-    table("topics", title, &note, &columns, topics.rows.iter().map(row))
+    table("topics", title, &note, &[&columns, sizes].concat(), topics.rows.iter().map(row))
 }

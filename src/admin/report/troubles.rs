@@ -6,7 +6,7 @@ use metrics::{Lists, Metrics, ShardMetrics, StoreMetrics};
 use model::BrokerId;
 use runtime::Rt;
 
-use super::{Group, Report};
+use super::{Group, Report, tiers};
 use crate::admin::history::Sample;
 use crate::admin::page::units::{self, count};
 
@@ -155,6 +155,7 @@ pub(super) fn find(
             remedy,
         );
     }
+    found.extend(tiers::troubles(me, lists.partitions(), report.disks.iter().map(|disk| disk.size).sum()));
     found.extend(of_late_transactions(me, lists));
     found.extend(metrics.security.stores.get().into_iter().flatten().flat_map(|store| of_store(me, store)));
     found

@@ -83,6 +83,8 @@ fn busy() -> Arc<Metrics> {
         partition.counters.records_in.add(10);
         partition.counters.log_end_offset.set(7);
         partition.counters.high_watermark.set(7);
+        partition.tier.is_tiered.set(1);
+        partition.tier.backlog.set(30);
         partition.leader.set_isr(2 - number, 3, true, number == 1);
         partition.leader.set_failover_loss(4, Some(Rt::Ring.now()));
         partition.leader.set_follower(0, BrokerId(2), 5, None);
@@ -153,6 +155,14 @@ fn topics_have_totals_and_partitions_are_shown_if_asked() {
     assert!(!types.contains_key("chronik_partition_log_end_offset"));
     let (_, samples) = parse(&Renderer::new(busy(), true, usize::MAX).render());
     assert_eq!(samples["chronik_partition_log_end_offset"].len(), 2);
+}
+
+#[test]
+fn only_tiered_topics_have_the_metrics_of_the_store() {
+    let mut renderer = Renderer::new(busy(), false, usize::MAX);
+    assert_eq!(Vec::from_iter(parse(&renderer.render()).1["chronik_topic_remote_backlog_bytes"].values()), [&60.0]);
+    renderer.lists().partitions().for_each(|partition| partition.tier.is_tiered.set(0));
+    assert!(!renderer.render().contains("_remote_"));
 }
 
 #[test]
