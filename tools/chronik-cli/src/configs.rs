@@ -10,7 +10,10 @@ use serde::Serialize;
 
 use crate::Result;
 use crate::cluster::{Cluster, only};
+use crate::sizes::remote_note;
 use crate::terminal::table;
+
+const TIERING: &str = "remote.storage.enable";
 
 /// A name and its new value. `None` brings the default back.
 pub(crate) type Change = (String, Option<String>);
@@ -78,14 +81,19 @@ impl Resource<'_> {
                 }
             }
         }
-        match rows.is_empty() {
-            true => Ok(()),
-            false => consent.ask(
-                &cluster.any,
-                &table(["CONFIG", "NOW", "THEN"], rows),
-                "allow brokers to delete data that they keep now",
-            ),
+        if rows.is_empty() {
+            return Ok(());
         }
+        let deed = match rows.iter().any(|[name, ..]| name == TIERING) {
+            true => "switch tiering off, and destroy all records that only the remote store has",
+            false => "allow brokers to delete data that they keep now",
+        };
+        let mut preview = table(["CONFIG", "NOW", "THEN"], rows);
+        if let Resource::Topic(name) = self {
+            let partitions = cluster.partitions(&[name.to_owned()], &[])?;
+            preview += &remote_note(cluster, &partitions);
+        }
+        consent.ask(&cluster.any, &preview, deed)
     }
 
     pub(crate) fn alter(self, cluster: &mut Cluster, changes: &[Change]) -> Result<()> {
@@ -142,14 +150,24 @@ pub(crate) fn listing(configs: &[Config]) -> String {
 
 /// Whether brokers may keep less after this change. An unknown value counts as the worst one.
 fn can_delete(name: &str, old: Option<&str>, new: Option<&str>) -> bool {
-    const LIMITS: [&str; 6] =
-        ["retention.ms", "retention.minutes", "retention.hours", "retention.bytes", "min.compaction.lag.ms", "undo.ms"];
+    const LIMITS: [&str; 7] = [
+        "retention.ms",
+        "retention.minutes",
+        "retention.hours",
+        "retention.bytes",
+        "min.compaction.lag.ms",
+        "undo.ms",
+        "remote.log.delete.delay.ms",
+    ];
     // A negative limit is none.
     let limit = |value: Option<&str>| Some(u64::try_from(value?.trim().parse::<i64>().ok()?).unwrap_or(u64::MAX));
     match name {
+        // The store has the records that these remove.
+        _ if name.contains("local.retention.") => false,
+        TIERING => new != Some("true") && old != Some("false"),
         _ if LIMITS.iter().any(|it| name.ends_with(it)) => limit(new).unwrap_or(0) < limit(old).unwrap_or(u64::MAX),
         "cleanup.policy" | "log.cleanup.policy" => new.is_none() || new != old,
-        "unclean.leader.election.enable" => new != Some("false") && new != old,
+        "unclean.leader.election.enable" | "remote.log.delete.inherited" => new != Some("false") && new != old,
         "log.dir.usage.policy" => new != Some("refuse") && new != old,
         _ => false,
     }
@@ -171,6 +189,11 @@ mod tests {
             ("cleanup.policy", Some("compact"), Some("delete"), true),
             ("cleanup.policy", Some("compact"), Some("compact"), false),
             ("unclean.leader.election.enable", Some("false"), Some("TRUE"), true),
+            ("local.retention.ms", Some("-2"), Some("9"), false),
+            (TIERING, Some("true"), Some("false"), true),
+            (TIERING, None, None, true),
+            (TIERING, Some("false"), Some("true"), false),
+            ("remote.log.delete.inherited", Some("false"), Some("true"), true),
             ("segment.ms", Some("10"), Some("9"), false),
         ] {
             assert_eq!(can_delete(name, old, new), expected, "{name}: {old:?} to {new:?}");

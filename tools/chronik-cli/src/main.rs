@@ -19,6 +19,7 @@ mod produce;
 mod profile;
 mod quota;
 mod record;
+mod sizes;
 mod stop;
 mod terminal;
 mod topic;

@@ -11,8 +11,9 @@ use operator::{Common, Consent, Outcome, deleted};
 use serde_json::json;
 use storage::data_dir::kafka_id;
 
-use crate::cluster::{Cluster, Partition, by_topic, only, partitions_of};
+use crate::cluster::{Cluster, Partition, by_topic, keys, only, partitions_of};
 use crate::position::{self, FORMS, Isolation, Position};
+use crate::sizes::remote_note;
 use crate::terminal::{show, table};
 
 #[derive(clap::Args)]
@@ -40,7 +41,8 @@ impl Delete {
             [name.clone(), topic.partitions.len().to_string(), or_dash(records)]
         });
         let deed = format!("delete {}, with all records and committed offsets", count(topics.len(), "topic"));
-        self.consent.ask(&cluster.any, &table(["TOPIC", "PARTITIONS", "RECORDS (AT MOST)"], rows), &deed)?;
+        let preview = table(["TOPIC", "PARTITIONS", "RECORDS (AT MOST)"], rows) + &remote_note(cluster, &keys(&ranges));
+        self.consent.ask(&cluster.any, &preview, &deed)?;
 
         let ids = topics.values().map(|it| DeleteTopicState::default().with_name(None).with_topic_id(it.topic_id));
         let request = DeleteTopicsRequest::default().with_topics(ids.collect()).with_timeout_ms(cluster.timeout_ms());
@@ -100,7 +102,12 @@ impl Trim {
             .map(|it| [it.index.into(), ranges[it].start, starts[it], ranges[it].end].map(|it| it.to_string()));
         let plan = table(["PARTITION", "OLD START", "NEW START", "END"], rows);
         let records = count(partitions.iter().map(|it| (starts[it] - ranges[it].start) as usize).sum(), "record");
-        self.consent.ask(&cluster.any, &plan, &format!("destroy up to {records} of topic {} for good", self.topic))?;
+        let preview = plan.clone() + &remote_note(cluster, &partitions);
+        self.consent.ask(
+            &cluster.any,
+            &preview,
+            &format!("destroy up to {records} of topic {} for good", self.topic),
+        )?;
         // Fails if the name is another topic's by now.
         cluster.topics(names)?;
 

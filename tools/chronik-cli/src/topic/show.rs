@@ -1,15 +1,16 @@
 //! `chronik topic list` and `describe`.
 
 use kafka_protocol::messages::BrokerId;
-use operator::table::{count, ids, or_dash};
+use operator::table::{count, ids, or_dash, size};
 use operator::{Common, Outcome, note};
 use serde::Serialize;
 use serde_json::json;
 use storage::data_dir::kafka_id;
 
-use crate::cluster::{Cluster, Partition, only, partitions_of};
+use crate::cluster::{Cluster, Partition, keys, only, partitions_of};
 use crate::configs::{self, Resource};
 use crate::position::known_ranges;
+use crate::sizes;
 use crate::terminal::{show, table};
 
 #[derive(clap::Args)]
@@ -62,6 +63,8 @@ struct Described {
     in_sync: Vec<i32>,
     start_offset: Option<i64>,
     end_offset: Option<i64>,
+    local_bytes: Option<u64>,
+    remote_bytes: Option<u64>,
 }
 
 impl Describe {
@@ -71,9 +74,11 @@ impl Describe {
         let (cluster, name) = (&mut Cluster::connect(&self.common)?, &self.topic);
         let topics = cluster.topics(std::slice::from_ref(name))?;
         let (ranges, topic) = (known_ranges(cluster, &partitions_of(&topics)), only(topics.into_values().collect())?);
+        let sizes = sizes::known(cluster, &keys(&ranges));
         let plain = |brokers: &[BrokerId]| brokers.iter().map(|id| id.0).collect();
         let partitions = Vec::from_iter(topic.partitions.iter().map(|it| {
-            let range = ranges.get(&Partition::new(name, it.partition_index));
+            let partition = Partition::new(name, it.partition_index);
+            let (range, size) = (ranges.get(&partition), sizes.get(&partition));
             Described {
                 partition: it.partition_index,
                 leader: Some(*it.leader_id).filter(|id| *id >= 0),
@@ -81,6 +86,8 @@ impl Describe {
                 in_sync: plain(&it.isr_nodes),
                 start_offset: range.map(|range| range.start),
                 end_offset: range.map(|range| range.end),
+                local_bytes: size.map(|size| size.local_bytes),
+                remote_bytes: size.and_then(|size| Some(size.remote?.bytes)),
             }
         }));
         let mut configs = Resource::Topic(name).describe(cluster).map_err(note).ok();
@@ -90,11 +97,21 @@ impl Describe {
         let id = kafka_id::to_text(topic.topic_id);
         let rows = partitions.iter().map(|it| {
             let [start, end] = [it.start_offset, it.end_offset].map(or_dash);
-            [it.partition.to_string(), or_dash(it.leader), ids(&it.replicas), ids(&it.in_sync), start, end]
+            let [local, remote] = [it.local_bytes, it.remote_bytes].map(|bytes| or_dash(bytes.map(size)));
+            [
+                it.partition.to_string(),
+                or_dash(it.leader),
+                ids(&it.replicas),
+                ids(&it.in_sync),
+                start,
+                end,
+                local,
+                remote,
+            ]
         });
         let text = [
             format!("topic {name} (id {id}) has {}\n", count(partitions.len(), "partition")),
-            table(["PARTITION", "LEADER", "REPLICAS", "IN SYNC", "START", "END"], rows),
+            table(["PARTITION", "LEADER", "REPLICAS", "IN SYNC", "START", "END", "LOCAL", "REMOTE"], rows),
             configs.as_deref().map(configs::listing).unwrap_or_default(),
         ];
         show(

@@ -1,0 +1,51 @@
+//! The sizes of partitions, on their leaders' disks and in the remote store.
+
+use extensions::remote::Remote;
+use kafka_protocol::messages::DescribeLogDirsRequest;
+use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
+use operator::client::Client;
+use operator::table::{count, size};
+
+use crate::cluster::{Answers, Cluster, Each, Partition, by_topic};
+
+pub(crate) struct Size {
+    pub local_bytes: u64,
+    /// `None` if the store has no records of the partition. Apache Kafka does not report this.
+    pub remote: Option<Remote>,
+}
+
+/// Leaves out the partitions whose leaders do not answer, or refuse a user who may not describe the cluster.
+pub(crate) fn known(cluster: &mut Cluster, partitions: &[Partition]) -> Each<Size> {
+    let mut sizes = Each::new();
+    let _incomplete = cluster.ask_leaders_once(partitions, &mut sizes, &ask);
+    sizes
+}
+
+/// A line for a preview. It is empty if none of the partitions is known to have records in the store.
+pub(crate) fn remote_note(cluster: &mut Cluster, partitions: &[Partition]) -> String {
+    let sizes = known(cluster, partitions);
+    let remote = || sizes.values().filter_map(|it| it.remote);
+    let bound = if sizes.len() < partitions.len() { "the partitions that answer" } else { "these partitions" };
+    match remote().map(|it| it.bytes).sum() {
+        0 => String::new(),
+        bytes => format!(
+            "This also applies to the remote store, which holds {} of {bound}, and the only copy of up to {}.\n",
+            size(bytes),
+            count(remote().map(|it| it.exclusive_offsets as usize).sum(), "record")
+        ),
+    }
+}
+
+fn ask(leader: &mut Client, partitions: &[Partition]) -> Answers<Size> {
+    let topic = |name, indexes| DescribableLogDirTopic::default().with_topic(name).with_partitions(indexes);
+    let request = DescribeLogDirsRequest::default().with_topics(Some(by_topic(partitions, |it| it.index, topic)));
+    let mut sizes = Each::new();
+    for topic in leader.call(&request)?.results.into_iter().flat_map(|dir| dir.topics) {
+        for it in topic.partitions.iter().filter(|it| !it.is_future_key) {
+            let remote = Remote::from_fields(&it.unknown_tagged_fields);
+            let size = Size { local_bytes: it.partition_size.max(0).cast_unsigned(), remote };
+            sizes.insert(Partition::new(&topic.name, it.partition_index), Ok(size));
+        }
+    }
+    Ok(sizes)
+}
