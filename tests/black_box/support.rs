@@ -26,6 +26,7 @@ pub(crate) mod replicas;
 pub(crate) mod reused;
 pub(crate) mod session;
 pub(crate) mod shared;
+pub(crate) mod store;
 pub(crate) mod transactional_ids;
 pub(crate) mod trimmer;
 pub(crate) mod wire;

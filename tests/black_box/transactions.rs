@@ -17,7 +17,7 @@ use crate::support::cluster::{Cluster, LIMIT, NODES};
 use crate::support::load::{self, Record};
 use crate::support::{eventually, temporary_folder};
 
-const PARTITIONS: i32 = 3;
+pub(crate) const PARTITIONS: i32 = 3;
 
 /// Three brokers with different numbers of shards, and these topics.
 fn start(topics: &[&str]) -> Cluster {

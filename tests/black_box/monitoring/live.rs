@@ -12,6 +12,7 @@ use crate::support::broker::{Broker, Options};
 use crate::support::clients::{program, run};
 use crate::support::cluster::{Cluster, LIMIT, NODES};
 use crate::support::pump::Pump;
+use crate::support::store::{Store, await_reported};
 use crate::support::wire::{SET, TOPIC};
 use crate::support::{eventually, load};
 
@@ -61,11 +62,13 @@ fn prometheus_fills_the_dashboard_and_raises_the_alerts_of_a_failing_cluster() {
         "replica.lag.slow.ms=-1",
         "balance.mode=off",
     ]);
-    let cluster = Cluster::new(3, &options);
+    let store = Store::directory();
+    let cluster = Cluster::new(3, &store.attach(options));
     // Prometheus takes five seconds to find its targets, so it starts first.
     let prometheus = Prometheus::start(NODES.map(|node| cluster[node].port() + ADMIN_OFFSET));
     let mut cluster = cluster.started();
-    load::create_topic(&cluster.bootstrap(), "orders", 3, &[]);
+    await_reported(&cluster[1]);
+    load::create_topic(&cluster.bootstrap(), "orders", 3, &[("remote.storage.enable", "true")]);
     cluster[1].connect().create_topic_on("single", &[3], &[]);
     let pump = Pump::start(&cluster.bootstrap(), "orders", 3, 1);
     pump.set_pause(Duration::from_millis(50));

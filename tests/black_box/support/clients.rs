@@ -51,6 +51,17 @@ pub(crate) fn python(script: &str, arguments: &[&str]) -> String {
     succeed(&mut command)
 }
 
+/// Builds the consumer in support/go_reader into a folder, and returns its path.
+pub(crate) fn build_go_reader(folder: &Path) -> PathBuf {
+    let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/black_box/support/go_reader");
+    let binary = folder.join("reader");
+    for arguments in [&["vet"][..], &["build", "-o", binary.to_str().expect("a path in UTF-8")]] {
+        let output = run(program("go").args(arguments).current_dir(&sources), b"", 7 * LIMIT);
+        assert!(output.status.success(), "go {arguments:?}: {}", output.stderr);
+    }
+    binary
+}
+
 /// Runs kcat, and returns its standard output.
 pub(crate) fn kcat(arguments: &[&str], input: &[u8]) -> String {
     succeed_with_input(program("kcat").args(arguments), input)

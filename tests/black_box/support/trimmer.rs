@@ -36,6 +36,16 @@ struct Deletions {
 impl Trimmer {
     /// Starts deleting the records below the offsets that `read` returns, one for each partition.
     pub(crate) fn start(bootstrap: &str, topic: &str, read: impl Fn() -> Vec<i64> + Send + 'static) -> Self {
+        Self::start_with(bootstrap, topic, PAUSE, read)
+    }
+
+    /// As [`Self::start`], with another pause.
+    pub(crate) fn start_with(
+        bootstrap: &str,
+        topic: &str,
+        pause: Duration,
+        read: impl Fn() -> Vec<i64> + Send + 'static,
+    ) -> Self {
         let (bootstrap, topic) = (bootstrap.to_owned(), topic.to_owned());
         let mut deletions = Deletions { topic, bootstrap, begins: vec![0; read().len()] };
         let stop = Arc::new(AtomicBool::new(false));
@@ -46,7 +56,7 @@ impl Trimmer {
                     deletions.assert_gone(partition);
                     deletions.try_delete(partition, end);
                 }
-                std::thread::sleep(PAUSE);
+                std::thread::sleep(pause);
             }
             // An earlier deletion may have succeeded although its response was lost. So the final deletion is retried
             // until it is confirmed.

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::thread::{self, JoinHandle};
+use std::time::Duration;
 
 use rdkafka::producer::{BaseProducer, Producer};
 
@@ -11,7 +12,7 @@ use super::{PARTITIONS, begin_in, producer_of, values};
 use crate::support::cluster::{Cluster, LIMIT};
 use crate::support::eventually;
 
-const TOPIC: &str = "steady";
+pub(crate) const TOPIC: &str = "steady";
 
 pub(crate) struct Steady {
     progress: Arc<Progress>,
@@ -68,10 +69,16 @@ impl Series {
 impl Steady {
     pub(crate) fn start(cluster: &Cluster) -> Steady {
         assert_eq!(cluster.create_topic_with(1, TOPIC, PARTITIONS, 3), 0);
+        Steady::start_in_existing_topic(cluster, Duration::ZERO)
+    }
+
+    /// Each quick transaction stays open for `pause`.
+    pub(crate) fn start_in_existing_topic(cluster: &Cluster, pause: Duration) -> Steady {
         let (progress, mut series) = (Arc::new(Progress::default()), Series::begin(cluster, "quick"));
         let shared = progress.clone();
         let quick = thread::spawn(move || {
             while !shared.is_stopped.load(Relaxed) {
+                thread::sleep(pause);
                 series.next();
                 shared.ended.fetch_add(1, Relaxed);
             }
@@ -84,7 +91,7 @@ impl Steady {
     pub(crate) fn advance(&mut self) {
         self.slow.next();
         let goal = self.progress.ended.load(Relaxed) + 6;
-        eventually(LIMIT, "transactions end", || {
+        eventually(4 * LIMIT, "transactions end", || {
             assert!(!self.quick.is_finished(), "the producer has failed");
             (self.progress.ended.load(Relaxed) >= goal).then_some(())
         });

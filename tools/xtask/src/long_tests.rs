@@ -6,8 +6,8 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use clap::Args;
-use project::command::{build_server, gate_cargo, watched};
-use project::install::{Need, ensure_packages, seaweedfs};
+use project::command::{build_release, build_server, gate_cargo, watched};
+use project::install::{Need, conda, ensure_packages, seaweedfs};
 use project::{results, workspace};
 
 use crate::ci::Tally;
@@ -108,6 +108,42 @@ pub(crate) fn sites(options: &SitesOptions) -> Result<()> {
 /// Lets four client libraries read from followers through faults, and stores the latency of such reads.
 pub(crate) fn follower_reads() -> Result<()> {
     tests_with_figures(&mut black_box("cluster::follower_reads::")?)
+}
+
+/// Arguments of `cargo xtask tiering`.
+#[derive(Args)]
+pub(crate) struct TieringOptions {
+    /// The kind of store. A server is taken from PATH, or installed with micromamba.
+    #[arg(long, default_value = "seaweedfs", value_parser = ["seaweedfs", "minio", "directory"])]
+    store: String,
+    /// Seconds of faults. Each kind of fault happens at least once.
+    #[arg(long, default_value_t = 1200, conflicts_with = "figures")]
+    seconds: u32,
+    /// Measures latency, cold reads, the return of a wiped replica and a start instead. Needs 25 GB of disk space.
+    #[arg(long)]
+    figures: bool,
+    /// Scales the sizes and durations of the measurements.
+    #[arg(long, default_value_t = 100, requires = "figures")]
+    percent: u32,
+}
+
+/// Takes tiered topics through faults of the brokers and the store, or measures them and stores the figures.
+pub(crate) fn tiering(options: &TieringOptions) -> Result<()> {
+    project::install::all()?;
+    let mut test = black_box(if options.figures { "tiering::figures::" } else { "tiering::campaign::" })?;
+    match &*options.store {
+        "seaweedfs" => _ = test.env("PATH", seaweedfs::path_with_weed()?),
+        "minio" => _ = test.env("PATH", conda::path_with("minio", "minio-server")?),
+        _ => ensure!(!options.figures, "--figures needs a server, because a directory cannot be frozen"),
+    }
+    test.env("CHRONIK_TIERING_STORE", &options.store);
+    if !options.figures {
+        return pass(test.env("CHRONIK_TIERING_SECONDS", options.seconds.to_string())).map(drop);
+    }
+    if std::env::var_os("CHRONIK_TEST_BENCH").is_none() {
+        test.env("CHRONIK_TEST_BENCH", build_release("chronik-bench")?);
+    }
+    tests_with_figures(test.env("CHRONIK_TIERING_PERCENT", options.percent.to_string()))
 }
 
 /// Runs tests one after the other, and stores the figures that one of them prints.

@@ -89,6 +89,8 @@ enum Task {
     Sites(long_tests::SitesOptions),
     /// Lets four client libraries read from followers through kills and a reassignment. Measures the latency.
     FollowerReads,
+    /// Loads tiered topics while brokers are killed and wiped, and the store freezes: nothing is lost or left over.
+    Tiering(long_tests::TieringOptions),
     /// Damages segments of a loaded cluster: each must be repaired, and no client may notice.
     Damage(long_tests::DamageOptions),
     /// Measures everyday loads on this broker, a warm Apache Kafka and the bare disk; writes docs/internals/benchmarks.md.
@@ -151,6 +153,7 @@ fn main() -> std::process::ExitCode {
         Task::Copies(options) => long_tests::copies(&options),
         Task::Sites(options) => long_tests::sites(&options),
         Task::FollowerReads => long_tests::follower_reads(),
+        Task::Tiering(options) => long_tests::tiering(&options),
         Task::Damage(options) => long_tests::damage(&options),
         Task::Matrix(_) | Task::Versus(_) | Task::Bench(_) | Task::Flamegraph(_) => measure(),
         Task::Security(_) | Task::Transactions(_) | Task::Failover(_) | Task::Soak(_) => measure(),

@@ -1,6 +1,5 @@
 //! Real clients read from a follower while brokers die and replicas move. None skips or repeats a record.
 
-use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
@@ -8,7 +7,7 @@ use harness::process::Process;
 
 use super::{FAR, LEADER, NEAR, TOPIC, rack, start};
 use crate::support::broker::Broker;
-use crate::support::clients::{kafka_tool, program, run};
+use crate::support::clients::{build_go_reader, kafka_tool};
 use crate::support::cluster::{Cluster, LIMIT, NODES};
 use crate::support::pump::Pump;
 use crate::support::reader::Reader;
@@ -56,13 +55,8 @@ fn read_with_librdkafka(policy: &str) {
 }
 
 fn read_with_go(client: &str) {
-    let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/black_box/cluster/follower_reads/go_reader");
     let folder = temporary_folder("go-reader-");
-    let binary = folder.path().join("reader");
-    for arguments in [&["vet"][..], &["build", "-o", binary.to_str().expect("a path in UTF-8")]] {
-        let output = run(program("go").args(arguments).current_dir(&sources), b"", 20 * LIMIT);
-        assert!(output.status.success(), "go {arguments:?}: {}", output.stderr);
-    }
+    let binary = build_go_reader(folder.path());
     read_with_program(|bootstrap| {
         let mut reader = Command::new(&binary);
         reader.args([client, bootstrap, TOPIC, &rack(NEAR)]);

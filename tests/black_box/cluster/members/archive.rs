@@ -1,13 +1,8 @@
 //! A new broker gets the metadata from the archive: a folder, or a real S3 server.
 
-use std::io::{Read, Write};
-use std::net::TcpStream;
-
-use harness::process::Process;
-
-use crate::support::broker::{Broker, Options, free_port};
-use crate::support::clients::program;
+use crate::support::broker::{Broker, Options};
 use crate::support::cluster::{Backup, Cluster, LIMIT, NODES};
+use crate::support::store::{SECRET, Store};
 use crate::support::{eventually, temporary_folder};
 
 const FREQUENT_SNAPSHOTS: &str = "metadata.log.max.record.bytes.between.snapshots=4096";
@@ -25,35 +20,8 @@ fn a_new_broker_gets_the_metadata_from_a_folder_also_in_an_aged_cluster() {
 #[test]
 #[ignore = "takes SeaweedFS: cargo xtask members"]
 fn a_new_broker_gets_the_metadata_from_s3() {
-    let folder = temporary_folder("s3-");
-    let identities = folder.path().join("s3.json");
-    let identity = r#"{"name":"test","credentials":[{"accessKey":"key","secretKey":"secret"}],"actions":["Admin"]}"#;
-    let anonymous = r#"{"name":"anonymous","actions":["Admin"]}"#;
-    std::fs::write(&identities, format!(r#"{{"identities":[{identity},{anonymous}]}}"#)).expect("it can be written");
-    let (mut weed, s3) = (program("weed"), free_port());
-    weed.args(["server", "-s3", "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-master.telemetry=false"]);
-    weed.args(["-s3.port.iceberg=0", "-master.volumeSizeLimitMB=16", &format!("-s3.port={s3}")]);
-    weed.arg(format!("-dir={}", folder.path().display())).arg(format!("-s3.config={}", identities.display()));
-    for port in ["master.port", "volume.port", "filer.port"] {
-        weed.args([format!("-{port}={}", free_port()), format!("-{port}.grpc={}", free_port())]);
-    }
-    weed.arg(format!("-s3.port.grpc={}", free_port())).current_dir(folder.path());
-    let mut server = Process::new(weed, folder.path().join("log")).expect("the log can be written");
-    server.start().expect("SeaweedFS starts");
-    eventually(2 * LIMIT, "the bucket is created", || {
-        let (mut stream, mut response) = (TcpStream::connect(("127.0.0.1", s3)).ok()?, String::new());
-        write!(
-            stream,
-            "PUT /archive HTTP/1.1\r\nHost: 127.0.0.1:{s3}\r\nContent-Length: 0\r\nConnection: close\r\n\r\n"
-        )
-        .ok()?;
-        stream.read_to_string(&mut response).ok()?;
-        response.starts_with("HTTP/1.1 200").then_some(())
-    });
-    let endpoint = format!("AWS_ENDPOINT=http://127.0.0.1:{s3}");
-    let key = ["AWS_ACCESS_KEY_ID=key", "AWS_SECRET_ACCESS_KEY=secret"];
-    let launcher = ["env", &endpoint, "AWS_ALLOW_HTTP=true", "AWS_REGION=here", key[0], key[1]];
-    let options = archiving("s3://archive/a/path").launcher(&launcher);
+    let store = Store::seaweedfs();
+    let options = store.log_in(archiving(&store.url()), SECRET);
     join_through_archive(&mut Cluster::new(3, &options).started(), 4, &options);
 }
 

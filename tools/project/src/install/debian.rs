@@ -48,6 +48,7 @@ const PACKAGES: &[(Need, &str, Probe)] = &[
     (Need::Build, "pkg-config", Probe::Program("pkg-config")),
     (Need::Clients, "openssl", Probe::Program("openssl")),
     (Need::Clients, "fio", Probe::Program("fio")),
+    (Need::Clients, "curl", Probe::Program("curl")),
     (Need::Clients, "jq", Probe::Program("jq")),
     (Need::Clients, "kcat", Probe::Program("kcat")),
     (Need::Clients, "default-jre-headless", Probe::Program("java")),

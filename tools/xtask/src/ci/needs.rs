@@ -2,8 +2,8 @@
 //!
 //! Such a test is marked `#[ignore = "needs mounts, FUSE"]`, so that a plain `cargo test` reports it as ignored. The
 //! gate runs it if the probe of each need succeeds.
-//! Invariants: a probe leaves nothing behind.
-//! Not here: programs. The gate installs them (`tools`), or fails.
+//! Invariants: a probe leaves nothing behind, except that it installs SeaweedFS, which Debian has no package of.
+//! Not here: other programs. The gate installs them (`tools`), or fails.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -12,11 +12,12 @@ use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 use project::command::{command, quietly};
+use project::install::seaweedfs;
 use project::workspace;
 
 use super::tally::Skip;
 
-/// A privilege, or a feature of the kernel.
+/// A privilege, a feature of the kernel, or a program that not every machine can install.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Need {
     Mounts,
@@ -26,9 +27,10 @@ pub(crate) enum Need {
     Cgroups,
     Ipv6,
     LockedMemory,
+    SeaweedFs,
 }
 
-const NAMES: [(&str, Need); 7] = [
+const NAMES: [(&str, Need); 8] = [
     ("mounts", Need::Mounts),
     ("FUSE", Need::Fuse),
     ("network namespaces", Need::NetworkNamespaces),
@@ -36,6 +38,7 @@ const NAMES: [(&str, Need); 7] = [
     ("cgroups", Need::Cgroups),
     ("IPv6", Need::Ipv6),
     ("8 MiB of locked memory", Need::LockedMemory),
+    ("SeaweedFS", Need::SeaweedFs),
 ];
 
 impl Need {
@@ -59,6 +62,7 @@ impl Need {
                 .or_else(|_| probe_cgroup("/sys/fs/cgroup", "memory.max")),
             Need::Ipv6 => TcpListener::bind((Ipv6Addr::LOCALHOST, 0)).map(drop).context("listening on ::1"),
             Need::LockedMemory => probe_locked_memory(),
+            Need::SeaweedFs => seaweedfs::path_with_weed().map(drop),
         }
     }
 }

@@ -1,6 +1,9 @@
 // Prints the offsets of a topic's first partition as a consumer with a rack reads them, until the process is killed.
 //
 // Arguments: sarama or franz-go, the brokers, the topic, the rack.
+//
+// With the arguments committed, the brokers, the topic and a count, franz-go instead reads that many committed records
+// from the start of all partitions, and exits.
 package main
 
 import (
@@ -9,6 +12,7 @@ import (
 	"fmt"
 	"log"
 	"os"
+	"strconv"
 	"strings"
 
 	"github.com/IBM/sarama"
@@ -16,7 +20,9 @@ import (
 )
 
 func main() {
-	readers := map[string]func([]string, string, string){"sarama": readWithSarama, "franz-go": readWithFranz}
+	readers := map[string]func([]string, string, string){
+		"sarama": readWithSarama, "franz-go": readWithFranz, "committed": readCommitted,
+	}
 	readers[os.Args[1]](strings.Split(os.Args[2], ","), os.Args[3], os.Args[4])
 }
 
@@ -43,6 +49,20 @@ func readWithFranz(brokers []string, topic, rack string) {
 		fetches := client.PollFetches(context.Background())
 		check(fetches.Err())
 		fetches.EachRecord(func(record *kgo.Record) { report(record.Offset, record.Value) })
+	}
+}
+
+func readCommitted(brokers []string, topic, count string) {
+	left, err := strconv.Atoi(count)
+	check(err)
+	isolation := kgo.FetchIsolationLevel(kgo.ReadCommitted())
+	client, err := kgo.NewClient(kgo.SeedBrokers(brokers...), kgo.ConsumeTopics(topic), isolation)
+	check(err)
+	for left > 0 {
+		fetches := client.PollFetches(context.Background())
+		check(fetches.Err())
+		fetches.EachRecord(func(it *kgo.Record) { fmt.Printf("Partition:%d\tOffset:%d\n", it.Partition, it.Offset) })
+		left -= fetches.NumRecords()
 	}
 }
 

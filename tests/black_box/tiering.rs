@@ -1,0 +1,102 @@
+//! Tiered storage with real stores: what clients read, and what operators see.
+
+mod campaign;
+mod copies;
+mod figures;
+mod history;
+mod mistakes;
+mod operators;
+
+use std::time::Instant;
+
+use harness::requests::topic_name;
+use kafka_protocol::messages::ListOffsetsRequest;
+use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use rdkafka::Message;
+use rdkafka::error::KafkaError;
+
+use crate::support::broker::{Broker, Options};
+use crate::support::cluster::LIMIT;
+use crate::support::wire::{batch, encode, frame};
+use crate::support::{eventually, load};
+
+/// The special timestamps of ListOffsets.
+const LATEST: i64 = -1;
+const EARLIEST: i64 = -2;
+const EARLIEST_LOCAL: i64 = -4;
+const LATEST_TIERED: i64 = -5;
+const EARLIEST_PENDING_UPLOAD: i64 = -6;
+
+/// A topic whose segments leave the disks as soon as they are uploaded.
+const TIERED: [(&str, &str); 4] = [
+    ("remote.storage.enable", "true"),
+    ("retention.ms", "-1"),
+    ("local.retention.bytes", "1"),
+    ("segment.bytes", "1048576"),
+];
+
+/// Ten records of [`fill`] fit into a segment of [`TIERED`].
+const RECORD_BYTES: usize = 100_000;
+
+/// A broker that uploads and deletes promptly, with further settings.
+fn prompt(settings: &[&str]) -> Options {
+    let always = [
+        "remote.log.manager.task.interval.ms=200",
+        "log.retention.check.interval.ms=500",
+        "delete.topic.undo.ms=0",
+        "offsets.topic.num.partitions=1",
+        "transaction.state.log.num.partitions=1",
+        "group.initial.rebalance.delay.ms=0",
+    ];
+    Options::with(&[&always, settings].concat())
+}
+
+/// Appends records to partition 0. Each begins with its offset, as `pump::audit` expects.
+fn fill(leader: &Broker, topic: &str, records: i64) {
+    let (mut wire, first) = (leader.connect(), offset(leader, topic, LATEST));
+    for number in first..first + records {
+        let value = [&number.to_be_bytes()[..], &vec![b'.'; RECORD_BYTES]].concat();
+        let response = wire.produce(topic, 0, -1, batch(&[&value]));
+        assert_eq!((response.error_code, response.base_offset), (0, number));
+    }
+}
+
+fn offset(leader: &Broker, topic: &str, timestamp: i64) -> i64 {
+    eventually(LIMIT, "the leader lists the offset", || try_offsets(leader, topic, 1, timestamp)[0])
+}
+
+/// Asks for an offset of each of the first partitions. `None` stands for an error.
+fn try_offsets(broker: &Broker, topic: &str, partitions: i32, timestamp: i64) -> Vec<Option<i64>> {
+    let partition = |index| ListOffsetsPartition::default().with_partition_index(index).with_timestamp(timestamp);
+    let topic = ListOffsetsTopic::default()
+        .with_name(topic_name(topic))
+        .with_partitions((0..partitions).map(partition).collect());
+    let request = ListOffsetsRequest::default().with_replica_id((-1).into()).with_timeout_ms(20_000);
+    // The library lacks version 11, which has the fields of version 10.
+    let (mut wire, mut bytes) = (broker.connect(), encode(&request.with_topics(vec![topic]), 10, 0).to_vec());
+    bytes[2..4].copy_from_slice(&11_i16.to_be_bytes());
+    wire.send_raw(&frame(&bytes)).expect("the connection is open");
+    let response = wire.receive::<ListOffsetsRequest>(10, 0);
+    response.topics[0].partitions.iter().map(|it| (it.error_code == 0).then_some(it.offset)).collect()
+}
+
+/// Waits until only the store has the records of partition 0 below this offset.
+fn await_local_start(leader: &Broker, topic: &str, at_least: i64) {
+    eventually(2 * LIMIT, &format!("the local records begin at offset {at_least} or later"), || {
+        (offset(leader, topic, EARLIEST_LOCAL) >= at_least).then_some(())
+    });
+}
+
+/// The offsets of all records that librdkafka reads under `read_committed`.
+fn committed_offsets(bootstrap: &str, topic: &str, partition: i32) -> Vec<i64> {
+    let settings = [("isolation.level", "read_committed"), ("enable.partition.eof", "true")];
+    let (consumer, begun) = (load::reader_with(bootstrap, topic, partition, 0, &settings), Instant::now());
+    let mut offsets = Vec::new();
+    loop {
+        match consumer.poll(LIMIT) {
+            Some(Ok(message)) => offsets.push(message.offset()),
+            Some(Err(KafkaError::PartitionEOF(_))) => break offsets,
+            other => assert!(begun.elapsed() < LIMIT, "{topic}-{partition}: {other:?}"),
+        }
+    }
+}

@@ -1,0 +1,54 @@
+//! Copies of a broker or of a store, beside their originals.
+
+use std::process::Command;
+
+use super::*;
+use crate::support::cluster::Cluster;
+use crate::support::manual::Manual;
+use crate::support::pump::audit;
+use crate::support::store::{Store, await_reported};
+
+#[test]
+fn an_old_backup_reads_its_history_and_cannot_remove_the_originals_objects() {
+    let store = Store::directory();
+    let options = store.attach(prompt(&["remote.log.delete.delay.ms=200"]));
+    let (mut original, mut copy) = (Broker::start_with(options.clone()), Broker::new(options));
+    load::create_topic(&original.bootstrap(), "t", 1, &TIERED);
+    fill(&original, "t", 15);
+    await_local_start(&original, "t", 10);
+    original.stop(LIMIT);
+    let copied = Command::new("cp").arg("-aT").arg(original.data_dir()).arg(copy.data_dir()).status();
+    assert!(copied.expect("cp runs").success());
+    original.launch();
+    fill(&original, "t", 10);
+    eventually(LIMIT, "the manifest that the backup names is removed", || {
+        store.objects().keys().all(|key| !(key.contains("/10-") && key.ends_with(".manifest"))).then_some(())
+    });
+
+    copy.launch();
+    audit(&copy.bootstrap(), "t", 0, 0, 15);
+    assert!(Manual::open(&copy.bootstrap()).shell("chronik topic delete t --yes -b $BROKERS").status.success());
+    copy.await_logged("removed the objects of the deleted topic");
+    audit(&original.bootstrap(), "t", 0, 0, 25);
+}
+
+#[test]
+fn nothing_is_uploaded_while_the_brokers_name_different_stores() {
+    let (store, other) = (Store::directory(), Store::directory());
+    let mut cluster = Cluster::new(3, &store.attach(prompt(&[]))).started();
+    await_reported(&cluster[1]);
+    load::create_topic(&cluster.bootstrap(), "t", 1, &TIERED);
+    let leader = cluster.await_leader("t", 0);
+    let follower = leader % 3 + 1;
+    let restart_with = |cluster: &mut Cluster, from: &Store, to: &Store| {
+        cluster[follower].stop(LIMIT);
+        cluster[follower].options.arguments.iter_mut().filter(|it| **it == from.url()).for_each(|it| *it = to.url());
+        cluster.launch(&[follower]);
+    };
+    restart_with(&mut cluster, &store, &other);
+    fill(&cluster[leader], "t", 15);
+    cluster[leader].await_logged(&format!("broker {follower} uses {}", other.url()));
+    assert_eq!(offset(&cluster[leader], "t", LATEST_TIERED), -1);
+    restart_with(&mut cluster, &other, &store);
+    await_local_start(&cluster[leader], "t", 10);
+}
