@@ -11,6 +11,7 @@ use std::fmt::Display;
 use std::rc::Rc;
 use std::time::Duration;
 
+use metadata::controller::STORE;
 use metrics::{LastError, PartitionMetrics};
 use model::{Monotonic, PartitionId};
 use runtime::local::{Budget, Notify};
@@ -24,6 +25,8 @@ use throttle::Throttle;
 /// A request to the store takes about as long to begin as to send this much.
 const BLOCK_BYTES_MAX: usize = 1 << 20;
 const PAGE_ENTRIES_MAX: usize = 256;
+/// Fetches of further offsets return nothing.
+pub(super) const WANTED_MAX: usize = 1024;
 /// A store that is down fails for all partitions at once.
 const LOGGED_EVERY: Duration = Duration::from_secs(10);
 
@@ -76,6 +79,13 @@ impl Remote {
         (self.bytes_max >> 14).clamp(3, PAGE_ENTRIES_MAX)
     }
 
+    /// Whether another fetch of the offset would neither return anything nor start a download.
+    pub(super) fn is_pending(&self, id: PartitionId, offset: i64) -> bool {
+        let wanted = self.wanted.borrow();
+        wanted.get(&(id, offset)).map_or(wanted.len() >= WANTED_MAX, |state| *state == Wanted::Loading)
+            && !matches!(self.blocks.find(id, offset), Some((_, Some(_))))
+    }
+
     /// The memory in use, and its limit.
     pub(super) fn memory(&self) -> (usize, usize) {
         (self.lists.bytes() + self.blocks.bytes() + self.upload_memory.used(), self.bytes_max)
@@ -84,6 +94,20 @@ impl Remote {
     pub(super) fn folder(&self, id: PartitionId) -> Result<Folder, TierError> {
         let topic = self.cx.view.borrow_image().topic(id.topic_id).map_or(id.topic_id, |topic| topic.tier_folder());
         Ok(Folder::new(self.cx.store.clone().ok_or(TierError::NoStore)?, self.lists.clone(), topic, id.partition))
+    }
+
+    /// Nothing is written or removed while the brokers name different stores: one of them may be a copy, and the others
+    /// would never see what it gets.
+    pub(super) fn check_store(&self) -> Result<(), TierError> {
+        let (image, ours) = (self.cx.image(), self.cx.config.declared().remove(STORE).ok_or(TierError::NoStore)?);
+        image.brokers().keys().try_for_each(|broker| {
+            match image.declared_settings(*broker).and_then(|it| it.get(STORE)) {
+                Some(theirs) if *theirs != ours && *broker != self.cx.me => {
+                    Err(TierError::OtherStore { broker: broker.0, theirs: theirs.clone(), ours: ours.clone() })
+                }
+                Some(_) | None => Ok(()),
+            }
+        })
     }
 
     /// Tells the operator of a failure. `last` is one of the errors of `partition`.

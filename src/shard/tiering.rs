@@ -5,6 +5,7 @@
 //! *Not here*: committing a tier (`replicas::tiers`), reads (`reads::tiered`).
 
 mod job;
+mod mend;
 mod presence;
 mod purge;
 mod upload;
@@ -18,7 +19,7 @@ use futures_util::stream::{self, StreamExt};
 use metadata::image::Tier;
 use model::{BrokerId, PartitionId};
 use runtime::local::Pulse;
-use tier::retain;
+use tier::{TierError, retain};
 
 use super::age_clock::AgeClock;
 use super::context::Context;
@@ -144,21 +145,24 @@ impl Tiering {
         let Some(Role::Leader(leading)) = table.get(id).map(|replica| &replica.role) else { return 0 };
         let damaged = self.replicas.damage.missing().into_iter().filter(|(of, _)| *of == id);
         let holes = damaged.flat_map(|(_, missing)| missing.offsets).filter(|hole| hole.start < uploaded_end);
-        holes.map(|hole| hole.end).fold(leading.evict_below.max(leading.leader.offsets().log_start().0), i64::max)
+        holes
+            .map(|hole| hole.end)
+            .fold(leading.tiering.evict_below.max(leading.leader.offsets().log_start().0), i64::max)
     }
 
     /// What a failed step has uploaded stays in the store for the deletion delay. So each such failure in a row doubles
     /// the pause before the partition's next step.
     async fn step(&self, id: PartitionId) -> Result<bool, Failure> {
-        let job = Job::of(self, id, self.delayed_ms()).filter(|job| job.is_due() && job.may_begin());
+        let job = Job::of(self, id, self.delayed_ms()).filter(|job| job.is_due() && job.may_begin);
         let Some(job) = job else { return Ok(false) };
         let (metrics, uploaded) = (job.metrics.clone(), job.metrics.tier.uploaded.get());
         let outcome = job.run().await;
         if metrics.tier.uploaded.get() > uploaded
-            && let Some(Leading { wasted_uploads: (count, until), .. }) = self.replicas.table_mut().leading(id)
+            && let Some(Leading { tiering, .. }) = self.replicas.table_mut().leading(id)
         {
-            *count = if outcome.is_ok() { 0 } else { (*count + 1).min(PAUSE_DOUBLINGS_MAX) };
-            *until = self.cx.rt.now().after(self.interval() * ((1 << *count) / 4));
+            tiering.wasted_uploads = if outcome.is_ok() { 0 } else { tiering.wasted_uploads + 1 };
+            let intervals = (1 << tiering.wasted_uploads.min(PAUSE_DOUBLINGS_MAX)) / 4;
+            tiering.paused_until = Some(self.cx.rt.now().after(self.interval() * intervals));
         }
         outcome
     }
@@ -170,13 +174,15 @@ impl Tiering {
                 continue;
             };
             let outcome = Box::pin(self.step(id)).await;
+            self.cx.rt.yield_now().await;
             // One step at a time, so that a long backlog does not hold up the other partitions.
             if let Ok(true) = outcome {
                 self.queue.borrow_mut().push_back(id);
             } else {
                 self.busy.borrow_mut().remove(&id);
             }
-            if outcome.is_err() {
+            // The other partitions would fail in the same way.
+            if let Err(Failure::Tier(TierError::Store(_))) = outcome {
                 self.cx.rt.sleep(self.interval().min(PAUSE_AFTER_FAILURE_MAX)).await;
             }
         }

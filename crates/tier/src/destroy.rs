@@ -10,6 +10,7 @@ use metadata::image::{Image, Mark, Tier};
 use model::TopicId;
 use storage::destroy::DeleteReason;
 
+use crate::folder::MISSING;
 use crate::name::owner;
 use crate::{Folder, Kind, Name, TierError};
 
@@ -33,7 +34,7 @@ fn listed_start(tier: &Tier) -> i64 {
     tier.stored.as_ref().map_or(tier.start_offset, |stored| stored.start_offset)
 }
 
-fn manifest_number(tier: &Tier) -> u64 {
+pub(crate) fn manifest_number(tier: &Tier) -> u64 {
     tier.stored.as_ref().and_then(|stored| Name::parse(&stored.manifest)).map_or(0, |name| name.writer.number)
 }
 
@@ -63,6 +64,11 @@ impl Folder {
     /// since that mark.
     pub async fn sweep(&self, names: Vec<Name>, tier: &Tier, by: &Remover<'_>) -> Result<(), TierError> {
         let referenced = self.referenced(tier).await?;
+        // Otherwise only a consumer of old records would notice. Newer objects may have come after the listing.
+        let is_missing = |name: &&Name| name.writer.number <= tier.mark.number && names.binary_search(name).is_err();
+        if let Some(name) = referenced.iter().rfind(is_missing) {
+            return Err(self.flawed(*name, MISSING));
+        }
         let is_due = |name: &Name| !referenced.contains(name) && was_unused(name, tier);
         self.remove(names, is_due, by, DeleteReason::Unreferenced).await
     }

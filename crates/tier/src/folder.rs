@@ -5,13 +5,16 @@ use std::rc::Rc;
 use bytes::Bytes;
 use model::TopicId;
 use storage::log::{Block, NewBlock};
-use store::{Store, StoreError};
+use store::Store;
 
 use crate::list::Location;
 use crate::{Entry, Kind, List, ListCache, Name, TierError};
 
 /// Far more than a broker writes: a list has some thousand entries.
 const LIST_BYTES_MAX: u64 = 16 << 20;
+
+pub(crate) const MISSING: &str = "missing from this broker's store";
+const DAMAGED: &str = "damaged";
 
 #[derive(Clone)]
 pub struct Folder {
@@ -72,15 +75,24 @@ impl Folder {
         format!("{}/{name}{}", self.path, if name.kind == Kind::Upload { "/index" } else { "" })
     }
 
+    pub(crate) fn flawed(&self, name: Name, flaw: &'static str) -> TierError {
+        match (name.kind, self.list_key(name)) {
+            (Kind::Upload, key) => TierError::Damaged { key, flaw, end_offset: name.end_offset },
+            (Kind::Manifest | Kind::Page, key) => TierError::Unlisted { key, flaw },
+        }
+    }
+
     /// Reads a manifest, a page, or the index of an upload.
     pub async fn read_list(&self, name: &str) -> Result<Rc<List>, TierError> {
-        let name = Name::parse(name).ok_or_else(|| damaged(name, 0))?;
+        let name = Name::parse(name).ok_or_else(|| TierError::Unlisted { key: name.to_owned(), flaw: DAMAGED })?;
         let key = self.list_key(name);
         if let Some(list) = self.lists.get(&key) {
             return Ok(list);
         }
-        let bytes = self.store.get(&key, LIST_BYTES_MAX).await.map_err(unread(&key, name.end_offset))?;
-        let list = Rc::new(List::from_bytes(name, &bytes).ok_or_else(|| damaged(&key, name.end_offset))?);
+        let list = match self.store.get(&key, LIST_BYTES_MAX).await {
+            Err(error) if error.is_not_found() => return Err(self.flawed(name, MISSING)),
+            bytes => Rc::new(List::from_bytes(name, &bytes?).ok_or_else(|| self.flawed(name, DAMAGED))?),
+        };
         self.lists.insert(key.into(), list.clone());
         Ok(list)
     }
@@ -96,25 +108,16 @@ impl Folder {
         let Location { part, position, bytes, crc } = entry.block.unwrap_or_default();
         let key = format!("{}/{upload}/{part}", self.path);
         let range = u64::from(position)..u64::from(position) + u64::from(bytes);
-        let read = self.store.get_range(&key, range).await.map_err(unread(&key, entry.end_offset))?;
-        let intact = Some(read).filter(|read| crc32c::crc32c(read) == crc);
-        intact.and_then(Block::from_bytes).ok_or_else(|| damaged(&key, entry.end_offset))
+        let (intact, flaw) = match self.store.get_range(&key, range).await {
+            Err(error) if error.is_not_found() => (None, MISSING),
+            read => (Some(read?).filter(|read| crc32c::crc32c(read) == crc), DAMAGED),
+        };
+        intact.and_then(Block::from_bytes).ok_or(TierError::Damaged { key, flaw, end_offset: entry.end_offset })
     }
 
     /// Returns the part's entries for the index of `upload`.
     pub async fn write_part(&self, upload: Name, part: Part) -> Result<Vec<Entry>, TierError> {
         self.store.put(&format!("{}/{upload}/{}", self.path, part.number), part.pieces).await?;
         Ok(part.entries)
-    }
-}
-
-fn damaged(key: &str, end_offset: i64) -> TierError {
-    TierError::Damaged { key: key.to_owned(), flaw: "damaged", end_offset }
-}
-
-fn unread(key: &str, end_offset: i64) -> impl FnOnce(StoreError) -> TierError {
-    move |error| match error.is_not_found() {
-        true => TierError::Damaged { key: key.to_owned(), flaw: "missing from this broker's store", end_offset },
-        false => error.into(),
     }
 }

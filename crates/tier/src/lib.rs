@@ -36,6 +36,11 @@ pub enum TierError {
          `chronik topic trim`"
     )]
     Damaged { key: String, flaw: &'static str, end_offset: i64 },
+    /// See [`Folder::rebuild_manifest`].
+    #[error("the list of uploads {key} is {flaw}")]
+    Unlisted { key: String, flaw: &'static str },
+    #[error("broker {broker} uses {theirs}, but this one uses {ours}: start all with the same --remote-storage")]
+    OtherStore { broker: i32, theirs: String, ours: String },
     #[error("neither the log nor the store has the offsets {}-{}: consumers must seek past them", .0.start, .0.end - 1)]
     Lost(Range<i64>),
     #[error(

@@ -5,6 +5,7 @@
 
 use metadata::image::{Stored, Tier};
 
+use crate::destroy::manifest_number;
 use crate::retain::Limits;
 use crate::{Entry, Folder, Kind, List, Name, TierError, Writer};
 
@@ -21,6 +22,33 @@ impl Folder {
         };
         self.trim(&mut manifest, tier.start_offset).await?;
         Ok(manifest)
+    }
+
+    /// Makes the tier's manifest again from the indexes of its uploads, the last first. Fails unless all are there: a
+    /// store that is only half copied must not lose the rest.
+    pub async fn rebuild_manifest(&self, tier: &Tier) -> Result<List, TierError> {
+        let mut uploads = self.names().await?;
+        uploads.retain(|name| name.kind == Kind::Upload);
+        // Of several attempts to upload the same records, the last one was committed.
+        uploads.sort_by_key(|name| (name.end_offset, name.writer.number, name.writer.stamp.1));
+        let (mut entries, mut end_offset, mut number) = (Vec::new(), tier.end_offset, manifest_number(tier));
+        for name in uploads.into_iter().rev() {
+            if name.end_offset != end_offset || name.writer.number > number || end_offset <= tier.start_offset {
+                continue;
+            }
+            let entry = match self.read_list(&name.to_string()).await {
+                Err(TierError::Damaged { .. }) => continue,
+                index => Entry::over(name.to_string(), &index?.entries),
+            };
+            (end_offset, number) = (entry.start_offset, name.writer.number);
+            entries.push(entry);
+        }
+        if end_offset > tier.start_offset {
+            let key = format!("{}/{end_offset}-*.upload/index", self.path);
+            return Err(TierError::Damaged { key, flaw: "missing or damaged", end_offset });
+        }
+        entries.reverse();
+        Ok(List { entries, start_offset: tier.start_offset, origin: None })
     }
 
     async fn trim(&self, manifest: &mut List, offset: i64) -> Result<(), TierError> {
@@ -63,8 +91,11 @@ impl Folder {
         let Some(end_offset) = manifest.entries.last().map(|last| last.end_offset) else { return Ok(None) };
         let pages = manifest.entries.partition_point(is_page);
         if manifest.entries.len() - pages >= page_entries {
-            let page = List { entries: manifest.entries.split_off(pages), ..List::default() };
-            manifest.entries.push(self.write_list(writer.name(Kind::Page, end_offset), &page).await?);
+            for entries in manifest.entries.split_off(pages).chunks(2 * page_entries) {
+                let name = writer.name(Kind::Page, entries[entries.len() - 1].end_offset);
+                let page = List { entries: entries.to_vec(), ..List::default() };
+                manifest.entries.push(self.write_list(name, &page).await?);
+            }
         }
         let name = writer.name(Kind::Manifest, end_offset);
         self.write_list(name, &manifest).await?;

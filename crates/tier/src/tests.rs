@@ -60,6 +60,8 @@ impl Rig {
         let (number, mut end_offset) = (self.tier.number + 1, self.tier.end_offset);
         let writer = Writer::new(&self.image, topic(), number, self.attempts);
         let mut manifest = self.folder.manifest_of(&self.tier).await.unwrap();
+        let (cluster_id, written_ms) = (self.image.cluster_id().to_owned(), self.attempts as i64);
+        manifest.origin = Some(Origin { cluster_id, written_ms, ..Origin::default() });
         for _ in 0..uploads {
             end_offset += 4;
             let (name, mut part) = (writer.name(Kind::Upload, end_offset), Part::new(0));
@@ -126,7 +128,7 @@ fn a_trim_into_an_old_page_outlasts_uploads_and_a_restore() {
         rig.upload(7).await;
         rig.trim(5).await;
         rig.upload(3).await;
-        let (_, found) = find::topic(&rig.folder.store, topic()).await.unwrap().unwrap().tiers.remove(0);
+        let (_, found) = find::topic(&rig.folder.store, topic(), None).await.unwrap().unwrap().tiers.remove(0);
         assert_eq!((found.start_offset, found.end_offset, &found.stored), (5, 40, &rig.tier.stored));
         let stored = found.stored.unwrap();
         assert_eq!((stored.bytes, stored.first_ms), (9 * stored.first_bytes, 800));
@@ -259,4 +261,49 @@ fn only_names_that_a_broker_writes_are_parsed() {
     {
         assert_eq!(Name::parse(other), None, "{other}");
     }
+}
+
+#[test]
+fn a_lost_manifest_is_rebuilt_only_from_all_its_uploads() {
+    with_rig(async |rig| {
+        rig.upload(8).await;
+        rig.trim(5).await;
+        let backup = rig.tier.clone();
+        rig.upload(2).await;
+        let rebuilt = rig.folder.rebuild_manifest(&backup).await.unwrap();
+        assert!(rebuilt.entries.iter().map(|entry| entry.end_offset).eq((8..=32).step_by(4)));
+        let index = format!("{}/{}/index", rig.folder.path, rebuilt.entries[2].name);
+        let stored = rig.folder.write_manifest(Writer::new(&rig.image, topic(), 99, 0), rebuilt, 3).await.unwrap();
+        assert_eq!(stored.map(|it| it.bytes), backup.stored.as_ref().map(|it| it.bytes));
+        rig.store.set_object(&index, None);
+        assert!(matches!(rig.folder.rebuild_manifest(&backup).await, Err(TierError::Damaged { end_offset: 16, .. })));
+    });
+}
+
+#[test]
+fn a_restore_takes_the_branch_of_the_named_cluster_or_the_one_written_last() {
+    with_rig(async |rig| {
+        rig.upload(1).await;
+        let original = (rig.image.clone(), rig.tier.clone());
+        rig.image = Image::empty("rehearsal", []);
+        rig.upload(3).await;
+        (rig.image, rig.tier) = original;
+        rig.upload(1).await;
+        for (cluster, end_offset) in [(None, 8), (Some("ours"), 8), (Some("rehearsal"), 16)] {
+            let found = find::topic(&rig.folder.store, topic(), cluster).await.unwrap().unwrap();
+            assert_eq!((found.tiers[0].1.end_offset, found.clusters.len()), (end_offset, 2));
+        }
+    });
+}
+
+#[test]
+fn a_sweep_reports_an_upload_that_has_vanished() {
+    with_rig(async |rig| {
+        rig.upload(2).await;
+        rig.sweep(false).await.unwrap();
+        for key in rig.store.objects().keys().filter(|key| key.contains("/4-")) {
+            rig.store.set_object(key, None);
+        }
+        assert!(matches!(rig.sweep(false).await, Err(TierError::Damaged { end_offset: 4, .. })));
+    });
 }

@@ -8,6 +8,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_lite::future::{or, pending};
 use futures_util::future::join_all;
 use metrics::PartitionMetrics;
 use model::PartitionId;
@@ -17,12 +18,13 @@ use tier::{Place, TierError};
 use super::Reads;
 use super::fetch::Limit;
 use crate::message::{FetchPart, Fetched, Isolation, Unread};
-use crate::shard::remote::{Need, Wanted};
+use crate::shard::remote::{Need, WANTED_MAX, Wanted};
 use crate::shard::replicas::LocalReplica;
 
-/// Further offsets get an error, which clients retry.
-const WANTED_MAX: usize = 1024;
 const BLOCKS_AHEAD: usize = 8;
+/// A download that finds no room for this long is given up, because its fetch may have been answered. One that still
+/// waits asks again.
+const ROOM_WAIT: Duration = Duration::from_millis(500);
 /// Clients retry at once after an error, so a failure is not reported sooner than this.
 const FAILURE_DELAY: Duration = Duration::from_millis(500);
 /// How long a failure waits for the fetch that reports it.
@@ -96,8 +98,9 @@ impl Reads {
                 failed.remove();
                 None
             }
+            Entry::Vacant(_) if !has_room => Some(()),
             Entry::Vacant(new) => {
-                self.cx.rt.spawn(self.history(replica).filter(|_| has_room)?.supply(offset));
+                self.cx.rt.spawn(self.history(replica)?.supply(offset));
                 new.insert(Wanted::Loading);
                 Some(())
             }
@@ -110,7 +113,15 @@ impl History {
     async fn supply(self, offset: i64) {
         let (Reads { cx, replicas }, key) = (&self.reads, (self.id, offset));
         let (wanted, reported_at) = (&replicas.remote.wanted, cx.rt.now().after(FAILURE_DELAY));
-        if self.reported(Box::pin(async { self.load(&self.locate(offset).await?).await }).await).is_some() {
+        let supplied = async {
+            let place = self.locate(offset).await?;
+            let without_room = async {
+                cx.rt.sleep(ROOM_WAIT).await;
+                if replicas.remote.blocks.find(self.id, offset).is_some() { pending().await } else { Ok(()) }
+            };
+            or(async { self.load(&place).await.map(drop) }, without_room).await
+        };
+        if self.reported(Box::pin(supplied).await).is_some() {
             wanted.borrow_mut().remove(&key);
             return replicas.wake_fetches(self.id);
         }
@@ -185,6 +196,7 @@ impl History {
 
     fn reported<T>(&self, outcome: Result<T, TierError>) -> Option<T> {
         let (remote, last) = (&self.reads.replicas.remote, &self.metrics.tier.read_error);
+        let outcome = outcome.inspect_err(|error| self.reads.replicas.on_tier_error(self.id, &self.manifest, error));
         outcome.map_err(|error| remote.report(&self.metrics, last, format_args!("cannot read: {error}"))).ok()
     }
 }

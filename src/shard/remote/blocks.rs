@@ -17,8 +17,9 @@ use runtime::local::{Budget, Permit, Pulse};
 use storage::log::Block;
 use tier::TierError;
 
-/// How long an unread block is safe from other consumers.
-const GRACE: Duration = Duration::from_millis(500);
+/// How long a block is safe from other downloads: after its arrival, and again after its first read.
+const GRACE: Duration = Duration::from_secs(3);
+const ROOM_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 const IDLE_MAX: Duration = Duration::from_secs(30);
 /// A block counts as at least this part of the budget, which bounds their number.
 const BLOCKS_MAX: usize = 2048;
@@ -86,8 +87,11 @@ impl Blocks {
         let progress = if next_offset < key.1 { Progress::Begun } else { Progress::Finished };
         self.changed.beat();
         self.slots.borrow_mut().get_mut(&key).is_some_and(|slot| {
-            slot.used_at = self.rt.now();
-            std::mem::replace(&mut slot.progress, progress) == Progress::Unread || progress == Progress::Finished
+            let is_news = std::mem::replace(&mut slot.progress, progress) == Progress::Unread || next_offset >= key.1;
+            if is_news {
+                slot.used_at = self.rt.now();
+            }
+            is_news
         })
     }
 
@@ -114,7 +118,7 @@ impl Blocks {
                     }
                 }
             }
-            or(self.changed.next(), self.rt.sleep(GRACE / 4)).await;
+            or(self.changed.next(), self.rt.sleep(ROOM_CHECK_INTERVAL)).await;
         }
     }
 
@@ -132,7 +136,7 @@ impl Blocks {
             return None;
         }
         let may_go = |slot: &Slot| match need {
-            Need::Now => slot.progress < Progress::Unread || now.since(slot.used_at) >= GRACE,
+            Need::Now => slot.progress == Progress::Finished || now.since(slot.used_at) >= GRACE,
             Need::Ahead => slot.progress == Progress::Finished,
         };
         // Read-aheads leave room for the consumers that wait.

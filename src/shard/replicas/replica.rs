@@ -24,6 +24,7 @@ use storage::checkpoints::Checkpoint;
 use storage::log::{Log, ReadDone, ReadError, ReadPlan};
 
 use super::readers::Readers;
+use super::tiers::LeaderTiering;
 use super::tombstones::LeaderTombstones;
 use super::transactions::Markers;
 use crate::limits;
@@ -73,10 +74,7 @@ pub(crate) struct Leading {
     pub(super) markers: Markers,
     /// Until then, the disk of an in-sync follower counts as at its limit.
     pub(super) follower_full_until: Monotonic,
-    /// A replica's disk needs the space of the uploaded records below this offset.
-    pub(crate) evict_below: i64,
-    /// How many uploads in a row were not committed, and when the next may begin.
-    pub(crate) wasted_uploads: (u32, Monotonic),
+    pub(crate) tiering: LeaderTiering,
     /// The first offsets that followers need, each paired with the base offset of the batch that contains it (`None`
     /// while the search is running).
     begins: SmallVec<[(i64, Option<i64>); 1]>,
@@ -287,8 +285,7 @@ impl Leading {
             tombstones: LeaderTombstones::default(),
             markers: Markers::default(),
             follower_full_until: Monotonic(0),
-            evict_below: 0,
-            wasted_uploads: (0, Monotonic(0)),
+            tiering: LeaderTiering::default(),
             begins: SmallVec::new(),
         }
     }

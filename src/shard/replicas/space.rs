@@ -121,7 +121,7 @@ impl Replicas {
             Remedy::DeleteBelow(offset) if self.is_needed(replica.id, broker) => {
                 return self.delete_as_leader(replica, offset, effects);
             }
-            Remedy::EvictBelow(offset) => return leading.evict_below = leading.evict_below.max(offset),
+            Remedy::EvictBelow(offset) => return leading.tiering.evict_below = leading.tiering.evict_below.max(offset),
             Remedy::Refuse | Remedy::DeleteBelow(_) => return,
         }
         if self.full_follower_logged.get().is_none_or(|logged| now.since(logged) >= LOGGED_EVERY) {

@@ -9,11 +9,12 @@ use std::time::Duration;
 use metadata::controller::TierCommit;
 use metadata::image::{Mark, Tier};
 use metadata::request::CommitTiers;
-use model::{LeaderEpoch, PartitionId};
+use model::{LeaderEpoch, Monotonic, PartitionId};
 use replication::Effects;
 use replication::offsets::LogStartOffset;
 use runtime::local;
 use storage::log::Log;
+use tier::TierError;
 
 use super::{LocalReplica, Replicas, Role};
 
@@ -21,6 +22,18 @@ const COMMITS_PER_REQUEST: usize = 500;
 /// A commit is refused if another one of the same leader has come first.
 const ATTEMPTS: usize = 3;
 const METADATA_WAIT: Duration = Duration::from_millis(500);
+
+/// What a leader remembers between the steps of its work with the store.
+#[derive(Default)]
+pub(crate) struct LeaderTiering {
+    /// A replica's disk needs the space of the uploaded records below this offset.
+    pub(crate) evict_below: i64,
+    /// How many uploads in a row were not committed.
+    pub(crate) wasted_uploads: u32,
+    pub(crate) paused_until: Option<Monotonic>,
+    /// A manifest that is missing or damaged, or has such a page.
+    pub(crate) lost_manifest: Option<String>,
+}
 
 /// Whether a log has, or has deleted, the last record of the tier.
 pub(crate) fn continues(log: &Log, tier: &Tier) -> bool {
@@ -81,6 +94,13 @@ impl Replicas {
         }
         self.trim_to_tier(id);
         self.wake_fetches(id);
+    }
+
+    /// Has the leader rebuild the manifest, if the error asks for that.
+    pub(crate) fn on_tier_error(&self, id: PartitionId, manifest: &str, error: &TierError) {
+        if let (TierError::Unlisted { .. }, Some(leading)) = (error, self.table_mut().leading(id)) {
+            leading.tiering.lost_manifest = Some(manifest.to_owned());
+        }
     }
 
     pub(crate) fn trim_to_tier(&self, id: PartitionId) {

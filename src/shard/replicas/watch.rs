@@ -9,7 +9,6 @@ use runtime::local::Notify;
 use super::subscriptions::Changed;
 use super::{LocalReplica, Readers, Replicas, Role};
 use crate::message::{Isolation, ShardWatch, Slot, Watched};
-use crate::shard::remote::Wanted;
 
 /// What a replica wakes when its offsets move or its role ends.
 pub(crate) enum Waiter {
@@ -61,7 +60,7 @@ impl Replicas {
     /// The size of what a consumer can read from `offset` on; `None`: only a read can tell.
     pub(super) fn readable_bytes(&self, replica: &LocalReplica, offset: i64, isolation: Isolation) -> Option<usize> {
         if replica.is_only_in_store(offset) && offset < self.readable_end(replica, isolation) {
-            return (self.remote.wanted.borrow().get(&(replica.id, offset)) == Some(&Wanted::Loading)).then_some(0);
+            return self.remote.is_pending(replica.id, offset).then_some(0);
         }
         let is_readable = offset >= replica.start_offset() && replica.log.is_offline().is_none();
         is_readable.then(|| replica.log.readable_bytes(offset, self.readable_end(replica, isolation)))

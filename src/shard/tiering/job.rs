@@ -15,7 +15,7 @@ use tier::{Folder, List, Origin, TierError, Writer};
 
 use super::Tiering;
 use crate::message::Isolation;
-use crate::shard::replicas::{LocalReplica, continues};
+use crate::shard::replicas::{Leading, LocalReplica, Role};
 
 /// A led partition, as of the beginning of a step.
 pub(super) struct Job<'a> {
@@ -31,6 +31,9 @@ pub(super) struct Job<'a> {
     /// Total and local retention; `None` after tiering was switched off.
     pub(super) limits: Option<(Limits, Limits)>,
     is_sweep_due: bool,
+    pub(super) has_lost_manifest: bool,
+    /// False during a pause, and without a controller that could commit the step.
+    pub(super) may_begin: bool,
     pub(super) metrics: Arc<PartitionMetrics>,
 }
 
@@ -56,6 +59,8 @@ impl<'a> Job<'a> {
             let total = Limits { ms: config.retention_ms, bytes: config.retention_bytes, now_ms };
             (total, Limits { ms: it.local_retention_ms, bytes: it.local_retention_bytes, now_ms })
         });
+        let Role::Leader(Leading { tiering: state, .. }) = &replica.role else { return None };
+        let (cx, stored) = (&tiering.cx, replica.tier.as_ref().and_then(|tier| tier.stored.as_ref()));
         let copies = config.tiering.is_some_and(|it| it.copies);
         Some(Job {
             tiering,
@@ -66,7 +71,9 @@ impl<'a> Job<'a> {
             log_start_offset: offsets.log_start().0,
             copy_end_offset: if copies { tiering.replicas.readable_end(replica, Isolation::ReadCommitted) } else { 0 },
             limits,
-            is_sweep_due: replica.tier.as_ref().is_some_and(|tier| tier.mark.at_ms <= delayed_ms),
+            has_lost_manifest: stored.is_some_and(|it| state.lost_manifest.as_ref() == Some(&it.manifest)),
+            may_begin: state.paused_until <= Some(cx.rt.now()) && cx.view.borrow_image().controller().is_some(),
+            is_sweep_due: cx.store.is_some() && replica.tier.as_ref().is_some_and(|tier| tier.mark.at_ms <= delayed_ms),
             metrics: replica.metrics.clone(),
         })
     }
@@ -87,26 +94,28 @@ impl<'a> Job<'a> {
     }
 
     pub(super) fn is_due(&self) -> bool {
-        self.has_gap() || self.is_sweep_due || self.expiry().is_some() || self.backlog().next().is_some()
-    }
-
-    /// Without a controller, the step could not be committed.
-    pub(super) fn may_begin(&self) -> bool {
-        let Tiering { cx, replicas, .. } = self.tiering;
-        let is_rested = replicas.table_mut().leading(self.id).is_some_and(|it| it.wasted_uploads.1 <= cx.rt.now());
-        is_rested && cx.image().controller().is_some()
+        self.has_gap()
+            || self.has_lost_manifest
+            || self.is_sweep_due
+            || self.expiry().is_some()
+            || self.backlog().next().is_some()
     }
 
     /// Returns whether the next step may follow at once.
     pub(super) async fn run(self) -> Result<bool, Failure> {
         let (remote, last) = (&self.tiering.replicas.remote, &self.metrics.tier.write_error);
         let report = |step: &str, failure: &Failure| {
+            if let (Failure::Tier(error), Some(stored)) = (failure, &self.tier.stored) {
+                self.tiering.replicas.on_tier_error(self.id, &stored.manifest, error);
+            }
             if !matches!(failure, Failure::Outdated) {
                 remote.report(&self.metrics, last, format_args!("cannot {step}: {failure}"));
             }
         };
+        remote.check_store().map_err(Failure::from).inspect_err(|failure| report("use the store", failure))?;
         let (step, outcome) = match self.expiry() {
             _ if self.has_gap() => ("continue the uploaded records", Some(self.close_gap().await)),
+            _ if self.has_lost_manifest => ("list the uploads again", Some(self.rebuild().await)),
             Some(limits) => ("apply retention", Some(self.expire(limits).await)),
             None if self.backlog().next().is_some() => ("upload", Some(self.upload().await)),
             None => ("", None),
@@ -140,46 +149,6 @@ impl<'a> Job<'a> {
         }
     }
 
-    /// The log has deleted records while it was not tiered, or the metadata is older than the log.
-    async fn close_gap(&self) -> Result<(), Failure> {
-        let (tier, offset) = (&*self.tier, self.log_start_offset);
-        let is_original = self.tiering.cx.image().history().lineage() == 0;
-        let has_history = tier.start_offset < tier.local_start_offset;
-        let next = match is_original && !has_history {
-            true => tier.trimmed(offset),
-            false => match self.find_newer().await? {
-                Some(newer) => newer,
-                None if tier.stored.is_none() => tier.trimmed(offset),
-                // The older records stay, and uploads go on after the gap.
-                None if self.backlog().next().is_some() => return self.upload().await,
-                None => return Err(TierError::Lost(tier.end_offset..offset).into()),
-            },
-        };
-        self.commit(|current, _| (current.number == tier.number).then(|| Tier { mark: current.mark, ..next.clone() }))
-            .await
-    }
-
-    /// The tier of the oldest manifest that reaches the log. A newer one may be of a cluster that has gone on beside
-    /// this one.
-    async fn find_newer(&self) -> Result<Option<Tier>, Failure> {
-        let (folder, offset) = (self.folder()?, self.log_start_offset);
-        // An empty tier may have been switched off, which has deleted what the earlier manifests name.
-        let known = if self.tier.stored.is_some() { 0 } else { self.tier.number };
-        for name in
-            folder.manifests().await?.into_iter().filter(|it| it.writer.number > known && it.end_offset >= offset)
-        {
-            let stored = folder.summarize(name).await?;
-            let (number, start_offset, end_offset) = (name.writer.number, stored.start_offset, name.end_offset);
-            let tier = Tier { number, local_start_offset: offset, end_offset, stored: Some(stored), ..*self.tier };
-            let replica = self.tiering.replicas.led(self.id, Some(self.leader_epoch)).map_err(|_| Failure::Outdated)?;
-            if continues(&replica.log, &tier) && start_offset <= offset {
-                let is_committed = end_offset <= replica.role.offsets().high_watermark().0;
-                return is_committed.then(|| Some(tier.trimmed(start_offset))).ok_or(Failure::Outdated);
-            }
-        }
-        Ok(None)
-    }
-
     async fn expire(&self, limits: Limits) -> Result<(), Failure> {
         let folder = self.folder()?;
         let mut manifest = folder.manifest_of(&self.tier).await?;
@@ -202,10 +171,12 @@ impl<'a> Job<'a> {
         let end_offset = manifest.entries.last().map_or(base.end_offset, |last| last.end_offset);
         let stored = self.folder()?.write_manifest(writer, manifest, replicas.remote.page_entries()).await?;
         self.commit(|tier, replica| {
-            let is_unchanged = (tier.end_offset, &tier.stored, tier.mark) == (base.end_offset, &base.stored, base.mark);
+            // Retention may have emptied the tier meanwhile. A log that is at its retention would never catch up otherwise.
+            let is_emptied = (base.end_offset..end_offset).contains(&tier.start_offset) && tier.stored.is_none();
+            let is_same = (tier.end_offset, &tier.stored) == (base.end_offset, &base.stored);
             // Tiering may have been off for a moment, in which the log has deleted records by itself.
             let is_kept = replica.role.offsets().log_start().0 <= self.log_start_offset.max(tier.local_start_offset);
-            (is_unchanged && is_kept)
+            ((is_same || is_emptied) && tier.mark == base.mark && is_kept)
                 .then(|| Tier { end_offset, stored: stored.clone(), ..*tier }.trimmed(start_offset))
         })
         .await

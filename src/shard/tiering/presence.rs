@@ -42,11 +42,11 @@ impl Tiering {
         }
     }
 
-    pub(super) async fn await_presence(&self, id: PartitionId) -> Result<(), Failure> {
+    pub(super) async fn await_presence(&self, id: PartitionId, is_patient: bool) -> Result<(), Failure> {
         let (store, folder) = (self.cx.store.as_ref().ok_or(TierError::NoStore)?, self.brokers_folder());
         let is_absent = |broker: &BrokerId| *broker != self.cx.me && !self.present.borrow().contains(broker);
         let absent = || self.cx.image().partition(id)?.isr.iter().copied().find(is_absent);
-        for look in (0..LOOKS).take_while(|_| absent().is_some()) {
+        for look in (0..if is_patient { LOOKS } else { 1 }).take_while(|_| absent().is_some()) {
             self.cx.rt.sleep(BETWEEN_LOOKS.after(look)).await;
             let names = store.list(&folder).await.map_err(TierError::from)?;
             self.present.replace(names.iter().filter_map(|name| name.parse().ok()).map(BrokerId).collect());

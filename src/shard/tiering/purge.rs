@@ -29,6 +29,7 @@ impl Tiering {
 
     async fn purge(&self, purged: &PurgedTier) -> Result<(), TierError> {
         let (store, topic) = (self.cx.store.as_ref().ok_or(TierError::NoStore)?, purged.topic_id);
+        self.replicas.remote.check_store()?;
         for partition in (0..purged.partitions).filter(|_| !self.cx.config.injected.forget_purged_tier) {
             let folder = Folder::new(store.clone(), ListCache::default(), purged.folder, partition);
             let names = folder.names().await?;
@@ -36,9 +37,18 @@ impl Tiering {
             if !is_current || image.purged_tiers().all(|listed| listed.topic_id != topic) {
                 return Ok(());
             }
-            folder.purge(names, &Remover { image: &image, topic, deletes_inherited: purged.deletes_inherited }).await?;
+            let by = Remover { image: &image, topic, deletes_inherited: purged.deletes_inherited };
+            match folder.purge(names, &by).await {
+                Err(TierError::Shared(key)) => {
+                    tracing::warn!(
+                        "the objects of a deleted topic stay, because a copy of this cluster has written {key}"
+                    );
+                    break;
+                }
+                purged => purged?,
+            }
         }
-        tracing::info!("removed the objects of the deleted topic {topic:?} from the store");
+        tracing::info!("the deleted topic {topic:?} has no more objects in the store that this cluster may remove");
         self.cx.ask_controller(ForgetTier { topic_id: topic }).await;
         Ok(())
     }

@@ -25,7 +25,7 @@ impl Job<'_> {
             return self.commit(|tier, _| Some(tier.clone())).await;
         }
         if self.tier.stored.is_none() {
-            self.tiering.await_presence(self.id).await?;
+            self.tiering.await_presence(self.id, self.metrics.tier.errors.get() == 0).await?;
         }
         let (mut manifest, writer, mut bytes) = (self.folder()?.manifest_of(&self.tier).await?, self.writer(), 0);
         for segment in self.backlog().take(STEP_SEGMENTS_MAX) {
