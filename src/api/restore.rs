@@ -3,7 +3,7 @@
 //! | request | field | effect |
 //! |---|---|---|
 //! | DescribeCluster | a [`Question`], as JSON | the same field of the response has the answer |
-//! | a topic of CreateTopics | a folder's id | the topic gets the partitions, configs and records found there |
+//! | a topic of CreateTopics | a folder's id, or `ID@CLUSTER` | the topic gets the partitions, configs and records found there |
 //!
 //! *Invariants*: a client names only a folder; the tiers always come from the store. A shard runs one search at a time,
 //! within a time limit.
@@ -36,6 +36,8 @@ pub(super) enum RestoreError {
     NoStore,
     #[error("the store has no topic with this id; `chronik topic restore` lists those that it has")]
     Unknown,
+    #[error("these clusters have written to the topic: {0}; name the one to restore from with --from-cluster")]
+    WhichCluster(String),
     #[error("the topic has {0} partitions, but at most {PARTITIONS_PER_REQUEST_MAX} can be restored")]
     TooManyPartitions(i32),
     #[error("the object {key} is {flaw}: put it back, or move that partition's newest manifest out of the store")]
@@ -48,7 +50,9 @@ impl From<TierError> for RestoreError {
     fn from(error: TierError) -> RestoreError {
         match error {
             // Its own remedy is for a topic that exists.
-            TierError::Damaged { key, flaw, .. } => RestoreError::Damaged { key, flaw },
+            TierError::Damaged { key, flaw, .. } | TierError::Unlisted { key, flaw } => {
+                RestoreError::Damaged { key, flaw }
+            }
             other => RestoreError::Store(other),
         }
     }
@@ -57,7 +61,9 @@ impl From<TierError> for RestoreError {
 impl KafkaCode for RestoreError {
     fn code(&self) -> Code {
         match self {
-            RestoreError::Malformed | RestoreError::NoStore => ResponseError::InvalidRequest.code(),
+            RestoreError::Malformed | RestoreError::NoStore | RestoreError::WhichCluster(_) => {
+                ResponseError::InvalidRequest.code()
+            }
             RestoreError::Unknown => ResponseError::ResourceNotFound.code(),
             RestoreError::TooManyPartitions(_) => ResponseError::InvalidPartitions.code(),
             RestoreError::Damaged { .. } | RestoreError::Store(_) => ResponseError::KafkaStorageError.code(),
@@ -71,15 +77,15 @@ pub(super) async fn answer(broker: &Broker, question: &[u8]) -> Result<Bytes, Re
             let after = after.map(|id| parse_id(id.as_bytes())).transpose()?;
             serde_json::to_vec(&search(broker, async |store| page(broker, store, after).await).await?)
         }
-        Question::Plan { id } => serde_json::to_vec(&plan(broker, parse_id(id.as_bytes())?).await?),
+        Question::Plan { id } => serde_json::to_vec(&plan(broker, &id).await?),
     };
     Ok(json.expect("plain data can be written").into())
 }
 
 /// Gives the only topic of a request what the store has in the folder with this id.
 pub(super) async fn fill(broker: &Broker, topics: &mut [NewTopic], id: &[u8]) -> Result<(), RestoreError> {
-    let ([topic], folder) = (topics, parse_id(id)?) else { return Err(RestoreError::Malformed) };
-    let Found { origin, tiers } = find_topic(broker, folder).await?;
+    let ([topic], Ok(id)) = (topics, str::from_utf8(id)) else { return Err(RestoreError::Malformed) };
+    let (folder, Found { origin, tiers, .. }) = find_topic(broker, id).await?;
     let mut tiers = std::collections::BTreeMap::from_iter(tiers);
     topic.partitions = origin.partitions;
     topic.configs = configs::inherited(&origin.configs).into_iter().map(|(name, value)| (name, Some(value))).collect();
@@ -109,8 +115,8 @@ async fn page(broker: &Broker, store: &Store, after: Option<TopicId>) -> Result<
     Ok(page)
 }
 
-async fn plan(broker: &Broker, folder: TopicId) -> Result<Plan, RestoreError> {
-    let Found { origin, tiers } = find_topic(broker, folder).await?;
+async fn plan(broker: &Broker, id: &str) -> Result<Plan, RestoreError> {
+    let (folder, Found { origin, tiers, .. }) = find_topic(broker, id).await?;
     let partitions = tiers.into_iter().filter_map(|(partition, tier)| {
         let (start_offset, end_offset, stored) = (tier.start_offset, tier.end_offset, tier.stored?);
         Some(StoredPartition { partition, start_offset, end_offset, bytes: stored.bytes, newest_ms: stored.newest_ms })
@@ -119,11 +125,18 @@ async fn plan(broker: &Broker, folder: TopicId) -> Result<Plan, RestoreError> {
     Ok(Plan { topic, partitions: partitions.collect(), configs, old_configs: origin.configs })
 }
 
-async fn find_topic(broker: &Broker, folder: TopicId) -> Result<Found, RestoreError> {
-    let found = search(broker, async |store| find::topic(store, folder).await).await?.ok_or(RestoreError::Unknown)?;
+/// A rehearsal of a restore leaves its own records in the folder, so the cluster is never guessed at.
+async fn find_topic(broker: &Broker, id: &str) -> Result<(TopicId, Found), RestoreError> {
+    let (folder, cluster) = id.split_once('@').map_or((id, None), |(folder, cluster)| (folder, Some(cluster)));
+    let folder = parse_id(folder.as_bytes())?;
+    let found = search(broker, async |store| find::topic(store, folder, cluster).await).await?;
+    let found = found.ok_or(RestoreError::Unknown)?;
+    if cluster.map_or(found.clusters.len() > 1, |cluster| !found.clusters.contains(cluster)) {
+        return Err(RestoreError::WhichCluster(Vec::from_iter(found.clusters).join(", ")));
+    }
     match found.origin.partitions {
         count if count as usize > PARTITIONS_PER_REQUEST_MAX => Err(RestoreError::TooManyPartitions(count)),
-        _ => Ok(found),
+        _ => Ok((folder, found)),
     }
 }
 

@@ -28,7 +28,7 @@ fn an_old_backup_reads_its_history_and_cannot_remove_the_originals_objects() {
     copy.launch();
     audit(&copy.bootstrap(), "t", 0, 0, 15);
     assert!(Manual::open(&copy.bootstrap()).shell("chronik topic delete t --yes -b $BROKERS").status.success());
-    copy.await_logged("removed the objects of the deleted topic");
+    copy.await_logged("has no more objects in the store");
     audit(&original.bootstrap(), "t", 0, 0, 25);
 }
 

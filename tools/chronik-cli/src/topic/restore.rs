@@ -28,6 +28,9 @@ pub(crate) struct Restore {
     /// Its id in that list, if several topics have had the name
     #[arg(long, requires = "topic", allow_hyphen_values = true)]
     id: Option<String>,
+    /// The id of the cluster whose records count, if the topic was restored and written to before
+    #[arg(long, value_name = "ID", requires = "topic", allow_hyphen_values = true)]
+    from_cluster: Option<String>,
     /// Another name for it
     #[arg(long = "as", value_name = "NAME", requires = "topic")]
     name: Option<String>,
@@ -50,6 +53,7 @@ impl Restore {
             return show(&self.common, json, listing(&stored.topics));
         };
         let (id, name) = (self.choose(stored, wanted)?, self.name.as_ref().unwrap_or(wanted));
+        let id = self.from_cluster.as_ref().map(|writer| format!("{id}@{writer}")).unwrap_or(id);
         self.create(cluster, name, &id, true)?;
         let plan: Plan = ask(cluster, &Question::Plan { id: id.clone() })?;
         self.consent.ask(&cluster.any, &preview(&plan), &format!("create the topic {name} with these records"))?;
