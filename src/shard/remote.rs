@@ -43,6 +43,8 @@ pub(crate) struct Remote {
     pub(super) download_rate: Throttle,
     /// Notified when a replica's partition may be about to have its first upload.
     pub(super) has_empty_tier: Notify,
+    /// Notified when a disk needs the space of uploaded records.
+    pub(super) needs_space: Notify,
     bytes_max: usize,
     logged_at: Cell<Option<Monotonic>>,
 }
@@ -64,6 +66,7 @@ impl Remote {
             upload_rate: Throttle::new(|config| config.remote_log_manager_copy_max_bytes_per_second),
             download_rate: Throttle::new(|config| config.remote_log_manager_fetch_max_bytes_per_second),
             has_empty_tier: Notify::default(),
+            needs_space: Notify::default(),
             logged_at: Cell::new(None),
             bytes_max,
             cx,

@@ -15,6 +15,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::rc::Rc;
 use std::time::Duration;
 
+use futures_lite::future::or;
 use futures_util::stream::{self, StreamExt};
 use metadata::image::Tier;
 use model::{BrokerId, PartitionId};
@@ -24,7 +25,7 @@ use tier::{TierError, retain};
 use super::age_clock::AgeClock;
 use super::context::Context;
 use super::logs::Logs;
-use super::replicas::{Leading, LocalReplica, Replicas, Role};
+use super::replicas::{Leading, LocalReplica, Replicas};
 use job::{Failure, Job};
 
 const JOBS_AT_ONCE: usize = 4;
@@ -79,7 +80,7 @@ impl Tiering {
 
     async fn check_regularly(self: Rc<Self>) {
         while !self.cx.is_stopping() {
-            self.cx.rt.sleep(self.interval()).await;
+            or(self.replicas.remote.needs_space.notified(), self.cx.rt.sleep(self.interval())).await;
             self.replicas.remote.blocks.forget_idle();
             let concerned = |it: &&LocalReplica| it.tier.is_some() || it.log.config().is_tiered;
             let ids = Vec::from_iter(self.replicas.table().iter().filter(concerned).map(|replica| replica.id));
@@ -127,8 +128,7 @@ impl Tiering {
     async fn apply_retention(&self, job: &Job<'_>) {
         let Some((total, local)) = job.limits.filter(|_| !job.has_gap() || job.tier.stored.is_some()) else { return };
         let start_offset = retain::start_offset(&job.tier, &job.log, total);
-        let unwanted_end = self.unwanted_end(job.id, job.tier.end_offset);
-        let local_start = retain::local_start_offset(&job.tier, &job.log, local).max(unwanted_end);
+        let local_start = retain::local_start_offset(&job.tier, &job.log, local).max(job.unwanted_end_offset);
         let change = |tier: &Tier| {
             let mut next = tier.trimmed(start_offset);
             next.local_start_offset = local_start.clamp(next.local_start_offset, next.end_offset);
@@ -137,17 +137,6 @@ impl Tiering {
         if change(&job.tier).is_some() && Box::pin(job.commit(|tier, _| change(tier))).await.is_ok() {
             job.log_deleted(start_offset);
         }
-    }
-
-    /// The end of the uploaded records that the leader lacks, or that a disk has no room for.
-    fn unwanted_end(&self, id: PartitionId, uploaded_end: i64) -> i64 {
-        let table = self.replicas.table();
-        let Some(Role::Leader(leading)) = table.get(id).map(|replica| &replica.role) else { return 0 };
-        let damaged = self.replicas.damage.missing().into_iter().filter(|(of, _)| *of == id);
-        let holes = damaged.flat_map(|(_, missing)| missing.offsets).filter(|hole| hole.start < uploaded_end);
-        holes
-            .map(|hole| hole.end)
-            .fold(leading.tiering.evict_below.max(leading.leader.offsets().log_start().0), i64::max)
     }
 
     /// What a failed step has uploaded stays in the store for the deletion delay. So each such failure in a row doubles

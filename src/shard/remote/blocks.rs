@@ -131,7 +131,8 @@ impl Blocks {
     ) -> Option<Claim<'_>> {
         let ((id, offsets), slots, now) = (block, &mut *self.slots.borrow_mut(), self.rt.now());
         let (key, total) = ((id, offsets.end), self.memory.total());
-        let bytes = bytes.clamp(total / BLOCKS_MAX, total);
+        // A fetch skips the blocks that compaction has emptied, so those must fit beside the largest block.
+        let bytes = bytes.clamp(total / BLOCKS_MAX, total - total / 8);
         if slots.contains_key(&key) || need == Need::Ahead && self.queue.left() == 0 {
             return None;
         }

@@ -11,7 +11,7 @@ use model::PartitionId;
 use runtime::local::Pass;
 use storage::log::{CompactError, LogFiles, Repair, RepairError, Sources};
 
-use super::donor::Peer;
+use super::donor::Source;
 use super::{Case, POLL_INTERVAL, Repairs};
 use crate::shard::log_dir::{Class, LogDir, Step};
 use crate::shard::replicas::Missing;
@@ -86,10 +86,11 @@ impl Repairs {
     async fn replace_next(&self, id: PartitionId, repair: &mut Repair, held: Held, case: &Case) -> Result<(), Failure> {
         let is_wanted = || self.is_wanted(id, &held);
         let others = case.circumstances.others.iter();
-        let mut donors: Vec<Peer<'_>> = others.map(|(broker, _)| Peer::new(self, id, *broker, &is_wanted)).collect();
+        let mut donors: Vec<_> = others.map(|(broker, _)| Source::new(self, id, Some(*broker), &is_wanted)).collect();
         // Which replica is asked first decides how much of a compacted log is taken, and so whether that is intact.
         let first = case.failures as usize % donors.len().max(1);
         donors.rotate_left(first);
+        donors.extend(self.cx.image().tier(id).map(|_| Source::new(self, id, None, &is_wanted)));
         let replaced = async {
             let sources = Sources { donors: &mut donors, accepted: &case.circumstances.accepted };
             let replacement = repair.write_next(&held.files, sources, &async |_| self.pace(id, &held).await).await?;

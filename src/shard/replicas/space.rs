@@ -121,8 +121,11 @@ impl Replicas {
             Remedy::DeleteBelow(offset) if self.is_needed(replica.id, broker) => {
                 return self.delete_as_leader(replica, offset, effects);
             }
-            Remedy::EvictBelow(offset) => return leading.tiering.evict_below = leading.tiering.evict_below.max(offset),
-            Remedy::Refuse | Remedy::DeleteBelow(_) => return,
+            Remedy::EvictBelow(offset) if offset > leading.tiering.evict_below => {
+                leading.tiering.evict_below = offset;
+                return self.remote.needs_space.notify();
+            }
+            Remedy::Refuse | Remedy::DeleteBelow(_) | Remedy::EvictBelow(_) => return,
         }
         if self.full_follower_logged.get().is_none_or(|logged| now.since(logged) >= LOGGED_EVERY) {
             self.full_follower_logged.set(Some(now));

@@ -26,6 +26,8 @@ pub(super) struct Job<'a> {
     pub(super) tier: Arc<Tier>,
     pub(super) log: Outline,
     pub(super) log_start_offset: i64,
+    /// The end of the records that the leader lacks, or that a disk has no room for.
+    pub(super) unwanted_end_offset: i64,
     /// Segments up to here may be uploaded.
     copy_end_offset: i64,
     /// Total and local retention; `None` after tiering was switched off.
@@ -69,6 +71,7 @@ impl<'a> Job<'a> {
             tier: replica.tier.clone().unwrap_or_default(),
             log: limits.map(|_| replica.log.outline(offsets.high_watermark().0, now_ms)).unwrap_or_default(),
             log_start_offset: offsets.log_start().0,
+            unwanted_end_offset: offsets.log_start().0.max(state.evict_below),
             copy_end_offset: if copies { tiering.replicas.readable_end(replica, Isolation::ReadCommitted) } else { 0 },
             limits,
             has_lost_manifest: stored.is_some_and(|it| state.lost_manifest.as_ref() == Some(&it.manifest)),
