@@ -43,6 +43,9 @@ pub(super) fn find(
                 "The broker's replicas take only {}: look for other files on that file system.",
                 units::bytes(stored as f64)
             ),
+            false if lists.partitions().any(|it| it.tier.backlog.get() > 0 && it.tier.write_error.get().is_some()) => {
+                "Mend the remote store, so that the broker can upload segments and free their space."
+            }
             false => "Delete topics or records, shorten retention, move replicas, or add space.",
         };
         if disk.has_failed {

@@ -85,3 +85,28 @@ fn expect_recovery(broker: &Broker) {
     audit(&broker.bootstrap(), "t", 0, 0, 35);
     await_trouble(broker, |trouble| trouble.is_none());
 }
+
+#[test]
+fn the_only_replica_is_repaired_from_the_store_and_waits_for_it() {
+    let mut store = Store::directory();
+    let mut broker = Broker::start_with(store.attach(prompt(&[])));
+    load::create_topic(&broker.bootstrap(), "t", 1, &[TIERED[0], TIERED[1], TIERED[3]]);
+    fill(&broker, "t", 15);
+    eventually(LIMIT, "a segment is uploaded", || (offset(&broker, "t", LATEST_TIERED) == 9).then_some(()));
+    broker.stop(LIMIT);
+    let segment = broker.partition_dir("t", 0).join("00000000000000000000.log");
+    let mut bytes = std::fs::read(&segment).expect("it is still local");
+    bytes[RECORD_BYTES / 2] ^= 1;
+    std::fs::write(&segment, bytes).expect("written");
+    store.stop();
+    broker.launch();
+    eventually(LIMIT, "the repair waits for the store", || {
+        broker.connect().ask(&long_poll("t", [0], 10), FETCH_VERSION);
+        broker.log().contains("the store: ").then_some(())
+    });
+    store.start();
+    broker.await_logged("is repaired");
+    audit(&broker.bootstrap(), "t", 0, 0, 15);
+    assert_eq!(offset(&broker, "t", EARLIEST_LOCAL), 0);
+    assert!(!broker.log().contains("are lost"));
+}

@@ -29,7 +29,7 @@ pub(crate) fn remote_note(cluster: &mut Cluster, partitions: &[Partition]) -> St
     match remote().map(|it| it.bytes).sum() {
         0 => String::new(),
         bytes => format!(
-            "This also applies to the remote store, which holds {} of {bound}, and the only copy of up to {}.\n",
+            "This also applies to the remote store. In all, it holds {} of {bound}, with the only copy of up to {}.\n",
             size(bytes),
             count(remote().map(|it| it.exclusive_offsets as usize).sum(), "record")
         ),

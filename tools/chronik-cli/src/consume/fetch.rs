@@ -23,18 +23,21 @@ use crate::record::BYTES_MAX;
 const WAIT: Duration = Duration::from_millis(200);
 const PARTITION_BYTES_MAX: i32 = 1 << 20;
 const RESPONSE_BYTES_MAX: i32 = 16 << 20;
+/// A broker whose store fails answers without records between its errors. That ends no failure until it lasts this long.
+const CALM_MIN: Duration = Duration::from_secs(5);
 
 pub(super) struct Fetcher {
     pub isolation: Isolation,
     /// The last round has brought nothing.
     is_idle: bool,
     failing_since: Option<Instant>,
+    failed_at: Instant,
     rounds: usize,
 }
 
 impl Fetcher {
     pub(super) fn new(isolation: Isolation) -> Fetcher {
-        Fetcher { isolation, is_idle: false, failing_since: None, rounds: 0 }
+        Fetcher { isolation, is_idle: false, failing_since: None, failed_at: Instant::now(), rounds: 0 }
     }
 
     /// `None`: the offset is out of range. A partition without a leader holds up no other, until the timeout is over.
@@ -86,7 +89,12 @@ impl Fetcher {
         };
         let open = Vec::from_iter(wanted.iter().filter(|(_, range)| !range.is_empty()).map(|(it, _)| it.clone()));
         let mut fetched = Each::new();
-        match (cluster.ask_leaders_once(&open, &mut fetched, &ask), self.failing_since) {
+        let outcome = cluster.ask_leaders_once(&open, &mut fetched, &ask);
+        if outcome.is_err() {
+            self.failed_at = Instant::now();
+        }
+        match (outcome, self.failing_since) {
+            (Ok(()), _) if self.failed_at.elapsed() < CALM_MIN && self.is_idle => {}
             (Ok(()), _) => self.failing_since = None,
             (Err(Failure::Transient(why)), None) => {
                 note(format_args!("{why}; trying again"));
