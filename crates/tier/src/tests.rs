@@ -1,3 +1,5 @@
+//! The objects of one partition, in a simulated store.
+
 use std::collections::BTreeSet;
 use std::rc::Rc;
 

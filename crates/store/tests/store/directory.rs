@@ -1,3 +1,5 @@
+//! The store in a real directory.
+
 use std::fs::{self, File};
 use std::time::{Duration, SystemTime};
 

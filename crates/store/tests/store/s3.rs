@@ -1,3 +1,5 @@
+//! The S3 client, against servers that fail.
+
 use std::io::{Read, Write};
 use std::net::TcpListener;
 use std::time::Duration;

@@ -1,3 +1,5 @@
+//! The simulated store and its faults.
+
 use std::time::Duration;
 
 use runtime::sim::SimRuntime;
