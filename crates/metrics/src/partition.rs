@@ -186,7 +186,13 @@ pub struct PartitionMetrics {
 
 impl PartitionMetrics {
     pub fn new(topic: Arc<str>, partition: i32) -> PartitionMetrics {
-        PartitionMetrics { topic, partition, counters: PartitionCounters::default(), leader: LeaderMetrics::default(), tier: Default::default() }
+        PartitionMetrics {
+            topic,
+            partition,
+            counters: PartitionCounters::default(),
+            leader: LeaderMetrics::default(),
+            tier: Default::default(),
+        }
     }
 }
 

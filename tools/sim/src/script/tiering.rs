@@ -22,10 +22,11 @@ use crate::uploads::Uploads;
 use crate::world::MS;
 
 impl Cluster {
-    /// Brokers with one shard and a store, and a topic on `replicas`. Unless `configs` say otherwise, the topic is
-    /// tiered, and only its active segments stay on the disks.
+    /// Brokers with one shard, tiny limits and a store, and a topic on `replicas`. Unless `configs` say otherwise,
+    /// the topic is tiered, and only its active segments stay on the disks.
     pub(crate) fn tiered(brokers: usize, partitions: i32, replicas: &[i32], configs: &[(&str, &str)]) -> Cluster {
         let mut cluster = Cluster::ready_with(1, &vec![1; brokers], |broker| {
+            broker.has_tiny_log_limits = true;
             broker.settings.extend([
                 WITH_STORE,
                 ("remote.log.manager.task.interval.ms", "100"),

@@ -39,14 +39,18 @@ fn an_aborted_record_stays_hidden_whichever_tier_has_its_marker() {
     assert_eq!(cluster.consume(1, 0), [1, 2, 3, 4, 6, 7, 8]);
 }
 
-/// KAFKA-15388.
+/// KAFKA-15388. Each record is larger than the memory for blocks, but must not evict the emptied block before it.
 #[test]
 fn a_consumer_passes_the_offsets_that_compaction_has_removed_at_the_end_of_an_upload() {
-    let compacted =
-        [("remote.storage.enable", "false"), ("cleanup.policy", "compact"), ("min.cleanable.dirty.ratio", "0")];
+    let compacted = [
+        ("remote.storage.enable", "false"),
+        ("cleanup.policy", "compact"),
+        ("min.cleanable.dirty.ratio", "0"),
+        ("internal.segment.bytes", "200000"),
+    ];
     let mut cluster = Cluster::tiered(1, 1, &[1], &compacted);
     for (offset, key) in (0..).zip(b"abcdcdefeg".chunks(1)) {
-        let value = format!("{offset:<1000}");
+        let value = format!("{offset:<60000}");
         let record = NewRecord { key: Some(key), ..NewRecord::value(value.as_bytes()) };
         let batch = cluster.begin_batch(1, 0, BatchBuilder::new(cluster.world.latest_wall_ms()).with(record), ALL);
         assert_eq!(cluster.finish(batch), Ok(offset));
