@@ -71,6 +71,11 @@ fn wrong_settings_are_refused_with_a_helpful_error() {
 /// Metrics that change only when something fails, or that may stay zero in this test.
 const STILL: &[&str] = &[
     "chronik_troubles",
+    "chronik_topic_remote_size_bytes",
+    "chronik_topic_remote_backlog_bytes",
+    "chronik_topic_remote_uploaded_bytes_total",
+    "chronik_topic_remote_downloaded_bytes_total",
+    "chronik_topic_remote_errors_total",
     "chronik_flush_reused_bytes_total",
     "chronik_metadata_conflicts",
     "chronik_duplicate_refused",
