@@ -16,7 +16,7 @@ use crate::{Folder, Kind, Name, TierError};
 
 const REMOVALS_AT_ONCE: usize = 8;
 
-/// Who removes objects.
+/// The cluster and the topic for which objects are removed.
 pub struct Remover<'a> {
     /// At least as new as the names: it must know the terms in which they were written.
     pub image: &'a Image,

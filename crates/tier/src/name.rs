@@ -1,4 +1,4 @@
-//! The names in a partition's folder. A name alone tells who may remove its object, and when.
+//! The names in a partition's folder. A name alone tells which cluster may remove its object, and when.
 //!
 //! ```text
 //! END_OFFSET-NUMBER-OWNER-TERM-INDEX-RANDOM.KIND      the first two are decimal, the next four hexadecimal

@@ -1,7 +1,7 @@
 //! One step of a leader's work with the store. Each step ends with a commit.
 //!
-//! *Invariants*: a manifest is committed only on top of the one that it was made from, and only if no mark has come in
-//! between: a sweep may remove what is older than a mark.
+//! *Invariants*: a manifest is committed only on top of the one that it was made from, or on a tier that deletions have
+//! emptied since. No mark may have come in between: a sweep may remove what is older than a mark.
 
 use std::sync::Arc;
 

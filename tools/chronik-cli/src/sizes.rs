@@ -14,7 +14,7 @@ pub(crate) struct Size {
     pub remote: Option<Remote>,
 }
 
-/// Leaves out the partitions whose leaders do not answer, or refuse a user who may not describe the cluster.
+/// Leaves out a partition if its leader does not answer, or if the user lacks Describe on the cluster.
 pub(crate) fn known(cluster: &mut Cluster, partitions: &[Partition]) -> Each<Size> {
     let mut sizes = Each::new();
     let _incomplete = cluster.ask_leaders_once(partitions, &mut sizes, &ask);

@@ -3,7 +3,7 @@
 //! *Which core*: any. Pure.
 //! *Invariants*: a partition keeps its tier until its topic is purged. Only a tiered topic has records in the store. No
 //! topic uses the folder of a purged tier.
-//! *Not here*: who may commit a tier (`controller::tiers`).
+//! *Not here*: which broker may commit a tier (`controller::tiers`).
 //! *Why* a map of their own: tiers change with every upload, and that must not look like a change of the partition.
 
 use std::sync::Arc;

@@ -39,7 +39,7 @@ const HEARTBEATS_AS_PROOF: usize = 3 * ELECTION_TICKS / HEARTBEAT_TICKS;
 pub(super) struct Standings {
     /// Whether this node's directory is a copy that has not caught up yet.
     pub(super) is_copy: bool,
-    /// The same for a standalone broker. It has nobody to wait for, but may share a store with its original.
+    /// Whether a standalone broker's directory is a copy. It waits for no peer, but may share its original's store.
     is_lone_copy: bool,
     /// Whether the operator has told a copy to go on with the members that run.
     awaits_nobody: bool,
