@@ -19,7 +19,7 @@ use tier::{Folder, ListCache, TierError};
 
 use super::context::Context;
 use blocks::Blocks;
-pub(super) use blocks::Need;
+pub(super) use blocks::{Claim, Need};
 use throttle::Throttle;
 
 /// A request to the store takes about as long to begin as to send this much.
@@ -39,6 +39,8 @@ pub(crate) struct Remote {
     /// Limits the searches through lists, each of which holds a list that the cache may not have room for.
     pub(super) searches: Budget,
     pub(super) upload_memory: Budget,
+    /// Held by the upload that reads or pauses, so that the pacer's share is that of all together.
+    pub(super) upload_turn: Budget,
     pub(super) upload_rate: Throttle,
     pub(super) download_rate: Throttle,
     /// Notified when a replica's partition may be about to have its first upload.
@@ -61,6 +63,7 @@ impl Remote {
             lists: ListCache::new(bytes_max / 8),
             blocks: Blocks::new(cx.rt.clone(), bytes_max / 8 * 5),
             upload_memory: Budget::new(bytes_max / 4),
+            upload_turn: Budget::new(1),
             wanted: RefCell::default(),
             searches: Budget::new((bytes_max >> 22).clamp(2, 32)),
             upload_rate: Throttle::new(|config| config.remote_log_manager_copy_max_bytes_per_second),
@@ -76,6 +79,11 @@ impl Remote {
     /// A shard with little memory writes smaller blocks and pages, so that many fit into its caches.
     pub(super) fn block_bytes(&self) -> usize {
         (self.bytes_max / 32).min(BLOCK_BYTES_MAX)
+    }
+
+    /// How many blocks a consumer may have downloaded ahead, so that the others have as many.
+    pub(super) fn blocks_per_reader(&self) -> usize {
+        self.blocks.share() / self.block_bytes()
     }
 
     pub(super) fn page_entries(&self) -> usize {

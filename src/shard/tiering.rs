@@ -8,6 +8,7 @@ mod job;
 mod mend;
 mod presence;
 mod purge;
+mod signs;
 mod upload;
 
 use std::cell::RefCell;
@@ -61,6 +62,7 @@ impl Tiering {
         (0..JOBS_AT_ONCE).for_each(|_| rt.spawn(tiering.clone().run_jobs()));
         if tiering.cx.id.0 == 0 {
             rt.spawn(tiering.clone().purge_regularly());
+            rt.spawn(tiering.clone().sign_regularly());
         }
         rt.spawn(tiering.check_regularly());
     }
@@ -75,7 +77,11 @@ impl Tiering {
 
     /// The deletion delay has passed for what happened up to this time.
     fn delayed_ms(&self) -> i64 {
-        self.now_ms().saturating_sub(self.cx.running(&self.cx.image()).broker().remote_delete_delay_ms())
+        self.now_ms().saturating_sub(self.delay_ms())
+    }
+
+    fn delay_ms(&self) -> i64 {
+        self.cx.running(&self.cx.image()).broker().remote_delete_delay_ms()
     }
 
     async fn check_regularly(self: Rc<Self>) {

@@ -94,7 +94,7 @@ metric_set! {
         /// its own.
         flush_barrier: Gauge = "chronik_flush_barrier";
         /// The time for which background work has paused for producers or to keep to a limit, in microseconds, by
-        /// class: backlog, catch_up, compaction, scrub or repair. The class `backlog` is reading and sending old
+        /// class: backlog, catch_up, compaction, scrub, repair or upload. The class `backlog` is reading and sending old
         /// records, and large requests.
         paused_backlog: Counter = "chronik_background_paused_us_total{class=\"backlog\"}";
         /// The class `catch_up` is copying records to followers that are far behind.
@@ -105,6 +105,8 @@ metric_set! {
         paused_scrub: Counter = "chronik_background_paused_us_total{class=\"scrub\"}";
         /// The class `repair` is replacing damaged batches.
         paused_repair: Counter = "chronik_background_paused_us_total{class=\"repair\"}";
+        /// The class `upload` is reading closed segments for the store of tiered topics.
+        paused_upload: Counter = "chronik_background_paused_us_total{class=\"upload\"}";
         /// Rebalances of consumer groups, by result. A rebalance has started when the members were asked to join again.
         rebalances_started: Counter = "chronik_group_rebalances_total{result=\"started\"}";
         /// Rebalances after which every member got its partitions, or no member is left.

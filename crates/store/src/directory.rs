@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use uuid::Uuid;
 
-use crate::{Change, NAMES_MAX, Part, StoreError};
+use crate::{Change, NAMES_MAX, Part, StoreError, sizes, span};
 
 /// The file by which the operator declares a directory to be a store.
 pub const MARKER: &str = "chronik-store";
@@ -37,19 +37,21 @@ impl Directory {
         Directory { root, needs_marker, last_sweep: Mutex::new(None) }
     }
 
-    pub(crate) fn read(&self, key: &str, part: Part) -> Result<Bytes, StoreError> {
+    pub(crate) fn read(&self, key: &str, part: Part) -> Result<Vec<Bytes>, StoreError> {
         let path = self.root.join(key);
         let failed = |error| failure("read", &path, &error);
         self.while_marked(|| {
             let not_found = || StoreError::NotFound(key.to_owned());
             let mut file = if_present(File::open(&path)).map_err(failed)?.ok_or_else(not_found)?;
             let facts = Some(file.metadata().map_err(failed)?).filter(fs::Metadata::is_file).ok_or_else(not_found)?;
-            let range = part.within(key, facts.len())?;
-            let wanted = range.end - range.start;
-            let mut bytes = Vec::with_capacity(wanted as usize);
-            file.seek(SeekFrom::Start(range.start)).map_err(failed)?;
-            let read = file.take(wanted).read_to_end(&mut bytes).map_err(failed)?;
-            if read as u64 == wanted { Ok(bytes.into()) } else { Err(StoreError::TooShort(key.to_owned())) }
+            let positions = part.within(key, facts.len())?;
+            file.seek(SeekFrom::Start(span(&positions).start)).map_err(failed)?;
+            let read_piece = |size| {
+                let mut piece = Vec::with_capacity(size);
+                let read = (&file).take(size as u64).read_to_end(&mut piece).map_err(failed)?;
+                if read == size { Ok(piece.into()) } else { Err(StoreError::TooShort(key.to_owned())) }
+            };
+            sizes(&positions).map(read_piece).collect()
         })
     }
 

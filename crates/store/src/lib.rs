@@ -33,8 +33,11 @@ pub enum Store {
 
 /// The part of an object to read.
 enum Part {
-    Whole { bytes_max: u64 },
-    Range(Range<u64>),
+    Whole {
+        bytes_max: u64,
+    },
+    /// A piece between each two positions.
+    Pieces(Vec<u64>),
 }
 
 enum Change {
@@ -51,13 +54,17 @@ impl Store {
 
     /// Fails if the object has more than `bytes_max` bytes.
     pub async fn get(&self, key: &str, bytes_max: u64) -> Result<Bytes, StoreError> {
-        self.read(key, Part::Whole { bytes_max }).await
+        Ok(self.read(key, Part::Whole { bytes_max }).await?.remove(0))
     }
 
-    /// Fails if the object ends before the range does.
-    pub async fn get_range(&self, key: &str, range: Range<u64>) -> Result<Bytes, StoreError> {
+    /// Reads the pieces between rising positions with one request. Each piece has its own memory, so that keeping one
+    /// does not keep the others. Fails if the object ends before the last position.
+    pub async fn get_pieces(&self, key: &str, positions: Vec<u64>) -> Result<Vec<Bytes>, StoreError> {
         // HTTP cannot express an empty range.
-        if range.is_empty() { Ok(Bytes::new()) } else { self.read(key, Part::Range(range)).await }
+        if span(&positions).is_empty() {
+            return Ok(sizes(&positions).map(|_| Bytes::new()).collect());
+        }
+        self.read(key, Part::Pieces(positions)).await
     }
 
     /// The sorted names of the objects and folders directly in a folder. `""` is the root. A missing folder is empty.
@@ -92,7 +99,7 @@ impl Store {
         self.change(folder, Change::DeleteFolder).await
     }
 
-    async fn read(&self, key: &str, part: Part) -> Result<Bytes, StoreError> {
+    async fn read(&self, key: &str, part: Part) -> Result<Vec<Bytes>, StoreError> {
         check_key(key)?;
         match self {
             Store::Real(store) => store.read(key.to_owned(), part).await,
@@ -110,15 +117,23 @@ impl Store {
 }
 
 impl Part {
-    /// The positions to read in an object of this size.
-    fn within(self, key: &str, bytes: u64) -> Result<Range<u64>, StoreError> {
+    /// The positions of the pieces in an object of this size.
+    fn within(self, key: &str, bytes: u64) -> Result<Vec<u64>, StoreError> {
         match self {
-            Part::Whole { bytes_max } if bytes <= bytes_max => Ok(0..bytes),
+            Part::Whole { bytes_max } if bytes <= bytes_max => Ok(vec![0, bytes]),
             Part::Whole { bytes_max } => Err(StoreError::TooLarge { key: key.to_owned(), bytes_max }),
-            Part::Range(range) if range.end <= bytes => Ok(range),
-            Part::Range(_) => Err(StoreError::TooShort(key.to_owned())),
+            Part::Pieces(positions) if span(&positions).end <= bytes => Ok(positions),
+            Part::Pieces(_) => Err(StoreError::TooShort(key.to_owned())),
         }
     }
+}
+
+fn span(positions: &[u64]) -> Range<u64> {
+    positions.first().zip(positions.last()).map_or(0..0, |(first, last)| *first..*last)
+}
+
+fn sizes(positions: &[u64]) -> impl Iterator<Item = usize> {
+    positions.windows(2).map(|pair| (pair[1] - pair[0]) as usize)
 }
 
 /// Keys may come from objects in the store, and must not lead out of it.

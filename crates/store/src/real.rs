@@ -108,7 +108,7 @@ impl RealStore {
         done.map_err(|_| StoreError::Late(self.limit))
     }
 
-    pub(crate) async fn read(&self, key: String, part: Part) -> Result<Bytes, StoreError> {
+    pub(crate) async fn read(&self, key: String, part: Part) -> Result<Vec<Bytes>, StoreError> {
         match self.backend.clone() {
             Backend::S3(s3) => self.send(async move { s3.read(&key, part).await }).await,
             Backend::Directory(directory) => self.unblock(move || directory.read(&key, part)).await,

@@ -16,7 +16,7 @@ use object_store::path::Path;
 use object_store::{BackoffConfig, ClientConfigKey, GetOptions, ObjectStore, ObjectStoreExt, PutPayload, RetryConfig};
 use url::Url;
 
-use crate::{Change, NAMES_MAX, Options, Part, StoreError};
+use crate::{Change, NAMES_MAX, Options, Part, StoreError, sizes, span};
 use explain::Account;
 
 pub(crate) struct S3 {
@@ -46,21 +46,31 @@ impl S3 {
         Ok(S3 { client, root, account })
     }
 
-    pub(crate) async fn read(&self, key: &str, part: Part) -> Result<Bytes, StoreError> {
+    pub(crate) async fn read(&self, key: &str, part: Part) -> Result<Vec<Bytes>, StoreError> {
         let failed = |error| self.account.explain(key, &error);
         let range = match &part {
             Part::Whole { .. } => None,
-            Part::Range(range) => Some(range.clone().into()),
+            Part::Pieces(positions) => Some(span(positions).into()),
         };
         let options = GetOptions { range, ..GetOptions::default() };
         let found = self.client.get_opts(&self.path(key)?, options).await.map_err(failed)?;
-        let range = part.within(key, found.meta.size)?;
-        let wanted = (range.end - range.start) as usize;
-        let (mut bytes, mut body) = (Vec::with_capacity(wanted), found.into_stream());
-        while let Some(piece) = body.try_next().await.map_err(failed)? {
-            bytes.extend_from_slice(&piece[..piece.len().min(wanted - bytes.len())]);
+        let positions = part.within(key, found.meta.size)?;
+        let (mut pieces, mut body, mut arrived) = (Vec::new(), found.into_stream(), Bytes::new());
+        for size in sizes(&positions) {
+            let mut piece = Vec::with_capacity(size);
+            while piece.len() < size {
+                if arrived.is_empty() {
+                    // The client reuses its buffer only if nothing refers to it.
+                    drop(arrived);
+                    arrived =
+                        body.try_next().await.map_err(failed)?.ok_or_else(|| StoreError::TooShort(key.to_owned()))?;
+                }
+                piece.extend_from_slice(&arrived.split_to(arrived.len().min(size - piece.len())));
+            }
+            pieces.push(piece.into());
         }
-        if bytes.len() == wanted { Ok(bytes.into()) } else { Err(StoreError::TooShort(key.to_owned())) }
+        // The connection is reused only after the end of the body.
+        body.try_next().await.map(|_| pieces).map_err(failed)
     }
 
     pub(crate) async fn list(&self, folder: &str) -> Result<Vec<String>, StoreError> {

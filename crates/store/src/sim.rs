@@ -121,14 +121,16 @@ pub struct Attached {
 }
 
 impl Attached {
-    pub(crate) async fn read(&self, key: &str, part: Part) -> Result<Bytes, StoreError> {
+    pub(crate) async fn read(&self, key: &str, part: Part) -> Result<Vec<Bytes>, StoreError> {
         let faults = self.send().await?;
         let object = self.store.object(key);
         self.travel(&faults, self.happens(faults.failed_percent)).await?;
         let object = object.ok_or_else(|| StoreError::NotFound(key.to_owned()))?;
-        let range = part.within(key, object.len() as u64)?;
-        let bytes = object.slice(range.start as usize..range.end as usize);
-        Ok(if self.happens(faults.damaged_read_percent) { flipped(&bytes, self.rt.random_u64()) } else { bytes })
+        let read_piece = |pair: &[u64]| {
+            let piece = object.slice(pair[0] as usize..pair[1] as usize);
+            if self.happens(faults.damaged_read_percent) { flipped(&piece, self.rt.random_u64()) } else { piece }
+        };
+        Ok(part.within(key, object.len() as u64)?.windows(2).map(read_piece).collect())
     }
 
     pub(crate) async fn list(&self, folder: &str) -> Result<Vec<String>, StoreError> {

@@ -12,7 +12,7 @@ use storage::destroy::DeleteReason;
 
 use crate::folder::MISSING;
 use crate::name::owner;
-use crate::{Folder, Kind, Name, TierError};
+use crate::{Folder, Kind, Name, Signs, TierError};
 
 const REMOVALS_AT_ONCE: usize = 8;
 
@@ -21,6 +21,7 @@ pub struct Remover<'a> {
     /// At least as new as the names: it must know the terms in which they were written.
     pub image: &'a Image,
     pub topic: TopicId,
+    pub signs: &'a Signs,
     /// `remote.log.delete.inherited`.
     pub deletes_inherited: bool,
 }
@@ -97,6 +98,9 @@ impl Folder {
             }
             if let Some(name) = names.iter().find(|name| !by.image.history().has(name.writer.stamp)) {
                 return Err(TierError::Shared(format!("{}/{name}", self.path)));
+            }
+            if names.iter().any(&is_due) {
+                by.signs.check(by.image)?;
             }
         }
         names.retain(is_due);

@@ -8,7 +8,7 @@ use storage::log::{Block, NewBlock};
 use store::Store;
 
 use crate::list::Location;
-use crate::{Entry, Kind, List, ListCache, Name, TierError};
+use crate::{Entry, Kind, List, ListCache, Name, Place, TierError};
 
 /// Far more than a broker writes: a list has some thousand entries.
 const LIST_BYTES_MAX: u64 = 16 << 20;
@@ -103,16 +103,30 @@ impl Folder {
         Ok(Entry::over(name.to_string(), &list.entries))
     }
 
-    /// `entry` is from the index of `upload`.
-    pub async fn read_block(&self, upload: &str, entry: &Entry) -> Result<Block, TierError> {
-        let Location { part, position, bytes, crc } = entry.block.unwrap_or_default();
-        let key = format!("{}/{upload}/{part}", self.path);
-        let range = u64::from(position)..u64::from(position) + u64::from(bytes);
-        let (intact, flaw) = match self.store.get_range(&key, range).await {
-            Err(error) if error.is_not_found() => (None, MISSING),
-            read => (Some(read?).filter(|read| crc32c::crc32c(read) == crc), DAMAGED),
+    pub async fn read_block(&self, place: &Place) -> Result<Block, TierError> {
+        self.read_blocks(std::slice::from_ref(place)).await?.next().expect("there is a block for each place")
+    }
+
+    /// Downloads blocks with one request. Each place must [follow](Place::follows) the one before it. A block is checked
+    /// when the caller takes it.
+    pub async fn read_blocks<'a>(
+        &self,
+        places: &'a [Place],
+    ) -> Result<impl Iterator<Item = Result<Block, TierError>> + use<'a>, TierError> {
+        let first = &places[0];
+        let key = format!("{}/{}/{}", self.path, first.upload, first.location().part);
+        let ends = places.iter().map(|place| place.positions().end);
+        let read = self.store.get_pieces(&key, [first.positions().start].into_iter().chain(ends).collect()).await;
+        let flawed = move |place: &Place, flaw| TierError::Damaged {
+            key: key.clone(),
+            flaw,
+            end_offset: place.entry.end_offset,
         };
-        intact.and_then(Block::from_bytes).ok_or(TierError::Damaged { key, flaw, end_offset: entry.end_offset })
+        let pieces = read.map_err(|error| if error.is_not_found() { flawed(first, MISSING) } else { error.into() })?;
+        Ok(places.iter().zip(pieces).map(move |(place, piece)| {
+            let intact = Some(piece).filter(|piece| crc32c::crc32c(piece) == place.location().crc);
+            intact.and_then(Block::from_bytes).ok_or_else(|| flawed(place, DAMAGED))
+        }))
     }
 
     /// Returns the part's entries for the index of `upload`.

@@ -1,7 +1,7 @@
 //! A partition's records in the store: the objects, and the decisions about them (`docs/internals/tiering.md`).
 //!
 //! *Which core*: any.
-//! *Invariants*: an object never changes, and is checked when it is read. Only `destroy` removes objects.
+//! *Invariants*: an object never changes, and is checked when it is read. Only `destroy` removes records.
 //! *Not here*: when anything happens, and committing it (the shard); the bytes of a block (`storage::log::Block`).
 
 mod cache;
@@ -13,6 +13,7 @@ mod manifest;
 mod name;
 pub mod retain;
 mod search;
+mod signs;
 #[cfg(test)]
 mod tests;
 
@@ -23,6 +24,7 @@ pub use folder::{Folder, Part};
 pub use list::{Entry, List, Location, Origin};
 pub use name::{Kind, Name, Writer};
 pub use search::Place;
+pub use signs::Signs;
 use store::StoreError;
 
 #[derive(Clone, Debug, thiserror::Error)]
@@ -48,4 +50,9 @@ pub enum TierError {
          good, set remote.log.delete.inherited=true on the topic"
     )]
     Shared(String),
+    #[error(
+        "a copy of this cluster, or its original, has written {0}, so nothing is removed from the store: once the other \
+         is gone for good, delete that object"
+    )]
+    Twin(String),
 }

@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use storage::log::{Block, FoundOffset};
 
-use crate::{Entry, Folder, List, TierError};
+use crate::{Entry, Folder, List, Location, TierError};
 
 /// A block in an upload.
 pub struct Place {
@@ -18,7 +18,22 @@ pub struct Place {
 impl Place {
     /// The size of the block, with its aborted transactions.
     pub fn bytes(&self) -> usize {
-        self.entry.block.map_or(0, |location| location.bytes as usize)
+        self.location().bytes as usize
+    }
+
+    /// Whether this block comes directly after `other`, in the same object.
+    pub fn follows(&self, other: &Place) -> bool {
+        (&self.upload, self.location().part, self.positions().start)
+            == (&other.upload, other.location().part, other.positions().end)
+    }
+
+    pub(crate) fn location(&self) -> Location {
+        self.entry.block.unwrap_or_default()
+    }
+
+    pub(crate) fn positions(&self) -> Range<u64> {
+        let Location { position, bytes, .. } = self.location();
+        u64::from(position)..u64::from(position) + u64::from(bytes)
     }
 }
 

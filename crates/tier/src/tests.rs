@@ -89,7 +89,7 @@ impl Rig {
     }
 
     async fn sweep(&mut self, deletes_inherited: bool) -> Result<(), TierError> {
-        let by = Remover { image: &self.image, topic: topic(), deletes_inherited };
+        let by = Remover { signs: &crate::Signs::default(), image: &self.image, topic: topic(), deletes_inherited };
         self.folder.sweep(self.folder.names().await?, &self.tier, &by).await?;
         (self.tier.mark, self.tier.number) = (destroy::mark(&self.tier, 0), self.tier.number + 1);
         Ok(())
@@ -112,7 +112,7 @@ impl Rig {
 fn searches_by_time_find_what_a_scan_finds_from_every_start() {
     with_rig(async |rig| {
         rig.upload(7).await;
-        let load = async |place: &Place| rig.folder.read_block(&place.upload, &place.entry).await.map(Rc::new);
+        let load = async |place: &Place| rig.folder.read_block(place).await.map(Rc::new);
         for start in 0..28 {
             let newest = rig.folder.max_timestamp(rig.manifest(), start, &load).await.unwrap();
             assert_eq!(Some(newest), (start..28).map(timestamp).max());
@@ -211,7 +211,7 @@ fn a_list_survives_a_wrong_bit_and_a_block_reports_it() {
                 let mut damaged = 0;
                 for offset in (0..12).step_by(2) {
                     let place = rig.folder.locate(rig.manifest(), offset, 12).await.unwrap();
-                    damaged += usize::from(rig.folder.read_block(&place.upload, &place.entry).await.is_err());
+                    damaged += usize::from(rig.folder.read_block(&place).await.is_err());
                 }
                 assert_eq!(damaged, usize::from(key.ends_with("/0")), "{key}");
                 rig.store.set_object(&key, Some(intact.clone()));

@@ -80,6 +80,7 @@ impl LogDir {
             Class::Compaction => &self.cx.metrics.paused_compaction,
             Class::Scrub => &self.cx.metrics.paused_scrub,
             Class::Repair => &self.cx.metrics.paused_repair,
+            Class::Upload => &self.cx.metrics.paused_upload,
         };
         counter.add(time.as_micros() as u64);
     }

@@ -31,6 +31,8 @@ pub(crate) enum Class {
     Scrub,
     /// Rewriting a damaged segment, or reading records for another replica that does.
     Repair,
+    /// Reading closed segments for the store of tiered topics.
+    Upload,
 }
 
 /// A class pauses `pause` parts of the time for `work` parts that it works.
@@ -46,6 +48,7 @@ impl Class {
             Class::Backlog => Share { work: 1, pause: 1, pause_max: Duration::from_millis(1) },
             Class::CatchUp => Share { work: 2, pause: 1, pause_max: Duration::from_millis(10) },
             Class::Compaction => Share { work: 1, pause: 1, pause_max: Duration::MAX },
+            Class::Upload => Share { work: 1, pause: 2, pause_max: Duration::from_millis(20) },
             Class::Scrub | Class::Repair => Share { work: 1, pause: 0, pause_max: Duration::ZERO },
         }
     }

@@ -18,10 +18,11 @@ use tier::{Place, TierError};
 use super::Reads;
 use super::fetch::Limit;
 use crate::message::{FetchPart, Fetched, Isolation, Unread};
-use crate::shard::remote::{Need, WANTED_MAX, Wanted};
+use crate::shard::remote::{Claim, Need, WANTED_MAX, Wanted};
 use crate::shard::replicas::LocalReplica;
 
-const BLOCKS_AHEAD: usize = 8;
+/// Several parts of an upload, because one connection to a store is far slower than a consumer.
+const BLOCKS_AHEAD_MAX: usize = 32;
 /// A download that finds no room for this long is given up, because its fetch may have been answered. One that still
 /// waits asks again.
 const ROOM_WAIT: Duration = Duration::from_millis(500);
@@ -72,7 +73,11 @@ impl Reads {
             && let Some(history) = self.history(replica)
         {
             // A consumer that only looks at a few records costs one more block.
-            let count = if done.next_offset < end_offset { 1 } else { BLOCKS_AHEAD };
+            let count = if done.next_offset < end_offset {
+                1
+            } else {
+                self.replicas.remote.blocks_per_reader().clamp(1, BLOCKS_AHEAD_MAX)
+            };
             self.cx.rt.spawn(history.read_ahead(end_offset, count));
         }
         replica.metrics.counters.bytes_out.add(done.records.len() as u64);
@@ -132,10 +137,13 @@ impl History {
         wanted.borrow_mut().extract_if(key..=key, |_, state| *state == Wanted::Failed).for_each(drop);
     }
 
-    /// Ignores failures: the consumer that needs the block tries again.
+    /// Has up to `count` blocks from `offset` on downloaded. Ignores failures: the consumer that needs a block tries again.
+    ///
+    /// A request costs a store as much as a block does. So this waits until a quarter of the blocks are missing, and
+    /// asks for neighbours together.
     async fn read_ahead(self, mut offset: i64, count: usize) {
-        let (history, remote, mut downloads) = (&self, &self.reads.replicas.remote, Vec::new());
-        for _ in 0..count {
+        let (remote, mut runs) = (&self.reads.replicas.remote, Vec::<(Vec<Place>, Vec<Claim<'_>>)>::new());
+        for missing in (1..=count).rev() {
             if let Some((end_offset, _)) = remote.blocks.find(self.id, offset) {
                 offset = end_offset;
                 continue;
@@ -144,12 +152,26 @@ impl History {
                 break;
             }
             let Ok(place) = self.locate(offset).await else { break };
+            let run = runs.last_mut().filter(|(places, _)| places.last().is_some_and(|last| place.follows(last)));
+            if run.is_none() && missing < count / 4 {
+                break;
+            }
             offset = place.entry.end_offset;
             let block = (self.id, place.entry.start_offset..offset);
             let Some(claim) = remote.blocks.claim(block, place.bytes(), Need::Ahead) else { break };
-            downloads.push(async move { history.download(&place).await.map(|block| drop(claim.fill(block))) });
+            match run {
+                Some(run) => run.extend([(place, claim)]),
+                None => runs.push((vec![place], vec![claim])),
+            }
         }
-        join_all(downloads).await;
+        let fill = async |(places, claims): (Vec<Place>, Vec<Claim<'_>>)| {
+            for (block, claim) in self.download(&places).await?.zip(claims) {
+                claim.fill(block?);
+                self.reads.cx.rt.yield_if_needed().await;
+            }
+            Ok::<_, TierError>(())
+        };
+        join_all(runs.into_iter().map(&fill)).await;
     }
 
     async fn locate(&self, offset: i64) -> Result<Place, TierError> {
@@ -160,16 +182,19 @@ impl History {
 
     async fn load(&self, place: &Place) -> Result<Rc<Block>, TierError> {
         let block = (self.id, place.entry.start_offset..place.entry.end_offset);
-        self.reads.replicas.remote.blocks.get(block, place.bytes(), self.download(place)).await
+        let download = async {
+            let block = self.download(std::slice::from_ref(place)).await?.next().expect("there is one for each place");
+            block.inspect(|_| self.metrics.tier.read_error.clear_if(|_| true))
+        };
+        self.reads.replicas.remote.blocks.get(block, place.bytes(), download).await
     }
 
-    async fn download(&self, place: &Place) -> Result<Block, TierError> {
+    async fn download(&self, places: &[Place]) -> Result<impl Iterator<Item = Result<Block, TierError>>, TierError> {
         let remote = &self.reads.replicas.remote;
-        remote.download_rate.admit(&self.reads.cx, place.bytes()).await;
-        let block = Box::pin(remote.folder(self.id)?.read_block(&place.upload, &place.entry)).await?;
-        self.metrics.tier.downloaded.add(place.entry.bytes);
-        self.metrics.tier.read_error.clear_if(|_| true);
-        Ok(block)
+        remote.download_rate.admit(&self.reads.cx, places.iter().map(Place::bytes).sum()).await;
+        let blocks = Box::pin(remote.folder(self.id)?.read_blocks(places)).await?;
+        self.metrics.tier.downloaded.add(places.iter().map(|place| place.entry.bytes).sum());
+        Ok(blocks)
     }
 
     /// The first record at or after `timestamp`. With `is_newest`, only one with the largest timestamp counts. Returns

@@ -75,6 +75,14 @@ impl Blocks {
         self.memory.used()
     }
 
+    /// Half of the memory, divided among the readers. Each has a row of blocks that it has not finished.
+    pub(super) fn share(&self) -> usize {
+        let (slots, mut previous) = (self.slots.borrow(), None);
+        let unfinished = slots.iter().filter(|(_, slot)| slot.progress != Progress::Finished);
+        let readers = unfinished.filter(|(key, slot)| previous.replace(**key) != Some((key.0, slot.start_offset)));
+        self.memory.total() / 2 / readers.count().max(1)
+    }
+
     /// The end offset of the block that holds `offset`, and the block if it has arrived.
     pub(in crate::shard) fn find(&self, id: PartitionId, offset: i64) -> Option<(i64, Option<Rc<Block>>)> {
         let slots = self.slots.borrow();

@@ -71,7 +71,7 @@ impl<'a> Source<'a> {
         let block = async {
             let folder = self.repairs.replicas.remote.folder(self.partition)?;
             let place = folder.locate(&stored.manifest, start, tier.end_offset).await?;
-            folder.read_block(&place.upload, &place.entry).await
+            folder.read_block(&place).await
         };
         match block.await {
             Ok(block) => {

@@ -188,11 +188,12 @@ impl<'a> Job<'a> {
     async fn sweep(&self) -> Result<(), Failure> {
         let (cx, folder, topic) = (&self.tiering.cx, self.folder()?, self.id.topic_id);
         let names = folder.names().await?;
+        let signs = self.tiering.signs().await?;
         let image = cx.image();
         let tier = image.tier(self.id).filter(|tier| tier.mark == self.tier.mark).ok_or(Failure::Outdated)?;
         let deletes_inherited = cx.view.topic_config(topic).is_some_and(|config| config.deletes_inherited);
         let tier = if cx.config.injected.sweep_referenced { &Tier { stored: None, ..**tier } } else { &**tier };
-        folder.sweep(names, tier, &Remover { image: &image, topic, deletes_inherited }).await?;
+        folder.sweep(names, tier, &Remover { image: &image, topic, signs: &signs, deletes_inherited }).await?;
         self.commit(|tier, _| Some(Tier { mark: destroy::mark(tier, self.tiering.now_ms()), ..tier.clone() })).await
     }
 }

@@ -32,12 +32,12 @@ impl Tiering {
         self.replicas.remote.check_store()?;
         for partition in (0..purged.partitions).filter(|_| !self.cx.config.injected.forget_purged_tier) {
             let folder = Folder::new(store.clone(), ListCache::default(), purged.folder, partition);
-            let names = folder.names().await?;
+            let (names, signs) = (folder.names().await?, self.signs().await?);
             let (is_current, image) = (self.cx.await_current().await, self.cx.image());
             if !is_current || image.purged_tiers().all(|listed| listed.topic_id != topic) {
                 return Ok(());
             }
-            let by = Remover { image: &image, topic, deletes_inherited: purged.deletes_inherited };
+            let by = Remover { image: &image, topic, signs: &signs, deletes_inherited: purged.deletes_inherited };
             match folder.purge(names, &by).await {
                 Err(TierError::Shared(key)) => {
                     tracing::warn!(

@@ -11,6 +11,7 @@ use tier::{Entry, Kind, List, Part, Writer};
 
 use super::job::{Failure, Job};
 use crate::limits;
+use crate::shard::log_dir::{Class, Step};
 
 const BLOCKS_PER_PART: usize = 8;
 const PARTS_AT_ONCE: usize = 4;
@@ -84,6 +85,11 @@ impl Job<'_> {
             if error == ReadError::OutOfRange { Failure::Outdated } else { Failure::Log(error) }
         };
         let led = || replicas.led(self.id, Some(self.leader_epoch)).map_err(|_| Failure::Outdated);
+        let dir = led()?.dir.clone();
+        // A second segment in the backlog shows that the pacer's share does not keep up with the producers.
+        let is_urgent = self.backlog().nth(1).is_some() || !dir.has_producers();
+        let _turn = if is_urgent { None } else { Some(replicas.remote.upload_turn.acquire(1).await) };
+        let begun = cx.rt.now();
         replicas.load_aborts(self.id, start).await.map_err(|_| Failure::Log(ReadError::Offline))?;
         let planned = {
             let replica = &mut *led()?;
@@ -93,11 +99,11 @@ impl Job<'_> {
             replica.plan_read(start..end, bytes_max, true).map(|read| (read, aborts))
         };
         let (read, aborts) = planned.map_err(failed)?;
-        let dir = read.dir.clone();
         let mut done = read.execute_paced().await.map_err(failed)?;
         led()?.log.apply_read(&done);
-        done.ahead.take().into_iter().for_each(|ahead| dir.read_ahead(ahead, false));
-        cx.rt.yield_if_needed().await;
+        done.ahead.take().filter(|_| is_urgent).into_iter().for_each(|ahead| dir.read_ahead(ahead, false));
+        let step = Step { time: cx.rt.now().since(begun), bytes: done.records.len(), is_urgent };
+        dir.pace(Class::Upload, step, |_| Some(f64::INFINITY)).await;
         NewBlock::of(start, &done, &aborts).await.ok_or(Failure::Outdated)
     }
 }

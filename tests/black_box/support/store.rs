@@ -143,6 +143,12 @@ impl Store {
         objects
     }
 
+    /// The files of the clusters' signs of life, in a directory.
+    pub(crate) fn signs(&self) -> Vec<PathBuf> {
+        let keys = files(&self.root(), "").into_keys().filter(|key| key.contains("/signs-") && !key.contains("/."));
+        keys.map(|key| self.root().join(key)).collect()
+    }
+
     pub(crate) fn get(&self, key: &str) -> Option<Vec<u8>> {
         let Some(server) = &self.server else { return fs::read(self.root().join(key)).ok() };
         let output = server.curl().arg(server.url(&format!("/{PATH}/{key}"))).output().expect("curl runs");

@@ -33,6 +33,33 @@ fn an_old_backup_reads_its_history_and_cannot_remove_the_originals_objects() {
 }
 
 #[test]
+fn a_snapshot_of_the_device_cannot_remove_the_objects_of_a_quiet_topic() {
+    let store = Store::directory();
+    let options = store.attach(prompt(&["remote.log.delete.delay.ms=200"]));
+    let (mut original, mut copy) = (Broker::start_with(options.clone()), Broker::new(options));
+    load::create_topic(&original.bootstrap(), "t", 1, &TIERED);
+    fill(&original, "t", 15);
+    await_local_start(&original, "t", 10);
+    original.stop(LIMIT);
+    // A hard link keeps a file's time of birth, as a snapshot of the device does.
+    let snapshot = r#"cp -aT "$0" "$1" && cd "$0" && find . -name 'original-*' -exec ln -f {} "$1"/{} \;"#;
+    let copied = Command::new("sh").args(["-c", snapshot]).arg(original.data_dir()).arg(copy.data_dir()).status();
+    assert!(copied.expect("sh runs").success());
+    let before = store.signs();
+    original.launch();
+    eventually(LIMIT, "the original leaves a sign", || store.signs().into_iter().find(|it| !before.contains(it)));
+
+    copy.launch();
+    assert!(Manual::open(&copy.bootstrap()).shell("chronik topic delete t --yes -b $BROKERS").status.success());
+    copy.await_logged("cannot remove the objects of a deleted topic: a copy of this cluster, or its original");
+    audit(&original.bootstrap(), "t", 0, 0, 15);
+
+    original.stop(LIMIT);
+    store.signs().iter().for_each(|sign| std::fs::remove_file(sign).expect("it exists"));
+    eventually(LIMIT, "the copy removes the objects", || store.objects().is_empty().then_some(()));
+}
+
+#[test]
 fn nothing_is_uploaded_while_the_brokers_name_different_stores() {
     let (store, other) = (Store::directory(), Store::directory());
     let mut cluster = Cluster::new(3, &store.attach(prompt(&[]))).started();

@@ -23,7 +23,8 @@ pub struct TierCommit {
     pub tier: Tier,
 }
 
-/// Combines the acceptable commits of one broker into one change.
+/// Combines the acceptable commits of one broker into one change. A request without commits makes an empty change,
+/// which advances the history's stamp.
 pub fn commit_tiers(
     image: &Image,
     broker: BrokerId,
@@ -44,7 +45,7 @@ pub fn commit_tiers(
         }
         is_accepted
     }));
-    if accepted.is_empty() {
+    if accepted.is_empty() && !commits.is_empty() {
         return Decision::nothing(Ok(answers));
     }
     let tiers = accepted.into_iter().map(|(id, tier)| TierChange {

@@ -25,7 +25,9 @@ pub(super) fn gather(url: &Url) -> Result<Duration, StoreError> {
 }
 
 async fn read_back(store: &Store, key: &str) -> Result<(), StoreError> {
-    if store.get_range(key, 3..20).await? == CONTENT[3..20] && store.list("").await?.iter().any(|name| name == key) {
+    if store.get_pieces(key, vec![3, 20]).await? == [&CONTENT[3..20]]
+        && store.list("").await?.iter().any(|name| name == key)
+    {
         return Ok(());
     }
     Err(StoreError::Failed {
