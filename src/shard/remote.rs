@@ -83,7 +83,7 @@ impl Remote {
 
     /// How many blocks a consumer may have downloaded ahead, so that the others have as many.
     pub(super) fn blocks_per_reader(&self) -> usize {
-        self.blocks.share() / self.block_bytes()
+        self.blocks.share().max(self.block_bytes()).min(self.download_rate.spare_bytes(&self.cx)) / self.block_bytes()
     }
 
     pub(super) fn page_entries(&self) -> usize {

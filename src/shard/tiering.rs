@@ -19,7 +19,7 @@ use std::time::Duration;
 use futures_lite::future::or;
 use futures_util::stream::{self, StreamExt};
 use metadata::image::Tier;
-use model::{BrokerId, PartitionId};
+use model::{BrokerId, Monotonic, PartitionId};
 use runtime::local::Pulse;
 use tier::{TierError, retain};
 
@@ -42,6 +42,7 @@ pub(super) struct Tiering {
     cx: Rc<Context>,
     replicas: Rc<Replicas>,
     logs: Rc<Logs>,
+    started_at: Monotonic,
     clock: RefCell<AgeClock>,
     queue: RefCell<VecDeque<PartitionId>>,
     /// The partitions whose jobs wait or run.
@@ -55,14 +56,18 @@ impl Tiering {
     /// Starts tasks that run for as long as the shard lives.
     pub(super) fn start(cx: Rc<Context>, replicas: Rc<Replicas>, logs: Rc<Logs>) {
         let (clock, queue, busy, queued, present) = Default::default();
-        let (rt, tiering) =
-            (cx.rt.clone(), Rc::new(Tiering { cx, replicas, logs, clock, queue, busy, queued, present }));
+        let (rt, tiering) = (
+            cx.rt.clone(),
+            Rc::new(Tiering { started_at: cx.rt.now(), cx, replicas, logs, clock, queue, busy, queued, present }),
+        );
         rt.spawn(tiering.replicas.clone().commit_tiers());
         rt.spawn(tiering.clone().announce());
         (0..JOBS_AT_ONCE).for_each(|_| rt.spawn(tiering.clone().run_jobs()));
         if tiering.cx.id.0 == 0 {
-            rt.spawn(tiering.clone().purge_regularly());
-            rt.spawn(tiering.clone().sign_regularly());
+            let mut signed_at = rt.now();
+            let sign = async move |it: &Tiering| it.keep_signed(&mut signed_at).await;
+            rt.spawn(tiering.clone().as_controller("write to the store", sign));
+            rt.spawn(tiering.clone().as_controller("remove the objects of a deleted topic", Tiering::purge_all));
         }
         rt.spawn(tiering.check_regularly());
     }
@@ -77,11 +82,27 @@ impl Tiering {
 
     /// The deletion delay has passed for what happened up to this time.
     fn delayed_ms(&self) -> i64 {
-        self.now_ms().saturating_sub(self.delay_ms())
+        if self.has_awaited_signs() { self.now_ms().saturating_sub(self.delay_ms()) } else { i64::MIN }
     }
 
     fn delay_ms(&self) -> i64 {
         self.cx.running(&self.cx.image()).broker().remote_delete_delay_ms()
+    }
+
+    /// Repeats a duty for the whole cluster while this broker is the controller.
+    async fn as_controller(self: Rc<Self>, what: &str, mut duty: impl AsyncFnMut(&Tiering) -> Result<(), TierError>) {
+        let (cx, mut failed_at) = (&self.cx, None);
+        while !cx.is_stopping() {
+            cx.rt.sleep(self.interval()).await;
+            let is_controller = cx.image().controller() == Some(cx.me);
+            if is_controller && let Err(error) = duty(&self).await {
+                let text = format!("cannot {what}: {error}");
+                self.replicas.remote.warn(&text);
+                cx.metrics.store_error.set(text.into(), *failed_at.insert(cx.rt.now()));
+            } else {
+                cx.metrics.store_error.clear_if(|at| Some(at) == failed_at);
+            }
+        }
     }
 
     async fn check_regularly(self: Rc<Self>) {

@@ -13,6 +13,7 @@ use super::latest::Latest;
 use super::partition::PartitionMetrics;
 use super::system::ThreadClock;
 use super::table::metric_set;
+use super::tier::LastError;
 
 /// Topic, partition, and the offsets that consumers can read there, as its leader has last said.
 pub(super) type RemoteOffsets = (Arc<str>, i32, std::ops::Range<i64>);
@@ -251,6 +252,8 @@ metric_set! {
         groups: Latest<Vec<Arc<Vec<GroupStatus>>>>;
         /// Of the partitions that those groups read, the ones without an in-sync replica on this broker.
         remote_offsets: Latest<Vec<RemoteOffsets>>;
+        /// Why the shard's work with the store for the whole cluster has recently failed.
+        store_error: LastError;
         /// The processor time of the shard's thread.
         cpu: ThreadClock;
     }

@@ -35,7 +35,7 @@ fn listed_start(tier: &Tier) -> i64 {
     tier.stored.as_ref().map_or(tier.start_offset, |stored| stored.start_offset)
 }
 
-pub(crate) fn manifest_number(tier: &Tier) -> u64 {
+fn manifest_number(tier: &Tier) -> u64 {
     tier.stored.as_ref().and_then(|stored| Name::parse(&stored.manifest)).map_or(0, |name| name.writer.number)
 }
 
@@ -99,11 +99,12 @@ impl Folder {
             if let Some(name) = names.iter().find(|name| !by.image.history().has(name.writer.stamp)) {
                 return Err(TierError::Shared(format!("{}/{name}", self.path)));
             }
-            if names.iter().any(&is_due) {
-                by.signs.check(by.image)?;
-            }
         }
         names.retain(is_due);
+        // A twin inherits the topic's configs too, so none of them can allow this.
+        if !names.is_empty() {
+            by.signs.check(by.image)?;
+        }
         let remove = async |name: &Name| {
             let key = format!("{}/{name}", self.path);
             tracing::debug!("destroying records in {key}: {reason}");

@@ -46,8 +46,8 @@ pub enum TierError {
     #[error("neither the log nor the store has the offsets {}-{}: consumers must seek past them", .0.start, .0.end - 1)]
     Lost(Range<i64>),
     #[error(
-        "a copy of this cluster has written {0}, so nothing is removed from that folder: once the copy is gone for \
-         good, set remote.log.delete.inherited=true on the topic"
+        "a copy of this cluster, or its original, has written {0}, so nothing is removed from that folder: once the \
+         other is gone for good, set remote.log.delete.inherited=true on the topic"
     )]
     Shared(String),
     #[error(

@@ -25,6 +25,9 @@ pub struct List {
     /// Only in a manifest.
     #[prost(message, optional, tag = "3")]
     pub origin: Option<Origin>,
+    /// Only in an index: see [`crate::Folder::preceding`].
+    #[prost(message, optional, boxed, tag = "4")]
+    pub preceding: Option<Box<Entry>>,
 }
 
 /// What a restore must know of the topic.
@@ -123,10 +126,15 @@ impl List {
             };
             is_lower && (0..entry.end_offset).contains(&entry.start_offset)
         };
+        let is_earlier = |entry: &Entry| {
+            Name::parse(&entry.name).is_some_and(|it| it.kind == name.kind && it.end_offset == entry.end_offset)
+                && entry.end_offset <= self.entries[0].start_offset
+        };
         self.entries.iter().all(is_valid)
             && self.entries.is_sorted_by(|one, next| one.end_offset <= next.start_offset)
             && self.entries.last().is_some_and(|last| last.end_offset == name.end_offset)
             && (0..self.entries[0].end_offset).contains(&self.start_offset)
+            && self.preceding.as_deref().is_none_or(is_earlier)
     }
 
     /// The entries with records at or above `offset`.

@@ -5,7 +5,7 @@
 
 use metadata::image::{Stored, Tier};
 
-use crate::destroy::manifest_number;
+use crate::folder::MISSING;
 use crate::retain::Limits;
 use crate::{Entry, Folder, Kind, List, Name, TierError, Writer};
 
@@ -24,31 +24,44 @@ impl Folder {
         Ok(manifest)
     }
 
-    /// Makes the tier's manifest again from the indexes of its uploads, the last first. Fails unless all are there: a
-    /// store that is only half copied must not lose the rest.
-    pub async fn rebuild_manifest(&self, tier: &Tier) -> Result<List, TierError> {
-        let mut uploads = self.names().await?;
-        uploads.retain(|name| name.kind == Kind::Upload);
-        // Of several attempts to upload the same records, the last one was committed.
-        uploads.sort_by_key(|name| (name.end_offset, name.writer.number, name.writer.stamp.1));
-        let (mut entries, mut end_offset, mut number) = (Vec::new(), tier.end_offset, manifest_number(tier));
-        for name in uploads.into_iter().rev() {
-            if name.end_offset != end_offset || name.writer.number > number || end_offset <= tier.start_offset {
-                continue;
-            }
-            let entry = match self.read_list(&name.to_string()).await {
-                Err(TierError::Damaged { .. }) => continue,
-                index => Entry::over(name.to_string(), &index?.entries),
-            };
-            (end_offset, number) = (entry.start_offset, name.writer.number);
+    /// All of a manifest's uploads as one entry, with the name of the last. The index of the next upload keeps it, so
+    /// the committed uploads form a chain, which has no failed attempt and no upload of another cluster.
+    pub async fn preceding(&self, manifest: &List) -> Result<Option<Box<Entry>>, TierError> {
+        let Some(last) = manifest.entries.last() else { return Ok(None) };
+        let last = self.uploads_in(last, manifest.start_offset).await?.pop();
+        Ok(last.map(|last| Box::new(Entry::over(last.name, &manifest.entries))))
+    }
+
+    /// Makes the tier's manifest again from the chain of its uploads. Fails unless all are there that retention keeps: a
+    /// store that is only half copied must not lose the rest. The other arguments are as for [`Folder::expire`].
+    pub async fn rebuild_manifest(&self, tier: &Tier, limits: Limits, mut later_bytes: u64) -> Result<List, TierError> {
+        let missing = |end_offset| TierError::Damaged {
+            key: format!("{}/{end_offset}-*.upload", self.path),
+            flaw: MISSING,
+            end_offset,
+        };
+        let last = (Kind::Upload, tier.end_offset, tier.stored.as_ref().map(|stored| stored.last_upload));
+        let last = self.names().await?.into_iter().find(|it| (it.kind, it.end_offset, Some(it.writer.random)) == last);
+        let (mut name, mut entries) = (last.ok_or_else(|| missing(tier.end_offset))?.to_string(), Vec::new());
+        let start_offset = loop {
+            let index = self.read_list(&name).await?;
+            let entry = Entry::over(name, &index.entries);
+            let offset = entry.start_offset;
+            later_bytes += entry.bytes;
             entries.push(entry);
-        }
-        if end_offset > tier.start_offset {
-            let key = format!("{}/{end_offset}-*.upload/index", self.path);
-            return Err(TierError::Damaged { key, flaw: "missing or damaged", end_offset });
-        }
+            match &index.preceding {
+                None if offset > tier.start_offset => return Err(missing(offset)),
+                Some(earlier) if earlier.end_offset > tier.start_offset => {
+                    if limits.drops(earlier.newest_ms, later_bytes) {
+                        break earlier.end_offset;
+                    }
+                    name = earlier.name.clone();
+                }
+                Some(_) | None => break tier.start_offset,
+            }
+        };
         entries.reverse();
-        Ok(List { entries, start_offset: tier.start_offset, origin: None })
+        Ok(List { entries, start_offset, ..List::default() })
     }
 
     async fn trim(&self, manifest: &mut List, offset: i64) -> Result<(), TierError> {
@@ -108,6 +121,7 @@ impl Folder {
         let manifest = self.read_list(&name.to_string()).await?;
         let all = Entry::over(name.to_string(), &manifest.entries);
         let uploads = self.uploads_in(&manifest.entries[0], manifest.start_offset).await?;
+        let last = self.preceding(&manifest).await?.and_then(|last| Name::parse(&last.name));
         Ok(Stored {
             manifest: all.name,
             start_offset: manifest.start_offset,
@@ -116,6 +130,7 @@ impl Folder {
             newest_ms: all.newest_ms,
             first_bytes: uploads[0].bytes,
             first_ms: uploads[0].newest_ms,
+            last_upload: last.map_or(0, |last| last.writer.random),
         })
     }
 }

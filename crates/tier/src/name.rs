@@ -33,10 +33,10 @@ impl Kind {
 pub struct Writer {
     /// Higher than the number of the tier with which the attempt began.
     pub number: u64,
-    pub(crate) owner: u64,
+    pub owner: u64,
     /// See [`metadata::image::History::stamp`].
     pub(crate) stamp: (u32, u64),
-    random: u32,
+    pub(crate) random: u32,
 }
 
 impl Writer {

@@ -31,7 +31,7 @@ impl Signs {
     pub async fn renew(&self, store: &Store, image: &Image) -> Result<(), TierError> {
         let newest = image.history().stamp();
         store.put(&self.key(newest), Vec::new()).await?;
-        for earlier in self.stamps.iter().filter(|stamp| **stamp != newest && image.history().has(**stamp)) {
+        for earlier in self.stamps.iter().filter(|stamp| **stamp != newest && image.history().remembers(**stamp)) {
             store.delete(&self.key(*earlier)).await?;
         }
         Ok(())
@@ -39,7 +39,7 @@ impl Signs {
 
     /// Fails if another cluster has left a sign. The image must be at least as new as the signs.
     pub fn check(&self, image: &Image) -> Result<(), TierError> {
-        let foreign = self.stamps.iter().find(|stamp| !image.history().has(**stamp));
+        let foreign = self.stamps.iter().find(|stamp| !image.history().remembers(**stamp));
         foreign.map_or(Ok(()), |stamp| Err(TierError::Twin(self.key(*stamp))))
     }
 

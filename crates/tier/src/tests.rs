@@ -24,6 +24,8 @@ struct Rig {
     attempts: u64,
 }
 
+const FOR_EVER: Limits = Limits { ms: None, bytes: None, now_ms: 0 };
+
 fn topic() -> TopicId {
     TopicId(Default::default())
 }
@@ -71,7 +73,10 @@ impl Rig {
                 part.push(block(start..start + 2, &[]).await, 100 * end_offset);
             }
             let entries = self.folder.write_part(name, part).await.unwrap();
-            manifest.entries.push(self.folder.write_list(name, &List { entries, ..List::default() }).await.unwrap());
+            let preceding = self.folder.preceding(&manifest).await.unwrap();
+            manifest
+                .entries
+                .push(self.folder.write_list(name, &List { entries, preceding, ..List::default() }).await.unwrap());
         }
         let stored = self.folder.write_manifest(writer, manifest, 3).await.unwrap();
         Tier { number, end_offset, stored, ..self.tier }
@@ -89,7 +94,12 @@ impl Rig {
     }
 
     async fn sweep(&mut self, deletes_inherited: bool) -> Result<(), TierError> {
-        let by = Remover { signs: &crate::Signs::default(), image: &self.image, topic: topic(), deletes_inherited };
+        let by = Remover {
+            signs: &Signs::read(&self.folder.store, &self.image).await?,
+            image: &self.image,
+            topic: topic(),
+            deletes_inherited,
+        };
         self.folder.sweep(self.folder.names().await?, &self.tier, &by).await?;
         (self.tier.mark, self.tier.number) = (destroy::mark(&self.tier, 0), self.tier.number + 1);
         Ok(())
@@ -202,6 +212,39 @@ fn an_object_from_a_term_of_another_history_stops_all_removals() {
 }
 
 #[test]
+fn a_sign_of_another_history_stops_removals_and_outlasts_our_own_signs() {
+    with_rig(async |rig| {
+        let (store, foreign) = (rig.folder.store.clone(), "brokers/ours/signs-0/7-7");
+        rig.upload(2).await;
+        rig.sweep(false).await.unwrap();
+        store.put(foreign, Vec::new()).await.unwrap();
+        Signs::read(&store, &rig.image).await.unwrap().renew(&store, &rig.image).await.unwrap();
+        for deletes_inherited in [false, true] {
+            assert!(matches!(rig.sweep(deletes_inherited).await, Err(TierError::Twin(key)) if key == foreign));
+        }
+        assert_ne!(rig.names().await, rig.referenced().await);
+        store.delete(foreign).await.unwrap();
+        rig.sweep(false).await.unwrap();
+        assert_eq!(rig.names().await, rig.referenced().await);
+    });
+}
+
+#[test]
+fn neighbours_take_one_request_and_damage_to_one_spares_the_other() {
+    with_rig(async |rig| {
+        rig.upload(2).await;
+        let locate = async |offset| rig.folder.locate(rig.manifest(), offset, 8).await.unwrap();
+        let places = [locate(0).await, locate(2).await];
+        assert!(places[1].follows(&places[0]) && !locate(6).await.follows(&places[0]));
+        rig.store.damage(&format!("{}/{}/0", rig.folder.path, places[0].upload), 0);
+        let before = rig.store.requests();
+        let blocks = rig.folder.read_blocks(&places).await.unwrap();
+        let ends = Vec::from_iter(blocks.map(|block| Some(block.ok()?.read(0..8, usize::MAX, None).next_offset)));
+        assert_eq!((ends, rig.store.requests() - before), (vec![None, Some(4)], 1));
+    });
+}
+
+#[test]
 fn a_list_survives_a_wrong_bit_and_a_block_reports_it() {
     with_rig(async |rig| {
         rig.upload(3).await;
@@ -272,13 +315,35 @@ fn a_lost_manifest_is_rebuilt_only_from_all_its_uploads() {
         rig.trim(5).await;
         let backup = rig.tier.clone();
         rig.upload(2).await;
-        let rebuilt = rig.folder.rebuild_manifest(&backup).await.unwrap();
+        let rebuilt = rig.folder.rebuild_manifest(&backup, FOR_EVER, 0).await.unwrap();
         assert!(rebuilt.entries.iter().map(|entry| entry.end_offset).eq((8..=32).step_by(4)));
         let index = format!("{}/{}/index", rig.folder.path, rebuilt.entries[2].name);
         let stored = rig.folder.write_manifest(Writer::new(&rig.image, topic(), 99, 0), rebuilt, 3).await.unwrap();
         assert_eq!(stored.map(|it| it.bytes), backup.stored.as_ref().map(|it| it.bytes));
         rig.store.set_object(&index, None);
-        assert!(matches!(rig.folder.rebuild_manifest(&backup).await, Err(TierError::Damaged { end_offset: 16, .. })));
+        assert!(matches!(
+            rig.folder.rebuild_manifest(&backup, FOR_EVER, 0).await,
+            Err(TierError::Damaged { end_offset: 16, .. })
+        ));
+        for (now_ms, start_offset) in [(1600, None), (1601, Some(16))] {
+            let rebuilt = rig.folder.rebuild_manifest(&backup, Limits { ms: Some(0), now_ms, ..FOR_EVER }, 0).await;
+            assert_eq!(rebuilt.ok().map(|it| it.start_offset), start_offset);
+        }
+    });
+}
+
+#[test]
+fn a_rebuilt_manifest_has_no_upload_that_was_not_committed() {
+    with_rig(async |rig| {
+        for _ in 0..5 {
+            rig.attempt(1).await;
+            let committed = rig.attempt(1).await;
+            rig.attempt(2).await;
+            rig.tier = committed;
+        }
+        let rebuilt = rig.folder.rebuild_manifest(&rig.tier, FOR_EVER, 0).await.unwrap();
+        let uploads = rig.referenced().await.into_iter().filter(|name| name.kind == Kind::Upload);
+        assert!(rebuilt.entries.into_iter().map(|entry| entry.name).eq(uploads.map(|name| name.to_string())));
     });
 }
 

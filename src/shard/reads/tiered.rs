@@ -73,12 +73,8 @@ impl Reads {
             && let Some(history) = self.history(replica)
         {
             // A consumer that only looks at a few records costs one more block.
-            let count = if done.next_offset < end_offset {
-                1
-            } else {
-                self.replicas.remote.blocks_per_reader().clamp(1, BLOCKS_AHEAD_MAX)
-            };
-            self.cx.rt.spawn(history.read_ahead(end_offset, count));
+            let count = if done.next_offset < end_offset { 1 } else { BLOCKS_AHEAD_MAX };
+            self.cx.rt.spawn(history.read_ahead(end_offset, count.min(self.replicas.remote.blocks_per_reader())));
         }
         replica.metrics.counters.bytes_out.add(done.records.len() as u64);
         let aborted = (isolation == Isolation::ReadCommitted).then(|| block.aborted(offset..done.next_offset));

@@ -22,12 +22,20 @@ impl Throttle {
         Throttle { bytes_per_second, last: Mutex::new((Monotonic(0), 0)) }
     }
 
+    /// How many bytes may be transferred that nobody waits for. They delay the next transfer by at most a second.
+    pub(super) fn spare_bytes(&self, cx: &Context) -> usize {
+        self.last.try_lock().map_or(0, |_| self.rate(cx) as usize)
+    }
+
+    fn rate(&self, cx: &Context) -> f64 {
+        (self.bytes_per_second)(&cx.running(&cx.image()).own()) as f64 / cx.shards as f64
+    }
+
     /// Waits until the previous transfer is paid for.
     pub(in crate::shard) async fn admit(&self, cx: &Context, bytes: usize) {
         let mut last = self.last.lock().await;
         loop {
-            let rate = (self.bytes_per_second)(&cx.running(&cx.image()).own()) as f64 / cx.shards as f64;
-            let cost = Duration::try_from_secs_f64(last.1 as f64 / rate).unwrap_or(CHECK_INTERVAL);
+            let cost = Duration::try_from_secs_f64(last.1 as f64 / self.rate(cx)).unwrap_or(CHECK_INTERVAL);
             match cost.saturating_sub(cx.rt.now().since(last.0)) {
                 Duration::ZERO => return *last = (cx.rt.now(), bytes),
                 pause => cx.rt.sleep(pause.min(CHECK_INTERVAL)).await,

@@ -31,6 +31,7 @@ pub(crate) struct LeaderTiering {
     /// How many uploads in a row were not committed.
     pub(crate) wasted_uploads: u32,
     pub(crate) paused_until: Option<Monotonic>,
+    pub(crate) sweep_paused_until: Option<Monotonic>,
     /// A manifest that is missing or damaged, or has such a page.
     pub(crate) lost_manifest: Option<String>,
 }
@@ -83,8 +84,11 @@ impl Replicas {
         {
             let table = &mut *self.table_mut();
             let Some(replica) = table.get_mut(id) else { return };
+            let earlier_start = replica.tier_start();
             replica.tier = self.cx.view.borrow_image().tier(id).cloned();
             let start = replica.tier_start();
+            // The unreadable records may be among the deleted ones.
+            replica.metrics.tier.read_error.clear_if(|_| start != earlier_start);
             replica.role.leader_mut().into_iter().for_each(|leader| leader.set_tier_start(start));
             replica.update_metrics();
             if start.is_none() {

@@ -17,6 +17,8 @@ use super::Tiering;
 use crate::message::Isolation;
 use crate::shard::replicas::{Leading, LocalReplica, Role};
 
+const INTERVALS_AFTER_REFUSED_SWEEP: u32 = 24;
+
 /// A led partition, as of the beginning of a step.
 pub(super) struct Job<'a> {
     pub(super) tiering: &'a Tiering,
@@ -33,6 +35,7 @@ pub(super) struct Job<'a> {
     /// Total and local retention; `None` after tiering was switched off.
     pub(super) limits: Option<(Limits, Limits)>,
     is_sweep_due: bool,
+    is_sweep_paused: bool,
     pub(super) has_lost_manifest: bool,
     /// False during a pause, and without a controller that could commit the step.
     pub(super) may_begin: bool,
@@ -77,6 +80,7 @@ impl<'a> Job<'a> {
             has_lost_manifest: stored.is_some_and(|it| state.lost_manifest.as_ref() == Some(&it.manifest)),
             may_begin: state.paused_until <= Some(cx.rt.now()) && cx.view.borrow_image().controller().is_some(),
             is_sweep_due: cx.store.is_some() && replica.tier.as_ref().is_some_and(|tier| tier.mark.at_ms <= delayed_ms),
+            is_sweep_paused: state.sweep_paused_until > Some(cx.rt.now()),
             metrics: replica.metrics.clone(),
         })
     }
@@ -112,6 +116,9 @@ impl<'a> Job<'a> {
                 self.tiering.replicas.on_tier_error(self.id, &stored.manifest, error);
             }
             if !matches!(failure, Failure::Outdated) {
+                // Lost records are as grave as a failed read, also if no consumer asks for them.
+                let is_loss = matches!(failure, Failure::Tier(TierError::Damaged { .. }));
+                let last = if is_loss { &self.metrics.tier.read_error } else { last };
                 remote.report(&self.metrics, last, format_args!("cannot {step}: {failure}"));
             }
         };
@@ -156,8 +163,7 @@ impl<'a> Job<'a> {
         let folder = self.folder()?;
         let mut manifest = folder.manifest_of(&self.tier).await?;
         folder.expire(&mut manifest, limits, self.log.bytes_from(self.tier.end_offset)).await?;
-        let start_offset = manifest.start_offset;
-        self.publish(self.writer(), manifest).await.map(|()| self.log_deleted(start_offset))
+        self.publish(self.writer(), manifest).await
     }
 
     /// Stores a manifest, and commits it.
@@ -183,17 +189,30 @@ impl<'a> Job<'a> {
                 .then(|| Tier { end_offset, stored: stored.clone(), ..*tier }.trimmed(start_offset))
         })
         .await
+        .map(|()| self.log_deleted(start_offset))
     }
 
     async fn sweep(&self) -> Result<(), Failure> {
         let (cx, folder, topic) = (&self.tiering.cx, self.folder()?, self.id.topic_id);
+        if self.is_sweep_paused {
+            return Err(Failure::Outdated);
+        }
         let names = folder.names().await?;
         let signs = self.tiering.signs().await?;
         let image = cx.image();
         let tier = image.tier(self.id).filter(|tier| tier.mark == self.tier.mark).ok_or(Failure::Outdated)?;
         let deletes_inherited = cx.view.topic_config(topic).is_some_and(|config| config.deletes_inherited);
         let tier = if cx.config.injected.sweep_referenced { &Tier { stored: None, ..**tier } } else { &**tier };
-        folder.sweep(names, tier, &Remover { image: &image, topic, signs: &signs, deletes_inherited }).await?;
+        let swept =
+            folder.sweep(names, tier, &Remover { image: &image, topic, signs: &signs, deletes_inherited }).await;
+        // These last until an operator acts, and a store bills each listing.
+        if let Err(TierError::Shared(_) | TierError::Twin(_)) = swept
+            && let Some(leading) = self.tiering.replicas.table_mut().leading(self.id)
+        {
+            leading.tiering.sweep_paused_until =
+                Some(cx.rt.now().after(self.tiering.interval() * INTERVALS_AFTER_REFUSED_SWEEP));
+        }
+        swept?;
         self.commit(|tier, _| Some(Tier { mark: destroy::mark(tier, self.tiering.now_ms()), ..tier.clone() })).await
     }
 }

@@ -3,7 +3,7 @@
 //! *Invariants*: records that only the store has are never given up here.
 
 use metadata::image::Tier;
-use tier::TierError;
+use tier::{Name, TierError};
 
 use super::job::{Failure, Job};
 use crate::shard::replicas::continues;
@@ -35,9 +35,11 @@ impl Job<'_> {
         let (folder, offset) = (self.folder()?, self.log_start_offset);
         // An empty tier may have been switched off, which has deleted what the earlier manifests name.
         let known = if self.tier.stored.is_some() { 0 } else { self.tier.number };
-        for name in
-            folder.manifests().await?.into_iter().filter(|it| it.writer.number > known && it.end_offset >= offset)
-        {
+        let mut names = folder.manifests().await?;
+        // The rehearsal of a restore writes to the same folder, as another owner.
+        let owner = self.tier.stored.as_ref().and_then(|it| Name::parse(&it.manifest)).map(|name| name.writer.owner);
+        names.sort_by_key(|name| Some(name.writer.owner) != owner);
+        for name in names.into_iter().filter(|it| it.writer.number > known && it.end_offset >= offset) {
             let stored = folder.summarize(name).await?;
             let (number, start_offset, end_offset) = (name.writer.number, stored.start_offset, name.end_offset);
             let tier = Tier { number, local_start_offset: offset, end_offset, stored: Some(stored), ..*self.tier };
@@ -52,9 +54,11 @@ impl Job<'_> {
 
     /// A backup that is older than the deletion delay names a manifest that is gone.
     pub(super) async fn rebuild(&self) -> Result<(), Failure> {
-        let folder = self.folder()?;
+        let (folder, (limits, _)) = (self.folder()?, self.limits.ok_or(Failure::Outdated)?);
         let manifest = match folder.referenced(&self.tier).await {
-            Err(TierError::Unlisted { .. }) => folder.rebuild_manifest(&self.tier).await?,
+            Err(TierError::Unlisted { .. }) => {
+                folder.rebuild_manifest(&self.tier, limits, self.log.bytes_from(self.tier.end_offset)).await?
+            }
             Err(error) => return Err(error.into()),
             // An operator has put it back.
             Ok(_) => folder.manifest_of(&self.tier).await?,

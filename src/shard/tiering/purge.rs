@@ -3,8 +3,6 @@
 //! *Invariants*: the metadata remembers a folder until it is empty. A restore takes the folder off that list, so the
 //! list must be current before each removal.
 
-use std::rc::Rc;
-
 use metadata::image::PurgedTier;
 use metadata::request::ForgetTier;
 use tier::destroy::Remover;
@@ -13,18 +11,14 @@ use tier::{Folder, ListCache, TierError};
 use super::Tiering;
 
 impl Tiering {
-    pub(super) async fn purge_regularly(self: Rc<Self>) {
-        loop {
-            self.cx.rt.sleep(self.interval()).await;
-            let is_due =
-                |it: &&PurgedTier| self.cx.image().controller() == Some(self.cx.me) && it.at_ms <= self.delayed_ms();
-            let due = Vec::from_iter(self.cx.image().purged_tiers().filter(is_due).cloned());
-            for purged in due {
-                if let Err(error) = Box::pin(self.purge(&purged)).await {
-                    self.replicas.remote.warn(format_args!("cannot remove the objects of a deleted topic: {error}"));
-                }
-            }
+    /// A topic that fails does not hold up the others.
+    pub(super) async fn purge_all(&self) -> Result<(), TierError> {
+        let due = Vec::from_iter(self.cx.image().purged_tiers().filter(|it| it.at_ms <= self.delayed_ms()).cloned());
+        let mut outcome = Ok(());
+        for purged in due {
+            outcome = outcome.and(Box::pin(self.purge(&purged)).await);
         }
+        outcome
     }
 
     async fn purge(&self, purged: &PurgedTier) -> Result<(), TierError> {

@@ -2,43 +2,46 @@
 //!
 //! *Invariants*: signs come more often than deletion delays end, so one precedes the first removal by a copy.
 
-use std::rc::Rc;
 use std::time::Duration;
 
 use metadata::request::CommitTiers;
+use model::Monotonic;
 use tier::{Signs, TierError};
 
 use super::Tiering;
 
 /// Far below the default delay, because the operator of a copy may shorten its delay.
 const BETWEEN_SIGNS_MAX: Duration = Duration::from_secs(60);
+/// By default, that is a little longer than [`BETWEEN_SIGNS_MAX`].
+const INTERVALS_BEFORE_REMOVALS: u32 = 15;
 
 impl Tiering {
-    pub(super) async fn sign_regularly(self: Rc<Self>) {
-        let (cx, mut signed_at) = (&self.cx, self.cx.rt.now());
-        while !cx.is_stopping() {
-            cx.rt.sleep(self.interval().min(BETWEEN_SIGNS_MAX)).await;
-            let between = Duration::from_millis(self.delay_ms().unsigned_abs() / 2).min(BETWEEN_SIGNS_MAX);
-            if cx.rt.now().since(signed_at) >= between
-                && cx.image().controller() == Some(cx.me)
-                && cx.image().tiers().any(|(_, tier)| tier.stored.is_some())
-            {
-                signed_at = cx.rt.now();
-                if let Err(error) = Box::pin(self.sign()).await {
-                    self.replicas.remote.warn(format_args!("cannot write to the store: {error}"));
-                }
-            }
+    /// Whether an original that has started together with this broker has had the time for a sign.
+    pub(super) fn has_awaited_signs(&self) -> bool {
+        self.cx.rt.now().since(self.started_at) >= self.interval().saturating_mul(INTERVALS_BEFORE_REMOVALS)
+    }
+
+    /// Leaves a sign if one is due, and notes its time.
+    pub(super) async fn keep_signed(&self, signed_at: &mut Monotonic) -> Result<(), TierError> {
+        let between = Duration::from_millis(self.delay_ms().unsigned_abs() / 2).min(BETWEEN_SIGNS_MAX);
+        let now = self.cx.rt.now();
+        if now.since(*signed_at) >= between && self.cx.image().tiers().any(|(_, tier)| tier.stored.is_some()) {
+            Box::pin(self.sign()).await?;
+            *signed_at = now;
         }
+        Ok(())
     }
 
     async fn sign(&self) -> Result<(), TierError> {
         let cx = &self.cx;
-        let Some((store, epoch)) = cx.store.as_ref().zip(cx.broker_epoch()) else { return Ok(()) };
-        cx.ask_controller(CommitTiers { broker: cx.me, epoch, commits: Vec::new() }).await;
+        let store = cx.store.as_ref().ok_or(TierError::NoStore)?;
+        let Some(epoch) = cx.broker_epoch() else { return Ok(()) };
         let signs = self.signs().await?;
+        cx.ask_controller(CommitTiers { broker: cx.me, epoch, commits: Vec::new() }).await;
         if !cx.await_current().await {
             return Ok(());
         }
+        signs.check(&cx.image()).unwrap_or_else(|twin| tracing::warn!("tiered storage: {twin}"));
         signs.renew(store, &cx.image()).await
     }
 

@@ -30,7 +30,7 @@ impl Job<'_> {
         }
         let (mut manifest, writer, mut bytes) = (self.folder()?.manifest_of(&self.tier).await?, self.writer(), 0);
         for segment in self.backlog().take(STEP_SEGMENTS_MAX) {
-            match self.upload_segment(writer, segment).await {
+            match self.upload_segment(writer, segment, &manifest).await {
                 Ok(entry) => manifest.entries.push(entry),
                 Err(failure) if bytes == 0 => return Err(failure),
                 // The next step reports it.
@@ -49,11 +49,11 @@ impl Job<'_> {
     }
 
     /// Replicas roll at different offsets, so an earlier leader may have uploaded the beginning of the segment.
-    async fn upload_segment(&self, writer: Writer, segment: &ClosedSegment) -> Result<Entry, Failure> {
+    async fn upload_segment(&self, writer: Writer, segment: &ClosedSegment, manifest: &List) -> Result<Entry, Failure> {
         let (cx, remote, folder) = (&self.tiering.cx, &self.tiering.replicas.remote, &self.folder()?);
         let start_offset = segment.offsets.start.max(self.tier.end_offset).max(self.log_start_offset);
         let (end_offset, block_bytes) = (segment.offsets.end, remote.block_bytes());
-        let name = writer.name(Kind::Upload, end_offset);
+        let (name, preceding) = (writer.name(Kind::Upload, end_offset), folder.preceding(manifest).await?);
         let part_bytes = (BLOCKS_PER_PART * block_bytes).min(remote.upload_memory.total() / 2);
         let parts = stream::try_unfold((0, start_offset), |(number, mut offset)| async move {
             if offset >= end_offset {
@@ -75,7 +75,7 @@ impl Job<'_> {
             Ok(entries)
         });
         let entries = written.try_buffered(PARTS_AT_ONCE).try_concat().await?;
-        Ok(folder.write_list(name, &List { entries, ..List::default() }).await?)
+        Ok(folder.write_list(name, &List { entries, preceding, ..List::default() }).await?)
     }
 
     async fn read_block(&self, offsets: Range<i64>, bytes_max: usize) -> Result<NewBlock, Failure> {

@@ -52,11 +52,14 @@ fn a_snapshot_of_the_device_cannot_remove_the_objects_of_a_quiet_topic() {
     copy.launch();
     assert!(Manual::open(&copy.bootstrap()).shell("chronik topic delete t --yes -b $BROKERS").status.success());
     copy.await_logged("cannot remove the objects of a deleted topic: a copy of this cluster, or its original");
+    let health = || Manual::open(&copy.bootstrap()).shell("chronik health -b $BROKERS").stdout;
+    eventually(LIMIT, "the health names the sign", || health().contains("/signs-").then_some(()));
     audit(&original.bootstrap(), "t", 0, 0, 15);
 
     original.stop(LIMIT);
     store.signs().iter().for_each(|sign| std::fs::remove_file(sign).expect("it exists"));
     eventually(LIMIT, "the copy removes the objects", || store.objects().is_empty().then_some(()));
+    eventually(LIMIT, "the trouble ends", || (!health().contains("/signs-")).then_some(()));
 }
 
 #[test]

@@ -50,3 +50,14 @@ fn operators_see_the_remote_records_and_are_asked_before_they_are_destroyed() {
     assert_eq!(offset(&broker, "orders", EARLIEST), 30);
     audit(&broker.bootstrap(), "orders", 0, 30, 35);
 }
+
+#[test]
+fn uploads_pause_for_producers() {
+    let store = Store::directory();
+    let broker = Broker::start_with(store.attach(prompt(&[])));
+    load::create_topic(&broker.bootstrap(), "t", 1, &TIERED);
+    eventually(LIMIT, "an upload has paused", || {
+        fill(&broker, "t", 1);
+        (broker.scrape()["chronik_background_paused_us_total{class=\"upload\"}"] > 0.0).then_some(())
+    });
+}

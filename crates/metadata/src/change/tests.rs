@@ -96,6 +96,7 @@ fn tier() -> Tier {
         newest_ms: 4,
         first_bytes: 5,
         first_ms: 6,
+        last_upload: 0,
     };
     let mark = Mark { at_ms: 1, number: 2, start_offset: 3, manifest_number: 4 };
     Tier { number: 5, start_offset: 6, local_start_offset: 7, end_offset: 8, stored: Some(stored), mark }

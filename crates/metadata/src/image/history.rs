@@ -76,10 +76,14 @@ impl History {
     }
 
     /// Whether this history once had that stamp. One that is older than the history remembers counts as its own.
-    pub fn has(&self, (id, index): (u32, u64)) -> bool {
-        let is_forgotten = self.terms.len() >= TERMS_MAX && index < self.terms[0].first_index;
+    pub fn has(&self, stamp: (u32, u64)) -> bool {
+        self.remembers(stamp) || self.terms.len() >= TERMS_MAX && stamp.1 < self.terms[0].first_index
+    }
+
+    /// Whether this history has certainly had that stamp.
+    pub fn remembers(&self, (id, index): (u32, u64)) -> bool {
         let includes = |term: &Term| term.id as u32 == id && (term.first_index..=term.last_index).contains(&index);
-        (id, index) == (0, 0) || is_forgotten || self.terms.iter().any(includes)
+        (id, index) == (0, 0) || self.terms.iter().any(includes)
     }
 
     /// Whether this history has gone past the last change of `other` without including it.
@@ -189,6 +193,9 @@ mod tests {
         }
         let last = images.last().unwrap();
         assert_eq!(last.history().terms.len(), TERMS_MAX);
+        assert!(
+            last.history().remembers(last.history().stamp()) && !last.history().remembers(after("z").history().stamp())
+        );
         assert_eq!(Image::from_bytes(&last.to_bytes()).unwrap(), *last);
     }
 

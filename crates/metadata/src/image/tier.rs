@@ -49,6 +49,9 @@ pub struct Stored {
     /// The time from which the age of the first upload counts.
     #[prost(int64, tag = "7")]
     pub first_ms: i64,
+    /// The random number in the name of the last upload. From that one on, a lost manifest is rebuilt.
+    #[prost(fixed32, tag = "8")]
+    pub last_upload: u32,
 }
 
 /// The tier as it was at one time. What it did not refer to then may be removed once the deletion delay has passed.

@@ -54,7 +54,7 @@ impl Cluster {
         self.alter(reconfigure::ALL_BROKERS, &[("remote.log.delete.delay.ms", "1000")]);
     }
 
-    fn alter(&mut self, resource: (i8, &str), configs: &[(&str, &str)]) {
+    pub(crate) fn alter(&mut self, resource: (i8, &str), configs: &[(&str, &str)]) {
         let answer = self.ask(self.controller(), reconfigure::request(resource, configs), 1).responses.remove(0);
         assert_eq!(answer.error_code, 0, "{:?}", answer.error_message);
     }

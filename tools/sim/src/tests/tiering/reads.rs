@@ -88,3 +88,27 @@ fn a_fetch_with_a_remote_and_a_local_partition_neither_waits_nor_keeps_memory() 
     assert!(0 < first && second <= first, "{first} bytes, and then {second}");
     cluster.assert_has(1, 0..10);
 }
+
+#[test]
+fn a_consumer_of_the_history_needs_fewer_requests_than_blocks() {
+    let mut cluster = Cluster::tiered(1, 1, &[1], &[("internal.segment.bytes", "13000")]);
+    // Each record is a block.
+    cluster.fill(1, 0..25);
+    cluster.until_evicted(24);
+    let before = cluster.world.store.requests();
+    cluster.assert_has(1, 0..25);
+    let requests = cluster.world.store.requests() - before;
+    assert!(requests < 24, "{requests} requests");
+}
+
+#[test]
+fn under_a_rate_limit_a_fetch_does_not_queue_behind_read_aheads() {
+    let mut cluster = Cluster::tiered(1, 1, &[1], &[]);
+    cluster.fill(1, 0..24);
+    cluster.until_evicted(21);
+    cluster.alter(crate::client::reconfigure::ALL_BROKERS, &[("remote.log.manager.fetch.max.bytes.per.second", "300")]);
+    // Each block takes a third of a fetch's time.
+    for offset in [0, 20, 12] {
+        assert!(cluster.fetch(1, &[offset])[0].records.as_ref().is_some_and(|it| !it.is_empty()), "at {offset}");
+    }
+}
