@@ -9,6 +9,7 @@ use futures_util::stream::{self, StreamExt, TryStreamExt};
 use metadata::image::{Image, Mark, Tier};
 use model::TopicId;
 use storage::destroy::DeleteReason;
+use store::Store;
 
 use crate::folder::MISSING;
 use crate::name::owner;
@@ -112,6 +113,18 @@ impl Folder {
         };
         for of_one_kind in names.chunk_by(|one, next| one.kind == next.kind) {
             stream::iter(of_one_kind).map(Ok).try_for_each_concurrent(REMOVALS_AT_ONCE, &remove).await?;
+        }
+        Ok(())
+    }
+}
+
+impl Signs {
+    /// Replaces this cluster's earlier signs with that of `image`. Signs hold no records.
+    pub async fn renew(&self, store: &Store, image: &Image) -> Result<(), TierError> {
+        let newest = image.history().stamp();
+        store.put(&self.key(newest), Vec::new()).await?;
+        for earlier in self.stamps.iter().filter(|stamp| **stamp != newest && image.history().remembers(**stamp)) {
+            store.delete(&self.key(*earlier)).await?;
         }
         Ok(())
     }

@@ -1,7 +1,7 @@
 //! A partition's records in the store: the objects, and the decisions about them (`docs/internals/tiering.md`).
 //!
 //! *Which core*: any.
-//! *Invariants*: an object never changes, and is checked when it is read. Only `destroy` removes records.
+//! *Invariants*: an object never changes, and is checked when it is read. Only `destroy` removes objects.
 //! *Not here*: when anything happens, and committing it (the shard); the bytes of a block (`storage::log::Block`).
 
 mod cache;

@@ -14,7 +14,7 @@ use crate::TierError;
 pub struct Signs {
     folder: String,
     /// See [`metadata::image::History::stamp`].
-    stamps: Vec<(u32, u64)>,
+    pub(crate) stamps: Vec<(u32, u64)>,
 }
 
 impl Signs {
@@ -27,23 +27,13 @@ impl Signs {
         Ok(Signs { stamps: store.list(&folder).await?.iter().filter_map(parse).collect(), folder })
     }
 
-    /// Replaces this cluster's earlier signs with that of `image`.
-    pub async fn renew(&self, store: &Store, image: &Image) -> Result<(), TierError> {
-        let newest = image.history().stamp();
-        store.put(&self.key(newest), Vec::new()).await?;
-        for earlier in self.stamps.iter().filter(|stamp| **stamp != newest && image.history().remembers(**stamp)) {
-            store.delete(&self.key(*earlier)).await?;
-        }
-        Ok(())
-    }
-
     /// Fails if another cluster has left a sign. The image must be at least as new as the signs.
     pub fn check(&self, image: &Image) -> Result<(), TierError> {
         let foreign = self.stamps.iter().find(|stamp| !image.history().remembers(**stamp));
         foreign.map_or(Ok(()), |stamp| Err(TierError::Twin(self.key(*stamp))))
     }
 
-    fn key(&self, (term, index): (u32, u64)) -> String {
+    pub(crate) fn key(&self, (term, index): (u32, u64)) -> String {
         format!("{}/{term:x}-{index:x}", self.folder)
     }
 }
