@@ -9,6 +9,7 @@ use std::time::Duration;
 use metadata::controller::TierCommit;
 use metadata::image::{Mark, Tier};
 use metadata::request::CommitTiers;
+use model::epochs::EpochCache;
 use model::{LeaderEpoch, Monotonic, PartitionId};
 use replication::Effects;
 use replication::offsets::LogStartOffset;
@@ -38,9 +39,17 @@ pub(crate) struct LeaderTiering {
 
 /// Whether a log has, or has deleted, the last record of the tier.
 pub(crate) fn continues(log: &Log, tier: &Tier) -> bool {
-    let (offsets, epoch) = (log.offsets(), log.epochs().epoch_at(tier.end_offset - 1));
-    let agrees = tier.stored.as_ref().is_none_or(|stored| epoch == Some(LeaderEpoch(stored.last_epoch)));
-    offsets.log_start_offset >= tier.end_offset || offsets.log_end_offset >= tier.end_offset && agrees
+    let offsets = log.offsets();
+    offsets.log_start_offset >= tier.end_offset
+        || offsets.log_end_offset >= tier.end_offset && !contradicts(log.epochs(), tier)
+}
+
+/// An unknown epoch proves nothing: after a crash, a log may begin with records again whose epochs it has trimmed.
+fn contradicts(epochs: &EpochCache, tier: &Tier) -> bool {
+    tier.stored
+        .as_ref()
+        .zip(epochs.epoch_at(tier.end_offset - 1))
+        .is_some_and(|(stored, own)| own.0 != stored.last_epoch)
 }
 
 impl LocalReplica {
@@ -164,5 +173,23 @@ impl Replicas {
                 senders.into_iter().zip(answers).for_each(|(sender, is_accepted)| sender.send(is_accepted));
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use metadata::image::Stored;
+
+    use super::*;
+
+    #[test]
+    fn only_another_known_epoch_contradicts_a_tier() {
+        let tier =
+            Tier { end_offset: 54, stored: Some(Stored { last_epoch: 3, ..Stored::default() }), ..Tier::default() };
+        let with = |epoch, start_offset| contradicts(&EpochCache::new([(LeaderEpoch(epoch), start_offset)]), &tier);
+        assert_eq!(
+            [with(3, 50), with(3, 54), with(4, 54), with(2, 50), with(4, 53)],
+            [false, false, false, true, true]
+        );
     }
 }
