@@ -226,6 +226,9 @@ fn answer_session_request(
 ) {
     let follower = (stream.broker, stream.broker_epoch);
     let answer = leading.leader.on_session_request(follower, request, log.epochs(), begin_offset, effects);
+    if answer == SessionAnswer::Agreed {
+        leading.forget_search(begin_offset);
+    }
     // The follower's older streams are not used any more, even if this shard has not yet noticed that they were closed.
     // A late request on one of them is fenced or refused, and changes nothing.
     if answer != SessionAnswer::Fenced && answer != SessionAnswer::NotYet {

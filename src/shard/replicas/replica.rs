@@ -336,6 +336,11 @@ impl Leading {
         self.begins.retain(|(wanted, _)| *wanted != offset);
         self.begins.extend(begin.map(|begin| (offset, Some(begin))));
     }
+    /// A follower's session begins at this batch. The next follower searches again if it needs only a part of it,
+    /// because compaction may replace the batch with a gap, which is sent only from the needed offset on.
+    pub(crate) fn forget_search(&mut self, begin_offset: i64) {
+        self.begins.retain(|(wanted, begin)| *begin != Some(begin_offset) || *wanted == begin_offset);
+    }
 
     /// The log has grown: synchronous followers are sent the new batches at once, in parallel with the local flush.
     pub(crate) fn on_grown(&self, id: PartitionId) {

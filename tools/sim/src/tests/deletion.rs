@@ -3,6 +3,7 @@
 use kafka_protocol::ResponseError::RequestTimedOut;
 use kafka_protocol::messages::DeleteTopicsRequest;
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
+use storage::batch::{BatchBuilder, NewRecord};
 use storage::disk::{DiskErrorReason, Fault, FaultOn};
 
 use crate::script::{ALL, Cluster};
@@ -41,6 +42,39 @@ fn a_follower_starts_at_the_batch_that_contains_the_log_start() {
         cluster.produce_batch(1, 0, 3);
         cluster.until_equal(0);
     }
+}
+
+#[test]
+fn a_second_follower_starts_after_compaction_has_removed_the_batch_where_the_first_started() {
+    let mut cluster = Cluster::ready_with(1, &[1; 5], |broker| broker.settings.push(("log.cleaner.backoff.ms", "100")));
+    let configs = [
+        ("cleanup.policy", "compact,delete"),
+        ("min.cleanable.dirty.ratio", "0"),
+        ("internal.segment.bytes", "1000000"),
+        ("min.insync.replicas", "1"),
+    ];
+    cluster.create_topic(1, &[1, 4, 5], &configs);
+    [4, 5].into_iter().for_each(|follower| cluster.crash(follower, Crash::Kill));
+    cluster.until("they have left", |it| it.isr(0) == [1]);
+    let write = |cluster: &mut Cluster, keys: &[u8]| {
+        let (value, empty) = (vec![7; 900_000 / keys.len()], BatchBuilder::new(cluster.world.latest_wall_ms()));
+        let batch =
+            keys.chunks(1).fold(empty, |it, key| it.with(NewRecord { key: Some(key), ..NewRecord::value(&value) }));
+        let written = cluster.begin_batch(1, 0, batch, ALL);
+        cluster.finish(written).expect("it is written");
+    };
+    // The first batch leaves the memory.
+    b"abcdefghijklmn".chunks(2).for_each(|keys| write(&mut cluster, keys));
+    assert_eq!(cluster.delete_records(1, 0, 1), Ok(1));
+    cluster.start(4);
+    cluster.until("broker 4 is in sync", |it| it.isr(0).contains(&4));
+    b"abyz".chunks(2).for_each(|keys| write(&mut cluster, keys));
+    cluster.until("the first batch is gone", |it| {
+        it.pass(500 * MS);
+        it.list_offset(1, 0) == Ok(2)
+    });
+    cluster.start(5);
+    cluster.until("broker 5 is in sync", |it| it.isr(0).contains(&5));
 }
 
 #[test]
