@@ -22,7 +22,7 @@ impl Throttle {
         Throttle { bytes_per_second, last: Mutex::new((Monotonic(0), 0)) }
     }
 
-    /// How many bytes may be transferred that nobody waits for. They delay the next transfer by at most a second.
+    /// The bytes that a read-ahead may download: one second of the rate, or none while another download waits.
     pub(super) fn spare_bytes(&self, cx: &Context) -> usize {
         self.last.try_lock().map_or(0, |_| self.rate(cx) as usize)
     }

@@ -8,17 +8,23 @@ use crate::support::manual::Manual;
 use crate::support::pump::audit;
 use crate::support::store::{Store, await_reported};
 
-#[test]
-fn an_old_backup_reads_its_history_and_cannot_remove_the_originals_objects() {
-    let store = Store::directory();
+/// Two stopped brokers with the same files. Of their 15 records, the first ten are only in the store.
+fn original_and_copy(store: &Store) -> (Broker, Broker) {
     let options = store.attach(prompt(&["remote.log.delete.delay.ms=200"]));
-    let (mut original, mut copy) = (Broker::start_with(options.clone()), Broker::new(options));
+    let (mut original, copy) = (Broker::start_with(options.clone()), Broker::new(options));
     load::create_topic(&original.bootstrap(), "t", 1, &TIERED);
     fill(&original, "t", 15);
     await_local_start(&original, "t", 10);
     original.stop(LIMIT);
     let copied = Command::new("cp").arg("-aT").arg(original.data_dir()).arg(copy.data_dir()).status();
     assert!(copied.expect("cp runs").success());
+    (original, copy)
+}
+
+#[test]
+fn an_old_backup_reads_its_history_and_cannot_remove_the_originals_objects() {
+    let store = Store::directory();
+    let (mut original, mut copy) = original_and_copy(&store);
     original.launch();
     fill(&original, "t", 10);
     eventually(LIMIT, "the manifest that the backup names is removed", || {
@@ -35,14 +41,9 @@ fn an_old_backup_reads_its_history_and_cannot_remove_the_originals_objects() {
 #[test]
 fn a_snapshot_of_the_device_cannot_remove_the_objects_of_a_quiet_topic() {
     let store = Store::directory();
-    let options = store.attach(prompt(&["remote.log.delete.delay.ms=200"]));
-    let (mut original, mut copy) = (Broker::start_with(options.clone()), Broker::new(options));
-    load::create_topic(&original.bootstrap(), "t", 1, &TIERED);
-    fill(&original, "t", 15);
-    await_local_start(&original, "t", 10);
-    original.stop(LIMIT);
+    let (mut original, mut copy) = original_and_copy(&store);
     // A hard link keeps a file's time of birth, as a snapshot of the device does.
-    let snapshot = r#"cp -aT "$0" "$1" && cd "$0" && find . -name 'original-*' -exec ln -f {} "$1"/{} \;"#;
+    let snapshot = r#"cd "$0" && find . -name 'original-*' -exec ln -f {} "$1"/{} \;"#;
     let copied = Command::new("sh").args(["-c", snapshot]).arg(original.data_dir()).arg(copy.data_dir()).status();
     assert!(copied.expect("sh runs").success());
     let before = store.signs();
