@@ -48,6 +48,10 @@ impl Allowance {
         self.try_take(&self.entries_paid_ns, amount, now)
     }
 
+    pub(crate) fn refund_entry(&self, amount: usize) {
+        _ = self.entries_paid_ns.fetch_update(Relaxed, Relaxed, |it| Some(it.saturating_sub(self.cost_ns(amount))));
+    }
+
     /// Counts a request that has skipped its pause against those of [`Allowance::enter`].
     pub(crate) fn force_entry(&self, amount: usize, now: Monotonic) {
         _ = self.entries_paid_ns.fetch_update(Relaxed, Relaxed, |it| Some(self.plus(it, amount, now)));

@@ -295,6 +295,8 @@ pub(crate) enum Pending {
     /// A produce request that is waiting for acknowledgements. Its batches have been handed to their shards, but may
     /// still be queued and have no offsets yet.
     Produce(produce::Pending),
+    /// The same for an import.
+    Import(Pin<Box<dyn Future<Output = Result<EncodedResponse, Close>>>>),
     /// Any other request. It starts when it is first polled.
     InTurn(Pin<Box<dyn Future<Output = Result<EncodedResponse, Close>>>>),
 }
@@ -306,7 +308,7 @@ impl Future for Pending {
         match &mut *self {
             Pending::Ready(response) => Poll::Ready(Ok(std::mem::take(response))),
             Pending::Produce(produce) => produce.poll_response(context),
-            Pending::InTurn(response) => response.as_mut().poll(context),
+            Pending::Import(response) | Pending::InTurn(response) => response.as_mut().poll(context),
         }
     }
 }

@@ -31,6 +31,13 @@ pub(crate) const USUAL_BATCH_DECOMPRESSED_BYTES: usize = 8 << 20;
 /// So is a batch whose check takes more steps than this, such as one of thousands of empty gzip members.
 pub(crate) const USUAL_BATCH_CHECK_STEPS: usize = 1024;
 
+/// The most batches that one request imports. A shard appends its part of them without a pause.
+pub(crate) const IMPORT_BATCHES_MAX: usize = 1 << 18;
+/// The most offsets that the spans of one request cover. A segment holds 2^31 offsets, so these may take 512 segments.
+pub(crate) const IMPORT_OFFSETS_MAX: i64 = 1 << 40;
+/// No import ends beyond this offset, so that later records are far from an overflow.
+pub(crate) const IMPORT_END_MAX: i64 = 1 << 60;
+
 /// How long the check of a request's records runs before the shard's other tasks and its I/O get a turn.
 pub(crate) const BATCH_CHECK_SLICE: Duration = Duration::from_micros(250);
 

@@ -5,6 +5,7 @@
 //! *Not here*: Kafka's wire structs (they stop at `api`), and how messages travel (`mesh`).
 
 mod directories;
+mod imports;
 mod records;
 mod subscriptions;
 mod transactions;
@@ -32,6 +33,7 @@ pub(crate) use directories::{
     Assigned, CheckDirectories, ContinueAssigning, DirectoryMove, DirectoryStart, DirectoryState, FreeSpace, ListAside,
     ListMoves, MoveError, MoveReplicas, OldestSegments, PauseFollowing, Paused, ReplaceLost, ResumeFollowing, TakeOver,
 };
+pub(crate) use imports::*;
 pub(crate) use records::*;
 pub(crate) use subscriptions::*;
 
@@ -102,6 +104,8 @@ calls! {
     Shard: ShardRequest {
         /// Append batches, and reply when they are as durable as `acks` demands. One outcome for each part, in order.
         Produce(ShardProduce) -> Vec<ProduceOutcome>,
+        /// Append batches at their own offsets, and reply when they are replicated. One outcome for each part, in order.
+        Import(ShardImport) -> Vec<ImportOutcome>,
         /// Read the records that are available now. One outcome for each part, in order.
         Fetch(ShardFetch) -> Vec<FetchOutcome>,
         /// Reply when the replicas have everything that was acknowledged before the call. False: that is not proven.

@@ -63,7 +63,7 @@ use crate::limits::{self, MemoryLeft};
 use crate::mesh::Caller;
 use crate::message::{
     Call, CheckDirectories, DescribeDamage, DescribeLogs, DescribeProducers, EpochEnds, ListMembers, MetadataHealth,
-    ShardLoad, ShardRequest, ShardStart, Subscribe, Unsubscribe,
+    ShardImport, ShardLoad, ShardRequest, ShardStart, Subscribe, Unsubscribe,
 };
 use assign::Assigner;
 use calls::Calls;
@@ -176,6 +176,10 @@ impl Shard {
     pub(crate) fn serve(self: &Rc<Self>, request: ShardRequest, caller: Caller) {
         match request {
             ShardRequest::Produce(call) => self.replicas.produce(call, caller),
+            ShardRequest::Import(call) => {
+                let replicated = self.replicas.import(call);
+                self.cx.rt.spawn(async move { caller.reply::<ShardImport>(replicated.await) });
+            }
             ShardRequest::Fetch(call) => {
                 self.serve_in_task(caller, call, async |shard, call| shard.reads.fetch(call).await)
             }

@@ -1,8 +1,10 @@
 //! AlterConfigs (API 33). IncrementalAlterConfigs has replaced it, but many tools still send it.
 //!
-//! *Behaviour*: replaces all configs of a resource: those that the request does not name return to their defaults.
+//! *Behaviour*: replaces all configs of a resource: those that the request does not name return to their defaults. The
+//! configs of an import stay: tools do not see them, and would promote the topic by accident.
 //! *Versions*: 0 to 2.
 
+use extensions::import;
 use kafka_protocol::messages::alter_configs_request::AlterConfigsResource;
 use kafka_protocol::messages::alter_configs_response::AlterConfigsResourceResponse;
 use kafka_protocol::messages::{AlterConfigsRequest, AlterConfigsResponse};
@@ -37,11 +39,9 @@ fn replacement(image: &Image, resource: &AlterConfigsResource) -> Result<ConfigA
     });
     let is_named = |name: &String| resource.configs.iter().any(|config| config.name.as_str() == name);
     let present = configs_of(image, &target).into_iter().flat_map(|configs| configs.keys());
-    let reset = present.filter(|name| !is_named(name)).map(|name| ConfigOperation {
-        name: name.clone(),
-        verb: ConfigVerb::Delete,
-        value: None,
-    });
+    let reset = present
+        .filter(|name| !is_named(name) && !import::CONFIGS.contains(&name.as_str()))
+        .map(|name| ConfigOperation { name: name.clone(), verb: ConfigVerb::Delete, value: None });
     Ok(ConfigAlteration { operations: set.chain(reset).collect(), target })
 }
 

@@ -110,7 +110,7 @@ fn take_denied<T>(parts: &mut Vec<T>, mut is_allowed: impl FnMut(&T) -> bool) ->
     parts.extract_if(.., |part| !is_allowed(part)).collect()
 }
 
-/// The topics that a connection was allowed to read or write, each with the version of the metadata that said so.
+/// The topics that a connection was allowed to read, write or import to, each with the version of the metadata that said so.
 #[derive(Default)]
 pub(super) struct AllowedTopics(RefCell<BTreeMap<(TopicId, Operation), u64>>);
 
@@ -201,24 +201,51 @@ impl<'a> Access<'a> {
         let found = self.0.header.topic(image, name, id);
         let is_allowed = match found {
             _ if !self.0.broker.security.watches_requests() => true,
-            Some(found) => self.permits_on_known(image, operation, found),
+            Some(found) => self.permits_on_known(image, operation, topic(&found.name), (&found.name, found.id)),
             None => self.version() >= 13 || self.permits(operation, topic(name)),
         };
         if is_allowed { Ok(found) } else { Err(ResponseError::TopicAuthorizationFailed) }
     }
 
-    /// The audit log gets the first use of the topic by this connection.
-    fn permits_on_known(self, image: &Image, operation: Operation, found: &Topic) -> bool {
+    /// Whether the client may import into any topic that it may write to.
+    pub(super) fn may_import(self) -> bool {
+        !self.0.broker.security.watches_requests() || self.sees(Operation::Alter, THE_CLUSTER)
+    }
+
+    /// An import forges producers and markers, so it needs more than the right to write. `id` is `None` if there is no
+    /// such topic.
+    pub(super) fn import(self, name: &str, id: Option<TopicId>) -> Result<(), ResponseError> {
+        if !self.0.broker.security.watches_requests() {
+            return Ok(());
+        }
+        if !self.permits(Operation::Write, topic(name)) {
+            return Err(ResponseError::TopicAuthorizationFailed);
+        }
+        let is_allowed = match id.filter(|_| self.may_import()) {
+            Some(id) => self.permits_on_known(&self.0.broker.image(), Operation::Alter, THE_CLUSTER, (name, id)),
+            None => self.decide(Operation::Alter, THE_CLUSTER, false),
+        };
+        if is_allowed { Ok(()) } else { Err(ResponseError::ClusterAuthorizationFailed) }
+    }
+
+    /// Decides by the ACLs of `deciding`. The audit log gets the first use of the topic by this connection.
+    fn permits_on_known(
+        self,
+        image: &Image,
+        operation: Operation,
+        deciding: Resource<'_>,
+        (name, id): (&str, TopicId),
+    ) -> bool {
         let mut allowed = self.0.session.allowed_topics.0.borrow_mut();
-        let known = allowed.get(&(found.id, operation)).copied();
+        let known = allowed.get(&(id, operation)).copied();
         if known == Some(image.version()) {
             return true;
         }
         // Beyond the limit, topics are decided anew each time, and not recorded.
         let has_room = known.is_some() || allowed.len() < ALLOWED_TOPICS_MAX;
-        let is_allowed = self.decide(operation, topic(&found.name), known.is_none() && has_room);
+        let is_allowed = self.decide_for(operation, deciding, topic(name), known.is_none() && has_room);
         if is_allowed && has_room {
-            allowed.insert((found.id, operation), image.version());
+            allowed.insert((id, operation), image.version());
         }
         is_allowed
     }

@@ -2,12 +2,14 @@
 //!
 //! *Behaviour*: raises the log start offset to the given offset, or to the high watermark for -1. Returns the new log
 //! start offset once every in-sync replica has deleted the records, or REQUEST_TIMED_OUT. Internal topics and topics
-//! that are only compacted are refused: their old records are state that applications still need.
+//! that are only compacted are refused: their old records are state that applications still need. An
+//! importing topic takes only deletions with [`IMPORT_TAG`], also if it is compacted, and no other topic takes those.
 //! *Versions*: 0 to 2.
 
 use std::time::Duration;
 
 use config::topic::effective;
+use extensions::IMPORT_TAG;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::delete_records_response::{DeleteRecordsPartitionResult, DeleteRecordsTopicResult};
 use kafka_protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
@@ -25,19 +27,23 @@ pub(super) async fn run(context: &RequestContext, request: DeleteRecordsRequest)
     let (mut parts, defaults) = (Vec::new(), broker.running(&image).broker());
     for topic in &request.topics {
         let found = image.topic_by_name(topic.name.as_str());
-        let is_only_compacted = found.is_some_and(|found| effective(&found.configs, &defaults).is_only_compacted);
+        let imported_id = topic.unknown_tagged_fields.get(&IMPORT_TAG);
+        let is_forbidden = found.is_some_and(|found| match imported_id {
+            Some(id) => id != &found.id.0.as_bytes()[..],
+            None => effective(&found.configs, &defaults).is_only_compacted,
+        });
         for wanted in &topic.partitions {
             let index = wanted.partition_index;
             let found = found.filter(|found| found.partition(index).is_some());
             refusals.push(match (found, wanted.offset) {
                 _ if is_internal_topic(&topic.name) => Some(ResponseError::InvalidTopicException.code()),
                 (None, _) => Some(ResponseError::UnknownTopicOrPartition.code()),
-                (Some(_), _) if is_only_compacted => Some(ResponseError::PolicyViolation.code()),
+                (Some(_), _) if is_forbidden => Some(ResponseError::PolicyViolation.code()),
                 (Some(_), ..-1) => Some(ResponseError::OffsetOutOfRange.code()),
                 (Some(found), offset) => {
                     let partition = PartitionId { topic_id: found.id, partition: index };
-                    let before_offset = (offset >= 0).then_some(offset);
-                    parts.push((partition, DeleteRecordsPart { partition, before_offset }));
+                    let (before_offset, is_import) = ((offset >= 0).then_some(offset), imported_id.is_some());
+                    parts.push((partition, DeleteRecordsPart { partition, before_offset, is_import }));
                     None
                 }
             });

@@ -2,7 +2,8 @@
 //!
 //! *Behaviour*: returns every config of a topic, a group or this broker, with its value, the value's source and its
 //! documentation. A broker resource with an empty name stands for all brokers: the response then has only the configs
-//! that clients have changed. For log levels, see `broker_loggers`.
+//! that clients have changed. A topic's internal configs are returned only if the request names them.
+//! For log levels, see `broker_loggers`.
 //! *Versions*: 1 to 4.
 
 mod encoded;
@@ -73,7 +74,10 @@ fn describe(broker: &Broker, resource: &DescribeConfigsResource) -> Result<Vec<D
             let reason = || topic_name_fault(name).unwrap_or_else(|| format!("The topic '{name}' does not exist."));
             let unknown = || (unknown_topic(name), reason());
             let topic = image.topic_by_name(name).ok_or_else(unknown)?;
-            Ok(describe::topic(&topic.configs, &broker.running(&image)))
+            let is_named = |name: &str| resource.configuration_keys.iter().flatten().any(|key| key.as_str() == name);
+            let mut configs = describe::topic(&topic.configs, &broker.running(&image));
+            configs.extend(describe::internal(&topic.configs, &broker.running(&image), is_named));
+            Ok(configs)
         }
         BROKER if name.is_empty() => Ok(describe::all_brokers(&broker.running(&image))),
         BROKER if name.parse() == Ok(broker.shard.cx.me.0) => Ok(describe::broker(&broker.running(&image))),

@@ -40,10 +40,10 @@ use metadata::controller::{
 };
 use metadata::request::SubmitError;
 use model::transaction::EnlistError;
-use storage::batch::{BatchError, ProducedError};
+use storage::batch::{BatchError, ImportedError, ProducedError};
 
 use crate::api::Header;
-use crate::message::{DeleteRecordsError, FetchError, ListOffsetsError, ProduceError};
+use crate::message::{DeleteRecordsError, FetchError, ImportError, ListOffsetsError, ProduceError};
 
 /// A Kafka error code; 0 means no error.
 pub(crate) type Code = i16;
@@ -116,7 +116,8 @@ impl KafkaCode for ProduceError {
         let error = match self {
             ProduceError::UnknownPartition => ResponseError::UnknownTopicOrPartition,
             ProduceError::NotLeader => ResponseError::NotLeaderOrFollower,
-            ProduceError::NotEnoughReplicas => ResponseError::NotEnoughReplicas,
+            // Producers retry this code, so they can move here just before the promotion.
+            ProduceError::NotEnoughReplicas | ProduceError::Importing => ResponseError::NotEnoughReplicas,
             ProduceError::NotEnoughReplicasAfterAppend => ResponseError::NotEnoughReplicasAfterAppend,
             ProduceError::TimedOut => ResponseError::RequestTimedOut,
             ProduceError::OutOfOrderSequence => ResponseError::OutOfOrderSequenceNumber,
@@ -166,6 +167,30 @@ impl KafkaCode for DeleteRecordsError {
         match self {
             DeleteRecordsError::Fetch(error) => error.code(),
             DeleteRecordsError::TimedOut => ResponseError::RequestTimedOut.code(),
+            DeleteRecordsError::WrongWriter => ResponseError::PolicyViolation.code(),
+        }
+    }
+}
+
+impl KafkaCode for ImportError {
+    fn code(&self) -> Code {
+        match self {
+            ImportError::Produce(error) => error.code(),
+            ImportError::NotImporting => ResponseError::PolicyViolation.code(),
+            ImportError::EndsElsewhere(_) => ResponseError::OffsetOutOfRange.code(),
+        }
+    }
+}
+
+impl KafkaCode for ImportedError {
+    fn code(&self) -> Code {
+        match self {
+            ImportedError::Batch(error) => error.code(),
+            ImportedError::Offsets { .. }
+            | ImportedError::NotEmpty(_)
+            | ImportedError::OwnProducer(_)
+            | ImportedError::NoProducer
+            | ImportedError::NoMarker => ResponseError::InvalidRecord.code(),
         }
     }
 }

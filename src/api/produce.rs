@@ -4,9 +4,10 @@
 //! next request is read. Only the acknowledgements are awaited later, so batches keep their order and do not delay each
 //! other. While a batch is decompressed or compressed again (`broker::batch_checks`), its connection waits.
 //! *Versions*: 3 to 13. 13 names topics by id (KIP-516).
-//! *Not here*: acks and offsets (`shard::replicas`), the order of responses (`connection`).
+//! *Not here*: imports (`import`), acks and offsets (`shard::replicas`), the order of responses (`connection`).
 
 mod draft;
+mod import;
 
 use std::future::Future;
 use std::pin::Pin;
@@ -15,6 +16,8 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use config::topic::is_importing;
+use extensions::IMPORT_TAG;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ProduceRequest;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
@@ -99,6 +102,10 @@ impl Refusal {
         Refusal { code: error.code(), message: message.into(), records: Vec::new() }
     }
 
+    fn of(error: impl KafkaCode + ToString) -> Refusal {
+        Refusal { code: error.code(), message: error.to_string(), records: Vec::new() }
+    }
+
     fn entry(self, index: i32) -> PartitionProduceResponse {
         let message = StrBytes::from_string(self.message);
         let describe = |index: i32| {
@@ -117,6 +124,10 @@ impl Refusal {
 
 /// Checks the batches and hands them to their shards.
 pub(super) async fn start(context: &RequestContext, request: ProduceRequest) -> Result<super::Pending, Close> {
+    if request.unknown_tagged_fields.contains_key(&IMPORT_TAG) {
+        // Boxed, so that the futures of other requests have no room for it.
+        return Box::pin(import::start(context, request)).await;
+    }
     let (broker, session, header) = (&context.broker, &context.session, context.header);
     let received = broker.rt.now();
     let acks = match request.acks {
@@ -236,6 +247,9 @@ async fn check(
     data: &PartitionProduceData,
     transaction: &Option<InTransaction>,
 ) -> Result<ProducePart, Refusal> {
+    if broker.config.injected.check_import_in_handler && is_importing(&topic.configs) {
+        return Err(Refusal::of(ProduceError::Importing));
+    }
     let batch = data.records.clone().unwrap_or_default();
     let gone = || Refusal::new(ResponseError::UnknownTopicOrPartition, "the topic is being deleted");
     let (allowed, codec) = broker.shard.cx.view.batch_limits(topic.id, broker.rt.wall_ms()).ok_or_else(gone)?;

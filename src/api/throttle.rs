@@ -43,6 +43,8 @@ pub(crate) struct Throttle {
     fetch_turn: Cell<Option<Monotonic>>,
     /// A produce request has passed the quotas.
     has_entered: Cell<bool>,
+    /// The bytes that the latest produce request was charged, and whether it was the connection's first.
+    charged: Cell<(usize, bool)>,
 }
 
 /// The allowances of the latest request's client id, as of one version of the metadata.
@@ -98,6 +100,19 @@ impl Throttle {
         *known = Some(Box::new(Known { version: image.version(), client_id: client_id.into(), allowances }));
     }
 
+    /// Takes back the charge for the bytes of the present produce request, and the pause that they have earned. Only the
+    /// body shows that a request is an import.
+    pub(super) fn waive_produce(&self) {
+        let (Some(allowance), (bytes, was_first)) = (self.allowance(Rate::Produce), self.charged.take()) else {
+            return;
+        };
+        allowance.refund(bytes);
+        if was_first {
+            allowance.refund_entry(bytes);
+        }
+        self.paused_until.set(None);
+    }
+
     fn has_quota(&self) -> bool {
         self.known.borrow().as_ref().is_some_and(|known| !known.allowances.is_empty())
     }
@@ -135,6 +150,7 @@ impl Arrival<'_> {
                 self.pause().await;
             } else {
                 throttle.pause_for(allowance.charge(self.bytes, now), now);
+                throttle.charged.set((self.bytes, !throttle.has_entered.get()));
                 break;
             }
         }

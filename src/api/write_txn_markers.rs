@@ -1,7 +1,7 @@
 //! WriteTxnMarkers (API 27), with which `kafka-transactions.sh abort` ends a transaction that hangs.
 //!
 //! *Behaviour*: it only aborts, and only a transaction that is open. For one that has ended, it succeeds and writes
-//! nothing. Coordinators do not use this API.
+//! nothing. An importing topic is refused. Coordinators do not use this API.
 //! *Versions*: 1.
 
 use kafka_protocol::ResponseError;
@@ -18,7 +18,7 @@ use crate::api::error::{Code, KafkaCode, NONE};
 use crate::api::memory::join_bounded;
 use crate::api::transactions::producer;
 use crate::broker::Broker;
-use crate::message::WriteMarker;
+use crate::message::{ProduceError, WriteMarker};
 
 pub(super) async fn run(context: &RequestContext, request: WriteTxnMarkersRequest) -> WriteTxnMarkersResponse {
     let mut response = refuse(&request, NONE);
@@ -60,5 +60,9 @@ async fn abort(broker: &Broker, asked: &WritableTxnMarker, topic: &str, index: i
     let partition = PartitionId { topic_id, partition: index };
     let call = WriteMarker { partition, leader_epoch, marker, is_v2: false, prepare_offset: None };
     let written = broker.ask(broker.shard_of(partition), call).await;
-    written.map_err(|_| ResponseError::NotLeaderOrFollower.code())?.map_err(|error| error.code())
+    written.map_err(|_| ResponseError::NotLeaderOrFollower.code())?.map_err(|error| match error {
+        // The tool would retry the code that producers get.
+        ProduceError::Importing => ResponseError::PolicyViolation.code(),
+        error => error.code(),
+    })
 }

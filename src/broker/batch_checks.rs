@@ -38,7 +38,7 @@ impl<'a> TimeSlice<'a> {
         TimeSlice { rt, end: begun.after(limits::BATCH_CHECK_SLICE) }
     }
 
-    async fn pause_if_used_up(&mut self) {
+    pub(crate) async fn pause_if_used_up(&mut self) {
         if self.rt.now() >= self.end {
             self.rt.poll_io().await;
             self.end = self.rt.now().after(limits::BATCH_CHECK_SLICE);

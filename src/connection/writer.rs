@@ -50,7 +50,7 @@ impl<'a> Writer<'a> {
     /// otherwise a client could escape the budget by reconnecting. Returns whether the connection could go on elsewhere.
     pub(super) fn close(self) -> bool {
         let unanswered = self.next.into_iter().chain(self.connection.responses.close());
-        for mut produce in unanswered.filter(|it| matches!(it.pending, Pending::Produce(_))) {
+        for mut produce in unanswered.filter(|it| matches!(it.pending, Pending::Produce(_) | Pending::Import(_))) {
             self.broker.rt.spawn(async move {
                 drop((&mut produce.pending).await);
                 drop(produce);

@@ -75,6 +75,8 @@ pub enum ProduceError {
     /// A marker comes from an earlier coordinator than the producer's last one.
     #[error("fenced by a newer coordinator")]
     CoordinatorFenced,
+    #[error("the topic is being copied from another cluster, and takes records only after `chronik take-over promote`")]
+    Importing,
 }
 
 /// A read of partitions of one shard.
@@ -330,6 +332,8 @@ pub struct DeleteRecordsPart {
     pub partition: PartitionId,
     /// Delete all records below this offset; `None`: below the high watermark.
     pub before_offset: Option<i64>,
+    /// Whether the deletion follows the source of an importing topic.
+    pub is_import: bool,
 }
 
 /// Why records were not deleted.
@@ -341,4 +345,6 @@ pub enum DeleteRecordsError {
     /// The records are deleted on this broker, but not yet on every in-sync replica.
     #[error("not every replica has deleted the records in time")]
     TimedOut,
+    #[error("only an import deletes from an importing topic, and from no other")]
+    WrongWriter,
 }

@@ -18,6 +18,7 @@
 mod build;
 mod check;
 mod empty;
+mod imported;
 mod iterate;
 mod marker;
 pub mod produced;
@@ -26,8 +27,9 @@ mod shared;
 
 pub use build::{BatchBuilder, NewRecord};
 pub use check::{Checked, RecordCheck};
-pub use empty::ForConsumers;
+pub use empty::{ForConsumers, GAP_OFFSETS_MAX, gaps};
 pub(crate) use empty::{begin_gap_at, write_gap_within};
+pub use imported::{ImportedError, check_imported};
 pub use iterate::{BadBatch, Batches, batches};
 pub use marker::{marker, read_marker};
 pub(crate) use produced::correct;
@@ -56,7 +58,7 @@ const TRANSACTIONAL: i16 = 0x10;
 /// Attribute bit: a control batch.
 const CONTROL: i16 = 0x20;
 /// Attribute bit: the base timestamp is the time until which compaction keeps the batch's tombstones (KIP-534).
-pub(crate) const DELETE_HORIZON: i16 = 0x40;
+pub const DELETE_HORIZON: i16 = 0x40;
 
 /// A batch's decoded header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

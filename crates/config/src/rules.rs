@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use extensions::import;
 use metadata::controller::balancer::{BalancerSettings, Mode};
 use metadata::controller::{ElectionConfigs, Rules};
 use metadata::image::{Configs, DELETE_INHERITED, PLACEMENT};
@@ -45,9 +46,8 @@ fn check_topic_configs(configs: &Configs, metadata_level: u32) -> Result<(), Str
     if metadata_level < level::COMPACTION && topic::is_compacted(configs) {
         return Err("cleanup.policy=compact is refused until every broker runs a build that compacts logs".to_owned());
     }
-    for (name, since) in
-        [(topic::loss::NAME, level::REPAIR), (PLACEMENT, level::SITES), (DELETE_INHERITED, level::TIERING)]
-    {
+    let newer = [(topic::loss::NAME, level::REPAIR), (PLACEMENT, level::SITES), (DELETE_INHERITED, level::TIERING)];
+    for (name, since) in newer.into_iter().chain(import::CONFIGS.map(|name| (name, level::IMPORTS))) {
         if metadata_level < since && configs.contains_key(name) {
             return Err(format!("{name} is refused until the upgrade of the cluster is complete"));
         }
@@ -68,5 +68,12 @@ mod tests {
             assert_eq!(check_topic_configs(&configs(policy), level::COMPACTION), Ok(()));
         }
         assert_eq!(check_topic_configs(&configs("delete"), level::FIRST), Ok(()));
+    }
+
+    #[test]
+    fn no_topic_imports_while_a_broker_would_append_at_other_offsets() {
+        let configs = Configs::from([(import::SOURCE.to_owned(), "cluster/topic".to_owned())]);
+        assert!(check_topic_configs(&configs, level::IMPORTS - 1).is_err());
+        assert_eq!(check_topic_configs(&configs, level::IMPORTS), Ok(()));
     }
 }

@@ -11,6 +11,7 @@ mod tiering;
 
 use std::collections::BTreeMap;
 
+use extensions::import;
 use metadata::controller::{COPY_DISABLE, DELETE_ON_DISABLE};
 use metadata::image::{DELETE_INHERITED, PLACEMENT, Placement, TIERED, deletes_inherited, is_tiered};
 use storage::batch::Compression;
@@ -42,13 +43,14 @@ pub enum Status {
     Acts,
     /// It is stored and described, but has no effect.
     Stored,
-    /// It has an effect, but is hidden from DescribeConfigs, so that no tool copies it to another topic.
+    /// It has an effect, but is described only to requests that name it, so that no tool copies it to another topic.
     Internal,
 }
 
 const LEVEL_OF_TYPE: &str =
     "How hard the broker compresses where compression.type calls for this codec and the producer used another.";
 const MAX: Option<&str> = Some("9223372036854775807");
+const NOTE: Kind = Kind::Text(|_| Ok(()));
 pub(super) const COMPRESSIONS: &[&str] = &["uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"];
 pub(super) const TIMESTAMP_TYPES: &[&str] = &["CreateTime", "LogAppendTime"];
 
@@ -88,6 +90,14 @@ pub const TABLE: &[TopicSetting] = &[
         Status::Stored, "The time between two flushes, in milliseconds. Chronik flushes every acknowledged record in any case."),
     row("follower.replication.throttled.replicas", Kind::ThrottledReplicas, Some(""), &[],
         Status::Acts, "Followers that the throttles also slow when they have fallen out of sync."),
+    row(import::CAUGHT_UP, NOTE, None, &[],
+        Status::Internal, "A note of `chronik take-over`: when the copy last caught up with its source."),
+    row(import::PROMOTED, NOTE, None, &[],
+        Status::Internal, "A note of `chronik take-over` on the promotion of the topic."),
+    row(import::SOURCE, Kind::Text(check_source), None, &[],
+        Status::Internal, "The topic of another cluster whose records this topic imports. It is set only at creation. Deleting it promotes the topic."),
+    row(import::STOPPED, NOTE, None, &[],
+        Status::Internal, "A note of `chronik take-over`: why the copy of the topic has stopped."),
     row("index.interval.bytes", Kind::Int(at_least(0)), Some("4096"), &["log.index.interval.bytes"],
         Status::Acts, "Bytes of a log between two entries of its index."),
     row("internal.segment.bytes", Kind::Int(at_least(1)), None, &[],
@@ -149,6 +159,11 @@ pub(super) fn check_placement(text: &str) -> Result<(), String> {
     Placement::parse(text).map(drop)
 }
 
+/// An empty value would look like no source at all.
+fn check_source(text: &str) -> Result<(), String> {
+    if text.is_empty() { Err("it must name the source".to_owned()) } else { Ok(()) }
+}
+
 /// The configs that were set on a topic, by name.
 pub(crate) type Overrides = BTreeMap<String, String>;
 
@@ -196,7 +211,9 @@ pub fn validate_together(overrides: &Overrides) -> Result<(), String> {
 /// A topic's effective configs. Fields have the names of their configs, with `_` for `.`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TopicConfig {
-    /// Whether `cleanup.policy` contains `delete`.
+    /// Whether the topic takes only imports. Its log start then follows the source's, so it has no retention.
+    pub is_importing: bool,
+    /// Whether `cleanup.policy` contains `delete`, and the topic is not importing.
     pub is_deleted: bool,
     /// The compaction settings; `None` if the topic is not compacted.
     pub compaction: Option<CompactionConfig>,
@@ -279,8 +296,10 @@ pub fn effective(overrides: &Overrides, broker: &BrokerConfig) -> TopicConfig {
         u64::try_from(given("retention.bytes").unwrap_or(broker.log_retention_bytes)).ok().filter(|_| is_deleted);
     let retention_ms =
         Some(given("retention.ms").unwrap_or(broker.retention_ms())).filter(|age_ms| *age_ms >= 0 && is_deleted);
+    let is_importing = is_importing(overrides);
     TopicConfig {
-        is_deleted,
+        is_importing,
+        is_deleted: is_deleted && !is_importing,
         compaction,
         is_only_compacted: compaction.is_some() && !is_deleted,
         compression_type,
@@ -293,8 +312,8 @@ pub fn effective(overrides: &Overrides, broker: &BrokerConfig) -> TopicConfig {
         is_log_append_time: word("message.timestamp.type", &broker.log_message_timestamp_type) == "LogAppendTime",
         producer_id_expiration_ms: broker.producer_id_expiration_ms,
         min_insync_replicas: size(or("min.insync.replicas", broker.min_insync_replicas)),
-        retention_bytes,
-        retention_ms,
+        retention_bytes: retention_bytes.filter(|_| !is_importing),
+        retention_ms: retention_ms.filter(|_| !is_importing),
         segment_bytes: given("internal.segment.bytes")
             .unwrap_or_else(|| or("segment.bytes", broker.log_segment_bytes))
             .unsigned_abs(),
@@ -308,6 +327,10 @@ impl Default for TopicConfig {
     fn default() -> TopicConfig {
         effective(&Overrides::new(), &BrokerConfig::default())
     }
+}
+
+pub fn is_importing(overrides: &Overrides) -> bool {
+    overrides.contains_key(import::SOURCE)
 }
 
 /// Whether the topic's own `cleanup.policy` asks for compaction.

@@ -26,6 +26,15 @@ pub struct LeaderEpoch(pub i32);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ProducerId(pub i64);
 
+impl ProducerId {
+    /// The bit that is set in the ids of imported batches. The controller never allocates such an id.
+    pub const IMPORTED: i64 = 1 << 62;
+
+    pub fn is_imported(self) -> bool {
+        self.0 >= Self::IMPORTED
+    }
+}
+
 impl fmt::Debug for TopicId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", self.0)

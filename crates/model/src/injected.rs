@@ -114,6 +114,12 @@ pub struct InjectedFaults {
     pub ignore_require_stable: bool,
     /// A leader appends the batch of a producer that it does not know, although the batch before it was refused.
     pub append_overtaking_batches: bool,
+    /// A leader appends an import at its log end, whichever end the sender expects.
+    pub import_anywhere: bool,
+    /// Only the handler of a produce request checks whether the topic is importing; the leader does not.
+    pub check_import_in_handler: bool,
+    /// An import may have producer ids that this cluster allocates too.
+    pub accept_own_producer_ids: bool,
 }
 
 /// Deliberate faults of a log.
@@ -157,4 +163,17 @@ pub struct LogFaults {
     pub let_aborted_supersede: bool,
     /// Compaction removes markers at once, whether the other replicas have them or not.
     pub remove_markers_early: bool,
+}
+
+/// Deliberate faults of the copier of `chronik take-over`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct CopierFaults {
+    /// Batches keep the source's producer ids.
+    pub keep_producer_ids: bool,
+    /// Markers become gaps.
+    pub drop_markers: bool,
+    /// The copy goes on although the source may have removed tombstones that it lacks.
+    pub ignore_delete_retention: bool,
+    /// The copy goes on although the source lacks its last batch.
+    pub trust_source: bool,
 }

@@ -16,7 +16,7 @@
 //! | 6 | `__consumer_offsets` is compacted; unclean elections and brokers' defaults are recorded; leaders step down; partitions have a budget; partitions and brokers have strides; replicas can be reassigned; brokers join and leave; replicas can be asynchronous |
 //! | 7 | users' SCRAM credentials, ACLs and client quotas |
 //! | 8 | transactions and `__transaction_state`; groups of KIP-848, and configs of groups |
-//! | 9 | brokers' settings that delete are recorded; a deleted topic is hidden before it is purged; quotas of request time and of mutations; segments are reused; more limits on connections are dynamic; topics can be tiered |
+//! | 9 | brokers' settings that delete are recorded; a deleted topic is hidden before it is purged; quotas of request time and of mutations; segments are reused; more limits on connections are dynamic; topics can be tiered; topics can import records |
 
 pub const FEATURE: &str = "chronik.version";
 /// The level of a cluster whose image has no level.
@@ -81,5 +81,7 @@ pub const SUPPLEMENTS: u32 = 9;
 pub const CONNECTION_LIMITS: u32 = 9;
 /// From this level on, the metadata holds tiers. Earlier builds would take the local records for all that there are.
 pub const TIERING: u32 = 9;
+/// From this level on, topics can import records. Earlier builds would append an import at other offsets.
+pub const IMPORTS: u32 = 9;
 /// The newest level that this build supports.
 pub const NEWEST: u32 = 9;

@@ -1,5 +1,6 @@
 //! The rules of the APIs that write, read, find and delete records.
 
+use extensions::IMPORT_TAG;
 use kafka_protocol::messages::delete_records_response::{DeleteRecordsPartitionResult, DeleteRecordsTopicResult};
 use kafka_protocol::messages::list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
 use kafka_protocol::messages::offset_for_leader_epoch_response::{EpochEndOffset, OffsetForLeaderTopicResult};
@@ -17,7 +18,8 @@ whole! {
     FetchRequest => Result<EncodedResponse, Close>: nothing;
 }
 
-/// Its handler asks [`Access::topic`], and admits a transactional batch only in a request with a transactional id.
+/// Its handler asks [`Access::topic`] or [`Access::import`], and admits a transactional batch only in a request
+/// with a transactional id.
 impl Authorize for ProduceRequest {
     type Answer = Result<Pending, Close>;
 
@@ -103,16 +105,26 @@ impl Authorize for DeleteRecordsRequest {
     type Answer = DeleteRecordsResponse;
 
     async fn guard(mut self, access: Access<'_>, serve: impl AsyncFnOnce(Self) -> Self::Answer) -> Self::Answer {
-        let denied = take_denied(&mut self.topics, |it| access.permits(Operation::Delete, topic(&it.name)));
+        let mut codes = Vec::new();
+        let denied = take_denied(&mut self.topics, |it| {
+            let denial = if it.unknown_tagged_fields.contains_key(&IMPORT_TAG) {
+                let id = access.0.broker.image().topic_by_name(&it.name).map(|topic| topic.id);
+                access.import(&it.name, id).err().map(|error| error.code())
+            } else {
+                (!access.permits(Operation::Delete, topic(&it.name))).then_some(TOPIC_DENIED)
+            };
+            codes.extend(denial);
+            denial.is_none()
+        });
         let mut response = serve(self).await;
-        let refuse = |index| {
+        let refuse = |index, code| {
             DeleteRecordsPartitionResult::default()
                 .with_partition_index(index)
                 .with_low_watermark(-1)
-                .with_error_code(TOPIC_DENIED)
+                .with_error_code(code)
         };
-        response.topics.extend(denied.into_iter().map(|topic| {
-            let partitions = topic.partitions.iter().map(|it| refuse(it.partition_index)).collect();
+        response.topics.extend(denied.into_iter().zip(codes).map(|(topic, code)| {
+            let partitions = topic.partitions.iter().map(|it| refuse(it.partition_index, code)).collect();
             DeleteRecordsTopicResult::default().with_name(topic.name).with_partitions(partitions)
         }));
         response

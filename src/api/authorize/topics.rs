@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use extensions::{DELETED_TAG, RESTORE_TAG};
+use extensions::{DELETED_TAG, RESTORE_TAG, import};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::delete_topics_response::DeletableTopicResult;
 use kafka_protocol::messages::describe_topic_partitions_request::TopicRequest;
@@ -97,7 +97,8 @@ impl Authorize for CreateTopicsRequest {
         let denied = take_denied(&mut self.topics, |it| {
             // Undeleting or restoring gives another topic's records this name, and so to the clients that may read it.
             let inherits = [DELETED_TAG, RESTORE_TAG].iter().any(|tag| it.unknown_tagged_fields.contains_key(tag));
-            (!inherits || access.permits(Operation::Alter, THE_CLUSTER))
+            let imports = it.configs.iter().any(|config| import::CONFIGS.contains(&config.name.as_str()));
+            (!(inherits || imports) || access.permits(Operation::Alter, THE_CLUSTER))
                 && access.permits_by_cluster_or(Operation::Create, topic(&it.name))
         });
         let mut response = if self.topics.is_empty() { CreateTopicsResponse::default() } else { serve(self).await };

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use config::topic::{loss, validate};
+use extensions::import;
 use metadata::controller::COPY_DISABLE;
 use metadata::image::{DELETE_INHERITED, PLACEMENT, TIERED};
 
@@ -17,6 +18,7 @@ pub(super) fn inherited(old: &BTreeMap<String, String>) -> BTreeMap<String, Stri
     let uploads = !old.get(COPY_DISABLE).is_some_and(|value| value.trim().eq_ignore_ascii_case("true"));
     let mut configs = old.clone();
     configs.retain(|name, _| !is_about_old_cluster(name) && (uploads || !name.starts_with("local.retention.")));
+    configs.retain(|name, _| !import::CONFIGS.contains(&name.as_str()));
     // A later build may have written the manifest.
     configs.retain(|name, value| validate(name, value).is_ok());
     configs.extend(FORCED.map(|(name, value)| (name.to_owned(), value.to_owned())));

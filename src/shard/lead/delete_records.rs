@@ -64,6 +64,9 @@ impl Leaders {
 
     async fn trim(&self, part: &DeleteRecordsPart) -> Result<i64, DeleteRecordsError> {
         let id = part.partition;
+        if self.replicas.led(id, None)?.log.config().is_importing != part.is_import {
+            return Err(DeleteRecordsError::WrongWriter);
+        }
         let (log_start_offset, high_watermark, leader_epoch, is_tiered) = self.replicas.led(id, None).map(|it| {
             (it.start_offset(), it.role.offsets().high_watermark().0, it.role.leader_epoch(), it.log.config().is_tiered)
         })?;

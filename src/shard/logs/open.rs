@@ -109,6 +109,8 @@ impl Logs {
     }
 
     pub(crate) fn log_config(&self, topic: &TopicConfig) -> LogConfig {
+        // Recovery must know how long a torn write can be, and only the request limits an imported batch.
+        let imported_bytes_max = if topic.is_importing { self.cx.config.broker.socket_request_max_bytes } else { 0 };
         LogConfig {
             segment_bytes: topic.segment_bytes,
             segment_ms: topic.segment_ms,
@@ -116,9 +118,10 @@ impl Logs {
             retention_ms: topic.tiering.map_or(topic.retention_ms, |tiering| tiering.local_retention_ms),
             retention_bytes: topic.retention_bytes,
             is_tiered: topic.tiering.is_some(),
+            is_importing: topic.is_importing,
             compaction: topic.compaction,
             producer_expiration_ms: topic.producer_id_expiration_ms,
-            max_batch_bytes: topic.max_message_bytes,
+            max_batch_bytes: topic.max_message_bytes.max(imported_bytes_max),
             injected: self.cx.config.injected.log,
             ..LogConfig::default()
         }

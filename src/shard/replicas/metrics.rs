@@ -104,6 +104,10 @@ impl Replicas {
         for replica in table.iter().skip(skipped).take(SIZES_PER_ROUND) {
             replica.metrics.counters.set_size(replica.stored_bytes());
             replica.metrics.tier.is_tiered.set(replica.log.config().is_tiered.into());
+            // An imported transaction stays open for as long as the copy stands still, and nothing here may end it.
+            if replica.log.config().is_importing {
+                continue;
+            }
             // Followers watch too, so that a change of leader hides nothing.
             let late = replica.log.producers().watch_oldest_open(now_ms).filter(|(_, open_ms)| *open_ms > timeout_ms);
             replica.metrics.leader.set_late_transaction(late.map(|(first_offset, _)| first_offset));

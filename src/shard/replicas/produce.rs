@@ -6,6 +6,7 @@
 
 mod early;
 mod enlisting;
+mod import;
 mod own;
 mod skipped;
 
@@ -172,6 +173,9 @@ impl Replicas {
     ) -> Result<(), ProduceError> {
         let AppendOptions { acks, deadline, now, .. } = options;
         let replica = table.get_mut(part.partition).ok_or_else(|| self.not_led(part.partition))?;
+        if replica.log.config().is_importing && !self.cx.config.injected.check_import_in_handler {
+            return Err(if replica.role.serves() { ProduceError::Importing } else { self.not_led(replica.id) });
+        }
         self.admit(replica, acks, now)?;
         let Appended { base_offset, end_offset, log_append_time_ms } = self.append(replica, part, options)?;
         let leader = replica.role.leader_mut().expect("only a leader's log is appended to here");
@@ -225,10 +229,10 @@ impl Replicas {
                 if self.cx.config.injected.answer_duplicates_at_once { base_offset } else { last_offset + 1 };
             return Ok(Appended { base_offset, end_offset, log_append_time_ms: of_append(timestamp) });
         }
-        if replica.dir.is_at_limit() || matches!(&replica.role, Role::Leader(it) if now < it.follower_full_until) {
+        if replica.is_at_disk_limit(now) {
             return Err(ProduceError::Storage);
         }
-        let offsets = self.write(replica, &part.batch, &part.header, now, now_ms)?;
+        let offsets = self.write(replica, &part.batch, &part.header.appended_at(&part.batch, now_ms), now, now_ms)?;
         skipped.on_appended(part.partition, &part.header);
         Ok(Appended { base_offset: offsets.start, end_offset: offsets.end, log_append_time_ms: of_append(now_ms) })
     }
@@ -243,8 +247,7 @@ impl Replicas {
         now_ms: i64,
     ) -> Result<Range<i64>, ProduceError> {
         let Role::Leader(leading) = &mut replica.role else { return Err(ProduceError::NotLeader) };
-        let appended =
-            replica.log.append(batch, &header.appended_at(batch, now_ms), leading.leader.leader_epoch(), now_ms)?;
+        let appended = replica.log.append(batch, header, leading.leader.leader_epoch(), now_ms)?;
         leading.leader.on_appended(LogEndOffset(appended.last_offset + 1), now);
         leading.on_grown(replica.id);
         let records = header.record_count.max(0) as usize;
@@ -294,6 +297,11 @@ impl Replicas {
 }
 
 impl LocalReplica {
+    /// Whether the disk of this leader or of an in-sync follower is at its limit.
+    fn is_at_disk_limit(&self, now: Monotonic) -> bool {
+        self.dir.is_at_limit() || matches!(&self.role, Role::Leader(it) if now < it.follower_full_until)
+    }
+
     /// Whether a new batch would be written only after others that have already waited for `time`.
     fn is_backed_up(&self, now: Monotonic, time: Duration) -> bool {
         let since = self.dir.planner.borrow().deferred.waits_since(self.id.topic_id);

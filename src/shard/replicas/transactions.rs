@@ -2,7 +2,7 @@
 //!
 //! *Invariants*: a transaction begins in a partition only if its coordinator has confirmed that the partition belongs to
 //! it, and no marker of the producer has come since the leader asked. Otherwise no marker might ever end it. A late copy of
-//! a marker ends no later transaction.
+//! a marker ends no later transaction. An importing topic gets no marker here: it would take an offset of the source.
 
 use model::transaction::Producer;
 use model::{LeaderEpoch, PartitionId, ProducerId};
@@ -78,6 +78,9 @@ impl Replicas {
         let (last, state, marker_offset) = {
             let replica = &*self.led(id, Some(leader_epoch)).map_err(|_| ProduceError::NotLeader)?;
             let Role::Leader(leading) = &replica.role else { return Err(ProduceError::NotLeader) };
+            if replica.log.config().is_importing {
+                return Err(ProduceError::Importing);
+            }
             let (producers, producer) = (replica.log.producers(), marker.producer.id);
             (
                 leading.markers.last.get(&producer).copied(),

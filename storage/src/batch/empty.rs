@@ -1,4 +1,5 @@
-//! Batches without records, which compaction leaves where it removed all records of a batch.
+//! Batches without records, which compaction leaves where it removed all records of a batch, and an import where its
+//! source has no batch.
 //!
 //! *Invariants*: compaction changes no offset, and the batches of a log still follow each other without a gap. A *gap
 //! batch* stands for a range of offsets whose records are all gone: it is a header with a record count of 0 and without
@@ -13,6 +14,9 @@ use std::ops::Range;
 use model::{LeaderEpoch, ProducerId};
 
 use super::{BatchHeader, HEADER_BYTES, SharedBatches};
+
+/// The most offsets that one gap batch stands for.
+pub const GAP_OFFSETS_MAX: i64 = i32::MAX as i64;
 
 impl BatchHeader {
     /// Whether this is a gap batch: a placeholder for offsets whose records compaction has removed.
@@ -51,6 +55,17 @@ impl BatchHeader {
             record_count: 0,
         }
     }
+}
+
+/// The gap batches that fill `offsets`, with their headers. The log gives them their leader epoch.
+pub fn gaps(offsets: Range<i64>) -> impl Iterator<Item = (BatchHeader, Vec<u8>)> {
+    let end = offsets.end;
+    offsets.step_by(GAP_OFFSETS_MAX as usize).map(move |start| {
+        let header = BatchHeader::gap(start..end.min(start + GAP_OFFSETS_MAX), LeaderEpoch(-1));
+        let mut batch = Vec::with_capacity(HEADER_BYTES);
+        let crc = header.write(&[], &mut batch);
+        (BatchHeader { crc, ..header }, batch)
+    })
 }
 
 /// If `batches` begins with a gap batch and `offset` lies inside that gap, makes the gap batch begin at `offset`.

@@ -24,6 +24,8 @@ pub struct LogConfig {
     pub retention_bytes: Option<u64>,
     /// The caller applies retention, with [`super::Log::trim`]. The log only rolls a segment whose records have expired.
     pub is_tiered: bool,
+    /// The caller appends only imported batches.
+    pub is_importing: bool,
     /// When the log is compacted; `None`: never (`cleanup.policy`).
     pub compaction: Option<CompactionConfig>,
     /// The largest batch that may be appended (`max.message.bytes`).
@@ -46,6 +48,7 @@ impl Default for LogConfig {
             retention_ms: Some(7 * 24 * 3_600_000),
             retention_bytes: None,
             is_tiered: false,
+            is_importing: false,
             compaction: None,
             max_batch_bytes: 1_048_588,
             producer_expiration_ms: 24 * 3_600_000,

@@ -264,6 +264,7 @@ impl Log {
             maintenance_in_flight: false,
             config,
         };
+        log.producers.end_deleted_imports(log_start_offset);
         log.settle_budgets();
         log.assert_offsets();
         Ok(Opened { log, unrecorded_epochs, report })

@@ -165,6 +165,7 @@ impl Log {
         assert!(to_offset <= self.offsets().flushed_end_offset, "only what is durable can be deleted");
         self.log_start_offset = self.log_start_offset.max(to_offset);
         self.epochs.truncate_from_start(self.log_start_offset);
+        self.producers.end_deleted_imports(self.log_start_offset);
         self.retention.limit_offset = self.retention.limit_offset.max(self.log_start_offset);
         self.has_chores = true;
         self.assert_offsets();

@@ -335,6 +335,7 @@ impl Log {
         self.saved = Saved::at(self.saved.is_closing(), left.snapshots, left.epochs.clone());
         self.saved.bytes_since = self.active().bytes;
         (self.producers, self.aborts, self.epochs) = (left.producers, left.aborts, left.epochs);
+        self.producers.end_deleted_imports(self.log_start_offset);
         self.compacted.on_truncated(ended.end_offset);
         let paging = left.paging.into_iter().chain(std::iter::repeat(Paging::InMemory));
         self.segments.iter_mut().zip(paging).for_each(|(segment, aborts)| segment.aborts = aborts);

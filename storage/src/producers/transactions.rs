@@ -2,7 +2,8 @@
 //!
 //! *Invariants*: a transaction begins with its producer's first transactional batch after a marker, and ends with the
 //! next marker. A producer with an open transaction is never forgotten. No marker is refused: a follower must take what
-//! its leader has appended.
+//! its leader has appended. The one exception is an imported transaction whose batches are all deleted: it ends without a
+//! marker.
 //! *Not here*: which markers and batches a leader accepts (the shard), the list of aborted transactions (`log::aborts`).
 
 use std::collections::{BTreeMap, VecDeque};
@@ -213,6 +214,18 @@ impl ProducerTable {
     /// Opens a transaction whose first batch the table has not seen.
     pub(crate) fn reopen(&mut self, id: ProducerId, first_offset: i64) {
         self.write(id.0, 0, |known| known.open(id.0, first_offset));
+    }
+
+    /// Ends the imported transactions whose batches all lie below `log_start_offset`. The source may have deleted their
+    /// markers before they were copied, and no coordinator here would ever write one.
+    pub(crate) fn end_deleted_imports(&mut self, log_start_offset: i64) {
+        let Known { producers, transactions: Some(transactions), .. } = &mut *self.known.borrow_mut() else { return };
+        let ends = |_: &i64, id: &mut i64| {
+            let is_deleted = |it: &&mut Producer| ProducerId(*id).is_imported() && it.seen_end() <= log_start_offset;
+            let transactional = producers.get_mut(id).filter(is_deleted).and_then(|it| it.transactional.as_mut());
+            transactional.and_then(|it| it.open_since.take()).is_some()
+        };
+        transactions.open.extract_if(..log_start_offset, ends).for_each(drop);
     }
 
     /// Forgets which transactions are open, because the next batches are missing, and may have held their markers.

@@ -73,6 +73,12 @@ pub fn topic(overrides: &Overrides, running: &Running<'_>) -> Vec<Described> {
     shown.map(|setting| describe(setting, overrides, running)).collect()
 }
 
+/// The configs that [`topic`] leaves out, if a request names them.
+pub fn internal(overrides: &Overrides, running: &Running<'_>, is_named: impl Fn(&str) -> bool) -> Vec<Described> {
+    let named = TABLE.iter().filter(|setting| setting.status == Status::Internal && is_named(setting.name));
+    named.map(|setting| describe(setting, overrides, running)).collect()
+}
+
 /// Describes the broker settings, ordered by name. Includes every setting that has an effect, and the Kafka settings
 /// that this broker replaces with flags.
 pub fn broker(running: &Running<'_>) -> Vec<Described> {

@@ -47,7 +47,8 @@ fn every_config_judges_values_as_kafka_does() {
 fn every_config_of_kafka_is_known_once() {
     let kafka: BTreeSet<&str> = verdicts().map(|(name, _, _)| name).collect();
     let ours: BTreeSet<&str> = TABLE.iter().map(|setting| setting.name).collect();
-    assert_eq!(ours.symmetric_difference(&kafka).collect::<Vec<_>>(), [&loss::NAME, &DELETE_INHERITED, &PLACEMENT]);
+    let own = import::CONFIGS.into_iter().chain([loss::NAME, DELETE_INHERITED, PLACEMENT]);
+    assert_eq!(&ours ^ &kafka, own.collect());
     assert_eq!(ours.len(), TABLE.len());
 }
 
@@ -113,6 +114,7 @@ fn conflicting_topic_configs_are_refused() {
 fn a_topic_without_overrides_has_the_brokers_defaults() {
     let config = TopicConfig::default();
     let kafkas = TopicConfig {
+        is_importing: false,
         is_deleted: true,
         compaction: None,
         is_only_compacted: false,
@@ -214,7 +216,7 @@ fn a_described_value_says_where_it_comes_from() {
 #[test]
 fn all_configs_except_internal_ones_are_described() {
     let names: Vec<&str> = describe::topic(&Overrides::new(), &(&config(&[])).into()).iter().map(|d| d.name).collect();
-    assert_eq!(names.len(), TABLE.len() - 2);
+    assert_eq!(names.len(), TABLE.len() - 2 - import::CONFIGS.len());
     assert!(!names.contains(&"internal.segment.bytes") && !names.contains(&loss::NAME));
 }
 
@@ -319,4 +321,12 @@ fn only_lists_of_replicas_may_be_long() {
         assert!(check("min.insync.replicas", &format!("{:2000}", 1)).is_err_and(|why| why.contains("at most 1024")));
     }
     assert_eq!(validate("leader.replication.throttled.replicas", &["0:1"; 2_000].join(",")), Ok(()));
+}
+
+#[test]
+fn an_importing_topic_has_only_local_retention() {
+    let set = [(import::SOURCE, "cluster/topic"), (TIERED, "true"), ("retention.ms", "5"), ("retention.bytes", "7")];
+    let config = effective(&overrides(&set), &BrokerConfig::default());
+    assert_eq!((config.is_deleted, config.retention_ms, config.retention_bytes), (false, None, None));
+    assert_eq!(config.tiering.map(|it| (it.local_retention_ms, it.local_retention_bytes)), Some((Some(5), Some(7))));
 }

@@ -196,7 +196,7 @@ pub fn allocate_producer_ids(
         return Decision::nothing(Err(error.into()));
     }
     let first = image.next_producer_id();
-    if first.0.checked_add(PRODUCER_ID_BLOCK).is_none() {
+    if first.0 > ProducerId::IMPORTED - PRODUCER_ID_BLOCK {
         return Decision::nothing(Err(AllocateProducerIdsError::Exhausted));
     }
     let block = change::AllocateProducerIds { broker: broker.0, first: first.0, count: PRODUCER_ID_BLOCK };

@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use extensions::import;
 use model::{BrokerId, level};
 use serde::{Deserialize, Serialize};
 
@@ -170,6 +171,10 @@ fn alter(
         && let Some(name) = CONNECTION_LIMITS.iter().find(|name| configs.contains_key(**name))
     {
         let text = format!("{name} cannot be changed until the upgrade of the cluster is complete");
+        return Err(AlterConfigsError::InvalidConfig(text));
+    }
+    if configs.get(import::SOURCE).is_some_and(Option::is_some) {
+        let text = format!("{} can be set only when a topic is created.", import::SOURCE);
         return Err(AlterConfigsError::InvalidConfig(text));
     }
     check_sites(image, &configs).map_err(AlterConfigsError::InvalidConfig)?;

@@ -37,10 +37,21 @@ impl GroupCoordinators {
         let loaded =
             || self.current(call.partition).ok().filter(|it| it.is_loaded.get()).ok_or(ProduceError::NotLeader);
         let coordinator = has_groups.then(loaded).transpose()?;
-        let (offset, replicated) = self.replicas.write_marker(&call)?;
+        let (offset, replicated) = match self.replicas.write_marker(&call) {
+            Err(ProduceError::Importing) if call.prepare_offset.is_some() => return self.skip_marker(&call).await,
+            written => written?,
+        };
         if let Some((coordinator, offset)) = coordinator.zip(offset) {
             coordinator.act(self, |groups, _, _| groups.replay_marker(offset, &call.marker));
         }
         replicated.await
+    }
+
+    /// A client may add a partition of an importing topic to its transaction, but cannot write there, so the partition
+    /// needs no marker. That holds only if this shard's metadata is current: after a promotion, another leader may have
+    /// taken the transaction's batches.
+    async fn skip_marker(&self, call: &WriteMarker) -> Result<(), ProduceError> {
+        let is_importing = || self.cx.view.topic_config(call.partition.topic_id).is_some_and(|it| it.is_importing);
+        if self.cx.await_current().await && is_importing() { Ok(()) } else { Err(ProduceError::Importing) }
     }
 }

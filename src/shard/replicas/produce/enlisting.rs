@@ -13,7 +13,7 @@ use storage::producers::ProducerVerdict;
 use super::AppendOptions;
 use crate::limits;
 use crate::message::{InTransaction, ProduceError, ProducePart};
-use crate::shard::replicas::{Guard, Replicas, Table};
+use crate::shard::replicas::{Guard, LocalReplica, Replicas, Table};
 
 pub(super) type Enlisting = BTreeMap<(PartitionId, ProducerId), Vec<(ProducePart, ProduceTicket, AppendOptions)>>;
 
@@ -46,7 +46,8 @@ impl Replicas {
             return None;
         }
         // The append finds out what is wrong with these, or that the log has the batch already.
-        let Some(replica) = table.get(partition).filter(|replica| replica.role.serves()) else { return Some(part) };
+        let takes_batches = |replica: &&LocalReplica| replica.role.serves() && !replica.log.config().is_importing;
+        let Some(replica) = table.get(partition).filter(takes_batches) else { return Some(part) };
         if !matches!(replica.log.producers().check(&part.header), Ok(ProducerVerdict::Append | ProducerVerdict::First))
         {
             return Some(part);

@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use model::{LeaderEpoch, PartitionId};
+use model::{LeaderEpoch, Monotonic, PartitionId};
 use replication::produce_waiters::Waiter;
 use replication::{Acks, ProduceTicket};
 use smallvec::smallvec;
@@ -49,8 +49,18 @@ impl Replicas {
         end_offset: i64,
         awaited: Awaited,
     ) -> impl Future<Output = Result<(), ProduceError>> + use<> {
+        let deadline = self.cx.rt.now().after(Duration::from_millis(self.cx.config.broker.offsets_commit_timeout_ms));
+        self.until_replicated_by(deadline, (id, leader_epoch), end_offset, awaited)
+    }
+
+    pub(super) fn until_replicated_by(
+        &self,
+        deadline: Monotonic,
+        (id, leader_epoch): (PartitionId, LeaderEpoch),
+        end_offset: i64,
+        awaited: Awaited,
+    ) -> impl Future<Output = Result<(), ProduceError>> + use<> {
         let (now, (caller, reply)) = (self.cx.rt.now(), Caller::here::<ShardProduce>());
-        let deadline = now.after(Duration::from_millis(self.cx.config.broker.offsets_commit_timeout_ms));
         let flush_deadline = if awaited == Awaited::Shown { deadline } else { now.after(FLUSH_WAIT).max(deadline) };
         let is_produce = awaited == Awaited::Produced;
         let pending = PendingProduce {

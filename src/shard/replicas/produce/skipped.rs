@@ -63,6 +63,7 @@ impl Skipped {
             | ProduceError::UnknownPartition
             | ProduceError::NotEnoughReplicas
             | ProduceError::NotEnlisted(EnlistError::Unavailable)
+            | ProduceError::Importing
             | ProduceError::Storage => true,
             ProduceError::NotEnoughReplicasAfterAppend
             | ProduceError::TimedOut

@@ -1,0 +1,43 @@
+//! The import of another cluster's records at their own offsets, which `chronik take-over` uses.
+//!
+//! A topic that was created with [`SOURCE`] takes only imports, until that config is deleted. Both requests below need
+//! Alter on the cluster and Write on the topic. For any other topic they get POLICY_VIOLATION.
+//!
+//! | request | where [`IMPORT_TAG`] is | what it does |
+//! |---|---|---|
+//! | Produce, version 13, acks=-1 | empty in the request; a [`Span`] in each partition | appends any number of batches at their base offsets. The response's base offset is the log end. If the log does not end where the span begins, the error is OFFSET_OUT_OF_RANGE and nothing is appended |
+//! | DeleteRecords, version 2 | the 16 bytes of the topic's id, in each topic | follows the source's log start, also in a compacted topic |
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use bytes::Bytes;
+
+use crate::IMPORT_TAG;
+
+/// The topic config that names the source, as `CLUSTER_ID/TOPIC_ID`. Deleting it promotes the topic.
+pub const SOURCE: &str = "import.source";
+/// The copier's notes in a topic's configs. Brokers only store them.
+pub const CAUGHT_UP: &str = "import.caught.up";
+pub const STOPPED: &str = "import.stopped";
+pub const PROMOTED: &str = "import.promoted";
+pub const CONFIGS: [&str; 4] = [SOURCE, CAUGHT_UP, STOPPED, PROMOTED];
+
+/// The offsets that an import fills: from the log end that its sender expects to the new one. Offsets that none of its
+/// batches has become gaps.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Span(pub Range<i64>);
+
+impl Span {
+    /// Two big-endian numbers.
+    pub fn to_fields(&self) -> BTreeMap<i32, Bytes> {
+        [(IMPORT_TAG, [self.0.start.to_be_bytes(), self.0.end.to_be_bytes()].concat().into())].into()
+    }
+
+    /// `None` if the field is missing or is no range of offsets.
+    pub fn from_fields(fields: &BTreeMap<i32, Bytes>) -> Option<Span> {
+        let (start, end) = fields.get(&IMPORT_TAG)?.split_first_chunk()?;
+        let (start, end) = (i64::from_be_bytes(*start), i64::from_be_bytes(end.try_into().ok()?));
+        (0 <= start && start <= end).then_some(Span(start..end))
+    }
+}
