@@ -1,11 +1,14 @@
 //! AlterUserScramCredentials (API 51).
 //!
 //! *Behaviour*: sets or deletes one credential of each user (KIP-554). The salted password would be enough to log in
-//! with, so it does not leave this function: the controller gets only the keys that check it.
+//! with, so it does not leave this function: the controller gets only the keys that check it. An upsertion can also
+//! bring those keys from another cluster (`extensions::stored_keys`). The controller checks and counts both kinds alike.
 //! *Versions*: 0.
 
 use std::collections::BTreeMap;
 
+use extensions::STORED_KEYS_TAG;
+use extensions::stored_keys::StoredKeys;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::alter_user_scram_credentials_request::ScramCredentialUpsertion;
 use kafka_protocol::messages::alter_user_scram_credentials_response::AlterUserScramCredentialsResult;
@@ -13,10 +16,12 @@ use kafka_protocol::messages::{AlterUserScramCredentialsRequest, AlterUserScramC
 use metadata::controller::{AccessError, CredentialAlteration};
 use metadata::request::AlterCredentials;
 use security::credential::{Credential, ScramHash};
+use security::settings::Mechanism;
 
 use crate::api::RequestContext;
 use crate::api::acls::{change, outcome};
 use crate::api::members::{Outcome, refusal};
+use crate::security::audit::{Event, cut};
 
 pub(super) async fn run(
     context: &RequestContext,
@@ -33,11 +38,34 @@ pub(super) async fn run(
     }
     let (users, alterations): (Vec<_>, Vec<_>) = by_user.into_iter().unzip();
     let results = change(context, alterations, |alterations| AlterCredentials { alterations }).await;
-    let results = users.into_iter().zip(results.into_iter().map(outcome)).map(|(user, (code, message))| {
+    let results = BTreeMap::from_iter(users.into_iter().zip(results));
+    for asked in request.upsertions.iter().filter(|asked| is_import(asked)) {
+        record_import(context, asked, results[&asked.name].as_ref().err());
+    }
+    let results = results.into_iter().map(|(user, result)| {
+        let (code, message) = outcome(result);
         let result = AlterUserScramCredentialsResult::default().with_user(user.clone());
         result.with_error_code(code).with_error_message(message)
     });
     AlterUserScramCredentialsResponse::default().with_results(results.collect())
+}
+
+pub(super) fn is_import(asked: &ScramCredentialUpsertion) -> bool {
+    asked.unknown_tagged_fields.contains_key(&STORED_KEYS_TAG)
+}
+
+fn record_import(context: &RequestContext, asked: &ScramCredentialUpsertion, refusal: Option<&Outcome>) {
+    let RequestContext { broker, session, .. } = context;
+    broker.security.record(|| Event {
+        operation: hash_of(asked.mechanism).map(|hash| Mechanism::Scram(hash).name().to_owned()),
+        resource: Some(format!("User:{}", cut(&asked.name))),
+        reason: refusal.and_then(|(_, message)| message.as_deref().map(cut)),
+        ..session.event(broker, "user-import", if refusal.is_none() { "ok" } else { "failed" })
+    });
+}
+
+fn hash_of(mechanism: i8) -> Option<ScramHash> {
+    ScramHash::ALL.into_iter().find(|hash| *hash as i8 == mechanism)
 }
 
 fn alteration(
@@ -47,7 +75,7 @@ fn alteration(
     upsertion: Option<&ScramCredentialUpsertion>,
 ) -> Result<CredentialAlteration, Outcome> {
     let unacceptable = |message: &str| Err(refusal(&ResponseError::UnacceptableCredential, message.to_owned()));
-    let Some(hash) = ScramHash::ALL.into_iter().find(|hash| *hash as i8 == mechanism) else {
+    let Some(hash) = hash_of(mechanism) else {
         return Err(refusal(&ResponseError::UnsupportedSaslMechanism, "Unknown SCRAM mechanism".to_owned()));
     };
     if context.broker.security.is_file_user(user) {
@@ -56,12 +84,25 @@ fn alteration(
             return unacceptable("This user is defined in sasl.users.file: edit that file on every broker instead.");
         }
     }
-    if upsertion.is_some_and(|asked| asked.salted_password.is_empty()) {
-        return unacceptable("The salted password must not be empty");
+    match upsertion.map(|asked| if is_import(asked) { imported(asked) } else { derived(hash, asked) }).transpose() {
+        Ok(credential) => Ok(CredentialAlteration { user: user.to_owned(), hash, credential }),
+        Err(why) => unacceptable(why),
     }
-    let credential = upsertion.map(|asked| {
-        let iterations = u32::try_from(asked.iterations).unwrap_or(0);
-        Credential::from_salted_password(hash, asked.salt.to_vec(), iterations, &asked.salted_password)
-    });
-    Ok(CredentialAlteration { user: user.to_owned(), hash, credential })
+}
+
+fn derived(hash: ScramHash, asked: &ScramCredentialUpsertion) -> Result<Credential, &'static str> {
+    if asked.salted_password.is_empty() {
+        return Err("The salted password must not be empty");
+    }
+    let iterations = u32::try_from(asked.iterations).unwrap_or(0);
+    Ok(Credential::from_salted_password(hash, asked.salt.to_vec(), iterations, &asked.salted_password))
+}
+
+fn imported(asked: &ScramCredentialUpsertion) -> Result<Credential, &'static str> {
+    if !asked.salted_password.is_empty() || !asked.salt.is_empty() || asked.iterations != 0 {
+        return Err("Stored keys must come without the fields of a password.");
+    }
+    let StoredKeys { iterations, salt, stored_key, server_key } =
+        StoredKeys::from_fields(&asked.unknown_tagged_fields).ok_or("The stored keys are malformed.")?;
+    Ok(Credential { salt: salt.to_vec(), iterations, stored_key: stored_key.to_vec(), server_key: server_key.to_vec() })
 }

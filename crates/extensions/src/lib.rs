@@ -5,9 +5,11 @@
 
 pub mod damage;
 pub mod deleted;
+pub mod import;
 pub mod remote;
 pub mod restore;
 pub mod set_aside;
+pub mod stored_keys;
 pub mod trouble;
 
 /// DescribeLogDirs: a list of [`damage::DamagedOffsets`], in JSON.
@@ -24,6 +26,10 @@ pub const SET_ASIDE_TAG: i32 = 10_070;
 const REMOTE_TAG: i32 = 10_080;
 /// DescribeCluster: a [`restore::Question`] and its answer, in JSON. CreateTopics: the id of the folder to restore.
 pub const RESTORE_TAG: i32 = 10_090;
+/// Produce, DeleteRecords and DescribeLogDirs: see [`import`].
+pub const IMPORT_TAG: i32 = 10_100;
+/// AlterUserScramCredentials: see [`stored_keys`].
+pub const STORED_KEYS_TAG: i32 = 10_110;
 /// DescribeCluster: the balancer's report, in JSON.
 pub const BALANCE_TAG: i32 = 17_224;
 /// DescribeCluster: a list of [`deleted::DeletedTopic`], in JSON. CreateTopics: undelete. DeleteTopics: purge.

@@ -7,6 +7,7 @@ use kafka_protocol::messages::*;
 use security::acl::Operation;
 
 use super::{Access, Authorize, CLUSTER_DENIED, Resource, THE_CLUSTER, message, whole};
+use crate::api::alter_user_scram_credentials::is_import;
 use crate::api::describe_cluster::OUR_TAGS;
 use crate::api::{Close, Pending, elect_leaders};
 
@@ -44,7 +45,6 @@ whole! {
 
     CreateAclsRequest => CreateAclsResponse: Alter on cluster, else create_acls;
     DeleteAclsRequest => DeleteAclsResponse: Alter on cluster, else delete_acls;
-    AlterUserScramCredentialsRequest => AlterUserScramCredentialsResponse: Alter on cluster, else alter_users;
     ElectLeadersRequest => ElectLeadersResponse: Alter on cluster, else elect_leaders;
     AlterReplicaLogDirsRequest => AlterReplicaLogDirsResponse: Alter on cluster, else alter_replica_log_dirs;
     AlterPartitionReassignmentsRequest => AlterPartitionReassignmentsResponse:
@@ -71,6 +71,19 @@ impl Authorize for DescribeClusterRequest {
         let mut response = serve(self).await;
         access.restrict(&mut response.cluster_authorized_operations, THE_CLUSTER);
         response
+    }
+}
+
+/// An import sets keys that no broker has derived, and whose password its sender need not know. So it takes the rights
+/// of an operator of the cluster, which a service that only manages users does not have.
+impl Authorize for AlterUserScramCredentialsRequest {
+    type Answer = AlterUserScramCredentialsResponse;
+
+    async fn guard(self, access: Access<'_>, serve: impl AsyncFnOnce(Self) -> Self::Answer) -> Self::Answer {
+        let imports = self.upsertions.iter().any(is_import);
+        let is_allowed = (!imports || access.permits(Operation::AlterConfigs, THE_CLUSTER))
+            && access.permits(Operation::Alter, THE_CLUSTER);
+        if is_allowed { serve(self).await } else { alter_users(self) }
     }
 }
 
@@ -110,7 +123,7 @@ fn delete_acls(request: DeleteAclsRequest, _: i16) -> DeleteAclsResponse {
     DeleteAclsResponse::default().with_filter_results(vec![result; request.filters.len()])
 }
 
-fn alter_users(request: AlterUserScramCredentialsRequest, _: i16) -> AlterUserScramCredentialsResponse {
+fn alter_users(request: AlterUserScramCredentialsRequest) -> AlterUserScramCredentialsResponse {
     let names = request.deletions.into_iter().map(|it| it.name).chain(request.upsertions.into_iter().map(|it| it.name));
     let results = std::collections::BTreeSet::from_iter(names).into_iter().map(|name| {
         let result = alter_user_scram_credentials_response::AlterUserScramCredentialsResult::default();

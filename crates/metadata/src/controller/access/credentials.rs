@@ -1,7 +1,8 @@
 //! Sets and deletes users' SCRAM credentials.
 //!
 //! *Which core*: metadata. Pure.
-//! *Not here*: passwords, salted or not. The broker that receives the request derives the credential.
+//! *Not here*: passwords, salted or not. The broker that receives the request derives the credential, or
+//! takes it from an import.
 
 use std::ops::RangeInclusive;
 
@@ -35,7 +36,7 @@ pub fn alter_credentials(
         if twice.contains(user) {
             return Err(AccessError::DuplicateUser);
         }
-        check(alteration).map_err(AccessError::UnacceptableCredential)?;
+        alteration.check().map_err(AccessError::UnacceptableCredential)?;
         let exists = image.credential(user, *hash).is_some();
         if credential.is_none() && !exists {
             return Err(AccessError::NoCredential);
@@ -47,21 +48,25 @@ pub fn alter_credentials(
     decide_each(image, alterations, alter, |credentials| ChangeAccess { credentials, ..ChangeAccess::default() })
 }
 
-fn check(CredentialAlteration { user, hash, credential }: &CredentialAlteration) -> Result<(), String> {
-    if user.is_empty() {
-        return Err("Username must not be empty".to_owned());
-    }
-    check_length("user name", user)?;
-    let Some(Credential { salt, iterations, stored_key, server_key }) = credential else { return Ok(()) };
-    if iterations < ITERATIONS.start() {
-        Err("Too few iterations".to_owned())
-    } else if iterations > ITERATIONS.end() {
-        Err("Too many iterations".to_owned())
-    } else if !(1..=SALT_BYTES_MAX).contains(&salt.len()) {
-        Err(format!("The salt has {} bytes; 1 to {SALT_BYTES_MAX} are allowed.", salt.len()))
-    } else if [stored_key.len(), server_key.len()] != [hash.output_bytes(); 2] {
-        Err("The keys do not have the length of the mechanism's hash.".to_owned())
-    } else {
-        Ok(())
+impl CredentialAlteration {
+    /// Says why no cluster would accept it.
+    pub fn check(&self) -> Result<(), String> {
+        let CredentialAlteration { user, hash, credential } = self;
+        if user.is_empty() {
+            return Err("Username must not be empty".to_owned());
+        }
+        check_length("user name", user)?;
+        let Some(Credential { salt, iterations, stored_key, server_key }) = credential else { return Ok(()) };
+        if iterations < ITERATIONS.start() {
+            Err("Too few iterations".to_owned())
+        } else if iterations > ITERATIONS.end() {
+            Err("Too many iterations".to_owned())
+        } else if !(1..=SALT_BYTES_MAX).contains(&salt.len()) {
+            Err(format!("The salt has {} bytes; 1 to {SALT_BYTES_MAX} are allowed.", salt.len()))
+        } else if [stored_key.len(), server_key.len()] != [hash.output_bytes(); 2] {
+            Err("The keys do not have the length of the mechanism's hash.".to_owned())
+        } else {
+            Ok(())
+        }
     }
 }
