@@ -8,6 +8,8 @@ mod acls;
 mod audit;
 mod certificates;
 mod changes;
+mod imported_users;
+mod imports;
 mod limits;
 mod listeners;
 mod moves;

@@ -101,7 +101,7 @@ impl Task {
     }
 }
 
-fn list(broker: &mut Client) -> Result<BTreeMap<String, Credentials>> {
+pub(crate) fn list(broker: &mut Client) -> Result<BTreeMap<String, Credentials>> {
     let listed = broker.call(&DescribeUserScramCredentialsRequest::default().with_users(None))?;
     check("cannot list the users", listed.error_code, listed.error_message.as_ref())?;
     let users = listed.results.iter().map(|user| {
