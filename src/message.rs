@@ -233,7 +233,7 @@ pub struct DescribeLogs;
 pub struct DescribeDamage;
 
 /// The size and the lag of a replica's log, for operators.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogSize {
     pub partition: PartitionId,
     /// The id of its data directory.
@@ -242,6 +242,8 @@ pub struct LogSize {
     pub bytes: u64,
     /// The number of records below the high watermark that the replica lacks.
     pub offset_lag: i64,
+    /// From the log start to the end of the flushed records.
+    pub flushed: std::ops::Range<i64>,
 }
 
 /// See [`ShardRequest::MetadataHealth`].

@@ -10,9 +10,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use extensions::AT_LIMIT_TAG;
 use extensions::damage::DamagedOffsets;
+use extensions::import::Span;
 use extensions::remote::Remote;
+use extensions::{AT_LIMIT_TAG, IMPORT_TAG};
 use futures_util::future::join_all;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::describe_log_dirs_response::{
@@ -46,9 +47,13 @@ pub(super) async fn run(context: &RequestContext, request: DescribeLogDirsReques
             continue;
         };
         let logs = sizes.iter().flatten().flatten();
-        let logs = logs.filter_map(|log| listed(log, moves.get(&log.partition), dir.id())).map(|(id, mut listed)| {
+        let logs = logs.filter_map(|log| {
+            let (id, mut listed) = listed(log, moves.get(&log.partition), dir.id())?;
+            if request.unknown_tagged_fields.contains_key(&IMPORT_TAG) {
+                listed.unknown_tagged_fields = Span(log.flushed.clone()).to_fields();
+            }
             listed.unknown_tagged_fields.extend(remote(&image, id).filter(|_| context.header.version >= 2));
-            (id, listed)
+            Some((id, listed))
         });
         result.topics = topics(&image, logs, is_wanted);
         if context.header.version >= 2 && dir.is_at_limit() {

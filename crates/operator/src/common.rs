@@ -50,7 +50,8 @@ impl Common {
     }
 }
 
-fn address(text: &str) -> Result<String, &'static str> {
+/// Parses `HOST:PORT`.
+pub fn address(text: &str) -> Result<String, &'static str> {
     match text.trim().rsplit_once(':') {
         Some((host, port)) if !host.is_empty() && port.parse::<u16>().is_ok() => Ok(text.trim().to_owned()),
         _ => Err("give a host and a port, such as localhost:9092"),

@@ -30,9 +30,10 @@ mod switch_site;
 pub mod table;
 mod voters;
 
-pub use common::Common;
+pub use common::{Common, address};
 pub use consent::Consent;
 pub use outcome::{Failure, Outcome, TROUBLE_EXIT_CODE, Verdict, exit_code, note, print};
+pub use survey::asynchronous_replicas;
 
 #[derive(Debug, clap::Subcommand)]
 pub enum Task {

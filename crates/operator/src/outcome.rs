@@ -38,6 +38,16 @@ pub enum Failure {
     Final(String),
 }
 
+impl Failure {
+    /// The same kind of failure in other words.
+    pub fn reworded(self, change: impl FnOnce(String) -> String) -> Failure {
+        match self {
+            Failure::Transient(text) => Failure::Transient(change(text)),
+            Failure::Final(text) => Failure::Final(change(text)),
+        }
+    }
+}
+
 impl From<String> for Failure {
     fn from(why: String) -> Failure {
         Failure::Final(why)

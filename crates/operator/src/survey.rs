@@ -216,6 +216,12 @@ pub(crate) fn troubles(client: &mut Client) -> Result<Option<Vec<Trouble>>, Fail
     tagged(client, TROUBLES_TAG, "the troubles")
 }
 
+/// The topic, index and brokers of each partition that has asynchronous replicas.
+pub fn asynchronous_replicas(client: &mut Client) -> Result<Vec<(String, i32, Vec<i32>)>, Failure> {
+    let all = partitions(client)?.into_iter().filter(|it| !it.asynchronous.is_empty());
+    Ok(all.map(|it| (it.topic, it.partition, it.asynchronous)).collect())
+}
+
 fn known(broker: BrokerId) -> Option<i32> {
     (broker.0 >= 0).then_some(broker.0)
 }

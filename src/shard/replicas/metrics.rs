@@ -68,7 +68,8 @@ impl Replicas {
             let offsets = replica.role.offsets();
             let (bytes, offset_lag) =
                 (replica.stored_bytes() as u64, (offsets.high_watermark().0 - offsets.log_end().0).max(0));
-            LogSize { partition: replica.id, directory: replica.dir.id(), bytes, offset_lag }
+            let flushed = offsets.log_start().0..offsets.flushed_end().0;
+            LogSize { partition: replica.id, directory: replica.dir.id(), bytes, offset_lag, flushed }
         };
         self.table().iter().map(size).collect()
     }

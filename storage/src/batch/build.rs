@@ -139,7 +139,7 @@ impl BatchBuilder {
 impl BatchHeader {
     /// Appends a batch with this header and `records`, which are already compressed as the header says. Returns its
     /// CRC.
-    pub(crate) fn write(&self, records: &[u8], out: &mut Vec<u8>) -> u32 {
+    pub fn write(&self, records: &[u8], out: &mut Vec<u8>) -> u32 {
         let start = out.len();
         let length = HEADER_BYTES - LENGTH_PREFIX_BYTES + records.len();
         out.extend(self.base_offset.to_be_bytes());

@@ -209,6 +209,12 @@ impl Flags {
 }
 
 fn list(broker: &mut Client) -> Result<BTreeSet<Acl>> {
+    let why = "cannot list the ACLs: the brokers have no authorizer. Set authorizer.class.name";
+    list_if_enabled(broker)?.ok_or_else(|| why.to_owned().into())
+}
+
+/// `None` if the cluster has no authorizer.
+pub(crate) fn list_if_enabled(broker: &mut Client) -> Result<Option<BTreeSet<Acl>>> {
     const ANY: i8 = 1;
     let request = DescribeAclsRequest::default()
         .with_resource_type_filter(ANY)
@@ -217,6 +223,9 @@ fn list(broker: &mut Client) -> Result<BTreeSet<Acl>> {
         .with_permission_type(ANY);
     let listed =
         broker.call(&request.with_resource_name_filter(None).with_principal_filter(None).with_host_filter(None))?;
+    if listed.error_code == kafka_protocol::ResponseError::SecurityDisabled.code() {
+        return Ok(None);
+    }
     check("cannot list the ACLs", listed.error_code, listed.error_message.as_ref())?;
     let acls = listed.resources.iter().flat_map(|resource| {
         resource.acls.iter().map(|it| {
@@ -232,11 +241,12 @@ fn list(broker: &mut Client) -> Result<BTreeSet<Acl>> {
         })
     });
     acls.collect::<Option<_>>()
+        .map(Some)
         .ok_or_else(|| "the cluster has a kind of ACL that this program does not know".to_owned().into())
 }
 
-fn add(cluster: &mut Cluster, acls: &BTreeSet<Acl>) -> Result<()> {
-    let creations = acls.iter().map(|acl| {
+pub(crate) fn add<'a>(cluster: &mut Cluster, acls: impl IntoIterator<Item = &'a Acl>) -> Result<()> {
+    let creations = acls.into_iter().map(|acl| {
         AclCreation::default()
             .with_resource_type(acl.resource_type as i8)
             .with_resource_pattern_type(acl.pattern as i8)

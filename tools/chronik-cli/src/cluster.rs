@@ -45,7 +45,9 @@ pub(crate) enum Of {
 pub(crate) struct Cluster {
     pub any: Client,
     brokers: BTreeMap<i32, Client>,
-    leaders: Each<i32>,
+    id: String,
+    /// With their leader epochs.
+    leaders: Each<(i32, i32)>,
     /// With connections of their own, which no quota of bytes holds up.
     coordinators: BTreeMap<(Of, String), Client>,
     topic_ids: BTreeMap<String, Uuid>,
@@ -55,7 +57,11 @@ pub(crate) struct Cluster {
 impl Cluster {
     /// Tries each address once, so that a mistyped one gets a quick error.
     pub(crate) fn connect(common: &Common) -> Result<Cluster> {
-        let mut cluster = Cluster::over(common.client());
+        Cluster::connect_over(common.client())
+    }
+
+    pub(crate) fn connect_over(any: Client) -> Result<Cluster> {
+        let mut cluster = Cluster::over(any);
         cluster.metadata(Some(&[]))?;
         Ok(cluster)
     }
@@ -64,12 +70,12 @@ impl Cluster {
     pub(crate) fn twin(&self) -> Cluster {
         let mut any = self.any.to(self.any.address());
         any.also(self.brokers.values().map(|it| it.address().to_owned()));
-        Cluster::over(any)
+        Cluster { id: self.id.clone(), ..Cluster::over(any) }
     }
 
     fn over(any: Client) -> Cluster {
-        let (brokers, leaders, coordinators, topic_ids) = Default::default();
-        Cluster { any, brokers, leaders, coordinators, topic_ids, looked_at: Instant::now() }
+        let (brokers, id, leaders, coordinators, topic_ids) = Default::default();
+        Cluster { any, brokers, id, leaders, coordinators, topic_ids, looked_at: Instant::now() }
     }
 
     /// For a request's own timeout. It ends before the client's, so that the broker can still say what went wrong.
@@ -99,6 +105,11 @@ impl Cluster {
         let topics = names.map(|names| BTreeSet::from_iter(names).into_iter().map(named).collect());
         let response =
             self.any.call(&MetadataRequest::default().with_topics(topics).with_allow_auto_topic_creation(false))?;
+        let id = response.cluster_id.as_deref().unwrap_or_default();
+        if !self.id.is_empty() && !id.is_empty() && self.id != id {
+            return Err(format!("{} now belongs to cluster {id}, not {}", self.any.address(), self.id).into());
+        }
+        self.id = self.id.as_str().max(id).to_owned();
         self.brokers.retain(|id, _| response.brokers.iter().any(|it| it.node_id == *id));
         for broker in &response.brokers {
             self.learn(*broker.node_id, address(&broker.host, broker.port));
@@ -112,8 +123,8 @@ impl Cluster {
                 return Err(format!("topic {name} was deleted meanwhile, and another topic has its name").into());
             }
             topic.partitions.sort_by_key(|it| it.partition_index);
-            self.leaders
-                .extend(topic.partitions.iter().map(|it| (Partition::new(&name, it.partition_index), *it.leader_id)));
+            let leaders = topic.partitions.iter().map(|it| (it.partition_index, (*it.leader_id, it.leader_epoch)));
+            self.leaders.extend(leaders.map(|(index, leader)| (Partition::new(&name, index), leader)));
             topics.insert(name, topic);
         }
         Ok(topics)
@@ -121,6 +132,29 @@ impl Cluster {
 
     pub(crate) fn topic_ids(&self) -> &BTreeMap<String, Uuid> {
         &self.topic_ids
+    }
+
+    /// Lets names stand for other topics than before.
+    pub(crate) fn forget_topic_ids(&mut self) {
+        self.topic_ids.clear();
+    }
+
+    /// Closes their connections.
+    pub(crate) fn forget_coordinators(&mut self) {
+        self.coordinators.clear();
+    }
+
+    pub(crate) fn id(&self) -> &str {
+        &self.id
+    }
+
+    pub(crate) fn leader(&self, partition: &Partition) -> Option<i32> {
+        self.leaders.get(partition).map(|(leader, _)| *leader)
+    }
+
+    /// -1 if it is unknown.
+    pub(crate) fn leader_epoch(&self, partition: &Partition) -> i32 {
+        self.leaders.get(partition).map_or(-1, |(_, leader_epoch)| *leader_epoch)
     }
 
     /// True every few seconds: a command that runs for long should then look for new partitions.
@@ -249,13 +283,17 @@ impl Cluster {
         }
         let mut shares: BTreeMap<Option<i32>, Vec<Partition>> = BTreeMap::new();
         for &partition in &open {
-            shares.entry(self.leaders.get(partition).copied()).or_default().push(partition.clone());
+            shares.entry(self.leader(partition)).or_default().push(partition.clone());
         }
         let mut failures = Vec::new();
         thread::scope(|scope| {
-            let leaders = self.brokers.iter_mut().filter_map(|(id, client)| Some((client, shares.get(&Some(*id))?)));
-            for call in Vec::from_iter(leaders.map(|(client, share)| scope.spawn(|| ask(client, share)))) {
-                let share = call.join().expect("a call does not panic").map_err(|failure| failures.push(failure));
+            let mut leaders =
+                self.brokers.iter_mut().filter_map(|(id, client)| Some((client, shares.get(&Some(*id))?)));
+            let first = leaders.next();
+            let others = Vec::from_iter(leaders.map(|(client, share)| scope.spawn(|| ask(client, share))));
+            let others = others.into_iter().map(|call| call.join().expect("a call does not panic"));
+            for share in first.map(|(client, share)| ask(client, share)).into_iter().chain(others) {
+                let share = share.map_err(|failure| failures.push(failure));
                 for (partition, answer) in share.unwrap_or_default() {
                     answers.extend(answer.map(|answer| (partition, answer)).map_err(|failure| failures.push(failure)));
                 }

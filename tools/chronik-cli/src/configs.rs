@@ -13,6 +13,8 @@ use crate::cluster::{Cluster, only};
 use crate::sizes::remote_note;
 use crate::terminal::table;
 
+pub(crate) const TOPIC_RESOURCE: i8 = 2;
+pub(crate) const TOPICS_PER_REQUEST: usize = 200;
 const TIERING: &str = "remote.storage.enable";
 
 /// A name and its new value. `None` brings the default back.
@@ -60,6 +62,11 @@ impl Resource<'_> {
 
     /// Has the broker check the changes, and asks the user about those that can delete records.
     pub(crate) fn review(self, cluster: &mut Cluster, changes: &[Change], consent: &Consent) -> Result<()> {
+        if changes.iter().any(|(name, _)| name == extensions::import::SOURCE) {
+            return Err("to end a copy, use `chronik take-over promote`, which checks that it is whole"
+                .to_owned()
+                .into());
+        }
         self.send(cluster, changes, true)?;
         // The cluster's own resource lacks the values that brokers have started with.
         let holders = match self {
@@ -101,6 +108,16 @@ impl Resource<'_> {
     }
 
     fn send(self, cluster: &mut Cluster, changes: &[Change], validate_only: bool) -> Result<()> {
+        let request = IncrementalAlterConfigsRequest::default()
+            .with_resources(vec![self.entry(changes)])
+            .with_validate_only(validate_only);
+        cluster.persist(|cluster| {
+            let result = only(self.owner(cluster)?.call(&request)?.responses)?;
+            check("cannot change the configs", result.error_code, result.error_message.as_ref())
+        })
+    }
+
+    fn entry(self, changes: &[Change]) -> AlterConfigsResource {
         const SET: i8 = 0;
         const DELETE: i8 = 1;
         let configs = changes.iter().map(|(name, value)| {
@@ -109,19 +126,13 @@ impl Resource<'_> {
         });
         let (code, name) = self.address();
         let resource = AlterConfigsResource::default().with_resource_type(code).with_resource_name(text(&name));
-        let request = IncrementalAlterConfigsRequest::default()
-            .with_resources(vec![resource.with_configs(configs.collect())])
-            .with_validate_only(validate_only);
-        cluster.persist(|cluster| {
-            let result = only(self.owner(cluster)?.call(&request)?.responses)?;
-            check("cannot change the configs", result.error_code, result.error_message.as_ref())
-        })
+        resource.with_configs(configs.collect())
     }
 
     /// Kafka's type and name.
     fn address(self) -> (i8, String) {
         match self {
-            Resource::Topic(name) => (2, name.to_owned()),
+            Resource::Topic(name) => (TOPIC_RESOURCE, name.to_owned()),
             Resource::Cluster => (4, String::new()),
             Resource::Broker(id) => (4, id.to_string()),
             Resource::Loggers(id) => (8, id.to_string()),
@@ -134,6 +145,22 @@ impl Resource<'_> {
             Resource::Broker(id) | Resource::Loggers(id) => cluster.broker(id),
         }
     }
+}
+
+/// Changes many topics with few requests. One that is refused holds up no other.
+pub(crate) fn alter_topics(cluster: &mut Cluster, changes: &[(String, Vec<Change>)]) -> Result<()> {
+    let entries = changes.iter().filter(|(_, it)| !it.is_empty()).map(|(name, it)| Resource::Topic(name).entry(it));
+    let entries = Vec::from_iter(entries);
+    let outcomes = entries.chunks(TOPICS_PER_REQUEST).map(|entries| {
+        let request = IncrementalAlterConfigsRequest::default().with_resources(entries.to_vec());
+        cluster.persist(|cluster| {
+            cluster.any.call(&request)?.responses.iter().try_for_each(|it| {
+                let what = format!("cannot change the configs of {}", it.resource_name.as_str());
+                check(&what, it.error_code, it.error_message.as_ref())
+            })
+        })
+    });
+    Vec::from_iter(outcomes).into_iter().collect()
 }
 
 pub(crate) fn changes(set: &[(String, String)], unset: &[String]) -> Vec<Change> {
@@ -149,7 +176,7 @@ pub(crate) fn listing(configs: &[Config]) -> String {
 }
 
 /// Whether brokers may keep less after this change. An unknown value counts as the worst one.
-fn can_delete(name: &str, old: Option<&str>, new: Option<&str>) -> bool {
+pub(crate) fn can_delete(name: &str, old: Option<&str>, new: Option<&str>) -> bool {
     const LIMITS: [&str; 7] = [
         "retention.ms",
         "retention.minutes",

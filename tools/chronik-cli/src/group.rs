@@ -1,7 +1,7 @@
 //! `chronik group`: consumer groups of both protocols.
 
 pub(crate) mod commits;
-mod description;
+pub(crate) mod description;
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{DeleteGroupsRequest, ListGroupsRequest};

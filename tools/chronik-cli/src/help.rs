@@ -22,7 +22,6 @@ Records   topic              create, list, describe, alter, trim, delete,
 Access    user               list, create, password, delete
           acl                list, add, delete
           quota              list, set, unset
-
 Settings  config             list, get, set, unset
           log-level          shows or changes what the brokers log
 
@@ -30,6 +29,7 @@ Inspect   health, brokers, partitions, moves, plan
 Brokers   balance, remove-node, add-voter, remove-voter, finish-upgrade
 Recover   switch-site, fail-over, accept-loss, set-aside
 Set up    init-secure, convert, completions
+Migrate   take-over          copy, status, group, promote, verify, users
 
 `chronik COMMAND --help` explains a command, with examples.
 ";

@@ -2,7 +2,7 @@
 //!
 //! Each noun of the command line has a module. Below them, `cluster` takes a request to the right broker, and
 //! `terminal` talks to the user. The commands for brokers and sites are in the crate `operator`.
-//! *Invariants*: the commands of this crate use only Kafka's APIs, so they work against Apache Kafka too. What a command
+//! *Invariants*: the commands for daily work use only Kafka's APIs, so they work against Apache Kafka too. What a command
 //! destroys is what its preview has shown.
 
 mod acl;
@@ -21,6 +21,7 @@ mod quota;
 mod record;
 mod sizes;
 mod stop;
+mod take_over;
 mod terminal;
 mod topic;
 mod transaction;
@@ -78,6 +79,9 @@ enum Task {
     Config(config::Task),
     /// Shows what the brokers log, or changes it until they restart
     LogLevel(log_level::Args),
+    /// Copies a running Kafka cluster with the same offsets, and takes its place
+    #[command(subcommand, alias = "takeover")]
+    TakeOver(take_over::Task),
     #[command(flatten)]
     Operator(operator::Task),
     /// Prints the script with which a shell completes commands and flags
@@ -102,6 +106,7 @@ impl Task {
             Task::Quota(task) => task.run(),
             Task::Config(task) => task.run(),
             Task::LogLevel(args) => log_level::run(&args),
+            Task::TakeOver(task) => task.run(),
             Task::Operator(task) => task.run(),
             Task::Completions { shell } => terminal::say(program::completions(help::command(), shell)),
         }

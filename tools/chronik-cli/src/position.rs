@@ -102,7 +102,17 @@ pub(crate) fn known_ranges(cluster: &mut Cluster, partitions: &[Partition]) -> E
     ranges
 }
 
-fn both_ends(isolation: Isolation) -> impl Fn(&mut Client, &[Partition]) -> Answers<Range<i64>> {
+pub(crate) fn high_watermarks(leader: &mut Client, partitions: &[Partition]) -> Answers<i64> {
+    list(LATEST, Isolation::Uncommitted)(leader, partitions)
+}
+
+/// With the records that are not replicated yet. Chronik answers with the high watermark.
+pub(crate) fn log_ends(leader: &mut Client, partitions: &[Partition]) -> Answers<i64> {
+    const DEBUGGER: i32 = -2;
+    list_as(DEBUGGER, LATEST, Isolation::Uncommitted)(leader, partitions)
+}
+
+pub(crate) fn both_ends(isolation: Isolation) -> impl Fn(&mut Client, &[Partition]) -> Answers<Range<i64>> {
     move |leader, partitions| {
         let starts = list(EARLIEST, isolation)(leader, partitions)?;
         let mut ends = list(LATEST, isolation)(leader, partitions)?;
@@ -115,13 +125,23 @@ fn both_ends(isolation: Isolation) -> impl Fn(&mut Client, &[Partition]) -> Answ
 }
 
 fn list(timestamp: i64, isolation: Isolation) -> impl Fn(&mut Client, &[Partition]) -> Answers<i64> {
+    const CONSUMER: i32 = -1;
+    list_as(CONSUMER, timestamp, isolation)
+}
+
+fn list_as(
+    replica_id: i32,
+    timestamp: i64,
+    isolation: Isolation,
+) -> impl Fn(&mut Client, &[Partition]) -> Answers<i64> {
     move |leader, partitions| {
         let topics = by_topic(
             partitions,
             |it| ListOffsetsPartition::default().with_partition_index(it.index).with_timestamp(timestamp),
             |name, partitions| ListOffsetsTopic::default().with_name(name).with_partitions(partitions),
         );
-        let request = ListOffsetsRequest::default().with_replica_id((-1).into()).with_isolation_level(isolation as i8);
+        let request =
+            ListOffsetsRequest::default().with_replica_id(replica_id.into()).with_isolation_level(isolation as i8);
         let topics = leader.call(&request.with_topics(topics))?.topics;
         let answers = topics.iter().flat_map(|topic| {
             topic

@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 
 use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use kafka_protocol::messages::{AlterClientQuotasRequest, DescribeClientQuotasRequest};
-use operator::client::{check, text};
+use operator::client::{Client, check, text};
 use operator::{Common, Outcome};
 use serde::Serialize;
 use serde_json::json;
 
+use crate::Result;
 use crate::cluster::{Cluster, only};
 use crate::terminal::{done, pair, show, table};
 
@@ -56,9 +57,9 @@ pub(crate) struct Whose {
 }
 
 #[derive(Serialize)]
-struct Quotas {
-    entity: Entity,
-    rates: BTreeMap<String, f64>,
+pub(crate) struct Quotas {
+    pub entity: Entity,
+    pub rates: BTreeMap<String, f64>,
 }
 
 impl Task {
@@ -87,18 +88,7 @@ impl Whose {
     }
 
     fn list(&self) -> Outcome {
-        let listed = self.common.client().call(&DescribeClientQuotasRequest::default())?;
-        check("cannot list the quotas", listed.error_code, listed.error_message.as_ref())?;
-        let mut all = Vec::from_iter(listed.entries.iter().flatten().map(|entry| {
-            let parts = entry
-                .entity
-                .iter()
-                .map(|it| (it.entity_type.to_string(), it.entity_name.as_deref().map(str::to_owned)));
-            Quotas {
-                entity: parts.collect(),
-                rates: entry.values.iter().map(|it| (it.key.to_string(), it.value)).collect(),
-            }
-        }));
+        let mut all = list(&mut self.common.client())?;
         all.retain(|it| self.entity().iter().all(|(kind, name)| it.entity.get(kind) == Some(name)));
         all.sort_by(|one, other| one.entity.cmp(&other.entity));
         let rows = all
@@ -112,15 +102,7 @@ impl Whose {
         if entity.is_empty() {
             return Err("give --user, --default-user, --client-id or --default-client-id".to_owned().into());
         }
-        let parts = entity.iter().map(|(kind, name)| {
-            EntityData::default().with_entity_type(text(kind)).with_entity_name(name.as_deref().map(text))
-        });
-        let request = AlterClientQuotasRequest::default()
-            .with_entries(vec![EntryData::default().with_entity(parts.collect()).with_ops(changes)]);
-        Cluster::connect(&self.common)?.persist(|cluster| {
-            let result = only(cluster.any.call(&request)?.entries)?;
-            check("cannot change the quotas", result.error_code, result.error_message.as_ref())
-        })?;
+        alter(&mut Cluster::connect(&self.common)?, &entity, changes)?;
         done(
             &self.common,
             json!({"entity": entity, "changed": names}),
@@ -129,7 +111,33 @@ impl Whose {
     }
 }
 
-fn title(entity: &Entity) -> String {
+pub(crate) fn list(broker: &mut Client) -> Result<Vec<Quotas>> {
+    let listed = broker.call(&DescribeClientQuotasRequest::default())?;
+    check("cannot list the quotas", listed.error_code, listed.error_message.as_ref())?;
+    let all = Vec::from_iter(listed.entries.iter().flatten().map(|entry| {
+        let parts =
+            entry.entity.iter().map(|it| (it.entity_type.to_string(), it.entity_name.as_deref().map(str::to_owned)));
+        Quotas {
+            entity: parts.collect(),
+            rates: entry.values.iter().map(|it| (it.key.to_string(), it.value)).collect(),
+        }
+    }));
+    Ok(all)
+}
+
+pub(crate) fn alter(cluster: &mut Cluster, entity: &Entity, changes: Vec<OpData>) -> Result<()> {
+    let parts = entity.iter().map(|(kind, name)| {
+        EntityData::default().with_entity_type(text(kind)).with_entity_name(name.as_deref().map(text))
+    });
+    let request = AlterClientQuotasRequest::default()
+        .with_entries(vec![EntryData::default().with_entity(parts.collect()).with_ops(changes)]);
+    cluster.persist(|cluster| {
+        let result = only(cluster.any.call(&request)?.entries)?;
+        check("cannot change the quotas", result.error_code, result.error_message.as_ref())
+    })
+}
+
+pub(crate) fn title(entity: &Entity) -> String {
     let parts = entity
         .iter()
         .rev()

@@ -81,9 +81,17 @@ pub(crate) struct Progress {
 }
 
 impl Progress {
+    pub(crate) fn new() -> Progress {
+        Progress { shown_at: io::stderr().is_terminal().then(Instant::now) }
+    }
+
+    pub(crate) fn is_watched(&self) -> bool {
+        self.shown_at.is_some()
+    }
+
     /// Shows nothing if the records pass through the terminal too.
     pub(crate) fn beside(records: &impl IsTerminal) -> Progress {
-        Progress { shown_at: (io::stderr().is_terminal() && !records.is_terminal()).then(Instant::now) }
+        if records.is_terminal() { Progress { shown_at: None } } else { Progress::new() }
     }
 
     pub(crate) fn show(&mut self, line: impl Display) {

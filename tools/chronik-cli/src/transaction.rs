@@ -2,6 +2,7 @@
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::describe_producers_request::TopicRequest;
+use kafka_protocol::messages::describe_producers_response::ProducerState;
 use kafka_protocol::messages::{
     DescribeProducersRequest, DescribeTransactionsRequest, InitProducerIdRequest, ListTransactionsRequest,
 };
@@ -12,7 +13,7 @@ use serde::Serialize;
 use serde_json::json;
 
 use crate::Result;
-use crate::cluster::{Cluster, Of, Partition, by_topic, only};
+use crate::cluster::{Cluster, Each, Of, Partition, by_topic, only};
 use crate::position::time_text;
 use crate::terminal::{done, show, table};
 
@@ -165,24 +166,25 @@ struct Producer {
     open_from_offset: Option<i64>,
 }
 
+pub(crate) fn active_producers(cluster: &mut Cluster, partitions: &[Partition]) -> Result<Each<Vec<ProducerState>>> {
+    cluster.ask_leaders(partitions, |leader, partitions| {
+        let topic = |name, all| TopicRequest::default().with_name(name).with_partition_indexes(all);
+        let request = DescribeProducersRequest::default().with_topics(by_topic(partitions, |it| it.index, topic));
+        let answers = leader.call(&request)?.topics.into_iter().flat_map(|topic| {
+            let partition = move |index| Partition::new(&topic.name, index);
+            topic
+                .partitions
+                .into_iter()
+                .map(move |it| partition(it.partition_index).answer(it.error_code, it.active_producers))
+        });
+        Ok(answers.collect())
+    })
+}
+
 fn producers(topic: &str, common: &Common) -> Outcome {
     let cluster = &mut Cluster::connect(common)?;
     let partitions = cluster.partitions(&[topic.to_owned()], &[])?;
-    let found = cluster.ask_leaders(&partitions, |leader, partitions| {
-        let topics = by_topic(
-            partitions,
-            |it| it.index,
-            |name, all| TopicRequest::default().with_name(name).with_partition_indexes(all),
-        );
-        let results = leader
-            .call(&DescribeProducersRequest::default().with_topics(topics))?
-            .topics
-            .into_iter()
-            .flat_map(|it| it.partitions);
-        Ok(results
-            .map(|it| Partition::new(topic, it.partition_index).answer(it.error_code, it.active_producers))
-            .collect())
-    })?;
+    let found = active_producers(cluster, &partitions)?;
     let mut all = Vec::from_iter(found.iter().flat_map(|(partition, producers)| {
         producers.iter().map(|it| Producer {
             partition: partition.index,

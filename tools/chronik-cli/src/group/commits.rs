@@ -10,8 +10,19 @@ use crate::Result;
 use crate::cluster::{Cluster, Each, Of, Partition, by_topic, keys};
 use crate::position::Isolation;
 
+/// An offset, and the text that the consumer has stored with it.
+#[derive(Clone, PartialEq, Eq)]
+pub(crate) struct Commit {
+    pub offset: i64,
+    metadata: Option<StrBytes>,
+}
+
 /// With [`Isolation::Committed`], it waits for the offsets of open transactions.
 pub(crate) fn read(cluster: &mut Cluster, group: &str, isolation: Isolation) -> Result<Each<i64>> {
+    Ok(read_whole(cluster, group, isolation)?.into_iter().map(|(partition, it)| (partition, it.offset)).collect())
+}
+
+pub(crate) fn read_whole(cluster: &mut Cluster, group: &str, isolation: Isolation) -> Result<Each<Commit>> {
     let request = OffsetFetchRequest::default()
         .with_group_id(text(group).into())
         .with_topics(None)
@@ -23,10 +34,11 @@ pub(crate) fn read(cluster: &mut Cluster, group: &str, isolation: Isolation) -> 
         for topic in response.topics {
             for it in topic.partitions {
                 check(&what, it.error_code, None)?;
-                offsets.insert(Partition::new(&topic.name, it.partition_index), it.committed_offset);
+                let commit = Commit { offset: it.committed_offset, metadata: it.metadata };
+                offsets.insert(Partition::new(&topic.name, it.partition_index), commit);
             }
         }
-        offsets.retain(|_, offset| *offset >= 0);
+        offsets.retain(|_, commit| commit.offset >= 0);
         Ok(offsets)
     })
 }
@@ -38,9 +50,25 @@ pub(crate) fn write(
     member: Option<(StrBytes, i32)>,
     offsets: &Each<i64>,
 ) -> Result<bool> {
+    let commit = |offset| Commit { offset, metadata: Some(StrBytes::default()) };
+    write_whole(cluster, group, member, &offsets.iter().map(|(it, offset)| (it.clone(), commit(*offset))).collect())
+}
+
+/// The commits have no leader epochs.
+pub(crate) fn write_whole(
+    cluster: &mut Cluster,
+    group: &str,
+    member: Option<(StrBytes, i32)>,
+    offsets: &Each<Commit>,
+) -> Result<bool> {
     let topics = by_topic(
         &keys(offsets),
-        |it| OffsetCommitRequestPartition::default().with_partition_index(it.index).with_committed_offset(offsets[it]),
+        |it| {
+            OffsetCommitRequestPartition::default()
+                .with_partition_index(it.index)
+                .with_committed_offset(offsets[it].offset)
+                .with_committed_metadata(offsets[it].metadata.clone())
+        },
         |name, partitions| OffsetCommitRequestTopic::default().with_name(name).with_partitions(partitions),
     );
     let (id, generation) = member.unwrap_or((StrBytes::default(), -1));

@@ -27,14 +27,14 @@ pub(super) struct Description {
 }
 
 #[derive(Serialize)]
-pub(super) struct Membership {
+pub(crate) struct Membership {
     pub state: String,
     protocol: &'static str,
     pub members: Vec<Member>,
 }
 
 #[derive(Serialize)]
-pub(super) struct Member {
+pub(crate) struct Member {
     id: String,
     client_id: String,
     host: String,
@@ -74,7 +74,7 @@ impl Description {
 }
 
 /// `None`: there is no such group. Each protocol has its own API, which does not know the other's groups.
-pub(super) fn membership(cluster: &mut Cluster, group: &str) -> Result<Option<Membership>> {
+pub(crate) fn membership(cluster: &mut Cluster, group: &str) -> Result<Option<Membership>> {
     cluster.ask_coordinator(Of::Group, group, |coordinator| match classic(coordinator, group)? {
         None if coordinator.supports::<ConsumerGroupDescribeRequest>() => consumer(coordinator, group),
         found => Ok(found),

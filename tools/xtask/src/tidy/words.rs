@@ -9,8 +9,9 @@ use super::Finding;
 use super::source::Source;
 
 /// Crates that must be pure state machines. Their manifests offer no runtime, randomness or logging.
-const PURE: [&str; 6] = [
+const PURE: [&str; 7] = [
     "crates/model/src",
+    "crates/takeover/src",
     "crates/security/src",
     "crates/replication/src",
     "crates/metadata/src",

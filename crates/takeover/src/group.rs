@@ -1,0 +1,63 @@
+//! When a consumer group's offsets may move to the copy.
+//!
+//! *Invariants*: a group moves once. Offsets that it has here are never changed, so nothing can rewind it.
+
+use std::collections::BTreeMap;
+
+/// A group in one cluster. `P` names a partition.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Group<P> {
+    pub members: usize,
+    /// Those that no open transaction can change.
+    pub offsets: BTreeMap<P, i64>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Verdict {
+    /// Commit the source's offsets, without their leader epochs: the copy has other ones.
+    Commit,
+    /// The group has the source's offsets here already.
+    Moved,
+    /// It has other offsets here, most likely because it has moved and gone on.
+    HasOffsets,
+    MembersInSource,
+    MembersHere,
+}
+
+pub fn judge<P: Ord>(source: &Group<P>, here: &Group<P>) -> Verdict {
+    match () {
+        () if source.members > 0 => Verdict::MembersInSource,
+        () if source.offsets == here.offsets => Verdict::Moved,
+        () if !here.offsets.is_empty() => Verdict::HasOffsets,
+        () if here.members > 0 => Verdict::MembersHere,
+        () => Verdict::Commit,
+    }
+}
+
+/// Whether the copy has all records before a committed offset. A consumer would otherwise find its offset out of range,
+/// and reset it. An offset that lies beyond the source's end is as wrong there as here.
+pub fn is_reached(committed: i64, source_high_watermark: i64, copy_high_watermark: i64) -> bool {
+    copy_high_watermark >= committed.min(source_high_watermark)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_group_moves_once_and_only_while_it_is_empty() {
+        let group =
+            |members, offsets: &[i64]| Group { members, offsets: offsets.iter().copied().enumerate().collect() };
+        assert_eq!(judge(&group(0, &[7]), &group(0, &[])), Verdict::Commit);
+        assert_eq!(judge(&group(0, &[7]), &group(1, &[7])), Verdict::Moved);
+        assert_eq!(judge(&group(0, &[7]), &group(0, &[9])), Verdict::HasOffsets);
+        assert_eq!(judge(&group(1, &[7]), &group(0, &[])), Verdict::MembersInSource);
+        assert_eq!(judge(&group(0, &[7]), &group(1, &[])), Verdict::MembersHere);
+    }
+
+    #[test]
+    fn an_offset_beyond_the_copy_waits_for_the_records_that_the_source_has() {
+        assert!(!is_reached(7, 10, 6) && is_reached(7, 10, 7));
+        assert!(!is_reached(99, 10, 9) && is_reached(99, 10, 10));
+    }
+}

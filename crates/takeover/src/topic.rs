@@ -1,0 +1,172 @@
+//! How far a topic's take-over has come. All of that is in the copy's configs, so a copier needs no files.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use extensions::import::{CAUGHT_UP, PROMOTED, SOURCE, STOPPED};
+
+pub type Configs = BTreeMap<String, String>;
+
+/// When a copy last had all records of its source, or began.
+///
+/// The source keeps a later tombstone or marker for `delete.retention.ms`. After that time the copy may miss it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct CaughtUp {
+    pub at_ms: i64,
+    /// The source's lowest `delete.retention.ms` since then. Raising the config brings no tombstone back.
+    pub retention_ms: i64,
+}
+
+impl CaughtUp {
+    /// `retention_ms` is `None` if the source is not compacted.
+    pub fn new(at_ms: i64, retention_ms: Option<i64>) -> CaughtUp {
+        CaughtUp { at_ms, retention_ms: retention_ms.unwrap_or(i64::MAX) }
+    }
+
+    /// Without a readable note, the copy counts as very old.
+    pub fn of(configs: &Configs) -> CaughtUp {
+        let read = || {
+            let (at_ms, retention_ms) = configs.get(CAUGHT_UP)?.split_once(' ')?;
+            Some(CaughtUp { at_ms: at_ms.parse().ok()?, retention_ms: retention_ms.parse().ok()? })
+        };
+        read().unwrap_or(CaughtUp::new(0, None))
+    }
+
+    pub fn stale_from_ms(self) -> i64 {
+        self.at_ms.saturating_add(self.retention_ms)
+    }
+
+    pub fn is_stale(self, now_ms: i64) -> bool {
+        now_ms >= self.stale_from_ms()
+    }
+
+    /// What holds for two partitions.
+    pub fn min(self, other: CaughtUp) -> CaughtUp {
+        CaughtUp { at_ms: self.at_ms.min(other.at_ms), ..self.at_most(Some(other.retention_ms)) }
+    }
+
+    pub(crate) fn at_most(self, retention_ms: Option<i64>) -> CaughtUp {
+        CaughtUp { retention_ms: self.retention_ms.min(retention_ms.unwrap_or(i64::MAX)), ..self }
+    }
+}
+
+/// The value of [`CAUGHT_UP`].
+impl fmt::Display for CaughtUp {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {}", self.at_ms, self.retention_ms)
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Standing {
+    /// Only the source has the topic.
+    New,
+    Importing,
+    /// The copy is wrong, for this reason.
+    Stopped(String),
+    /// The source has deleted the topic, and may have a new one of that name.
+    Orphaned,
+    /// `offsets` is the sum of the source's end offsets at that time. It is unknown after a forced promotion.
+    Promoted {
+        offsets: Option<i128>,
+    },
+    /// This cluster has a topic of that name that is no copy of the source's.
+    NameTaken,
+}
+
+/// The value of [`SOURCE`].
+pub fn source_name(cluster_id: &str, topic_id: &str) -> String {
+    format!("{cluster_id}/{topic_id}")
+}
+
+/// The changes of configs that promote a copy. `offsets` is that of [`Standing::Promoted`].
+pub fn promotion(source: &str, offsets: Option<i128>) -> Vec<(String, Option<String>)> {
+    let note = offsets.map_or_else(|| source.to_owned(), |offsets| format!("{source} {offsets}"));
+    let changes = [(SOURCE, None), (CAUGHT_UP, None), (STOPPED, None), (PROMOTED, Some(note))];
+    changes.map(|(name, value)| (name.to_owned(), value)).into()
+}
+
+/// The source that a topic with these configs is, or was, a copy of.
+pub fn source_of(configs: &Configs) -> Option<&str> {
+    given(configs, SOURCE).or_else(|| given(configs, PROMOTED)?.split(' ').next())
+}
+
+fn given<'a>(configs: &'a Configs, name: &str) -> Option<&'a str> {
+    configs.get(name).map(String::as_str).filter(|value| !value.is_empty())
+}
+
+impl Standing {
+    /// `topic_id` is that of the source's topic of this name, and `here` are the configs of ours. `None` if neither has to
+    /// do with this take-over.
+    pub fn of(cluster_id: &str, topic_id: Option<&str>, here: Option<&Configs>) -> Option<Standing> {
+        let Some(here) = here else { return topic_id.map(|_| Standing::New) };
+        let Some((_, copied_id)) = source_of(here).and_then(|it| it.rsplit_once('/')).filter(|it| it.0 == cluster_id)
+        else {
+            return topic_id.map(|_| Standing::NameTaken);
+        };
+        let is_same = topic_id == Some(copied_id);
+        Some(match (given(here, SOURCE), given(here, STOPPED)) {
+            (None, _) if topic_id.is_some() && !is_same => Standing::NameTaken,
+            (None, _) => {
+                Standing::Promoted { offsets: given(here, PROMOTED).and_then(|it| it.split_once(' ')?.1.parse().ok()) }
+            }
+            (Some(_), Some(why)) => Standing::Stopped(why.to_owned()),
+            (Some(_), None) if is_same => Standing::Importing,
+            (Some(_), None) => Standing::Orphaned,
+        })
+    }
+
+    pub fn word(&self) -> &'static str {
+        match self {
+            Standing::New => "new",
+            Standing::Importing => "copying",
+            Standing::Stopped(_) | Standing::Orphaned => "stopped",
+            Standing::Promoted { .. } => "promoted",
+            Standing::NameTaken => "refused",
+        }
+    }
+
+    /// Why the topic is not copied, and what to do.
+    pub fn obstacle(&self) -> Option<String> {
+        const REMEDY: &str = "Delete the topic here to copy it anew, or keep it as it is with `promote --force`";
+        match self {
+            Standing::New | Standing::Importing | Standing::Promoted { .. } => None,
+            Standing::Stopped(why) => Some(format!("{why}. {REMEDY}")),
+            Standing::Orphaned => Some(format!("Kafka has deleted the topic that this is a copy of. {REMEDY}")),
+            Standing::NameTaken => Some(
+                "this cluster has another topic of that name. Delete it, or leave it out with --exclude-topics"
+                    .to_owned(),
+            ),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_copy_belongs_to_one_topic_of_one_cluster() {
+        let configs =
+            |pairs: &[(&str, &str)]| Configs::from_iter(pairs.iter().map(|(k, v)| ((*k).into(), (*v).into())));
+        let standing = |topic_id, pairs| Standing::of("c", topic_id, Some(&configs(pairs)));
+        assert_eq!(Standing::of("c", Some("t"), None), Some(Standing::New));
+        assert_eq!(standing(Some("t"), &[(SOURCE, "c/t"), (STOPPED, "")]), Some(Standing::Importing));
+        assert_eq!(standing(Some("t"), &[(SOURCE, "c/t"), (STOPPED, "why")]), Some(Standing::Stopped("why".into())));
+        assert_eq!(standing(Some("new"), &[(SOURCE, "c/t")]), Some(Standing::Orphaned));
+        assert_eq!(standing(None, &[(SOURCE, "c/t")]), Some(Standing::Orphaned));
+        assert_eq!(standing(Some("t"), &[(SOURCE, "other/t")]), Some(Standing::NameTaken));
+        assert_eq!(standing(Some("t"), &[]), Some(Standing::NameTaken));
+        assert_eq!(standing(None, &[(SOURCE, "other/t")]), None);
+        assert_eq!(standing(None, &[(PROMOTED, "c/t 7")]), Some(Standing::Promoted { offsets: Some(7) }));
+        assert_eq!(standing(Some("new"), &[(PROMOTED, "c/t 7")]), Some(Standing::NameTaken));
+    }
+
+    #[test]
+    fn a_note_is_read_back_and_a_damaged_one_is_old() {
+        let note = CaughtUp::new(5_000, Some(100));
+        assert_eq!(CaughtUp::of(&[(CAUGHT_UP.to_owned(), note.to_string())].into()), note);
+        assert!(CaughtUp::of(&[(CAUGHT_UP.to_owned(), "x".to_owned())].into()).at_most(Some(100)).is_stale(100));
+        assert!(!note.is_stale(5_099) && note.at_most(Some(1_000)).is_stale(5_100));
+    }
+}

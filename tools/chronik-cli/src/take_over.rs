@@ -1,0 +1,163 @@
+//! `chronik take-over`: copies a running Kafka cluster with the same offsets, and takes its place.
+//!
+//! The decisions are in the crate `takeover`. `topics` finds out how far each topic has come, `steps` and `requests`
+//! move the records, and each subcommand has a module.
+//! *Invariants*: Kafka is only read and described. All state is in this cluster, so each command may be killed and run
+//! again, on any machine.
+
+mod access;
+mod copy;
+mod group;
+mod plan;
+mod promote;
+mod readiness;
+mod requests;
+mod status;
+mod steps;
+mod topics;
+mod users;
+mod verify;
+mod workers;
+
+use operator::client::Client;
+use operator::{Common, Failure, Outcome};
+use regex::Regex;
+
+use crate::Result;
+use crate::cluster::Cluster;
+
+#[derive(clap::Subcommand)]
+pub(crate) enum Task {
+    /// Shows a plan, and then copies topics, records, ACLs and quotas until they are promoted
+    Copy(copy::Args),
+    /// Shows the lag of each topic, and what blocks its promotion
+    Status(Both),
+    /// Moves the committed offsets of consumer groups that have stopped in Kafka
+    Group(group::Args),
+    /// Opens the copied topics to producers, once they have all of Kafka's records
+    Promote(promote::Args),
+    /// Compares the records of both clusters, offset by offset
+    Verify(Both),
+    /// Imports SCRAM users with their passwords, from Kafka's metadata
+    Users(users::Args),
+}
+
+// The flags that name both clusters and the topics. (A doc comment would replace the subcommand's help.)
+#[derive(clap::Args)]
+pub(crate) struct Both {
+    /// One or more brokers of Kafka [default: those in --from-config]
+    #[arg(long, value_name = "HOST:PORT,..", value_delimiter = ',', value_parser = operator::address)]
+    #[arg(required_unless_present = "from_config")]
+    from: Vec<String>,
+    /// A client's properties file with the settings for Kafka's TLS and SASL
+    #[arg(long, value_name = "FILE", value_parser = |path: &str| login::Settings::read(path.as_ref()))]
+    from_config: Option<login::Settings>,
+    /// Only the topics whose whole names match one of these regular expressions
+    #[arg(long, value_name = "REGEX,..", alias = "topic", default_value = ".*", value_parser = Names::parse)]
+    topics: Names,
+    /// Leaves these topics out
+    #[arg(long, value_name = "REGEX,..", default_value = "__.*", value_parser = Names::parse)]
+    exclude_topics: Names,
+    /// Topic configs that do not follow Kafka's
+    #[arg(long, value_name = "REGEX,..", value_parser = Names::parse)]
+    exclude_configs: Option<Names>,
+    #[command(flatten)]
+    common: Common,
+}
+
+struct Clusters {
+    kafka: Cluster,
+    here: Cluster,
+}
+
+/// A set of names, written as in MirrorMaker's settings.
+#[derive(Clone)]
+struct Names(Regex);
+
+impl Task {
+    pub(crate) fn run(self) -> Outcome {
+        match self {
+            Task::Copy(args) => copy::run(&args),
+            Task::Status(both) => status::run(&both),
+            Task::Group(args) => group::run(&args),
+            Task::Promote(args) => promote::run(&args),
+            Task::Verify(both) => verify::run(&both),
+            Task::Users(args) => users::run(&args),
+        }
+    }
+}
+
+impl Both {
+    fn connect(&self) -> Result<Clusters> {
+        let here = Cluster::connect(&self.common)?;
+        let kafka = self.connect_to_kafka(&here)?;
+        Ok(Clusters { kafka, here })
+    }
+
+    fn connect_to_kafka(&self, here: &Cluster) -> Result<Cluster> {
+        let settings = self.from_config.clone().unwrap_or_default();
+        let addresses = if self.from.is_empty() { settings.bootstrap_servers() } else { &self.from }.to_vec();
+        if addresses.is_empty() {
+            return Err("give Kafka's brokers with --from: the file has no bootstrap.servers".to_owned().into());
+        }
+        let kafka = Cluster::connect_over(Client::new(addresses, here.any.timeout(), settings))
+            .map_err(|failure| in_kafka(failure.reworded(|text| text.replace("--command-config", "--from-config"))))?;
+        match kafka.id() == here.id() {
+            true => Err(format!("--from and -b both lead to cluster {}; -b must name Chronik", here.id()).into()),
+            false => Ok(kafka),
+        }
+    }
+
+    fn selects(&self, topic: &str) -> bool {
+        const OF_COORDINATORS: [&str; 3] = ["__consumer_offsets", "__transaction_state", "__share_group_state"];
+        self.topics.contains(topic) && !self.exclude_topics.contains(topic) && !OF_COORDINATORS.contains(&topic)
+    }
+
+    fn follows_config(&self, name: &str) -> bool {
+        self.exclude_configs.as_ref().is_none_or(|excluded| !excluded.contains(name))
+    }
+}
+
+impl Clusters {
+    /// The same clusters, for another thread.
+    fn twin(&self) -> Clusters {
+        Clusters { kafka: self.kafka.twin(), here: self.here.twin() }
+    }
+}
+
+impl Names {
+    fn parse(list: &str) -> Result<Names, String> {
+        // A comma also stands in a repetition, such as {1,3}.
+        let mut is_in_braces = false;
+        let patterns = list.split(|it| {
+            is_in_braces = it == '{' || (is_in_braces && it != '}');
+            it == ',' && !is_in_braces
+        });
+        let checked = patterns.map(|pattern| Regex::new(pattern.trim()).map(|it| format!("(?:{it})")));
+        let whole =
+            checked.collect::<Result<Vec<_>, _>>().and_then(|all| Regex::new(&format!("^(?:{})$", all.join("|"))));
+        whole.map(Names).map_err(|error| format!("{error}\nwrite `.*` for any text"))
+    }
+
+    fn contains(&self, name: &str) -> bool {
+        self.0.is_match(name)
+    }
+}
+
+/// Says which cluster a failure is of.
+fn in_kafka(failure: Failure) -> Failure {
+    failure.reworded(|text| format!("Kafka: {text}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_list_of_patterns_matches_whole_names() {
+        let names = Names::parse("orders, shop\\..*,a{2,3}").unwrap();
+        assert!(["orders", "shop.eu", "aaa"].iter().all(|name| names.contains(name)));
+        assert!(!["orders-2", "shop", "a"].iter().any(|name| names.contains(name)));
+        assert!(Names::parse("*").is_err() && Names::parse("a)|(b").is_err());
+    }
+}

@@ -1,0 +1,269 @@
+//! `chronik take-over copy`: shows the plan, and then keeps the copies up to date while the workers move the records.
+
+use std::collections::BTreeMap;
+use std::fmt::Display;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use extensions::import::{CAUGHT_UP, STOPPED};
+use operator::table::{count, size};
+use operator::{Consent, Failure, Outcome, Verdict, note};
+use takeover::topic::{CaughtUp, Standing};
+
+use super::plan::Plan;
+use super::topics::{self, Pair, Template};
+use super::workers::{self, Workers};
+use super::{Both, Clusters};
+use crate::Result;
+use crate::configs::{Change, alter_topics};
+use crate::stop::Stop;
+use crate::terminal::{self, pair, show};
+
+const TICK: Duration = Duration::from_millis(50);
+/// How often topics, partitions and configs are looked up. In a large cluster, that takes at most a tenth of the time.
+const LOOK_INTERVAL: Duration = Duration::from_secs(2);
+/// How often progress goes to a log.
+const REPORT_INTERVAL: Duration = Duration::from_secs(10);
+/// How long a message is not repeated.
+const SILENCE: Duration = Duration::from_secs(60);
+/// So much of a copy's time may be lost in a restart, and at most a tenth of `delete.retention.ms`.
+const NOTE_INTERVAL_MS: i64 = 600_000;
+
+#[derive(clap::Args)]
+pub(crate) struct Args {
+    /// Shows the plan, and changes nothing
+    #[arg(long)]
+    dry_run: bool,
+    /// Ends when all records that Kafka has are copied
+    #[arg(long)]
+    until_end: bool,
+    /// The number of replicas of each copy [default: this cluster's]
+    #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(i16).range(1..))]
+    replicas: Option<i16>,
+    /// Gives new copies this config instead of Kafka's, such as remote.storage.enable=true; may be repeated
+    #[arg(long, value_name = "NAME=VALUE", value_parser = pair)]
+    set: Vec<(String, String)>,
+    /// Leaves ACLs and quotas out
+    #[arg(long)]
+    no_access: bool,
+    /// The most bytes that are copied in a second
+    #[arg(long, value_name = "BYTES", value_parser = clap::value_parser!(u64).range(1024..))]
+    rate: Option<u64>,
+    /// How many fetches and imports run at the same time; each takes up to 12 MiB of memory
+    #[arg(long, value_name = "N", default_value_t = 4, value_parser = clap::value_parser!(u16).range(1..=256))]
+    workers: u16,
+    #[command(flatten)]
+    consent: Consent,
+    #[command(flatten)]
+    both: Both,
+}
+
+pub(super) fn run(args: &Args) -> Outcome {
+    let (both, clusters) = (&args.both, &mut args.both.connect()?);
+    let template = Template::new(clusters, args.replicas, args.set.iter().cloned().collect())?;
+    let pairs = topics::some_pairs(both, clusters)?;
+    let plan = Plan::new(both, clusters, &template, &pairs, !args.no_access)?;
+    show(&both.common, serde_json::json!(plan), &plan)?;
+    if args.dry_run {
+        return Ok(Verdict::fine_if(plan.is_whole()));
+    }
+    if let Some(deed) = plan.deed() {
+        args.consent.ask(&clusters.here.any, "", &deed)?;
+    }
+    // The records must never be here without their ACLs.
+    plan.access.add(&mut clusters.here)?;
+    let (stop, workers) = (Stop::on_signals(), &Workers::new(args.rate));
+    thread::scope(|scope| {
+        for twin in (0..args.workers).map(|_| clusters.twin()) {
+            scope.spawn(move || workers.work(twin));
+        }
+        let mut copier = Copier { args, clusters, template, workers, pairs: Vec::new(), said: BTreeMap::new() };
+        let outcome = copier.run(&stop);
+        workers.end();
+        outcome
+    })
+}
+
+struct Copier<'a> {
+    args: &'a Args,
+    clusters: &'a mut Clusters,
+    template: Template,
+    workers: &'a Workers,
+    /// As of the last look.
+    pairs: Vec<Pair>,
+    said: BTreeMap<String, Instant>,
+}
+
+impl Copier<'_> {
+    fn run(&mut self, stop: &Stop) -> Outcome {
+        let (started, mut terminal) = (Instant::now(), terminal::Progress::new());
+        let (mut look_at, mut reported, mut is_current) = (started, (started, 0), false);
+        while !stop.is_asked() {
+            if Instant::now() >= look_at {
+                let began = Instant::now();
+                let looked = stop.at_once_during(|| self.look());
+                is_current = matches!(looked, Ok(true));
+                look_at =
+                    Instant::now() + if let Ok(false) = looked { TICK } else { LOOK_INTERVAL.max(9 * began.elapsed()) };
+                looked.map(drop).or_else(|failure| self.on_failure(failure))?;
+            }
+            let (notices, failures, summary) = {
+                let state = &mut *self.workers.state();
+                (std::mem::take(&mut state.notices), std::mem::take(&mut state.failures), Summary::of(state))
+            };
+            notices.into_iter().for_each(|notice| self.say(notice));
+            failures.into_iter().try_for_each(|failure| self.on_failure(failure))?;
+            let line = summary.line(reported);
+            terminal.show(&line);
+            if reported.0.elapsed() > REPORT_INTERVAL {
+                reported = (Instant::now(), summary.bytes);
+                if !terminal.is_watched() {
+                    note(line);
+                }
+            }
+            let is_left = |pair: &Pair| matches!(pair.standing, Standing::New | Standing::Importing);
+            let is_over = !self.pairs.iter().any(is_left) || (self.args.until_end && summary.is_at_end);
+            if is_current && is_over {
+                drop(terminal);
+                return self.conclude(&summary, started);
+            }
+            thread::sleep(TICK);
+        }
+        note("the copy is interrupted; run this command again to go on");
+        Ok(Verdict::Fine)
+    }
+
+    fn conclude(&mut self, summary: &Summary, started: Instant) -> Outcome {
+        self.write_notes()?;
+        let is_fine = |pair: &&Pair| pair.is_promoted() || pair.standing == Standing::Importing;
+        note(summary.line((started, 0)));
+        match self.pairs.len() - self.pairs.iter().filter(is_fine).count() + summary.stopped_topics {
+            0 if self.pairs.iter().all(Pair::is_promoted) => note("all topics are promoted"),
+            0 => note("all records are copied"),
+            topics => {
+                note(format_args!("{} cannot be copied; see `chronik take-over status`", count(topics, "topic")));
+                return Ok(Verdict::Trouble);
+            }
+        }
+        Ok(Verdict::Fine)
+    }
+
+    /// Brings topics, partitions and configs up to date. Returns false if the next look will find new partitions.
+    fn look(&mut self) -> Result<bool> {
+        // A stop must be stored before Kafka's compaction can remove its evidence, also while Kafka does not answer.
+        let noted = self.write_notes();
+        let both = &self.args.both;
+        self.pairs = topics::pairs(both, self.clusters)?;
+        self.workers.assign(&self.pairs);
+        let here = &mut self.clusters.here;
+        let refused = self.template.create(both, here, &self.pairs, false)?;
+        let (mut lines, mut changes, mut is_current) = (Vec::new(), Vec::new(), true);
+        for pair in &self.pairs {
+            let name = &pair.name;
+            if let Some(why) = refused.get(name) {
+                lines.push(format!("topic {name}: {why}"));
+                continue;
+            }
+            is_current &= pair.standing != Standing::New;
+            lines.extend(pair.standing.obstacle().map(|why| format!("topic {name} is not copied: {why}")));
+            let Some((kafka, ours)) = pair.importing() else { continue };
+            if ours.partitions < kafka.partitions {
+                let grown = topics::grow(here, name, kafka.partitions);
+                is_current &= grown.is_err();
+                lines.extend(grown.err().map(|failure| failure.to_string()));
+            }
+            let set = self.template.configs_for(both, pair).set;
+            lines.extend(set.iter().map(|(config, value)| format!("topic {name} gets Kafka's {config}={value}")));
+            changes.push((name.clone(), set.into_iter().map(|(name, value)| (name, Some(value))).collect()));
+        }
+        let altered = alter_topics(here, &changes);
+        lines.into_iter().for_each(|line| self.say(line));
+        if self.args.until_end && !refused.is_empty() {
+            return Err(format!("{} cannot be created", count(refused.len(), "topic")).into());
+        }
+        noted.and(altered).map(|()| is_current)
+    }
+
+    /// Stores what a later copier must know, and tells why partitions have stopped.
+    fn write_notes(&mut self) -> Result<()> {
+        let (mut changes, mut lines) = (Vec::new(), Vec::new());
+        let state = self.workers.state();
+        for (pair, here) in self.pairs.iter().filter_map(|pair| Some((pair, pair.importing()?.1))) {
+            let Some(topic) = state.topics.get(&here.id) else { continue };
+            let mut notes = Vec::<Change>::new();
+            for (index, stop) in
+                topic.partitions.iter().enumerate().filter_map(|(at, it)| Some((at, it.stop.as_ref()?)))
+            {
+                lines.push(format!("{}-{index} is not copied: {stop}", pair.name));
+                if stop.is_final() && notes.is_empty() {
+                    notes.push((STOPPED.to_owned(), Some(format!("in partition {index}, {stop}"))));
+                }
+            }
+            let noted = CaughtUp::of(&here.configs);
+            let is_news = |now: &CaughtUp| {
+                now.stale_from_ms() < noted.stale_from_ms()
+                    || now.at_ms - noted.at_ms > NOTE_INTERVAL_MS.min(noted.retention_ms / 10)
+            };
+            let now = topic.partitions.iter().map(|it| it.caught_up).reduce(CaughtUp::min);
+            let now = now.filter(|now| pair.delete_retention_ms().is_some() && is_news(now));
+            notes.extend(now.map(|now| (CAUGHT_UP.to_owned(), Some(now.to_string()))));
+            changes.push((pair.name.clone(), notes));
+        }
+        drop(state);
+        lines.into_iter().for_each(|line| self.say(line));
+        alter_topics(&mut self.clusters.here, &changes)
+    }
+
+    /// A copy that runs for days outlasts every failure: a missing ACL can be added meanwhile.
+    fn on_failure(&mut self, failure: Failure) -> Result<()> {
+        match failure {
+            Failure::Final(_) if self.args.until_end => return Err(failure),
+            failure => self.say(format_args!("{failure}; trying again")),
+        }
+        Ok(())
+    }
+
+    fn say(&mut self, line: impl Display) {
+        self.said.retain(|_, said_at| said_at.elapsed() < SILENCE);
+        self.said.entry(line.to_string()).or_insert_with_key(|line| {
+            note(line);
+            Instant::now()
+        });
+    }
+}
+
+struct Summary {
+    bytes: u64,
+    partitions: usize,
+    lag: i64,
+    /// The partitions whose lag is not known.
+    unknown: usize,
+    stopped_topics: usize,
+    is_at_end: bool,
+}
+
+impl Summary {
+    fn of(state: &workers::State) -> Summary {
+        let all = || state.topics.values().flat_map(|topic| &topic.partitions);
+        let is_stopped = |topic: &&workers::Topic| topic.partitions.iter().any(|it| it.stop.is_some());
+        Summary {
+            bytes: state.imported_bytes,
+            partitions: all().count(),
+            lag: all().filter_map(|it| it.lag).fold(0, i64::saturating_add),
+            unknown: all().filter(|it| it.lag.is_none()).count(),
+            stopped_topics: state.topics.values().filter(is_stopped).count(),
+            is_at_end: all().all(|it| it.is_complete || it.stop.is_some()),
+        }
+    }
+
+    /// The rate is that since an earlier time and count of bytes.
+    fn line(&self, (since, bytes_then): (Instant, u64)) -> String {
+        let rate = (self.bytes - bytes_then) as f64 / since.elapsed().as_secs_f64().max(0.001);
+        let copied = format!("copied {} at {}/s", size(self.bytes), size(rate as u64));
+        match (self.partitions, self.unknown) {
+            (0, _) => copied,
+            (all, 0) => format!("{copied}; the lag is {} in {}", self.lag, count(all, "partition")),
+            (all, unknown) => format!("{copied}; the lag is unknown in {unknown} of {}", count(all, "partition")),
+        }
+    }
+}

@@ -1,0 +1,171 @@
+//! Finds what blocks the promotion of topics, for `status` and `promote`.
+
+use std::collections::BTreeMap;
+use std::thread;
+
+use extensions::IMPORT_TAG;
+use extensions::import::Span;
+use kafka_protocol::messages::DescribeLogDirsRequest;
+use operator::Failure;
+use operator::client::{Client, RETRY_PAUSE};
+use takeover::promotion::{Facts, Offsets, Replica};
+use takeover::topic::Standing;
+
+use super::steps::Copies;
+use super::topics::Pair;
+use super::{Both, Clusters, in_kafka};
+use crate::Result;
+use crate::cluster::{Answers, Cluster, Each, Partition};
+use crate::configs::can_delete;
+use crate::position::{Isolation, both_ends, high_watermarks, log_ends};
+
+/// The reasons against a promotion, by topic.
+pub(super) type Blockers = BTreeMap<String, Vec<String>>;
+
+/// The offsets of some partitions in both clusters.
+pub(super) struct Look {
+    pub facts: Each<Facts>,
+    /// Why some are unknown.
+    pub failures: Vec<Failure>,
+}
+
+/// Covers all partitions that Kafka has of these topics.
+pub(super) fn look(Clusters { kafka, here }: &mut Clusters, pairs: &[Pair]) -> Look {
+    let is_paired = |pair: &&Pair| pair.standing != Standing::Orphaned && pair.standing != Standing::NameTaken;
+    let theirs = Vec::from_iter(pairs.iter().filter(is_paired).flat_map(Pair::partitions));
+    let ours = pairs.iter().filter_map(|pair| Some(pair.importing()?.1.partitions_as(&pair.name)));
+    let (ours, mut failures) = (Vec::from_iter(ours.flatten()), Vec::new());
+    let (mut sources, mut copies) = (Each::new(), Each::new());
+    // Kafka is asked last, so that a record which arrives in between blocks.
+    failures.extend(here.ask_leaders_once(&ours, &mut copies, &offsets).err());
+    let mut asynchronous = asynchronous(here, &ours).map_err(|failure| failures.push(failure));
+    failures.extend(kafka.ask_leaders_once(&theirs, &mut sources, &offsets).err().map(in_kafka));
+    let facts = theirs.into_iter().map(|it| {
+        let (source, copy) = (sources.remove(&it), copies.remove(&it).filter(|_| asynchronous.is_ok()));
+        let asynchronous = asynchronous.as_mut().ok().and_then(|all| all.remove(&it)).unwrap_or_default();
+        (it, Facts { source, copy, asynchronous })
+    });
+    Look { facts: facts.collect(), failures }
+}
+
+/// The lower offsets come first, because all of them only rise.
+fn offsets(leader: &mut Client, partitions: &[Partition]) -> Answers<Offsets> {
+    let stable = both_ends(Isolation::Committed)(leader, partitions)?;
+    let (mut high, mut ends) = (high_watermarks(leader, partitions)?, log_ends(leader, partitions)?);
+    let all = stable.into_iter().filter_map(|(partition, stable)| {
+        let (high, end) = (high.remove(&partition)?, ends.remove(&partition)?);
+        let offsets = stable.and_then(|stable| {
+            Ok(Offsets { start: stable.start, last_stable: stable.end, high_watermark: high?, log_end: end? })
+        });
+        Some((partition, offsets))
+    });
+    Ok(all.collect())
+}
+
+fn asynchronous(here: &mut Cluster, partitions: &[Partition]) -> Result<Each<Vec<Replica>>> {
+    let (mut all, mut flushed) = (Each::new(), BTreeMap::<i32, Each<i64>>::new());
+    for (topic, index, brokers) in operator::asynchronous_replicas(&mut here.any)? {
+        let partition = Partition::new(&topic, index);
+        if partitions.binary_search(&partition).is_ok() {
+            let ends = brokers.into_iter().map(|id| {
+                let of_broker = flushed.entry(id).or_insert_with(|| flushed_ends(here, id).unwrap_or_default());
+                (id, of_broker.get(&partition).copied())
+            });
+            let ends = ends.collect();
+            all.insert(partition, ends);
+        }
+    }
+    Ok(all)
+}
+
+fn flushed_ends(here: &mut Cluster, broker: i32) -> Result<Each<i64>> {
+    let request =
+        DescribeLogDirsRequest::default().with_topics(None).with_unknown_tagged_field(IMPORT_TAG, [][..].into());
+    let topics = here.broker(broker)?.call(&request)?.results.into_iter().flat_map(|dir| dir.topics);
+    let ends = topics.flat_map(|topic| {
+        topic.partitions.into_iter().filter_map(move |it| {
+            Some((Partition::new(&topic.name, it.partition_index), Span::from_fields(&it.unknown_tagged_fields)?.0.end))
+        })
+    });
+    Ok(ends.collect())
+}
+
+/// What the topics and their offsets show.
+pub(super) fn blockers(both: &Both, pairs: &[Pair], look: &Look) -> Blockers {
+    let mut blockers = Blockers::new();
+    for pair in pairs.iter().filter(|pair| !pair.is_promoted()) {
+        let mut all = Vec::from_iter(pair.standing.obstacle());
+        all.extend((pair.standing == Standing::New).then(|| "it has no copy; run `chronik take-over copy`".to_owned()));
+        if let Some((_, here)) = pair.importing() {
+            let mut differing = pair.configs_to_take(both, &here.configs).set;
+            differing.retain(|name, value| can_delete(name, Some(value), here.configs.get(name).map(String::as_str)));
+            all.extend(differing.iter().map(|(name, value)| {
+                format!("the copy may delete more than Kafka, which has {name}={value}; if you want that, give --exclude-configs")
+            }));
+            let of_partitions = pair.partitions().into_iter().filter_map(|it| Some((look.facts[&it].blocker()?, it)));
+            all.extend(of_partitions.map(|(blocker, partition)| format!("partition {}: {blocker}", partition.index)));
+        }
+        blockers.extend((!all.is_empty()).then(|| (pair.name.clone(), all)));
+    }
+    blockers
+}
+
+/// Does what a copier would do next, without importing, and adds why it would stop. So the copy's last batches are
+/// compared with Kafka's, whether or not a copier runs. Partitions whose offsets are unknown are blocked already.
+pub(super) fn probe(clusters: &mut Clusters, pairs: &[Pair], look: &Look, blockers: &mut Blockers) {
+    const PARTITIONS_AT_ONCE: usize = 500;
+    const ROUNDS_WITHOUT_ADVANCE: usize = 5;
+    let mut all = pairs.iter().map(Copies::of).fold(Copies::default(), Copies::join);
+    let mut rest = std::mem::take(&mut all.each).into_iter().filter(|(it, _)| look.facts[it].lag().is_some());
+    let mut block = |partition: &Partition, why: &dyn std::fmt::Display| {
+        blockers.entry(partition.topic.clone()).or_default().insert(0, format!("partition {}: {why}", partition.index));
+    };
+    loop {
+        all.each = rest.by_ref().take(PARTITIONS_AT_ONCE).map(|(it, copy)| (it, copy.read_only())).collect();
+        if all.each.is_empty() {
+            return;
+        }
+        let mut idle_rounds = 0;
+        while !all.each.is_empty() && idle_rounds < ROUNDS_WITHOUT_ADVANCE {
+            let (before, round) = (all.each.len(), all.step(clusters, false));
+            round.stops.iter().for_each(|(partition, stop)| block(partition, stop));
+            all.each.retain(|it, copy| {
+                let is_settled = copy.is_complete() || round.imported.contains_key(it) || round.stops.contains_key(it);
+                // These two have blockers of their own.
+                !is_settled && copy.shorter_source().is_none() && !round.missed.contains_key(it)
+            });
+            if round.advanced.is_empty() && all.each.len() == before {
+                idle_rounds += 1;
+                thread::sleep(RETRY_PAUSE);
+            }
+        }
+        all.each.keys().for_each(|partition| block(partition, &"its last records could not be compared with Kafka's"));
+    }
+}
+
+/// A line for each reason, with at most a few for a topic.
+pub(super) fn lines(blockers: &Blockers) -> Vec<String> {
+    const LINES_PER_TOPIC: usize = 3;
+    let of_topics = blockers.iter().flat_map(|(topic, all)| {
+        let more = (all.len() > LINES_PER_TOPIC).then(|| format!("and {} more", all.len() - LINES_PER_TOPIC));
+        all.iter().take(LINES_PER_TOPIC).cloned().chain(more).map(move |line| format!("topic {topic}: {line}"))
+    });
+    of_topics.collect()
+}
+
+impl Look {
+    /// The sum of Kafka's end offsets, as a promotion notes it.
+    pub(super) fn offsets_of(&self, pair: &Pair) -> Option<i128> {
+        pair.partitions().iter().map(|it| Some(i128::from(self.facts.get(it)?.source?.log_end))).sum()
+    }
+
+    /// Says how many records Kafka has got since the topic's promotion.
+    pub(super) fn late_records(&self, pair: &Pair) -> Option<String> {
+        let Standing::Promoted { offsets } = pair.standing else { return None };
+        let late = Some(self.offsets_of(pair)? - offsets?).filter(|late| *late > 0)?;
+        Some(format!(
+            "Kafka has got {} since the promotion, which this cluster lacks: a producer still writes there",
+            operator::table::count(late as usize, "record")
+        ))
+    }
+}

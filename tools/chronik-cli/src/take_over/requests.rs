@@ -1,0 +1,154 @@
+//! The requests for records and offsets. Each goes once to the leaders of its partitions.
+//!
+//! *Invariants*: whatever changes a copy names its topic by id. A partition that has failed is missing from the answers.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use bytes::Bytes;
+use extensions::IMPORT_TAG;
+use extensions::import::Span;
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
+use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use kafka_protocol::messages::fetch_response::PartitionData;
+use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use kafka_protocol::messages::{DeleteRecordsRequest, FetchRequest, ProduceRequest};
+use kafka_protocol::protocol::Message;
+use operator::client::{Client, check};
+use uuid::Uuid;
+
+use crate::cluster::{Answers, Each, Partition, by_topic, obey_quota};
+use crate::position::{Isolation, now_ms};
+
+/// Only a single larger batch exceeds this. A worker holds about three times as much.
+pub(super) const FETCH_BYTES_MAX: i32 = 4 << 20;
+/// The last version of Fetch that names topics. Kafka before 3.1 has no later one.
+const FETCH_BY_NAME: i16 = 12;
+
+/// The ids of some topics in one cluster. A topic of Kafka 2.8 may have none.
+pub(super) type TopicIds = BTreeMap<String, Uuid>;
+
+/// Where to fetch. The leader epoch may be -1.
+#[derive(Clone, Copy)]
+pub(super) struct Place {
+    pub offset: i64,
+    pub leader_epoch: i32,
+}
+
+pub(super) struct Fetched {
+    /// `None`: the offset is out of range.
+    pub data: Option<PartitionData>,
+    /// Neither a quota nor any records have taken room in the response.
+    pub had_room: bool,
+    pub during_ms: Range<i64>,
+}
+
+impl Fetched {
+    pub(super) fn batches(&self) -> &[u8] {
+        self.data.as_ref().and_then(|data| data.records.as_deref()).unwrap_or_default()
+    }
+}
+
+/// Does not wait for new records.
+pub(super) fn fetch(
+    places: &Each<Place>,
+    ids: &TopicIds,
+    isolation: Isolation,
+) -> impl Fn(&mut Client, &[Partition]) -> Answers<Fetched> {
+    move |leader, partitions| {
+        let entry = |it: &Partition| {
+            FetchPartition::default()
+                .with_partition(it.index)
+                .with_fetch_offset(places[it].offset)
+                .with_current_leader_epoch(places[it].leader_epoch)
+                .with_partition_max_bytes(FETCH_BYTES_MAX)
+        };
+        let topics = by_topic(partitions, entry, |name, partitions| {
+            FetchTopic::default().with_topic_id(ids[name.as_str()]).with_topic(name).with_partitions(partitions)
+        });
+        let names = BTreeMap::from_iter(topics.iter().map(|topic| (topic.topic_id, topic.topic.clone())));
+        let version_max = if names.contains_key(&Uuid::nil()) { FETCH_BY_NAME } else { FetchRequest::VERSIONS.max };
+        let request = FetchRequest::default().with_isolation_level(isolation as i8).with_max_bytes(FETCH_BYTES_MAX);
+        let sent_ms = now_ms();
+        let response = leader.call_in(4..=version_max, &request.with_topics(topics))?;
+        check("cannot fetch", response.error_code, None)?;
+        let mut records = response.responses.iter().flat_map(|topic| &topic.partitions).flat_map(|it| &it.records);
+        let (had_room, during_ms) = (response.throttle_time_ms == 0 && records.all(Bytes::is_empty), sent_ms..now_ms());
+        obey_quota(response.throttle_time_ms);
+        let fetched = |data| Fetched { data, had_room, during_ms: during_ms.clone() };
+        // A throttled response leaves partitions out.
+        let nothing = || Ok(fetched(Some(PartitionData::default().with_high_watermark(-1))));
+        let mut answers = Each::from_iter(partitions.iter().map(|it| (it.clone(), nothing())));
+        for topic in response.responses {
+            let name = names.get(&topic.topic_id).filter(|_| topic.topic.is_empty()).unwrap_or(&topic.topic);
+            answers.extend(topic.partitions.into_iter().map(|it| {
+                match (Partition::new(name, it.partition_index), it.error_code) {
+                    (partition, code) if is(code, ResponseError::OffsetOutOfRange) => (partition, Ok(fetched(None))),
+                    (partition, code) => partition.answer(code, fetched(Some(it))),
+                }
+            }));
+        }
+        Ok(answers)
+    }
+}
+
+/// `false`: the copy does not end where the import begins, or the request has had no room for it.
+pub(super) fn import(
+    imports: &Each<(Span, Bytes)>,
+    ids: &TopicIds,
+    timeout_ms: i32,
+) -> impl Fn(&mut Client, &[Partition]) -> Answers<bool> {
+    move |leader, partitions| {
+        let entry = |it: &Partition| {
+            let (span, batches) = &imports[it];
+            let entry = PartitionProduceData::default().with_index(it.index).with_records(Some(batches.clone()));
+            entry.with_unknown_tagged_fields(span.to_fields())
+        };
+        let topics = by_topic(partitions, entry, |name, partitions| {
+            TopicProduceData::default().with_topic_id(ids[name.as_str()]).with_partition_data(partitions)
+        });
+        let request = ProduceRequest::default().with_acks(-1).with_timeout_ms(timeout_ms).with_topic_data(topics);
+        let response = leader.call_in(13..=13, &request.with_unknown_tagged_field(IMPORT_TAG, Bytes::new()))?;
+        obey_quota(response.throttle_time_ms);
+        // The response has the order of the request.
+        let results = partitions.iter().zip(response.responses.into_iter().flat_map(|it| it.partition_responses));
+        let answers = results.map(|(partition, it)| {
+            let answer = match ResponseError::try_from_code(it.error_code) {
+                Some(ResponseError::OffsetOutOfRange | ResponseError::ThrottlingQuotaExceeded) => Ok(false),
+                _ => check(&format!("cannot import into {partition}"), it.error_code, it.error_message.as_ref())
+                    .map(|()| true),
+            };
+            (partition.clone(), answer)
+        });
+        Ok(answers.collect())
+    }
+}
+
+/// Answers with the new log start.
+pub(super) fn trim(
+    offsets: &Each<i64>,
+    ids: &TopicIds,
+    timeout_ms: i32,
+) -> impl Fn(&mut Client, &[Partition]) -> Answers<i64> {
+    move |leader, partitions| {
+        let entry =
+            |it: &Partition| DeleteRecordsPartition::default().with_partition_index(it.index).with_offset(offsets[it]);
+        let topics = by_topic(partitions, entry, |name, partitions| {
+            let id = Bytes::copy_from_slice(ids[name.as_str()].as_bytes());
+            let topic = DeleteRecordsTopic::default().with_name(name).with_partitions(partitions);
+            topic.with_unknown_tagged_field(IMPORT_TAG, id)
+        });
+        let request = DeleteRecordsRequest::default().with_topics(topics).with_timeout_ms(timeout_ms);
+        let topics = leader.call_in(2..=2, &request)?.topics;
+        let answers = topics.iter().flat_map(|topic| {
+            let partition = |index| Partition::new(&topic.name, index);
+            topic.partitions.iter().map(move |it| partition(it.partition_index).answer(it.error_code, it.low_watermark))
+        });
+        Ok(answers.collect())
+    }
+}
+
+fn is(code: i16, error: ResponseError) -> bool {
+    code == error.code()
+}

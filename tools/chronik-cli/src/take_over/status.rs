@@ -1,0 +1,80 @@
+//! `chronik take-over status`: asks both clusters, so it needs no running copier.
+
+use std::collections::BTreeSet;
+use std::fmt::Write;
+
+use operator::table::{count, printable};
+use operator::{Outcome, Verdict, note};
+use serde::Serialize;
+use serde_json::json;
+
+use super::access::Access;
+use super::plan::some_of;
+use super::topics::{self, Pair};
+use super::{Both, Clusters, group, readiness};
+use crate::terminal::{show, table};
+
+#[derive(Serialize)]
+struct Row<'a> {
+    name: &'a str,
+    state: &'static str,
+    partitions: usize,
+    /// In offsets. `None` unless the topic is being copied, and all its ends are known.
+    lag: Option<i64>,
+    blockers: &'a [String],
+}
+
+pub(super) fn run(both: &Both) -> Outcome {
+    let clusters = &mut both.connect()?;
+    let pairs = topics::some_pairs(both, clusters)?;
+    let look = readiness::look(clusters, &pairs);
+    look.failures.iter().for_each(note);
+    let mut blockers = readiness::blockers(both, &pairs, &look);
+    readiness::probe(clusters, &pairs, &look, &mut blockers);
+    blockers.extend(pairs.iter().filter_map(|pair| Some((pair.name.clone(), vec![look.late_records(pair)?]))));
+    let topics = Vec::from_iter(pairs.iter().map(|pair| Row {
+        name: &pair.name,
+        state: pair.standing.word(),
+        partitions: pair.partitions().len(),
+        lag: pair.importing().and_then(|_| pair.partitions().iter().map(|it| look.facts[it].lag()).sum()),
+        blockers: blockers.get(&pair.name).map_or(&[], Vec::as_slice),
+    }));
+    let rows = topics.iter().zip(&pairs).map(|(it, pair)| {
+        let unknown = if pair.importing().is_some() { "unknown" } else { "-" };
+        let lag = it.lag.map_or(unknown.to_owned(), |lag| lag.to_string());
+        [it.name.to_owned(), it.state.to_owned(), it.partitions.to_string(), lag]
+    });
+    let (mut text, remarks) = (table(["TOPIC", "STATE", "PARTITIONS", "LAG"], rows), remarks(clusters, &pairs));
+    let waiting = pairs.iter().filter(|pair| !pair.is_promoted()).count();
+    let verdict = match (waiting, blockers.is_empty()) {
+        (0, true) => "All topics are promoted.".to_owned(),
+        (0, false) => "The promotion is incomplete:".to_owned(),
+        (_, true) => format!("{} can be promoted once their producers have stopped.", count(waiting, "topic")),
+        (_, false) => "A promotion is blocked:".to_owned(),
+    };
+    let sections = [(verdict, readiness::lines(&blockers)), ("Also:".to_owned(), remarks.clone())];
+    for (title, lines) in sections.iter().take(if remarks.is_empty() { 1 } else { 2 }) {
+        let _ = writeln!(text, "\n{title}");
+        lines.iter().for_each(|line| _ = writeln!(text, "  {}", printable(line)));
+    }
+    show(&both.common, json!({"topics": topics, "remarks": remarks}), text)?;
+    Ok(Verdict::fine_if(blockers.is_empty()))
+}
+
+/// What applications may miss here, although it endangers no record.
+pub(super) fn remarks(clusters: &mut Clusters, pairs: &[Pair]) -> Vec<String> {
+    let remedy = match pairs.iter().any(Pair::is_promoted) {
+        true => "add them by hand",
+        false => "start `chronik take-over copy` again to add them",
+    };
+    let mut remarks = match Access::compare(clusters).map(|access| access.only_remark(remedy)) {
+        Ok(access) => [access.left.iter().map(|left| format!("not taken: {left}")).collect(), access.remarks].concat(),
+        Err(failure) => vec![format!("ACLs and quotas are not compared: {failure}")],
+    };
+    match group::unmoved(clusters, &BTreeSet::from_iter(pairs.iter().map(|pair| pair.name.as_str()))) {
+        Ok(groups) if groups.is_empty() => {}
+        Ok(groups) => remarks.push(format!("not moved yet: {}", some_of(&groups, "group"))),
+        Err(failure) => remarks.push(format!("groups are not compared: {failure}")),
+    }
+    remarks
+}

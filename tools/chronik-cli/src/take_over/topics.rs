@@ -1,0 +1,248 @@
+//! Pairs the topics of both clusters, and makes each copy's partitions and configs follow Kafka's.
+//!
+//! *Invariants*: only a topic that is importing from its pair is changed, and none is deleted.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use extensions::import::{CAUGHT_UP, SOURCE};
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
+use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use kafka_protocol::messages::create_topics_response::CreatableTopicResult;
+use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use kafka_protocol::messages::{CreatePartitionsRequest, CreateTopicsRequest, DescribeConfigsRequest};
+use operator::client::{check, text};
+use takeover::configs::{self, Origin, SourceConfigs, Taken, Value};
+use takeover::topic::{CaughtUp, Configs, Standing, source_name};
+use uuid::Uuid;
+
+use super::{Both, Clusters, in_kafka};
+use crate::Result;
+use crate::cluster::{Cluster, Partition, only};
+use crate::configs::{TOPIC_RESOURCE, TOPICS_PER_REQUEST};
+use crate::position::now_ms;
+
+#[derive(Clone)]
+pub(super) struct Topic<C> {
+    pub id: Uuid,
+    pub partitions: i32,
+    pub replicas: usize,
+    /// The effective ones.
+    pub configs: C,
+}
+
+pub(super) struct Pair {
+    pub name: String,
+    pub standing: Standing,
+    pub kafka: Option<Topic<SourceConfigs>>,
+    pub here: Option<Topic<Configs>>,
+}
+
+/// How new copies are created.
+pub(super) struct Template {
+    pub replicas: i16,
+    /// What a new topic has here, before Kafka's configs are applied.
+    defaults: Configs,
+    /// The operator's configs. They win over Kafka's.
+    set: Configs,
+    cluster_id: String,
+}
+
+/// The selected topics that Kafka has, or that were copied from it, by name.
+pub(super) fn pairs(both: &Both, clusters: &mut Clusters) -> Result<Vec<Pair>> {
+    // Ours come first: a copy that is created in between must not seem to have lost its source.
+    let mut here = ours(both, &mut clusters.here)?;
+    let mut kafka = describe(both, &mut clusters.kafka, None).map_err(in_kafka)?;
+    let names = BTreeSet::from_iter(kafka.keys().chain(here.keys()).cloned());
+    let pairs = names.into_iter().filter_map(|name| {
+        let (kafka, here) = (kafka.remove(&name), here.remove(&name));
+        let id = kafka.as_ref().map(|it| id_text(it.id));
+        let standing = Standing::of(clusters.kafka.id(), id.as_deref(), here.as_ref().map(|it| &it.configs))?;
+        Some(Pair { name, standing, kafka, here })
+    });
+    Ok(pairs.collect())
+}
+
+/// As [`pairs`], for a command that has nothing to do without topics.
+pub(super) fn some_pairs(both: &Both, clusters: &mut Clusters) -> Result<Vec<Pair>> {
+    let why = "Kafka has no topic that matches --topics and --exclude-topics, or this user may describe none";
+    Some(pairs(both, clusters)?).filter(|pairs| !pairs.is_empty()).ok_or_else(|| why.to_owned().into())
+}
+
+pub(super) fn ours(both: &Both, here: &mut Cluster) -> Result<BTreeMap<String, Topic<Configs>>> {
+    // The configs of imports are described only by name.
+    let names = Vec::from_iter(config::topic::TABLE.iter().map(|setting| setting.name));
+    let plain = |Topic { id, partitions, replicas, configs }: Topic<SourceConfigs>| Topic {
+        id,
+        partitions,
+        replicas,
+        configs: configs.into_iter().map(|(name, it)| (name, it.text)).collect(),
+    };
+    Ok(describe(both, here, Some(&names))?.into_iter().map(|(name, topic)| (name, plain(topic))).collect())
+}
+
+fn describe(
+    both: &Both,
+    cluster: &mut Cluster,
+    config_names: Option<&[&'static str]>,
+) -> Result<BTreeMap<String, Topic<SourceConfigs>>> {
+    let resource = DescribeConfigsResource::default()
+        .with_resource_type(TOPIC_RESOURCE)
+        .with_configuration_keys(config_names.map(|names| names.iter().map(|name| (*name).into()).collect()));
+    cluster.persist(|cluster| {
+        cluster.forget_topic_ids();
+        let mut listed = cluster.metadata(None)?;
+        listed.retain(|name, _| both.selects(name));
+        let mut topics = BTreeMap::new();
+        for names in Vec::from_iter(listed.keys()).chunks(TOPICS_PER_REQUEST) {
+            let resources = names.iter().map(|name| resource.clone().with_resource_name(text(name))).collect();
+            for result in cluster.any.call(&DescribeConfigsRequest::default().with_resources(resources))?.results {
+                let name = result.resource_name.to_string();
+                let Some(topic) = listed.get(&name) else { continue };
+                check(&format!("topic {name}"), topic.error_code, None)?;
+                check(&format!("cannot read the configs of {name}"), result.error_code, None)?;
+                let configs = result.configs.into_iter().filter_map(|it| {
+                    let origin = match it.config_source {
+                        1 => Origin::Topic,
+                        2..=4 => Origin::Broker,
+                        _ => Origin::BuiltIn,
+                    };
+                    Some((it.name.to_string(), Value { text: it.value?.to_string(), origin }))
+                });
+                let replicas = topic.partitions.first().map_or(0, |it| it.replica_nodes.len());
+                let partitions = topic.partitions.len() as i32;
+                topics.insert(name, Topic { id: topic.topic_id, partitions, replicas, configs: configs.collect() });
+            }
+        }
+        Ok(topics)
+    })
+}
+
+/// As Kafka's tools write it.
+fn id_text(id: Uuid) -> String {
+    URL_SAFE_NO_PAD.encode(id)
+}
+
+impl Pair {
+    /// Both topics, while the copy follows Kafka's.
+    pub(super) fn importing(&self) -> Option<(&Topic<SourceConfigs>, &Topic<Configs>)> {
+        self.kafka.as_ref().zip(self.here.as_ref()).filter(|_| self.standing == Standing::Importing)
+    }
+
+    pub(super) fn is_promoted(&self) -> bool {
+        matches!(self.standing, Standing::Promoted { .. })
+    }
+
+    /// Those of Kafka's topic.
+    pub(super) fn partitions(&self) -> Vec<Partition> {
+        self.kafka.as_ref().map_or_else(Vec::new, |topic| topic.partitions_as(&self.name))
+    }
+
+    /// Kafka's, if it compacts the topic.
+    pub(super) fn delete_retention_ms(&self) -> Option<i64> {
+        configs::delete_retention_ms(&self.kafka.as_ref()?.configs)
+    }
+
+    /// What the copy must change to behave as Kafka's topic does. `here` are its configs so far.
+    pub(super) fn configs_to_take(&self, both: &Both, here: &Configs) -> Taken {
+        let mut source = self.kafka.as_ref().map(|it| it.configs.clone()).unwrap_or_default();
+        source.retain(|name, _| both.follows_config(name));
+        configs::take(&source, here, self.here.is_none(), |name, value| match config::topic::setting(name) {
+            Some(_) => config::topic::validate(name, value),
+            None => Err("Chronik has no such config".to_owned()),
+        })
+    }
+}
+
+impl<C> Topic<C> {
+    pub(super) fn partitions_as(&self, name: &str) -> Vec<Partition> {
+        (0..self.partitions).map(|index| Partition::new(name, index)).collect()
+    }
+}
+
+impl Template {
+    /// Asks the cluster what it would make of a new copy. So it also fails if the cluster cannot import.
+    pub(super) fn new(clusters: &mut Clusters, replicas: Option<i16>, set: Configs) -> Result<Template> {
+        let cluster_id = clusters.kafka.id().to_owned();
+        let template = Template { replicas: replicas.unwrap_or(-1), defaults: Configs::new(), set, cluster_id };
+        let probe = template.creatable(&format!("take-over-{}", Uuid::new_v4()), Uuid::nil(), 1, Configs::new());
+        let result = only(send(&mut clusters.here, vec![probe], true)?)?;
+        let what = format!("the cluster at {} cannot create a copy", clusters.here.any.address());
+        if result.error_message.as_ref().is_some_and(|why| why.contains("Unknown topic config name: import.")) {
+            return Err(format!("{what}: it is not Chronik, or needs an upgrade. --from must name Kafka").into());
+        }
+        check(&what, result.error_code, result.error_message.as_ref())?;
+        check(&what, result.topic_config_error_code, None)?;
+        let defaults = result.configs.into_iter().flatten().filter_map(|it| Some((it.name, it.value?)));
+        let defaults = defaults.map(|(name, value)| (name.to_string(), value.to_string())).collect();
+        Ok(Template { replicas: replicas.unwrap_or(result.replication_factor), defaults, ..template })
+    }
+
+    pub(super) fn configs_for(&self, both: &Both, pair: &Pair) -> Taken {
+        let mut taken = pair.configs_to_take(both, pair.here.as_ref().map_or(&self.defaults, |it| &it.configs));
+        taken.set.retain(|name, _| !self.set.contains_key(name));
+        taken.left.retain(|name, _| !self.set.contains_key(name));
+        taken
+    }
+
+    /// Creates the copies of the new topics, or only tries to. Returns why the cluster refuses some, by their names.
+    pub(super) fn create(
+        &self,
+        both: &Both,
+        here: &mut Cluster,
+        pairs: &[Pair],
+        validate_only: bool,
+    ) -> Result<BTreeMap<String, String>> {
+        let new = pairs.iter().filter(|pair| pair.standing == Standing::New).filter_map(|pair| {
+            let (kafka, mut configs) = (pair.kafka.as_ref()?, self.configs_for(both, pair).set);
+            configs.insert(CAUGHT_UP.to_owned(), CaughtUp::new(now_ms(), pair.delete_retention_ms()).to_string());
+            Some(self.creatable(&pair.name, kafka.id, kafka.partitions, configs))
+        });
+        let refused = send(here, new.collect(), validate_only)?.into_iter().filter_map(|it| {
+            // An earlier attempt or another copier has created it. The next look tells.
+            let code = if it.error_code == ResponseError::TopicAlreadyExists.code() { 0 } else { it.error_code };
+            let refusal = check("cannot create it", code, it.error_message.as_ref()).err()?;
+            Some((it.name.to_string(), refusal.to_string()))
+        });
+        Ok(refused.collect())
+    }
+
+    fn creatable(&self, name: &str, source_id: Uuid, partitions: i32, mut configs: Configs) -> CreatableTopic {
+        configs.extend(self.set.clone());
+        configs.insert(SOURCE.to_owned(), source_name(&self.cluster_id, &id_text(source_id)));
+        let config = |(name, value): (String, String)| {
+            CreatableTopicConfig::default().with_name(name.into()).with_value(Some(value.into()))
+        };
+        CreatableTopic::default()
+            .with_name(text(name).into())
+            .with_num_partitions(partitions)
+            .with_replication_factor(self.replicas)
+            .with_configs(configs.into_iter().map(config).collect())
+    }
+}
+
+fn send(here: &mut Cluster, topics: Vec<CreatableTopic>, validate_only: bool) -> Result<Vec<CreatableTopicResult>> {
+    // A request may create 10,000 partitions.
+    const PARTITIONS_PER_REQUEST: i32 = 5_000;
+    let request = CreateTopicsRequest::default().with_timeout_ms(here.timeout_ms()).with_validate_only(validate_only);
+    let (mut results, mut rest) = (Vec::new(), &topics[..]);
+    while !rest.is_empty() {
+        let sums = rest.iter().take(TOPICS_PER_REQUEST).scan(0, |sum, topic| {
+            *sum += topic.num_partitions;
+            Some(*sum).filter(|sum| *sum <= PARTITIONS_PER_REQUEST)
+        });
+        let (now, later) = rest.split_at(sums.count().max(1));
+        results.extend(here.persist(|here| here.any.call(&request.clone().with_topics(now.to_vec())))?.topics);
+        rest = later;
+    }
+    Ok(results)
+}
+
+pub(super) fn grow(here: &mut Cluster, name: &str, partitions: i32) -> Result<()> {
+    let topic = CreatePartitionsTopic::default().with_name(text(name).into()).with_count(partitions);
+    let request = CreatePartitionsRequest::default().with_topics(vec![topic.with_assignments(None)]);
+    let result = only(here.any.call(&request.with_timeout_ms(here.timeout_ms()))?.results)?;
+    check(&format!("cannot add partitions to {name}"), result.error_code, result.error_message.as_ref())
+}
