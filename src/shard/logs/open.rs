@@ -47,6 +47,10 @@ impl Logs {
         }
         dir.works()?;
         dir.recovery.on_opened(id);
+        // A change of the configs, such as a promotion, reaches only logs that are open.
+        if let Some(config) = self.cx.view.topic_config(id.topic_id) {
+            opened.log.set_config(self.log_config(&config));
+        }
         let offsets = opened.log.offsets();
         let offsets = ReplicaOffsets::new(
             LogStartOffset(offsets.log_start_offset),
