@@ -24,6 +24,10 @@ pub(crate) struct Transactions {
 impl Transactions {
     /// Adds the next batch. Fails for a control batch that is no marker.
     pub(crate) fn add(&mut self, header: &BatchHeader, batch: &[u8]) -> Result<(), &'static str> {
+        // Kafka's compaction leaves the header of a marker, and an import copies it.
+        if header.is_control() && header.record_count == 0 {
+            return Ok(());
+        }
         if header.is_control() {
             let marker = read_marker(batch).ok_or("a control batch that is no transaction marker")?;
             let first_offset = self.open.remove(&header.producer_id);

@@ -71,7 +71,7 @@ impl Rewrite<'_> {
         pace: &impl AsyncFn(usize) -> bool,
     ) -> Result<(Written, Progress), Failure> {
         let StoredSegment { file: old, offsets, seen_ms, .. } = self.segment;
-        if offsets.end - offsets.start > i64::from(i32::MAX) {
+        if offsets.end - 1 - offsets.start > i64::from(i32::MAX) {
             return Err(Failure::Error(RepairError::TooLarge));
         }
         let file = old.sibling(offsets.start, FileState::Named);
