@@ -15,7 +15,7 @@ use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use storage::batch::{
     BatchBuilder, BatchHeader, CRC_START, Compression, HEADER_BYTES, NewRecord, Produced, ProducedError,
-    ProducedLimits, RecordCheck, batches, recompress, validate,
+    ProducedLimits, RecordCheck, batches, check_imported, recompress, validate,
 };
 use storage::compression::{Decoder, compress, decompress};
 use storage::index::{IndexBuilder, OffsetIndex, TimeIndex};
@@ -154,6 +154,9 @@ fn a_produced_batch(random: &mut SmallRng) {
 fn a_piece_of_log(random: &mut SmallRng) {
     let mut input: Vec<u8> = (0..random.random_range(1..5)).flat_map(|_| batch(random)).collect();
     spoil(&mut input, random);
+    if let Ok(header) = check_imported(&input, 0..1 << 60, false) {
+        assert_eq!(validate(&input), Ok(header));
+    }
     let (mut iterator, mut end) = (batches(&input), 0);
     while let Some(next) = iterator.next() {
         match next {

@@ -14,6 +14,7 @@ pub(crate) mod delay;
 pub(crate) mod expensive;
 pub(crate) mod heartbeats;
 pub(crate) mod image;
+pub(crate) mod imports;
 pub(crate) mod latency;
 pub(crate) mod load;
 pub(crate) mod log_dirs;

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 
 use bytes::{Bytes, BytesMut};
 use chronik::api::{TABLE, shape};
+use extensions::IMPORT_TAG;
 use kafka_protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
 use kafka_protocol::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
 use kafka_protocol::messages::create_partitions_request::{CreatePartitionsAssignment, CreatePartitionsTopic};
@@ -185,6 +186,7 @@ fn samples() -> Samples {
             .with_cursor(Some(cursor))
     });
     add_for_tools(&mut samples);
+    add_imports(&mut samples);
     groups::add(&mut samples);
     transactions::add(&mut samples);
     security::add(&mut samples);
@@ -224,6 +226,21 @@ fn add_for_tools(samples: &mut Samples) {
     samples.add(|_| {
         let wanted = ListPartitionReassignmentsTopics::default().with_name(topic()).with_partition_indexes(vec![1, 2]);
         ListPartitionReassignmentsRequest::default().with_topics(Some(vec![wanted; 2]))
+    });
+}
+
+/// Versions without tagged fields leave them out.
+fn add_imports(samples: &mut Samples) {
+    let tag =
+        |is_flexible: bool, bytes: usize| BTreeMap::from_iter(is_flexible.then(|| (IMPORT_TAG, vec![7; bytes].into())));
+    samples.add(|version| {
+        let data = PartitionProduceData::default().with_unknown_tagged_fields(tag(version >= 9, 16));
+        let topic = TopicProduceData::default().with_partition_data(vec![data; 2]);
+        ProduceRequest::default().with_topic_data(vec![topic]).with_unknown_tagged_fields(tag(version >= 9, 0))
+    });
+    samples.add(|version| {
+        let topic = DeleteRecordsTopic::default().with_unknown_tagged_fields(tag(version >= 2, 16));
+        DeleteRecordsRequest::default().with_topics(vec![topic; 2])
     });
 }
 

@@ -15,7 +15,7 @@ const KEYS: [&str; 11] =
     ["time", "event", "listener", "address", "principal", "client_id", "api", "operation", "resource", "result", "acl"];
 
 /// The complete lines that have all these texts, each in the value of its key.
-fn entries(broker: &Secured, file: &str, wanted: &[(&str, &str)]) -> Vec<Value> {
+pub(super) fn entries(broker: &Secured, file: &str, wanted: &[(&str, &str)]) -> Vec<Value> {
     let text = std::fs::read_to_string(broker.files.path(file)).unwrap_or_default();
     let lines = text.split_inclusive('\n').filter(|line| line.ends_with('\n'));
     let entries = lines.map(|line| serde_json::from_str::<Value>(line).unwrap_or_else(|_| panic!("not JSON: {line}")));
