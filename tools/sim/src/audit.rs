@@ -14,6 +14,7 @@ use model::{BrokerId, PartitionId, TopicId};
 
 use crate::check::availability::Availability;
 use crate::check::history::Topic;
+use crate::check::import::Stage;
 use crate::check::lost_directory::LostDirectory;
 use crate::check::one_history::{Heirs, OneHistory};
 use crate::check::replicas::{check_complete, check_copies, check_epochs, check_equal};
@@ -135,11 +136,14 @@ impl Audit {
 
     pub(crate) fn check_availability(&mut self, world: &World) -> Result<(), Breach> {
         // One open transaction, or a coordinator that moves, holds back the records of other transactions.
-        self.partitions().into_iter().filter(|(topic, _)| !topic.mix.is_transactional).try_for_each(|(topic, index)| {
-            let (name, end) = (topic.name_of(index), topic.history(index).borrow().acknowledged_end());
-            let availability = self.availability.entry(name.clone()).or_default();
-            Checker::Availability.of(&name, availability.check(end, world.now_ns() / MS))
-        })
+        // A copy also waits for its copier.
+        self.partitions().into_iter().filter(|(topic, _)| !topic.mix.is_read_committed()).try_for_each(
+            |(topic, index)| {
+                let (name, end) = (topic.name_of(index), topic.history(index).borrow().acknowledged_end());
+                let availability = self.availability.entry(name.clone()).or_default();
+                Checker::Availability.of(&name, availability.check(end, world.now_ns() / MS))
+            },
+        )
     }
 
     /// As [`Audit::check`]. Also returns the first thing that idle brokers must do soon, and have not done yet.
@@ -282,7 +286,10 @@ impl Audit {
             complete.map(|((broker, _), log)| (format!("{name} on {}", world.name(*broker)), log))
         };
         for (replica, log) in complete() {
-            log.transactions.check_outcomes(&stored.topic, stored.index, &replica)?;
+            match &stored.topic.take_over {
+                Some(take_over) => take_over.check_replica((stored.index, &replica), &history.borrow(), log)?,
+                None => log.transactions.check_outcomes(&stored.topic, stored.index, &replica)?,
+            }
         }
         let history = &*history.borrow();
         if let Some(retention_ms) = stored.topic.mix.retention_ms_min() {
@@ -333,11 +340,15 @@ impl Stored {
                 return Err(Checker::EqualReplicas.breach(format_args!("{replica} is not in sync")));
             }
             Checker::EqualReplicas.of(&replica, check_complete(&history, log))?;
-            Checker::TransactionsEnd.of(&replica, log.transactions.check_ended(deleted_end))?;
             // A stale batch there could have the expected offset after the next crash.
             if log.has_remains {
                 return Err(Checker::CleanTail.breach(format_args!("{replica}: not only zeros follow the last batch")));
             }
+            // An open transaction holds compaction back, too.
+            if self.topic.stage() == Stage::Stopped {
+                continue;
+            }
+            Checker::TransactionsEnd.of(&replica, log.transactions.check_ended(deleted_end))?;
             // Compaction measures ages with the wall clock, and rightly waits if that was set back.
             if !world.was_wall_clock_set() {
                 Checker::CompactionEnds.of(&replica, compaction::check(&self.configs, log, deleted_end))?;

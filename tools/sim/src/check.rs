@@ -10,6 +10,7 @@ pub(crate) mod compaction;
 pub(crate) mod deleted;
 pub(crate) mod group;
 pub(crate) mod history;
+pub(crate) mod import;
 pub(crate) mod keys;
 pub(crate) mod lost_directory;
 pub(crate) mod no_fatal_error;
@@ -63,6 +64,9 @@ pub(crate) enum Checker {
     TierWhole,
     TierEqual,
     TierEnds,
+    SameOffsets,
+    OneWriter,
+    MovedGroups,
     OneHistory,
     Access,
     Quotas,

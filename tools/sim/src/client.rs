@@ -6,6 +6,7 @@ mod access;
 mod commit;
 mod consume;
 mod drain;
+pub(crate) mod import;
 mod inspect;
 mod leaders;
 mod member;
@@ -41,6 +42,7 @@ use crate::status::{Phase, Status};
 use crate::trace::Trace;
 use crate::wire::Wire;
 use crate::world::{Boot, Process, SECOND};
+use import::ImportFaults;
 use leaders::Leaders;
 use member::Member;
 
@@ -58,6 +60,7 @@ pub(crate) struct Clients {
     pub started_ns: Vec<Rc<Cell<u64>>>,
     pub running: Vec<Running>,
     pub status: Status,
+    pub injected: ImportFaults,
 }
 
 impl Clients {
@@ -95,6 +98,8 @@ impl Clients {
                     client(topic, "rival".into()).spawn(Phase::Calm, transactions::rival);
                     client(topic, "sampler".into()).spawn(Phase::LastRead, transactions::sample::run);
                     client(topic, "auditor".into()).spawn(Phase::LastRead, transactions::check_last_offset);
+                } else if topic.take_over.is_some() {
+                    import::spawn(|name| client(topic, name), self.injected);
                 } else if self.mix.has(Feature::FollowerReads) {
                     client(topic, format!("{name} rack consumer")).spawn(Phase::Slips, nearby::run);
                 }

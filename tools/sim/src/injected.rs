@@ -12,6 +12,7 @@ use net::stream::sim::SimNetOptions;
 use storage::disk::SimDiskOptions;
 
 use crate::check::Checker;
+use crate::client::import::ImportFaults;
 use crate::mix::Aim;
 
 pub(crate) struct Bug {
@@ -35,10 +36,11 @@ pub(crate) fn named(name: &str) -> Result<&'static Bug> {
     BUGS.iter().find(|bug| bug.name == name).with_context(|| format!("the bugs are {}", names()))
 }
 
-/// The injected faults of a broker, its disk and its network.
+/// The injected faults of a broker, its disk, its network, and a take-over.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct InjectedFaults {
     pub broker: model::injected::InjectedFaults,
+    pub import: ImportFaults,
     skip_flush: bool,
     forget_barrier: bool,
     take_over_early: bool,
@@ -76,7 +78,9 @@ mod tests {
     fn every_fault_that_the_broker_offers_has_a_row() {
         let mut all = InjectedFaults::default();
         for bug in BUGS {
-            assert_eq!(fields(bug.faults(), true).len(), 1, "{}", bug.name);
+            // A sound broker refuses what this copier sends.
+            let count = 1 + usize::from(bug.faults().import.copier.keep_producer_ids);
+            assert_eq!(fields(bug.faults(), true).len(), count, "{}", bug.name);
             (bug.inject)(&mut all);
         }
         assert_eq!(fields(all, false), [""; 0]);

@@ -20,6 +20,7 @@ mod run;
 #[cfg(test)]
 mod script;
 mod search;
+mod source;
 mod status;
 #[cfg(test)]
 mod tests;

@@ -5,10 +5,12 @@
 //! dilute.
 
 mod feature;
+mod import;
 mod tiering;
 mod topic;
 
 pub(crate) use feature::Feature;
+pub(crate) use import::{ImportMix, SOURCE_NAME};
 pub(crate) use tiering::Tiered;
 pub(crate) use topic::{RECORD_AGE_MS, Sizes, TopicMix};
 
@@ -89,6 +91,8 @@ pub(crate) struct Mix {
     pub table: TopicMix,
     /// The topic with transactions. It exists only with [`Feature::Transactions`].
     pub payments: TopicMix,
+    /// The copy of another cluster's topic. It exists only with [`Feature::Import`].
+    pub imported: TopicMix,
     /// The version of the transaction protocol, 1 or 2, of each regular transactional producer.
     pub transaction_versions: [u8; 3],
     /// While the faults last, each producer draws its timeout from these.
@@ -128,10 +132,11 @@ impl Mix {
     pub(crate) fn draw(seed: u64, constraints: &Constraints) -> Mix {
         // The world draws from the seed itself.
         let dice = &mut SmallRng::seed_from_u64(!seed);
-        // With dice of their own, the operator and tiering leave the rest of a seed's mix as it is.
+        // With dice of their own, the operator, tiering and the import leave the rest of a seed's mix as it is.
         let operator_dice = &mut SmallRng::seed_from_u64(!seed.rotate_left(32));
         let tiering_dice = &mut SmallRng::seed_from_u64(!seed.rotate_left(48));
-        let features = draw_features([dice, operator_dice, tiering_dice], constraints);
+        let import_dice = &mut SmallRng::seed_from_u64(!seed.rotate_left(16));
+        let features = draw_features([dice, operator_dice, tiering_dice, import_dice], constraints);
         let has = |feature| features.contains(&feature);
         let is_cluster = has(Feature::Cluster);
         let mut mix = Mix {
@@ -175,6 +180,7 @@ impl Mix {
             distance_ms: 0,
             audit_pause_ms: 2_000,
             payments: TopicMix::transactional(dice, &features),
+            imported: TopicMix::imported(import_dice, &features),
             transaction_versions: [1, 2, pick(dice, &[1, 2])],
             transaction_timeouts_ms: &[300, 1_000, 3_000, 3_000],
             first_producer_epoch: pick(dice, &[0, 32_740, 32_760]),
@@ -225,6 +231,7 @@ impl Mix {
             [&mut mix.records, &mut mix.table, &mut mix.payments]
                 .into_iter()
                 .for_each(|it| it.set(PLACEMENT, &[pick(dice, &PLACEMENTS[..4])]));
+            mix.imported.set(PLACEMENT, &[pick(import_dice, &PLACEMENTS[..4])]);
         }
         if mix.has(Feature::OtherSettings) {
             mix.odd_broker = Some(operator_dice.random_range(1..=mix.brokers));
@@ -235,7 +242,7 @@ impl Mix {
             mix.min_insync_replicas = 2;
         }
         if mix.has(Feature::Tiering) {
-            mix.draw_tiering(tiering_dice);
+            mix.draw_tiering(tiering_dice, import_dice);
         }
         if let Some(aim) = constraints.aim {
             mix.strikes = aim.strikes.to_vec();
@@ -252,7 +259,7 @@ impl Mix {
         if mix.has(Feature::Transactions) && constraints.aim.is_none() && dice.random_ratio(1, 4) {
             mix.producer_bytes_max = Some(pick(dice, &[0, 2_000]));
             // Outside a transaction, the retry of a forgotten producer is stored twice.
-            for topic in [&mut mix.records, &mut mix.table, &mut mix.payments] {
+            for topic in [&mut mix.records, &mut mix.table, &mut mix.payments, &mut mix.imported] {
                 topic.idempotent_producers = 0;
             }
         }
@@ -279,7 +286,11 @@ impl Mix {
     }
 
     pub(crate) fn topics(&self) -> impl Iterator<Item = &TopicMix> {
-        let others = [(Feature::Compaction, &self.table), (Feature::Transactions, &self.payments)];
+        let others = [
+            (Feature::Compaction, &self.table),
+            (Feature::Transactions, &self.payments),
+            (Feature::Import, &self.imported),
+        ];
         std::iter::once(&self.records).chain(others.into_iter().filter(|(it, _)| self.has(*it)).map(|(_, topic)| topic))
     }
 

@@ -114,6 +114,7 @@ impl Run {
             started_ns,
             running: running.clone(),
             status: status.clone(),
+            injected: injected.import,
         };
         let clients = world.add_machine("clients", clients.boot(world.trace.clone()));
         let audit = Audit::new(mix.clone(), machines.clone(), running, topics);

@@ -33,7 +33,7 @@ pub(crate) const DATA_DIRS: [&str; 2] = ["/data", "/more"];
 const REMOVED: [&str; 3] = ["was removed from the cluster", "was removed or replaced", "no longer a member"];
 
 /// The time that the wall clock of a new world shows, ms since the Unix epoch.
-const WALL_START_MS: i64 = 1_700_000_000_000;
+pub(crate) const WALL_START_MS: i64 = 1_700_000_000_000;
 
 /// A part of the world that causes events: the runtime, the network or a disk.
 trait EventSource {

@@ -5,6 +5,7 @@ use model::PartitionId;
 
 use super::{Audit, Stored};
 use crate::check::history::Topic;
+use crate::check::import::Stage;
 use crate::check::{Breach, Checker, tier};
 use crate::mix::Feature;
 use crate::process::Running;
@@ -51,7 +52,8 @@ impl Audit {
             let leader = image.partition(stored.id).and_then(|it| Some(self.brokers[it.leader?.0 as usize - 1]));
             for ((broker, _), log) in stored.brokers.iter().zip(&stored.logs) {
                 let replica = format!("{} on {}", stored.topic.name_of(stored.index), world.name(*broker));
-                if leader == Some(*broker) {
+                // Uploads end at an open transaction.
+                if leader == Some(*broker) && stored.topic.stage() != Stage::Stopped {
                     Checker::TierEnds.of(&replica, tier::check_leader(&stored.configs, &stored.tier, log, now_ms))?;
                 }
                 Checker::TierEnds.of(&replica, tier::check_evicted(&stored.tier, log))?;

@@ -8,6 +8,7 @@ use std::rc::Rc;
 use anyhow::{Result, ensure};
 
 use super::deleted::Deleted;
+use super::import::{Stage, TakeOver};
 use super::keys::Keys;
 use super::transactions::Ledger;
 use crate::mix::TopicMix;
@@ -17,13 +18,21 @@ use crate::record::Record;
 pub(crate) struct Topic {
     pub mix: TopicMix,
     pub ledger: RefCell<Ledger>,
+    /// If the topic is a copy.
+    pub take_over: Option<TakeOver>,
     partitions: Vec<RefCell<History>>,
 }
 
 impl Topic {
     pub(crate) fn new(mix: &TopicMix) -> Rc<Topic> {
         let partitions = (0..mix.partitions).map(|_| RefCell::default()).collect();
-        Rc::new(Topic { mix: mix.clone(), ledger: RefCell::default(), partitions })
+        let take_over = mix.import.map(|import| TakeOver::new(import, mix.partitions));
+        Rc::new(Topic { mix: mix.clone(), ledger: RefCell::default(), take_over, partitions })
+    }
+
+    /// A topic that is no copy takes producers, like a promoted one.
+    pub(crate) fn stage(&self) -> Stage {
+        self.take_over.as_ref().map_or(Stage::Promoted, |it| it.stage.get())
     }
 
     pub(crate) fn history(&self, partition: i32) -> &RefCell<History> {

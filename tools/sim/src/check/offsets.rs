@@ -2,7 +2,7 @@
 //!
 //! `offsets`: log start <= high watermark, and nothing at or above the high watermark is served. The high watermark
 //! never falls while a broker process lives; a connection never outlives that process. Offsets rise, and only
-//! compaction leaves gaps.
+//! compaction and imports leave gaps.
 //! `reader-ends`: fetches below the high watermark bring the reader forward.
 
 use anyhow::{Result, ensure};
@@ -28,10 +28,10 @@ impl FetchedOffsets {
     }
 
     /// A record was served; `due` is the offset after the previous one.
-    pub(crate) fn on_record(&self, offset: i64, due: i64, is_compacted: bool) -> Result<()> {
+    pub(crate) fn on_record(&self, offset: i64, due: i64, has_gaps: bool) -> Result<()> {
         let high_watermark = self.high_watermark;
         ensure!(offset < high_watermark, "offset {offset} is served, the high watermark is {high_watermark}");
-        ensure!(offset == due || is_compacted && offset > due, "offset {offset} follows where {due} is due");
+        ensure!(offset == due || has_gaps && offset > due, "offset {offset} follows where {due} is due");
         Ok(())
     }
 

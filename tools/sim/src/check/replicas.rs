@@ -8,6 +8,7 @@
 //! only end at the same offset.
 
 use anyhow::{Result, bail, ensure};
+use storage::batch::HEADER_BYTES;
 
 use super::history::History;
 use crate::record::Record;
@@ -60,7 +61,11 @@ pub(crate) fn check_epochs(history: &History, log: &ReplicaLog) -> Result<()> {
 pub(crate) fn check_equal(logs: &[ReplicaLog], deleted_end: i64, is_compacted: bool) -> Result<()> {
     let end = |log: &ReplicaLog| log.end_offset.max(deleted_end);
     ensure!(logs.iter().all(|log| end(log) == end(&logs[0])), "the replicas end at {:?}", ends(logs));
-    let is_like_first = |log: &ReplicaLog| log.batches_after(deleted_end).eq(logs[0].batches_after(deleted_end));
+    // A replica that begins inside a gap batch has only the rest of it.
+    let is_no_gap = |batch: &&Batch| batch.bytes.len() != HEADER_BYTES;
+    let is_like_first = |log: &ReplicaLog| {
+        log.batches_after(deleted_end).filter(is_no_gap).eq(logs[0].batches_after(deleted_end).filter(is_no_gap))
+    };
     ensure!(is_compacted || logs.iter().all(is_like_first), "the replicas differ; they end at {:?}", ends(logs));
     Ok(())
 }

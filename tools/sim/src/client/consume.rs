@@ -1,5 +1,5 @@
 //! Consumers: each reads every partition from the start, repeatedly, and reports all records to the checkers. In
-//! the topic with transactions they use read_committed, and the last stable offset takes the high watermark's place.
+//! the topics with transactions they use read_committed, and the last stable offset takes the high watermark's place.
 
 mod session;
 
@@ -67,12 +67,12 @@ pub(super) async fn run(client: Client) {
 }
 
 fn isolation_level(client: &Client) -> i8 {
-    if client.topic.mix.is_transactional { READ_COMMITTED } else { 0 }
+    if client.topic.mix.is_read_committed() { READ_COMMITTED } else { 0 }
 }
 
 /// The first offset that the consumer may not read.
 fn end_of(client: &Client, part: &PartitionData) -> i64 {
-    if client.topic.mix.is_transactional { part.last_stable_offset } else { part.high_watermark }
+    if client.topic.mix.is_read_committed() { part.last_stable_offset } else { part.high_watermark }
 }
 
 impl Read<'_> {
@@ -150,7 +150,7 @@ impl Read<'_> {
     /// Reports the records of a response. Fails if one cannot be decoded, or is not what other clients were told.
     fn take(&mut self, part: &PartitionData, offsets: &FetchedOffsets) -> Result<()> {
         let Read { client, partition, due: before, .. } = *self;
-        let (history, is_compacted) = (client.topic.history(partition), client.topic.mix.is_compacted);
+        let (history, has_gaps) = (client.topic.history(partition), client.topic.mix.has_gaps());
         let fetched = part.records.clone().unwrap_or_default();
         let mut filter = sample::filter_of(client, partition, part);
         for batch in batches(&fetched) {
@@ -159,7 +159,7 @@ impl Read<'_> {
             let is_admitted = sample::admits(client, partition, &mut filter, &header, &records, before);
             for (offset, record) in records {
                 if offset >= before {
-                    client.check(Checker::Offsets, partition, offsets.on_record(offset, self.due, is_compacted));
+                    client.check(Checker::Offsets, partition, offsets.on_record(offset, self.due, has_gaps));
                     if is_admitted {
                         history.borrow_mut().on_told(offset, &record)?;
                         self.table.add(offset, &record);
@@ -167,7 +167,7 @@ impl Read<'_> {
                     self.due = offset + 1;
                 }
             }
-            if is_compacted {
+            if has_gaps {
                 self.due = self.due.max(header.end_offset());
             }
         }

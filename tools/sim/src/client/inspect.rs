@@ -9,6 +9,7 @@ use kafka_protocol::messages::{DeleteRecordsRequest, ListOffsetsRequest};
 use super::Client;
 use crate::check::Checker;
 use crate::check::by_time::Search;
+use crate::check::import::Stage;
 use crate::mix::Feature;
 use crate::wire::Wire;
 
@@ -19,8 +20,9 @@ const EARLIEST: i64 = -2;
 
 /// Searches for records by time if there is only one broker. Sometimes deletes records, if the clients may do that.
 pub(super) async fn run(client: &Client, partition: i32) -> Result<()> {
-    let searches = client.mix.brokers == 1 && !client.topic.mix.is_compacted && !client.topic.mix.is_transactional;
-    let deletes = client.mix.has(Feature::DeleteRecords) && client.random(3) == 0;
+    let searches = client.mix.brokers == 1 && !client.topic.mix.has_gaps() && !client.topic.mix.is_transactional;
+    let deletes =
+        client.mix.has(Feature::DeleteRecords) && client.topic.stage() == Stage::Promoted && client.random(3) == 0;
     if !searches && !deletes {
         return Ok(());
     }

@@ -13,10 +13,11 @@ use storage::batch::{BatchBuilder, NewRecord};
 
 use super::Client;
 use super::requests::{self, PRODUCE_VERSION};
+use crate::check::import::Stage;
 use crate::check::{Checker, no_fatal_error};
 use crate::mix::Sizes;
 use crate::record::Record;
-use crate::world::MS;
+use crate::world::{MS, SECOND};
 
 /// Maximum number of requests in flight. This is Kafka's limit for idempotent producers.
 const IN_FLIGHT_MAX: usize = 5;
@@ -70,13 +71,21 @@ pub(super) async fn run(client: Client, number: i32) {
         next_value: 0,
         own_keys: Vec::new(),
     };
-    while let Err(error) = producer.connect_and_produce().await {
+    while producer.client.topic.stage() != Stage::Stopped
+        && let Err(error) = producer.connect_and_produce().await
+    {
         producer.sent = 0;
         if !producer.is_idempotent {
             producer.pending.clear();
         }
         producer.client.on_lost(producer.partition);
         producer.client.back_off(&error).await;
+        // Being refused all the time is dear, and finds nothing until the promotion is near.
+        let Client { topic, rt, .. } = &producer.client;
+        if topic.stage() == Stage::Copying && topic.mix.import.is_some_and(|it| rt.now().0 + SECOND < it.source_ms * MS)
+        {
+            producer.client.pause(1_000).await;
+        }
     }
 }
 

@@ -479,4 +479,52 @@ pub(crate) const BUGS: &[Bug] = &[
         aim: Aim { features: &[Tiering, Transactions, TinySegments], strikes: &[Reset], tune: tiering_transactions },
         checkers: &[AbortedReads, WholeTransactions],
     },
+    Bug {
+        name: "import-anywhere",
+        inject: |faults| faults.broker.import_anywhere = true,
+        aim: Aim { features: &[Import], strikes: &[Reset], tune: with_two_copiers },
+        checkers: &[SameOffsets],
+    },
+    Bug {
+        name: "check-import-in-handler",
+        inject: |faults| faults.broker.check_import_in_handler = true,
+        aim: Aim { features: &[Import], strikes: &[Stall], tune: promoting_between_stalls },
+        checkers: &[OneWriter],
+    },
+    Bug {
+        name: "keep-producer-ids",
+        inject: |faults| (faults.import.copier.keep_producer_ids, faults.broker.accept_own_producer_ids) = (true, true),
+        aim: Aim { features: &[Import], strikes: &[Reset], tune: importing },
+        checkers: &[Sequence, NoFatalError, SameOffsets, OneValue],
+    },
+    Bug {
+        name: "drop-markers",
+        inject: |faults| faults.import.copier.drop_markers = true,
+        aim: Aim { features: &[Import], strikes: &[Reset], tune: importing },
+        checkers: &[AbortedReads, TransactionsEnd],
+    },
+    Bug {
+        name: "ignore-delete-retention",
+        inject: |faults| faults.import.copier.ignore_delete_retention = true,
+        aim: Aim { features: &[Import], strikes: &[Reset], tune: with_a_late_copier },
+        checkers: &[DeletedKeys, AbortedReads, TransactionsEnd],
+    },
+    Bug {
+        name: "trust-source",
+        inject: |faults| faults.import.copier.trust_source = true,
+        aim: Aim { features: &[Import], strikes: &[Reset], tune: with_a_lost_tail },
+        checkers: &[SameOffsets, AbortedReads],
+    },
+    Bug {
+        name: "promote-at-log-end",
+        inject: |faults| faults.import.promote_at_log_end = true,
+        aim: Aim { features: &[Cluster, Import], strikes: &[Reset], tune: promoting_before_slow_flushes },
+        checkers: &[SameOffsets],
+    },
+    Bug {
+        name: "commit-before-records",
+        inject: |faults| faults.import.commit_before_records = true,
+        aim: Aim { features: &[Import, Groups], strikes: &[Reset], tune: moving_a_group },
+        checkers: &[MovedGroups],
+    },
 ];

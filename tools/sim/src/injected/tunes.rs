@@ -2,7 +2,7 @@
 
 use storage::disk::FaultOn;
 
-use crate::mix::{Mix, SNAPSHOT_ENTRIES, Sizes, Tiered, TopicMix};
+use crate::mix::{ImportMix, Mix, SNAPSHOT_ENTRIES, Sizes, Tiered, TopicMix};
 use crate::operator::Slip;
 use crate::world::MS;
 
@@ -282,4 +282,59 @@ pub(super) fn with_cold_uploads(mix: &mut Mix) {
 pub(super) fn tiering_transactions(mix: &mut Mix) {
     tiering_eagerly(mix);
     transacting(mix);
+}
+
+/// A short take-over of one partition, and little else.
+pub(super) fn importing(mix: &mut Mix) {
+    (mix.records.idempotent_producers, mix.records.plain_producers, mix.records.consumers) = (0, 0, 0);
+    (mix.imported.partitions, mix.imported.idempotent_producers, mix.imported.last_batches) = (1, 2, 2);
+    (mix.faults_ms, mix.strike_pause_ms, mix.audit_pause_ms) = (4_000, 1_000, 1_000);
+    let import = import_of(mix);
+    (import.source_ms, import.down_ms_max, import.moves_start, import.loses_tail) = (3_000, 200, false, false);
+}
+
+fn import_of(mix: &mut Mix) -> &mut ImportMix {
+    mix.imported.import.as_mut().expect("the topic is imported")
+}
+
+pub(super) fn with_two_copiers(mix: &mut Mix) {
+    importing(mix);
+    import_of(mix).copiers = 2;
+}
+
+pub(super) fn with_a_lost_tail(mix: &mut Mix) {
+    importing(mix);
+    import_of(mix).loses_tail = true;
+}
+
+/// The copier is down for longer than the source keeps tombstones.
+pub(super) fn with_a_late_copier(mix: &mut Mix) {
+    importing(mix);
+    (mix.faults_ms, mix.imported.is_compacted) = (12_000, true);
+    let import = import_of(mix);
+    (import.source_ms, import.down_ms_max, import.copiers) = (12_000, 10_000, 1);
+    import.delete_retention_ms = Some(500);
+}
+
+/// The members of the other group need their topic.
+pub(super) fn moving_a_group(mix: &mut Mix) {
+    importing(mix);
+    mix.records.idempotent_producers = 1;
+    let import = import_of(mix);
+    (import.down_ms_max, import.copiers) = (5_000, 1);
+}
+
+/// One shard learns of the promotion long after the partition's shard.
+pub(super) fn promoting_between_stalls(mix: &mut Mix) {
+    importing(mix);
+    (mix.shards, mix.strike_pause_ms, mix.faults_ms) = (3..=3, 250, 3_000);
+    (mix.imported.idempotent_producers, mix.imported.consumers, mix.audit_pause_ms) = (4, 0, 3_000);
+    import_of(mix).source_ms = 1_000;
+}
+
+/// Audits fall between the last import and its flush.
+pub(super) fn promoting_before_slow_flushes(mix: &mut Mix) {
+    importing(mix);
+    (mix.audit_pause_ms, mix.disk.flush_ns, mix.faults_ms) = (100, 50 * MS..=150 * MS, 9_000);
+    import_of(mix).source_ms = 7_000;
 }

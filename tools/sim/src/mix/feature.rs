@@ -75,6 +75,8 @@ pub(crate) enum Feature {
     CarelessOperator,
     /// Topics keep their older records in a store, which has faults of its own.
     Tiering,
+    /// A topic is copied from a model of Kafka with the same offsets, and promoted.
+    Import,
 }
 
 /// These draw from the operator's dice.
@@ -91,7 +93,7 @@ impl Feature {
             Feature::TinySegments | Feature::FinalRestart => 0.5,
             Feature::LoneFault | Feature::Dns => 0.15,
             Feature::Sites | Feature::CarelessOperator => 0.2,
-            Feature::LostDisk | Feature::Growth | Feature::VoterChanges => 0.25,
+            Feature::LostDisk | Feature::Growth | Feature::VoterChanges | Feature::Import => 0.25,
             _ => 0.3,
         }
     }
@@ -104,13 +106,14 @@ impl fmt::Display for Feature {
 }
 
 pub(super) fn draw_features(
-    [dice, operator_dice, tiering_dice]: [&mut SmallRng; 3],
+    [dice, operator_dice, tiering_dice, import_dice]: [&mut SmallRng; 4],
     Constraints { with, without, aim, .. }: &Constraints,
 ) -> BTreeSet<Feature> {
     let all = Feature::value_variants().iter().copied();
     let is_drawn = |feature: &Feature| match OF_OPERATOR.contains(feature) {
         true => operator_dice.random_bool(feature.share()),
         false if *feature == Feature::Tiering => tiering_dice.random_bool(feature.share()),
+        false if *feature == Feature::Import => import_dice.random_bool(feature.share()),
         false => dice.random_bool(feature.share()),
     };
     let mut features: BTreeSet<Feature> = all.filter(is_drawn).collect();

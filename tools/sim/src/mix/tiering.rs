@@ -23,7 +23,7 @@ pub(crate) enum Tiered {
 }
 
 impl Mix {
-    pub(super) fn draw_tiering(&mut self, dice: &mut SmallRng) {
+    pub(super) fn draw_tiering(&mut self, dice: &mut SmallRng, import_dice: &mut SmallRng) {
         self.settings.push(WITH_STORE);
         self.set("remote.log.manager.task.interval.ms", pick(dice, &["200", "1000"]));
         self.set("remote.log.delete.delay.ms", pick(dice, &["2000", "4000"]));
@@ -35,6 +35,9 @@ impl Mix {
             topic.draw_tiering(dice);
             *topic = topic.clone().settle(&self.features);
         }
+        self.imported.set(DELETE_INHERITED, &[inherited]);
+        self.imported.draw_tiering(import_dice);
+        self.imported = self.imported.clone().settle(&self.features);
         if self.switches_tiering_off() {
             // The audit needs the entry of the metadata log that does it.
             self.settings.retain(|(name, _)| *name != SNAPSHOT_ENTRIES);
@@ -71,7 +74,9 @@ impl Mix {
 impl TopicMix {
     fn draw_tiering(&mut self, dice: &mut SmallRng) {
         let usual = if self.is_compacted { Tiered::Never } else { Tiered::Always };
-        self.tiered = pick(dice, &[usual, usual, Tiered::Later, Tiered::ByTurns]);
+        // Switching tiering off deletes records, which a copy must have as long as its source does.
+        let by_turns = if self.import.is_some() { usual } else { Tiered::ByTurns };
+        self.tiered = pick(dice, &[usual, usual, Tiered::Later, by_turns]);
         if self.tiered == Tiered::Always {
             self.set(TIERED, &[true]);
         }

@@ -7,9 +7,9 @@ use rand::Rng;
 use rand::rngs::SmallRng;
 use rand::seq::SliceRandom;
 
-use super::{Feature, Tiered, pick};
+use super::{Feature, ImportMix, Tiered, pick};
 
-const DAY_MS: i64 = 86_400_000;
+pub(super) const DAY_MS: i64 = 86_400_000;
 /// The age of a new record, by its timestamp. So no timestamp is in the future when the clock is set back.
 pub(crate) const RECORD_AGE_MS: i64 = DAY_MS;
 /// Kafka's default for `retention.ms`.
@@ -44,6 +44,8 @@ pub(crate) struct TopicMix {
     pub is_compacted: bool,
     /// Whether it also has transactional producers. Its consumers then use read_committed.
     pub is_transactional: bool,
+    /// If it is a copy. Its consumers then use read_committed, and its producers succeed only after the promotion.
+    pub import: Option<ImportMix>,
     pub tiered: Tiered,
     pub partitions: i32,
     pub idempotent_producers: i32,
@@ -70,6 +72,7 @@ impl TopicMix {
             name: "records",
             is_compacted: false,
             is_transactional: false,
+            import: None,
             tiered: Tiered::Never,
             partitions: pick(dice, &[2, 3]),
             idempotent_producers: 3,
@@ -91,6 +94,7 @@ impl TopicMix {
             name: "table",
             is_compacted: true,
             is_transactional: false,
+            import: None,
             tiered: Tiered::Never,
             partitions: pick(dice, &[1, 1, 2]),
             idempotent_producers: 2,
@@ -144,7 +148,16 @@ impl TopicMix {
         if self.is_transactional { 0 } else { RECORD_AGE_MS }
     }
 
-    fn draw_segments(&mut self, dice: &mut SmallRng, features: &BTreeSet<Feature>, ages_ms: &[i64]) {
+    pub(crate) fn is_read_committed(&self) -> bool {
+        self.is_transactional || self.import.is_some()
+    }
+
+    /// Whether an offset may have no record.
+    pub(crate) fn has_gaps(&self) -> bool {
+        self.is_compacted || self.import.is_some()
+    }
+
+    pub(super) fn draw_segments(&mut self, dice: &mut SmallRng, features: &BTreeSet<Feature>, ages_ms: &[i64]) {
         let bytes = self.sizes.segment_bytes();
         if features.contains(&Feature::TinySegments) {
             self.draw(dice, "internal.segment.bytes", &[bytes, 2 * bytes, 4 * bytes]);
@@ -193,6 +206,7 @@ impl fmt::Display for TopicMix {
         let TopicMix { name, partitions, idempotent_producers, plain_producers, pause_ms_max, sizes, .. } = self;
         write!(f, "topic {name}: {partitions} partitions, {idempotent_producers}+{plain_producers} producers, ")?;
         write!(f, "pauses up to {pause_ms_max} ms, {sizes:?}, tiered: {:?},", self.tiered)?;
+        self.import.iter().try_for_each(|import| write!(f, " {import:?}"))?;
         self.configs.iter().try_for_each(|(name, values)| write!(f, " {name}={}", values.join("|")))
     }
 }

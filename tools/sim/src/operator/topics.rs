@@ -19,7 +19,7 @@ impl Operator<'_> {
         let mix = self.run.mix.clone();
         // Groups lose their offsets with the deletion, which their checkers would not forgive.
         let has_offsets =
-            |it: &TopicMix| it.is_transactional || it.name == mix.records.name && mix.has(Feature::Groups);
+            |it: &TopicMix| it.is_read_committed() || it.name == mix.records.name && mix.has(Feature::Groups);
         let Some(topic) = mix.topics().filter(|it| !has_offsets(it)).choose(&mut self.run.world.dice) else {
             return Ok(());
         };

@@ -190,7 +190,12 @@ pub(in crate::client) fn admits(
     due: i64,
 ) -> bool {
     let is_admitted = filter.admits(header, records);
-    if header.is_transactional() && !header.is_control() && records.iter().any(|(offset, _)| *offset >= due) {
+    if let Some(take_over) = &client.topic.take_over {
+        let subject = format!("{} for {}", client.topic.name_of(partition), client.name);
+        for (offset, record) in records.iter().filter(|(offset, _)| *offset >= due && !header.is_control()) {
+            client.status.note(take_over.check_record((partition, &subject), (*offset, record), Some(is_admitted)));
+        }
+    } else if header.is_transactional() && !header.is_control() && records.iter().any(|(offset, _)| *offset >= due) {
         let (topic, offset) = (&client.topic, header.base_offset);
         let ledger = &mut *topic.ledger.borrow_mut();
         let outcome = if is_admitted { Outcome::Commit } else { Outcome::Abort };

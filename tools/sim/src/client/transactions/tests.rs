@@ -50,7 +50,15 @@ fn flushes(is_v2: bool) -> [u64; 2] {
     });
     let (addresses, topics, status) = (addresses.collect(), vec![Topic::new(&mix.payments)], Status::default());
     status.enter(Phase::Calm);
-    let clients = Clients { mix: Rc::new(mix), topics, addresses, started_ns: Vec::new(), running: Vec::new(), status };
+    let clients = Clients {
+        mix: Rc::new(mix),
+        topics,
+        addresses,
+        started_ns: Vec::new(),
+        running: Vec::new(),
+        status,
+        injected: Default::default(),
+    };
     let (trace, times) = (world.trace.clone(), Rc::new(RefCell::new(Vec::new())));
     let measured = times.clone();
     let boot = Rc::new(move |process: Process| {
