@@ -20,10 +20,16 @@ import org.apache.flink.streaming.api.environment.StreamExecutionEnvironment;
 /** Copies the topic NAME-lines to NAME-copies in transactions. After a kill, it goes on from its newest checkpoint. */
 public final class CopyExactlyOnce {
     public static void main(String[] arguments) throws Exception {
-        String servers = arguments[0];
-        String name = arguments[1];
         Path checkpoints = Path.of(arguments[2]);
+        Configuration settings = new Configuration();
+        settings.set(CheckpointingOptions.CHECKPOINTS_DIRECTORY, checkpoints.toUri().toString());
+        settings.set(CheckpointingOptions.EXTERNALIZED_CHECKPOINT_RETENTION, ExternalizedCheckpointRetention.RETAIN_ON_CANCELLATION);
+        newest(checkpoints).ifPresent(folder -> settings.set(StateRecoveryOptions.SAVEPOINT_PATH, folder.toUri().toString()));
+        job(arguments[0], arguments[1], "sink", settings).execute();
+    }
 
+    /** Flink finds the sink's state in a checkpoint or savepoint by its uid. */
+    static StreamExecutionEnvironment job(String servers, String name, String sinkUid, Configuration settings) {
         KafkaSource<String> source = KafkaSource.<String>builder()
             .setBootstrapServers(servers)
             .setTopics(name + "-lines")
@@ -43,15 +49,11 @@ public final class CopyExactlyOnce {
                 .build())
             .build();
 
-        Configuration settings = new Configuration();
-        settings.set(CheckpointingOptions.CHECKPOINTS_DIRECTORY, checkpoints.toUri().toString());
-        settings.set(CheckpointingOptions.EXTERNALIZED_CHECKPOINT_RETENTION, ExternalizedCheckpointRetention.RETAIN_ON_CANCELLATION);
-        newest(checkpoints).ifPresent(folder -> settings.set(StateRecoveryOptions.SAVEPOINT_PATH, folder.toUri().toString()));
         StreamExecutionEnvironment environment = StreamExecutionEnvironment.getExecutionEnvironment(settings);
         environment.setParallelism(2);
         environment.enableCheckpointing(500);
-        environment.fromSource(source, WatermarkStrategy.noWatermarks(), "lines").uid("source").sinkTo(sink).uid("sink");
-        environment.execute();
+        environment.fromSource(source, WatermarkStrategy.noWatermarks(), "lines").uid("source").sinkTo(sink).uid(sinkUid);
+        return environment;
     }
 
     /** A checkpoint is complete when its folder JOB/chk-NUMBER has the file _metadata. The numbers go on from job to job. */

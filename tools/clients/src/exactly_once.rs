@@ -5,9 +5,9 @@
 //! Invariants: nothing is killed until every application has committed records that it wrote after the previous kill.
 //!   A consumer that read all along, and one that reads afterwards, must both see exactly the expected output.
 
-mod application;
-mod open;
-mod topics;
+pub(crate) mod application;
+pub(crate) mod open;
+pub(crate) mod topics;
 
 use std::time::{Duration, Instant, SystemTime};
 

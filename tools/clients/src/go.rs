@@ -170,7 +170,7 @@ impl Module {
     }
 }
 
-fn home() -> PathBuf {
+pub(crate) fn home() -> PathBuf {
     workspace::target().join("go-clients")
 }
 

@@ -34,18 +34,11 @@ pub(crate) fn install(client: &str) -> Result<String> {
         kafka::fetch_jars(&home.join("pom.xml"), &home)
     })?;
     workspace::empty_folder(home.join(TEMPORARY))?;
-    for entry in fs::read_dir(&sources)? {
-        let program = entry?.path();
-        if program.extension().is_some_and(|extension| extension == "java") {
-            let mut compiler = command("javac", ["-proc:none", "-cp"]);
-            quietly(
-                compiler
-                    .arg(format!("{}{}/*", class_path(client), kafka::jars().display()))
-                    .arg("-d")
-                    .arg(&home)
-                    .arg(program),
-            )?;
-        }
+    let mut programs: Vec<PathBuf> = fs::read_dir(&sources)?.map(|entry| Ok(entry?.path())).collect::<Result<_>>()?;
+    programs.retain(|file| file.extension().is_some_and(|extension| extension == "java"));
+    if !programs.is_empty() {
+        let class_path = format!("{}{}/*", class_path(client), kafka::jars().display());
+        quietly(command("javac", ["-proc:none", "-cp", &class_path, "-d"]).arg(&home).args(programs))?;
     }
     kafka::version()
 }

@@ -1,5 +1,5 @@
 //! Runs the clients' own test suites and our tests with other clients against this broker, and updates the table in
-//! docs/reference/compatibility.md. `cargo xtask clients` and `cargo xtask exactly-once` forward to this program.
+//! docs/reference/compatibility.md. `cargo xtask clients`, `exactly-once` and `take-over` forward to this program.
 //!
 //! Owns: the list of suites, and the verdict. Each suite has a module, which installs and runs it.
 //! Invariants: every test must pass, unless `tests/clients/skips.txt` says why it is left out; only a suite that passed
@@ -19,12 +19,14 @@ mod lines;
 mod mirror;
 mod network;
 mod node;
+mod page;
 mod python;
 mod security;
 mod selection;
 mod skips;
 mod streams;
 mod table;
+mod take_over;
 
 use std::fmt;
 use std::fs::{self, File};
@@ -79,6 +81,9 @@ enum Task {
     /// Kills brokers and transactional applications again and again: each input must be in the output exactly once.
     #[command(hide = true, override_usage = "cargo xtask exactly-once [OPTIONS]")]
     ExactlyOnce(exactly_once::Options),
+    /// Takes over real Kafka clusters with `chronik take-over`, and measures it beside MirrorMaker.
+    #[command(hide = true, override_usage = "cargo xtask take-over [OPTIONS]")]
+    TakeOver(take_over::Options),
 }
 
 /// A client and its tests.
@@ -101,7 +106,7 @@ const SUITES: [Suite; 13] = [
     Suite { client: "kafka-tools", about: OURS, install: kafka_tools::install, run: kafka_tools::run },
     Suite { client: "kafka-streams", about: OURS, install: java::install, run: streams::run },
     Suite { client: "kafka-connect", about: OURS, install: java::install, run: connect::run },
-    Suite { client: "mirror-maker", about: "the migration guide", install: java::install, run: mirror::run },
+    Suite { client: "mirror-maker", about: "the guide to MirrorMaker", install: java::install, run: mirror::run },
     Suite { client: "flink", about: OURS, install: flink::install, run: flink::run },
     Suite { client: "confluent-kafka", about: OURS, install: python::install, run: python::run_ours },
     Suite { client: "kafka-python", about: OWN, install: python::install_kafka_python, run: python::run_kafka_python },
@@ -112,7 +117,7 @@ const SUITES: [Suite; 13] = [
     Suite { client: "franz-go", about: OWN, install: |_| go::FRANZ.install(), run: go::run_franz },
 ];
 
-/// Sarama's tests have no setting for a login, and the migration guide's commands are for plain text.
+/// Sarama's tests have no setting for a login, and the commands of the guide to MirrorMaker are for plain text.
 const ONLY_PLAIN: [&str; 2] = ["sarama", "mirror-maker"];
 
 /// A test that has run.
@@ -149,8 +154,10 @@ fn main() -> ExitCode {
 /// Runs the suites, and updates the table in the docs for each suite that passed.
 fn run(options: &Options) -> Result<()> {
     build_server()?;
-    if let Some(Task::ExactlyOnce(options)) = &options.task {
-        return exactly_once::run(options);
+    match &options.task {
+        Some(Task::ExactlyOnce(options)) => return exactly_once::run(options),
+        Some(Task::TakeOver(options)) => return take_over::run(options),
+        None => {}
     }
     begin(if options.quick { "quick" } else { options.only.first().map_or("all", String::as_str) }, options.secure)?;
     selection::choose(&options.test);
@@ -260,7 +267,7 @@ fn brokers_with(
     settings: &[&str],
     adapt: fn(i32, broker::Options) -> broker::Options,
 ) -> Result<Cluster> {
-    let folder = workspace::empty_folder(RUN_FOLDER.get().expect("the run has begun").join("brokers"))?;
+    let folder = run_folder("brokers")?;
     let options = |node| {
         let mut options = broker::Options::with(&[settings, &[LONG_SESSIONS]].concat());
         let (_, port) = ports(PORT, nodes).find(|(id, _)| *id == node).expect("a node of this cluster");
@@ -271,6 +278,11 @@ fn brokers_with(
         adapt(node, options)
     };
     Cluster::chronik(&workspace::server(), &folder, PORT, nodes, options)
+}
+
+/// An empty folder of this run.
+fn run_folder(name: &str) -> Result<PathBuf> {
+    workspace::empty_folder(RUN_FOLDER.get().expect("the run has begun").join(name))
 }
 
 /// The folder for the output of a suite's tests.

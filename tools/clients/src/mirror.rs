@@ -1,4 +1,4 @@
-//! MirrorMaker 2: follows docs/start/migration.md from Apache Kafka to this broker and back, while an application runs.
+//! MirrorMaker 2: follows docs/start/mirror-maker.md from Apache Kafka to this broker and back, while an application runs.
 //!
 //! Invariants: the group never gets to choose a position (`auto.offset.reset=error`), and the clusters give each record
 //! different offsets. So only translated offsets pass.

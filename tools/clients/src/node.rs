@@ -16,7 +16,7 @@ const SECONDS_MAX: &str = "300";
 
 /// The folder with the npm packages. The tests are copied into it, because Node.js looks for packages from the
 /// importing file's folder.
-fn home() -> PathBuf {
+pub(crate) fn home() -> PathBuf {
     workspace::target().join("node-clients")
 }
 

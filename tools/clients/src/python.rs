@@ -69,7 +69,7 @@ pub(crate) fn install(client: &str) -> Result<String> {
     version.map(str::to_owned).with_context(|| format!("{REQUIREMENTS} names no version of {client}"))
 }
 
-fn python() -> PathBuf {
+pub(crate) fn python() -> PathBuf {
     workspace::target().join(ENVIRONMENT).join("bin/python")
 }
 

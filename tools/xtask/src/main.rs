@@ -55,6 +55,9 @@ enum Task {
     /// Kills brokers, Kafka Streams, Flink and Kafka's transactional copier again and again: each input must be in the
     /// output exactly once.
     ExactlyOnce(Forwarded),
+    /// Takes over real Kafka clusters, with kills, applications, logins and an old release. Measures the copy beside
+    /// MirrorMaker.
+    TakeOver(Forwarded),
     /// Simulates a broker and its clients on one thread from a seed. The arguments are passed to tools/sim.
     Sim(search::SimOptions),
     /// Runs every fuzz target for an equal share of the time.
@@ -137,7 +140,7 @@ fn main() -> std::process::ExitCode {
         Task::Tools => install::all(),
         Task::Package(options) => package::run(&options),
         Task::Clients(_) => clients(2),
-        Task::ExactlyOnce(_) => clients(1),
+        Task::ExactlyOnce(_) | Task::TakeOver(_) => clients(1),
         Task::Sim(options) => search::sim(&options),
         Task::Fuzz(options) => search::fuzz(&options),
         Task::Crash(options) => long_tests::crash(&options),

@@ -173,7 +173,7 @@ fn copier(bootstrap: &str, size: [&str; 2]) -> Result<std::process::Command> {
 }
 
 /// What a word count without a cache writes: for each occurrence of a word, the word and its count so far.
-fn counts(lines: usize) -> Vec<String> {
+pub(crate) fn counts(lines: usize) -> Vec<String> {
     let (mut counts, mut records) = (HashMap::<String, usize>::new(), Vec::new());
     for line in (0..lines).map(line) {
         for word in line.split(' ') {

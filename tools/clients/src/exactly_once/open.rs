@@ -16,7 +16,7 @@ const READ_UNCOMMITTED: i8 = 0;
 const READ_COMMITTED: i8 = 1;
 
 /// Fails if a transaction is open. Returns the number of partitions.
-pub(super) fn ensure_none(bootstrap: &str) -> Result<usize> {
+pub(crate) fn ensure_none(bootstrap: &str) -> Result<usize> {
     let metadata = Wire::greet(bootstrap, NAME)?.call(&MetadataRequest::default().with_topics(None), 12)?;
     let (mut ids, mut checked) = (0, 0);
     for broker in &metadata.brokers {

@@ -27,7 +27,7 @@ pub(super) fn create(bootstrap: &str, topic: &str) -> Result<()> {
     Ok(())
 }
 
-pub(super) struct Input {
+pub(crate) struct Input {
     progress: Arc<Progress>,
     writer: Option<JoinHandle<Result<()>>>,
 }
@@ -40,7 +40,7 @@ struct Progress {
 }
 
 impl Input {
-    pub(super) fn start(bootstrap: &str, topic: &str) -> Result<Self> {
+    pub(crate) fn start(bootstrap: &str, topic: &str) -> Result<Self> {
         let (mut producer, progress) = (Producer::start(bootstrap, topic)?, Arc::<Progress>::default());
         let shared = Arc::clone(&progress);
         let writer = thread::spawn(move || {
@@ -65,12 +65,12 @@ impl Input {
     }
 
     /// Stops writing, and waits until all lines are acknowledged.
-    pub(super) fn end(&mut self) -> Result<()> {
+    pub(crate) fn end(&mut self) -> Result<()> {
         self.progress.has_ended.store(true, Ordering::SeqCst);
         self.writer.take().map_or(Ok(()), |writer| writer.join().expect("the writer does not panic"))
     }
 
-    pub(super) fn written(&self) -> usize {
+    pub(crate) fn written(&self) -> usize {
         self.progress.lines.load(Ordering::SeqCst)
     }
 }

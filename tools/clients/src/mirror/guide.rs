@@ -1,21 +1,19 @@
-//! Runs the code blocks of docs/start/migration.md as a reader would: in bash, with Kafka's scripts in `PATH`.
-//!
-//! Invariants: a block is named by the comment in its first line, and runs as it is written.
+//! Runs the code blocks of docs/start/mirror-maker.md as a reader would: in bash, with Kafka's scripts in `PATH`.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use harness::process::Process;
-use project::command::{capture, command};
-use project::workspace;
+use project::command::capture;
 
 use super::{GROUP, NAME};
+use crate::page::{self, Page};
 use crate::{java, logs};
 
-const PAGE: &str = "docs/start/migration.md";
+const PAGE: &str = "docs/start/mirror-maker.md";
 const FUNCTIONS: &str = "Define the functions";
 const MIRROR_MAKER: &str = "connect-mirror-maker.sh";
 /// Kafka's scripts are not among its jars. Each only runs a class.
@@ -29,7 +27,7 @@ const SCRIPTS: [(&str, &str); 6] = [
 ];
 
 pub(super) struct Guide {
-    page: String,
+    page: Page,
     folder: PathBuf,
     variables: [(&'static str, String); 4],
 }
@@ -46,18 +44,18 @@ impl Guide {
         }
         let path = format!("{}:{}", folder.display(), std::env::var("PATH")?);
         let variables = [("PATH", path), ("KAFKA", kafka.into()), ("CHRONIK", chronik.into()), ("GROUP", GROUP.into())];
-        Ok(Self { page: workspace::read(PAGE)?, folder: folder.to_owned(), variables })
+        Ok(Self { page: Page::read(PAGE)?, folder: folder.to_owned(), variables })
     }
 
     /// Runs a block to its end, and returns what it has printed.
     pub(super) fn run(&self, title: &str) -> Result<String> {
-        self.shell(&format!("{}\n{}", block(&self.page, FUNCTIONS)?, block(&self.page, title)?))
+        self.shell(&format!("{}\n{}", self.page.block(FUNCTIONS)?, self.page.block(title)?))
     }
 
     /// Starts a block that ends with MirrorMaker.
     pub(super) fn start(&self, title: &str) -> Result<Process> {
         // MirrorMaker replaces the shell, so that it gets the signals.
-        let script = block(&self.page, title)?.replace(MIRROR_MAKER, &format!("exec {MIRROR_MAKER}"));
+        let script = self.page.block(title)?.replace(MIRROR_MAKER, &format!("exec {MIRROR_MAKER}"));
         let log = logs(NAME)?.join(format!("{}.log", title.to_lowercase().replace(' ', "-")));
         let mut process = Process::new(self.bash(&script), log)?;
         process.start()?;
@@ -70,16 +68,10 @@ impl Guide {
     }
 
     fn bash(&self, script: &str) -> Command {
-        let mut bash = command("bash", ["-e", "-o", "pipefail", "-c", script]);
+        let mut bash = page::bash(script);
         bash.current_dir(&self.folder).envs(self.variables.clone());
         bash
     }
-}
-
-fn block<'a>(page: &'a str, title: &str) -> Result<&'a str> {
-    let mut blocks = page.split("```sh\n").skip(1).filter_map(|rest| rest.split("```").next());
-    let found = blocks.find(|block| block.trim_start().starts_with(&format!("# {title}\n")));
-    found.with_context(|| format!("{PAGE} has no block that begins with `# {title}`"))
 }
 
 #[cfg(test)]
@@ -89,11 +81,11 @@ mod tests {
 
     #[test]
     fn the_guide_has_every_block_that_the_test_runs() {
-        let page = workspace::read(PAGE).expect("the guide exists");
+        let page = Page::read(PAGE).expect("the guide exists");
         let of_directions = [FORTH, BACK].map(|way| [way.mirror, way.show_group, way.list_missing]);
         for title in [FUNCTIONS, SETTINGS, SAVE, MARK].iter().chain(of_directions.as_flattened()) {
-            assert!(block(&page, title).expect("it is there").lines().count() > 1, "{title}");
+            assert!(page.block(title).expect("it is there").lines().count() > 1, "{title}");
         }
-        assert!(block(&page, "Mirror").is_err());
+        assert!(page.block("Mirror").is_err());
     }
 }

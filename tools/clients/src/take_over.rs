@@ -1,0 +1,113 @@
+//! `cargo xtask take-over`: takes over real Kafka clusters with `chronik take-over`.
+//!
+//! Owns: the list of parts. Each has a module; `clusters`, `load`, `readers` and `topics` are what they share.
+//! Invariants: no part trusts `take-over verify` alone. Other clients read both clusters.
+
+mod applications;
+mod clusters;
+mod figures;
+mod guide;
+mod kills;
+mod load;
+mod old;
+mod readers;
+mod secure;
+mod topics;
+
+use std::path::PathBuf;
+use std::process::Command;
+use std::time::Instant;
+
+use anyhow::{Context, Result, ensure};
+use clap::Args;
+use clap::builder::PossibleValuesParser;
+use project::command::{build_release, command};
+use project::workspace;
+
+use crate::{java, kafka_tools, logs, network, python};
+
+const NAME: &str = "take-over";
+const PREBUILT: &str = "CHRONIK_TEST_COMMAND";
+
+#[derive(Args)]
+#[command(
+    after_help = "CHRONIK_TEST_SERVER and CHRONIK_TEST_COMMAND name a chronik-server and a chronik to use instead \
+    of release builds."
+)]
+pub(crate) struct Options {
+    /// Run only this part (may be repeated).
+    #[arg(long, value_name = "NAME", value_parser = PossibleValuesParser::new(PARTS.map(|part| part.name)))]
+    only: Vec<String>,
+    /// Number of kills. They hit a broker of Kafka, the copier and a broker of Chronik in turns, and a group moves after
+    /// each.
+    #[arg(long, default_value_t = 6)]
+    kills: usize,
+    #[command(flatten)]
+    figures: figures::Options,
+}
+
+struct Part {
+    name: &'static str,
+    /// Installs what only this part needs.
+    install: fn() -> Result<()>,
+    run: fn(&Options) -> Result<()>,
+}
+
+const PARTS: [Part; 5] = [
+    Part { name: "kills", install: readers::install, run: |options| kills::run(options.kills) },
+    Part { name: "applications", install: || install_jars(&applications::SUITES), run: |_| applications::run() },
+    Part { name: "secure", install: || Ok(()), run: |_| secure::run() },
+    Part { name: "old", install: || install_jars(&[old::SUITE]), run: |_| old::run() },
+    Part {
+        name: "figures",
+        install: || install_jars(&[figures::SUITE]),
+        run: |options| figures::run(&options.figures),
+    },
+];
+
+pub(crate) fn run(options: &Options) -> Result<()> {
+    if std::env::var_os(PREBUILT).is_none() {
+        build_release("chronik")?;
+    }
+    let is_chosen = |part: &&Part| options.only.is_empty() || options.only.iter().any(|name| name == part.name);
+    let parts: Vec<&Part> = PARTS.iter().filter(is_chosen).collect();
+    crate::begin(&format!("{NAME}-{}", parts[0].name), false)?;
+    kafka_tools::install(NAME)?;
+    python::install("confluent-kafka")?;
+    parts.iter().try_for_each(|part| (part.install)().with_context(|| format!("installing for {}", part.name)))?;
+    network::leave()?;
+    let mut failed = Vec::new();
+    for part in parts {
+        println!("\n== {}", part.name);
+        let (started, logs) = (Instant::now(), workspace::empty_folder(logs(&format!("{NAME}/{}", part.name))?)?);
+        match (part.run)(options) {
+            Ok(()) => println!("== {}: passed in {} s", part.name, started.elapsed().as_secs()),
+            Err(error) => {
+                println!("== {}: FAILED, the logs are in {}: {error:#}", part.name, logs.display());
+                failed.push(part.name);
+            }
+        }
+    }
+    ensure!(failed.is_empty(), "these parts failed: {}", failed.join(", "));
+    Ok(())
+}
+
+fn install_jars(suites: &[&str]) -> Result<()> {
+    suites.iter().try_for_each(|suite| java::install(suite).map(drop))
+}
+
+/// The `chronik` under test.
+fn chronik() -> PathBuf {
+    std::env::var_os(PREBUILT).map_or_else(|| workspace::release_binary("chronik"), Into::into)
+}
+
+/// A file of this command's test programs.
+fn source(name: &str) -> PathBuf {
+    workspace::root().join("tests/clients").join(NAME).join(name)
+}
+
+fn python_script(name: &str, arguments: &[&str]) -> Command {
+    let mut python = command(python::python(), [source(name)]);
+    python.args(arguments);
+    python
+}
