@@ -140,7 +140,8 @@ pub struct Fetched {
     pub log_start_offset: i64,
     /// Whole batches; they may begin before the requested offset.
     pub records: SharedBatches,
-    /// Under `read_committed`: the transactions whose records the client must drop.
+    /// Under `read_committed`: the transactions whose records the client must drop, by their first offsets. KafkaJS
+    /// shows aborted records if they come in another order.
     pub aborted: Vec<Aborted>,
     /// Where the next read continues; the requested offset if nothing was read.
     pub next_offset: i64,

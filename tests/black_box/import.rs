@@ -118,6 +118,23 @@ fn pipelined_imports_keep_their_order_on_every_shard_and_a_repeated_one_changes_
 }
 
 #[test]
+fn aborted_transactions_are_listed_by_their_first_offsets() {
+    let broker = Broker::start_with(options(&[]));
+    let mut wire = broker.connect();
+    let target = wire.create_target("t", 1, &[]);
+    let [outer, inner] = [0, 1].map(imported_producer);
+    let nested = [
+        transactional_at(0, outer),
+        transactional_at(1, inner),
+        marker_at(2, inner, Abort),
+        marker_at(3, outer, Abort),
+    ];
+    assert_eq!(wire.import(target, 0..4, &nested), (0, 4));
+    let aborted = fetch(&mut wire, "t", 0).aborted_transactions.unwrap();
+    assert_eq!(Vec::from_iter(aborted.iter().map(|it| it.first_offset)), [0, 1]);
+}
+
+#[test]
 fn a_transaction_whose_batches_are_deleted_stays_forgotten_after_a_crash() {
     let mut broker = Broker::start_with(options(&[]));
     let mut wire = broker.connect();

@@ -114,6 +114,7 @@ impl Reads {
         }
         empty.aborted.retain(|aborted| aborted.first_offset < done.next_offset && !done.records.is_empty());
         empty.aborted.shrink_to_fit();
+        empty.aborted.sort_unstable_by_key(|aborted| aborted.first_offset);
         Ok(Fetched {
             records: done.records,
             next_offset: done.next_offset,

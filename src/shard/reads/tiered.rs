@@ -78,15 +78,10 @@ impl Reads {
         }
         replica.metrics.counters.bytes_out.add(done.records.len() as u64);
         let aborted = (isolation == Isolation::ReadCommitted).then(|| block.aborted(offset..done.next_offset));
+        let mut aborted = aborted.unwrap_or_default();
+        aborted.sort_unstable_by_key(|aborted| aborted.first_offset);
         let (records, next_offset, withheld_bytes) = (done.records, done.next_offset, done.withheld_bytes);
-        Ok(Fetched {
-            records,
-            next_offset,
-            withheld_bytes,
-            aborted: aborted.unwrap_or_default(),
-            is_backlog: true,
-            ..empty
-        })
+        Ok(Fetched { records, next_offset, withheld_bytes, aborted, is_backlog: true, ..empty })
     }
 
     /// Returns `None` if the consumer must get an error.
