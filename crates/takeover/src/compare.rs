@@ -2,7 +2,7 @@
 //! record's transaction. It shares no decision with the copier.
 //!
 //! Each cluster compacts on its own. So in a compacted topic one side may lack a tombstone, a marker, an aborted record,
-//! or a value whose key has a later record.
+//! or a value whose key has a later record. It must not lack a tombstone and keep the value that this deletes.
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::hash::BuildHasher;
@@ -14,7 +14,7 @@ use storage::records::Records;
 use crate::batches::whole;
 
 const DECOMPRESSED_BYTES_MAX: usize = 256 << 20;
-/// The most keys that wait for a later record. Each takes about 50 bytes.
+/// The most keys that are followed. Each takes up to 100 bytes.
 const KEYS_MAX: usize = 1 << 20;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -71,7 +71,9 @@ pub struct Comparison {
     end: i64,
     readers: [Reader; 2],
     is_compacted: bool,
-    /// The values that one side lacks, and that no later record has superseded so far, by key.
+    /// Which sides have a value as the last record of a key so far.
+    values: HashMap<u64, [bool; 2], FixedState>,
+    /// The records that one side lacks, and that no later record has superseded so far, by key.
     unexplained: HashMap<u64, (i64, Difference), FixedState>,
     report: Report,
 }
@@ -81,7 +83,8 @@ impl Comparison {
     pub fn new(source: Range<i64>, copy: Range<i64>, is_compacted: bool) -> Comparison {
         let (start, end) = (source.start.max(copy.start), source.end.min(copy.end));
         let readers = [source, copy].map(|it| Reader { unread: start..it.end, entries: VecDeque::new() });
-        Comparison { end, readers, is_compacted, unexplained: HashMap::default(), report: Report::default() }
+        let (values, unexplained, report) = Default::default();
+        Comparison { end, readers, is_compacted, values, unexplained, report }
     }
 
     /// Where to fetch next. Beyond the common end, a side is read only for records that explain a removal.
@@ -138,6 +141,7 @@ impl Comparison {
     /// A side has deleted its records before this offset meanwhile.
     pub fn on_deleted(&mut self, start_offset: i64) {
         self.unexplained.retain(|_, (offset, _)| *offset >= start_offset);
+        self.values.clear();
         for reader in &mut self.readers {
             reader.entries.retain(|entry| entry.offset >= start_offset);
             reader.unread.start = reader.unread.start.max(start_offset);
@@ -160,8 +164,12 @@ impl Comparison {
                 reader.entries.front().filter(|it| it.offset == offset)?;
                 reader.entries.pop_front()
             });
-            for key in [source, copy].into_iter().flatten().filter_map(|entry| entry.key) {
+            for (side, entry) in [source, copy].into_iter().enumerate().filter(|_| self.is_compacted) {
+                let Some(Entry { key: Some(key), is_tombstone, .. }) = entry else { continue };
                 self.unexplained.remove(&key);
+                if self.values.len() < KEYS_MAX || self.values.contains_key(&key) {
+                    self.values.entry(key).or_default()[side] = !is_tombstone;
+                }
             }
             match (source, copy) {
                 _ if offset >= self.end => {}
@@ -174,7 +182,8 @@ impl Comparison {
     }
 
     fn on_one_sided(&mut self, entry: Entry, what: Difference) {
-        match entry.key.filter(|_| !entry.is_tombstone) {
+        let has_value = |key: &u64| self.values.get(key).is_some_and(|sides| sides.contains(&true));
+        match entry.key.filter(|key| !entry.is_tombstone || has_value(key)) {
             _ if !self.is_compacted => self.differ(entry.offset, what),
             Some(_) if self.unexplained.len() >= KEYS_MAX => self.report.unchecked += 1,
             Some(key) => _ = self.unexplained.insert(key, (entry.offset, what)),
@@ -235,6 +244,7 @@ mod tests {
         assert_eq!(compare(["- b=1 a=2", "a=1 b=1"], true), (1, None));
         assert_eq!(compare(["- - b=1", "a=1 a= b=1"], true), (1, None));
         assert_eq!(compare(["- - b=1", "a=1 - b=1"], true), (1, Some((0, Difference::Extra))));
+        assert_eq!(compare(["a=1 a= b=1", "a=1 - b=1"], true), (2, Some((1, Difference::Missing))));
         assert_eq!(compare(["a=1 !a=2", "- -"], true), (0, Some((0, Difference::Missing))));
     }
 }

@@ -52,11 +52,15 @@ pub fn take(
     let mut taken = Taken::default();
     for (name, Value { text, origin }) in renamed {
         let ours = here.get(name);
+        // Kafka writes 0.0001 as 1.0E-4.
+        let fraction = |text: &String| text.parse::<f64>().ok().filter(|_| name.ends_with(".ratio"));
+        let is_same =
+            ours.is_some_and(|ours| ours == text || fraction(ours).is_some_and(|it| Some(it) == fraction(text)));
         match own_matter(name, text, ours).map_or_else(|| check(name, text), |why| Err(why.to_owned())) {
-            Err(_) if *origin == Origin::BuiltIn || ours == Some(text) => {}
+            Err(_) if *origin == Origin::BuiltIn || is_same => {}
             Err(why) => _ = taken.left.insert(name.to_owned(), why),
             // What the topic has by name must not change with this cluster's defaults.
-            Ok(()) if ours != Some(text) || (is_new && *origin == Origin::Topic) => {
+            Ok(()) if !is_same || (is_new && *origin == Origin::Topic) => {
                 taken.set.insert(name.to_owned(), text.clone());
             }
             Ok(()) => {}
@@ -68,11 +72,11 @@ pub fn take(
 fn own_matter(name: &str, value: &str, ours: Option<&String>) -> Option<&'static str> {
     let is_lower = || value.parse::<i32>().ok() < ours.and_then(|ours| ours.parse().ok());
     match name {
-        "min.insync.replicas" if is_lower() => Some("this cluster's higher value stays"),
+        "min.insync.replicas" if is_lower() => Some("Chronik's higher value stays"),
         "replica.placement" => Some("it names Kafka's sites"),
         _ if name.ends_with(".throttled.replicas") => Some("it names Kafka's brokers"),
         _ if name.starts_with("remote.") || name.starts_with("local.retention.") => {
-            Some("tiering depends on this cluster's store; give it with --set")
+            Some("tiering depends on Chronik's store; give it with --set")
         }
         _ => None,
     }
@@ -97,6 +101,7 @@ mod tests {
             ("min.insync.replicas", "1", Origin::Broker),
             ("remote.storage.enable", "true", Origin::Topic),
             (OLD_LIMIT, "99", Origin::BuiltIn),
+            ("min.cleanable.dirty.ratio", "1.0E-4", Origin::Broker),
             ("unknown.set", "1", Origin::Topic),
             ("unknown.unset", "1", Origin::BuiltIn),
         ];
@@ -104,6 +109,7 @@ mod tests {
             source.map(|(name, text, origin)| (name.to_owned(), Value { text: text.to_owned(), origin })).into();
         let here = [("retention.ms", "5"), ("segment.ms", "7"), ("segment.bytes", "9"), ("min.insync.replicas", "2")];
         let mut here = Configs::from(here.map(|(name, text)| (name.to_owned(), text.to_owned())));
+        here.insert("min.cleanable.dirty.ratio".to_owned(), "0.0001".to_owned());
         let check = |name: &str, _: &str| if name.starts_with("unknown") { Err("unknown".to_owned()) } else { Ok(()) };
         let taken = take(&source, &here, true, check);
         assert_eq!(Vec::from_iter(taken.set.keys()), [NEW_LIMITS[0], NEW_LIMITS[1], "retention.ms", "segment.ms"]);

@@ -1,6 +1,6 @@
 //! When a consumer group's offsets may move to the copy.
 //!
-//! *Invariants*: a group moves once. Offsets that it has here are never changed, so nothing can rewind it.
+//! *Invariants*: offsets that a group has here are never changed, so nothing can rewind it.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ pub struct Group<P> {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// Commit the source's offsets, without their leader epochs: the copy has other ones.
+    /// Commit the source's offsets in the partitions that have none here, without their leader epochs: the copy has other ones.
     Commit,
     /// The group has the source's offsets here already.
     Moved,
@@ -28,10 +28,15 @@ pub fn judge<P: Ord>(source: &Group<P>, here: &Group<P>) -> Verdict {
     match () {
         () if source.members > 0 => Verdict::MembersInSource,
         () if source.offsets == here.offsets => Verdict::Moved,
-        () if !here.offsets.is_empty() => Verdict::HasOffsets,
+        () if source.offsets.keys().all(|it| here.offsets.contains_key(it)) => Verdict::HasOffsets,
         () if here.members > 0 => Verdict::MembersHere,
         () => Verdict::Commit,
     }
+}
+
+/// Whether the group would repeat records here, or has no offset where the source has one.
+pub fn is_unmoved<P: Ord>(source: &BTreeMap<P, i64>, here: &BTreeMap<P, i64>) -> bool {
+    source.iter().any(|(partition, offset)| here.get(partition).is_none_or(|ours| ours < offset))
 }
 
 /// Whether the copy has all records before a committed offset. A consumer would otherwise find its offset out of range,
@@ -51,6 +56,7 @@ mod tests {
         assert_eq!(judge(&group(0, &[7]), &group(0, &[])), Verdict::Commit);
         assert_eq!(judge(&group(0, &[7]), &group(1, &[7])), Verdict::Moved);
         assert_eq!(judge(&group(0, &[7]), &group(0, &[9])), Verdict::HasOffsets);
+        assert_eq!(judge(&group(0, &[7, 8]), &group(0, &[9])), Verdict::Commit);
         assert_eq!(judge(&group(1, &[7]), &group(0, &[])), Verdict::MembersInSource);
         assert_eq!(judge(&group(0, &[7]), &group(1, &[])), Verdict::MembersHere);
     }

@@ -29,7 +29,7 @@ pub enum Blocker {
     SourceUnknown,
     #[error("the copy is missing or has no leader")]
     CopyUnknown,
-    #[error("the copy ends at offset {copy}, and Kafka at {source_end}; `chronik take-over copy` must be running")]
+    #[error("the copy ends at offset {copy}, and Kafka at {source_end}")]
     Behind { copy: i64, source_end: i64 },
     #[error("Kafka ends at offset {source_end}, before the copy's {copy}: Kafka has lost records")]
     Ahead { copy: i64, source_end: i64 },

@@ -66,11 +66,17 @@ pub enum Standing {
     Stopped(String),
     /// The source has deleted the topic, and may have a new one of that name.
     Orphaned,
-    /// `offsets` is the sum of the source's end offsets at that time. It is unknown after a forced promotion.
+    /// `offsets` is the sum of the copy's end offsets at that time.
     Promoted {
-        offsets: Option<i128>,
+        offsets: i128,
     },
-    /// This cluster has a topic of that name that is no copy of the source's.
+    /// The copy is promoted, and the source has a new topic of that name.
+    Recreated,
+    /// The topic is a copy from the cluster with this id.
+    OfOtherSource(String),
+    /// The source does not describe the topic, for this reason.
+    Unreadable(String),
+    /// Chronik has a topic of that name that is no copy.
     NameTaken,
 }
 
@@ -80,8 +86,8 @@ pub fn source_name(cluster_id: &str, topic_id: &str) -> String {
 }
 
 /// The changes of configs that promote a copy. `offsets` is that of [`Standing::Promoted`].
-pub fn promotion(source: &str, offsets: Option<i128>) -> Vec<(String, Option<String>)> {
-    let note = offsets.map_or_else(|| source.to_owned(), |offsets| format!("{source} {offsets}"));
+pub fn promotion(source: &str, offsets: i128) -> Vec<(String, Option<String>)> {
+    let note = format!("{source} {offsets}");
     let changes = [(SOURCE, None), (CAUGHT_UP, None), (STOPPED, None), (PROMOTED, Some(note))];
     changes.map(|(name, value)| (name.to_owned(), value)).into()
 }
@@ -100,15 +106,17 @@ impl Standing {
     /// do with this take-over.
     pub fn of(cluster_id: &str, topic_id: Option<&str>, here: Option<&Configs>) -> Option<Standing> {
         let Some(here) = here else { return topic_id.map(|_| Standing::New) };
-        let Some((_, copied_id)) = source_of(here).and_then(|it| it.rsplit_once('/')).filter(|it| it.0 == cluster_id)
-        else {
-            return topic_id.map(|_| Standing::NameTaken);
+        let copied_id = match source_of(here).and_then(|it| it.rsplit_once('/')) {
+            Some((source, copied_id)) if source == cluster_id => copied_id,
+            Some((other, _)) => return topic_id.map(|_| Standing::OfOtherSource(other.to_owned())),
+            None => return topic_id.map(|_| Standing::NameTaken),
         };
         let is_same = topic_id == Some(copied_id);
         Some(match (given(here, SOURCE), given(here, STOPPED)) {
-            (None, _) if topic_id.is_some() && !is_same => Standing::NameTaken,
+            (None, _) if topic_id.is_some() && !is_same => Standing::Recreated,
             (None, _) => {
-                Standing::Promoted { offsets: given(here, PROMOTED).and_then(|it| it.split_once(' ')?.1.parse().ok()) }
+                let offsets = given(here, PROMOTED).and_then(|it| it.split_once(' ')?.1.parse().ok());
+                Standing::Promoted { offsets: offsets.unwrap_or(0) }
             }
             (Some(_), Some(why)) => Standing::Stopped(why.to_owned()),
             (Some(_), None) if is_same => Standing::Importing,
@@ -120,24 +128,29 @@ impl Standing {
         match self {
             Standing::New => "new",
             Standing::Importing => "copying",
-            Standing::Stopped(_) | Standing::Orphaned => "stopped",
-            Standing::Promoted { .. } => "promoted",
-            Standing::NameTaken => "refused",
+            Standing::Stopped(_) | Standing::Orphaned | Standing::Unreadable(_) => "stopped",
+            Standing::Promoted { .. } | Standing::Recreated => "promoted",
+            Standing::NameTaken | Standing::OfOtherSource(_) => "refused",
         }
     }
 
     /// Why the topic is not copied, and what to do.
     pub fn obstacle(&self) -> Option<String> {
-        const REMEDY: &str = "Delete the topic here to copy it anew, or keep it as it is with `promote --force`";
-        match self {
-            Standing::New | Standing::Importing | Standing::Promoted { .. } => None,
-            Standing::Stopped(why) => Some(format!("{why}. {REMEDY}")),
-            Standing::Orphaned => Some(format!("Kafka has deleted the topic that this is a copy of. {REMEDY}")),
-            Standing::NameTaken => Some(
-                "this cluster has another topic of that name. Delete it, or leave it out with --exclude-topics"
-                    .to_owned(),
+        const KEEP: &str = "keep it as it is with `promote --force --topics NAME`";
+        const EXCLUDE: &str = "leave it out with --exclude-topics";
+        Some(match self {
+            Standing::New | Standing::Importing | Standing::Promoted { .. } | Standing::Recreated => return None,
+            Standing::Stopped(why) => format!(
+                "{why}. Either {KEEP}, or delete it in Chronik to copy it anew. That destroys the records that only the \
+                 copy has, and the offsets of moved groups in it"
             ),
-        }
+            Standing::Orphaned => {
+                format!("Kafka has deleted the topic, or hides it from this user. You can {KEEP}, or {EXCLUDE}")
+            }
+            Standing::Unreadable(why) => why.clone(),
+            Standing::OfOtherSource(id) => format!("it is a copy from cluster {id}. Check --from, or {EXCLUDE}"),
+            Standing::NameTaken => format!("Chronik has another topic of that name. Check --from and -b, or {EXCLUDE}"),
+        })
     }
 }
 
@@ -155,11 +168,11 @@ mod tests {
         assert_eq!(standing(Some("t"), &[(SOURCE, "c/t"), (STOPPED, "why")]), Some(Standing::Stopped("why".into())));
         assert_eq!(standing(Some("new"), &[(SOURCE, "c/t")]), Some(Standing::Orphaned));
         assert_eq!(standing(None, &[(SOURCE, "c/t")]), Some(Standing::Orphaned));
-        assert_eq!(standing(Some("t"), &[(SOURCE, "other/t")]), Some(Standing::NameTaken));
+        assert_eq!(standing(Some("t"), &[(SOURCE, "other/t")]), Some(Standing::OfOtherSource("other".into())));
         assert_eq!(standing(Some("t"), &[]), Some(Standing::NameTaken));
         assert_eq!(standing(None, &[(SOURCE, "other/t")]), None);
-        assert_eq!(standing(None, &[(PROMOTED, "c/t 7")]), Some(Standing::Promoted { offsets: Some(7) }));
-        assert_eq!(standing(Some("new"), &[(PROMOTED, "c/t 7")]), Some(Standing::NameTaken));
+        assert_eq!(standing(None, &[(PROMOTED, "c/t 7")]), Some(Standing::Promoted { offsets: 7 }));
+        assert_eq!(standing(Some("new"), &[(PROMOTED, "c/t 7")]), Some(Standing::Recreated));
     }
 
     #[test]

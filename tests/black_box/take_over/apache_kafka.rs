@@ -15,7 +15,7 @@ fn records_groups_and_rights_arrive_with_their_offsets() {
     let it = TakeOver::new(kafka.bootstrap(), here.bootstrap());
     let open = fill(&it.from);
 
-    it.ends("copy --dry-run", 0, "This cluster gets 3 ACLs and 1 quota from Kafka.");
+    it.ends("copy --dry-run", 0, "Chronik gets 3 ACLs and 1 quota from Kafka.");
     it.ends("copy", 1, "nothing was changed");
     it.ends("group readers", 1, "which is not being copied");
     let (mut copier, _folder) = it.start_copier();
@@ -46,9 +46,10 @@ fn records_groups_and_rights_arrive_with_their_offsets() {
 
     it.here.feed("produce empty", "new");
     assert_eq!(it.here.run("consume empty -g readers -e --format {offset}"), "3\n");
-    it.ends("group readers", 1, "it has other offsets here, which stay");
+    it.ends("group readers", 1, "it has other offsets in Chronik, which stay");
     it.from.feed("produce plain", "late");
-    it.ends("status", 3, "Kafka has got 1 record since the promotion");
+    it.ends("status", 3, "Kafka has 1 record that came too late");
+    TakeOver::new(here.bootstrap(), kafka.bootstrap()).ends("status", 1, "is not Chronik");
 }
 
 /// Returns a producer whose transaction is open.

@@ -26,6 +26,7 @@ fn a_source_that_has_lost_copied_records_stops_the_topic_for_good() {
     clients::copy_folder(&backup.path().join("data"), &source.data_dir(), "always");
     source.launch();
     it.ends("status", 3, "Kafka ends at offset 1, before the copy's 2");
+    it.ends(COPY, 3, "t-0 is not copied: Kafka ends at offset 1");
     it.from.feed("produce t", "other");
 
     let why = "the copy has other records than Kafka at offset 1";
@@ -44,14 +45,15 @@ fn no_topic_is_deleted_or_taken_for_another() {
     it.from.run("topic create t ours other");
     it.from.feed("produce t", "x\ny");
     it.here.run("topic create ours");
-    it.ends("copy --dry-run", 3, "topic ours: this cluster has another topic of that name");
-    it.ends(COPY, 3, "Kafka has deleted the topic that this is a copy of");
+    it.ends("copy --dry-run", 3, "topic ours: Chronik has another topic of that name");
+    it.ends(COPY, 3, "Kafka has deleted the topic");
     assert_eq!(it.here.run("consume t -e"), "a\n");
     it.ends(PROMOTE, 1, "nothing was promoted");
     it.ends(&format!("{PROMOTE} --topics oth.*"), 0, "promoted 1 topic");
 
     TakeOver::new(it.here.0.clone(), it.here.0.clone()).ends(COPY, 1, "both lead to cluster");
     it.ends("status --topics missing", 1, "no topic that matches");
+    it.ends("status --topics other,typo", 0, "--topics typo matches no topic");
     let Output { stderr, .. } = clients::run(&mut it.here.command("topic alter t --unset import.source"), b"", LIMIT);
     assert!(stderr.contains("take-over promote"), "{stderr}");
 }
@@ -77,10 +79,63 @@ fn a_forced_promotion_aborts_what_a_lost_source_has_left_open() {
     let (it, mut source, _here) = copied();
     let _open = it.from.begin("open", "t");
     it.ends(COPY, 0, "all records are copied");
+    it.ends("promote --force --yes", 1, "Kafka answers");
     source.kill();
     it.ends(PROMOTE, 1, "Kafka: no broker answers");
-    it.ends("promote --force", 1, "in t-0, from offset 1 on is aborted");
+    it.ends("promote --force", 1, "in t-0, from offset 1 on would be aborted");
     it.ends("promote --force --yes", 0, "promoted 1 topic, and aborted 1 transaction");
     it.here.feed("produce t", "b");
     assert_eq!(it.here.run("consume t -e"), "a\nb\n");
+}
+
+#[test]
+fn kafkas_rules_follow_only_for_the_topics_that_are_not_promoted() {
+    let (it, _source, _here) = copied();
+    it.ends(PROMOTE, 0, "promoted 1 topic");
+    it.from.run("acl add --user * --deny --operation write --topic t");
+    it.from.run("topic create first");
+    let (copier, _folder) = it.start_copier();
+    it.shows("/topics/0/state", "copying");
+    it.from.run("acl add --user eve --deny --operation read --topic secret");
+    it.from.run("topic create secret");
+    it.shows("/topics/1/state", "copying");
+    let acls = it.here.run("acl list");
+    assert!(acls.contains("secret") && !acls.contains("Write"), "{acls}");
+
+    // This denial also covers the promoted topic, so it is the operator's to add.
+    it.from.run("acl add --user bob --deny --operation read --topic t --prefixed");
+    it.from.run("topic create top");
+    eventually(LIMIT, "the topic is held back", || copier.log().contains("topic top: Chronik lacks").then_some(()));
+    // A promoted topic that is deleted does not come back.
+    it.here.run("topic delete t --yes");
+    it.shows("/topics/3/state", "copying");
+    it.here.run("topic undelete t");
+}
+
+#[test]
+fn late_records_keep_a_group_from_moving_and_a_new_topic_in_kafka_blocks_nothing() {
+    let (it, _source, _here) = copied();
+    it.ends("promote --force --yes --topics t", 0, "promoted 1 topic");
+    it.from.feed("produce t", "late");
+    it.from.run("consume t -g readers -e");
+    it.here.feed("produce t", "new");
+    it.ends("status", 3, "Kafka has 1 record that came too late");
+    it.ends("group readers", 1, "has late records in Kafka");
+    it.from.run("topic delete t --yes");
+    it.from.run("topic create t u");
+    it.ends(COPY, 0, "all records are copied");
+    it.here.run("topic alter u -p 2");
+    it.ends("status", 3, "the copy has 2 partitions and Kafka 1");
+    it.shows("/topics/0/state", "promoted");
+}
+
+#[test]
+fn no_record_is_copied_into_a_cluster_that_would_show_it_to_everybody() {
+    let (source, here) = (broker(), Broker::start());
+    let it = TakeOver::new(source.bootstrap(), here.bootstrap());
+    it.from.run("topic create t");
+    it.from.run("acl add --user shop --producer --topic t");
+    it.ends(COPY, 1, "Chronik has no authorizer.class.name");
+    it.ends(&format!("{COPY} --no-access"), 0, "all records are copied");
+    it.ends(&format!("{PROMOTE} --timeout 2"), 1, "Chronik has no authorizer.class.name");
 }

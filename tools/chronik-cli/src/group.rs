@@ -4,8 +4,9 @@ pub(crate) mod commits;
 pub(crate) mod description;
 
 use kafka_protocol::ResponseError;
+use kafka_protocol::messages::list_groups_response::ListedGroup;
 use kafka_protocol::messages::{DeleteGroupsRequest, ListGroupsRequest};
-use operator::client::{check, text};
+use operator::client::{Client, check, text};
 use operator::table::{count, or_dash};
 use operator::{Common, Consent, Outcome, note};
 use serde::Serialize;
@@ -63,11 +64,14 @@ struct Listed {
     coordinator: i32,
 }
 
+pub(crate) fn listed(broker: &mut Client) -> Result<Vec<ListedGroup>> {
+    let listed = broker.call(&ListGroupsRequest::default())?;
+    check("cannot list the groups", listed.error_code, None).map(|()| listed.groups)
+}
+
 fn list(common: &Common) -> Outcome {
     let mut groups = Cluster::connect(common)?.ask_brokers(|coordinator, broker| {
-        let listed = broker.call(&ListGroupsRequest::default())?;
-        check("cannot list the groups", listed.error_code, None)?;
-        let groups = listed.groups.into_iter().map(|it| Listed {
+        let groups = listed(broker)?.into_iter().map(|it| Listed {
             name: it.group_id.to_string(),
             state: it.group_state.to_string(),
             protocol: if it.group_type.is_empty() { "classic".to_owned() } else { it.group_type.to_lowercase() },

@@ -19,7 +19,9 @@ mod users;
 mod verify;
 mod workers;
 
-use operator::client::Client;
+use kafka_protocol::messages::ApiVersionsRequest;
+use model::level;
+use operator::client::{Client, text};
 use operator::{Common, Failure, Outcome};
 use regex::Regex;
 
@@ -52,15 +54,18 @@ pub(crate) struct Both {
     /// A client's properties file with the settings for Kafka's TLS and SASL
     #[arg(long, value_name = "FILE", value_parser = |path: &str| login::Settings::read(path.as_ref()))]
     from_config: Option<login::Settings>,
-    /// Only the topics whose whole names match one of these regular expressions
-    #[arg(long, value_name = "REGEX,..", alias = "topic", default_value = ".*", value_parser = Names::parse)]
-    topics: Names,
+    /// Only the topics whose whole names match one of these regular expressions [default: all]
+    #[arg(long, value_name = "REGEX,..", alias = "topic", value_parser = Names::parse)]
+    topics: Option<Names>,
     /// Leaves these topics out
     #[arg(long, value_name = "REGEX,..", default_value = "__.*", value_parser = Names::parse)]
     exclude_topics: Names,
     /// Topic configs that do not follow Kafka's
     #[arg(long, value_name = "REGEX,..", value_parser = Names::parse)]
     exclude_configs: Option<Names>,
+    /// Leaves ACLs and quotas out
+    #[arg(long)]
+    no_access: bool,
     #[command(flatten)]
     common: Common,
 }
@@ -72,7 +77,7 @@ struct Clusters {
 
 /// A set of names, written as in MirrorMaker's settings.
 #[derive(Clone)]
-struct Names(Regex);
+struct Names(Vec<Regex>);
 
 impl Task {
     pub(crate) fn run(self) -> Outcome {
@@ -89,9 +94,14 @@ impl Task {
 
 impl Both {
     fn connect(&self) -> Result<Clusters> {
-        let here = Cluster::connect(&self.common)?;
+        let here = self.connect_to_chronik()?;
         let kafka = self.connect_to_kafka(&here)?;
         Ok(Clusters { kafka, here })
+    }
+
+    fn connect_to_chronik(&self) -> Result<Cluster> {
+        let mut here = Cluster::connect(&self.common)?;
+        check_target(&mut here.any).map(|()| here)
     }
 
     fn connect_to_kafka(&self, here: &Cluster) -> Result<Cluster> {
@@ -110,7 +120,9 @@ impl Both {
 
     fn selects(&self, topic: &str) -> bool {
         const OF_COORDINATORS: [&str; 3] = ["__consumer_offsets", "__transaction_state", "__share_group_state"];
-        self.topics.contains(topic) && !self.exclude_topics.contains(topic) && !OF_COORDINATORS.contains(&topic)
+        self.topics.as_ref().is_none_or(|topics| topics.contains(topic))
+            && !self.exclude_topics.contains(topic)
+            && !OF_COORDINATORS.contains(&topic)
     }
 
     fn follows_config(&self, name: &str) -> bool {
@@ -133,20 +145,57 @@ impl Names {
             is_in_braces = it == '{' || (is_in_braces && it != '}');
             it == ',' && !is_in_braces
         });
-        let checked = patterns.map(|pattern| Regex::new(pattern.trim()).map(|it| format!("(?:{it})")));
-        let whole =
-            checked.collect::<Result<Vec<_>, _>>().and_then(|all| Regex::new(&format!("^(?:{})$", all.join("|"))));
-        whole.map(Names).map_err(|error| format!("{error}\nwrite `.*` for any text"))
+        let whole = |pattern: &str| {
+            if pattern
+                .strip_suffix('*')
+                .is_some_and(|rest| rest.ends_with(|it: char| it.is_alphanumeric() || "_-".contains(it)))
+            {
+                return Err(format!("{pattern} would repeat its last letter; write `.*` for any text"));
+            }
+            let anchored = Regex::new(pattern).and_then(|_| Regex::new(&format!("^(?:{pattern})$")));
+            anchored.map_err(|error| format!("{error}\nwrite `.*` for any text"))
+        };
+        patterns.map(str::trim).map(whole).collect::<Result<_, _>>().map(Names)
     }
 
     fn contains(&self, name: &str) -> bool {
-        self.0.is_match(name)
+        self.0.iter().any(|pattern| pattern.is_match(name))
     }
+
+    /// The patterns that match none of these names, as they were written.
+    fn unused<'a>(&'a self, names: &'a [&String]) -> impl Iterator<Item = &'a str> {
+        let unused = self.0.iter().filter(|pattern| !names.iter().any(|name| pattern.is_match(name)));
+        unused.filter_map(|pattern| pattern.as_str().strip_prefix("^(?:")?.strip_suffix(")$"))
+    }
+}
+
+fn check_target(broker: &mut Client) -> Result<()> {
+    let request = ApiVersionsRequest::default().with_client_software_name(text("chronik"));
+    let found = broker.call(&request.with_client_software_version(text(env!("CARGO_PKG_VERSION"))))?;
+    let address = broker.address();
+    if !found.supported_features.iter().any(|it| it.name.as_str() == level::FEATURE) {
+        return Err(format!("the broker at {address} is not Chronik: -b must name Chronik, and --from Kafka").into());
+    }
+    let finalized = found.finalized_features.iter().find(|it| it.name.as_str() == level::FEATURE);
+    if finalized.is_none_or(|it| i64::from(it.max_version_level) < level::IMPORTS.into()) {
+        return Err(format!(
+            "the cluster at {address} cannot import yet: upgrade all its brokers, and see `chronik finish-upgrade`"
+        )
+        .into());
+    }
+    Ok(())
 }
 
 /// Says which cluster a failure is of.
 fn in_kafka(failure: Failure) -> Failure {
-    failure.reworded(|text| format!("Kafka: {text}"))
+    failure.reworded(|text| match text.split_once(" lacks an ACL on ") {
+        // The usual advice is for Chronik's ACLs.
+        Some((what, rest)) => {
+            let resource = rest.split(" (").next().unwrap_or(rest);
+            format!("Kafka: {what} lacks an ACL on {resource} (see \"Logins\" in docs/start/migration.md)")
+        }
+        None => format!("Kafka: {text}"),
+    })
 }
 
 #[cfg(test)]
@@ -158,6 +207,6 @@ mod tests {
         let names = Names::parse("orders, shop\\..*,a{2,3}").unwrap();
         assert!(["orders", "shop.eu", "aaa"].iter().all(|name| names.contains(name)));
         assert!(!["orders-2", "shop", "a"].iter().any(|name| names.contains(name)));
-        assert!(Names::parse("*").is_err() && Names::parse("a)|(b").is_err());
+        assert!(["*", "shop*", "a)|(b"].iter().all(|list| Names::parse(list).is_err()));
     }
 }

@@ -102,7 +102,8 @@ impl Task {
 }
 
 pub(crate) fn list(broker: &mut Client) -> Result<BTreeMap<String, Credentials>> {
-    let listed = broker.call(&DescribeUserScramCredentialsRequest::default().with_users(None))?;
+    // An empty list means all users, as null does. But Kafka never answers if it denies a request with null.
+    let listed = broker.call(&DescribeUserScramCredentialsRequest::default().with_users(Some(Vec::new())))?;
     check("cannot list the users", listed.error_code, listed.error_message.as_ref())?;
     let users = listed.results.iter().map(|user| {
         let of = |hash: ScramHash| {

@@ -67,9 +67,9 @@ fn warning(draft: &Draft) -> Vec<String> {
         let loss = match loss {
             Loss::Kerberos => "NO KERBEROS: its clients must change to SCRAM, OAUTHBEARER or certificates. See:",
             Loss::Users => {
-                "NO USERS: put those of JAAS into sasl.users.file, and create SCRAM users again with kafka-configs.sh. See:"
+                "NO USERS: put those of JAAS into sasl.users.file, and import SCRAM users with `chronik take-over users`. See:"
             }
-            Loss::Acls => "NO ACLs YET: Kafka keeps them in its metadata. Create them again with kafka-acls.sh. See:",
+            Loss::Acls => "NO ACLs YET: Kafka keeps them in its metadata. `chronik take-over copy` brings them along. See:",
             Loss::Peers => "PEER PORT: without peer.tls, whoever reaches it can read and change everything. See:",
             Loss::Other => "NO PLUGINS OR DELEGATION TOKENS: check whether your protection depends on these. Dropped:",
         };

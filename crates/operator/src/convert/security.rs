@@ -87,7 +87,7 @@ pub(super) fn protect_peers(listeners: &Listeners, draft: &mut Draft) {
     let why =
         "only TLS protects the peer port. If only brokers can reach it, write \"off\" and delete the lines peer.ssl.*";
     draft.gap("peer.tls", why, Some("require"));
-    let why = "this broker's key and certificate for other brokers; `chronik-server init-secure` makes them";
+    let why = "this broker's key and certificate for other brokers; `chronik init-secure` makes them";
     draft.gap("peer.ssl.keystore.location", why, Some("/etc/chronik/peer.pem"));
     draft.gap("peer.ssl.truststore.location", "a CA that signs only brokers", Some("/etc/chronik/peer-ca.pem"));
 }

@@ -1,44 +1,53 @@
-//! The ACLs and quotas that Kafka has and this cluster lacks.
+//! The ACLs and quotas that Kafka has and Chronik lacks.
 //!
-//! *Invariants*: nothing is removed or overwritten here. Nothing is added once a topic has been promoted: the operator
-//! may then have revoked it here on purpose.
+//! *Invariants*: nothing is removed or overwritten. Kafka's rules apply only to what Kafka still owns: an ACL is not added
+//! if it covers a promoted topic, and after the first promotion only ACLs on topics are. The operator may have revoked
+//! the others in Chronik, or have added them in Kafka to keep clients away from there.
 
 use std::collections::BTreeSet;
 
 use kafka_protocol::messages::alter_client_quotas_request::OpData;
 use operator::client::text;
 use operator::table::count;
-use security::acl::Acl;
+use security::acl::{Acl, Operation, Permission, ResourceType};
 use security::quota::Rate;
 use serde::Serialize;
 
-use super::{Clusters, in_kafka};
+use super::plan::some_of;
+use super::{Both, Clusters, in_kafka, topics};
 use crate::cluster::Cluster;
 use crate::quota::Quotas;
 use crate::{Result, acl, quota, user};
 
 #[derive(Default, Serialize)]
 pub(super) struct Access {
+    /// What `copy` adds.
     pub acls: BTreeSet<Acl>,
     pub quotas: Vec<Quotas>,
-    /// What cannot be taken, with the reason.
+    /// The ACLs that Chronik lacks, and that `copy` does not add.
+    withheld: BTreeSet<Acl>,
+    /// What is not taken, with the reason.
+    #[serde(skip)]
     pub left: Vec<String>,
-    /// The differences that this command does not remove.
+    /// Other differences.
+    #[serde(skip)]
     pub remarks: Vec<String>,
-    /// Kafka has ACLs, and this cluster would admit everybody.
-    pub is_unprotected: bool,
+    /// Kafka has ACLs, and Chronik would admit everybody.
+    is_unprotected: bool,
 }
 
 impl Access {
-    pub(super) fn compare(clusters: &mut Clusters) -> Result<Access> {
+    pub(super) fn compare(both: &Both, clusters: &mut Clusters) -> Result<Access> {
         let mut access = Access::default();
-        access.compare_acls(clusters)?;
-        access.compare_quotas(clusters)?;
-        // Only a user with Describe on the cluster is told.
-        if let (Ok(kafka), Ok(here)) = (user::list(&mut clusters.kafka.any), user::list(&mut clusters.here.any))
-            && let missing @ 1.. = kafka.keys().filter(|name| !here.contains_key(*name)).count()
-        {
-            access.remarks.push(format!("this cluster lacks {}: see `take-over users`", count(missing, "SCRAM user")));
+        if !both.no_access {
+            let hint = |text| format!("{text}; with --no-access, ACLs and quotas are left out");
+            access
+                .compare_acls(clusters)
+                .and_then(|()| access.compare_quotas(clusters))
+                .map_err(|it| it.reworded(hint))?;
+        }
+        if access.missing().is_some() {
+            access.withhold(&topics::promoted(clusters)?);
         }
         Ok(access)
     }
@@ -49,14 +58,12 @@ impl Access {
         };
         let Some(ours) = here.persist(|here| acl::list_if_enabled(&mut here.any))? else {
             self.is_unprotected = !theirs.is_empty();
-            let why = "this cluster has no authorizer.class.name, so every client may read the copies";
-            self.left.extend(self.is_unprotected.then(|| format!("{}: {why}", count(theirs.len(), "ACL"))));
+
             return Ok(());
         };
         self.acls = &theirs - &ours;
-        if let extra @ 1.. = ours.difference(&theirs).count() {
-            self.remarks.push(format!("this cluster has {} that Kafka lacks or has revoked", count(extra, "ACL")));
-        }
+        let extra = &ours - &theirs;
+        self.remarks.extend((!extra.is_empty()).then(|| format!("Kafka lacks or has revoked the {}", named(&extra))));
         Ok(())
     }
 
@@ -70,7 +77,7 @@ impl Access {
                     None if is_known => return true,
                     None => self.left.push(format!("quota {name} of {whose}: Chronik has no such quota")),
                     Some(ours) if ours == rate => {}
-                    Some(ours) => self.remarks.push(format!("{name} of {whose} is {ours} here, and {rate} in Kafka")),
+                    Some(ours) => self.remarks.push(format!("{name} of {whose} is {ours}, but {rate} in Kafka")),
                 }
                 false
             });
@@ -79,28 +86,61 @@ impl Access {
         Ok(())
     }
 
-    /// Such as `3 ACLs and 1 quota`; `None` if nothing is missing.
+    fn withhold(&mut self, promoted: &[String]) {
+        const WHY: &str = "a promotion has made that Chronik's own matter";
+        if promoted.is_empty() {
+            return;
+        }
+        let is_kafkas =
+            |acl: &Acl| acl.resource_type == ResourceType::Topic && !promoted.iter().any(|it| acl.covers(it));
+        (self.acls, self.withheld) = std::mem::take(&mut self.acls).into_iter().partition(is_kafkas);
+        self.left.extend((!self.withheld.is_empty()).then(|| format!("{}: {WHY}", named(&self.withheld))));
+        self.left.extend(self.quotas.drain(..).map(|it| format!("quotas of {}: {WHY}", quota::title(&it.entity))));
+    }
+
+    /// Such as `3 ACLs and 1 quota`; `None` if there is nothing to add.
     pub(super) fn missing(&self) -> Option<String> {
         let counts = [(self.acls.len(), "ACL"), (self.quotas.iter().map(|it| it.rates.len()).sum(), "quota")];
         let parts = Vec::from_iter(counts.into_iter().filter(|it| it.0 > 0).map(|(number, noun)| count(number, noun)));
         (!parts.is_empty()).then(|| parts.join(" and "))
     }
 
-    /// Turns what would be added into a remark.
-    pub(super) fn only_remark(mut self, remedy: &str) -> Access {
-        self.remarks.extend(self.missing().map(|missing| format!("this cluster lacks {missing} of Kafka's: {remedy}")));
-        Access { acls: BTreeSet::new(), quotas: Vec::new(), ..self }
+    /// Why the topic's records would be less protected than in Kafka, even after `add`. A denial of Write keeps nobody from them.
+    pub(super) fn exposure(&self, topic: &str) -> Option<String> {
+        let protects = |acl: &&Acl| {
+            let is_denial = acl.permission == Permission::Deny && acl.operation != Operation::Write;
+            is_denial && acl.resource_type == ResourceType::Topic && acl.covers(topic)
+        };
+        if self.is_unprotected {
+            return Some(
+                "Kafka has ACLs, but Chronik has no authorizer.class.name; set it, or give --no-access".into(),
+            );
+        }
+        let denial = self.withheld.iter().find(protects)?;
+        Some(format!("Chronik lacks Kafka's denial ({denial}); add it, or give --no-access"))
     }
 
-    pub(super) fn add(&self, here: &mut Cluster) -> Result<()> {
+    pub(super) fn add(&mut self, here: &mut Cluster) -> Result<()> {
         const ACLS_PER_REQUEST: usize = 1000;
-        for Quotas { entity, rates } in &self.quotas {
+        for Quotas { entity, rates } in std::mem::take(&mut self.quotas) {
             let changes = rates.iter().map(|(name, rate)| OpData::default().with_key(text(name)).with_value(*rate));
-            quota::alter(here, entity, changes.collect())?;
+            quota::alter(here, &entity, changes.collect())?;
         }
         // An interruption must not leave a permission without its denial. The cluster's own ACLs may lock this user out.
-        let mut acls = Vec::from_iter(self.acls.iter().cloned());
-        acls.sort_by_key(|acl| (acl.resource_type == security::acl::ResourceType::Cluster, acl.permission));
+        let mut acls = Vec::from_iter(std::mem::take(&mut self.acls));
+        acls.sort_by_key(|acl| (acl.resource_type == ResourceType::Cluster, acl.permission));
         acls.chunks(ACLS_PER_REQUEST).try_for_each(|acls| acl::add(here, acls))
     }
+}
+
+fn named(acls: &BTreeSet<Acl>) -> String {
+    some_of(&Vec::from_iter(acls.iter().map(|acl| format!("({acl})"))), "ACL")
+}
+
+/// Only a user with Describe on both clusters is told.
+pub(super) fn missing_users(clusters: &mut Clusters) -> Option<String> {
+    let (kafka, here) = (user::list(&mut clusters.kafka.any).ok()?, user::list(&mut clusters.here.any).ok()?);
+    let missing = Vec::from_iter(kafka.into_keys().filter(|name| !here.contains_key(name)));
+    let remedy = "run `take-over users`, unless sasl.users.file has them";
+    (!missing.is_empty()).then(|| format!("not imported yet: {}; {remedy}", some_of(&missing, "SCRAM user")))
 }

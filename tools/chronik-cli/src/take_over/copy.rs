@@ -1,7 +1,8 @@
 //! `chronik take-over copy`: shows the plan, and then keeps the copies up to date while the workers move the records.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
+use std::ops::Range;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -9,11 +10,13 @@ use extensions::import::{CAUGHT_UP, STOPPED};
 use operator::table::{count, size};
 use operator::{Consent, Failure, Outcome, Verdict, note};
 use takeover::topic::{CaughtUp, Standing};
+use uuid::Uuid;
 
+use super::access::Access;
 use super::plan::Plan;
 use super::topics::{self, Pair, Template};
 use super::workers::{self, Workers};
-use super::{Both, Clusters};
+use super::{Both, Clusters, readiness};
 use crate::Result;
 use crate::configs::{Change, alter_topics};
 use crate::stop::Stop;
@@ -24,6 +27,8 @@ const TICK: Duration = Duration::from_millis(50);
 const LOOK_INTERVAL: Duration = Duration::from_secs(2);
 /// How often progress goes to a log.
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
+/// Failures that pass within this time are those of any change of leader, and get no message.
+const PATIENCE: Duration = Duration::from_secs(3);
 /// How long a message is not repeated.
 const SILENCE: Duration = Duration::from_secs(60);
 /// So much of a copy's time may be lost in a restart, and at most a tenth of `delete.retention.ms`.
@@ -37,15 +42,13 @@ pub(crate) struct Args {
     /// Ends when all records that Kafka has are copied
     #[arg(long)]
     until_end: bool,
-    /// The number of replicas of each copy [default: this cluster's]
+    /// The number of replicas of each copy [default: Chronik's]
     #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(i16).range(1..))]
     replicas: Option<i16>,
     /// Gives new copies this config instead of Kafka's, such as remote.storage.enable=true; may be repeated
     #[arg(long, value_name = "NAME=VALUE", value_parser = pair)]
     set: Vec<(String, String)>,
-    /// Leaves ACLs and quotas out
-    #[arg(long)]
-    no_access: bool,
+
     /// The most bytes that are copied in a second
     #[arg(long, value_name = "BYTES", value_parser = clap::value_parser!(u64).range(1024..))]
     rate: Option<u64>,
@@ -62,7 +65,7 @@ pub(super) fn run(args: &Args) -> Outcome {
     let (both, clusters) = (&args.both, &mut args.both.connect()?);
     let template = Template::new(clusters, args.replicas, args.set.iter().cloned().collect())?;
     let pairs = topics::some_pairs(both, clusters)?;
-    let plan = Plan::new(both, clusters, &template, &pairs, !args.no_access)?;
+    let plan = Plan::new(both, clusters, &template, &pairs)?;
     show(&both.common, serde_json::json!(plan), &plan)?;
     if args.dry_run {
         return Ok(Verdict::fine_if(plan.is_whole()));
@@ -70,14 +73,14 @@ pub(super) fn run(args: &Args) -> Outcome {
     if let Some(deed) = plan.deed() {
         args.consent.ask(&clusters.here.any, "", &deed)?;
     }
-    // The records must never be here without their ACLs.
-    plan.access.add(&mut clusters.here)?;
+
     let (stop, workers) = (Stop::on_signals(), &Workers::new(args.rate));
     thread::scope(|scope| {
         for twin in (0..args.workers).map(|_| clusters.twin()) {
             scope.spawn(move || workers.work(twin));
         }
-        let mut copier = Copier { args, clusters, template, workers, pairs: Vec::new(), said: BTreeMap::new() };
+        let (pairs, promoted, said, failing) = Default::default();
+        let mut copier = Copier { args, clusters, template, workers, pairs, promoted, said, failing };
         let outcome = copier.run(&stop);
         workers.end();
         outcome
@@ -91,20 +94,27 @@ struct Copier<'a> {
     workers: &'a Workers,
     /// As of the last look.
     pairs: Vec<Pair>,
+    /// Kafka's ids of the topics that were seen promoted. One that is deleted afterwards must not come back.
+    promoted: BTreeSet<(String, Uuid)>,
     said: BTreeMap<String, Instant>,
+    /// From the first to the last of the passing failures that have come without a long pause.
+    failing: Option<Range<Instant>>,
 }
 
 impl Copier<'_> {
     fn run(&mut self, stop: &Stop) -> Outcome {
         let (started, mut terminal) = (Instant::now(), terminal::Progress::new());
         let (mut look_at, mut reported, mut is_current) = (started, (started, 0), false);
+        // A look that has waited for a broker says nothing about the cost of the next.
+        let mut last_look = Duration::ZERO;
         while !stop.is_asked() {
             if Instant::now() >= look_at {
                 let began = Instant::now();
                 let looked = stop.at_once_during(|| self.look());
                 is_current = matches!(looked, Ok(true));
-                look_at =
-                    Instant::now() + if let Ok(false) = looked { TICK } else { LOOK_INTERVAL.max(9 * began.elapsed()) };
+                let took = if looked.is_ok() { began.elapsed() } else { Duration::ZERO };
+                let cost = std::mem::replace(&mut last_look, took).min(took);
+                look_at = Instant::now() + if let Ok(false) = looked { TICK } else { LOOK_INTERVAL.max(9 * cost) };
                 looked.map(drop).or_else(|failure| self.on_failure(failure))?;
             }
             let (notices, failures, summary) = {
@@ -137,6 +147,12 @@ impl Copier<'_> {
         self.write_notes()?;
         let is_fine = |pair: &&Pair| pair.is_promoted() || pair.standing == Standing::Importing;
         note(summary.line((started, 0)));
+        let look = readiness::look(self.clusters, &self.pairs);
+        let late = readiness::lines(&look.late(&self.pairs));
+        if !late.is_empty() {
+            late.iter().for_each(note);
+            return Ok(Verdict::Trouble);
+        }
         match self.pairs.len() - self.pairs.iter().filter(is_fine).count() + summary.stopped_topics {
             0 if self.pairs.iter().all(Pair::is_promoted) => note("all topics are promoted"),
             0 => note("all records are copied"),
@@ -154,10 +170,18 @@ impl Copier<'_> {
         let noted = self.write_notes();
         let both = &self.args.both;
         self.pairs = topics::pairs(both, self.clusters)?;
+        let key = |pair: &Pair| Some((pair.name.clone(), pair.kafka.as_ref()?.id));
+        self.promoted.extend(self.pairs.iter().filter(|pair| pair.is_promoted()).filter_map(key));
+        self.pairs
+            .retain(|pair| pair.standing != Standing::New || key(pair).is_none_or(|it| !self.promoted.contains(&it)));
         self.workers.assign(&self.pairs);
-        let here = &mut self.clusters.here;
-        let refused = self.template.create(both, here, &self.pairs, false)?;
         let (mut lines, mut changes, mut is_current) = (Vec::new(), Vec::new(), true);
+        // The ACLs are read after the topics, and added before them: no record may be here without its protection.
+        let (mut access, here) = (Access::compare(both, self.clusters)?, &mut self.clusters.here);
+        let missing = access.missing();
+        access.add(here)?;
+        missing.inspect(|missing| note(format_args!("added {missing} from Kafka")));
+        let refused = self.template.create(both, here, &self.pairs, &access, false)?;
         for pair in &self.pairs {
             let name = &pair.name;
             if let Some(why) = refused.get(name) {
@@ -199,6 +223,13 @@ impl Copier<'_> {
                     notes.push((STOPPED.to_owned(), Some(format!("in partition {index}, {stop}"))));
                 }
             }
+            let shorter = topic.partitions.iter().enumerate().filter_map(|(at, it)| Some((at, it.shorter_source?)));
+            lines.extend(shorter.map(|(index, end)| {
+                format!(
+                    "{}-{index} is not copied: Kafka ends at offset {end}, before the copy, so it has lost records",
+                    pair.name
+                )
+            }));
             let noted = CaughtUp::of(&here.configs);
             let is_news = |now: &CaughtUp| {
                 now.stale_from_ms() < noted.stale_from_ms()
@@ -216,8 +247,12 @@ impl Copier<'_> {
 
     /// A copy that runs for days outlasts every failure: a missing ACL can be added meanwhile.
     fn on_failure(&mut self, failure: Failure) -> Result<()> {
+        let now = Instant::now();
+        let since = self.failing.take().filter(|it| now - it.end < 5 * PATIENCE).map_or(now, |it| it.start);
+        self.failing = Some(since..now);
         match failure {
             Failure::Final(_) if self.args.until_end => return Err(failure),
+            Failure::Transient(_) if now - since < PATIENCE => {}
             failure => self.say(format_args!("{failure}; trying again")),
         }
         Ok(())
@@ -245,14 +280,14 @@ struct Summary {
 impl Summary {
     fn of(state: &workers::State) -> Summary {
         let all = || state.topics.values().flat_map(|topic| &topic.partitions);
-        let is_stopped = |topic: &&workers::Topic| topic.partitions.iter().any(|it| it.stop.is_some());
+        let is_stopped = |topic: &&workers::Topic| topic.partitions.iter().any(workers::Progress::is_stopped);
         Summary {
             bytes: state.imported_bytes,
             partitions: all().count(),
             lag: all().filter_map(|it| it.lag).fold(0, i64::saturating_add),
             unknown: all().filter(|it| it.lag.is_none()).count(),
             stopped_topics: state.topics.values().filter(is_stopped).count(),
-            is_at_end: all().all(|it| it.is_complete || it.stop.is_some()),
+            is_at_end: all().all(|it| it.is_complete || it.is_stopped()),
         }
     }
 

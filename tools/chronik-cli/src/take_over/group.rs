@@ -1,11 +1,11 @@
 //! `chronik take-over group`: moves the committed offsets of consumer groups.
 //!
-//! *Invariants*: a group moves with all its offsets in one commit, and only when the copies have reached them.
+//! *Invariants*: a group moves in one commit, and only when the copies have reached its offsets.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kafka_protocol::messages::ListGroupsRequest;
-use operator::client::check;
+use kafka_protocol::messages::list_groups_response::ListedGroup;
+
 use operator::table::count;
 use operator::{Failure, Outcome, Verdict, note};
 use serde::Serialize;
@@ -13,12 +13,14 @@ use serde_json::json;
 use takeover::group::{self, Group};
 use takeover::topic::Standing;
 
+use super::readiness::{self, Blockers};
 use super::topics::{self, Pair};
 use super::{Both, Clusters, in_kafka};
 use crate::Result;
-use crate::cluster::{Cluster, Each, Partition, keys};
+use crate::cluster::{Cluster, Each, Of, Partition, keys};
 use crate::group::commits::{self, Commit};
 use crate::group::description::membership;
+use crate::group::listed;
 use crate::position::{Isolation, high_watermarks};
 use crate::terminal::{show, table};
 
@@ -27,7 +29,7 @@ pub(crate) struct Args {
     /// The groups; their members must have stopped
     #[arg(value_name = "GROUP", required_unless_present = "all")]
     groups: Vec<String>,
-    /// All groups that have offsets in the selected topics in Kafka, and none here
+    /// All groups whose offsets in the selected topics are missing or lower in Chronik
     #[arg(long, conflicts_with = "groups")]
     all: bool,
     #[command(flatten)]
@@ -44,10 +46,11 @@ struct Row {
 pub(super) fn run(args: &Args) -> Outcome {
     let (both, clusters) = (&args.both, &mut args.both.connect()?);
     let pairs = topics::some_pairs(both, clusters)?;
+    let late = readiness::look(clusters, &pairs).late(&pairs);
     let pairs = BTreeMap::from_iter(pairs.iter().map(|pair| (pair.name.as_str(), pair)));
     let names = if args.all { unmoved(clusters, &pairs.keys().copied().collect())? } else { args.groups.clone() };
     let groups = Vec::from_iter(names.into_iter().map(|name| {
-        let outcome = move_group(clusters, &pairs, &name);
+        let outcome = move_group(clusters, &pairs, &late, &name);
         Row { name, is_moved: outcome.is_ok(), result: outcome.unwrap_or_else(|why| format!("not moved: {why}")) }
     }));
     let text = match &groups[..] {
@@ -61,39 +64,40 @@ pub(super) fn run(args: &Args) -> Outcome {
     }
 }
 
-/// The groups that have offsets in these topics in Kafka, and none here.
+/// The groups whose offsets in these topics are missing or lower here.
 pub(super) fn unmoved(Clusters { kafka, here }: &mut Clusters, topics: &BTreeSet<&str>) -> Result<Vec<String>> {
     let (ours, mut unmoved) = (list(here)?, Vec::new());
     for name in list(kafka).map_err(in_kafka)? {
-        let offsets = commits::read(kafka, &name, Isolation::Uncommitted).map_err(in_kafka)?;
-        let is_moved = ours.contains(&name) && !commits::read(here, &name, Isolation::Uncommitted)?.is_empty();
+        let mut offsets = commits::read(kafka, &name, Isolation::Uncommitted).map_err(in_kafka)?;
+        offsets.retain(|it, _| topics.contains(&*it.topic));
+        let moved =
+            if ours.contains(&name) { commits::read(here, &name, Isolation::Uncommitted)? } else { Each::new() };
         // Each group would otherwise keep two connections.
         [&mut *kafka, &mut *here].into_iter().for_each(Cluster::forget_coordinators);
-        unmoved.extend((!is_moved && offsets.keys().any(|it| topics.contains(&*it.topic))).then_some(name));
+        unmoved.extend(group::is_unmoved(&offsets, &moved).then_some(name));
     }
     Ok(unmoved)
 }
 
 fn list(cluster: &mut Cluster) -> Result<BTreeSet<String>> {
-    let names = cluster.ask_brokers(|_, broker| {
-        let listed = broker.call(&ListGroupsRequest::default())?;
-        check("cannot list the groups", listed.error_code, None)?;
-        let has_offsets = |protocol_type: &str| protocol_type != "share";
-        Ok(listed.groups.iter().filter(|it| has_offsets(&it.protocol_type)).map(|it| it.group_id.to_string()).collect())
-    });
-    Ok(names?.into_iter().collect())
+    let groups = cluster.ask_brokers(|_, broker| listed(broker))?;
+    Ok(groups.iter().filter(|it| &*it.protocol_type != "share").map(|it| it.group_id.to_string()).collect())
 }
 
 /// Returns what it has done.
-fn move_group(clusters: &mut Clusters, pairs: &BTreeMap<&str, &Pair>, name: &str) -> Result<String> {
+fn move_group(clusters: &mut Clusters, pairs: &BTreeMap<&str, &Pair>, late: &Blockers, name: &str) -> Result<String> {
     [&mut clusters.kafka, &mut clusters.here].into_iter().for_each(Cluster::forget_coordinators);
     let Some(commits) = due_commits(clusters, pairs, name)? else { return Ok("moved already".to_owned()) };
     for partition in commits.keys() {
         let (topic, standing) = (&partition.topic, pairs.get(&*partition.topic).map(|pair| &pair.standing));
         match standing {
+            Some(_) if late.contains_key(topic) => {
+                let why = "has late records in Kafka, whose offsets belong to other records in Chronik";
+                return Err(format!("topic {topic} {why}; set the offsets with `chronik group seek`").into());
+            }
             Some(Standing::Importing | Standing::Promoted { .. }) => {}
             Some(_) => return Err(format!("it reads topic {topic}, which is not being copied").into()),
-            // The rest could never follow, because a group moves only once.
+            // Its members would begin that topic anywhere.
             None => {
                 return Err(
                     format!("it also reads topic {topic}, which --topics or --exclude-topics leaves out").into()
@@ -107,7 +111,10 @@ fn move_group(clusters: &mut Clusters, pairs: &BTreeMap<&str, &Pair>, name: &str
         let copied = here.ask_leaders(&partitions, high_watermarks)?;
         let behind = commits.iter().find(|(it, commit)| !group::is_reached(commit.offset, ends[it], copied[it]));
         behind.map_or(Ok(()), |(it, commit)| {
-            Err(Failure::Transient(format!("the copy of {it} ends at {}, before offset {}", copied[it], commit.offset)))
+            Err(Failure::Transient(format!(
+                "the copy of {it} ends at {}, before offset {}; is `take-over copy` running?",
+                copied[it], commit.offset
+            )))
         })
     })?;
     for (partition, commit) in commits.iter().filter(|(it, commit)| commit.offset > ends[it]) {
@@ -120,10 +127,12 @@ fn move_group(clusters: &mut Clusters, pairs: &BTreeMap<&str, &Pair>, name: &str
     {
         return Err("it has been used meanwhile; stop it, and try again".to_owned().into());
     }
-    Ok(format!("moved with {}", count(commits.len(), "offset")))
+    let kept = commits::read(&mut clusters.here, name, Isolation::Uncommitted)?.len().saturating_sub(commits.len());
+    let kept = (kept > 0).then(|| format!("; it has kept {} that it had in Chronik", count(kept, "other")));
+    Ok(format!("moved with {}{}", count(commits.len(), "offset"), kept.unwrap_or_default()))
 }
 
-/// Kafka's commits, if the group may move. `None`: it has moved.
+/// Kafka's commits that the group lacks here, if it may move. `None`: it has moved.
 fn due_commits(clusters: &mut Clusters, pairs: &BTreeMap<&str, &Pair>, name: &str) -> Result<Option<Each<Commit>>> {
     let (mut theirs, mut commits) = describe(&mut clusters.kafka, name).map_err(in_kafka)?;
     // Kafka may keep the offsets of a deleted topic for a while.
@@ -134,21 +143,33 @@ fn due_commits(clusters: &mut Clusters, pairs: &BTreeMap<&str, &Pair>, name: &st
         commits.retain(|it, _| found.get(&it.topic).is_none_or(|topic| topic.error_code != unknown));
         theirs.offsets.retain(|it, _| commits.contains_key(it));
     }
-    let why = match group::judge(&theirs, &describe(&mut clusters.here, name)?.0) {
-        group::Verdict::MembersInSource => format!("it has {} in Kafka; stop them", count(theirs.members, "member")),
+    let (ours, _) = describe(&mut clusters.here, name)?;
+    let why = match group::judge(&theirs, &ours) {
+        group::Verdict::MembersInSource => "it still has members in Kafka; stop them".to_owned(),
         _ if commits.is_empty() => "it has no committed offsets in Kafka".to_owned(),
-        group::Verdict::Commit => return Ok(Some(commits)),
+        group::Verdict::Commit => {
+            commits.retain(|partition, _| !ours.offsets.contains_key(partition));
+            return Ok(Some(commits));
+        }
         group::Verdict::Moved => return Ok(None),
-        group::Verdict::MembersHere => "it has members here; stop them".to_owned(),
+        group::Verdict::MembersHere => "it has members in Chronik; stop them".to_owned(),
         group::Verdict::HasOffsets => {
-            "it has other offsets here, which stay. To replace them, run `chronik group delete` first".to_owned()
+            "it has other offsets in Chronik, which stay. To replace them, run `chronik group delete` first".to_owned()
         }
     };
     Err(why.into())
 }
 
 fn describe(cluster: &mut Cluster, name: &str) -> Result<(Group<Partition>, Each<Commit>)> {
-    let members = membership(cluster, name)?.map_or(0, |it| it.members.len());
+    let members = match membership(cluster, name)? {
+        Some(found) => found.members.len(),
+        // Only the list has the groups of other protocols, such as that of Kafka Streams (KIP-1071).
+        None => cluster.ask_coordinator(Of::Group, name, |coordinator| {
+            let is_active =
+                |it: &ListedGroup| it.group_id.as_str() == name && !["Empty", "Dead"].contains(&&*it.group_state);
+            Ok(listed(coordinator)?.into_iter().filter(is_active).count())
+        })?,
+    };
     let commits = commits::read_whole(cluster, name, Isolation::Committed)?;
     let offsets = commits.iter().map(|(partition, commit)| (partition.clone(), commit.offset)).collect();
     Ok((Group { members, offsets }, commits))

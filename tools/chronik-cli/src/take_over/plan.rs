@@ -8,7 +8,7 @@ use operator::table::{count, or_dash, printable, size, table, time};
 use serde::Serialize;
 use takeover::topic::{Configs, Standing};
 
-use super::access::Access;
+use super::access::{self, Access};
 use super::topics::{Pair, Template};
 use super::{Both, Clusters};
 use crate::cluster::{Cluster, Partition};
@@ -16,17 +16,22 @@ use crate::{Result, sizes};
 
 /// A lower `delete.retention.ms` gets a warning: a restart or a large topic may take that long.
 const DELETE_RETENTION_MS_MIN: i64 = 3_600_000;
+const ACLS_SHOWN_MAX: usize = 20;
 
 #[derive(Serialize)]
 pub(super) struct Plan {
     kafka_cluster_id: String,
     topics: Vec<Planned>,
-    pub access: Access,
+    access: Access,
     /// On all replicas together. `None` if Kafka does not tell the sizes.
     needed_bytes: Option<u64>,
     free_bytes: Option<u64>,
     not_taken: Vec<String>,
     warnings: Vec<String>,
+    #[serde(skip)]
+    obstacles: usize,
+    #[serde(skip)]
+    new_topics: usize,
 }
 
 #[derive(Serialize)]
@@ -42,30 +47,19 @@ struct Planned {
 }
 
 impl Plan {
-    pub(super) fn new(
-        both: &Both,
-        clusters: &mut Clusters,
-        template: &Template,
-        pairs: &[Pair],
-        with_access: bool,
-    ) -> Result<Plan> {
-        let mut access = Access::default();
-        if with_access {
-            let hint = |text| format!("{text}\nwith --no-access, the copy leaves ACLs and quotas out");
-            access = Access::compare(clusters).map_err(|failure| failure.reworded(hint))?;
-        }
-        if pairs.iter().any(Pair::is_promoted) {
-            access = access.only_remark("after the first promotion, add them by hand");
-        }
-        let refused = template.create(both, &mut clusters.here, pairs, true)?;
+    pub(super) fn new(both: &Both, clusters: &mut Clusters, template: &Template, pairs: &[Pair]) -> Result<Plan> {
+        let mut access = Access::compare(both, clusters)?;
+        let refused = template.create(both, &mut clusters.here, pairs, &access, true)?;
         let theirs = bytes_by_topic(&mut clusters.kafka, pairs.iter());
         let ours = bytes_by_topic(&mut clusters.here, pairs.iter().filter(|pair| pair.importing().is_some()));
         let mut plan = Plan {
             kafka_cluster_id: clusters.kafka.id().to_owned(),
             topics: Vec::new(),
             not_taken: std::mem::take(&mut access.left),
-            warnings: std::mem::take(&mut access.remarks),
+            warnings: access.remarks.drain(..).chain(access::missing_users(clusters)).collect(),
             access,
+            obstacles: 0,
+            new_topics: 0,
             needed_bytes: Some(0),
             free_bytes: free_bytes(&mut clusters.here),
         };
@@ -81,6 +75,7 @@ impl Plan {
                 configs: Configs::new(),
             };
             if let Some(why) = obstacle {
+                plan.obstacles += 1;
                 plan.not_taken.push(format!("topic {name}: {why}"));
             } else if !pair.is_promoted() {
                 let taken = template.configs_for(both, pair);
@@ -90,6 +85,7 @@ impl Plan {
                 let rest = planned.bytes.map(|bytes| bytes.saturating_sub(ours.get(name).copied().unwrap_or(0)));
                 plan.needed_bytes = plan.needed_bytes.zip(rest).map(|(sum, rest)| sum + rest * planned.replicas as u64);
                 planned.configs = taken.set;
+                plan.new_topics += usize::from(pair.standing == Standing::New);
             }
             plan.topics.push(planned);
         }
@@ -107,16 +103,14 @@ impl Plan {
         self.needed_bytes.zip(self.free_bytes).is_some_and(|(needed, free)| needed > free)
     }
 
-    /// Whether every selected topic can be copied, with its protection.
+    /// Whether every selected topic can be copied.
     pub(super) fn is_whole(&self) -> bool {
-        let is_taken = |it: &Planned| ["new", "copying", "promoted"].contains(&it.state);
-        self.topics.iter().all(is_taken) && !self.lacks_room() && !self.access.is_unprotected
+        self.obstacles == 0 && !self.lacks_room()
     }
 
     /// What needs the operator's consent. A copy that only goes on needs none.
     pub(super) fn deed(&self) -> Option<String> {
-        let new = self.topics.iter().filter(|it| it.state == Standing::New.word()).count();
-        let topics = (new > 0).then(|| format!("create {}", count(new, "topic")));
+        let topics = (self.new_topics > 0).then(|| format!("create {}", count(self.new_topics, "topic")));
         let deeds = Vec::from_iter(topics.into_iter().chain(self.access.missing().map(|what| format!("add {what}"))));
         (!deeds.is_empty()).then(|| deeds.join(", and "))
     }
@@ -129,7 +123,7 @@ fn warnings(pair: &Pair, replicas: usize) -> Vec<String> {
     let mut warnings = Vec::new();
     if replicas < kafka.replicas {
         warnings.push(format!(
-            "TOPICS: {} in Kafka, but {replicas} here; see --replicas",
+            "TOPICS: {} in Kafka, but {replicas} in Chronik; see --replicas",
             count(kafka.replicas, "replica")
         ));
     }
@@ -187,7 +181,15 @@ impl fmt::Display for Plan {
         let free = self.free_bytes.map(|free| format!("; the brokers have {} free", size(free)));
         writeln!(f, "\nWith their replicas, the copies still need {needed}{}.", free.unwrap_or_default())?;
         if let Some(missing) = self.access.missing() {
-            writeln!(f, "This cluster gets {missing} from Kafka.")?;
+            writeln!(f, "Chronik gets {missing} from Kafka.")?;
+        }
+        self.access
+            .acls
+            .iter()
+            .take(ACLS_SHOWN_MAX)
+            .try_for_each(|acl| writeln!(f, "  {}", printable(&acl.to_string())))?;
+        if self.access.acls.len() > ACLS_SHOWN_MAX {
+            writeln!(f, "  and more, which --json lists")?;
         }
         for (title, lines) in [("Not taken", &self.not_taken), ("Warnings", &self.warnings)] {
             if !lines.is_empty() {

@@ -3,31 +3,30 @@
 //! *Invariants*: without `--force`, no topic is promoted unless all selected ones can be. Kafka's offsets are read last
 //! before the promotion, and again after it, because nothing can keep a producer from writing there.
 
-use std::collections::BTreeMap;
+mod force;
+
+use std::collections::BTreeSet;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use extensions::import::SOURCE;
-use kafka_protocol::messages::WriteTxnMarkersRequest;
-use kafka_protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
-use model::ProducerId;
-use operator::client::{check, text};
 use operator::table::count;
 use operator::{Consent, Failure, Outcome, Verdict, note};
 use serde_json::json;
 use takeover::promotion::Blocker;
 use takeover::topic::{self, Standing};
 
+use super::access::Access;
 use super::readiness::{self, Blockers, Look};
 use super::topics::{self, Pair};
 use super::{Both, Clusters, status};
 use crate::Result;
-use crate::cluster::{Cluster, Each, Partition};
+use crate::cluster::{Each, Partition};
 use crate::configs::alter_topics;
 use crate::terminal::done;
-use crate::transaction::active_producers;
 
 const POLL: Duration = Duration::from_millis(100);
+/// A partition's last batches are compared once its end has stood still for so long.
+const PROBE_AFTER: Duration = Duration::from_millis(300);
 /// How often the topics and their configs are read again during the wait.
 const PAIRS_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -39,7 +38,7 @@ pub(crate) struct Args {
     /// How long to watch Kafka afterwards for late records
     #[arg(long, value_name = "SECONDS", default_value_t = 5, value_parser = clap::value_parser!(u64).range(..=86_400))]
     watch: u64,
-    /// Promotes the copies as they are, and aborts their open transactions; for a Kafka that is gone
+    /// Promotes the copies as they are, and aborts their open transactions; for a Kafka that is gone, or a copy that has stopped
     #[arg(long)]
     force: bool,
     #[command(flatten)]
@@ -50,7 +49,7 @@ pub(crate) struct Args {
 
 pub(super) fn run(args: &Args) -> Outcome {
     if args.force {
-        return force(args);
+        return force::run(&args.both, &args.consent);
     }
     let (both, clusters) = (&args.both, &mut args.both.connect()?);
     let mut pairs = topics::some_pairs(both, clusters)?;
@@ -59,14 +58,14 @@ pub(super) fn run(args: &Args) -> Outcome {
         args.consent.ask(
             &clusters.here.any,
             &names.join("\n"),
-            &format!("end the copy of {}", count(names.len(), "topic")),
+            &format!("open {} to producers, and end their copy for good", count(names.len(), "topic")),
         )?;
         let look;
         (pairs, look) = until_ready(args, clusters)?;
         let mut changes = Vec::new();
         for pair in &mut pairs {
             let Some(source) = pair.importing().and_then(|(_, here)| topic::source_of(&here.configs)) else { continue };
-            let offsets = look.offsets_of(pair);
+            let offsets = look.offsets_of(pair).expect("unknown offsets block");
             changes.push((pair.name.clone(), topic::promotion(source, offsets)));
             pair.standing = Standing::Promoted { offsets };
         }
@@ -74,7 +73,8 @@ pub(super) fn run(args: &Args) -> Outcome {
         note(format_args!("producers can write here now; watching Kafka for {} s", args.watch));
     }
     let late = watch(args, clusters, &pairs)?;
-    status::remarks(clusters, &pairs).iter().for_each(note);
+    let access = Access::compare(both, clusters).unwrap_or_default();
+    status::remarks(clusters, &pairs, access).iter().for_each(note);
     readiness::lines(&late).iter().for_each(note);
     let sentence = match names.len() {
         0 => "all topics are promoted already".to_owned(),
@@ -84,47 +84,65 @@ pub(super) fn run(args: &Args) -> Outcome {
     Ok(Verdict::fine_if(late.is_empty()))
 }
 
+/// Where a partition ends in Kafka.
+struct End {
+    offset: Option<i64>,
+    since: Instant,
+    /// The copy's last batch has been compared with Kafka's.
+    is_probed: bool,
+}
+
 /// Returns the topics and offsets as they were a moment ago, when nothing blocked.
 fn until_ready(args: &Args, clusters: &mut Clusters) -> Result<(Vec<Pair>, Look)> {
     let (both, quiet) = (&args.both, Duration::from_secs(args.quiet));
     let (started, patience) = (Instant::now(), clusters.here.any.timeout() + quiet);
-    let (mut pairs, mut paired_at) = (topics::pairs(both, clusters)?, started);
-    // Each partition's end in Kafka, and since when it has been there.
-    let mut ends = Each::<(Option<i64>, Instant)>::new();
-    // The offsets at which the last batches were compared.
-    let (mut probed, mut has_explained) = (None, false);
+    let survey =
+        |clusters: &mut Clusters| Ok::<_, Failure>((topics::pairs(both, clusters)?, Access::compare(both, clusters)?));
+    let ((mut pairs, mut access), mut surveyed_at) = (survey(clusters)?, started);
+    let (mut ends, mut has_explained) = (Each::<End>::new(), false);
     loop {
         let (asked_at, look) = (Instant::now(), readiness::look(clusters, &pairs));
-        let mut blockers = readiness::blockers(both, &pairs, &look);
-        let now = Each::from_iter(look.facts.iter().map(|(it, facts)| (it.clone(), facts.source.map(|it| it.log_end))));
-        if blockers.is_empty() && probed.as_ref() != Some(&now) {
-            readiness::probe(clusters, &pairs, &look, &mut blockers);
-            probed = blockers.is_empty().then(|| now.clone());
-        }
-        let looked_at = Instant::now();
-        for partition in pairs.iter().filter(|pair| pair.importing().is_some()).flat_map(Pair::partitions) {
-            let (end, since) = ends.entry(partition.clone()).or_insert((now[&partition], looked_at));
-            if *end != now[&partition] {
-                (*end, *since, probed) = (now[&partition], looked_at, None);
-            }
-            if asked_at.saturating_duration_since(*since) < quiet {
-                blockers.entry(partition.topic).or_insert_with(|| vec![Blocker::Growing.to_string()]);
-            }
-        }
-        if blockers.is_empty() {
-            return Ok((pairs, look));
-        }
+        let mut blockers = readiness::blockers(both, &pairs, &access, &look);
         let is_hopeless = pairs.iter().any(|pair| pair.standing.obstacle().is_some());
-        if is_hopeless || started.elapsed() > patience {
-            let lines = look.failures.iter().map(Failure::to_string).chain(readiness::lines(&blockers));
-            return Err(Vec::from_iter(lines.chain(["nothing was promoted".to_owned()])).join("\n").into());
+        let (is_last, mut unprobed) = (is_hopeless || started.elapsed() > patience, BTreeSet::<Partition>::new());
+        for partition in pairs.iter().filter(|pair| pair.importing().is_some()).flat_map(Pair::partitions) {
+            let facts = &look.facts[&partition];
+            let now = End { offset: facts.source.map(|it| it.log_end), since: Instant::now(), is_probed: false };
+            let end = ends.remove(&partition).filter(|end| end.offset == now.offset).unwrap_or(now);
+            let still = asked_at.saturating_duration_since(end.since);
+            if still < quiet && !is_hopeless {
+                blockers.entry(partition.topic.clone()).or_insert_with(|| vec![Blocker::Growing.to_string()]);
+            }
+            // In the end, the reason why a copy does not go on is the one to tell.
+            let is_due =
+                if is_last { facts.lag().is_some() } else { still >= PROBE_AFTER && facts.blocker().is_none() };
+            unprobed.extend((is_due && !end.is_probed).then(|| partition.clone()));
+            ends.insert(partition, end);
         }
-        if started.elapsed() > quiet + PAIRS_INTERVAL && !std::mem::replace(&mut has_explained, true) {
-            note(format_args!("waiting for up to {} s: {}", patience.as_secs(), readiness::lines(&blockers)[0]));
+        let is_fresh = unprobed.is_empty();
+        for partition in readiness::probe(clusters, &pairs, unprobed, &mut blockers) {
+            ends.entry(partition).and_modify(|end| end.is_probed = true);
         }
-        thread::sleep(POLL);
-        if paired_at.elapsed() > PAIRS_INTERVAL {
-            (pairs, paired_at) = (topics::pairs(both, clusters)?, Instant::now());
+        let lines = readiness::lines(&blockers);
+        match lines.first() {
+            None if is_fresh => return Ok((pairs, look)),
+            // A comparison may take long, so the offsets are read once more.
+            None => {}
+            Some(_) if is_last => {
+                let is_behind = look.facts.values().any(|facts| facts.lag() > Some(0));
+                let hint = if is_behind { "; is `chronik take-over copy` running?" } else { "" };
+                let lines = look.failures.iter().map(Failure::to_string).chain(lines);
+                return Err(Vec::from_iter(lines.chain([format!("nothing was promoted{hint}")])).join("\n").into());
+            }
+            Some(first) => {
+                if started.elapsed() > quiet + PAIRS_INTERVAL && !std::mem::replace(&mut has_explained, true) {
+                    note(format_args!("waiting for up to {} s: {first}", patience.as_secs()));
+                }
+                thread::sleep(POLL);
+            }
+        }
+        if surveyed_at.elapsed() > PAIRS_INTERVAL {
+            ((pairs, access), surveyed_at) = (survey(clusters)?, Instant::now());
         }
     }
 }
@@ -133,105 +151,11 @@ fn watch(args: &Args, clusters: &mut Clusters, pairs: &[Pair]) -> Result<Blocker
     let until = Instant::now() + Duration::from_secs(args.watch);
     loop {
         let (is_last, look) = (Instant::now() >= until, readiness::look(clusters, pairs));
-        let late = pairs.iter().filter_map(|pair| Some((pair.name.clone(), vec![look.late_records(pair)?])));
-        let late = Blockers::from_iter(late);
+        let late = look.late(pairs);
         if is_last || !late.is_empty() {
             look.failures.iter().for_each(|failure| note(format_args!("late records may go unnoticed: {failure}")));
             return Ok(late);
         }
         thread::sleep(until.saturating_duration_since(Instant::now()).min(PAIRS_INTERVAL));
-    }
-}
-
-/// The aborts follow the promotion: until then a copier could still import the outcome, or open another transaction.
-fn force(args: &Args) -> Outcome {
-    let (both, mut here) = (&args.both, Cluster::connect(&args.both.common)?);
-    let mut copies = topics::ours(both, &mut here)?;
-    copies.retain(|_, it| topic::source_of(&it.configs).is_some());
-    let mut preview = match both.connect_to_kafka(&here) {
-        Ok(kafka) => {
-            let clusters = &mut Clusters { kafka, here: here.twin() };
-            let mut pairs = topics::pairs(both, clusters)?;
-            pairs.retain(|pair| pair.here.is_some() && pair.standing != Standing::NameTaken);
-            copies.retain(|name, _| pairs.iter().any(|pair| pair.name == *name));
-            readiness::lines(&readiness::blockers(both, &pairs, &readiness::look(clusters, &pairs)))
-        }
-        Err(Failure::Transient(why)) => vec![format!("{why}; the records that are not copied yet are given up")],
-        Err(failure) => return Err(failure),
-    };
-    if copies.is_empty() {
-        return Err("no copy matches --topics and --exclude-topics".to_owned().into());
-    }
-    let partitions = Vec::from_iter(copies.iter().flat_map(|(name, it)| it.partitions_as(name)));
-    let importing = BTreeMap::from_iter(copies.iter().filter_map(|(name, it)| Some((name, it.configs.get(SOURCE)?))));
-    preview.extend(importing.keys().map(|name| format!("topic {name} is promoted as it is")));
-    preview.extend(open_transactions(&mut here, &partitions)?.iter().map(|open| format!("{open} is aborted")));
-    args.consent.ask(&here.any, &preview.join("\n"), "end the copy for good, and discard the open transactions")?;
-    let changes = importing.iter().map(|(name, source)| ((*name).clone(), topic::promotion(source, None)));
-    alter_topics(&mut here, &Vec::from_iter(changes))?;
-    let mut aborted = Vec::new();
-    // A leader may take imports until it has learnt of the promotion, and refuses aborts as long.
-    here.await_spread(|broker| {
-        let still = topics::ours(both, &mut Cluster::connect_over(broker.to(broker.address()))?)?;
-        Ok(importing.keys().all(|name| still.get(*name).is_none_or(|it| !it.configs.contains_key(SOURCE))))
-    });
-    for open in open_transactions(&mut here, &partitions)? {
-        open.abort(&mut here).map_err(|failure| failure.reworded(|text| format!("{text}; run this command again")))?;
-        note(format_args!("aborted {open}"));
-        aborted.push(open);
-    }
-    let sentence =
-        format!("promoted {}, and aborted {}", count(importing.len(), "topic"), count(aborted.len(), "transaction"));
-    done(&both.common, json!({"promoted": Vec::from_iter(importing.keys()), "aborted": aborted}), sentence)
-}
-
-/// A transaction of Kafka's that has no outcome in a copy.
-#[derive(serde::Serialize)]
-struct Open {
-    #[serde(flatten)]
-    partition: Partition,
-    producer_id: i64,
-    producer_epoch: i16,
-    first_offset: i64,
-}
-
-fn open_transactions(here: &mut Cluster, partitions: &[Partition]) -> Result<Vec<Open>> {
-    let all = active_producers(here, partitions)?.into_iter().flat_map(|(partition, producers)| {
-        let open = producers.into_iter().filter(|it| *it.producer_id >= ProducerId::IMPORTED);
-        open.filter(|it| it.current_txn_start_offset >= 0).map(move |it| Open {
-            partition: partition.clone(),
-            producer_id: *it.producer_id,
-            producer_epoch: it.producer_epoch as i16,
-            first_offset: it.current_txn_start_offset,
-        })
-    });
-    Ok(all.collect())
-}
-
-impl Open {
-    fn abort(&self, here: &mut Cluster) -> Result<()> {
-        let topic = WritableTxnMarkerTopic::default()
-            .with_name(text(&self.partition.topic).into())
-            .with_partition_indexes(vec![self.partition.index]);
-        let marker = WritableTxnMarker::default()
-            .with_producer_id(self.producer_id.into())
-            .with_producer_epoch(self.producer_epoch)
-            .with_coordinator_epoch(i32::MAX)
-            .with_topics(vec![topic]);
-        let request = WriteTxnMarkersRequest::default().with_markers(vec![marker]);
-        let aborted = here.ask_leaders(std::slice::from_ref(&self.partition), |leader, _| {
-            let results =
-                leader.call(&request)?.markers.into_iter().flat_map(|it| it.topics).flat_map(|it| it.partitions);
-            let what = format!("cannot abort {self}");
-            Ok(results.map(|it| (self.partition.clone(), check(&what, it.error_code, None))).collect())
-        });
-        aborted.map(drop)
-    }
-}
-
-impl std::fmt::Display for Open {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let (id, Open { partition, first_offset, .. }) = (self.producer_id - ProducerId::IMPORTED, self);
-        write!(f, "the transaction of Kafka's producer {id} in {partition}, from offset {first_offset} on")
     }
 }

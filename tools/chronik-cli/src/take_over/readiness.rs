@@ -1,6 +1,6 @@
 //! Finds what blocks the promotion of topics, for `status` and `promote`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::thread;
 
 use extensions::IMPORT_TAG;
@@ -11,6 +11,7 @@ use operator::client::{Client, RETRY_PAUSE};
 use takeover::promotion::{Facts, Offsets, Replica};
 use takeover::topic::Standing;
 
+use super::access::Access;
 use super::steps::Copies;
 use super::topics::Pair;
 use super::{Both, Clusters, in_kafka};
@@ -31,7 +32,7 @@ pub(super) struct Look {
 
 /// Covers all partitions that Kafka has of these topics.
 pub(super) fn look(Clusters { kafka, here }: &mut Clusters, pairs: &[Pair]) -> Look {
-    let is_paired = |pair: &&Pair| pair.standing != Standing::Orphaned && pair.standing != Standing::NameTaken;
+    let is_paired = |pair: &&Pair| pair.is_copy() && pair.standing != Standing::Orphaned;
     let theirs = Vec::from_iter(pairs.iter().filter(is_paired).flat_map(Pair::partitions));
     let ours = pairs.iter().filter_map(|pair| Some(pair.importing()?.1.partitions_as(&pair.name)));
     let (ours, mut failures) = (Vec::from_iter(ours.flatten()), Vec::new());
@@ -91,12 +92,20 @@ fn flushed_ends(here: &mut Cluster, broker: i32) -> Result<Each<i64>> {
 }
 
 /// What the topics and their offsets show.
-pub(super) fn blockers(both: &Both, pairs: &[Pair], look: &Look) -> Blockers {
+pub(super) fn blockers(both: &Both, pairs: &[Pair], access: &Access, look: &Look) -> Blockers {
     let mut blockers = Blockers::new();
     for pair in pairs.iter().filter(|pair| !pair.is_promoted()) {
         let mut all = Vec::from_iter(pair.standing.obstacle());
         all.extend((pair.standing == Standing::New).then(|| "it has no copy; run `chronik take-over copy`".to_owned()));
-        if let Some((_, here)) = pair.importing() {
+        if let Some((kafka, here)) = pair.importing() {
+            all.extend(access.exposure(&pair.name));
+            all.extend(access.missing().map(|missing| format!("`chronik take-over copy` has yet to add {missing}")));
+            if here.partitions > kafka.partitions {
+                let (ours, theirs) = (here.partitions, kafka.partitions);
+                all.push(format!(
+                    "the copy has {ours} partitions and Kafka {theirs}, so keys would go to other partitions"
+                ));
+            }
             let mut differing = pair.configs_to_take(both, &here.configs).set;
             differing.retain(|name, value| can_delete(name, Some(value), here.configs.get(name).map(String::as_str)));
             all.extend(differing.iter().map(|(name, value)| {
@@ -111,31 +120,42 @@ pub(super) fn blockers(both: &Both, pairs: &[Pair], look: &Look) -> Blockers {
 }
 
 /// Does what a copier would do next, without importing, and adds why it would stop. So the copy's last batches are
-/// compared with Kafka's, whether or not a copier runs. Partitions whose offsets are unknown are blocked already.
-pub(super) fn probe(clusters: &mut Clusters, pairs: &[Pair], look: &Look, blockers: &mut Blockers) {
+/// compared with Kafka's, whether or not a copier runs. Returns the partitions that have passed.
+pub(super) fn probe(
+    clusters: &mut Clusters,
+    pairs: &[Pair],
+    mut wanted: BTreeSet<Partition>,
+    blockers: &mut Blockers,
+) -> BTreeSet<Partition> {
     const PARTITIONS_AT_ONCE: usize = 500;
     const ROUNDS_WITHOUT_ADVANCE: usize = 5;
+    if wanted.is_empty() {
+        return wanted;
+    }
     let mut all = pairs.iter().map(Copies::of).fold(Copies::default(), Copies::join);
-    let mut rest = std::mem::take(&mut all.each).into_iter().filter(|(it, _)| look.facts[it].lag().is_some());
+    all.each.retain(|partition, _| wanted.contains(partition));
+    let mut rest = std::mem::take(&mut all.each).into_iter();
     let mut block = |partition: &Partition, why: &dyn std::fmt::Display| {
+        wanted.remove(partition);
         blockers.entry(partition.topic.clone()).or_default().insert(0, format!("partition {}: {why}", partition.index));
     };
     loop {
         all.each = rest.by_ref().take(PARTITIONS_AT_ONCE).map(|(it, copy)| (it, copy.read_only())).collect();
         if all.each.is_empty() {
-            return;
+            return wanted;
         }
         let mut idle_rounds = 0;
         while !all.each.is_empty() && idle_rounds < ROUNDS_WITHOUT_ADVANCE {
             let (before, round) = (all.each.len(), all.step(clusters, false));
             round.stops.iter().for_each(|(partition, stop)| block(partition, stop));
             all.each.retain(|it, copy| {
-                let is_settled = copy.is_complete() || round.imported.contains_key(it) || round.stops.contains_key(it);
+                let is_settled = copy.is_complete() || round.dropped.contains_key(it) || round.stops.contains_key(it);
                 // These two have blockers of their own.
                 !is_settled && copy.shorter_source().is_none() && !round.missed.contains_key(it)
             });
-            if round.advanced.is_empty() && all.each.len() == before {
-                idle_rounds += 1;
+            let is_idle = round.advanced.is_empty() && all.each.len() == before && !round.is_throttled;
+            idle_rounds = if is_idle { idle_rounds + 1 } else { 0 };
+            if is_idle {
                 thread::sleep(RETRY_PAUSE);
             }
         }
@@ -154,17 +174,30 @@ pub(super) fn lines(blockers: &Blockers) -> Vec<String> {
 }
 
 impl Look {
+    /// The partitions whose offsets are known in both clusters. The others are blocked already.
+    pub(super) fn known(&self) -> BTreeSet<Partition> {
+        self.facts.iter().filter(|(_, facts)| facts.lag().is_some()).map(|(partition, _)| partition.clone()).collect()
+    }
+
     /// The sum of Kafka's end offsets, as a promotion notes it.
     pub(super) fn offsets_of(&self, pair: &Pair) -> Option<i128> {
         pair.partitions().iter().map(|it| Some(i128::from(self.facts.get(it)?.source?.log_end))).sum()
     }
 
-    /// Says how many records Kafka has got since the topic's promotion.
+    pub(super) fn late(&self, pairs: &[Pair]) -> Blockers {
+        pairs.iter().filter_map(|pair| Some((pair.name.clone(), vec![self.late_records(pair)?]))).collect()
+    }
+
+    /// Says how many records Kafka has beyond those that the copy had at its promotion.
     pub(super) fn late_records(&self, pair: &Pair) -> Option<String> {
-        let Standing::Promoted { offsets } = pair.standing else { return None };
-        let late = Some(self.offsets_of(pair)? - offsets?).filter(|late| *late > 0)?;
+        let copied = match pair.standing {
+            Standing::Promoted { offsets } => offsets,
+            Standing::Recreated => 0,
+            _ => return None,
+        };
+        let late = Some(self.offsets_of(pair)? - copied).filter(|late| *late > 0)?;
         Some(format!(
-            "Kafka has got {} since the promotion, which this cluster lacks: a producer still writes there",
+            "Kafka has {} that came too late for the promotion; see \"Late records\" in docs/start/migration.md",
             operator::table::count(late as usize, "record")
         ))
     }

@@ -23,6 +23,8 @@ use crate::position::{Isolation, now_ms};
 
 /// Only a single larger batch exceeds this. A worker holds about three times as much.
 pub(super) const FETCH_BYTES_MAX: i32 = 4 << 20;
+/// Kafka sends a larger batch only to the first partition of a response.
+const SAMPLE_BYTES_MAX: i32 = 64 << 10;
 /// The last version of Fetch that names topics. Kafka before 3.1 has no later one.
 const FETCH_BY_NAME: i16 = 12;
 
@@ -34,6 +36,8 @@ pub(super) type TopicIds = BTreeMap<String, Uuid>;
 pub(super) struct Place {
     pub offset: i64,
     pub leader_epoch: i32,
+    /// Only the first batch is wanted.
+    pub is_sample: bool,
 }
 
 pub(super) struct Fetched {
@@ -41,6 +45,7 @@ pub(super) struct Fetched {
     pub data: Option<PartitionData>,
     /// Neither a quota nor any records have taken room in the response.
     pub had_room: bool,
+    pub is_throttled: bool,
     pub during_ms: Range<i64>,
 }
 
@@ -62,7 +67,7 @@ pub(super) fn fetch(
                 .with_partition(it.index)
                 .with_fetch_offset(places[it].offset)
                 .with_current_leader_epoch(places[it].leader_epoch)
-                .with_partition_max_bytes(FETCH_BYTES_MAX)
+                .with_partition_max_bytes(if places[it].is_sample { SAMPLE_BYTES_MAX } else { FETCH_BYTES_MAX })
         };
         let topics = by_topic(partitions, entry, |name, partitions| {
             FetchTopic::default().with_topic_id(ids[name.as_str()]).with_topic(name).with_partitions(partitions)
@@ -74,9 +79,10 @@ pub(super) fn fetch(
         let response = leader.call_in(4..=version_max, &request.with_topics(topics))?;
         check("cannot fetch", response.error_code, None)?;
         let mut records = response.responses.iter().flat_map(|topic| &topic.partitions).flat_map(|it| &it.records);
-        let (had_room, during_ms) = (response.throttle_time_ms == 0 && records.all(Bytes::is_empty), sent_ms..now_ms());
+        let is_throttled = response.throttle_time_ms > 0;
+        let (had_room, during_ms) = (!is_throttled && records.all(Bytes::is_empty), sent_ms..now_ms());
         obey_quota(response.throttle_time_ms);
-        let fetched = |data| Fetched { data, had_room, during_ms: during_ms.clone() };
+        let fetched = |data| Fetched { data, had_room, is_throttled, during_ms: during_ms.clone() };
         // A throttled response leaves partitions out.
         let nothing = || Ok(fetched(Some(PartitionData::default().with_high_watermark(-1))));
         let mut answers = Each::from_iter(partitions.iter().map(|it| (it.clone(), nothing())));

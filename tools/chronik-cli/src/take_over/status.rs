@@ -8,10 +8,11 @@ use operator::{Outcome, Verdict, note};
 use serde::Serialize;
 use serde_json::json;
 
-use super::access::Access;
+use super::access::{self, Access};
 use super::plan::some_of;
 use super::topics::{self, Pair};
 use super::{Both, Clusters, group, readiness};
+
 use crate::terminal::{show, table};
 
 #[derive(Serialize)]
@@ -29,9 +30,10 @@ pub(super) fn run(both: &Both) -> Outcome {
     let pairs = topics::some_pairs(both, clusters)?;
     let look = readiness::look(clusters, &pairs);
     look.failures.iter().for_each(note);
-    let mut blockers = readiness::blockers(both, &pairs, &look);
-    readiness::probe(clusters, &pairs, &look, &mut blockers);
-    blockers.extend(pairs.iter().filter_map(|pair| Some((pair.name.clone(), vec![look.late_records(pair)?]))));
+    let access = Access::compare(both, clusters)?;
+    let mut blockers = readiness::blockers(both, &pairs, &access, &look);
+    readiness::probe(clusters, &pairs, look.known(), &mut blockers);
+    blockers.extend(look.late(&pairs));
     let topics = Vec::from_iter(pairs.iter().map(|pair| Row {
         name: &pair.name,
         state: pair.standing.word(),
@@ -44,7 +46,7 @@ pub(super) fn run(both: &Both) -> Outcome {
         let lag = it.lag.map_or(unknown.to_owned(), |lag| lag.to_string());
         [it.name.to_owned(), it.state.to_owned(), it.partitions.to_string(), lag]
     });
-    let (mut text, remarks) = (table(["TOPIC", "STATE", "PARTITIONS", "LAG"], rows), remarks(clusters, &pairs));
+    let (mut text, remarks) = (table(["TOPIC", "STATE", "PARTITIONS", "LAG"], rows), remarks(clusters, &pairs, access));
     let waiting = pairs.iter().filter(|pair| !pair.is_promoted()).count();
     let verdict = match (waiting, blockers.is_empty()) {
         (0, true) => "All topics are promoted.".to_owned(),
@@ -62,18 +64,15 @@ pub(super) fn run(both: &Both) -> Outcome {
 }
 
 /// What applications may miss here, although it endangers no record.
-pub(super) fn remarks(clusters: &mut Clusters, pairs: &[Pair]) -> Vec<String> {
-    let remedy = match pairs.iter().any(Pair::is_promoted) {
-        true => "add them by hand",
-        false => "start `chronik take-over copy` again to add them",
-    };
-    let mut remarks = match Access::compare(clusters).map(|access| access.only_remark(remedy)) {
-        Ok(access) => [access.left.iter().map(|left| format!("not taken: {left}")).collect(), access.remarks].concat(),
-        Err(failure) => vec![format!("ACLs and quotas are not compared: {failure}")],
-    };
+pub(super) fn remarks(clusters: &mut Clusters, pairs: &[Pair], access: Access) -> Vec<String> {
+    let mut remarks = Vec::from_iter(access.left.iter().map(|left| format!("not taken: {left}")).chain(access.remarks));
+    remarks.extend(access::missing_users(clusters));
     match group::unmoved(clusters, &BTreeSet::from_iter(pairs.iter().map(|pair| pair.name.as_str()))) {
         Ok(groups) if groups.is_empty() => {}
-        Ok(groups) => remarks.push(format!("not moved yet: {}", some_of(&groups, "group"))),
+        Ok(groups) => remarks.push(format!(
+            "not moved yet: {}; deleting a topic in Kafka also deletes its offsets",
+            some_of(&groups, "group")
+        )),
         Err(failure) => remarks.push(format!("groups are not compared: {failure}")),
     }
     remarks

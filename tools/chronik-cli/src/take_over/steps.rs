@@ -28,10 +28,14 @@ pub(super) struct Round {
     pub advanced: Each<()>,
     /// The bytes of each import.
     pub imported: Each<usize>,
+    /// The bytes of each import that was not made.
+    pub dropped: Each<usize>,
     /// The offsets that Kafka has deleted before they were copied.
     pub missed: Each<Range<i64>>,
     pub stops: Each<Stop>,
     pub failures: Vec<Failure>,
+    /// A quota in Kafka has held records back.
+    pub is_throttled: bool,
 }
 
 impl Copies {
@@ -65,9 +69,12 @@ impl Copies {
                 Step::Locate => locate.push(partition),
                 Step::Bound => bound.push(partition),
                 Step::Trim(offset) => _ = trim.insert(partition, offset),
-                Step::Recall(offset) => _ = recall.insert(partition, Place { offset, leader_epoch: -1 }),
+                Step::Recall(offset) => {
+                    _ = recall.insert(partition, Place { offset, leader_epoch: -1, is_sample: false })
+                }
                 Step::Fetch(offset) => {
-                    fetch.insert(partition, Place { offset, leader_epoch: copy.source_leader_epoch() });
+                    let is_sample = !writes && copy.lag() != Some(0);
+                    fetch.insert(partition, Place { offset, leader_epoch: copy.source_leader_epoch(), is_sample });
                 }
             }
         }
@@ -100,10 +107,11 @@ impl Copies {
             }
             copy.step() != before
         });
-        let (mut imports, mut stops) = (Each::new(), Each::new());
+        let (mut imports, mut stops, mut is_throttled) = (Each::new(), Each::new(), false);
         let request = requests::fetch(&fetch, &self.kafka_ids, Isolation::Uncommitted);
         asking.ask(Side::Kafka(kafka), &keys(&fetch), request, |copy, partition, fetched| {
             let before = copy.step();
+            is_throttled |= fetched.is_throttled;
             match on_fetched(copy, &fetched) {
                 Ok(import) => imports.extend(import.map(|import| (partition.clone(), import))),
                 Err(stop) => _ = stops.insert(partition.clone(), stop),
@@ -111,22 +119,22 @@ impl Copies {
             // After OFFSET_OUT_OF_RANGE the caller pauses, because the cause may last.
             fetched.data.is_some() && copy.step() != before
         });
-        let mut imported = Each::from_iter(imports.iter().map(|(it, (_, batches))| (it.clone(), batches.len())));
+        let mut dropped = Each::from_iter(imports.iter().map(|(it, (_, batches))| (it.clone(), batches.len())));
+        let mut imported = Each::new();
         if writes {
             let request = requests::import(&imports, &self.our_ids, timeout_ms);
-            let mut done = Each::new();
+
             asking.ask(Side::Here(here), &keys(&imports), request, |copy, partition, is_done| {
                 if is_done {
                     copy.on_imported(imports[partition].0.0.end)
                 } else {
                     copy.doubt_copy()
                 }
-                done.extend(is_done.then(|| (partition.clone(), imported[partition])));
+                imported.extend(is_done.then(|| dropped.remove_entry(partition)).flatten());
                 is_done
             });
-            imported = done;
         }
-        Round { imported, missed, stops, ..asking.round }
+        Round { imported, dropped, missed, stops, is_throttled, ..asking.round }
     }
 }
 

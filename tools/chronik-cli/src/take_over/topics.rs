@@ -14,23 +14,26 @@ use kafka_protocol::messages::create_topics_response::CreatableTopicResult;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::{CreatePartitionsRequest, CreateTopicsRequest, DescribeConfigsRequest};
 use operator::client::{check, text};
+use operator::{Failure, note};
 use takeover::configs::{self, Origin, SourceConfigs, Taken, Value};
 use takeover::topic::{CaughtUp, Configs, Standing, source_name};
 use uuid::Uuid;
 
+use super::access::Access;
 use super::{Both, Clusters, in_kafka};
 use crate::Result;
 use crate::cluster::{Cluster, Partition, only};
 use crate::configs::{TOPIC_RESOURCE, TOPICS_PER_REQUEST};
 use crate::position::now_ms;
 
-#[derive(Clone)]
 pub(super) struct Topic<C> {
     pub id: Uuid,
     pub partitions: i32,
     pub replicas: usize,
     /// The effective ones.
     pub configs: C,
+    /// Why the cluster does not describe them.
+    refusal: Option<Failure>,
 }
 
 pub(super) struct Pair {
@@ -53,13 +56,17 @@ pub(super) struct Template {
 /// The selected topics that Kafka has, or that were copied from it, by name.
 pub(super) fn pairs(both: &Both, clusters: &mut Clusters) -> Result<Vec<Pair>> {
     // Ours come first: a copy that is created in between must not seem to have lost its source.
-    let mut here = ours(both, &mut clusters.here)?;
-    let mut kafka = describe(both, &mut clusters.kafka, None).map_err(in_kafka)?;
+    let mut here = ours(&mut clusters.here, &|name| both.selects(name))?;
+    let mut kafka = describe(&mut clusters.kafka, &|name| both.selects(name), None).map_err(in_kafka)?;
     let names = BTreeSet::from_iter(kafka.keys().chain(here.keys()).cloned());
     let pairs = names.into_iter().filter_map(|name| {
-        let (kafka, here) = (kafka.remove(&name), here.remove(&name));
+        let (mut kafka, here) = (kafka.remove(&name), here.remove(&name));
         let id = kafka.as_ref().map(|it| id_text(it.id));
         let standing = Standing::of(clusters.kafka.id(), id.as_deref(), here.as_ref().map(|it| &it.configs))?;
+        let standing = match (standing, kafka.as_mut().and_then(|it| it.refusal.take())) {
+            (Standing::New | Standing::Importing, Some(why)) => Standing::Unreadable(in_kafka(why).to_string()),
+            (standing, _) => standing,
+        };
         Some(Pair { name, standing, kafka, here })
     });
     Ok(pairs.collect())
@@ -67,25 +74,36 @@ pub(super) fn pairs(both: &Both, clusters: &mut Clusters) -> Result<Vec<Pair>> {
 
 /// As [`pairs`], for a command that has nothing to do without topics.
 pub(super) fn some_pairs(both: &Both, clusters: &mut Clusters) -> Result<Vec<Pair>> {
+    if let Some(topics) = &both.topics {
+        let (kafka, here) = (clusters.kafka.metadata(None).map_err(in_kafka)?, clusters.here.metadata(None)?);
+        let names = Vec::from_iter(kafka.keys().chain(here.keys()));
+        topics.unused(&names).for_each(|pattern| note(format_args!("--topics {pattern} matches no topic")));
+    }
     let why = "Kafka has no topic that matches --topics and --exclude-topics, or this user may describe none";
     Some(pairs(both, clusters)?).filter(|pairs| !pairs.is_empty()).ok_or_else(|| why.to_owned().into())
 }
 
-pub(super) fn ours(both: &Both, here: &mut Cluster) -> Result<BTreeMap<String, Topic<Configs>>> {
+/// All topics that were promoted as copies of this Kafka, selected or not.
+pub(super) fn promoted(clusters: &mut Clusters) -> Result<Vec<String>> {
+    let is_promoted =
+        |configs| matches!(Standing::of(clusters.kafka.id(), None, Some(configs)), Some(Standing::Promoted { .. }));
+    let all = ours(&mut clusters.here, &|_| true)?;
+    Ok(all.iter().filter(|(_, topic)| is_promoted(&topic.configs)).map(|(name, _)| name.clone()).collect())
+}
+
+pub(super) fn ours(here: &mut Cluster, selects: &dyn Fn(&str) -> bool) -> Result<BTreeMap<String, Topic<Configs>>> {
     // The configs of imports are described only by name.
     let names = Vec::from_iter(config::topic::TABLE.iter().map(|setting| setting.name));
-    let plain = |Topic { id, partitions, replicas, configs }: Topic<SourceConfigs>| Topic {
-        id,
-        partitions,
-        replicas,
-        configs: configs.into_iter().map(|(name, it)| (name, it.text)).collect(),
+    let plain = |Topic { id, partitions, replicas, configs, refusal }: Topic<SourceConfigs>| {
+        let configs = configs.into_iter().map(|(name, it)| (name, it.text)).collect();
+        refusal.map_or(Ok(Topic { id, partitions, replicas, configs, refusal: None }), Err)
     };
-    Ok(describe(both, here, Some(&names))?.into_iter().map(|(name, topic)| (name, plain(topic))).collect())
+    describe(here, selects, Some(&names))?.into_iter().map(|(name, topic)| Ok((name, plain(topic)?))).collect()
 }
 
 fn describe(
-    both: &Both,
     cluster: &mut Cluster,
+    selects: &dyn Fn(&str) -> bool,
     config_names: Option<&[&'static str]>,
 ) -> Result<BTreeMap<String, Topic<SourceConfigs>>> {
     let resource = DescribeConfigsResource::default()
@@ -94,7 +112,7 @@ fn describe(
     cluster.persist(|cluster| {
         cluster.forget_topic_ids();
         let mut listed = cluster.metadata(None)?;
-        listed.retain(|name, _| both.selects(name));
+        listed.retain(|name, _| selects(name));
         let mut topics = BTreeMap::new();
         for names in Vec::from_iter(listed.keys()).chunks(TOPICS_PER_REQUEST) {
             let resources = names.iter().map(|name| resource.clone().with_resource_name(text(name))).collect();
@@ -102,7 +120,10 @@ fn describe(
                 let name = result.resource_name.to_string();
                 let Some(topic) = listed.get(&name) else { continue };
                 check(&format!("topic {name}"), topic.error_code, None)?;
-                check(&format!("cannot read the configs of {name}"), result.error_code, None)?;
+                let refusal = match check(&format!("cannot read the configs of {name}"), result.error_code, None) {
+                    Err(passing @ Failure::Transient(_)) => return Err(passing),
+                    outcome => outcome.err(),
+                };
                 let configs = result.configs.into_iter().filter_map(|it| {
                     let origin = match it.config_source {
                         1 => Origin::Topic,
@@ -113,7 +134,8 @@ fn describe(
                 });
                 let replicas = topic.partitions.first().map_or(0, |it| it.replica_nodes.len());
                 let partitions = topic.partitions.len() as i32;
-                topics.insert(name, Topic { id: topic.topic_id, partitions, replicas, configs: configs.collect() });
+                let (id, configs) = (topic.topic_id, configs.collect());
+                topics.insert(name, Topic { id, partitions, replicas, configs, refusal });
             }
         }
         Ok(topics)
@@ -132,7 +154,12 @@ impl Pair {
     }
 
     pub(super) fn is_promoted(&self) -> bool {
-        matches!(self.standing, Standing::Promoted { .. })
+        matches!(self.standing, Standing::Promoted { .. } | Standing::Recreated)
+    }
+
+    /// Whether Chronik's topic stems from this Kafka.
+    pub(super) fn is_copy(&self) -> bool {
+        self.here.is_some() && !matches!(self.standing, Standing::NameTaken | Standing::OfOtherSource(_))
     }
 
     /// Those of Kafka's topic.
@@ -163,16 +190,14 @@ impl<C> Topic<C> {
 }
 
 impl Template {
-    /// Asks the cluster what it would make of a new copy. So it also fails if the cluster cannot import.
+    /// Asks the cluster what it would make of a new copy.
     pub(super) fn new(clusters: &mut Clusters, replicas: Option<i16>, set: Configs) -> Result<Template> {
         let cluster_id = clusters.kafka.id().to_owned();
         let template = Template { replicas: replicas.unwrap_or(-1), defaults: Configs::new(), set, cluster_id };
         let probe = template.creatable(&format!("take-over-{}", Uuid::new_v4()), Uuid::nil(), 1, Configs::new());
         let result = only(send(&mut clusters.here, vec![probe], true)?)?;
         let what = format!("the cluster at {} cannot create a copy", clusters.here.any.address());
-        if result.error_message.as_ref().is_some_and(|why| why.contains("Unknown topic config name: import.")) {
-            return Err(format!("{what}: it is not Chronik, or needs an upgrade. --from must name Kafka").into());
-        }
+
         check(&what, result.error_code, result.error_message.as_ref())?;
         check(&what, result.topic_config_error_code, None)?;
         let defaults = result.configs.into_iter().flatten().filter_map(|it| Some((it.name, it.value?)));
@@ -187,15 +212,19 @@ impl Template {
         taken
     }
 
-    /// Creates the copies of the new topics, or only tries to. Returns why the cluster refuses some, by their names.
+    /// Creates the copies of the new topics, or only tries to. Returns why some are refused, by their names.
     pub(super) fn create(
         &self,
         both: &Both,
         here: &mut Cluster,
         pairs: &[Pair],
+        access: &Access,
         validate_only: bool,
     ) -> Result<BTreeMap<String, String>> {
-        let new = pairs.iter().filter(|pair| pair.standing == Standing::New).filter_map(|pair| {
+        let new = pairs.iter().filter(|pair| pair.standing == Standing::New);
+        let mut exposed =
+            BTreeMap::from_iter(new.clone().filter_map(|it| Some((it.name.clone(), access.exposure(&it.name)?))));
+        let new = new.filter(|pair| !exposed.contains_key(&pair.name)).filter_map(|pair| {
             let (kafka, mut configs) = (pair.kafka.as_ref()?, self.configs_for(both, pair).set);
             configs.insert(CAUGHT_UP.to_owned(), CaughtUp::new(now_ms(), pair.delete_retention_ms()).to_string());
             Some(self.creatable(&pair.name, kafka.id, kafka.partitions, configs))
@@ -206,7 +235,8 @@ impl Template {
             let refusal = check("cannot create it", code, it.error_message.as_ref()).err()?;
             Some((it.name.to_string(), refusal.to_string()))
         });
-        Ok(refused.collect())
+        exposed.extend(refused);
+        Ok(exposed)
     }
 
     fn creatable(&self, name: &str, source_id: Uuid, partitions: i32, mut configs: Configs) -> CreatableTopic {

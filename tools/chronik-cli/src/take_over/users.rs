@@ -9,9 +9,8 @@ use std::io::{self, BufReader};
 use std::path::{Path, PathBuf};
 
 use extensions::stored_keys::StoredKeys;
+use kafka_protocol::messages::AlterUserScramCredentialsRequest;
 use kafka_protocol::messages::alter_user_scram_credentials_request::ScramCredentialUpsertion;
-use kafka_protocol::messages::{AlterUserScramCredentialsRequest, ApiVersionsRequest};
-use model::level;
 use operator::client::{Client, check, check_allowed, text};
 use operator::{Common, Consent, Failure, Outcome, Verdict, note};
 use security::credential::{Credential, ScramHash};
@@ -63,7 +62,7 @@ pub(crate) struct Args {
 pub(super) fn run(args: &Args) -> Outcome {
     let found = read(&args.files).map_err(|why| format!("{why}\nnothing was changed"))?;
     let cluster = &mut Cluster::connect(&args.common)?;
-    check_target(&mut cluster.any)?;
+    super::check_target(&mut cluster.any)?;
     let here = cluster.persist(|cluster| list(&mut cluster.any))?;
     let of_kafka = args.list_in_kafka(cluster).map_err(in_kafka)?;
     let mut plan = users::plan(&found.credentials, &here, of_kafka.as_ref(), args.replace);
@@ -127,23 +126,6 @@ fn files_in(path: &Path) -> io::Result<Vec<PathBuf>> {
         [] => Err(io::Error::other(format!("has no snapshot or segment; give Kafka's folder {METADATA_FOLDER}"))),
         needed => Ok(needed.iter().map(|name| folder.join(name)).collect()),
     }
-}
-
-fn check_target(broker: &mut Client) -> Result<()> {
-    let request = ApiVersionsRequest::default().with_client_software_name(text("chronik"));
-    let found = broker.call(&request.with_client_software_version(text(env!("CARGO_PKG_VERSION"))))?;
-    let address = broker.address();
-    if !found.supported_features.iter().any(|it| it.name.as_str() == level::FEATURE) {
-        return Err(format!("the broker at {address} is not Chronik; -b names the cluster that gets the users").into());
-    }
-    let finalized = found.finalized_features.iter().find(|it| it.name.as_str() == level::FEATURE);
-    if finalized.is_none_or(|it| i64::from(it.max_version_level) < level::IMPORTS.into()) {
-        return Err(format!(
-            "the cluster at {address} cannot import users yet: upgrade all its brokers, and see `chronik finish-upgrade`"
-        )
-        .into());
-    }
-    Ok(())
 }
 
 /// The iterations of each credential.

@@ -5,11 +5,11 @@ use std::sync::Mutex;
 use std::thread;
 
 use operator::table::{count, printable};
-use operator::{Failure, Outcome, Verdict};
+use operator::{Failure, Outcome, Verdict, note};
 use serde::Serialize;
 use serde_json::json;
 use takeover::compare::{Comparison, Fetched, Report, Side};
-use takeover::topic::{Standing, source_of};
+use takeover::topic::Standing;
 
 use super::requests::{self, Place};
 use super::topics::{self, Pair};
@@ -27,7 +27,7 @@ struct Row {
     /// Records and markers.
     equal: u64,
     differences: u64,
-    /// The offsets that Kafka has and the copy has yet to get, or that belong to open transactions.
+    /// Kafka's offsets that the copy has yet to get or has deleted, or that follow an open transaction.
     not_compared: u64,
     findings: Vec<String>,
 }
@@ -38,12 +38,14 @@ pub(super) fn run(both: &Both) -> Outcome {
     let look = readiness::look(clusters, &pairs);
     let (mut rows, mut partitions) = (BTreeMap::new(), Vec::new());
     for pair in &pairs {
-        let is_copy = pair.here.as_ref().is_some_and(|here| source_of(&here.configs).is_some());
         let mut findings = Vec::from_iter(pair.standing.obstacle().or(look.late_records(pair)));
         match &pair.standing {
             Standing::New => findings.push("it has no copy".to_owned()),
-            Standing::Orphaned | Standing::NameTaken => {}
-            _ => partitions.extend(pair.partitions().into_iter().filter(|_| is_copy).map(|it| (pair, it))),
+            _ if pair.kafka.is_none() || pair.standing == Standing::Recreated => {
+                note(format_args!("topic {} is not compared: Kafka has deleted it", pair.name));
+            }
+            Standing::Orphaned | Standing::Unreadable(_) | Standing::NameTaken | Standing::OfOtherSource(_) => {}
+            _ => partitions.extend(pair.partitions().into_iter().map(|it| (pair, it))),
         }
         rows.insert(&pair.name, Row { name: pair.name.clone(), findings, ..Row::default() });
     }
@@ -74,14 +76,17 @@ pub(super) fn run(both: &Both) -> Outcome {
     let verdict = match topics.iter().map(|it| it.not_compared).sum() {
         _ if !lines.is_empty() => Vec::from_iter(lines.iter().map(|line| printable(line))).join("\n"),
         0 => "Every offset is equal.".to_owned(),
-        rest => format!("The copied offsets are equal. {} could not be compared yet.", count(rest as usize, "offset")),
+        rest => format!(
+            "The offsets that both clusters have are equal. {} of Kafka could not be compared.",
+            count(rest as usize, "offset")
+        ),
     };
     let text = table(["TOPIC", "EQUAL", "DIFFERENT", "NOT COMPARED"], topics.iter().map(cells));
     show(&both.common, json!({"topics": topics}), format!("{text}\n{verdict}"))?;
     Ok(Verdict::fine_if(lines.is_empty()))
 }
 
-/// Also returns how many of Kafka's offsets lie beyond the copy's, and what is wrong with the copy's ends.
+/// Also returns how many of Kafka's offsets lie outside the copy's, and what is wrong with the copy's ends.
 fn compare(clusters: &mut Clusters, pair: &Pair, partition: &Partition) -> Result<(Report, u64, Option<String>)> {
     let (Some(kafka), Some(here)) = (&pair.kafka, pair.here.as_ref().filter(|it| partition.index < it.partitions))
     else {
@@ -93,7 +98,8 @@ fn compare(clusters: &mut Clusters, pair: &Pair, partition: &Partition) -> Resul
     let copy = range(&mut clusters.here, Isolation::Committed)?;
     let source = range(&mut clusters.kafka, Isolation::Committed).map_err(in_kafka)?;
     let end = range(&mut clusters.kafka, Isolation::Uncommitted).map_err(in_kafka)?.end;
-    let not_compared = (end - source.end.min(copy.end).max(source.start)).max(0) as u64;
+    let compared = source.end.min(copy.end) - source.start.max(copy.start);
+    let not_compared = (end - source.start - compared.max(0)).max(0) as u64;
     let finding = match pair.is_promoted() {
         true => (copy.end < source.end).then(|| format!("the copy ends at offset {}, and Kafka at {end}", copy.end)),
         false => (copy.end > end).then(|| format!("Kafka ends at offset {end}, before the copy's {}", copy.end)),
@@ -104,8 +110,10 @@ fn compare(clusters: &mut Clusters, pair: &Pair, partition: &Partition) -> Resul
     while let Some((side, offset)) = comparison.wanted() {
         let (cluster, id) =
             if side == Side::Source { (&mut clusters.kafka, kafka.id) } else { (&mut clusters.here, here.id) };
-        let (place, ids) =
-            ([(partition.clone(), Place { offset, leader_epoch: -1 })].into(), [(pair.name.clone(), id)].into());
+        let (place, ids) = (
+            [(partition.clone(), Place { offset, leader_epoch: -1, is_sample: false })].into(),
+            [(pair.name.clone(), id)].into(),
+        );
         let read = cluster.persist(|cluster| {
             let fetched =
                 cluster.ask_leaders(one, requests::fetch(&place, &ids, Isolation::Committed))?.remove(partition);

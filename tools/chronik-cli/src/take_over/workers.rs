@@ -24,6 +24,8 @@ const PARTITIONS_PER_TURN: usize = 500;
 const POLL: Duration = Duration::from_millis(100);
 const IDLE_POLL: Duration = Duration::from_millis(500);
 const IDLE_AFTER: Duration = Duration::from_secs(30);
+/// The pause doubles with each refused import, because each attempt fetches the records from Kafka again.
+const DOUBLINGS_MAX: u32 = 7;
 /// The pause after a [`Stop`] that may pass.
 const STOPPED_POLL: Duration = Duration::from_secs(30);
 /// How often a copy's end is listed again.
@@ -67,6 +69,7 @@ pub(super) struct Progress {
     pub is_complete: bool,
     pub caught_up: CaughtUp,
     pub stop: Option<Stop>,
+    pub shorter_source: Option<i64>,
 }
 
 /// Times count from the start.
@@ -85,6 +88,8 @@ struct Waiting {
     topic_number: u64,
     copy: PartitionCopy,
     imported_at: Duration,
+    /// How many imports in a row were refused.
+    refusals: u32,
 }
 
 impl Workers {
@@ -110,8 +115,14 @@ impl Workers {
             if topic.partitions.len() < here.partitions as usize {
                 for (partition, copy) in Copies::of(pair).each.into_iter().skip(topic.partitions.len()) {
                     topic.partitions.push(Progress::of(&copy, None));
-                    let waiting =
-                        Waiting { partition, our_id: here.id, topic_number: topic.number, copy, imported_at: now };
+                    let waiting = Waiting {
+                        partition,
+                        our_id: here.id,
+                        topic_number: topic.number,
+                        copy,
+                        imported_at: now,
+                        refusals: 0,
+                    };
                     state.queue.entry(Turn { due: now, leaders: [None; 2], alone: None }).or_default().push(waiting);
                 }
             }
@@ -151,6 +162,7 @@ impl Workers {
         let bytes = round.imported.values().sum::<usize>() as u64;
         state.imported_bytes += bytes;
         if let Some(rate) = self.bytes_per_second {
+            let bytes = bytes + round.dropped.values().sum::<usize>() as u64;
             state.paused_until = state.paused_until.max(began) + Duration::from_secs_f64(bytes as f64 / rate as f64);
         }
         state.notices.extend(round.missed.iter().map(|(partition, missed)| {
@@ -164,13 +176,16 @@ impl Workers {
             let (stop, bytes) = (round.stops.get(partition), round.imported.get(partition));
             let progress = Progress::of(&waiting.copy, stop.cloned());
             if bytes.is_some() {
-                waiting.imported_at = now;
+                (waiting.imported_at, waiting.refusals) = (now, 0);
             }
+            let is_refused = round.dropped.contains_key(partition) && !round.failures.is_empty();
+            waiting.refusals = (waiting.refusals + u32::from(is_refused)).min(DOUBLINGS_MAX);
             // Other partitions may have taken the room in the response.
             let has_work = !progress.is_complete && !round.advanced.is_empty();
             let due = match stop {
                 Some(stop) if stop.is_final() => Duration::MAX,
                 Some(_) => now + STOPPED_POLL,
+                None if is_refused => next_multiple(now, POLL * (1 << waiting.refusals)),
                 None if has_work => now,
                 None if now - waiting.imported_at < IDLE_AFTER && round.failures.is_empty() => next_multiple(now, POLL),
                 None => next_multiple(now, IDLE_POLL),
@@ -220,7 +235,12 @@ impl Waiting {
 
 impl Progress {
     fn of(copy: &PartitionCopy, stop: Option<Stop>) -> Progress {
-        Progress { lag: copy.lag(), is_complete: copy.is_complete(), caught_up: copy.caught_up(), stop }
+        let (lag, shorter_source) = (copy.lag(), copy.shorter_source());
+        Progress { lag, is_complete: copy.is_complete(), caught_up: copy.caught_up(), stop, shorter_source }
+    }
+
+    pub(super) fn is_stopped(&self) -> bool {
+        self.stop.is_some() || self.shorter_source.is_some()
     }
 }
 

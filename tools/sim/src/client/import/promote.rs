@@ -110,7 +110,7 @@ async fn offsets_of_copy(client: &Client, partition: i32, faults: ImportFaults) 
 }
 
 async fn promote(client: &Client) -> Result<()> {
-    let changes = promotion(SOURCE_NAME, None);
+    let changes = promotion(SOURCE_NAME, 0);
     let configs = Vec::from_iter(changes.iter().map(|(name, value)| (name.as_str(), value.as_deref().unwrap_or(""))));
     let mut request = reconfigure::request((TOPIC_RESOURCE, client.topic.mix.name), &configs);
     let deleted = request.resources[0].configs.iter_mut().zip(&changes).filter(|(_, (_, value))| value.is_none());

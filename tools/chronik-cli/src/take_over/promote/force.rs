@@ -1,0 +1,129 @@
+//! `chronik take-over promote --force`: promotes copies as they are.
+//!
+//! *Why* the aborts follow the promotion: until then a copier could still import an outcome, or open another transaction.
+
+use std::collections::BTreeMap;
+
+use extensions::import::SOURCE;
+use kafka_protocol::messages::WriteTxnMarkersRequest;
+use kafka_protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
+use model::ProducerId;
+use operator::client::{check, text};
+use operator::table::count;
+use operator::{Consent, Failure, Outcome, note};
+use serde_json::json;
+use takeover::topic;
+
+use crate::Result;
+use crate::cluster::{Cluster, Partition};
+use crate::configs::alter_topics;
+use crate::position::high_watermarks;
+use crate::take_over::access::Access;
+use crate::take_over::topics::{self, Pair};
+use crate::take_over::{Both, Clusters, readiness};
+use crate::terminal::done;
+use crate::transaction::active_producers;
+
+pub(super) fn run(both: &Both, consent: &Consent) -> Outcome {
+    let (mut here, selects) = (both.connect_to_chronik()?, |name: &str| both.selects(name));
+    let mut copies = topics::ours(&mut here, &selects)?;
+    copies.retain(|_, it| topic::source_of(&it.configs).is_some());
+    let compared = both.connect_to_kafka(&here).and_then(|kafka| {
+        let clusters = &mut Clusters { kafka, here: here.twin() };
+        let mut pairs = topics::pairs(both, clusters)?;
+        pairs.retain(Pair::is_copy);
+        copies.retain(|name, _| pairs.iter().any(|pair| pair.name == *name));
+        Ok(readiness::blockers(both, &pairs, &Access::default(), &readiness::look(clusters, &pairs)))
+    });
+    match compared {
+        Ok(_) if both.topics.is_none() => {
+            return Err("Kafka answers, so name the topics that --force is meant for with --topics".to_owned().into());
+        }
+        Ok(blockers) => {
+            readiness::lines(&blockers).iter().for_each(note);
+            note("Kafka answers. The records that are not copied yet stay there, and so do all later ones");
+        }
+        Err(Failure::Transient(why)) => note(format_args!("{why}. The records that are not copied yet are given up")),
+        Err(failure) => return Err(failure),
+    }
+    if copies.is_empty() {
+        return Err("no copy matches --topics and --exclude-topics".to_owned().into());
+    }
+    let partitions = Vec::from_iter(copies.iter().flat_map(|(name, it)| it.partitions_as(name)));
+    let importing = BTreeMap::from_iter(copies.iter().filter_map(|(name, it)| Some((name, it.configs.get(SOURCE)?))));
+    let mut preview = Vec::from_iter(importing.keys().map(|name| format!("topic {name} would be promoted as it is")));
+    preview.extend(open_transactions(&mut here, &partitions)?.iter().map(|open| format!("{open} would be aborted")));
+    consent.ask(&here.any, &preview.join("\n"), "end these copies for good, and discard their open transactions")?;
+    let mut offsets = BTreeMap::<String, i128>::new();
+    for (partition, end) in here.ask_leaders(&partitions, high_watermarks)? {
+        *offsets.entry(partition.topic).or_default() += i128::from(end);
+    }
+    let changes = importing.iter().map(|(name, source)| ((*name).clone(), topic::promotion(source, offsets[*name])));
+    alter_topics(&mut here, &Vec::from_iter(changes))?;
+    importing.keys().for_each(|name| note(format_args!("promoted topic {name}")));
+    let mut aborted = Vec::new();
+    // A leader may take imports until it has learnt of the promotion, and refuses aborts as long.
+    here.await_spread(|broker| {
+        let still = topics::ours(&mut Cluster::connect_over(broker.to(broker.address()))?, &selects)?;
+        Ok(importing.keys().all(|name| still.get(*name).is_none_or(|it| !it.configs.contains_key(SOURCE))))
+    });
+    for open in open_transactions(&mut here, &partitions)? {
+        open.abort(&mut here).map_err(|failure| failure.reworded(|text| format!("{text}; run this command again")))?;
+        note(format_args!("aborted {open}"));
+        aborted.push(open);
+    }
+    let sentence =
+        format!("promoted {}, and aborted {}", count(importing.len(), "topic"), count(aborted.len(), "transaction"));
+    done(&both.common, json!({"promoted": Vec::from_iter(importing.keys()), "aborted": aborted}), sentence)
+}
+
+/// A transaction of Kafka's that has no outcome in a copy.
+#[derive(serde::Serialize)]
+struct Open {
+    #[serde(flatten)]
+    partition: Partition,
+    producer_id: i64,
+    producer_epoch: i16,
+    first_offset: i64,
+}
+
+fn open_transactions(here: &mut Cluster, partitions: &[Partition]) -> Result<Vec<Open>> {
+    let all = active_producers(here, partitions)?.into_iter().flat_map(|(partition, producers)| {
+        let open = producers.into_iter().filter(|it| *it.producer_id >= ProducerId::IMPORTED);
+        open.filter(|it| it.current_txn_start_offset >= 0).map(move |it| Open {
+            partition: partition.clone(),
+            producer_id: *it.producer_id,
+            producer_epoch: it.producer_epoch as i16,
+            first_offset: it.current_txn_start_offset,
+        })
+    });
+    Ok(all.collect())
+}
+
+impl Open {
+    fn abort(&self, here: &mut Cluster) -> Result<()> {
+        let topic = WritableTxnMarkerTopic::default()
+            .with_name(text(&self.partition.topic).into())
+            .with_partition_indexes(vec![self.partition.index]);
+        let marker = WritableTxnMarker::default()
+            .with_producer_id(self.producer_id.into())
+            .with_producer_epoch(self.producer_epoch)
+            .with_coordinator_epoch(i32::MAX)
+            .with_topics(vec![topic]);
+        let request = WriteTxnMarkersRequest::default().with_markers(vec![marker]);
+        let aborted = here.ask_leaders(std::slice::from_ref(&self.partition), |leader, _| {
+            let results =
+                leader.call(&request)?.markers.into_iter().flat_map(|it| it.topics).flat_map(|it| it.partitions);
+            let what = format!("cannot abort {self}");
+            Ok(results.map(|it| (self.partition.clone(), check(&what, it.error_code, None))).collect())
+        });
+        aborted.map(drop)
+    }
+}
+
+impl std::fmt::Display for Open {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let (id, Open { partition, first_offset, .. }) = (self.producer_id - ProducerId::IMPORTED, self);
+        write!(f, "the transaction of Kafka's producer {id} in {partition}, from offset {first_offset} on")
+    }
+}
