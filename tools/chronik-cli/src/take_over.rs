@@ -105,17 +105,7 @@ impl Both {
     }
 
     fn connect_to_kafka(&self, here: &Cluster) -> Result<Cluster> {
-        let settings = self.from_config.clone().unwrap_or_default();
-        let addresses = if self.from.is_empty() { settings.bootstrap_servers() } else { &self.from }.to_vec();
-        if addresses.is_empty() {
-            return Err("give Kafka's brokers with --from: the file has no bootstrap.servers".to_owned().into());
-        }
-        let kafka = Cluster::connect_over(Client::new(addresses, here.any.timeout(), settings))
-            .map_err(|failure| in_kafka(failure.reworded(|text| text.replace("--command-config", "--from-config"))))?;
-        match kafka.id() == here.id() {
-            true => Err(format!("--from and -b both lead to cluster {}; -b must name Chronik", here.id()).into()),
-            false => Ok(kafka),
-        }
+        connect_to_kafka(&self.from, self.from_config.as_ref(), here)
     }
 
     fn selects(&self, topic: &str) -> bool {
@@ -166,6 +156,20 @@ impl Names {
     fn unused<'a>(&'a self, names: &'a [&String]) -> impl Iterator<Item = &'a str> {
         let unused = self.0.iter().filter(|pattern| !names.iter().any(|name| pattern.is_match(name)));
         unused.filter_map(|pattern| pattern.as_str().strip_prefix("^(?:")?.strip_suffix(")$"))
+    }
+}
+
+fn connect_to_kafka(from: &[String], settings: Option<&login::Settings>, here: &Cluster) -> Result<Cluster> {
+    let settings = settings.cloned().unwrap_or_default();
+    let addresses = if from.is_empty() { settings.bootstrap_servers() } else { from }.to_vec();
+    if addresses.is_empty() {
+        return Err("give Kafka's brokers with --from: the file has no bootstrap.servers".to_owned().into());
+    }
+    let kafka = Cluster::connect_over(Client::new(addresses, here.any.timeout(), settings))
+        .map_err(|failure| in_kafka(failure.reworded(|text| text.replace("--command-config", "--from-config"))))?;
+    match kafka.id() == here.id() {
+        true => Err(format!("--from and -b both lead to cluster {}; -b must name Chronik", here.id()).into()),
+        false => Ok(kafka),
     }
 }
 

@@ -87,7 +87,7 @@ impl Access {
     }
 
     fn withhold(&mut self, promoted: &[String]) {
-        const WHY: &str = "a promotion has made that Chronik's own matter";
+        const WHY: &str = "topics are promoted already, so add by hand what Chronik needs";
         if promoted.is_empty() {
             return;
         }

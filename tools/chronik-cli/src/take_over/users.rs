@@ -64,7 +64,7 @@ pub(super) fn run(args: &Args) -> Outcome {
     let cluster = &mut Cluster::connect(&args.common)?;
     super::check_target(&mut cluster.any)?;
     let here = cluster.persist(|cluster| list(&mut cluster.any))?;
-    let of_kafka = args.list_in_kafka(cluster).map_err(in_kafka)?;
+    let of_kafka = args.list_in_kafka(cluster)?;
     let mut plan = users::plan(&found.credentials, &here, of_kafka.as_ref(), args.replace);
     plan.retain(|(user, _), _| args.selects(user));
     note(age(&found, of_kafka.is_some()));
@@ -81,20 +81,11 @@ pub(super) fn run(args: &Args) -> Outcome {
 
 impl Args {
     fn list_in_kafka(&self, here: &Cluster) -> Result<Option<BTreeMap<Login, u32>>> {
-        let settings = self.from_config.clone().unwrap_or_default();
-        let addresses = match (&self.from[..], settings.bootstrap_servers()) {
-            ([], []) if self.from_config.is_none() => return Ok(None),
-            ([], []) => {
-                return Err("give its brokers with --from: the file has no bootstrap.servers".to_owned().into());
-            }
-            ([], given) | (given, _) => given.to_vec(),
-        };
-        let mut kafka = Cluster::connect_over(Client::new(addresses, here.any.timeout(), settings))
-            .map_err(|failure| failure.reworded(|text| text.replace("--command-config", "--from-config")))?;
-        if kafka.id() == here.id() {
-            return Err(format!("--from and -b both lead to cluster {}", here.id()).into());
+        if self.from.is_empty() && self.from_config.is_none() {
+            return Ok(None);
         }
-        kafka.persist(|kafka| list(&mut kafka.any)).map(Some)
+        let mut kafka = super::connect_to_kafka(&self.from, self.from_config.as_ref(), here)?;
+        kafka.persist(|kafka| list(&mut kafka.any)).map(Some).map_err(in_kafka)
     }
 
     fn selects(&self, user: &str) -> bool {
