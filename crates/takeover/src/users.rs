@@ -1,6 +1,6 @@
 //! Finds the SCRAM credentials of a KRaft cluster in its metadata files, because Kafka's API does not give them out.
 //!
-//! [`read`] turns each file into [`Part`]s, [`replay`] joins them as Kafka's controller would, and [`plan`] decides what
+//! [`read`] turns each file into [`Part`]s, [`replay`] joins them as Kafka's controller would, and [`plan()`] decides what
 //! happens to each credential.
 //! *Invariants*: no input causes a panic, and no error quotes a file's content. Only the records about users are kept in
 //! memory. User names are taken as they are: KRaft stores them without ZooKeeper's URL encoding or SASL's escapes.
