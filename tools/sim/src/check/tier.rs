@@ -57,7 +57,9 @@ pub(crate) fn check_leader(configs: &Configs, tier: &Tier, log: &ReplicaLog, now
     let limit = |name: &str| configs.get(name)?.parse::<i64>().ok().filter(|limit| *limit >= 0);
     let later_bytes: i64 = log.batches_after(second).map(|batch| batch.bytes.len() as i64).sum();
     let newest_ms = log.records.range(..second).map(|(_, record)| record.timestamp_ms).max();
-    let age_ms = now_ms.zip(newest_ms).map_or(0, |(now_ms, newest_ms)| now_ms - newest_ms);
+    // A segment with only a gap has no timestamps, and ages from when the broker wrote it.
+    let has_records = log.records.range(log.segment_bases[0]..second).next().is_some();
+    let age_ms = now_ms.zip(newest_ms).filter(|_| has_records).map_or(0, |(now_ms, newest_ms)| now_ms - newest_ms);
     for (name, value) in [("local.retention.bytes", later_bytes), ("local.retention.ms", age_ms)] {
         ensure!(limit(name).is_none_or(|limit| value <= limit), "the segment below {second} exceeds {name}");
     }
