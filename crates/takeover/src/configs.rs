@@ -22,7 +22,7 @@ pub struct Value {
 pub enum Origin {
     Topic,
     Broker,
-    /// Nobody has set it.
+    /// The default of Kafka's release.
     BuiltIn,
 }
 
@@ -32,7 +32,7 @@ pub type SourceConfigs = BTreeMap<String, Value>;
 pub struct Taken {
     /// What the copy must be given.
     pub set: Configs,
-    /// Why a config that somebody has set is not taken, by its name.
+    /// Why a config that is set on the topic or on the brokers is not taken, by its name.
     pub left: BTreeMap<String, String>,
 }
 

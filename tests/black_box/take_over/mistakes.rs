@@ -1,4 +1,4 @@
-//! Sources that lose records or vanish, and operators who slip.
+//! Take-overs in which the source loses records or vanishes, or the operator makes a mistake.
 
 use super::*;
 

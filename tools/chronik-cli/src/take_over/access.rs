@@ -105,7 +105,8 @@ impl Access {
         (!parts.is_empty()).then(|| parts.join(" and "))
     }
 
-    /// Why the topic's records would be less protected than in Kafka, even after `add`. A denial of Write keeps nobody from them.
+    /// Why the topic's records would be less protected than in Kafka, even after `add`.
+    /// A denial of Write does not count, because it does not keep clients from reading.
     pub(super) fn exposure(&self, topic: &str) -> Option<String> {
         let protects = |acl: &&Acl| {
             let is_denial = acl.permission == Permission::Deny && acl.operation != Operation::Write;
