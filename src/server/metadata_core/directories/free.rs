@@ -11,7 +11,9 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use futures_lite::future::or;
 use futures_util::future::join_all;
+use metadata::image::Image;
 use model::{PartitionId, ShardId};
 use storage::data_dir::DataDir;
 use storage::disk::Device;
@@ -29,20 +31,15 @@ impl Directories {
     pub(super) async fn free_regularly(self: Rc<Self>, mesh: Mesh) {
         // Where the deletions of the last round end, so that each segment is counted once.
         let mut chosen = BTreeMap::new();
-        // For each directory, the version of the metadata that the shards must have acted on, so that purged topics are
-        // out of the way. `None` while it still has a hidden topic to purge.
-        let mut purged_by = vec![Some(0); self.all.len()];
         let from = if self.world.store.is_some() { Usage::High } else { Usage::Deleting };
         while !self.setup.stop.is_raised() {
             self.world.rt.sleep(limits::DISK_CHECK_INTERVAL).await;
             self.sweep_aside_if_due().await;
             let image = self.node.image();
             let mut by_device: BTreeMap<Device, (Vec<&Directory>, bool)> = BTreeMap::new();
-            for (dir, purged_by) in self.all.iter().zip(&mut purged_by) {
-                let has_to_purge = dir.needs_space() && self.hidden_in(dir, &image).next().is_some();
-                *purged_by = if has_to_purge { None } else { purged_by.or(Some(image.version())) };
-                let is_purged = purged_by.is_some_and(|version| self.node.acted_on() >= version);
-                let Some(data_dir) = dir.working().filter(|_| dir.usage.get() >= from) else { continue };
+            for dir in self.all.iter().filter(|dir| dir.usage.get() >= from) {
+                let Some(data_dir) = dir.working() else { continue };
+                let is_purged = self.hidden_in(dir, &image).next().is_none() && self.shards_reach(&image).await;
                 let has_freed = remove_destroyed(data_dir).await;
                 if let Ok(device) = self.world.disk.device(&dir.path).await {
                     let (dirs, waits) = by_device.entry(device).or_default();
@@ -65,6 +62,12 @@ impl Directories {
                 }
             }
         }
+    }
+
+    /// Waits a moment for the shards to act on `image`. Until they have, a topic that it lacks may still have its files.
+    async fn shards_reach(&self, image: &Image) -> bool {
+        or(self.node.reached(image.version()), self.world.rt.sleep(limits::DISK_CHECK_INTERVAL)).await;
+        self.node.acted_on() >= image.version()
     }
 
     /// `dirs` share a file system. Returns the segments that are to go, the oldest first.
