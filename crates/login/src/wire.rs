@@ -214,17 +214,17 @@ pub fn agreed_version(versions: &Versions, api_key: i16, min: i16, max: i16) -> 
 
 /// Encodes a request frame, including its length.
 pub fn encode<R: Request>(request: &R, version: i16, correlation_id: i32, client_id: &'static str) -> Result<BytesMut> {
-    let mut frame = BytesMut::new();
-    frame.put_i32(0);
     let header = RequestHeader::default()
         .with_request_api_key(R::KEY)
         .with_request_api_version(version)
         .with_correlation_id(correlation_id)
         .with_client_id(Some(StrBytes::from_static_str(client_id)));
-    header.encode(&mut frame, R::header_version(version))?;
-    request.encode(&mut frame, codec_version::<R>(version))?;
-    let length = i32::try_from(frame.len() - 4)?;
-    frame[0..4].copy_from_slice(&length.to_be_bytes());
+    let (header_version, version) = (R::header_version(version), codec_version::<R>(version));
+    let length = header.compute_size(header_version)? + request.compute_size(version)?;
+    let mut frame = BytesMut::with_capacity(4 + length);
+    frame.put_i32(i32::try_from(length)?);
+    header.encode(&mut frame, header_version)?;
+    request.encode(&mut frame, version)?;
     Ok(frame)
 }
 
