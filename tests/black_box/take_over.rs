@@ -105,11 +105,11 @@ impl TakeOver {
         });
     }
 
-    fn start_copier(&self) -> (Process, TempDir) {
-        let folder = temporary_folder("copier-");
-        let mut copier = Process::new(self.command("copy --yes"), folder.path().join("log")).expect("it has a log");
-        copier.start().expect("it starts");
-        (copier, folder)
+    fn start(&self, line: &str) -> (Process, TempDir) {
+        let folder = temporary_folder("take-over-");
+        let mut process = Process::new(self.command(line), folder.path().join("log")).expect("it has a log");
+        process.start().expect("it starts");
+        (process, folder)
     }
 }
 

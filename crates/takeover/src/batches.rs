@@ -2,6 +2,8 @@
 //!
 //! *Invariants*: a batch gets a new checksum only after its old one was checked.
 
+use std::collections::BTreeSet;
+
 use model::ProducerId;
 use storage::batch::{self, BatchError, BatchHeader, HEADER_BYTES};
 
@@ -28,6 +30,31 @@ pub fn whole(mut rest: &[u8]) -> impl Iterator<Item = Result<(BatchHeader, &[u8]
         let stated_offset = i64::from_be_bytes(*bytes.first_chunk()?);
         Some(batch::validate(bytes).map(|header| (header, bytes)).map_err(|error| (stated_offset, error)))
     })
+}
+
+/// Tells which batches of a response with read_committed belong to aborted transactions.
+pub struct Aborts {
+    /// The first offset and the producer id of each transaction that has not begun yet.
+    ahead: BTreeSet<(i64, i64)>,
+    producers: BTreeSet<i64>,
+}
+
+impl Aborts {
+    /// Takes the first offsets and producer ids that the response lists, in any order.
+    pub fn new(listed: impl IntoIterator<Item = (i64, i64)>) -> Aborts {
+        Aborts { ahead: listed.into_iter().collect(), producers: BTreeSet::new() }
+    }
+
+    /// Must see every batch, in order. A marker does not count as aborted.
+    pub fn is_aborted(&mut self, header: &BatchHeader) -> bool {
+        while self.ahead.first().is_some_and(|(first_offset, _)| *first_offset < header.end_offset()) {
+            self.producers.extend(self.ahead.pop_first().map(|(_, producer)| producer));
+        }
+        if header.is_control() {
+            self.producers.remove(&header.producer_id.0);
+        }
+        header.is_transactional() && self.producers.contains(&header.producer_id.0)
+    }
 }
 
 /// Appends a batch to `out` under another producer id, and returns its new header.
@@ -58,8 +85,6 @@ pub(crate) fn is_same_append(one: &BatchHeader, other: &BatchHeader) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
-
     use super::*;
 
     #[test]

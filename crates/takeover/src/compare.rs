@@ -4,14 +4,14 @@
 //! Each cluster compacts on its own. So in a compacted topic one side may lack a tombstone, a marker, an aborted record,
 //! or a value whose key has a later record. It must not lack a tombstone and keep the value that this deletes.
 
-use std::collections::{BTreeSet, HashMap, VecDeque};
+use std::collections::{HashMap, VecDeque};
 use std::hash::BuildHasher;
 use std::ops::Range;
 
 use foldhash::quality::FixedState;
 use storage::records::Records;
 
-use crate::batches::whole;
+use crate::batches::{Aborts, whole};
 
 const DECOMPRESSED_BYTES_MAX: usize = 256 << 20;
 /// The most keys that are followed. Each takes up to 100 bytes.
@@ -26,8 +26,7 @@ pub enum Side {
 /// An answer to a fetch with read_committed.
 pub struct Fetched<'a> {
     pub batches: &'a [u8],
-    /// The first offset and the producer id of each aborted transaction.
-    pub aborted: BTreeSet<(i64, i64)>,
+    pub aborts: Aborts,
     pub last_stable_offset: i64,
 }
 
@@ -98,7 +97,7 @@ impl Comparison {
     /// Returns whether the response has brought the comparison forward.
     pub fn on_fetched(&mut self, side: Side, fetched: Fetched<'_>) -> Result<bool, String> {
         let (reader, hasher) = (&mut self.readers[side as usize], FixedState::default());
-        let (before, mut aborted, mut aborting) = (reader.unread.start, fetched.aborted, BTreeSet::new());
+        let (before, mut aborts) = (reader.unread.start, fetched.aborts);
         if before < self.end {
             // The records that have superseded what this response lacks lie below this offset.
             reader.unread.end = reader.unread.end.max(fetched.last_stable_offset);
@@ -106,12 +105,7 @@ impl Comparison {
         for batch in whole(fetched.batches) {
             let (header, bytes) = batch.map_err(|(offset, error)| format!("offset {offset}: {error}"))?;
             let unreadable = |error| format!("offset {}: {error}", header.base_offset);
-            let later = aborted.split_off(&(header.end_offset(), i64::MIN));
-            aborting.extend(std::mem::replace(&mut aborted, later).into_iter().map(|(_, producer)| producer));
-            if header.is_control() {
-                aborting.remove(&header.producer_id.0);
-            }
-            let is_aborted = header.is_transactional() && aborting.contains(&header.producer_id.0);
+            let is_aborted = aborts.is_aborted(&header);
             for record in Records::of(bytes, DECOMPRESSED_BYTES_MAX).map_err(unreadable)?.iter() {
                 let record = record.map_err(unreadable)?;
                 let kind = (is_aborted, header.is_control(), header.is_log_append_time());
@@ -221,8 +215,8 @@ mod tests {
                 .at(offset, LeaderEpoch(side as i32))
                 .in_transaction(Producer { id: model::ProducerId(side as i64), epoch: 0 })
                 .with(NewRecord { key: Some(key.as_bytes()), value, ..NewRecord::default() });
-            let aborted = word.starts_with('!').then_some((offset, side as i64)).into_iter().collect();
-            let fetched = Fetched { batches: &batch.build(), aborted, last_stable_offset: log.len() as i64 };
+            let aborts = Aborts::new(word.starts_with('!').then_some((offset, side as i64)));
+            let fetched = Fetched { batches: &batch.build(), aborts, last_stable_offset: log.len() as i64 };
             assert_eq!(comparison.on_fetched(side, fetched), Ok(true));
         }
         let report = comparison.finish();

@@ -353,7 +353,8 @@ impl PartitionCopy {
 
     /// The source has compacted offsets that the copy lacks. They may have had a tombstone or marker for a copied record.
     fn check_fresh(&self, fetched: &Fetched<'_>) -> Result<(), Stop> {
-        let is_late = self.delete_retention_ms.is_some() && self.caught_up.is_stale(fetched.during_ms.end);
+        // That holds also if the topic is no longer compacted.
+        let is_late = self.caught_up.is_stale(fetched.during_ms.end);
         match is_late && !self.here.is_empty() && !self.faults.ignore_delete_retention {
             true => Err(Stop::Stale(self.here.end)),
             false => Ok(()),

@@ -74,8 +74,8 @@ pub enum Standing {
     Recreated,
     /// The topic is a copy from the cluster with this id.
     OfOtherSource(String),
-    /// The source does not describe the topic, for this reason.
-    Unreadable(String),
+    /// The topic waits, for this reason: the source does not describe it, or Chronik would not protect it.
+    Held(String),
     /// Chronik has a topic of that name that is no copy.
     NameTaken,
 }
@@ -128,7 +128,7 @@ impl Standing {
         match self {
             Standing::New => "new",
             Standing::Importing => "copying",
-            Standing::Stopped(_) | Standing::Orphaned | Standing::Unreadable(_) => "stopped",
+            Standing::Stopped(_) | Standing::Orphaned | Standing::Held(_) => "stopped",
             Standing::Promoted { .. } | Standing::Recreated => "promoted",
             Standing::NameTaken | Standing::OfOtherSource(_) => "refused",
         }
@@ -147,7 +147,7 @@ impl Standing {
             Standing::Orphaned => {
                 format!("Kafka has deleted the topic, or hides it from this user. You can {KEEP}, or {EXCLUDE}")
             }
-            Standing::Unreadable(why) => why.clone(),
+            Standing::Held(why) => why.clone(),
             Standing::OfOtherSource(id) => format!("it is a copy from cluster {id}. Check --from, or {EXCLUDE}"),
             Standing::NameTaken => format!("Chronik has another topic of that name. Check --from and -b, or {EXCLUDE}"),
         })

@@ -18,7 +18,7 @@ fn records_groups_and_rights_arrive_with_their_offsets() {
     it.ends("copy --dry-run", 0, "Chronik gets 3 ACLs and 1 quota from Kafka.");
     it.ends("copy", 1, "nothing was changed");
     it.ends("group readers", 1, "which is not being copied");
-    let (mut copier, _folder) = it.start_copier();
+    let (mut copier, _folder) = it.start("copy --yes");
     let blocker = "partition 0: a transaction is open in Kafka from offset 4 on";
     it.shows("/topics/4/blockers/0", blocker);
     it.ends(&format!("{PROMOTE} --timeout 2"), 1, blocker);

@@ -39,6 +39,18 @@ fn a_source_that_has_lost_copied_records_stops_the_topic_for_good() {
 }
 
 #[test]
+fn a_topic_that_appears_after_the_question_is_not_promoted() {
+    let (it, _source, _here) = copied();
+    it.from.feed("produce t", "b");
+    let (mut promotion, _folder) = it.start(&format!("{PROMOTE} --timeout 600"));
+    eventually(LIMIT, "the promotion waits for the copy", || promotion.log().contains("waiting").then_some(()));
+    it.from.run("topic create new");
+    assert_eq!(promotion.wait(LIMIT).unwrap().code(), Some(1));
+    assert!(promotion.log().contains("topic new has appeared meanwhile"), "{}", promotion.log());
+    it.shows("/topics/1/state", "copying");
+}
+
+#[test]
 fn no_topic_is_deleted_or_taken_for_another() {
     let (it, _source, _here) = copied();
     it.from.run("topic delete t --yes");
@@ -94,7 +106,7 @@ fn kafkas_rules_follow_only_for_the_topics_that_are_not_promoted() {
     it.ends(PROMOTE, 0, "promoted 1 topic");
     it.from.run("acl add --user * --deny --operation write --topic t");
     it.from.run("topic create first");
-    let (copier, _folder) = it.start_copier();
+    let (copier, _folder) = it.start("copy --yes");
     it.shows("/topics/0/state", "copying");
     it.from.run("acl add --user eve --deny --operation read --topic secret");
     it.from.run("topic create secret");
@@ -110,6 +122,38 @@ fn kafkas_rules_follow_only_for_the_topics_that_are_not_promoted() {
     it.here.run("topic delete t --yes");
     it.shows("/topics/3/state", "copying");
     it.here.run("topic undelete t");
+}
+
+#[test]
+fn no_record_is_copied_without_the_acls_that_protect_it() {
+    let (it, _source, _here) = copied();
+    it.from.run("topic create tree");
+    it.ends(COPY, 0, "all records are copied");
+    it.ends(&format!("{PROMOTE} --topics t"), 0, "promoted 1 topic");
+    // The ACLs with the prefix cover the promoted topic, so they are the operator's to add.
+    it.from.run("acl add --user alice --operation read --topic t --prefixed");
+    it.from.run("topic create tail");
+    it.ends(COPY, 1, "topic tail: Chronik lacks Kafka's ACL");
+    it.from.run("topic delete tail --yes");
+    it.from.run("acl add --user bob --deny --operation read --topic t --prefixed");
+    it.from.run("acl add --user * --operation read --topic tree");
+    it.from.feed("produce tree", "secret");
+    it.ends(COPY, 3, "topic tree is not copied: Chronik lacks Kafka's ACL");
+    assert_eq!((it.here.offsets("tree"), it.here.run("acl list").contains("tree")), ((0, 0), false));
+    it.here.run("acl add --user bob --deny --operation read --topic t --prefixed");
+    it.ends(COPY, 0, "all records are copied");
+    assert_eq!((it.here.offsets("tree"), it.here.run("acl list").contains("tree")), ((0, 1), true));
+}
+
+#[test]
+fn imports_shrink_until_they_fit_into_a_request() {
+    let (source, here) = (broker(), Broker::start_with(Options::with(&["socket.request.max.bytes=2097152"])));
+    let it = TakeOver::new(source.bootstrap(), here.bootstrap());
+    it.from.run("topic create large small");
+    it.from.feed("produce large", &format!("{}\n", "x".repeat(100_000)).repeat(60));
+    it.from.feed("produce small", "a");
+    it.ends(&format!("{COPY} --no-access"), 0, "all records are copied");
+    assert_eq!(["large", "small"].map(|topic| it.here.offsets(topic)), [(0, 60), (0, 1)]);
 }
 
 #[test]

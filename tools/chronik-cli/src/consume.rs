@@ -2,7 +2,7 @@
 //!
 //! *Invariants*: in a group, an offset is committed only after its record has been written to the output.
 
-mod fetch;
+pub(crate) mod fetch;
 mod format;
 pub(crate) mod member;
 

@@ -228,6 +228,15 @@ fn a_late_copy_stops_only_where_the_source_was_compacted() {
 }
 
 #[test]
+fn a_late_copy_stops_also_if_compaction_was_switched_off_meanwhile() {
+    let mut rig = Rig { retention_ms: Some(100), ..rig(&[(0, "a")]) };
+    rig.run_anew().unwrap();
+    rig.source.add(5, "b");
+    (rig.now_ms, rig.retention_ms) = (100, None);
+    assert_eq!(rig.run(&mut PartitionCopy::new(CaughtUp::new(0, Some(100)), None)), Err(Stop::Stale(1)));
+}
+
+#[test]
 fn a_copy_that_keeps_up_never_gets_late() {
     let mut rig = Rig { retention_ms: Some(100), now_ms: 1_000, ..Rig::default() };
     let mut copy = rig.copier();

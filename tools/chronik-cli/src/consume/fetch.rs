@@ -1,6 +1,5 @@
 //! Fetches from the leaders, and finds the records that a consumer may see.
 
-use std::collections::BTreeSet;
 use std::error::Error;
 use std::ops::Range;
 use std::time::{Duration, Instant};
@@ -11,8 +10,8 @@ use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::fetch_response::PartitionData;
 use operator::client::{Client, check};
 use operator::{Failure, note};
-use storage::batch;
 use storage::records::{Record, Records};
+use takeover::batches::{Aborts, whole};
 
 use crate::Result;
 use crate::cluster::{Cluster, Each, Partition, by_topic, obey_quota};
@@ -114,25 +113,20 @@ impl Fetcher {
     }
 }
 
+pub(crate) fn aborts_of(fetched: &PartitionData) -> Aborts {
+    Aborts::new(fetched.aborted_transactions.iter().flatten().map(|it| (it.first_offset, *it.producer_id)))
+}
+
 /// Offers the wanted records to `take` until it refuses one, and moves the start of `wanted` past all before that one.
 pub(super) fn read(
     fetched: &PartitionData,
     wanted: &mut Range<i64>,
     mut take: impl FnMut(&Record<'_>) -> bool,
 ) -> Result<(), Box<dyn Error>> {
-    let aborts =
-        BTreeSet::from_iter(fetched.aborted_transactions.iter().flatten().map(|it| (it.first_offset, *it.producer_id)));
-    let (mut aborts, mut aborting) = (aborts.into_iter().peekable(), BTreeSet::new());
-    let mut rest = fetched.records.as_deref().unwrap_or_default();
-    // Kafka cuts a response in the middle of a batch.
-    while let Some(bytes) = batch::stated_bytes(rest).and_then(|length| rest.split_off(..length)) {
-        let header = batch::validate(bytes)?;
-        while let Some((_, producer)) = aborts.next_if(|(first_offset, _)| *first_offset < header.end_offset()) {
-            aborting.insert(producer);
-        }
-        if header.is_control() {
-            aborting.remove(&header.producer_id.0);
-        } else if !(header.is_transactional() && aborting.contains(&header.producer_id.0)) {
+    let mut aborts = aborts_of(fetched);
+    for batch in whole(fetched.records.as_deref().unwrap_or_default()) {
+        let (header, bytes) = batch.map_err(|(_, error)| error)?;
+        if !aborts.is_aborted(&header) && !header.is_control() {
             for record in Records::of(bytes, BYTES_MAX)?.iter() {
                 let record = record?;
                 if wanted.contains(&record.offset) && !take(&record) {

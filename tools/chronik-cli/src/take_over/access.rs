@@ -26,6 +26,9 @@ pub(super) struct Access {
     pub quotas: Vec<Quotas>,
     /// The ACLs that Chronik lacks, and that `copy` does not add.
     withheld: BTreeSet<Acl>,
+    /// The ACLs that Chronik has.
+    #[serde(skip)]
+    present: BTreeSet<Acl>,
     /// What is not taken, with the reason.
     #[serde(skip)]
     pub left: Vec<String>,
@@ -64,6 +67,7 @@ impl Access {
         self.acls = &theirs - &ours;
         let extra = &ours - &theirs;
         self.remarks.extend((!extra.is_empty()).then(|| format!("Kafka lacks or has revoked the {}", named(&extra))));
+        self.present = ours;
         Ok(())
     }
 
@@ -94,6 +98,11 @@ impl Access {
         let is_kafkas =
             |acl: &Acl| acl.resource_type == ResourceType::Topic && !promoted.iter().any(|it| acl.covers(it));
         (self.acls, self.withheld) = std::mem::take(&mut self.acls).into_iter().partition(is_kafkas);
+        // A permission must not come without its denial.
+        let denials = Vec::from_iter(self.withheld.iter().filter(|it| is_denial(it) && protects_records(it)).cloned());
+        let lacks_denial =
+            |acl: &Acl| !is_denial(acl) && denials.iter().any(|it| it.covers(&acl.name) || acl.covers(&it.name));
+        self.withheld.extend(self.acls.extract_if(.., lacks_denial));
         self.left.extend((!self.withheld.is_empty()).then(|| format!("{}: {WHY}", named(&self.withheld))));
         self.left.extend(self.quotas.drain(..).map(|it| format!("quotas of {}: {WHY}", quota::title(&it.entity))));
     }
@@ -106,19 +115,18 @@ impl Access {
     }
 
     /// Why the topic's records would be less protected than in Kafka, even after `add`.
-    /// A denial of Write does not count, because it does not keep clients from reading.
     pub(super) fn exposure(&self, topic: &str) -> Option<String> {
-        let protects = |acl: &&Acl| {
-            let is_denial = acl.permission == Permission::Deny && acl.operation != Operation::Write;
-            is_denial && acl.resource_type == ResourceType::Topic && acl.covers(topic)
-        };
         if self.is_unprotected {
             return Some(
                 "Kafka has ACLs, but Chronik has no authorizer.class.name; set it, or give --no-access".into(),
             );
         }
-        let denial = self.withheld.iter().find(protects)?;
-        Some(format!("Chronik lacks Kafka's denial ({denial}); add it, or give --no-access"))
+        let covers = |acl: &&Acl| acl.resource_type == ResourceType::Topic && acl.covers(topic);
+        // With allow.everyone.if.no.acl.found, a topic without any ACL is open to everybody.
+        let is_bare = || !self.present.iter().chain(&self.acls).any(|acl| covers(&acl));
+        let mut lacking = self.withheld.iter().filter(covers).filter(|acl| protects_records(acl));
+        let acl = lacking.find(|acl| is_denial(acl) || is_bare())?;
+        Some(format!("Chronik lacks Kafka's ACL ({acl}); add it, or give --no-access"))
     }
 
     pub(super) fn add(&mut self, here: &mut Cluster) -> Result<()> {
@@ -130,8 +138,19 @@ impl Access {
         // An interruption must not leave a permission without its denial. The cluster's own ACLs may lock this user out.
         let mut acls = Vec::from_iter(std::mem::take(&mut self.acls));
         acls.sort_by_key(|acl| (acl.resource_type == ResourceType::Cluster, acl.permission));
-        acls.chunks(ACLS_PER_REQUEST).try_for_each(|acls| acl::add(here, acls))
+        acls.chunks(ACLS_PER_REQUEST).try_for_each(|acls| acl::add(here, acls))?;
+        self.present.extend(acls);
+        Ok(())
     }
+}
+
+fn is_denial(acl: &Acl) -> bool {
+    acl.permission == Permission::Deny
+}
+
+/// A denial of Write does not keep clients from reading, and may only be meant to keep producers away from Kafka.
+fn protects_records(acl: &Acl) -> bool {
+    acl.resource_type == ResourceType::Topic && !(is_denial(acl) && acl.operation == Operation::Write)
 }
 
 fn named(acls: &BTreeSet<Acl>) -> String {

@@ -79,8 +79,8 @@ pub(super) fn run(args: &Args) -> Outcome {
         for twin in (0..args.workers).map(|_| clusters.twin()) {
             scope.spawn(move || workers.work(twin));
         }
-        let (pairs, promoted, said, failing) = Default::default();
-        let mut copier = Copier { args, clusters, template, workers, pairs, promoted, said, failing };
+        let (pairs, access, promoted, said, failing) = Default::default();
+        let mut copier = Copier { args, clusters, template, workers, pairs, access, promoted, said, failing };
         let outcome = copier.run(&stop);
         workers.end();
         outcome
@@ -94,6 +94,8 @@ struct Copier<'a> {
     workers: &'a Workers,
     /// As of the last look.
     pairs: Vec<Pair>,
+    /// As of the last look that could read the ACLs.
+    access: Access,
     /// Kafka's ids of the topics that were seen promoted. One that is deleted afterwards must not come back.
     promoted: BTreeSet<(String, Uuid)>,
     said: BTreeMap<String, Instant>,
@@ -131,7 +133,8 @@ impl Copier<'_> {
                     note(line);
                 }
             }
-            let is_left = |pair: &Pair| matches!(pair.standing, Standing::New | Standing::Importing);
+            let is_left =
+                |pair: &Pair| matches!(pair.standing, Standing::New | Standing::Importing | Standing::Held(_));
             let is_over = !self.pairs.iter().any(is_left) || (self.args.until_end && summary.is_at_end);
             if is_current && is_over {
                 drop(terminal);
@@ -139,6 +142,7 @@ impl Copier<'_> {
             }
             thread::sleep(TICK);
         }
+        stop.at_once_during(|| self.write_notes())?;
         note("the copy is interrupted; run this command again to go on");
         Ok(Verdict::Fine)
     }
@@ -174,21 +178,43 @@ impl Copier<'_> {
         self.promoted.extend(self.pairs.iter().filter(|pair| pair.is_promoted()).filter_map(key));
         self.pairs
             .retain(|pair| pair.standing != Standing::New || key(pair).is_none_or(|it| !self.promoted.contains(&it)));
-        self.workers.assign(&self.pairs);
-        let (mut lines, mut changes, mut is_current) = (Vec::new(), Vec::new(), true);
         // The ACLs are read after the topics, and added before them: no record may be here without its protection.
-        let (mut access, here) = (Access::compare(both, self.clusters)?, &mut self.clusters.here);
-        let missing = access.missing();
-        access.add(here)?;
+        let protected = self.follow_access();
+        for pair in self.pairs.iter_mut().filter(|pair| pair.standing == Standing::Importing) {
+            pair.standing = self.access.exposure(&pair.name).map_or(Standing::Importing, Standing::Held);
+        }
+        self.workers.assign(&self.pairs);
+        let (created, followed) = (protected.and_then(|()| self.create_topics()), self.follow_topics());
+        noted?;
+        Ok(created? & followed?)
+    }
+
+    fn follow_access(&mut self) -> Result<()> {
+        self.access = Access::compare(&self.args.both, self.clusters)?;
+        let missing = self.access.missing();
+        self.access.add(&mut self.clusters.here)?;
         missing.inspect(|missing| note(format_args!("added {missing} from Kafka")));
-        let refused = self.template.create(both, here, &self.pairs, &access, false)?;
+        Ok(())
+    }
+
+    /// Returns false if it has created a topic.
+    fn create_topics(&mut self) -> Result<bool> {
+        let refused =
+            self.template.create(&self.args.both, &mut self.clusters.here, &self.pairs, &self.access, false)?;
+        refused.iter().for_each(|(name, why)| self.say(format_args!("topic {name}: {why}")));
+        if self.args.until_end && !refused.is_empty() {
+            return Err(format!("{} cannot be created", count(refused.len(), "topic")).into());
+        }
+        Ok(self.pairs.iter().all(|pair| pair.standing != Standing::New || refused.contains_key(&pair.name)))
+    }
+
+    /// Gives the copies Kafka's partitions and configs. Returns false if it has added a partition.
+    fn follow_topics(&mut self) -> Result<bool> {
+        let (both, here) = (&self.args.both, &mut self.clusters.here);
+        let (mut lines, mut changes, mut is_current) = (Vec::new(), Vec::new(), true);
         for pair in &self.pairs {
             let name = &pair.name;
-            if let Some(why) = refused.get(name) {
-                lines.push(format!("topic {name}: {why}"));
-                continue;
-            }
-            is_current &= pair.standing != Standing::New;
+
             lines.extend(pair.standing.obstacle().map(|why| format!("topic {name} is not copied: {why}")));
             let Some((kafka, ours)) = pair.importing() else { continue };
             if ours.partitions < kafka.partitions {
@@ -202,10 +228,7 @@ impl Copier<'_> {
         }
         let altered = alter_topics(here, &changes);
         lines.into_iter().for_each(|line| self.say(line));
-        if self.args.until_end && !refused.is_empty() {
-            return Err(format!("{} cannot be created", count(refused.len(), "topic")).into());
-        }
-        noted.and(altered).map(|()| is_current)
+        altered.map(|()| is_current)
     }
 
     /// Stores what a later copier must know, and tells why partitions have stopped.

@@ -12,6 +12,7 @@ use takeover::promotion::{Facts, Offsets, Replica};
 use takeover::topic::Standing;
 
 use super::access::Access;
+use super::requests::FETCH_BYTES_MAX;
 use super::steps::Copies;
 use super::topics::Pair;
 use super::{Both, Clusters, in_kafka};
@@ -65,6 +66,9 @@ fn offsets(leader: &mut Client, partitions: &[Partition]) -> Answers<Offsets> {
 
 fn asynchronous(here: &mut Cluster, partitions: &[Partition]) -> Result<Each<Vec<Replica>>> {
     let (mut all, mut flushed) = (Each::new(), BTreeMap::<i32, Each<i64>>::new());
+    if partitions.is_empty() {
+        return Ok(all);
+    }
     for (topic, index, brokers) in operator::asynchronous_replicas(&mut here.any)? {
         let partition = Partition::new(&topic, index);
         if partitions.binary_search(&partition).is_ok() {
@@ -146,7 +150,7 @@ pub(super) fn probe(
         }
         let mut idle_rounds = 0;
         while !all.each.is_empty() && idle_rounds < ROUNDS_WITHOUT_ADVANCE {
-            let (before, round) = (all.each.len(), all.step(clusters, false));
+            let (before, round) = (all.each.len(), all.step(clusters, false, FETCH_BYTES_MAX));
             round.stops.iter().for_each(|(partition, stop)| block(partition, stop));
             all.each.retain(|it, copy| {
                 let is_settled = copy.is_complete() || round.dropped.contains_key(it) || round.stops.contains_key(it);

@@ -15,6 +15,7 @@ use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{DeleteRecordsRequest, FetchRequest, ProduceRequest};
 use kafka_protocol::protocol::Message;
+use operator::Failure;
 use operator::client::{Client, check};
 use uuid::Uuid;
 
@@ -23,8 +24,8 @@ use crate::position::{Isolation, now_ms};
 
 /// Only a single larger batch exceeds this. A worker holds about three times as much.
 pub(super) const FETCH_BYTES_MAX: i32 = 4 << 20;
-/// Kafka sends a larger batch only to the first partition of a response.
-const SAMPLE_BYTES_MAX: i32 = 64 << 10;
+/// Enough for a look at the first batch.
+pub(super) const FETCH_BYTES_MIN: i32 = 64 << 10;
 /// The last version of Fetch that names topics. Kafka before 3.1 has no later one.
 const FETCH_BY_NAME: i16 = 12;
 
@@ -36,8 +37,8 @@ pub(super) type TopicIds = BTreeMap<String, Uuid>;
 pub(super) struct Place {
     pub offset: i64,
     pub leader_epoch: i32,
-    /// Only the first batch is wanted.
-    pub is_sample: bool,
+    /// Kafka sends a larger batch only to the first partition of a response.
+    pub bytes_max: i32,
 }
 
 pub(super) struct Fetched {
@@ -60,6 +61,7 @@ pub(super) fn fetch(
     places: &Each<Place>,
     ids: &TopicIds,
     isolation: Isolation,
+    bytes_max: i32,
 ) -> impl Fn(&mut Client, &[Partition]) -> Answers<Fetched> {
     move |leader, partitions| {
         let entry = |it: &Partition| {
@@ -67,14 +69,14 @@ pub(super) fn fetch(
                 .with_partition(it.index)
                 .with_fetch_offset(places[it].offset)
                 .with_current_leader_epoch(places[it].leader_epoch)
-                .with_partition_max_bytes(if places[it].is_sample { SAMPLE_BYTES_MAX } else { FETCH_BYTES_MAX })
+                .with_partition_max_bytes(places[it].bytes_max)
         };
         let topics = by_topic(partitions, entry, |name, partitions| {
             FetchTopic::default().with_topic_id(ids[name.as_str()]).with_topic(name).with_partitions(partitions)
         });
         let names = BTreeMap::from_iter(topics.iter().map(|topic| (topic.topic_id, topic.topic.clone())));
         let version_max = if names.contains_key(&Uuid::nil()) { FETCH_BY_NAME } else { FetchRequest::VERSIONS.max };
-        let request = FetchRequest::default().with_isolation_level(isolation as i8).with_max_bytes(FETCH_BYTES_MAX);
+        let request = FetchRequest::default().with_isolation_level(isolation as i8).with_max_bytes(bytes_max);
         let sent_ms = now_ms();
         let response = leader.call_in(4..=version_max, &request.with_topics(topics))?;
         check("cannot fetch", response.error_code, None)?;
@@ -122,6 +124,9 @@ pub(super) fn import(
         let answers = results.map(|(partition, it)| {
             let answer = match ResponseError::try_from_code(it.error_code) {
                 Some(ResponseError::OffsetOutOfRange | ResponseError::ThrottlingQuotaExceeded) => Ok(false),
+                Some(ResponseError::KafkaStorageError) => Err(Failure::Transient(format!(
+                    "cannot import into {partition}: a disk has failed, is full, or is at log.dir.usage.max.percent"
+                ))),
                 _ => check(&format!("cannot import into {partition}"), it.error_code, it.error_message.as_ref())
                     .map(|()| true),
             };

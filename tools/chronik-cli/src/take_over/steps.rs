@@ -8,7 +8,7 @@ use operator::client::Client;
 use takeover::partition::{Fetched, PartitionCopy, Step, Stop};
 use takeover::topic::CaughtUp;
 
-use super::requests::{self, Place, TopicIds};
+use super::requests::{self, FETCH_BYTES_MAX, FETCH_BYTES_MIN, Place, TopicIds};
 use super::topics::Pair;
 use super::{Clusters, in_kafka};
 use crate::cluster::{Answers, Cluster, Each, Partition, keys};
@@ -55,8 +55,8 @@ impl Copies {
         self
     }
 
-    /// Without `writes`, an import is dropped and counts as no advance.
-    pub(super) fn step(&mut self, Clusters { kafka, here }: &mut Clusters, writes: bool) -> Round {
+    /// Without `writes`, an import is dropped and counts as no advance. `bytes_max` limits each fetch from Kafka.
+    pub(super) fn step(&mut self, Clusters { kafka, here }: &mut Clusters, writes: bool, bytes_max: i32) -> Round {
         // The requests name the ids of the pair, whatever topic has their name by now.
         kafka.forget_topic_ids();
         here.forget_topic_ids();
@@ -70,11 +70,11 @@ impl Copies {
                 Step::Bound => bound.push(partition),
                 Step::Trim(offset) => _ = trim.insert(partition, offset),
                 Step::Recall(offset) => {
-                    _ = recall.insert(partition, Place { offset, leader_epoch: -1, is_sample: false })
+                    _ = recall.insert(partition, Place { offset, leader_epoch: -1, bytes_max: FETCH_BYTES_MAX })
                 }
                 Step::Fetch(offset) => {
-                    let is_sample = !writes && copy.lag() != Some(0);
-                    fetch.insert(partition, Place { offset, leader_epoch: copy.source_leader_epoch(), is_sample });
+                    let bytes_max = if !writes && copy.lag() != Some(0) { FETCH_BYTES_MIN } else { bytes_max };
+                    fetch.insert(partition, Place { offset, leader_epoch: copy.source_leader_epoch(), bytes_max });
                 }
             }
         }
@@ -97,7 +97,7 @@ impl Copies {
                 true
             },
         );
-        let request = requests::fetch(&recall, &self.our_ids, Isolation::Uncommitted);
+        let request = requests::fetch(&recall, &self.our_ids, Isolation::Uncommitted, FETCH_BYTES_MAX);
         asking.ask(Side::Here(here), &keys(&recall), request, |copy, _, fetched| {
             let before = copy.step();
             if fetched.data.is_some() {
@@ -108,7 +108,7 @@ impl Copies {
             copy.step() != before
         });
         let (mut imports, mut stops, mut is_throttled) = (Each::new(), Each::new(), false);
-        let request = requests::fetch(&fetch, &self.kafka_ids, Isolation::Uncommitted);
+        let request = requests::fetch(&fetch, &self.kafka_ids, Isolation::Uncommitted, bytes_max);
         asking.ask(Side::Kafka(kafka), &keys(&fetch), request, |copy, partition, fetched| {
             let before = copy.step();
             is_throttled |= fetched.is_throttled;

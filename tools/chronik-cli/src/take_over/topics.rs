@@ -64,7 +64,7 @@ pub(super) fn pairs(both: &Both, clusters: &mut Clusters) -> Result<Vec<Pair>> {
         let id = kafka.as_ref().map(|it| id_text(it.id));
         let standing = Standing::of(clusters.kafka.id(), id.as_deref(), here.as_ref().map(|it| &it.configs))?;
         let standing = match (standing, kafka.as_mut().and_then(|it| it.refusal.take())) {
-            (Standing::New | Standing::Importing, Some(why)) => Standing::Unreadable(in_kafka(why).to_string()),
+            (Standing::New | Standing::Importing, Some(why)) => Standing::Held(in_kafka(why).to_string()),
             (standing, _) => standing,
         };
         Some(Pair { name, standing, kafka, here })

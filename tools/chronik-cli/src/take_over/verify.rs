@@ -11,11 +11,12 @@ use serde_json::json;
 use takeover::compare::{Comparison, Fetched, Report, Side};
 use takeover::topic::Standing;
 
-use super::requests::{self, Place};
+use super::requests::{self, FETCH_BYTES_MAX, Place};
 use super::topics::{self, Pair};
 use super::{Both, Clusters, in_kafka, readiness};
 use crate::Result;
 use crate::cluster::{Cluster, Partition};
+use crate::consume::fetch::aborts_of;
 use crate::position::{Isolation, ranges};
 use crate::terminal::{Progress, show, table};
 
@@ -44,30 +45,33 @@ pub(super) fn run(both: &Both) -> Outcome {
             _ if pair.kafka.is_none() || pair.standing == Standing::Recreated => {
                 note(format_args!("topic {} is not compared: Kafka has deleted it", pair.name));
             }
-            Standing::Orphaned | Standing::Unreadable(_) | Standing::NameTaken | Standing::OfOtherSource(_) => {}
+            Standing::Orphaned | Standing::Held(_) | Standing::NameTaken | Standing::OfOtherSource(_) => {}
             _ => partitions.extend(pair.partitions().into_iter().map(|it| (pair, it))),
         }
         rows.insert(&pair.name, Row { name: pair.name.clone(), findings, ..Row::default() });
     }
     let total = partitions.len();
-    let shared = Mutex::new((partitions.into_iter().enumerate(), rows, Progress::new()));
+    let shared = Mutex::new((partitions.into_iter().enumerate(), rows, BTreeMap::new(), Progress::new()));
     let lock = || shared.lock().expect("no worker panics");
     let work = |mut clusters: Clusters| loop {
         let Some((number, (pair, partition))) = lock().0.next() else { return Ok::<_, Failure>(()) };
         let (report, not_compared, finding) = compare(&mut clusters, pair, &partition)?;
-        let (_, rows, progress) = &mut *lock();
+        let (_, rows, findings, progress) = &mut *lock();
         progress.show(format_args!("compared {} of {total} partitions", number + 1));
         let row = rows.get_mut(&pair.name).expect("each pair has a row");
         (row.equal, row.differences) = (row.equal + report.equal, row.differences + report.differences);
         row.not_compared += not_compared + report.unchecked;
         let first = report.first_difference.map(|(offset, what)| format!("at offset {offset}, {what}"));
-        row.findings.extend(first.or(finding).map(|finding| format!("partition {}: {finding}", partition.index)));
+        findings.extend(first.or(finding).map(|finding| (partition, finding)));
     };
     thread::scope(|scope| {
         let workers = Vec::from_iter((0..WORKERS).map(|_| clusters.twin()).map(|twin| scope.spawn(|| work(twin))));
         workers.into_iter().try_for_each(|worker| worker.join().expect("no worker panics"))
     })?;
-    let (_, rows, _) = shared.into_inner().expect("no worker panics");
+    let (_, mut rows, findings, _) = shared.into_inner().expect("no worker panics");
+    for (Partition { topic, index }, finding) in findings {
+        rows.get_mut(&topic).expect("each pair has a row").findings.push(format!("partition {index}: {finding}"));
+    }
     let topics = Vec::from_iter(rows.into_values());
     let cells =
         |it: &Row| [it.name.clone(), it.equal.to_string(), it.differences.to_string(), it.not_compared.to_string()];
@@ -111,21 +115,20 @@ fn compare(clusters: &mut Clusters, pair: &Pair, partition: &Partition) -> Resul
         let (cluster, id) =
             if side == Side::Source { (&mut clusters.kafka, kafka.id) } else { (&mut clusters.here, here.id) };
         let (place, ids) = (
-            [(partition.clone(), Place { offset, leader_epoch: -1, is_sample: false })].into(),
+            [(partition.clone(), Place { offset, leader_epoch: -1, bytes_max: FETCH_BYTES_MAX })].into(),
             [(pair.name.clone(), id)].into(),
         );
         let read = cluster.persist(|cluster| {
-            let fetched =
-                cluster.ask_leaders(one, requests::fetch(&place, &ids, Isolation::Committed))?.remove(partition);
+            let fetched = cluster
+                .ask_leaders(one, requests::fetch(&place, &ids, Isolation::Committed, FETCH_BYTES_MAX))?
+                .remove(partition);
             let fetched = fetched.expect("all partitions have an answer");
             let Some(data) = &fetched.data else {
                 let start = Some(range(cluster, Isolation::Uncommitted)?.start).filter(|start| *start > offset);
                 return start.map(|start| comparison.on_deleted(start)).ok_or_else(|| stuck(partition, offset));
             };
-            let aborted =
-                data.aborted_transactions.iter().flatten().map(|it| (it.first_offset, *it.producer_id)).collect();
-            let (batches, last_stable_offset) = (fetched.batches(), data.last_stable_offset);
-            let has_moved = comparison.on_fetched(side, Fetched { batches, aborted, last_stable_offset });
+            let (batches, aborts, last_stable_offset) = (fetched.batches(), aborts_of(data), data.last_stable_offset);
+            let has_moved = comparison.on_fetched(side, Fetched { batches, aborts, last_stable_offset });
             match has_moved.map_err(|why| format!("cannot read {partition} at {why}"))? {
                 true => {}
                 false if is_compacted && fetched.had_room && offset < last_stable_offset => {

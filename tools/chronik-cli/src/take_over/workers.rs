@@ -1,7 +1,8 @@
 //! The threads that copy records, and the queue of partitions that they take turns on.
 //!
 //! A worker takes partitions that are due at the same time and have the same leaders. So a turn is one fetch and one
-//! import, and a slow broker holds up only its own partitions. A partition with a backlog has its turns alone.
+//! import, and a slow broker holds up only its own partitions. A partition has its turns alone if it has a backlog,
+//! or if its imports are refused.
 //! *Invariants*: a partition is in the queue or with one worker. The memory for records depends only on the workers.
 
 use std::collections::BTreeMap;
@@ -9,12 +10,13 @@ use std::sync::{Condvar, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use operator::Failure;
+use operator::table::size;
 use takeover::partition::{PartitionCopy, Stop};
 use takeover::topic::CaughtUp;
 use uuid::Uuid;
 
 use super::Clusters;
-use super::requests::FETCH_BYTES_MAX;
+use super::requests::{FETCH_BYTES_MAX, FETCH_BYTES_MIN};
 use super::steps::{Copies, Round};
 use super::topics::Pair;
 use crate::cluster::Partition;
@@ -26,6 +28,10 @@ const IDLE_POLL: Duration = Duration::from_millis(500);
 const IDLE_AFTER: Duration = Duration::from_secs(30);
 /// The pause doubles with each refused import, because each attempt fetches the records from Kafka again.
 const DOUBLINGS_MAX: u32 = 7;
+/// So many refusals in a row are more than a change of leader causes, and may be due to the size of the import.
+const REFUSALS_SUSPECT: u32 = 3;
+/// Every broker takes such a batch, unless its settings say otherwise.
+const BATCH_BYTES_USUAL: usize = 1 << 20;
 /// The pause after a [`Stop`] that may pass.
 const STOPPED_POLL: Duration = Duration::from_secs(30);
 /// How often a copy's end is listed again.
@@ -90,6 +96,9 @@ struct Waiting {
     imported_at: Duration,
     /// How many imports in a row were refused.
     refusals: u32,
+    /// A broker closes the connection if a request exceeds its limit, which depends on its memory. So this halves with
+    /// each suspect refusal, and grows slowly with each import.
+    fetch_bytes: i32,
 }
 
 impl Workers {
@@ -122,6 +131,7 @@ impl Workers {
                         copy,
                         imported_at: now,
                         refusals: 0,
+                        fetch_bytes: FETCH_BYTES_MAX,
                     };
                     state.queue.entry(Turn { due: now, leaders: [None; 2], alone: None }).or_default().push(waiting);
                 }
@@ -140,7 +150,8 @@ impl Workers {
     pub(super) fn work(&self, mut clusters: Clusters) {
         while let Some((waiting, mut copies)) = self.take_turn() {
             let began = self.started.elapsed();
-            let round = copies.step(&mut clusters, true);
+            let fetch_bytes = waiting.iter().map(|it| it.fetch_bytes).min().unwrap_or(FETCH_BYTES_MAX);
+            let round = copies.step(&mut clusters, true, fetch_bytes);
             self.give_back(waiting, copies, round, began, &clusters);
         }
     }
@@ -170,22 +181,23 @@ impl Workers {
             format!("{partition}: Kafka has deleted offsets {first} to {last} before they were copied")
         }));
         for mut waiting in all {
-            let partition = &waiting.partition;
+            let partition = &waiting.partition.clone();
             let Some(topic) = waiting.topic(&mut state.topics) else { continue };
             waiting.copy = copies.each.remove(partition).expect("it has had its turn");
             let (stop, bytes) = (round.stops.get(partition), round.imported.get(partition));
             let progress = Progress::of(&waiting.copy, stop.cloned());
+            let refused_bytes = round.dropped.get(partition).filter(|_| !round.failures.is_empty());
             if bytes.is_some() {
-                (waiting.imported_at, waiting.refusals) = (now, 0);
+                waiting.on_imported(now);
+            } else if let Some(bytes) = refused_bytes {
+                state.notices.extend(waiting.on_refused(*bytes));
             }
-            let is_refused = round.dropped.contains_key(partition) && !round.failures.is_empty();
-            waiting.refusals = (waiting.refusals + u32::from(is_refused)).min(DOUBLINGS_MAX);
             // Other partitions may have taken the room in the response.
             let has_work = !progress.is_complete && !round.advanced.is_empty();
             let due = match stop {
                 Some(stop) if stop.is_final() => Duration::MAX,
                 Some(_) => now + STOPPED_POLL,
-                None if is_refused => next_multiple(now, POLL * (1 << waiting.refusals)),
+                None if refused_bytes.is_some() => next_multiple(now, POLL * (1 << waiting.refusals)),
                 None if has_work => now,
                 None if now - waiting.imported_at < IDLE_AFTER && round.failures.is_empty() => next_multiple(now, POLL),
                 None => next_multiple(now, IDLE_POLL),
@@ -193,9 +205,10 @@ impl Workers {
             if progress.is_complete && next_multiple(began, LOCATE_INTERVAL) <= due {
                 waiting.copy.doubt_copy();
             }
-            let has_backlog = has_work && bytes.is_some_and(|bytes| *bytes >= FETCH_BYTES_MAX as usize / 4);
+            let has_backlog = has_work && bytes.is_some_and(|bytes| *bytes >= waiting.fetch_bytes as usize / 4);
+            let is_alone = has_backlog || waiting.refusals >= REFUSALS_SUSPECT;
             let leaders = [&clusters.kafka, &clusters.here].map(|cluster| cluster.leader(partition));
-            let turn = Turn { due, leaders, alone: has_backlog.then_some((waiting.our_id, partition.index)) };
+            let turn = Turn { due, leaders, alone: is_alone.then_some((waiting.our_id, partition.index)) };
             topic.partitions[partition.index as usize] = progress;
             state.queue.entry(turn).or_default().push(waiting);
         }
@@ -228,6 +241,28 @@ impl State {
 }
 
 impl Waiting {
+    fn on_imported(&mut self, now: Duration) {
+        (self.imported_at, self.refusals) = (now, 0);
+        self.fetch_bytes = FETCH_BYTES_MAX.min(self.fetch_bytes + self.fetch_bytes / 64);
+    }
+
+    /// Returns a notice if a single batch may be too large.
+    fn on_refused(&mut self, bytes: usize) -> Option<String> {
+        let is_one_batch = bytes > self.fetch_bytes as usize;
+        self.refusals = DOUBLINGS_MAX.min(self.refusals + 1);
+        if self.refusals < REFUSALS_SUSPECT {
+            return None;
+        }
+        self.fetch_bytes = FETCH_BYTES_MIN.max(self.fetch_bytes / 2);
+        (is_one_batch && bytes > BATCH_BYTES_USUAL).then(|| {
+            format!(
+                "{}: a batch of {} may exceed the size of a produce request; see docs/reference/limits.md",
+                self.partition,
+                size(bytes as u64)
+            )
+        })
+    }
+
     fn topic<'a>(&self, topics: &'a mut BTreeMap<Uuid, Topic>) -> Option<&'a mut Topic> {
         topics.get_mut(&self.our_id).filter(|topic| topic.number == self.topic_number)
     }
