@@ -12,9 +12,9 @@ fn copied() -> (TakeOver, Broker, Broker) {
     (it, source, here)
 }
 
-#[test]
-fn a_source_that_has_lost_copied_records_stops_the_topic_for_good() {
-    let (it, mut source, _here) = copied();
+/// The copy has the records `a` and `lost`, and the source has lost the second one.
+fn ahead_of_the_source() -> (TakeOver, Broker, Broker) {
+    let (it, mut source, here) = copied();
     let backup = temporary_folder("backup-");
     source.stop(LIMIT);
     clients::copy_folder(&source.data_dir(), &backup.path().join("data"), "always");
@@ -25,6 +25,12 @@ fn a_source_that_has_lost_copied_records_stops_the_topic_for_good() {
     std::fs::remove_dir_all(source.data_dir()).unwrap();
     clients::copy_folder(&backup.path().join("data"), &source.data_dir(), "always");
     source.launch();
+    (it, source, here)
+}
+
+#[test]
+fn a_source_that_has_lost_copied_records_stops_the_topic_for_good() {
+    let (it, _source, _here) = ahead_of_the_source();
     it.ends("status", 3, "Kafka ends at offset 1, before the copy's 2");
     it.ends(COPY, 3, "t-0 is not copied: Kafka ends at offset 1");
     it.from.feed("produce t", "other");
@@ -36,6 +42,26 @@ fn a_source_that_has_lost_copied_records_stops_the_topic_for_good() {
     it.from.run("topic trim t --before end --yes");
     it.ends(PROMOTE, 1, why);
     assert_eq!(it.here.run("consume t -e"), "a\nlost\n");
+}
+
+#[test]
+fn lost_records_do_not_hide_late_ones_after_a_forced_promotion() {
+    let (it, _source, _here) = ahead_of_the_source();
+    it.ends("promote --force --yes --topics t", 0, "promoted 1 topic");
+    it.ends("status", 0, "All topics are promoted");
+    it.from.feed("produce t", "late");
+    it.ends("status", 3, "Kafka has 1 record that came too late");
+}
+
+#[test]
+fn a_promotion_notices_late_records_in_a_new_partition() {
+    let (it, _source, _here) = copied();
+    let (mut promotion, _folder) = it.start("promote --yes --quiet 1 --watch 600");
+    eventually(LIMIT, "the topic is promoted", || promotion.log().contains("watching Kafka").then_some(()));
+    it.from.run("topic alter t -p 2");
+    it.from.feed("produce t -p 1", "late");
+    assert_eq!(promotion.wait(LIMIT).unwrap().code(), Some(3));
+    assert!(promotion.log().contains("Kafka has 1 record that came too late"), "{}", promotion.log());
 }
 
 #[test]
@@ -106,7 +132,7 @@ fn kafkas_rules_follow_only_for_the_topics_that_are_not_promoted() {
     it.ends(PROMOTE, 0, "promoted 1 topic");
     it.from.run("acl add --user * --deny --operation write --topic t");
     it.from.run("topic create first");
-    let (copier, _folder) = it.start("copy --yes");
+    let _copier = it.start("copy --yes");
     it.shows("/topics/0/state", "copying");
     it.from.run("acl add --user eve --deny --operation read --topic secret");
     it.from.run("topic create secret");
@@ -114,35 +140,38 @@ fn kafkas_rules_follow_only_for_the_topics_that_are_not_promoted() {
     let acls = it.here.run("acl list");
     assert!(acls.contains("secret") && !acls.contains("Write"), "{acls}");
 
-    // This denial also covers the promoted topic, so it is the operator's to add.
-    it.from.run("acl add --user bob --deny --operation read --topic t --prefixed");
-    it.from.run("topic create top");
-    eventually(LIMIT, "the topic is held back", || copier.log().contains("topic top: Chronik lacks").then_some(()));
     // A promoted topic that is deleted does not come back.
     it.here.run("topic delete t --yes");
+    it.from.run("topic create top");
     it.shows("/topics/3/state", "copying");
     it.here.run("topic undelete t");
 }
 
 #[test]
-fn no_record_is_copied_without_the_acls_that_protect_it() {
+fn an_acl_that_also_covers_a_promoted_topic_protects_the_other_copies() {
     let (it, _source, _here) = copied();
-    it.from.run("topic create tree");
+    it.from.run("topic create tree trunk");
     it.ends(COPY, 0, "all records are copied");
     it.ends(&format!("{PROMOTE} --topics t"), 0, "promoted 1 topic");
-    // The ACLs with the prefix cover the promoted topic, so they are the operator's to add.
-    it.from.run("acl add --user alice --operation read --topic t --prefixed");
+    it.from.run("acl add --user * --operation read --topic t --prefixed");
+    it.from.run("acl add --user bob --deny --operation read --topic *");
     it.from.run("topic create tail");
-    it.ends(COPY, 1, "topic tail: Chronik lacks Kafka's ACL");
-    it.from.run("topic delete tail --yes");
-    it.from.run("acl add --user bob --deny --operation read --topic t --prefixed");
-    it.from.run("acl add --user * --operation read --topic tree");
-    it.from.feed("produce tree", "secret");
-    it.ends(COPY, 3, "topic tree is not copied: Chronik lacks Kafka's ACL");
-    assert_eq!((it.here.offsets("tree"), it.here.run("acl list").contains("tree")), ((0, 0), false));
-    it.here.run("acl add --user bob --deny --operation read --topic t --prefixed");
-    it.ends(COPY, 0, "all records are copied");
-    assert_eq!((it.here.offsets("tree"), it.here.run("acl list").contains("tree")), ((0, 1), true));
+    it.ends(&format!("{PROMOTE} --topics tree --timeout 2"), 1, "has yet to add 4 ACLs");
+
+    // The copy of trunk has records to protect, although it is not selected.
+    it.ends(&format!("{COPY} --topics tree,tail"), 0, "added 6 ACLs");
+    let listed: Value = serde_json::from_str(&it.here.run("acl list --json")).unwrap();
+    let fields = ["pattern", "name", "permission", "principal"];
+    let line = |acl: &Value| fields.map(|field| acl[field].as_str().unwrap()).join(" ");
+    let acls = Vec::from_iter(listed["acls"].as_array().unwrap().iter().map(line));
+    let expected = ["tail", "tree", "trunk"]
+        .map(|topic| [format!("Literal {topic} Allow User:*"), format!("Literal {topic} Deny User:bob")]);
+    assert_eq!(acls, expected.concat());
+
+    let status = clients::succeed_with_input(&mut it.command("status"), b"");
+    assert!(status.contains("not taken: ") && !status.contains("revoked"), "{status}");
+    it.from.run("acl delete --user bob --deny --operation read --topic * --yes");
+    it.ends("status", 0, "Kafka lacks or has revoked");
 }
 
 #[test]

@@ -1,20 +1,22 @@
 //! The ACLs and quotas that Kafka has and Chronik lacks.
 //!
-//! *Invariants*: nothing is removed or overwritten. Kafka's rules apply only to what Kafka still owns: an ACL is not added
-//! if it covers a promoted topic, and after the first promotion only ACLs on topics are. The operator may have revoked
-//! the others in Chronik, or have added them in Kafka to keep clients away from there.
+//! *Invariants*: nothing is removed or overwritten. Kafka's rules apply only to what Kafka still owns: after the first
+//! promotion, an ACL is added only for single topics that are not promoted. The operator may have revoked the others in
+//! Chronik, or have added them in Kafka to keep clients away from there.
 
 use std::collections::BTreeSet;
 
 use kafka_protocol::messages::alter_client_quotas_request::OpData;
+use operator::Failure;
 use operator::client::text;
 use operator::table::count;
-use security::acl::{Acl, Operation, Permission, ResourceType};
+use security::acl::{Acl, Pattern, ResourceType};
 use security::quota::Rate;
 use serde::Serialize;
 
 use super::plan::some_of;
-use super::{Both, Clusters, in_kafka, topics};
+use super::topics::{self, Pair};
+use super::{Both, Clusters, in_kafka};
 use crate::cluster::Cluster;
 use crate::quota::Quotas;
 use crate::{Result, acl, quota, user};
@@ -24,11 +26,6 @@ pub(super) struct Access {
     /// What `copy` adds.
     pub acls: BTreeSet<Acl>,
     pub quotas: Vec<Quotas>,
-    /// The ACLs that Chronik lacks, and that `copy` does not add.
-    withheld: BTreeSet<Acl>,
-    /// The ACLs that Chronik has.
-    #[serde(skip)]
-    present: BTreeSet<Acl>,
     /// What is not taken, with the reason.
     #[serde(skip)]
     pub left: Vec<String>,
@@ -40,35 +37,37 @@ pub(super) struct Access {
 }
 
 impl Access {
-    pub(super) fn compare(both: &Both, clusters: &mut Clusters) -> Result<Access> {
-        let mut access = Access::default();
+    pub(super) fn compare(both: &Both, clusters: &mut Clusters, pairs: &[Pair]) -> Result<Access> {
+        let (mut access, mut present) = (Access::default(), BTreeSet::new());
         if !both.no_access {
-            let hint = |text| format!("{text}; with --no-access, ACLs and quotas are left out");
-            access
-                .compare_acls(clusters)
-                .and_then(|()| access.compare_quotas(clusters))
-                .map_err(|it| it.reworded(hint))?;
+            let hint = |failure: Failure| {
+                failure.reworded(|text| format!("{text}; with --no-access, ACLs and quotas are left out"))
+            };
+            present = access.compare_acls(clusters).map_err(hint)?;
+            access.compare_quotas(clusters).map_err(hint)?;
         }
-        if access.missing().is_some() {
-            access.withhold(&topics::promoted(clusters)?);
+        if access.missing().is_some()
+            && let Some(topics) = topics::left_to_promote(clusters, pairs)?
+        {
+            access.narrow_to(&topics, &present);
         }
         Ok(access)
     }
 
-    fn compare_acls(&mut self, Clusters { kafka, here }: &mut Clusters) -> Result<()> {
+    /// Returns the ACLs that Chronik has.
+    fn compare_acls(&mut self, Clusters { kafka, here }: &mut Clusters) -> Result<BTreeSet<Acl>> {
         let Some(theirs) = kafka.persist(|kafka| acl::list_if_enabled(&mut kafka.any)).map_err(in_kafka)? else {
-            return Ok(());
+            return Ok(BTreeSet::new());
         };
         let Some(ours) = here.persist(|here| acl::list_if_enabled(&mut here.any))? else {
             self.is_unprotected = !theirs.is_empty();
-
-            return Ok(());
+            return Ok(BTreeSet::new());
         };
         self.acls = &theirs - &ours;
-        let extra = &ours - &theirs;
+        let mut extra = &ours - &theirs;
+        extra.retain(|it| !theirs.iter().any(|acl| narrowed(acl, &it.name).as_ref() == Some(it)));
         self.remarks.extend((!extra.is_empty()).then(|| format!("Kafka lacks or has revoked the {}", named(&extra))));
-        self.present = ours;
-        Ok(())
+        Ok(ours)
     }
 
     fn compare_quotas(&mut self, Clusters { kafka, here }: &mut Clusters) -> Result<()> {
@@ -90,20 +89,14 @@ impl Access {
         Ok(())
     }
 
-    fn withhold(&mut self, promoted: &[String]) {
+    /// Each of these topics gets all of Kafka's ACLs that cover it, so no permission comes without its denial.
+    fn narrow_to(&mut self, topics: &[String], present: &BTreeSet<Acl>) {
         const WHY: &str = "topics are promoted already, so add by hand what Chronik needs";
-        if promoted.is_empty() {
-            return;
-        }
-        let is_kafkas =
-            |acl: &Acl| acl.resource_type == ResourceType::Topic && !promoted.iter().any(|it| acl.covers(it));
-        (self.acls, self.withheld) = std::mem::take(&mut self.acls).into_iter().partition(is_kafkas);
-        // A permission must not come without its denial.
-        let denials = Vec::from_iter(self.withheld.iter().filter(|it| is_denial(it) && protects_records(it)).cloned());
-        let lacks_denial =
-            |acl: &Acl| !is_denial(acl) && denials.iter().any(|it| it.covers(&acl.name) || acl.covers(&it.name));
-        self.withheld.extend(self.acls.extract_if(.., lacks_denial));
-        self.left.extend((!self.withheld.is_empty()).then(|| format!("{}: {WHY}", named(&self.withheld))));
+        let missing = std::mem::take(&mut self.acls);
+        let all = missing.iter().flat_map(|acl| topics.iter().filter_map(|topic| narrowed(acl, topic)));
+        self.acls = all.filter(|acl| !present.contains(acl)).collect();
+        let withheld = &missing - &self.acls;
+        self.left.extend((!withheld.is_empty()).then(|| format!("{}: {WHY}", named(&withheld))));
         self.left.extend(self.quotas.drain(..).map(|it| format!("quotas of {}: {WHY}", quota::title(&it.entity))));
     }
 
@@ -114,19 +107,10 @@ impl Access {
         (!parts.is_empty()).then(|| parts.join(" and "))
     }
 
-    /// Why the topic's records would be less protected than in Kafka, even after `add`.
-    pub(super) fn exposure(&self, topic: &str) -> Option<String> {
-        if self.is_unprotected {
-            return Some(
-                "Kafka has ACLs, but Chronik has no authorizer.class.name; set it, or give --no-access".into(),
-            );
-        }
-        let covers = |acl: &&Acl| acl.resource_type == ResourceType::Topic && acl.covers(topic);
-        // With allow.everyone.if.no.acl.found, a topic without any ACL is open to everybody.
-        let is_bare = || !self.present.iter().chain(&self.acls).any(|acl| covers(&acl));
-        let mut lacking = self.withheld.iter().filter(covers).filter(|acl| protects_records(acl));
-        let acl = lacking.find(|acl| is_denial(acl) || is_bare())?;
-        Some(format!("Chronik lacks Kafka's ACL ({acl}); add it, or give --no-access"))
+    /// Why records would be less protected than in Kafka, even after `add`.
+    pub(super) fn exposure(&self) -> Option<String> {
+        let why = "Kafka has ACLs, but Chronik has no authorizer.class.name; set it, or give --no-access";
+        self.is_unprotected.then(|| why.to_owned())
     }
 
     pub(super) fn add(&mut self, here: &mut Cluster) -> Result<()> {
@@ -138,19 +122,14 @@ impl Access {
         // An interruption must not leave a permission without its denial. The cluster's own ACLs may lock this user out.
         let mut acls = Vec::from_iter(std::mem::take(&mut self.acls));
         acls.sort_by_key(|acl| (acl.resource_type == ResourceType::Cluster, acl.permission));
-        acls.chunks(ACLS_PER_REQUEST).try_for_each(|acls| acl::add(here, acls))?;
-        self.present.extend(acls);
-        Ok(())
+        acls.chunks(ACLS_PER_REQUEST).try_for_each(|acls| acl::add(here, acls))
     }
 }
 
-fn is_denial(acl: &Acl) -> bool {
-    acl.permission == Permission::Deny
-}
-
-/// A denial of Write does not keep clients from reading, and may only be meant to keep producers away from Kafka.
-fn protects_records(acl: &Acl) -> bool {
-    acl.resource_type == ResourceType::Topic && !(is_denial(acl) && acl.operation == Operation::Write)
+/// The same rule for this topic alone, if the ACL covers it.
+fn narrowed(acl: &Acl, topic: &str) -> Option<Acl> {
+    let covers = acl.resource_type == ResourceType::Topic && acl.covers(topic);
+    covers.then(|| Acl { pattern: Pattern::Literal, name: topic.to_owned(), ..acl.clone() })
 }
 
 fn named(acls: &BTreeSet<Acl>) -> String {

@@ -181,7 +181,7 @@ impl Copier<'_> {
         // The ACLs are read after the topics, and added before them: no record may be here without its protection.
         let protected = self.follow_access();
         for pair in self.pairs.iter_mut().filter(|pair| pair.standing == Standing::Importing) {
-            pair.standing = self.access.exposure(&pair.name).map_or(Standing::Importing, Standing::Held);
+            pair.standing = self.access.exposure().map_or(Standing::Importing, Standing::Held);
         }
         self.workers.assign(&self.pairs);
         let (created, followed) = (protected.and_then(|()| self.create_topics()), self.follow_topics());
@@ -190,7 +190,7 @@ impl Copier<'_> {
     }
 
     fn follow_access(&mut self) -> Result<()> {
-        self.access = Access::compare(&self.args.both, self.clusters)?;
+        self.access = Access::compare(&self.args.both, self.clusters, &self.pairs)?;
         let missing = self.access.missing();
         self.access.add(&mut self.clusters.here)?;
         missing.inspect(|missing| note(format_args!("added {missing} from Kafka")));
@@ -214,7 +214,6 @@ impl Copier<'_> {
         let (mut lines, mut changes, mut is_current) = (Vec::new(), Vec::new(), true);
         for pair in &self.pairs {
             let name = &pair.name;
-
             lines.extend(pair.standing.obstacle().map(|why| format!("topic {name} is not copied: {why}")));
             let Some((kafka, ours)) = pair.importing() else { continue };
             if ours.partitions < kafka.partitions {

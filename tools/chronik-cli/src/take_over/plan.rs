@@ -48,7 +48,7 @@ struct Planned {
 
 impl Plan {
     pub(super) fn new(both: &Both, clusters: &mut Clusters, template: &Template, pairs: &[Pair]) -> Result<Plan> {
-        let mut access = Access::compare(both, clusters)?;
+        let mut access = Access::compare(both, clusters, pairs)?;
         let refused = template.create(both, &mut clusters.here, pairs, &access, true)?;
         let theirs = bytes_by_topic(&mut clusters.kafka, pairs.iter());
         let ours = bytes_by_topic(&mut clusters.here, pairs.iter().filter(|pair| pair.importing().is_some()));

@@ -18,7 +18,6 @@ use super::access::Access;
 use super::readiness::{self, Blockers};
 use super::topics::{self, Pair};
 use super::{Both, Clusters, status};
-use crate::Result;
 use crate::configs::alter_topics;
 use crate::terminal::done;
 
@@ -66,8 +65,8 @@ pub(super) fn run(args: &Args) -> Outcome {
         alter_topics(&mut clusters.here, &changes)?;
         note(format_args!("producers can write here now; watching Kafka for {} s", args.watch));
     }
-    let late = watch(args, clusters, &pairs)?;
-    let access = Access::compare(both, clusters)
+    let late = watch(args, clusters, &mut pairs);
+    let access = Access::compare(both, clusters, &pairs)
         .inspect_err(|failure| note(format_args!("ACLs and quotas are not compared: {failure}")))
         .unwrap_or_default();
     status::remarks(clusters, &pairs, access).iter().for_each(note);
@@ -80,14 +79,17 @@ pub(super) fn run(args: &Args) -> Outcome {
     Ok(Verdict::fine_if(late.is_empty()))
 }
 
-fn watch(args: &Args, clusters: &mut Clusters, pairs: &[Pair]) -> Result<Blockers> {
+fn watch(args: &Args, clusters: &mut Clusters, pairs: &mut [Pair]) -> Blockers {
     let until = Instant::now() + Duration::from_secs(args.watch);
     loop {
-        let (is_last, look) = (Instant::now() >= until, readiness::look(clusters, pairs));
+        let is_last = Instant::now() >= until;
+        let recounted = topics::recount(&mut clusters.kafka, pairs);
+        let mut look = readiness::look(clusters, pairs);
+        look.failures.extend(recounted.err());
         let late = look.late(pairs);
         if is_last || !late.is_empty() {
             look.failures.iter().for_each(|failure| note(format_args!("late records may go unnoticed: {failure}")));
-            return Ok(late);
+            return late;
         }
         thread::sleep(until.saturating_duration_since(Instant::now()).min(WATCH_INTERVAL));
     }

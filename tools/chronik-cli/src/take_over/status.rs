@@ -30,7 +30,7 @@ pub(super) fn run(both: &Both) -> Outcome {
     let pairs = topics::some_pairs(both, clusters)?;
     let look = readiness::look(clusters, &pairs);
     look.failures.iter().for_each(note);
-    let access = Access::compare(both, clusters)?;
+    let access = Access::compare(both, clusters, &pairs)?;
     let mut blockers = readiness::blockers(both, &pairs, &access, &look);
     readiness::probe(clusters, &pairs, look.known(), &mut blockers);
     blockers.extend(look.late(&pairs));

@@ -83,12 +83,31 @@ pub(super) fn some_pairs(both: &Both, clusters: &mut Clusters) -> Result<Vec<Pai
     Some(pairs(both, clusters)?).filter(|pairs| !pairs.is_empty()).ok_or_else(|| why.to_owned().into())
 }
 
-/// All topics that were promoted as copies of this Kafka, selected or not.
-pub(super) fn promoted(clusters: &mut Clusters) -> Result<Vec<String>> {
-    let is_promoted =
-        |configs| matches!(Standing::of(clusters.kafka.id(), None, Some(configs)), Some(Standing::Promoted { .. }));
+/// Takes in the partitions that Kafka has added since the topics were paired.
+pub(super) fn recount(kafka: &mut Cluster, pairs: &mut [Pair]) -> Result<()> {
+    let listed = kafka.metadata(None).map_err(in_kafka)?;
+    for pair in pairs {
+        if let Some((topic, now)) = pair.kafka.as_mut().zip(listed.get(&pair.name)) {
+            topic.partitions = topic.partitions.max(now.partitions.len() as i32);
+        }
+    }
+    Ok(())
+}
+
+/// The new topics among the pairs, and all copies of this Kafka that are not promoted, selected or not.
+/// Returns `None` before the first promotion.
+pub(super) fn left_to_promote(clusters: &mut Clusters, pairs: &[Pair]) -> Result<Option<Vec<String>>> {
     let all = ours(&mut clusters.here, &|_| true)?;
-    Ok(all.iter().filter(|(_, topic)| is_promoted(&topic.configs)).map(|(name, _)| name.clone()).collect())
+    let new = pairs.iter().filter(|pair| pair.standing == Standing::New && !all.contains_key(&pair.name));
+    let (mut left, mut has_promoted) = (Vec::from_iter(new.map(|pair| pair.name.clone())), false);
+    for (name, topic) in all {
+        match Standing::of(clusters.kafka.id(), None, Some(&topic.configs)) {
+            Some(Standing::Promoted { .. }) => has_promoted = true,
+            None | Some(Standing::NameTaken | Standing::OfOtherSource(_)) => {}
+            Some(_) => left.push(name),
+        }
+    }
+    Ok(has_promoted.then_some(left))
 }
 
 pub(super) fn ours(here: &mut Cluster, selects: &dyn Fn(&str) -> bool) -> Result<BTreeMap<String, Topic<Configs>>> {
@@ -222,9 +241,10 @@ impl Template {
         validate_only: bool,
     ) -> Result<BTreeMap<String, String>> {
         let new = pairs.iter().filter(|pair| pair.standing == Standing::New);
-        let mut exposed =
-            BTreeMap::from_iter(new.clone().filter_map(|it| Some((it.name.clone(), access.exposure(&it.name)?))));
-        let new = new.filter(|pair| !exposed.contains_key(&pair.name)).filter_map(|pair| {
+        if let Some(why) = access.exposure() {
+            return Ok(new.map(|pair| (pair.name.clone(), why.clone())).collect());
+        }
+        let new = new.filter_map(|pair| {
             let (kafka, mut configs) = (pair.kafka.as_ref()?, self.configs_for(both, pair).set);
             configs.insert(CAUGHT_UP.to_owned(), CaughtUp::new(now_ms(), pair.delete_retention_ms()).to_string());
             Some(self.creatable(&pair.name, kafka.id, kafka.partitions, configs))
@@ -235,8 +255,7 @@ impl Template {
             let refusal = check("cannot create it", code, it.error_message.as_ref()).err()?;
             Some((it.name.to_string(), refusal.to_string()))
         });
-        exposed.extend(refused);
-        Ok(exposed)
+        Ok(refused.collect())
     }
 
     fn creatable(&self, name: &str, source_id: Uuid, partitions: i32, mut configs: Configs) -> CreatableTopic {

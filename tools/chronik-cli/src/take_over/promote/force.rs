@@ -28,12 +28,15 @@ pub(super) fn run(both: &Both, consent: &Consent) -> Outcome {
     let (mut here, selects) = (both.connect_to_chronik()?, |name: &str| both.selects(name));
     let mut copies = topics::ours(&mut here, &selects)?;
     copies.retain(|_, it| topic::source_of(&it.configs).is_some());
+    let mut source = None;
     let compared = both.connect_to_kafka(&here).and_then(|kafka| {
-        let clusters = &mut Clusters { kafka, here: here.twin() };
-        let mut pairs = topics::pairs(both, clusters)?;
+        let mut clusters = Clusters { kafka, here: here.twin() };
+        let mut pairs = topics::pairs(both, &mut clusters)?;
         pairs.retain(Pair::is_copy);
         copies.retain(|name, _| pairs.iter().any(|pair| pair.name == *name));
-        Ok(readiness::blockers(both, &pairs, &Access::default(), &readiness::look(clusters, &pairs)))
+        let blockers = readiness::blockers(both, &pairs, &Access::default(), &readiness::look(&mut clusters, &pairs));
+        source = Some((clusters, pairs));
+        Ok(blockers)
     });
     match compared {
         Ok(_) if both.topics.is_none() => {
@@ -54,8 +57,12 @@ pub(super) fn run(both: &Both, consent: &Consent) -> Outcome {
     let mut preview = Vec::from_iter(importing.keys().map(|name| format!("topic {name} would be promoted as it is")));
     preview.extend(open_transactions(&mut here, &partitions)?.iter().map(|open| format!("{open} would be aborted")));
     consent.ask(&here.any, &preview.join("\n"), "end these copies for good, and discard their open transactions")?;
+    let ends = here.ask_leaders(&partitions, high_watermarks)?;
+    let facts = source.map(|(mut clusters, pairs)| readiness::look(&mut clusters, &pairs).facts).unwrap_or_default();
     let mut offsets = BTreeMap::<String, i128>::new();
-    for (partition, end) in here.ask_leaders(&partitions, high_watermarks)? {
+    for (partition, end) in ends {
+        // The offsets that Kafka has lost would hide as many late records.
+        let end = facts.get(&partition).and_then(|it| it.source).map_or(end, |kafka| kafka.log_end.min(end));
         *offsets.entry(partition.topic).or_default() += i128::from(end);
     }
     let changes = importing.iter().map(|(name, source)| ((*name).clone(), topic::promotion(source, offsets[*name])));

@@ -88,7 +88,7 @@ fn survey(both: &Both, clusters: &mut Clusters, names: &[String]) -> Result<(Vec
         Some(Pair { name, .. }) => {
             Err(format!("topic {name} has appeared meanwhile, so nothing was promoted; run this command again").into())
         }
-        None => Ok((pairs, Access::compare(both, clusters)?)),
+        None => Access::compare(both, clusters, &pairs).map(|access| (pairs, access)),
     }
 }
 
