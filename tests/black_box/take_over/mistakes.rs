@@ -22,7 +22,7 @@ fn ahead_of_the_source() -> (TakeOver, Broker, Broker) {
     it.from.feed("produce t", "lost");
     it.ends(COPY, 0, "all records are copied");
     source.stop(LIMIT);
-    std::fs::remove_dir_all(source.data_dir()).unwrap();
+    std::fs::remove_dir_all(source.data_dir()).expect("it exists");
     clients::copy_folder(&backup.path().join("data"), &source.data_dir(), "always");
     source.launch();
     (it, source, here)
@@ -61,7 +61,9 @@ fn a_promotion_notices_late_records_in_a_new_partition() {
     it.from.run("topic alter t -p 2");
     it.from.feed("produce t -p 1", "late");
     assert_eq!(promotion.wait(LIMIT).unwrap().code(), Some(3));
-    assert!(promotion.log().contains("Kafka has 1 record that came too late"), "{}", promotion.log());
+    for line in ["Kafka has 1 record that came too late", "topic t has 2 partitions in Kafka, but only 1 here"] {
+        assert!(promotion.log().contains(line), "{}", promotion.log());
+    }
 }
 
 #[test]
@@ -168,10 +170,27 @@ fn an_acl_that_also_covers_a_promoted_topic_protects_the_other_copies() {
         .map(|topic| [format!("Literal {topic} Allow User:*"), format!("Literal {topic} Deny User:bob")]);
     assert_eq!(acls, expected.concat());
 
+    it.ends("promote --topics tree", 1, "not taken: ACL (Deny \"User:bob\"");
     let status = clients::succeed_with_input(&mut it.command("status"), b"");
     assert!(status.contains("not taken: ") && !status.contains("revoked"), "{status}");
     it.from.run("acl delete --user bob --deny --operation read --topic * --yes");
     it.ends("status", 0, "Kafka lacks or has revoked");
+}
+
+#[test]
+fn no_record_is_copied_while_its_acls_cannot_be() {
+    let source = broker();
+    let settings = [SETTINGS[0], "allow.everyone.if.no.acl.found=true"];
+    let here = Broker::start_with(Options::with(&settings));
+    let it = TakeOver::new(source.bootstrap(), here.bootstrap());
+    it.from.run("topic create t");
+    let (copier, _folder) = it.start("copy --yes");
+    it.shows("/topics/0/state", "copying");
+    // The copier's user keeps the right to list ACLs, but may no longer add any.
+    it.here.run("acl add --user * --operation describe,describe-configs --cluster");
+    it.from.run("acl add --user eve --deny --operation read --topic t");
+    let is_held = || copier.log().contains("topic t is not copied: its ACLs cannot be copied").then_some(());
+    eventually(LIMIT, "the topic is held back", is_held);
 }
 
 #[test]
@@ -188,7 +207,9 @@ fn imports_shrink_until_they_fit_into_a_request() {
 #[test]
 fn late_records_keep_a_group_from_moving_and_a_new_topic_in_kafka_blocks_nothing() {
     let (it, _source, _here) = copied();
+    it.from.run("acl add --user eve --deny --operation read --topic t");
     it.ends("promote --force --yes --topics t", 0, "promoted 1 topic");
+    assert!(it.here.run("acl list").contains("eve"));
     it.from.feed("produce t", "late");
     it.from.run("consume t -g readers -e");
     it.here.feed("produce t", "new");
@@ -211,4 +232,7 @@ fn no_record_is_copied_into_a_cluster_that_would_show_it_to_everybody() {
     it.ends(COPY, 1, "Chronik has no authorizer.class.name");
     it.ends(&format!("{COPY} --no-access"), 0, "all records are copied");
     it.ends(&format!("{PROMOTE} --timeout 2"), 1, "Chronik has no authorizer.class.name");
+    it.ends("promote --force --yes --topics t", 1, "Chronik has no authorizer.class.name");
+    it.ends("promote --force --yes --topics t --no-access", 0, "promoted 1 topic");
+    it.ends("status", 0, "Chronik has no authorizer.class.name");
 }

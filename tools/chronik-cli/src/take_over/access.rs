@@ -1,8 +1,8 @@
 //! The ACLs and quotas that Kafka has and Chronik lacks.
 //!
 //! *Invariants*: nothing is removed or overwritten. Kafka's rules apply only to what Kafka still owns: after the first
-//! promotion, an ACL is added only for single topics that are not promoted. The operator may have revoked the others in
-//! Chronik, or have added them in Kafka to keep clients away from there.
+//! promotion, only ACLs on topics are added, and none that covers a promoted topic. The operator may have revoked the
+//! others in Chronik, or have added them in Kafka to keep clients away from there.
 
 use std::collections::BTreeSet;
 
@@ -10,16 +10,19 @@ use kafka_protocol::messages::alter_client_quotas_request::OpData;
 use operator::Failure;
 use operator::client::text;
 use operator::table::count;
-use security::acl::{Acl, Pattern, ResourceType};
+use security::acl::{Acl, Pattern, Permission, ResourceType};
 use security::quota::Rate;
 use serde::Serialize;
 
 use super::plan::some_of;
-use super::topics::{self, Pair};
+use super::topics::{self, Pair, Stages};
 use super::{Both, Clusters, in_kafka};
 use crate::cluster::Cluster;
 use crate::quota::Quotas;
 use crate::{Result, acl, quota, user};
+
+/// So many ACLs may stand in for those with a prefix or a wildcard. That is a tenth of what a cluster can hold.
+const NARROWED_MAX: usize = 20_000;
 
 #[derive(Default, Serialize)]
 pub(super) struct Access {
@@ -32,8 +35,8 @@ pub(super) struct Access {
     /// Other differences.
     #[serde(skip)]
     pub remarks: Vec<String>,
-    /// Kafka has ACLs, and Chronik would admit everybody.
-    is_unprotected: bool,
+    /// Why records would be less protected than in Kafka, even after `add`.
+    pub exposure: Option<String>,
 }
 
 impl Access {
@@ -46,10 +49,8 @@ impl Access {
             present = access.compare_acls(clusters).map_err(hint)?;
             access.compare_quotas(clusters).map_err(hint)?;
         }
-        if access.missing().is_some()
-            && let Some(topics) = topics::left_to_promote(clusters, pairs)?
-        {
-            access.narrow_to(&topics, &present);
+        if access.missing().is_some() {
+            access.spare_promoted(&topics::stages(clusters, pairs)?, &present);
         }
         Ok(access)
     }
@@ -60,13 +61,17 @@ impl Access {
             return Ok(BTreeSet::new());
         };
         let Some(ours) = here.persist(|here| acl::list_if_enabled(&mut here.any))? else {
-            self.is_unprotected = !theirs.is_empty();
+            let why = "Kafka has ACLs, but Chronik has no authorizer.class.name; set it, or give --no-access";
+            self.exposure = (!theirs.is_empty()).then(|| why.to_owned());
             return Ok(BTreeSet::new());
         };
         self.acls = &theirs - &ours;
         let mut extra = &ours - &theirs;
         extra.retain(|it| !theirs.iter().any(|acl| narrowed(acl, &it.name).as_ref() == Some(it)));
-        self.remarks.extend((!extra.is_empty()).then(|| format!("Kafka lacks or has revoked the {}", named(&extra))));
+        self.remarks.extend((!extra.is_empty()).then(|| {
+            let named = some_of(&Vec::from_iter(extra.iter().map(|acl| format!("({acl})"))), "ACL");
+            format!("Kafka lacks or has revoked the {named}; to find all, compare `chronik acl list` of both clusters")
+        }));
         Ok(ours)
     }
 
@@ -89,14 +94,31 @@ impl Access {
         Ok(())
     }
 
-    /// Each of these topics gets all of Kafka's ACLs that cover it, so no permission comes without its denial.
-    fn narrow_to(&mut self, topics: &[String], present: &BTreeSet<Acl>) {
-        const WHY: &str = "topics are promoted already, so add by hand what Chronik needs";
-        let missing = std::mem::take(&mut self.acls);
-        let all = missing.iter().flat_map(|acl| topics.iter().filter_map(|topic| narrowed(acl, topic)));
-        self.acls = all.filter(|acl| !present.contains(acl)).collect();
-        let withheld = &missing - &self.acls;
-        self.left.extend((!withheld.is_empty()).then(|| format!("{}: {WHY}", named(&withheld))));
+    /// Withholds what would change a promoted topic, or anything but a topic. The waiting topics get those rules under
+    /// their own names, so each of them has all that protects it in Kafka.
+    fn spare_promoted(&mut self, Stages { promoted, waiting }: &Stages, present: &BTreeSet<Acl>) {
+        const WHY: &str = "an earlier stage is promoted, so add by hand what Chronik needs";
+        if promoted.is_empty() {
+            return;
+        }
+        let is_kafkas = |acl: &Acl| is_on_topics(acl) && !promoted.iter().any(|it| acl.covers(it));
+        let mut withheld = Vec::from_iter(self.acls.extract_if(.., |acl| !is_kafkas(acl)));
+        // A permission must not come without its denial.
+        let denials = Vec::from_iter(withheld.iter().filter(|it| is_denial(it) && is_on_topics(it)).cloned());
+        let lacks_denial =
+            |acl: &Acl| !is_denial(acl) && denials.iter().any(|it| it.covers(&acl.name) || acl.covers(&it.name));
+        withheld.extend(self.acls.extract_if(.., lacks_denial));
+
+        let all = withheld.iter().flat_map(|acl| waiting.iter().filter_map(|topic| narrowed(acl, topic)));
+        let all = Vec::from_iter(all.take(NARROWED_MAX + 1));
+        if all.len() > NARROWED_MAX {
+            self.exposure = Some("Chronik lacks too many of Kafka's ACLs; add those that `status` lists".to_owned());
+        } else {
+            self.acls.extend(all.into_iter().filter(|acl| !present.contains(acl)));
+        }
+        withheld.retain(|acl| !self.acls.contains(acl));
+        withheld.sort_by_key(|acl| acl.permission);
+        self.left.extend(withheld.iter().map(|acl| format!("ACL ({acl}): {WHY}")));
         self.left.extend(self.quotas.drain(..).map(|it| format!("quotas of {}: {WHY}", quota::title(&it.entity))));
     }
 
@@ -107,10 +129,9 @@ impl Access {
         (!parts.is_empty()).then(|| parts.join(" and "))
     }
 
-    /// Why records would be less protected than in Kafka, even after `add`.
-    pub(super) fn exposure(&self) -> Option<String> {
-        let why = "Kafka has ACLs, but Chronik has no authorizer.class.name; set it, or give --no-access";
-        self.is_unprotected.then(|| why.to_owned())
+    /// What will still differ after `add`, a line for each.
+    pub(super) fn differences(&self) -> Vec<String> {
+        self.left.iter().map(|left| format!("not taken: {left}")).chain(self.remarks.iter().cloned()).collect()
     }
 
     pub(super) fn add(&mut self, here: &mut Cluster) -> Result<()> {
@@ -126,14 +147,21 @@ impl Access {
     }
 }
 
-/// The same rule for this topic alone, if the ACL covers it.
-fn narrowed(acl: &Acl, topic: &str) -> Option<Acl> {
-    let covers = acl.resource_type == ResourceType::Topic && acl.covers(topic);
-    covers.then(|| Acl { pattern: Pattern::Literal, name: topic.to_owned(), ..acl.clone() })
+fn is_denial(acl: &Acl) -> bool {
+    acl.permission == Permission::Deny
 }
 
-fn named(acls: &BTreeSet<Acl>) -> String {
-    some_of(&Vec::from_iter(acls.iter().map(|acl| format!("({acl})"))), "ACL")
+fn is_on_topics(acl: &Acl) -> bool {
+    acl.resource_type == ResourceType::Topic
+}
+
+/// The same rule for this topic alone, if the ACL covers it.
+fn narrowed(acl: &Acl, topic: &str) -> Option<Acl> {
+    (is_on_topics(acl) && acl.covers(topic)).then(|| Acl {
+        pattern: Pattern::Literal,
+        name: topic.to_owned(),
+        ..acl.clone()
+    })
 }
 
 /// Only a user with Describe on both clusters is told.
@@ -142,4 +170,45 @@ pub(super) fn missing_users(clusters: &mut Clusters) -> Option<String> {
     let missing = Vec::from_iter(kafka.into_keys().filter(|name| !here.contains_key(name)));
     let remedy = "run `take-over users`, unless sasl.users.file has them";
     (!missing.is_empty()).then(|| format!("not imported yet: {}; {remedy}", some_of(&missing, "SCRAM user")))
+}
+
+#[cfg(test)]
+mod tests {
+    use security::acl::Operation;
+
+    use super::*;
+
+    fn rule(permission: Permission, pattern: Pattern, name: &str) -> Acl {
+        let (principal, host) = ("User:eve".to_owned(), "*".to_owned());
+        let (resource_type, operation) = (ResourceType::Topic, Operation::Read);
+        Acl { resource_type, pattern, name: name.to_owned(), principal, host, operation, permission }
+    }
+
+    /// What `copy` makes of these ACLs, once the topic `old` is promoted.
+    fn in_second_stage(acls: &[Acl], waiting: Vec<String>) -> Access {
+        let mut access = Access { acls: acls.iter().cloned().collect(), ..Access::default() };
+        access.spare_promoted(&Stages { promoted: vec!["old".to_owned()], waiting }, &BTreeSet::new());
+        access
+    }
+
+    #[test]
+    fn a_prefix_stays_whole_unless_it_meets_a_promoted_topic_or_a_withheld_denial() {
+        use {Pattern::*, Permission::*};
+        let acls = [rule(Allow, Prefixed, "new"), rule(Allow, Prefixed, "ot"), rule(Deny, Prefixed, "o")];
+        let access = in_second_stage(&acls, vec!["new.a".to_owned(), "other".to_owned()]);
+        let expected = [rule(Allow, Prefixed, "new"), rule(Allow, Literal, "other"), rule(Deny, Literal, "other")];
+        assert_eq!((access.acls, access.exposure), (expected.into(), None));
+        let [denial, permission] = &access.left[..] else { panic!("{:?}", access.left) };
+        assert!(denial.contains(&acls[2].to_string()) && permission.contains(&acls[1].to_string()));
+    }
+
+    #[test]
+    fn the_copies_wait_rather_than_fill_the_cluster_with_acls() {
+        let acls = [rule(Permission::Deny, Pattern::Literal, "*")];
+        let outcome = |topics: usize| {
+            let access = in_second_stage(&acls, (0..topics).map(|it| format!("t{it}")).collect());
+            (access.acls.len(), access.exposure.is_some())
+        };
+        assert_eq!([NARROWED_MAX, NARROWED_MAX + 1].map(outcome), [(NARROWED_MAX, false), (0, true)]);
+    }
 }

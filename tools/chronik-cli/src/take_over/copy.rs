@@ -79,8 +79,8 @@ pub(super) fn run(args: &Args) -> Outcome {
         for twin in (0..args.workers).map(|_| clusters.twin()) {
             scope.spawn(move || workers.work(twin));
         }
-        let (pairs, access, promoted, said, failing) = Default::default();
-        let mut copier = Copier { args, clusters, template, workers, pairs, access, promoted, said, failing };
+        let (pairs, promoted, said, failing) = Default::default();
+        let mut copier = Copier { args, clusters, template, workers, pairs, promoted, said, failing };
         let outcome = copier.run(&stop);
         workers.end();
         outcome
@@ -94,8 +94,6 @@ struct Copier<'a> {
     workers: &'a Workers,
     /// As of the last look.
     pairs: Vec<Pair>,
-    /// As of the last look that could read the ACLs.
-    access: Access,
     /// Kafka's ids of the topics that were seen promoted. One that is deleted afterwards must not come back.
     promoted: BTreeSet<(String, Uuid)>,
     said: BTreeMap<String, Instant>,
@@ -179,28 +177,28 @@ impl Copier<'_> {
         self.pairs
             .retain(|pair| pair.standing != Standing::New || key(pair).is_none_or(|it| !self.promoted.contains(&it)));
         // The ACLs are read after the topics, and added before them: no record may be here without its protection.
-        let protected = self.follow_access();
+        let access = self.follow_access();
+        let hold = access.as_ref().map_or(Some("its ACLs cannot be copied".to_owned()), |it| it.exposure.clone());
         for pair in self.pairs.iter_mut().filter(|pair| pair.standing == Standing::Importing) {
-            pair.standing = self.access.exposure().map_or(Standing::Importing, Standing::Held);
+            pair.standing = hold.clone().map_or(Standing::Importing, Standing::Held);
         }
         self.workers.assign(&self.pairs);
-        let (created, followed) = (protected.and_then(|()| self.create_topics()), self.follow_topics());
+        let (created, followed) = (access.and_then(|access| self.create_topics(&access)), self.follow_topics());
         noted?;
         Ok(created? & followed?)
     }
 
-    fn follow_access(&mut self) -> Result<()> {
-        self.access = Access::compare(&self.args.both, self.clusters, &self.pairs)?;
-        let missing = self.access.missing();
-        self.access.add(&mut self.clusters.here)?;
+    fn follow_access(&mut self) -> Result<Access> {
+        let mut access = Access::compare(&self.args.both, self.clusters, &self.pairs)?;
+        let missing = access.missing();
+        access.add(&mut self.clusters.here)?;
         missing.inspect(|missing| note(format_args!("added {missing} from Kafka")));
-        Ok(())
+        Ok(access)
     }
 
     /// Returns false if it has created a topic.
-    fn create_topics(&mut self) -> Result<bool> {
-        let refused =
-            self.template.create(&self.args.both, &mut self.clusters.here, &self.pairs, &self.access, false)?;
+    fn create_topics(&mut self, access: &Access) -> Result<bool> {
+        let refused = self.template.create(&self.args.both, &mut self.clusters.here, &self.pairs, access, false)?;
         refused.iter().for_each(|(name, why)| self.say(format_args!("topic {name}: {why}")));
         if self.args.until_end && !refused.is_empty() {
             return Err(format!("{} cannot be created", count(refused.len(), "topic")).into());

@@ -48,6 +48,7 @@ pub(super) fn run(args: &Args) -> Outcome {
     let mut pairs = topics::some_pairs(both, clusters)?;
     let names = Vec::from_iter(pairs.iter().filter(|pair| !pair.is_promoted()).map(|pair| pair.name.clone()));
     if !names.is_empty() {
+        Access::compare(both, clusters, &pairs)?.differences().iter().for_each(note);
         args.consent.ask(
             &clusters.here.any,
             &names.join("\n"),
@@ -66,10 +67,7 @@ pub(super) fn run(args: &Args) -> Outcome {
         note(format_args!("producers can write here now; watching Kafka for {} s", args.watch));
     }
     let late = watch(args, clusters, &mut pairs);
-    let access = Access::compare(both, clusters, &pairs)
-        .inspect_err(|failure| note(format_args!("ACLs and quotas are not compared: {failure}")))
-        .unwrap_or_default();
-    status::remarks(clusters, &pairs, access).iter().for_each(note);
+    status::remarks(clusters, &pairs).iter().for_each(note);
     readiness::lines(&late).iter().for_each(note);
     let sentence = match names.len() {
         0 => "all topics are promoted already".to_owned(),
@@ -83,14 +81,23 @@ fn watch(args: &Args, clusters: &mut Clusters, pairs: &mut [Pair]) -> Blockers {
     let until = Instant::now() + Duration::from_secs(args.watch);
     loop {
         let is_last = Instant::now() >= until;
-        let recounted = topics::recount(&mut clusters.kafka, pairs);
+        let renewed = topics::pairs(&args.both, clusters).map(|now| renew(pairs, now));
         let mut look = readiness::look(clusters, pairs);
-        look.failures.extend(recounted.err());
+        look.failures.extend(renewed.err());
         let late = look.late(pairs);
         if is_last || !late.is_empty() {
             look.failures.iter().for_each(|failure| note(format_args!("late records may go unnoticed: {failure}")));
             return late;
         }
         thread::sleep(until.saturating_duration_since(Instant::now()).min(WATCH_INTERVAL));
+    }
+}
+
+/// Kafka may add partitions or recreate a topic meanwhile. The broker that was asked may not know of the promotion yet.
+fn renew(pairs: &mut [Pair], now: Vec<Pair>) {
+    for pair in now.into_iter().filter(Pair::is_promoted) {
+        if let Ok(at) = pairs.binary_search_by(|it| it.name.cmp(&pair.name)) {
+            pairs[at] = pair;
+        }
     }
 }

@@ -7,6 +7,7 @@ use operator::table::{count, printable};
 use operator::{Outcome, Verdict, note};
 use serde::Serialize;
 use serde_json::json;
+use takeover::topic::Standing;
 
 use super::access::{self, Access};
 use super::plan::some_of;
@@ -37,7 +38,7 @@ pub(super) fn run(both: &Both) -> Outcome {
     let topics = Vec::from_iter(pairs.iter().map(|pair| Row {
         name: &pair.name,
         state: pair.standing.word(),
-        partitions: pair.partitions().len(),
+        partitions: pair.partitions().len().max(pair.here.as_ref().map_or(0, |it| it.partitions as usize)),
         lag: pair.importing().and_then(|_| pair.partitions().iter().map(|it| look.facts[it].lag()).sum()),
         blockers: blockers.get(&pair.name).map_or(&[], Vec::as_slice),
     }));
@@ -46,7 +47,9 @@ pub(super) fn run(both: &Both) -> Outcome {
         let lag = it.lag.map_or(unknown.to_owned(), |lag| lag.to_string());
         [it.name.to_owned(), it.state.to_owned(), it.partitions.to_string(), lag]
     });
-    let (mut text, remarks) = (table(["TOPIC", "STATE", "PARTITIONS", "LAG"], rows), remarks(clusters, &pairs, access));
+    let mut text = table(["TOPIC", "STATE", "PARTITIONS", "LAG"], rows);
+    let exposure = access.exposure.clone().filter(|_| pairs.iter().all(Pair::is_promoted));
+    let remarks = Vec::from_iter(exposure.into_iter().chain(access.differences()).chain(remarks(clusters, &pairs)));
     let waiting = pairs.iter().filter(|pair| !pair.is_promoted()).count();
     let verdict = match (waiting, blockers.is_empty()) {
         (0, true) => "All topics are promoted.".to_owned(),
@@ -64,8 +67,12 @@ pub(super) fn run(both: &Both) -> Outcome {
 }
 
 /// What applications may miss here, although it endangers no record.
-pub(super) fn remarks(clusters: &mut Clusters, pairs: &[Pair], access: Access) -> Vec<String> {
-    let mut remarks = Vec::from_iter(access.left.iter().map(|left| format!("not taken: {left}")).chain(access.remarks));
+pub(super) fn remarks(clusters: &mut Clusters, pairs: &[Pair]) -> Vec<String> {
+    let promoted = pairs.iter().filter(|pair| matches!(pair.standing, Standing::Promoted { .. }));
+    let mut remarks = Vec::from_iter(promoted.filter_map(|pair| {
+        let (name, theirs, ours) = (&pair.name, pair.kafka.as_ref()?.partitions, pair.here.as_ref()?.partitions);
+        (theirs > ours).then(|| format!("topic {name} has {theirs} partitions in Kafka, but only {ours} here"))
+    }));
     remarks.extend(access::missing_users(clusters));
     match group::unmoved(clusters, &BTreeSet::from_iter(pairs.iter().map(|pair| pair.name.as_str()))) {
         Ok(groups) if groups.is_empty() => {}

@@ -43,6 +43,12 @@ pub(super) struct Pair {
     pub here: Option<Topic<Configs>>,
 }
 
+/// The names of the topics that Chronik has taken over, and of those that are still Kafka's.
+pub(super) struct Stages {
+    pub promoted: Vec<String>,
+    pub waiting: Vec<String>,
+}
+
 /// How new copies are created.
 pub(super) struct Template {
     pub replicas: i16,
@@ -83,31 +89,19 @@ pub(super) fn some_pairs(both: &Both, clusters: &mut Clusters) -> Result<Vec<Pai
     Some(pairs(both, clusters)?).filter(|pairs| !pairs.is_empty()).ok_or_else(|| why.to_owned().into())
 }
 
-/// Takes in the partitions that Kafka has added since the topics were paired.
-pub(super) fn recount(kafka: &mut Cluster, pairs: &mut [Pair]) -> Result<()> {
-    let listed = kafka.metadata(None).map_err(in_kafka)?;
-    for pair in pairs {
-        if let Some((topic, now)) = pair.kafka.as_mut().zip(listed.get(&pair.name)) {
-            topic.partitions = topic.partitions.max(now.partitions.len() as i32);
-        }
-    }
-    Ok(())
-}
-
-/// The new topics among the pairs, and all copies of this Kafka that are not promoted, selected or not.
-/// Returns `None` before the first promotion.
-pub(super) fn left_to_promote(clusters: &mut Clusters, pairs: &[Pair]) -> Result<Option<Vec<String>>> {
+/// The new topics among the pairs, and all copies of this Kafka, selected or not.
+pub(super) fn stages(clusters: &mut Clusters, pairs: &[Pair]) -> Result<Stages> {
     let all = ours(&mut clusters.here, &|_| true)?;
     let new = pairs.iter().filter(|pair| pair.standing == Standing::New && !all.contains_key(&pair.name));
-    let (mut left, mut has_promoted) = (Vec::from_iter(new.map(|pair| pair.name.clone())), false);
+    let mut stages = Stages { promoted: Vec::new(), waiting: new.map(|pair| pair.name.clone()).collect() };
     for (name, topic) in all {
         match Standing::of(clusters.kafka.id(), None, Some(&topic.configs)) {
-            Some(Standing::Promoted { .. }) => has_promoted = true,
-            None | Some(Standing::NameTaken | Standing::OfOtherSource(_)) => {}
-            Some(_) => left.push(name),
+            Some(Standing::Promoted { .. }) => stages.promoted.push(name),
+            Some(_) => stages.waiting.push(name),
+            None => {}
         }
     }
-    Ok(has_promoted.then_some(left))
+    Ok(stages)
 }
 
 pub(super) fn ours(here: &mut Cluster, selects: &dyn Fn(&str) -> bool) -> Result<BTreeMap<String, Topic<Configs>>> {
@@ -241,7 +235,7 @@ impl Template {
         validate_only: bool,
     ) -> Result<BTreeMap<String, String>> {
         let new = pairs.iter().filter(|pair| pair.standing == Standing::New);
-        if let Some(why) = access.exposure() {
+        if let Some(why) = &access.exposure {
             return Ok(new.map(|pair| (pair.name.clone(), why.clone())).collect());
         }
         let new = new.filter_map(|pair| {

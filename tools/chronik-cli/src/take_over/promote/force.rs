@@ -15,7 +15,7 @@ use serde_json::json;
 use takeover::topic;
 
 use crate::Result;
-use crate::cluster::{Cluster, Partition};
+use crate::cluster::{Cluster, Each, Partition};
 use crate::configs::alter_topics;
 use crate::position::high_watermarks;
 use crate::take_over::access::Access;
@@ -28,23 +28,24 @@ pub(super) fn run(both: &Both, consent: &Consent) -> Outcome {
     let (mut here, selects) = (both.connect_to_chronik()?, |name: &str| both.selects(name));
     let mut copies = topics::ours(&mut here, &selects)?;
     copies.retain(|_, it| topic::source_of(&it.configs).is_some());
-    let mut source = None;
     let compared = both.connect_to_kafka(&here).and_then(|kafka| {
-        let mut clusters = Clusters { kafka, here: here.twin() };
-        let mut pairs = topics::pairs(both, &mut clusters)?;
+        let clusters = &mut Clusters { kafka, here: here.twin() };
+        let mut pairs = topics::pairs(both, clusters)?;
         pairs.retain(Pair::is_copy);
         copies.retain(|name, _| pairs.iter().any(|pair| pair.name == *name));
-        let blockers = readiness::blockers(both, &pairs, &Access::default(), &readiness::look(&mut clusters, &pairs));
-        source = Some((clusters, pairs));
-        Ok(blockers)
+        Ok((Access::compare(both, clusters, &pairs)?, readiness::look(clusters, &pairs), pairs))
     });
+    let (mut access, mut facts) = (Access::default(), Each::new());
     match compared {
         Ok(_) if both.topics.is_none() => {
             return Err("Kafka answers, so name the topics that --force is meant for with --topics".to_owned().into());
         }
-        Ok(blockers) => {
-            readiness::lines(&blockers).iter().for_each(note);
+        Ok((Access { exposure: Some(why), .. }, ..)) => return Err(why.into()),
+        Ok((lacking, look, pairs)) => {
+            let blockers = readiness::blockers(both, &pairs, &Access::default(), &look);
+            lacking.differences().into_iter().chain(readiness::lines(&blockers)).for_each(note);
             note("Kafka answers. The records that are not copied yet stay there, and so do all later ones");
+            (access, facts) = (lacking, look.facts);
         }
         Err(Failure::Transient(why)) => note(format_args!("{why}. The records that are not copied yet are given up")),
         Err(failure) => return Err(failure),
@@ -56,13 +57,14 @@ pub(super) fn run(both: &Both, consent: &Consent) -> Outcome {
     let importing = BTreeMap::from_iter(copies.iter().filter_map(|(name, it)| Some((name, it.configs.get(SOURCE)?))));
     let mut preview = Vec::from_iter(importing.keys().map(|name| format!("topic {name} would be promoted as it is")));
     preview.extend(open_transactions(&mut here, &partitions)?.iter().map(|open| format!("{open} would be aborted")));
+    preview.extend(access.missing().map(|missing| format!("{missing} of Kafka would be added")));
     consent.ask(&here.any, &preview.join("\n"), "end these copies for good, and discard their open transactions")?;
-    let ends = here.ask_leaders(&partitions, high_watermarks)?;
-    let facts = source.map(|(mut clusters, pairs)| readiness::look(&mut clusters, &pairs).facts).unwrap_or_default();
+    access.add(&mut here)?;
     let mut offsets = BTreeMap::<String, i128>::new();
-    for (partition, end) in ends {
+    for (partition, end) in here.ask_leaders(&partitions, high_watermarks)? {
         // The offsets that Kafka has lost would hide as many late records.
-        let end = facts.get(&partition).and_then(|it| it.source).map_or(end, |kafka| kafka.log_end.min(end));
+        let both_ends = facts.get(&partition).and_then(|it| Some((it.source?.log_end, it.copy?.log_end)));
+        let end = both_ends.filter(|(theirs, ours)| theirs < ours).map_or(end, |(theirs, _)| theirs);
         *offsets.entry(partition.topic).or_default() += i128::from(end);
     }
     let changes = importing.iter().map(|(name, source)| ((*name).clone(), topic::promotion(source, offsets[*name])));
