@@ -98,19 +98,28 @@ fn run(pytest: &mut Command, client: &str, skips: &[Skip]) -> Result<Vec<Test>> 
         pytest.args(["--deselect", &skip.test]);
     }
     pytest.args(["-k", &selection::texts().join(" or ")]);
-    run_suite(client, pytest, |printed| printed.lines().filter_map(outcome).collect())
+    run_suite(client, pytest, verdicts)
 }
 
-/// Parses a line such as `file.py::test PASSED   [ 10%]`.
-fn outcome(line: &str) -> Option<(String, Outcome)> {
-    let (name, rest) = line.split_once(' ').filter(|(name, _)| name.contains("::"))?;
-    let outcome = match rest.split_whitespace().next()? {
+/// Reads lines such as `file.py::test PASSED   [ 10%]`. A test's threads may print between its name and its verdict.
+fn verdicts(printed: &str) -> Vec<(String, Outcome)> {
+    let mut running = None;
+    let all = printed.lines().filter_map(|line| {
+        let named = line.split_once(' ').filter(|(name, _)| name.contains("::"));
+        running = named.map(|(name, _)| name).or(running);
+        let outcome = outcome(named.map_or(line, |(_, rest)| rest))?;
+        Some((running.take()?.to_owned(), outcome))
+    });
+    all.collect()
+}
+
+fn outcome(text: &str) -> Option<Outcome> {
+    Some(match text.split_whitespace().next()? {
         "PASSED" => Outcome::Passed,
-        "SKIPPED" => Outcome::SkippedItself(rest.trim_start_matches("SKIPPED").split('[').next()?.trim().to_owned()),
+        "SKIPPED" => Outcome::SkippedItself(text.trim_start_matches("SKIPPED").split('[').next()?.trim().to_owned()),
         "FAILED" | "ERROR" => Outcome::Failed,
         _ => return None,
-    };
-    Some((name.to_owned(), outcome))
+    })
 }
 
 #[cfg(test)]
@@ -119,12 +128,21 @@ mod tests {
 
     #[test]
     fn verdicts_are_read_from_lines() {
-        assert_eq!(outcome("a.py::test_b[x] PASSED     [  7%]"), Some(("a.py::test_b[x]".into(), Outcome::Passed)));
-        assert_eq!(
-            outcome("a.py::b SKIPPED (old) [ 7%]"),
-            Some(("a.py::b".into(), Outcome::SkippedItself("(old)".into())))
-        );
-        assert_eq!(outcome("a.py::b ERROR [ 7%]"), Some(("a.py::b".into(), Outcome::Failed)));
-        assert_eq!(outcome("collected 14 items"), None);
+        let printed = [
+            "collected 14 items",
+            "a.py::b[x] PASSED     [  7%]",
+            "a.py::c SKIPPED (old) [ 14%]",
+            "a.py::d Done!",
+            "PASSED [ 21%]",
+            "a.py::e ERROR [ 28%]",
+            "ERROR a.py::e - OSError",
+        ];
+        let expected = [
+            ("a.py::b[x]", Outcome::Passed),
+            ("a.py::c", Outcome::SkippedItself("(old)".into())),
+            ("a.py::d", Outcome::Passed),
+            ("a.py::e", Outcome::Failed),
+        ];
+        assert_eq!(verdicts(&printed.join("\n")), expected.map(|(name, outcome)| (name.to_owned(), outcome)));
     }
 }
