@@ -186,6 +186,18 @@ impl Cli {
         members.iter_mut().for_each(Process::shut_down);
         self.destroys("group delete a");
         self.shows("group list", "/groups", json!([]));
+
+        // A frozen member holds up the rebalance, in which the other one is stopped.
+        let [frozen, joining] = &mut members;
+        frozen.start().expect("it runs");
+        self.shows("group describe a", "/members/0/partitions/1/topic", "g");
+        frozen.signal(libc::SIGSTOP).expect("it runs");
+        joining.start().expect("it runs");
+        self.shows("group describe a", "/members/1/client_id", "chronik");
+        joining.shut_down();
+        frozen.signal(libc::SIGCONT).expect("it runs");
+        frozen.shut_down();
+        self.destroys("group delete a");
     }
 
     fn transactions(&self) {

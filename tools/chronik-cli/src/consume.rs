@@ -88,7 +88,7 @@ pub(crate) fn run(args: &Args) -> Outcome {
     if let Some(group) = &args.group {
         let (mut member, stop) = (Member::new(group, &args.topics), Stop::on_signals());
         let outcome = consumer.run_in(group, &mut member, &stop, &mut progress);
-        member.leave(&mut consumer.cluster);
+        member.leaving(&consumer.cluster)();
         outcome?;
     } else {
         consumer.begin(&partitions, &Each::new())?;
@@ -106,7 +106,9 @@ pub(crate) fn run(args: &Args) -> Outcome {
 impl Consumer<'_> {
     fn run_in(&mut self, group: &str, member: &mut Member, stop: &Stop, progress: &mut Progress) -> Result<()> {
         while !stop.is_asked() {
-            let Some(partitions) = stop.at_once_during(|| member.join(&mut self.cluster))? else { continue };
+            // The coordinator holds a join until the slowest member has joined too.
+            let leave = member.leaving(&self.cluster);
+            let Some(partitions) = stop.cleanly_during(|| member.join(&mut self.cluster), leave)? else { continue };
             let commits = commits::read(&mut self.cluster, group, Isolation::Committed)?;
             self.begin(&partitions, &commits)?;
             while member

@@ -2,9 +2,14 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::time::Duration;
+use std::{process, thread};
 
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 use signal_hook::flag;
+
+const WATCH_PAUSE: Duration = Duration::from_millis(100);
 
 pub(crate) struct Stop {
     is_asked: Arc<AtomicBool>,
@@ -35,5 +40,21 @@ impl Stop {
         let outcome = wait();
         self.is_immediate.store(false, Ordering::Relaxed);
         outcome
+    }
+
+    /// After a signal before or during this long wait, another thread runs `clean_up` and ends the process.
+    pub(crate) fn cleanly_during<T>(&self, wait: impl FnOnce() -> T, clean_up: impl FnOnce() + Send) -> T {
+        thread::scope(|scope| {
+            let (_waiting, end_of_wait) = mpsc::channel::<()>();
+            scope.spawn(move || {
+                while end_of_wait.recv_timeout(WATCH_PAUSE) == Err(RecvTimeoutError::Timeout) {
+                    if self.is_asked() {
+                        clean_up();
+                        process::exit(0);
+                    }
+                }
+            });
+            wait()
+        })
     }
 }

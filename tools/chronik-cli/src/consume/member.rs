@@ -152,11 +152,19 @@ impl Member {
         receiver
     }
 
-    /// Tries once. Otherwise the session expires.
-    pub(super) fn leave(self, cluster: &mut Cluster) {
-        if !self.id.is_empty() {
-            let request = LeaveGroupRequest::default().with_group_id(self.group.clone().into()).with_member_id(self.id);
-            let _ = cluster.coordinator(Of::Group, &self.group).and_then(|it| it.call_in(0..=2, &request));
+    /// Returns the act of leaving, which works beside a join and finds a coordinator that has moved. It tries once,
+    /// because the user waits, and the session expires anyway.
+    pub(super) fn leaving(&self, cluster: &Cluster) -> impl FnOnce() + Send + use<> {
+        let (group, id, mut cluster) = (self.group.clone(), self.id.clone(), cluster.twin());
+        move || {
+            if id.is_empty() {
+                return;
+            }
+            let request = LeaveGroupRequest::default().with_group_id(group.clone().into()).with_member_id(id);
+            let left = cluster.coordinator(Of::Group, &group).and_then(|it| it.call_in(0..=2, &request));
+            if let Err(failure) = left.and_then(|it| is_current("cannot leave", it.error_code)) {
+                note(format_args!("this member stays in group {group} until its session expires: {failure}"));
+            }
         }
     }
 }
