@@ -142,11 +142,28 @@ fn kafkas_rules_follow_only_for_the_topics_that_are_not_promoted() {
     let acls = it.here.run("acl list");
     assert!(acls.contains("secret") && !acls.contains("Write"), "{acls}");
 
-    // A promoted topic that is deleted does not come back.
+    // A promoted topic that is deleted does not come back, and nor do its rules.
     it.here.run("topic delete t --yes");
     it.from.run("topic create top");
     it.shows("/topics/3/state", "copying");
+    assert_eq!(it.here.run("acl list"), acls);
     it.here.run("topic undelete t");
+}
+
+#[test]
+fn a_permission_for_an_address_that_kafka_never_matches_lets_nobody_in() {
+    let settings = [SETTINGS[0], "allow.everyone.if.no.acl.found=true"];
+    let (source, here) = (broker(), Broker::start_with(Options::with(&settings)));
+    let it = TakeOver::new(source.bootstrap(), here.bootstrap());
+    it.from.run("topic create t");
+    it.ends(COPY, 0, "all records are copied");
+    it.from.run("acl add --user * --operation describe-configs,alter-configs,write,describe --topic t");
+    it.from.run("acl add --user * --operation read --topic t --host ::ffff:127.0.0.1");
+    it.ends(COPY, 0, "added 5 ACLs");
+    it.ends("status", 0, "matches no client in Kafka");
+    let mut read = Command::new(cli());
+    let refusal = clients::run(read.args(["consume", "t", "-n1", "-b", &here.bootstrap()]), b"", LIMIT).stderr;
+    assert!(refusal.contains("lacks an ACL"), "{refusal}");
 }
 
 #[test]

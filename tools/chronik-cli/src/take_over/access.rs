@@ -5,6 +5,7 @@
 //! others in Chronik, or have added them in Kafka to keep clients away from there.
 
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 
 use kafka_protocol::messages::alter_client_quotas_request::OpData;
 use operator::Failure;
@@ -41,6 +42,16 @@ pub(super) struct Access {
 
 impl Access {
     pub(super) fn compare(both: &Both, clusters: &mut Clusters, pairs: &[Pair]) -> Result<Access> {
+        Access::compare_again(both, clusters, pairs, &mut BTreeSet::new())
+    }
+
+    /// Keeps the topics that it has seen promoted in `promoted`, so that deleting them releases no withheld rule.
+    pub(super) fn compare_again(
+        both: &Both,
+        clusters: &mut Clusters,
+        pairs: &[Pair],
+        promoted: &mut BTreeSet<String>,
+    ) -> Result<Access> {
         let (mut access, mut present) = (Access::default(), BTreeSet::new());
         if !both.no_access {
             let hint = |failure: Failure| {
@@ -49,8 +60,11 @@ impl Access {
             present = access.compare_acls(clusters).map_err(hint)?;
             access.compare_quotas(clusters).map_err(hint)?;
         }
-        if access.missing().is_some() {
-            access.spare_promoted(&topics::stages(clusters, pairs)?, &present);
+        promoted.extend(pairs.iter().filter(|pair| pair.is_promoted()).map(|pair| pair.name.clone()));
+        if access.missing().is_some() || (promoted.is_empty() && !present.is_empty()) {
+            let stages = topics::stages(clusters, pairs)?;
+            promoted.extend(stages.promoted);
+            access.spare_promoted(&Stages { promoted: promoted.iter().cloned().collect(), ..stages }, &present);
         }
         Ok(access)
     }
@@ -65,6 +79,10 @@ impl Access {
             self.exposure = (!theirs.is_empty()).then(|| why.to_owned());
             return Ok(BTreeSet::new());
         };
+        self.remarks.extend(theirs.iter().filter(|acl| is_void_in_kafka(acl)).map(|acl| {
+            format!("ACL ({acl}) matches no client in Kafka, which spells that address differently; nor does its copy")
+        }));
+        let theirs = BTreeSet::from_iter(theirs.into_iter().map(with_kafkas_effect));
         self.acls = &theirs - &ours;
         let mut extra = &ours - &theirs;
         extra.retain(|it| !theirs.iter().any(|acl| narrowed(acl, &it.name).as_ref() == Some(it)));
@@ -155,6 +173,20 @@ fn is_on_topics(acl: &Acl) -> bool {
     acl.resource_type == ResourceType::Topic
 }
 
+/// Kafka compares a host with Java's text of the client's address, while Chronik compares addresses.
+fn is_void_in_kafka(acl: &Acl) -> bool {
+    let in_java = |address: IpAddr| match address.to_canonical() {
+        IpAddr::V4(address) => address.to_string(),
+        IpAddr::V6(address) => address.segments().map(|it| format!("{it:x}")).join(":"),
+    };
+    !is_denial(acl) && acl.host.parse().is_ok_and(|address| in_java(address) != acl.host)
+}
+
+/// A void permission must stay, because it closes its resource under `allow.everyone.if.no.acl.found`.
+fn with_kafkas_effect(acl: Acl) -> Acl {
+    if is_void_in_kafka(&acl) { Acl { host: format!("void({})", acl.host), ..acl } } else { acl }
+}
+
 /// The same rule for this topic alone, if the ACL covers it.
 fn narrowed(acl: &Acl, topic: &str) -> Option<Acl> {
     (is_on_topics(acl) && acl.covers(topic)).then(|| Acl {
@@ -200,6 +232,20 @@ mod tests {
         assert_eq!((access.acls, access.exposure), (expected.into(), None));
         let [denial, permission] = &access.left[..] else { panic!("{:?}", access.left) };
         assert!(denial.contains(&acls[2].to_string()) && permission.contains(&acls[1].to_string()));
+    }
+
+    #[test]
+    fn a_permission_that_matches_no_client_in_kafka_matches_none_here() {
+        let copied = |permission, host: &str| {
+            with_kafkas_effect(Acl { host: host.to_owned(), ..rule(permission, Pattern::Literal, "t") }).host
+        };
+        for host in ["*", "10.0.0.1", "0:0:0:0:0:0:0:1", "2001:db8:0:0:0:0:0:a", "localhost"] {
+            assert_eq!(copied(Permission::Allow, host), host);
+        }
+        for host in ["::1", "::ffff:10.0.0.1", "0:0:0:0:0:ffff:a00:1", "2001:DB8:0:0:0:0:0:A"] {
+            assert_eq!(copied(Permission::Allow, host), format!("void({host})"));
+            assert_eq!(copied(Permission::Deny, host), host);
+        }
     }
 
     #[test]

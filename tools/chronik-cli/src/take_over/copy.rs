@@ -79,8 +79,8 @@ pub(super) fn run(args: &Args) -> Outcome {
         for twin in (0..args.workers).map(|_| clusters.twin()) {
             scope.spawn(move || workers.work(twin));
         }
-        let (pairs, promoted, said, failing) = Default::default();
-        let mut copier = Copier { args, clusters, template, workers, pairs, promoted, said, failing };
+        let (pairs, promoted, spared, said, failing) = Default::default();
+        let mut copier = Copier { args, clusters, template, workers, pairs, promoted, spared, said, failing };
         let outcome = copier.run(&stop);
         workers.end();
         outcome
@@ -96,6 +96,8 @@ struct Copier<'a> {
     pairs: Vec<Pair>,
     /// Kafka's ids of the topics that were seen promoted. One that is deleted afterwards must not come back.
     promoted: BTreeSet<(String, Uuid)>,
+    /// The same for ACLs, by name, and also of topics that are not selected.
+    spared: BTreeSet<String>,
     said: BTreeMap<String, Instant>,
     /// From the first to the last of the passing failures that have come without a long pause.
     failing: Option<Range<Instant>>,
@@ -189,7 +191,7 @@ impl Copier<'_> {
     }
 
     fn follow_access(&mut self) -> Result<Access> {
-        let mut access = Access::compare(&self.args.both, self.clusters, &self.pairs)?;
+        let mut access = Access::compare_again(&self.args.both, self.clusters, &self.pairs, &mut self.spared)?;
         let missing = access.missing();
         access.add(&mut self.clusters.here)?;
         missing.inspect(|missing| note(format_args!("added {missing} from Kafka")));
