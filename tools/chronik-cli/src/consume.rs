@@ -88,7 +88,7 @@ pub(crate) fn run(args: &Args) -> Outcome {
     if let Some(group) = &args.group {
         let (mut member, stop) = (Member::new(group, &args.topics), Stop::on_signals());
         let outcome = consumer.run_in(group, &mut member, &stop, &mut progress);
-        member.leaving(&consumer.cluster)();
+        member.leaving()(&mut consumer.cluster);
         outcome?;
     } else {
         consumer.begin(&partitions, &Each::new())?;
@@ -107,8 +107,9 @@ impl Consumer<'_> {
     fn run_in(&mut self, group: &str, member: &mut Member, stop: &Stop, progress: &mut Progress) -> Result<()> {
         while !stop.is_asked() {
             // The coordinator holds a join until the slowest member has joined too.
-            let leave = member.leaving(&self.cluster);
-            let Some(partitions) = stop.cleanly_during(|| member.join(&mut self.cluster), leave)? else { continue };
+            let (leave, mut twin) = (member.leaving(), self.cluster.twin());
+            let joined = stop.cleanly_during(|| member.join(&mut self.cluster), move || leave(&mut twin))?;
+            let Some(partitions) = joined else { continue };
             let commits = commits::read(&mut self.cluster, group, Isolation::Committed)?;
             self.begin(&partitions, &commits)?;
             while member

@@ -152,17 +152,22 @@ impl Member {
         receiver
     }
 
-    /// Returns the act of leaving, which works beside a join and finds a coordinator that has moved. It tries once,
-    /// because the user waits, and the session expires anyway.
-    pub(super) fn leaving(&self, cluster: &Cluster) -> impl FnOnce() + Send + use<> {
-        let (group, id, mut cluster) = (self.group.clone(), self.id.clone(), cluster.twin());
-        move || {
+    /// Returns the act of leaving, so that another thread can do it during a join. It does not persist, because the user
+    /// waits, and the session expires anyway.
+    pub(super) fn leaving(&self) -> impl FnOnce(&mut Cluster) + Send + use<> {
+        let (group, id) = (self.group.clone(), self.id.clone());
+        move |cluster| {
             if id.is_empty() {
                 return;
             }
             let request = LeaveGroupRequest::default().with_group_id(group.clone().into()).with_member_id(id);
-            let left = cluster.coordinator(Of::Group, &group).and_then(|it| it.call_in(0..=2, &request));
-            if let Err(failure) = left.and_then(|it| is_current("cannot leave", it.error_code)) {
+            let mut leave = || {
+                let left = cluster.coordinator(Of::Group, &group).and_then(|it| it.call_in(0..=2, &request));
+                cluster.forget_coordinators();
+                is_current("cannot leave", left?.error_code)
+            };
+            // The second attempt finds a coordinator that has moved.
+            if let Err(failure) = leave().or_else(|_| leave()) {
                 note(format_args!("this member stays in group {group} until its session expires: {failure}"));
             }
         }
