@@ -160,10 +160,15 @@ fn a_permission_for_an_address_that_kafka_never_matches_lets_nobody_in() {
     it.from.run("acl add --user * --operation describe-configs,alter-configs,write,describe --topic t");
     it.from.run("acl add --user * --operation read --topic t --host ::ffff:127.0.0.1");
     it.ends(COPY, 0, "added 5 ACLs");
-    it.ends("status", 0, "matches no client in Kafka");
+    it.ends("status", 0, "spells that address 127.0.0.1, and it has no effect here either");
     let mut read = Command::new(cli());
     let refusal = clients::run(read.args(["consume", "t", "-n1", "-b", &here.bootstrap()]), b"", LIMIT).stderr;
     assert!(refusal.contains("lacks an ACL"), "{refusal}");
+
+    // A topic whose configs the copier may not read is no obstacle.
+    it.here.run("topic create own");
+    it.here.run("acl add --user * --operation read --topic own");
+    it.ends(&format!("{COPY} --topics t"), 0, "all records are copied");
 }
 
 #[test]

@@ -1,11 +1,12 @@
 //! The ACLs and quotas that Kafka has and Chronik lacks.
 //!
 //! *Invariants*: nothing is removed or overwritten. Kafka's rules apply only to what Kafka still owns: after the first
-//! promotion, only ACLs on topics are added, and none that covers a promoted topic. The operator may have revoked the
-//! others in Chronik, or have added them in Kafka to keep clients away from there.
+//! promotion, only ACLs that a waiting topic lacks are added, and none that covers a promoted topic. The operator may have
+//! revoked the others in Chronik, or have added them in Kafka to keep clients away from there.
+
+mod hosts;
 
 use std::collections::BTreeSet;
-use std::net::IpAddr;
 
 use kafka_protocol::messages::alter_client_quotas_request::OpData;
 use operator::Failure;
@@ -61,10 +62,13 @@ impl Access {
             access.compare_quotas(clusters).map_err(hint)?;
         }
         promoted.extend(pairs.iter().filter(|pair| pair.is_promoted()).map(|pair| pair.name.clone()));
-        if access.missing().is_some() || (promoted.is_empty() && !present.is_empty()) {
+        if access.missing().is_some() {
             let stages = topics::stages(clusters, pairs)?;
             promoted.extend(stages.promoted);
             access.spare_promoted(&Stages { promoted: promoted.iter().cloned().collect(), ..stages }, &present);
+        } else if promoted.is_empty() && !present.is_empty() {
+            // No rule waits for the answer, so a topic that this user may not describe must not stop the copy.
+            promoted.extend(topics::stages(clusters, pairs).into_iter().flat_map(|it| it.promoted));
         }
         Ok(access)
     }
@@ -79,10 +83,9 @@ impl Access {
             self.exposure = (!theirs.is_empty()).then(|| why.to_owned());
             return Ok(BTreeSet::new());
         };
-        self.remarks.extend(theirs.iter().filter(|acl| is_void_in_kafka(acl)).map(|acl| {
-            format!("ACL ({acl}) matches no client in Kafka, which spells that address differently; nor does its copy")
-        }));
-        let theirs = BTreeSet::from_iter(theirs.into_iter().map(with_kafkas_effect));
+        self.remarks.extend(theirs.iter().filter_map(|acl| hosts::remark(acl, ours.contains(acl))));
+        let copy = |acl: Acl| if ours.contains(&acl) { acl } else { hosts::copy(acl) };
+        let theirs = BTreeSet::from_iter(theirs.into_iter().map(copy));
         self.acls = &theirs - &ours;
         let mut extra = &ours - &theirs;
         extra.retain(|it| !theirs.iter().any(|acl| narrowed(acl, &it.name).as_ref() == Some(it)));
@@ -112,14 +115,15 @@ impl Access {
         Ok(())
     }
 
-    /// Withholds what would change a promoted topic, or anything but a topic. The waiting topics get those rules under
+    /// Withholds what would change a promoted topic, or no waiting one. The waiting topics get those rules under
     /// their own names, so each of them has all that protects it in Kafka.
     fn spare_promoted(&mut self, Stages { promoted, waiting }: &Stages, present: &BTreeSet<Acl>) {
         const WHY: &str = "an earlier stage is promoted, so add by hand what Chronik needs";
         if promoted.is_empty() {
             return;
         }
-        let is_kafkas = |acl: &Acl| is_on_topics(acl) && !promoted.iter().any(|it| acl.covers(it));
+        let is_lacking = |acl: &Acl| waiting.iter().filter_map(|it| narrowed(acl, it)).any(|it| !present.contains(&it));
+        let is_kafkas = |acl: &Acl| is_lacking(acl) && !promoted.iter().any(|it| acl.covers(it));
         let mut withheld = Vec::from_iter(self.acls.extract_if(.., |acl| !is_kafkas(acl)));
         // A permission must not come without its denial.
         let denials = Vec::from_iter(withheld.iter().filter(|it| is_denial(it) && is_on_topics(it)).cloned());
@@ -134,7 +138,7 @@ impl Access {
         } else {
             self.acls.extend(all.into_iter().filter(|acl| !present.contains(acl)));
         }
-        withheld.retain(|acl| !self.acls.contains(acl));
+        withheld.retain(|acl| !self.acls.contains(acl) && !hosts::is_void(acl));
         withheld.sort_by_key(|acl| acl.permission);
         self.left.extend(withheld.iter().map(|acl| format!("ACL ({acl}): {WHY}")));
         self.left.extend(self.quotas.drain(..).map(|it| format!("quotas of {}: {WHY}", quota::title(&it.entity))));
@@ -173,20 +177,6 @@ fn is_on_topics(acl: &Acl) -> bool {
     acl.resource_type == ResourceType::Topic
 }
 
-/// Kafka compares a host with Java's text of the client's address, while Chronik compares addresses.
-fn is_void_in_kafka(acl: &Acl) -> bool {
-    let in_java = |address: IpAddr| match address.to_canonical() {
-        IpAddr::V4(address) => address.to_string(),
-        IpAddr::V6(address) => address.segments().map(|it| format!("{it:x}")).join(":"),
-    };
-    !is_denial(acl) && acl.host.parse().is_ok_and(|address| in_java(address) != acl.host)
-}
-
-/// A void permission must stay, because it closes its resource under `allow.everyone.if.no.acl.found`.
-fn with_kafkas_effect(acl: Acl) -> Acl {
-    if is_void_in_kafka(&acl) { Acl { host: format!("void({})", acl.host), ..acl } } else { acl }
-}
-
 /// The same rule for this topic alone, if the ACL covers it.
 fn narrowed(acl: &Acl, topic: &str) -> Option<Acl> {
     (is_on_topics(acl) && acl.covers(topic)).then(|| Acl {
@@ -210,7 +200,7 @@ mod tests {
 
     use super::*;
 
-    fn rule(permission: Permission, pattern: Pattern, name: &str) -> Acl {
+    pub(super) fn rule(permission: Permission, pattern: Pattern, name: &str) -> Acl {
         let (principal, host) = ("User:eve".to_owned(), "*".to_owned());
         let (resource_type, operation) = (ResourceType::Topic, Operation::Read);
         Acl { resource_type, pattern, name: name.to_owned(), principal, host, operation, permission }
@@ -235,17 +225,13 @@ mod tests {
     }
 
     #[test]
-    fn a_permission_that_matches_no_client_in_kafka_matches_none_here() {
-        let copied = |permission, host: &str| {
-            with_kafkas_effect(Acl { host: host.to_owned(), ..rule(permission, Pattern::Literal, "t") }).host
-        };
-        for host in ["*", "10.0.0.1", "0:0:0:0:0:0:0:1", "2001:db8:0:0:0:0:0:a", "localhost"] {
-            assert_eq!(copied(Permission::Allow, host), host);
-        }
-        for host in ["::1", "::ffff:10.0.0.1", "0:0:0:0:0:ffff:a00:1", "2001:DB8:0:0:0:0:0:A"] {
-            assert_eq!(copied(Permission::Allow, host), format!("void({host})"));
-            assert_eq!(copied(Permission::Deny, host), host);
-        }
+    fn the_rules_of_a_promoted_topic_stay_out_after_it_is_deleted() {
+        use {Pattern::*, Permission::*};
+        let acls = [rule(Allow, Literal, "t.gone"), rule(Deny, Prefixed, "t.")];
+        let mut access = Access { acls: acls.into(), ..Access::default() };
+        let stages = Stages { promoted: vec!["old".to_owned()], waiting: vec!["t.next".to_owned()] };
+        access.spare_promoted(&stages, &[rule(Deny, Literal, "t.next")].into());
+        assert_eq!((access.missing(), access.left.len()), (None, 2));
     }
 
     #[test]

@@ -54,7 +54,7 @@ pub(super) fn run(both: &Both) -> Outcome {
     let verdict = match (waiting, blockers.is_empty()) {
         (0, true) => "All topics are promoted.".to_owned(),
         (0, false) => "The promotion is incomplete:".to_owned(),
-        (_, true) => format!("{} can be promoted once their producers have stopped.", count(waiting, "topic")),
+        (_, true) => format!("{} can be promoted once the producers have stopped.", count(waiting, "topic")),
         (_, false) => "A promotion is blocked:".to_owned(),
     };
     let sections = [(verdict, readiness::lines(&blockers)), ("Also:".to_owned(), remarks.clone())];
