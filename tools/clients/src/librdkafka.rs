@@ -26,9 +26,10 @@ const AT_ONCE: usize = 4;
 const SECONDS_MAX: &str = "600";
 /// The tests expect these settings. The delay lets both members of a new group join its first generation.
 const SETTINGS: [&str; 2] = ["num.partitions=4", "group.initial.rebalance.delay.ms=500"];
-/// Tests that depend on timing. They fail now and then on a busy machine, so they get a second attempt.
-pub(crate) const TRIED_TWICE: [&str; 11] =
-    ["0026", "0030", "0041", "0055", "0084", "0086", "0091", "0093", "0102", "0103", "0125"];
+/// Tests that depend on timing. They fail now and then on a busy machine, so they get a second attempt. In 0045, the
+/// client never subscribes again if it unsubscribes while a revocation is pending, also against Kafka.
+pub(crate) const TRIED_TWICE: [&str; 12] =
+    ["0026", "0030", "0041", "0045", "0055", "0084", "0086", "0091", "0093", "0102", "0103", "0125"];
 
 /// Tests of consumer groups, which run a second time with the protocol of KIP-848.
 const BOTH_PROTOCOLS: [&str; 11] =
@@ -83,6 +84,8 @@ pub(crate) fn run(_client: &str, skips: &[Skip]) -> Result<Vec<Test>> {
     let mut results = Vec::new();
     for scenario in ["default", "noautocreate"] {
         let creates = format!("auto.create.topics.enable={}", scenario == "default");
+        // Test 0107 recreates a topic. The client ignores the new leaders if the old ones had ever moved.
+        let balances = if scenario == "default" { "balance.mode=on" } else { "balance.mode=off" };
         let mut jobs = jobs(&numbers(&listed, scenario), skips, |number| parts(&tests, number))?;
         jobs.retain(|job| selection::includes(&job.name()));
         for rig @ (protocol, own) in RIGS {
@@ -91,9 +94,10 @@ pub(crate) fn run(_client: &str, skips: &[Skip]) -> Result<Vec<Test>> {
                 continue;
             }
             // Test 0101 reads from a follower, and expects these racks.
-            let cluster = brokers_with(protocol, 3, &[&SETTINGS[..], &[&creates], own].concat(), |node, options| {
-                options.arguments(&["--set", &format!("broker.rack=RACK{node}")])
-            })?;
+            let cluster =
+                brokers_with(protocol, 3, &[&SETTINGS[..], &[&creates, balances], own].concat(), |node, options| {
+                    options.arguments(&["--set", &format!("broker.rack=RACK{node}")])
+                })?;
             results.extend(run_all(jobs, &home(), scenario, &cluster.bootstrap(), &Access::to(protocol)?)?);
         }
     }
