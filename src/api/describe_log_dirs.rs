@@ -32,6 +32,8 @@ pub(super) async fn run(context: &RequestContext, request: DescribeLogDirsReques
     let broker = &context.broker;
     let sizes = join_all((0..broker.shards).map(|shard| broker.ask(ShardId(shard), DescribeLogs))).await;
     let moves = broker.mesh.call(Core::Metadata, ListMoves).await.unwrap_or_default();
+    let mut logs = Vec::from_iter(sizes.into_iter().flatten().flatten());
+    add_closed(&mut logs, &moves);
     let image = broker.image();
     // `None` means all partitions.
     let wanted: Option<BTreeSet<(&str, i32)>> = request.topics.as_ref().map(|topics| {
@@ -46,8 +48,7 @@ pub(super) async fn run(context: &RequestContext, request: DescribeLogDirsReques
             results.push(result.with_error_code(ResponseError::KafkaStorageError.code()));
             continue;
         };
-        let logs = sizes.iter().flatten().flatten();
-        let logs = logs.filter_map(|log| {
+        let logs = logs.iter().filter_map(|log| {
             let (id, mut listed) = listed(log, moves.get(&log.partition), dir.id())?;
             if request.unknown_tagged_fields.contains_key(&IMPORT_TAG) {
                 listed.unknown_tagged_fields = Span(log.flushed.clone()).to_fields();
@@ -83,10 +84,18 @@ fn remote(image: &Image, partition: PartitionId) -> Option<(i32, Bytes)> {
     Remote { bytes: tier.stored.as_ref()?.bytes, exclusive_offsets }.to_field()
 }
 
+/// Adds the moving replicas that have closed their old logs and not yet opened the new ones. A tool that waits for a move
+/// would otherwise find the replica in no directory, and stop waiting.
+fn add_closed(logs: &mut Vec<LogSize>, moves: &BTreeMap<PartitionId, DirectoryMove>) {
+    let mut closed = BTreeMap::from_iter(moves.iter().filter(|(_, it)| it.has_begun).map(|(id, it)| (*id, it.to)));
+    logs.iter().for_each(|log| _ = closed.remove(&log.partition));
+    let empty = |(partition, directory)| LogSize { partition, directory, bytes: 0, offset_lag: 0, flushed: 0..0 };
+    logs.extend(closed.into_iter().map(empty));
+}
+
 /// How a log is listed in a directory, if it is.
 fn listed(log: &LogSize, moving: Option<&DirectoryMove>, dir: Uuid) -> Option<(PartitionId, DescribeLogDirsPartition)> {
-    let DirectoryMove { from, to } =
-        moving.copied().unwrap_or(DirectoryMove { from: log.directory, to: log.directory });
+    let (from, to) = moving.map_or((log.directory, log.directory), |it| (it.from, it.to));
     let partition = DescribeLogDirsPartition::default()
         .with_partition_index(log.partition.partition)
         .with_partition_size(if log.directory == dir { signed(log.bytes) } else { 0 })

@@ -90,6 +90,8 @@ pub enum Paused {
 pub struct DirectoryMove {
     pub from: Uuid,
     pub to: Uuid,
+    /// Whether the replica is being copied, and no longer waits for its turn.
+    pub has_begun: bool,
 }
 
 /// Why a replica does not move to a data directory.

@@ -1,15 +1,16 @@
 //! Data directories that are added, missing, empty or swapped, and the directories that an operator chooses for replicas.
 
 use std::fs;
+use std::time::Instant;
 
 use kafka_protocol::messages::ElectLeadersRequest;
 
 use crate::support::broker::{Broker, Options};
 use crate::support::cluster::{Cluster, LIMIT};
 use crate::support::commits::commit;
-use crate::support::eventually;
 use crate::support::manual::Manual;
 use crate::support::wire::{BROKER, SET, TOPIC, Wire, batch};
+use crate::support::{eventually, log_dirs};
 
 const PARTITIONS: i32 = 4;
 const META: &str = "meta.properties";
@@ -189,4 +190,27 @@ fn an_added_replica_goes_to_the_directory_that_is_named_after_its_move_has_begun
     cluster[3].await_logged("large-0 moves to");
     limit_copies("1000000000");
     await_in_first("large");
+}
+
+#[test]
+fn a_replica_is_listed_at_every_moment_of_its_move() {
+    const REPLICAS: i32 = 12;
+    let mut cluster = Cluster::new(3, &Options::with(&["balance.mode=off"]));
+    let (first, second) = (cluster[3].data_dir(), cluster[3].second_dir());
+    cluster[3].set_log_dirs(&[&first, &second]);
+    let cluster = cluster.started();
+    cluster[3].await_further_dirs();
+    assert_eq!(cluster.create_topic_with(1, "t", REPLICAS, 3), 0);
+    (0..REPLICAS).for_each(|index| cluster.produce(1, "t", index, -1, b"value"));
+    let mut wire = cluster[3].connect();
+    let mut counts = || Vec::from_iter(log_dirs::describe(&mut wire).iter().map(|dir| dir.replicas.len() as i32));
+    eventually(LIMIT, "the replicas are spread", || (counts() == [REPLICAS / 2; 2]).then_some(()));
+
+    (0..REPLICAS).for_each(|index| assert_eq!(cluster[3].move_replica("t", index, &second), 0));
+    // Without a pause: a replica's log is closed only for some milliseconds.
+    let begun = Instant::now();
+    for counts in std::iter::repeat_with(counts).take_while(|counts| counts != &[0, REPLICAS]) {
+        assert_eq!(counts.iter().sum::<i32>(), REPLICAS, "{counts:?}");
+        assert!(begun.elapsed() < 2 * LIMIT, "the moves do not end: {counts:?}");
+    }
 }

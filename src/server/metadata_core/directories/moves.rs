@@ -77,7 +77,8 @@ impl Directories {
     pub(in crate::server) fn moves(&self) -> BTreeMap<PartitionId, DirectoryMove> {
         let wishes = self.wishes.borrow();
         let moves = wishes.iter().map(|(id, wish)| {
-            (*id, DirectoryMove { from: wish.left.unwrap_or_else(|| self.place_of(*id)), to: wish.to })
+            let from = wish.left.unwrap_or_else(|| self.place_of(*id));
+            (*id, DirectoryMove { from, to: wish.to, has_begun: wish.left.is_some() })
         });
         moves.filter(|(_, it)| it.from != it.to).collect()
     }
