@@ -175,11 +175,13 @@ fn replicas_move_to_one_directory_and_survive_the_loss_of_the_one_with_the_metad
     let (first, second) = (cluster[1].data_dir(), cluster[1].second_dir());
     load.advance();
 
-    let kept = cluster[1].log_dir(&second).replicas;
+    // An empty replica has no files that would show its directory, so the broker may place it anew.
+    let kept = cluster[1].log_dir(&second).filled;
+    assert!(kept.len() > PLAIN_PARTITIONS + PARTITIONS, "{kept:?}");
     cluster.kill(&[1]);
     fs::remove_dir_all(first).expect("the broker is down");
     cluster.launch(&[1]);
-    assert!(cluster[1].log_dir(&second).replicas.is_superset(&kept));
+    assert_eq!(&kept - &cluster[1].log_dir(&second).replicas, BTreeSet::new(), "{}", cluster[1].log_tail());
     load.advance();
     finish(load, &mut cluster, 1);
 }

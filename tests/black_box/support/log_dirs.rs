@@ -20,16 +20,20 @@ pub(crate) struct LogDir {
     pub error_code: i16,
     /// Without future replicas.
     pub replicas: BTreeSet<Replica>,
+    /// Those of `replicas` that have records.
+    pub filled: BTreeSet<Replica>,
 }
 
 pub(crate) fn describe(wire: &mut Wire) -> Vec<LogDir> {
     let results = wire.ask(&DescribeLogDirsRequest::default().with_topics(None), 4).results;
     let dirs = results.into_iter().map(|dir| {
-        let replicas = dir.topics.iter().flat_map(|topic| {
-            let current = topic.partitions.iter().filter(|partition| !partition.is_future_key);
-            current.map(|partition| (topic.name.to_string(), partition.partition_index))
-        });
-        LogDir { path: dir.log_dir.as_str().into(), error_code: dir.error_code, replicas: replicas.collect() }
+        let with_bytes = |min: i64| {
+            let all = dir.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |it| (&topic.name, it)));
+            let current = all.filter(|(_, it)| !it.is_future_key && it.partition_size >= min);
+            current.map(|(topic, it)| (topic.to_string(), it.partition_index)).collect()
+        };
+        let (replicas, filled) = (with_bytes(0), with_bytes(1));
+        LogDir { path: dir.log_dir.as_str().into(), error_code: dir.error_code, replicas, filled }
     });
     dirs.collect()
 }
