@@ -39,6 +39,9 @@ pub(super) struct Access {
     pub remarks: Vec<String>,
     /// Why records would be less protected than in Kafka, even after `add`.
     pub exposure: Option<String>,
+    /// Whether both clusters enforce ACLs, and Chronik has some.
+    #[serde(skip)]
+    pub is_enforced: bool,
 }
 
 impl Access {
@@ -59,6 +62,7 @@ impl Access {
                 failure.reworded(|text| format!("{text}; with --no-access, ACLs and quotas are left out"))
             };
             present = access.compare_acls(clusters).map_err(hint)?;
+            access.is_enforced = !present.is_empty();
             access.compare_quotas(clusters).map_err(hint)?;
         }
         promoted.extend(pairs.iter().filter(|pair| pair.is_promoted()).map(|pair| pair.name.clone()));
@@ -66,9 +70,6 @@ impl Access {
             let stages = topics::stages(clusters, pairs)?;
             promoted.extend(stages.promoted);
             access.spare_promoted(&Stages { promoted: promoted.iter().cloned().collect(), ..stages }, &present);
-        } else if promoted.is_empty() && !present.is_empty() {
-            // No rule waits for the answer, so a topic that this user may not describe must not stop the copy.
-            promoted.extend(topics::stages(clusters, pairs).into_iter().flat_map(|it| it.promoted));
         }
         Ok(access)
     }

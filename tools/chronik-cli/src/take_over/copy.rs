@@ -193,6 +193,11 @@ impl Copier<'_> {
     fn follow_access(&mut self) -> Result<Access> {
         let mut access = Access::compare_again(&self.args.both, self.clusters, &self.pairs, &mut self.spared)?;
         let missing = access.missing();
+        if access.is_enforced && missing.is_none() && self.spared.is_empty() {
+            // A promoted topic may be deleted before the next rule comes. No rule waits for this answer, so a topic that
+            // this user may not describe must not stop the copy.
+            self.spared.extend(topics::stages(self.clusters, &self.pairs).into_iter().flat_map(|it| it.promoted));
+        }
         access.add(&mut self.clusters.here)?;
         missing.inspect(|missing| note(format_args!("added {missing} from Kafka")));
         Ok(access)
