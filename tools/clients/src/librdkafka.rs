@@ -85,7 +85,7 @@ pub(crate) fn run(_client: &str, skips: &[Skip]) -> Result<Vec<Test>> {
     for scenario in ["default", "noautocreate"] {
         let creates = format!("auto.create.topics.enable={}", scenario == "default");
         // Test 0107 recreates a topic. The client ignores the new leaders if the old ones had ever moved.
-        let balances = if scenario == "default" { "balance.mode=on" } else { "balance.mode=off" };
+        let no_moves = (scenario == "noautocreate").then_some("balance.mode=off");
         let mut jobs = jobs(&numbers(&listed, scenario), skips, |number| parts(&tests, number))?;
         jobs.retain(|job| selection::includes(&job.name()));
         for rig @ (protocol, own) in RIGS {
@@ -93,11 +93,11 @@ pub(crate) fn run(_client: &str, skips: &[Skip]) -> Result<Vec<Test>> {
             if jobs.is_empty() {
                 continue;
             }
+            let settings = [&SETTINGS[..], &[&creates], no_moves.as_slice(), own].concat();
             // Test 0101 reads from a follower, and expects these racks.
-            let cluster =
-                brokers_with(protocol, 3, &[&SETTINGS[..], &[&creates, balances], own].concat(), |node, options| {
-                    options.arguments(&["--set", &format!("broker.rack=RACK{node}")])
-                })?;
+            let cluster = brokers_with(protocol, 3, &settings, |node, options| {
+                options.arguments(&["--set", &format!("broker.rack=RACK{node}")])
+            })?;
             results.extend(run_all(jobs, &home(), scenario, &cluster.bootstrap(), &Access::to(protocol)?)?);
         }
     }
