@@ -36,7 +36,10 @@ pub(super) fn remark(acl: &Acl, is_here: bool) -> Option<String> {
 fn spelling_in_java(host: &str) -> Option<String> {
     let text = match host.parse::<IpAddr>().ok()?.to_canonical() {
         IpAddr::V4(address) => address.to_string(),
-        IpAddr::V6(address) => address.segments().map(|it| format!("{it:x}")).join(":"),
+        IpAddr::V6(address) => {
+            let zone = if address.is_unicast_link_local() { "%INTERFACE" } else { "" };
+            address.segments().map(|it| format!("{it:x}")).join(":") + zone
+        }
     };
     (text != host).then_some(text)
 }
@@ -57,7 +60,7 @@ mod tests {
         for host in ["*", "10.0.0.1", "0:0:0:0:0:0:0:1", "2001:db8:0:0:0:0:0:a", "localhost"] {
             assert_eq!(copied(host), [host, host]);
         }
-        for host in ["::1", "::ffff:10.0.0.1", "0:0:0:0:0:ffff:a00:1", "2001:DB8:0:0:0:0:0:A"] {
+        for host in ["::1", "::ffff:10.0.0.1", "0:0:0:0:0:ffff:a00:1", "2001:DB8:0:0:0:0:0:A", "fe80:0:0:0:0:0:0:1"] {
             assert_eq!(copied(host), [&format!("void({host})"), host]);
         }
         assert_eq!(copied("fe80:0:0:0:0:0:0:1%2"), ["fe80:0:0:0:0:0:0:1%2", "fe80:0:0:0:0:0:0:1"]);
