@@ -103,7 +103,9 @@ pub(super) fn blockers(both: &Both, pairs: &[Pair], access: &Access, look: &Look
         all.extend((pair.standing == Standing::New).then(|| "it has no copy; run `chronik take-over copy`".to_owned()));
         if let Some((kafka, here)) = pair.importing() {
             all.extend(access.exposure.clone());
-            all.extend(access.missing().map(|missing| format!("`chronik take-over copy` has yet to add {missing}")));
+            all.extend(access.missing().map(|missing| {
+                format!("`chronik take-over copy` has yet to add {missing}; if a running one does not, start it again")
+            }));
             if here.partitions > kafka.partitions {
                 let (ours, theirs) = (here.partitions, kafka.partitions);
                 all.push(format!(
