@@ -156,7 +156,9 @@ fn fill(kafka: &str, records: u32) -> Result<kcat::Producer> {
     let mut producer = kafka::tool("ProducerPerformance", kafka)?;
     producer.args(["--topic", TOPIC, "--throughput", "-1", "--num-records", &records.to_string()]);
     producer.args(["--record-size", &RECORD_BYTES.to_string(), "--command-property", "batch.size=131072"]);
-    quietly(&mut producer).map(|()| transaction)
+    quietly(&mut producer)?;
+    // Kafka does not flush. The kernel would otherwise write these records during one side's turn, to the same disk.
+    quietly(&mut std::process::Command::new("sync")).map(|()| transaction)
 }
 
 fn copier_turn(clusters: &Clusters) -> Result<Turn> {
