@@ -10,9 +10,11 @@ use std::time::Instant;
 use anyhow::{Context, Result, ensure};
 use clap::{Args, value_parser};
 use harness::process::Process;
-use project::command::quietly;
+use project::command::{command, quietly};
 use project::install::kafka;
 use project::results::{Origin, last_json};
+use project::workspace;
+
 use serde_json::{Value, json};
 
 use super::clusters::{Clusters, KAFKA_PORT, LIMIT, finish, while_running};
@@ -158,7 +160,7 @@ fn fill(kafka: &str, records: u32) -> Result<kcat::Producer> {
     producer.args(["--record-size", &RECORD_BYTES.to_string(), "--command-property", "batch.size=131072"]);
     quietly(&mut producer)?;
     // Kafka does not flush. The kernel would otherwise write these records during one side's turn, to the same disk.
-    quietly(&mut std::process::Command::new("sync")).map(|()| transaction)
+    quietly(command("sync", ["--file-system"]).arg(workspace::target())).map(|()| transaction)
 }
 
 fn copier_turn(clusters: &Clusters) -> Result<Turn> {
