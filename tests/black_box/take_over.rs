@@ -133,6 +133,25 @@ fn a_copy_of_a_copy_keeps_the_transactions_of_both_sources_apart() {
 }
 
 #[test]
+fn a_worker_uses_the_same_memory_in_each_turn() {
+    let brokers = [broker(), broker()];
+    let it = TakeOver::new(brokers[0].bootstrap(), brokers[1].bootstrap());
+    it.from.run("topic create t -p 4");
+    let records = format!("{}\n", "x".repeat(1000)).repeat(25_000);
+    for partition in ["0", "1", "2", "3"] {
+        let arguments = ["-b", &it.from.0, "-P", "-t", "t", "-p", partition, "-X", "batch.size=131072"];
+        clients::kcat(&arguments, records.as_bytes());
+    }
+
+    let (copier, _folder) = it.start("copy --yes --workers 1");
+    it.shows("/topics/0/lag", 0);
+    let stat = std::fs::read_to_string(format!("/proc/{}/stat", copier.pid().unwrap())).unwrap();
+    let page_faults: usize = stat.rsplit(") ").next().unwrap().split(' ').nth(7).unwrap().parse().unwrap();
+    let copied_pages = 4 * records.len() / 4096;
+    assert!(page_faults < copied_pages / 3, "{page_faults} page faults for {copied_pages} pages");
+}
+
+#[test]
 fn a_promotion_waits_for_asynchronous_replicas() {
     let site = |node| format!("broker.rack={}", if node == 3 { "west" } else { "east" });
     let mut cluster =

@@ -52,7 +52,7 @@ pub(crate) struct Args {
     /// The most bytes that are copied in a second
     #[arg(long, value_name = "BYTES", value_parser = clap::value_parser!(u64).range(1024..))]
     rate: Option<u64>,
-    /// How many fetches and imports run at the same time; each takes up to 12 MiB of memory
+    /// How many fetches and imports run at the same time; each takes about 16 MiB, or four times a batch above 4 MiB
     #[arg(long, value_name = "N", default_value_t = 4, value_parser = clap::value_parser!(u16).range(1..=256))]
     workers: u16,
     #[command(flatten)]

@@ -22,7 +22,7 @@ use uuid::Uuid;
 use crate::cluster::{Answers, Each, Partition, by_topic, obey_quota};
 use crate::position::{Isolation, now_ms};
 
-/// Only a single larger batch exceeds this. A worker holds about three times as much.
+/// Only a single larger batch exceeds this. A worker holds up to four times as much.
 pub(super) const FETCH_BYTES_MAX: i32 = 4 << 20;
 /// Enough for a look at the first batch.
 pub(super) const FETCH_BYTES_MIN: i32 = 64 << 10;

@@ -103,6 +103,8 @@ struct Waiting {
 
 impl Workers {
     pub(super) fn new(bytes_per_second: Option<u64>) -> Workers {
+        keep_freed_buffers();
+
         Workers { started: Instant::now(), bytes_per_second, state: Mutex::default(), changed: Condvar::new() }
     }
 
@@ -276,6 +278,17 @@ impl Progress {
 
     pub(super) fn is_stopped(&self) -> bool {
         self.stop.is_some() || self.shorter_source.is_some()
+    }
+}
+
+/// Each turn frees the buffers that the next one needs. By default glibc returns them to the kernel, and their page
+/// faults then take a third of the copier's CPU time. These are the highest values that glibc would choose by itself.
+fn keep_freed_buffers() {
+    #[cfg(target_env = "gnu")]
+    // SAFETY: this only sets two numbers, under the allocator's lock.
+    unsafe {
+        libc::mallopt(libc::M_MMAP_THRESHOLD, 32 << 20);
+        libc::mallopt(libc::M_TRIM_THRESHOLD, 64 << 20);
     }
 }
 
