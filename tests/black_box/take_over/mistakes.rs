@@ -67,6 +67,19 @@ fn a_promotion_notices_late_records_in_a_new_partition() {
 }
 
 #[test]
+fn a_refused_promotion_tells_a_running_producer_from_a_stopped_copier() {
+    let (it, _source, _here) = copied();
+    let (mut promotion, _folder) = it.start("promote --yes --quiet 6 --timeout 2");
+    eventually(LIMIT, "the promotion has ended", || {
+        it.from.feed("produce t", "more");
+        (!promotion.is_running()).then_some(())
+    });
+    let log = promotion.log();
+    assert!(log.contains("topic t: Kafka still gets records") && log.ends_with("nothing was promoted\n"), "{log}");
+    it.ends(&format!("{PROMOTE} --timeout 2"), 1, "is `chronik take-over copy` running?");
+}
+
+#[test]
 fn a_topic_that_appears_after_the_question_is_not_promoted() {
     let (it, _source, _here) = copied();
     it.from.feed("produce t", "b");

@@ -154,8 +154,11 @@ fn due_commits(clusters: &mut Clusters, pairs: &BTreeMap<&str, &Pair>, name: &st
         group::Verdict::Moved => return Ok(None),
         group::Verdict::MembersHere => "it has members in Chronik; stop them".to_owned(),
         group::Verdict::HasOffsets => {
-            "it has other offsets in Chronik, which stay. To replace them, run `chronik group delete` first".to_owned()
+            "it has other offsets in Chronik, which stay. That is right if it has moved before. If it was started there \
+             too early, run `chronik group delete` first"
+                .to_owned()
         }
+
     };
     Err(why.into())
 }

@@ -42,15 +42,20 @@ pub(super) fn until_ready(
         let (asked_at, look) = (Instant::now(), readiness::look(clusters, &pairs));
         let mut blockers = readiness::blockers(both, &pairs, &access, &look);
         let is_hopeless = pairs.iter().any(|pair| pair.standing.obstacle().is_some());
-        let (is_last, mut unprobed) = (is_hopeless || started.elapsed() > patience, Each::new());
+        let is_last = is_hopeless || started.elapsed() > patience;
+        let (mut unprobed, mut growing) = (Each::new(), BTreeSet::new());
+
         for partition in pairs.iter().filter(|pair| pair.importing().is_some()).flat_map(Pair::partitions) {
             let (facts, leader_epoch) = (&look.facts[&partition], clusters.kafka.leader_epoch(&partition));
             let now = End { offset: facts.source.map(|it| it.log_end), since: Instant::now(), probed_in: None };
             let end = ends.remove(&partition).filter(|end| end.offset == now.offset).unwrap_or(now);
             let still = asked_at.saturating_duration_since(end.since);
-            if still < quiet && !is_hopeless {
-                blockers.entry(partition.topic.clone()).or_insert_with(|| vec![Blocker::Growing.to_string()]);
+            // An end that is unknown has a blocker of its own.
+            if still < quiet && !is_hopeless && end.offset.is_some() && growing.insert(partition.topic.clone()) {
+                // It comes first, because it also explains a lag and an open transaction.
+                blockers.entry(partition.topic.clone()).or_default().insert(0, Blocker::Growing.to_string());
             }
+
             // In the end, the reason why a copy does not go on is the one to tell.
             let is_due =
                 if is_last { facts.lag().is_some() } else { still >= PROBE_AFTER && facts.blocker().is_none() };
@@ -68,7 +73,7 @@ pub(super) fn until_ready(
             None if unprobed.is_empty() => return Ok((pairs, look)),
             // A comparison may take long, so the offsets are read once more.
             None => {}
-            Some(_) if is_last => return Err(refusal(&look, lines)),
+            Some(_) if is_last => return Err(refusal(&look, &growing, lines)),
             Some(first) => {
                 if started.elapsed() > quiet + SURVEY_INTERVAL && !std::mem::replace(&mut has_explained, true) {
                     note(format_args!("waiting for up to {} s: {first}", patience.as_secs()));
@@ -92,8 +97,8 @@ fn survey(both: &Both, clusters: &mut Clusters, names: &[String]) -> Result<(Vec
     }
 }
 
-fn refusal(look: &Look, blockers: Vec<String>) -> Failure {
-    let is_behind = look.facts.values().any(|facts| facts.lag() > Some(0));
+fn refusal(look: &Look, growing: &BTreeSet<String>, blockers: Vec<String>) -> Failure {
+    let is_behind = look.facts.iter().any(|(it, facts)| facts.lag() > Some(0) && !growing.contains(&it.topic));
     let hint = if is_behind { "; is `chronik take-over copy` running?" } else { "" };
     let lines = look.failures.iter().map(Failure::to_string).chain(blockers);
     Vec::from_iter(lines.chain([format!("nothing was promoted{hint}")])).join("\n").into()
