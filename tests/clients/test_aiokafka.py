@@ -3,6 +3,8 @@ import asyncio
 import functools
 import os
 import ssl
+import time
+
 import uuid
 from contextlib import asynccontextmanager
 
@@ -51,6 +53,14 @@ async def produce(topic, values, **settings):
 def member(topic, group):
     return AIOKafkaConsumer(topic, **SERVERS, group_id=group, auto_offset_reset="earliest",
                             enable_auto_commit=False, heartbeat_interval_ms=500, metadata_max_age_ms=1000)
+
+
+async def becomes(read, expected):
+    """The client asks any broker, which may not have learned of a change yet."""
+    deadline = time.monotonic() + SECONDS_MAX
+    while (found := await read()) != expected:
+        assert time.monotonic() < deadline, f"{found} instead of {expected}"
+        await asyncio.sleep(0.02)
 
 
 async def poll_until(consumers, is_done):
@@ -102,13 +112,21 @@ async def test_a_group_shares_its_partitions_and_goes_on_after_its_commits():
 async def test_topics_and_groups_are_administered():
     async with fresh_topic() as (admin, topic):
         await admin.create_partitions({topic: NewPartitions(PARTITIONS + 1)})
-        described = await admin.describe_topics([topic])
-        assert len(described[0]["partitions"]) == PARTITIONS + 1
+        
+        async def partition_count():
+            return len((await admin.describe_topics([topic]))[0]["partitions"])
+
+        await becomes(partition_count, PARTITIONS + 1)
+
         resource = ConfigResource(ConfigResourceType.TOPIC, topic, {"retention.ms": "7200000"})
         await admin.alter_configs([resource])
-        responses = await admin.describe_configs([ConfigResource(ConfigResourceType.TOPIC, topic)])
-        configs = {entry[0]: entry[1] for entry in responses[0].resources[0][4]}
-        assert configs["retention.ms"] == "7200000"
+        
+        async def retention():
+            responses = await admin.describe_configs([ConfigResource(ConfigResourceType.TOPIC, topic)])
+            return {entry[0]: entry[1] for entry in responses[0].resources[0][4]}.get("retention.ms")
+
+        await becomes(retention, "7200000")
+
         group = f"administered-{topic}"
         await produce(topic, ["x"])
         async with member(topic, group) as consumer:
