@@ -25,7 +25,9 @@ const CRATE: &str = "rdkafka-sys";
 const AT_ONCE: usize = 4;
 const SECONDS_MAX: &str = "600";
 /// The tests expect these settings. The delay lets both members of a new group join its first generation.
-const SETTINGS: [&str; 2] = ["num.partitions=4", "group.initial.rebalance.delay.ms=500"];
+/// They also expect leaders to stay. After a move, their producers without idempotence repeat records, as with Kafka,
+/// and in 0107 the client ignores the leaders of a recreated topic.
+const SETTINGS: [&str; 3] = ["num.partitions=4", "group.initial.rebalance.delay.ms=500", "balance.mode=off"];
 /// Tests that depend on timing. They fail now and then on a busy machine, so they get a second attempt. In 0045, the
 /// client never subscribes again if it unsubscribes while a revocation is pending, also against Kafka.
 pub(crate) const TRIED_TWICE: [&str; 12] =
@@ -84,8 +86,7 @@ pub(crate) fn run(_client: &str, skips: &[Skip]) -> Result<Vec<Test>> {
     let mut results = Vec::new();
     for scenario in ["default", "noautocreate"] {
         let creates = format!("auto.create.topics.enable={}", scenario == "default");
-        // Test 0107 recreates a topic. The client ignores the new leaders if the old ones had ever moved.
-        let no_moves = (scenario == "noautocreate").then_some("balance.mode=off");
+
         let mut jobs = jobs(&numbers(&listed, scenario), skips, |number| parts(&tests, number))?;
         jobs.retain(|job| selection::includes(&job.name()));
         for rig @ (protocol, own) in RIGS {
@@ -93,7 +94,7 @@ pub(crate) fn run(_client: &str, skips: &[Skip]) -> Result<Vec<Test>> {
             if jobs.is_empty() {
                 continue;
             }
-            let settings = [&SETTINGS[..], &[&creates], no_moves.as_slice(), own].concat();
+            let settings = [&SETTINGS[..], &[&creates], own].concat();
             // Test 0101 reads from a follower, and expects these racks.
             let cluster = brokers_with(protocol, 3, &settings, |node, options| {
                 options.arguments(&["--set", &format!("broker.rack=RACK{node}")])
