@@ -4,7 +4,6 @@ import functools
 import os
 import ssl
 import time
-
 import uuid
 from contextlib import asynccontextmanager
 
@@ -112,7 +111,7 @@ async def test_a_group_shares_its_partitions_and_goes_on_after_its_commits():
 async def test_topics_and_groups_are_administered():
     async with fresh_topic() as (admin, topic):
         await admin.create_partitions({topic: NewPartitions(PARTITIONS + 1)})
-        
+
         async def partition_count():
             return len((await admin.describe_topics([topic]))[0]["partitions"])
 
@@ -120,7 +119,7 @@ async def test_topics_and_groups_are_administered():
 
         resource = ConfigResource(ConfigResourceType.TOPIC, topic, {"retention.ms": "7200000"})
         await admin.alter_configs([resource])
-        
+
         async def retention():
             responses = await admin.describe_configs([ConfigResource(ConfigResourceType.TOPIC, topic)])
             return {entry[0]: entry[1] for entry in responses[0].resources[0][4]}.get("retention.ms")

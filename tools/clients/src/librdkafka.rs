@@ -86,7 +86,6 @@ pub(crate) fn run(_client: &str, skips: &[Skip]) -> Result<Vec<Test>> {
     let mut results = Vec::new();
     for scenario in ["default", "noautocreate"] {
         let creates = format!("auto.create.topics.enable={}", scenario == "default");
-
         let mut jobs = jobs(&numbers(&listed, scenario), skips, |number| parts(&tests, number))?;
         jobs.retain(|job| selection::includes(&job.name()));
         for rig @ (protocol, own) in RIGS {

@@ -158,7 +158,6 @@ fn due_commits(clusters: &mut Clusters, pairs: &BTreeMap<&str, &Pair>, name: &st
              too early, run `chronik group delete` first"
                 .to_owned()
         }
-
     };
     Err(why.into())
 }

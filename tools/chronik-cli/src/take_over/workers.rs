@@ -104,7 +104,6 @@ struct Waiting {
 impl Workers {
     pub(super) fn new(bytes_per_second: Option<u64>) -> Workers {
         keep_freed_buffers();
-
         Workers { started: Instant::now(), bytes_per_second, state: Mutex::default(), changed: Condvar::new() }
     }
 

@@ -14,7 +14,6 @@ use project::command::{command, quietly};
 use project::install::kafka;
 use project::results::{Origin, last_json};
 use project::workspace;
-
 use serde_json::{Value, json};
 
 use super::clusters::{Clusters, KAFKA_PORT, LIMIT, finish, while_running};

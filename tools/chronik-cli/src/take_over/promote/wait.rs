@@ -44,7 +44,6 @@ pub(super) fn until_ready(
         let is_hopeless = pairs.iter().any(|pair| pair.standing.obstacle().is_some());
         let is_last = is_hopeless || started.elapsed() > patience;
         let (mut unprobed, mut growing) = (Each::new(), BTreeSet::new());
-
         for partition in pairs.iter().filter(|pair| pair.importing().is_some()).flat_map(Pair::partitions) {
             let (facts, leader_epoch) = (&look.facts[&partition], clusters.kafka.leader_epoch(&partition));
             let now = End { offset: facts.source.map(|it| it.log_end), since: Instant::now(), probed_in: None };
@@ -55,7 +54,6 @@ pub(super) fn until_ready(
                 // It comes first, because it also explains a lag and an open transaction.
                 blockers.entry(partition.topic.clone()).or_default().insert(0, Blocker::Growing.to_string());
             }
-
             // In the end, the reason why a copy does not go on is the one to tell.
             let is_due =
                 if is_last { facts.lag().is_some() } else { still >= PROBE_AFTER && facts.blocker().is_none() };
