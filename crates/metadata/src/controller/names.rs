@@ -11,6 +11,8 @@ pub const CLUSTER_METADATA: &str = "__cluster_metadata";
 pub const CONSUMER_OFFSETS: &str = "__consumer_offsets";
 /// The topic in which the coordinators of transactions keep their state.
 pub const TRANSACTION_STATE: &str = "__transaction_state";
+/// The topics that the coordinators of this broker use.
+pub(super) const COORDINATED: [&str; 2] = [CONSUMER_OFFSETS, TRANSACTION_STATE];
 /// The topics in which coordinators keep their state. Clients cannot create them, because in an ordinary topic
 /// retention would delete the state.
 const INTERNAL: [&str; 3] = [CONSUMER_OFFSETS, TRANSACTION_STATE, "__share_group_state"];
@@ -39,7 +41,7 @@ pub fn is_internal_topic(name: &str) -> bool {
 
 /// Whether coordinators of this broker use the topic of this name.
 pub fn has_coordinators(name: &str) -> bool {
-    [CONSUMER_OFFSETS, TRANSACTION_STATE].contains(&name)
+    COORDINATED.contains(&name)
 }
 
 /// Whether clients are forbidden to create a topic with this name.

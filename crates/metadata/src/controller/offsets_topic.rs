@@ -100,7 +100,7 @@ pub(super) fn create_internal(
     let name = &request.name;
     // An ordinary topic may use the default prefix of directories. With a '+', the other cannot be a topic's name.
     let directory = image.has_directory(name).then(|| format!("{name}+{feature}"));
-    let record = match create_topic(image, request, id, rules, &mut Placer::new(image)) {
+    let record = match create_topic(image, request, id, rules, &mut Placer::for_coordinators(image)) {
         Ok(record) => TopicRecord { directory, ..record },
         Err(error) => return Decision::nothing(Err(error)),
     };

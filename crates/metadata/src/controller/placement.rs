@@ -6,12 +6,14 @@
 //! live brokers become leaders. Draining brokers get nothing. With a `replica.placement`, this holds within each site.
 //! *Why* brokers that are not live also get replicas, if there are too few live ones: topics can be created while a
 //! broker restarts.
+//! *Why* the topics of users and of coordinators are counted apart: the balancer does so, and would move a new leader.
 //! *Why* the topic's id breaks ties: this code stays free of randomness, and small topics are still spread.
 
 use std::ops::Range;
 
 use model::{BrokerId, TopicId, level};
 
+use super::names::COORDINATED;
 use crate::change::PartitionRecord;
 use crate::image::{Image, PLACEMENT, Placement, site_of};
 
@@ -32,11 +34,22 @@ struct Candidate {
 }
 
 impl Placer {
+    /// Places the topics of users.
     pub(super) fn new(image: &Image) -> Placer {
+        let all = |broker| image.leader_counts().get(&broker).copied().unwrap_or(0);
+        Placer::counting(image, |broker| all(broker) - coordinators_on(image, broker))
+    }
+
+    /// Places the topics of coordinators.
+    pub(super) fn for_coordinators(image: &Image) -> Placer {
+        Placer::counting(image, |broker| coordinators_on(image, broker))
+    }
+
+    fn counting(image: &Image, leads: impl Fn(BrokerId) -> usize) -> Placer {
         let candidate = |broker: &crate::image::Broker| Candidate {
             id: broker.id,
             rack: broker.rack.clone(),
-            leads: image.leader_counts().get(&broker.id).copied().unwrap_or(0),
+            leads: leads(broker.id),
         };
         let staying = image.brokers().values().filter(|broker| !image.is_draining(broker.id));
         let (live, others): (Vec<_>, Vec<_>) = staying.partition(|broker| broker.is_live());
@@ -140,6 +153,12 @@ impl Placer {
         }
         chosen
     }
+}
+
+/// How many partitions of the coordinators' topics a broker leads.
+fn coordinators_on(image: &Image, broker: BrokerId) -> usize {
+    let topics = COORDINATED.iter().filter_map(|name| image.topic_by_name(name));
+    topics.flat_map(|topic| topic.partitions.values()).filter(|partition| partition.leader == Some(broker)).count()
 }
 
 /// The stride of partitions that `leaders` brokers lead in turn, if the metadata can hold strides.

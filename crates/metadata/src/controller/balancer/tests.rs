@@ -48,6 +48,21 @@ fn a_fourth_broker_gets_its_share_of_each_topic_and_of_the_committed_offsets() {
     assert_eq!(rig.copied, 33 / 4 + 150 / 4);
 }
 
+#[test]
+fn the_leaders_of_new_topics_stay_where_they_were_placed() {
+    for earlier in 0..6 {
+        let mut rig = Rig::new(&[""; 3]);
+        for topic in 0..earlier + 6 {
+            if topic == earlier {
+                rig.create(&[CONSUMER_OFFSETS], 50, 3);
+            }
+            rig.create(&[format!("t{topic}")], 1, 3);
+            rig.settle();
+        }
+        assert_eq!((rig.copied, rig.elected), (0, 0), "{earlier} topics came before the committed offsets");
+    }
+}
+
 /// `cargo test -p metadata --release fewest -- --nocapture` prints the figures.
 #[test]
 fn ten_brokers_are_added_to_fifty_with_nearly_the_fewest_moves() {
