@@ -145,8 +145,7 @@ fn a_worker_uses_the_same_memory_in_each_turn() {
 
     let (copier, _folder) = it.start("copy --yes --workers 1");
     it.shows("/topics/0/lag", 0);
-    let stat = std::fs::read_to_string(format!("/proc/{}/stat", copier.pid().unwrap())).unwrap();
-    let page_faults: usize = stat.rsplit(") ").next().unwrap().split(' ').nth(7).unwrap().parse().unwrap();
+    let page_faults = copier.page_faults().unwrap();
     let copied_pages = 4 * records.len() / 4096;
     assert!(page_faults < copied_pages / 3, "{page_faults} page faults for {copied_pages} pages");
 }

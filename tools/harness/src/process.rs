@@ -120,11 +120,21 @@ impl Process {
 
     /// CPU time, user and system.
     pub fn cpu_seconds(&self) -> Result<f64> {
-        let stat = fs::read_to_string(self.proc("stat")?)?;
-        let fields = stat.rsplit(") ").next().context("no fields")?.split(' ');
-        let ticks: f64 = fields.skip(11).take(2).map(str::parse::<f64>).sum::<Result<_, _>>()?;
+        let ticks = self.stat(14)? + self.stat(15)?;
         // SAFETY: plain library call.
-        Ok(ticks / unsafe { libc::sysconf(libc::_SC_CLK_TCK) } as f64)
+        Ok(ticks as f64 / unsafe { libc::sysconf(libc::_SC_CLK_TCK) } as f64)
+    }
+
+    /// Page faults that did not read from a disk.
+    pub fn page_faults(&self) -> Result<usize> {
+        self.stat(10)
+    }
+
+    /// A field of `/proc/PID/stat`, by its number in proc(5). The second field is the name, which may contain spaces.
+    fn stat(&self, field: usize) -> Result<usize> {
+        let stat = fs::read_to_string(self.proc("stat")?)?;
+        let value = stat.rsplit_once(") ").and_then(|(_, rest)| rest.split(' ').nth(field - 3));
+        Ok(value.with_context(|| format!("no field {field} in {stat}"))?.parse()?)
     }
 
     /// CPU time of the threads with this name.

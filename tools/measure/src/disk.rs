@@ -129,11 +129,6 @@ fn sparse_image(image: PathBuf, bytes: u64) -> Result<PathBuf> {
     Ok(image)
 }
 
-/// Writes all dirty pages of the folder's file system to its disk.
-pub(crate) fn sync(folder: &Path) -> Result<()> {
-    quietly(command("sync", ["--file-system"]).arg(folder))
-}
-
 pub(crate) fn free_bytes(folder: &Path) -> Result<f64> {
     let printed = output(command("stat", ["--file-system", "--format", "%a %S"]).arg(folder))?;
     Ok(printed.split_whitespace().map(str::parse::<f64>).product::<Result<_, _>>()?)

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 
-use crate::command::{capture, command};
+use crate::command::{capture, command, quietly};
 
 /// The repository root.
 pub fn root() -> PathBuf {
@@ -45,6 +45,11 @@ pub fn empty_folder(folder: PathBuf) -> Result<PathBuf> {
     let emptied = if folder.exists() { fs::remove_dir_all(&folder) } else { Ok(()) };
     emptied.and_then(|()| fs::create_dir_all(&folder)).with_context(|| folder.display().to_string())?;
     Ok(folder)
+}
+
+/// Writes all dirty pages of the folder's file system to its disk.
+pub fn sync(folder: &Path) -> Result<()> {
+    quietly(command("sync", ["--file-system"]).arg(folder))
 }
 
 /// Every file of the working tree that git tracks or would track, relative to the root, in order.

@@ -10,7 +10,7 @@ use std::time::Instant;
 use anyhow::{Context, Result, ensure};
 use clap::{Args, value_parser};
 use harness::process::Process;
-use project::command::{command, quietly};
+use project::command::quietly;
 use project::install::kafka;
 use project::results::{Origin, last_json};
 use project::workspace;
@@ -159,7 +159,7 @@ fn fill(kafka: &str, records: u32) -> Result<kcat::Producer> {
     producer.args(["--record-size", &RECORD_BYTES.to_string(), "--command-property", "batch.size=131072"]);
     quietly(&mut producer)?;
     // Kafka does not flush. The kernel would otherwise write these records during one side's turn, to the same disk.
-    quietly(command("sync", ["--file-system"]).arg(workspace::target())).map(|()| transaction)
+    workspace::sync(&workspace::target()).map(|()| transaction)
 }
 
 fn copier_turn(clusters: &Clusters) -> Result<Turn> {

@@ -74,7 +74,7 @@ impl Limit {
         };
         let logs = (0..files).map(|index| written(index.to_string(), cycles_in_file * bytes)).collect::<Result<_>>()?;
         let barrier = written("barrier".to_owned(), BLOCK_BYTES)?;
-        crate::disk::sync(&folder)?;
+        workspace::sync(&folder)?;
         Ok(Self { shape, nodes, folder, logs, barrier, cycles_in_file, chunk })
     }
 

@@ -13,12 +13,13 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail};
 use harness::process::Process;
 use harness::{PAUSE, poll};
+use project::workspace;
 
 use super::shapes::{Client, Extra, FIVE_BATCHES, SEGMENT_BYTES, Shape};
 use super::sides::{Brokers, Side};
 use crate::ratio::Turn;
 use crate::topics::{Offsets, Topics};
-use crate::{chronik_bench, disk, producer_performance};
+use crate::{chronik_bench, producer_performance};
 
 /// The seconds of a new topic that [`new_topic`] compares: the first three, and three after twenty.
 pub(super) const NEW_TOPIC_SECONDS: [u64; 4] = [0, 3, 20, 23];
@@ -113,7 +114,7 @@ fn on_new_topic<T>(brokers: &Brokers, shape: &Shape, work: impl FnOnce(&mut Topi
         // Deleting first spares the disk most of Kafka's dirty pages, and the next side the deletion.
         let is_gone = || Ok((!has_entry(cluster.folder(), &name)).then_some(()));
         poll(DELETION_LIMIT, PAUSE, &format!("the files of {name} are deleted"), is_gone)?;
-        disk::sync(cluster.folder())
+        workspace::sync(cluster.folder())
     });
     outcome.and_then(|outcome| deleted.map(|()| outcome))
 }
