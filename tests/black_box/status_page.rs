@@ -108,7 +108,8 @@ fn a_move_and_a_failed_disk_of_another_broker_are_shown() {
 
 #[test]
 fn ten_thousand_partitions_make_a_small_page_that_can_be_searched() {
-    let broker = Broker::start();
+    // The records of `batch` are years old, and this test may outlast the first check of the retention.
+    let broker = Broker::start_with(Options::with(&["log.retention.ms=-1"]));
     assert_eq!(broker.connect().create_topic("wide", 9_900, 1).error_code, 0);
     (0..100).for_each(|number| assert_eq!(broker.connect().create_topic(&format!("t{number:02}"), 1, 1).error_code, 0));
     assert_eq!(broker.connect().produce("wide", 50, -1, batch(&[b"a", b"b", b"c"])).error_code, 0);
