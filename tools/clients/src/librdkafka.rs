@@ -41,6 +41,9 @@ const BOTH_PROTOCOLS: [&str; 11] =
 const ONLY_KIP_848: &str = "0153";
 /// Ends the name of a test that runs with that protocol.
 const KIP_848: &str = " KIP-848";
+/// This job has a cluster of its own. It fails on topics that the classic run has left: that run's client creates them
+/// again if it refreshes its metadata while it deletes them.
+const ALONE: &str = "0033 KIP-848";
 
 /// One invocation of the test program. It runs either all tests with a given number, or a single subtest.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -89,8 +92,9 @@ pub(crate) fn run(_client: &str, skips: &[Skip]) -> Result<Vec<Test>> {
         let creates = format!("auto.create.topics.enable={}", scenario == "default");
         let mut jobs = jobs(&numbers(&listed, scenario), skips, |number| parts(&tests, number))?;
         jobs.retain(|job| selection::includes(&job.name()));
-        for rig @ (protocol, own) in RIGS {
-            let jobs: Vec<Job> = jobs.iter().filter(|job| rig_of(job) == rig).cloned().collect();
+        for (rig @ (protocol, own), is_alone) in RIGS.into_iter().flat_map(|rig| [(rig, false), (rig, true)]) {
+            let belongs = |job: &&Job| rig_of(job) == rig && (job.name() == ALONE) == is_alone;
+            let jobs: Vec<Job> = jobs.iter().filter(belongs).cloned().collect();
             if jobs.is_empty() {
                 continue;
             }
