@@ -139,8 +139,7 @@ impl Store {
     /// The keys and sizes of the objects of all topics.
     pub(crate) fn objects(&self) -> BTreeMap<String, u64> {
         let mut objects = self.server.as_ref().map_or_else(|| files(&self.root(), ""), Server::list);
-        // A broker that stops during a put leaves a hidden file. That is no object, and it is removed after an hour.
-        objects.retain(|key, _| key != MARKER && !key.starts_with("brokers/") && !key.starts_with('.'));
+        objects.retain(|key, _| key != MARKER && !key.starts_with("brokers/"));
         objects
     }
 

@@ -59,7 +59,9 @@ fn a_snapshot_of_the_device_cannot_remove_the_objects_of_a_quiet_topic() {
 
     original.stop(LIMIT);
     store.signs().iter().for_each(|sign| std::fs::remove_file(sign).expect("it exists"));
-    eventually(LIMIT, "the copy removes the objects", || store.objects().is_empty().then_some(()));
+    // The original may have stopped while it wrote a sign. That unfinished file is removed only after an hour.
+    let is_unfinished = |key: &String| key.starts_with(".chronik-partial-");
+    eventually(LIMIT, "the copy removes the objects", || store.objects().keys().all(is_unfinished).then_some(()));
     eventually(LIMIT, "the trouble ends", || (!health().contains("/signs-")).then_some(()));
 }
 
