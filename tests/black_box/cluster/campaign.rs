@@ -105,7 +105,7 @@ impl Campaign {
     fn suffer(&mut self, fault: Fault, is_long: bool, random: &mut SmallRng) -> String {
         match fault {
             Fault::LeaderDies => {
-                self.cluster.await_in_sync(&NODES);
+                self.await_in_sync();
                 let victim = self.any_leader(random);
                 self.cluster.kill(&[victim]);
                 let killed = Instant::now();
@@ -148,6 +148,15 @@ impl Campaign {
                 format!("{order:?} were restarted")
             }
         }
+    }
+
+    /// Waits until all replicas are in sync, and the producers are at work again. Slow followers may leave the ISR here,
+    /// so that this meets the faults too. They are sure to return only while no records arrive.
+    fn await_in_sync(&self) {
+        self.pumps.iter().for_each(|pump| pump.set_held(true));
+        self.cluster.await_in_sync(&NODES);
+        self.pumps.iter().for_each(|pump| pump.set_held(false));
+        self.pumps.iter().for_each(|pump| pump.advance(200));
     }
 
     fn any_leader(&self, random: &mut SmallRng) -> i32 {

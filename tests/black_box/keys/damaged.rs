@@ -12,7 +12,7 @@ use super::group::Member;
 use super::writer::Writer;
 use super::{PARTITIONS, SETTINGS, Topic, advance, configs, finish};
 use crate::support::broker::Broker;
-use crate::support::cluster::{Cluster, LIMIT};
+use crate::support::cluster::{Cluster, KEEP_SLOW, LIMIT};
 use crate::support::damage::Segment;
 use crate::support::load::create_topic;
 use crate::support::pump::Pump;
@@ -43,7 +43,7 @@ const DAMAGES: [Damage; 5] =
 fn damaged_segments_are_repaired_and_no_client_notices() {
     let rounds = number_from_environment("CHRONIK_DAMAGED_SEGMENTS").map_or(DAMAGES.len(), |count| count as usize);
     let mut random = random_from_environment("CHRONIK_CAMPAIGN_SEED");
-    let mut cluster = Cluster::with(&[&SETTINGS[..], &SCRUBBING].concat());
+    let mut cluster = Cluster::with(&[&SETTINGS[..], &SCRUBBING, &[KEEP_SLOW]].concat());
     let bootstrap = cluster.bootstrap();
     create_topic(&bootstrap, PLAIN, 1, &[("internal.segment.bytes", "131072")]);
     create_topic(&bootstrap, COMPACTED, PARTITIONS as i32, &configs("compact", |values| values[0]));

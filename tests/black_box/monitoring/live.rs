@@ -10,7 +10,7 @@ use super::prometheus::Prometheus;
 use super::{dashboard_queries, names};
 use crate::support::broker::{Broker, Options};
 use crate::support::clients::{program, run};
-use crate::support::cluster::{Cluster, LIMIT, NODES};
+use crate::support::cluster::{Cluster, KEEP_SLOW, LIMIT, NODES};
 use crate::support::pump::Pump;
 use crate::support::store::{Store, await_reported};
 use crate::support::wire::{SET, TOPIC};
@@ -55,11 +55,10 @@ fn await_data(prometheus: &Prometheus, queries: Vec<String>, meanwhile: impl Fn(
 
 #[test]
 fn prometheus_fills_the_dashboard_and_raises_the_alerts_of_a_failing_cluster() {
-    // On a busy machine, a follower must not leave the ISR for being slow.
     let options = Options::with(&[
         "offsets.topic.num.partitions=3",
         "group.initial.rebalance.delay.ms=0",
-        "replica.lag.slow.ms=-1",
+        KEEP_SLOW,
         "balance.mode=off",
     ]);
     let store = Store::directory();

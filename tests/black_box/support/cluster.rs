@@ -28,6 +28,10 @@ pub(crate) const LIMIT: Duration = Duration::from_secs(30);
 /// The brokers of most clusters.
 pub(crate) const NODES: [i32; 3] = [1, 2, 3];
 
+/// The setting for tests that count on a full ISR under load. Their brokers share a disk and a few cores, so a healthy
+/// follower may flush much later than another for a minute, and would leave the ISR for that long.
+pub(crate) const KEEP_SLOW: &str = "replica.lag.slow.ms=-1";
+
 pub(crate) struct Cluster {
     brokers: BTreeMap<i32, Broker>,
     raft_ports: BTreeMap<i32, u16>,
@@ -315,12 +319,31 @@ impl Cluster {
     /// Waits until each of these brokers reports every replica of every partition as in sync.
     pub(crate) fn await_in_sync(&self, nodes: &[i32]) {
         for node in nodes {
-            eventually(LIMIT, "all replicas are in sync", || {
-                let topics = self.metadata(*node).topics;
-                let mut partitions = topics.iter().flat_map(|topic| &topic.partitions);
-                partitions.all(|found| found.isr_nodes.len() == found.replica_nodes.len()).then_some(())
+            let mut lacking = None;
+            let waited = harness::poll(LIMIT, harness::PAUSE, "all replicas are in sync", || {
+                lacking = self.under_replicated(*node);
+                Ok(lacking.is_none().then_some(()))
             });
+            if let (Err(error), Some((name, isr))) = (waited, lacking) {
+                panic!("{error}. Broker {node} has the ISR {isr:?} for {name}.\n{}", self.last_proposals(&name));
+            }
         }
+    }
+
+    /// The name and the ISR of a partition with a replica that is out of sync, according to one broker.
+    fn under_replicated(&self, node: i32) -> Option<(String, Vec<i32>)> {
+        self.metadata(node).topics.iter().find_map(|topic| {
+            let found = topic.partitions.iter().find(|found| found.isr_nodes.len() != found.replica_nodes.len())?;
+            let name = format!("{}-{}", topic.name.as_ref().map_or("", |name| name.as_str()), found.partition_index);
+            Some((name, found.isr_nodes.iter().map(|node| node.0).collect()))
+        })
+    }
+
+    /// Each broker's last log line about a change that it wanted in a partition's ISR. The line gives the reason.
+    fn last_proposals(&self, partition: &str) -> String {
+        let marker = format!(" {partition}: isr ");
+        let last = |broker: &Broker| broker.log().lines().rfind(|line| line.contains(&marker)).map(str::to_owned);
+        Vec::from_iter(self.brokers.values().filter_map(last)).join("\n")
     }
 
     /// A partition's replicas, according to one broker.

@@ -38,6 +38,8 @@ struct Ledger {
     waits: Vec<Waits>,
     /// The pause between two records of a partition, in ms; 0: as fast as the brokers accept them.
     pause_ms: AtomicU64,
+    /// No new records are sent while this is set.
+    is_held: AtomicBool,
     /// The first error that was found.
     fault: Mutex<Option<String>>,
     /// Notified when a record is acknowledged. Used with the `fault` mutex.
@@ -132,6 +134,7 @@ impl Pump {
             acknowledged: counters(),
             waits: ends.iter().map(|_| Waits::default()).collect(),
             pause_ms: AtomicU64::new(0),
+            is_held: AtomicBool::new(false),
             fault: Mutex::default(),
             news: Condvar::new(),
             stop: AtomicBool::new(false),
@@ -147,6 +150,11 @@ impl Pump {
     /// Changes the pause between two records of a partition.
     pub(crate) fn set_pause(&self, pause: Duration) {
         self.ledger.pause_ms.store(u64::try_from(pause.as_millis()).expect("short"), Ordering::SeqCst);
+    }
+
+    /// Stops sending new records, or resumes.
+    pub(crate) fn set_held(&self, is_held: bool) {
+        self.ledger.is_held.store(is_held, Ordering::SeqCst);
     }
 
     /// The longest time that a partition's records waited for an acknowledgement since the last call, and that
@@ -274,6 +282,10 @@ fn produce(config: &ClientConfig, topic: &str, ledger: &Arc<Ledger>, seed: u64) 
     let mut random = SmallRng::seed_from_u64(seed);
     let filling = vec![b'.'; 3000];
     while !ledger.stop.load(Ordering::SeqCst) {
+        if ledger.is_held.load(Ordering::SeqCst) {
+            std::thread::sleep(harness::PAUSE);
+            continue;
+        }
         for (partition, next) in ledger.sent.iter().enumerate() {
             let number = next.load(Ordering::SeqCst);
             if number - ledger.acknowledged[partition].load(Ordering::SeqCst) >= AHEAD_MAX {
