@@ -6,7 +6,7 @@ FROM rust:1-bookworm AS build
 WORKDIR /source
 COPY . .
 ARG BUILD_COMMIT
-RUN cargo build --release --locked --bin chronik --bin chronik-server --bin chronik-bench --bin chronik-log
+RUN cargo build --profile dist --locked --bin chronik --bin chronik-server --bin chronik-bench --bin chronik-log
 
 FROM debian:bookworm-slim
 # The certificates are for a metadata archive behind TLS. libssl is for librdkafka in chronik-bench.
@@ -16,8 +16,8 @@ RUN apt-get update \
     && groupadd --gid 10001 chronik \
     && useradd --uid 10001 --gid chronik --home-dir /var/lib/chronik --shell /usr/sbin/nologin chronik \
     && install -d -o chronik -g chronik -m 0750 /var/lib/chronik
-COPY --from=build /source/target/release/chronik-server /source/target/release/chronik-bench \
-    /source/target/release/chronik-log /source/target/release/chronik /usr/bin/
+COPY --from=build /source/target/dist/chronik-server /source/target/dist/chronik-bench \
+    /source/target/dist/chronik-log /source/target/dist/chronik /usr/bin/
 USER 10001:10001
 # Published ports do not reach the container's loopback interface.
 ENV CHRONIK_DATA_DIR=/var/lib/chronik CHRONIK_BIND_ADDR=0.0.0.0 CHRONIK_ADMIN_BIND_ADDR=0.0.0.0

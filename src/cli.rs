@@ -72,7 +72,7 @@ pub enum CliError {
     #[error(transparent)]
     Usage(#[from] clap::Error),
     /// The file cannot be read.
-    #[error("{}: {error}", security::misplaced::shown(path))]
+    #[error("{}: {error}", auth::misplaced::shown(path))]
     File {
         /// The path, as the user wrote it.
         path: PathBuf,
@@ -124,7 +124,7 @@ const RAFT_CLUSTER: &str = "raft-cluster";
 /// Builds the clap command, which is used for parsing and for the help text.
 pub fn command() -> Command {
     let root = Command::new("chronik-server")
-        .version(program::BUILD)
+        .version(program::version::text())
         .about("A Kafka-protocol broker whose acknowledged records are on the disk.")
         .after_help(
             "Every setting may also stand in a TOML file (--config) and in the environment (CHRONIK_ and its name in \

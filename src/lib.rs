@@ -1,30 +1,15 @@
 //! Chronik: a Kafka-protocol broker for bare-metal Linux.
 //!
-//! This crate is the server; `docs/internals/architecture.md` shows the crates below it, and follows requests through them. Its
-//! modules, from the top:
+//! This crate is the process that joins the broker's parts. `docs/internals/architecture.md` shows the crates below it,
+//! and follows requests through them.
 //! ```text
-//! server, cli, admin   the process and its executors; the command line; metrics and health over HTTP
-//! connection           reads requests within the memory budgets, and writes responses in their order
-//! api, broker          one file for each Kafka API; what those files may ask of the shards and the controller
-//! security             what all cores share to admit clients: keys, users, allowances, the audit log
-//! shard                a core's partitions
-//! message, mesh        the calls between cores, and the queues that carry them
-//! allowance            what a client has used of a quota, and the meter of its time
+//! cli      the command line, the subcommands, and the log
+//! server   the executors: the metadata core and the shards, from their start to their stop
+//! disks    the data directories: which of them work, and which holds each replica
 //! ```
 
 #![cfg_attr(not(test), warn(clippy::disallowed_methods))]
 
-pub mod admin;
-mod allowance;
-pub mod api;
-mod broker;
 pub mod cli;
-mod connection;
-mod limits;
-mod log_levels;
-mod log_limit;
-pub mod mesh;
-mod message;
-pub mod security;
+mod disks;
 pub mod server;
-mod shard;

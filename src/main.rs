@@ -17,6 +17,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 const USAGE_EXIT_CODE: u8 = 2;
 
 fn main() -> ExitCode {
+    program::record_commit!();
     program::refuse_misplaced_secrets(cli::command);
     program::print_overview_if_asked(cli::OVERVIEW);
     program::print_docs_if_asked(cli::command);

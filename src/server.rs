@@ -23,18 +23,17 @@ use std::time::Duration;
 
 use cluster::peer::PeerTls;
 use config::{Config, JournalBounds};
+use limits::ShardMemory;
+use mesh::MeshEnds;
+use mesh::admin_link::Link;
 use metrics::Metrics;
 use model::ShardId;
 use net::stream::Net;
+use remote_store::{RealStore, Store};
 use runtime::topology::Topology;
 use runtime::{ExecutorSpec, Rt, StopFlag};
+use security::Security;
 use storage::disk::Disk;
-use store::{RealStore, Store};
-
-use crate::admin::{self, Link};
-use crate::limits::ShardMemory;
-use crate::mesh::{self, MeshEnds};
-use crate::security::Security;
 
 /// An executor's runtime, disk, network and store: real or simulated.
 #[derive(Clone)]
@@ -78,7 +77,7 @@ const STOP_TIME_MAX: Duration = Duration::from_millis(9_500);
 /// Runs a broker until it is told to stop.
 #[expect(clippy::disallowed_methods, reason = "the simulator has no main thread")]
 pub fn run(mut config: Config) -> ExitCode {
-    tracing::info!("chronik-server {} starts", program::BUILD);
+    tracing::info!("chronik-server {} starts", program::version::text());
     if let Err(reason) = data_dirs::resolve(&mut config.process) {
         return fail(&reason);
     }
@@ -100,7 +99,7 @@ pub fn run(mut config: Config) -> ExitCode {
     if config.is_protected() {
         runtime::start_compute_threads();
     }
-    let open = |url| RealStore::open(url, &store::Options::from_environment());
+    let open = |url| RealStore::open(url, &remote_store::Options::from_environment());
     let store = match config.process.remote_storage.as_ref().map(open).transpose() {
         Ok(store) => store,
         Err(error) => return fail(&format!("--remote-storage: {error}")),

@@ -51,7 +51,7 @@ pub fn start(directives: &str) -> io::Result<Log> {
     let log = Log::to(io::stderr())?;
     let lines = log.lines.clone();
     let format = tracing_subscriber::fmt::layer().with_ansi(false).event_format(targets::Line::for_standard_error());
-    crate::log_levels::start(directives).map_err(io::Error::other)?;
+    api::log_levels::start(directives).map_err(io::Error::other)?;
     let subscriber =
         tracing_subscriber::registry().with(format.with_writer(move || lines.clone())).with(targets::filter());
     subscriber.try_init().map_err(io::Error::other)?;

@@ -19,13 +19,13 @@ use cluster::node::Node;
 use config::Config;
 use config::connections::ConnectionLimits;
 use config::running::Running;
+use limits::ShardMemory;
+use mesh::Mesh;
+use mesh::message::{ClientConnection, Core, CoreLoad};
 use model::{BrokerId, Monotonic, ShardId};
 use net::stream::{Accepted, Listener};
 use runtime::Rt;
 
-use crate::limits::{self, ShardMemory};
-use crate::mesh::Mesh;
-use crate::message::{ClientConnection, Core, CoreLoad};
 use crate::server::metadata_core::BlockedShards;
 use crate::server::{Setup, World};
 

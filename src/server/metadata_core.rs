@@ -9,14 +9,13 @@
 mod admin;
 mod archive;
 mod compactions;
-mod directories;
 mod group;
 mod load;
 mod memory;
 mod peer_listener;
 mod readable;
 mod replica_logs;
-mod session;
+pub mod session;
 mod shards;
 mod throttle;
 mod watch;
@@ -31,6 +30,11 @@ use config::security::PLAINTEXT;
 use extensions::set_aside::AsideCommand;
 use futures_lite::future::or;
 use futures_util::future::join_all;
+use mesh::message::{
+    AskLeader, AwaitCurrent, Copied, Core, EndCompaction, ListAside, ListMoves, MetadataRequest, MoveReplicas, Request,
+    Stop,
+};
+use mesh::{Caller, Mesh, MeshEnds};
 use metadata::controller::BrokerRegistration;
 use metadata::image::{Endpoint, Image, PeerAddress};
 use metadata::request as metadata_request;
@@ -38,20 +42,14 @@ use metrics::State;
 use model::{BrokerId, ShardId};
 use net::stream::Listener;
 use runtime::Rt;
+use shard::placement::ShardMap;
 use storage::data_dir::DataDir;
 use storage::data_dir::identity::Identity;
 use uuid::Uuid;
 
-use crate::limits;
-use crate::mesh::{Caller, Mesh, MeshEnds};
-use crate::message::{
-    AskLeader, AwaitCurrent, Copied, Core, EndCompaction, ListAside, ListMoves, MetadataRequest, MoveReplicas, Request,
-    Stop,
-};
+use crate::disks::Directories;
 use crate::server::{Setup, World, accept, cannot_listen, end_with_a_failed_flush};
-use crate::shard::placement::ShardMap;
 use compactions::Compactions;
-use directories::Directories;
 use group::Group;
 use session::Session;
 use throttle::Buckets;
@@ -124,7 +122,7 @@ async fn start(world: &World, setup: &Setup, mesh: &Mesh, control: &OnceCell<Ser
         world.net.listen(it.bind, limits::LISTEN_BACKLOG).map_err(|error| cannot_listen(&setup.config, it.bind, &error))
     };
     let listeners = setup.config.process.listeners.iter().map(listen).collect::<Result<Vec<_>, _>>()?;
-    directories::check_metadata_is_not_lost(world, setup).await?;
+    crate::disks::check_metadata_is_not_lost(world, setup).await?;
     let mut data_dir = open_data_dir(world, setup).await?;
     let me = registration(setup, data_dir.identity(), &listeners);
     let Group { node, control: forwarding, peer_listener, initial_voters } =

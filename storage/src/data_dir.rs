@@ -21,7 +21,6 @@ pub mod aside;
 pub(crate) mod generations;
 pub mod home;
 pub mod identity;
-pub mod kafka_id;
 pub mod partitions;
 pub mod places;
 pub(crate) mod supplement;

@@ -19,11 +19,11 @@ mod aborts;
 mod offsets;
 mod times;
 
+use records::batch::BatchHeader;
+
 pub use aborts::{AbortEntry, AbortIndex, AbortIndexError};
 pub use offsets::{OffsetEntry, OffsetIndex};
 pub use times::{TimeEntry, TimeIndex};
-
-use crate::batch::BatchHeader;
 
 /// Maximum number of entries in an index: as many offset entries as fit Kafka's default `segment.index.bytes` (10 MiB).
 pub(crate) const ENTRIES_MAX: usize = (10 << 20) / 8;

@@ -1,16 +1,14 @@
-//! Bytes at rest: record batches, segments, logs, their recovery, and the disk below them.
+//! Bytes at rest: segments, logs, their recovery, and the disk below them.
 //!
 //! *Which core*: every shard's core, and the metadata core for the raft log. Nothing here is shared between cores.
 //! *Invariants*: `log_start_offset <= flushed_end_offset <= log_end_offset`; the bytes after a log's tail on disk are
 //! zeros, unless its file's name says that it is reused.
-//! *Not here*: sockets, API keys, replicas, shards, raft. This crate does not use `net`.
+//! *Not here*: the format of batches (`records`), sockets, API keys, replicas, shards, raft. This crate does not use `net`.
 
 #![cfg_attr(not(test), warn(clippy::disallowed_methods))]
 
 pub mod append_file;
-pub mod batch;
 pub mod checkpoints;
-pub mod compression;
 pub mod data_dir;
 pub mod destroy;
 pub mod disk;
@@ -20,5 +18,4 @@ pub mod index;
 pub mod journal;
 pub mod log;
 pub mod producers;
-pub mod records;
 pub mod staged_file;

@@ -23,13 +23,13 @@ use std::cell::RefCell;
 use std::rc::Rc;
 
 use hashbrown::HashMap;
+use records::batch::BatchHeader;
 use smallvec::SmallVec;
 
 pub use budget::{BYTES_MAX, Usage, limit_memory, usage};
 pub use snapshot::SnapshotError;
 pub use transactions::ProducerState;
 
-use crate::batch::BatchHeader;
 use budget::Budget;
 use clock::Clock;
 use model::ProducerId;

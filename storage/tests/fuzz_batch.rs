@@ -13,14 +13,14 @@ use model::epochs::EpochCache;
 use model::{LeaderEpoch, ProducerId};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
-use storage::batch::{
+use records::Records;
+use records::batch::{
     BatchBuilder, BatchHeader, CRC_START, Compression, HEADER_BYTES, NewRecord, Produced, ProducedError,
     ProducedLimits, RecordCheck, batches, check_imported, recompress, validate,
 };
-use storage::compression::{Decoder, compress, decompress};
+use records::compression::{Decoder, compress, decompress};
 use storage::index::{IndexBuilder, OffsetIndex, TimeIndex};
 use storage::producers::ProducerTable;
-use storage::records::Records;
 
 const DECOMPRESSED_MAX: usize = 64 << 10;
 const LIMITS: ProducedLimits = ProducedLimits {

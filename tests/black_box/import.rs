@@ -1,6 +1,6 @@
 //! The broker's side of a takeover: imports at given offsets, and topics that take nothing else until their promotion.
 //!
-//! Not here: the copier, and the rights that imports need (`security::imports`).
+//! Not here: the copier, and the rights that imports need (`auth::imports`).
 
 mod logs;
 mod refusals;
@@ -10,7 +10,7 @@ use kafka_protocol::messages::fetch_response::PartitionData;
 use model::transaction::Outcome::{Abort, Commit};
 use rdkafka::Message;
 use rdkafka::error::KafkaError;
-use storage::batch::{self, BatchHeader, Compression, NewRecord};
+use records::batch::{self, BatchHeader, Compression, NewRecord};
 
 use crate::support::broker::{Broker, Options};
 use crate::support::commits::commit;

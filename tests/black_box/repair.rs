@@ -1,6 +1,6 @@
 //! Damage on several replicas, and the procedures of docs/operate/recovery.md.
 //!
-//! Not here: repairs under load (`keys::damaged`).
+//! Not here: repairs under load (`tls::damaged`).
 
 use std::ops::Range;
 

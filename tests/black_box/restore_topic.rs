@@ -50,7 +50,7 @@ fn leave_topic(store: &Store, value: &[u8]) -> (String, String) {
     }
     let is_manifest = |key: &String| key.starts_with(&id.to_string()) && key.ends_with(".manifest");
     let manifest = eventually(LIMIT, "a segment is uploaded", || store.objects().into_keys().find(is_manifest));
-    (storage::data_dir::kafka_id::to_text(id), manifest)
+    (model::kafka_id::to_text(id), manifest)
 }
 
 #[test]

@@ -44,7 +44,7 @@ fn an_open_page_follows_the_whole_cluster_into_trouble() {
     browser.open(&url(&cluster[1]));
     await_no_trouble(&browser, "3 brokers, 0 topics");
     for broker in ["1\t", "2\t", "3\t"] {
-        browser.await_text("#brokers tr", &[broker, "live", program::BUILD]);
+        browser.await_text("#brokers tr", &[broker, "live", &format!("{} (", program::version::NUMBER)]);
     }
     assert_eq!(browser.texts("#disks tbody tr").len(), 3);
     assert_eq!(browser.texts("#brokers td b").iter().filter(|role| *role == "controller").count(), 1);

@@ -32,6 +32,9 @@ pub(crate) mod transactional_ids;
 pub(crate) mod trimmer;
 pub(crate) mod wire;
 
+use std::fmt::Display;
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::time::{Duration, SystemTime};
 
 use rand::{SeedableRng, rngs::SmallRng};
@@ -46,6 +49,12 @@ pub(crate) fn fresh_name(prefix: &str) -> String {
     use std::sync::atomic::{AtomicU32, Ordering};
     static NEXT: AtomicU32 = AtomicU32::new(0);
     format!("{prefix}-{}-{}", std::process::id(), NEXT.fetch_add(1, Ordering::Relaxed))
+}
+
+/// Takes a name for the rest of this process's life, unless a test of this or another process has it.
+pub(crate) fn reserve(name: impl Display) -> bool {
+    let address = SocketAddr::from_abstract_name(format!("chronik-test-{name}")).expect("the name is short");
+    UnixDatagram::bind_addr(&address).map(std::mem::forget).is_ok()
 }
 
 /// A folder that is deleted when it is dropped. It lies in the build folder, because `/tmp` may be a tmpfs.

@@ -16,7 +16,7 @@ use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{FetchRequest, ProduceRequest};
 use kafka_protocol::protocol::Request;
-use storage::batch::{BatchBuilder, NewRecord};
+use records::batch::{BatchBuilder, NewRecord};
 
 const VERSION: i16 = 12;
 const LIMIT: Duration = Duration::from_secs(60);

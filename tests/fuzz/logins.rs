@@ -1,13 +1,13 @@
 //! What a client sends before it is trusted (SASL messages, tokens), and the texts that logins depend on: the users file,
 //! key sets and principal rules.
 
+use auth::credential::{Credential, ScramHash};
+use auth::principal::Rules;
+use auth::sasl::{Exchange, FileUsers, KeySet, Known, Passwords, Step, Users, check_user_name};
+use auth::settings::{Mechanism, OAuth};
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD as BASE64, Engine};
 use ring::rand::SystemRandom;
 use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING as P256, EcdsaKeyPair, KeyPair};
-use security::credential::{Credential, ScramHash};
-use security::principal::Rules;
-use security::sasl::{Exchange, FileUsers, KeySet, Known, Passwords, Step, Users, check_user_name};
-use security::settings::{Mechanism, OAuth};
 
 const HEADER: &str = r#"{"alg":"ES256","kid":"k","typ":"JWT"}"#;
 const CLAIMS: &str = r#"{"iss":"idp","aud":["web","kafka"],"sub":"alice","nbf":900,"exp":1060.5}"#;

@@ -6,8 +6,9 @@ mod transactions;
 
 use std::collections::BTreeMap;
 
+use api::TABLE;
+use api::wire::shape;
 use bytes::{Bytes, BytesMut};
-use chronik::api::{TABLE, shape};
 use extensions::IMPORT_TAG;
 use kafka_protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
 use kafka_protocol::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};

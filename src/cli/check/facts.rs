@@ -12,7 +12,7 @@ pub(super) struct Facts {
     pub(super) network: Network,
     pub(super) keys: Keys,
     /// How long a trial of `--remote-storage` took.
-    pub(super) remote: Option<Result<Duration, store::StoreError>>,
+    pub(super) remote: Option<Result<Duration, remote_store::StoreError>>,
 }
 
 #[derive(Default)]
@@ -33,7 +33,7 @@ pub(super) struct Certificate {
     pub(super) owner: String,
     /// The time until it expires, or why the listener's stores cannot be used.
     pub(super) left_ms: Result<i64, String>,
-    pub(super) flaws: Vec<keys::Flaw>,
+    pub(super) flaws: Vec<tls::Flaw>,
 }
 
 pub(super) struct Host {

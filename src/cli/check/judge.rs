@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use config::Config;
 use operator::table::count;
-use store::StoreError;
+use remote_store::StoreError;
 
 use super::facts::Facts;
 use super::report::{Finding, Report, Section};

@@ -15,15 +15,26 @@ use tracing_subscriber::registry::LookupSpan;
 
 /// Modules whose target is not their path. The first row that contains a module applies.
 const TARGETS: &[(&str, &str)] = &[
-    ("chronik::server::metadata_core::directories::recover", "chronik::server::metadata_core::shards"),
-    ("chronik::shard::assign::close", "chronik::shard::close"),
-    ("chronik::shard::log_dir::recovery", "chronik::shard::checkpoint"),
-    ("chronik::shard::log_dir", "chronik::shard"),
-    ("chronik::shard::logs::maintenance", "chronik::shard::housekeeping"),
-    ("chronik::shard::logs::open", "chronik::shard::assign::open"),
-    ("chronik::shard::logs", "chronik::shard"),
-    ("chronik::shard::reads", "chronik::shard"),
-    ("chronik::shard::replicas", "chronik::shard"),
+    ("admin", "chronik::admin"),
+    ("api::broker", "chronik::broker"),
+    ("api::cluster", "chronik::api"),
+    ("api::configs", "chronik::api"),
+    ("api::connection", "chronik::connection"),
+    ("api::groups", "chronik::api"),
+    ("api::topics", "chronik::api"),
+    ("api", "chronik::api"),
+    ("chronik::disks::recover", "chronik::server::metadata_core::shards"),
+    ("chronik::disks", "chronik::server::metadata_core::directories"),
+    ("security", "chronik::security"),
+    ("shard::assign::close", "chronik::shard::close"),
+    ("shard::log_dir::recovery", "chronik::shard::checkpoint"),
+    ("shard::log_dir", "chronik::shard"),
+    ("shard::logs::maintenance", "chronik::shard::housekeeping"),
+    ("shard::logs::open", "chronik::shard::assign::open"),
+    ("shard::logs", "chronik::shard"),
+    ("shard::reads", "chronik::shard"),
+    ("shard::replicas", "chronik::shard"),
+    ("shard", "chronik::shard"),
     ("cluster::quorum::member_stream", "chronik::metadata::quorum::voter_stream"),
     ("cluster::quorum::outage", "chronik::metadata::quorum::voter_stream"),
     ("cluster::peer", "chronik::peer"),
@@ -43,7 +54,7 @@ fn target_of(module: &str) -> Cow<'_, str> {
 
 /// The filter runs once for each place that logs, and again when a level changes.
 pub(super) fn filter() -> FilterFn {
-    FilterFn::new(|line| crate::log_levels::is_enabled(&target_of(line.target()), *line.level()))
+    FilterFn::new(|line| api::log_levels::is_enabled(&target_of(line.target()), *line.level()))
 }
 
 /// Formats a line as `TIME LEVEL TARGET: MESSAGE`.
@@ -88,6 +99,9 @@ mod tests {
     fn moved_modules_keep_their_targets() {
         assert_eq!(target_of("cluster::node::report"), "chronik::metadata::node::report");
         assert_eq!(target_of("cluster::peer::dial"), "chronik::peer::dial");
+        assert_eq!(target_of("api::topics::create_topics"), "chronik::api::create_topics");
+        assert_eq!(target_of("api::connection::reader"), "chronik::connection::reader");
+        assert_eq!(target_of("shard::lead::isr"), "chronik::shard::lead::isr");
         assert_eq!(target_of("runtime"), "chronik::rt");
         assert_eq!(target_of("runtime_detection"), "runtime_detection");
         assert_eq!(target_of("storage::log::recover"), "storage::log::recover");
@@ -97,8 +111,12 @@ mod tests {
     fn every_row_names_a_module() {
         for (module, _) in TARGETS {
             let (package, path) = module.split_once("::").unwrap_or((module, "lib"));
-            let folder = if package == "chronik" { "src".to_owned() } else { format!("crates/{package}/src") };
-            let file = format!("{}/{folder}/{}.rs", env!("CARGO_MANIFEST_DIR"), path.replace("::", "/"));
+            let folder = match package {
+                "chronik" => ".".to_owned(),
+                "runtime" => format!("crates/base/{package}"),
+                _ => format!("crates/broker/{package}"),
+            };
+            let file = format!("{}/{folder}/src/{}.rs", env!("CARGO_MANIFEST_DIR"), path.replace("::", "/"));
             assert!(Path::new(&file).exists(), "{module} has moved: update its row");
         }
     }

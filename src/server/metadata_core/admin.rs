@@ -8,10 +8,9 @@ use std::sync::Arc;
 
 use cluster::node::Node;
 use cluster::quorum::{Control, Unanswered};
+use mesh::admin_link::{Link, ToPeer};
 use metadata::request::DescribeBroker;
 use runtime::Rt;
-
-use crate::admin::{Link, ToPeer};
 
 pub(super) fn serve(rt: &Rt, link: &Arc<Link>, node: &Rc<Node>, control: &Rc<Control>) {
     rt.spawn(pass_images(link.clone(), node.clone()));

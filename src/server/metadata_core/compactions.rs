@@ -10,13 +10,11 @@ use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::rc::Rc;
 
+use mesh::Caller;
+use mesh::message::CompactionTurn;
 use model::{Monotonic, ShardId};
 use runtime::Rt;
 use runtime::local::Notify;
-
-use crate::limits;
-use crate::mesh::Caller;
-use crate::message::CompactionTurn;
 
 pub(super) struct Compactions {
     rt: Rt,

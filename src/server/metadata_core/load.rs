@@ -14,14 +14,14 @@ use cluster::node::Node;
 use cluster::quorum::Control;
 use config::running::Running;
 use futures_util::future::join_all;
+use mesh::Mesh;
+use mesh::message::{Core, DescribeLoad, ShardLoad};
 use metadata::controller::balancer::{LoadReport, PartitionLoad};
 use metadata::request::ReportLoad;
 use model::{BrokerId, PartitionId, ShardId, level};
 use runtime::Rt;
 
-use super::directories::Limit;
-use crate::mesh::Mesh;
-use crate::message::{Core, DescribeLoad, ShardLoad};
+use crate::disks::Limit;
 use crate::server::Setup;
 
 /// The time between two looks whether a report is due.

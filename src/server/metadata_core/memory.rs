@@ -7,13 +7,13 @@
 use std::cell::Cell;
 use std::rc::Rc;
 
+use limits::MemoryLeft;
+use mesh::Mesh;
+use mesh::message::Core;
 use model::ShardId;
 use runtime::Rt;
 
 use super::BlockedShards;
-use crate::limits::{self, MemoryLeft};
-use crate::mesh::Mesh;
-use crate::message::Core;
 
 /// Runs for as long as the broker does.
 pub(super) async fn report(rt: Rt, mesh: Mesh, shards: usize, blocked: BlockedShards) {

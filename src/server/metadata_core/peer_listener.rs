@@ -13,14 +13,13 @@ use std::sync::Arc;
 use cluster::peer::hello::Purpose;
 use cluster::peer::{Incoming, IncomingError, Local, Newcomer, Newcomers, PeerTls, Repeats, receive};
 use cluster::quorum::{Bootstrap, Control, Transport};
+use mesh::Mesh;
+use mesh::message::{Core, ReplicaStream};
 use metrics::Metrics;
 use model::ShardId;
 use net::stream::{Accepted, Listener, Net};
 use runtime::Rt;
 
-use crate::limits;
-use crate::mesh::Mesh;
-use crate::message::{Core, ReplicaStream};
 use crate::server::{Setup, World};
 
 pub(super) struct PeerListener {

@@ -8,11 +8,10 @@ use std::rc::Rc;
 
 use cluster::node::Node;
 use cluster::quorum::Control;
+use mesh::Mesh;
+use mesh::message::{Core, Isolation, ListOffsets, ListOffsetsOutcome, ListOffsetsPart, OffsetQuery};
 use model::{PartitionId, ShardId};
-
-use crate::mesh::Mesh;
-use crate::message::{Core, Isolation, ListOffsets, ListOffsetsOutcome, ListOffsetsPart, OffsetQuery};
-use crate::shard::placement::ShardMap;
+use shard::placement::ShardMap;
 
 pub(super) fn serve(control: &Control, mesh: Mesh, node: Rc<Node>, map: ShardMap) {
     _ = control.questions.readable.set(Box::new(move |partitions| {

@@ -7,14 +7,14 @@ use std::rc::Rc;
 
 use cluster::node::Node;
 use cluster::quorum::Control;
+use mesh::Mesh;
+use mesh::message::Core;
 use metadata::controller::ReplicaLog;
 use metadata::request::DescribeReplicas;
 use model::{LeaderEpoch, PartitionId, ShardId};
+use shard::placement::ShardMap;
 
-use super::directories::Directories;
-use crate::mesh::Mesh;
-use crate::message::Core;
-use crate::shard::placement::ShardMap;
+use crate::disks::Directories;
 
 pub(super) fn serve(control: &Control, mesh: Mesh, node: Rc<Node>, directories: Rc<Directories>, map: ShardMap) {
     _ = control.questions.replicas.set(Box::new(move |asked| {

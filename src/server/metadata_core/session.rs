@@ -26,9 +26,8 @@ use runtime::Rt;
 use runtime::local::Pulse;
 
 use super::BlockedShards;
-use crate::limits;
 
-pub(super) struct Session {
+pub struct Session {
     rt: Rt,
     node: Rc<Node>,
     control: Rc<Control>,
@@ -130,7 +129,7 @@ impl Session {
     }
 
     /// Asks the controller to do without a replica of this broker. The metadata shows whether it has agreed.
-    pub(super) async fn release(&self, partition: PartitionId) {
+    pub async fn release(&self, partition: PartitionId) {
         if let Err(error) = self.ask(ReleaseReplica { broker: self.broker, epoch: self.epoch, partition }).await {
             tracing::debug!(%error, "the release of a replica was not answered");
         }

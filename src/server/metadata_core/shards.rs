@@ -9,18 +9,18 @@ use cluster::node::Node;
 use cluster::publish::{Publication, Subscription};
 use futures_lite::future::poll_once;
 use futures_util::future::join_all;
+use mesh::Mesh;
+use mesh::message::{Assigned, ContinueAssigning, Core, DirectoryStart, ShardStart, TakeOver};
 use metadata::image::{Delta, Image};
 use model::ShardId;
+use shard::placement::ShardMap;
 use storage::data_dir::DataDir;
 use storage::data_dir::places::Places;
 use storage::{checkpoints, epoch_journal};
 
-use super::directories::{Directories, Recovered};
 use super::session::Session;
-use crate::mesh::Mesh;
-use crate::message::{Assigned, ContinueAssigning, Core, DirectoryStart, ShardStart, TakeOver};
+use crate::disks::{Directories, Recovered};
 use crate::server::{Setup, World};
-use crate::shard::placement::ShardMap;
 
 /// Starts every shard with the node's image, sends each shard its first publication, and spawns tasks that forward
 /// later publications.

@@ -7,9 +7,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use mesh::message::Copied;
 use model::{BrokerId, Monotonic};
-
-use crate::message::Copied;
 
 /// A shard that must pause asks again after this time at the latest, so that a new limit takes effect.
 const PAUSE_MAX: Duration = Duration::from_millis(100);

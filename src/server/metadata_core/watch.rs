@@ -11,12 +11,10 @@ use std::rc::Rc;
 
 use cluster::node::Node;
 use futures_lite::future::or;
+use mesh::Mesh;
+use mesh::message::{Core, MetadataHealth};
 use model::ShardId;
 use runtime::Rt;
-
-use crate::limits;
-use crate::mesh::Mesh;
-use crate::message::{Core, MetadataHealth};
 
 /// The shards whose threads have not replied for [`limits::DISK_TROUBLE_MAX`].
 #[derive(Clone)]

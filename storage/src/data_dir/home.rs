@@ -10,10 +10,11 @@ use std::cell::Cell;
 use std::ops::Deref;
 use std::path::{Path, PathBuf};
 
+use model::kafka_id;
 use model::{PartitionId, TopicId};
 
 use super::partitions::{is_of_other_tools, is_topic_name};
-use super::{DataDir, DataDirError, TEMPORARY_SUFFIX, kafka_id};
+use super::{DataDir, DataDirError, TEMPORARY_SUFFIX};
 use crate::disk::{Disk, DiskError, DiskErrorReason};
 
 const METADATA: &str = "partition.metadata";

@@ -7,7 +7,7 @@
 //! directory.
 //! Source: KIP-631 and KIP-858 (`version=1`, `cluster.id`, `node.id`, `directory.id`).
 
-use super::kafka_id;
+use model::kafka_id;
 use uuid::Uuid;
 
 /// Version of the layout of everything in a data directory. A broker reads its own version and older ones.

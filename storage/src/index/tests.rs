@@ -2,9 +2,9 @@
 
 use model::LeaderEpoch;
 use proptest::prelude::*;
+use records::batch::{BatchBuilder, BatchHeader, NewRecord};
 
 use super::*;
-use crate::batch::{BatchBuilder, BatchHeader, NewRecord};
 
 /// Batches of some hundred bytes, with five records each. Their timestamps mostly rise, but not always.
 fn segment(base_offset: i64, count: i64) -> (Vec<u8>, Vec<(u64, BatchHeader)>) {

@@ -7,10 +7,10 @@
 //! that first.
 
 use model::LeaderEpoch;
+use records::batch::{self, BatchError, BatchHeader};
 
 use super::Log;
 use super::segment::Begun;
-use crate::batch::{self, BatchError, BatchHeader};
 use crate::producers::SnapshotError;
 
 /// The offsets that a batch was given.

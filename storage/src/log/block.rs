@@ -11,10 +11,10 @@ use std::ops::Range;
 
 use bytes::{Buf, BufMut, Bytes};
 use model::{LeaderEpoch, ProducerId};
+use records::batch::{self, BatchHeader, SharedBatches};
 
 use super::times::{Query, TimePlan};
 use super::{Aborted, FoundOffset, Log, ReadDone};
-use crate::batch::{self, BatchHeader, SharedBatches};
 use crate::index::AbortEntry;
 
 const ABORT_BYTES: usize = 24;

@@ -10,24 +10,11 @@
 use std::cell::Cell;
 use std::rc::Rc;
 
+use model::log::LogLimits;
+
 use super::Log;
 use super::open_files::OpenFiles;
 use super::sparse::SparseIndex;
-
-/// The limits for all logs of a shard together.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LogLimits {
-    pub open_files: usize,
-    pub index_bytes: usize,
-    pub abort_bytes: usize,
-    /// For blocks on their way to and from the store.
-    pub tier_bytes: usize,
-}
-
-impl LogLimits {
-    /// For tests: files are closed, indexes thinned and abort entries dropped at every chance.
-    pub const TINY: LogLimits = LogLimits { open_files: 1, index_bytes: 0, abort_bytes: 0, tier_bytes: 32 << 10 };
-}
 
 pub struct LogBudgets {
     pub(super) files: Rc<OpenFiles>,

@@ -47,19 +47,6 @@ use pieces::Pieces;
 /// A new segment replaces at most this many old ones: all of them are open during the replacement.
 const REPLACED_MAX: usize = 64;
 
-/// When a log is compacted, and how long tombstones stay.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub struct CompactionConfig {
-    /// Records younger than this are not compacted (`min.compaction.lag.ms`).
-    pub lag_min_ms: i64,
-    /// New records wait for compaction at most about this long (`max.compaction.lag.ms`).
-    pub lag_max_ms: i64,
-    /// How long tombstones stay after the first compaction that finds them (`delete.retention.ms`).
-    pub delete_retention_ms: i64,
-    /// Fraction of the log that must be uncompacted before compaction runs again (`min.cleanable.dirty.ratio`).
-    pub dirty_ratio_min: f64,
-}
-
 /// Why a compaction has ended early. Segments that it has already replaced stay replaced.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CompactError {

@@ -7,7 +7,7 @@
 
 use model::injected::LogFaults;
 
-use super::compact::CompactionConfig;
+use model::log::CompactionConfig;
 
 /// The limits of one log.
 #[derive(Clone, Debug, PartialEq)]

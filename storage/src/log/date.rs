@@ -5,12 +5,13 @@
 
 use std::rc::Rc;
 
+use records::batch::BatchHeader;
+
 use super::Log;
 use super::file::SegmentFile;
 use super::maintenance::StepError;
 use super::segment::Begun;
 use super::sparse::SparseIndex;
-use crate::batch::BatchHeader;
 use crate::disk::{BLOCK_BYTES, OpenMode};
 
 /// The step of maintenance that reads the timestamps of a sealed segment.

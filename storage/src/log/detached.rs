@@ -9,6 +9,7 @@ use std::rc::Rc;
 
 use model::LeaderEpoch;
 use model::epochs::EpochCache;
+use records::batch::BatchHeader;
 
 use super::file::{FileState, SegmentFile, segment_name};
 use super::files::{StoredSegment, first_offset};
@@ -18,7 +19,6 @@ use super::reuse::{Durable, cut_left};
 use super::save::EPOCHS_NAME;
 use super::walk::scanner_near;
 use super::{next_key, replace};
-use crate::batch::BatchHeader;
 use crate::data_dir::home::Home;
 use crate::disk::{Disk, DiskError};
 

@@ -5,12 +5,13 @@
 //! another batch is there.
 //! *Not here*: their format (`index`), writing them (seal, save).
 
+use records::batch::{BatchHeader, HEADER_BYTES};
+
 use super::file::{SegmentFile, segment_name};
 use super::scan::Scanner;
 use super::segment::Segment;
 use super::small;
 use super::sparse::{IndexEntry, SparseIndex};
-use crate::batch::{BatchHeader, HEADER_BYTES};
 use crate::disk::DiskError;
 use crate::index::{OffsetIndex, TimeIndex};
 

@@ -10,13 +10,13 @@ use std::path::PathBuf;
 
 use futures_util::future::LocalBoxFuture;
 use model::LeaderEpoch;
+use records::batch::{BatchHeader, SharedBatches};
 use smallvec::SmallVec;
 
 use super::Log;
 use super::cache::Source;
 use super::read_disk::{DiskRead, ReadAhead, Start};
 use super::tail::Runs;
-use crate::batch::{BatchHeader, SharedBatches};
 use crate::disk::DiskError;
 
 /// Maximum number of recent reads whose end positions are remembered, so that sequential readers need no search.

@@ -11,12 +11,12 @@ use std::ops::Range;
 use bytes::BufMut;
 use futures_util::future::{join_all, try_join_all};
 use model::LeaderEpoch;
+use records::batch::{self, BatchHeader, CRC_START, HEADER_BYTES, SharedBatches};
 use smallvec::SmallVec;
 
 use super::cache::{PAGE_BYTES, Page, ReadCache, Source};
 use super::read::{Cursor, Pause, ReadDone, ReadError};
 use super::sparse::IndexEntry;
-use crate::batch::{self, BatchHeader, CRC_START, HEADER_BYTES, SharedBatches};
 use crate::disk::DiskErrorReason;
 
 /// Maximum size of a read, unless a single batch is larger.

@@ -12,6 +12,7 @@ use std::rc::Rc;
 
 use model::epochs::EpochCache;
 use model::transaction::Marker;
+use records::batch::{BatchHeader, HEADER_BYTES};
 
 use super::aborts::{self, AbortFiles, Loaded, Paging};
 use super::file::{FileState, PREPARED_NAME, SegmentFile, segment_name};
@@ -26,7 +27,6 @@ use super::segment::{Begun, Segment};
 use super::sparse::SparseIndex;
 use super::tail::{Chunk, FLUSH_BYTES_MAX};
 use super::{LogBudgets, LogConfig, next_key, small};
-use crate::batch::{BatchHeader, HEADER_BYTES};
 use crate::data_dir::home::Home;
 use crate::destroy::{self, DeleteReason};
 use crate::disk::{BLOCK_BYTES, Disk, DiskError, IoBuffer};

@@ -3,8 +3,9 @@
 //! *Which core*: the log's.
 //! *Not here*: finding the end, and erasing what follows it (recover, truncate).
 
+use records::batch::{BatchHeader, CRC_START, HEADER_BYTES, MAGIC_AT};
+
 use super::scan::Scanner;
-use crate::batch::{BatchHeader, CRC_START, HEADER_BYTES, MAGIC_AT};
 use crate::disk::DiskError;
 
 /// A batch whose offset is further than this beyond the log's end does not belong to this log.

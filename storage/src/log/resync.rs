@@ -4,8 +4,9 @@
 //! *Invariants*: a batch counts only if a neighbour confirms its offsets.
 //! *Why*: the CRC does not cover the base offset, and the value of a damaged batch's record may look like a batch.
 
+use records::batch::{BatchHeader, HEADER_BYTES, MAGIC_AT};
+
 use super::scan::{Scanned, Scanner};
-use crate::batch::{BatchHeader, HEADER_BYTES, MAGIC_AT};
 use crate::disk::DiskError;
 
 impl Scanner {

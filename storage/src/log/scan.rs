@@ -8,8 +8,8 @@
 use model::LeaderEpoch;
 use model::epochs::EpochCache;
 use model::transaction::Marker;
+use records::batch::{self, BatchHeader, CRC_START, HEADER_BYTES};
 
-use crate::batch::{self, BatchHeader, CRC_START, HEADER_BYTES};
 use crate::disk::{BLOCK_BYTES, DiskError, File, IoBuffer};
 
 /// Minimum and maximum size of the read window. Each window is twice as large as the previous one. A rarely used log

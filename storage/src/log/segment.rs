@@ -6,10 +6,11 @@
 
 use std::rc::Rc;
 
+use records::batch::BatchHeader;
+
 use super::aborts::Paging;
 use super::file::SegmentFile;
 use super::sparse::SparseIndex;
-use crate::batch::BatchHeader;
 
 pub(super) struct Segment {
     pub(super) file: Rc<SegmentFile>,

@@ -16,10 +16,10 @@ use std::ops::Range;
 use std::rc::Rc;
 
 use bytes::Bytes;
+use records::batch::{self, BatchHeader, HEADER_BYTES, SharedBatches};
 use smallvec::{SmallVec, smallvec};
 
 use super::file::SegmentFile;
-use crate::batch::{self, BatchHeader, HEADER_BYTES, SharedBatches};
 use crate::disk::{BLOCK_BYTES, Blocks, IoBuffer};
 
 /// Maximum number of bytes that one flush writes, unless a single batch is larger. A larger write would only make all

@@ -10,14 +10,14 @@
 
 use bytes::Bytes;
 use model::LeaderEpoch;
+use records::Records;
+use records::batch::{BatchHeader, DECOMPRESSED_BYTES_MAX, batches, understates_max_timestamp};
 
 use super::Log;
 use super::read::ReadError;
 use super::read_disk::{DiskRead, Start};
 use super::segment::Segment;
 use super::sparse::SparseIndex;
-use crate::batch::{BatchHeader, DECOMPRESSED_BYTES_MAX, batches, understates_max_timestamp};
-use crate::records::Records;
 
 /// A record that a search by time has found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -10,12 +10,12 @@ use std::rc::Rc;
 
 use model::epochs::EpochCache;
 use model::transaction::Marker;
+use records::batch::BatchHeader;
 
 use super::file::{FileState, SegmentFile};
 use super::files::StoredSegment;
 use super::scan::Scanner;
 use super::sparse::{IndexEntry, SparseIndex};
-use crate::batch::BatchHeader;
 use crate::disk::DiskError;
 
 /// What a walk finds next.

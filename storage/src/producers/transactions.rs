@@ -10,9 +10,9 @@ use std::collections::{BTreeMap, VecDeque};
 
 use model::ProducerId;
 use model::transaction::{Marker, Outcome};
+use records::batch::BatchHeader;
 
 use super::{Known, Producer, ProducerTable};
-use crate::batch::BatchHeader;
 use crate::index::AbortEntry;
 
 /// The coordinator epoch of a producer without a marker.

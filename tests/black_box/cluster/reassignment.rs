@@ -1,6 +1,6 @@
 //! Replicas move between brokers as docs/operate/brokers.md says.
 //!
-//! Not here: moves under load with brokers that are killed (`keys::moves`).
+//! Not here: moves under load with brokers that are killed (`tls::moves`).
 
 use std::time::{Duration, Instant};
 

@@ -2,20 +2,17 @@
 
 use std::net::TcpListener;
 use std::process::Command;
-use std::sync::atomic::{AtomicU16, Ordering};
 
 use harness::process::Process;
 
 use crate::support::broker::cli;
-use crate::support::eventually;
 use crate::support::load::LIMIT;
 use crate::support::manual::Manual;
+use crate::support::{eventually, reserve};
 
 /// Runs the `chronik dev` of the first block under a heading, on ports that no other test takes.
 fn dev(manual: &Manual, heading: &str) -> (Process, u16) {
-    static NEXT: AtomicU16 = AtomicU16::new(0);
-    let ports = std::iter::repeat_with(|| 11_200 + 3 * NEXT.fetch_add(1, Ordering::Relaxed));
-    let port = ports.take(30).find(|port| are_free(*port)).expect("some ports are free");
+    let port = (11_200..11_290).step_by(3).find(|port| reserve(port) && are_free(*port)).expect("some ports are free");
     let words = manual.arguments(heading).into_iter().skip_while(|it| it != "dev").take_while(|it| it != "#");
     let mut command = Command::new(cli());
     command.args(words).args(["--port", &port.to_string()]).env_clear().env("CHRONIK_KAFKA_PORT", "not for dev");

@@ -100,7 +100,7 @@ fn a_tombstone_that_waits_for_another_compaction_stays_for_its_whole_time() {
     topic.write_segment(&[("victim", None)]);
     topic.compact_on(&[&broker]);
     let segment = std::fs::read(broker.partition_dir(topic.name, 0).join(format!("{:020}.log", 0))).expect("a segment");
-    let header = storage::batch::validate(&segment).expect("a batch");
+    let header = records::batch::validate(&segment).expect("a batch");
     // The base timestamp of a batch with a tombstone is its delete horizon.
     assert!(u128::try_from(header.base_timestamp).is_ok_and(|horizon_ms| horizon_ms >= written_ms + RETENTION_MS));
 }

@@ -2,7 +2,7 @@
 
 use extensions::import::{CAUGHT_UP, CONFIGS, PROMOTED, SOURCE, STOPPED};
 use model::ProducerId;
-use storage::batch::BatchBuilder;
+use records::batch::BatchBuilder;
 
 use super::*;
 use crate::support::transactional_ids::{Instance, codes};

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use kafka_protocol::messages::fetch_response::PartitionData;
-use storage::batch::batches;
-use storage::records::Records;
+use records::Records;
+use records::batch::batches;
 
 use super::writer::{Update, newest_values};
 use crate::support::cluster::{Cluster, LIMIT};

@@ -81,7 +81,7 @@ pub(super) fn tls(
     let certificate = |name| CertificateDer::from_pem_file(files.path(&format!("{name}.pem"))).expect("a certificate");
     let mut roots = RootCertStore::empty();
     roots.add(certificate(authority)).expect("an authority");
-    let config = ClientConfig::builder_with_provider(Arc::new(keys::provider())).with_safe_default_protocol_versions();
+    let config = ClientConfig::builder_with_provider(Arc::new(tls::provider())).with_safe_default_protocol_versions();
     let config = config.expect("the provider has them").with_root_certificates(roots);
     let config = match identity {
         None => config.with_no_client_auth(),

@@ -3,7 +3,7 @@
 use std::fs;
 use std::time::{Duration, SystemTime};
 
-use keys::issue::Authority;
+use tls::issue::Authority;
 
 use super::Site;
 use crate::support::clients::{program, run, succeed};

@@ -16,8 +16,8 @@ use crate::support::clients::{Output, run};
 use crate::support::cluster::LIMIT;
 use crate::support::eventually;
 
-/// `crates/takeover/src/users/tests.rs` tells the history of its users.
-const KAFKA: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/crates/takeover/src/users/testdata");
+/// `crates/cli/takeover/src/users/tests.rs` tells the history of its users.
+const KAFKA: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/crates/cli/takeover/src/users/testdata");
 const SNAPSHOT: &str = "__cluster_metadata-0/00000000000000000021-0000000001.checkpoint";
 const UNACCEPTABLE_CREDENTIAL: i16 = 93;
 

@@ -2,7 +2,7 @@
 
 use extensions::import::CAUGHT_UP;
 use harness::requests;
-use storage::batch::NewRecord;
+use records::batch::NewRecord;
 
 use super::audit::entries;
 use super::rig::{ACLS, SASL, Secured};

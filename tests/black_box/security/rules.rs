@@ -1,6 +1,6 @@
 //! Every version of every API that is served needs a login, and exactly the ACLs that Kafka asks for.
 //!
-//! Invariants: the tests follow `chronik::api::TABLE`, so an API without a case fails them. A case reads the error code
+//! Invariants: the tests follow `api::TABLE`, so an API without a case fails them. A case reads the error code
 //! from the field in which Kafka's clients look for it.
 
 mod case;
@@ -12,7 +12,7 @@ mod transactions;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use chronik::api::{Api, TABLE};
+use api::{Api, TABLE};
 
 use self::case::{Case, Grant};
 use self::scene::{Call, HIDDEN, Scene};

@@ -7,7 +7,6 @@ use std::net::{Ipv4Addr, TcpListener};
 use std::ops::{Deref, DerefMut};
 use std::path::PathBuf;
 use std::process::{Command, ExitStatus};
-use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Duration;
 
 use harness::broker::ADMIN_OFFSET;
@@ -194,17 +193,12 @@ pub(crate) fn cli() -> PathBuf {
     path
 }
 
-/// Returns a free port whose corresponding admin port is also free. Ports are below the ephemeral range, and no port is
-/// returned twice in this process.
+/// Returns a free port whose corresponding admin port is also free. Ports are below the ephemeral range, and no other
+/// test gets the port while this process lives.
 pub(crate) fn free_port() -> u16 {
-    static NEXT: AtomicU16 = AtomicU16::new(0);
     let start = u16::try_from(std::process::id() % 200).expect("below 200") * 20;
-    for _ in 0..4000 {
-        let port = 20_000 + (start + NEXT.fetch_add(1, Ordering::Relaxed)) % 4000;
-        let free = |port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok();
-        if free(port) && free(port + ADMIN_OFFSET) {
-            return port;
-        }
-    }
-    panic!("no free port from 20000 to 23999");
+    let is_free = |port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok();
+    let mut ports = (start..start + 4000).map(|number| 20_000 + number % 4000);
+    let port = ports.find(|port| super::reserve(port) && is_free(*port) && is_free(port + ADMIN_OFFSET));
+    port.expect("a port from 20000 to 23999 is free")
 }

@@ -14,6 +14,9 @@ const LIMIT: Duration = Duration::from_secs(90);
 
 const MISSING: &str = "is not installed; `cargo xtask tools` installs what the gate needs";
 
+/// The programs that a test may use without `#[ignore]`, so that a plain `cargo test` needs no others.
+const ON_EVERY_MACHINE: [&str; 5] = ["bash", "cc", "cp", "find", "sh"];
+
 pub(crate) struct Output {
     pub status: ExitStatus,
     pub stdout: String,
@@ -85,6 +88,9 @@ pub(crate) fn copy_folder(from: &Path, to: &Path, sparse: &str) {
 
 /// The command for an installed program. Panics if the program is missing.
 pub(crate) fn program(name: &str) -> Command {
+    if !ON_EVERY_MACHINE.contains(&name) {
+        require_the_tools(name);
+    }
     // The `sbin` folders may be in root's `PATH` only.
     let path = format!("{}:/usr/sbin:/sbin", std::env::var("PATH").unwrap_or_default());
     assert!(std::env::split_paths(&path).any(|folder| folder.join(name).exists()), "{name} {MISSING}");
@@ -123,7 +129,23 @@ fn read_aside(mut stream: impl Read + Send + 'static) -> std::thread::JoinHandle
 
 /// The folder in which `cargo xtask tools` has installed some clients. Panics if they are missing.
 fn installed(name: &str) -> PathBuf {
+    require_the_tools(name);
     let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).with_file_name(name);
     assert!(folder.join(".installed").exists(), "{} {MISSING}", folder.display());
     folder
+}
+
+fn require_the_tools(name: &str) {
+    if let Ok(f) = std::env::var("DISCOVER") {
+        use std::io::Write;
+        let _ = std::fs::File::options()
+            .append(true)
+            .create(true)
+            .open(f)
+            .unwrap()
+            .write_all(format!("{:?} {name}\n", std::env::args().collect::<Vec<_>>()).as_bytes());
+        return;
+    } // DISCOVER
+    let runs_ignored = std::env::args().any(|argument| argument == "--ignored" || argument == "--include-ignored");
+    assert!(runs_ignored, r#"this test uses {name}: mark it with #[ignore = "needs cargo xtask tools"]"#);
 }

@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
 
-use storage::batch::batches;
+use records::batch::batches;
 
 /// An open segment, which stays the same file when the broker replaces it.
 pub(crate) struct Segment {

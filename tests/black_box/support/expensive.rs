@@ -5,9 +5,9 @@
 
 use std::sync::LazyLock;
 
+use api::Api;
+use api::wire::shape::{self, Field, Form};
 use bytes::{BufMut, Bytes};
-use chronik::api::Api;
-use chronik::api::shape::{self, Field, Form};
 use kafka_protocol::messages::{ApiKey, FindCoordinatorRequest};
 
 use super::commits::commit;

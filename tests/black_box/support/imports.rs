@@ -11,7 +11,7 @@ use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProdu
 use kafka_protocol::messages::{DeleteRecordsRequest, ProduceRequest};
 use model::transaction::{Marker, Outcome, Producer};
 use model::{LeaderEpoch, ProducerId};
-use storage::batch::{self, BatchBuilder, NewRecord};
+use records::batch::{self, BatchBuilder, NewRecord};
 use uuid::Uuid;
 
 use super::eventually;

@@ -24,6 +24,8 @@ const KAFKA_TOOLS: [(&str, &str); 6] = [
     ("kafka-topics.sh", "TopicCommand"),
 ];
 
+const OTHER_PROGRAMS: [&str; 4] = ["curl", "jq", "kcat", "openssl"];
+
 pub(crate) struct Manual {
     text: String,
     variables: Vec<(String, String)>,
@@ -86,6 +88,11 @@ impl Manual {
         for (name, class) in KAFKA_TOOLS.iter().filter(|(name, _)| commands.contains(name)) {
             script += &function(name, &super::clients::kafka_tool(class, ""));
         }
+        // Checks that they are installed.
+        OTHER_PROGRAMS
+            .iter()
+            .filter(|name| commands.contains(*name))
+            .for_each(|name| _ = super::clients::program(name));
         let mut bash = without_test_variables(Command::new("bash"));
         bash.args(["-euo", "pipefail", "-c", &(script + commands)]).envs(self.variables.iter().cloned());
         run(bash.current_dir(self.folder.path()), &[], LIMIT)

@@ -8,7 +8,6 @@
 use std::fs::File;
 use std::net::Ipv4Addr;
 use std::os::fd::AsRawFd;
-use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
 
 use super::broker::Options;
@@ -37,8 +36,7 @@ pub(crate) struct Network {
 impl Network {
     /// Machines for brokers 1 to `count`.
     pub(crate) fn new(count: u8) -> Self {
-        static NEXT: AtomicU8 = AtomicU8::new(0);
-        let number = NEXT.fetch_add(1, Ordering::Relaxed);
+        let number = (0..40).find(|number| super::reserve(format!("network-{number}"))).expect("few networks exist");
         let process = std::process::id();
         // Private addresses that are probably free: no common software uses this range by default.
         let address = |host| Ipv4Addr::new(10, 213 + number, (process % 256) as u8, host);

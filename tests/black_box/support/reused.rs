@@ -4,7 +4,7 @@ use std::fs;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-use storage::batch;
+use records::batch;
 use storage::log::reuse;
 
 fn list(dir: &Path) -> impl Iterator<Item = PathBuf> + use<> {

@@ -34,7 +34,7 @@ impl Wire {
     /// Connects with TLS, and trusts the authority in this file.
     pub(crate) fn connect_securely(bootstrap: &str, authority: &std::path::Path) -> Self {
         let pairs = [("security.protocol", "SSL"), ("ssl.ca.location", authority.to_str().expect("it is text"))];
-        let settings = login::Settings::from_pairs(pairs).expect("they are valid");
+        let settings = kafka_client::Settings::from_pairs(pairs).expect("they are valid");
         Self(harness::wire::Wire::open_with(bootstrap, CLIENT_ID, &settings).expect("the broker listens"))
     }
 

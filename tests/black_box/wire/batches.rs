@@ -5,7 +5,7 @@ use kafka_protocol::messages::produce_response::PartitionProduceResponse;
 use model::ProducerId;
 use rdkafka::Offset;
 use rdkafka::consumer::Consumer;
-use storage::batch::{BatchBuilder, Compression as Codec, NewRecord};
+use records::batch::{BatchBuilder, Compression as Codec, NewRecord};
 
 use crate::support::load::{LIMIT, at_offset, create_topic, offsets, read_all, reader};
 use crate::support::wire::{Wire, batch, stored, stored_codecs, with_right_crc};

@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use kafka_protocol::messages::produce_response::PartitionProduceResponse;
 use kafka_protocol::messages::{ApiVersionsRequest, ProduceRequest};
-use storage::batch::{BatchBuilder, Compression, HEADER_BYTES, NewRecord};
-use storage::compression::compress;
+use records::batch::{BatchBuilder, Compression, HEADER_BYTES, NewRecord};
+use records::compression::compress;
 
 use crate::support::broker::{Broker, Options};
 use crate::support::load::{Record, create_topic, offsets, read_all};

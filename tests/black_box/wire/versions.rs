@@ -27,7 +27,7 @@ use uuid::Uuid;
 use crate::support::load::create_topic;
 use crate::support::wire::{Wire, batch, frame};
 use crate::support::{fresh_name, shared};
-use chronik::api::TABLE;
+use api::TABLE;
 
 const OFFSET_OUT_OF_RANGE: i16 = 1;
 const UNKNOWN_TOPIC_OR_PARTITION: i16 = 3;

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use anyhow::Result;
 use harness::wire::Wire;
-use login::Settings;
+use kafka_client::Settings;
 
 use crate::audit::Ledger;
 use crate::figures::SharedRecorder;

@@ -34,6 +34,7 @@ use crate::report::Output;
 const EXIT_UNUSABLE: u8 = 2;
 
 fn main() -> ExitCode {
+    program::record_commit!();
     program::refuse_misplaced_secrets(Options::command);
     program::print_docs_if_asked(Options::command);
     let mut command = Options::command();

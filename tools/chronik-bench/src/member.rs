@@ -49,7 +49,7 @@ const RETRY: Duration = Duration::from_millis(5);
 /// Open connections, by their address or comma-separated list of addresses.
 pub(crate) struct Connections {
     open: BTreeMap<String, Wire>,
-    login: login::Settings,
+    login: kafka_client::Settings,
 }
 
 impl Connections {

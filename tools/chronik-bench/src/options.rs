@@ -89,7 +89,7 @@ impl Compression {
 
 /// One run's settings, as typed and checked.
 #[derive(Clone, Debug, Parser, Serialize)]
-#[command(name = "chronik-bench", version = program::BUILD, about = ABOUT, long_about = LONG_ABOUT, after_long_help = EXAMPLES)]
+#[command(name = "chronik-bench", version = program::version::text(), about = ABOUT, long_about = LONG_ABOUT, after_long_help = EXAMPLES)]
 #[command(args_override_self = true, max_term_width = 120)]
 pub(crate) struct Options {
     /// Brokers [default: bootstrap.servers of --command-config, or localhost:9092]
@@ -342,7 +342,7 @@ impl Options {
     }
 
     /// How every connection is secured.
-    pub(crate) fn login(&self) -> login::Settings {
+    pub(crate) fn login(&self) -> kafka_client::Settings {
         self.command_config.clone().map(|config| config.0).unwrap_or_default()
     }
 

@@ -143,7 +143,7 @@ fn put_origin(html: &mut String, results: &Results, origin: &Origin) {
     }
     put("Load generator's machine", &origin.machine);
     put("Brokers' hardware", origin.broker_hardware.as_deref().unwrap_or("not stated (--broker-hardware)"));
-    put("Started", &format!("{}, by chronik-bench {}", origin.started, program::BUILD));
+    put("Started", &format!("{}, by chronik-bench {}", origin.started, program::version::text()));
     html.push_str("</dl>\n");
 }
 

@@ -4,7 +4,7 @@
 //! rebuild all of these files from the log.
 
 use model::epochs::EpochCache;
-use storage::batch::BatchHeader;
+use records::batch::BatchHeader;
 use storage::index::{OffsetEntry, OffsetIndex, TimeEntry, TimeIndex};
 
 /// Name of the file that maps each leader epoch to its first offset.

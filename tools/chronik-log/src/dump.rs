@@ -3,8 +3,8 @@
 use std::io::Write;
 
 use anyhow::Result;
-use storage::batch::read_marker;
-use storage::records::Records;
+use records::Records;
+use records::batch::read_marker;
 
 use crate::decode::Form;
 use crate::mapped::Mapped;

@@ -33,6 +33,7 @@ use options::{Command, Options};
 const EXIT_UNUSABLE: u8 = 2;
 
 fn main() -> ExitCode {
+    program::record_commit!();
     program::refuse_misplaced_secrets(Options::command);
     program::print_docs_if_asked(Options::command);
     let options = Options::parse();

@@ -14,7 +14,7 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 /// Use it on a stopped broker or on a copy: a batch that a running broker is still writing looks damaged. Unless
 /// the broker was stopped cleanly, the newest records may be only in its journals, which this tool does not read.
 #[derive(Debug, Parser)]
-#[command(name = "chronik-log", version = program::BUILD, after_help = EXAMPLES)]
+#[command(name = "chronik-log", version = program::version::text(), after_help = EXAMPLES)]
 pub(crate) struct Options {
     #[command(subcommand)]
     pub command: Command,

@@ -5,9 +5,9 @@ use std::io::{self, Write};
 use std::path::Path;
 
 use model::transaction::{Marker, Outcome};
+use records::Record;
+use records::batch::{BatchHeader, Compression};
 use serde_json::{Map, Value, json};
-use storage::batch::{BatchHeader, Compression};
-use storage::records::Record;
 
 use crate::decode::Decoded;
 use crate::walk::Bad;

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::io::Write;
 
 use anyhow::Result;
+use records::batch::BatchHeader;
 use serde_json::json;
-use storage::batch::BatchHeader;
 
 use crate::mapped::Mapped;
 use crate::options::Stats;

@@ -9,8 +9,8 @@ use std::path::{Path, PathBuf};
 use clap::{CommandFactory, Parser};
 use model::epochs::EpochCache;
 use model::{LeaderEpoch, ProducerId};
+use records::batch::{BatchBuilder, BatchHeader, Compression, NewRecord};
 use serde_json::Value;
-use storage::batch::{BatchBuilder, BatchHeader, Compression, NewRecord};
 use storage::index::IndexBuilder;
 use storage::producers::ProducerTable;
 

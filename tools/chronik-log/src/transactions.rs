@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use model::ProducerId;
 use model::transaction::Outcome;
-use storage::batch::{BatchHeader, read_marker};
+use records::batch::{BatchHeader, read_marker};
 use storage::index::AbortIndex;
 
 /// What the batches so far say about transactions.

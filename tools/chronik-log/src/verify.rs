@@ -7,10 +7,10 @@ use std::path::Path;
 
 use anyhow::Result;
 use model::epochs::EpochCache;
+use records::Records;
+use records::batch::BatchHeader;
 use serde_json::json;
-use storage::batch::BatchHeader;
 use storage::producers::ProducerTable;
-use storage::records::Records;
 
 use crate::companions::{EPOCHS_NAME, Places, check_epoch};
 use crate::mapped::Mapped;

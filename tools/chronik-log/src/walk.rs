@@ -4,7 +4,7 @@
 //! not below that of the batch before it. Nothing is returned after a bad batch.
 
 use model::LeaderEpoch;
-use storage::batch::{BatchError, BatchHeader, CRC_START, LENGTH_PREFIX_BYTES, batches, validate};
+use records::batch::{BatchError, BatchHeader, CRC_START, LENGTH_PREFIX_BYTES, batches, validate};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Fault {

@@ -40,7 +40,7 @@ use clap::builder::PossibleValuesParser;
 use clap::{Parser, Subcommand};
 use harness::broker;
 use harness::cluster::{Cluster, ports};
-use project::command::build_server;
+use project::build;
 use project::workspace;
 
 use security::Protocol;
@@ -153,7 +153,7 @@ fn main() -> ExitCode {
 
 /// Runs the suites, and updates the table in the docs for each suite that passed.
 fn run(options: &Options) -> Result<()> {
-    build_server()?;
+    build::server()?;
     match &options.task {
         Some(Task::ExactlyOnce(options)) => return exactly_once::run(options),
         Some(Task::TakeOver(options)) => return take_over::run(options),

@@ -21,7 +21,8 @@ use std::time::Instant;
 use anyhow::{Context, Result, ensure};
 use clap::Args;
 use clap::builder::PossibleValuesParser;
-use project::command::{build_release, command};
+use project::build;
+use project::command::command;
 use project::workspace;
 
 use crate::{java, kafka_tools, logs, network, python};
@@ -67,7 +68,7 @@ const PARTS: [Part; 5] = [
 
 pub(crate) fn run(options: &Options) -> Result<()> {
     if std::env::var_os(PREBUILT).is_none() {
-        build_release("chronik")?;
+        build::optimised("chronik")?;
     }
     let is_chosen = |part: &&Part| options.only.is_empty() || options.only.iter().any(|name| name == part.name);
     let parts: Vec<&Part> = PARTS.iter().filter(is_chosen).collect();
@@ -98,7 +99,7 @@ fn install_jars(suites: &[&str]) -> Result<()> {
 
 /// The `chronik` under test.
 fn chronik() -> PathBuf {
-    std::env::var_os(PREBUILT).map_or_else(|| workspace::release_binary("chronik"), Into::into)
+    std::env::var_os(PREBUILT).map_or_else(|| workspace::optimised_binary("chronik"), Into::into)
 }
 
 /// A file of this command's test programs.

@@ -13,7 +13,7 @@ pub mod process;
 pub mod requests;
 pub mod secrets;
 
-pub use login::wire;
+pub use kafka_client::wire;
 
 use std::time::{Duration, Instant};
 

@@ -10,7 +10,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
-use keys::issue::{Authority, CERTIFICATE_DAYS};
+use tls::issue::{Authority, CERTIFICATE_DAYS};
 
 pub const USER: &str = "tester";
 pub const MECHANISM: &str = "SCRAM-SHA-512";

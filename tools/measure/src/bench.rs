@@ -124,7 +124,14 @@ fn rounds(count: u32, measure: fn() -> Result<Value>) -> Result<Value> {
 }
 
 fn floor() -> Result<Value> {
-    results::last_json(&output(&mut cargo(["bench", "--quiet", "--package", "chronik", "--bench", "floor"]))?)
+    results::last_json(&output(&mut cargo([
+        "bench",
+        "--quiet",
+        "--profile",
+        project::build::profile(),
+        "--bench",
+        "floor",
+    ]))?)
 }
 
 fn broker() -> Result<Cluster> {

@@ -4,7 +4,8 @@
 //! Invariants: a run with failed records is an error, and yields no figures.
 
 use anyhow::{Context, Result, ensure};
-use project::command::{build_release, capture, command, quietly};
+use project::build;
+use project::command::{capture, command, quietly};
 use project::{results, workspace};
 use serde_json::Value;
 
@@ -36,7 +37,7 @@ impl Figures {
 pub(crate) fn build() -> Result<()> {
     match std::env::var_os(PREBUILT) {
         Some(program) => quietly(&mut command(program, ["--version"])).context(PREBUILT),
-        None => build_release("chronik-bench").map(drop),
+        None => build::optimised("chronik-bench").map(drop),
     }
 }
 
@@ -47,7 +48,7 @@ pub(crate) fn run(bootstrap: &str, arguments: &str) -> Result<Figures> {
 
 /// As [`run`], with further arguments that may contain spaces.
 pub(crate) fn run_with(bootstrap: &str, arguments: &str, further: &[&str]) -> Result<Figures> {
-    let program = std::env::var_os(PREBUILT).map_or_else(|| workspace::release_binary("chronik-bench"), Into::into);
+    let program = std::env::var_os(PREBUILT).map_or_else(|| workspace::optimised_binary("chronik-bench"), Into::into);
     let mut bench = command(program, arguments.split_whitespace());
     bench.args(further).args(["--bootstrap-servers", bootstrap, "--quiet", "--json", "-"]);
     let figures = parse(&capture(&mut bench)?)?;

@@ -27,7 +27,7 @@ use anyhow::Result;
 use clap::Parser;
 use harness::broker::Options;
 use harness::cluster::Cluster;
-use project::command::build_server;
+use project::build;
 use project::workspace;
 
 #[derive(Parser)]
@@ -66,7 +66,7 @@ fn main() -> ExitCode {
 }
 
 fn build() -> Result<()> {
-    build_server().and_then(|()| chronik_bench::build())
+    build::server().and_then(|()| chronik_bench::build())
 }
 
 /// Starts the server under test, with these `name=value` settings.

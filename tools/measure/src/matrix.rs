@@ -23,7 +23,7 @@ use std::path::PathBuf;
 use std::time::Instant;
 
 use anyhow::{Result, ensure};
-use project::command::build_server;
+use project::build;
 use project::install::kafka;
 use project::results::Origin;
 
@@ -78,7 +78,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
 
 fn build(options: &Options, sides: &[Side]) -> Result<()> {
     if sides.contains(&Side::Chronik) && !options.is_remote() {
-        build_server()?;
+        build::server()?;
     }
     if options.shapes(1).iter().any(|shape| matches!(shape.client, Client::Java(_))) {
         kafka::install()?;

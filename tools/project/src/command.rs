@@ -5,7 +5,7 @@
 
 use std::ffi::OsStr;
 use std::io::{BufRead, BufReader};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, bail, ensure};
@@ -32,28 +32,6 @@ pub fn cargo(arguments: impl IntoIterator<Item: AsRef<OsStr>>) -> Command {
         cargo.env_remove(name);
     }
     cargo
-}
-
-/// A cargo command over the whole workspace, in the profile that all steps of the gate share.
-pub fn gate_cargo(subcommand: &str) -> Command {
-    let mut cargo = cargo([subcommand, "--profile", "gate", "--workspace"]);
-    // Without this, librdkafka is optimised in every profile, which costs more build time than it saves in the tests.
-    cargo.env("CFLAGS", "-O0 -g0");
-    cargo
-}
-
-/// Builds a program of the workspace as a release, and returns its path.
-pub fn build_release(name: &str) -> Result<PathBuf> {
-    run(&mut cargo(["build", "--quiet", "--release", "--bin", name]))?;
-    Ok(crate::workspace::release_binary(name))
-}
-
-/// Builds the server under test, unless `CHRONIK_TEST_SERVER` names one.
-pub fn build_server() -> Result<()> {
-    match std::env::var_os("CHRONIK_TEST_SERVER") {
-        Some(_) => Ok(()),
-        None => build_release("chronik-server").map(drop),
-    }
 }
 
 /// Runs the command, and prints its output.

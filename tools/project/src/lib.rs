@@ -3,6 +3,7 @@
 //!
 //! Invariants: this package builds in seconds and without C libraries, as xtask must.
 
+pub mod build;
 pub mod command;
 pub mod install;
 pub mod results;

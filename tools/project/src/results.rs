@@ -1,6 +1,7 @@
 //! Stores results of benchmarks: one line of JSON for each command, in bench-results/.
 //!
 //! Invariants: each line names the commit that was measured. Nothing is stored from a tree with uncommitted changes.
+//!   A run that stores its figures builds its programs in the profile `dist`.
 //! Not here: measuring.
 
 use std::fs;
@@ -10,7 +11,7 @@ use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 
 use crate::command::{command, output};
-use crate::workspace;
+use crate::{build, workspace};
 
 /// The last line of a program's output that is a JSON object.
 pub fn last_json(output: &str) -> Result<Value> {
@@ -24,15 +25,24 @@ fn tree_is_clean() -> Result<bool> {
     Ok(changed.trim().is_empty())
 }
 
-/// Returns an error if the tree has uncommitted changes.
+/// Announces a run that stores its figures, before it builds anything. Fails if the tree has uncommitted changes.
 pub fn require_clean_tree() -> Result<()> {
     ensure!(tree_is_clean()?, "the tree has changes: a result must name the commit that it measured");
+    build::for_stored_figures();
     Ok(())
 }
 
-/// Stores a result as [`store`] does. If the tree has uncommitted changes, prints that the result is not stored.
-pub fn store_if_clean(file: &str, what: Value) -> Result<()> {
+/// Announces a run that ends with [`store_if_clean`], before it builds anything.
+pub fn plan_to_store() -> Result<()> {
     if tree_is_clean()? {
+        build::for_stored_figures();
+    }
+    Ok(())
+}
+
+/// Stores a result as [`store`] does. If the tree has had uncommitted changes, prints that the result is not stored.
+pub fn store_if_clean(file: &str, what: Value) -> Result<()> {
+    if build::profile() == "dist" && tree_is_clean()? {
         return store(file, what);
     }
     println!("not stored: the tree has changes");

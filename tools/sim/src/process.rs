@@ -5,7 +5,6 @@ use std::net::IpAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use chronik::mesh;
 use chronik::server::{self, Setup, metadata_core, shard_core};
 use config::process::Machine;
 use config::{Config, Given, Origin, Sources};
@@ -100,8 +99,7 @@ impl Broker {
             self.started_ns.set(executors[0].now().0);
             let (_, stop) = stop_pair();
             let config = Arc::new(self.config(ip, shards));
-            let security =
-                chronik::security::Security::start(&config, &metrics.security, [0; 32]).expect("it has no files");
+            let security = security::Security::start(&config, &metrics.security, [0; 32]).expect("it has no files");
             let setup = Setup { config, metrics, stop, shards, admin: Arc::default(), security };
             let earlier = Running::newest_image([&self.running]);
             self.running.0.replace(Some(Shown { setup: setup.clone(), image: None, earlier }));
@@ -166,7 +164,7 @@ impl Broker {
         config.first_producer_epoch = self.first_producer_epoch;
         config.producer_bytes_max = self.producer_bytes_max;
         config.fetched_bytes_max = self.fetched_bytes_max;
-        config.log_limits = self.has_tiny_log_limits.then_some(storage::log::LogLimits::TINY);
+        config.log_limits = self.has_tiny_log_limits.then_some(model::log::LogLimits::TINY);
         config.journal = journal::BOUNDS;
         config
     }

@@ -5,7 +5,7 @@ use std::fmt;
 use anyhow::Result;
 use bytes::Bytes;
 use kafka_protocol::records::RecordBatchDecoder;
-use storage::batch::BatchHeader;
+use records::batch::BatchHeader;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Record {

@@ -16,7 +16,7 @@ use cluster::raft_log::{Identity, open};
 use metadata::change::Change;
 use metadata::image::Image;
 use model::PartitionId;
-use storage::batch::{BatchHeader, validate};
+use records::batch::{BatchHeader, validate};
 use storage::data_dir::places::{self, Places};
 use storage::disk::{BLOCK_BYTES, Disk, SimDisk, SimDiskOptions, sim_block_on};
 use storage::epoch_journal::{self, EpochChange, EpochChanges};

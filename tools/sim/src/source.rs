@@ -14,7 +14,7 @@ use model::transaction::{Marker, Outcome, Producer};
 use model::{LeaderEpoch, ProducerId};
 use rand::Rng;
 use rand::rngs::SmallRng;
-use storage::batch::{self, BatchBuilder, BatchHeader, NewRecord};
+use records::batch::{self, BatchBuilder, BatchHeader, NewRecord};
 
 use crate::mix::RECORD_AGE_MS;
 use crate::record::Record;

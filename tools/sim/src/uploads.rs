@@ -6,7 +6,7 @@ use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use metadata::image::{Image, Tier};
 use model::PartitionId;
-use store::sim::SimStore;
+use remote_store::sim::SimStore;
 use tier::{Kind, List, Location, Name};
 
 use crate::replicas::ReplicaLog;
@@ -50,7 +50,7 @@ impl Uploads {
             let mut block = self.object(store, format!("{folder}/{name}/{part}"))?.split_off(position as usize);
             block.truncate(entry.bytes as usize);
             if self.log.batches.is_empty() {
-                self.log.begin_at(storage::batch::BatchHeader::parse(&block)?.base_offset);
+                self.log.begin_at(records::batch::BatchHeader::parse(&block)?.base_offset);
             }
             let (rest, end) = (self.log.append(block)?, self.log.end_offset);
             ensure!(rest.is_empty() && end == entry.end_offset, "{name} does not continue at offset {end}");

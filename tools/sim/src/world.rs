@@ -14,10 +14,10 @@ use net::stream::Net;
 use net::stream::sim::{SimNet, SimNetOptions};
 use rand::rngs::SmallRng;
 use rand::{Rng, RngCore, SeedableRng};
+use remote_store::sim::SimStore;
 use runtime::Rt;
 use runtime::sim::{Death, SimExecutor, SimRuntime};
 use storage::disk::{Disk, SimDisk, SimDiskOptions};
-use store::sim::SimStore;
 
 use crate::nemesis::Rot;
 use crate::trace::Trace;

@@ -7,17 +7,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Result, ensure};
-use project::command::{command, gate_cargo, run as run_command};
+use project::build::{TESTS_AND_SIMULATOR, debug_cargo};
+use project::command::{command, run as run_command};
 use project::{install, workspace};
 use serde::{Deserialize, Serialize};
 
-use crate::ci::programs::{BLACK_BOX, Program};
+use crate::ci::programs::{self, BLACK_BOX, Program};
 use crate::ci::report::{self, Outcome};
-use crate::ci::{self, Step, Tally};
+use crate::ci::{Step, Tally};
 
 /// Few, because the simulator is not optimised here.
 const SEEDS: &str = "1..5";
@@ -40,32 +40,24 @@ pub(crate) fn run() -> Result<()> {
     let (started, mut programs) = (Instant::now(), Vec::new());
     let step = |name: &str, run: &mut dyn FnMut(&mut Tally) -> Result<()>| Outcome::of(name.to_owned(), run);
     let mut done = vec![
-        step("fmt", &mut |tally| ci::execute(Step::Fmt, None, tally)),
-        step("tidy", &mut |tally| ci::execute(Step::Tidy, None, tally)),
+        step("fmt", &mut |tally| Step::Fmt.run(&|_| true, tally)),
+        step("tidy", &mut |tally| Step::Tidy.run(&|_| true, tally)),
         step("clippy", &mut |_| {
-            run_command(quick_cargo("clippy").args(["--quiet", "--all-targets", "--", "-D", "warnings"]))
+            run_command(debug_cargo("clippy", "dev").args(["--all-targets", "--", "-D", "warnings"]))
         }),
         step("build", &mut |_| {
             install::all()?;
-            programs = Program::build(quick_cargo("test").args(["--lib", "--bins", "--tests"]))?;
-            run_command(quick_cargo("build").args(["--quiet", "--bin", "sim", "--example", "broken-server"]))
+            Program::build(debug_cargo("build", "dev").args(TESTS_AND_SIMULATOR)).map(|built| programs = built)
         }),
     ];
     if let Some(black_box) = programs.iter().find(|program| program.name == BLACK_BOX) {
         done.extend([
             step("test", &mut |tally| run_changed(&programs, tally)),
-            step("sim", &mut |_| run_command(&mut command(workspace::gate_binary("sim"), ["--seeds", SEEDS]))),
+            step("sim", &mut |_| run_command(&mut command(workspace::debug_binary("sim"), ["--seeds", SEEDS]))),
             step("black-box", &mut |tally| run_black_box(black_box, tally)),
         ]);
     }
     report::conclude(&done, started.elapsed(), "Their output is above")
-}
-
-/// Builds incrementally, and optimises nothing.
-fn quick_cargo(subcommand: &str) -> Command {
-    let mut cargo = gate_cargo(subcommand);
-    cargo.args(["--config", ".cargo/quick.toml"]);
-    cargo
 }
 
 /// What earlier checks have found out.
@@ -90,12 +82,12 @@ fn run_changed(programs: &[Program], tally: &mut Tally) -> Result<()> {
         }
         let (slow, earlier) = (record.slow.entry(program.name.clone()).or_default(), tally.times.len());
         left_out += slow.len();
-        match program.run(|test| !slow.contains(test), tally) {
+        match programs::run(std::slice::from_ref(program), &|test| !slow.contains(test), tally) {
             Ok(()) => _ = record.passed.insert(program.file.clone(), changed),
             Err(_) => failed.push(program.name.as_str()),
         }
         let took_long =
-            tally.times[earlier..].iter().filter(|(time, test)| *time > SLOW && !tally.failures.contains(test));
+            tally.times[earlier..].iter().filter(|(time, test)| time.wall > SLOW && !tally.failures.contains(test));
         slow.extend(took_long.map(|(_, test)| test.clone()));
         fs::write(&path, serde_json::to_vec(&record)?)?;
     }
@@ -109,8 +101,9 @@ fn modified(file: &Path) -> Option<SystemTime> {
 }
 
 fn run_black_box(program: &Program, tally: &mut Tally) -> Result<()> {
-    let tests = program.tests()?;
+    let tests = program.tests(&[])?;
     let unknown = BLACK_BOX_TESTS.iter().find(|start| !tests.iter().any(|test| test.starts_with(*start)));
     ensure!(unknown.is_none(), "no test's name begins with {unknown:?}");
-    program.run(|test| BLACK_BOX_TESTS.iter().any(|start| test.starts_with(start)), tally)
+    let is_wanted = |test: &str| BLACK_BOX_TESTS.iter().any(|start| test.starts_with(start));
+    programs::run(std::slice::from_ref(program), &is_wanted, tally)
 }

@@ -6,11 +6,13 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use clap::Args;
-use project::command::{build_release, build_server, gate_cargo, watched};
+use project::build;
+use project::command::watched;
 use project::install::{Need, conda, ensure_packages, seaweedfs};
 use project::{results, workspace};
 
 use crate::ci::Tally;
+use crate::ci::programs::Program;
 
 /// The goal for the ratio of p99 produce latency with compaction to p99 produce latency without it.
 const COMPACTION_P99_RATIO_MAX: f64 = 1.2;
@@ -84,6 +86,7 @@ pub(crate) struct CopiesOptions {
 
 /// Measures the copy of a large replica, and producers beside a copy and beside a slow follower. Stores the figures.
 pub(crate) fn copies(options: &CopiesOptions) -> Result<()> {
+    results::plan_to_store()?;
     ensure_packages(Need::Clients)?;
     for test in ["figures::a_large_replica", "figures::one_follower"] {
         let lines = pass(black_box(test)?.env("CHRONIK_COPY_MEGABYTES", options.megabytes.to_string()))?;
@@ -102,11 +105,13 @@ pub(crate) struct SitesOptions {
 
 /// Takes two sites through a cut, a planned switch and a failover, and stores the figures of asynchronous replicas.
 pub(crate) fn sites(options: &SitesOptions) -> Result<()> {
+    results::plan_to_store()?;
     tests_with_figures(black_box("cluster::sites::")?.env("CHRONIK_CUT_SECONDS", options.cut.to_string()))
 }
 
 /// Lets four client libraries read from followers through faults, and stores the latency of such reads.
 pub(crate) fn follower_reads() -> Result<()> {
+    results::plan_to_store()?;
     tests_with_figures(&mut black_box("cluster::follower_reads::")?)
 }
 
@@ -130,6 +135,9 @@ pub(crate) struct TieringOptions {
 /// Takes tiered topics through faults of the brokers and the store, or measures them and stores the figures.
 pub(crate) fn tiering(options: &TieringOptions) -> Result<()> {
     project::install::all()?;
+    if options.figures {
+        results::plan_to_store()?;
+    }
     let mut test = black_box(if options.figures { "tiering::figures::" } else { "tiering::campaign::" })?;
     match &*options.store {
         "seaweedfs" => _ = test.env("PATH", seaweedfs::path_with_weed()?),
@@ -141,7 +149,7 @@ pub(crate) fn tiering(options: &TieringOptions) -> Result<()> {
         return pass(test.env("CHRONIK_TIERING_SECONDS", options.seconds.to_string())).map(drop);
     }
     if std::env::var_os("CHRONIK_TEST_BENCH").is_none() {
-        test.env("CHRONIK_TEST_BENCH", build_release("chronik-bench")?);
+        test.env("CHRONIK_TEST_BENCH", build::optimised("chronik-bench")?);
     }
     tests_with_figures(test.env("CHRONIK_TIERING_PERCENT", options.percent.to_string()))
 }
@@ -240,6 +248,7 @@ pub(crate) fn groups(options: &GroupsOptions) -> Result<()> {
 /// Compacts a large topic. Measures how far it shrinks and how much it disturbs producers and consumers, and stores the
 /// figures.
 pub(crate) fn compaction(options: &CompactionOptions) -> Result<()> {
+    results::plan_to_store()?;
     let mut test = black_box("compaction::large")?;
     let lines = pass(test.env("CHRONIK_COMPACTION_GIGABYTES", options.gigabytes.to_string()))?;
     let figures = results::last_json(&lines.join("\n"))?;
@@ -276,17 +285,10 @@ pub(crate) fn pass(tests: &mut Command) -> Result<Vec<String>> {
     Ok(lines)
 }
 
-/// A command that runs black-box tests against the release build, unless CHRONIK_TEST_SERVER names another server.
+/// A command that runs black-box tests against an optimised server, unless CHRONIK_TEST_SERVER names another.
 pub(crate) fn black_box(tests: &str) -> Result<Command> {
-    // The gate's profile, in which the tests are usually built already.
-    let mut command = gate_cargo("test");
-    command.args(["--test", "black_box", tests, "--", "--include-ignored", "--nocapture"]);
-    // The tests of `chronik` make Cargo build that program too.
-    ensure!(
-        gate_cargo("test").args(["--quiet", "--test", "*", "--no-run"]).status()?.success(),
-        "the build has failed"
-    );
-    build_server()?;
-    command.env("CHRONIK_TEST_SERVER", workspace::server());
+    let mut command = Program::black_box()?.command();
+    build::server()?;
+    command.args([tests, "--include-ignored", "--nocapture"]).env("CHRONIK_TEST_SERVER", workspace::server());
     Ok(command)
 }

@@ -22,8 +22,8 @@ use std::process::Command;
 
 use anyhow::{Context, Result};
 use clap::{Args, Parser, Subcommand};
-use project::command::{build_release, gate_cargo, run};
-use project::{install, workspace};
+use project::build;
+use project::install;
 
 /// Chronik's development tasks.
 #[derive(Parser)]
@@ -39,12 +39,16 @@ enum Task {
     Check,
     /// Runs the whole gate: formatting, lints, house rules, tests, docs, real clients, simulation seeds, fuzzing.
     Ci(ci::Options),
-    /// One step of the gate, for its second lane.
+    /// One step of the gate, in the process that the gate starts for it.
     #[command(hide = true)]
-    Step { step: ci::Step },
+    Step {
+        step: ci::Step,
+        #[arg(long)]
+        failed: bool,
+    },
     /// Checks the house rules that no compiler checks: layers, file headers, allow-lists.
     Tidy,
-    /// Generates src/api/schemas.rs from Kafka's message schemas.
+    /// Generates the shapes of requests from Kafka's message schemas.
     Schemas,
     /// Installs the foreign clients and tools that the tests use (Debian packages, Kafka's jars, Python clients).
     Tools,
@@ -134,7 +138,7 @@ fn main() -> std::process::ExitCode {
     let outcome = match Arguments::parse().task {
         Task::Check => check::run(),
         Task::Ci(options) => ci::run(&options),
-        Task::Step { step } => ci::execute(step, None, &mut ci::Tally::default()),
+        Task::Step { step, failed } => ci::run_step(step, failed),
         Task::Tidy => tidy::run(),
         Task::Schemas => schemas::run(),
         Task::Tools => install::all(),
@@ -173,14 +177,13 @@ fn main() -> std::process::ExitCode {
     }
 }
 
-/// The tool is built as a release, because it times requests of its own.
+/// The tool is optimised, because it times requests of its own.
 fn measure() -> Result<()> {
-    forward(&build_release("measure")?, 1)
+    forward(&build::optimised("measure")?, 1)
 }
 
 fn clients(skipped: usize) -> Result<()> {
-    run(gate_cargo("build").args(["--quiet", "--bin", "clients"]))?;
-    forward(&workspace::gate_binary("clients"), skipped)
+    forward(&build::as_for_tests("clients")?, skipped)
 }
 
 /// Replaces this process with a tool, which gets all but the first `skipped` words of the command line.

@@ -64,8 +64,8 @@ fn version() -> Result<String> {
 fn build() -> Result<PathBuf> {
     ensure_packages(Need::Build)?;
     let programs = PROGRAMS.iter().flat_map(|program| ["--bin", program]);
-    run_command(cargo(["build", "--release", "--locked"]).args(programs))?;
-    Ok(workspace::target().join("release"))
+    run_command(cargo(["build", "--profile=dist", "--locked"]).args(programs))?;
+    Ok(workspace::target().join("dist"))
 }
 
 fn deb(binaries: &Path, folder: &Path, version: &str) -> Result<PathBuf> {

@@ -21,9 +21,12 @@ use std::time::Instant;
 
 use anyhow::{Context, Result, bail, ensure};
 use clap::{Args, ValueEnum};
-use project::command::{cargo, command, gate_cargo, output, quietly, run as run_command};
+use project::build;
+use project::command::{cargo, command, quietly, run as run_command};
 use project::install::{Need, ensure_packages};
 use project::workspace;
+
+use crate::ci::programs::Program;
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
 
@@ -151,7 +154,7 @@ fn prepare(options: &Options) -> Result<Boot> {
         file_system: options.fs.driver().to_owned(),
         disk_bytes: DISK_BYTES,
         guest: copy(&std::env::current_exe()?, "guest")?,
-        test_binary: copy(&black_box_binary()?, "test")?,
+        test_binary: copy(&Program::black_box()?.file, "test")?,
         server: copy(&server, "server")?,
         scratch: workspace::target().join("tmp"),
         home,
@@ -169,8 +172,8 @@ fn build_server(broken: bool) -> Result<PathBuf> {
         false => ("--bin", "chronik-server", "chronik-server"),
         true => ("--example", "broken-server", "examples/broken-server"),
     };
-    run_command(&mut cargo(["build", "--quiet", "--release", "--package", "chronik", kind, name]))?;
-    Ok(workspace::release_binary(path))
+    run_command(&mut cargo(["build", "--quiet", "--profile", build::profile(), kind, name]))?;
+    Ok(workspace::optimised_binary(path))
 }
 
 /// Creates an empty file system in a sparse file.
@@ -194,18 +197,4 @@ fn repair(disk: &Path) -> Result<()> {
     let said = String::from_utf8_lossy(&repaired.stdout);
     ensure!(matches!(repaired.status.code(), Some(0 | 1)), "fsck.ext4 ended with {}:\n{said}", repaired.status);
     Ok(())
-}
-
-/// Builds the black-box tests, and returns the path that cargo reports.
-fn black_box_binary() -> Result<PathBuf> {
-    // The same build as the gate's, so that it is usually there already.
-    let said = output(gate_cargo("test").args(["--quiet", "--test", "*", "--no-run", "--message-format=json"]))?;
-    let executable = said.lines().rev().find_map(|line| {
-        let message: serde_json::Value = serde_json::from_str(line).ok()?;
-        let is_it = message["target"]["name"] == "black_box";
-        is_it.then(|| message["executable"].as_str().map(PathBuf::from))?
-    });
-    let executable = executable.context("cargo did not say where the tests are")?;
-    ensure!(executable.exists(), "{} is not there", executable.display());
-    Ok(executable)
 }

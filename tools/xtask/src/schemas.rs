@@ -1,4 +1,4 @@
-//! Generates `src/api/schemas.rs` for the APIs in `src/api.rs`, from the message schemas in Kafka's client library.
+//! Generates `crates/broker/api/src/wire/schemas.rs` for the APIs in `crates/broker/api/src/lib.rs`, from the message schemas in Kafka's client library.
 //!
 //! Invariants: the schemas are read from the jar, and never copied into the repository.
 
@@ -32,7 +32,7 @@ pub(crate) fn run() -> Result<()> {
     kafka::install()?;
     let release = kafka::version()?;
     let (mut shapes, mut codes, mut pauses) = (String::new(), String::new(), String::new());
-    for (api, served) in workspace::read("src/api.rs")?.lines().filter_map(api_row) {
+    for (api, served) in workspace::read("crates/broker/api/src/lib.rs")?.lines().filter_map(api_row) {
         let request = read(&release, &format!("{api}Request"))?;
         shapes += &format!("    {api} {}\n", block(&request, &request, &served, 4, api.len() + 5)?);
         let response = read(&release, &format!("{api}Response"))?;
@@ -50,7 +50,7 @@ pub(crate) fn run() -> Result<()> {
          super::shape::requests! {{\n{shapes}}}\n\nsuper::error::responses! {{\n{codes}}}\n\n\
          super::throttle::pauses! {{\n{pauses}}}\n"
     );
-    Ok(fs::write(workspace::root().join("src/api/schemas.rs"), text)?)
+    Ok(fs::write(workspace::root().join("crates/broker/api/src/wire/schemas.rs"), text)?)
 }
 
 /// Parses a row such as `JoinGroup 0..=9 => join_group::run,`.

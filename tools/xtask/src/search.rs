@@ -5,14 +5,14 @@
 //! Why fuzz targets are tests: they run on stable Rust, compile with everything else, and run briefly with all other
 //!   tests.
 
-use std::path::PathBuf;
-use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use clap::Args;
-use project::command::{cargo, command, gate_cargo, output, run};
-use project::workspace;
+use project::command::{cargo, command, run};
+use project::{build, workspace};
+
+use crate::ci::programs::Program;
 
 /// Simulation seeds that the gate runs, each with its own mix.
 const GATE_SEEDS: &str = "1..201";
@@ -42,44 +42,35 @@ pub(crate) struct FuzzOptions {
 /// Runs the simulator with these arguments.
 pub(crate) fn sim(options: &SimOptions) -> Result<()> {
     match options.long {
-        true => run(cargo(["run", "--quiet", "--profile=search", "--package=sim", "--"]).args(&options.arguments)),
-        false => run(&mut command(build_with_tests("sim")?, &options.arguments)),
+        true => run(cargo(["run", "--quiet", "--profile=search", "--bin=sim", "--"]).args(&options.arguments)),
+        false => run(&mut command(build::as_for_tests("sim")?, &options.arguments)),
     }
-}
-
-/// Builds a program together with an example, as the gate's other steps do. Otherwise its dependencies would get other
-/// features, and cargo would build them again.
-pub(crate) fn build_with_tests(name: &str) -> Result<PathBuf> {
-    run(gate_cargo("build").args(["--quiet", "--bin", name, "--example", "broken-server"]))?;
-    Ok(workspace::gate_binary(name))
 }
 
 /// Runs the seeds that every change must pass, and checks that the simulator finds every injected fault.
 pub(crate) fn sim_in_the_gate() -> Result<()> {
     for arguments in [["--seeds", GATE_SEEDS], ["--find-injected", GATE_SEEDS_TO_FIND]] {
-        sim(&SimOptions { long: false, arguments: arguments.map(Into::into).to_vec() })?;
+        run(&mut command(workspace::debug_binary("sim"), arguments))?;
     }
     Ok(())
 }
 
 /// Runs every fuzz target for its share of the time.
 pub(crate) fn fuzz(options: &FuzzOptions) -> Result<()> {
-    fuzz_for(Duration::from_secs(options.seconds), || cargo(["test", "--release", "--workspace"]))
+    let programs = Program::build(&mut cargo(["build", "--quiet", "--profile=measure", "--test=fuzz*"]))?;
+    fuzz_for(Duration::from_secs(options.seconds), &programs)
 }
 
-/// Runs every test named `fuzz_*` in a test file named `fuzz*`, one after the other, each for an equal share of `time`.
-/// `cargo` returns the command that tests the workspace; in the gate it uses the gate's profile, for which the tests
-/// are already built.
-pub(crate) fn fuzz_for(time: Duration, cargo: impl Fn() -> Command) -> Result<()> {
-    let tests = |arguments: &[&str]| {
-        let mut tests = cargo();
-        tests.args(["--quiet", "--test", "fuzz*", "--", "fuzz_"]).args(arguments);
-        tests
-    };
-    let listed = output(&mut tests(&["--list"]))?;
-    let targets = listed.lines().filter(|line| line.ends_with(": test")).count();
+/// Runs every test named `fuzz_*` in a program named `fuzz*`, one after the other, each for an equal share of `time`.
+pub(crate) fn fuzz_for(time: Duration, programs: &[Program]) -> Result<()> {
+    let programs = || programs.iter().filter(|program| program.name.starts_with("fuzz"));
+    let targets = programs().map(|program| Ok(program.tests(&["fuzz_"])?.len())).sum::<Result<usize>>()?;
     ensure!(targets > 0, "there is no fuzz target");
     let share = time / u32::try_from(targets).context("too many fuzz targets")?;
     println!("{targets} fuzz targets, {:.1} s each", share.as_secs_f64());
-    run(tests(&["--test-threads=1", "--show-output"]).env("CHRONIK_FUZZ_MS", share.as_millis().to_string()))
+    programs().try_for_each(|program| {
+        let mut tests = program.command();
+        tests.args(["fuzz_", "--test-threads=1", "--show-output"]);
+        run(tests.env("CHRONIK_FUZZ_MS", share.as_millis().to_string()))
+    })
 }

@@ -17,7 +17,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, ensure};
 use source::Source;
 
-use crate::workspace;
+use project::workspace;
 
 /// Files with more lines than this get a notice.
 const LINES_NOTICED: usize = 450;

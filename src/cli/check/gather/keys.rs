@@ -5,13 +5,13 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
+use auth::principal::Rules;
+use auth::settings::{File, KeyStore};
 use config::Config;
 use runtime::Rt;
-use security::principal::Rules;
-use security::settings::{File, KeyStore};
+use security::stores::{Store, Stores};
 
 use crate::cli::check::facts::{Certificate, Keys};
-use crate::security::stores::{Store, Stores};
 
 pub(super) fn gather(config: &Config, settings_file: Option<&Path>, of_clients: &[PathBuf]) -> Keys {
     let (policy, now_ms, mut keys) = (&config.security, Rt::Ring.wall_ms(), Keys::default());
@@ -44,8 +44,8 @@ fn try_client(config: &Config, path: &Path, now_ms: i64, keys: &mut Keys) {
         };
         let file = File { setting: "--client-certificate".into(), path: path.into() };
         let mut admit = || {
-            let keys::AdmittedClient { subject, is_ca } =
-                keys::check_client(&file, trusted, now_ms).map_err(|error| error.to_string())?;
+            let tls::AdmittedClient { subject, is_ca } =
+                tls::check_client(&file, trusted, now_ms).map_err(|error| error.to_string())?;
             may_sign |= is_ca;
             match Rules::parse(&tls.principal_rules)?.apply(&subject) {
                 _ if listener.sasl.is_some() => Ok(format!("{} is admitted", path.display())),

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use store::{Options, RealStore, Store, StoreError};
+use remote_store::{Options, RealStore, Store, StoreError};
 use url::Url;
 use uuid::Uuid;
 

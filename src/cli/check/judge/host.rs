@@ -1,11 +1,11 @@
 //! Judges the kernel, the limits, the memory, the processors and the clock.
 
 use config::Config;
+use limits::ShardMemory;
 use operator::table::{count, size};
 
 use crate::cli::check::facts::{Host, IoUring};
 use crate::cli::check::report::Finding;
-use crate::limits::{self, ShardMemory};
 
 const KERNEL_MIN: (u32, u32) = (6, 1);
 /// Reading these takes a system call and microseconds, and the broker reads the clock for every request.

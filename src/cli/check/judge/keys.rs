@@ -1,7 +1,7 @@
 //! Judges keys, certificates and users.
 
-use keys::{Flaw, FlawKind};
 use operator::table::count;
+use tls::{Flaw, FlawKind};
 
 use crate::cli::check::facts::{Certificate, Keys};
 use crate::cli::check::report::Finding;

@@ -9,8 +9,8 @@ use std::ops::Range;
 use model::ProducerId;
 use model::epochs::EpochCache;
 use model::transaction::{Marker, Outcome};
+use records::batch::{self, BatchHeader};
 
-use crate::batch::{self, BatchHeader};
 use crate::disk::DiskError;
 use crate::index::{AbortEntry, AbortIndex};
 use crate::log::Log;

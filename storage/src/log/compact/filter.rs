@@ -17,12 +17,12 @@ use std::ops::Range;
 
 use model::injected::LogFaults;
 use model::{LeaderEpoch, ProducerId};
+use records::batch::{BadBatch, BatchHeader, DECOMPRESSED_BYTES_MAX, DELETE_HORIZON, HEADER_BYTES, batches};
+use records::compression::compress;
+use records::{Record, Records};
 
 use super::latest::{KeyHasher, LatestOffsets};
-use crate::batch::{BadBatch, BatchHeader, DECOMPRESSED_BYTES_MAX, DELETE_HORIZON, HEADER_BYTES, batches};
-use crate::compression::compress;
 use crate::index::AbortEntry;
-use crate::records::{self, Record, Records};
 
 pub(super) struct Filter {
     pub(super) hasher: KeyHasher,

@@ -5,7 +5,8 @@
 
 use std::path::Path;
 
-use crate::batch::BatchHeader;
+use records::batch::BatchHeader;
+
 use crate::disk::{Disk, DiskError, File, IoBuffer, OpenMode};
 use crate::log::maintenance::StepError;
 use crate::log::segment::Segment;

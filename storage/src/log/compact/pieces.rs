@@ -7,9 +7,9 @@
 use std::rc::Rc;
 
 use model::epochs::EpochCache;
+use records::batch::{BatchHeader, HEADER_BYTES};
 
 use super::{CompactError, Source};
-use crate::batch::{BatchHeader, HEADER_BYTES};
 use crate::disk::{BLOCK_BYTES, File, OpenMode};
 use crate::log::file::SegmentFile;
 

@@ -6,7 +6,9 @@ use model::epochs::EpochCache;
 
 use super::filter::{AbortedRanges, Filter};
 use super::latest::{KeyHasher, LatestOffsets};
-use super::{Compaction, CompactionConfig, CompactionPlan, Source};
+use model::log::CompactionConfig;
+
+use super::{Compaction, CompactionPlan, Source};
 use crate::log::Log;
 use crate::log::aborts::Paging;
 use crate::log::segment::Segment;

@@ -8,11 +8,11 @@ use std::ops::Range;
 
 use model::LeaderEpoch;
 use model::transaction::{Marker, Outcome, Producer};
+use records::batch::{self, BatchHeader};
 
 use super::rewrite::{Failure, Rewrite};
 use super::splice::Conflict;
 use super::{Donor, Obstacle, RepairError, Sources, commits, splice};
-use crate::batch::{self, BatchHeader};
 use crate::index::AbortIndex;
 use crate::log::compact::Progress;
 use crate::log::files::{Excerpt, LogFiles};

@@ -7,10 +7,11 @@ use std::ops::Range;
 use std::path::PathBuf;
 use std::rc::Rc;
 
+use records::batch;
+
 use super::fill::Filler;
 use super::splice::Conflict;
 use super::{Donor, RepairError, STEP_BYTES, Sources};
-use crate::batch;
 use crate::disk::DiskError;
 use crate::log::aborts::{self, AbortFiles, Traces};
 use crate::log::compact::{CompactError, Output, Progress, ProgressChange};

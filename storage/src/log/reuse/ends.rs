@@ -26,9 +26,9 @@ use std::rc::Rc;
 
 use bytes::{Buf, BufMut};
 use futures_util::lock::Mutex;
+use records::batch::{BatchHeader, HEADER_BYTES};
 use siphasher::sip::SipHasher13;
 
-use crate::batch::{BatchHeader, HEADER_BYTES};
 use crate::disk::{Blocks, Disk, DiskError, File, IoBuffer, OpenMode};
 use crate::log::maintenance::StepError;
 

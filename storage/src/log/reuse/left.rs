@@ -66,7 +66,7 @@ pub(crate) async fn cut_all(disk: &Disk, partitions: &Path, logs: &BTreeMap<&Pat
         tracing::warn!("{error}");
         Some((error, durable.replayed.is_some()))
     });
-    let errors: Vec<_> = cuts.buffer_unordered(DIRECTORIES_AT_ONCE).filter_map(async |error| error).collect().await;
+    let errors: Vec<_> = cuts.buffer_unordered(DIRECTORIES_AT_ONCE).filter_map(std::future::ready).collect().await;
     if errors.is_empty() {
         return disk.remove_dir_all(&tables).await;
     }

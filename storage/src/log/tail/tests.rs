@@ -25,7 +25,7 @@ impl Rig {
         let mut bytes = batch(1, bytes, 5, 7);
         let header = BatchHeader::parse(&bytes).expect("valid");
         let header = BatchHeader { base_offset: self.end_offset, ..header };
-        crate::batch::assign(&mut bytes, self.end_offset, header.leader_epoch);
+        records::batch::assign(&mut bytes, self.end_offset, header.leader_epoch);
         self.tail.push(&self.file, self.end_position, &header, &bytes);
         (self.end_position, self.end_offset) = (self.end_position + bytes.len() as u64, self.end_offset + 1);
         assert_eq!(self.tail.bytes(), self.tail.counted_bytes());

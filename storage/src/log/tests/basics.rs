@@ -1,7 +1,8 @@
 //! Append, flush, read, reopen.
 
+use records::batch::assign;
+
 use super::rig::{Rig, batch};
-use crate::batch::assign;
 use crate::epoch_journal::EpochChange;
 use crate::log::{CutTail, FollowError, LogConfig, OpenError, ReadError};
 

@@ -4,12 +4,13 @@ use std::pin::pin;
 use std::rc::Rc;
 
 use futures_util::future::{join_all, poll_fn};
+use model::log::LogLimits;
 
 use super::rig::{ROOMY, Rig, batch};
 use crate::disk::{DirEntry, DiskErrorReason, Fault, FaultOn, sim_block_on};
 use crate::log::file::segment_name;
 use crate::log::open::Found;
-use crate::log::{CutTail, Log, LogBudgets, LogConfig, LogLimits, OpenError};
+use crate::log::{CutTail, Log, LogBudgets, LogConfig, OpenError};
 
 fn rigs<const N: usize>(limits: LogLimits, segment_bytes: u64) -> [Rig; N] {
     let budgets = Rc::new(LogBudgets::new(limits));

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use model::ProducerId;
 use model::transaction::{Marker, Outcome, Producer};
+use records::batch::{self, BatchBuilder, BatchHeader, NewRecord, batches, read_marker};
 
 use super::rig::{Rig, Stored};
-use crate::batch::{self, BatchBuilder, BatchHeader, NewRecord, batches, read_marker};
 use crate::disk::sim_block_on;
 
 /// The transactions in some batches, found without any help from the log.

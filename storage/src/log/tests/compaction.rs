@@ -11,18 +11,18 @@ use std::task::{Context, Poll, Waker};
 
 use model::ProducerId;
 use model::injected::LogFaults;
+use model::log::CompactionConfig;
 use proptest::prelude::*;
+use records::Records;
+use records::batch::{BatchBuilder, BatchHeader, Compression, NewRecord, batches};
 
 use super::rig::{Rig, Stored};
-use crate::batch::{BatchBuilder, BatchHeader, Compression, NewRecord, batches};
 use crate::disk::{DiskErrorReason, Fault, FaultOn, SimDisk, SimDiskOptions, sim_block_on};
 use crate::epoch_journal::EpochChange;
 use crate::log::{
-    CompactError, Compaction, CompactionConfig, CompactionPlan, CutTail, LogConfig, MaintenanceError, Offsets,
-    Replacement, Replicated,
+    CompactError, Compaction, CompactionPlan, CutTail, LogConfig, MaintenanceError, Offsets, Replacement, Replicated,
 };
 use crate::producers::{ProducerTable, ProducerVerdict};
-use crate::records::Records;
 
 /// Longer than one interval between compactions, and shorter than two.
 const DELETE_RETENTION_MS: i64 = 8_000;

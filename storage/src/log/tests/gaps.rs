@@ -1,9 +1,9 @@
 //! Logs with ranges of offsets without records, as a follower gets them from a leader that has compacted its log.
 
 use model::LeaderEpoch;
+use records::batch::{self, BatchHeader, ForConsumers};
 
 use super::rig::{Rig, Stored, batch, producer_batch};
-use crate::batch::{self, BatchHeader, ForConsumers};
 use crate::disk::sim_block_on;
 use crate::log::CutTail;
 use crate::log::LogConfig;

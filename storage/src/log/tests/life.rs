@@ -1,8 +1,9 @@
 //! Tests of a log's life cycle: rolling, sealing, retention, timestamp lookups and idle periods.
 
+use records::batch::{BatchBuilder, Compression, NewRecord};
+
 use super::model::run_events;
 use super::rig::{Rig, batch, producer_batch};
-use crate::batch::{BatchBuilder, Compression, NewRecord};
 use crate::disk::sim_block_on;
 use crate::index::{OffsetIndex, TimeIndex};
 use crate::log::{FoundOffset, LogConfig};

@@ -8,6 +8,7 @@ use std::task::{Context, Poll, Waker};
 
 use futures_util::future::join;
 use model::injected::LogFaults;
+use model::log::LogLimits;
 use proptest::prelude::*;
 use proptest::strategy::ValueTree;
 use proptest::test_runner::TestRunner;
@@ -17,7 +18,7 @@ use crate::disk::{SimDisk, SimDiskOptions, sim_block_on};
 use crate::flush_cycle::Written;
 use crate::journal::{ENTRIES_IN_FLIGHT_MAX, Journal};
 use crate::log::CutTail;
-use crate::log::{LogBudgets, LogConfig, LogLimits};
+use crate::log::{LogBudgets, LogConfig};
 
 #[derive(Clone, Debug)]
 enum Op {

@@ -4,10 +4,10 @@ use std::ops::Range;
 use std::path::PathBuf;
 
 use model::LeaderEpoch;
+use records::batch::{self, HEADER_BYTES, batches};
 
 use super::compaction::run_some;
 use super::rig::{Rig, batch};
-use crate::batch::{self, HEADER_BYTES, batches};
 use crate::data_dir::home::Home;
 use crate::disk::{Fault, FaultOn, sim_block_on};
 use crate::log::file::segment_name;

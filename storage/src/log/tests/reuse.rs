@@ -2,9 +2,10 @@
 
 use std::path::Path;
 
+use records::batch;
+
 use super::model::run_events;
 use super::rig::{REUSE_MS, Rig, batch};
-use crate::batch;
 use crate::disk::{BLOCK_BYTES, Fault, FaultOn, OpenMode, SimDisk, SimDiskOptions, sim_block_on};
 use crate::log::{LogConfig, OpenError, detached};
 

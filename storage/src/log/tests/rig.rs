@@ -4,10 +4,11 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::Arc;
 
+use model::log::LogLimits;
 use model::{LeaderEpoch, PartitionId, TopicId};
+use records::batch::{self, BatchHeader};
 use uuid::Uuid;
 
-use crate::batch::{self, BatchHeader};
 use crate::data_dir::home::Home;
 use crate::disk::{Disk, SimDisk, SimDiskOptions, sim_block_on};
 use crate::epoch_journal::EpochChange;
@@ -15,8 +16,8 @@ use crate::flush_cycle::{self, Barrier, CycleOutcome, Written};
 use crate::journal::{self, ENTRY_BYTES_MAX, EntryPlan, Journal, Lease};
 use crate::log::reuse::Reuse;
 use crate::log::{
-    AppendError, FlushPlan, JournalShare, KnownPoints, Log, LogBudgets, LogConfig, LogLimits, Now, OpenError,
-    ReadCache, ReadError, RecoveryReport,
+    AppendError, FlushPlan, JournalShare, KnownPoints, Log, LogBudgets, LogConfig, Now, OpenError, ReadCache,
+    ReadError, RecoveryReport,
 };
 use crate::producers::ProducerVerdict;
 

@@ -6,20 +6,19 @@ use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use model::injected::LogFaults;
+use model::log::{CompactionConfig, LogLimits};
 use proptest::prelude::*;
 use proptest::strategy::ValueTree;
 use proptest::test_runner::TestRunner;
+use records::Records;
+use records::batch::batches;
 
 use super::committed::Scan;
 use super::compaction::run_some;
 use super::repair::Other;
 use super::rig::Rig;
-use crate::batch::batches;
 use crate::disk::sim_block_on;
-use crate::log::{
-    CompactionConfig, CutTail, LogBudgets, LogConfig, LogLimits, Replicated, Sources, parse_segment_name,
-};
-use crate::records::Records;
+use crate::log::{CutTail, LogBudgets, LogConfig, Replicated, Sources, parse_segment_name};
 
 const LEADER: usize = 0;
 const FOLLOWER: usize = 1;

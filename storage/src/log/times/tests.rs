@@ -1,10 +1,11 @@
 //! Searches by time in logs that were trimmed, and in logs of an older release.
 
-use crate::batch::{BatchBuilder, CRC_START, Compression, NewRecord, batches};
+use records::Records;
+use records::batch::{BatchBuilder, CRC_START, Compression, NewRecord, batches};
+
 use crate::disk::sim_block_on;
 use crate::log::tests::rig::Rig;
 use crate::log::{FoundOffset, LogConfig};
-use crate::records::Records;
 
 const PER_BATCH: i64 = 5;
 

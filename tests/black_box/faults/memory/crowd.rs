@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::thread::{scope, sleep};
 use std::time::{Duration, Instant};
 
-use chronik::api::TABLE;
+use api::TABLE;
 use kafka_protocol::messages::ApiVersionsRequest;
 use rand::Rng;
 use rand::seq::IndexedRandom;

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use api::TABLE;
 use bytes::Bytes;
-use chronik::api::TABLE;
 use harness::requests::metadata;
 
 use crate::support::broker::{Broker, Options};

@@ -99,7 +99,7 @@ impl Server {
         files.issue("provider", "provider-ca", "/CN=provider");
         let chain = vec![CertificateDer::from_pem_file(files.path("provider.pem")).expect("a certificate")];
         let key = PrivateKeyDer::from_pem_file(files.path("provider.key")).expect("a key");
-        let config = ServerConfig::builder_with_provider(Arc::new(keys::provider()));
+        let config = ServerConfig::builder_with_provider(Arc::new(tls::provider()));
         let config = config.with_safe_default_protocol_versions().expect("ring has them").with_no_client_auth();
         let config = Arc::new(config.with_single_cert(chain, key).expect("the certificate's key"));
 

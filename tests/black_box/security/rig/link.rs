@@ -22,7 +22,7 @@ impl Link<StreamOwned<ClientConnection, TcpStream>> {
     pub(crate) fn tls(address: &str, files: &Files, identity: Option<&str>) -> Self {
         let mut roots = RootCertStore::empty();
         roots.add(certificate(files, "ca")).expect("an authority");
-        let config = ClientConfig::builder_with_provider(Arc::new(::keys::provider()));
+        let config = ClientConfig::builder_with_provider(Arc::new(tls::provider()));
         let config = config.with_safe_default_protocol_versions().expect("ring has them").with_root_certificates(roots);
         let config = match identity {
             None => config.with_no_client_auth(),

@@ -2,7 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-use chronik::api::Api;
+use api::Api;
 
 use super::scene::{Call, Setup};
 use crate::support::access::{Kind, Operation};

@@ -87,7 +87,7 @@ fn with_properties(mut config: ClientConfig, options: &Options) -> ClientConfig 
 
 /// Answers librdkafka's request for a token.
 fn token(config: Option<&str>) -> Result<OAuthToken, Box<dyn std::error::Error>> {
-    let token = login::Token::from_librdkafka(config.ok_or("give a token with --command-config")?).read()?;
+    let token = kafka_client::Token::from_librdkafka(config.ok_or("give a token with --command-config")?).read()?;
     let (token, principal_name) = (token.expose().to_owned(), CLIENT_ID.to_owned());
     Ok(OAuthToken { token, principal_name, lifetime_ms: unix_ms() + TOKEN_MS })
 }

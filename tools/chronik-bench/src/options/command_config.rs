@@ -5,16 +5,16 @@
 use std::fmt;
 use std::str::FromStr;
 
-use login::Settings;
+use kafka_client::Settings;
 use serde::{Serialize, Serializer};
 
 #[derive(Clone, Debug)]
 pub(crate) struct CommandConfig(pub Settings);
 
 impl FromStr for CommandConfig {
-    type Err = login::Error;
+    type Err = kafka_client::Error;
 
-    fn from_str(path: &str) -> Result<Self, login::Error> {
+    fn from_str(path: &str) -> Result<Self, kafka_client::Error> {
         Settings::read(path.as_ref()).map(Self)
     }
 }

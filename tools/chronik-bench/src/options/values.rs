@@ -166,8 +166,8 @@ impl FromStr for Pair {
     fn from_str(text: &str) -> Result<Self, String> {
         let (name, value) = text.split_once('=').ok_or("expected NAME=VALUE")?;
         // librdkafka's errors and the reports would repeat it.
-        if !is_secret(name) && security::misplaced::has_secret(value) {
-            return Err(security::misplaced::REMEDY.to_owned());
+        if !is_secret(name) && auth::misplaced::has_secret(value) {
+            return Err(auth::misplaced::REMEDY.to_owned());
         }
         Ok(Self { name: name.to_owned(), value: value.to_owned() })
     }

@@ -3,8 +3,8 @@
 use groups::record::consumer::{Change, Current, Held, MemberState, Profile};
 use model::TopicId;
 use model::fields::Malformed;
+use model::kafka_id;
 use serde_json::{Value, json};
-use storage::data_dir::kafka_id;
 
 use super::{Decoded, Form};
 

@@ -3,8 +3,8 @@
 use groups::record::{GroupValue, Key, MemberValue, OffsetValue};
 use groups::subscription;
 use model::fields::Malformed;
+use model::kafka_id;
 use serde_json::{Value, json};
-use storage::data_dir::kafka_id;
 use uuid::Uuid;
 
 use super::{Decoded, Form, quoted};

@@ -1,7 +1,7 @@
 //! Markers and `.txnindex` files.
 
 use model::transaction::{Marker, Outcome, Producer};
-use storage::batch::{assign, marker};
+use records::batch::{assign, marker};
 use storage::index::{AbortEntry, AbortIndex};
 
 use super::*;

@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, anyhow, ensure};
 use harness::process::Process;
 use harness::wire::Wire;
+use kafka_client::Settings;
 use kafka_protocol::messages::MetadataRequest;
-use login::Settings;
 use serde_json::{Value, json};
 
 use super::{Rig, Side};

@@ -8,7 +8,7 @@
 //! only end at the same offset.
 
 use anyhow::{Result, bail, ensure};
-use storage::batch::HEADER_BYTES;
+use records::batch::HEADER_BYTES;
 
 use super::history::History;
 use crate::record::Record;

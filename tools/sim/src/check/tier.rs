@@ -12,7 +12,7 @@ use anyhow::{Result, bail, ensure};
 use bytes::Bytes;
 use metadata::controller::COPY_DISABLE;
 use metadata::image::{Configs, Image, Tier, is_tiered};
-use store::sim::SimStore;
+use remote_store::sim::SimStore;
 
 use super::history::History;
 use crate::replicas::ReplicaLog;

@@ -19,7 +19,7 @@ use std::ops::Range;
 
 use model::ProducerId;
 use model::transaction::{Outcome, Producer};
-use storage::batch::BatchHeader;
+use records::batch::BatchHeader;
 
 use super::history::Topic;
 use super::{Breach, Checker};

@@ -6,7 +6,7 @@ mod session;
 use anyhow::{Result, anyhow, ensure};
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::fetch_response::PartitionData;
-use storage::batch::batches;
+use records::batch::batches;
 
 use super::requests::READ_COMMITTED;
 use super::transactions::sample;

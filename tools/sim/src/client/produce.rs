@@ -9,7 +9,7 @@ use anyhow::{Result, bail, ensure};
 use bytes::Bytes;
 use kafka_protocol::messages::{InitProducerIdRequest, ProduceRequest};
 use model::ProducerId;
-use storage::batch::{BatchBuilder, NewRecord};
+use records::batch::{BatchBuilder, NewRecord};
 
 use super::Client;
 use super::requests::{self, PRODUCE_VERSION};

@@ -13,7 +13,7 @@ use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::records::RecordBatchDecoder;
 use model::TopicId;
-use storage::batch::{BatchBuilder, NewRecord};
+use records::batch::{BatchBuilder, NewRecord};
 
 use super::Client;
 use super::leaders::Leaders;

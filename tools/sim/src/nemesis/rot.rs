@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use rand::Rng;
 use rand::seq::{IndexedRandom, IteratorRandom};
-use storage::batch::{BatchHeader, HEADER_BYTES, batches};
+use records::batch::{BatchHeader, HEADER_BYTES, batches};
 
 use super::Nemesis;
 use crate::mix::Feature;

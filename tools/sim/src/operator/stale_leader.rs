@@ -6,7 +6,7 @@
 use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
 use kafka_protocol::messages::{DeleteTopicsRequest, ElectLeadersRequest};
 use model::{BrokerId, PartitionId};
-use storage::batch::{BatchBuilder, NewRecord};
+use records::batch::{BatchBuilder, NewRecord};
 
 use super::{Operator, PATIENCE_NS, Step};
 use crate::check::history::History;

@@ -16,7 +16,7 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::Request;
 use kafka_protocol::records::RecordBatchDecoder;
-use storage::batch::{BatchBuilder, NewRecord};
+use records::batch::{BatchBuilder, NewRecord};
 
 use super::{Cluster, TOPIC};
 use crate::client::requests::{self, PRODUCE_VERSION, text, topic_name};

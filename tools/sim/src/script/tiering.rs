@@ -8,7 +8,7 @@ use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListO
 use kafka_protocol::messages::{FetchRequest, ListOffsetsRequest};
 use metadata::image::Tier;
 use model::BrokerId;
-use storage::batch::batches;
+use records::batch::batches;
 
 use super::client::{Outcome, outcome};
 use super::{ALL, Cluster, TOPIC};

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use rand::Rng;
 use rand::rngs::SmallRng;
-use storage::batch::{BatchHeader, DELETE_HORIZON, HEADER_BYTES};
+use records::batch::{BatchHeader, DELETE_HORIZON, HEADER_BYTES};
 
 use super::{Batch, Kind, Source};
 use crate::check::keys::Table;

@@ -3,7 +3,7 @@
 use kafka_protocol::ResponseError::RequestTimedOut;
 use kafka_protocol::messages::DeleteTopicsRequest;
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
-use storage::batch::{BatchBuilder, NewRecord};
+use records::batch::{BatchBuilder, NewRecord};
 use storage::disk::{DiskErrorReason, Fault, FaultOn};
 
 use crate::script::{ALL, Cluster};

@@ -4,7 +4,7 @@ mod deletion;
 mod leaders;
 mod reads;
 
-use store::sim::Faults;
+use remote_store::sim::Faults;
 
 use crate::script::Cluster;
 use crate::world::Crash;

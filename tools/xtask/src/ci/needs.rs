@@ -3,7 +3,6 @@
 //! Such a test is marked `#[ignore = "needs mounts, FUSE"]`, so that a plain `cargo test` reports it as ignored. The
 //! gate runs it if the probe of each need succeeds.
 //! Invariants: a probe leaves nothing behind, except that it installs SeaweedFS, which Debian has no package of.
-//! Not here: other programs. The gate installs them (`tools`), or fails.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -17,7 +16,7 @@ use project::workspace;
 
 use super::tally::Skip;
 
-/// A privilege, a feature of the kernel, or a program that not every machine can install.
+/// A privilege, a feature of the kernel, or outside programs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Need {
     Mounts,
@@ -28,9 +27,11 @@ pub(crate) enum Need {
     Ipv6,
     LockedMemory,
     SeaweedFs,
+    /// The clients and other programs that the step `tools` installs.
+    Tools,
 }
 
-const NAMES: [(&str, Need); 8] = [
+const NAMES: [(&str, Need); 9] = [
     ("mounts", Need::Mounts),
     ("FUSE", Need::Fuse),
     ("network namespaces", Need::NetworkNamespaces),
@@ -39,6 +40,7 @@ const NAMES: [(&str, Need); 8] = [
     ("IPv6", Need::Ipv6),
     ("8 MiB of locked memory", Need::LockedMemory),
     ("SeaweedFS", Need::SeaweedFs),
+    ("cargo xtask tools", Need::Tools),
 ];
 
 impl Need {
@@ -63,6 +65,8 @@ impl Need {
             Need::Ipv6 => TcpListener::bind((Ipv6Addr::LOCALHOST, 0)).map(drop).context("listening on ::1"),
             Need::LockedMemory => probe_locked_memory(),
             Need::SeaweedFs => seaweedfs::path_with_weed().map(drop),
+            // A missing program fails the test.
+            Need::Tools => Ok(()),
         }
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! Invariants: the last line of a run with black-box tests counts them.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::PathBuf;
@@ -9,35 +10,43 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use project::workspace;
+use serde::{Deserialize, Serialize};
 
 use super::tally::{Skip, Tally};
+use super::timed::{self, Time};
 
-const SLOWEST_SHOWN: usize = 20;
+const SLOWEST_SHOWN: usize = 15;
 
+#[derive(Serialize, Deserialize)]
 pub(crate) struct Outcome {
     step: String,
-    time: Duration,
+    time: Time,
     tally: Tally,
     error: Option<String>,
 }
 
 impl Outcome {
-    /// Runs a step.
+    /// Runs a step. Its CPU time is that of all programs that end meanwhile, so one process runs one step at a time.
     pub(crate) fn of(step: String, run: impl FnOnce(&mut Tally) -> Result<()>) -> Outcome {
         println!("\n== {step}");
-        let (started, mut tally) = (Instant::now(), Tally::default());
-        let (error, time) = (run(&mut tally).err().map(|error| format!("{error:#}")), started.elapsed());
-        println!("== {step}: {} in {}", if error.is_none() { "ok" } else { "FAILED" }, seconds(time));
+        let (started, cpu_before, mut tally) = (Instant::now(), timed::cpu_of_children(), Tally::default());
+        let error = run(&mut tally).err().map(|error| format!("{error:#}"));
+        let time = Time { wall: started.elapsed(), cpu: timed::cpu_of_children() - cpu_before };
+        println!("== {step}: {} {time}", if error.is_none() { "ok" } else { "FAILED" });
         Outcome { step, time, tally, error }
     }
 }
 
 /// Prints the summary. The error names the steps that have failed, and gives the `advice`.
-pub(crate) fn conclude(done: &[Outcome], time: Duration, advice: &str) -> Result<()> {
-    let mut slowest: Vec<_> = done.iter().flat_map(|outcome| &outcome.tally.times).collect();
-    slowest.sort_by(|one, other| other.cmp(one));
+pub(crate) fn conclude(done: &[Outcome], wall: Duration, advice: &str) -> Result<()> {
+    let mut times: Vec<_> = done.iter().flat_map(|outcome| &outcome.tally.times).collect();
+    let mut show_top = |label: &str, by: fn(&Time) -> Duration| {
+        times.sort_by_key(|(time, _)| Reverse(by(time)));
+        times.iter().take(SLOWEST_SHOWN).for_each(|(time, test)| println!("{label:<11} {time} {test}"));
+    };
     println!();
-    slowest.iter().take(SLOWEST_SHOWN).for_each(|(time, test)| println!("slow {:>8} {test}", seconds(*time)));
+    show_top("slow", |time| time.wall);
+    show_top("busy", |time| time.cpu);
     for Skip { test, reason } in done.iter().flat_map(|outcome| &outcome.tally.skips) {
         println!("skipped {test}: {reason}");
     }
@@ -48,17 +57,13 @@ pub(crate) fn conclude(done: &[Outcome], time: Duration, advice: &str) -> Result
     }
     for Outcome { step, time, tally, error } in done {
         let tests = if *tally == Tally::default() { String::new() } else { format!("   {tally}") };
-        println!("{step:<10} {:>8} {}{tests}", seconds(*time), if error.is_none() { "ok    " } else { "FAILED" });
+        println!("{step:<11} {time} {}{tests}", if error.is_none() { "ok    " } else { "FAILED" });
     }
-    println!("{:<10} {:>8}", "all", seconds(time));
+    println!("{:<11} {}", "all", Time { wall, cpu: done.iter().map(|outcome| outcome.time.cpu).sum() });
     done.iter().filter(|outcome| outcome.step == "black-box").for_each(|outcome| println!("{}", outcome.tally));
     let failed: Vec<&str> = done.iter().filter(|it| it.error.is_some()).map(|it| it.step.as_str()).collect();
     ensure!(failed.is_empty(), "these steps have failed: {}. {advice}", failed.join(", "));
     Ok(())
-}
-
-fn seconds(time: Duration) -> String {
-    format!("{:.1} s", time.as_secs_f64())
 }
 
 /// The steps that failed when they last ran, each with its failed tests. Without tests, all of the step must run again.
@@ -89,9 +94,8 @@ impl Failures {
     }
 
     fn note(&mut self, Outcome { step, tally, error, .. }: &Outcome) {
-        let tests = if tally.is_incomplete { BTreeSet::new() } else { tally.failures.iter().cloned().collect() };
         match error {
-            Some(_) => self.0.insert(step.clone(), tests),
+            Some(_) => self.0.insert(step.clone(), tally.failures.iter().cloned().collect()),
             None => self.0.remove(step),
         };
     }
@@ -103,9 +107,9 @@ mod tests {
 
     use super::*;
 
-    fn failing(step: &str, tests: &[&str], is_incomplete: bool) -> Outcome {
+    fn failing(step: &str, tests: &[&str]) -> Outcome {
         Outcome::of(step.into(), |tally| {
-            (tally.failures, tally.is_incomplete) = (tests.iter().map(|it| (*it).to_owned()).collect(), is_incomplete);
+            tally.failures = tests.iter().map(|it| (*it).to_owned()).collect();
             bail!("it has failed")
         })
     }
@@ -113,8 +117,7 @@ mod tests {
     #[test]
     fn every_failure_is_reported_and_kept_until_its_step_passes() {
         let passing = |step: &str| Outcome::of(step.into(), |_| Ok(()));
-        let done =
-            [failing("fmt", &[], false), passing("doc"), failing("test", &["a"], false), failing("fuzz", &["b"], true)];
+        let done = [failing("fmt", &[]), passing("doc"), failing("test", &["a"]), failing("fuzz", &[])];
         let error = conclude(&done, Duration::ZERO, "").expect_err("steps have failed").to_string();
         assert!(error.contains("fmt, test, fuzz"), "{error}");
         let mut failures = Failures::default();

@@ -8,7 +8,7 @@ use project::command::{command, quietly, run};
 use project::install::{Need, ensure_packages, kafka, once};
 use project::workspace;
 
-const FOLDER: &str = "src/admin/page";
+const FOLDER: &str = "crates/broker/admin/src/page";
 
 pub(super) fn check() -> Result<()> {
     ensure_packages(Need::Clients)?;

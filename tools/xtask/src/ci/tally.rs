@@ -3,20 +3,22 @@
 //! Invariants: every test that the harness counts as ignored is listed with its reason.
 
 use std::fmt;
-use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use serde::{Deserialize, Serialize};
+
+use super::timed::Time;
 
 const PANIC_LINES_MAX: usize = 6;
 
 /// A test that did not run.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Skip {
     pub test: String,
     pub reason: String,
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Tally {
     pub passed: usize,
     pub failed: usize,
@@ -25,10 +27,8 @@ pub(crate) struct Tally {
     pub failures: Vec<String>,
     /// Where and why they have panicked.
     pub panics: Vec<String>,
-    /// Whether tests may have failed that are not among them, as after a crash.
-    pub is_incomplete: bool,
-    /// How long each test took, if the harness says so.
-    pub times: Vec<(Duration, String)>,
+    /// How long each test took that ran in a process of its own.
+    pub times: Vec<(Time, String)>,
 }
 
 impl Tally {
@@ -40,13 +40,15 @@ impl Tally {
         let sum = |word| results.iter().filter_map(|result| count_before(result, word)).sum::<usize>();
         let skips: Vec<Skip> = lines().filter_map(skip).collect();
         ensure!(skips.len() == sum(" ignored"), "{} tests are ignored, {} with a reason", sum(" ignored"), skips.len());
-        let verdicts = || lines().filter_map(|line| line.strip_prefix("test ")?.split_once(" ... "));
-        let failed = verdicts().filter(|(_, verdict)| verdict.starts_with("FAILED"));
-        let failures: Vec<String> = failed.map(|(test, _)| test.to_owned()).collect();
-        let times = verdicts().filter_map(|(test, verdict)| Some((time(verdict)?, test.to_owned()))).collect();
-        let is_incomplete = failures.len() != sum(" failed");
-        let panics = if failures.is_empty() { Vec::new() } else { panics(&Vec::from_iter(lines())) };
-        Ok(Self { passed: sum(" passed"), failed: sum(" failed"), skips, failures, panics, is_incomplete, times })
+        Ok(Self { passed: sum(" passed"), failed: sum(" failed"), skips, ..Self::default() })
+    }
+
+    /// `failure` is the test's output, if it has failed.
+    pub(super) fn of_one(test: &str, time: Time, failure: Option<&str>) -> Self {
+        let times = vec![(time, test.to_owned())];
+        let Some(output) = failure else { return Self { passed: 1, times, ..Self::default() } };
+        let panics = panics(&Vec::from_iter(output.lines()));
+        Self { failed: 1, failures: vec![test.to_owned()], panics, times, ..Self::default() }
     }
 
     pub(super) fn add(&mut self, other: Self) {
@@ -55,7 +57,6 @@ impl Tally {
         self.skips.extend(other.skips);
         self.failures.extend(other.failures);
         self.panics.extend(other.panics);
-        self.is_incomplete |= other.is_incomplete;
         self.times.extend(other.times);
     }
 }
@@ -76,11 +77,6 @@ fn panics(lines: &[&str]) -> Vec<String> {
     let starts = (0..lines.len()).filter(|at| lines[*at].starts_with("thread '") && lines[*at].contains("panicked at"));
     let message = |at: usize| lines[at..].iter().take_while(|line| !line.is_empty()).take(PANIC_LINES_MAX);
     starts.flat_map(message).map(|line| format!("{line:.400}")).collect()
-}
-
-/// Reads `ok <1.5s>`.
-fn time(verdict: &str) -> Option<Duration> {
-    Duration::try_from_secs_f64(verdict.split_once('<')?.1.strip_suffix("s>")?.parse().ok()?).ok()
 }
 
 fn count_before(text: &str, word: &str) -> Option<usize> {
@@ -105,20 +101,11 @@ mod tests {
     }
 
     #[test]
-    fn failed_tests_are_named_and_all_are_timed() {
-        let result = "test result: FAILED. 1 passed; 1 failed; 0 ignored";
-        let tally =
-            Tally::read(&["test a ... ok <1.500s>", "test b::c ... FAILED <0.000s>", result]).expect("complete");
-        assert_eq!((tally.failures, tally.is_incomplete), (vec!["b::c".to_owned()], false));
-        assert_eq!(tally.times, [(Duration::from_millis(1500), "a".into()), (Duration::ZERO, "b::c".into())]);
-        assert!(Tally::read(&[result]).expect("it has a result").is_incomplete);
-    }
-
-    #[test]
-    fn the_reason_of_a_failure_is_kept() {
-        let (place, result) =
-            ("thread 'a' (7) panicked at a.rs:1:2:", "test result: FAILED. 0 passed; 1 failed; 0 ignored");
-        let tally = Tally::read(&["test a ... FAILED", "output", place, "why", "", result]).expect("complete");
+    fn a_failed_test_is_named_and_timed_and_its_reason_is_kept() {
+        let (place, time) = ("thread 'a' (7) panicked at a.rs:1:2:", Time::default());
+        let tally = Tally::of_one("a", time, Some(&format!("output\n{place}\nwhy\n\nfailures:")));
+        assert_eq!(tally.to_string(), "0 passed, 1 failed, 0 skipped");
+        assert_eq!((tally.failures, tally.times), (vec!["a".to_owned()], vec![(time, "a".to_owned())]));
         assert_eq!(tally.panics, [place, "why"]);
     }
 

@@ -7,10 +7,16 @@ use super::Finding;
 use super::source::Source;
 
 /// The code that handles the files of partitions.
-const CHECKED: [&str; 3] = ["crates/tier/src", "src", "storage/src"];
-/// The interface itself, and the disk below it.
-const FREE: [&str; 4] =
-    ["crates/tier/src/destroy.rs", "storage/src/destroy.rs", "storage/src/disk.rs", "storage/src/disk"];
+const CHECKED: [&str; 3] = ["crates/broker", "src", "storage/src"];
+/// The interface itself, the disk and the store below it, and the raft log.
+const FREE: [&str; 6] = [
+    "crates/broker/cluster",
+    "crates/broker/remote-store",
+    "crates/broker/tier/src/destroy.rs",
+    "storage/src/destroy.rs",
+    "storage/src/disk.rs",
+    "storage/src/disk",
+];
 
 /// Each call, and the files in which it touches no batch of a log.
 const CALLS: [(&str, &[&str]); 9] = [
@@ -19,7 +25,7 @@ const CALLS: [(&str, &[&str]); 9] = [
     ("remove_dir_all(", &["storage/src/journal/replay.rs", "storage/src/log/reuse/left.rs"]),
     ("remove_file(", &[]),
     ("disk.remove(", &["storage/src/data_dir/generations.rs"]),
-    ("disk().remove(", &["src/server/metadata_core/directories/refill.rs"]),
+    ("disk().remove(", &["src/disks/refill.rs"]),
     ("erase(", &["storage/src/append_file.rs"]),
     ("set_len(", &[]),
     // These give back the space after the last batch, or finish a new file.
@@ -67,7 +73,10 @@ mod tests {
     fn only_the_interface_may_remove_or_shorten_files() {
         let text = "async fn a() { disk.remove(b).await; c.set_size(0).await; gauge.set_size(1); map.remove(d); }";
         let count = |file| in_source(&Source::new(Path::new(file), text)).len();
-        assert_eq!(["storage/src/log/retain.rs", "src/shard.rs", "storage/src/log/seal.rs"].map(count), [2, 2, 1]);
+        assert_eq!(
+            ["storage/src/log/retain.rs", "crates/broker/shard/src/lib.rs", "storage/src/log/seal.rs"].map(count),
+            [2, 2, 1]
+        );
         assert_eq!(["storage/src/destroy.rs", "storage/src/log/tests/a.rs", "tools/a.rs"].map(count), [0, 0, 0]);
     }
 }

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use super::Finding;
-use crate::workspace;
+use project::workspace;
 
 pub(super) fn in_text(file: &Path, text: &str) -> Vec<Finding> {
     let (is_page, mut findings) = (file.extension().is_some_and(|it| it == "md"), Vec::new());

@@ -9,15 +9,8 @@ use super::Finding;
 use super::source::Source;
 
 /// Crates that must be pure state machines. Their manifests offer no runtime, randomness or logging.
-const PURE: [&str; 7] = [
-    "crates/model/src",
-    "crates/takeover/src",
-    "crates/security/src",
-    "crates/replication/src",
-    "crates/metadata/src",
-    "crates/groups/src",
-    "crates/transactions/src",
-];
+const PURE: [&str; 5] =
+    ["crates/base/auth", "crates/base/model", "crates/base/records", "crates/cli/takeover", "crates/logic"];
 
 /// What the language and `std` would still offer them.
 const IMPURE: [&str; 5] = ["async", "await", "Instant", "SystemTime", "thread"];
@@ -50,7 +43,7 @@ pub(crate) fn in_source(source: &Source) -> Vec<Finding> {
     if file.file_name().is_some_and(|name| name == "mod.rs") {
         findings.push(Finding::new(file, 1, "mod.rs: a module lies in foo.rs, its children in foo/"));
     }
-    if PURE.iter().any(|folder| file.starts_with(folder)) {
+    if PURE.iter().any(|folder| file.starts_with(folder)) && file.iter().any(|part| part == "src") {
         for word in IMPURE {
             let uses = Source::words(&source.code, word).map(|at| source.line(at));
             findings.extend(uses.map(|line| Finding::new(file, line, format!("{word}: this crate is pure"))));
@@ -73,7 +66,7 @@ mod tests {
     #[test]
     fn a_clean_file_has_no_finding() {
         let text = "//! A.\nfn a() { b.expect(\"c\") }\n#[cfg(test)]\nmod tests { fn d() { e.unwrap() } }\n";
-        assert!(findings("crates/replication/src/a.rs", text).is_empty());
+        assert!(findings("crates/logic/replication/src/a.rs", text).is_empty());
     }
 
     #[test]
@@ -84,9 +77,9 @@ mod tests {
     #[test]
     fn a_pure_file_has_no_clock_and_no_await() {
         let text = "//! A.\nasync fn a() { b.await }\nuse std::time::Instant;\n";
-        assert_eq!(findings("crates/replication/src/a.rs", text).len(), 3);
-        assert_eq!(findings("crates/metadata/src/image.rs", text).len(), 3);
-        assert!(findings("crates/cluster/src/node.rs", text).is_empty());
+        assert_eq!(findings("crates/logic/replication/src/a.rs", text).len(), 3);
+        assert_eq!(findings("crates/logic/metadata/src/image.rs", text).len(), 3);
+        assert!(findings("crates/broker/cluster/src/node.rs", text).is_empty());
     }
 
     #[test]

@@ -1,9 +1,9 @@
 //! What the model allows but does not demand, and what it reaches too rarely.
 
 use model::ProducerId;
+use records::batch::read_marker;
 
 use super::*;
-use crate::batch::read_marker;
 use crate::log::Aborted;
 use crate::log::file::segment_name;
 

@@ -10,7 +10,7 @@ use std::os::fd::AsRawFd;
 use anyhow::{Result, bail, ensure};
 use bytes::{Buf, Bytes, BytesMut};
 use harness::wire;
-use login::Stream;
+use kafka_client::Stream;
 
 use crate::sys;
 

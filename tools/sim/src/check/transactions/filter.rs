@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use kafka_protocol::messages::fetch_response::AbortedTransaction;
 use model::transaction::Outcome;
-use storage::batch::BatchHeader;
+use records::batch::BatchHeader;
 
 use crate::record::Record;
 

@@ -5,7 +5,7 @@
 
 use anyhow::{Result, bail};
 use model::transaction::Outcome;
-use storage::batch::BatchHeader;
+use records::batch::BatchHeader;
 
 use super::filter::outcome_of;
 use super::{BatchId, Ledger};

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use bytes::Bytes;
 use kafka_protocol::messages::fetch_response::AbortedTransaction;
 use model::LeaderEpoch;
-use storage::batch::{BatchBuilder, NewRecord};
+use records::batch::{BatchBuilder, NewRecord};
 
 use super::filter::Filter;
 use super::stored::Scan;

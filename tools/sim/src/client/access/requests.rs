@@ -3,6 +3,8 @@
 //! *Why* SCRAM with a made-up salted password: neither side then computes PBKDF2, which would slow every run down.
 
 use anyhow::{Context, Result, ensure};
+use auth::acl::{Operation, Pattern, Permission, ResourceType, WILDCARD};
+use auth::credential::ScramHash;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use kafka_protocol::messages::alter_user_scram_credentials_request::{
@@ -15,8 +17,6 @@ use kafka_protocol::messages::{
     AlterUserScramCredentialsRequest, CreateAclsRequest, DeleteAclsRequest, SaslAuthenticateRequest,
     SaslHandshakeRequest,
 };
-use security::acl::{Operation, Pattern, Permission, ResourceType, WILDCARD};
-use security::credential::ScramHash;
 
 use crate::client::requests::{fetch, text, topic_name};
 use crate::wire::Wire;

@@ -13,7 +13,7 @@ use kafka_protocol::messages::{
 };
 use model::ProducerId;
 use model::transaction::{Outcome, Producer};
-use storage::batch::{BatchBuilder, NewRecord};
+use records::batch::{BatchBuilder, NewRecord};
 
 use super::link::{GROUP, Link, Peer};
 use crate::check::transactions::{BatchId, Number};

@@ -7,7 +7,7 @@ use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::{FetchRequest, ListOffsetsRequest};
 use model::transaction::Outcome;
-use storage::batch::{BatchHeader, batches};
+use records::batch::{BatchHeader, batches};
 
 use super::ENDING_NS_MAX;
 use crate::check::Checker;

@@ -1,7 +1,7 @@
 //! What leaves the disks and the store, and what stays.
 
 use kafka_protocol::messages::DeleteTopicsRequest;
-use storage::batch::{BatchBuilder, NewRecord};
+use records::batch::{BatchBuilder, NewRecord};
 
 use super::{restart, set_store_down, with_uploads};
 use crate::client::requests::{TIMEOUT_MS, topic_name};

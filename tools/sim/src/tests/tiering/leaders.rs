@@ -1,7 +1,7 @@
 //! Restarts, moves and elections.
 
 use kafka_protocol::ResponseError::KafkaStorageError;
-use store::sim::Faults;
+use remote_store::sim::Faults;
 
 use super::{restart, set_store_down, with_uploads};
 use crate::replicas::METADATA_DIR;

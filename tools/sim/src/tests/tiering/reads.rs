@@ -3,8 +3,8 @@
 use kafka_protocol::messages::{EndTxnRequest, FindCoordinatorRequest, InitProducerIdRequest};
 use model::ProducerId;
 use model::transaction::Producer;
-use storage::batch::{BatchBuilder, NewRecord};
-use store::sim::Faults;
+use records::batch::{BatchBuilder, NewRecord};
+use remote_store::sim::Faults;
 
 use super::restart;
 use crate::client::requests::text;

@@ -1,0 +1,213 @@
+//! Executors, clock, sleep and randomness, real (`reactor`) or simulated.
+//!
+//! *Which core*: any executor; an [`Rt`] belongs to the executor that created it.
+//! *Invariants*: any thread may call a task's waker, so ordinary channels work between executors. Simulated code never
+//! uses a real clock, thread or random number.
+//! *Not here*: disks (`storage::disk`), sockets (`net::stream`).
+//! *Why*: the same code runs in production and in the simulator, where one seed replays a whole cluster on one thread.
+
+#![allow(clippy::disallowed_methods, reason = "this is the interface to the real system")]
+
+mod backoff;
+mod compute;
+pub mod local;
+mod memory;
+mod process;
+pub mod shortage;
+pub mod sim;
+mod start;
+mod stop;
+pub mod topology;
+
+use std::future::Future;
+use std::pin::Pin;
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+use model::Monotonic;
+use uuid::Uuid;
+
+pub use backoff::Backoff;
+pub use compute::{Urgency, compute, start_compute_threads};
+pub use process::block_stop_signals;
+pub use process::{Limits, allowed_cpus, raise_limits, usable_processors, wait_for_stop_signal};
+pub use reactor::probe_io_uring;
+pub use start::{ExecutorSpec, Main, Options, StartError, memlock_bytes_needed, run_alone, start};
+pub use stop::StopFlag;
+pub use stop::stop_pair;
+
+/// The runtime of an executor. Cheap to clone; not `Send`.
+#[derive(Clone)]
+pub enum Rt {
+    /// An executor with io_uring.
+    Ring,
+    /// A simulated executor.
+    Sim(sim::SimRt),
+}
+
+impl Rt {
+    pub fn now(&self) -> Monotonic {
+        match self {
+            Rt::Ring => Monotonic(u64::try_from(process_start().elapsed().as_nanos()).unwrap_or(u64::MAX)),
+            Rt::Sim(sim) => Monotonic(sim.now_ns()),
+        }
+    }
+
+    /// Wall clock, ms since the Unix epoch; may jump.
+    pub fn wall_ms(&self) -> i64 {
+        match self {
+            Rt::Ring => {
+                let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+                i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
+            }
+            Rt::Sim(sim) => sim.wall_ms(),
+        }
+    }
+
+    /// Runs a task on this executor until it ends. The task never runs before this function returns, because the caller
+    /// may hold borrows. A panic in the task ends the process with a message. In the simulator, the panic unwinds into
+    /// the driver.
+    pub fn spawn(&self, task: impl Future<Output = ()> + 'static) {
+        self.spawn_boxed(Box::pin(task));
+    }
+
+    /// Not generic, so that the executor's code for tasks is compiled once and not for each type of task.
+    fn spawn_boxed(&self, task: Pin<Box<dyn Future<Output = ()>>>) {
+        match self {
+            Rt::Ring => {
+                // The reactor polls a new task immediately, on the stack of the spawning task.
+                let later = async move {
+                    futures_lite::future::yield_now().await;
+                    task.await;
+                };
+                drop(reactor::spawn(later));
+            }
+            Rt::Sim(sim) => sim.spawn(task),
+        }
+    }
+
+    /// Sleeps at least for `time`.
+    pub async fn sleep(&self, time: Duration) {
+        match self {
+            Rt::Ring => reactor::sleep(time).await,
+            Rt::Sim(sim) => sim.sleep(time).await,
+        }
+    }
+
+    /// Sleeps until `deadline`; returns at once if it has passed.
+    pub async fn sleep_until(&self, deadline: Monotonic) {
+        let left = deadline.since(self.now());
+        if !left.is_zero() {
+            self.sleep(left).await;
+        }
+    }
+
+    /// Lets every other runnable task of this executor run once.
+    pub async fn yield_now(&self) {
+        match self {
+            Rt::Ring => reactor::yield_now().await,
+            Rt::Sim(sim) => sim.yield_now().await,
+        }
+    }
+
+    /// Lets the executor submit I/O and collect its completions, and lets the tasks that waited for them run.
+    pub async fn poll_io(&self) {
+        // The executor polls only when no task is runnable, so a yield is not enough.
+        const SHORTEST: Duration = Duration::from_micros(1);
+        match self {
+            Rt::Ring => reactor::poll_io().await,
+            Rt::Sim(sim) => sim.sleep(SHORTEST).await,
+        }
+    }
+
+    /// Lets other tasks run if the executor has not looked for events for a while.
+    pub async fn yield_if_needed(&self) {
+        match self {
+            Rt::Ring => reactor::yield_if_needed().await,
+            Rt::Sim(sim) => sim.yield_if_needed().await,
+        }
+    }
+
+    /// Ends the process with status 1 and this message. For states in which the process could damage data if it
+    /// continued. In the simulator, it unwinds into the driver, which ends only that process (see
+    /// [`sim::SimRuntime::run_until_death`]).
+    pub fn die(&self, message: &str) -> ! {
+        match self {
+            Rt::Ring => {
+                eprintln!("FATAL: {message}");
+                tracing::error!("{message}");
+                std::process::exit(1);
+            }
+            Rt::Sim(_) => sim::die(message),
+        }
+    }
+
+    /// A random number; derived from the seed in simulations.
+    pub fn random_u64(&self) -> u64 {
+        match self {
+            Rt::Ring => rand::random(),
+            Rt::Sim(sim) => sim.random_u64(),
+        }
+    }
+
+    pub fn random_u128(&self) -> u128 {
+        u128::from(self.random_u64()) << 64 | u128::from(self.random_u64())
+    }
+
+    pub fn random_uuid(&self) -> Uuid {
+        uuid::Builder::from_random_bytes(self.random_u128().to_be_bytes()).into_uuid()
+    }
+
+    /// The processor time of this executor's thread. Work takes none in simulations.
+    pub fn cpu_time(&self) -> Duration {
+        match self {
+            Rt::Ring => process::thread_cpu_time(),
+            Rt::Sim(_) => Duration::ZERO,
+        }
+    }
+
+    /// Memory that this process may use, in bytes: the machine's, or the container's if that is less. Unlimited in
+    /// simulations.
+    pub fn memory_bytes(&self) -> u64 {
+        match self {
+            Rt::Ring => memory::total_bytes(),
+            Rt::Sim(_) => u64::MAX,
+        }
+    }
+
+    /// Free part of the memory that this process may use, in bytes.
+    pub async fn memory_left_bytes(&self) -> u64 {
+        match self {
+            Rt::Ring => self.unblock(memory::left_bytes).await,
+            Rt::Sim(_) => u64::MAX,
+        }
+    }
+
+    /// Maximum number of files and sockets that this process may have open at once. Unlimited in simulations.
+    pub fn open_files_max(&self) -> u64 {
+        match self {
+            Rt::Ring => process::open_files_max(),
+            Rt::Sim(_) => u64::MAX,
+        }
+    }
+
+    /// Runs blocking or long work outside the executor. In simulations it runs inline, after a delay derived from the
+    /// seed. A panic in it ends the process, like a panic in a task.
+    pub async fn unblock<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {
+        match self {
+            Rt::Ring => {
+                let name = process::executor_name();
+                reactor::unblock(move || process::with_executor_name(name, work)).await
+            }
+            Rt::Sim(sim) => sim.unblock(work).await,
+        }
+    }
+}
+
+/// The instant from which [`Monotonic`] is measured outside simulations.
+fn process_start() -> Instant {
+    static START: std::sync::OnceLock<Instant> = std::sync::OnceLock::new();
+    *START.get_or_init(Instant::now)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,78 @@
+//! What the page's tables are built from: the frame, figures, badges, and links to topics, groups and further rows.
+
+use maud::{Markup, html};
+use model::BrokerId;
+
+use super::rows::Wish;
+use super::units::{self, number};
+use crate::excerpt::{Excerpt, PAGE_ROWS};
+
+pub(super) const DASH: &str = "–";
+
+/// A column whose name begins with `>` holds numbers.
+pub(super) fn table(
+    id: &str,
+    title: &str,
+    note: &Markup,
+    columns: &[&str],
+    rows: impl IntoIterator<Item = Markup>,
+) -> Markup {
+    html! {
+        section id=(id) {
+            h2 { (title) small { (note) } }
+            div { table {
+                thead { tr { @for name in columns { th .number[name.starts_with('>')] { (name.trim_start_matches('>')) } } } }
+                tbody { @for row in rows { tr { (row) } } }
+            } }
+        }
+    }
+}
+
+pub(super) fn figure(text: Option<String>) -> Markup {
+    html! { td .number { (text.as_deref().unwrap_or(DASH)) } }
+}
+
+pub(super) fn badge(class: &str, text: &str) -> Markup {
+    html! { span .badge.(class) { (text) } }
+}
+
+pub(super) fn bar(share: f64, is_alarming: bool) -> Markup {
+    html! {
+        svg .bar viewBox="0 0 100 8" preserveAspectRatio="none" {
+            rect width="100" height="8" {}
+            rect .filled.alarming[is_alarming] width=(format!("{:.1}", share.clamp(0.0, 1.0) * 100.0)) height="8" {}
+        }
+        (units::percent(share))
+    }
+}
+
+pub(super) fn ids(brokers: &[BrokerId]) -> String {
+    let ids: Vec<String> = brokers.iter().map(|broker| broker.0.to_string()).collect();
+    if ids.is_empty() { DASH.to_owned() } else { ids.join(", ") }
+}
+
+/// Says which rows are shown.
+pub(super) fn extent<T>(Excerpt { rows, skipped, total }: &Excerpt<T>) -> Markup {
+    html! {
+        @if rows.len() < *total { (number(skipped + 1)) " to " (number(skipped + rows.len())) " of " }
+        (number(total))
+    }
+}
+
+/// Says which rows are shown, and links to the pages before and after them.
+pub(super) fn pages<T>(excerpt: &Excerpt<T>, link: impl Fn(usize) -> String) -> Markup {
+    let page = excerpt.skipped / PAGE_ROWS;
+    html! {
+        (extent(excerpt))
+        @if page > 0 { a href=(link(page - 1)) { "previous" } }
+        @if excerpt.skipped + excerpt.rows.len() < excerpt.total { a href=(link(page + 1)) { "next" } }
+    }
+}
+
+pub(super) fn topic_link(name: &str, text: &str) -> Markup {
+    html! { td .name { a href=(Wish { topic: Some(name.to_owned()), ..Wish::default() }.link(0)) { (text) } } }
+}
+
+pub(super) fn group_link(label: &str) -> Markup {
+    html! { td .name { a href=(Wish { group: Some(label.to_owned()), ..Wish::default() }.link(0)) { bdi { (label) } } } }
+}

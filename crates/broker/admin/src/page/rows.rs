@@ -1,0 +1,186 @@
+//! Chooses the topics, partitions and moves that a page shows, in one pass over the image. Pure.
+
+use config::broker::BrokerConfig;
+use metadata::image::{Image, Partition, Topic};
+use url::form_urlencoded;
+
+use crate::excerpt::{Excerpt, PAGE_ROWS, label};
+use crate::report::{Question, group};
+
+/// Number of rows of the tables that show only the worst or the first.
+const SHORT_ROWS: usize = 10;
+/// Longer texts in a query are cut; no topic has a longer name.
+const QUERY_CHARS_MAX: usize = 250;
+
+/// What the query of the URL asks for. Names are never part of the path, where a browser would resolve `..`.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(super) struct Wish {
+    /// In lower case.
+    pub(super) filter: String,
+    pub(super) topic: Option<String>,
+    /// The [`label`] of a group's id. A query that has a topic has no group.
+    pub(super) group: Option<String>,
+    /// Of topics or partitions, from 0.
+    pub(super) page: usize,
+    pub(super) member_page: usize,
+}
+
+impl Wish {
+    pub(super) fn parse(query: &str) -> Wish {
+        let exact = |name: &str| form_urlencoded::parse(query.as_bytes()).find(|(key, _)| key == name).map(|it| it.1);
+        let value = |name: &str| Some(exact(name)?.trim().chars().take(QUERY_CHARS_MAX).collect::<String>());
+        let page = |name| value(name).and_then(|page| page.parse::<u32>().ok()).unwrap_or(1).saturating_sub(1) as usize;
+        let (filter, topic) = (value("filter").unwrap_or_default().to_lowercase(), value("topic"));
+        let group = exact("group").filter(|_| topic.is_none()).map(|id| label(&id).into_owned());
+        Wish { filter, topic, group, page: page("page"), member_page: page("members") }
+    }
+
+    pub(super) fn link(&self, page: usize) -> String {
+        let mut query = form_urlencoded::Serializer::for_suffix(String::from("?"), 1);
+        query.extend_pairs(self.topic.iter().map(|topic| ("topic", topic)));
+        query.extend_pairs(self.group.iter().map(|group| ("group", group)));
+        query.extend_pairs((!self.filter.is_empty()).then_some(("filter", &self.filter)));
+        let pages = [("page", page), ("members", self.member_page)].into_iter().filter(|(_, page)| *page > 0);
+        query.extend_pairs(pages.map(|(name, page)| (name, (page + 1).to_string()))).finish()
+    }
+
+    /// The name of the topic or group that the page is about.
+    pub(super) fn subject(&self) -> Option<&str> {
+        self.topic.as_deref().or(self.group.as_deref())
+    }
+}
+
+/// The worst comes first. The names are those of `chronik partitions`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum State {
+    NoLeader,
+    UnderMinIsr,
+    UnderReplicated,
+    Ok,
+}
+
+impl State {
+    fn of(partition: &Partition, min_insync_replicas: impl FnOnce() -> usize) -> State {
+        let established = partition.established();
+        if partition.leader.is_none() {
+            State::NoLeader
+        } else if established.iter().all(|broker| partition.isr.contains(broker)) {
+            State::Ok
+        } else if partition.isr.len() < min_insync_replicas().min(established.len()) {
+            State::UnderMinIsr
+        } else {
+            State::UnderReplicated
+        }
+    }
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct PartitionRow<'a> {
+    pub(super) topic: &'a Topic,
+    pub(super) index: i32,
+    pub(super) partition: &'a Partition,
+    pub(super) state: State,
+}
+
+impl PartitionRow<'_> {
+    pub(super) fn name(&self) -> String {
+        format!("{}-{}", self.topic.name, self.index)
+    }
+}
+
+pub(super) struct TopicRow<'a> {
+    pub(super) topic: &'a Topic,
+    pub(super) worst: State,
+    /// The number of partitions in that state.
+    pub(super) affected: usize,
+}
+
+pub(super) struct Rows<'a> {
+    /// The number of the cluster's partitions in each state, whatever the filter.
+    pub(super) counts: [usize; 4],
+    pub(super) in_trouble: Excerpt<PartitionRow<'a>>,
+    pub(super) moves: Excerpt<PartitionRow<'a>>,
+    pub(super) topics: Excerpt<TopicRow<'a>>,
+    /// The partitions of [`Wish::topic`].
+    pub(super) of_topic: Excerpt<PartitionRow<'a>>,
+}
+
+impl<'a> Rows<'a> {
+    pub(super) fn choose(image: &'a Image, config: &BrokerConfig, wish: &Wish) -> Rows<'a> {
+        let (mut counts, mut topics) = ([0; 4], Vec::new());
+        let (mut in_trouble, mut moves, mut of_topic) = (Vec::new(), Vec::new(), Vec::new());
+        for topic in image.listed_topics() {
+            let is_opened = wish.topic.as_deref() == Some(&topic.name);
+            let is_shown = is_opened || (wish.subject().is_none() && topic.name.to_lowercase().contains(&wish.filter));
+            let minimum =
+                std::cell::LazyCell::new(|| config::topic::effective(&topic.configs, config).min_insync_replicas);
+            let mut row = TopicRow { topic, worst: State::Ok, affected: 0 };
+            for (index, partition) in topic.partitions.iter() {
+                let state = State::of(partition, || *minimum);
+                counts[state as usize] += 1;
+                if state < row.worst {
+                    (row.worst, row.affected) = (state, 0);
+                }
+                row.affected += usize::from(state == row.worst);
+                let row = PartitionRow { topic, index: *index, partition, state };
+                in_trouble.extend((is_shown && state != State::Ok).then_some(row));
+                moves.extend((is_shown && partition.is_moving()).then_some(row));
+                of_topic.extend(is_opened.then_some(row));
+            }
+            topics.extend(is_shown.then_some(row));
+        }
+        in_trouble.sort_by_key(|row| (row.state, row.topic.name.starts_with("__")));
+        topics.sort_by_key(|row| (row.worst, row.topic.name.starts_with("__")));
+        of_topic.sort_by_key(|row| row.state);
+        Rows {
+            counts,
+            in_trouble: Excerpt::page(in_trouble, 0, SHORT_ROWS),
+            moves: Excerpt::page(moves, 0, SHORT_ROWS),
+            topics: Excerpt::page(topics, wish.page, PAGE_ROWS),
+            of_topic: Excerpt::page(of_topic, wish.page, PAGE_ROWS),
+        }
+    }
+
+    pub(super) fn question(&self, wish: &Wish) -> Question {
+        let partitions = [&self.in_trouble, &self.moves, &self.of_topic].into_iter().flat_map(|some| &some.rows);
+        Question {
+            topics: self.topics.rows.iter().map(|row| row.topic.name.to_string()).collect(),
+            partitions: partitions.map(|row| (row.topic.name.to_string(), row.index)).collect(),
+            // An earlier build cannot open a group, but this filter finds its summary.
+            filter: wish.group.as_ref().map_or_else(|| wish.filter.clone(), |group| group.to_lowercase()),
+            groups_of: wish.topic.clone(),
+            group: wish.group.clone().map(|label| group::Asked {
+                label,
+                member_page: wish.member_page,
+                partition_page: wish.page,
+            }),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tests::image_of;
+
+    #[test]
+    fn a_partition_is_counted_by_its_in_sync_replicas_whatever_the_filter() {
+        let config = config::Config::default().broker;
+        let rows = |isr: &[i32], query: &str| {
+            let image = image_of(isr);
+            let rows = Rows::choose(&image, &config, &Wish::parse(query));
+            (rows.counts, rows.in_trouble.total, rows.topics.total)
+        };
+        assert_eq!(rows(&[1, 2, 3], ""), ([0, 0, 0, 1], 0, 1));
+        assert_eq!(rows(&[1, 2], "filter=+ORD"), ([0, 0, 1, 0], 1, 1));
+        assert_eq!(rows(&[1], "filter=other"), ([0, 1, 0, 0], 0, 0));
+    }
+
+    #[test]
+    fn links_keep_the_wish_and_absurd_pages_are_the_last() {
+        let wish = Wish { filter: "a&b=\"c".into(), topic: Some("t".into()), page: 2, ..Wish::default() };
+        assert_eq!(Wish::parse(&wish.link(2)[1..]), wish);
+        assert_eq!(["page=0", "page=-1", "page=x", "%"].map(|query| Wish::parse(query).page), [0; 4]);
+        assert_eq!(Excerpt::page(Vec::from_iter(0..7), Wish::parse("page=4000000000").page, 3).rows, [6]);
+    }
+}

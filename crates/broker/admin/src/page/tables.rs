@@ -1,0 +1,246 @@
+//! The page's tables: brokers, disks, partitions, moves, groups and topics.
+//!
+//! *Invariants*: a figure that a silent broker would have to supply is a dash, never a zero.
+
+use cluster::quorum::Unanswered;
+use maud::{Markup, html};
+use metadata::image::{Broker, DRAINING, Topic, is_tiered};
+use model::{BrokerId, PartitionId};
+
+use super::View;
+use super::cells::{DASH, badge, bar, extent, figure, group_link, ids, pages, table, topic_link};
+use super::rows::{PartitionRow, State, TopicRow};
+use super::units::{self, bytes, number, rate};
+use crate::excerpt::Excerpt;
+use crate::history::Sample;
+use crate::report::{FULL_SHARE, GROUPS_MAX, Group, READY, Replica, Shard};
+
+pub(super) fn brokers(view: &View<'_>) -> Markup {
+    let (image, columns) = (
+        view.image,
+        [
+            "Broker",
+            "State",
+            "Address",
+            "Role",
+            ">Leaders",
+            ">Produced",
+            ">Consumed",
+            ">Flush",
+            ">Clients",
+            ">Up",
+            "Load of each shard",
+            "Version",
+        ],
+    );
+    let row = |broker: &Broker| {
+        let report = view.report(broker.id);
+        let last = report.map(|report| report.history.first().copied().unwrap_or_default());
+        let is_voter = image.voters().values().any(|voter| voter.node_id == broker.id);
+        let is_draining =
+            image.broker_configs(Some(broker.id)).and_then(|it| it.get(DRAINING)).is_some_and(|it| it == "true");
+        html! {
+            td { b { (broker.id.0) } }
+            td { (broker_state(view, broker)) @if is_draining { " " (badge("notice", "draining")) } }
+            td {
+                @if let Some(endpoint) = broker.endpoints.first() { (endpoint.host) ":" (endpoint.port) }
+                @if let Some(rack) = &broker.rack { small { (rack) } }
+            }
+            td { @if image.controller() == Some(broker.id) { b { "controller" } } @else if is_voter { "voter" } @else { "observer" } }
+            (figure(Some(number(image.leader_counts().get(&broker.id).unwrap_or(&0)))))
+            (figure(last.map(|it| rate(it.produced))))
+            (figure(last.map(|it| rate(it.consumed))))
+            (figure(last.and_then(|it: Sample| it.flush.mean_ms()).map(units::millis)))
+            (figure(report.map(|it| number(it.connections))))
+            (figure(report.map(|it| units::duration(it.up_seconds))))
+            td { @if let Some(report) = report { (shards(&report.shards)) } @else { (DASH) } }
+            td { (report.map_or(DASH, |it| &it.build)) }
+        }
+    };
+    table(
+        "brokers",
+        "Brokers",
+        &html! { "metadata level " (image.level()) },
+        &columns,
+        image.brokers().values().map(|it| row(it)),
+    )
+}
+
+/// The state that `chronik brokers` prints, and beside it what else the page knows.
+fn broker_state(view: &View<'_>, broker: &Broker) -> Markup {
+    let detail = match view.report(broker.id) {
+        Some(report) => Some(&*report.state).filter(|state| *state != READY),
+        None => broker.leaving.is_some().then_some("stopped"),
+    };
+    let (class, state) = match &view.reports[&broker.id] {
+        _ if broker.fenced => ("critical", "fenced"),
+        Err(Unanswered::Silent) => ("critical", "silent"),
+        Ok(_) | Err(Unanswered::EarlierBuild) => ("healthy", "live"),
+    };
+    html! { @if let Some(detail) = detail { (badge("warning", state)) small { (detail) } } @else { (badge(class, state)) } }
+}
+
+/// One column for each shard, as high as its share of a processor.
+fn shards(shards: &[Shard]) -> Markup {
+    let width = (192 / shards.len().max(1)).clamp(2, 10);
+    let busiest = shards.iter().map(|shard| shard.busy).fold(0.0, f64::max);
+    html! {
+        svg .shards width=(width * shards.len()) height="20" {
+            @for (index, shard) in shards.iter().enumerate() {
+                @let height = (shard.busy.min(1.0) * 20.0).ceil();
+                g {
+                    title { "shard " (index) ": " (units::percent(shard.busy)) " busy, " (units::count(shard.replicas, "replica")) ", " (rate(shard.produced)) " produced" }
+                    rect x=(index * width) width=(width - 1) height="20" {}
+                    rect .filled.alarming[shard.busy >= FULL_SHARE] x=(index * width) y=(20.0 - height) width=(width - 1) height=(height) {}
+                }
+            }
+        }
+        @if shards.len() > 1 { "up to " } (units::percent(busiest))
+    }
+}
+
+pub(super) fn disks(view: &View<'_>) -> Markup {
+    let all = view.answers().flat_map(|(broker, report)| report.disks.iter().map(move |disk| (broker, disk)));
+    let rows = all.map(|(broker, disk)| {
+        let known = |amount: i64| (!disk.has_failed).then(|| bytes(amount as f64));
+        let is_full = disk.used_share() >= FULL_SHARE;
+        html! {
+            td { b { (broker.0) } }
+            td {
+                @if disk.has_failed { (badge("critical", "failed")) }
+                @else if disk.refuses { (badge("critical", "refuses producers")) }
+                @else if is_full { (badge("warning", "nearly full")) }
+                @else { (badge("healthy", "ok")) }
+            }
+            td .name { (disk.path) }
+            td { @if disk.has_failed { (DASH) } @else { (bar(disk.used_share(), is_full || disk.refuses)) } }
+            (figure(known(disk.free)))
+            (figure(known(disk.size)))
+        }
+    });
+    table("disks", "Disks", &html! {}, &["Broker", "State", "Directory", "Used", ">Free", ">Size"], rows)
+}
+
+fn state(state: State) -> (&'static str, &'static str) {
+    match state {
+        State::NoLeader => ("critical", "no leader"),
+        State::UnderMinIsr => ("critical", "under min ISR"),
+        State::UnderReplicated => ("warning", "under-replicated"),
+        State::Ok => ("healthy", "ok"),
+    }
+}
+
+fn replica<'a>(view: &'a View<'_>, row: &PartitionRow<'_>, broker: Option<BrokerId>) -> Option<&'a Replica> {
+    view.report(broker?)?.replicas.get(&row.name())
+}
+
+/// The size of these partitions in the store. `None` if the topic is not tiered.
+fn remote_size(view: &View<'_>, topic: &Topic, indexes: impl IntoIterator<Item = i32>) -> Option<String> {
+    let size = |partition| Some(view.image.tier(PartitionId { topic_id: topic.id, partition })?.stored.as_ref()?.bytes);
+    is_tiered(&topic.configs).then(|| bytes(indexes.into_iter().filter_map(size).sum::<u64>() as f64))
+}
+
+pub(super) fn partitions(view: &View<'_>, title: &str, rows: &Excerpt<PartitionRow<'_>>, note: &Markup) -> Markup {
+    let has_tiers = rows.rows.iter().any(|row| is_tiered(&row.topic.configs));
+    let row = |row: &PartitionRow<'_>| {
+        let (partition, (class, text)) = (row.partition, state(row.state));
+        let (led, behind) =
+            (replica(view, row, partition.leader), partition.replicas.iter().filter(|it| partition.is_behind_on(**it)));
+        html! {
+            (topic_link(&row.topic.name, &row.name()))
+            td { (badge(class, text)) }
+            td { (ids(partition.leader.as_slice())) }
+            td { (ids(&partition.isr)) @if !partition.elr.is_empty() { small { "eligible: " (ids(&partition.elr)) } } }
+            td { (ids(&Vec::from_iter(behind.copied()))) @if !partition.offline.is_empty() { small { "failed: " (ids(&partition.offline)) } } }
+            td { (ids(&partition.replicas)) @if !partition.asynchronous.is_empty() { small { "asynchronous: " (ids(&partition.asynchronous)) } } }
+            (figure(led.map(|it| number(it.log_start))))
+            (figure(led.map(|it| number(it.high_watermark))))
+            (figure(led.map(|it| bytes(it.size as f64))))
+            @if has_tiers {
+                (figure(remote_size(view, row.topic, [row.index])))
+                (figure(led.map(|it| bytes(it.backlog as f64))))
+            }
+        }
+    };
+    let columns = ["Partition", "State", "Leader", "In sync", "Behind", "Replicas", ">First offset", ">High watermark"];
+    let sizes: &[&str] = if has_tiers { &[">Local size", ">Remote size", ">To upload"] } else { &[">Size"] };
+    table("partitions", title, note, &[&columns, sizes].concat(), rows.rows.iter().map(row))
+}
+
+pub(super) fn partitions_in_trouble(view: &View<'_>) -> Markup {
+    let rows = &view.rows.in_trouble;
+    html! { @if rows.total > 0 { (partitions(view, "Partitions in trouble", rows, &extent(rows))) } }
+}
+
+pub(super) fn moves(view: &View<'_>) -> Markup {
+    let row = |row: &PartitionRow<'_>| {
+        let size_on = |broker| replica(view, row, broker).map(|it| it.size as f64);
+        let size = size_on(row.partition.leader);
+        let copied = row.partition.adding.iter().map(|to| size_on(Some(*to))).reduce(|a, b| Some(a?.min(b?))).flatten();
+        html! {
+            (topic_link(&row.topic.name, &row.name()))
+            td { (ids(&row.partition.removing)) }
+            td { (ids(&row.partition.adding)) }
+            td { @if let Some((copied, size)) = copied.zip(size) { (bar((copied / size.max(1.0)).min(1.0), false)) } @else { (DASH) } }
+            (figure(size.map(bytes)))
+        }
+    };
+    let (moves, columns) = (&view.rows.moves, ["Partition", "From", "To", "Copied", ">Size"]);
+    html! { @if moves.total > 0 { (table("moves", "Moves", &extent(moves), &columns, moves.rows.iter().map(row))) } }
+}
+
+/// The worst groups of the cluster, or of the topic that the page is about.
+pub(super) fn groups(view: &View<'_>) -> Markup {
+    let reports = || view.answers().filter(|(_, report)| report.groups_of == view.wish.topic);
+    let all = reports().flat_map(|(broker, report)| report.groups.iter().map(move |group| (broker, group)));
+    let mut rows: Vec<_> = all.collect();
+    rows.sort_by_key(|(_, group)| group.rank());
+    rows.truncate(GROUPS_MAX);
+    let groups = Excerpt { rows, skipped: 0, total: reports().map(|(_, report)| report.group_count).sum() };
+    some_groups(view, "Consumer groups", &extent(&groups), &groups.rows)
+}
+
+/// Each group comes with its coordinator.
+pub(super) fn some_groups(view: &View<'_>, title: &str, note: &Markup, groups: &[(BrokerId, &Group)]) -> Markup {
+    let rows = groups.iter().map(|(broker, group)| {
+        html! {
+            (group_link(&group.id))
+            td { (group.state) @if group.stuck_seconds.is_some() { " " (badge("warning", "stuck")) } }
+            td .name { (group.topics) }
+            (figure(Some(number(group.members))))
+            (figure(Some(format!("{}{}", if group.may_lag_more { "at least " } else { "" }, number(group.lag)))))
+            (figure(Some(broker.0.to_string())))
+        }
+    });
+    let lag = if view.wish.topic.is_some() { ">Lag in this topic" } else { ">Lag" };
+    table("groups", title, note, &["Group", "State", "Topics", ">Members", lag, ">Coordinator"], rows)
+}
+
+pub(super) fn topics(view: &View<'_>) -> Markup {
+    let has_tiers = view.rows.topics.rows.iter().any(|row| is_tiered(&row.topic.configs));
+    let row = |TopicRow { topic, worst, affected }: &TopicRow<'_>| {
+        let is_known =
+            topic.partitions.values().all(|it| it.leader.is_some_and(|leader| view.report(leader).is_some()));
+        let parts = || view.answers().filter_map(|(_, report)| report.topics.get(&*topic.name));
+        let sum = |kind: usize| parts().map(|it| Some(it.rates?[kind])).sum::<Option<f64>>().filter(|_| is_known);
+        let (class, text) = state(*worst);
+        html! {
+            (topic_link(&topic.name, &topic.name))
+            td { @if *worst == State::Ok { (badge(class, text)) } @else { (badge(class, &format!("{text}: {}", number(affected)))) } }
+            (figure(Some(number(topic.partitions.len()))))
+            (figure(topic.partition(0).map(|it| number(it.holders().len()))))
+            (figure(sum(0).map(rate)))
+            (figure(sum(1).map(rate)))
+            (figure(is_known.then(|| bytes(parts().map(|it| it.size as f64).sum()))))
+            @if has_tiers { (figure(remote_size(view, topic, topic.partitions.iter().map(|(index, _)| *index)))) }
+        }
+    };
+    let (topics, columns) =
+        (&view.rows.topics, ["Topic", "State", ">Partitions", ">Replicas", ">Produced", ">Consumed"]);
+    let sizes: &[&str] = if has_tiers { &[">Local size", ">Remote size"] } else { &[">Size"] };
+    let (title, note) = match view.wish.topic {
+        Some(_) => ("Topic", html! {}),
+        None => ("Topics", pages(topics, |page| view.wish.link(page))),
+    };
+    table("topics", title, &note, &[&columns, sizes].concat(), topics.rows.iter().map(row))
+}

@@ -1,0 +1,154 @@
+//! What is wrong with the cluster, the worst first, and what to do about it: the troubles that the metadata shows, and
+//! those that the brokers report. They are the top of the page.
+
+use std::collections::BTreeSet;
+
+use cluster::quorum::Unanswered;
+use config::deleting::Disagreement;
+use extensions::trouble::{Kind, Severity, Trouble};
+use maud::{Markup, html};
+use metadata::image::{Broker, Image};
+
+use super::View;
+use super::rows::State;
+use super::units::count;
+use crate::members;
+use crate::report::{CATCHING_UP, READY};
+
+/// Number of troubles that are listed. One cause can be a trouble on every broker.
+const TROUBLES_MAX: usize = 20;
+
+pub(super) fn find(view: &View<'_>) -> Vec<Trouble> {
+    let mut found = Vec::from_iter(of_controller(view));
+    found.extend(view.image.brokers().values().filter_map(|broker| of_broker(view, broker)));
+    found.extend(members::of_voters(view.image));
+    let of_partitions = [
+        (
+            State::NoLeader,
+            Kind::NoLeader,
+            "without a leader",
+            "Clients can neither write nor read them. Start a broker that `chronik partitions` lists as in sync or \
+             eligible. If there is none, or those are lost for good, see “Unclean elections” in docs/reference/guarantees.md.",
+        ),
+        (
+            State::UnderMinIsr,
+            Kind::UnderMinIsr,
+            "with too few in-sync replicas",
+            "They refuse writes with acks=-1 until enough brokers are back and have caught up.",
+        ),
+        (
+            State::UnderReplicated,
+            Kind::UnderReplicated,
+            "with a replica that is not in sync",
+            "Clients notice nothing. Do not stop another broker until it has caught up.",
+        ),
+    ];
+    for (state, kind, what, remedy) in of_partitions {
+        let number = view.rows.counts[state as usize];
+        found.extend((number > 0).then(|| kind.trouble(format!("{} {what}", count(number, "partition")), remedy)));
+    }
+    found.extend(of_deleted_topics(view.image));
+    found.extend(view.answers().flat_map(|(_, report)| report.troubles.iter().cloned()));
+    let builds: BTreeSet<&str> = view.answers().map(|(_, report)| &*report.build).collect();
+    if builds.len() > 1 || view.reports.values().any(|report| matches!(report, Err(Unanswered::EarlierBuild))) {
+        found.push(Kind::MixedBuilds.trouble("The brokers run different builds".into(), "Finish the upgrade."));
+    }
+    found.extend(view.disagreements.iter().map(of_disagreement));
+    found.sort_by_key(Trouble::rank);
+    found
+}
+
+fn of_deleted_topics(image: &Image) -> Option<Trouble> {
+    let offline = image.hidden_topics().find(|topic| topic.partitions.values().any(|it| it.leader.is_none()))?;
+    let what = format!("The deleted topic {} has a partition without a leader", offline.name);
+    let remedy = "Transactions that wrote to it cannot end. Start its broker, or run `chronik topic purge`.";
+    Some(Kind::DeletedOffline.trouble(what, remedy))
+}
+
+fn of_disagreement(Disagreement { name, in_force, overruled }: &Disagreement) -> Trouble {
+    let others = Vec::from_iter(overruled.iter().map(|(broker, value)| format!("broker {} has {value}", broker.0)));
+    let what = format!("Brokers differ in {name}: all use {in_force}, which keeps most, but {}", others.join(", "));
+    let remedy = "Give all brokers the same value, or set one for all with `chronik config set`.";
+    Kind::SettingsDiffer.trouble(what, remedy)
+}
+
+pub(super) fn of_controller(view: &View<'_>) -> Option<Trouble> {
+    if view.image.voters().is_empty() {
+        let remedy = "It opens its data, or waits until a majority of its `peers` run. Its log says which.";
+        return Some(Kind::NoController.trouble("This broker has not joined its cluster yet".into(), remedy));
+    }
+    let remedy = "It reaches no majority of the voters: start them, or mend the network. After a restore, its log says \
+                  which brokers it waits for. Until then no leader can change, and the broker shows the last metadata \
+                  that it knew. Ask another broker too. If the voters are lost for good, see “A lost majority” in docs/operate/recovery.md.";
+    view.image
+        .controller()
+        .is_none()
+        .then(|| Kind::NoController.trouble(format!("Broker {} knows no controller", view.me.0), remedy))
+}
+
+fn of_broker(view: &View<'_>, broker: &Broker) -> Option<Trouble> {
+    let host = broker.endpoints.first().map_or(String::new(), |endpoint| format!(" ({})", endpoint.host));
+    let (kind, what, remedy) = match view.reports.get(&broker.id)? {
+        Ok(report) if report.state == READY && broker.is_live() => return None,
+        // `of_controller` has said it.
+        Ok(_) if broker.id == view.me && view.image.controller().is_none() => return None,
+        Ok(report) if report.state == READY => {
+            (Kind::BrokerDown, "is fenced".into(), "Its heartbeats do not reach the controller. See its log.")
+        }
+        Ok(report) if report.state.starts_with("no ") => {
+            (Kind::BrokerDown, "knows no controller".into(), "Check its network.")
+        }
+        Ok(report) if report.state == CATCHING_UP && broker.is_live() => {
+            (Kind::BrokerCatchingUp, "is catching up".into(), "Wait until it is ready.")
+        }
+        Ok(report) => (Kind::BrokerDown, format!("is {}", report.state), "Wait until it is ready."),
+        Err(Unanswered::EarlierBuild) if broker.is_live() => return None,
+        Err(_) if broker.leaving.is_some() => (
+            Kind::BrokerDown,
+            "was stopped".into(),
+            "Start it again; if it does not come back, see `journalctl -u chronik` on its machine.",
+        ),
+        Err(_) if broker.fenced => (
+            Kind::BrokerDown,
+            "is down or cut off".into(),
+            "If its own page answers, it is cut off: check the network and the firewall of its peer port. Otherwise see \
+             `journalctl -u chronik` on its machine.",
+        ),
+        Err(_) => (
+            Kind::BrokerSilent,
+            "does not answer".into(),
+            "It has just failed, or this broker cannot reach its peer port.",
+        ),
+    };
+    Some(kind.trouble(format!("Broker {}{host} {what}", broker.id.0), remedy))
+}
+
+/// For the title, which the browser's tab shows.
+pub(super) fn headline(troubles: &[Trouble]) -> String {
+    match troubles.iter().filter(|trouble| trouble.severity != Severity::Notice).count() {
+        0 => "Healthy".to_owned(),
+        number => format!("⚠ {}", count(number, "problem")),
+    }
+}
+
+pub(super) fn section(view: &View<'_>, troubles: &[Trouble]) -> Markup {
+    let image = view.image;
+    html! {
+        section #troubles {
+            @if troubles.is_empty() {
+                p .trouble.healthy {
+                    strong { "Healthy" }
+                    span { (count(image.brokers().len(), "broker")) ", " (count(image.topic_count(), "topic")) ", " (count(image.partition_count(), "partition")) }
+                }
+            }
+            @for trouble in troubles.iter().take(TROUBLES_MAX) {
+                p .trouble.(trouble.severity.name()) {
+                    em { (trouble.severity.name()) }
+                    strong { (trouble.what) }
+                    span { @for (place, part) in trouble.remedy.split('`').enumerate() { @if place % 2 == 1 { code { (part) } } @else { (part) } } }
+                }
+            }
+            @if troubles.len() > TROUBLES_MAX { p .note { "and " (troubles.len() - TROUBLES_MAX) " more" } }
+        }
+    }
+}

@@ -1,0 +1,200 @@
+//! A broker's part of the status page: what only this broker knows. The page of any broker asks all others for theirs.
+//!
+//! *Which core*: the admin thread. *Invariants*: a report's size depends on the rows that the page shows, not on the
+//! number of topics or groups. Fields may come and go between builds, so each has a default.
+
+pub(super) mod group;
+mod groups;
+mod rates;
+mod tiers;
+mod troubles;
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+use std::time::Instant;
+
+use extensions::trouble::Trouble;
+use metrics::{Lists, Metrics, State};
+use model::BrokerId;
+use serde::{Deserialize, Serialize};
+
+use super::history::{History, Sample};
+use super::now;
+pub(super) use groups::{GROUPS_MAX, Group};
+pub(super) use troubles::FULL_SHARE;
+
+/// The rows that the page shows.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Question {
+    pub(super) topics: Vec<String>,
+    pub(super) partitions: Vec<(String, i32)>,
+    /// Only groups whose ids contain this, in lower case.
+    pub(super) filter: String,
+    /// Only groups with offsets in this topic, and only their lag there.
+    pub(super) groups_of: Option<String>,
+    pub(super) group: Option<group::Asked>,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Report {
+    pub(super) build: String,
+    pub(super) state: String,
+    pub(super) up_seconds: u64,
+    pub(super) connections: i64,
+    pub(super) troubles: Vec<Trouble>,
+    pub(super) shards: Vec<Shard>,
+    pub(super) disks: Vec<Disk>,
+    /// The newest first.
+    pub(super) history: Vec<Sample>,
+    pub(super) topics: BTreeMap<String, Topic>,
+    /// By `TOPIC-PARTITION`.
+    pub(super) replicas: BTreeMap<String, Replica>,
+    /// The groups with the largest lag.
+    pub(super) groups: Vec<Group>,
+    /// The number of groups that match the filter.
+    pub(super) group_count: usize,
+    /// Repeats [`Question::groups_of`]. An earlier build ignores that, and lists the groups of all topics.
+    pub(super) groups_of: Option<String>,
+    /// The answer to [`Question::group`]. An earlier build gives none.
+    pub(super) group: Option<group::Opened>,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Shard {
+    /// The share of one processor that it has used lately.
+    pub(super) busy: f64,
+    pub(super) replicas: i64,
+    pub(super) produced: f64,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Disk {
+    pub(super) path: String,
+    pub(super) size: i64,
+    pub(super) free: i64,
+    pub(super) has_failed: bool,
+    pub(super) refuses: bool,
+}
+
+impl Disk {
+    pub(super) fn used_share(&self) -> f64 {
+        (self.size - self.free) as f64 / self.size.max(1) as f64
+    }
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Topic {
+    /// Of the partitions that this broker leads.
+    pub(super) size: i64,
+    /// Bytes produced and consumed per second. An earlier build has none at the first question.
+    pub(super) rates: Option<[f64; 2]>,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Replica {
+    pub(super) size: i64,
+    pub(super) log_start: i64,
+    pub(super) high_watermark: i64,
+    /// Bytes that the leader has yet to upload.
+    pub(super) backlog: i64,
+}
+
+pub(super) struct Reporter {
+    me: BrokerId,
+    metrics: Arc<Metrics>,
+    started: Instant,
+    history: History,
+    rates: rates::Rates,
+    progress: groups::Progress,
+}
+
+impl Reporter {
+    pub(super) fn new(metrics: Arc<Metrics>, me: BrokerId) -> Reporter {
+        let (started, rates, progress) = (now(), rates::Rates::new(now()), groups::Progress::default());
+        Reporter { me, history: History::new(metrics.shards.len(), started), metrics, started, rates, progress }
+    }
+
+    pub(super) fn sample(&mut self, lists: &Lists) {
+        self.rates.sample(lists, now());
+        self.history.sample(&self.metrics, now());
+    }
+
+    pub(super) fn report(&mut self, question: &Question, lists: &Lists) -> Report {
+        let groups = self.progress.look(lists, question, now());
+        let (topics, metrics) = (self.topics(question, lists), &self.metrics);
+        let shards = metrics.shards.iter().zip(&self.history.shards).map(|(shard, last)| Shard {
+            busy: last.busy,
+            replicas: shard.partitions_open.get(),
+            produced: last.produced,
+        });
+        let disks = metrics.directories.get().into_iter().flatten().map(|dir| Disk {
+            path: dir.path.clone(),
+            size: dir.size.get(),
+            free: dir.free.get(),
+            has_failed: dir.failed.get() > 0,
+            refuses: dir.refuses.get() > 0,
+        });
+        let mut report = Report {
+            build: program::version::text().to_owned(),
+            state: state(metrics).to_owned(),
+            up_seconds: (now() - self.started).as_secs(),
+            connections: metrics.shards.iter().map(|shard| shard.connections_open.get()).sum(),
+            troubles: Vec::new(),
+            shards: shards.collect(),
+            disks: disks.collect(),
+            history: self.history.samples.iter().copied().collect(),
+            topics,
+            replicas: replicas(question, lists),
+            groups: groups.shown,
+            group_count: groups.matching,
+            groups_of: question.groups_of.clone(),
+            group: None,
+        };
+        report.troubles = troubles::find(self.me, &report, &groups.stuck, metrics, lists);
+        report
+    }
+
+    fn topics(&self, question: &Question, lists: &Lists) -> BTreeMap<String, Topic> {
+        let mut sizes: HashMap<&str, i64> = question.topics.iter().map(|name| (&**name, 0)).collect();
+        for partition in lists.partitions().filter(|it| it.leader.leads()) {
+            if let Some(size) = sizes.get_mut(&*partition.topic) {
+                *size += partition.counters.size.get();
+            }
+        }
+        let topic = |(name, size): (&str, i64)| (name.to_owned(), Topic { size, rates: Some(self.rates.of(name)) });
+        sizes.into_iter().map(topic).collect()
+    }
+}
+
+fn replicas(question: &Question, lists: &Lists) -> BTreeMap<String, Replica> {
+    let wanted: std::collections::HashSet<(&str, i32)> = question.partitions.iter().map(|it| (&*it.0, it.1)).collect();
+    let found = lists.partitions().filter(|it| wanted.contains(&(&it.topic, it.partition))).map(|it| {
+        let (size, log_start, high_watermark) =
+            (it.counters.size.get(), it.counters.log_start_offset.get(), it.counters.high_watermark.get());
+        (
+            format!("{}-{}", it.topic, it.partition),
+            Replica { size, log_start, high_watermark, backlog: it.tier.backlog.get() },
+        )
+    });
+    found.collect()
+}
+
+/// The broker's state, in the words of `/ready`.
+pub(super) fn state(metrics: &Metrics) -> &'static str {
+    match metrics.process.health.state() {
+        State::Ready if metrics.metadata.raft_leader_id.get() < 0 => "no majority of brokers",
+        State::Ready => READY,
+        State::Starting => "starting",
+        State::CatchingUp => CATCHING_UP,
+        State::Stopping => "stopping",
+    }
+}
+
+pub(super) const READY: &str = "ready";
+pub(super) const CATCHING_UP: &str = "catching up";

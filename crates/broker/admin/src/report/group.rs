@@ -1,0 +1,191 @@
+//! One consumer group in a report: its members with their assignments, and its lag by partition.
+//!
+//! *Which core*: the admin thread. A shard only hands over references to the members; they are decoded and sorted here.
+//! The offsets are those that the shards publish for the metrics.
+//! *Invariants*: the answer has one page of members and one of partitions, and every text in it is bounded.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use groups::{Error, GroupStatus, MemberStatus};
+use mesh::message::ListMembers;
+use metadata::controller::offsets_topic;
+use metadata::image::Image;
+use metrics::Readable;
+use model::{BrokerId, PartitionId};
+use serde::{Deserialize, Serialize};
+
+use crate::excerpt::{Excerpt, PAGE_ROWS, label};
+use crate::{Shared, lock};
+
+/// How long a report waits for the coordinator's shard. The page waits longer for the report.
+const SHARD_WAIT_MAX: Duration = Duration::from_millis(750);
+/// How much of a group's assignments is decoded. This thread also serves the metrics and the health routes.
+const ASSIGNMENT_BYTES_MAX: usize = 256 << 10;
+/// Maximum number of topics that are named for a member.
+const TOPICS_MAX: usize = 5;
+/// Maximum number of ranges of partitions that are named for each of those.
+const RANGES_MAX: usize = 12;
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Asked {
+    /// The [`label`] of the group's id.
+    pub(crate) label: String,
+    pub(crate) member_page: usize,
+    pub(crate) partition_page: usize,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Opened {
+    /// This broker coordinates no such group.
+    Absent,
+    /// The coordinator is loading its groups, is busy, or has not published this group yet.
+    Pending,
+    Found(Detail),
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Detail {
+    pub(crate) members: Excerpt<Member>,
+    /// Those that are assigned or have a committed offset. If they need several pages, the largest lag comes first.
+    pub(crate) partitions: Excerpt<Partition>,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Member {
+    pub(crate) id: String,
+    pub(crate) instance_id: Option<String>,
+    pub(crate) client_id: String,
+    pub(crate) host: String,
+    /// A line for each of its first topics, such as `orders: 0–3, 7`.
+    pub(crate) assignment: Vec<String>,
+    /// `None` if its assignment is not known.
+    pub(crate) partition_count: Option<usize>,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Partition {
+    pub(crate) topic: String,
+    pub(crate) index: i32,
+    pub(crate) committed: Option<i64>,
+    pub(crate) end_offset: Option<i64>,
+    pub(crate) lag: Option<i64>,
+    pub(crate) member_id: Option<String>,
+}
+
+/// The partition of `__consumer_offsets` that stores a group, and its leader. `None` if there has never been a group.
+pub(crate) fn coordinator(image: &Image, group_id: &str) -> Option<(PartitionId, Option<BrokerId>)> {
+    let partition = offsets_topic(image)?.partition_for(group_id);
+    Some((partition, image.partition(partition)?.leader))
+}
+
+pub(crate) async fn open(shared: &Shared, asked: &Asked) -> Opened {
+    let Some(image) = shared.image() else { return Opened::Pending };
+    let is_asked = |group: &&GroupStatus| label(&group.group_id) == asked.label;
+    let listed = lock(&shared.renderer).lists().groups().find(is_asked).map(|group| group.group_id.clone());
+    let group_id = listed.unwrap_or_else(|| asked.label.as_str().into());
+    let led = coordinator(&image, &group_id).filter(|(_, leader)| *leader == Some(shared.config.process.node_id));
+    let Some((partition, _)) = led else { return Opened::Absent };
+    let call = shared.link.members.ask(ListMembers { partition, group_id });
+    let mut members = match tokio::time::timeout(SHARD_WAIT_MAX, call).await.ok().flatten() {
+        Some(Ok(members)) => members,
+        Some(Err(Error::GroupIdNotFound)) => return Opened::Absent,
+        Some(Err(_)) | None => return Opened::Pending,
+    };
+    let mut budget_bytes = ASSIGNMENT_BYTES_MAX;
+    members.iter_mut().for_each(|member| member.assigned.charge(&mut budget_bytes));
+    let mut renderer = lock(&shared.renderer);
+    let lists = renderer.lists();
+    let Some(group) = lists.groups().find(is_asked) else { return Opened::Pending };
+    let partitions = partitions(&image, group, &members, &lists.readable(), asked.partition_page);
+    let members = Excerpt::page(members, asked.member_page, PAGE_ROWS).map(|it| member(&image, &it));
+    Opened::Found(Detail { members, partitions })
+}
+
+/// A member's partitions, sorted. A classic group's leader can assign anything, so only existing ones count.
+fn assigned<'a>(image: &'a Image, member: &'a MemberStatus) -> Option<Vec<(&'a str, i32)>> {
+    let mut all = Vec::new();
+    for (name, indexes) in member.assigned.partitions(|id| image.listed_topic(id).map(|topic| &*topic.name))? {
+        let existing = 0..image.topic_by_name(name).map_or(0, |topic| topic.partition_count());
+        all.extend(indexes.into_iter().filter(|index| existing.contains(index)).map(|index| (name, index)));
+    }
+    all.sort_unstable();
+    all.dedup();
+    Some(all)
+}
+
+fn partitions(
+    image: &Image,
+    group: &GroupStatus,
+    members: &[MemberStatus],
+    readable: &Readable<'_>,
+    page: usize,
+) -> Excerpt<Partition> {
+    let committed = group.offsets.iter().map(|(topic, index, offset)| ((&**topic, *index), (Some(*offset), None)));
+    let mut all = BTreeMap::from_iter(committed);
+    for member in members {
+        for partition in assigned(image, member).unwrap_or_default() {
+            all.entry(partition).or_default().1 = Some(&*member.member_id);
+        }
+    }
+    let lag = |topic: &str, index, committed: Option<i64>| readable.lag(topic, index, committed?);
+    let mut all = Vec::from_iter(all);
+    if all.len() > PAGE_ROWS {
+        all.sort_by_cached_key(|&((topic, index), (committed, _))| Reverse(lag(topic, index, committed)));
+    }
+    Excerpt::page(all, page, PAGE_ROWS).map(|((topic, index), (committed, member_id))| Partition {
+        topic: label(topic).into_owned(),
+        index,
+        committed,
+        end_offset: readable.end_offset(topic, index),
+        lag: lag(topic, index, committed),
+        member_id: member_id.map(|id| label(id).into_owned()),
+    })
+}
+
+fn member(image: &Image, status: &MemberStatus) -> Member {
+    let (assigned, text) = (assigned(image, status), |name: &str| label(name).into_owned());
+    Member {
+        id: text(&status.member_id),
+        instance_id: status.instance_id.as_deref().map(text),
+        client_id: text(&status.client_id),
+        host: text(status.client_host.trim_start_matches('/')),
+        assignment: lines(assigned.as_deref().unwrap_or_default()),
+        partition_count: assigned.map(|all| all.len()),
+    }
+}
+
+fn lines(sorted: &[(&str, i32)]) -> Vec<String> {
+    let topics = sorted.chunk_by(|one, next| one.0 == next.0).map(|of_topic| {
+        let ranges = of_topic.chunk_by(|one, next| one.1 + 1 == next.1).map(|range| match range {
+            [(_, first), .., (_, last)] => format!("{first}–{last}"),
+            single => single[0].1.to_string(),
+        });
+        format!("{}: {}", of_topic[0].0, at_most(RANGES_MAX, ranges).join(", "))
+    });
+    at_most(TOPICS_MAX, topics)
+}
+
+fn at_most(count: usize, mut texts: impl Iterator<Item = String>) -> Vec<String> {
+    let mut first = Vec::from_iter(texts.by_ref().take(count));
+    first.extend(texts.next().map(|_| "…".to_owned()));
+    first
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_assignment_is_a_few_short_lines() {
+        assert_eq!(lines(&[("a", 0), ("a", 1), ("a", 2), ("a", 7), ("b", 8)]), ["a: 0–2, 7", "b: 8"]);
+        let scattered = "a b c d e f g".split(' ').flat_map(|topic| (0..1000).map(move |index| (topic, 2 * index)));
+        let lines = lines(&Vec::from_iter(scattered));
+        assert!(lines[0].ends_with("20, 22, …") && lines[TOPICS_MAX..] == ["…"], "{lines:?}");
+    }
+}

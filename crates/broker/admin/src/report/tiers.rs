@@ -1,0 +1,70 @@
+//! The troubles of tiered partitions: a store that fails, and uploads that fall behind.
+
+use std::sync::Arc;
+
+use extensions::trouble::{Kind, Trouble};
+use metrics::{LastError, PartitionMetrics, TierMetrics};
+
+use crate::page::units::{bytes, count};
+
+/// Uploads are behind if one partition has this backlog, which is four segments of the default size.
+const BACKLOG_BYTES: i64 = 4 << 30;
+/// They are also behind if the backlog of all partitions takes this share of the disks.
+const BACKLOG_SHARE: f64 = 0.1;
+
+pub(super) fn troubles<'a>(
+    me: i32,
+    partitions: impl Iterator<Item = &'a Arc<PartitionMetrics>>,
+    disk_bytes: i64,
+) -> Vec<Trouble> {
+    // A topic that is no longer tiered can still fail to remove its objects.
+    let all = Vec::from_iter(partitions);
+    let backlog = all.iter().map(|it| it.tier.backlog.get()).sum::<i64>() as f64;
+    let failure = |error: fn(&TierMetrics) -> &LastError| {
+        let failed =
+            Vec::from_iter(all.iter().filter_map(|it| Some((&it.topic, it.partition, error(&it.tier).get()?))));
+        let (topic, partition, text) = failed.iter().min()?;
+        Some((count(failed.len(), "partition"), format!("For {topic}-{partition}, {text}.")))
+    };
+    let unreadable = failure(|it| &it.read_error).map(|(partitions, remedy)| {
+        let what = format!("Broker {me} cannot read old records of {partitions} from the store, so consumers wait");
+        Kind::StoreUnreadable.trouble(what, &remedy)
+    });
+    let failing = failure(|it| &it.write_error).map(|(partitions, remedy)| {
+        let what = format!("Broker {me} cannot update {partitions} in the store, and has {} to upload", bytes(backlog));
+        Kind::StoreFailing.trouble(what, &remedy)
+    });
+    let is_large = disk_bytes > 0 && backlog >= BACKLOG_SHARE * disk_bytes as f64;
+    let worst = all.iter().max_by_key(|it| it.tier.backlog.get());
+    let behind = worst.filter(|it| is_large || it.tier.backlog.get() >= BACKLOG_BYTES).map(|it| {
+        let what =
+            format!("Broker {me} has {} to upload; {}-{} is furthest behind", bytes(backlog), it.topic, it.partition);
+        let remedy = "Those records stay on the disks. If the backlog grows, check the speed of the store, \
+                      `remote.log.manager.copy.max.bytes.per.second`, and open transactions.";
+        Kind::StoreBehind.trouble(what, remedy)
+    });
+    unreadable.into_iter().chain(failing.or(behind)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use model::Monotonic;
+
+    use super::*;
+
+    #[test]
+    fn a_large_backlog_is_a_trouble_unless_an_error_explains_it() {
+        let partitions = [0, 1].map(|index| Arc::new(PartitionMetrics::new("t".into(), index)));
+        let kinds =
+            |disk_bytes| Vec::from_iter(troubles(1, partitions.iter(), disk_bytes).into_iter().map(|it| it.kind));
+        assert!(kinds(0).is_empty());
+        partitions.iter().for_each(|it| it.tier.backlog.set(1 << 30));
+        assert!(kinds(1 << 40).is_empty());
+        assert_eq!(kinds(15 << 30), ["store-behind"]);
+        partitions[1].tier.backlog.set(BACKLOG_BYTES);
+        assert_eq!(kinds(1 << 40), ["store-behind"]);
+        partitions[0].tier.write_error.set("mount it".into(), Monotonic(1));
+        partitions[1].tier.read_error.set("mount it".into(), Monotonic(1));
+        assert_eq!(kinds(1 << 40), ["store-unreadable", "store-failing"]);
+    }
+}

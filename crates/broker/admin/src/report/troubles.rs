@@ -1,0 +1,207 @@
+//! The troubles that a broker finds in itself. Those that the metadata shows are found by the page.
+
+use extensions::trouble::{Kind, Trouble};
+use metrics::instrument::Gauge;
+use metrics::{Lists, Metrics, ShardMetrics, StoreMetrics};
+use model::BrokerId;
+use runtime::Rt;
+
+use super::{Group, Report, tiers};
+use crate::history::Sample;
+use crate::page::units::{self, count};
+
+/// A disk or a memory budget is nearly full from this share on.
+pub(crate) const FULL_SHARE: f64 = 0.9;
+/// A shard is saturated from this share of a processor on.
+const BUSY_SHARE: f64 = 0.9;
+/// The disk is slow if flush cycles take longer than this, on average over the last few samples.
+const SLOW_FLUSH_MS: f64 = 100.0;
+const RECENT_SAMPLES: usize = 5;
+/// An asynchronous site is far behind if it lacks records of this age.
+const FAILOVER_LOSS_MS: i64 = 30_000;
+/// A transaction is late from the default of `transaction.max.timeout.ms` on.
+const TRANSACTION_AGE_SECONDS: i64 = 900;
+/// A certificate is a warning from this time before it expires on, and critical from the second.
+const EXPIRY_WARNING_SECONDS: i64 = 14 * 86_400;
+const EXPIRY_CRITICAL_SECONDS: i64 = 86_400;
+
+pub(super) fn find(
+    BrokerId(me): BrokerId,
+    report: &Report,
+    stuck: &[Group],
+    metrics: &Metrics,
+    lists: &Lists,
+) -> Vec<Trouble> {
+    let mut found = Vec::new();
+    let mut add = |kind: Kind, what: String, remedy: &str| found.push(kind.trouble(what, remedy));
+    let sum = |gauge: fn(&ShardMetrics) -> &Gauge| metrics.shards.iter().map(|it| gauge(it).get()).sum::<i64>();
+    let stored: i64 = lists.partitions().map(|it| it.counters.size.get()).sum();
+    for disk in &report.disks {
+        let (name, share) = (format!("{} on broker {me}", disk.path), units::percent(disk.used_share()));
+        let make_room = match stored < (disk.size - disk.free) / 2 {
+            true => &format!(
+                "The broker's replicas take only {}: look for other files on that file system.",
+                units::bytes(stored as f64)
+            ),
+            false if lists.partitions().any(|it| it.tier.backlog.get() > 0 && it.tier.write_error.get().is_some()) => {
+                "Mend the remote store, so that the broker can upload segments and free their space."
+            }
+            false => "Delete topics or records, shorten retention, move replicas, or add space.",
+        };
+        if disk.has_failed {
+            let remedy = "Its replicas are offline. The broker's log says why; mend or replace the disk, then restart the broker.";
+            add(Kind::DiskFailed, format!("{name} has failed"), remedy);
+        } else if disk.refuses {
+            add(Kind::DiskRefusing, format!("{name} is {share} full, and refuses producers"), make_room);
+        } else if disk.used_share() >= FULL_SHARE {
+            add(Kind::DiskFilling, format!("{name} is {share} full"), make_room);
+        }
+    }
+    if sum(|shard| &shard.disk_trouble) > 0 {
+        let remedy = "Other brokers take over its partitions where they can. See its log, and `dmesg` on its machine.";
+        add(Kind::DiskUnusable, format!("A disk of broker {me} stalls, is full or cannot be read"), remedy);
+    }
+    let recent = Sample::sum(report.history.iter().take(RECENT_SAMPLES));
+    if recent.refused > 0 {
+        let remedy = "Its log names the limit: `max.connections`, open files, or memory.";
+        add(Kind::ConnectionsRefused, format!("Broker {me} refuses connections of clients"), remedy);
+    }
+    if let Some(ms) = recent.flush.mean_ms().filter(|ms| *ms > SLOW_FLUSH_MS) {
+        let remedy =
+            "Producers with acks=-1 wait for it. Look for other programs on that disk, or for a failing device.";
+        add(Kind::DiskSlow, format!("The disk of broker {me} is slow: a flush takes {}", units::millis(ms)), remedy);
+    }
+    if let lost @ 1.. = sum(|shard| &shard.offsets_lost) {
+        let what = format!("Broker {me} has {} that no replica has intact", count(lost, "damaged offset"));
+        add(
+            Kind::LostOffsets,
+            what,
+            "Consumers cannot read past them. `chronik partitions` lists them; see `chronik accept-loss`.",
+        );
+    } else if let damaged @ 1.. = sum(|shard| &shard.logs_damaged) {
+        let remedy = "It repairs them from other replicas. If this lasts, `chronik partitions` says what it waits for.";
+        add(Kind::LogsDamaged, format!("Broker {me} has {}", count(damaged, "damaged log")), remedy);
+    }
+    if let offline @ 1.. = sum(|shard| &shard.logs_offline) {
+        let what = format!("Broker {me} has {}", count(offline, "failed log"));
+        add(Kind::LogsFailed, what, "Its log says why. Remove the cause, then restart the broker.");
+    }
+    if let aside @ 1.. = metrics.directories.get().into_iter().flatten().map(|it| it.only_copies.get()).sum::<i64>() {
+        let what = format!("Broker {me} has set aside {} whose records may exist nowhere else", count(aside, "log"));
+        add(Kind::SetAside, what, "`chronik set-aside` lists them, brings them back, or discards them.");
+    }
+    if let busy @ 1.. = report.shards.iter().filter(|shard| shard.busy >= BUSY_SHARE).count() {
+        let what =
+            format!("Broker {me} has no processor time left on {busy} of {}", count(report.shards.len(), "shard"));
+        add(
+            Kind::ShardSaturated,
+            what,
+            "Spread the load over more partitions, let producers batch more, or add brokers.",
+        );
+    }
+    let is_full = |used: i64, max: i64| max > 0 && used as f64 >= FULL_SHARE * max as f64;
+    // Each shard has its own budgets for groups and transactions, and refuses new ones from three quarters on.
+    let is_any_full = |budget: fn(&ShardMetrics) -> [&Gauge; 2]| {
+        metrics.shards.iter().map(|it| budget(it)).any(|[used, max]| is_full(used.get(), max.get() / 4 * 3))
+    };
+    let budgets = [
+        ("partitions", is_full(sum(|it| &it.partition_memory), sum(|it| &it.partition_memory_max))),
+        ("consumer groups", is_any_full(|it| [&it.group_memory, &it.group_memory_max])),
+        ("members of groups", is_any_full(|it| [&it.member_memory, &it.member_memory_max])),
+        ("transactional ids", is_any_full(|it| [&it.transaction_memory, &it.transaction_memory_max])),
+    ];
+    for (name, _) in budgets.iter().filter(|(_, is_full)| *is_full) {
+        let remedy = "It refuses new ones at the limit. Delete unused ones, or give the broker more memory.";
+        add(Kind::MemoryBudget, format!("Broker {me} has little memory left for {name}"), remedy);
+    }
+    let (now, led) = (Rt::Ring.now(), lists.partitions().filter(|it| it.leader.leads()));
+    if let Some(ms @ FAILOVER_LOSS_MS..) = led.map(|it| it.leader.failover_loss_ms(now)).max() {
+        let what = format!("The other site is {} behind broker {me}", units::duration(ms.cast_unsigned() / 1000));
+        add(Kind::SiteBehind, what, "A failover would lose those records. Check the link and the brokers there.");
+    }
+    if let Some(age @ TRANSACTION_AGE_SECONDS..) = metrics.shards.iter().map(|it| it.transaction_age.get()).max() {
+        let age = units::duration(age.cast_unsigned());
+        let remedy = "Consumers with read_committed wait for it. `chronik transaction list` finds it.";
+        add(
+            Kind::TransactionOpen,
+            format!("Broker {me} coordinates a transaction that has been open for {age}"),
+            remedy,
+        );
+    }
+    if let others @ 1.. = metrics.metadata.metadata_conflicts.get() {
+        let what = format!("The metadata of broker {me} has another history than that of {}", count(others, "broker"));
+        let remedy = "A broker was restored, or recovered by mistake. The log names it; stop the one that is wrong.";
+        add(Kind::MetadataDiffers, what, remedy);
+    }
+    if metrics.metadata.duplicate_refused.get() > 0 {
+        let remedy = "Two processes have one id; its log has the address of the later one. Find out which is the original \
+                      before you empty a directory: see “A clone of a broker” in docs/operate/brokers.md.";
+        add(Kind::CloneRefused, format!("Broker {me} has refused a clone of another broker"), remedy);
+    }
+    if let stuck @ 1.. = metrics.metadata.balancer_stuck_replicas.get() {
+        let what = format!("{} cannot leave a draining or lost broker", count(stuck, "replica"));
+        add(Kind::ReplicasStuck, what, "`chronik plan` says why.");
+    }
+    for (group, seconds) in stuck.iter().filter_map(|it| Some((it, it.stuck_seconds?))) {
+        let (time, lag) = (units::duration(seconds), count(group.lag, "record"));
+        let remedy = if group.members == 0 {
+            "It has no members: start its consumers."
+        } else {
+            "See the logs of its consumers. If they show nothing, look for an open transaction."
+        };
+        add(
+            Kind::GroupStuck,
+            format!(
+                "Group “{}” has committed nothing for {time} or more, and is {lag} behind in {}",
+                group.id, group.topics
+            ),
+            remedy,
+        );
+    }
+    found.extend(tiers::troubles(me, lists.partitions(), report.disks.iter().map(|disk| disk.size).sum()));
+    if let Some(error) = metrics.shards.iter().find_map(|shard| shard.store_error.get()) {
+        found.push(
+            Kind::StoreFailing.trouble(format!("Broker {me} cannot maintain the store"), &format!("It {error}.")),
+        );
+    }
+    found.extend(of_late_transactions(me, lists));
+    found.extend(metrics.security.stores.get().into_iter().flatten().flat_map(|store| of_store(me, store)));
+    found
+}
+
+/// Coordinators know nothing of a transaction whose marker was lost, so the partitions' leaders report it.
+fn of_late_transactions(me: i32, lists: &Lists) -> Option<Trouble> {
+    let led = lists.partitions().filter(|it| it.leader.leads());
+    let late =
+        Vec::from_iter(led.filter_map(|it| Some((&it.topic, it.partition, it.leader.late_transaction_offset()?))));
+    let (topic, partition, offset) = late.iter().min()?;
+    let what = format!(
+        "Broker {me} leads {} with a transaction that is open beyond every timeout: consumers with read_committed stop \
+         at offset {offset} of {topic}-{partition}",
+        count(late.len(), "partition")
+    );
+    let remedy = format!(
+        "If `kafka-transactions.sh find-hanging --broker-id {me}` lists it, no coordinator will end it: run \
+         `kafka-transactions.sh abort --topic {topic} --partition {partition} --start-offset {offset}`."
+    );
+    Some(Kind::TransactionOpen.trouble(what, &remedy))
+}
+
+fn of_store(me: i32, store: &StoreMetrics) -> impl Iterator<Item = Trouble> {
+    let failed = (store.reload_failed.get() > 0).then(|| {
+        let remedy =
+            "It goes on with the earlier ones, but would not start again. Its log names the file and the fault.";
+        Kind::ReloadFailed.trouble(format!("Broker {me} cannot use the changed files of “{}”", store.name), remedy)
+    });
+    // A file of users has no time of expiry.
+    let left = Some(store.expires.get()).filter(|at| *at > 0).map(|at| at - Rt::Ring.wall_ms() / 1000);
+    let expiring = left.filter(|left| *left < EXPIRY_WARNING_SECONDS).map(|left| {
+        let when =
+            u64::try_from(left).map_or("has expired".into(), |left| format!("expires in {}", units::duration(left)));
+        let kind = if left < EXPIRY_CRITICAL_SECONDS { Kind::CertificateExpired } else { Kind::CertificateExpiring };
+        let remedy =
+            "No new connection succeeds with an expired one. Replace its files: the broker loads them by itself.";
+        kind.trouble(format!("The certificate of “{}” on broker {me} {when}", store.name), remedy)
+    });
+    failed.into_iter().chain(expiring)
+}

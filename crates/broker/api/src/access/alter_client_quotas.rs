@@ -1,0 +1,74 @@
+//! AlterClientQuotas (API 49).
+//!
+//! *Behaviour*: sets and removes the quotas of users and client ids (KIP-546). Quotas for addresses are refused, because
+//! nothing would enforce them.
+//! *Versions*: 0 and 1.
+
+use auth::quota::{Entity, Name, Rate};
+use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
+use kafka_protocol::messages::alter_client_quotas_response as response;
+use kafka_protocol::messages::{AlterClientQuotasRequest, AlterClientQuotasResponse};
+use metadata::controller::QuotaAlteration;
+use metadata::request::AlterQuotas;
+
+use crate::RequestContext;
+use crate::access::acls::{change, invalid, outcome};
+use crate::access::describe_client_quotas::{CLIENT_ID, IP, USER};
+
+pub(crate) async fn run(context: &RequestContext, request: AlterClientQuotasRequest) -> AlterClientQuotasResponse {
+    let AlterClientQuotasRequest { entries, validate_only, .. } = request;
+    // The controller checks the level too, but one of an earlier build could not decode the request.
+    let level = context.broker.image().level();
+    let alterations =
+        entries.iter().map(|entry| alteration(entry).and_then(|it| it.at_level(level)).map_err(invalid)).collect();
+    let results = change(context, alterations, |alterations| AlterQuotas { alterations, validate_only }).await;
+    let entries = entries.into_iter().zip(results.into_iter().map(outcome)).map(|(entry, (code, message))| {
+        let entity = entry.entity.into_iter().map(|part| {
+            response::EntityData::default().with_entity_type(part.entity_type).with_entity_name(part.entity_name)
+        });
+        response::EntryData::default().with_entity(entity.collect()).with_error_code(code).with_error_message(message)
+    });
+    AlterClientQuotasResponse::default().with_entries(entries.collect())
+}
+
+fn alteration(entry: &EntryData) -> Result<QuotaAlteration, String> {
+    Ok(QuotaAlteration { entity: entity(&entry.entity)?, rates: entry.ops.iter().map(rate).collect::<Result<_, _>>()? })
+}
+
+fn entity(parts: &[EntityData]) -> Result<Entity, String> {
+    let mut entity = Entity::default();
+    for part in parts {
+        let kind = part.entity_type.as_str();
+        let name = match kind {
+            USER => &mut entity.user,
+            CLIENT_ID => &mut entity.client_id,
+            IP => {
+                return Err("Quotas for the entity type ip are not supported: use the broker settings \
+                            max.connections.per.ip and max.connection.creation.rate."
+                    .to_owned());
+            }
+            _ => return Err(format!("Unhandled client quota entity type: {kind:.100}")),
+        };
+        if name.replace(Name::of(part.entity_name.as_deref())).is_some() {
+            return Err(format!("The entity type {kind} occurs twice in one entity."));
+        }
+    }
+    Ok(entity)
+}
+
+fn rate(operation: &OpData) -> Result<(Rate, Option<u64>), String> {
+    let key = operation.key.as_str();
+    let Some(rate) = Rate::ALL.into_iter().find(|rate| rate.key() == key) else {
+        let supported = Rate::ALL.map(Rate::key).join(", ");
+        return Err(format!("Invalid configuration key {key:.100}: only {supported} are supported."));
+    };
+    match operation.value {
+        _ if operation.remove => Ok((rate, None)),
+        value if value <= 0.0 => Err(format!("Quota {key} must be greater than 0")),
+        value if rate.is_of_bytes() && value > i64::MAX as f64 => {
+            Err(format!("Proposed value for {key} is too large for a LONG."))
+        }
+        value if rate.is_of_bytes() && value.fract() != 0.0 => Err(format!("{key} cannot be a fractional value.")),
+        value => Ok((rate, Some(rate.encode(value)))),
+    }
+}

@@ -1,0 +1,184 @@
+//! The broker interface used by API handlers. A call is either served by this shard or sent to the core that owns the
+//! data.
+//!
+//! *Which core*: one per shard executor.
+//! *Invariants*: one message per shard for each step of a request.
+//! *Not here*: Kafka's wire structs (`api`), partitions (`shard`).
+
+mod batch_checks;
+mod fetch_sessions;
+mod memory;
+mod producer_ids;
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use config::Config;
+use config::running::Running;
+use futures_lite::future::or;
+use futures_util::future::join_all;
+use limits::log_limit::LogLimit;
+use mesh::admin_link::Link;
+use mesh::message::{Call, Core, ShardRequest, SharedImage};
+use mesh::{Caller, Mesh, ReplyFuture};
+use metadata::image::{Image, Partition};
+use metadata::request::{ControllerCall, SubmitError};
+use metrics::ShardMetrics;
+use model::{Monotonic, PartitionId, ShardId};
+use runtime::Rt;
+use runtime::local::Budget;
+use security::Security;
+use shard::Shard;
+
+pub(crate) use batch_checks::{BatchChecks, TimeSlice};
+pub(crate) use fetch_sessions::{FetchSessions, SessionMemory};
+pub(crate) use memory::HandlerMemory;
+pub(crate) use mesh::Stopping;
+pub(crate) use producer_ids::ProducerIds;
+
+/// How long a change of metadata waits for a controller if the client gives no timeout.
+pub(crate) const UNTIMED_WAIT: Duration = limits::METADATA_WAIT;
+
+/// Converts a request's timeout; a negative one becomes zero.
+pub(crate) fn timeout(ms: i32) -> Duration {
+    Duration::from_millis(u64::try_from(ms).unwrap_or(0))
+}
+
+/// The broker, seen from one shard.
+pub(crate) struct Broker {
+    /// The runtime of this shard.
+    pub rt: Rt,
+    pub(crate) shard: Rc<Shard>,
+    /// Sends messages to the other cores.
+    pub mesh: Mesh,
+    pub config: Arc<Config>,
+    pub metrics: Arc<ShardMetrics>,
+    /// How many shards there are.
+    pub shards: usize,
+    pub producer_ids: ProducerIds,
+    pub batch_checks: BatchChecks,
+    /// Memory budget for small requests other than Produce. It is separate so that they do not wait behind large
+    /// requests, or behind produce requests that are held up by a slow disk.
+    pub small_bytes: Budget,
+    pub memory: HandlerMemory,
+    pub fetch_sessions: FetchSessions,
+    pub security: Arc<Security>,
+    pub admin: Arc<Link>,
+    /// For failed logins, and for connections that the broker closes.
+    pub login_lines: LogLimit,
+    pub closing_lines: LogLimit,
+}
+
+impl Broker {
+    /// The cluster as this shard knows it.
+    pub(crate) fn image(&self) -> SharedImage {
+        self.shard.cx.image()
+    }
+
+    /// The settings in force: those that the broker was started with, and the changes that clients have made to them.
+    pub(crate) fn running<'a>(&'a self, image: &'a Image) -> Running<'a> {
+        self.shard.cx.running(image)
+    }
+
+    /// The shard that owns a partition.
+    pub(crate) fn shard_of(&self, partition: PartitionId) -> ShardId {
+        self.shard.cx.shard_of(partition)
+    }
+
+    /// Calls a shard, which may be this one. Calls keep their order: when this returns, the call has begun here, or is
+    /// queued for the other shard.
+    pub(crate) fn ask<C: Call<To = ShardRequest>>(&self, shard: ShardId, call: C) -> ReplyFuture<C> {
+        if shard == self.shard.cx.id {
+            let (caller, reply) = Caller::here();
+            self.shard.serve(call.into_request(), caller);
+            return reply;
+        }
+        self.metrics.cross_shard_call();
+        self.mesh.call(Core::Shard(shard), call)
+    }
+
+    /// Returns the time until which this broker redirects clients to other brokers, which may be in the past.
+    /// Redirecting starts once the broker has been without a controller for long enough that the other brokers, if they
+    /// have a controller, have taken over its leaderships. It is limited in time because clients that keep coming back
+    /// have found no better broker. Returns `None` if a controller is known or was lost only recently, or if too few
+    /// other brokers run to have one.
+    pub(crate) fn redirects_until(&self) -> Option<Monotonic> {
+        if !self.shard.cx.view.health.get().others_may_elect {
+            return None;
+        }
+        // The controller fences this broker after one session timeout. The extra half timeout covers the case where the
+        // controller was also cut off and had to be replaced first.
+        let time = Duration::from_millis(self.config.broker.broker_session_timeout_ms) * 3 / 2;
+        self.shard.cx.view.controller_lost_for(time).map(|since| since.after(limits::REDIRECT_TIME))
+    }
+
+    /// Whether no other site can take the partition over, and this site seems to be whole. Its leader then goes on while
+    /// the site is cut off from the controller, and clients must stay with it.
+    pub(crate) fn stays_in_site(&self, image: &Image, partition: &Partition) -> bool {
+        let mut may_lead = partition.isr.iter().chain(&partition.elr);
+        !partition.asynchronous.is_empty()
+            && may_lead.all(|broker| image.share_site(*broker, self.shard.cx.me))
+            && self.shard.followers.hears_from_own_site()
+    }
+
+    /// Sends each shard one call with the parts whose partitions it owns. Returns the outcomes in the order of `parts`.
+    /// `call` builds a call from one shard's parts.
+    pub(crate) async fn ask_each<P, O, C: Call<To = ShardRequest, Reply = Vec<O>>>(
+        &self,
+        parts: Vec<(PartitionId, P)>,
+        call: impl Fn(Vec<P>) -> C,
+    ) -> Result<Vec<O>, Stopping> {
+        let mut slots: Vec<Option<O>> = Vec::new();
+        slots.resize_with(parts.len(), || None);
+        let mut by_shard = BTreeMap::<ShardId, (Vec<usize>, Vec<P>)>::new();
+        for (slot, (partition, part)) in parts.into_iter().enumerate() {
+            let (indices, of_shard) = by_shard.entry(self.shard_of(partition)).or_default();
+            indices.push(slot);
+            of_shard.push(part);
+        }
+        let (indices, calls): (Vec<_>, Vec<_>) =
+            by_shard.into_iter().map(|(shard, (indices, parts))| (indices, self.ask(shard, call(parts)))).unzip();
+        for (indices, reply) in indices.into_iter().zip(join_all(calls).await) {
+            for (slot, outcome) in indices.into_iter().zip(reply?) {
+                slots[slot] = Some(outcome);
+            }
+        }
+        slots.into_iter().collect::<Option<Vec<O>>>().ok_or(Stopping)
+    }
+
+    /// Changes the metadata. Resolves once the change is committed and every shard of this broker has applied it. While
+    /// there is no controller, the request is retried for up to `wait`.
+    pub(crate) async fn change_metadata<C: ControllerCall>(
+        &self,
+        request: C,
+        wait: Duration,
+    ) -> Result<C::Reply, SubmitError> {
+        let deadline = self.rt.now().after(wait.min(limits::METADATA_WAIT_MAX));
+        loop {
+            let asked = self.mesh.call(Core::Metadata, request.clone().into());
+            match asked.await.unwrap_or(Err(SubmitError::Stopping)) {
+                // Nothing was changed, so it is safe to try again. Another controller is probably being elected.
+                Err(SubmitError::NotController { .. }) if self.rt.now() < deadline => {
+                    self.rt.sleep(limits::METADATA_RETRY).await;
+                }
+                outcome => return C::from_reply(outcome?),
+            }
+        }
+    }
+
+    /// As [`Broker::change_metadata`], but returns `None` after `time`, even if the controller's disk stalls. The
+    /// change may still be committed later, so this is only for requests that are repeated anyway.
+    pub(crate) async fn change_metadata_within<C: ControllerCall>(
+        &self,
+        request: C,
+        time: Duration,
+    ) -> Option<Result<C::Reply, SubmitError>> {
+        let late = async {
+            self.rt.sleep(time).await;
+            None
+        };
+        or(async { Some(self.change_metadata(request, time).await) }, late).await
+    }
+}

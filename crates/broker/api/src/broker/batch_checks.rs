@@ -1,0 +1,111 @@
+//! Checks the records of produced batches, and recompresses batches, without stalling the shard.
+//!
+//! *Which core*: the connection's. A check pauses after each time slice, so that the shard serves its other clients.
+//! *Invariants*: a shard decompresses at most two batches at once: one of usual size and one large one. That bounds the
+//! memory, and usual batches never wait for a large one.
+//! *Why* slices and no other thread: a usual batch takes less time than waking a thread, and the disk needs the threads
+//! of the blocking pool.
+
+use std::cell::Cell;
+
+use bytes::Bytes;
+use model::Monotonic;
+use records::batch::{self, BatchHeader, Checked, Compression, Produced, ProducedError, ProducedLimits, RecordCheck};
+use records::compression::{Codec, Decoder};
+use runtime::Rt;
+use runtime::local::Budget;
+
+pub(crate) struct BatchChecks {
+    /// `record.validation.enable`.
+    checks_all: bool,
+    /// The permit to use `decoder`.
+    usual: Budget,
+    decoder: Cell<Decoder>,
+    /// The permit to check a large batch or to recompress a batch. Both use a lot of memory.
+    large: Budget,
+}
+
+/// The time for which the checks of one request may go on without a pause.
+pub(crate) struct TimeSlice<'a> {
+    rt: &'a Rt,
+    end: Monotonic,
+}
+
+impl<'a> TimeSlice<'a> {
+    pub(crate) fn new(rt: &'a Rt, begun: Monotonic) -> Self {
+        TimeSlice { rt, end: begun.after(limits::BATCH_CHECK_SLICE) }
+    }
+
+    pub(crate) async fn pause_if_used_up(&mut self) {
+        if self.rt.now() >= self.end {
+            self.rt.poll_io().await;
+            self.end = self.rt.now().after(limits::BATCH_CHECK_SLICE);
+        }
+    }
+
+    /// `None`: the check needs more than `steps_max` steps.
+    async fn run(&mut self, mut check: RecordCheck<'_>, steps_max: usize) -> Result<Option<Checked>, ProducedError> {
+        for _ in 0..steps_max {
+            self.pause_if_used_up().await;
+            if let Some(checked) = check.step()? {
+                return Ok(Some(checked));
+            }
+        }
+        Ok(None)
+    }
+}
+
+impl BatchChecks {
+    pub(crate) fn new(checks_all: bool) -> Self {
+        BatchChecks { checks_all, usual: Budget::new(1), decoder: Cell::default(), large: Budget::new(1) }
+    }
+
+    /// Returns the batch to store and its header. `codec` is the topic's, if it has one.
+    pub(crate) async fn admit(
+        &self,
+        slice: &mut TimeSlice<'_>,
+        sent: &Bytes,
+        allowed: ProducedLimits,
+        codec: Option<Codec>,
+    ) -> Result<(Bytes, BatchHeader), ProducedError> {
+        slice.pause_if_used_up().await;
+        let batch = Produced::new(sent, &allowed)?;
+        let other_codec = codec.filter(|codec| codec.compression != batch.compression());
+        let Checked { header, must_be_recompressed } = if batch.is_quick_to_check() {
+            RecordCheck::new(batch, &mut Decoder::default(), sent.len())?.finish()?
+        } else if self.checks_all || batch.must_be_read() || other_codec.is_some() {
+            // Boxed, because the future of every request would otherwise have the size of this one.
+            Box::pin(self.check_in_slices(slice, batch)).await?
+        } else {
+            return Ok((sent.clone(), batch.trusted()?));
+        };
+        if other_codec.is_none() && !must_be_recompressed {
+            return Ok((sent.clone(), header));
+        }
+        let _permit = self.large.acquire(1).await;
+        let (sent, codec) = (sent.clone(), codec.unwrap_or(Compression::Gzip.into()));
+        let (batch, header) = slice.rt.unblock(move || batch::recompress(&sent, &header, codec, &allowed)).await?;
+        Ok((batch.into(), header))
+    }
+
+    async fn check_in_slices(&self, slice: &mut TimeSlice<'_>, batch: Produced<'_>) -> Result<Checked, ProducedError> {
+        let permit = self.usual.acquire(1).await;
+        let mut decoder = self.decoder.take();
+        let usual = async {
+            let check = RecordCheck::new(batch, &mut decoder, limits::USUAL_BATCH_DECOMPRESSED_BYTES)?;
+            slice.run(check, limits::USUAL_BATCH_CHECK_STEPS).await
+        };
+        let outcome = usual.await;
+        self.decoder.set(decoder);
+        drop(permit);
+        match outcome {
+            Ok(Some(checked)) => return Ok(checked),
+            Ok(None) | Err(ProducedError::TooLargeDecompressed { .. }) => {}
+            Err(error) => return Err(error),
+        }
+        // The size shows only during the check, so a large batch starts again. Its decoder is freed afterwards.
+        let (_permit, mut decoder) = (self.large.acquire(1).await, Decoder::default());
+        let check = RecordCheck::new(batch, &mut decoder, limits::BATCH_DECOMPRESSED_BYTES_MAX)?;
+        Ok(slice.run(check, usize::MAX).await?.expect("the steps are not limited"))
+    }
+}

@@ -1,0 +1,84 @@
+//! The budgets that requests take while they are handled, and responses until they are written.
+//!
+//! *Invariants*: a request takes `decoded` first, and then either `records` or `responses`. It never waits for a budget
+//! of which it holds a part, so requests cannot deadlock.
+//! *Not here*: what a request is charged (`api::memory`), the bytes of requests as they arrive (`connection::body`).
+
+use limits::ShardMemory;
+use metrics::ShardMetrics;
+use runtime::local::{Budget, Permit};
+
+pub(crate) struct HandlerMemory {
+    /// Requests other than Produce as structs, and what their handlers make for each entry.
+    pub(crate) decoded: Lanes,
+    /// Fetched records.
+    pub(crate) records: Lanes,
+    /// Other responses, if they are larger than their decoded requests.
+    pub(crate) responses: Lanes,
+    /// Searches of the store for topics to restore, by their number.
+    pub(crate) store_searches: Budget,
+}
+
+impl HandlerMemory {
+    pub(crate) fn new(memory: &ShardMemory) -> HandlerMemory {
+        let [decoded, records, responses] = [memory.decoded, memory.fetched, memory.responses].map(Lanes::new);
+        HandlerMemory { decoded, records, responses, store_searches: Budget::new(1) }
+    }
+
+    pub(crate) fn show(&self, metrics: &ShardMetrics) {
+        for (lanes, used, limit) in [
+            (&self.decoded, &metrics.decoded_memory, &metrics.decoded_memory_max),
+            (&self.records, &metrics.fetched_memory, &metrics.fetched_memory_max),
+            (&self.responses, &metrics.response_memory, &metrics.response_memory_max),
+        ] {
+            used.set_size(lanes.small.used() + lanes.large.used());
+            limit.set_size(lanes.small.total() + lanes.large.total());
+        }
+    }
+}
+
+/// A budget of which a quarter is kept for small amounts, so that those never wait behind large ones.
+pub(crate) struct Lanes {
+    small: Budget,
+    large: Budget,
+}
+
+impl Lanes {
+    fn new(bytes: usize) -> Lanes {
+        Lanes { small: Budget::new(bytes / 4), large: Budget::new(bytes - bytes / 4) }
+    }
+
+    /// The largest amount that fits. A larger one is granted only while no other large one is held.
+    pub(crate) fn amount_max(&self) -> usize {
+        self.large.total()
+    }
+
+    pub(crate) fn left(&self) -> usize {
+        self.small.left() + self.large.left()
+    }
+
+    pub(crate) fn is_overdrawn(&self) -> bool {
+        self.large.used() > self.large.total()
+    }
+
+    /// Takes `bytes` only if that leaves a third for other large amounts, or if there are none.
+    pub(crate) fn try_acquire_spare(&self, bytes: usize) -> Option<Permit> {
+        let is_spare = self.large.used() == 0 || self.large.left() >= bytes + self.large.total() / 3;
+        is_spare.then(|| self.large.try_acquire(bytes))?
+    }
+
+    pub(crate) fn try_acquire(&self, bytes: usize) -> Option<Permit> {
+        self.lane(bytes).try_acquire(bytes).or_else(|| self.large.try_acquire(bytes))
+    }
+
+    pub(crate) async fn acquire(&self, bytes: usize) -> Permit {
+        match self.try_acquire(bytes) {
+            Some(permit) => permit,
+            None => self.lane(bytes).acquire(bytes).await,
+        }
+    }
+
+    fn lane(&self, bytes: usize) -> &Budget {
+        if bytes <= limits::SMALL_AMOUNT_BYTES_MAX { &self.small } else { &self.large }
+    }
+}

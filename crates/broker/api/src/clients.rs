@@ -1,0 +1,129 @@
+//! Serves the Kafka clients of one shard. This is how the server enters the crate.
+//!
+//! *Why* no `async fn` is public: it would be compiled in the crate that awaits it, with everything that it calls.
+
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::LocalBoxFuture;
+use limits::ShardMemory;
+use mesh::Caller;
+use mesh::admin_link::Link;
+use mesh::message::{ClientConnection, CoreLoad};
+use runtime::StopFlag;
+use security::Security;
+use shard::{Host, Shard};
+
+use crate::broker::{BatchChecks, Broker, FetchSessions, HandlerMemory, ProducerIds};
+use crate::connection::{self, Connections};
+
+pub struct Clients {
+    broker: Rc<Broker>,
+    connections: Rc<Connections>,
+}
+
+impl Clients {
+    /// Starts the tasks that look after the connections.
+    pub fn start(
+        host: Host,
+        shard: Rc<Shard>,
+        memory: &ShardMemory,
+        security: Arc<Security>,
+        admin: Arc<Link>,
+        stop: StopFlag,
+    ) -> Clients {
+        let Host { id, shards, rt, mesh, config, metrics, .. } = host;
+        let connections = Rc::new(Connections::new(memory));
+        let broker = Rc::new(Broker {
+            fetch_sessions: FetchSessions::new(shard.clone()),
+            batch_checks: BatchChecks::new(config.broker.record_validation_enable),
+            rt,
+            shard,
+            mesh,
+            config,
+            metrics,
+            shards,
+            producer_ids: ProducerIds::default(),
+            small_bytes: connections.small_request_bytes(),
+            memory: HandlerMemory::new(memory),
+            security,
+            admin,
+            login_lines: Default::default(),
+            closing_lines: Default::default(),
+        });
+        broker.rt.spawn(sweep(broker.clone(), connections.clone()));
+        if id.0 == 0 {
+            broker.rt.spawn(list_members(broker.clone()));
+        }
+        broker.rt.spawn(redirect_clients(broker.clone(), connections.clone(), stop));
+        Clients { broker, connections }
+    }
+
+    /// Serves a connection in a task of its own, and replies when the connection has ended or moves to another shard.
+    pub fn serve(&self, client: ClientConnection, caller: Caller) {
+        let (broker, connections) = (self.broker.clone(), self.connections.clone());
+        self.broker.rt.spawn(async move {
+            caller.reply::<ClientConnection>(connection::serve(broker, connections, client).await);
+        });
+    }
+
+    /// Replies whether this shard takes a connection from a shard with the `other` load.
+    pub fn answer_for_room(&self, other: CoreLoad, caller: Caller) {
+        let (rt, connections) = (self.broker.rt.clone(), self.connections.clone());
+        self.broker.rt.spawn(async move { caller.reply::<CoreLoad>(connections.has_room(&rt, other).await) });
+    }
+
+    /// Waits for the requests in flight, and closes all connections.
+    pub fn stop(&self) -> LocalBoxFuture<'_, ()> {
+        Box::pin(async {
+            let Broker { rt, shard, .. } = &*self.broker;
+            self.connections.stop_reading();
+            shard.stop_waiting();
+            let deadline = rt.now().after(limits::DRAIN_MAX);
+            // No request can be answered while the disk does not respond.
+            let is_in_vain = || shard.dirs.any_stalls_for(limits::DISK_STALL_WHEN_STOPPING_MAX);
+            while self.connections.count() > 0 && rt.now() < deadline && !is_in_vain() {
+                rt.sleep(limits::DRAIN_POLL).await;
+            }
+            self.connections.end_all();
+        })
+    }
+}
+
+/// Passes the status page's questions to the coordinators of groups. It passes one at a time and pauses after each, so
+/// that no number of open pages keeps a shard busy.
+async fn list_members(broker: Rc<Broker>) {
+    loop {
+        let (call, reply) = broker.admin.members.next().await;
+        reply(broker.ask(broker.shard_of(call.partition), call).await.unwrap_or(Err(groups::Error::NotCoordinator)));
+        broker.rt.sleep(limits::MEMBERS_SHOWN_PAUSE).await;
+    }
+}
+
+/// Keeps closing all connections, including new ones, while the disk is unresponsive and other brokers have taken over
+/// leadership.
+async fn redirect_clients(broker: Rc<Broker>, connections: Rc<Connections>, stop: StopFlag) {
+    loop {
+        broker.rt.sleep(limits::DISK_CHECK_INTERVAL).await;
+        if broker.shard.redirects_clients(stop.is_raised()) {
+            connections.end_all();
+        }
+    }
+}
+
+/// Closes connections that have been idle for too long, including those whose client has sent a partial request or has
+/// stopped reading. Also reports the memory that requests hold.
+async fn sweep(broker: Rc<Broker>, connections: Rc<Connections>) {
+    let idle_max = u64::try_from(broker.config.broker.connections_max_idle_ms).map(Duration::from_millis);
+    let shown_every = limits::HOUSEKEEPING_INTERVAL;
+    let pause = idle_max.map_or(shown_every, |idle| (idle / 4).clamp(Duration::from_millis(100), shown_every));
+    loop {
+        broker.rt.sleep(pause).await;
+        connections.show_memory(&broker.metrics);
+        broker.memory.show(&broker.metrics);
+        let Ok(idle_max) = idle_max else { continue };
+        let ended = connections.end_idle(broker.rt.now().before(idle_max));
+        broker.metrics.connections_idle_ended(ended);
+    }
+}

@@ -1,0 +1,254 @@
+//! One client's connection: requests in, responses out in the same order.
+//!
+//! *Which core*: the shard that got the connection from the acceptor, until it `moves`.
+//! *Invariants*: responses are sent in request order; a body is read only once it fits the memory budgets; requests in
+//! flight are bounded, so the broker stops reading from a client that does not read its responses.
+//! *Not here*: what a request means (`api`).
+//! *Why* two tasks: the reader dispatches produce requests while earlier ones are still being flushed. Kafka handles
+//! one request at a time per connection.
+
+mod authenticate;
+mod body;
+mod moves;
+mod patience;
+mod quota;
+mod reader;
+mod responses;
+mod writer;
+
+use std::cell::{Cell, RefCell};
+use std::pin::pin;
+use std::rc::Rc;
+use std::time::Duration;
+
+use futures_lite::future::or;
+use limits::ShardMemory;
+use mesh::message::ClientConnection;
+use mesh::meter;
+use metrics::ShardMetrics;
+use model::{Monotonic, ShardId};
+use net::frame::{FrameError, FrameReader};
+use runtime::Rt;
+use runtime::local::{Budget, Notify};
+use slab::Slab;
+
+use crate::broker::Broker;
+use crate::{Close, Session};
+use authenticate::Newcomers;
+use body::RequestMemory;
+use moves::Moving;
+use patience::Delay;
+use responses::Responses;
+
+/// The open connections of one shard, and the memory budgets that they share.
+pub(crate) struct Connections {
+    open: RefCell<Slab<Rc<Connection>>>,
+    newcomers: Newcomers,
+    questions: moves::Questions,
+    request_memory: RequestMemory,
+    read_buffers: Budget,
+    memory: ShardMemory,
+    closing: Cell<bool>,
+}
+
+/// State shared by a connection's reader, its writer and the shard's sweep for idle connections.
+struct Connection {
+    session: Rc<Session>,
+    /// Memory budget for this connection's unanswered requests.
+    request_bytes: Budget,
+    responses: Responses,
+    /// Notified when the connection must end.
+    end: Notify,
+    /// The client has closed its side, so it will not read the responses in flight.
+    client_left: Cell<bool>,
+    departure: moves::Departure,
+    opened: Monotonic,
+    last_progress: Cell<Monotonic>,
+}
+
+/// Why the broker closes a connection before the client disconnects.
+#[derive(Debug, thiserror::Error)]
+enum Closed {
+    /// The socket failed, or the received bytes are not a valid frame.
+    #[error(transparent)]
+    Frame(#[from] FrameError),
+    #[error(transparent)]
+    Request(#[from] Close),
+    #[error("its request has {bytes} bytes, but {limit} allows {max}. Send smaller requests, or raise that limit")]
+    TooLarge { bytes: usize, max: usize, limit: &'static str },
+    #[error(
+        "its request arrived too slowly: {} bytes took longer than {} ms",
+        limits::REQUEST_PIECE_BYTES,
+        limits::REQUEST_PIECE_MAX.as_millis()
+    )]
+    TooSlow,
+    #[error(
+        "{0}, while other clients wait for its part of the memory budgets \"requests\", \"decoded_requests\", \
+         \"fetched_records\" or \"responses\""
+    )]
+    HoldsMemory(Delay),
+    #[error("it has not finished its handshake and login within {} s", .0.as_secs())]
+    NoLoginInTime(Duration),
+}
+
+/// Closes a connection whose next request exceeds `socket.request.max.bytes`, or a further limit with its name.
+fn check_size(broker: &Broker, bytes: usize, further: (usize, &'static str)) -> Result<(), Closed> {
+    let setting = (broker.config.broker.socket_request_max_bytes, "socket.request.max.bytes");
+    let (max, limit) = if further.0 < setting.0 { further } else { setting };
+    if bytes > max { Err(Closed::TooLarge { bytes, max, limit }) } else { Ok(()) }
+}
+
+impl Connections {
+    pub(crate) fn new(memory: &ShardMemory) -> Connections {
+        Connections {
+            open: RefCell::default(),
+            newcomers: Newcomers::new(),
+            questions: moves::Questions::new(),
+            request_memory: RequestMemory::new(memory),
+            read_buffers: Budget::new(memory.read_buffers),
+            memory: *memory,
+            closing: Cell::new(false),
+        }
+    }
+
+    pub(crate) fn show_memory(&self, metrics: &ShardMetrics) {
+        let (bytes, bytes_max) = self.request_memory.used_and_total();
+        metrics.set_request_memory(bytes, bytes_max);
+        let (buffers, each) = (&self.read_buffers, limits::CONNECTION_BYTES);
+        metrics.connection_memory.set_size(self.count() * each + buffers.used());
+        metrics.connection_memory_max.set_size(self.memory.connections * each + buffers.total());
+    }
+
+    /// The budget for small requests other than produce requests.
+    pub(crate) fn small_request_bytes(&self) -> Budget {
+        self.request_memory.small.clone()
+    }
+
+    pub(crate) fn count(&self) -> usize {
+        self.open.borrow().len()
+    }
+
+    /// Reads no more requests; those in flight are still answered.
+    pub(crate) fn stop_reading(&self) {
+        self.closing.set(true);
+        self.open.borrow().iter().for_each(|(_, connection)| connection.responses.stop_reading());
+    }
+
+    /// Ends connections that have made no progress since `before`.
+    pub(crate) fn end_idle(&self, before: Monotonic) -> usize {
+        let open = self.open.borrow();
+        let idle = open.iter().filter(|(_, connection)| connection.last_progress.get() < before);
+        let end = |connection: &Connection| {
+            tracing::debug!(
+                "the connection of {} is closed: it was idle for connections.max.idle.ms",
+                connection.session
+            );
+            connection.end();
+        };
+        idle.map(|(_, connection)| end(connection)).count()
+    }
+
+    /// Ends all connections, whatever they are doing.
+    pub(crate) fn end_all(&self) {
+        self.open.borrow().iter().for_each(|(_, connection)| connection.end());
+    }
+}
+
+impl Connection {
+    fn new(session: Rc<Session>, memory: &ShardMemory, now: Monotonic) -> Connection {
+        Connection {
+            session,
+            // One connection must leave room for the others.
+            request_bytes: Budget::new(limits::REQUEST_BYTES_PER_CONNECTION_MAX.min(memory.produces / 2)),
+            responses: Responses::default(),
+            end: Notify::default(),
+            client_left: Cell::new(false),
+            departure: moves::Departure::new(now),
+            opened: now,
+            last_progress: Cell::new(now),
+        }
+    }
+
+    fn end(&self) {
+        self.end.notify();
+    }
+
+    /// What its handler and its queued requests hold of budgets for which other requests wait.
+    fn wanted_bytes(&self) -> usize {
+        self.session.held.wanted_bytes() + self.responses.wanted_bytes()
+    }
+
+    fn on_progress(&self, rt: &Rt) {
+        self.last_progress.set(rt.now());
+    }
+
+    /// Logs why the connection was closed. Uses debug level unless the operator or the client's owner can act on it.
+    fn on_closed(&self, broker: &Broker, why: &Closed) {
+        match why {
+            Closed::Frame(FrameError::Io(_)) | Closed::Request(Close::Stopping | Close::Stale | Close::LoginFailed) => {
+                tracing::debug!("closed the connection of {}: {why}", self.session);
+            }
+            Closed::Request(Close::Encode(_)) => {
+                tracing::error!("closed the connection of {}: {why}", self.session);
+            }
+            Closed::Frame(_)
+            | Closed::Request(_)
+            | Closed::TooLarge { .. }
+            | Closed::TooSlow
+            | Closed::HoldsMemory(_)
+            | Closed::NoLoginInTime(_) => {
+                broker.metrics.connection_refused_request();
+                if let Some(left_out) = broker.closing_lines.admit(broker.rt.now()) {
+                    tracing::info!("closed the connection of {}: {why}{left_out}", self.session);
+                }
+            }
+        }
+    }
+}
+
+/// Serves a connection until the client disconnects, violates the protocol or is idle for too long. Returns it if it
+/// moves to another shard.
+pub(crate) async fn serve(
+    broker: Rc<Broker>,
+    connections: Rc<Connections>,
+    client: ClientConnection,
+) -> Option<(ShardId, ClientConnection)> {
+    let ClientConnection { accepted, listener, moving } = client;
+    let (address, now, settings) = (accepted.peer_address(), broker.rt.now(), &broker.config.broker);
+    let (session, received, opened) = match moving.map(|moving| *moving.downcast().expect("`moves` has packed it")) {
+        Some(Moving { session, received, opened, from }) => {
+            broker.metrics.connections_moved.add((from != broker.shard.cx.id).into());
+            (Rc::new(Session::resume(listener, address, session)), Some(received), opened)
+        }
+        None => (Rc::new(Session::new(listener, address)), None, now),
+    };
+    // In a container, the kernel's queues count as the broker's memory.
+    let unsent_bytes = (connections.memory.unsent / (connections.count() + 1)).max(limits::UNSENT_BYTES_MIN);
+    let lost = |error: &_| tracing::debug!("the connection of {session} was lost before it was served: {error}");
+    let (read, write) = accepted.limit_unsent(unsent_bytes).and_then(|()| accepted.bind()).inspect_err(lost).ok()?;
+    write.set_buffers(settings.socket_send_buffer_bytes, settings.socket_receive_buffer_bytes);
+    let connection = Rc::new(Connection { opened, ..Connection::new(session, &connections.memory, now) });
+    let key = connections.open.borrow_mut().insert(connection.clone());
+    broker.metrics.connection_opened();
+    if connections.closing.get() {
+        connection.responses.stop_reading();
+    }
+    let admitted = match received {
+        Some(received) => Some((FrameReader::new(read, usize::MAX).after(received), write)),
+        None => connections.newcomers.admit(&broker, &connection, (read, write)).await,
+    };
+    let mut answered = None;
+    if let Some((frames, mut write)) = admitted {
+        let frames = frames.with_buffers(connections.read_buffers.clone());
+        // The reader is a separate task, so that it notices when the client leaves while the writer waits for a long poll.
+        broker.rt.spawn(reader::run(broker.clone(), connections.clone(), connection.clone(), frames));
+        let mut writer = writer::Writer::new(&broker, &connection, &connections.request_memory.patience);
+        let payer = || connection.session.throttle.payer();
+        or(meter::task(&broker.rt, payer, pin!(writer.run(&mut write))), connection.end.notified()).await;
+        connection.end();
+        if writer.close() { answered = Some(write) } else { write.shutdown() }
+    }
+    connections.open.borrow_mut().remove(key);
+    broker.metrics.connection_closed();
+    moves::pack(&broker, connection, answered?)
+}

@@ -1,0 +1,97 @@
+//! How long a client may hold memory for which other clients wait.
+//!
+//! *Invariants*: a slow client is closed only while another waits for a budget of which it holds a part.
+//! *Why* patience runs out: of a thousand clients that do not read, a budget admits a few at a time. If each got the
+//! full time, the clients behind them would wait for many minutes.
+
+use std::cell::Cell;
+
+use model::Monotonic;
+use runtime::Rt;
+
+use super::Closed;
+
+/// What the holder of memory waits for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum Delay {
+    #[error("it has not sent the rest of its request")]
+    Sending,
+    #[error("its request has been waiting for long")]
+    Handling,
+    #[error("it has not read its response")]
+    Reading,
+}
+
+#[derive(Default)]
+pub(super) struct Patience {
+    /// When a connection has last used up the full time.
+    ran_out: Cell<Option<Monotonic>>,
+}
+
+impl Patience {
+    /// Resolves when the connection must be closed, unless its delay ends before. `moved_bytes` shows its progress.
+    pub(super) async fn ends<T>(
+        &self,
+        rt: &Rt,
+        delay: Delay,
+        is_wanted: impl Fn() -> bool,
+        moved_bytes: impl Fn() -> usize,
+    ) -> Result<T, Closed> {
+        let begun = rt.now();
+        let (mut moved, mut moved_at) = (moved_bytes(), begun);
+        loop {
+            rt.sleep(limits::HOLDING_CROWDED_MAX).await;
+            let now = rt.now();
+            if moved_bytes() >= moved + limits::REQUEST_PIECE_BYTES {
+                (moved, moved_at) = (moved_bytes(), now);
+            }
+            let is_late = now.since(moved_at) >= limits::HOLDING_MAX || now.since(begun) >= limits::TRICKLING_MAX;
+            let is_crowded = self.ran_out.get().is_some_and(|at| now.since(at) < limits::HOLDING_MAX);
+            // The delay of a handler may not be the client's doing.
+            if (is_late || is_crowded && moved_at < now && delay != Delay::Handling) && is_wanted() {
+                if is_late {
+                    self.run_out(now);
+                }
+                return Err(Closed::HoldsMemory(delay));
+            }
+        }
+    }
+
+    pub(super) fn run_out(&self, now: Monotonic) {
+        self.ran_out.set(Some(now));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use storage::disk::{SimDisk, SimDiskOptions};
+
+    use super::*;
+    use shard::testing::run;
+
+    #[test]
+    fn only_a_connection_without_progress_is_closed_early_and_only_for_a_while() {
+        let runtime = runtime::sim::SimRuntime::new(1);
+        let (_, rt) = runtime.new_executor("shard");
+        let seconds = run(&runtime, &rt.clone(), &SimDisk::new(1, SimDiskOptions::default()), async move {
+            let (patience, mut seconds) = (Patience::default(), Vec::new());
+            for (pause_s, bytes_a_second, wanted_after_s) in
+                [(0, 0, 0), (7, 0, 0), (2, 0, 0), (0, 50_000, 0), (0, 0, 99)]
+            {
+                rt.sleep(std::time::Duration::from_secs(pause_s)).await;
+                let begun = rt.now();
+                let elapsed = || rt.now().since(begun).as_secs() as usize;
+                let ends = patience.ends::<()>(
+                    &rt,
+                    Delay::Reading,
+                    || elapsed() >= wanted_after_s,
+                    || elapsed() * bytes_a_second,
+                );
+                ends.await.expect_err("it is closed");
+                seconds.push(elapsed());
+            }
+            seconds
+        });
+        assert_eq!(seconds, [10, 1, 10, 60, 99]);
+    }
+}

@@ -1,0 +1,118 @@
+//! Reads requests. For each one, it reads the frame length, reserves memory, reads the body and dispatches it.
+
+use std::pin::pin;
+use std::rc::Rc;
+
+use bytes::{Buf, Bytes};
+use futures_lite::future::or;
+use kafka_protocol::messages::ApiKey;
+use mesh::meter;
+use net::frame::FrameReader;
+
+use crate::Close;
+use crate::broker::Broker;
+use crate::connection::responses::{InFlight, RequestPermits};
+use crate::connection::{Closed, Connection, Connections, check_size, moves, quota};
+
+/// Reads and dispatches requests until the client leaves, the connection fails or reading is stopped.
+pub(super) async fn run(
+    broker: Rc<Broker>,
+    connections: Rc<Connections>,
+    connection: Rc<Connection>,
+    mut frames: FrameReader,
+) {
+    let stopped = async {
+        connection.responses.reading_stopped().await;
+        Ok(false)
+    };
+    let payer = || connection.session.throttle.payer();
+    let moves =
+        or(meter::task(&broker.rt, payer, pin!(read_all(&broker, &connections, &connection, &mut frames))), stopped)
+            .await;
+    match moves {
+        Ok(true) => connection.departure.keep(frames),
+        Ok(false) => {}
+        Err(why) => connection.on_closed(&broker, &why),
+    }
+    // Requests that were dispatched before are still answered. Then the writer ends and closes the connection.
+    connection.responses.on_read_ended();
+    if connection.client_left.get() {
+        connection.end();
+    }
+}
+
+/// Reads until the client leaves, or the broker stops. Returns true if the connection moves instead.
+async fn read_all(
+    broker: &Rc<Broker>,
+    connections: &Rc<Connections>,
+    connection: &Rc<Connection>,
+    frames: &mut FrameReader,
+) -> Result<bool, Closed> {
+    while read_one(broker, connections, connection, frames).await? {
+        if moves::is_due(broker, connections, connection) && Box::pin(moves::drain(connection, frames)).await {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+async fn read_one(
+    broker: &Rc<Broker>,
+    connections: &Connections,
+    connection: &Rc<Connection>,
+    frames: &mut FrameReader,
+) -> Result<bool, Closed> {
+    if !connection.responses.has_room().await {
+        return Ok(false);
+    }
+    // If none of the next request is buffered yet, wait until earlier responses are written or a flush cycle may begin.
+    // Reading sooner would not get the request answered sooner, because responses are sent in order. This shard's
+    // cycles say nothing about the partitions of other shards.
+    let waits_for_cycles = !connection.session.produces_remotely();
+    if waits_for_cycles && frames.would_wait_for(1) {
+        or(connection.responses.all_written(), broker.shard.dirs.until_open()).await;
+    }
+    let Some(bytes) = frames.next_length().await? else {
+        connection.client_left.set(true);
+        return Ok(false);
+    };
+    if bytes < 8 {
+        return Err(Close::NoHeader(bytes).into());
+    }
+    let by_memory = |is_produce| (connections.request_memory.request_bytes_max(is_produce), "the broker's memory");
+    // A size that no request may have is refused without waiting for more bytes.
+    check_size(broker, bytes, by_memory(true))?;
+    let is_produce = frames.peek(2).await?.get_i16() == ApiKey::Produce as i16;
+    check_size(broker, bytes, by_memory(is_produce))?;
+    if connection.session.throttle.may_apply(broker) && !quota::admit(broker, connection, frames, bytes).await? {
+        connection.client_left.set(true);
+        return Ok(false);
+    }
+    let charge = if is_produce { bytes } else { bytes.max(limits::SMALL_BYTES_MIN) * limits::CONTROL_BYTES_WEIGHT };
+    let mut connection_permit = connection.request_bytes.acquire(charge).await;
+    if waits_for_cycles && is_produce && frames.would_wait_for(bytes) {
+        broker.shard.dirs.until_open().await;
+    }
+    let (memory, session) = (&connections.request_memory, &connection.session);
+    let arrived = memory.receive(&broker.rt, connection, frames, (is_produce, bytes)).await?;
+    let mut frame = frames.body(bytes).await?;
+    session.on_request(&frame);
+    connection.on_progress(&broker.rt);
+    broker.metrics.bytes_in(bytes + 4);
+    let checked = crate::check(broker, session, &frame)?;
+    let of_shard = if is_produce {
+        let permit = memory.admit_produce(connection, bytes, checked.decoded_bytes(), arrived).await;
+        connection_permit.resize(permit.bytes());
+        Some(permit)
+    } else {
+        if arrived.is_none() {
+            // The request may wait for long, and must not keep a whole read buffer meanwhile.
+            frame = Bytes::copy_from_slice(&frame);
+        }
+        memory.admit_other(connection, bytes, arrived).await
+    };
+    let pending = checked.dispatch(broker, session, frame).await?;
+    let held = RequestPermits { _of_connection: connection_permit, of_shard };
+    connection.responses.push(InFlight { pending, held });
+    Ok(true)
+}

@@ -1,0 +1,119 @@
+//! Shared by the APIs of consumer groups: finds and calls a group's coordinator.
+//!
+//! *Behaviour*: the coordinator of a group is the leader of one partition of `__consumer_offsets`, chosen by Kafka's
+//! hash of the group id. Any other broker answers NOT_COORDINATOR, and clients send FindCoordinator again.
+//!
+//! ```text
+//! join_group::run      puts the request into a closure; `groups::Join` only borrows its strings
+//! groups::ask          sends the closure to the shard of the group's partition (`CoordinateGroup`)
+//! shard::coordinator   calls it with that partition's `Groups` and a ticket: `Groups::join`
+//!                      replies when an effect answers the ticket, which may be at the end of the rebalance
+//! join_group::run      takes the outcome out of `Response::Join`, and builds Kafka's response
+//! ```
+
+pub(crate) mod catalog;
+pub(crate) mod consumer_group_describe;
+pub(crate) mod consumer_group_heartbeat;
+pub(crate) mod delete_groups;
+pub(crate) mod describe_groups;
+pub(crate) mod find_coordinator;
+pub(crate) mod heartbeat;
+pub(crate) mod join_group;
+pub(crate) mod leave_group;
+pub(crate) mod list_groups;
+pub(crate) mod offset_commit;
+pub(crate) mod offset_delete;
+pub(crate) mod offset_fetch;
+pub(crate) mod sync_group;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use groups::{Effects, Error, Groups, Now, Response, Ticket};
+use kafka_protocol::protocol::StrBytes;
+use mesh::message::CoordinateGroup;
+use metadata::controller::offsets_topic;
+use metadata::image::Image;
+use model::PartitionId;
+
+use crate::broker::Broker;
+use crate::wire::error::{self, Code, KafkaCode};
+
+impl KafkaCode for Error {
+    fn code(&self) -> Code {
+        Error::code(*self)
+    }
+}
+
+/// The partition of `__consumer_offsets` for a group; `None` if that topic does not exist yet.
+pub(super) fn partition_of(image: &Image, group_id: &str) -> Option<PartitionId> {
+    offsets_topic(image).map(|topic| topic.partition_for(group_id))
+}
+
+/// Leaves out repetitions: a description may be large, and a request must not multiply it.
+pub(super) fn each_once<T: Ord + Clone>(ids: impl IntoIterator<Item = T>) -> impl Iterator<Item = T> {
+    let mut seen = BTreeSet::new();
+    ids.into_iter().filter(move |id| seen.insert(id.clone()))
+}
+
+/// Sends a request to the coordinator of a group, if that is this broker. `ask` calls the method of [`Groups`] for the
+/// request.
+pub(super) async fn ask(
+    broker: &Broker,
+    group_id: &str,
+    ask: impl FnOnce(&mut Groups, Now, Ticket, &mut Effects) + Send + Sync + 'static,
+) -> Result<Response, Error> {
+    ask_with_image(broker, group_id, |groups, _, now, ticket, effects| ask(groups, now, ticket, effects)).await
+}
+
+/// As [`ask`], with the metadata of the coordinator's shard, which may differ from that of this shard.
+pub(super) async fn ask_with_image(
+    broker: &Broker,
+    group_id: &str,
+    ask: impl FnOnce(&mut Groups, &Image, Now, Ticket, &mut Effects) + Send + Sync + 'static,
+) -> Result<Response, Error> {
+    let partition = partition_of(&broker.image(), group_id).ok_or(Error::NotCoordinator)?;
+    ask_partition(broker, partition, ask).await
+}
+
+/// Sends a request to the coordinator of all groups of a partition.
+pub(super) async fn ask_partition(
+    broker: &Broker,
+    partition: PartitionId,
+    ask: impl FnOnce(&mut Groups, &Image, Now, Ticket, &mut Effects) + Send + Sync + 'static,
+) -> Result<Response, Error> {
+    let asked = broker.ask(broker.shard_of(partition), CoordinateGroup { partition, ask: Box::new(ask) });
+    // A join may wait for minutes. When the broker stops, the error sends the member to the next coordinator.
+    match broker.shard.wait_until_stop(asked).await {
+        Some(Ok(response)) => response,
+        Some(Err(_)) | None => Err(Error::NotCoordinator),
+    }
+}
+
+/// Extracts the outcome from the response to a request of this kind.
+macro_rules! outcome {
+    ($response:expr, $kind:ident) => {
+        match $response {
+            Ok(groups::Response::$kind(outcome)) => outcome,
+            Ok(_) => unreachable!("a request is answered in its own kind"),
+            Err(error) => Err(error.into()),
+        }
+    };
+}
+pub(super) use outcome;
+
+pub(super) fn code<T>(outcome: &Result<T, Error>) -> Code {
+    outcome.as_ref().err().map_or(error::NONE, |error| error.code())
+}
+
+/// Shares the text, which may be long, so that a response takes little memory until it is encoded.
+pub(super) fn text(text: &Arc<str>) -> StrBytes {
+    if text.is_empty() {
+        return StrBytes::default();
+    }
+    StrBytes::from_utf8(bytes::Bytes::from_owner(Arc::<[u8]>::from(text.clone()))).expect("it is a string")
+}
+
+pub(super) fn maybe_text(text: &Option<Arc<str>>) -> Option<StrBytes> {
+    text.as_ref().map(self::text)
+}

@@ -1,0 +1,147 @@
+//! What a request is charged from its decoding until its response is written.
+//!
+//! *Invariants*: a request is decoded, and a response encoded, only once its memory is granted. The entries of a request
+//! pay for those of its response. A handler whose response grows with what the broker stores reserves memory before it
+//! builds that, and answers a repeated name once.
+//! *Not here*: the budgets (`broker::memory`), fetched records (`fetch::round`), produce requests (`connection::body`).
+//! *Why* small amounts are free: a connection handles one request at a time, so its own share covers them. Heartbeats
+//! and commits therefore never wait for memory.
+
+use std::cell::{Cell, RefCell};
+
+use futures_util::stream::{self, StreamExt};
+use kafka_protocol::messages::ApiKey;
+use runtime::local::Permit;
+
+use super::RequestContext;
+use crate::broker::Broker;
+
+/// The memory of the request whose turn it is on a connection.
+#[derive(Default)]
+pub(crate) struct Held {
+    decoded: RefCell<Option<Permit>>,
+    response: RefCell<Option<Permit>>,
+    /// Whether the client took long to receive its last large response.
+    pub(crate) reads_slowly: Cell<bool>,
+}
+
+impl Held {
+    /// The bytes that are held of budgets for which other requests wait.
+    pub(crate) fn wanted_bytes(&self) -> usize {
+        self.decoded.borrow().iter().chain(&*self.response.borrow()).map(Permit::wanted_bytes).sum()
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.decoded.borrow().is_none() && self.response.borrow().is_none()
+    }
+
+    /// Keeps `response`, and at most `other_bytes` of what the request has taken.
+    pub(super) fn keep(&self, response: Option<Permit>, other_bytes: usize) {
+        self.response.replace(response);
+        self.decoded.borrow_mut().iter_mut().for_each(|decoded| decoded.shrink_to(other_bytes));
+    }
+
+    pub(crate) fn release(&self) {
+        drop((self.decoded.take(), self.response.take()));
+    }
+}
+
+/// The most that a request may take when decoded.
+pub(super) fn decoded_bytes_max(broker: &Broker, api: ApiKey) -> usize {
+    match api {
+        // A client that has not logged in gets no part of a budget that known clients depend on.
+        ApiKey::ApiVersions | ApiKey::SaslHandshake | ApiKey::SaslAuthenticate => limits::FREE_DECODED_BYTES,
+        _ => broker.memory.decoded.amount_max(),
+    }
+}
+
+/// Whether the API lists what the broker stores, and learns the size of the list only by building it.
+fn is_listing(api: ApiKey) -> bool {
+    matches!(
+        api,
+        ApiKey::ConsumerGroupDescribe
+            | ApiKey::DescribeAcls
+            | ApiKey::DescribeClientQuotas
+            | ApiKey::DescribeConfigs
+            | ApiKey::DescribeGroups
+            | ApiKey::DescribeLogDirs
+            | ApiKey::DescribeProducers
+            | ApiKey::DescribeTopicPartitions
+            | ApiKey::DescribeTransactions
+            | ApiKey::DescribeUserScramCredentials
+            | ApiKey::ListConfigResources
+            | ApiKey::ListGroups
+            | ApiKey::ListPartitionReassignments
+            | ApiKey::ListTransactions
+    )
+}
+
+/// Awaits a call for each entry of a request, some at a time: a call takes more than its entry is charged. Other
+/// connections get their turns even if no call has to wait.
+pub(super) async fn join_bounded<F: Future>(
+    context: &RequestContext,
+    calls: impl IntoIterator<Item = F>,
+) -> Vec<F::Output> {
+    let (mut calls, mut outcomes) = (stream::iter(calls).buffered(limits::CALLS_PER_REQUEST_MAX), Vec::new());
+    while let Some(outcome) = calls.next().await {
+        outcomes.push(outcome);
+        context.broker.rt.yield_if_needed().await;
+    }
+    outcomes
+}
+
+impl RequestContext {
+    /// Waits until the request may be decoded and handled.
+    pub(super) async fn reserve_request(&self, charge: usize) {
+        if charge > limits::FREE_DECODED_BYTES {
+            let permit = self.broker.memory.decoded.acquire(charge).await;
+            self.session.held.decoded.replace(Some(permit));
+            self.give_way(charge).await;
+        }
+        if is_listing(self.header.key) {
+            self.reserve_listing().await;
+        }
+    }
+
+    /// Waits until a response of unknown size may be built.
+    pub(super) async fn reserve_listing(&self) {
+        self.reserve_response(self.broker.memory.responses.amount_max() / limits::LISTINGS_MAX).await;
+    }
+
+    /// Waits until a response of about `bytes` may be built.
+    pub(super) async fn reserve_response(&self, bytes: usize) {
+        let held = &self.session.held;
+        while bytes > limits::FREE_RESPONSE_BYTES && held.response.borrow().is_none() {
+            let permit = self.broker.memory.responses.acquire(bytes).await;
+            self.give_way(bytes).await;
+            // A listing that was granted at the same time may have taken far more than it had reserved.
+            let stands = bytes <= limits::SMALL_AMOUNT_BYTES_MAX || !self.broker.memory.responses.is_overdrawn();
+            held.response.replace(stands.then_some(permit));
+        }
+    }
+
+    /// Waits until a response of `bytes` may be encoded, and gives back all other memory. A listing may be larger than
+    /// its reservation: later responses then wait until it is written.
+    pub(super) async fn settle_response(&self, bytes: usize) {
+        let held = &self.session.held;
+        if bytes > held.decoded.borrow().as_ref().map_or(0, Permit::bytes) {
+            self.reserve_response(bytes).await;
+        }
+        match held.response.take() {
+            _ if bytes <= limits::FREE_RESPONSE_BYTES => held.release(),
+            Some(mut response) => {
+                response.resize(bytes);
+                held.keep(Some(response), 0);
+            }
+            None => held.keep(None, bytes),
+        }
+    }
+
+    /// Work takes time in proportion to its memory, so other connections, and above all producers, go before a large amount.
+    async fn give_way(&self, bytes: usize) {
+        if bytes > limits::SMALL_AMOUNT_BYTES_MAX {
+            self.broker.rt.poll_io().await;
+            self.broker.shard.dirs.busy().give_way().await;
+        }
+    }
+}

@@ -1,0 +1,9 @@
+//! The APIs that write, read and delete the records of partitions.
+
+pub(crate) mod delete_records;
+pub(crate) mod describe_producers;
+pub(crate) mod fetch;
+pub(crate) mod leader_hint;
+pub(crate) mod list_offsets;
+pub(crate) mod offset_for_leader_epoch;
+pub(crate) mod produce;

@@ -1,0 +1,219 @@
+//! What is known about the client of a connection, for its requests and for log lines.
+
+use std::cell::{Cell, OnceCell};
+use std::fmt;
+use std::net::{IpAddr, SocketAddr};
+
+use model::Monotonic;
+use model::injected::InjectedFaults;
+use security::audit::Event;
+
+use super::affinity::Affinity;
+use super::authorize::AllowedTopics;
+use super::memory::Held;
+use super::throttle::Throttle;
+use crate::access::login::Login;
+use crate::broker::Broker;
+use crate::records::fetch::SessionPlace;
+
+/// The principal of a client without credentials.
+const ANONYMOUS: &str = "User:ANONYMOUS";
+
+/// Longest client id in a log line, in characters; longer ones are cut.
+const ID_CHARS_MAX: usize = 100;
+
+/// Displayed as the client's address and, after its first request, its client id.
+pub(crate) struct Session {
+    /// An index into the listeners of the settings.
+    pub(crate) listener: usize,
+    address: SocketAddr,
+    /// Set by the first login; a later one cannot change it.
+    principal: OnceCell<Box<str>>,
+    pub(crate) login: Login,
+    pub(crate) throttle: Throttle,
+    pub(super) allowed_topics: AllowedTopics,
+    pub(super) fetch_session: SessionPlace,
+    pub(crate) held: Held,
+    pub(crate) affinity: Affinity,
+    id: OnceCell<Box<str>>,
+    produces_remotely: Cell<bool>,
+    /// When it last produced to a topic that does not exist.
+    missed_topic_at: Cell<Option<Monotonic>>,
+    /// When one of its batches was last refused before any shard saw it.
+    refused_batch_at: Cell<Option<Monotonic>>,
+}
+
+/// What a connection takes along to another shard. Nothing else of a [`Session`] outlasts a request, or else it is a cache.
+#[derive(Default)]
+pub(crate) struct Carried {
+    principal: OnceCell<Box<str>>,
+    login: Login,
+    throttle: Throttle,
+    id: OnceCell<Box<str>>,
+    refused_batch_at: Cell<Option<Monotonic>>,
+}
+
+impl Session {
+    pub(crate) fn new(listener: usize, address: SocketAddr) -> Session {
+        Session::resume(listener, address, Carried::default())
+    }
+
+    pub(crate) fn resume(listener: usize, address: SocketAddr, carried: Carried) -> Session {
+        let Carried { principal, login, throttle, id, refused_batch_at } = carried;
+        let (allowed_topics, fetch_session, held, affinity, produces_remotely, missed_topic_at) = Default::default();
+        Session {
+            listener,
+            address,
+            principal,
+            login,
+            throttle,
+            allowed_topics,
+            fetch_session,
+            held,
+            affinity,
+            id,
+            produces_remotely,
+            missed_topic_at,
+            refused_batch_at,
+        }
+    }
+
+    pub(crate) fn carry(self, injected: InjectedFaults) -> Carried {
+        let Session { principal, login, throttle, id, refused_batch_at, .. } = self;
+        let principal = if injected.move_forgets_principal { OnceCell::new() } else { principal };
+        Carried { principal, login, throttle, id, refused_batch_at }
+    }
+
+    /// Until when a produce request may wait for the metadata of an unknown topic. The connection reads nothing meanwhile,
+    /// so of a series of requests for a deleted topic only the first waits.
+    pub(super) fn awaits_topics_until(&self, now: Monotonic) -> Monotonic {
+        match self.missed_topic_at.get() {
+            Some(at) if now.since(at) < limits::MISSED_TOPIC_REMEMBERED => now,
+            _ => now.after(limits::LEADERSHIP_AWAITED_MAX),
+        }
+    }
+
+    pub(super) fn on_topic_missed(&self, now: Monotonic) {
+        self.missed_topic_at.set(Some(now));
+    }
+
+    pub(super) fn on_batch_refused(&self, now: Monotonic) {
+        self.refused_batch_at.set(Some(now));
+    }
+
+    /// Whether the client may have sent its present request before it learned that a batch was refused.
+    pub(super) fn follows_refusal(&self, now: Monotonic) -> bool {
+        const IN_FLIGHT_MAX: std::time::Duration = std::time::Duration::from_secs(10);
+        self.refused_batch_at.get().is_some_and(|at| now.since(at) < IN_FLIGHT_MAX)
+    }
+
+    pub(super) fn principal(&self) -> &str {
+        self.principal.get().map_or(ANONYMOUS, |principal| principal)
+    }
+
+    /// Records a login. Returns false, and records nothing, if the session belongs to another user.
+    pub(crate) fn log_in(&self, broker: &Broker, user: &str, method: &str) -> bool {
+        let principal = format!("User:{user}");
+        if **self.principal.get_or_init(|| principal.as_str().into()) != *principal {
+            return false;
+        }
+        broker.metrics.logins.add(1);
+        broker.security.record(|| Event { operation: Some(method.into()), ..self.event(broker, "login", "ok") });
+        true
+    }
+
+    /// Counts and logs a login that has failed. `user` is the name that the client has given.
+    pub(crate) fn on_failed_login(&self, broker: &Broker, user: Option<&str>, reason: &str) {
+        let user = user.map(security::audit::cut);
+        broker.metrics.logins_failed.add(1);
+        if let Some(left_out) = broker.login_lines.admit(broker.rt.now()) {
+            let listener = &broker.config.process.listeners[self.listener].name;
+            let as_user = user.as_ref().map_or(String::new(), |user| format!(" as {user:?}"));
+            tracing::info!("{self} has failed to log in{as_user} at listener {listener}: {reason}{left_out}");
+        }
+        let principal = user.map(|user| format!("User:{user}"));
+        broker.security.record(|| Event {
+            principal,
+            reason: Some(reason.into()),
+            ..self.event(broker, "login", "failed")
+        });
+    }
+
+    /// An event of this client, for the audit log.
+    pub(super) fn event(&self, broker: &Broker, event: &'static str, result: &'static str) -> Event {
+        let listener = &broker.config.process.listeners[self.listener].name;
+        let client_id = self.id.get().map(ToString::to_string);
+        Event { client_id, ..Event::of_client(event, result, listener, self.address, self.principal()) }
+    }
+
+    pub(crate) fn ip(&self) -> IpAddr {
+        self.address.ip()
+    }
+
+    /// Whether the client has produced to a partition of another shard than its connection's.
+    pub(crate) fn produces_remotely(&self) -> bool {
+        self.produces_remotely.get()
+    }
+
+    pub(super) fn on_remote_produce(&self) {
+        self.produces_remotely.set(true);
+    }
+
+    /// Takes the client id from the first request. `request` excludes the length prefix. Every supported header starts
+    /// with the API key, version and correlation id (8 bytes), followed by the length of the client id (-1 for none)
+    /// and its text.
+    pub(crate) fn on_request(&self, request: &[u8]) {
+        self.id.get_or_init(|| client_id(request).unwrap_or_default());
+    }
+}
+
+fn client_id(request: &[u8]) -> Option<Box<str>> {
+    let (length, text) = request.get(8..)?.split_first_chunk::<2>()?;
+    let text = text.get(..usize::try_from(i16::from_be_bytes(*length)).ok()?)?;
+    Some(String::from_utf8_lossy(text).chars().take(ID_CHARS_MAX).collect())
+}
+
+impl fmt::Display for Session {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}", self.address)?;
+        match self.id.get() {
+            // Clients choose their id. It is quoted and escaped, so that it cannot imitate another log line or another
+            // client.
+            Some(id) if !id.is_empty() => write!(f, " (client id {id:?})"),
+            Some(_) | None => Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn shown(requests: &[&[u8]]) -> String {
+        let session = Session::new(0, SocketAddr::from(([10, 0, 0, 7], 4711)));
+        requests.iter().for_each(|request| session.on_request(request));
+        session.to_string()
+    }
+
+    #[test]
+    fn a_client_is_named_by_its_address_and_its_id() {
+        assert_eq!(shown(&[]), "10.0.0.7:4711");
+        let request = b"\x00\x03\x00\x09\x00\x00\x00\x01\x00\x04app1\x00rest";
+        assert_eq!(shown(&[request]), "10.0.0.7:4711 (client id \"app1\")");
+    }
+
+    #[test]
+    fn a_client_id_is_escaped_and_truncated() {
+        let request = |id: &str| [&[0; 8], &(id.len() as u16).to_be_bytes()[..], id.as_bytes()].concat();
+        let forged = shown(&[&request("a\"\nERROR b")]);
+        assert_eq!(forged, r#"10.0.0.7:4711 (client id "a\"\nERROR b")"#);
+        assert!(shown(&[&request(&"x".repeat(30_000))]).len() < 150);
+    }
+
+    #[test]
+    fn a_client_without_a_readable_id_is_named_by_its_address() {
+        let requests: [&[u8]; 4] =
+            [b"", b"\x00\x03\x00\x09", &[0xff; 10], b"\x00\x03\x00\x09\x00\x00\x00\x01\x00\x04ap"];
+        requests.iter().for_each(|request| assert_eq!(shown(&[request]), "10.0.0.7:4711", "{request:?}"));
+    }
+}

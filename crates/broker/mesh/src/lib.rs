@@ -1,0 +1,175 @@
+//! Calls between executors. Each executor has one inbox, a lock-free queue to which all others send. Each call is
+//! numbered and gets one reply.
+//!
+//! *Which core*: each executor has its own [`Mesh`].
+//! *Invariants*: messages between two executors keep their order. Callers limit their outstanding calls, which bounds
+//! the inboxes: a connection has one request in progress at a time, except for produce requests, which hold their part
+//! of a memory budget until the reply.
+//! *Not here*: the calls themselves (`message`).
+//! *Why* not a queue for each pair of executors: memory and tasks would grow with the square of the cores.
+
+#![cfg_attr(not(test), warn(clippy::disallowed_methods))]
+
+pub mod admin_link;
+pub mod message;
+pub mod meter;
+
+use std::cell::RefCell;
+use std::future::Future;
+use std::marker::PhantomData;
+use std::pin::Pin;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+
+use runtime::Rt;
+use runtime::local;
+use slab::Slab;
+use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
+
+use crate::message::{Call, Core, Reply, Request};
+use meter::Payer;
+
+enum Envelope {
+    /// `from` is the index of the caller's inbox; the caller has chosen `number`.
+    Call {
+        from: usize,
+        number: usize,
+        request: Request,
+        payer: Payer,
+    },
+    Return {
+        number: usize,
+        reply: Reply,
+    },
+}
+
+/// One executor's part of the mesh, before that executor has started.
+pub struct MeshEnds {
+    index: usize,
+    inbox: UnboundedReceiver<Envelope>,
+    inboxes: Arc<[UnboundedSender<Envelope>]>,
+}
+
+/// Connects the metadata executor and `shards` shard executors. Element 0 of the result is the metadata executor's.
+pub fn full_mesh(shards: usize) -> Vec<MeshEnds> {
+    let (senders, receivers): (Vec<_>, Vec<_>) = (0..=shards).map(|_| unbounded_channel()).unzip();
+    let inboxes = Arc::<[_]>::from(senders);
+    receivers
+        .into_iter()
+        .enumerate()
+        .map(|(index, inbox)| MeshEnds { index, inbox, inboxes: inboxes.clone() })
+        .collect()
+}
+
+/// One executor's side of the mesh. Cheap to clone.
+#[derive(Clone)]
+pub struct Mesh(Rc<Inner>);
+
+struct Inner {
+    /// The index of this executor's inbox.
+    index: usize,
+    inboxes: Arc<[UnboundedSender<Envelope>]>,
+    calls: RefCell<Slab<OpenCall>>,
+}
+
+struct OpenCall {
+    sender: local::OneshotSender<Reply>,
+    held: Option<Rc<local::Permit>>,
+}
+
+/// A caller that waits for one reply. Only a stopping executor drops this without a reply.
+pub struct Caller(ReplyTo);
+
+enum ReplyTo {
+    /// A task of this executor.
+    Here(local::OneshotSender<Reply>),
+    /// Another executor, with the index of its inbox and the number that it assigned to the call.
+    There { mesh: Mesh, from: usize, number: usize },
+}
+
+impl Caller {
+    /// Creates a caller on this executor, and a future that resolves to the reply.
+    pub fn here<C: Call>() -> (Caller, ReplyFuture<C>) {
+        let (sender, receiver) = local::oneshot();
+        (Caller(ReplyTo::Here(sender)), ReplyFuture(receiver, PhantomData))
+    }
+
+    /// Replies to a call of type `C`.
+    pub fn reply<C: Call>(self, reply: C::Reply) {
+        let reply = C::into_reply(reply);
+        match self.0 {
+            ReplyTo::Here(sender) => sender.send(reply),
+            ReplyTo::There { mesh, from, number } => mesh.send(from, Envelope::Return { number, reply }),
+        }
+    }
+}
+
+/// The executor that was called is gone: the broker is stopping.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the broker is stopping")]
+pub struct Stopping;
+
+/// Resolves to the reply to a call, whether this executor or another serves it.
+pub struct ReplyFuture<C>(local::OneshotReceiver<Reply>, PhantomData<fn() -> C>);
+
+impl<C: Call> Future for ReplyFuture<C> {
+    type Output = Result<C::Reply, Stopping>;
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
+        let reply = ready!(Pin::new(&mut self.0).poll(context)).ok_or(Stopping)?;
+        Poll::Ready(Ok(C::from_reply(reply).expect("a call is replied in its own type")))
+    }
+}
+
+impl Mesh {
+    /// Passes every incoming call to `serve`; calls from one executor stay in order.
+    pub fn start(rt: &Rt, ends: MeshEnds, serve: impl Fn(Request, Caller) + 'static) -> Mesh {
+        let MeshEnds { index, inbox, inboxes } = ends;
+        let mesh = Mesh(Rc::new(Inner { index, inboxes, calls: RefCell::default() }));
+        rt.spawn(mesh.clone().receive(rt.clone(), inbox, serve));
+        mesh
+    }
+
+    /// Calls an executor, which may be this one. The message is queued when this returns, so calls keep their order.
+    pub fn call<C: Call>(&self, to: Core, call: C) -> ReplyFuture<C> {
+        self.call_holding(to, call, None)
+    }
+
+    /// As [`Mesh::call`]. Keeps `held` until the reply, also if the caller stops waiting.
+    pub fn call_holding<C: Call>(&self, to: Core, call: C, held: Option<Rc<local::Permit>>) -> ReplyFuture<C> {
+        let (sender, receiver) = local::oneshot();
+        let (from, number) = (self.0.index, self.0.calls.borrow_mut().insert(OpenCall { sender, held }));
+        let to = match to {
+            Core::Metadata => 0,
+            Core::Shard(shard) => 1 + shard.0,
+        };
+        self.send(to, Envelope::Call { from, number, request: call.into_request().into(), payer: meter::payer() });
+        ReplyFuture(receiver, PhantomData)
+    }
+
+    fn send(&self, to: usize, envelope: Envelope) {
+        // An error means that the other executor has ended: the broker is stopping.
+        let _ = self.0.inboxes[to].send(envelope);
+    }
+
+    async fn receive(self, rt: Rt, mut inbox: UnboundedReceiver<Envelope>, serve: impl Fn(Request, Caller)) {
+        loop {
+            for _ in 0..limits::MESSAGES_PER_YIELD {
+                match inbox.recv().await.expect("this mesh has a sender") {
+                    Envelope::Call { from, number, request, payer } => {
+                        let caller = Caller(ReplyTo::There { mesh: self.clone(), from, number });
+                        meter::run(&rt, payer, || serve(request, caller));
+                    }
+                    Envelope::Return { number, reply } => {
+                        let call = self.0.calls.borrow_mut().try_remove(number);
+                        let OpenCall { sender, held } = call.expect("a reply belongs to a call that was made");
+                        drop(held);
+                        sender.send(reply);
+                    }
+                }
+            }
+            rt.yield_now().await;
+        }
+    }
+}

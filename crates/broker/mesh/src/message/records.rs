@@ -1,0 +1,381 @@
+//! The calls that write, read, find and delete records for clients, and their outcomes.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use model::transaction::EnlistError;
+use model::{BrokerId, LeaderEpoch, Monotonic, PartitionId};
+use records::batch::{BatchHeader, SharedBatches};
+use replication::{AckError, Acknowledged, Acks};
+use storage::log::{Aborted, AppendError};
+use storage::producers::SequenceError;
+
+/// Batches for partitions of one shard.
+pub struct ShardProduce {
+    /// How durable the batches must be before the shard replies.
+    pub acks: Acks,
+    /// Deadline for waiting on other replicas, derived from the request's timeout.
+    pub deadline: Monotonic,
+    /// When the request's last byte was read, for the stage histograms.
+    pub received: Monotonic,
+    /// The connection has lately refused a batch that no shard has seen, and that its client may send again.
+    pub follows_refusal: bool,
+    pub parts: Vec<ProducePart>,
+}
+
+/// One validated batch for one partition.
+pub struct ProducePart {
+    pub partition: PartitionId,
+    /// The batch, already validated, as its producer sent it or recompressed.
+    pub batch: Bytes,
+    /// The header with which the batch is stored.
+    pub header: BatchHeader,
+    /// Set exactly if the batch is transactional.
+    pub transaction: Option<super::InTransaction>,
+}
+
+/// The result of a produce request for one partition.
+pub type ProduceOutcome = Result<Acknowledged, ProduceError>;
+
+/// Why a batch was not acknowledged.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ProduceError {
+    /// The partition does not exist, or this broker does not know it yet.
+    #[error("unknown partition")]
+    UnknownPartition,
+    /// This broker does not lead the partition.
+    #[error("not the leader")]
+    NotLeader,
+    /// Fewer replicas are in sync than `min.insync.replicas`; nothing was written.
+    #[error("too few replicas are in sync")]
+    NotEnoughReplicas,
+    /// The batch was appended, but then fewer replicas were in sync than `min.insync.replicas`.
+    #[error("appended, but too few replicas are in sync")]
+    NotEnoughReplicasAfterAppend,
+    /// The batch was appended, but the other replicas did not flush it within the request's timeout, or this broker did
+    /// not flush it for a long time.
+    #[error("timed out")]
+    TimedOut,
+    /// A gap in an idempotent producer's sequence.
+    #[error("out of order sequence number")]
+    OutOfOrderSequence,
+    /// A producer with the same id and a newer producer epoch has already written to the partition.
+    #[error("fenced by a newer producer epoch")]
+    InvalidProducerEpoch,
+    /// A batch outside its producer's open transaction, or an operator's marker without an open transaction.
+    #[error("invalid transaction state")]
+    InvalidTransactionState,
+    /// The disk is full, or the log is offline.
+    #[error("storage error")]
+    Storage,
+    /// The coordinator has not confirmed that the partition belongs to the batch's transaction; nothing was written.
+    #[error(transparent)]
+    NotEnlisted(#[from] EnlistError),
+    #[error("the partition has too many open transactions")]
+    TooManyTransactions,
+    /// A marker comes from an earlier coordinator than the producer's last one.
+    #[error("fenced by a newer coordinator")]
+    CoordinatorFenced,
+    #[error("the topic is being copied from another cluster, and takes records only after `chronik take-over promote`")]
+    Importing,
+}
+
+/// A read of partitions of one shard.
+pub struct ShardFetch {
+    /// The parts, in the client's order. Earlier parts take priority when `bytes_max` is not enough for all.
+    pub parts: Vec<FetchPart>,
+    /// The limit for all parts together, with their aborted transactions.
+    pub bytes_max: usize,
+    /// The first part's first batch may exceed all other limits, up to this size (KIP-74).
+    pub first_batch_bytes_max: Option<usize>,
+    /// Whether parts wait for the disk at the same time. Their own limits must then keep them within `bytes_max`.
+    pub is_concurrent: bool,
+    pub isolation: Isolation,
+    /// Set if the consumer may read from followers (KIP-392).
+    pub location: Option<Location>,
+}
+
+/// How far a consumer may read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Isolation {
+    /// Up to the high watermark.
+    ReadUncommitted,
+    /// Up to the last stable offset.
+    ReadCommitted,
+}
+
+/// Where a consumer is.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Location {
+    pub rack: Arc<str>,
+    /// The index of its listener in this broker's settings. It reaches only brokers with a listener of that name.
+    pub listener: usize,
+}
+
+/// A read of one partition.
+#[derive(Clone, Copy, Debug)]
+pub struct FetchPart {
+    pub partition: PartitionId,
+    pub offset: i64,
+    /// The limit for this part.
+    pub bytes_max: usize,
+    /// The leader epoch that the client knows, if it sent one.
+    pub current_leader_epoch: Option<LeaderEpoch>,
+    /// Leader epoch of the last record that the client has, if it sent one (KIP-320).
+    pub last_fetched_epoch: Option<LeaderEpoch>,
+    /// The policy is `safe`, and the replica could not prove that it is current.
+    pub is_in_doubt: bool,
+}
+
+/// The result of a fetch for one partition.
+pub type FetchOutcome = Result<Fetched, FetchError>;
+
+/// Whole batches, and the partition's offsets.
+#[derive(Clone, Debug)]
+pub struct Fetched {
+    /// First offset the client may not see.
+    pub high_watermark: i64,
+    /// First offset that may belong to an open transaction.
+    pub last_stable_offset: i64,
+    /// First offset in the log.
+    pub log_start_offset: i64,
+    /// Whole batches; they may begin before the requested offset.
+    pub records: SharedBatches,
+    /// Under `read_committed`: the transactions whose records the client must drop, by their first offsets. KafkaJS
+    /// shows aborted records if they come in another order.
+    pub aborted: Vec<Aborted>,
+    /// Where the next read continues; the requested offset if nothing was read.
+    pub next_offset: i64,
+    /// Set if the client's log has diverged: the leader epoch and the offset to which it must truncate (KIP-595).
+    pub diverging: Option<(LeaderEpoch, i64)>,
+    /// Set if the consumer must read from this other replica.
+    pub preferred_replica: Option<BrokerId>,
+    /// Whether the records are older than the log's tail in memory.
+    pub is_backlog: bool,
+    /// The size of the next batch, if it was to be the first of the response and is too large for that.
+    pub withheld_bytes: Option<usize>,
+    /// Set by a call without room, if there are records to read.
+    pub unread: Option<Unread>,
+    /// The records are on their way from the store. Their arrival wakes the fetch.
+    pub is_loading: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Unread {
+    InMemory { bytes: usize },
+    OnDisk { bytes_max: usize },
+}
+
+impl Fetched {
+    /// A result without records, for a read at `offset`. Clients take -1 for an offset that the broker does not know.
+    pub fn unknown(offset: i64) -> Fetched {
+        Fetched {
+            high_watermark: -1,
+            last_stable_offset: -1,
+            log_start_offset: -1,
+            records: SharedBatches::default(),
+            aborted: Vec::new(),
+            next_offset: offset,
+            diverging: None,
+            preferred_replica: None,
+            is_backlog: false,
+            withheld_bytes: None,
+            unread: None,
+            is_loading: false,
+        }
+    }
+
+    /// What the records and their aborted transactions take in a response.
+    pub fn bytes(&self) -> usize {
+        self.records.len() + self.aborted.len() * size_of::<Aborted>()
+    }
+
+    /// The memory that they keep alive.
+    pub fn held_bytes(&self) -> usize {
+        self.bytes() - self.records.len() + self.records.held_bytes()
+    }
+
+    /// The first offset that the client may not read.
+    pub fn end_offset(&self, isolation: Isolation) -> i64 {
+        match isolation {
+            Isolation::ReadUncommitted => self.high_watermark,
+            Isolation::ReadCommitted => self.last_stable_offset,
+        }
+    }
+
+    /// Whether another read would return more now.
+    pub fn has_more(&self, isolation: Isolation) -> bool {
+        self.next_offset < self.end_offset(isolation) && !self.is_loading
+    }
+
+    /// Whether the client must go on at another offset, or with another replica.
+    pub fn redirects(&self) -> bool {
+        self.diverging.is_some() || self.preferred_replica.is_some()
+    }
+}
+
+/// Why a partition could not be read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum FetchError {
+    /// The partition does not exist, or this broker does not know it yet.
+    #[error("unknown partition")]
+    UnknownPartition,
+    /// This broker does not lead the partition.
+    #[error("not the leader")]
+    NotLeader,
+    /// The client's leader epoch is older than this broker's.
+    #[error("fenced leader epoch")]
+    FencedLeaderEpoch,
+    /// The client's leader epoch is newer than this broker's.
+    #[error("unknown leader epoch")]
+    UnknownLeaderEpoch,
+    /// The offset is below the log's start or above its end.
+    #[error("offset out of range: the log is {log_start_offset}..{high_watermark}")]
+    OffsetOutOfRange {
+        /// First offset in the log.
+        log_start_offset: i64,
+        /// First offset that consumers may not see.
+        high_watermark: i64,
+    },
+    /// The disk did not return what was written.
+    #[error("corrupt data")]
+    Corrupt,
+    /// The log is offline, or the disk failed to read.
+    #[error("storage error")]
+    Storage,
+}
+
+/// Wait until partitions of one shard have more to read.
+pub struct ShardWatch {
+    pub watched: Watched,
+    /// Reply when the caller drops the other end, because it waits no longer.
+    pub is_over: tokio::sync::oneshot::Receiver<()>,
+}
+
+pub struct Watched {
+    /// The partitions to watch, each with the offset up to which it was read.
+    pub parts: Vec<(PartitionId, i64)>,
+    /// Reply as soon as this many more bytes can be read, over all parts.
+    pub bytes_min: usize,
+    pub isolation: Isolation,
+    /// Whether to wait for followers too. Otherwise the reply comes at once if a partition is not led here.
+    pub may_follow: bool,
+}
+
+/// The offset that a client asks for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OffsetQuery {
+    /// The log's start (-2).
+    Earliest,
+    /// The end of what the client may read (-1).
+    Latest,
+    /// The record with the largest timestamp (-3, KIP-734).
+    MaxTimestamp,
+    /// The first offset on the leader's disk (-4, KIP-405).
+    EarliestLocal,
+    /// The last offset in the store (-5, KIP-1005).
+    LatestTiered,
+    /// The first offset of a tiered partition that is not in the store (-6, KIP-1023).
+    EarliestPendingUpload,
+    /// The first record at or after this time, ms since the Unix epoch.
+    AtOrAfter(i64),
+}
+
+/// A query for an offset of one partition.
+#[derive(Clone, Copy, Debug)]
+pub struct ListOffsetsPart {
+    pub partition: PartitionId,
+    pub query: OffsetQuery,
+    pub isolation: Isolation,
+    /// The leader epoch that the client knows, if it sent one.
+    pub current_leader_epoch: Option<LeaderEpoch>,
+}
+
+/// The result of a query for an offset. `None`: no record has that timestamp or a later one.
+pub type ListOffsetsOutcome = Result<Option<FoundOffset>, ListOffsetsError>;
+
+/// The offset that a query has found.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct FoundOffset {
+    pub offset: i64,
+    /// The record's timestamp, or -1 if the query was for the start or end of the log.
+    pub timestamp: i64,
+    /// Leader epoch of the record, if known.
+    pub leader_epoch: Option<LeaderEpoch>,
+}
+
+/// Why an offset was not found.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ListOffsetsError {
+    /// An error that a fetch could return, too.
+    #[error(transparent)]
+    Fetch(#[from] FetchError),
+    /// A new leader does not know its high watermark yet (KIP-207).
+    #[error("offset not available yet")]
+    OffsetNotAvailable,
+}
+
+/// A query for the end offset of a leader epoch in one partition (KIP-101).
+#[derive(Clone, Copy, Debug)]
+pub struct EpochEndPart {
+    pub partition: PartitionId,
+    /// The leader epoch that the client knows, if it sent one.
+    pub current_leader_epoch: Option<LeaderEpoch>,
+    /// The leader epoch whose end offset is requested.
+    pub leader_epoch: LeaderEpoch,
+}
+
+/// The largest leader epoch up to the requested one, and its end offset; `None`: there is none.
+pub type EpochEndOutcome = Result<Option<(LeaderEpoch, i64)>, FetchError>;
+
+/// Records to delete from one partition.
+#[derive(Clone, Copy, Debug)]
+pub struct DeleteRecordsPart {
+    pub partition: PartitionId,
+    /// Delete all records below this offset; `None`: below the high watermark.
+    pub before_offset: Option<i64>,
+    /// Whether the deletion follows the source of an importing topic.
+    pub is_import: bool,
+}
+
+/// Why records were not deleted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum DeleteRecordsError {
+    /// An error that a fetch could return, too.
+    #[error(transparent)]
+    Fetch(#[from] FetchError),
+    /// The records are deleted on this broker, but not yet on every in-sync replica.
+    #[error("not every replica has deleted the records in time")]
+    TimedOut,
+    #[error("only an import deletes from an importing topic, and from no other")]
+    WrongWriter,
+}
+
+impl From<SequenceError> for ProduceError {
+    fn from(error: SequenceError) -> ProduceError {
+        match error {
+            SequenceError::OutOfOrderSequence { .. } => ProduceError::OutOfOrderSequence,
+            SequenceError::InvalidProducerEpoch { .. } => ProduceError::InvalidProducerEpoch,
+            SequenceError::InTransaction { .. } => ProduceError::InvalidTransactionState,
+        }
+    }
+}
+
+impl From<AppendError> for ProduceError {
+    fn from(error: AppendError) -> ProduceError {
+        match error {
+            AppendError::NoSpace | AppendError::Offline => ProduceError::Storage,
+        }
+    }
+}
+
+impl From<AckError> for ProduceError {
+    fn from(error: AckError) -> ProduceError {
+        match error {
+            AckError::NotEnoughReplicasAfterAppend => ProduceError::NotEnoughReplicasAfterAppend,
+            AckError::TimedOut => ProduceError::TimedOut,
+            AckError::NotLeader => ProduceError::NotLeader,
+            AckError::Offline => ProduceError::Storage,
+        }
+    }
+}

@@ -1,0 +1,175 @@
+//! What every part of a shard may use: the shard's ids, runtime, settings and metrics, its view of the cluster,
+//! and the way to the controller.
+
+use std::cell::Cell;
+use std::sync::Arc;
+
+use cluster::peer::hello::{Hello, PEER_FORMAT, Purpose};
+use cluster::peer::supported::Supported;
+use config::Config;
+use config::running::Running;
+use futures_lite::future::or;
+use limits::{ShardMemory, StoredMemory};
+use mesh::message::{AwaitCurrent, Call, Core, MetadataRequest, ShardRequest, SharedImage};
+use mesh::{Mesh, ReplyFuture};
+use metadata::image::{Image, Topic};
+use metadata::request::ControllerCall;
+use metrics::ShardMetrics;
+use model::{BrokerEpoch, BrokerId, PartitionId, ShardId, level};
+use runtime::Rt;
+
+use super::budgets::Budgets;
+use super::placement::ShardMap;
+use super::view::View;
+
+/// What a shard gets from the executor that runs it.
+#[derive(Clone)]
+pub struct Host {
+    pub id: ShardId,
+    /// The number of shards.
+    pub shards: usize,
+    pub rt: Rt,
+    /// Sends messages to the other cores.
+    pub mesh: Mesh,
+    pub config: Arc<Config>,
+    pub metrics: Arc<ShardMetrics>,
+    pub store: Option<remote_store::Store>,
+}
+
+pub struct Context {
+    pub id: ShardId,
+    pub(crate) shards: usize,
+    map: ShardMap,
+    pub me: BrokerId,
+    pub(crate) rt: Rt,
+    pub config: Arc<Config>,
+    pub metrics: Arc<ShardMetrics>,
+    /// `None` without `--remote-storage`.
+    pub store: Option<remote_store::Store>,
+    /// The shard's share of the memory, by purpose.
+    pub memory: ShardMemory,
+    pub budgets: Budgets,
+    pub view: View,
+    mesh: Mesh,
+    is_stopping: Cell<bool>,
+}
+
+impl Context {
+    pub(super) fn new(host: Host, me: BrokerId, image: SharedImage) -> Context {
+        let Host { id, shards, rt, mesh, config, metrics, store } = host;
+        let memory = ShardMemory::new(rt.memory_bytes(), shards);
+        let budgets = Budgets::new(rt.clone(), StoredMemory::new(rt.memory_bytes(), shards));
+        let map = ShardMap::local(&image, me, shards);
+        let view = View::new(rt.clone(), image);
+        Context {
+            id,
+            shards,
+            map,
+            me,
+            rt,
+            config,
+            metrics,
+            store,
+            memory,
+            budgets,
+            view,
+            mesh,
+            is_stopping: Cell::new(false),
+        }
+    }
+
+    /// The shard that a replica of the partition on this broker would belong to.
+    pub fn shard_of(&self, id: PartitionId) -> ShardId {
+        self.map.shard_of(id, self.view.borrow_image().partition(id))
+    }
+
+    /// Whether that is this shard. `topic` may be newer than the shard's metadata, or deleted.
+    pub(crate) fn owns(&self, topic: &Topic, id: PartitionId) -> bool {
+        self.map.shard_of(id, topic.partition(id.partition)) == self.id
+    }
+
+    /// The metadata that the shard acts on.
+    pub fn image(&self) -> SharedImage {
+        self.view.image()
+    }
+
+    /// The name of a partition in log lines: `TOPIC-N`.
+    pub(crate) fn name_of(&self, id: PartitionId) -> String {
+        match self.image().topic(id.topic_id) {
+            Some(topic) => format!("{}-{}", topic.name, id.partition),
+            None => format!("{id:?}"),
+        }
+    }
+
+    /// This broker's epoch; `None`: it is not registered.
+    pub(crate) fn broker_epoch(&self) -> Option<BrokerEpoch> {
+        Some(self.image().brokers().get(&self.me)?.epoch)
+    }
+
+    /// The settings in force.
+    pub fn running<'a>(&'a self, image: &'a Image) -> Running<'a> {
+        Running::of(&self.config, image, self.me)
+    }
+
+    /// Whether replicas defend their records against a leader that was restored from an older copy.
+    pub(crate) fn expects_restores(&self, image: &Image) -> bool {
+        image.level() >= level::RESTORES && !self.config.injected.trust_restored_directory
+    }
+
+    /// Monotonic time in ms, for intervals.
+    pub(crate) fn monotonic_ms(&self) -> i64 {
+        i64::try_from(self.rt.now().0 / 1_000_000).unwrap_or(i64::MAX)
+    }
+
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.is_stopping.get()
+    }
+
+    pub(super) fn begin_stop(&self) {
+        self.is_stopping.set(true);
+    }
+
+    /// The call is queued when this returns.
+    pub(super) fn ask_metadata_core<C: Call<To = MetadataRequest>>(&self, call: C) -> ReplyFuture<C> {
+        self.mesh.call(Core::Metadata, call)
+    }
+
+    /// Calls the shard that owns a partition. If that is this one, the call too begins only later.
+    pub(super) fn ask_owner<C: Call<To = ShardRequest>>(&self, id: PartitionId, call: C) -> ReplyFuture<C> {
+        self.mesh.call(Core::Shard(self.shard_of(id)), call)
+    }
+
+    /// The first message on a connection from this shard to another broker.
+    pub(super) fn hello(&self, to: BrokerId, purpose: Purpose) -> Result<Hello, &'static str> {
+        let image = self.image();
+        let me = image.brokers().get(&self.me).ok_or("this broker is not registered")?;
+        Ok(Hello {
+            format: PEER_FORMAT,
+            cluster_id: Some(image.cluster_id().to_owned()),
+            node: self.me,
+            directory_id: me.directory_id,
+            broker_epoch: Some(me.epoch),
+            to,
+            purpose,
+            supports: Supported::OURS,
+            introduction: None,
+        })
+    }
+
+    /// Waits until this shard has applied all changes of leaders that were committed before the call. Returns false if
+    /// that cannot be proven.
+    pub(super) async fn await_current(&self) -> bool {
+        self.config.injected.confirm_without_read_index || self.ask_metadata_core(AwaitCurrent).await.unwrap_or(false)
+    }
+
+    /// Returns the controller's answer, or `None` if none came within [`limits::CONTROLLER_ANSWER_MAX`]. The controller
+    /// may have carried out the request even then.
+    pub(crate) async fn ask_controller<C: ControllerCall>(&self, request: C) -> Option<C::Reply> {
+        let asked = async { C::from_reply(self.ask_metadata_core(request.into()).await.ok()?.ok()?).ok() };
+        let given_up = async {
+            self.rt.sleep(limits::CONTROLLER_ANSWER_MAX).await;
+            None
+        };
+        or(asked, given_up).await
+    }
+}

@@ -1,0 +1,156 @@
+//! The coordinators of consumer groups: what they need beside the common runtime.
+
+mod budgets;
+mod lag;
+mod metrics;
+mod transactional;
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+use std::sync::Arc;
+
+use groups::record::TopicId;
+use groups::{Effects, Error, GroupStatus, Groups, Memory, Notice, Now, Rebalances, Removal, Response};
+use mesh::message::CoordinateGroup;
+use metadata::controller::offsets_topic;
+use metadata::image::{Image, Topic};
+use model::transaction::Marker;
+use model::{LeaderEpoch, ProducerId};
+
+use super::machine::{Event, Machine, Unserved};
+use super::{Coordinator, Coordinators, shortened};
+use crate::context::Context;
+
+pub(crate) use self::metrics::Published;
+
+pub(crate) type GroupCoordinators = Coordinators<Groups>;
+
+#[derive(Default)]
+pub(crate) struct Shared {
+    /// The sum of the coordinators' memory.
+    memory_used: Cell<Memory>,
+    memory_limit: Cell<Memory>,
+    /// The groups that the metrics show, by partition.
+    shown: RefCell<Vec<Arc<Vec<GroupStatus>>>>,
+}
+
+impl Machine for Groups {
+    type Response = Response;
+    type Error = Error;
+    type Action = Notice;
+    type Call = CoordinateGroup;
+    type Shared = Shared;
+    type Counts = (Memory, Rebalances);
+    const NAME: &str = "consumer groups";
+    const HAS_PRODUCERS: bool = true;
+    const BOUNDS_BATCHES: bool = false;
+
+    fn topic(image: &Image) -> Option<&Arc<Topic>> {
+        offsets_topic(image)
+    }
+
+    fn error(why: Unserved) -> Error {
+        match why {
+            Unserved::NotCoordinator => Error::NotCoordinator,
+            Unserved::Loading => Error::CoordinatorLoadInProgress,
+            Unserved::NotReplicated => Error::CoordinatorNotAvailable,
+        }
+    }
+
+    fn create(cx: &Context, _: LeaderEpoch) -> Groups {
+        Groups::new(groups::Settings {
+            bug_take_any_commit: cx.config.injected.take_any_commit,
+            bug_assign_before_revoke: cx.config.injected.assign_before_revoke,
+            ..cx.running(&cx.image()).broker().groups()
+        })
+    }
+
+    fn apply(&mut self, offset: i64, transaction: Option<ProducerId>, key: &[u8], value: Option<&[u8]>) -> bool {
+        match transaction {
+            Some(producer) => self.replay_pending(offset, producer, key, value).is_ok(),
+            None => self.replay(offset, key, value).is_ok(),
+        }
+    }
+
+    fn apply_marker(&mut self, offset: i64, marker: &Marker) {
+        self.replay_marker(offset, marker);
+    }
+
+    fn on(&mut self, event: Event, cx: &Context, now: Now, effects: &mut Effects) {
+        match event {
+            Event::HighWatermark(offset) => self.on_high_watermark(offset),
+            Event::Loaded => self.on_loaded(now, effects),
+            Event::Started => {
+                let image = cx.image();
+                let id_of = |name: &str| image.topic_by_name(name).map(|topic| TopicId(topic.id.0.into_bytes()));
+                self.forget_deleted_topics(now, id_of, effects);
+            }
+            Event::Timer => self.on_timer(now, effects),
+            Event::Refused(id, error) => self.on_refused(id, error, now, effects),
+            Event::Replicated(id) => self.on_replicated(id, now, effects),
+            Event::NotReplicated(id, error) => self.on_not_replicated(id, error, now, effects),
+            Event::Unload => self.unload(effects),
+        }
+    }
+
+    fn next_deadline(&self) -> Option<u64> {
+        Groups::next_deadline(self)
+    }
+
+    fn on_leaderships(all: &GroupCoordinators, led: usize) {
+        all.limit_groups(led);
+    }
+
+    fn prepare(&mut self, all: &GroupCoordinators) {
+        self.allow(all.allowance());
+    }
+
+    fn finish(all: &Rc<GroupCoordinators>, coordinator: &Rc<Coordinator<Groups>>, notices: Vec<Notice>) {
+        let mut removals = Vec::new();
+        for notice in notices {
+            match notice {
+                Notice::Removal(removal) => removals.push(removal),
+                Notice::OverBudget { group_id, budget } => all.on_group_refused(&group_id, budget),
+            }
+        }
+        report(&removals);
+        let groups = &coordinator.state.borrow().machine;
+        let (memory, rebalances) = coordinator.counted.replace((groups.memory(), groups.rebalances()));
+        all.shared.memory_used.update(|used| used + groups.memory() - memory);
+        all.cx.metrics.rebalances(groups.rebalances().since(rebalances));
+    }
+}
+
+impl GroupCoordinators {
+    /// The settings in force may have changed.
+    pub(crate) fn on_settings(&self) {
+        let minutes = self.cx.running(&self.cx.image()).broker().offsets_retention_minutes;
+        self.all().iter().for_each(|coordinator| coordinator.state.borrow_mut().machine.retain_offsets_for(minutes));
+    }
+
+    /// A topic was deleted: removes the offsets that were committed for it. The shard must have adopted the image
+    /// without the topic, so that no further commit for it is accepted.
+    pub(crate) fn on_topic_deleted(self: &Rc<Self>, topic: &str) {
+        for coordinator in self.all() {
+            coordinator.act(self, |groups, now, effects| groups.on_topic_deleted(now, topic, effects));
+        }
+    }
+}
+
+/// Logs why groups rebalance. The number of lines is limited, because all clients of a partition's groups may be lost
+/// at once. Names come from clients, so they are quoted, and shortened if they are long.
+fn report(removals: &[Removal]) {
+    const GROUPS_MAX: usize = 10;
+    const MEMBERS_MAX: usize = 5;
+    for Removal { group_id, missed, member_ids } in removals.iter().take(GROUPS_MAX) {
+        let named: Vec<_> = member_ids.iter().take(MEMBERS_MAX).map(|id| shortened(id)).collect();
+        let others = match member_ids.len() - named.len() {
+            0 => String::new(),
+            others => format!(" and {others} more"),
+        };
+        tracing::info!("group {:?}: members removed, {missed}: {named:?}{others}", shortened(group_id));
+    }
+    if removals.len() > GROUPS_MAX {
+        tracing::info!("{} more groups removed members", removals.len() - GROUPS_MAX);
+    }
+}

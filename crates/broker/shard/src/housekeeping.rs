@@ -1,0 +1,63 @@
+//! Work that is due by the clock: checkpoints, metrics, retention and compaction.
+//!
+//! *Invariants*: an idle shard only checks its clock now and then.
+
+mod compaction;
+mod notices;
+mod refused;
+mod retention;
+
+use std::cell::RefCell;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use futures_lite::future::or;
+
+use super::assign::Assigner;
+use super::context::Context;
+use super::coordinator::{GroupCoordinators, Published, TransactionCoordinators};
+use super::logs::Logs;
+use super::replicas::Replicas;
+use notices::Notices;
+
+pub(super) use compaction::Cleaner;
+
+pub struct Housekeeping {
+    cx: Rc<Context>,
+    replicas: Rc<Replicas>,
+    logs: Rc<Logs>,
+    timestamps_refused: RefCell<Notices<Arc<str>>>,
+}
+
+impl Housekeeping {
+    pub(super) fn new(cx: Rc<Context>, replicas: Rc<Replicas>, logs: Rc<Logs>) -> Housekeeping {
+        Housekeeping { cx, replicas, logs, timestamps_refused: RefCell::default() }
+    }
+
+    /// Runs until the shard stops.
+    pub(super) async fn run(
+        self: Rc<Self>,
+        assigner: Rc<Assigner>,
+        groups: Rc<GroupCoordinators>,
+        transactions: Rc<TransactionCoordinators>,
+    ) {
+        or(self.keep_up(&assigner, &groups, &transactions), self.apply_retention()).await;
+    }
+
+    async fn keep_up(&self, assigner: &Assigner, groups: &GroupCoordinators, transactions: &TransactionCoordinators) {
+        let mut published = Published::default();
+        for round in (0..).take_while(|_| !self.cx.is_stopping()) {
+            self.cx.rt.sleep(limits::HOUSEKEEPING_INTERVAL).await;
+            self.logs.write_due_checkpoints().await;
+            if !self.replicas.unopened().is_empty() {
+                assigner.assign_again().await;
+            }
+            self.logs.dirs.working().for_each(|dir| dir.write_back_idle());
+            self.replicas.limit_aborts();
+            self.log_refused();
+            self.replicas.update_metrics(round);
+            transactions.update_metrics();
+            groups.update_metrics(&mut published).await;
+        }
+    }
+}

@@ -1,0 +1,127 @@
+//! Replication to followers: what this shard's leaders send on replication streams, and what they receive.
+//!
+//! *Invariants*: there is no queue of batches. They are read from the log at each follower's position, so a slow
+//! follower costs only an entry in a list. The number of bytes sent but not yet acknowledged as flushed is limited per
+//! stream and per partition. For followers that are far behind, a separate task reads from the disk, and delays no
+//! other follower.
+//! *Not here*: what a session request or an ack means (`replication::Leader`), the format of frames (`peer::replica`).
+//!
+//! ```text
+//! append -> StreamToFollower::on_grown -> send: batches from memory, many partitions in a frame
+//! ack    -> Leader::on_replica_ack -> high watermark -> StreamToFollower::on_moved -> with the next data, or alone
+//!           a little later
+//! ```
+
+mod catch_up;
+mod confirm;
+mod delete_records;
+mod isr;
+mod receive;
+mod send;
+mod throttle;
+
+use std::cell::RefCell;
+use std::rc::Rc;
+
+use cluster::peer::hello::{Hello, Purpose};
+use cluster::peer::supported::Supported;
+use model::{BrokerEpoch, BrokerId};
+use net::peer_frame::PeerFrameReader;
+use net::stream::Accepted;
+use runtime::local::{Notify, Pulse};
+
+use super::context::Context;
+use super::logs::Logs;
+use super::replicas::Replicas;
+use super::streams::StreamToFollower;
+use super::streams::to_follower::Window;
+
+pub(super) struct Leaders {
+    cx: Rc<Context>,
+    replicas: Rc<Replicas>,
+    logs: Rc<Logs>,
+    /// Replication streams from leaders on this shard to followers on other brokers.
+    streams: RefCell<Vec<Rc<StreamToFollower>>>,
+    /// Notified when offsets have moved that some follower does not know yet.
+    offsets_moved: Rc<Notify>,
+    /// Beats when a follower has deleted records.
+    log_starts_moved: Pulse,
+    sources: RefCell<throttle::Sources>,
+}
+
+impl Leaders {
+    pub(super) fn new(cx: Rc<Context>, replicas: Rc<Replicas>, logs: Rc<Logs>) -> Leaders {
+        let (streams, offsets_moved, log_starts_moved, sources) = Default::default();
+        Leaders { cx, replicas, logs, streams, offsets_moved, log_starts_moved, sources }
+    }
+
+    /// Replicates to a follower's shard until its stream ends.
+    pub(crate) async fn serve_follower(self: &Rc<Self>, connection: Accepted, hello: Hello) {
+        let (Some(broker_epoch), Purpose::Replication { to_shard, window_bytes, serves_reads, .. }) =
+            (hello.broker_epoch, hello.purpose)
+        else {
+            return tracing::warn!(
+                "closing a stream from broker {}: its hello is not that of a follower",
+                hello.node.0
+            );
+        };
+        if to_shard as usize != self.cx.id.0 {
+            return tracing::warn!(
+                "closing a stream from broker {}: it is for shard {to_shard}, but reached shard {}",
+                hello.node.0,
+                self.cx.id.0
+            );
+        }
+        let (read, write) = match connection.bind() {
+            Ok(halves) => halves,
+            Err(error) => {
+                return tracing::warn!(
+                    "cannot use the stream from follower {}; it must connect again: {error}",
+                    hello.node.0
+                );
+            }
+        };
+        let version = Supported::OURS.version_with(&hello.supports).unwrap_or(0);
+        write.set_buffers(self.cx.config.broker.replica_socket_receive_buffer_bytes, -1);
+        let window = Window::new(window_bytes, write.round_trip());
+        let moved = self.offsets_moved.clone();
+        let stream = Rc::new(StreamToFollower::new(hello.node, broker_epoch, version, window, serves_reads, moved));
+        self.streams.borrow_mut().push(stream.clone());
+        self.cx.rt.spawn(send::run(self.clone(), stream.clone(), write));
+        self.cx.rt.spawn(catch_up::run(self.clone(), stream.clone()));
+        self.cx.rt.spawn(confirm::run(self.clone(), stream.clone()));
+        let reader = PeerFrameReader::new(read, limits::FOLLOWER_FRAME_BYTES_MAX);
+        if let Err(reason) = receive::run(self, &stream, reader).await {
+            tracing::info!("replication to broker {} ended: {reason}", hello.node.0);
+        }
+        self.on_follower_stream_ended(&stream);
+    }
+
+    fn on_follower_stream_ended(&self, stream: &Rc<StreamToFollower>) {
+        stream.end();
+        self.streams.borrow_mut().retain(|other| !Rc::ptr_eq(other, stream));
+        self.replicas.update(|table, effects| {
+            stream.open_partitions().into_iter().for_each(|id| self.leave(table, stream, id, effects))
+        });
+        self.replicas.wake_timer();
+    }
+
+    /// Ends the streams that a broker has opened with an earlier broker epoch.
+    pub(crate) fn end_streams_before(&self, broker: BrokerId, broker_epoch: BrokerEpoch) {
+        for stream in self.streams.borrow().iter() {
+            if stream.broker == broker && stream.broker_epoch < broker_epoch {
+                stream.end();
+            }
+        }
+    }
+
+    /// Sends changed high watermarks and log start offsets to followers after a short delay, unless they have gone out
+    /// with data by then. Sleeps while no offsets change.
+    pub(crate) async fn send_offsets(self: Rc<Self>) {
+        loop {
+            self.offsets_moved.notified().await;
+            self.cx.rt.sleep(limits::REPLICA_QUIET).await;
+            self.streams.borrow().iter().for_each(|stream| stream.send_offsets());
+        }
+    }
+}

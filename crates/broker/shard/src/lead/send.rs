@@ -1,0 +1,215 @@
+//! Sends frames to a follower's shard: answers, batches and offsets, for many partitions in each frame.
+//!
+//! *Invariants*: each frame is one write, straight from the logs' memory; only what the socket does not take at once is
+//! copied. Batches are read only when there is room for them, in the frame and in the stream's window.
+
+use std::rc::Rc;
+
+use bytes::Bytes;
+use cluster::peer::replica::{DataHead, EntryWriter, LeaderFrame};
+use model::PartitionId;
+use net::peer_frame;
+use net::stream::WriteHalf;
+use smallvec::SmallVec;
+use storage::log::{Log, ReadDone};
+
+use super::Leaders;
+use crate::replicas::{Leading, LocalReplica, Role, Table};
+use crate::streams::StreamToFollower;
+use crate::streams::to_follower::{Cursor, Notice, State as StreamState, Urgency};
+
+/// Records that were read from the disk, with their partition and session.
+type DiskChunk = (PartitionId, u32, ReadDone);
+
+/// Sends for as long as the stream lives.
+pub(super) async fn run(leaders: Rc<Leaders>, stream: Rc<StreamToFollower>, mut writer: WriteHalf) {
+    let (mut entries, mut unsent) = (EntryWriter::default(), Vec::new());
+    while !stream.is_over.get() {
+        stream.wake_sender.notified().await;
+        // Yield, so that batches that other tasks are about to append go into the same write.
+        leaders.cx.rt.yield_now().await;
+        while !stream.is_over.get() && leaders.send_frame(&stream, &mut entries, &mut writer, &mut unsent) {
+            entries.clear(limits::REPLICA_FRAME_BYTES);
+            if let Err(error) = writer.write_all_vectored(&[&unsent]).await {
+                tracing::info!("replication to broker {} ended: {error}", stream.broker.0);
+                stream.end();
+            }
+            unsent.clear();
+        }
+        unsent = Vec::new();
+    }
+    writer.shutdown();
+}
+
+impl Leaders {
+    /// Begins to send the next frame, and leaves the rest of it in `unsent`. Returns whether there was one.
+    fn send_frame(
+        &self,
+        stream: &StreamToFollower,
+        entries: &mut EntryWriter,
+        writer: &mut WriteHalf,
+        unsent: &mut Vec<u8>,
+    ) -> bool {
+        let (table, from_disk) = (self.replicas.table(), stream.state.borrow_mut().disk_chunk.take());
+        // A frame takes runs of whole batches, but pages end anywhere.
+        let from_disk = from_disk.map(|chunk| (chunk.2.records.joined(), chunk));
+        let mut frame = LeaderFrame::new(entries);
+        self.fill_frame(stream, &table, from_disk.as_ref(), &mut frame);
+        if frame.bytes() == 0 {
+            return false;
+        }
+        let header = peer_frame::header_with(frame.bytes(), frame.checksum(stream.version));
+        let pieces: SmallVec<[&[u8]; 16]> = [&header[..]].into_iter().chain(frame.pieces()).collect();
+        writer.write_or_copy(&pieces, unsent);
+        self.cx.metrics.replicated_out(frame.bytes());
+        true
+    }
+
+    /// Fills `frame` with what can be sent now, up to its size limit.
+    fn fill_frame<'a>(
+        &self,
+        stream: &StreamToFollower,
+        table: &'a Table,
+        from_disk: Option<&'a (Bytes, DiskChunk)>,
+        frame: &mut LeaderFrame<'a>,
+    ) {
+        let state = &mut *stream.state.borrow_mut();
+        add_notices(state, table, frame.entries);
+        if state.notices.is_empty() {
+            stream.wake_receiver.notify();
+        }
+        if let Some(chunk) = from_disk {
+            add_disk_chunk(stream, state, table, chunk, frame);
+        }
+        while frame.bytes() < limits::REPLICA_FRAME_BYTES
+            && state.in_flight_bytes < stream.window.stream_bytes
+            && let Some((id, cursor)) = state.next_ready()
+        {
+            match led(table, id, &cursor)
+                .map(|(log, leading)| self.add_batches(id, &cursor, (log, leading), stream, frame))
+            {
+                Some(Added::Batches { next_offset, bytes, is_all }) => {
+                    state.on_sent(id, next_offset, bytes);
+                    if !is_all {
+                        state.make_ready(id);
+                    }
+                }
+                Some(Added::Nothing) | None => {}
+                Some(Added::OnDisk(urgency)) => {
+                    state.read_from_disk(id, urgency);
+                    stream.wake_disk_reader.notify();
+                }
+            }
+        }
+        while frame.bytes() < limits::REPLICA_FRAME_BYTES
+            && let Some((id, cursor)) = state.next_moved()
+        {
+            if let Some((_, leading)) = led(table, id, &cursor) {
+                frame.entries.data(id, &header(&cursor, leading), &[]);
+            }
+        }
+    }
+
+    fn add_batches<'a>(
+        &self,
+        id: PartitionId,
+        cursor: &Cursor,
+        (log, leading): (&'a Log, &Leading),
+        stream: &StreamToFollower,
+        frame: &mut LeaderFrame<'a>,
+    ) -> Added {
+        let end_offset = leading.end_for(stream.broker);
+        if cursor.next_offset >= end_offset || cursor.in_flight_bytes >= stream.window.partition_bytes {
+            return Added::Nothing;
+        }
+        let urgency = self.urgency(id, leading, stream.broker);
+        if !log.holds_in_memory(cursor.next_offset) || urgency.obeys_throttles() && self.is_throttled(stream.broker) {
+            return Added::OnDisk(urgency);
+        }
+        let before = frame.bytes();
+        let room = limits::REPLICA_FRAME_BYTES - before;
+        let bytes_max = room.min(limits::REPLICA_READ_BYTES);
+        let (runs, next_offset) = log.read_memory(cursor.next_offset, end_offset, bytes_max);
+        frame.data(id, &header(cursor, leading), &runs);
+        let bytes = frame.bytes() - before;
+        Added::Batches { next_offset, bytes, is_all: next_offset >= end_offset }
+    }
+}
+
+/// What a partition has added to a frame.
+enum Added {
+    /// All records have been sent, or the partition's window of unacknowledged bytes is full.
+    Nothing,
+    Batches {
+        /// Where the next batch begins.
+        next_offset: i64,
+        bytes: usize,
+        is_all: bool,
+    },
+    /// Nothing: the next batch must be read from the disk, or a throttle applies to it.
+    OnDisk(Urgency),
+}
+
+fn add_notices(state: &mut StreamState, table: &Table, frame: &mut EntryWriter) {
+    while frame.body().len() < limits::REPLICA_FRAME_BYTES
+        && let Some((id, notice)) = state.notices.pop_front()
+    {
+        match notice {
+            Notice::Answer(session, answer) => frame.answer(id, session, answer),
+            Notice::Closed(session) => frame.closed(id, session),
+            Notice::Tombstones(session, offsets) => frame.tombstones(id, session, offsets),
+            Notice::Confirmed(session, confirmation) => frame.confirmed(id, session, confirmation),
+            Notice::Producers(cursor) => {
+                let Some((log, _)) = led(table, id, &cursor) else { continue };
+                let start_offset = log.offsets().log_start_offset.min(cursor.next_offset);
+                if start_offset > 0
+                    && let Some(snapshot) = log.producers().with_deleted_batches(start_offset..cursor.next_offset)
+                {
+                    frame.producers(id, cursor.session, &snapshot);
+                }
+            }
+        }
+    }
+}
+
+/// Adds the records that were read from the disk for a follower that is far behind.
+fn add_disk_chunk<'a>(
+    stream: &StreamToFollower,
+    state: &mut StreamState,
+    table: &Table,
+    &(ref records, (id, session, ref done)): &'a (Bytes, DiskChunk),
+    frame: &mut LeaderFrame<'a>,
+) {
+    stream.wake_disk_reader.notify();
+    // If the follower has opened another session meanwhile, these records are dropped: the new session begins at
+    // another offset.
+    let Some(progress) = state.at(id, session) else { return };
+    progress.is_reading = false;
+    let cursor = progress.cursor;
+    let Some((_, leading)) = led(table, id, &cursor) else { return };
+    let is_all = done.next_offset >= leading.end_for(stream.broker);
+    frame.data(id, &header(&cursor, leading), &[records[..].into()]);
+    state.on_sent(id, done.next_offset, done.records.len());
+    if !is_all {
+        state.make_ready(id);
+    }
+}
+
+/// The partition's log and leader, if this shard leads it in the leader epoch of `cursor`.
+fn led<'a>(table: &'a Table, id: PartitionId, cursor: &Cursor) -> Option<(&'a Log, &'a Leading)> {
+    let LocalReplica { role, log, .. } = table.get(id)?;
+    match role {
+        Role::Leader(leading) if leading.leader.leader_epoch() == cursor.leader_epoch => Some((log, leading)),
+        Role::Leader(_) | Role::Follower(_) => None,
+    }
+}
+
+fn header(cursor: &Cursor, leading: &Leading) -> DataHead {
+    let offsets = leading.leader.offsets();
+    DataHead {
+        leader_epoch: cursor.leader_epoch,
+        session: cursor.session,
+        high_watermark: offsets.high_watermark().0,
+        log_start_offset: offsets.log_start().0,
+    }
+}

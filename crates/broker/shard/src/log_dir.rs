@@ -1,0 +1,239 @@
+//! A data directory, as one shard uses it: the flush cycles of its disk, its journal, checkpoint and epoch journal, and
+//! the pacer that shares the disk out.
+//!
+//! *Invariants*: a log is never opened in the directory of another topic's partition. A failure that makes the disk
+//! untrustworthy goes through [`LogDir::fail`]; nothing is acknowledged or opened in the directory afterwards.
+//! *Not here*: the replicas, of which it knows only ids; writing their logs (`logs`).
+
+mod background;
+mod cycles;
+mod disk_trouble;
+mod journal;
+mod not_opened;
+mod pacer;
+mod planner;
+mod recovery;
+
+use std::cell::{Cell, OnceCell, RefCell};
+use std::fmt::Display;
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+use std::time::Duration;
+
+use futures_util::lock::Mutex;
+use mesh::message::DirectoryStart;
+use model::PartitionId;
+use runtime::local::{Flag, Notify, Pulse};
+use runtime::shortage;
+use storage::checkpoints::Checkpoints;
+use storage::data_dir::aside::Fate;
+use storage::data_dir::home::Home;
+use storage::data_dir::{DataDir, DataDirError};
+use storage::disk::{Disk, DiskError, DiskErrorReason, Space};
+use storage::epoch_journal::EpochJournal;
+use storage::flush_cycle::Barrier;
+use storage::log::reuse::Reuse;
+use uuid::Uuid;
+
+use super::context::Context;
+use super::outbox::Outbox;
+
+pub(crate) use cycles::FlushCycles;
+pub(super) use journal::JournalBudget;
+pub(crate) use not_opened::NotOpened;
+pub(crate) use pacer::{Class, Step};
+pub(super) use planner::{Dirty, Route};
+
+/// How long to wait until another shard has given up the directory of a deleted topic's partition, and how often to
+/// check.
+const DIRECTORY_WAIT: Duration = Duration::from_secs(10);
+const DIRECTORY_CHECK_INTERVAL: Duration = Duration::from_millis(10);
+
+pub struct LogDir {
+    cx: Rc<Context>,
+    pub(super) disk: Disk,
+    data_dir: DataDir,
+    /// Why the directory has failed.
+    failure: OnceCell<String>,
+    failed: Flag,
+    /// Whether the disk is so full that producers are refused.
+    pub(super) at_limit: Cell<bool>,
+    pub(super) barrier: Barrier,
+    pub(super) reuse: Rc<Reuse>,
+    pub(crate) cycles: FlushCycles,
+    pub(super) planner: RefCell<planner::Planner>,
+    pub(super) recovery: recovery::Recovery,
+    /// Followers that have deleted records, and whose leaders must be told after the next checkpoint.
+    pub(super) trimmed: Outbox<PartitionId>,
+    journal: RefCell<journal::Journalling>,
+    journal_budget: Rc<JournalBudget>,
+    /// Held while the journal is emptied.
+    emptying: Mutex<()>,
+    /// Beats when a group of logs has written back.
+    written_back: Pulse,
+    readers: background::Readers,
+    health: disk_trouble::DiskHealth,
+    /// The number of logs that are undergoing maintenance triggered by a flush.
+    pub(super) maintained: Cell<usize>,
+    /// Notified when the shard is stopping, everything is flushed and the flush loop has ended.
+    pub(super) all_flushed: Notify,
+}
+
+impl LogDir {
+    /// Attaches to the directory that the metadata core has opened. Waits while the disk is full.
+    pub(super) async fn attach(
+        cx: Rc<Context>,
+        disk: Disk,
+        start: DirectoryStart,
+        journal_budget: Rc<JournalBudget>,
+    ) -> LogDir {
+        let (path, number) = (&start.path, cx.id.0 as u32);
+        let data_dir = DataDir::attach(&disk, path, &start.identity, start.found);
+        let open = async || Barrier::open(&disk, path).await;
+        let barrier = shortage::wait_out(&cx.rt, "waiting to start", DiskError::is_shortage, open).await;
+        let (generation, known) = start.checkpoints;
+        let checkpoints = Checkpoints::new(&disk, path, generation, number, known);
+        let (generation, changes) = start.epochs;
+        let epochs = EpochJournal::new(&disk, path, generation, number, limits::EPOCH_JOURNAL_BYTES, changes.clone());
+        let (keep_ms, bytes_min) = (cx.config.broker.log_segment_reuse_ms, cx.config.journal.reused_bytes_min);
+        let dir = LogDir {
+            failure: OnceCell::new(),
+            failed: Flag::default(),
+            at_limit: Cell::new(false),
+            barrier: barrier.clone().unwrap_or_default(),
+            reuse: Reuse::new(&disk, path, keep_ms, bytes_min, cx.rt.random_u64()),
+            cycles: FlushCycles::new(cx.rt.clone()),
+            planner: RefCell::new(planner::Planner::new(cx.config.journal)),
+            recovery: recovery::Recovery::new(checkpoints, epochs, changes),
+            trimmed: Outbox::default(),
+            journal: RefCell::default(),
+            journal_budget,
+            emptying: Mutex::default(),
+            written_back: Pulse::default(),
+            readers: background::Readers::new(),
+            health: Default::default(),
+            maintained: Cell::new(0),
+            all_flushed: Notify::default(),
+            cx,
+            disk,
+            data_dir,
+        };
+        if let Err(error) = barrier {
+            dir.fail(error);
+        }
+        dir
+    }
+
+    pub fn id(&self) -> Uuid {
+        self.data_dir.identity().directory_id
+    }
+
+    pub fn path(&self) -> &Path {
+        self.data_dir.path()
+    }
+
+    pub(super) fn holds_metadata(&self) -> bool {
+        self.path() == self.cx.config.process.data_dir
+    }
+
+    /// The disk may have dropped data that it had accepted, and its next flush would still succeed. The directory's
+    /// replicas go offline; if it holds the metadata, the process ends.
+    pub(super) fn fail(&self, reason: impl Display) {
+        if self.holds_metadata() {
+            self.cx.rt.die(&reason.to_string());
+        }
+        self.failure.get_or_init(|| reason.to_string());
+        self.failed.raise();
+    }
+
+    /// A write has failed. If the device is to blame, a directory without the metadata fails as a whole: its idle
+    /// replicas would otherwise stay in sync on a dead disk, and new ones would be put there.
+    pub(super) fn on_write_failed(&self, error: &DiskError) {
+        if matches!(error.reason, DiskErrorReason::Io(_)) && !self.holds_metadata() {
+            self.fail(error);
+        }
+    }
+
+    pub fn is_at_limit(&self) -> bool {
+        self.at_limit.get()
+    }
+
+    pub(crate) fn failure(&self) -> Option<&str> {
+        self.failure.get().map(String::as_str)
+    }
+
+    /// Returns an error if the directory has failed.
+    pub(super) fn works(&self) -> Result<(), NotOpened> {
+        self.failure().map_or(Ok(()), |_| Err(NotOpened::without_directory(self.path())))
+    }
+
+    pub(super) async fn until_failed(&self) {
+        self.failed.raised().await;
+    }
+
+    /// The space of the file system; `None`: it cannot be looked up now.
+    pub async fn space(&self) -> Option<Space> {
+        self.disk.space(self.data_dir.path()).await.ok()
+    }
+
+    /// The file in which this shard's scrubber notes how far it has got.
+    pub(super) fn scrub_position_path(&self) -> PathBuf {
+        self.data_dir.path().join(format!("scrub-{}", self.cx.id.0))
+    }
+
+    /// Returns the partition's directory. Waits if another shard still has the directory of a deleted topic's partition
+    /// with the same name.
+    pub(crate) async fn home(&self, topic: &str, id: PartitionId) -> Result<Home, DataDirError> {
+        let until = self.cx.rt.now().after(DIRECTORY_WAIT);
+        loop {
+            match self.data_dir.partition(topic, id).await {
+                Err(DataDirError::Occupied(_)) if self.cx.rt.now() < until => {
+                    self.cx.rt.sleep(DIRECTORY_CHECK_INTERVAL).await
+                }
+                home => return home,
+            }
+        }
+    }
+
+    /// Gives up the directory of a partition, and returns whether it had one. Durable after [`LogDir::flush_retired`].
+    pub(super) async fn retire_partition(
+        &self,
+        topic: &str,
+        id: PartitionId,
+        fate: Fate,
+    ) -> Result<bool, DataDirError> {
+        let was_there = self.data_dir.retire_partition(topic, id, fate, self.unique()).await?;
+        self.count(fate, was_there);
+        Ok(was_there)
+    }
+
+    pub(super) async fn flush_retired(&self) -> Result<(), DataDirError> {
+        self.data_dir.flush_retired().await
+    }
+
+    /// Gives up the directory of a closed log.
+    pub(super) async fn retire(&self, log_dir: &Path, fate: Fate) -> Result<(), DataDirError> {
+        self.count(fate, self.data_dir.retire(log_dir, fate, self.unique()).await?);
+        Ok(())
+    }
+
+    /// The count makes the metadata core look at what is set aside.
+    fn count(&self, fate: Fate, was_there: bool) {
+        self.cx.metrics.set_aside.add((was_there && matches!(fate, Fate::SetAside(_))).into());
+    }
+
+    /// What makes the name of a directory unique once it is given up.
+    pub(super) fn unique(&self) -> (i64, u64) {
+        (self.cx.rt.wall_ms(), self.cx.rt.random_u64())
+    }
+
+    /// Frees the space of the directories that any shard has destroyed.
+    pub(super) async fn remove_destroyed(&self) -> Result<(), DataDirError> {
+        self.data_dir.remove_destroyed().await.map(drop)
+    }
+
+    #[cfg(test)]
+    pub(super) fn data_dir(&self) -> &DataDir {
+        &self.data_dir
+    }
+}

@@ -1,0 +1,316 @@
+//! The flush cycle: everything that was appended since the last one is made durable together, then acknowledged.
+//!
+//! *Invariants*: a log's flushed end moves only after its cycle and all earlier cycles are durable. So a write-back
+//! begins only after the cycles that have its batches.
+//! *Not here*: when a cycle begins (`log_dir::pacer`), what is written where (`log_dir::planner`).
+//! *Why* the flush is not linked to its writes in the ring: that is no faster.
+
+use std::rc::Rc;
+
+use futures_util::future::join;
+use model::PartitionId;
+use replication::{AckError, Effects};
+use runtime::local::Pass;
+use storage::disk::{DiskError, DiskErrorReason};
+use storage::epoch_journal::Mark;
+use storage::flush_cycle::{self, CycleOutcome};
+use storage::journal::{EntryPlan, Lease};
+use storage::log::{FlushPlan, JournalShare, LogOutcome};
+
+use super::Logs;
+use crate::log_dir::{Dirty, LogDir, Route};
+use crate::replicas::LocalReplica;
+
+/// The logs that a flush cycle makes durable.
+#[derive(Default)]
+struct FlushCycle {
+    /// The logs that write to their own files, in the same order as their flush plans.
+    written: Vec<(PartitionId, Pass)>,
+    /// The logs whose new data goes into this cycle's journal entry.
+    journalled: Vec<(PartitionId, Pass, JournalShare)>,
+    entry: Option<Lease>,
+}
+
+impl FlushCycle {
+    /// Adds a log that writes to its own file, if it has a plan.
+    fn add(&mut self, replica: &LocalReplica, plan: Option<FlushPlan>) -> Option<FlushPlan> {
+        plan.inspect(|_| self.written.push((replica.id, replica.at_work.enter())))
+    }
+
+    fn logs(&self) -> usize {
+        self.written.len() + self.journalled.len()
+    }
+}
+
+impl Logs {
+    /// Begins the flush cycles of a directory for as long as the shard lives.
+    pub(crate) async fn run_flush_cycles(self: Rc<Self>, dir: Rc<LogDir>) {
+        dir.planner.borrow_mut().limit_files(self.replicas.log_memory.open_files / self.dirs.all().len());
+        let cycles = &dir.cycles;
+        loop {
+            cycles.until_next_may_begin().await;
+            if dir.is_journal_changing_file() && cycles.in_flight() > 0 {
+                cycles.drain();
+                continue;
+            }
+            let (cycle, plans, entry) = self.plan_cycle(&dir);
+            self.begin_deferred(&dir);
+            let (number, is_any) = (cycles.next_number(), cycle.logs() > 0);
+            if is_any {
+                cycles.begin();
+            }
+            if !plans.is_empty() {
+                cycles.drain();
+            }
+            self.begin_write_backs(&dir, cycle.journalled.iter().map(|(id, ..)| *id));
+            if is_any {
+                self.cx.rt.spawn(self.clone().run_cycle(
+                    dir.clone(),
+                    number,
+                    cycle,
+                    plans,
+                    entry,
+                    cycles.take_epochs(),
+                ));
+            } else if self.cx.is_stopping() && dir.writes_since().is_none() {
+                return dir.all_flushed.notify();
+            } else {
+                cycles.until_woken().await;
+            }
+        }
+    }
+
+    async fn run_cycle(
+        self: Rc<Self>,
+        dir: Rc<LogDir>,
+        number: u64,
+        cycle: FlushCycle,
+        plans: Vec<FlushPlan>,
+        entry: Option<EntryPlan>,
+        epochs: Option<Mark>,
+    ) {
+        let outcome = self.make_durable(&dir, &cycle, plans, entry, epochs).await;
+        dir.cycles.until_oldest(number).await;
+        let waiting = self.replicas.produces_waiting();
+        self.apply_cycle(&dir, cycle, outcome);
+        dir.cycles.end(waiting - self.replicas.produces_waiting());
+    }
+
+    async fn make_durable(
+        &self,
+        dir: &LogDir,
+        cycle: &FlushCycle,
+        plans: Vec<FlushPlan>,
+        entry: Option<EntryPlan>,
+        epochs: Option<Mark>,
+    ) -> CycleOutcome {
+        let begun = self.cx.rt.now();
+        let durable = async {
+            let written = flush_cycle::write(&dir.barrier, plans, entry).await;
+            self.cx.metrics.cycle_writes(self.cx.rt.now().since(begun));
+            written.flush(&dir.barrier).await
+        };
+        let outcome = match epochs {
+            None => durable.await,
+            // A new leader epoch must be durable before its batches are acknowledged. An error fails the directory.
+            Some(mark) => join(durable, dir.make_epochs_durable(mark)).await.0,
+        };
+        self.cx.metrics.cycle(self.cx.rt.now().since(begun), cycle.logs(), outcome.bytes, cycle.written.is_empty());
+        trust(dir, &outcome);
+        outcome
+    }
+
+    /// Begins the next group of deferred writes, unless one is in flight.
+    fn begin_deferred(self: &Rc<Self>, dir: &Rc<LogDir>) {
+        let (table, planner) = (&mut *self.replicas.table_mut(), &mut *dir.planner.borrow_mut());
+        let (mut group, mut plans) = (FlushCycle::default(), Vec::new());
+        while plans.is_empty() {
+            let ids =
+                planner.deferred_group(self.cx.rt.now(), |id| table.get(id).is_some_and(|it| !it.log.has_directory()));
+            if ids.is_empty() {
+                return;
+            }
+            for id in ids {
+                let Some(replica) = table.get_mut(id).filter(|replica| dir.holds(replica)) else { continue };
+                replica.is_dirty = false;
+                let plan = replica.log.flush_plan(self.cx.monotonic_ms());
+                plans.extend(group.add(replica, plan));
+            }
+            if plans.is_empty() {
+                planner.deferred.on_written();
+            }
+        }
+        let (logs, dir, next_cycle, epochs) =
+            (self.clone(), dir.clone(), dir.cycles.next_number(), dir.cycles.epochs());
+        self.cx.rt.spawn(async move {
+            let outcome = logs.make_durable(&dir, &group, plans, None, epochs).await;
+            // The cycles in flight may have earlier batches of these logs, or their leader epochs.
+            dir.cycles.until_oldest(next_cycle).await;
+            logs.apply_cycle(&dir, group, outcome);
+            dir.planner.borrow_mut().deferred.on_written();
+            dir.cycles.wake();
+        });
+    }
+
+    /// Lets the logs that are due write back, beside the next cycles.
+    fn begin_write_backs(self: &Rc<Self>, dir: &Rc<LogDir>, grown: impl Iterator<Item = PartitionId>) {
+        let table = &mut *self.replicas.table_mut();
+        let ids = {
+            let (write_backs, awaited) = (&mut dir.planner.borrow_mut().write_backs, dir.awaited_lease());
+            if self.cx.is_stopping() {
+                write_backs.ask_below(u64::MAX);
+            }
+            write_backs.group(self.cx.rt.now(), grown, awaited.is_some(), |id| {
+                let replica = table.get(id).filter(|replica| dir.holds(replica));
+                replica.map(|replica| replica.log.unwritten(awaited.as_ref())).unwrap_or_default()
+            })
+        };
+        if ids.is_empty() {
+            return;
+        }
+        let mut group = FlushCycle::default();
+        let plans = Vec::from_iter(ids.into_iter().filter_map(|id| {
+            let replica = table.get_mut(id)?;
+            let plan = replica.log.write_back_plan(self.cx.monotonic_ms());
+            group.add(replica, plan)
+        }));
+        let (logs, dir, next_cycle) = (self.clone(), dir.clone(), dir.cycles.next_number());
+        self.cx.rt.spawn(async move {
+            dir.cycles.until_oldest(next_cycle).await;
+            let outcome = flush_cycle::flush(&dir.barrier, plans, None).await;
+            trust(&dir, &outcome);
+            logs.apply_cycle(&dir, group, outcome);
+            dir.on_written_back();
+        });
+    }
+
+    fn plan_cycle(&self, dir: &Rc<LogDir>) -> (FlushCycle, Vec<FlushPlan>, Option<EntryPlan>) {
+        let table = &mut *self.replicas.table_mut();
+        let now_ms = self.cx.monotonic_ms();
+        let (mut cycle, mut plans) = (FlushCycle::default(), Vec::new());
+        let dirty = Vec::from_iter(dir.cycles.take_dirty().into_iter().filter_map(|id| {
+            let log = &table.get(id).filter(|replica| dir.holds(replica))?.log;
+            Some(Dirty { id, journal_bytes: log.journal_bytes(), has_directory: log.has_directory() })
+        }));
+        let small_writes = dir.planner.borrow().small_writes(&dirty);
+        let mut entry = dir.begin_entry(small_writes);
+        let routes = dir.planner.borrow_mut().cycle(self.cx.rt.now(), &dirty, entry.is_some());
+        for (Dirty { id, .. }, route) in dirty.into_iter().zip(routes) {
+            let Some(replica) = table.get_mut(id) else { continue };
+            replica.is_dirty = matches!(route, Route::NextCycle | Route::Deferred);
+            match route {
+                Route::Journal => {
+                    let share = entry.as_mut().and_then(|entry| replica.log.journal(id, entry, now_ms));
+                    cycle.journalled.extend(share.map(|share| (id, replica.at_work.enter(), share)));
+                }
+                Route::File => {
+                    let plan = replica.log.flush_plan(now_ms);
+                    plans.extend(cycle.add(replica, plan));
+                }
+                Route::NextCycle => dir.cycles.add_dirty(id),
+                Route::Deferred => {}
+            }
+        }
+        let (entry, lease) = dir.end_entry(entry).unzip();
+        cycle.entry = lease;
+        (cycle, plans, entry)
+    }
+
+    fn apply_cycle(self: &Rc<Self>, dir: &LogDir, cycle: FlushCycle, outcome: CycleOutcome) {
+        if self.close_if_failed(dir) {
+            return;
+        }
+        let mut failures = Vec::new();
+        dir.recovery.on_moved();
+        self.replicas.update(|table, effects| {
+            // A partition that is missing was closed while the flush cycle was in flight, and its clients were answered
+            // then.
+            for ((id, _pass), log_outcome) in cycle.written.into_iter().zip(outcome.logs) {
+                let Some(replica) = table.get_mut(id) else { continue };
+                failures.extend(self.apply_write(replica, log_outcome, effects).err().map(|error| (id, error)));
+                self.after_cycle(replica, effects);
+            }
+            self.cx.metrics.journalled(cycle.journalled.len());
+            self.cx.metrics.reused_bytes.add(outcome.reused_bytes);
+            if let Err(error) = &outcome.entry {
+                tracing::error!("cannot write the shard's journal; each log writes to its own file instead: {error}");
+                dir.keep_journal();
+            }
+            let lease = cycle.entry.as_ref().filter(|_| dir.is_journal_sound());
+            for (id, _pass, share) in cycle.journalled {
+                let Some(replica) = table.get_mut(id) else { continue };
+                if !replica.log.is_owed(None) {
+                    dir.planner.borrow_mut().write_backs.on_owed(id);
+                }
+                let flushed_end = replica.log.apply_journalled(share, lease);
+                replica.on_flushed(flushed_end, effects);
+                self.after_cycle(replica, effects);
+            }
+            self.replicas.limit_tails(table);
+        });
+        for (id, error) in failures {
+            dir.on_write_failed(&error);
+            self.replicas.on_log_failed(id, &error);
+        }
+    }
+
+    /// Applies a log's write to its own file. After an error the log is offline.
+    fn apply_write(
+        &self,
+        replica: &mut LocalReplica,
+        outcome: LogOutcome,
+        effects: &mut Effects,
+    ) -> Result<(), DiskError> {
+        let was_short = replica.log.shortage().is_some();
+        let flushed_end = replica.log.apply_flush(outcome)?;
+        if replica.log.shortage().is_none() {
+            replica.on_flushed(flushed_end, effects);
+            return Ok(());
+        }
+        // The log keeps the appended batches, and writes them again later. Producers that wait get an error now.
+        if report_shortage(replica, was_short) {
+            replica.dir.on_disk_full();
+        }
+        if let Some(leader) = replica.role.leader_mut() {
+            leader.on_resigned(AckError::Offline, effects);
+        }
+        replica.dir.postpone(replica.id);
+        Ok(())
+    }
+
+    /// Follows up on a log's flush: adds the log to the next flush cycle if it has grown meanwhile, and starts
+    /// maintenance that is due.
+    fn after_cycle(self: &Rc<Self>, replica: &mut LocalReplica, effects: &mut Effects) {
+        if replica.follow_log_start() {
+            replica.dir.trimmed.push(replica.id);
+        }
+        if replica.log.needs_flush() {
+            replica.mark_dirty();
+        }
+        replica.update_metrics();
+        self.replicas.limit_tail(replica);
+        self.maintain_if_due(replica, effects);
+    }
+}
+
+fn trust(dir: &LogDir, outcome: &CycleOutcome) {
+    if let Some(error) = &outcome.flush_error {
+        dir.fail(format_args!("a flush failed, so later flushes cannot be trusted: {error}"));
+    } else if let Err(error) = &outcome.entry {
+        dir.on_write_failed(error);
+    }
+}
+
+/// Reports in the server's log why this partition accepts no records for now, once per shortage. Returns whether
+/// the disk is full.
+fn report_shortage(replica: &LocalReplica, was_short: bool) -> bool {
+    let is_full = replica.log.shortage().is_some_and(|error| error.reason == DiskErrorReason::NoSpace);
+    let Some(error) = replica.log.shortage().filter(|_| !was_short) else { return is_full };
+    let (topic, index) = (&replica.metrics.topic, replica.id.partition);
+    if is_full {
+        tracing::warn!("{topic}-{index} takes no records until there is space: the disk is full");
+    } else {
+        tracing::warn!("{topic}-{index} takes no records for now, retrying: {error}");
+    }
+    is_full
+}

@@ -1,0 +1,136 @@
+//! Runs the maintenance of logs: prepares, seals and deletes segments.
+//!
+//! *Invariants*: at most one maintenance step is in flight per log, and few per directory.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use model::PartitionId;
+use replication::Effects;
+use replication::offsets::LogStartOffset;
+use runtime::local::{self, Pass};
+use storage::log::{MaintenanceDone, MaintenanceError, MaintenancePlan};
+
+use super::Logs;
+use crate::log_dir::LogDir;
+use crate::replicas::LocalReplica;
+
+/// How long [`Logs::complete_files`] waits, and how often it checks.
+const COMPLETION_WAIT: Duration = Duration::from_secs(30);
+const COMPLETION_CHECK_INTERVAL: Duration = Duration::from_millis(5);
+
+/// A planned step of a log's maintenance.
+struct Step {
+    plan: MaintenancePlan,
+    dir: Rc<LogDir>,
+    at_work: Pass,
+}
+
+impl Logs {
+    /// Starts the maintenance of a log if some is due and not too many other logs are in maintenance. Called after
+    /// every flush of the log.
+    pub(crate) fn maintain_if_due(self: &Rc<Self>, replica: &mut LocalReplica, effects: &mut Effects) {
+        if replica.dir.maintained.get() >= limits::LOGS_IN_MAINTENANCE_MAX {
+            return;
+        }
+        let Some(step) = self.begin_step(replica, effects) else { return };
+        replica.dir.maintained.update(|count| count + 1);
+        let (logs, id, dir) = (self.clone(), replica.id, replica.dir.clone());
+        self.cx.rt.spawn(async move {
+            logs.maintain(id, step).await;
+            dir.maintained.update(|count| count - 1);
+        });
+    }
+
+    /// Returns the next step of a log's maintenance, unless one is in flight or none is due. The caller must pass the
+    /// step to [`Logs::maintain`].
+    fn begin_step(&self, replica: &mut LocalReplica, effects: &mut Effects) -> Option<Step> {
+        if replica.log.is_in_maintenance() {
+            return None;
+        }
+        let plan = replica.log.maintenance_plan(self.cx.monotonic_ms());
+        // Retention raises the log start when it plans a deletion. Clients must see that at once: otherwise a consumer
+        // that asks for the earliest offset would get one whose record is not served any more.
+        let log_start = replica.log.offsets().log_start_offset;
+        if log_start > replica.role.offsets().log_start().0 {
+            replica.role.on_trimmed(replica.id, LogStartOffset(log_start), effects);
+            replica.update_metrics();
+            replica.dir.recovery.on_moved();
+        }
+        let plan = plan?;
+        Some(Step { plan, dir: replica.dir.clone(), at_work: replica.at_work.enter() })
+    }
+
+    /// Executes a step, and then all further steps that are due.
+    async fn maintain(self: &Rc<Self>, id: PartitionId, first: Step) {
+        let mut next = Some(first);
+        while let Some(Step { plan, dir, at_work }) = next.take() {
+            let done = plan.execute().await;
+            if let Some(error) = done.flush_error() {
+                dir.fail(format_args!("a flush failed, so later flushes cannot be trusted: {error}"));
+            }
+            drop(at_work);
+            if !self.close_if_failed(&dir) {
+                next = self.end_step(&dir, id, done);
+            }
+        }
+    }
+
+    /// Executes the steps that are due and waits for them, unless the log is in maintenance already. The log does not
+    /// count towards the limit of logs in maintenance.
+    pub(crate) async fn maintain_at_once(self: &Rc<Self>, id: PartitionId) {
+        let step = self.replicas.update(|table, effects| self.begin_step(table.get_mut(id)?, effects));
+        let Some(step) = step else { return };
+        // In a separate task, so that a step that has begun is completed even if the caller stops waiting.
+        let (logs, (done, ended)) = (self.clone(), local::oneshot());
+        self.cx.rt.spawn(async move {
+            logs.maintain(id, step).await;
+            done.send(());
+        });
+        // No result arrives if the broker stops first.
+        let _done_or_gone = ended.await;
+    }
+
+    /// Waits until a log that takes no more records has them all in its own files, because it is about to be set aside and
+    /// the journal is not replayed there. Gives up on a disk that does not take them.
+    pub(crate) async fn complete_files(&self, id: PartitionId) {
+        let until = self.cx.rt.now().after(COMPLETION_WAIT);
+        while self.runs_with(id, |log| !log.is_flushed() && log.is_offline().is_none()) {
+            if self.cx.rt.now() >= until {
+                return tracing::warn!("{}: its newest records cannot be written to its files", self.cx.name_of(id));
+            }
+            self.replicas.table().get(id).inspect(|replica| replica.dir.write_back_soon(&replica.log));
+            self.cx.rt.sleep(COMPLETION_CHECK_INTERVAL).await;
+        }
+    }
+
+    /// Applies the result of a maintenance step. Returns the next step, if one is due.
+    fn end_step(&self, dir: &LogDir, id: PartitionId, done: MaintenanceDone) -> Option<Step> {
+        let (applied, next) = self.replicas.update(|table, effects| {
+            let replica = table.get_mut(id)?;
+            let applied = replica.log.apply_maintenance(done);
+            dir.recovery.on_moved();
+            // An append may have been waiting for this step to finish.
+            if replica.log.needs_flush() {
+                replica.mark_dirty();
+            }
+            Some((applied, self.begin_step(replica, effects)))
+        })?;
+        match applied {
+            Ok(()) => {}
+            Err(MaintenanceError::Postponed { error, is_first }) => {
+                if is_first {
+                    tracing::warn!(
+                        "{}: cannot roll, seal or delete segments for now, retrying: {error}",
+                        self.cx.name_of(id)
+                    );
+                }
+                dir.postpone(id);
+            }
+            Err(error @ (MaintenanceError::Offline(_) | MaintenanceError::Flush(_))) => {
+                self.replicas.on_log_failed(id, &error);
+            }
+        }
+        next
+    }
+}

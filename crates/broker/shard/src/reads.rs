@@ -1,0 +1,26 @@
+//! Answers what consumers ask of the replicas on this shard: records, and offsets.
+//!
+//! *Not here*: waiting for more records (`replicas::watch`).
+
+mod confirm;
+mod fetch;
+mod nearest;
+mod offsets;
+mod tiered;
+
+use std::rc::Rc;
+
+use super::context::Context;
+use super::replicas::Replicas;
+
+#[derive(Clone)]
+pub struct Reads {
+    cx: Rc<Context>,
+    replicas: Rc<Replicas>,
+}
+
+impl Reads {
+    pub(super) fn new(cx: Rc<Context>, replicas: Rc<Replicas>) -> Reads {
+        Reads { cx, replicas }
+    }
+}

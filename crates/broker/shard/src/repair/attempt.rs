@@ -1,0 +1,157 @@
+//! One attempt to repair the damaged segments of a log.
+//!
+//! *Invariants*: an attempt ends soon when its log is to be truncated or closed. A segment that cannot be repaired does
+//! not hold up the others.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use futures_lite::future::or;
+use model::PartitionId;
+use runtime::local::Pass;
+use storage::log::{CompactError, LogFiles, Repair, RepairError, Sources};
+
+use super::donor::Source;
+use super::{Case, POLL_INTERVAL, Repairs};
+use crate::log_dir::{Class, LogDir, Step};
+use crate::replicas::Missing;
+
+/// How long an attempt waits until a segment can be replaced. It may first have to be rolled, sealed and saved.
+const CLAIM_WAIT: Duration = Duration::from_secs(10);
+/// How often it checks that. Readers wait meanwhile.
+const CLAIM_INTERVAL: Duration = Duration::from_millis(10);
+
+/// The files of a log, which stay in place until this is dropped.
+struct Held {
+    files: LogFiles,
+    dir: Rc<LogDir>,
+    is_open: bool,
+    _at_work: Pass,
+}
+
+/// Why a segment is still damaged.
+enum Failure {
+    Missing(Missing),
+    /// The log is busy, or gone.
+    Stopped,
+    Other(String),
+}
+
+impl Repairs {
+    pub(super) async fn attempt(&self, id: PartitionId, case: &mut Case) {
+        let suspects = match self.replicas.closed_by_damage(id) {
+            Some((path, _at_work)) => {
+                self.logs.files_of_closed(id).await.map(|(files, _)| files.suspects_from(&path)).unwrap_or_default()
+            }
+            None => self.suspects(id),
+        };
+        let (mut missing, mut is_whole) = (Vec::new(), true);
+        for base_offset in suspects {
+            let Err(failure) = self.repair_segment(id, Repair::of(base_offset), case).await else { continue };
+            is_whole = false;
+            match failure {
+                Failure::Missing(offsets) => missing.push(offsets),
+                Failure::Stopped => return,
+                Failure::Other(error) => self.report_error(id, error, case),
+            }
+        }
+        self.report_missing(id, missing);
+        if is_whole && self.replicas.closed_by_damage(id).is_some() {
+            self.assigner.assign_repaired(id).await;
+        }
+    }
+
+    async fn repair_segment(&self, id: PartitionId, mut repair: Repair, case: &mut Case) -> Result<(), Failure> {
+        let base_offset = repair.base_offset();
+        let mut held = self.hold(id, base_offset).await?;
+        let surveyed = repair.survey(&held.files, &async |_| self.pace(id, &held).await).await;
+        let holes = surveyed.map_err(|error| failure(error.into(), &held))?;
+        if holes.is_empty() {
+            return Ok(());
+        }
+        if case.confirmed.insert(base_offset) {
+            self.report_found(id, holes);
+        }
+        loop {
+            self.replace_next(id, &mut repair, held, case).await?;
+            if repair.is_done() {
+                case.confirmed.remove(&base_offset);
+                self.report_repaired(id, base_offset);
+                return Ok(());
+            }
+            held = self.hold(id, base_offset).await?;
+        }
+    }
+
+    async fn replace_next(&self, id: PartitionId, repair: &mut Repair, held: Held, case: &Case) -> Result<(), Failure> {
+        let is_wanted = || self.is_wanted(id, &held);
+        let others = case.circumstances.others.iter();
+        let mut donors: Vec<_> = others.map(|(broker, _)| Source::new(self, id, Some(*broker), &is_wanted)).collect();
+        // Which replica is asked first decides how much of a compacted log is taken, and so whether that is intact.
+        let first = case.failures as usize % donors.len().max(1);
+        donors.rotate_left(first);
+        donors.extend(self.cx.image().tier(id).map(|_| Source::new(self, id, None, &is_wanted)));
+        let replaced = async {
+            let sources = Sources { donors: &mut donors, accepted: &case.circumstances.accepted };
+            let replacement = repair.write_next(&held.files, sources, &async |_| self.pace(id, &held).await).await?;
+            match held.is_open {
+                true => self.logs.install(id, replacement).await.map(drop)?,
+                false => replacement.install_in_closed().await?,
+            }
+            Ok(())
+        };
+        replaced.await.map_err(|error| failure(error, &held))
+    }
+
+    /// The files of a log, once the segment with this base offset can be replaced.
+    async fn hold(&self, id: PartitionId, base_offset: i64) -> Result<Held, Failure> {
+        if let Some((_, _at_work)) = self.replicas.closed_by_damage(id) {
+            let (files, dir) =
+                self.logs.files_of_closed(id).await.map_err(|error| Failure::Other(error.to_string()))?;
+            return Ok(Held { files, dir, is_open: false, _at_work });
+        }
+        let until = self.cx.rt.now().after(CLAIM_WAIT);
+        while self.cx.rt.now() < until && self.suspects(id).contains(&base_offset) && self.is_here(id) {
+            if let Some(held) = self.claim(id, base_offset) {
+                // The new segment lacks the records below the log start, so no restart may bring that back.
+                self.logs.write_checkpoint(&held.dir).await.map_err(|error| Failure::Other(error.to_string()))?;
+                return Ok(held);
+            }
+            or(self.logs.maintain_at_once(id), self.cx.rt.sleep(POLL_INTERVAL)).await;
+            self.cx.rt.sleep(CLAIM_INTERVAL).await;
+        }
+        Err(Failure::Stopped)
+    }
+
+    fn claim(&self, id: PartitionId, base_offset: i64) -> Option<Held> {
+        let table = &mut *self.replicas.table_mut();
+        let replica = table.get_mut(id).filter(|_| !self.replicas.states.is_truncating(id))?;
+        let Some(files) = replica.log.claim_for_repair(base_offset, self.cx.rt.wall_ms()) else {
+            replica.dir.write_back_soon(&replica.log);
+            return None;
+        };
+        Some(Held { files, dir: replica.dir.clone(), is_open: true, _at_work: replica.at_work.enter() })
+    }
+
+    /// Gives way to producers. Returns whether the repair goes on.
+    async fn pace(&self, id: PartitionId, held: &Held) -> bool {
+        held.dir.pace(Class::Repair, Step::default(), |_| Some(f64::MAX)).await;
+        self.is_wanted(id, held)
+    }
+
+    fn is_wanted(&self, id: PartitionId, held: &Held) -> bool {
+        self.is_here(id) && !held.files.is_revoked()
+    }
+}
+
+fn failure(error: RepairError, held: &Held) -> Failure {
+    match error {
+        RepairError::Missing { offsets, obstacle } => Failure::Missing(Missing { offsets, obstacle }),
+        RepairError::Io(CompactError::Stopped) => Failure::Stopped,
+        RepairError::Io(error @ CompactError::Flush(_)) => {
+            held.dir.fail(error);
+            Failure::Stopped
+        }
+        error @ (RepairError::Io(_) | RepairError::TooLarge) => Failure::Other(error.to_string()),
+    }
+}

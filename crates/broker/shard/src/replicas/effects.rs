@@ -1,0 +1,50 @@
+//! Executes the effects that the pure logic of replication returns.
+
+use mesh::message::ProduceError;
+use replication::{Effect, Effects};
+
+use super::{Replicas, Table};
+
+impl Replicas {
+    /// Changes replicas, then executes the effects of the change.
+    pub(crate) fn update<T>(&self, change: impl FnOnce(&mut Table, &mut Effects) -> T) -> T {
+        let mut effects = self.effects.take();
+        let done = change(&mut self.table_mut(), &mut effects);
+        self.run_effects(&mut effects);
+        self.effects.set(effects);
+        done
+    }
+
+    /// Executes and clears `effects`, in order.
+    fn run_effects(&self, effects: &mut Effects) {
+        for effect in effects.drain(..) {
+            match effect {
+                Effect::Answer { ticket, outcome } => self.finish_part(ticket, outcome.map_err(ProduceError::from)),
+                Effect::Wake(ticket) => {
+                    if let Some(watch) = self.watches.borrow().get(ticket.0 as usize) {
+                        watch.wake();
+                    }
+                }
+                Effect::ProposeIsr(proposal) => self.proposals.push(*proposal),
+                Effect::ReportLost(replica) => {
+                    let (name, broker) = (self.cx.name_of(replica.partition), replica.replica.0);
+                    tracing::error!(
+                        "{name}: broker {broker} has lost acknowledged records, and cannot lead until it has fetched them again"
+                    );
+                    self.on_lost(replica);
+                }
+                Effect::BeginServing(id) => {
+                    self.append_early(id);
+                    self.leaderships_changed.notify();
+                }
+                Effect::StepDown(step) => {
+                    let (name, broker) = (self.cx.name_of(step.partition), step.successor.0);
+                    tracing::info!(
+                        "{name}: broker {broker} has records that this broker lacks, and leads in its place"
+                    );
+                    self.on_step_down(step);
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,317 @@
+//! Appends producers' batches, and answers each request when its `acks` are met.
+//!
+//! *Invariants*: when [`Replicas::produce`] returns, each batch has its offsets, unless it was refused or is queued
+//! until this shard becomes leader (`early`), or until a transaction's coordinator has answered (`enlisting`).
+//! Each batch of a [`ShardProduce`] gets exactly one outcome.
+
+mod early;
+mod enlisting;
+mod import;
+mod own;
+mod skipped;
+
+use std::ops::Range;
+use std::time::Duration;
+
+use mesh::Caller;
+use mesh::message::{ProduceError, ProduceOutcome, ProducePart, ShardProduce};
+use model::{Monotonic, PartitionId};
+use records::batch::BatchHeader;
+use replication::offsets::LogEndOffset;
+use replication::produce_waiters::Waiter;
+use replication::{Acks, Effects, ProduceTicket};
+use slab::Slab;
+use smallvec::{SmallVec, smallvec};
+use storage::producers::{ProducerVerdict, SequenceError};
+
+use super::{LocalReplica, Replicas, Role, Table};
+use early::Early;
+use enlisting::Enlisting;
+pub(crate) use enlisting::Newcomer;
+pub(crate) use own::Awaited;
+use skipped::{FORMER_LEADER_WAIT, Skipped};
+
+/// Number of low bits of a ticket that hold the index of a part within its [`ShardProduce`]. The other bits hold the
+/// call's key.
+const PART_BITS: u32 = limits::PRODUCE_PARTS_MAX.trailing_zeros();
+
+/// How long a produce waits for this broker's own disk, even if its request's timeout is shorter. An error would make
+/// the client send the records again, although a slow flush still makes them durable. A disk that hangs for longer than
+/// this may never answer.
+const FLUSH_WAIT: Duration = Duration::from_secs(30);
+
+/// The parameters shared by all parts of a produce call, and the time at which they are appended.
+#[derive(Clone, Copy)]
+struct AppendOptions {
+    acks: Acks,
+    follows_refusal: bool,
+    received: Monotonic,
+    deadline: Monotonic,
+    now: Monotonic,
+    now_ms: i64,
+}
+
+/// The produce calls that are not answered yet.
+#[derive(Default)]
+pub(super) struct Produces {
+    pending: Slab<PendingProduce>,
+    /// How many of them are not [`PendingProduce::is_followed`].
+    others: usize,
+    /// Batches for partitions that this shard is about to lead.
+    early: Vec<Early>,
+    enlisting: Enlisting,
+    skipped: Skipped,
+}
+
+impl Produces {
+    fn insert(&mut self, pending: PendingProduce) -> usize {
+        self.others += usize::from(!pending.is_followed);
+        self.pending.insert(pending)
+    }
+
+    /// The call begins a transaction in a partition. Its client will probably commit next, and a flush cycle that waited
+    /// for its next batch would delay that.
+    fn expect_commit_after(&mut self, ticket: ProduceTicket) {
+        let pending = &mut self.pending[(ticket.0 >> PART_BITS) as usize];
+        self.others += usize::from(std::mem::take(&mut pending.is_followed));
+    }
+}
+
+/// A call whose parts are not all finished.
+struct PendingProduce {
+    open: usize,
+    outcomes: SmallVec<[Option<ProduceOutcome>; 1]>,
+    caller: Caller,
+    received: Monotonic,
+    begun: Monotonic,
+    /// False for most waits of this broker itself; see [`Awaited`].
+    is_produce: bool,
+    /// Whether the client will send another batch when it has the answer. Flush cycles count on that.
+    is_followed: bool,
+}
+
+impl Replicas {
+    /// Number of produce calls that wait for an answer, and whose clients will then send another.
+    pub(crate) fn produces_waiting(&self) -> usize {
+        let produces = self.produces.borrow();
+        produces.pending.len() - produces.others
+    }
+
+    /// Whether anything waits for a flush or for replicas, and so has a deadline.
+    pub(crate) fn has_waiters(&self) -> bool {
+        !self.produces.borrow().pending.is_empty()
+    }
+
+    /// Appends the batches of a call, and replies when the `acks` of all are met.
+    pub(crate) fn produce(&self, call: ShardProduce, caller: Caller) {
+        let begun = self.cx.rt.now();
+        self.cx.metrics.stage_queue(begun.since(call.received));
+        let parts = call.parts.len();
+        assert!(parts > 0 && parts <= limits::PRODUCE_PARTS_MAX, "a call of {parts} parts");
+        let pending = PendingProduce {
+            open: parts,
+            outcomes: smallvec![None; parts],
+            caller,
+            received: call.received,
+            begun,
+            is_produce: true,
+            is_followed: true,
+        };
+        let options = AppendOptions {
+            acks: call.acks,
+            follows_refusal: call.follows_refusal,
+            received: call.received,
+            deadline: call.deadline,
+            now: begun,
+            now_ms: self.cx.rt.wall_ms(),
+        };
+        let (key, mut dir) = (self.produces.borrow_mut().insert(pending), None);
+        self.update(|table, effects| {
+            for (index, part) in call.parts.into_iter().enumerate() {
+                dir = dir.take().or_else(|| table.get(part.partition).map(|replica| replica.dir.clone()));
+                let ticket = ProduceTicket((key << PART_BITS | index) as u64);
+                self.place(table, (part, ticket, options), None, effects);
+            }
+        });
+        self.cx.metrics.stage_append(self.cx.rt.now().since(begun));
+        if let Some(dir) = dir {
+            dir.cycles.on_produce();
+        }
+        if self.has_waiters() {
+            self.wake_timer();
+        }
+    }
+
+    /// Appends a part, or lets it wait, or refuses it. `confirmed` is what a coordinator has just confirmed.
+    fn place(
+        &self,
+        table: &mut Table,
+        (part, ticket, options): (ProducePart, ProduceTicket, AppendOptions),
+        confirmed: Option<&Newcomer>,
+        effects: &mut Effects,
+    ) {
+        let Some(part) = self.hold_back(table, (part, ticket, options), confirmed) else { return };
+        match self.append_batch(table, &part, ticket, options, effects) {
+            Ok(()) => {}
+            Err(ProduceError::NotLeader) if self.is_about_to_lead(table, part.partition) => {
+                self.produces.borrow_mut().early.push(Early::new(part, ticket, options));
+            }
+            Err(error) => self.refuse_part(&part, ticket, error),
+        }
+    }
+
+    /// Appends one part, which is finished when its `acks` are met.
+    fn append_batch(
+        &self,
+        table: &mut Table,
+        part: &ProducePart,
+        ticket: ProduceTicket,
+        options: AppendOptions,
+        effects: &mut Effects,
+    ) -> Result<(), ProduceError> {
+        let AppendOptions { acks, deadline, now, .. } = options;
+        let replica = table.get_mut(part.partition).ok_or_else(|| self.not_led(part.partition))?;
+        if replica.log.config().is_importing && !self.cx.config.injected.check_import_in_handler {
+            return Err(if replica.role.serves() { ProduceError::Importing } else { self.not_led(replica.id) });
+        }
+        self.admit(replica, acks, now)?;
+        let Appended { base_offset, end_offset, log_append_time_ms } = self.append(replica, part, options)?;
+        let leader = replica.role.leader_mut().expect("only a leader's log is appended to here");
+        let flush_deadline = now.after(FLUSH_WAIT).max(deadline);
+        let waiter = Waiter { ticket, base_offset, end_offset, log_append_time_ms, deadline, flush_deadline };
+        leader.on_waiter(acks, waiter, effects);
+        Ok(())
+    }
+
+    /// Whether the replica takes a batch now.
+    fn admit(&self, replica: &LocalReplica, acks: Acks, now: Monotonic) -> Result<(), ProduceError> {
+        // Requests that time out release their memory budget, but their batches stay in memory until they are written.
+        if replica.is_backed_up(now, FLUSH_WAIT) {
+            return Err(ProduceError::Storage);
+        }
+        match replica.role.leader() {
+            None => Err(self.not_led(replica.id)),
+            Some(leader) if !leader.serves() => Err(ProduceError::NotLeader),
+            Some(leader) => leader.admit(acks).map_err(|_| ProduceError::NotEnoughReplicas),
+        }
+    }
+
+    /// Appends a producer's batch. For a duplicate, returns where the original batch is.
+    fn append(
+        &self,
+        replica: &mut LocalReplica,
+        part: &ProducePart,
+        options: AppendOptions,
+    ) -> Result<Appended, ProduceError> {
+        let (AppendOptions { now, now_ms, .. }, skipped) = (options, &mut self.produces.borrow_mut().skipped);
+        let of_append = |time_ms: i64| part.header.is_log_append_time().then_some(time_ms);
+        let verdict = replica.log.producers().check(&part.header);
+        if let Ok(ProducerVerdict::First) | Err(SequenceError::OutOfOrderSequence { .. }) = verdict
+            && !self.cx.config.injected.append_overtaking_batches
+        {
+            let is_new = matches!(&replica.role, Role::Leader(it) if it.has_taken_over_within(FORMER_LEADER_WAIT, now));
+            let may_overtake = is_new || (options.follows_refusal && verdict.is_ok());
+            let refusal = match skipped.error_of_skipped(part.partition, &part.header, now) {
+                None if may_overtake => skipped.ask_for_retry(part.partition, &part.header, now),
+                refusal => refusal,
+            };
+            refusal.map_or(Ok(()), Err)?;
+        }
+        // Each transaction of version 2 begins at 0, so an earlier batch is still on its way.
+        let is_v2 = part.transaction.as_ref().is_some_and(|transaction| transaction.is_v2);
+        if is_v2 && verdict == Ok(ProducerVerdict::First) && part.header.base_sequence != 0 {
+            return Err(ProduceError::OutOfOrderSequence);
+        }
+        if let ProducerVerdict::Duplicate { base_offset, last_offset, timestamp } = verdict? {
+            let end_offset =
+                if self.cx.config.injected.answer_duplicates_at_once { base_offset } else { last_offset + 1 };
+            return Ok(Appended { base_offset, end_offset, log_append_time_ms: of_append(timestamp) });
+        }
+        if replica.is_at_disk_limit(now) {
+            return Err(ProduceError::Storage);
+        }
+        let offsets = self.write(replica, &part.batch, &part.header.appended_at(&part.batch, now_ms), now, now_ms)?;
+        skipped.on_appended(part.partition, &part.header);
+        Ok(Appended { base_offset: offsets.start, end_offset: offsets.end, log_append_time_ms: of_append(now_ms) })
+    }
+
+    /// Gives an admitted batch its offsets, and wakes the flush cycles and the followers' streams.
+    fn write(
+        &self,
+        replica: &mut LocalReplica,
+        batch: &[u8],
+        header: &BatchHeader,
+        now: Monotonic,
+        now_ms: i64,
+    ) -> Result<Range<i64>, ProduceError> {
+        let Role::Leader(leading) = &mut replica.role else { return Err(ProduceError::NotLeader) };
+        let appended = replica.log.append(batch, header, leading.leader.leader_epoch(), now_ms)?;
+        leading.leader.on_appended(LogEndOffset(appended.last_offset + 1), now);
+        leading.on_grown(replica.id);
+        let records = header.record_count.max(0) as usize;
+        self.cx.metrics.produced(records, batch.len());
+        replica.metrics.counters.records_in.add(records as u64);
+        replica.metrics.counters.bytes_in.add(batch.len() as u64);
+        replica.mark_dirty();
+        Ok(appended.base_offset..appended.last_offset + 1)
+    }
+
+    /// Why nothing can be appended to a partition that is not led here.
+    fn not_led(&self, id: PartitionId) -> ProduceError {
+        match self.cx.image().partition(id) {
+            Some(_) if self.is_down(id) => ProduceError::Storage,
+            Some(_) => ProduceError::NotLeader,
+            None => ProduceError::UnknownPartition,
+        }
+    }
+
+    /// Finishes a part with an error; nothing of it was written.
+    fn refuse_part(&self, part: &ProducePart, ticket: ProduceTicket, error: ProduceError) {
+        self.produces.borrow_mut().skipped.on_refused(part.partition, &part.header, error, self.cx.rt.now());
+        self.finish_part(ticket, Err(error));
+    }
+
+    /// Sets the outcome of one part. After the last one, the client is answered.
+    pub(super) fn finish_part(&self, ticket: ProduceTicket, outcome: ProduceOutcome) {
+        let key = (ticket.0 >> PART_BITS) as usize;
+        let index = (ticket.0 & ((1 << PART_BITS) - 1)) as usize;
+        let Produces { pending: all, others, .. } = &mut *self.produces.borrow_mut();
+        let pending = all.get_mut(key).expect("a ticket names a call that is not finished");
+        assert!(pending.outcomes[index].replace(outcome).is_none(), "part {index} was finished twice");
+        pending.open -= 1;
+        if pending.open == 0 {
+            let PendingProduce { outcomes, caller, received, begun, is_produce, is_followed, .. } = all.remove(key);
+            let now = self.cx.rt.now();
+            if is_produce {
+                self.cx.metrics.stage_total(now.since(received));
+            }
+            *others -= usize::from(!is_followed);
+            if is_produce && outcomes.iter().flatten().any(Result::is_ok) {
+                self.cx.metrics.stage_acks(now.since(begun));
+            }
+            caller.reply::<ShardProduce>(outcomes.into_iter().flatten().collect());
+        }
+    }
+}
+
+impl LocalReplica {
+    /// Whether the disk of this leader or of an in-sync follower is at its limit.
+    fn is_at_disk_limit(&self, now: Monotonic) -> bool {
+        self.dir.is_at_limit() || matches!(&self.role, Role::Leader(it) if now < it.follower_full_until)
+    }
+
+    /// Whether a new batch would be written only after others that have already waited for `time`.
+    fn is_backed_up(&self, now: Monotonic, time: Duration) -> bool {
+        let since = self.dir.planner.borrow().deferred.waits_since(self.id.topic_id);
+        let is_topic_late = since.is_some_and(|since| now.since(since) >= time);
+        self.dir.has_stalled(now, time) || (is_topic_late && (self.is_dirty || !self.log.has_directory()))
+    }
+}
+
+/// Where a batch is in the log.
+struct Appended {
+    base_offset: i64,
+    end_offset: i64,
+    /// The timestamp that the broker gave the records; `None`: they keep those of their producer.
+    log_append_time_ms: Option<i64>,
+}

@@ -1,0 +1,472 @@
+//! A replica on this shard: its log, and its role as leader or follower.
+//!
+//! *Invariants*: a replica leads or follows, in one leader epoch. A role ends before the next one begins, and clients
+//! that wait for it get an error.
+//! *Not here*: when roles change (`assign`), what they decide (the crate `replication`).
+
+use std::ops::Range;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use metadata::image::Tier;
+use metrics::PartitionMetrics;
+use model::injected::InjectedFaults;
+use model::replication::SessionRequest;
+use model::{BrokerId, IsrProposal, LeaderEpoch, Monotonic, PartitionId};
+use replication::isr::Assignment;
+use replication::offsets::{FlushedEndOffset, HighWatermark, LogStartOffset, ReplicaOffsets};
+use replication::trust::Proof;
+use replication::{AckError, Effects, Follower, Leader};
+use runtime::local::{Gate, Pass};
+use smallvec::SmallVec;
+use storage::checkpoints::Checkpoint;
+use storage::log::{Log, ReadDone, ReadError, ReadPlan};
+
+use super::readers::Readers;
+use super::tiers::LeaderTiering;
+use super::tombstones::LeaderTombstones;
+use super::transactions::Markers;
+use crate::log_dir::LogDir;
+use crate::streams::to_follower::Urgency;
+use crate::streams::{StreamToFollower, StreamToLeader};
+
+/// A partition's replica: its logic and its log.
+pub(crate) struct LocalReplica {
+    pub(crate) id: PartitionId,
+    /// The directory that holds the log.
+    pub(crate) dir: Rc<LogDir>,
+    pub(crate) role: Role,
+    pub(crate) log: Log,
+    /// As in the shard's metadata.
+    pub(crate) tier: Option<Arc<Tier>>,
+    pub(crate) metrics: Arc<PartitionMetrics>,
+    /// Does the log wait for a flush cycle?
+    pub(crate) is_dirty: bool,
+    /// Size in bytes of the log's tail when it was last counted.
+    pub(super) tail_bytes: usize,
+    /// Held by tasks that work on the log's files. The files are set aside only after these tasks have ended: otherwise
+    /// the tasks might reach the files of a new topic with the same name.
+    pub(crate) at_work: Gate,
+    pub(crate) proof: Proof,
+}
+
+#[expect(clippy::large_enum_variant, reason = "most replicas of a busy shard lead, and a box would cost them a detour")]
+pub(crate) enum Role {
+    /// Answers producers and consumers, replicates to followers.
+    Leader(Leading),
+    /// Copies its leader's log.
+    Follower(Following),
+}
+
+/// A leader, and the streams to its followers.
+pub(crate) struct Leading {
+    pub(crate) leader: Leader,
+    since: Monotonic,
+    /// Streams on which a follower has a session with this leader.
+    pub(crate) streams: SmallVec<[Rc<StreamToFollower>; 2]>,
+    /// The high watermark and log start that the streams were last told.
+    sent: (HighWatermark, LogStartOffset),
+    /// The last proposed change of in-sync replicas, to log each change once.
+    pub(crate) logged_proposal: Option<IsrProposal>,
+    pub(crate) tombstones: LeaderTombstones,
+    pub(super) markers: Markers,
+    /// Until then, the disk of an in-sync follower counts as at its limit.
+    pub(super) follower_full_until: Monotonic,
+    pub(crate) tiering: LeaderTiering,
+    /// The first offsets that followers need, each paired with the base offset of the batch that contains it (`None`
+    /// while the search is running).
+    begins: SmallVec<[(i64, Option<i64>); 1]>,
+}
+
+/// The base offset of the first batch that a follower needs.
+pub(crate) enum BeginOffset {
+    Known(i64),
+    /// The batch that contains `offset` must first be looked up on disk.
+    OnDisk {
+        offset: i64,
+    },
+}
+
+/// The maximum length of `begins`: followers of one partition mostly need the same offset.
+const BEGINS_MAX: usize = 8;
+
+/// A follower, and the stream from its leader.
+pub(crate) struct Following {
+    pub(crate) follower: Follower,
+    /// `None`: the partition has no leader, or the address of the leader's broker is not known.
+    pub(crate) stream: Option<Rc<StreamToLeader>>,
+    /// Is an ack queued that was not sent yet?
+    pub(crate) ack_is_due: bool,
+    pub(crate) refused: Refused,
+    /// Whether the follower has logged that its leader lacks committed records.
+    pub(crate) has_warned: bool,
+    /// All replicas have flushed up to this offset, as the leader last said of a compacted log.
+    pub(crate) everywhere_end: i64,
+    /// `None` until a consumer reads from this follower in the current session.
+    pub(super) readers: Option<Rc<Readers>>,
+}
+
+/// How often in a row the leader's data was refused.
+#[derive(Default)]
+pub(crate) struct Refused {
+    times: u32,
+    is_pausing: bool,
+}
+
+impl Refused {
+    /// Begins a pause before the next session request, and returns its length, which grows each time. Returns `None` if
+    /// a pause is already running.
+    pub(crate) fn begin_pause(&mut self) -> Option<Duration> {
+        if std::mem::replace(&mut self.is_pausing, true) {
+            return None;
+        }
+        let pause = limits::REPLICA_REFUSED_BACKOFF.after(self.times);
+        self.times = self.times.saturating_add(1);
+        Some(pause)
+    }
+    pub(crate) fn end_pause(&mut self) {
+        self.is_pausing = false;
+    }
+    pub(crate) fn is_first(&self) -> bool {
+        self.times == 1
+    }
+}
+
+impl LocalReplica {
+    pub(crate) fn new(
+        id: PartitionId,
+        dir: Rc<LogDir>,
+        role: Role,
+        log: Log,
+        metrics: Arc<PartitionMetrics>,
+    ) -> LocalReplica {
+        let at_work = Gate::default();
+        LocalReplica {
+            id,
+            dir,
+            role,
+            log,
+            tier: None,
+            metrics,
+            is_dirty: false,
+            tail_bytes: 0,
+            at_work,
+            proof: Proof::default(),
+        }
+    }
+
+    /// Adds the log to the next flush cycle.
+    pub(crate) fn mark_dirty(&mut self) {
+        if !std::mem::replace(&mut self.is_dirty, true) {
+            self.dir.cycles.add_dirty(self.id);
+        }
+    }
+
+    /// The log is durable up to `flushed_end`.
+    pub(crate) fn on_flushed(&mut self, flushed_end: i64, effects: &mut Effects) {
+        let id = self.id;
+        self.log.on_high_watermark(self.role.offsets().high_watermark().0);
+        match &mut self.role {
+            Role::Leader(leading) => {
+                leading.leader.on_flushed(FlushedEndOffset(flushed_end), effects);
+                leading.on_moved(id);
+            }
+            Role::Follower(following) => following.on_flushed(id, FlushedEndOffset(flushed_end)),
+        }
+    }
+
+    /// Plans a read of at most `bytes_max`, or of one batch if `at_least_one`.
+    pub(crate) fn plan_read(
+        &mut self,
+        offsets: Range<i64>,
+        bytes_max: usize,
+        at_least_one: bool,
+    ) -> Result<Read, ReadError> {
+        let plan = self.log.read_plan(offsets.start, offsets.end, bytes_max, at_least_one)?;
+        Ok(Read { plan, dir: self.dir.clone(), _at_work: self.at_work.enter() })
+    }
+
+    /// What is durable now.
+    pub(crate) fn checkpoint(&self) -> Checkpoint {
+        let offsets = self.role.offsets();
+        Checkpoint {
+            recovery_point: self.log.recovery_point(),
+            high_watermark: offsets.high_watermark().0,
+            log_start_offset: offsets.log_start().0,
+            has_transactions: self.log.has_saved_transactions(),
+        }
+    }
+
+    /// Deletes the records that the leader has deleted, up to this follower's high watermark. Returns whether there
+    /// were any: the leader must be told once that is durable ([`LogDir::trimmed`]).
+    pub(crate) fn follow_log_start(&mut self) -> bool {
+        let Role::Follower(following) = &mut self.role else { return false };
+        let Some(to) = following.follower.trim() else { return false };
+        self.log.trim(to.0);
+        following.follower.on_trimmed(to);
+        true
+    }
+}
+
+impl LogDir {
+    pub(crate) fn holds(&self, replica: &LocalReplica) -> bool {
+        std::ptr::eq(self, &*replica.dir)
+    }
+}
+
+/// A planned read. The log's files stay until it has ended.
+pub(crate) struct Read {
+    plan: ReadPlan,
+    pub(crate) dir: Rc<LogDir>,
+    _at_work: Pass,
+}
+
+impl Read {
+    /// See [`ReadPlan::within`].
+    pub(crate) fn within(self, bytes: usize, from_offset: i64) -> Read {
+        Read { plan: self.plan.within(bytes, from_offset), ..self }
+    }
+    /// Whether the records are older than the log's tail in memory.
+    pub(crate) fn is_backlog(&self) -> bool {
+        !self.plan.is_ready()
+    }
+    /// The read ends at this offset at the latest.
+    pub(crate) fn end_offset_max(&self) -> i64 {
+        self.plan.end_offset_max()
+    }
+    pub(crate) async fn execute(self) -> Result<ReadDone, ReadError> {
+        self.plan.execute().await
+    }
+    /// As [`Read::execute`], but gives way to producers.
+    pub(crate) async fn execute_paced(self) -> Result<ReadDone, ReadError> {
+        self.dir.read(self.plan).await
+    }
+}
+
+impl Leading {
+    pub(crate) fn urgency_of(&self, follower: BrokerId) -> Urgency {
+        match self.leader.replica_status() {
+            status if status.waits_for(follower) => Urgency::Awaited,
+            status if status.is_adding(follower) => Urgency::Added,
+            _ => Urgency::Behind,
+        }
+    }
+
+    /// The offset up to which a follower gets records. An asynchronous one gets only committed records.
+    pub(crate) fn end_for(&self, follower: BrokerId) -> i64 {
+        let offsets = self.leader.offsets();
+        match self.leader.replica_status().is_asynchronous(follower) {
+            true => offsets.high_watermark().0,
+            false => offsets.log_end().0,
+        }
+    }
+
+    /// The streams to the asynchronous followers, or to the others.
+    fn streams_to(&self, asynchronous: bool) -> impl Iterator<Item = &Rc<StreamToFollower>> {
+        let status = self.leader.replica_status();
+        self.streams.iter().filter(move |stream| status.is_asynchronous(stream.broker) == asynchronous)
+    }
+
+    /// Whether the partition may have had another leader within the last `time`.
+    pub(super) fn has_taken_over_within(&self, time: Duration, now: Monotonic) -> bool {
+        self.leader.leader_epoch() > LeaderEpoch(0) && now.since(self.since) < time
+    }
+
+    pub(crate) fn new(leader: Leader, now: Monotonic) -> Leading {
+        let sent = (leader.offsets().high_watermark(), leader.offsets().log_start());
+        Leading {
+            leader,
+            since: now,
+            streams: SmallVec::new(),
+            sent,
+            logged_proposal: None,
+            tombstones: LeaderTombstones::default(),
+            markers: Markers::default(),
+            follower_full_until: Monotonic(0),
+            tiering: LeaderTiering::default(),
+            begins: SmallVec::new(),
+        }
+    }
+
+    /// The metadata has changed within the leader epoch. Followers that the leader forgets lose their sessions.
+    pub(crate) fn on_assignment(
+        &mut self,
+        id: PartitionId,
+        assignment: &Assignment,
+        now: Monotonic,
+        effects: &mut Effects,
+    ) {
+        self.leader.on_assignment(assignment, now, effects);
+        let status = self.leader.replica_status();
+        self.streams.iter().filter(|stream| !status.knows(stream.broker)).for_each(|stream| stream.close(id));
+        self.streams.retain(|stream| status.knows(stream.broker));
+        self.tombstones.begun_empty.retain(|(broker, _)| status.knows(*broker));
+        // A follower may have become synchronous.
+        self.on_grown(id);
+        self.on_moved(id);
+    }
+
+    /// Where a follower's log must begin if it has nothing in common with this one.
+    pub(crate) fn begin_offset(&self, log: &Log, request: &SessionRequest) -> BeginOffset {
+        let is_current = request.leader_epoch == self.leader.leader_epoch();
+        let Some(offset) = self.leader.first_needed(request).filter(|_| is_current) else {
+            return BeginOffset::Known(0);
+        };
+        if offset >= self.leader.offsets().log_end().0 {
+            return BeginOffset::Known(offset);
+        }
+        let found = self.begins.iter().find(|(wanted, _)| *wanted == offset).and_then(|(_, begin)| *begin);
+        found.or_else(|| log.batch_start(offset)).map_or(BeginOffset::OnDisk { offset }, BeginOffset::Known)
+    }
+    /// Begins a search for the batch that holds `offset`. Returns false if there was one already.
+    pub(crate) fn begin_search(&mut self, offset: i64) -> bool {
+        let is_new = self.begins.iter().all(|(wanted, _)| *wanted != offset);
+        if is_new {
+            if self.begins.len() == BEGINS_MAX {
+                self.begins.remove(0);
+            }
+            self.begins.push((offset, None));
+        }
+        is_new
+    }
+    /// Notes the result of a search. `None`: the batch was not found, and is searched for again when a follower asks.
+    pub(crate) fn end_search(&mut self, offset: i64, begin: Option<i64>) {
+        self.begins.retain(|(wanted, _)| *wanted != offset);
+        self.begins.extend(begin.map(|begin| (offset, Some(begin))));
+    }
+    /// A follower's session begins at this batch. The next follower searches again if it needs only a part of it,
+    /// because compaction may replace the batch with a gap, which is sent only from the needed offset on.
+    pub(crate) fn forget_search(&mut self, begin_offset: i64) {
+        self.begins.retain(|(wanted, begin)| *begin != Some(begin_offset) || *wanted == begin_offset);
+    }
+
+    /// The log has grown: synchronous followers are sent the new batches at once, in parallel with the local flush.
+    pub(crate) fn on_grown(&self, id: PartitionId) {
+        self.streams_to(false).for_each(|stream| stream.on_grown(id));
+    }
+
+    /// The offsets may have moved: followers are told soon.
+    pub(crate) fn on_moved(&mut self, id: PartitionId) {
+        if self.streams.is_empty() {
+            return;
+        }
+        let is = (self.leader.offsets().high_watermark(), self.leader.offsets().log_start());
+        if self.sent != is {
+            self.sent = is;
+            self.streams.iter().for_each(|stream| stream.on_moved(id));
+            self.streams_to(true).for_each(|stream| stream.on_grown(id));
+        }
+    }
+
+    /// Ends the followers' sessions.
+    pub(crate) fn end_sessions(&mut self, id: PartitionId) {
+        self.streams.drain(..).for_each(|stream| stream.close(id));
+    }
+}
+
+impl Role {
+    /// A follower that follows no leader until it gets a stream.
+    pub(crate) fn without_leader(leader_epoch: LeaderEpoch, offsets: ReplicaOffsets, injected: InjectedFaults) -> Role {
+        Role::Follower(Following {
+            follower: Follower::new(leader_epoch, offsets, injected),
+            stream: None,
+            ack_is_due: false,
+            refused: Refused::default(),
+            has_warned: false,
+            everywhere_end: 0,
+            readers: None,
+        })
+    }
+
+    pub(crate) fn offsets(&self) -> &ReplicaOffsets {
+        match self {
+            Role::Leader(leading) => leading.leader.offsets(),
+            Role::Follower(following) => following.follower.offsets(),
+        }
+    }
+    pub(crate) fn leader_epoch(&self) -> LeaderEpoch {
+        match self {
+            Role::Leader(leading) => leading.leader.leader_epoch(),
+            Role::Follower(following) => following.follower.leader_epoch(),
+        }
+    }
+    pub(crate) fn leader(&self) -> Option<&Leader> {
+        match self {
+            Role::Leader(leading) => Some(&leading.leader),
+            Role::Follower(_) => None,
+        }
+    }
+    /// Whether this replica leads, and clients may produce and fetch.
+    pub(crate) fn serves(&self) -> bool {
+        self.leader().is_some_and(Leader::serves)
+    }
+    pub(crate) fn leader_mut(&mut self) -> Option<&mut Leader> {
+        match self {
+            Role::Leader(leading) => Some(&mut leading.leader),
+            Role::Follower(_) => None,
+        }
+    }
+
+    /// The log has deleted the records below `to`.
+    pub(crate) fn on_trimmed(&mut self, id: PartitionId, to: LogStartOffset, effects: &mut Effects) {
+        match self {
+            Role::Leader(leading) => {
+                leading.leader.on_trimmed(to, effects);
+                leading.on_moved(id);
+            }
+            Role::Follower(following) => following.follower.on_trimmed(to),
+        }
+    }
+
+    /// The log cannot be used any more: waiting clients get an error, replication ends, and no more changes are
+    /// proposed to the controller.
+    pub(crate) fn on_offline(&mut self, id: PartitionId, effects: &mut Effects) {
+        self.resign(id, AckError::Offline, effects);
+        *self = Role::without_leader(self.leader_epoch(), *self.offsets(), InjectedFaults::default());
+    }
+
+    pub(crate) fn resign(&mut self, id: PartitionId, reason: AckError, effects: &mut Effects) {
+        match self {
+            Role::Leader(leading) => {
+                leading.leader.on_resigned(reason, effects);
+                leading.end_sessions(id);
+            }
+            Role::Follower(following) => following.leave(id),
+        }
+    }
+}
+
+impl Following {
+    /// The follower's log is durable up to `end`.
+    pub(crate) fn on_flushed(&mut self, id: PartitionId, end: FlushedEndOffset) {
+        self.follower.on_flushed(end);
+        self.wake_readers();
+        self.queue_ack(id);
+    }
+
+    /// Queues an ack for the leader, to be sent with the next frame.
+    pub(crate) fn queue_ack(&mut self, id: PartitionId) {
+        if let Some(stream) = &self.stream
+            && !std::mem::replace(&mut self.ack_is_due, true)
+        {
+            stream.queue_ack(id);
+        }
+    }
+
+    /// The session with the leader is over, if there was one. Consumers must go back to the leader.
+    pub(crate) fn end_session(&mut self) {
+        self.follower.on_disconnected();
+        self.wake_readers();
+        self.readers = None;
+    }
+
+    /// Ends the session, and leaves the stream.
+    pub(crate) fn leave(&mut self, id: PartitionId) {
+        self.end_session();
+        self.ack_is_due = false;
+        if let Some(stream) = self.stream.take() {
+            stream.remove(id);
+        }
+    }
+}

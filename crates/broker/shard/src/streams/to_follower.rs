@@ -1,0 +1,445 @@
+//! A replication stream to a follower's shard, as the leaders' shard sees it: how far it has sent each partition.
+//!
+//! *Which core*: the leaders' shard.
+//! *Invariants*: a partition is in each list at most once for each of its sessions. Bytes are under way if they were
+//! sent in a partition's current session and are not acknowledged yet. Every list is bounded by the number of open
+//! partitions, except for the answer queue: while that queue is too long, no more session requests are read.
+
+use std::cell::{Cell, RefCell};
+use std::collections::VecDeque;
+use std::rc::Rc;
+use std::time::Duration;
+
+use cluster::peer::supported::{TELLS_PRODUCERS, TELLS_TOMBSTONES};
+use model::replication::{Confirmation, ReadNotice, SessionAnswer, TombstoneOffsets};
+use model::{BrokerEpoch, BrokerId, LeaderEpoch, Monotonic, PartitionId};
+use runtime::local::Notify;
+use storage::log::ReadDone;
+
+use crate::Map;
+
+pub(crate) struct StreamToFollower {
+    pub(crate) broker: BrokerId,
+    /// The broker epoch of the follower's broker, from the stream's hello.
+    pub(crate) broker_epoch: BrokerEpoch,
+    /// The protocol version of the connection.
+    pub(crate) version: u32,
+    pub(crate) window: Window,
+    serves_reads: bool,
+    pub(crate) state: RefCell<State>,
+    /// Wakes the sender: there is something to send, or the stream has ended.
+    pub(crate) wake_sender: Notify,
+    /// Wakes the task that reads from the disk: a follower needs records, the previous chunk was sent, or the stream
+    /// has ended.
+    pub(crate) wake_disk_reader: Notify,
+    /// Wakes the reader of session requests: the waiting answers were sent, or the stream has ended.
+    pub(crate) wake_receiver: Notify,
+    /// Wakes the task that reads from the disk, while it waits in [`StreamToFollower::acknowledged`].
+    acked: Notify,
+    /// Wakes the task that confirms `safe` reads: there are questions, or the stream has ended.
+    pub(crate) wake_confirmer: Notify,
+    pub(crate) is_over: Cell<bool>,
+    /// The shard's notification that offsets have moved. They are sent with the next data, or alone a little later.
+    offsets_moved: Rc<Notify>,
+}
+
+/// The limits on bytes sent but not yet acknowledged. A follower with little memory sends a lower limit in its hello.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Window {
+    pub(crate) stream_bytes: usize,
+    /// Less than `stream_bytes`, so that one partition does not keep the others waiting.
+    pub(crate) partition_bytes: usize,
+    /// How many chunks of a follower that catches up are on the wire, and not yet waiting for its disk.
+    pub(crate) travelling_chunks: usize,
+}
+
+impl Window {
+    pub(crate) fn new(follower_holds: Option<u32>, round_trip: Duration) -> Window {
+        let bytes = follower_holds.map_or(limits::REPLICA_WINDOW_BYTES_MAX, |bytes| bytes as usize);
+        let stream_bytes = bytes.clamp(limits::REPLICA_WINDOW_BYTES_MIN, limits::REPLICA_WINDOW_BYTES_MAX);
+        let travelling_chunks = round_trip.div_duration_f32(limits::ROUND_TRIP_PER_CHUNK) as usize;
+        Window { stream_bytes, partition_bytes: stream_bytes / 2, travelling_chunks }
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct State {
+    pub(crate) open: Map<PartitionId, Progress>,
+    pub(crate) notices: VecDeque<(PartitionId, Notice)>,
+    /// The partitions that have unsent records.
+    pub(crate) ready: VecDeque<PartitionId>,
+    /// The partitions whose high watermark or log start offset has changed since it was last sent.
+    pub(crate) moved: Vec<PartitionId>,
+    /// Partitions whose followers need records from the task that reads the disk, for each [`Urgency`].
+    to_read: [VecDeque<PartitionId>; 4],
+    /// The records that were read from the disk for a partition from `to_read`, and the session that they are for.
+    pub(crate) disk_chunk: Option<(PartitionId, u32, ReadDone)>,
+    pub(crate) in_flight_bytes: usize,
+    /// The session and the number of each partition's latest question that the confirmer has not taken yet.
+    pub(crate) questions: Map<PartitionId, (u32, u64)>,
+}
+
+/// Why a follower needs old records. The more urgent reads come first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Urgency {
+    /// Producers wait for the follower.
+    Awaited,
+    /// The partition has one copy too few until the follower is in sync again.
+    Behind,
+    /// As `Behind`, but a throttle applies to the replica.
+    Throttled,
+    /// A reassignment adds the follower.
+    Added,
+}
+
+impl Urgency {
+    pub(crate) fn obeys_throttles(self) -> bool {
+        matches!(self, Urgency::Throttled | Urgency::Added)
+    }
+}
+
+/// An answer to a session request, or a notice about a session.
+pub(crate) enum Notice {
+    Answer(u32, SessionAnswer),
+    Closed(u32),
+    Tombstones(u32, TombstoneOffsets),
+    Confirmed(u32, Confirmation),
+    /// The producers of deleted batches, for a session that begins here. They are encoded only when there is room.
+    Producers(Cursor),
+}
+
+/// How far a partition has been sent.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Cursor {
+    pub(crate) session: u32,
+    pub(crate) leader_epoch: LeaderEpoch,
+    /// The next offset to send.
+    pub(crate) next_offset: i64,
+    pub(crate) in_flight_bytes: usize,
+}
+
+/// A partition with a session on the stream.
+#[derive(Debug)]
+pub(crate) struct Progress {
+    pub(crate) cursor: Cursor,
+    /// End offset and size of each unacknowledged chunk, oldest first.
+    sent: VecDeque<(i64, usize)>,
+    is_ready: bool,
+    has_moved: bool,
+    pub(crate) is_reading: bool,
+    /// The leader's log end offset at the last read from the disk.
+    pub(crate) log_end_at_read: Option<i64>,
+    /// Consumers read from the follower, so it gets each new high watermark at once.
+    has_readers: bool,
+    /// Until then, no consumer is sent to the follower.
+    unreadable_until: Monotonic,
+}
+
+impl StreamToFollower {
+    pub(crate) fn new(
+        broker: BrokerId,
+        broker_epoch: BrokerEpoch,
+        version: u32,
+        window: Window,
+        serves_reads: bool,
+        offsets_moved: Rc<Notify>,
+    ) -> StreamToFollower {
+        StreamToFollower {
+            broker,
+            broker_epoch,
+            version,
+            window,
+            serves_reads,
+            state: RefCell::default(),
+            wake_sender: Notify::default(),
+            wake_disk_reader: Notify::default(),
+            wake_receiver: Notify::default(),
+            acked: Notify::default(),
+            wake_confirmer: Notify::default(),
+            is_over: Cell::new(false),
+            offsets_moved,
+        }
+    }
+
+    /// A partition's log has grown.
+    pub(crate) fn on_grown(&self, id: PartitionId) {
+        if self.state.borrow_mut().make_ready(id) {
+            self.wake_sender.notify();
+        }
+    }
+
+    /// A partition's high watermark or log start has moved.
+    pub(crate) fn on_moved(&self, id: PartitionId) {
+        let state = &mut *self.state.borrow_mut();
+        if let Some(progress) = state.open.get_mut(&id)
+            && !std::mem::replace(&mut progress.has_moved, true)
+        {
+            state.moved.push(id);
+            let due = if progress.has_readers { &self.wake_sender } else { &*self.offsets_moved };
+            due.notify();
+        }
+    }
+
+    pub(crate) fn on_read_notice(&self, id: PartitionId, session: u32, notice: ReadNotice, now: Monotonic) {
+        let state = &mut *self.state.borrow_mut();
+        let Some(progress) = state.at(id, session) else { return };
+        match notice {
+            ReadNotice::HasReaders => progress.has_readers = true,
+            ReadNotice::Unreadable => progress.unreadable_until = now.after(limits::UNREADABLE_FOR),
+            ReadNotice::Question(number) => {
+                state.questions.insert(id, (session, number));
+                self.wake_confirmer.notify();
+            }
+        }
+    }
+
+    /// Whether the follower takes consumers of this partition.
+    pub(crate) fn takes_readers(&self, id: PartitionId, now: Monotonic) -> bool {
+        self.serves_reads && self.state.borrow().open.get(&id).is_some_and(|progress| progress.unreadable_until <= now)
+    }
+
+    pub(crate) fn queue_confirmation(&self, id: PartitionId, session: u32, confirmation: Confirmation) {
+        self.state.borrow_mut().notices.push_back((id, Notice::Confirmed(session, confirmation)));
+        self.wake_sender.notify();
+    }
+
+    /// Wakes the sender if there are offset changes that have not been sent yet.
+    pub(crate) fn send_offsets(&self) {
+        if !self.state.borrow().moved.is_empty() {
+            self.wake_sender.notify();
+        }
+    }
+
+    /// Ends the partition's session, and tells the follower.
+    pub(crate) fn close(&self, id: PartitionId) {
+        let state = &mut *self.state.borrow_mut();
+        if let Some(progress) = state.forget(id) {
+            state.notices.push_back((id, Notice::Closed(progress.cursor.session)));
+            self.wake_sender.notify();
+        }
+    }
+
+    /// Queues `offsets` for the partition's follower, if it has a session and its protocol version knows them.
+    pub(crate) fn queue_tombstones(&self, id: PartitionId, offsets: TombstoneOffsets) {
+        let state = &mut *self.state.borrow_mut();
+        if let Some(progress) = state.open.get(&id).filter(|_| self.version >= TELLS_TOMBSTONES) {
+            state.notices.push_back((id, Notice::Tombstones(progress.cursor.session, offsets)));
+            self.wake_sender.notify();
+        }
+    }
+
+    /// Forgets a partition: its follower has left, or uses another stream.
+    pub(crate) fn forget(&self, id: PartitionId) {
+        self.state.borrow_mut().forget(id);
+        self.wake_sender.notify();
+    }
+
+    /// Queues the leader's answer to a session request. If the session can begin, the partition is sent from `begin`
+    /// on.
+    pub(crate) fn on_answer(&self, id: PartitionId, begin: Option<Cursor>, session: u32, answer: SessionAnswer) {
+        let state = &mut *self.state.borrow_mut();
+        state.forget(id);
+        state.notices.push_back((id, Notice::Answer(session, answer)));
+        if let Some(cursor) = begin {
+            if cursor.next_offset > 0 && self.version >= TELLS_PRODUCERS {
+                state.notices.push_back((id, Notice::Producers(cursor)));
+            }
+            // The follower must get the high watermark, even if there is nothing else to send.
+            let progress = Progress {
+                cursor,
+                sent: VecDeque::new(),
+                is_ready: true,
+                has_moved: true,
+                is_reading: false,
+                log_end_at_read: None,
+                has_readers: false,
+                unreadable_until: Monotonic(0),
+            };
+            state.open.insert(id, progress);
+            state.ready.push_back(id);
+            state.moved.push(id);
+        }
+        self.wake_sender.notify();
+    }
+
+    /// The follower has flushed the log up to `flushed_end_offset`; the leader's log ends at `log_end`.
+    pub(crate) fn on_ack(&self, id: PartitionId, session: u32, flushed_end_offset: i64, log_end: i64) {
+        let state = &mut *self.state.borrow_mut();
+        let Some(progress) = state.at(id, session) else { return };
+        let is_behind = progress.cursor.next_offset < log_end;
+        let bytes = progress.on_ack(flushed_end_offset);
+        let was_full = state.in_flight_bytes >= self.window.stream_bytes;
+        state.in_flight_bytes -= bytes;
+        self.acked.notify();
+        if is_behind && state.make_ready(id) || was_full {
+            self.wake_sender.notify();
+        }
+    }
+
+    /// Waits until the follower has acknowledged the records below `end_offset`. If the session ends meanwhile, this
+    /// may not return.
+    pub(crate) async fn acknowledged(&self, id: PartitionId, session: u32, end_offset: i64) {
+        let is_in_flight = |progress: &mut Progress| {
+            progress.cursor.next_offset < end_offset || progress.sent.front().is_some_and(|(end, _)| *end <= end_offset)
+        };
+        while self.state.borrow_mut().at(id, session).is_some_and(is_in_flight) {
+            self.acked.notified().await;
+        }
+    }
+
+    /// Is this the newest session of the partition on this stream?
+    pub(crate) fn is_open(&self, id: PartitionId, session: u32) -> bool {
+        self.state.borrow_mut().at(id, session).is_some()
+    }
+
+    /// Partitions with a session on this stream.
+    pub(crate) fn open_partitions(&self) -> Vec<PartitionId> {
+        self.state.borrow().open.keys().copied().collect()
+    }
+
+    /// Are so many answers waiting that the reader of session requests must wait?
+    pub(crate) fn has_many_answers(&self) -> bool {
+        self.state.borrow().notices.len() > limits::REPLICA_ANSWERS_MAX && !self.is_over.get()
+    }
+
+    pub(crate) fn end(&self) {
+        self.is_over.set(true);
+        self.wake_sender.notify();
+        self.wake_disk_reader.notify();
+        self.wake_receiver.notify();
+        self.wake_confirmer.notify();
+    }
+}
+
+impl State {
+    /// Adds a partition to the `ready` list. Returns false if it is in the list already, waits for the disk, or has no
+    /// session.
+    pub(crate) fn make_ready(&mut self, id: PartitionId) -> bool {
+        let Some(progress) = self.open.get_mut(&id) else { return false };
+        if progress.is_reading || std::mem::replace(&mut progress.is_ready, true) {
+            return false;
+        }
+        self.ready.push_back(id);
+        true
+    }
+
+    /// Returns the partition's send state if `session` is its current session.
+    pub(crate) fn at(&mut self, id: PartitionId, session: u32) -> Option<&mut Progress> {
+        self.open.get_mut(&id).filter(|progress| progress.cursor.session == session)
+    }
+
+    /// Removes the next partition that may have data to send from the `ready` list, and returns it.
+    pub(crate) fn next_ready(&mut self) -> Option<(PartitionId, Cursor)> {
+        while let Some(id) = self.ready.pop_front() {
+            // The entry may be stale: its session may have ended, and a new session adds its own entry.
+            if let Some(progress) = self.open.get_mut(&id)
+                && std::mem::replace(&mut progress.is_ready, false)
+            {
+                return Some((id, progress.cursor));
+            }
+        }
+        None
+    }
+
+    /// Removes the next partition with moved offsets from the `moved` list, and returns it.
+    pub(crate) fn next_moved(&mut self) -> Option<(PartitionId, Cursor)> {
+        while let Some(id) = self.moved.pop() {
+            if let Some(progress) = self.open.get_mut(&id)
+                && std::mem::replace(&mut progress.has_moved, false)
+            {
+                return Some((id, progress.cursor));
+            }
+        }
+        None
+    }
+
+    /// Queues a partition to be read from the disk. Added replicas are copied a few at a time, so that the disk reads
+    /// sequentially and the first reassignments complete early.
+    pub(crate) fn read_from_disk(&mut self, id: PartitionId, urgency: Urgency) {
+        if let Some(progress) = self.open.get_mut(&id)
+            && !std::mem::replace(&mut progress.is_reading, true)
+        {
+            let queue = &mut self.to_read[urgency as usize];
+            let continues_copy = urgency == Urgency::Added && progress.log_end_at_read.is_some();
+            queue.insert(
+                if continues_copy { queue.len().min(limits::COPIES_PER_STREAM_MAX - 1) } else { queue.len() },
+                id,
+            );
+        }
+    }
+
+    /// Takes the partition to read next, unless the last chunk is still unsent. While a throttle holds the stream back,
+    /// only the partitions that it does not apply to are read.
+    pub(crate) fn next_to_read(&mut self, is_held: bool) -> Option<PartitionId> {
+        let queues = if self.disk_chunk.is_some() {
+            0
+        } else if is_held {
+            Urgency::Throttled as usize
+        } else {
+            self.to_read.len()
+        };
+        self.to_read[..queues].iter_mut().find_map(VecDeque::pop_front)
+    }
+
+    /// Moves the queued partitions that no throttle applies to any more ahead of the others.
+    pub(crate) fn hasten(&mut self, urgency: impl Fn(PartitionId) -> Option<Urgency>) {
+        let (free, held) = self.to_read.split_at_mut(Urgency::Throttled as usize);
+        for queue in held {
+            queue.retain(|id| match urgency(*id).filter(|urgency| !urgency.obeys_throttles()) {
+                Some(urgency) => {
+                    free[urgency as usize].push_back(*id);
+                    false
+                }
+                None => true,
+            });
+        }
+    }
+
+    /// Notes that the partition's records up to `next_offset` are being sent, along with its high watermark and log
+    /// start offset.
+    pub(crate) fn on_sent(&mut self, id: PartitionId, next_offset: i64, bytes: usize) {
+        let Some(progress) = self.open.get_mut(&id) else { return };
+        progress.cursor.next_offset = next_offset;
+        progress.cursor.in_flight_bytes += bytes;
+        progress.has_moved = false;
+        progress.sent.push_back((next_offset, bytes));
+        self.in_flight_bytes += bytes;
+    }
+
+    fn forget(&mut self, id: PartitionId) -> Option<Progress> {
+        let progress = self.open.remove(&id)?;
+        self.in_flight_bytes -= progress.cursor.in_flight_bytes;
+        Some(progress)
+    }
+}
+
+impl Progress {
+    /// Removes the data that this ack covers, and returns its size in bytes.
+    fn on_ack(&mut self, flushed_end_offset: i64) -> usize {
+        let mut bytes = 0;
+        while let Some((_, sent)) = self.sent.front().filter(|(end, _)| *end <= flushed_end_offset) {
+            bytes += sent;
+            self.sent.pop_front();
+        }
+        self.cursor.in_flight_bytes -= bytes;
+        bytes
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_window_that_a_follower_requests_is_bounded() {
+        let window = |follower_holds| {
+            let Window { stream_bytes, partition_bytes, .. } = Window::new(follower_holds, Duration::ZERO);
+            (stream_bytes >> 10, partition_bytes >> 10)
+        };
+        assert_eq!(window(None), (16 << 10, 8 << 10), "an earlier release does not say it");
+        assert_eq!(
+            [0, 2 << 20, u32::MAX].map(|bytes| window(Some(bytes))),
+            [(512, 256), (2048, 1024), (16 << 10, 8 << 10)]
+        );
+    }
+}

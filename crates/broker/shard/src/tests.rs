@@ -1,0 +1,13 @@
+//! Tests of a single shard on a simulated disk. Those of several brokers are scripts in `tools/sim/src/tests/`.
+
+mod bulk;
+mod deletion;
+mod early;
+mod failures;
+mod flush_cycles;
+mod memory;
+mod reading;
+mod rig;
+mod skipped;
+mod stopping;
+mod truncation;

@@ -1,0 +1,38 @@
+//! Batches of an idempotent producer that follow a refused one.
+
+use std::time::Duration;
+
+use mesh::message::ProduceError;
+use model::ProducerId;
+use records::batch::{BatchBuilder, NewRecord};
+
+use super::rig::Rig;
+
+/// Produces a batch of one record with this sequence number. Returns its base offset, or why it was refused.
+fn produce(rig: &Rig, sequence: i32) -> Result<i64, ProduceError> {
+    let batch = BatchBuilder::new(0).producer(ProducerId(7), 0, sequence).with(NewRecord::value(b"value"));
+    let outcomes = rig.run(rig.begin_append(0, batch)).expect("it is answered");
+    outcomes[0].map(|acknowledged| acknowledged.base_offset)
+}
+
+#[test]
+fn batches_after_a_refused_one_are_refused_until_it_is_retried() {
+    let rig = Rig::empty(1);
+    assert_eq!(produce(&rig, 0), Err(ProduceError::UnknownPartition));
+    rig.create_topic(1, 1, 1 << 20);
+    // These were sent before the producer got the first answer.
+    assert_eq!(produce(&rig, 1), Err(ProduceError::UnknownPartition));
+    assert_eq!(produce(&rig, 2), Err(ProduceError::UnknownPartition));
+    assert_eq!([0, 1, 2].map(|sequence| produce(&rig, sequence)), [Ok(0), Ok(1), Ok(2)]);
+    assert_eq!(produce(&rig, 4), Err(ProduceError::OutOfOrderSequence), "nothing was refused before it");
+}
+
+#[test]
+fn a_producer_may_skip_a_refused_batch_after_a_while() {
+    let rig = Rig::empty(1);
+    assert_eq!(produce(&rig, 0), Err(ProduceError::UnknownPartition));
+    rig.create_topic(1, 1, 1 << 20);
+    assert_eq!(produce(&rig, 1), Err(ProduceError::UnknownPartition));
+    rig.pass(Duration::from_secs(11));
+    assert_eq!(produce(&rig, 1), Ok(0));
+}

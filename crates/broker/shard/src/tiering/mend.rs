@@ -1,0 +1,68 @@
+//! Mends a tier that does not fit the log or the store, mostly after the metadata was recovered or restored.
+//!
+//! *Invariants*: records that only the store has are never given up here.
+
+use metadata::image::Tier;
+use tier::{Name, TierError};
+
+use super::job::{Failure, Job};
+use crate::replicas::continues;
+
+impl Job<'_> {
+    /// The log has deleted records while it was not tiered, or the metadata is older than the log.
+    pub(super) async fn close_gap(&self) -> Result<(), Failure> {
+        let (tier, offset) = (&*self.tier, self.log_start_offset);
+        let is_original = self.tiering.cx.image().history().lineage() == 0;
+        let has_history = tier.start_offset < tier.local_start_offset;
+        let next = match is_original && !has_history {
+            true => tier.trimmed(offset),
+            false => match self.find_newer().await? {
+                Some(newer) => newer,
+                None if tier.stored.is_none() => tier.trimmed(offset),
+                None if self.has_lost_manifest => return self.rebuild().await,
+                // The older records stay, and uploads go on after the gap.
+                None if self.backlog().next().is_some() => return self.upload().await,
+                None => return Err(TierError::Lost(tier.end_offset..offset).into()),
+            },
+        };
+        self.commit(|current, _| (current.number == tier.number).then(|| Tier { mark: current.mark, ..next.clone() }))
+            .await
+    }
+
+    /// The tier of the oldest manifest that reaches the log. A newer one may be of a cluster that has gone on beside
+    /// this one.
+    async fn find_newer(&self) -> Result<Option<Tier>, Failure> {
+        let (folder, offset) = (self.folder()?, self.log_start_offset);
+        // An empty tier may have been switched off, which has deleted what the earlier manifests name.
+        let known = if self.tier.stored.is_some() { 0 } else { self.tier.number };
+        let mut names = folder.manifests().await?;
+        // The rehearsal of a restore writes to the same folder, as another owner.
+        let owner = self.tier.stored.as_ref().and_then(|it| Name::parse(&it.manifest)).map(|name| name.writer.owner);
+        names.sort_by_key(|name| Some(name.writer.owner) != owner);
+        for name in names.into_iter().filter(|it| it.writer.number > known && it.end_offset >= offset) {
+            let stored = folder.summarize(name).await?;
+            let (number, start_offset, end_offset) = (name.writer.number, stored.start_offset, name.end_offset);
+            let tier = Tier { number, local_start_offset: offset, end_offset, stored: Some(stored), ..*self.tier };
+            let replica = self.tiering.replicas.led(self.id, Some(self.leader_epoch)).map_err(|_| Failure::Outdated)?;
+            if continues(&replica.log, &tier) && start_offset <= offset {
+                let is_committed = end_offset <= replica.role.offsets().high_watermark().0;
+                return is_committed.then(|| Some(tier.trimmed(start_offset))).ok_or(Failure::Outdated);
+            }
+        }
+        Ok(None)
+    }
+
+    /// A backup that is older than the deletion delay names a manifest that is gone.
+    pub(super) async fn rebuild(&self) -> Result<(), Failure> {
+        let (folder, (limits, _)) = (self.folder()?, self.limits.ok_or(Failure::Outdated)?);
+        let manifest = match folder.referenced(&self.tier).await {
+            Err(TierError::Unlisted { .. }) => {
+                folder.rebuild_manifest(&self.tier, limits, self.log.bytes_from(self.tier.end_offset)).await?
+            }
+            Err(error) => return Err(error.into()),
+            // An operator has put it back.
+            Ok(_) => folder.manifest_of(&self.tier).await?,
+        };
+        self.publish(self.writer(), manifest).await
+    }
+}

@@ -1,0 +1,107 @@
+//! What a shard knows of the cluster: the metadata that it acts on, the settings of topics, and whether a controller
+//! is in reach.
+//!
+//! *Not here*: acting on new metadata (`assign`), which is also the only code that changes it.
+
+use std::cell::{Cell, Ref, RefCell};
+use std::rc::Rc;
+use std::time::Duration;
+
+use config::topic::TopicConfig;
+use futures_lite::future::or;
+use mesh::message::{MetadataHealth, SharedImage};
+use metadata::image::Image;
+use model::{Monotonic, TopicId};
+use records::batch::ProducedLimits;
+use records::compression::Codec;
+use runtime::Rt;
+use runtime::local::Pulse;
+
+use super::Map;
+
+pub struct View {
+    rt: Rt,
+    image: RefCell<SharedImage>,
+    /// Settings of all topics, also of those without partitions here: batches are checked on the connection's shard.
+    topic_configs: RefCell<Map<TopicId, Rc<TopicConfig>>>,
+    /// The time since which this shard has known no controller; `None`: it knows one.
+    controller_lost: Cell<Option<Monotonic>>,
+    pub health: Cell<MetadataHealth>,
+    /// Beats when the metadata has changed, or a replication stream from a leader is connected again.
+    pub(super) changed: Pulse,
+}
+
+impl View {
+    pub(super) fn new(rt: Rt, image: SharedImage) -> View {
+        View {
+            rt,
+            image: RefCell::new(image),
+            topic_configs: RefCell::default(),
+            controller_lost: Cell::new(None),
+            health: Cell::default(),
+            changed: Pulse::default(),
+        }
+    }
+
+    pub(crate) fn image(&self) -> SharedImage {
+        self.image.borrow().clone()
+    }
+
+    /// For short looks on a data path: all cores write to the count of an image's references.
+    pub fn borrow_image(&self) -> Ref<'_, SharedImage> {
+        self.image.borrow()
+    }
+
+    pub(super) fn set_image(&self, image: SharedImage) {
+        let lost = self.controller_lost.get().unwrap_or_else(|| self.rt.now());
+        self.controller_lost.set(image.controller().is_none().then_some(lost));
+        self.image.replace(image);
+        self.changed.beat();
+    }
+
+    /// A topic's settings, as of the last publication.
+    pub(super) fn topic_config(&self, topic: TopicId) -> Option<Rc<TopicConfig>> {
+        self.topic_configs.borrow().get(&topic).cloned()
+    }
+
+    pub(super) fn set_topic_config(&self, topic: TopicId, config: TopicConfig) {
+        self.topic_configs.borrow_mut().insert(topic, Rc::new(config));
+    }
+
+    pub(super) fn forget_topic(&self, topic: TopicId) {
+        self.topic_configs.borrow_mut().remove(&topic);
+    }
+
+    /// Returns the limits for a batch that a producer sends at `wall_ms`, and the codec with which the broker stores
+    /// it. Without a codec, the broker keeps the producer's. Returns `None` if the topic was deleted.
+    pub fn batch_limits(&self, topic: TopicId, wall_ms: i64) -> Option<(ProducedLimits, Option<Codec>)> {
+        let config = self.topic_config(topic)?;
+        let limits = ProducedLimits {
+            batch_bytes_max: config.max_message_bytes,
+            timestamp_min: wall_ms.saturating_sub(config.message_timestamp_before_max_ms),
+            timestamp_max: wall_ms.saturating_add(config.message_timestamp_after_max_ms),
+            needs_keys: config.compaction.is_some(),
+            is_log_append_time: config.is_log_append_time,
+            is_transactional: false,
+        };
+        Some((limits, config.compression_type))
+    }
+
+    /// Returns what `find` finds in the metadata. If it finds nothing, waits for newer metadata, at most until `until`:
+    /// the client may have learned of a new topic from a broker whose metadata is newer.
+    pub async fn await_metadata<T>(&self, until: Monotonic, find: impl Fn(&Image) -> Option<T>) -> Option<T> {
+        loop {
+            let found = find(&self.image());
+            if found.is_some() || self.rt.now() >= until {
+                return found;
+            }
+            or(self.changed.next(), self.rt.sleep(until.since(self.rt.now()))).await;
+        }
+    }
+
+    /// Returns the moment `time` after this shard lost the controller. Returns `None` if a controller is known, or if
+    /// that moment is still in the future.
+    pub fn controller_lost_for(&self, time: Duration) -> Option<Monotonic> {
+        self.controller_lost.get().map(|lost| lost.after(time)).filter(|since| *since <= self.rt.now())
+    }
+}

@@ -1,0 +1,39 @@
+//! Signs of life, by which two clusters notice that they have come from the same disks.
+//!
+//! *Why*: a cluster that starts from snapshots of the devices takes itself for the original, and would remove objects
+//! that the original needs. The original may not write to a quiet topic's folder for months. So each cluster regularly
+//! leaves an empty object that is named after its newest change of the metadata, which the other has never made.
+
+use metadata::image::Image;
+use remote_store::Store;
+
+use crate::TierError;
+
+/// The signs of all clusters that have this one's id and lineage.
+#[derive(Default)]
+pub struct Signs {
+    folder: String,
+    /// See [`metadata::image::History::stamp`].
+    pub(crate) stamps: Vec<(u32, u64)>,
+}
+
+impl Signs {
+    pub async fn read(store: &Store, image: &Image) -> Result<Signs, TierError> {
+        let folder = format!("brokers/{}/signs-{:x}", image.cluster_id(), image.history().lineage());
+        let parse = |name: &String| {
+            let (term, index) = name.split_once('-')?;
+            u32::from_str_radix(term, 16).ok().zip(u64::from_str_radix(index, 16).ok())
+        };
+        Ok(Signs { stamps: store.list(&folder).await?.iter().filter_map(parse).collect(), folder })
+    }
+
+    /// Fails if another cluster has left a sign. The image must be at least as new as the signs.
+    pub fn check(&self, image: &Image) -> Result<(), TierError> {
+        let foreign = self.stamps.iter().find(|stamp| !image.history().remembers(**stamp));
+        foreign.map_or(Ok(()), |stamp| Err(TierError::Twin(self.key(*stamp))))
+    }
+
+    pub(crate) fn key(&self, (term, index): (u32, u64)) -> String {
+        format!("{}/{term:x}-{index:x}", self.folder)
+    }
+}

@@ -1,0 +1,141 @@
+//! Fetches from the leaders, and finds the records that a consumer may see.
+
+use std::error::Error;
+use std::ops::Range;
+use std::time::{Duration, Instant};
+
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::FetchRequest;
+use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use kafka_protocol::messages::fetch_response::PartitionData;
+use operator::client::{Client, check};
+use operator::{Failure, note};
+use records::{Record, Records};
+use takeover::batches::{Aborts, whole};
+
+use crate::Result;
+use crate::cluster::{Cluster, Each, Partition, by_topic, obey_quota};
+use crate::position::Isolation;
+use crate::record::BYTES_MAX;
+
+/// A round ends when its slowest leader answers, so a new record can be this late.
+const WAIT: Duration = Duration::from_millis(200);
+const PARTITION_BYTES_MAX: i32 = 1 << 20;
+const RESPONSE_BYTES_MAX: i32 = 16 << 20;
+/// A broker whose store fails answers without records between its errors. That ends no failure until it lasts this long.
+const CALM_MIN: Duration = Duration::from_secs(5);
+
+pub(super) struct Fetcher {
+    pub isolation: Isolation,
+    /// The last round has brought nothing.
+    is_idle: bool,
+    failing_since: Option<Instant>,
+    failed_at: Instant,
+    rounds: usize,
+}
+
+impl Fetcher {
+    pub(super) fn new(isolation: Isolation) -> Fetcher {
+        Fetcher { isolation, is_idle: false, failing_since: None, failed_at: Instant::now(), rounds: 0 }
+    }
+
+    /// `None`: the offset is out of range. A partition without a leader holds up no other, until the timeout is over.
+    pub(super) fn fetch(
+        &mut self,
+        cluster: &mut Cluster,
+        wanted: &Each<Range<i64>>,
+    ) -> Result<Each<Option<PartitionData>>> {
+        let request = FetchRequest::default()
+            .with_isolation_level(self.isolation as i8)
+            .with_min_bytes(1)
+            .with_max_bytes(RESPONSE_BYTES_MAX)
+            .with_max_wait_ms(if self.is_idle { WAIT.as_millis() as i32 } else { 0 });
+        let ids = cluster.topic_ids().clone();
+        let ask = |leader: &mut Client, partitions: &[Partition]| {
+            // Only the first partition with records may exceed the limits, so each must come first in turn.
+            let mut partitions = partitions.to_vec();
+            let first = self.rounds % partitions.len();
+            partitions.rotate_left(first);
+            let entry = FetchPartition::default().with_partition_max_bytes(PARTITION_BYTES_MAX);
+            let topics = by_topic(
+                &partitions,
+                |it| entry.clone().with_partition(it.index).with_fetch_offset(wanted[it].start),
+                |name, partitions| {
+                    FetchTopic::default()
+                        .with_topic_id(ids.get(name.as_str()).copied().unwrap_or_default())
+                        .with_topic(name)
+                        .with_partitions(partitions)
+                },
+            );
+            // A throttled response leaves partitions out.
+            let mut answers =
+                Each::from_iter(partitions.into_iter().map(|it| (it, Ok(Some(PartitionData::default())))));
+            let response = leader.call(&request.clone().with_topics(topics))?;
+            check("cannot fetch", response.error_code, None)?;
+            obey_quota(response.throttle_time_ms);
+            for topic in response.responses {
+                // It has the id or the name, depending on the version.
+                let name =
+                    ids.iter().find(|(_, id)| **id == topic.topic_id).map_or(topic.topic.as_str(), |(name, _)| name);
+                answers.extend(topic.partitions.into_iter().map(|it| {
+                    match (Partition::new(name, it.partition_index), it.error_code) {
+                        (partition, code) if code == ResponseError::OffsetOutOfRange.code() => (partition, Ok(None)),
+                        (partition, code) => partition.answer(code, Some(it)),
+                    }
+                }));
+            }
+            Ok(answers)
+        };
+        let open = Vec::from_iter(wanted.iter().filter(|(_, range)| !range.is_empty()).map(|(it, _)| it.clone()));
+        let mut fetched = Each::new();
+        let outcome = cluster.ask_leaders_once(&open, &mut fetched, &ask);
+        if outcome.is_err() {
+            self.failed_at = Instant::now();
+        }
+        match (outcome, self.failing_since) {
+            (Ok(()), _) if self.failed_at.elapsed() < CALM_MIN && self.is_idle => {}
+            (Ok(()), _) => self.failing_since = None,
+            (Err(Failure::Transient(why)), None) => {
+                note(format_args!("{why}; trying again"));
+                self.failing_since = Some(Instant::now());
+            }
+            (Err(Failure::Transient(_)), Some(since)) if since.elapsed() < cluster.any.timeout() => {
+                cluster.any.move_on()
+            }
+            (Err(failure), _) => return Err(failure),
+        }
+        self.rounds += 1;
+        self.is_idle = fetched.values().flatten().all(|it| it.records.as_ref().is_none_or(|bytes| bytes.is_empty()));
+        if self.is_idle && (open.is_empty() || self.failing_since.is_some()) {
+            std::thread::sleep(WAIT);
+        }
+        Ok(fetched)
+    }
+}
+
+pub(crate) fn aborts_of(fetched: &PartitionData) -> Aborts {
+    Aborts::new(fetched.aborted_transactions.iter().flatten().map(|it| (it.first_offset, *it.producer_id)))
+}
+
+/// Offers the wanted records to `take` until it refuses one, and moves the start of `wanted` past all before that one.
+pub(super) fn read(
+    fetched: &PartitionData,
+    wanted: &mut Range<i64>,
+    mut take: impl FnMut(&Record<'_>) -> bool,
+) -> Result<(), Box<dyn Error>> {
+    let mut aborts = aborts_of(fetched);
+    for batch in whole(fetched.records.as_deref().unwrap_or_default()) {
+        let (header, bytes) = batch.map_err(|(_, error)| error)?;
+        if !aborts.is_aborted(&header) && !header.is_control() {
+            for record in Records::of(bytes, BYTES_MAX)?.iter() {
+                let record = record?;
+                if wanted.contains(&record.offset) && !take(&record) {
+                    wanted.start = record.offset;
+                    return Ok(());
+                }
+            }
+        }
+        wanted.start = header.end_offset().min(wanted.end).max(wanted.start);
+    }
+    Ok(())
+}

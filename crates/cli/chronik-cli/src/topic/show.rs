@@ -1,0 +1,123 @@
+//! `chronik topic list` and `describe`.
+
+use kafka_protocol::messages::BrokerId;
+use model::kafka_id;
+use operator::table::{count, ids, or_dash, size};
+use operator::{Common, Outcome, note};
+use serde::Serialize;
+use serde_json::json;
+
+use crate::cluster::{Cluster, Partition, keys, only, partitions_of};
+use crate::configs::{self, Resource};
+use crate::position::known_ranges;
+use crate::sizes;
+use crate::terminal::{show, table};
+
+#[derive(clap::Args)]
+pub(crate) struct List {
+    /// Also lists the cluster's own topics
+    #[arg(long)]
+    internal: bool,
+    #[command(flatten)]
+    common: Common,
+}
+
+#[derive(Serialize)]
+struct Listed {
+    name: String,
+    partitions: usize,
+    replicas: usize,
+}
+
+impl List {
+    pub(super) fn run(&self) -> Outcome {
+        let mut topics = Cluster::connect(&self.common)?.persist(|cluster| cluster.metadata(None))?;
+        topics.retain(|_, topic| self.internal || !topic.is_internal);
+        let topics = Vec::from_iter(topics.into_iter().map(|(name, topic)| Listed {
+            name,
+            partitions: topic.partitions.len(),
+            // A partition that is being moved has more.
+            replicas: topic.partitions.iter().map(|it| it.replica_nodes.len()).min().unwrap_or(0),
+        }));
+        let rows = topics.iter().map(|it| [it.name.clone(), it.partitions.to_string(), it.replicas.to_string()]);
+        show(&self.common, json!({"topics": topics}), table(["TOPIC", "PARTITIONS", "REPLICAS"], rows))
+    }
+}
+
+#[derive(clap::Args)]
+pub(crate) struct Describe {
+    /// The topic
+    topic: String,
+    /// Also shows the configs that have their defaults
+    #[arg(long)]
+    all_configs: bool,
+    #[command(flatten)]
+    common: Common,
+}
+
+#[derive(Serialize)]
+struct Described {
+    partition: i32,
+    leader: Option<i32>,
+    replicas: Vec<i32>,
+    in_sync: Vec<i32>,
+    start_offset: Option<i64>,
+    end_offset: Option<i64>,
+    local_bytes: Option<u64>,
+    remote_bytes: Option<u64>,
+}
+
+impl Describe {
+    pub(super) fn run(&self) -> Outcome {
+        /// Everybody wants to know how long records stay.
+        const ALWAYS: [&str; 3] = ["cleanup.policy", "retention.bytes", "retention.ms"];
+        let (cluster, name) = (&mut Cluster::connect(&self.common)?, &self.topic);
+        let topics = cluster.topics(std::slice::from_ref(name))?;
+        let (ranges, topic) = (known_ranges(cluster, &partitions_of(&topics)), only(topics.into_values().collect())?);
+        let sizes = sizes::known(cluster, &keys(&ranges));
+        let plain = |brokers: &[BrokerId]| brokers.iter().map(|id| id.0).collect();
+        let partitions = Vec::from_iter(topic.partitions.iter().map(|it| {
+            let partition = Partition::new(name, it.partition_index);
+            let (range, size) = (ranges.get(&partition), sizes.get(&partition));
+            Described {
+                partition: it.partition_index,
+                leader: Some(*it.leader_id).filter(|id| *id >= 0),
+                replicas: plain(&it.replica_nodes),
+                in_sync: plain(&it.isr_nodes),
+                start_offset: range.map(|range| range.start),
+                end_offset: range.map(|range| range.end),
+                local_bytes: size.map(|size| size.local_bytes),
+                remote_bytes: size.and_then(|size| Some(size.remote?.bytes)),
+            }
+        }));
+        let mut configs = Resource::Topic(name).describe(cluster).map_err(note).ok();
+        if let Some(configs) = &mut configs {
+            configs.retain(|it| self.all_configs || it.source != "default" || ALWAYS.contains(&&*it.name));
+        }
+        let id = kafka_id::to_text(topic.topic_id);
+        let rows = partitions.iter().map(|it| {
+            let [start, end] = [it.start_offset, it.end_offset].map(or_dash);
+            let [local, remote] = [it.local_bytes, it.remote_bytes].map(|bytes| or_dash(bytes.map(size)));
+            [
+                it.partition.to_string(),
+                or_dash(it.leader),
+                ids(&it.replicas),
+                ids(&it.in_sync),
+                start,
+                end,
+                local,
+                remote,
+            ]
+        });
+        let text = [
+            format!("topic {name} (id {id}) has {}\n", count(partitions.len(), "partition")),
+            table(["PARTITION", "LEADER", "REPLICAS", "IN SYNC", "START", "END", "LOCAL", "REMOTE"], rows),
+            configs.as_deref().map(configs::listing).unwrap_or_default(),
+        ];
+        show(
+            &self.common,
+            json!({"name": name, "id": id, "partitions": partitions, "configs": configs}),
+            text.join("\n"),
+        )
+    }
+}

@@ -1,0 +1,44 @@
+//! What `chronik` does without a broker. The black-box tests have the rest.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+use std::process::Command;
+
+/// Returns the exit code, and both outputs.
+fn chronik(folder: &Path, line: &str) -> (i32, String) {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_chronik"));
+    command.env_clear().env("XDG_CONFIG_HOME", folder).current_dir(folder).args(line.split(' '));
+    let output = command.output().expect("it runs");
+    (output.status.code().expect("it ends"), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into())
+}
+
+#[test]
+fn the_manual_has_todays_commands() {
+    let is_current =
+        chronik(Path::new("."), "--print-markdown").1 == include_str!("../../../../docs/reference/commands.md");
+    assert!(is_current, "outdated: chronik --print-markdown > docs/reference/commands.md");
+}
+
+#[test]
+fn a_profile_is_private_and_its_login_goes_to_no_other_address() {
+    let folder = tempfile::tempdir().unwrap();
+    let (run, saved) =
+        (|line| chronik(folder.path(), line), |name| folder.path().join(format!("chronik/{name}.properties")));
+    let login = "\u{feff}bootstrap.servers=a.invalid:1\r\nsecurity.protocol=SASL_PLAINTEXT\r\nsasl.mechanism=PLAIN\r\n";
+    fs::write(folder.path().join("file"), format!("{login}sasl.username=ann\r\nsasl.password=hush")).unwrap();
+    assert!(run("profile save a --command-config file").1.contains("the current one"));
+    assert_eq!(saved("a").metadata().unwrap().permissions().mode() & 0o777, 0o600);
+    assert_eq!(
+        ["profile save copy -b a.invalid:1", "-b b.invalid:1 profile save b", "profile save a", "profile save ../a"]
+            .map(|it| run(it).0),
+        [0, 0, 1, 1]
+    );
+    assert_eq!(["copy", "b"].map(|name| fs::read_to_string(saved(name)).unwrap().contains("hush")), [true, false]);
+    let (_, list) = run("profile list");
+    assert!(list.contains("a *") && list.contains("ann") && !list.contains("hush"), "{list}");
+
+    fs::remove_file(saved("a")).unwrap();
+    assert!(run("profile save c").1.contains("there is no profile a"));
+    assert_eq!(["profile use b", "profile save c"].map(|it| run(it).0), [0, 0]);
+}

@@ -1,0 +1,224 @@
+//! Calls whichever of some brokers answers, and says in an operator's words why a call has failed.
+//!
+//! *Invariants*: every wait has a time limit. A request is sent once:
+//! the caller knows whether it may be repeated. After a failure the next call connects again, and so does a call
+//! whose session is about to expire. A refused certificate, login or ACL is a final failure.
+//! *Not here*: finding the controller. Every broker passes requests on to it.
+
+use std::io::ErrorKind;
+use std::ops::RangeInclusive;
+use std::time::{Duration, Instant};
+
+use kafka_client::Settings;
+use kafka_client::wire::{self, Wire};
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use kafka_protocol::messages::{ApiKey, IncrementalAlterConfigsRequest};
+use kafka_protocol::protocol::{Request, StrBytes};
+use metadata::request::SubmitError;
+
+use crate::Failure;
+
+/// How long a broker may take to accept a connection, and again for each answer until it has named its APIs. A frozen
+/// broker costs no more.
+const GREETING_TIME_MAX: Duration = Duration::from_secs(3);
+const CLIENT_ID: &str = "chronik";
+pub const RETRY_PAUSE: Duration = Duration::from_millis(200);
+const BROKER_RESOURCE: i8 = 4;
+const SET: i8 = 0;
+const DELETE: i8 = 1;
+
+pub const NO_CONTROLLER: &str = "no controller: the broker that answers reaches no majority of the voters. Start \
+                                        them; if they are lost for good, see \"A lost majority\" in docs/operate/recovery.md";
+
+pub struct Client {
+    addresses: Vec<String>,
+    timeout: Duration,
+    settings: Settings,
+    connection: Option<Wire>,
+}
+
+impl Client {
+    /// Connects at the first call. `timeout` applies to each response.
+    pub fn new(addresses: Vec<String>, timeout: Duration, settings: Settings) -> Client {
+        Client { addresses, timeout, settings, connection: None }
+    }
+
+    /// A client for one broker, with the same timeout and login.
+    pub fn to(&self, address: &str) -> Client {
+        Client::new(vec![address.to_owned()], self.timeout, self.settings.clone())
+    }
+
+    /// Sends a request in the highest version that both sides know, and waits for the response.
+    pub fn call<R: Request>(&mut self, request: &R) -> Result<R::Response, Failure> {
+        self.call_in(R::VERSIONS.min..=R::VERSIONS.max, request)
+    }
+
+    /// As [`Client::call`], for a request whose fields only these versions have.
+    pub fn call_in<R: Request>(&mut self, versions: RangeInclusive<i16>, request: &R) -> Result<R::Response, Failure> {
+        self.connection.take_if(|it| it.stream().is_expiring() || it.stream().is_closed());
+        let mut connection = self.connection.take().map_or_else(|| self.connect(), Ok)?;
+        let address = self.address();
+        let api = ApiKey::try_from(R::KEY).map_or_else(|_| format!("API {}", R::KEY), |key| format!("{key:?}"));
+        let Ok(version) = wire::agreed_version(connection.versions(), R::KEY, *versions.start(), *versions.end())
+        else {
+            return Err(Failure::Final(format!("the broker at {address} does not support {api}: upgrade it first")));
+        };
+        let limited = wire::set_limits(connection.stream().socket(), self.timeout).map_err(kafka_client::Error::from);
+        match limited.and_then(|()| Ok(connection.ask(request, version)?)) {
+            Ok(response) => {
+                self.connection = Some(connection);
+                Ok(response)
+            }
+            Err(error) => Err(match self.find_missing_login(&error).unwrap_or(error) {
+                refusal if refusal.is_final() => Failure::Final(format!("{address}: {refusal}")),
+                error => Failure::Transient(format!("{api} to {address}: {}", describe(&error, self.timeout))),
+            }),
+        }
+    }
+
+    /// Asks whether the broker has closed the connection because this client has not logged in.
+    fn find_missing_login(&self, error: &kafka_client::Error) -> Option<kafka_client::Error> {
+        let kafka_client::Error::Io(error) = error else { return None };
+        let is_closed = matches!(error.kind(), ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset);
+        if !is_closed || self.settings.credentials().is_some() {
+            return None;
+        }
+        self.greet().ok()?.explain_close()
+    }
+
+    fn greet(&self) -> Result<Wire, kafka_client::Error> {
+        Ok(Wire::greet_within(self.address(), self.timeout.min(GREETING_TIME_MAX), CLIENT_ID, &self.settings)?)
+    }
+
+    /// The address that has answered last, or that is tried next.
+    pub fn address(&self) -> &str {
+        &self.addresses[0]
+    }
+
+    /// Whether the broker that has answered the last call has this API.
+    pub fn supports<R: Request>(&self) -> bool {
+        self.connection.as_ref().is_some_and(|it| it.versions().contains_key(&R::KEY))
+    }
+
+    pub fn timeout(&self) -> Duration {
+        self.timeout
+    }
+
+    /// As [`Client::call`], for a request that the broker may hold for this long.
+    pub fn call_held<R: Request>(&mut self, held: Duration, request: &R) -> Result<R::Response, Failure> {
+        self.timeout += held;
+        let outcome = self.call(request);
+        self.timeout -= held;
+        outcome
+    }
+
+    /// Lets the next call try another broker first: this one may be cut off from the others.
+    pub fn move_on(&mut self) {
+        self.connection = None;
+        self.addresses.rotate_left(1);
+    }
+
+    /// Repeats `attempt` while it fails for a passing reason, until the timeout is over.
+    pub fn persist<T>(&mut self, attempt: impl Fn(&mut Client) -> Result<T, Failure>) -> Result<T, Failure> {
+        let mut failing_since = None;
+        loop {
+            match attempt(self) {
+                Err(Failure::Transient(_))
+                    if failing_since.get_or_insert_with(Instant::now).elapsed() < self.timeout =>
+                {
+                    self.move_on();
+                    std::thread::sleep(RETRY_PAUSE);
+                }
+                outcome => return outcome,
+            }
+        }
+    }
+
+    /// Adds addresses to fall back on, unless they are known.
+    pub fn also(&mut self, addresses: impl IntoIterator<Item = String>) {
+        let new: Vec<String> = addresses.into_iter().filter(|address| !self.addresses.contains(address)).collect();
+        self.addresses.extend(new);
+    }
+
+    /// Sets or removes a dynamic config of one broker, or of all.
+    pub fn set_broker_config(&mut self, broker: Option<i32>, name: &str, value: Option<&str>) -> Result<(), Failure> {
+        let config = AlterableConfig::default()
+            .with_name(text(name))
+            .with_config_operation(if value.is_some() { SET } else { DELETE })
+            .with_value(value.map(text));
+        let resource = AlterConfigsResource::default()
+            .with_resource_type(BROKER_RESOURCE)
+            .with_resource_name(text(&broker.map(|id| id.to_string()).unwrap_or_default()))
+            .with_configs(vec![config]);
+        let response = self.call(&IncrementalAlterConfigsRequest::default().with_resources(vec![resource]))?;
+        response.responses.iter().try_for_each(|it| check("refused", it.error_code, it.error_message.as_ref()))
+    }
+
+    /// Leaves the address that has answered at the front.
+    fn connect(&mut self) -> Result<Wire, Failure> {
+        let (mut errors, mut refusal, timeout) = (Vec::new(), None, self.timeout.min(GREETING_TIME_MAX));
+        for _ in 0..self.addresses.len() {
+            let address = &self.addresses[0];
+            match self.greet() {
+                Ok(connection) => return Ok(connection),
+                Err(error) if error.is_final() => refusal = Some(Failure::Final(format!("{address}: {error}"))),
+                Err(error) => errors.push(format!("{address}: {}", describe(&error, timeout))),
+            }
+            self.addresses.rotate_left(1);
+        }
+        Err(refusal.unwrap_or_else(|| Failure::Transient(format!("no broker answers at {}", errors.join("; ")))))
+    }
+}
+
+fn describe(error: &kafka_client::Error, timeout: Duration) -> String {
+    let kafka_client::Error::Io(error) = error else { return error.to_string() };
+    match error.kind() {
+        ErrorKind::WouldBlock | ErrorKind::TimedOut => format!("no response within {} s", timeout.as_secs()),
+        ErrorKind::UnexpectedEof => "the connection was closed".to_owned(),
+        _ => error.to_string(),
+    }
+}
+
+/// Fails if an error code of a response says that an ACL is missing.
+pub fn check_allowed(what: &str, code: i16) -> Result<(), Failure> {
+    let (resource, needed) = match ResponseError::try_from_code(code) {
+        Some(ResponseError::ClusterAuthorizationFailed) => {
+            ("the cluster", "Describe to look at it; also Alter, AlterConfigs and DescribeConfigs to change it")
+        }
+        Some(ResponseError::TopicAuthorizationFailed) => (
+            "the topic",
+            "Describe and DescribeConfigs to look at it; Write to produce; Read to consume; Create, Alter, \
+             AlterConfigs or Delete to change it",
+        ),
+        Some(ResponseError::GroupAuthorizationFailed) => {
+            ("the group", "Describe to look at it; Read to consume or to change its offsets; Delete to delete it")
+        }
+        Some(ResponseError::TransactionalIdAuthorizationFailed) => {
+            ("the transactional id", "Describe to look at it; Write to abort")
+        }
+        _ => return Ok(()),
+    };
+    Err(Failure::Final(format!(
+        "{what}: this user lacks an ACL on {resource} ({needed}). A super user can add it with `chronik acl add`"
+    )))
+}
+
+/// Turns an error code of a response into a failure. `what` names what was asked for.
+pub fn check(what: &str, code: i16, message: Option<&StrBytes>) -> Result<(), Failure> {
+    check_allowed(what, code)?;
+    let Some(error) = ResponseError::try_from_code(code) else { return Ok(()) };
+    let text = match message.filter(|message| !message.is_empty()) {
+        // Every broker passes requests on, so this is no reason to ask another one.
+        Some(message) if message.as_str() == SubmitError::NotController { controller: None }.to_string() => {
+            format!("{what}: {NO_CONTROLLER}")
+        }
+        Some(message) => format!("{what}: {}", message.as_str()),
+        None => format!("{what}: {error}"),
+    };
+    Err(if error.is_retriable() { Failure::Transient(text) } else { Failure::Final(text) })
+}
+
+pub fn text(text: &str) -> StrBytes {
+    StrBytes::from_string(text.to_owned())
+}

@@ -1,0 +1,59 @@
+//! The flags of every command that talks to a cluster.
+
+use std::fmt::Display;
+use std::time::Duration;
+
+use serde::Serialize;
+
+use crate::client::Client;
+use crate::{print, profiles};
+
+// The flags of every subcommand that talks to a cluster. (A doc comment would replace the subcommand's help.)
+#[derive(Debug, clap::Args)]
+pub struct Common {
+    /// One or more brokers [default: those of the profile or file, else localhost:9092]
+    #[arg(short, long, value_name = "HOST:PORT,..", alias = "bootstrap-servers")]
+    #[arg(value_delimiter = ',', value_parser = address)]
+    bootstrap_server: Vec<String>,
+    /// How long to wait for each response
+    #[arg(long, value_name = "SECONDS", default_value_t = 30, value_parser = clap::value_parser!(u64).range(1..=86_400))]
+    timeout: u64,
+    /// A client's properties file with the settings for TLS and SASL, in Java's or librdkafka's form
+    #[arg(long, value_name = "FILE", value_parser = |path: &str| kafka_client::Settings::read(path.as_ref()))]
+    command_config: Option<kafka_client::Settings>,
+    /// The addresses and login that `chronik profile save` has saved under this name
+    #[arg(long, value_name = "NAME", value_parser = profiles::read, conflicts_with = "command_config")]
+    profile: Option<kafka_client::Settings>,
+    /// Prints the result as JSON
+    #[arg(long)]
+    pub json: bool,
+}
+
+impl Common {
+    pub fn client(&self) -> Client {
+        Client::new(self.addresses(), Duration::from_secs(self.timeout), self.settings())
+    }
+
+    pub fn settings(&self) -> kafka_client::Settings {
+        self.command_config.as_ref().or(self.profile.as_ref()).cloned().unwrap_or_default()
+    }
+
+    pub fn addresses(&self) -> Vec<String> {
+        match (&self.bootstrap_server[..], self.settings().bootstrap_servers()) {
+            ([], []) => vec!["localhost:9092".to_owned()],
+            ([], given) | (given, _) => given.to_vec(),
+        }
+    }
+
+    pub fn print(&self, result: &(impl Serialize + Display)) {
+        print(result, self.json);
+    }
+}
+
+/// Parses `HOST:PORT`.
+pub fn address(text: &str) -> Result<String, &'static str> {
+    match text.trim().rsplit_once(':') {
+        Some((host, port)) if !host.is_empty() && port.parse::<u16>().is_ok() => Ok(text.trim().to_owned()),
+        _ => Err("give a host and a port, such as localhost:9092"),
+    }
+}

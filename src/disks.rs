@@ -1,0 +1,138 @@
+//! The broker's data directories: which of them work, and which holds each replica.
+//!
+//! *Which core*: metadata.
+//! *Invariants*: a replica's directory is durably recorded before a shard opens the replica there; one without a record
+//! is in the directory with the metadata. A record changes only after the replica has left the ISR and the ELR. So an
+//! empty log never takes the place of one that had records. A broker that has only ever had one directory records
+//! nothing.
+//! *Not here*: using a directory (`shard::log_dir`), what the controller makes of a lost replica
+//! (`metadata::controller`).
+//! *Why* the records are not in the cluster's metadata: no other broker needs them, and a broker that loses them has lost
+//! its metadata too, so all its replicas count as lost.
+
+mod aside;
+mod free;
+mod identify;
+mod limit;
+mod lost;
+mod moves;
+mod open;
+mod place;
+mod purge;
+mod recover;
+mod refill;
+mod settle;
+mod spread;
+mod watch;
+
+use std::cell::{Cell, OnceCell, RefCell};
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use cluster::node::Node;
+use futures_util::lock::Mutex;
+use metrics::DirectoryMetrics;
+use model::PartitionId;
+use runtime::local::Pulse;
+use storage::data_dir::DataDir;
+use storage::data_dir::places::Places;
+use uuid::Uuid;
+
+use crate::server::{Setup, World};
+
+pub(crate) use limit::Limit;
+pub(crate) use open::check_metadata_is_not_lost;
+pub(crate) use recover::Recovered;
+
+pub(crate) struct Directories {
+    world: World,
+    setup: Setup,
+    node: Rc<Node>,
+    /// The first holds the metadata.
+    all: Vec<Directory>,
+    /// Whether the broker has several directories, or has had.
+    keeps_places: bool,
+    places: RefCell<Arc<Places>>,
+    /// Held while replicas are placed.
+    placing: Mutex<place::Placed>,
+    /// The directories that an operator has chosen: at most one for each partition.
+    wishes: RefCell<BTreeMap<PartitionId, moves::Wish>>,
+    asides: aside::Asides,
+    /// Beats after each look at the directories.
+    looked: Pulse,
+}
+
+struct Directory {
+    path: PathBuf,
+    /// `None`: it could not be opened.
+    data_dir: Option<DataDir>,
+    failure: OnceCell<String>,
+    /// As of the last look.
+    usage: Cell<limit::Usage>,
+    /// Whether it began empty, and has yet to hold all its replicas.
+    is_refilling: Cell<bool>,
+    metrics: Arc<DirectoryMetrics>,
+}
+
+impl Directory {
+    fn new(path: PathBuf, data_dir: Option<DataDir>) -> Directory {
+        let metrics = Arc::new(DirectoryMetrics { path: path.display().to_string(), ..DirectoryMetrics::default() });
+        let (failure, usage, is_refilling) = Default::default();
+        Directory { path, data_dir, failure, usage, is_refilling, metrics }
+    }
+
+    /// Whether less than a tenth was free at the last look. Such a disk keeps neither hidden topics nor spare copies.
+    fn is_nearly_full(&self) -> bool {
+        self.metrics.free.get() < self.metrics.size.get() / 10
+    }
+
+    fn id(&self) -> Option<Uuid> {
+        Some(self.data_dir.as_ref()?.identity().directory_id)
+    }
+
+    /// The directory, unless it has failed.
+    fn working(&self) -> Option<&DataDir> {
+        self.data_dir.as_ref().filter(|_| self.failure.get().is_none())
+    }
+
+    fn fail(&self, reason: &str) {
+        if self.failure.set(reason.to_owned()).is_ok() {
+            self.metrics.failed.set(1);
+            tracing::error!(
+                "data directory {} has failed: {reason}. Its replicas are offline, and the broker goes on with the others. \
+                 Repair or replace the disk, and restart the broker; see docs/operate/disks.md",
+                self.path.display()
+            );
+        }
+    }
+}
+
+impl Directories {
+    /// The directory with the metadata.
+    fn first(&self) -> &DataDir {
+        self.all[0].data_dir.as_ref().expect("the broker does not start without it")
+    }
+
+    fn get(&self, id: Uuid) -> Option<&Directory> {
+        self.all.iter().find(|dir| dir.id() == Some(id))
+    }
+
+    fn works(&self, id: Uuid) -> bool {
+        self.get(id).is_some_and(|dir| dir.working().is_some())
+    }
+
+    /// Takes a directory out of use. Ends the process if it holds the metadata.
+    pub(crate) fn fail(&self, id: Uuid, reason: &str) {
+        if id == self.first().identity().directory_id {
+            self.world.rt.die(reason);
+        }
+        self.get(id).inspect(|dir| dir.fail(reason));
+    }
+
+    /// Whether the replica's directory has failed or is gone.
+    pub(crate) fn is_missing(&self, id: PartitionId) -> bool {
+        self.places.borrow().replicas.get(&id).is_some_and(|directory| !self.works(*directory))
+    }
+}

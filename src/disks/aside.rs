@@ -1,0 +1,168 @@
+//! Keeps track of the directories that are set aside, and destroys those that it has a reason for.
+//!
+//! *Invariants*: a directory that may hold the only copy of a record goes only with its topic, or on an operator's
+//! command. A broker that has nothing set aside does not look for it again until a shard has counted something.
+//! *Not here*: setting aside (the shards, `identify`).
+
+mod restore;
+mod standing;
+
+use std::cell::Cell;
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use cluster::quorum::Control;
+use extensions::set_aside::{AsideCommand, SetAside};
+use futures_util::lock::Mutex;
+use model::{Monotonic, PartitionId};
+use storage::data_dir::aside::{Aside, Fate};
+use storage::data_dir::{DataDir, DataDirError};
+use storage::destroy::DeleteReason;
+use storage::log::detached::{self, Extent};
+use uuid::Uuid;
+
+use super::limit::Usage;
+use super::{Directories, Directory};
+use standing::Standing;
+
+/// How long a spare copy is kept, in ms: an operator has that long to notice a mistake.
+const SPARE_KEPT_MS: u64 = 2 * 24 * 3600 * 1000;
+/// The pause between two sweeps while anything is set aside.
+const SWEEP_INTERVAL: Duration = Duration::from_secs(30);
+
+#[derive(Default)]
+pub(super) struct Asides {
+    /// Held during a sweep or a command.
+    swept: Mutex<Swept>,
+    /// The partition that was restored last, and the data directory with its files.
+    restored: Cell<Option<(PartitionId, Uuid)>>,
+}
+
+#[derive(Default)]
+struct Swept {
+    /// What the shards had counted, and which directories lacked space.
+    saw: Option<(u64, Vec<bool>)>,
+    again_at: Option<Monotonic>,
+    /// What each directory held when it had this size.
+    extents: BTreeMap<(PathBuf, Option<u64>), Option<Extent>>,
+}
+
+struct Kept {
+    data_dir: DataDir,
+    aside: Aside,
+    extent: Option<Extent>,
+    standing: Standing,
+}
+
+impl Asides {
+    /// The data directory of a partition whose files were set aside before.
+    pub(super) fn place_of(&self, id: PartitionId) -> Option<Uuid> {
+        self.restored.get().filter(|(restored, _)| *restored == id).map(|(_, directory)| directory)
+    }
+}
+
+impl Directory {
+    fn lacks_space(&self) -> bool {
+        self.usage.get() >= Usage::Deleting || self.is_nearly_full()
+    }
+}
+
+impl Directories {
+    pub(super) async fn sweep_aside_if_due(&self) {
+        let Some(mut swept) = self.asides.swept.try_lock() else { return };
+        let counted = self.setup.metrics.shards.iter().map(|shard| shard.set_aside.get()).sum();
+        let sees = Some((counted, self.all.iter().map(Directory::lacks_space).collect()));
+        if swept.saw != sees || swept.again_at.is_some_and(|at| at <= self.world.rt.now()) {
+            swept.saw = sees;
+            if let Err(error) = self.sweep(&mut swept).await {
+                tracing::warn!("cannot look through the directories that are set aside: {error}");
+            }
+        }
+    }
+
+    pub(crate) async fn list_aside(&self) -> Result<Vec<SetAside>, String> {
+        let kept = self.sweep(&mut *self.asides.swept.lock().await).await.map_err(|error| error.to_string())?;
+        let listed = kept.into_iter().map(|Kept { aside, extent, standing, .. }| SetAside {
+            broker: self.setup.config.process.node_id.0,
+            name: aside.name,
+            path: aside.path.display().to_string(),
+            cause: aside.cause.name().to_owned(),
+            set_aside_ms: aside.at_ms,
+            offsets: extent.map(|extent| (extent.offsets.start, extent.offsets.end - 1)),
+            bytes: aside.bytes.unwrap_or(0),
+            spare: standing == Standing::Spare,
+        });
+        Ok(listed.collect())
+    }
+
+    pub(crate) async fn on_aside_command(&self, control: &Control, command: AsideCommand) -> Result<(), String> {
+        let swept = &mut *self.asides.swept.lock().await;
+        let (AsideCommand::Restore { name, .. } | AsideCommand::Discard { name }) = &command;
+        let kept = self.sweep(swept).await.map_err(|error| error.to_string())?;
+        let kept = kept.iter().find(|kept| kept.aside.name == *name).ok_or("the directory is not set aside here")?;
+        // The metrics must follow.
+        swept.saw = None;
+        match command {
+            AsideCommand::Restore { topic, .. } => self.restore(control, kept, topic).await,
+            AsideCommand::Discard { .. } => {
+                self.destroy(kept, DeleteReason::Discarded).await.map_err(|error| error.to_string())
+            }
+        }
+    }
+
+    /// Destroys what is due, updates the metrics, and returns the directories with records that are left.
+    async fn sweep(&self, swept: &mut Swept) -> Result<Vec<Kept>, DataDirError> {
+        let (known, mut all, mut is_any_left) = (swept.extents.clone(), Vec::new(), false);
+        swept.again_at = Some(self.world.rt.now().after(SWEEP_INTERVAL));
+        swept.extents.clear();
+        for dir in &self.all {
+            let Some(data_dir) = dir.working() else { continue };
+            let mut here = Vec::new();
+            for aside in data_dir.list_aside().await? {
+                let key = (aside.path.clone(), aside.bytes);
+                let extent = match known.get(&key) {
+                    Some(extent) => Ok(extent.clone()),
+                    None => detached::extent(data_dir.disk(), &aside.path).await,
+                };
+                let standing = match &extent {
+                    Ok(extent) => {
+                        swept.extents.insert(key, extent.clone());
+                        Standing::of(&aside, extent.as_ref(), &self.node.image(), self.setup.config.process.node_id)
+                    }
+                    Err(_) => Standing::MaybeOnly,
+                };
+                let kept = Kept { data_dir: data_dir.clone(), aside, extent: extent.ok().flatten(), standing };
+                // A clock that has jumped costs at most a spare copy.
+                let is_old = self.world.rt.wall_ms().abs_diff(kept.aside.at_ms) >= SPARE_KEPT_MS;
+                let reason = match standing {
+                    Standing::Worthless(reason) => reason,
+                    Standing::Spare if is_old || dir.lacks_space() => DeleteReason::Spare,
+                    Standing::Spare | Standing::MaybeOnly => {
+                        here.push(kept);
+                        continue;
+                    }
+                    Standing::Unfinished => {
+                        is_any_left = true;
+                        continue;
+                    }
+                };
+                if let Err(error) = self.destroy(&kept, reason).await {
+                    tracing::warn!("cannot remove a directory that is set aside: {error}");
+                    here.push(kept);
+                }
+            }
+            dir.metrics.aside_bytes.set_size(here.iter().filter_map(|kept| kept.aside.bytes).sum::<u64>() as usize);
+            dir.metrics.only_copies.set_size(here.iter().filter(|kept| kept.standing == Standing::MaybeOnly).count());
+            all.extend(here);
+        }
+        swept.again_at = swept.again_at.filter(|_| is_any_left || !all.is_empty());
+        Ok(all)
+    }
+
+    async fn destroy(&self, kept: &Kept, reason: DeleteReason) -> Result<(), DataDirError> {
+        self.retire(&kept.data_dir, &kept.aside.path, Fate::Destroy(reason)).await?;
+        tracing::info!("destroyed the records in {}, which was set aside: {reason}", kept.aside.path.display());
+        Ok(())
+    }
+}

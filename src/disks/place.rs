@@ -1,0 +1,155 @@
+//! Records a directory for each new replica, before the shards learn of the replica.
+//!
+//! *Invariants*: a record stays until its topic is deleted, also if the replica moves to another broker: a shard that is
+//! behind may skip that move, and the one that brings the replica back. Only if its directory has failed does a replica
+//! that comes back get a new one.
+//! The work for a new replica does not grow with the number of the others, except when all records are saved.
+//! *Not here*: which directory is best (`spread`).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use cluster::publish::Publication;
+use metadata::image::{Image, Topic};
+use model::{PartitionId, level};
+use runtime::shortage;
+use shard::placement::ShardMap;
+use storage::data_dir::places::Places;
+use storage::disk::{DiskError, DiskErrorReason};
+use uuid::Uuid;
+
+use super::spread::Spread;
+use super::{Directories, Directory};
+
+#[derive(Default)]
+pub(super) struct Placed {
+    /// The version of the last image whose replicas were placed. Most shards get the same images.
+    version: Option<u64>,
+    newest: Option<Arc<Image>>,
+    /// The number of replicas in each directory. They are counted anew after each save of all records, because a joined
+    /// delta may hide a short-lived topic.
+    counts: Option<BTreeMap<Uuid, usize>>,
+}
+
+fn partitions_of(topic: &Arc<Topic>) -> impl Iterator<Item = PartitionId> {
+    (0..topic.partition_count()).map(|partition| PartitionId { topic_id: topic.id, partition })
+}
+
+impl Directories {
+    /// Returns records for all replicas of the publication's image; `None` if the broker keeps none.
+    pub(crate) async fn place(&self, publication: &Publication) -> Option<Arc<Places>> {
+        if !self.keeps_places {
+            return None;
+        }
+        let (mut placed, image) = (self.placing.lock().await, &publication.image);
+        if placed.version.replace(image.version()) != Some(image.version()) {
+            let earlier = placed.newest.take_if(|newest| newest.version() <= image.version());
+            let newest = placed.newest.get_or_insert_with(|| image.clone()).clone();
+            if let (Some(counts), Some(earlier)) = (&mut placed.counts, &earlier) {
+                self.update_counts(counts, earlier, publication);
+            }
+            let new = self.unplaced(publication, earlier.as_deref());
+            if !new.is_empty() {
+                let mut places = Places::clone(&self.places.borrow());
+                self.spread(&mut placed, &mut places, image, &new);
+                if !places.is_supplemented() || image.level() < level::SUPPLEMENTS {
+                    let exists = |id: &PartitionId| image.topic(id.topic_id).or(newest.topic(id.topic_id)).is_some();
+                    places.replicas.all_mut().retain(|id, _| exists(id));
+                }
+                self.adopt(&mut placed, places, &new).await;
+            }
+        }
+        Some(self.places.borrow().clone())
+    }
+
+    fn is_replica(&self, image: &Image, id: PartitionId) -> bool {
+        image.partition(id).is_some_and(|partition| partition.replicas.contains(&self.setup.config.process.node_id))
+    }
+
+    /// Counts the recorded replicas that have left or come back since `earlier`.
+    fn update_counts(
+        &self,
+        counts: &mut BTreeMap<Uuid, usize>,
+        earlier: &Image,
+        Publication { image, delta }: &Publication,
+    ) {
+        let places = self.places.borrow();
+        for id in delta.topics_deleted.values().flat_map(partitions_of).chain(delta.partitions.iter().copied()) {
+            let Some(count) = places.replicas.get(&id).map(|place| counts.entry(*place).or_default()) else { continue };
+            let [was, is] = [earlier, image].map(|image| usize::from(self.is_replica(image, id)));
+            *count = (*count + is).saturating_sub(was);
+        }
+    }
+
+    /// `earlier` is the newest image that was placed before, unless that is newer than the publication's.
+    fn unplaced(&self, Publication { image, delta }: &Publication, earlier: Option<&Image>) -> Vec<PartitionId> {
+        let created = delta.topics_created.iter().filter_map(|id| image.topic(*id)).flat_map(partitions_of);
+        let places = self.places.borrow();
+        let changed = created.chain(delta.partitions.iter().copied());
+        let comes_back = |id| earlier.is_some_and(|earlier| !self.is_replica(earlier, id));
+        let lacks_place = |id| places.replicas.get(&id).is_none_or(|place| !self.works(*place) && comes_back(id));
+        changed.filter(|id| self.is_replica(image, *id) && lacks_place(*id)).collect()
+    }
+
+    pub(super) fn spread(&self, placed: &mut Placed, places: &mut Places, image: &Image, new: &[PartitionId]) {
+        let counts = placed.counts.get_or_insert_with(|| {
+            let mut counts = BTreeMap::new();
+            let held = places.replicas.iter().filter(|(id, _)| self.is_replica(image, **id));
+            held.for_each(|(_, directory)| *counts.entry(*directory).or_default() += 1);
+            counts
+        });
+        let topics = BTreeSet::from_iter(new.iter().map(|id| id.topic_id)).into_iter().filter_map(|id| image.topic(id));
+        let siblings = topics.flat_map(partitions_of).filter(|id| self.is_replica(image, *id));
+        let siblings = siblings.filter_map(|id| Some((id.topic_id, *places.replicas.get(&id)?)));
+        let mut spread = Spread::new(self.candidates(image), counts, siblings);
+        let map = ShardMap::local(image, self.setup.config.process.node_id, self.setup.shards);
+        for id in new {
+            let wished = self
+                .wishes
+                .borrow()
+                .get(id)
+                .map(|wish| wish.to)
+                .or(self.asides.place_of(*id))
+                .filter(|to| self.works(*to));
+            let shard = map.shard_of(*id, image.partition(*id));
+            let directory = wished.unwrap_or_else(|| spread.add(id.topic_id, shard));
+            places.replicas.insert(*id, directory);
+            *counts.entry(directory).or_default() += 1;
+        }
+    }
+
+    /// The directories that get new replicas: of those that work, the ones furthest from their limits. If none works, the
+    /// one with the metadata does.
+    fn candidates(&self, image: &Image) -> Vec<Uuid> {
+        let is_open = |dir: &&Directory| {
+            let is_listed = self.setup.config.process.log_dirs.contains(&dir.path);
+            is_listed && dir.working().is_some() && image.level() >= level::DIRECTORIES
+        };
+        let lowest = self.all.iter().filter(is_open).map(|dir| dir.usage.get()).min();
+        let emptiest = self.all.iter().filter(is_open).filter(|dir| Some(dir.usage.get()) == lowest);
+        let open: Vec<Uuid> = emptiest.filter_map(Directory::id).collect();
+        if open.is_empty() { vec![self.first().identity().directory_id] } else { open }
+    }
+
+    /// Without space for the records, the `new` replicas stay with the metadata, where they need none. Waiting would hold
+    /// up the publication that deletes a topic and so frees space.
+    async fn adopt(&self, placed: &mut Placed, mut places: Places, new: &[PartitionId]) {
+        if let Err(error) = self.save(placed, &mut places).await {
+            let first = self.first();
+            tracing::warn!("{} new replicas are kept in {}: {error}", new.len(), first.path().display());
+            places.replicas.all_mut().extend(new.iter().map(|id| (*id, first.identity().directory_id)));
+        }
+        self.places.replace(Arc::new(places));
+    }
+
+    /// Returns an error if there is no space; the old file is then unchanged.
+    pub(super) async fn save(&self, placed: &mut Placed, places: &mut Places) -> Result<(), DiskError> {
+        placed.counts.take_if(|_| !places.is_supplemented());
+        let is_exhausted = |error: &DiskError| matches!(error.reason, DiskErrorReason::Exhausted(_));
+        let save = async || places.save(self.first()).await;
+        match shortage::wait_out(&self.world.rt, "new replicas wait", is_exhausted, save).await {
+            Err(error) if error.reason != DiskErrorReason::NoSpace => self.world.rt.die(&error.to_string()),
+            saved => saved,
+        }
+    }
+}

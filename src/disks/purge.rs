@@ -1,0 +1,121 @@
+//! Has hidden topics purged: when the time for undoing their deletion is over, or when a disk needs their space.
+//!
+//! *Invariants*: the wall clock counts only for the time before this broker started, so a clock that jumps, or another
+//! broker's that is wrong, purges nothing early.
+//! *Why* every broker keeps the time, although only the controller's acts on it: a new controller need not begin anew.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use cluster::quorum::Control;
+use config::running::Running;
+use metadata::image::{Image, Topic};
+use metadata::request::PurgeTopics;
+use model::{PartitionId, TopicId};
+
+use super::limit::Usage;
+use super::{Directories, Directory};
+
+/// Keeps a request small, however many topics are due.
+const TOPICS_PER_REQUEST_MAX: usize = 1000;
+
+/// When each hidden topic was deleted, in ms since this broker started. A topic may be deleted more than once.
+struct Deletions(BTreeMap<Deletion, i64>);
+
+/// A topic's id, and the time of its deletion in the metadata.
+type Deletion = (TopicId, i64);
+
+fn deletions(image: &Image) -> impl Iterator<Item = Deletion> {
+    image.hidden_topics().filter_map(|topic| Some((topic.id, topic.deleted_at_ms?)))
+}
+
+impl Deletions {
+    fn at_start(found: impl Iterator<Item = Deletion>, wall_ms: i64) -> Deletions {
+        Deletions(found.map(|deletion| (deletion, deletion.1.saturating_sub(wall_ms).min(0))).collect())
+    }
+
+    fn update(&mut self, found: impl Iterator<Item = Deletion>, now_ms: i64) {
+        self.0 = found.map(|deletion| (deletion, self.0.get(&deletion).copied().unwrap_or(now_ms))).collect();
+    }
+
+    fn older_than(&self, age_ms: i64, now_ms: i64) -> impl Iterator<Item = TopicId> {
+        self.0.iter().filter(move |(_, at_ms)| now_ms.saturating_sub(**at_ms) >= age_ms).map(|((id, _), _)| *id)
+    }
+}
+
+impl Directories {
+    pub(crate) async fn purge_regularly(self: Rc<Self>, control: Rc<Control>) {
+        let (rt, me) = (&self.world.rt, self.setup.config.process.node_id);
+        let (started, mut known) = (rt.now(), Deletions::at_start(deletions(&self.node.image()), rt.wall_ms()));
+        while !self.setup.stop.is_raised() {
+            rt.sleep(limits::DISK_CHECK_INTERVAL).await;
+            let (image, now_ms) = (self.node.image(), i64::try_from(rt.now().since(started).as_millis()).unwrap_or(0));
+            known.update(deletions(&image), now_ms);
+            if known.0.is_empty() {
+                continue;
+            }
+            let mut ids = self.in_the_way(&image);
+            if image.controller() == Some(me) {
+                let undo_ms = Running::of(&self.setup.config, &image, me).broker().delete_topic_undo_ms;
+                ids.extend(known.older_than(undo_ms, now_ms));
+            }
+            ids.truncate(TOPICS_PER_REQUEST_MAX);
+            if !ids.is_empty()
+                && let Err(error) = control.ask(PurgeTopics { ids }).await
+            {
+                tracing::debug!(%error, "cannot purge deleted topics yet");
+            }
+        }
+    }
+
+    /// The hidden topics with a replica on a disk that needs their space.
+    fn in_the_way(&self, image: &Image) -> Vec<TopicId> {
+        let mut ids = Vec::new();
+        for dir in self.all.iter().filter(|dir| dir.needs_space()) {
+            let before = ids.len();
+            ids.extend(self.hidden_in(dir, image));
+            if ids.len() > before && image.controller().is_some() {
+                let (path, count) = (dir.path.display(), ids.len() - before);
+                tracing::warn!("the disk of {path} is nearly full: purging {count} deleted topic(s) before their time");
+            }
+        }
+        ids
+    }
+
+    /// The hidden topics with a replica in this directory.
+    pub(super) fn hidden_in(&self, dir: &Directory, image: &Image) -> impl Iterator<Item = TopicId> {
+        let (places, me) = (self.places.borrow().clone(), self.setup.config.process.node_id);
+        let is_here = move |id| places.replicas.get(&id).copied().or(self.all[0].id()) == dir.id();
+        let has_replica = move |topic: &Topic| {
+            let mut mine = topic.partitions.iter().filter(|(_, partition)| partition.replicas.contains(&me));
+            mine.any(|(partition, _)| is_here(PartitionId { topic_id: topic.id, partition: *partition }))
+        };
+        image.hidden_topics().filter(move |topic| has_replica(topic)).map(|topic| topic.id)
+    }
+}
+
+impl Directory {
+    /// As of the last look. A disk that is being refilled may be the wrong one, and must not cost the others anything.
+    pub(super) fn needs_space(&self) -> bool {
+        self.working().is_some() && !self.is_refilling.get() && (self.is_nearly_full() || self.usage.get() > Usage::Low)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use uuid::Uuid;
+
+    use super::*;
+
+    #[test]
+    fn a_deletion_ages_across_restarts_and_no_wrong_clock_hastens_it() {
+        let id = |number| TopicId(Uuid::from_u128(number));
+        let (before_the_start, from_the_future, from_a_slow_clock) = ((id(1), 400), (id(2), 9_000_000), (id(3), 0));
+        let mut known = Deletions::at_start([before_the_start, from_the_future].into_iter(), 1000);
+        known.update([before_the_start, from_the_future, from_a_slow_clock].into_iter(), 100);
+        let due = |known: &Deletions, now_ms| Vec::from_iter(known.older_than(1000, now_ms));
+        assert_eq!([399, 400, 1000].map(|now_ms| due(&known, now_ms)), [vec![], vec![id(1)], vec![id(1), id(2)]]);
+        known.update([(id(1), 2050), from_a_slow_clock].into_iter(), 1050);
+        assert_eq!(due(&known, 1100), [id(3)], "the second deletion of a topic begins anew");
+    }
+}
