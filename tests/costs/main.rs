@@ -1,5 +1,5 @@
 //! What a produce and a fetch request cost a real broker: allocations, copies of their records, and system calls.
-//! `cargo test --profile gate --test costs -- --nocapture` prints the counts.
+//! `cargo test --test costs -- --nocapture` prints the counts.
 //!
 //! Why the least of several rounds counts: housekeeping and a busy machine only ever add to it.
 

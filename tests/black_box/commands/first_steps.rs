@@ -1,11 +1,11 @@
-//! Follows the README and the quickstart, on the clusters of `chronik dev`.
+//! Follows the README and the quickstart.
 
 use std::net::TcpListener;
 use std::process::Command;
 
 use harness::process::Process;
 
-use crate::support::broker::cli;
+use crate::support::broker::{Broker, Options, cli};
 use crate::support::load::LIMIT;
 use crate::support::manual::Manual;
 use crate::support::{eventually, reserve};
@@ -44,10 +44,29 @@ fn assert_prints(manual: &Manual, heading: &str, block: usize, texts: &[&str]) {
 }
 
 #[test]
-fn the_readme_leads_through_a_secure_cluster_that_leaves_nothing_behind() {
+fn the_readme_starts_a_broker_and_reads_a_record_that_it_keeps() {
     let manual = Manual::open("");
-    let (mut cluster, port) = dev(&manual, "Try it");
-    assert_prints(&manual, "Try it", 1, &["3 replicas", "1\n2\n3\n4\ngroup", "a lag of 6", "is back", "8\n9\n10\n"]);
+    let command = manual.arguments("Try it").into_iter().skip_while(|it| it != "--").skip(1).collect();
+    let mut broker = Broker::start_with(Options { command, ..Options::default() });
+    // The tests have built the program, and the broker has another port than a user's.
+    let profile = format!("chronik profile save own -b {} && chronik profile use own", broker.bootstrap());
+    let manual = manual.replacing("cargo build --release --bin chronik &&", format!("{profile} &&"));
+    assert_prints(&manual, "Try it", 1, &["hello\n"]);
+    broker.kill();
+    broker.launch();
+    assert_eq!(manual.shell("chronik consume greetings --until-end").stdout, "hello\n");
+}
+
+#[test]
+fn the_quickstart_leads_through_a_secure_cluster_that_leaves_nothing_behind() {
+    let manual = Manual::open("");
+    let (mut cluster, port) = dev(&manual, "Logins and ACLs");
+    assert_prints(
+        &manual,
+        "Logins and ACLs",
+        1,
+        &["3 replicas", "1\n2\n3\n4\ngroup", "a lag of 6", "is back", "8\n9\n10\n"],
+    );
     assert!(manual.shell("chronik topic delete orders --yes --profile shop").stderr.contains("lacks an ACL"));
     assert!(manual.shell(&format!("chronik dev --port {port}")).stderr.contains("cannot use port"));
 

@@ -63,7 +63,7 @@ fn the_leaders_of_new_topics_stay_where_they_were_placed() {
     }
 }
 
-/// `cargo test -p metadata --release fewest -- --nocapture` prints the figures.
+/// `cargo test -p metadata fewest -- --nocapture` prints the figures.
 #[test]
 fn ten_brokers_are_added_to_fifty_with_nearly_the_fewest_moves() {
     let mut rig = Rig::new(&["a", "b", "c", "d", "e"].repeat(10));
