@@ -58,7 +58,7 @@ pub(crate) struct Directories {
     /// Held while replicas are placed.
     placing: Mutex<place::Placed>,
     /// The directories that an operator has chosen: at most one for each partition.
-    wishes: RefCell<BTreeMap<PartitionId, moves::Wish>>,
+    move_requests: RefCell<BTreeMap<PartitionId, moves::MoveRequest>>,
     asides: aside::Asides,
     /// Beats after each look at the directories.
     looked: Pulse,

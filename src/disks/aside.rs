@@ -4,8 +4,8 @@
 //! command. A broker that has nothing set aside does not look for it again until a shard has counted something.
 //! *Not here*: setting aside (the shards, `identify`).
 
+mod redundancy;
 mod restore;
-mod standing;
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -16,7 +16,7 @@ use cluster::quorum::Control;
 use extensions::set_aside::{AsideCommand, SetAside};
 use futures_util::lock::Mutex;
 use model::{Monotonic, PartitionId};
-use storage::data_dir::aside::{Aside, Fate};
+use storage::data_dir::aside::{Aside, Disposal};
 use storage::data_dir::{DataDir, DataDirError};
 use storage::destroy::DeleteReason;
 use storage::log::detached::{self, Extent};
@@ -24,7 +24,7 @@ use uuid::Uuid;
 
 use super::limit::Usage;
 use super::{Directories, Directory};
-use standing::Standing;
+use redundancy::Redundancy;
 
 /// How long a spare copy is kept, in ms: an operator has that long to notice a mistake.
 const SPARE_KEPT_MS: u64 = 2 * 24 * 3600 * 1000;
@@ -52,7 +52,7 @@ struct Kept {
     data_dir: DataDir,
     aside: Aside,
     extent: Option<Extent>,
-    standing: Standing,
+    redundancy: Redundancy,
 }
 
 impl Asides {
@@ -83,7 +83,7 @@ impl Directories {
 
     pub(crate) async fn list_aside(&self) -> Result<Vec<SetAside>, String> {
         let kept = self.sweep(&mut *self.asides.swept.lock().await).await.map_err(|error| error.to_string())?;
-        let listed = kept.into_iter().map(|Kept { aside, extent, standing, .. }| SetAside {
+        let listed = kept.into_iter().map(|Kept { aside, extent, redundancy, .. }| SetAside {
             broker: self.setup.config.process.node_id.0,
             name: aside.name,
             path: aside.path.display().to_string(),
@@ -91,7 +91,7 @@ impl Directories {
             set_aside_ms: aside.at_ms,
             offsets: extent.map(|extent| (extent.offsets.start, extent.offsets.end - 1)),
             bytes: aside.bytes.unwrap_or(0),
-            spare: standing == Standing::Spare,
+            spare: redundancy == Redundancy::Spare,
         });
         Ok(listed.collect())
     }
@@ -125,24 +125,24 @@ impl Directories {
                     Some(extent) => Ok(extent.clone()),
                     None => detached::extent(data_dir.disk(), &aside.path).await,
                 };
-                let standing = match &extent {
+                let redundancy = match &extent {
                     Ok(extent) => {
                         swept.extents.insert(key, extent.clone());
-                        Standing::of(&aside, extent.as_ref(), &self.node.image(), self.setup.config.process.node_id)
+                        Redundancy::of(&aside, extent.as_ref(), &self.node.image(), self.setup.config.process.node_id)
                     }
-                    Err(_) => Standing::MaybeOnly,
+                    Err(_) => Redundancy::MaybeOnly,
                 };
-                let kept = Kept { data_dir: data_dir.clone(), aside, extent: extent.ok().flatten(), standing };
+                let kept = Kept { data_dir: data_dir.clone(), aside, extent: extent.ok().flatten(), redundancy };
                 // A clock that has jumped costs at most a spare copy.
                 let is_old = self.world.rt.wall_ms().abs_diff(kept.aside.at_ms) >= SPARE_KEPT_MS;
-                let reason = match standing {
-                    Standing::Worthless(reason) => reason,
-                    Standing::Spare if is_old || dir.lacks_space() => DeleteReason::Spare,
-                    Standing::Spare | Standing::MaybeOnly => {
+                let reason = match redundancy {
+                    Redundancy::Worthless(reason) => reason,
+                    Redundancy::Spare if is_old || dir.lacks_space() => DeleteReason::Spare,
+                    Redundancy::Spare | Redundancy::MaybeOnly => {
                         here.push(kept);
                         continue;
                     }
-                    Standing::Unfinished => {
+                    Redundancy::Unfinished => {
                         is_any_left = true;
                         continue;
                     }
@@ -153,7 +153,9 @@ impl Directories {
                 }
             }
             dir.metrics.aside_bytes.set_size(here.iter().filter_map(|kept| kept.aside.bytes).sum::<u64>() as usize);
-            dir.metrics.only_copies.set_size(here.iter().filter(|kept| kept.standing == Standing::MaybeOnly).count());
+            dir.metrics
+                .only_copies
+                .set_size(here.iter().filter(|kept| kept.redundancy == Redundancy::MaybeOnly).count());
             all.extend(here);
         }
         swept.again_at = swept.again_at.filter(|_| is_any_left || !all.is_empty());
@@ -161,7 +163,7 @@ impl Directories {
     }
 
     async fn destroy(&self, kept: &Kept, reason: DeleteReason) -> Result<(), DataDirError> {
-        self.retire(&kept.data_dir, &kept.aside.path, Fate::Destroy(reason)).await?;
+        self.retire(&kept.data_dir, &kept.aside.path, Disposal::Destroy(reason)).await?;
         tracing::info!("destroyed the records in {}, which was set aside: {reason}", kept.aside.path.display());
         Ok(())
     }

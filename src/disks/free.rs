@@ -1,11 +1,11 @@
 //! Frees space in the data directories that have reached their limit: removes what is destroyed or spare, and then, if
 //! the policy says so, has the oldest segments of all shards deleted. Uploaded segments go first, under both policies,
-//! and already above the low mark.
+//! and already above the low-water mark.
 //!
-//! *Invariants*: no more is deleted than brings the usage down to the low mark, plus one segment. Segments whose records
-//! are deleted already count first, and the space is looked up after the segments: so a round that comes before the last
-//! one has taken effect deletes nothing more. No record is deleted to make room for a deleted topic, or for what is set
-//! aside.
+//! *Invariants*: no more is deleted than brings the usage down to the low-water mark, plus one segment. Segments whose
+//! records are deleted already count first, and the space is looked up after the segments: so a round that comes before
+//! the last one has taken effect deletes nothing more. No record is deleted to make room for a deleted topic, or for
+//! what is set aside.
 //! *Not here*: which records may be deleted (`shard::replicas::space`).
 
 use std::collections::BTreeMap;

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 
 use metadata::image::{Image, Topic};
 use model::{PartitionId, TopicId};
-use storage::data_dir::aside::{Cause, Fate};
+use storage::data_dir::aside::{Cause, Disposal};
 use storage::data_dir::partitions::PartitionDir;
 use storage::data_dir::{DataDir, DataDirError};
 use storage::destroy::DeleteReason;
@@ -17,7 +17,7 @@ use storage::destroy::DeleteReason;
 /// A damaged character changes at most 6 bits of an id. Two random ids differ in about 64.
 const DAMAGED_BITS_MAX: u32 = 12;
 
-type Sorted = (BTreeMap<PartitionId, PathBuf>, Vec<(PartitionDir, Fate)>);
+type Sorted = (BTreeMap<PartitionId, PathBuf>, Vec<(PartitionDir, Disposal)>);
 
 /// Returns the directories of the known partitions, and the others. `has_traces` says whether the data directory's
 /// checkpoints or epoch journals name a partition.
@@ -37,27 +37,31 @@ pub(super) async fn sort(
                 }
                 homes.insert(id, dir.path);
             }
-            Err(fate) => unknown.push((dir, fate)),
+            Err(disposal) => unknown.push((dir, disposal)),
         }
     }
     Ok((homes, unknown))
 }
 
-fn identify(dir: &PartitionDir, image: &Image, has_traces: impl Fn(PartitionId) -> bool) -> Result<PartitionId, Fate> {
+fn identify(
+    dir: &PartitionDir,
+    image: &Image,
+    has_traces: impl Fn(PartitionId) -> bool,
+) -> Result<PartitionId, Disposal> {
     let fits = |topic: &Topic| *topic.directory == *dir.topic && topic.partition(dir.partition).is_some();
     if let Some(id) = dir.id() {
         match image.topic(id.topic_id) {
             Some(topic) if fits(topic) => return Ok(id),
-            None if image.was_deleted(id.topic_id) => return Err(Fate::Destroy(DeleteReason::TopicDeleted)),
+            None if image.was_deleted(id.topic_id) => return Err(Disposal::Destroy(DeleteReason::TopicDeleted)),
             None if !has_traces(id) => {}
-            Some(_) | None => return Err(Fate::SetAside(Cause::Absent)),
+            Some(_) | None => return Err(Disposal::SetAside(Cause::Absent)),
         }
     }
     // A replica leaves traces only once it is open, and it opens only if no other topic's directory has its path.
     let named = image.topics().filter(|topic| fits(topic) && dir.topic_id.is_none_or(|id| resemble(id, topic.id)));
     let mut named = named.map(|topic| PartitionId { topic_id: topic.id, partition: dir.partition });
     let cause = if dir.topic_id.is_some() { Cause::Absent } else { Cause::Unidentified };
-    named.find(|id| has_traces(*id)).ok_or(Fate::SetAside(cause))
+    named.find(|id| has_traces(*id)).ok_or(Disposal::SetAside(cause))
 }
 
 fn resemble(a: TopicId, b: TopicId) -> bool {
@@ -94,7 +98,7 @@ mod tests {
         [level, create(DELETED), delete, create(LIVE)].into_iter().fold(Image::empty("c", []), apply)
     }
 
-    fn identified(stored: Option<u128>, traces: &[u128]) -> Result<PartitionId, Fate> {
+    fn identified(stored: Option<u128>, traces: &[u128]) -> Result<PartitionId, Disposal> {
         let topic_id = stored.map(|bits| id(bits).topic_id);
         let dir = PartitionDir { path: "/t-0".into(), topic: "t".into(), partition: 0, topic_id };
         identify(&dir, &image(), |wanted| traces.iter().any(|bits| id(*bits) == wanted))
@@ -103,15 +107,15 @@ mod tests {
     #[test]
     fn only_a_remembered_deletion_destroys_a_directory() {
         assert_eq!(identified(Some(LIVE), &[]), Ok(id(LIVE)));
-        assert_eq!(identified(Some(DELETED), &[DELETED]), Err(Fate::Destroy(DeleteReason::TopicDeleted)));
-        assert_eq!(identified(Some(OTHER), &[LIVE]), Err(Fate::SetAside(Cause::Absent)));
+        assert_eq!(identified(Some(DELETED), &[DELETED]), Err(Disposal::Destroy(DeleteReason::TopicDeleted)));
+        assert_eq!(identified(Some(OTHER), &[LIVE]), Err(Disposal::SetAside(Cause::Absent)));
     }
 
     #[test]
     fn a_damaged_id_is_recognised_only_if_the_replica_has_been_open_here() {
         assert_eq!(identified(None, &[LIVE]), Ok(id(LIVE)));
         assert_eq!(identified(Some(LIVE ^ 4), &[LIVE]), Ok(id(LIVE)));
-        assert_eq!(identified(None, &[DELETED]), Err(Fate::SetAside(Cause::Unidentified)));
-        assert_eq!(identified(Some(LIVE ^ 4), &[]), Err(Fate::SetAside(Cause::Absent)));
+        assert_eq!(identified(None, &[DELETED]), Err(Disposal::SetAside(Cause::Unidentified)));
+        assert_eq!(identified(Some(LIVE ^ 4), &[]), Err(Disposal::SetAside(Cause::Absent)));
     }
 }

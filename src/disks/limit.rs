@@ -9,7 +9,7 @@ use config::broker::BrokerConfig;
 use metadata::controller::balancer::DiskSpace;
 use storage::disk::Space;
 
-/// The distance of the low mark from the limit.
+/// The distance of the low-water mark from the limit.
 const MARGIN_PERCENT: u64 = 5;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,7 +23,7 @@ pub(crate) struct Limit {
 pub(super) enum Usage {
     #[default]
     Low,
-    /// Above the low mark: other directories get the new replicas.
+    /// Above the low-water mark: other directories get the new replicas.
     High,
     /// The limit was reached: the oldest segments are deleted.
     Deleting,
@@ -45,13 +45,13 @@ impl Limit {
         part(space, self.percent)
     }
 
-    /// The part of the space that the balancer may fill: that below the low mark.
+    /// The part of the space that the balancer may fill: that below the low-water mark.
     pub(crate) fn usable(self, space: DiskSpace) -> DiskSpace {
         let total_bytes = space.total_bytes / 100 * self.low_percent();
         DiskSpace { total_bytes, free_bytes: space.free_bytes.saturating_sub(space.total_bytes - total_bytes) }
     }
 
-    /// The space in use above the low mark.
+    /// The space in use above the low-water mark.
     pub(super) fn excess_bytes(self, space: Space) -> u64 {
         used_bytes(space).saturating_sub(part(space, self.low_percent()))
     }
@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn the_balancer_sees_only_the_space_below_the_low_mark() {
+    fn the_balancer_sees_only_the_space_below_the_low_water_mark() {
         let usable =
             |free_bytes| Limit { percent: 55, deletes: true }.usable(DiskSpace { total_bytes: 1000, free_bytes });
         assert_eq!([800, 300].map(usable).map(|it| (it.total_bytes, it.free_bytes)), [(500, 300), (500, 0)]);
@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn the_policy_applies_from_the_limit_down_to_the_low_mark() {
+    fn the_policy_applies_from_the_limit_down_to_the_low_water_mark() {
         assert_eq!(usages(false, [85, 89, 90, 86, 85, 86]), [Low, High, Refusing, Refusing, Low, High]);
         assert_eq!(usages(true, [89, 90, 94, 86, 85]), [High, Deleting, Deleting, Deleting, Low]);
     }

@@ -8,7 +8,7 @@
 //! *Invariants*: step 3 comes only if the shard has applied metadata in which the replica may not lead, in a leader epoch
 //! in which it has never followed, or if the replica has never followed at all. So nothing that it has acknowledged counts any more. Otherwise the replica follows
 //! again, and the move is tried later.
-//! *Why* wishes are not stored: after a restart the replica is whole in one directory, and the operator can ask again.
+//! *Why* requests are not stored: after a restart the replica is whole in one directory, and the operator can ask again.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -37,7 +37,7 @@ const COPIES_MAX: usize = 4;
 type Moves = Vec<(PartitionId, Uuid)>;
 
 #[derive(Clone, Copy)]
-pub(super) struct Wish {
+pub(super) struct MoveRequest {
     pub(super) to: Uuid,
     /// The directory that the replica has left; `None`: the copy has not begun.
     left: Option<Uuid>,
@@ -45,16 +45,17 @@ pub(super) struct Wish {
 
 impl Directories {
     /// Notes the directory for a replica that is here, or is yet to come.
-    pub(crate) fn wish(&self, id: Option<PartitionId>, path: &Path) -> Result<(), MoveError> {
+    pub(crate) fn request_move(&self, id: Option<PartitionId>, path: &Path) -> Result<(), MoveError> {
         let (image, me) = (self.node.image(), self.setup.config.process.node_id);
         let dir = self.all.iter().find(|dir| dir.path == path).ok_or(MoveError::NoDirectory)?;
         let to = dir.working().ok_or(MoveError::Storage)?.identity().directory_id;
         let (id, partition) = id.and_then(|id| Some((id, image.partition(id)?))).ok_or(MoveError::NoReplica)?;
         let is_placed = !self.keeps_places || self.places.borrow().replicas.contains_key(&id);
-        let (is_here, wishes) = (partition.replicas.contains(&me) && is_placed, &mut self.wishes.borrow_mut());
+        let (is_here, move_requests) =
+            (partition.replicas.contains(&me) && is_placed, &mut self.move_requests.borrow_mut());
         if is_here && self.place_of(id) == to {
-            if wishes.get(&id).is_some_and(|wish| wish.to != to) {
-                wishes.remove(&id);
+            if move_requests.get(&id).is_some_and(|request| request.to != to) {
+                move_requests.remove(&id);
             }
             return Ok(());
         }
@@ -68,16 +69,16 @@ impl Directories {
             return Err(MoveError::TooFewReplicas);
         }
         if self.all.len() > 1 {
-            wishes.insert(id, Wish { to, left: None });
+            move_requests.insert(id, MoveRequest { to, left: None });
         }
         is_here.then_some(()).ok_or(MoveError::NoReplica)
     }
 
     pub(crate) fn moves(&self) -> BTreeMap<PartitionId, DirectoryMove> {
-        let wishes = self.wishes.borrow();
-        let moves = wishes.iter().map(|(id, wish)| {
-            let from = wish.left.unwrap_or_else(|| self.place_of(*id));
-            (*id, DirectoryMove { from, to: wish.to, has_begun: wish.left.is_some() })
+        let move_requests = self.move_requests.borrow();
+        let moves = move_requests.iter().map(|(id, request)| {
+            let from = request.left.unwrap_or_else(|| self.place_of(*id));
+            (*id, DirectoryMove { from, to: request.to, has_begun: request.left.is_some() })
         });
         moves.filter(|(_, it)| it.from != it.to).collect()
     }
@@ -118,35 +119,36 @@ impl Directories {
         }
     }
 
-    /// Forgets the wishes that are met or cannot be, and returns those that may begin now: of new replicas, and of
+    /// Forgets the requests that are met or cannot be, and returns those that may begin now: of new replicas, and of
     /// others.
     fn next_moves(&self, image: &Image) -> (Moves, Moves) {
-        let (me, wishes) = (self.setup.config.process.node_id, &mut self.wishes.borrow_mut());
-        wishes.retain(|id, wish| {
+        let (me, move_requests) = (self.setup.config.process.node_id, &mut self.move_requests.borrow_mut());
+        move_requests.retain(|id, request| {
             let Some(partition) = image.partition(*id).filter(|it| !it.offline.contains(&me)) else { return false };
-            let is_over = match (partition.replicas.contains(&me), wish.left) {
+            let is_over = match (partition.replicas.contains(&me), request.left) {
                 (true, Some(_)) => !partition.is_behind_on(me),
                 (true, None) => match self.places.borrow().replicas.get(id) {
-                    Some(place) if *place != wish.to && self.has_too_few_replicas(image, *id, partition) => {
+                    Some(place) if *place != request.to && self.has_too_few_replicas(image, *id, partition) => {
                         let topic = image.topic(id.topic_id).map_or("", |topic| &topic.name);
                         let why = MoveError::TooFewReplicas;
                         tracing::warn!("{topic}-{} stays in its data directory: {why}", id.partition);
                         true
                     }
-                    place => place == Some(&wish.to),
+                    place => place == Some(&request.to),
                 },
                 (false, left) => left.is_some(),
             };
-            !is_over && self.works(wish.to)
+            !is_over && self.works(request.to)
         });
-        let copying = wishes.iter().filter(|(id, wish)| wish.left.is_some() && !self.is_new(image, **id)).count();
+        let copying =
+            move_requests.iter().filter(|(id, request)| request.left.is_some() && !self.is_new(image, **id)).count();
         let is_due = |id: PartitionId| {
             let is_spare = |it: &Partition| can_do_without(it, me, self.min_insync_replicas(image, id));
             self.places.borrow().replicas.contains_key(&id) && image.partition(id).is_some_and(is_spare)
         };
-        let due = wishes.iter().filter(|(id, wish)| wish.left.is_none() && is_due(**id));
+        let due = move_requests.iter().filter(|(id, request)| request.left.is_none() && is_due(**id));
         let (new, mut established): (Moves, Moves) =
-            due.map(|(id, wish)| (*id, wish.to)).partition(|(id, _)| self.is_new(image, *id));
+            due.map(|(id, request)| (*id, request.to)).partition(|(id, _)| self.is_new(image, *id));
         established.truncate(COPIES_MAX.saturating_sub(copying));
         (new, established)
     }
@@ -175,8 +177,8 @@ impl Directories {
                     && self.node.acted_on() >= image.version()
             }
         };
-        let is_wished = self.wishes.borrow().get(&id).is_some_and(|wish| wish.to == to);
-        if !is_wished || !image.partition(id).is_some_and(is_released) {
+        let is_requested = self.move_requests.borrow().get(&id).is_some_and(|request| request.to == to);
+        if !is_requested || !image.partition(id).is_some_and(is_released) {
             return;
         }
         let mut places = Places::clone(&self.places.borrow());
@@ -189,9 +191,9 @@ impl Directories {
                 places.paths[&to].display()
             );
             self.places.replace(Arc::new(places));
-            // The operator may have changed the wish meanwhile.
-            if let Some(wish) = self.wishes.borrow_mut().get_mut(&id).filter(|wish| wish.to == to) {
-                wish.left = Some(from);
+            // The operator may have changed the request meanwhile.
+            if let Some(request) = self.move_requests.borrow_mut().get_mut(&id).filter(|request| request.to == to) {
+                request.left = Some(from);
             }
         }
     }

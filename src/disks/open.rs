@@ -62,8 +62,19 @@ impl Directories {
         places.paths.extend(all.iter().filter_map(|dir| Some((dir.id()?, dir.path.clone()))));
         setup.metrics.directories.get_or_init(|| all.iter().map(|dir| dir.metrics.clone()).collect());
         let (world, setup, places) = (world.clone(), setup.clone(), RefCell::new(Arc::new(places)));
-        let (placing, wishes, asides, looked) = Default::default();
-        Ok(Rc::new(Directories { world, setup, node, all, keeps_places, places, placing, wishes, asides, looked }))
+        let (placing, move_requests, asides, looked) = Default::default();
+        Ok(Rc::new(Directories {
+            world,
+            setup,
+            node,
+            all,
+            keeps_places,
+            places,
+            placing,
+            move_requests,
+            asides,
+            looked,
+        }))
     }
 }
 

@@ -104,15 +104,15 @@ impl Directories {
         let mut spread = Spread::new(self.candidates(image), counts, siblings);
         let map = ShardMap::local(image, self.setup.config.process.node_id, self.setup.shards);
         for id in new {
-            let wished = self
-                .wishes
+            let requested = self
+                .move_requests
                 .borrow()
                 .get(id)
-                .map(|wish| wish.to)
+                .map(|request| request.to)
                 .or(self.asides.place_of(*id))
                 .filter(|to| self.works(*to));
             let shard = map.shard_of(*id, image.partition(*id));
-            let directory = wished.unwrap_or_else(|| spread.add(id.topic_id, shard));
+            let directory = requested.unwrap_or_else(|| spread.add(id.topic_id, shard));
             places.replicas.insert(*id, directory);
             *counts.entry(directory).or_default() += 1;
         }

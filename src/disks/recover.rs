@@ -9,7 +9,7 @@ use mesh::message::DirectoryStart;
 use metadata::image::Image;
 use model::PartitionId;
 use storage::checkpoints::{self, Loaded};
-use storage::data_dir::aside::Fate;
+use storage::data_dir::aside::Disposal;
 use storage::data_dir::{DataDir, DataDirError};
 use storage::disk::{DiskError, FsFacts};
 use storage::epoch_journal::{self, Replayed};
@@ -105,7 +105,7 @@ impl Directories {
         let (homes, unknown) = identify::sort(data_dir, image, has_traces).await?;
         if !self.setup.config.injected.log.skip_replay {
             // The newest records of a directory that will be set aside may be in a journal, too.
-            let kept = unknown.iter().filter(|(_, fate)| matches!(fate, Fate::SetAside(_)));
+            let kept = unknown.iter().filter(|(_, disposal)| matches!(disposal, Disposal::SetAside(_)));
             let kept = kept.filter_map(|(dir, _)| Some((dir.id()?, dir.path.clone())));
             let checkpointed =
                 |id: &_| loaded.checkpoints.get(id).map_or(0, |it| it.recovery_point.max(it.high_watermark));
@@ -114,8 +114,8 @@ impl Directories {
                 tracing::info!("replayed {bytes} bytes from the shards' journals into their logs");
             }
         }
-        for (dir, fate) in &unknown {
-            data_dir.retire_unflushed(&dir.path, *fate, self.unique()).await?;
+        for (dir, disposal) in &unknown {
+            data_dir.retire_unflushed(&dir.path, *disposal, self.unique()).await?;
         }
         if !unknown.is_empty() {
             data_dir.flush_retired().await?;
@@ -131,8 +131,8 @@ impl Directories {
         Ok(Recovered { data_dir: data_dir.clone(), facts, homes, loaded, replayed })
     }
 
-    pub(super) async fn retire(&self, data_dir: &DataDir, path: &Path, fate: Fate) -> Result<(), DataDirError> {
-        data_dir.retire(path, fate, self.unique()).await.map(drop)
+    pub(super) async fn retire(&self, data_dir: &DataDir, path: &Path, disposal: Disposal) -> Result<(), DataDirError> {
+        data_dir.retire(path, disposal, self.unique()).await.map(drop)
     }
 
     fn unique(&self) -> (i64, u64) {

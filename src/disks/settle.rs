@@ -12,7 +12,7 @@ use std::sync::Arc;
 use metadata::controller::MissingLog;
 use metadata::image::Image;
 use runtime::shortage;
-use storage::data_dir::aside::{Cause, Fate};
+use storage::data_dir::aside::{Cause, Disposal};
 use storage::data_dir::places::Places;
 use storage::disk::DiskError;
 
@@ -91,7 +91,7 @@ impl Directories {
         let copies: Vec<_> = dir.homes.extract_if(.., |id, _| elsewhere(id).is_some()).collect();
         for (id, path) in copies {
             if elsewhere(&id).is_some_and(|directory| self.works(directory))
-                && let Err(error) = self.retire(&dir.data_dir, &path, Fate::SetAside(Cause::Stray)).await
+                && let Err(error) = self.retire(&dir.data_dir, &path, Disposal::SetAside(Cause::Stray)).await
             {
                 tracing::warn!("cannot set {} aside: {error}", path.display());
             }

@@ -138,7 +138,7 @@ async fn start(world: &World, setup: &Setup, mesh: &Mesh, control: &OnceCell<Ser
     }
     let interval = Duration::from_millis(setup.config.broker.broker_heartbeat_interval_ms);
     // Other members may have shown only by now that the directory is a copy.
-    let me = BrokerRegistration { is_copy: node.standing().is_copy, ..me };
+    let me = BrokerRegistration { is_copy: node.status().is_copy, ..me };
     let session =
         Session::begin(&world.rt, node.clone(), forwarding.clone(), me, interval, setup.metrics.clone()).await?;
     node.on_registered().await;
@@ -227,7 +227,7 @@ fn serve(
             rt.spawn(async move { caller.reply::<AwaitCurrent>(control.await_current().await) });
         }
         MetadataRequest::MoveReplicas(MoveReplicas(moves)) => {
-            caller.reply::<MoveReplicas>(moves.iter().map(|(id, path)| directories.wish(*id, path)).collect());
+            caller.reply::<MoveReplicas>(moves.iter().map(|(id, path)| directories.request_move(*id, path)).collect());
         }
         MetadataRequest::ListMoves(ListMoves) => caller.reply::<ListMoves>(directories.moves()),
         MetadataRequest::ListAside(ListAside) => {

@@ -41,9 +41,9 @@ const RECORDS_PER_WRITE_MAX: usize = (64 << 10) / RECORD_BYTES;
 /// Changes by partition, oldest first.
 pub type EpochChanges = BTreeMap<PartitionId, Vec<EpochChange>>;
 
-/// A position in the sequence of changes passed to [`EpochJournal::queue`].
+/// A log sequence number (LSN): a position in the sequence of changes passed to [`EpochJournal::queue`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Mark(u64);
+pub struct EpochLsn(u64);
 
 /// What [`replay`] found in the journals from earlier runs of the broker.
 #[derive(Debug)]
@@ -118,8 +118,8 @@ struct State {
     needed: BTreeMap<PartitionId, Vec<Needed>>,
     /// Changes that are not durable yet.
     queued: VecDeque<(PartitionId, EpochChange)>,
-    queued_to: Mark,
-    durable_to: Mark,
+    queued_to: EpochLsn,
+    durable_to: EpochLsn,
     failed: Option<DiskError>,
     writing: bool,
 }
@@ -162,7 +162,7 @@ impl EpochJournal {
 
     /// Queues changes. Call it when the leader epochs of a log change, and use the new ones only after
     /// [`EpochJournal::durable`]. A change that equals the partition's last one is not queued again.
-    pub fn queue(&self, changes: impl IntoIterator<Item = (PartitionId, EpochChange)>) -> Mark {
+    pub fn queue(&self, changes: impl IntoIterator<Item = (PartitionId, EpochChange)>) -> EpochLsn {
         let state = &mut *self.state.borrow_mut();
         for (id, change) in changes {
             change.check();
@@ -175,9 +175,9 @@ impl EpochJournal {
         state.queued_to
     }
     /// Call this after opening a log, with its recovery point and the changes that [`unrecorded`] returned. These
-    /// replace the changes that the journal keeps for the log. If any are not durable yet, returns the mark to wait for
+    /// replace the changes that the journal keeps for the log. If any are not durable yet, returns the LSN to wait for
     /// before using the log.
-    pub fn opened(&self, id: PartitionId, unrecorded: &[EpochChange], recovery_point: i64) -> Option<Mark> {
+    pub fn opened(&self, id: PartitionId, unrecorded: &[EpochChange], recovery_point: i64) -> Option<EpochLsn> {
         let state = &mut *self.state.borrow_mut();
         let before: Vec<EpochChange> =
             state.needed.remove(&id).into_iter().flatten().map(|needed| needed.change).collect();
@@ -192,17 +192,17 @@ impl EpochJournal {
         state.queued.iter().any(|(queued, _)| *queued == id).then_some(state.queued_to)
     }
     /// The position after the last queued change: [`EpochJournal::durable`] can wait for it.
-    pub fn mark(&self) -> Mark {
+    pub fn end_lsn(&self) -> EpochLsn {
         self.state.borrow().queued_to
     }
-    /// Waits until all changes up to `mark` are durable, with as few writes as possible. The caller must not drop the
+    /// Waits until all changes up to `lsn` are durable, with as few writes as possible. The caller must not drop the
     /// future before it completes. An error is final, except for a shortage ([`DiskErrorReason::is_shortage`]), after
     /// which the caller may try again.
-    pub async fn durable(&self, mark: Mark) -> Result<(), DiskError> {
-        assert!(mark <= self.mark(), "a mark of another journal");
+    pub async fn durable(&self, lsn: EpochLsn) -> Result<(), DiskError> {
+        assert!(lsn <= self.end_lsn(), "an LSN of another journal");
         let done = || {
             let state = self.state.borrow();
-            state.failed.clone().map(Err).or_else(|| (state.durable_to >= mark).then_some(Ok(())))
+            state.failed.clone().map(Err).or_else(|| (state.durable_to >= lsn).then_some(Ok(())))
         };
         while done().is_none() {
             let mut tail = self.tail.lock().await;

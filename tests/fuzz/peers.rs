@@ -33,7 +33,7 @@ fn fuzz_a_hello_and_its_answer_are_read_or_refused() {
         node: BrokerId(2),
         directory_id: Uuid::from_u128(8),
         supports: Supported::OURS,
-        standing: Some(Box::default()),
+        status: Some(Box::default()),
     };
     let samples = [
         hello(Purpose::Raft).to_bytes(),

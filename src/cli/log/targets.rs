@@ -37,6 +37,7 @@ const TARGETS: &[(&str, &str)] = &[
     ("shard", "chronik::shard"),
     ("cluster::quorum::member_stream", "chronik::metadata::quorum::voter_stream"),
     ("cluster::quorum::outage", "chronik::metadata::quorum::voter_stream"),
+    ("cluster::node::machine::restore", "chronik::metadata::node::machine::standing"),
     ("cluster::peer", "chronik::peer"),
     ("cluster", "chronik::metadata"),
     ("metrics", "chronik::metrics"),

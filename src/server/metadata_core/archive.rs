@@ -16,7 +16,7 @@ use cluster::node::Node;
 use cluster::quorum::Peers;
 use cluster::raft_log::recovery::Survivor;
 use cluster::raft_log::{Identity, open};
-use metadata::image::{Image, Kinship};
+use metadata::image::{HistoryRelation, Image};
 use runtime::Rt;
 use storage::disk::Disk;
 
@@ -29,13 +29,13 @@ const POLL: Duration = Duration::from_millis(20);
 /// `dir`.
 pub(super) async fn take_newer(peers: &Peers, disk: &Disk, dir: &Path, identity: &Identity, archive: &Archive) {
     let taken = async {
-        let Some(current) = peers.current_standing(&identity.cluster_id).await else { return Ok(None) };
+        let Some(current) = peers.current_status(&identity.cluster_id).await else { return Ok(None) };
         let last = open::last_index(disk, dir).await.map_err(|error| error.to_string())?;
         let (archive, indexes) = (archive.of(&current.history), last + 1..=current.applied.index);
         let Some(newer) = on_own_thread(&peers.rt, move || archive.newest_in(indexes)).await? else { return Ok(None) };
         let bytes = newer.image.clone();
         let image = peers.rt.unblock(move || Image::from_bytes(&bytes)).await.map_err(|error| error.to_string())?;
-        if current.kinship_to(&image) != Kinship::Same {
+        if current.relation_to(&image) != HistoryRelation::Same {
             return Err(format!("the one at {} is of another history than the cluster's", newer.index));
         }
         if !Survivor::read(disk, dir, identity).await.map_err(|error| error.to_string())?.is_continued_by(&image) {

@@ -162,8 +162,8 @@ impl PeerListener {
 
     async fn serve_bootstrap(&self, incoming: Incoming, local: &Local) -> Result<(), IncomingError> {
         let hello = incoming.hello.clone();
-        let standing = self.group.get().map(|(transport, _)| transport.standing());
-        let (read, write) = incoming.welcome_with(local, standing).await?;
+        let status = self.group.get().map(|(transport, _)| transport.status());
+        let (read, write) = incoming.welcome_with(local, status).await?;
         if let Err(error) = self.bootstrap.serve(&hello, read, write).await {
             self.rt.die(&error.to_string());
         }

@@ -60,7 +60,7 @@ impl Cause {
 
 /// What becomes of a directory that the broker no longer uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fate {
+pub enum Disposal {
     Destroy(DeleteReason),
     SetAside(Cause),
 }
@@ -83,8 +83,8 @@ pub struct Aside {
 impl DataDir {
     /// Durably renames a partition's directory, so that it is no longer found as a partition. `unique` is the wall-clock
     /// time in ms and a random number. Returns false if there is no such directory.
-    pub async fn retire(&self, dir: &Path, fate: Fate, unique: (i64, u64)) -> Result<bool, DataDirError> {
-        let was_there = self.retire_unflushed(dir, fate, unique).await?;
+    pub async fn retire(&self, dir: &Path, disposal: Disposal, unique: (i64, u64)) -> Result<bool, DataDirError> {
+        let was_there = self.retire_unflushed(dir, disposal, unique).await?;
         if was_there {
             self.flush_retired().await?;
         }
@@ -97,10 +97,15 @@ impl DataDir {
     }
 
     /// Like [`DataDir::retire`], but durable only after [`DataDir::flush_retired`], which many directories can share.
-    pub async fn retire_unflushed(&self, dir: &Path, fate: Fate, unique: (i64, u64)) -> Result<bool, DataDirError> {
-        let cause = match fate {
-            Fate::Destroy(reason) => return self.destroy(dir, reason, unique).await,
-            Fate::SetAside(cause) => cause,
+    pub async fn retire_unflushed(
+        &self,
+        dir: &Path,
+        disposal: Disposal,
+        unique: (i64, u64),
+    ) -> Result<bool, DataDirError> {
+        let cause = match disposal {
+            Disposal::Destroy(reason) => return self.destroy(dir, reason, unique).await,
+            Disposal::SetAside(cause) => cause,
         };
         // If this fails, the next start or the next reader does it.
         let _ = reuse::cut_left(&self.disk, dir, &reuse::Durable::ALL).await;
@@ -118,14 +123,14 @@ impl DataDir {
         &self,
         topic: &str,
         id: PartitionId,
-        fate: Fate,
+        disposal: Disposal,
         unique: (i64, u64),
     ) -> Result<bool, DataDirError> {
         let path = self.partition_path(topic, id.partition);
         // The replica may come back, and must then not take its directory for granted.
         self.found.borrow_mut().remove(&id);
         match read_topic_id(&self.disk, &path).await? {
-            Some(found) if found == id.topic_id => self.retire_unflushed(&path, fate, unique).await,
+            Some(found) if found == id.topic_id => self.retire_unflushed(&path, disposal, unique).await,
             Some(_) | None => Ok(false),
         }
     }

@@ -3,7 +3,7 @@
 use model::{PartitionId, TopicId};
 use uuid::Uuid;
 
-use super::aside::{Cause, Fate};
+use super::aside::{Cause, Disposal};
 use super::*;
 use crate::destroy::DeleteReason;
 use crate::disk::{Fault, FaultOn, OpenMode, SimDisk, SimDiskOptions, sim_block_on};
@@ -215,7 +215,7 @@ fn a_partition_that_was_found_at_the_start_is_not_looked_for_again() {
 
         let path = create(&dir, "moved", partition(2, 0)).await.unwrap();
         let shard = DataDir::attach(&disk, dir.path(), dir.identity(), [partition(2, 0)].into());
-        shard.retire_partition("moved", partition(2, 0), Fate::SetAside(Cause::Stray), (0, 1)).await.unwrap();
+        shard.retire_partition("moved", partition(2, 0), Disposal::SetAside(Cause::Stray), (0, 1)).await.unwrap();
         assert!(!disk.exists(&path).await.unwrap());
         assert!(!shard.partition("moved", partition(2, 0)).await.unwrap().is_made(), "the replica comes back");
     });
@@ -237,14 +237,14 @@ fn a_partition_directory_with_an_unreadable_id_belongs_to_no_topic() {
 #[test]
 fn only_a_destroyed_directory_is_removed() {
     let (sim, disk) = new_disk(1);
-    let (long, deleted) = ("x-1".repeat(83), Fate::Destroy(DeleteReason::TopicDeleted));
+    let (long, deleted) = ("x-1".repeat(83), Disposal::Destroy(DeleteReason::TopicDeleted));
     sim_block_on(&sim, async {
         let dir = open(&disk).await.unwrap();
-        let (absent, stray) = (Fate::SetAside(Cause::Absent), Fate::SetAside(Cause::Stray));
-        for (topic, fate) in [("t", absent), (long.as_str(), stray), ("d", deleted), ("e", deleted)] {
+        let (absent, stray) = (Disposal::SetAside(Cause::Absent), Disposal::SetAside(Cause::Stray));
+        for (topic, disposal) in [("t", absent), (long.as_str(), stray), ("d", deleted), ("e", deleted)] {
             let path = create(&dir, topic, partition(1, 3)).await.unwrap();
-            assert_eq!(dir.retire(&path, fate, (1000, 5)).await, Ok(true));
-            assert_eq!(dir.retire(&path, fate, (1000, 5)).await, Ok(false), "nothing is there any more");
+            assert_eq!(dir.retire(&path, disposal, (1000, 5)).await, Ok(true));
+            assert_eq!(dir.retire(&path, disposal, (1000, 5)).await, Ok(false), "nothing is there any more");
         }
     });
     sim.crash(3);
@@ -268,7 +268,7 @@ fn a_directory_is_brought_back_under_a_new_id_or_stays_as_it_was() {
     sim_block_on(&sim, async {
         let (dir, new) = (open(&disk).await.unwrap(), partition(2, 0));
         let path = create(&dir, "t", partition(1, 3)).await.unwrap();
-        dir.retire(&path, Fate::SetAside(Cause::Overruled), (1000, 5)).await.unwrap();
+        dir.retire(&path, Disposal::SetAside(Cause::Overruled), (1000, 5)).await.unwrap();
         let aside = dir.list_aside().await.unwrap();
         dir.bring_back(&aside[0], "new", new).await.unwrap();
         assert_eq!(dir.partition_dirs().await.unwrap()[0].id(), Some(new));
@@ -285,7 +285,7 @@ fn an_unreadable_directory_that_is_set_aside_is_listed_with_the_others() {
         let dir = open(&disk).await.unwrap();
         for (topic, number) in [("bad", 1), ("good", 2)] {
             let path = create(&dir, topic, partition(number, 0)).await.unwrap();
-            dir.retire(&path, Fate::SetAside(Cause::Absent), (1000, 5)).await.unwrap();
+            dir.retire(&path, Disposal::SetAside(Cause::Absent), (1000, 5)).await.unwrap();
         }
         [FaultOn::Name, FaultOn::Read].into_iter().for_each(|on| sim.fail(Fault::every(on, "partitions/bad-0.")));
         let topic_ids = Vec::from_iter(dir.list_aside().await.unwrap().iter().map(|aside| aside.topic_id));

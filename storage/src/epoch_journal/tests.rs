@@ -79,8 +79,8 @@ fn durable_epoch_changes_survive_every_crash() {
         let (sim, disk) = new_disk(seed);
         sim_block_on(&sim, async {
             let journal = new_journal(&disk, EpochChanges::new()).await;
-            let marks = (0..3).map(|round| journal.queue((0..150).map(|p| (id(p), begin(round, round.into())))));
-            let all = marks.map(|mark| journal.durable(mark));
+            let lsns = (0..3).map(|round| journal.queue((0..150).map(|p| (id(p), begin(round, round.into())))));
+            let all = lsns.map(|lsn| journal.durable(lsn));
             futures_util::future::try_join_all(all).await.unwrap();
             journal.queue([(id(0), begin(9, 9))]);
         });
@@ -101,8 +101,8 @@ fn a_thousand_epochs_take_one_write_and_one_flush() {
         let journal = journal_of(&disk, 1, 0, 1 << 20, EpochChanges::new()).await;
         sim.fail(Fault::every(FaultOn::Write, "").after(1));
         sim.fail(Fault::every(FaultOn::Flush, "").after(1));
-        let mark = journal.queue((0..1000).map(|partition| (id(partition), begin(1, 0))));
-        let (one, other) = futures_util::join!(journal.durable(mark), journal.durable(mark));
+        let lsn = journal.queue((0..1000).map(|partition| (id(partition), begin(1, 0))));
+        let (one, other) = futures_util::join!(journal.durable(lsn), journal.durable(lsn));
         one.and(other).unwrap();
     });
 }
@@ -113,12 +113,12 @@ fn a_crash_during_a_write_keeps_durable_changes_and_reports_no_damage() {
         let (sim, disk) = new_disk(seed);
         let journal = sim_block_on(&sim, async {
             let journal = new_journal(&disk, EpochChanges::new()).await;
-            let mark = journal.queue((0..30).map(|partition| (id(partition), begin(1, 0))));
-            journal.durable(mark).await.unwrap();
+            let lsn = journal.queue((0..30).map(|partition| (id(partition), begin(1, 0))));
+            journal.durable(lsn).await.unwrap();
             journal
         });
-        let mark = journal.queue((0..500).map(|partition| (id(partition), begin(2, 5))));
-        let mut write = Box::pin(journal.durable(mark));
+        let lsn = journal.queue((0..500).map(|partition| (id(partition), begin(2, 5))));
+        let mut write = Box::pin(journal.durable(lsn));
         assert!(write.as_mut().poll(&mut std::task::Context::from_waker(std::task::Waker::noop())).is_pending());
         sim.crash(seed);
         drop(write);
@@ -137,8 +137,8 @@ fn a_full_journal_keeps_changes_that_are_in_no_log_checkpoint() {
         journal.durable(kept).await.unwrap();
         journal.forget(id(501));
         for epoch in 1..2000 {
-            let mark = journal.queue([(id(epoch % 3), begin(epoch, epoch.into()))]);
-            journal.durable(mark).await.unwrap();
+            let lsn = journal.queue([(id(epoch % 3), begin(epoch, epoch.into()))]);
+            journal.durable(lsn).await.unwrap();
             journal.on_recovery_point(id(epoch % 3), i64::from(epoch) + 1);
         }
         let bytes = disk.list(&Path::new(DIR).join("epochs")).await.unwrap()[0].bytes;
@@ -159,7 +159,7 @@ fn a_journal_grows_when_more_is_live_than_it_was_made_for() {
         for partition in 0..5000 {
             journal.queue([(id(partition), begin(1, 1))]);
         }
-        journal.durable(journal.mark()).await.unwrap();
+        journal.durable(journal.end_lsn()).await.unwrap();
     });
     sim.crash(1);
     assert_eq!(sim_block_on(&sim, replayed(&disk)).changes.len(), 5000);
@@ -179,8 +179,8 @@ fn a_journal_is_written_anew_once_most_of_it_is_outdated() {
         };
         for epoch in 0..20 {
             let start_offset = i64::from(epoch) * 10;
-            let mark = journal.queue(partitions.clone().map(|partition| (id(partition), begin(epoch, start_offset))));
-            journal.durable(mark).await.unwrap();
+            let lsn = journal.queue(partitions.clone().map(|partition| (id(partition), begin(epoch, start_offset))));
+            journal.durable(lsn).await.unwrap();
             // A recovery point at an epoch's start does not prove that the checkpoint has the epoch, which may have
             // begun later.
             partitions.clone().for_each(|partition| journal.on_recovery_point(id(partition), start_offset));
@@ -193,8 +193,8 @@ fn a_journal_is_written_anew_once_most_of_it_is_outdated() {
         journal.shrink().await.unwrap();
         assert_eq!(records().await, 8000, "so few are read at once");
         for epoch in 20..23 {
-            let mark = journal.queue(partitions.clone().map(|partition| (id(partition), begin(epoch, 200))));
-            journal.durable(mark).await.unwrap();
+            let lsn = journal.queue(partitions.clone().map(|partition| (id(partition), begin(epoch, 200))));
+            journal.durable(lsn).await.unwrap();
         }
         journal.retain(|id| id.partition < 10);
         journal.shrink().await.unwrap();
@@ -216,8 +216,8 @@ fn a_journal_of_any_size_is_read() {
         let bytes = crate::disk::SMALL_FILE_BYTES_MAX + 3 * BLOCK_BYTES as u64;
         let journal = journal_of(&disk, 1, 0, bytes, EpochChanges::new()).await;
         for round in 0..40 {
-            let mark = journal.queue((0..1600).map(|partition| (id(partition), begin(round, round.into()))));
-            journal.durable(mark).await.unwrap();
+            let lsn = journal.queue((0..1600).map(|partition| (id(partition), begin(round, round.into()))));
+            journal.durable(lsn).await.unwrap();
         }
         replayed(&disk).await.changes
     });
@@ -244,9 +244,9 @@ fn an_open_log_needs_only_what_its_own_checkpoint_lacks() {
         });
         journal.on_recovery_point(id(1), 21);
         assert!(!journal.state.borrow().needed.contains_key(&id(1)), "it was written with the new recovery point");
-        let mark = journal.opened(id(2), &[cut(5), begin(4, 5)], 5).expect("it is to be recorded");
-        assert_eq!(journal.opened(id(2), &[cut(5), begin(4, 5)], 5), Some(mark), "who tries again waits for the same");
-        journal.durable(mark).await.unwrap();
+        let lsn = journal.opened(id(2), &[cut(5), begin(4, 5)], 5).expect("it is to be recorded");
+        assert_eq!(journal.opened(id(2), &[cut(5), begin(4, 5)], 5), Some(lsn), "who tries again waits for the same");
+        journal.durable(lsn).await.unwrap();
         needed
     });
     assert_eq!(needed, [1, 3, 3]);
@@ -259,8 +259,8 @@ fn the_shard_count_may_change_between_starts() {
     sim_block_on(&sim, async {
         for shard in 0..3 {
             let journal = journal_of(&disk, 1, shard, BYTES, EpochChanges::new()).await;
-            let mark = journal.queue([(id(shard as i32), begin(1, 0))]);
-            journal.durable(mark).await.unwrap();
+            let lsn = journal.queue([(id(shard as i32), begin(1, 0))]);
+            journal.durable(lsn).await.unwrap();
         }
     });
     sim.crash(1);
@@ -271,8 +271,8 @@ fn the_shard_count_may_change_between_starts() {
         let again = replayed(&disk).await;
         assert_eq!(again.changes.len(), 3, "both generations say the same");
         remove_replayed(&disk, path, 2).await.unwrap();
-        let mark = journal.queue([(id(0), cut(0)), (id(0), begin(2, 0))]);
-        journal.durable(mark).await.unwrap();
+        let lsn = journal.queue([(id(0), cut(0)), (id(0), begin(2, 0))]);
+        journal.durable(lsn).await.unwrap();
     });
     sim.crash(2);
     let last = sim_block_on(&sim, replayed(&disk));
@@ -285,17 +285,17 @@ fn a_failed_write_is_final_and_a_full_disk_is_not() {
     let (sim, disk) = new_disk(1);
     sim_block_on(&sim, async {
         let journal = new_journal(&disk, EpochChanges::new()).await;
-        let mark = journal.queue((0..3000).map(|partition| (id(partition), begin(1, 0))));
+        let lsn = journal.queue((0..3000).map(|partition| (id(partition), begin(1, 0))));
         sim.set_capacity_bytes(Some(BYTES));
-        assert_eq!(journal.durable(mark).await.unwrap_err().reason, DiskErrorReason::NoSpace);
+        assert_eq!(journal.durable(lsn).await.unwrap_err().reason, DiskErrorReason::NoSpace);
         sim.set_capacity_bytes(None);
-        journal.durable(mark).await.unwrap();
+        journal.durable(lsn).await.unwrap();
         sim.fail(Fault::next(FaultOn::Flush, "epochs"));
-        let mark = journal.queue([(id(0), begin(2, 0))]);
-        let error = journal.durable(mark).await.unwrap_err();
+        let lsn = journal.queue([(id(0), begin(2, 0))]);
+        let error = journal.durable(lsn).await.unwrap_err();
         assert_eq!(error.operation, "flush");
         assert_eq!(
-            journal.durable(mark).await.unwrap_err(),
+            journal.durable(lsn).await.unwrap_err(),
             error,
             "the disk is well again, but nobody knows what it lost"
         );
@@ -313,12 +313,12 @@ fn a_start_on_a_full_disk_keeps_old_changes_and_makes_its_file_later() {
     sim_block_on(&sim, async {
         let before = replayed(&disk).await;
         let journal = EpochJournal::new(&disk, Path::new(DIR), before.generation, 0, BYTES, before.changes);
-        journal.durable(journal.mark()).await.expect("what is carried over is durable");
+        journal.durable(journal.end_lsn()).await.expect("what is carried over is durable");
         let room = 3 * BLOCK_BYTES as u64;
         sim.set_capacity_bytes(Some(sim.used_bytes() + room));
-        let mark = journal.queue([(id(1), begin(2, 5))]);
-        assert_eq!(journal.queue([(id(1), begin(2, 5))]), mark, "who tries again waits for the same");
-        for error in [journal.make_file().await.unwrap_err(), journal.durable(mark).await.unwrap_err()] {
+        let lsn = journal.queue([(id(1), begin(2, 5))]);
+        assert_eq!(journal.queue([(id(1), begin(2, 5))]), lsn, "who tries again waits for the same");
+        for error in [journal.make_file().await.unwrap_err(), journal.durable(lsn).await.unwrap_err()] {
             assert_eq!(error.reason, DiskErrorReason::NoSpace);
         }
         assert_eq!(
@@ -329,7 +329,7 @@ fn a_start_on_a_full_disk_keeps_old_changes_and_makes_its_file_later() {
         assert_eq!(replayed(&disk).await.changes[&id(0)], [begin(1, 0)]);
         sim.set_capacity_bytes(None);
         journal.make_file().await.unwrap();
-        journal.durable(mark).await.unwrap();
+        journal.durable(lsn).await.unwrap();
         remove_replayed(&disk, Path::new(DIR), before.generation).await.unwrap();
     });
     sim.crash(1);
@@ -344,8 +344,8 @@ fn damage_is_reported_but_a_torn_end_is_not() {
     sim_block_on(&sim, async {
         let journal = journal_of(&disk, 1, 0, 1 << 20, EpochChanges::new()).await;
         for round in 0..3 {
-            let mark = journal.queue((0..1500).map(|partition| (id(partition), begin(round, round.into()))));
-            journal.durable(mark).await.unwrap();
+            let lsn = journal.queue((0..1500).map(|partition| (id(partition), begin(round, round.into()))));
+            journal.durable(lsn).await.unwrap();
         }
     });
     let whole = sim.file_bytes(&path).unwrap();

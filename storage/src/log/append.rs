@@ -103,7 +103,7 @@ impl Log {
         if self.producers.inherit(snapshot, self.log_end_offset)? {
             (self.saved.is_awaited, self.has_chores) = (true, true);
             // An empty log has no directory for the snapshot yet.
-            self.retention.wants_plant |= !self.dir.is_made();
+            self.retention.wants_active_file |= !self.dir.is_made();
         }
         Ok(())
     }

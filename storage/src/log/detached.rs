@@ -13,7 +13,7 @@ use records::batch::BatchHeader;
 
 use super::file::{FileState, SegmentFile, segment_name};
 use super::files::{StoredSegment, first_offset};
-use super::oldest::MARK_EXTENSION;
+use super::oldest::MARKER_EXTENSION;
 use super::open::Found;
 use super::reuse::{Durable, cut_left};
 use super::save::EPOCHS_NAME;
@@ -76,7 +76,7 @@ async fn last_batch(file: &Rc<SegmentFile>) -> Result<Option<BatchHeader>, DiskE
 /// epochs in the batches. Durable with the next flush of `dir`.
 pub(crate) async fn prepare(disk: &Disk, dir: &Path) -> Result<(), DiskError> {
     if let Some((base_offset, _)) = Found::new(&disk.list(dir).await?).segments.first() {
-        disk.replace_small(&dir.join(segment_name(*base_offset, MARK_EXTENSION)), &[]).await?;
+        disk.replace_small(&dir.join(segment_name(*base_offset, MARKER_EXTENSION)), &[]).await?;
     }
     disk.remove_if_there(&dir.join(EPOCHS_NAME)).await
 }

@@ -14,7 +14,7 @@ use super::file::FileState;
 use super::first_seen::NoteFirstSeen;
 use super::name::Name;
 use super::replace::Replace;
-use super::retain::{Plant, Remove};
+use super::retain::{CreateFile, Remove};
 use super::reuse::cut::Cut;
 use super::reuse::{Discard, Spare};
 use super::roll::Prepare;
@@ -50,7 +50,7 @@ enum Step {
     Cut(Cut),
     Discard(Discard),
     Replace(Box<Replace>),
-    Plant(Plant),
+    CreateFile(CreateFile),
     LoadAborts(Box<AbortsPlan>),
     Date(Date),
     NoteFirstSeen(NoteFirstSeen),
@@ -74,7 +74,7 @@ enum StepDone {
     Cut,
     Discard,
     Replace(Box<Replace>),
-    Plant,
+    CreateFile,
     LoadAborts(AbortsDone),
     Date(Date, Timestamps),
     NoteFirstSeen(NoteFirstSeen),
@@ -129,7 +129,7 @@ impl MaintenancePlan {
             Step::Cut(step) => step.execute().await.map(|()| StepDone::Cut),
             Step::Discard(step) => step.execute().await.map(|()| StepDone::Discard),
             Step::Replace(mut step) => step.execute().await.map(|()| StepDone::Replace(step)),
-            Step::Plant(step) => step.execute().await.map(|()| StepDone::Plant),
+            Step::CreateFile(step) => step.execute().await.map(|()| StepDone::CreateFile),
             Step::LoadAborts(step) => Ok(StepDone::LoadAborts(step.execute().await)),
             Step::Date(step) => step.execute().await.map(|timestamps| StepDone::Date(step, timestamps)),
             Step::NoteFirstSeen(step) => step.execute().await.map(|()| StepDone::NoteFirstSeen(step)),
@@ -209,7 +209,7 @@ impl Log {
         if let Some(step) = self.date_due() {
             return Some(Step::Date(step));
         }
-        self.plant_due().map(Step::Plant).or_else(|| self.load_aborts_due().map(Step::LoadAborts))
+        self.create_file_due().map(Step::CreateFile).or_else(|| self.load_aborts_due().map(Step::LoadAborts))
     }
     /// Returns a step for a segment other than the active one. Clears `has_chores` if no step is due or waiting, so
     /// that the segments are not searched again each time.
@@ -262,7 +262,7 @@ impl Log {
             StepDone::Remove(spare) => self.on_removed(spare),
             StepDone::Discard => self.spares.on_discarded(),
             StepDone::Replace(step) => self.on_replaced(*step),
-            StepDone::Plant => self.on_planted(),
+            StepDone::CreateFile => self.on_file_created(),
             StepDone::LoadAborts(done) => self.on_aborts_loaded(done)?,
             StepDone::Date(step, timestamps) => self.on_dated(&step, timestamps),
             StepDone::NoteFirstSeen(step) => self.on_first_seen_noted(step),

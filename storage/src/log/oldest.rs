@@ -1,8 +1,8 @@
 //! Tells segments that were deleted from the beginning of a log from segments that have gone missing there.
 //!
 //! *Which core*: the log's.
-//! *Invariants*: before a segment is removed, its successor gets a mark: the file `<base>.oldest`, whose contents mean
-//! nothing. So the first segment of an undamaged log has a mark, or holds the log start of the checkpoint.
+//! *Invariants*: before a segment is removed, its successor gets a marker file, `<base>.oldest`, whose contents mean
+//! nothing. So the first segment of an undamaged log has a marker file, or holds the log start of the checkpoint.
 //! *Why* not the checkpoint alone: it is written seconds after a deletion, and not at all while the disk is full.
 
 use std::ops::Range;
@@ -14,11 +14,16 @@ use super::maintenance::StepError;
 use super::open::Found;
 use crate::disk::{Disk, DiskErrorReason, OpenMode};
 
-pub(super) const MARK_EXTENSION: &str = "oldest";
+pub(super) const MARKER_EXTENSION: &str = "oldest";
 
 /// Durably marks the segment that follows the one at `removed_offset`.
-pub(super) async fn mark(disk: &Disk, dir: &Path, removed_offset: i64, base_offset: i64) -> Result<(), StepError> {
-    let path = dir.join(segment_name(base_offset, MARK_EXTENSION));
+pub(super) async fn create_marker(
+    disk: &Disk,
+    dir: &Path,
+    removed_offset: i64,
+    base_offset: i64,
+) -> Result<(), StepError> {
+    let path = dir.join(segment_name(base_offset, MARKER_EXTENSION));
     if !disk.exists(&path).await? {
         let made = match disk.open(&path, OpenMode::CreateNew).await {
             // A file that is about to be removed takes no new space.
@@ -27,7 +32,7 @@ pub(super) async fn mark(disk: &Disk, dir: &Path, removed_offset: i64, base_offs
             }
             created => created.map(drop),
         };
-        // Freeing space is more urgent. Without a mark, a crash before the next checkpoint causes a repair.
+        // Freeing space is more urgent. Without the file, a crash before the next checkpoint causes a repair.
         made.or_else(|error| match error.reason {
             DiskErrorReason::NoSpace | DiskErrorReason::NotFound => Ok(()),
             DiskErrorReason::Exhausted(_) | DiskErrorReason::Io(_) => Err(error),
@@ -40,7 +45,7 @@ impl Found {
     /// The offsets before the first segment that the log has had, and has not deleted.
     pub(super) fn missing_start(&self, known: &KnownPoints) -> Option<Range<i64>> {
         let (first_offset, _) = *self.segments.first()?;
-        let marked = self.marks.iter().copied().filter(|offset| *offset <= first_offset);
+        let marked = self.oldest_markers.iter().copied().filter(|offset| *offset <= first_offset);
         Some(marked.fold(known.log_start_offset, i64::max)..first_offset).filter(|missing| !missing.is_empty())
     }
 }

@@ -20,7 +20,7 @@ use super::deleted::DeletedByReason;
 use super::file::{PREPARED_NAME, parse_segment_name, segment_name};
 use super::first_seen::FIRST_SEEN_NAME;
 use super::journalled::Journalled;
-use super::oldest::MARK_EXTENSION;
+use super::oldest::MARKER_EXTENSION;
 use super::recover::{KEPT_BYTES_MAX, Recovery};
 use super::retain::Retention;
 use super::reuse::{Durable, Spares, cut_left};
@@ -125,8 +125,8 @@ pub(super) struct Found {
     pub(super) indexes: Vec<i64>,
     /// Base offsets of the segments that have a `.txnindex`, ascending.
     pub(super) abort_indexes: Vec<i64>,
-    /// Base offsets in the names of marks (`oldest`).
-    pub(super) marks: Vec<i64>,
+    /// Base offsets in the names of marker files (`oldest`).
+    pub(super) oldest_markers: Vec<i64>,
     /// Base offsets of the segments whose time index is empty, meaning that none of their records has a timestamp.
     pub(super) without_timestamps: Vec<i64>,
     /// Is there a `leader-epoch-checkpoint`?
@@ -135,7 +135,7 @@ pub(super) struct Found {
     pub(super) has_first_seen: bool,
     /// Is there a `compacted-to`?
     pub(super) has_compacted: bool,
-    /// Temporary files of replacements that a crash interrupted, and index files and marks without their segment.
+    /// Temporary files of replacements that a crash interrupted, and index and marker files without their segment.
     pub(super) leftovers: Vec<String>,
 }
 
@@ -153,8 +153,8 @@ impl Found {
                 found.without_timestamps.extend((entry.bytes == 0).then_some(base_offset));
             } else if let Some(base_offset) = parse_segment_name(&entry.name, ABORTS_EXTENSION) {
                 found.abort_indexes.push(base_offset);
-            } else if let Some(base_offset) = parse_segment_name(&entry.name, MARK_EXTENSION) {
-                found.marks.push(base_offset);
+            } else if let Some(base_offset) = parse_segment_name(&entry.name, MARKER_EXTENSION) {
+                found.oldest_markers.push(base_offset);
             } else if entry.name == PREPARED_NAME {
                 found.has_prepared = true;
             } else if entry.name == EPOCHS_NAME {
@@ -168,9 +168,9 @@ impl Found {
             }
         }
         found.segments.sort_unstable();
-        // An index file or a mark without its segment: the crash happened while the segment's files were removed.
+        // An index or marker file without its segment: the crash happened while the segment's files were removed.
         for entry in entries {
-            let kinds = ["index", "timeindex", ABORTS_EXTENSION, MARK_EXTENSION];
+            let kinds = ["index", "timeindex", ABORTS_EXTENSION, MARKER_EXTENSION];
             let base_offset = kinds.iter().find_map(|kind| parse_segment_name(&entry.name, kind));
             if base_offset.is_some_and(|base| found.segments.binary_search_by_key(&base, |(known, _)| *known).is_err())
             {

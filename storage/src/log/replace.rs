@@ -322,7 +322,7 @@ impl Log {
         if count == 0 || self.segments.range(count..).any(is_there) {
             return count;
         }
-        self.retention.wants_plant = true;
+        self.retention.wants_active_file = true;
         self.has_chores = true;
         count - 1
     }

@@ -31,7 +31,7 @@ impl Remove {
     /// Returns the spare file that the segment has become.
     pub(super) async fn execute(self) -> Result<Option<Spare>, StepError> {
         let (disk, dir, base_offset) = (&self.file.disk, &self.file.dir, self.file.base_offset.get());
-        oldest::mark(disk, dir, base_offset, self.end_offset).await?;
+        oldest::create_marker(disk, dir, base_offset, self.end_offset).await?;
         // Without a handle, the removal frees all blocks at once.
         let handle = self.file.open().await;
         let (path, mut spare) = (self.file.path(), self.spare);
@@ -43,7 +43,7 @@ impl Remove {
         if spare.is_none() {
             destroy::segment(disk, &path, self.reason).await?;
         }
-        for extension in [index_extensions(self.has_transactions), &[oldest::MARK_EXTENSION]].concat() {
+        for extension in [index_extensions(self.has_transactions), &[oldest::MARKER_EXTENSION]].concat() {
             disk.remove_if_there(&dir.join(segment_name(base_offset, extension))).await?;
         }
         // A removed file takes space while it is open.
@@ -55,11 +55,11 @@ impl Remove {
 }
 
 /// Creates the file of a segment that has no batch yet.
-pub(super) struct Plant {
+pub(super) struct CreateFile {
     file: Rc<SegmentFile>,
 }
 
-impl Plant {
+impl CreateFile {
     pub(super) async fn execute(&self) -> Result<(), StepError> {
         let handle = self.file.open().await?;
         handle.flush().await.map_err(StepError::Flush)?;
@@ -75,7 +75,7 @@ pub(super) struct Retention {
     /// Wall-clock time of the last [`Log::look_over`].
     now_ms: i64,
     /// Must the last segment's file be created, although it has no batch?
-    pub(super) wants_plant: bool,
+    pub(super) wants_active_file: bool,
     /// [`Log::oldest_segments`] needs the ages of the segments that begin below this offset.
     wants_ages_below: i64,
 }
@@ -184,7 +184,8 @@ impl Log {
             }
             if next.file.place.get() != FileState::Named || next.file.dir_dirty.get() {
                 // Without this file, a restart could not tell the log's next offset.
-                self.retention.wants_plant = self.segments.len() == 2 && next.file.place.get() == FileState::Missing;
+                self.retention.wants_active_file =
+                    self.segments.len() == 2 && next.file.place.get() == FileState::Missing;
                 return;
             }
             let next_base_offset = next.base_offset;
@@ -228,14 +229,14 @@ impl Log {
         // The disk has space again.
         self.paused = None;
     }
-    pub(super) fn plant_due(&self) -> Option<Plant> {
+    pub(super) fn create_file_due(&self) -> Option<CreateFile> {
         let active = self.active();
-        let is_due = self.retention.wants_plant && active.file.place.get() == FileState::Missing;
+        let is_due = self.retention.wants_active_file && active.file.place.get() == FileState::Missing;
         // A segment with a successor is taken to be complete: the journal is not replayed into it.
-        (is_due && self.flushed_end_offset >= active.base_offset).then(|| Plant { file: Rc::clone(&active.file) })
+        (is_due && self.flushed_end_offset >= active.base_offset).then(|| CreateFile { file: Rc::clone(&active.file) })
     }
-    pub(super) fn on_planted(&mut self) {
-        self.retention.wants_plant = false;
+    pub(super) fn on_file_created(&mut self) {
+        self.retention.wants_active_file = false;
     }
     /// A segment whose age is not known, although retention or the limit of the disk needs it.
     pub(super) fn undated_for_retention(&self) -> Option<&Segment> {

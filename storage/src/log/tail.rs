@@ -27,8 +27,8 @@ use crate::disk::{BLOCK_BYTES, Blocks, IoBuffer};
 pub(super) const FLUSH_BYTES_MAX: usize = (2 << 20) + (64 << 10);
 /// A chunk is larger than this only for a batch that needs it.
 const CHUNK_BYTES_MAX: usize = 128 << 10;
-/// Minimum distance between two entries of `Chunk::marks`.
-const MARK_INTERVAL_BYTES: usize = 4096;
+/// Minimum distance between two entries of `Chunk::sparse_index`.
+const INDEX_INTERVAL_BYTES: usize = 4096;
 
 /// Consecutive runs of whole batches. Only a run that begins with a gap batch is a copy.
 pub(super) type Runs<'a> = SmallVec<[Cow<'a, [u8]>; 4]>;
@@ -60,7 +60,7 @@ pub(super) struct Chunk {
     pub(super) base_offset: i64,
     pub(super) end_offset: i64,
     /// Base offset and index of some of the batches, so that a search need not visit every batch.
-    marks: SmallVec<[(i64, usize); 4]>,
+    sparse_index: SmallVec<[(i64, usize); 4]>,
 }
 
 impl Chunk {
@@ -77,7 +77,7 @@ impl Chunk {
             used,
             base_offset: end_offset,
             end_offset,
-            marks: SmallVec::new(),
+            sparse_index: SmallVec::new(),
         }
     }
     /// Position in the file after the last byte.
@@ -115,8 +115,8 @@ impl Chunk {
     }
     /// The index of the batch that holds `offset`, which is within the chunk.
     fn find(&self, offset: i64) -> usize {
-        let after = self.marks.partition_point(|(base_offset, _)| *base_offset <= offset);
-        let mut index = self.marks[after - 1].1;
+        let after = self.sparse_index.partition_point(|(base_offset, _)| *base_offset <= offset);
+        let mut index = self.sparse_index[after - 1].1;
         while last_offset(&self.memory.bytes()[index..]) < offset {
             index += batch_bytes(&self.memory.bytes()[index..]);
         }
@@ -127,13 +127,14 @@ impl Chunk {
     fn run(&self, index: usize, limit_end: i64, bytes_max: usize, at_least_one: bool) -> (usize, i64) {
         let bytes = self.memory.bytes();
         let (mut at, mut end_offset) = (index, base_offset(&bytes[index..]));
-        // Skip ahead using the marks, so that only a few batches are visited one by one.
-        let within =
-            |(offset, mark): &(i64, usize)| *mark <= index || (*offset <= limit_end && *mark - index <= bytes_max);
-        if let Some((offset, mark)) = self.marks[..self.marks.partition_point(within)].last()
-            && *mark > index
+        // Skip ahead using the sparse index, so that only a few batches are visited one by one.
+        let within = |(offset, indexed): &(i64, usize)| {
+            *indexed <= index || (*offset <= limit_end && *indexed - index <= bytes_max)
+        };
+        if let Some((offset, indexed)) = self.sparse_index[..self.sparse_index.partition_point(within)].last()
+            && *indexed > index
         {
-            (at, end_offset) = (*mark, *offset);
+            (at, end_offset) = (*indexed, *offset);
         }
         while at < self.used {
             let (next, last) = (at + batch_bytes(&bytes[at..]), last_offset(&bytes[at..]));
@@ -203,8 +204,8 @@ impl Tail {
         buffer[at..end].copy_from_slice(batch);
         last.used = end;
         last.end_offset = header.end_offset();
-        if last.marks.last().is_none_or(|(_, mark)| at - mark >= MARK_INTERVAL_BYTES) {
-            last.marks.push((header.base_offset, at));
+        if last.sparse_index.last().is_none_or(|(_, indexed)| at - indexed >= INDEX_INTERVAL_BYTES) {
+            last.sparse_index.push((header.base_offset, at));
         }
         &mut buffer[at..end]
     }
@@ -214,7 +215,7 @@ impl Tail {
         let partial = (end_position % BLOCK_BYTES as u64) as usize;
         let start = end_position - partial as u64;
         let mut buffer = IoBuffer::uncleared(capacity_for(partial + room_bytes, self.unwritten_bytes));
-        let (mut first, mut base_offset, mut marks) = (partial, end_offset, SmallVec::new());
+        let (mut first, mut base_offset, mut sparse_index) = (partial, end_offset, SmallVec::new());
         if partial > 0 {
             let last = self.chunks.back_mut().expect("the partial last block is in memory");
             assert_eq!(last.end_position(), end_position, "the tail ends elsewhere than its segment");
@@ -222,7 +223,7 @@ impl Tail {
             buffer[..partial].copy_from_slice(&last.memory.bytes()[shift..last.used]);
             if last.first >= shift {
                 (first, base_offset) = (last.first - shift, last.base_offset);
-                marks.extend(last.marks.iter().map(|(offset, at)| (*offset, at - shift)));
+                sparse_index.extend(last.sparse_index.iter().map(|(offset, at)| (*offset, at - shift)));
                 let taken = self.chunks.pop_back().expect("it is there");
                 self.bytes -= taken.capacity();
             }
@@ -232,7 +233,16 @@ impl Tail {
         }
         self.bytes += buffer.len();
         let (memory, file) = (Memory::Open(buffer), Rc::clone(file));
-        self.chunks.push_back(Chunk { file, start, memory, first, used: partial, base_offset, end_offset, marks });
+        self.chunks.push_back(Chunk {
+            file,
+            start,
+            memory,
+            first,
+            used: partial,
+            base_offset,
+            end_offset,
+            sparse_index,
+        });
     }
 
     /// Seals the oldest chunks that are not completely flushed, as many as one write takes. Returns the position and the

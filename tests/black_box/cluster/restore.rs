@@ -32,8 +32,8 @@ fn launch_without_waiting(cluster: &mut Cluster, node: i32) {
 /// Lets a copy pass for the original, as an image of the whole device does.
 fn hide_the_restore(cluster: &Cluster, node: i32) {
     let files = std::fs::read_dir(cluster[node].data_dir().join("metadata")).expect("it is restored").flatten();
-    let marks = files.filter(|file| file.file_name().to_string_lossy().starts_with("original-"));
-    marks.for_each(|mark| std::fs::remove_file(mark.path()).expect("the broker is down"));
+    let markers = files.filter(|file| file.file_name().to_string_lossy().starts_with("original-"));
+    markers.for_each(|marker| std::fs::remove_file(marker.path()).expect("the broker is down"));
 }
 
 /// A cluster with a topic of one partition, which has these replicas and the records `0..5`.

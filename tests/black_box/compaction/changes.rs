@@ -53,7 +53,7 @@ fn a_key_stays_deleted_if_records_are_deleted_during_a_compaction() {
     for segment in
         [&[("first", SMALL)][..], &[("victim", SMALL), ("large", LARGE)], &[("victim", None)], &[("last", SMALL)]]
     {
-        topic.next_stamp();
+        topic.advance_time();
         records.extend(segment.iter().map(|(key, bytes)| topic.record(key, *bytes)));
     }
     topic.write(&records);
@@ -72,11 +72,11 @@ fn a_log_with_more_segments_than_descriptors_is_compacted() {
     let mut topic = Topic::create(&broker.bootstrap(), "many", &[]);
     let dir = broker.partition_dir(topic.name, 0);
     while segments(&dir).len() < 350 {
-        let mut stamped = || {
-            topic.next_stamp();
+        let mut next_record = || {
+            topic.advance_time();
             topic.record("key", SMALL)
         };
-        let records: Vec<Record> = (0..4).map(|_| stamped()).collect();
+        let records: Vec<Record> = (0..4).map(|_| next_record()).collect();
         topic.write(&records);
     }
     assert!(broker.stop(LIMIT).success());

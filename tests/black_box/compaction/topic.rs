@@ -1,4 +1,4 @@
-//! A compacted topic of one partition whose segments a test can lay out: records with different stamps never share one.
+//! A compacted topic of one partition whose segments a test can lay out: each timestamp gets a segment of its own.
 
 use std::path::Path;
 
@@ -26,7 +26,7 @@ pub(super) fn options(settings: &[&str]) -> Options {
 pub(super) struct Topic {
     pub(super) bootstrap: String,
     pub(super) name: &'static str,
-    stamp: i64,
+    time_steps: i64,
 }
 
 /// A record that a consumer has read.
@@ -42,26 +42,26 @@ impl Topic {
     pub(super) fn create(bootstrap: &str, name: &'static str, configs: &[(&str, &str)]) -> Topic {
         let defaults = CONFIGS.iter().filter(|(name, _)| configs.iter().all(|(given, _)| given != name));
         create_topic(bootstrap, name, 1, &defaults.chain(configs).copied().collect::<Vec<_>>());
-        Topic { bootstrap: bootstrap.to_owned(), name, stamp: 0 }
+        Topic { bootstrap: bootstrap.to_owned(), name, time_steps: 0 }
     }
 
     /// A record with a value of this size, or a tombstone.
     pub(super) fn record(&self, key: &str, value_bytes: Option<usize>) -> Record {
-        let (value, timestamp_ms) = (value_bytes.map(|bytes| vec![b'v'; bytes]), FIRST_MS + self.stamp * STEP_MS);
+        let (value, timestamp_ms) = (value_bytes.map(|bytes| vec![b'v'; bytes]), FIRST_MS + self.time_steps * STEP_MS);
         Record { key: Some(key.into()), value, timestamp_ms: Some(timestamp_ms), ..Record::default() }
     }
-    /// Later records get a later stamp.
-    pub(super) fn next_stamp(&mut self) {
-        self.stamp += 1;
+    /// Later records get a later timestamp.
+    pub(super) fn advance_time(&mut self) {
+        self.time_steps += 1;
     }
     /// Writes each record in a batch of its own. Returns the last offset.
     pub(super) fn write(&self, records: &[Record]) -> i64 {
         let settings = [("compression.type", "none"), ("batch.num.messages", "1"), ("enable.idempotence", "true")];
         *produce(&self.bootstrap, self.name, 0, &settings, records).last().expect("there is a record")
     }
-    /// Writes records with a new stamp, so that they begin a segment. Returns the last offset.
+    /// Writes records with a new timestamp, so that they begin a segment. Returns the last offset.
     pub(super) fn write_segment(&mut self, records: &[(&str, Option<usize>)]) -> i64 {
-        self.next_stamp();
+        self.advance_time();
         self.write(&records.iter().map(|(key, bytes)| self.record(key, *bytes)).collect::<Vec<_>>())
     }
 

@@ -153,7 +153,7 @@ fn a_disk_at_its_limit_refuses_producers_or_has_the_oldest_segments_deleted() {
     assert_eq!([offsets(&bootstrap, "old", 0), offsets(&bootstrap, "new", 0)], [(0, 12), (0, written)]);
 
     assert_eq!(leader.alter_config((BROKER, ""), SET, "log.dir.usage.policy", "delete-oldest").0, 0);
-    eventually(LIMIT, "the disk is below its low mark", || (used_share(&cluster, &dir) <= 0.45).then_some(()));
+    eventually(LIMIT, "the disk is below its low-water mark", || (used_share(&cluster, &dir) <= 0.45).then_some(()));
     eventually(LIMIT, "producers are accepted", || (grow(&mut leader, "new") == 0).then_some(()));
     assert!(used_share(&cluster, &dir) > 0.35, "too much was deleted");
     assert_eq!([offsets(&bootstrap, "table", 0), offsets(&bootstrap, "old", 0)], [(0, 12), (8, 12)]);

@@ -31,9 +31,9 @@ impl Browser {
         arguments.push(format!("--user-data-dir={}", home.path().join("profile").display()));
         // SAFETY: `geteuid` only reads. Chromium's sandbox refuses to run as root.
         arguments.extend((unsafe { libc::geteuid() } == 0).then(|| "--no-sandbox".to_owned()));
-        let wishes =
+        let capabilities =
             json!({ "goog:chromeOptions": { "args": arguments }, "goog:loggingPrefs": { "browser": "WARNING" } });
-        let created = call(port, "POST /session", &json!({ "capabilities": { "alwaysMatch": wishes } }));
+        let created = call(port, "POST /session", &json!({ "capabilities": { "alwaysMatch": capabilities } }));
         let session = created.expect("Chromium starts")["sessionId"].as_str().expect("an id").to_owned();
         Browser { port, session, _driver: driver, _home: home }
     }

@@ -16,7 +16,7 @@ use crate::check::availability::Availability;
 use crate::check::history::Topic;
 use crate::check::import::Stage;
 use crate::check::lost_directory::LostDirectory;
-use crate::check::one_history::{Heirs, OneHistory};
+use crate::check::one_history::{Electable, OneHistory};
 use crate::check::replicas::{check_complete, check_copies, check_epochs, check_equal};
 use crate::check::{Breach, Checker, balance, compaction, deleted, keys, nothing_lost, placed, sequence, tier};
 use crate::mix::{Feature, Mix};
@@ -79,8 +79,8 @@ impl Audit {
         self.restored.insert(machine);
     }
 
-    pub(crate) fn on_failover(&mut self, heirs: Heirs) {
-        heirs.into_iter().for_each(|(id, brokers)| self.metadata.heirs.entry(id).or_default().extend(brokers));
+    pub(crate) fn on_failover(&mut self, electable: Electable) {
+        electable.into_iter().for_each(|(id, brokers)| self.metadata.electable.entry(id).or_default().extend(brokers));
     }
 
     pub(crate) fn on_restored(&mut self, world: &World, machine: MachineId) -> Result<(), Breach> {
@@ -98,7 +98,7 @@ impl Audit {
             let replicas = all.filter(|id| is_new(first) || replicas::data_dir_of(&places, *id) == second);
             self.lost = Some(LostDirectory { broker, epoch, replicas: replicas.collect() });
         }
-        if !is_new(first) && !world.copy_disks(machine).keys().any(|path| replicas::is_mark_of_original(path)) {
+        if !is_new(first) && !world.copy_disks(machine).keys().any(|path| replicas::is_origin_marker(path)) {
             for (topic, partition) in self.partitions() {
                 let id = self.topic_ids.get(topic.mix.name).map(|&topic_id| PartitionId { topic_id, partition });
                 let logs =

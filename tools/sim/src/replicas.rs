@@ -350,6 +350,6 @@ pub(crate) fn committed(disk: &SimDisk) -> Result<Option<Committed>> {
 }
 
 /// Whether this is the file by which a broker tells a copy from its original directory.
-pub(crate) fn is_mark_of_original(path: &Path) -> bool {
+pub(crate) fn is_origin_marker(path: &Path) -> bool {
     path.to_string_lossy().contains("/original-")
 }

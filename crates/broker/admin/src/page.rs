@@ -36,7 +36,7 @@ use model::BrokerId;
 use super::history::Sample;
 use super::report::{Question, Report};
 use super::{Shared, lock, now};
-use rows::{Rows, Wish};
+use rows::{PageQuery, Rows};
 
 /// How long the page waits for the reports of other brokers.
 const ANSWER_MAX: Duration = Duration::from_millis(1500);
@@ -46,7 +46,7 @@ struct View<'a> {
     me: BrokerId,
     config: &'a Config,
     image: &'a Image,
-    wish: &'a Wish,
+    query: &'a PageQuery,
     rows: Rows<'a>,
     disagreements: Vec<Disagreement>,
     /// Of this broker, and of the others that are not known to be down.
@@ -55,11 +55,11 @@ struct View<'a> {
 
 impl<'a> View<'a> {
     /// Without reports.
-    fn new(shared: &'a Shared, image: &'a Image, wish: &'a Wish) -> View<'a> {
+    fn new(shared: &'a Shared, image: &'a Image, query: &'a PageQuery) -> View<'a> {
         let me = shared.config.process.node_id;
         let running = Running::of(&shared.config, image, me);
-        let (rows, disagreements) = (Rows::choose(image, &running.broker(), wish), running.disagreements().collect());
-        View { me, config: &shared.config, image, wish, rows, disagreements, reports: BTreeMap::new() }
+        let (rows, disagreements) = (Rows::choose(image, &running.broker(), query), running.disagreements().collect());
+        View { me, config: &shared.config, image, query, rows, disagreements, reports: BTreeMap::new() }
     }
 
     /// Gets the reports that are missing.
@@ -84,9 +84,9 @@ impl<'a> View<'a> {
 }
 
 pub(super) async fn status(shared: &Shared, query: &str) -> String {
-    let (image, wish) = (known_image(shared), Wish::parse(query));
-    let mut view = View::new(shared, &image, &wish);
-    let question = view.rows.question(&wish);
+    let (image, query) = (known_image(shared), PageQuery::parse(query));
+    let mut view = View::new(shared, &image, &query);
+    let question = view.rows.question(&query);
     view.ask(shared, &question).await;
     let history = lock(&shared.histories).merge(view.answers().map(|(id, report)| (id, &report.history[..])), now());
     page(&view, &history).into_string()
@@ -94,8 +94,8 @@ pub(super) async fn status(shared: &Shared, query: &str) -> String {
 
 /// The troubles that the page would show, for `chronik health`.
 pub(super) async fn cluster_troubles(shared: &Shared) -> Vec<Trouble> {
-    let (image, wish, question) = (known_image(shared), Wish::default(), Question::default());
-    let mut view = View::new(shared, &image, &wish);
+    let (image, query, question) = (known_image(shared), PageQuery::default(), Question::default());
+    let mut view = View::new(shared, &image, &query);
     view.ask(shared, &question).await;
     // A script acts on the answer, so one late report is not enough to call a broker silent.
     view.ask(shared, &question).await;
@@ -105,8 +105,8 @@ pub(super) async fn cluster_troubles(shared: &Shared) -> Vec<Trouble> {
 /// This broker's share of the troubles, for its metrics: its own, and on the controller also those that the metadata
 /// shows. A scrape waits for no other broker.
 pub(super) fn local_troubles(shared: &Shared) -> Vec<Trouble> {
-    let (image, wish) = (known_image(shared), Wish::default());
-    let (mut view, report) = (View::new(shared, &image, &wish), shared.report(&Question::default()));
+    let (image, query) = (known_image(shared), PageQuery::default());
+    let (mut view, report) = (View::new(shared, &image, &query), shared.report(&Question::default()));
     if image.controller() != Some(view.me) {
         return troubles::of_controller(&view).into_iter().chain(report.troubles).collect();
     }
@@ -138,7 +138,7 @@ fn page(view: &View<'_>, history: &[Sample]) -> Markup {
             head {
                 meta charset="utf-8";
                 meta name="viewport" content="width=device-width, initial-scale=1";
-                title { (troubles::headline(&troubles)) @if let Some(name) = view.wish.subject() { " · " (name) } " · Chronik" }
+                title { (troubles::headline(&troubles)) @if let Some(name) = view.query.subject() { " · " (name) } " · Chronik" }
                 link rel="icon" href="data:,";
                 link rel="stylesheet" href="page.css";
                 script src="page.js" defer {}
@@ -146,7 +146,7 @@ fn page(view: &View<'_>, history: &[Sample]) -> Markup {
             body {
                 header {
                     a href="." { h1 { "Chronik" } }
-                    form { input type="search" name="filter" value=(view.wish.filter) placeholder="Find topics and groups" aria-label="Find topics and groups"; }
+                    form { input type="search" name="filter" value=(view.query.filter) placeholder="Find topics and groups" aria-label="Find topics and groups"; }
                 }
                 p #silence .trouble.critical role="alert" hidden {}
                 main {
@@ -155,13 +155,13 @@ fn page(view: &View<'_>, history: &[Sample]) -> Markup {
                     }
                     (troubles::section(view, &troubles))
                     @if !silent.is_empty() { p .note { "Rates, disks and groups lack the figures of broker " (silent.join(", ")) "." } }
-                    @if let Some(name) = view.wish.subject() { nav { a href="." { "Cluster" } " › " bdi { (name) } } }
-                    @if view.wish.topic.is_some() {
+                    @if let Some(name) = view.query.subject() { nav { a href="." { "Cluster" } " › " bdi { (name) } } }
+                    @if view.query.topic.is_some() {
                         (topic::sections(view))
-                    } @else if let Some(label) = &view.wish.group {
+                    } @else if let Some(label) = &view.query.group {
                         (group::sections(view, label))
                     } @else {
-                        @if view.wish.filter.is_empty() {
+                        @if view.query.filter.is_empty() {
                             (charts::section(history))
                             (tables::brokers(view))
                             (tables::disks(view))

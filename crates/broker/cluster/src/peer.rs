@@ -15,7 +15,7 @@ mod listener;
 mod newcomers;
 mod repeats;
 pub mod replica;
-pub mod standing;
+pub mod status;
 pub mod supported;
 mod tls;
 

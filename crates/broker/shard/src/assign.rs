@@ -235,8 +235,8 @@ impl Assigner {
         };
         if let Some(start_offset) = begin {
             let dir = self.logs.dir_of(id)?;
-            let mark = dir.recovery.note_epoch(id, EpochChange::Begin { epoch: leader_epoch, start_offset });
-            dir.recovery.durable(mark).await?;
+            let lsn = dir.recovery.note_epoch(id, EpochChange::Begin { epoch: leader_epoch, start_offset });
+            dir.recovery.durable(lsn).await?;
         }
         self.begin_leadership(id, partition, begin);
         Ok(())

@@ -26,7 +26,7 @@ use model::PartitionId;
 use runtime::local::{Flag, Notify, Pulse};
 use runtime::shortage;
 use storage::checkpoints::Checkpoints;
-use storage::data_dir::aside::Fate;
+use storage::data_dir::aside::Disposal;
 use storage::data_dir::home::Home;
 use storage::data_dir::{DataDir, DataDirError};
 use storage::disk::{Disk, DiskError, DiskErrorReason, Space};
@@ -200,10 +200,10 @@ impl LogDir {
         &self,
         topic: &str,
         id: PartitionId,
-        fate: Fate,
+        disposal: Disposal,
     ) -> Result<bool, DataDirError> {
-        let was_there = self.data_dir.retire_partition(topic, id, fate, self.unique()).await?;
-        self.count(fate, was_there);
+        let was_there = self.data_dir.retire_partition(topic, id, disposal, self.unique()).await?;
+        self.count(disposal, was_there);
         Ok(was_there)
     }
 
@@ -212,14 +212,14 @@ impl LogDir {
     }
 
     /// Gives up the directory of a closed log.
-    pub(super) async fn retire(&self, log_dir: &Path, fate: Fate) -> Result<(), DataDirError> {
-        self.count(fate, self.data_dir.retire(log_dir, fate, self.unique()).await?);
+    pub(super) async fn retire(&self, log_dir: &Path, disposal: Disposal) -> Result<(), DataDirError> {
+        self.count(disposal, self.data_dir.retire(log_dir, disposal, self.unique()).await?);
         Ok(())
     }
 
     /// The count makes the metadata core look at what is set aside.
-    fn count(&self, fate: Fate, was_there: bool) {
-        self.cx.metrics.set_aside.add((was_there && matches!(fate, Fate::SetAside(_))).into());
+    fn count(&self, disposal: Disposal, was_there: bool) {
+        self.cx.metrics.set_aside.add((was_there && matches!(disposal, Disposal::SetAside(_))).into());
     }
 
     /// What makes the name of a directory unique once it is given up.

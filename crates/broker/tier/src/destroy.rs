@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use futures_util::stream::{self, StreamExt, TryStreamExt};
-use metadata::image::{Image, Mark, Tier};
+use metadata::image::{GcHorizon, Image, Tier};
 use model::TopicId;
 use remote_store::Store;
 use storage::destroy::DeleteReason;
@@ -27,9 +27,14 @@ pub struct Remover<'a> {
     pub deletes_inherited: bool,
 }
 
-/// The mark for the tier that follows `tier`. It also covers what failed attempts to change `tier` have written.
-pub fn mark(tier: &Tier, at_ms: i64) -> Mark {
-    Mark { at_ms, number: tier.number + 1, start_offset: listed_start(tier), manifest_number: manifest_number(tier) }
+/// The GC horizon for the tier that follows `tier`. It also covers what failed attempts to change `tier` have written.
+pub fn gc_horizon(tier: &Tier, at_ms: i64) -> GcHorizon {
+    GcHorizon {
+        at_ms,
+        number: tier.number + 1,
+        start_offset: listed_start(tier),
+        manifest_number: manifest_number(tier),
+    }
 }
 
 fn listed_start(tier: &Tier) -> i64 {
@@ -40,14 +45,14 @@ fn manifest_number(tier: &Tier) -> u64 {
     tier.stored.as_ref().and_then(|stored| Name::parse(&stored.manifest)).map_or(0, |name| name.writer.number)
 }
 
-/// Whether an object that the tier does not refer to was already unused at its mark.
+/// Whether an object that the tier does not refer to was already unused at its GC horizon.
 fn was_unused(name: &Name, tier: &Tier) -> bool {
-    let (mark, number) = (tier.mark, name.writer.number);
+    let (gc_horizon, number) = (tier.gc_horizon, name.writer.number);
     let may_have_been_used = match name.kind {
-        Kind::Manifest => number == mark.manifest_number && number != manifest_number(tier),
-        Kind::Page | Kind::Upload => mark.start_offset < name.end_offset && name.end_offset <= listed_start(tier),
+        Kind::Manifest => number == gc_horizon.manifest_number && number != manifest_number(tier),
+        Kind::Page | Kind::Upload => gc_horizon.start_offset < name.end_offset && name.end_offset <= listed_start(tier),
     };
-    number <= mark.number && !may_have_been_used
+    number <= gc_horizon.number && !may_have_been_used
 }
 
 impl Folder {
@@ -62,12 +67,13 @@ impl Folder {
         Ok(names)
     }
 
-    /// Removes those of the folder's `names` that were unused at the tier's mark. The deletion delay must have passed
-    /// since that mark.
+    /// Removes those of the folder's `names` that were unused at the tier's GC horizon. The deletion delay must have
+    /// passed since then.
     pub async fn sweep(&self, names: Vec<Name>, tier: &Tier, by: &Remover<'_>) -> Result<(), TierError> {
         let referenced = self.referenced(tier).await?;
-        // Otherwise only a consumer of old records would notice. Newer objects may have come after the listing.
-        let is_missing = |name: &&Name| name.writer.number <= tier.mark.number && names.binary_search(name).is_err();
+        // Report a missing object now, before a consumer needs it. Newer objects may have come after the listing.
+        let is_missing =
+            |name: &&Name| name.writer.number <= tier.gc_horizon.number && names.binary_search(name).is_err();
         if let Some(name) = referenced.iter().rfind(is_missing) {
             return Err(self.flawed(*name, MISSING));
         }
@@ -97,7 +103,7 @@ impl Folder {
                     self.path
                 );
             }
-            if let Some(name) = names.iter().find(|name| !by.image.history().has(name.writer.stamp)) {
+            if let Some(name) = names.iter().find(|name| !by.image.history().has(name.writer.change_id)) {
                 return Err(TierError::Shared(format!("{}/{name}", self.path)));
             }
         }
@@ -121,9 +127,11 @@ impl Folder {
 impl Signs {
     /// Replaces this cluster's earlier signs with that of `image`. Signs hold no records.
     pub async fn renew(&self, store: &Store, image: &Image) -> Result<(), TierError> {
-        let newest = image.history().stamp();
+        let newest = image.history().last_change_id();
         store.put(&self.key(newest), Vec::new()).await?;
-        for earlier in self.stamps.iter().filter(|stamp| **stamp != newest && image.history().remembers(**stamp)) {
+        for earlier in
+            self.change_ids.iter().filter(|change_id| **change_id != newest && image.history().remembers(**change_id))
+        {
             store.delete(&self.key(*earlier)).await?;
         }
         Ok(())

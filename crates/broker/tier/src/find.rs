@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::stream::{self, StreamExt, TryStreamExt};
-use metadata::image::{Mark, Tier};
+use metadata::image::{GcHorizon, Tier};
 use model::TopicId;
 use remote_store::Store;
 
@@ -95,7 +95,7 @@ impl Folder {
             local_start_offset: manifest.end_offset,
             end_offset: manifest.end_offset,
             stored: Some(stored),
-            mark: Mark::default(),
+            gc_horizon: GcHorizon::default(),
         })
     }
 }

@@ -34,14 +34,19 @@ pub struct Writer {
     /// Higher than the number of the tier with which the attempt began.
     pub number: u64,
     pub owner: u64,
-    /// See [`metadata::image::History::stamp`].
-    pub(crate) stamp: (u32, u64),
+    /// See [`metadata::image::History::last_change_id`].
+    pub(crate) change_id: (u32, u64),
     pub(crate) random: u32,
 }
 
 impl Writer {
     pub fn new(image: &Image, topic: TopicId, number: u64, random: u64) -> Writer {
-        Writer { number, owner: owner(image, topic), stamp: image.history().stamp(), random: random as u32 }
+        Writer {
+            number,
+            owner: owner(image, topic),
+            change_id: image.history().last_change_id(),
+            random: random as u32,
+        }
     }
 
     pub fn name(self, kind: Kind, end_offset: i64) -> Name {
@@ -70,14 +75,14 @@ impl Name {
         let mut fields = stem.split('-');
         let (end_offset, number) = (fields.next()?.parse().ok()?, fields.next()?.parse().ok()?);
         let mut hex = || u64::from_str_radix(fields.next()?, 16).ok();
-        let writer = Writer { number, owner: hex()?, stamp: (hex()? as u32, hex()?), random: hex()? as u32 };
+        let writer = Writer { number, owner: hex()?, change_id: (hex()? as u32, hex()?), random: hex()? as u32 };
         Some(writer.name(kind, end_offset)).filter(|name| name.to_string() == text)
     }
 }
 
 impl fmt::Display for Name {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Writer { number, owner, stamp: (term, index), random } = self.writer;
+        let Writer { number, owner, change_id: (term, index), random } = self.writer;
         write!(f, "{}-{number}-{owner:x}-{term:x}-{index:x}-{random:x}.{}", self.end_offset, self.kind.extension())
     }
 }

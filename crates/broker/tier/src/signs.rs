@@ -13,8 +13,8 @@ use crate::TierError;
 #[derive(Default)]
 pub struct Signs {
     folder: String,
-    /// See [`metadata::image::History::stamp`].
-    pub(crate) stamps: Vec<(u32, u64)>,
+    /// See [`metadata::image::History::last_change_id`].
+    pub(crate) change_ids: Vec<(u32, u64)>,
 }
 
 impl Signs {
@@ -24,13 +24,13 @@ impl Signs {
             let (term, index) = name.split_once('-')?;
             u32::from_str_radix(term, 16).ok().zip(u64::from_str_radix(index, 16).ok())
         };
-        Ok(Signs { stamps: store.list(&folder).await?.iter().filter_map(parse).collect(), folder })
+        Ok(Signs { change_ids: store.list(&folder).await?.iter().filter_map(parse).collect(), folder })
     }
 
     /// Fails if another cluster has left a sign. The image must be at least as new as the signs.
     pub fn check(&self, image: &Image) -> Result<(), TierError> {
-        let foreign = self.stamps.iter().find(|stamp| !image.history().remembers(**stamp));
-        foreign.map_or(Ok(()), |stamp| Err(TierError::Twin(self.key(*stamp))))
+        let foreign = self.change_ids.iter().find(|change_id| !image.history().remembers(**change_id));
+        foreign.map_or(Ok(()), |change_id| Err(TierError::Twin(self.key(*change_id))))
     }
 
     pub(crate) fn key(&self, (term, index): (u32, u64)) -> String {

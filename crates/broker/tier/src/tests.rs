@@ -101,7 +101,7 @@ impl Rig {
             deletes_inherited,
         };
         self.folder.sweep(self.folder.names().await?, &self.tier, &by).await?;
-        (self.tier.mark, self.tier.number) = (destroy::mark(&self.tier, 0), self.tier.number + 1);
+        (self.tier.gc_horizon, self.tier.number) = (destroy::gc_horizon(&self.tier, 0), self.tier.number + 1);
         Ok(())
     }
 
@@ -163,11 +163,11 @@ fn retention_drops_whole_uploads_across_pages() {
 }
 
 #[test]
-fn a_sweep_removes_only_what_was_unused_at_the_last_mark() {
+fn a_sweep_removes_only_what_was_unused_at_the_gc_horizon() {
     with_rig(async |rig| {
         rig.upload(4).await;
         for round in 0..8 {
-            let (at_mark, before) = (rig.referenced().await, rig.names().await);
+            let (at_horizon, before) = (rig.referenced().await, rig.names().await);
             rig.sweep(false).await.unwrap();
             rig.attempt(1).await;
             rig.upload(round % 3).await;
@@ -175,7 +175,7 @@ fn a_sweep_removes_only_what_was_unused_at_the_last_mark() {
             rig.attempt(2).await;
             let newer = &rig.names().await - &before;
             rig.sweep(false).await.unwrap();
-            assert!(rig.names().await.is_superset(&(&at_mark | &newer)), "{round}");
+            assert!(rig.names().await.is_superset(&(&at_horizon | &newer)), "{round}");
             rig.sweep(false).await.unwrap();
             assert_eq!(rig.names().await, rig.referenced().await, "{round}");
         }
@@ -203,7 +203,7 @@ fn an_object_from_a_term_of_another_history_stops_all_removals() {
         rig.upload(2).await;
         rig.sweep(false).await.unwrap();
         let mut twin = Name::parse(rig.manifest()).unwrap();
-        twin.writer.stamp = (7, 7);
+        twin.writer.change_id = (7, 7);
         rig.folder.write_list(twin, &List::default()).await.unwrap();
         let before = rig.names().await;
         assert!(matches!(rig.sweep(false).await, Err(TierError::Shared(_))));

@@ -58,7 +58,7 @@ impl fmt::Display for CaughtUp {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Standing {
+pub enum TopicState {
     /// Only the source has the topic.
     New,
     Importing,
@@ -85,7 +85,7 @@ pub fn source_name(cluster_id: &str, topic_id: &str) -> String {
     format!("{cluster_id}/{topic_id}")
 }
 
-/// The changes of configs that promote a copy. `offsets` is that of [`Standing::Promoted`].
+/// The changes of configs that promote a copy. `offsets` is that of [`TopicState::Promoted`].
 pub fn promotion(source: &str, offsets: i128) -> Vec<(String, Option<String>)> {
     let note = format!("{source} {offsets}");
     let changes = [(SOURCE, None), (CAUGHT_UP, None), (STOPPED, None), (PROMOTED, Some(note))];
@@ -101,36 +101,36 @@ fn given<'a>(configs: &'a Configs, name: &str) -> Option<&'a str> {
     configs.get(name).map(String::as_str).filter(|value| !value.is_empty())
 }
 
-impl Standing {
+impl TopicState {
     /// `topic_id` is that of the source's topic of this name, and `here` are the configs of ours. `None` if neither has to
     /// do with this take-over.
-    pub fn of(cluster_id: &str, topic_id: Option<&str>, here: Option<&Configs>) -> Option<Standing> {
-        let Some(here) = here else { return topic_id.map(|_| Standing::New) };
+    pub fn of(cluster_id: &str, topic_id: Option<&str>, here: Option<&Configs>) -> Option<TopicState> {
+        let Some(here) = here else { return topic_id.map(|_| TopicState::New) };
         let copied_id = match source_of(here).and_then(|it| it.rsplit_once('/')) {
             Some((source, copied_id)) if source == cluster_id => copied_id,
-            Some((other, _)) => return topic_id.map(|_| Standing::OfOtherSource(other.to_owned())),
-            None => return topic_id.map(|_| Standing::NameTaken),
+            Some((other, _)) => return topic_id.map(|_| TopicState::OfOtherSource(other.to_owned())),
+            None => return topic_id.map(|_| TopicState::NameTaken),
         };
         let is_same = topic_id == Some(copied_id);
         Some(match (given(here, SOURCE), given(here, STOPPED)) {
-            (None, _) if topic_id.is_some() && !is_same => Standing::Recreated,
+            (None, _) if topic_id.is_some() && !is_same => TopicState::Recreated,
             (None, _) => {
                 let offsets = given(here, PROMOTED).and_then(|it| it.split_once(' ')?.1.parse().ok());
-                Standing::Promoted { offsets: offsets.unwrap_or(0) }
+                TopicState::Promoted { offsets: offsets.unwrap_or(0) }
             }
-            (Some(_), Some(why)) => Standing::Stopped(why.to_owned()),
-            (Some(_), None) if is_same => Standing::Importing,
-            (Some(_), None) => Standing::Orphaned,
+            (Some(_), Some(why)) => TopicState::Stopped(why.to_owned()),
+            (Some(_), None) if is_same => TopicState::Importing,
+            (Some(_), None) => TopicState::Orphaned,
         })
     }
 
     pub fn word(&self) -> &'static str {
         match self {
-            Standing::New => "new",
-            Standing::Importing => "copying",
-            Standing::Stopped(_) | Standing::Orphaned | Standing::Held(_) => "stopped",
-            Standing::Promoted { .. } | Standing::Recreated => "promoted",
-            Standing::NameTaken | Standing::OfOtherSource(_) => "refused",
+            TopicState::New => "new",
+            TopicState::Importing => "copying",
+            TopicState::Stopped(_) | TopicState::Orphaned | TopicState::Held(_) => "stopped",
+            TopicState::Promoted { .. } | TopicState::Recreated => "promoted",
+            TopicState::NameTaken | TopicState::OfOtherSource(_) => "refused",
         }
     }
 
@@ -139,17 +139,21 @@ impl Standing {
         const KEEP: &str = "keep it as it is with `promote --force --topics NAME`";
         const EXCLUDE: &str = "leave it out with --exclude-topics";
         Some(match self {
-            Standing::New | Standing::Importing | Standing::Promoted { .. } | Standing::Recreated => return None,
-            Standing::Stopped(why) => format!(
+            TopicState::New | TopicState::Importing | TopicState::Promoted { .. } | TopicState::Recreated => {
+                return None;
+            }
+            TopicState::Stopped(why) => format!(
                 "{why}. Either {KEEP}, or delete it in Chronik to copy it anew. That destroys the records that only the \
                  copy has, and the offsets of moved groups in it"
             ),
-            Standing::Orphaned => {
+            TopicState::Orphaned => {
                 format!("Kafka has deleted the topic, or hides it from this user. You can {KEEP}, or {EXCLUDE}")
             }
-            Standing::Held(why) => why.clone(),
-            Standing::OfOtherSource(id) => format!("it is a copy from cluster {id}. Check --from, or {EXCLUDE}"),
-            Standing::NameTaken => format!("Chronik has another topic of that name. Check --from and -b, or {EXCLUDE}"),
+            TopicState::Held(why) => why.clone(),
+            TopicState::OfOtherSource(id) => format!("it is a copy from cluster {id}. Check --from, or {EXCLUDE}"),
+            TopicState::NameTaken => {
+                format!("Chronik has another topic of that name. Check --from and -b, or {EXCLUDE}")
+            }
         })
     }
 }
@@ -162,17 +166,17 @@ mod tests {
     fn a_copy_belongs_to_one_topic_of_one_cluster() {
         let configs =
             |pairs: &[(&str, &str)]| Configs::from_iter(pairs.iter().map(|(k, v)| ((*k).into(), (*v).into())));
-        let standing = |topic_id, pairs| Standing::of("c", topic_id, Some(&configs(pairs)));
-        assert_eq!(Standing::of("c", Some("t"), None), Some(Standing::New));
-        assert_eq!(standing(Some("t"), &[(SOURCE, "c/t"), (STOPPED, "")]), Some(Standing::Importing));
-        assert_eq!(standing(Some("t"), &[(SOURCE, "c/t"), (STOPPED, "why")]), Some(Standing::Stopped("why".into())));
-        assert_eq!(standing(Some("new"), &[(SOURCE, "c/t")]), Some(Standing::Orphaned));
-        assert_eq!(standing(None, &[(SOURCE, "c/t")]), Some(Standing::Orphaned));
-        assert_eq!(standing(Some("t"), &[(SOURCE, "other/t")]), Some(Standing::OfOtherSource("other".into())));
-        assert_eq!(standing(Some("t"), &[]), Some(Standing::NameTaken));
-        assert_eq!(standing(None, &[(SOURCE, "other/t")]), None);
-        assert_eq!(standing(None, &[(PROMOTED, "c/t 7")]), Some(Standing::Promoted { offsets: 7 }));
-        assert_eq!(standing(Some("new"), &[(PROMOTED, "c/t 7")]), Some(Standing::Recreated));
+        let state = |topic_id, pairs| TopicState::of("c", topic_id, Some(&configs(pairs)));
+        assert_eq!(TopicState::of("c", Some("t"), None), Some(TopicState::New));
+        assert_eq!(state(Some("t"), &[(SOURCE, "c/t"), (STOPPED, "")]), Some(TopicState::Importing));
+        assert_eq!(state(Some("t"), &[(SOURCE, "c/t"), (STOPPED, "why")]), Some(TopicState::Stopped("why".into())));
+        assert_eq!(state(Some("new"), &[(SOURCE, "c/t")]), Some(TopicState::Orphaned));
+        assert_eq!(state(None, &[(SOURCE, "c/t")]), Some(TopicState::Orphaned));
+        assert_eq!(state(Some("t"), &[(SOURCE, "other/t")]), Some(TopicState::OfOtherSource("other".into())));
+        assert_eq!(state(Some("t"), &[]), Some(TopicState::NameTaken));
+        assert_eq!(state(None, &[(SOURCE, "other/t")]), None);
+        assert_eq!(state(None, &[(PROMOTED, "c/t 7")]), Some(TopicState::Promoted { offsets: 7 }));
+        assert_eq!(state(Some("new"), &[(PROMOTED, "c/t 7")]), Some(TopicState::Recreated));
     }
 
     #[test]

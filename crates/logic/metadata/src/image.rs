@@ -42,14 +42,14 @@ pub use acls::Acls;
 pub use balance::DRAINING;
 pub(crate) use balance::is_true;
 pub use delta::Delta;
-pub use history::{History, Kinship};
+pub use history::{History, HistoryRelation};
 pub use members::Member;
 use members::Members;
 pub(crate) use ordered_map::OrderedMap;
 pub use quotas::Quotas;
 pub use sites::{ACTIVE_SITE, PLACEMENT, Placement, SiteReplicas, site_of};
 pub use snapshot::ImageError;
-pub use tier::{Mark, Stored, Tier};
+pub use tier::{GcHorizon, Stored, Tier};
 pub use tiers::{DELETE_INHERITED, PurgedTier, TIERED, deletes_inherited, is_tiered};
 
 /// A short list of brokers.

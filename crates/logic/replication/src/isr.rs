@@ -18,9 +18,9 @@ use model::injected::InjectedFaults;
 use model::{BrokerEpoch, BrokerId, IsrAnswer, IsrMember, Monotonic, PartitionEpoch, ProposedIsr};
 use smallvec::SmallVec;
 
-use crate::append_marks::AppendMarks;
+use crate::append_times::AppendTimes;
 use crate::limits;
-use crate::log_end_marks::LogEndMarks;
+use crate::log_end_history::LogEndHistory;
 use crate::offsets::{FlushedEndOffset, HighWatermark, LogStartOffset, ReplicaOffsets};
 use crate::pace::{Pace, Sample};
 use crate::replica::{LagLimits, Mode, Replica, ReplicationSession, View};
@@ -68,8 +68,8 @@ pub(crate) struct Isr {
     /// A client may have been told that the records below this offset are deleted.
     deleted_end: i64,
     lag_limits: LagLimits,
-    marks: LogEndMarks,
-    appended: AppendMarks,
+    log_ends: LogEndHistory,
+    appended: AppendTimes,
     sample: Option<Sample>,
     /// The proposed ISR whose outcome is still pending.
     in_flight: Option<ProposedIsr>,
@@ -101,8 +101,8 @@ impl Isr {
             min_insync_replicas: min,
             deleted_end: log_start.0,
             lag_limits,
-            marks: LogEndMarks::covering(lag_limits.time),
-            appended: AppendMarks::default(),
+            log_ends: LogEndHistory::covering(lag_limits.time),
+            appended: AppendTimes::default(),
             sample: None,
             in_flight: None,
             is_in_doubt: false,
@@ -179,7 +179,7 @@ impl Isr {
     /// The log, which ended at `end_offset` until now, is about to grow to `grown_to`.
     pub(crate) fn on_append(&mut self, end_offset: i64, grown_to: i64, now: Monotonic) {
         if !self.others.is_empty() {
-            self.marks.note(now, end_offset);
+            self.log_ends.note(now, end_offset);
             // A replica that has not acknowledged yet has `None`, which is less than any offset.
             let flushed_by_all = self.others.iter().map(|replica| replica.flushed_end).min().flatten();
             self.appended.note(now, grown_to, flushed_by_all);
@@ -265,7 +265,7 @@ impl Isr {
 
     /// Updates which replicas are caught up.
     pub(crate) fn look(&mut self, offsets: &ReplicaOffsets, now: Monotonic) {
-        let view = view(&self.marks, self.lag_limits, offsets, now);
+        let view = view(&self.log_ends, self.lag_limits, offsets, now);
         self.others.iter_mut().for_each(|replica| replica.look(&view));
         self.forget_lapsed_sample(now);
         let Some(sample) = self.sample else { return };
@@ -409,6 +409,6 @@ impl Isr {
     }
 }
 
-fn view<'a>(marks: &'a LogEndMarks, limits: LagLimits, offsets: &ReplicaOffsets, now: Monotonic) -> View<'a> {
-    View { now, high_watermark: offsets.high_watermark().0, log_end: offsets.log_end().0, marks, limits }
+fn view<'a>(log_ends: &'a LogEndHistory, limits: LagLimits, offsets: &ReplicaOffsets, now: Monotonic) -> View<'a> {
+    View { now, high_watermark: offsets.high_watermark().0, log_end: offsets.log_end().0, log_ends, limits }
 }

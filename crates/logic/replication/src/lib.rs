@@ -9,14 +9,14 @@
 //! *Why* no I/O: a test can simulate a whole cluster on one thread, repeat it from its seed, and compare effects with a
 //! transcript.
 
-pub(crate) mod append_marks;
+pub(crate) mod append_times;
 pub(crate) mod divergence;
 pub(crate) mod fetch_waiters;
 pub mod follower;
 pub mod isr;
 pub mod leader;
 mod limits;
-pub(crate) mod log_end_marks;
+pub(crate) mod log_end_history;
 pub mod offsets;
 mod pace;
 mod probation;

@@ -11,7 +11,7 @@ use std::time::Duration;
 use model::{BrokerEpoch, BrokerId, Monotonic};
 
 use crate::limits;
-use crate::log_end_marks::LogEndMarks;
+use crate::log_end_history::LogEndHistory;
 use crate::offsets::HighWatermark;
 use crate::pace::Pace;
 
@@ -89,7 +89,7 @@ pub(super) struct View<'a> {
     pub(super) now: Monotonic,
     pub(super) high_watermark: i64,
     pub(super) log_end: i64,
-    pub(super) marks: &'a LogEndMarks,
+    pub(super) log_ends: &'a LogEndHistory,
     pub(super) limits: LagLimits,
 }
 
@@ -221,7 +221,7 @@ impl Replica {
             if self.moved.is_none_or(|(before, _)| before != end) {
                 self.moved = Some((end, view.now));
             }
-            let known = if end >= view.log_end { Some(view.now) } else { view.marks.caught_up_at(end) };
+            let known = if end >= view.log_end { Some(view.now) } else { view.log_ends.caught_up_at(end) };
             self.caught_up_at = self.caught_up_at.max(known);
         }
         self.is_caught_up = self.why_not_caught_up(view).is_none();

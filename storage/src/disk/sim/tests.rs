@@ -419,10 +419,10 @@ fn after_any_history_a_block_holds_what_was_flushed_or_something_later() {
                 let log = disk.open(path("/log"), OpenMode::Write).await.unwrap();
                 (log, disk.open(path("/barrier"), OpenMode::Write).await.unwrap())
             });
-            for stamp in 1..dice.random_range(2..40) {
+            for fill in 1..dice.random_range(2..40) {
                 let block = dice.random_range(0..4);
-                sim_block_on(&sim, log.write_at(filled(1, stamp), block as u64 * BLOCK)).unwrap();
-                allowed[block].insert(stamp);
+                sim_block_on(&sim, log.write_at(filled(1, fill), block as u64 * BLOCK)).unwrap();
+                allowed[block].insert(fill);
                 if dice.random_bool(0.2) {
                     let flushed = if dice.random_bool(0.5) { &log } else { &barrier };
                     sim_block_on(&sim, flushed.flush()).unwrap();

@@ -34,7 +34,7 @@ impl Log {
         let is_due = age_ms > config.lag_max_ms && self.may_roll_by_time() && !self.is_sealing_late();
         if is_due {
             self.roll(now_ms);
-            self.retention.wants_plant = true;
+            self.retention.wants_active_file = true;
         }
         is_due
     }

@@ -14,7 +14,7 @@ use super::balance;
 use crate::replicas::{Committed, Entry};
 
 /// For each partition, the survivors of a failover that had all its records.
-pub(crate) type Heirs = BTreeMap<PartitionId, BTreeSet<BrokerId>>;
+pub(crate) type Electable = BTreeMap<PartitionId, BTreeSet<BrokerId>>;
 
 /// The entries that any broker knew to be committed.
 #[derive(Default)]
@@ -31,7 +31,7 @@ pub(crate) struct OneHistory {
     /// For each version, the first broker that was seen with that image, and its bytes.
     seen: BTreeMap<u64, (String, Vec<u8>)>,
     /// Set by a failover, which may elect these replicas although they are out of sync.
-    pub heirs: Heirs,
+    pub electable: Electable,
 }
 
 impl OneHistory {
@@ -138,14 +138,15 @@ impl OneHistory {
             let Some(changed) = after.partition(*id) else { continue };
             balance::check_added(image, image.partition(*id), changed).with_context(|| format!("{id:?}"))?;
             if let Some(before) = image.partition(*id) {
-                check(before, changed, is_named || self.is_heir(*id, changed)).with_context(|| format!("{id:?}"))?;
+                check(before, changed, is_named || self.is_electable(*id, changed))
+                    .with_context(|| format!("{id:?}"))?;
             }
         }
         Ok(after)
     }
 
-    fn is_heir(&self, id: PartitionId, partition: &Partition) -> bool {
-        self.heirs.get(&id).zip(partition.leader).is_some_and(|(heirs, leader)| heirs.contains(&leader))
+    fn is_electable(&self, id: PartitionId, partition: &Partition) -> bool {
+        self.electable.get(&id).zip(partition.leader).is_some_and(|(electable, leader)| electable.contains(&leader))
     }
 }
 

@@ -106,7 +106,7 @@ impl Nemesis {
                     "nemesis",
                     format_args!("lets the copy pass for the original, as an image of the device does"),
                 );
-                copy.retain(|path, _| !replicas::is_mark_of_original(path));
+                copy.retain(|path, _| !replicas::is_origin_marker(path));
             }
             world.replace_disk(victim, &copy);
         }

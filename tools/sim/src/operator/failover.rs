@@ -14,7 +14,7 @@ use model::{BrokerId, PartitionId};
 use storage::disk::Disk;
 
 use super::{Operator, PATIENCE_NS, Step, partitions};
-use crate::check::one_history::Heirs;
+use crate::check::one_history::Electable;
 use crate::client::reconfigure::{self, ALL_BROKERS};
 use crate::mix::{EAST_BROKERS, Feature};
 use crate::replicas::{self, Journals, METADATA_DIR, ReplicaLog};
@@ -36,12 +36,12 @@ impl Operator<'_> {
         self.pass(3 * SECOND)?;
         let mut found = None;
         self.until("the survivors have everything", 2 * SECOND, |it| {
-            found = it.best_survivor(&survivors).zip(it.heirs(&survivors));
+            found = it.best_survivor(&survivors).zip(it.electable(&survivors));
             Ok(found.is_some() || it.pass(400 * MS).map(|()| false)?)
         })?;
-        if let Some((best, heirs)) = found {
+        if let Some((best, electable)) = found {
             self.audit()?;
-            self.run.audit.on_failover(heirs);
+            self.run.audit.on_failover(electable);
             self.crash(&lost, Crash::Power);
             lost.iter().for_each(|broker| self.wipe(*broker));
             let image = self.image();
@@ -94,8 +94,8 @@ impl Operator<'_> {
     }
 
     /// `None` if a partition has records that no running survivor has, or is not at rest.
-    fn heirs(&self, survivors: &[i32]) -> Option<Heirs> {
-        let (world, image, mut heirs) = (&self.run.world, self.image(), Heirs::new());
+    fn electable(&self, survivors: &[i32]) -> Option<Electable> {
+        let (world, image, mut electable) = (&self.run.world, self.image(), Electable::new());
         let journals = self.run.machines.iter().map(|machine| Journals::durable(world.disk(*machine)).ok());
         let journals = journals.collect::<Option<Vec<_>>>()?;
         for topic in image.topics() {
@@ -112,10 +112,10 @@ impl Operator<'_> {
                     partition.replicas.iter().filter(|it| survivors.contains(&it.0) && end(it) >= Some(leaders_end));
                 let complete: BTreeSet<BrokerId> = complete.copied().collect();
                 complete.iter().find(|broker| self.is_up(broker.0))?;
-                heirs.insert(id, complete);
+                electable.insert(id, complete);
             }
         }
-        Some(heirs)
+        Some(electable)
     }
 
     /// In half of the runs, the machine loses power during the first attempt.

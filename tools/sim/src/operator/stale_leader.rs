@@ -44,8 +44,8 @@ impl Operator<'_> {
         }
         self.crash(&[leader], Crash::Kill);
         self.start(&[stale]);
-        let heirs = self.all().into_iter().map(BrokerId).collect();
-        self.run.audit.on_failover([(id, heirs)].into());
+        let electable = self.all().into_iter().map(BrokerId).collect();
+        self.run.audit.on_failover([(id, electable)].into());
         let topic = TopicPartitions::default().with_topic(topic_name(TOPIC)).with_partitions(vec![0]);
         let unclean = ElectLeadersRequest::default().with_election_type(1).with_topic_partitions(Some(vec![topic]));
         let end = tier_end(self);

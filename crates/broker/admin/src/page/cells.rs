@@ -3,7 +3,7 @@
 use maud::{Markup, html};
 use model::BrokerId;
 
-use super::rows::Wish;
+use super::rows::PageQuery;
 use super::units::{self, number};
 use crate::excerpt::{Excerpt, PAGE_ROWS};
 
@@ -70,9 +70,9 @@ pub(super) fn pages<T>(excerpt: &Excerpt<T>, link: impl Fn(usize) -> String) -> 
 }
 
 pub(super) fn topic_link(name: &str, text: &str) -> Markup {
-    html! { td .name { a href=(Wish { topic: Some(name.to_owned()), ..Wish::default() }.link(0)) { (text) } } }
+    html! { td .name { a href=(PageQuery { topic: Some(name.to_owned()), ..PageQuery::default() }.link(0)) { (text) } } }
 }
 
 pub(super) fn group_link(label: &str) -> Markup {
-    html! { td .name { a href=(Wish { group: Some(label.to_owned()), ..Wish::default() }.link(0)) { bdi { (label) } } } }
+    html! { td .name { a href=(PageQuery { group: Some(label.to_owned()), ..PageQuery::default() }.link(0)) { bdi { (label) } } } }
 }

@@ -7,7 +7,7 @@ use maud::{Markup, html};
 use model::BrokerId;
 
 use super::cells::{DASH, figure, pages, table, topic_link};
-use super::rows::Wish;
+use super::rows::PageQuery;
 use super::units::number;
 use super::{View, tables};
 use crate::excerpt::{Excerpt, PAGE_ROWS, is_shortened};
@@ -22,8 +22,8 @@ pub(super) fn sections(view: &View<'_>, label: &str) -> Markup {
     html! {
         @if let Some(summary) = summary { (tables::some_groups(view, "Consumer group", &html! {}, &[summary])) }
         @if let Some(detail) = detail {
-            (members(view.wish, &detail.members))
-            (partitions(view.wish, &detail.partitions))
+            (members(view.query, &detail.members))
+            (partitions(view.query, &detail.partitions))
         } @else {
             p #missing .note { (obstacle(view, label).as_deref().unwrap_or("There is no such group.")) }
         }
@@ -55,7 +55,7 @@ fn of_broker(view: &View<'_>, broker: BrokerId, role: &str) -> Option<String> {
     Some(format!("Broker {} {role} this group, but {why}.", broker.0))
 }
 
-fn members(wish: &Wish, members: &Excerpt<Member>) -> Markup {
+fn members(query: &PageQuery, members: &Excerpt<Member>) -> Markup {
     let row = |member: &Member| {
         html! {
             td .name { bdi { (member.id) } @if let Some(id) = &member.instance_id { small { "instance " bdi { (id) } } } }
@@ -65,12 +65,12 @@ fn members(wish: &Wish, members: &Excerpt<Member>) -> Markup {
             td .name { @for line in &member.assignment { div { (line) } } @if member.assignment.is_empty() { (DASH) } }
         }
     };
-    let note = pages(members, |member_page| Wish { member_page, ..wish.clone() }.link(wish.page));
+    let note = pages(members, |member_page| PageQuery { member_page, ..query.clone() }.link(query.page));
     let columns = ["Member", "Client id", "Host", ">Partitions", "Assignment"];
     table("members", "Members", &note, &columns, members.rows.iter().map(row))
 }
 
-fn partitions(wish: &Wish, partitions: &Excerpt<Partition>) -> Markup {
+fn partitions(query: &PageQuery, partitions: &Excerpt<Partition>) -> Markup {
     let row = |partition: &Partition| {
         html! {
             (topic_link(&partition.topic, &format!("{}-{}", partition.topic, partition.index)))
@@ -79,7 +79,7 @@ fn partitions(wish: &Wish, partitions: &Excerpt<Partition>) -> Markup {
         }
     };
     let note =
-        html! { @if partitions.total > PAGE_ROWS { "largest first, " } (pages(partitions, |page| wish.link(page))) };
+        html! { @if partitions.total > PAGE_ROWS { "largest first, " } (pages(partitions, |page| query.link(page))) };
     let columns = ["Partition", ">Committed offset", ">End offset", ">Lag", "Member"];
     table("lag", "Lag by partition", &note, &columns, partitions.rows.iter().map(row))
 }

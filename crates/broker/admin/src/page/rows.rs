@@ -14,7 +14,7 @@ const QUERY_CHARS_MAX: usize = 250;
 
 /// What the query of the URL asks for. Names are never part of the path, where a browser would resolve `..`.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(super) struct Wish {
+pub(super) struct PageQuery {
     /// In lower case.
     pub(super) filter: String,
     pub(super) topic: Option<String>,
@@ -25,14 +25,14 @@ pub(super) struct Wish {
     pub(super) member_page: usize,
 }
 
-impl Wish {
-    pub(super) fn parse(query: &str) -> Wish {
+impl PageQuery {
+    pub(super) fn parse(query: &str) -> PageQuery {
         let exact = |name: &str| form_urlencoded::parse(query.as_bytes()).find(|(key, _)| key == name).map(|it| it.1);
         let value = |name: &str| Some(exact(name)?.trim().chars().take(QUERY_CHARS_MAX).collect::<String>());
         let page = |name| value(name).and_then(|page| page.parse::<u32>().ok()).unwrap_or(1).saturating_sub(1) as usize;
         let (filter, topic) = (value("filter").unwrap_or_default().to_lowercase(), value("topic"));
         let group = exact("group").filter(|_| topic.is_none()).map(|id| label(&id).into_owned());
-        Wish { filter, topic, group, page: page("page"), member_page: page("members") }
+        PageQuery { filter, topic, group, page: page("page"), member_page: page("members") }
     }
 
     pub(super) fn link(&self, page: usize) -> String {
@@ -101,17 +101,18 @@ pub(super) struct Rows<'a> {
     pub(super) in_trouble: Excerpt<PartitionRow<'a>>,
     pub(super) moves: Excerpt<PartitionRow<'a>>,
     pub(super) topics: Excerpt<TopicRow<'a>>,
-    /// The partitions of [`Wish::topic`].
+    /// The partitions of [`PageQuery::topic`].
     pub(super) of_topic: Excerpt<PartitionRow<'a>>,
 }
 
 impl<'a> Rows<'a> {
-    pub(super) fn choose(image: &'a Image, config: &BrokerConfig, wish: &Wish) -> Rows<'a> {
+    pub(super) fn choose(image: &'a Image, config: &BrokerConfig, query: &PageQuery) -> Rows<'a> {
         let (mut counts, mut topics) = ([0; 4], Vec::new());
         let (mut in_trouble, mut moves, mut of_topic) = (Vec::new(), Vec::new(), Vec::new());
         for topic in image.listed_topics() {
-            let is_opened = wish.topic.as_deref() == Some(&topic.name);
-            let is_shown = is_opened || (wish.subject().is_none() && topic.name.to_lowercase().contains(&wish.filter));
+            let is_opened = query.topic.as_deref() == Some(&topic.name);
+            let is_shown =
+                is_opened || (query.subject().is_none() && topic.name.to_lowercase().contains(&query.filter));
             let minimum =
                 std::cell::LazyCell::new(|| config::topic::effective(&topic.configs, config).min_insync_replicas);
             let mut row = TopicRow { topic, worst: State::Ok, affected: 0 };
@@ -136,23 +137,23 @@ impl<'a> Rows<'a> {
             counts,
             in_trouble: Excerpt::page(in_trouble, 0, SHORT_ROWS),
             moves: Excerpt::page(moves, 0, SHORT_ROWS),
-            topics: Excerpt::page(topics, wish.page, PAGE_ROWS),
-            of_topic: Excerpt::page(of_topic, wish.page, PAGE_ROWS),
+            topics: Excerpt::page(topics, query.page, PAGE_ROWS),
+            of_topic: Excerpt::page(of_topic, query.page, PAGE_ROWS),
         }
     }
 
-    pub(super) fn question(&self, wish: &Wish) -> Question {
+    pub(super) fn question(&self, query: &PageQuery) -> Question {
         let partitions = [&self.in_trouble, &self.moves, &self.of_topic].into_iter().flat_map(|some| &some.rows);
         Question {
             topics: self.topics.rows.iter().map(|row| row.topic.name.to_string()).collect(),
             partitions: partitions.map(|row| (row.topic.name.to_string(), row.index)).collect(),
             // An earlier build cannot open a group, but this filter finds its summary.
-            filter: wish.group.as_ref().map_or_else(|| wish.filter.clone(), |group| group.to_lowercase()),
-            groups_of: wish.topic.clone(),
-            group: wish.group.clone().map(|label| group::Asked {
+            filter: query.group.as_ref().map_or_else(|| query.filter.clone(), |group| group.to_lowercase()),
+            groups_of: query.topic.clone(),
+            group: query.group.clone().map(|label| group::Asked {
                 label,
-                member_page: wish.member_page,
-                partition_page: wish.page,
+                member_page: query.member_page,
+                partition_page: query.page,
             }),
         }
     }
@@ -168,7 +169,7 @@ mod tests {
         let config = config::Config::default().broker;
         let rows = |isr: &[i32], query: &str| {
             let image = image_of(isr);
-            let rows = Rows::choose(&image, &config, &Wish::parse(query));
+            let rows = Rows::choose(&image, &config, &PageQuery::parse(query));
             (rows.counts, rows.in_trouble.total, rows.topics.total)
         };
         assert_eq!(rows(&[1, 2, 3], ""), ([0, 0, 0, 1], 0, 1));
@@ -177,10 +178,10 @@ mod tests {
     }
 
     #[test]
-    fn links_keep_the_wish_and_absurd_pages_are_the_last() {
-        let wish = Wish { filter: "a&b=\"c".into(), topic: Some("t".into()), page: 2, ..Wish::default() };
-        assert_eq!(Wish::parse(&wish.link(2)[1..]), wish);
-        assert_eq!(["page=0", "page=-1", "page=x", "%"].map(|query| Wish::parse(query).page), [0; 4]);
-        assert_eq!(Excerpt::page(Vec::from_iter(0..7), Wish::parse("page=4000000000").page, 3).rows, [6]);
+    fn links_keep_the_query_and_absurd_pages_are_the_last() {
+        let query = PageQuery { filter: "a&b=\"c".into(), topic: Some("t".into()), page: 2, ..PageQuery::default() };
+        assert_eq!(PageQuery::parse(&query.link(2)[1..]), query);
+        assert_eq!(["page=0", "page=-1", "page=x", "%"].map(|query| PageQuery::parse(query).page), [0; 4]);
+        assert_eq!(Excerpt::page(Vec::from_iter(0..7), PageQuery::parse("page=4000000000").page, 3).rows, [6]);
     }
 }

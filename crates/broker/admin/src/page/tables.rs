@@ -191,7 +191,7 @@ pub(super) fn moves(view: &View<'_>) -> Markup {
 
 /// The worst groups of the cluster, or of the topic that the page is about.
 pub(super) fn groups(view: &View<'_>) -> Markup {
-    let reports = || view.answers().filter(|(_, report)| report.groups_of == view.wish.topic);
+    let reports = || view.answers().filter(|(_, report)| report.groups_of == view.query.topic);
     let all = reports().flat_map(|(broker, report)| report.groups.iter().map(move |group| (broker, group)));
     let mut rows: Vec<_> = all.collect();
     rows.sort_by_key(|(_, group)| group.rank());
@@ -212,7 +212,7 @@ pub(super) fn some_groups(view: &View<'_>, title: &str, note: &Markup, groups: &
             (figure(Some(broker.0.to_string())))
         }
     });
-    let lag = if view.wish.topic.is_some() { ">Lag in this topic" } else { ">Lag" };
+    let lag = if view.query.topic.is_some() { ">Lag in this topic" } else { ">Lag" };
     table("groups", title, note, &["Group", "State", "Topics", ">Members", lag, ">Coordinator"], rows)
 }
 
@@ -238,9 +238,9 @@ pub(super) fn topics(view: &View<'_>) -> Markup {
     let (topics, columns) =
         (&view.rows.topics, ["Topic", "State", ">Partitions", ">Replicas", ">Produced", ">Consumed"]);
     let sizes: &[&str] = if has_tiers { &[">Local size", ">Remote size"] } else { &[">Size"] };
-    let (title, note) = match view.wish.topic {
+    let (title, note) = match view.query.topic {
         Some(_) => ("Topic", html! {}),
-        None => ("Topics", pages(topics, |page| view.wish.link(page))),
+        None => ("Topics", pages(topics, |page| view.query.link(page))),
     };
     table("topics", title, &note, &[&columns, sizes].concat(), topics.rows.iter().map(row))
 }

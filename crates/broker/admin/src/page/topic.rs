@@ -26,7 +26,7 @@ pub(super) fn sections(view: &View<'_>) -> Markup {
             p .note { "This list lacks the groups of broker " (ids(&earlier)) ": an earlier build cannot list groups by topic." }
         }
         (tables::moves(view))
-        (tables::partitions(view, "Partitions", partitions, &pages(partitions, |page| view.wish.link(page))))
+        (tables::partitions(view, "Partitions", partitions, &pages(partitions, |page| view.query.link(page))))
         (configs(view, row.topic))
     }
 }

@@ -49,10 +49,10 @@ impl Group {
 
 /// When each group with a lag has last committed something new, as far as reports have looked.
 #[derive(Default)]
-pub(super) struct Progress(HashMap<Arc<str>, Mark>);
+pub(super) struct Progress(HashMap<Arc<str>, LastCommit>);
 
 #[derive(Clone, Copy)]
-struct Mark {
+struct LastCommit {
     /// The sum of the committed offsets.
     committed: i64,
     since: Instant,
@@ -93,22 +93,23 @@ impl Progress {
         Found { shown: all.iter().take(GROUPS_MAX).map(describe).collect(), matching: all.len(), stuck }
     }
 
-    /// Keeps the group's mark. Returns for how many seconds the group has been stuck, if it is.
+    /// Keeps the group's last commit. Returns for how many seconds the group has been stuck, if it is.
     fn follow(
         &mut self,
         group: &GroupStatus,
         (lag, is_whole): (i64, bool),
-        mark: Option<Mark>,
+        last: Option<LastCommit>,
         now: Instant,
     ) -> Option<u64> {
         if lag == 0 || !is_whole {
             return None;
         }
         let committed = group.offsets.iter().fold(0_i64, |sum, (_, _, offset)| sum.wrapping_add(*offset));
-        let mark = mark.filter(|it| it.committed == committed).unwrap_or(Mark { committed, since: now, lag_then: lag });
-        self.0.insert(group.group_id.clone(), mark);
-        let (idle, patience) = (now - mark.since, if group.members == 0 { ABANDONED_AFTER } else { STUCK_AFTER });
-        (idle >= patience && lag > mark.lag_then).then_some(idle.as_secs())
+        let last =
+            last.filter(|it| it.committed == committed).unwrap_or(LastCommit { committed, since: now, lag_then: lag });
+        self.0.insert(group.group_id.clone(), last);
+        let (idle, patience) = (now - last.since, if group.members == 0 { ABANDONED_AFTER } else { STUCK_AFTER });
+        (idle >= patience && lag > last.lag_then).then_some(idle.as_secs())
     }
 }
 
@@ -144,8 +145,8 @@ mod tests {
         let mut look = |seconds, members, committed, lag| {
             let offsets = vec![("t".into(), 0, committed)];
             let group = GroupStatus { group_id: "g".into(), state: GroupState::Stable, members, offsets };
-            let mark = progress.0.remove("g");
-            progress.follow(&group, (lag, lag != UNKNOWN), mark, start + Duration::from_secs(seconds))
+            let last = progress.0.remove("g");
+            progress.follow(&group, (lag, lag != UNKNOWN), last, start + Duration::from_secs(seconds))
         };
         assert_eq!([look(0, 1, 5, 10), look(60, 1, 5, 20), look(160, 1, 5, 30)], [None, None, Some(160)]);
         assert_eq!([look(170, 0, 6, 29), look(200, 0, 6, 29)], [None, None], "nothing new has arrived");

@@ -34,7 +34,7 @@ pub(super) async fn admit(
     if !session.throttle.applies() {
         return Ok(true);
     }
-    // Boxed, so that the futures of other connections have no room for it.
+    // Boxed to keep the future small for connections without a quota.
     Ok(Box::pin(wait(connection, frames, Arrival { broker, session, key, version, bytes })).await)
 }
 

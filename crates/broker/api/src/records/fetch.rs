@@ -72,7 +72,7 @@ pub(crate) async fn run(context: &RequestContext, request: FetchRequest) -> Resu
 }
 
 impl Terms {
-    /// A call without parts and room.
+    /// A request to a shard, with no partitions and a byte limit of zero.
     fn call(&self, first_batch_bytes_max: Option<usize>) -> ShardFetch {
         let (isolation, location) = (self.isolation, self.location.clone());
         ShardFetch { parts: Vec::new(), bytes_max: 0, first_batch_bytes_max, is_concurrent: false, isolation, location }

@@ -2,30 +2,30 @@
 //!
 //! *Which core*: metadata.
 //! *Invariants*: a process is refused as a duplicate only before it has registered, and so before it has served a client.
-//! *Not here*: the rules for elections and histories (`machine::standing`), finding a duplicate (`quorum::transport`).
+//! *Not here*: the rules for elections and histories (`machine::restore`), finding a duplicate (`quorum::transport`).
 
 use std::time::Duration;
 
 use super::{Node, NodeFailure};
 use crate::peer::hello::{Dismissal, Refusal};
-use crate::peer::standing::{Standing, StandingKey};
+use crate::peer::status::{NodeStatus, StatusKey};
 use crate::raft_log::origin;
 
 /// How long a broker shows that it has refused a duplicate.
 const DUPLICATE_SHOWN: Duration = Duration::from_secs(600);
 
 impl Node {
-    pub fn standing(&self) -> Standing {
-        self.machine.borrow().standing()
+    pub fn status(&self) -> NodeStatus {
+        self.machine.borrow().status()
     }
 
-    pub(crate) fn standing_key(&self) -> StandingKey {
-        self.machine.borrow().standing_key()
+    pub(crate) fn status_key(&self) -> StatusKey {
+        self.machine.borrow().status_key()
     }
 
     /// `None`: the member is no longer connected.
-    pub(crate) fn on_standing(&self, raft_id: u64, standing: Option<Standing>) {
-        self.machine.borrow_mut().on_standing(raft_id, standing);
+    pub(crate) fn on_status(&self, raft_id: u64, status: Option<NodeStatus>) {
+        self.machine.borrow_mut().on_status(raft_id, status);
         self.work.beat();
     }
 
@@ -42,8 +42,8 @@ impl Node {
     pub(crate) async fn on_dialed(&self, raft_id: u64, refusal: Option<&Refusal>) {
         match refusal.and_then(|refusal| Some((refusal.dismissal.as_ref()?, refusal.reason.clone()))) {
             None => self.machine.borrow_mut().forget_disowning(raft_id),
-            Some((Dismissal::Removed(standing), reason)) => {
-                let is_final = self.machine.borrow_mut().on_disowned(raft_id, standing.as_deref());
+            Some((Dismissal::Removed(status), reason)) => {
+                let is_final = self.machine.borrow_mut().on_disowned(raft_id, status.as_deref());
                 if is_final {
                     self.fail(NodeFailure::Removed(reason));
                 }

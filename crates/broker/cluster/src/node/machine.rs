@@ -20,7 +20,7 @@ use raft::eraftpb::{Message, MessageType};
 use raft::{Config, INVALID_ID, RawNode, ReadState, SnapshotStatus, StateRole};
 
 use self::controller_state::ControllerState;
-use self::standing::Standings;
+use self::restore::RestoreState;
 use self::submit::Waiting;
 use super::write::Job;
 use super::{NodeOptions, logger};
@@ -33,8 +33,8 @@ use crate::raft_log::tail::{SnapshotImage, TAIL_BYTES_MAX, Tail};
 mod balance;
 mod controller_state;
 mod members;
+mod restore;
 mod restored;
-mod standing;
 mod submit;
 mod succession;
 mod turn;
@@ -71,7 +71,7 @@ pub(super) struct Machine {
     builds: BTreeMap<BrokerId, Build>,
     /// The memory of each broker, according to its latest report.
     memory_bytes: BTreeMap<BrokerId, u64>,
-    standings: Standings,
+    restore: RestoreState,
     writing: Writing,
     /// The current or latest controller, and when this node last heard from it.
     leader_heard: Option<(BrokerId, Monotonic)>,
@@ -164,7 +164,7 @@ impl Machine {
             gone_leader: None,
             builds: BTreeMap::from([(me.node_id, Build { level: level::NEWEST, holds_upgrade })]),
             memory_bytes: BTreeMap::from([(me.node_id, rules.memory_bytes)]),
-            standings: Standings::new(origin, options.has_peer_listener),
+            restore: RestoreState::new(origin, options.has_peer_listener),
             writing: Writing::default(),
             leader_heard: None,
             waiting: VecDeque::new(),
@@ -252,9 +252,9 @@ impl Machine {
             self.raw.tick();
             self.forget_silent_leader();
         }
-        self.standings.on_tick(self.raw.raft.leader_id != INVALID_ID);
-        if !self.standings.conflicting.is_empty() {
-            self.review_standings();
+        self.restore.on_tick(self.raw.raft.leader_id != INVALID_ID);
+        if !self.restore.conflicting.is_empty() {
+            self.review_statuses();
         }
         self.set_election_timeout();
         self.run_controller_duties(now);
@@ -298,7 +298,7 @@ impl Machine {
         let image = image.with_controller(self.controller());
         let delta = Delta::between(&self.image, &image);
         self.image = Arc::new(image);
-        self.review_standings();
+        self.review_statuses();
         Publication { image: self.image.clone(), delta: Arc::new(delta) }
     }
 

@@ -13,7 +13,7 @@
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
-use metadata::image::{Image, Kinship};
+use metadata::image::{HistoryRelation, Image};
 use raft::eraftpb::Message;
 use runtime::shortage;
 use storage::disk::DiskError;
@@ -221,7 +221,7 @@ impl Writer {
             )));
         }
         let (disk, first) = (&self.node.disk, self.first((held.index, held.term), record));
-        let is_same = self.node.image().kinship(image.version(), image.history()) == Kinship::Same;
+        let is_same = self.node.image().compare_history(image.version(), image.history()) == HistoryRelation::Same;
         let reason = if is_same { Reason::CaughtUp(&held) } else { Reason::Recovered(&held) };
         let writing =
             retry_during_shortage(&self.node, async || replace::prepare(disk, &self.dir, &first, reason).await);

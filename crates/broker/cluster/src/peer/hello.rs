@@ -9,7 +9,7 @@ use model::{BrokerEpoch, BrokerId, Id};
 use prost::Message;
 use uuid::Uuid;
 
-use crate::peer::standing::Standing;
+use crate::peer::status::NodeStatus;
 use crate::peer::supported::Supported;
 
 /// The format of a hello. It stays 1, because the first release refuses all others. The messages after the hello have
@@ -53,7 +53,7 @@ pub struct Introduction {
     /// Whether its image has its data directory. That of an initial voter which started late is recorded only then.
     #[prost(bool, tag = "4")]
     pub is_bound: bool,
-    /// See [`Standing::process_id`]; 0 before protocol version 7.
+    /// See [`NodeStatus::process_id`]; 0 before protocol version 7.
     #[prost(fixed64, tag = "55")]
     pub process_id: u64,
 }
@@ -101,8 +101,8 @@ pub struct Refusal {
 /// Why a refused broker should exit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Dismissal {
-    /// It is no member in the sender's metadata. The sender's standing is missing before protocol version 7.
-    Removed(Option<Box<Standing>>),
+    /// It is no member in the sender's metadata. The sender's status is missing before protocol version 7.
+    Removed(Option<Box<NodeStatus>>),
     /// Another process runs with a copy of its data directory, and was there first.
     Duplicate,
 }
@@ -124,7 +124,7 @@ pub struct Welcome {
     /// What the sender's build supports.
     pub supports: Supported,
     /// Only on connections for [`Purpose::Bootstrap`], from a member whose metadata is open.
-    pub standing: Option<Box<Standing>>,
+    pub status: Option<Box<NodeStatus>>,
 }
 
 /// Bytes that are neither a hello nor an answer to one.
@@ -216,7 +216,7 @@ struct HelloReplyRecord {
     #[prost(bool, tag = "7")]
     is_removed: bool,
     #[prost(message, optional, boxed, tag = "55")]
-    standing: Option<Box<Standing>>,
+    status: Option<Box<NodeStatus>>,
     #[prost(bool, tag = "56")]
     is_duplicate: bool,
 }
@@ -308,7 +308,7 @@ impl HelloReply {
                 refused: Some(reason.clone()),
                 is_removed: matches!(dismissal, Some(Dismissal::Removed(_))),
                 is_duplicate: *dismissal == Some(Dismissal::Duplicate),
-                standing: if let Some(Dismissal::Removed(standing)) = dismissal { standing.clone() } else { None },
+                status: if let Some(Dismissal::Removed(status)) = dismissal { status.clone() } else { None },
                 ..HelloReplyRecord::default()
             },
             HelloReply::Welcome(welcome) => HelloReplyRecord {
@@ -316,7 +316,7 @@ impl HelloReply {
                 refused: None,
                 is_removed: false,
                 is_duplicate: false,
-                standing: welcome.standing.clone(),
+                status: welcome.status.clone(),
                 cluster_id: welcome.cluster_id.clone(),
                 node: welcome.node.0,
                 directory_id: Some(welcome.directory_id.into()),
@@ -333,7 +333,7 @@ impl HelloReply {
     pub fn from_bytes(bytes: &[u8]) -> Result<HelloReply, InvalidHello> {
         let record = HelloReplyRecord::decode(bytes).map_err(|error| InvalidHello(error.to_string()))?;
         if let Some(reason) = record.refused {
-            let removed = record.is_removed.then_some(Dismissal::Removed(record.standing));
+            let removed = record.is_removed.then_some(Dismissal::Removed(record.status));
             let dismissal = removed.or(record.is_duplicate.then_some(Dismissal::Duplicate));
             return Ok(HelloReply::Refused(Refusal { reason, dismissal }));
         }
@@ -344,7 +344,7 @@ impl HelloReply {
             node: BrokerId(record.node),
             directory_id: directory_id.into(),
             supports: SupportedRecord::read(record.supports),
-            standing: record.standing,
+            status: record.status,
         }))
     }
 }
@@ -392,10 +392,10 @@ mod tests {
             assert_eq!(Hello::from_bytes(&said.to_bytes()).unwrap(), said);
         }
         let (node, supports) = (BrokerId(0), Supported::OURS);
-        let standing = Some(Box::new(Standing { process_id: 5, is_copy: true, ..Standing::default() }));
-        let dismissals = [Dismissal::Removed(None), Dismissal::Removed(standing.clone()), Dismissal::Duplicate];
+        let status = Some(Box::new(NodeStatus { process_id: 5, is_copy: true, ..NodeStatus::default() }));
+        let dismissals = [Dismissal::Removed(None), Dismissal::Removed(status.clone()), Dismissal::Duplicate];
         let refusals = dismissals.map(|it| HelloReply::Refused(Refusal { reason: "no".into(), dismissal: Some(it) }));
-        let welcome = Welcome { format: 1, cluster_id: None, node, directory_id: Uuid::nil(), supports, standing };
+        let welcome = Welcome { format: 1, cluster_id: None, node, directory_id: Uuid::nil(), supports, status };
         for answer in refusals.into_iter().chain([HelloReply::Welcome(welcome)]) {
             assert_eq!(HelloReply::from_bytes(&answer.to_bytes()).unwrap(), answer);
         }

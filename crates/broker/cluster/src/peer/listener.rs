@@ -19,7 +19,7 @@ use uuid::Uuid;
 use super::hello::{
     ANY_BROKER, HELLO_BYTES_MAX, Hello, HelloReply, InvalidHello, PEER_FORMAT, Purpose, Refusal, Welcome,
 };
-use super::standing::Standing;
+use super::status::NodeStatus;
 use super::supported::Supported;
 use super::tls::{self, PeerTls};
 use crate::limits;
@@ -158,14 +158,14 @@ impl Local {
         }
     }
 
-    fn welcome(&self, standing: Option<Standing>) -> HelloReply {
+    fn welcome(&self, status: Option<NodeStatus>) -> HelloReply {
         HelloReply::Welcome(Welcome {
             format: PEER_FORMAT,
             cluster_id: self.cluster_id.clone(),
             node: self.node,
             directory_id: self.directory_id,
             supports: self.supports(),
-            standing: standing.map(Box::new),
+            status: status.map(Box::new),
         })
     }
 
@@ -192,16 +192,16 @@ impl Incoming {
         self.welcome_with(local, None).await
     }
 
-    /// Like [`Incoming::welcome`], and tells the peer this broker's standing.
+    /// Like [`Incoming::welcome`], and tells the peer this broker's status.
     ///
     /// # Errors
     /// The connection has ended.
     pub async fn welcome_with(
         mut self,
         local: &Local,
-        standing: Option<Standing>,
+        status: Option<NodeStatus>,
     ) -> io::Result<(ReadHalf, WriteHalf)> {
-        peer_frame::write(&mut self.write, &[&local.welcome(standing).to_bytes()]).await?;
+        peer_frame::write(&mut self.write, &[&local.welcome(status).to_bytes()]).await?;
         Ok((self.read, self.write))
     }
 

@@ -12,7 +12,7 @@
 //! | 4 | followers can object to a truncation, and report a disk at its limit; leaders can step down, and say which tombstones all replicas have; replicas repair each other; brokers declare their defaults, join and leave; a broker answers a hello that names no broker id (DNS discovery); followers serve consumers |
 //! | 5 | brokers report on themselves for the status page, and pass on changes of users, ACLs and quotas |
 //! | 6 | brokers can request the topic of transactions |
-//! | 7 | members tell each other their standings; leaders pass on the producers of deleted batches; the requests and fields of metadata level 9 |
+//! | 7 | members tell each other their statuses; leaders pass on the producers of deleted batches; the requests and fields of metadata level 9 |
 //! | 8 | a leader's frame leaves large batches to their own CRCs; the requests and fields of tiered storage |
 
 use model::level;
@@ -27,8 +27,8 @@ pub(crate) const JOINS: u32 = 4;
 pub const TELLS_FULL: u32 = 4;
 /// The first protocol version in which followers serve consumers.
 pub const TELLS_READS: u32 = 4;
-/// The first protocol version in which members tell each other their standings.
-pub(crate) const TELLS_STANDING: u32 = 7;
+/// The first protocol version in which members tell each other their statuses.
+pub(crate) const TELLS_STATUS: u32 = 7;
 /// The first protocol version in which leaders pass on what they remember of deleted batches.
 pub const TELLS_PRODUCERS: u32 = 7;
 /// The first protocol version in which the CRC of a leader's frame leaves out the records of large batches.

@@ -90,10 +90,10 @@ pub enum BootstrapError {
     #[error(
         "this data directory is a clone of a broker that was running elsewhere, or was refused as its replacement. To add \
          a broker, use an empty directory and another id. To let this one take the other's place, stop the other for \
-         good, and remove {mark}",
-        mark = mark.display()
+         good, and remove {marker}",
+        marker = marker.display()
     )]
-    Duplicate { mark: PathBuf },
+    Duplicate { marker: PathBuf },
     /// The peers' cluster does not accept this broker.
     #[error("broker {node} cannot join cluster {cluster_id}: {reason}", node = node.0)]
     NoPlace { node: BrokerId, cluster_id: String, reason: String },
@@ -134,9 +134,9 @@ impl Bootstrap {
     ) -> Result<Rc<Bootstrap>, BootstrapError> {
         let create = async || disk.create_dir_all(dir).await;
         shortage::wait_out(&peers.rt, "waiting to start", DiskError::is_shortage, create).await?;
-        let (path, mark) = (dir.join(FILE), origin::duplicate_path(dir));
-        if disk.exists(&mark).await? {
-            return Err(BootstrapError::Duplicate { mark });
+        let (path, marker) = (dir.join(FILE), origin::duplicate_path(dir));
+        if disk.exists(&marker).await? {
+            return Err(BootstrapError::Duplicate { marker });
         }
         let acceptor = match disk.exists(&path).await? {
             false => Acceptor::default(),

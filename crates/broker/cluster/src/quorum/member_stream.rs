@@ -26,7 +26,7 @@ use super::peers::Peers;
 use crate::limits;
 use crate::node::Node;
 use crate::peer::hello::{HELLO_BYTES_MAX, Purpose};
-use crate::peer::supported::TELLS_STANDING;
+use crate::peer::supported::TELLS_STATUS;
 use crate::peer::{Connection, DialError};
 
 /// Maximum number of bytes of a snapshot's image in one frame.
@@ -55,7 +55,7 @@ struct State {
 }
 
 enum Next {
-    Standing,
+    Status,
     Message(Message),
     Piece(Bytes),
     End,
@@ -127,7 +127,7 @@ impl MemberStream {
         self.retry.notify();
     }
 
-    /// Call this when the node's standing may have changed.
+    /// Call this when the node's status may have changed.
     pub(super) fn on_image(&self) {
         self.changed.beat();
     }
@@ -214,14 +214,14 @@ impl MemberStream {
     async fn send_all(&self, number: u64, version: u32, writer: &mut WriteHalf) -> std::io::Result<()> {
         let mut told = None;
         loop {
-            let is_due = || version >= TELLS_STANDING && told != Some(self.node.standing_key());
-            let take = || if is_due() { Some(Next::Standing) } else { self.state.borrow_mut().next(number) };
+            let is_due = || version >= TELLS_STATUS && told != Some(self.node.status_key());
+            let take = || if is_due() { Some(Next::Status) } else { self.state.borrow_mut().next(number) };
             let next = self.changed.until(take).await;
             match next {
                 Next::End => return Ok(()),
-                Next::Standing => {
-                    told = Some(self.node.standing_key());
-                    peer_frame::write(writer, &[&message::standing_to_bytes(self.node.standing())]).await?;
+                Next::Status => {
+                    told = Some(self.node.status_key());
+                    peer_frame::write(writer, &[&message::status_to_bytes(self.node.status())]).await?;
                 }
                 Next::Message(message) => {
                     peer_frame::write(writer, &[&message::to_bytes(&message)]).await?;

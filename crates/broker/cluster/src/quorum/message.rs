@@ -9,7 +9,7 @@ use bytes::Bytes;
 use prost::Message as _;
 use raft::eraftpb::{Entry, Message, MessageType, Snapshot};
 
-use crate::peer::standing::Standing;
+use crate::peer::status::NodeStatus;
 use crate::raft_log::record::{ConfRecord, EntryRecord, LogRecord};
 
 /// The accepted message types, each with its code on the wire.
@@ -37,7 +37,7 @@ pub enum Frame {
     /// The next bytes of the image.
     Piece(Bytes),
     /// Comes first, and again before any message that follows a change of its key.
-    Standing(Standing),
+    Status(NodeStatus),
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -47,7 +47,7 @@ struct FrameRecord {
     #[prost(bytes = "bytes", tag = "2")]
     piece: Bytes,
     #[prost(message, optional, tag = "55")]
-    standing: Option<Standing>,
+    status: Option<NodeStatus>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -107,8 +107,8 @@ pub fn piece_to_bytes(piece: Bytes) -> Vec<u8> {
     FrameRecord { piece, ..FrameRecord::default() }.encode_to_vec()
 }
 
-pub(super) fn standing_to_bytes(standing: Standing) -> Vec<u8> {
-    FrameRecord { standing: Some(standing), ..FrameRecord::default() }.encode_to_vec()
+pub(super) fn status_to_bytes(status: NodeStatus) -> Vec<u8> {
+    FrameRecord { status: Some(status), ..FrameRecord::default() }.encode_to_vec()
 }
 
 /// Reads a frame.
@@ -116,8 +116,8 @@ pub(super) fn standing_to_bytes(standing: Standing) -> Vec<u8> {
 /// # Errors
 /// The frame is malformed, or has a message of a kind that nodes do not send to each other.
 pub fn from_bytes(bytes: Bytes) -> Result<Frame, String> {
-    let FrameRecord { message, piece, standing } = FrameRecord::decode(bytes).map_err(|error| error.to_string())?;
-    let Some(record) = message else { return Ok(standing.map_or(Frame::Piece(piece), Frame::Standing)) };
+    let FrameRecord { message, piece, status } = FrameRecord::decode(bytes).map_err(|error| error.to_string())?;
+    let Some(record) = message else { return Ok(status.map_or(Frame::Piece(piece), Frame::Status)) };
     let snapshot_bytes = record.snapshot.as_ref().map(|snapshot| snapshot.image_bytes);
     let message = read(record)?;
     match (message.get_msg_type(), snapshot_bytes) {

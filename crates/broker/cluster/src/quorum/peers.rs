@@ -20,7 +20,7 @@ use uuid::Uuid;
 
 use super::Discovery;
 use crate::peer::hello::{HELLO_BYTES_MAX, Hello, Introduction, PEER_FORMAT, Purpose, Welcome};
-use crate::peer::standing::Standing;
+use crate::peer::status::NodeStatus;
 use crate::peer::supported::Supported;
 use crate::peer::{Connection, DialError, Dialer, Local, PeerTls};
 
@@ -150,17 +150,16 @@ impl Peers {
         Ok(self.dial_at(&address, node, Purpose::Bootstrap, HELLO_BYTES_MAX).await?.peer)
     }
 
-    /// The standing of the first peer that answers as a member of this cluster, and has caught up with a controller.
-    pub async fn current_standing(&self, cluster_id: &str) -> Option<Standing> {
+    /// The status of the first peer that answers as a member of this cluster, and has caught up with a controller.
+    pub async fn current_status(&self, cluster_id: &str) -> Option<NodeStatus> {
         let ask = |node| self.dial(node, Purpose::Bootstrap, HELLO_BYTES_MAX);
         let mut answers: FuturesUnordered<_> = self.others().into_iter().map(ask).collect();
         while let Some(answer) = answers.next().await {
-            if let Ok(Connection { peer: Welcome { cluster_id: Some(theirs), standing: Some(standing), .. }, .. }) =
-                answer
+            if let Ok(Connection { peer: Welcome { cluster_id: Some(theirs), status: Some(status), .. }, .. }) = answer
                 && theirs == cluster_id
-                && standing.has_controller
+                && status.has_controller
             {
-                return Some(*standing);
+                return Some(*status);
             }
         }
         None

@@ -30,8 +30,8 @@ use crate::limits;
 use crate::node::Node;
 use crate::peer::Repeats;
 use crate::peer::hello::{Dismissal, Hello, Refusal};
-use crate::peer::standing::Standing;
-use crate::peer::supported::TELLS_STANDING;
+use crate::peer::status::NodeStatus;
+use crate::peer::supported::TELLS_STATUS;
 
 pub struct Transport {
     node: Rc<Node>,
@@ -86,15 +86,15 @@ struct Assembly {
 impl Transport {
     /// Keeps a stream to every other member while the node runs.
     pub fn start(node: Rc<Node>, peers: Rc<Peers>) -> Rc<Transport> {
-        let standing = node.standing();
-        peers.set_process_id(standing.process_id);
+        let status = node.status();
+        peers.set_process_id(status.process_id);
         let (outgoing, introduced, incoming, incoming_count, incoming_changed, logged) = Default::default();
         let transport = Rc::new(Transport {
             node,
             peers,
             outgoing,
             introduced,
-            copied_up_to: standing.is_copy.then_some(standing.last.index),
+            copied_up_to: status.is_copy.then_some(status.last.index),
             incoming,
             incoming_count,
             incoming_changed,
@@ -105,8 +105,8 @@ impl Transport {
         transport
     }
 
-    pub fn standing(&self) -> Standing {
-        self.node.standing()
+    pub fn status(&self) -> NodeStatus {
+        self.node.status()
     }
 
     async fn follow_members(self: Rc<Self>) {
@@ -144,7 +144,7 @@ impl Transport {
     fn close_incoming(&self, raft_id: u64) {
         self.incoming.borrow_mut().remove(&raft_id);
         self.incoming_changed.beat();
-        self.node.on_standing(raft_id, None);
+        self.node.on_status(raft_id, None);
     }
 
     fn connect(&self, member: &Member) {
@@ -187,7 +187,7 @@ impl Transport {
                      or replaced. See docs/operate/brokers.md",
                     image.cluster_id()
                 );
-                return Err(Refusal { reason, dismissal: Some(Dismissal::Removed(Some(Box::new(self.standing())))) });
+                return Err(Refusal { reason, dismissal: Some(Dismissal::Removed(Some(Box::new(self.status())))) });
             }
             // This broker's image is older than the binding.
             Some(Member { directory_id: None, .. }) if hello.introduction.as_ref().is_some_and(|it| it.is_bound) => {}
@@ -218,7 +218,7 @@ impl Transport {
         let open = || self.incoming.borrow().get(&raft_id).copied();
         let Some(first) = open().filter(|first| first.process_id != process_id(hello)) else { return Ok(()) };
         let answer = self.peers.welcome_of(hello.node).await.ok().filter(|it| it.directory_id == hello.directory_id);
-        if answer.and_then(|it| it.standing).is_none_or(|it| it.process_id == process_id(hello)) {
+        if answer.and_then(|it| it.status).is_none_or(|it| it.process_id == process_id(hello)) {
             // The newcomer may have given up meanwhile. Its next attempt must not wait again.
             if open() == Some(first) {
                 self.close_incoming(raft_id);
@@ -239,7 +239,7 @@ impl Transport {
         // the only voter meets no voter, so an observer ends it before it elects itself.
         let image = self.node.image();
         let may_end = image.voter(self.peers.local.node).is_some() || image.is_only_voter(raft_id);
-        let is_sure = may_end && self.standing().has_controller;
+        let is_sure = may_end && self.status().has_controller;
         Err(Refusal { reason, dismissal: is_sure.then_some(Dismissal::Duplicate) })
     }
 
@@ -270,7 +270,7 @@ impl Transport {
         self.incoming_count.update(|count| count + 1);
         let this = IncomingStream { number: self.incoming_count.get(), process_id: process_id(hello) };
         self.incoming.borrow_mut().insert(raft_id, this);
-        self.node.on_standing(raft_id, (hello.supports.newest_version < TELLS_STANDING).then(Standing::default));
+        self.node.on_status(raft_id, (hello.supports.newest_version < TELLS_STATUS).then(NodeStatus::default));
         self.outgoing.borrow().get(&raft_id).into_iter().for_each(|stream| stream.on_heard());
         self.incoming_changed.beat();
         let is_outdated = || self.incoming.borrow().get(&raft_id) != Some(&this);
@@ -299,7 +299,7 @@ impl Transport {
                     let image_bytes = image_bytes.ok_or_else(|| malformed(format!("an image of {bytes} bytes")))?;
                     assembly = Some(Assembly { message, image: BytesMut::new(), image_bytes });
                 }
-                Frame::Standing(standing) => self.node.on_standing(raft_id, Some(standing)),
+                Frame::Status(status) => self.node.on_status(raft_id, Some(status)),
                 Frame::Piece(piece) => {
                     let whole = add_piece(&mut assembly, &piece).map_err(malformed)?;
                     whole.map_or(Ok(()), |message| self.take(raft_id, message))?;

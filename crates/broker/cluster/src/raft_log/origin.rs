@@ -1,9 +1,9 @@
-//! The marks beside the raft log. They say whether this directory is the one that its broker last ran with.
+//! The marker files beside the raft log. They say whether this directory is the one that its broker last ran with.
 //!
 //! *Which core*: metadata.
 //! *Invariants*: the empty file `original-N` has its own [`Disk::birth`] as N. No program that copies files can keep
 //! that, so a file whose name does not fit is a copy. A directory without the file counts as the original.
-//! *Not here*: what a copy may do (`node::machine::standing`). An image of the whole device keeps the births, and so
+//! *Not here*: what a copy may do (`node::machine::restore`). An image of the whole device keeps the births, and so
 //! passes for the original.
 //! *Why* each start makes a new file: `rsync` over the old directory would leave an unchanged one in place.
 
@@ -27,12 +27,12 @@ pub(crate) enum Origin {
 /// # Errors
 /// A disk operation failed.
 pub(crate) async fn of(disk: &Disk, dir: &Path) -> Result<Origin, DiskError> {
-    let marks = marks(disk, dir).await?;
-    if marks.contains(&dir.join(VOTERS_LOST)) {
+    let markers = markers(disk, dir).await?;
+    if markers.contains(&dir.join(VOTERS_LOST)) {
         return Ok(Origin::CopyWithLostVoters);
     }
-    for mark in marks {
-        if mark != mark_path(dir, disk.birth(&mark).await?) {
+    for marker in markers {
+        if marker != marker_path(dir, disk.birth(&marker).await?) {
             return Ok(Origin::Copy);
         }
     }
@@ -41,13 +41,13 @@ pub(crate) async fn of(disk: &Disk, dir: &Path) -> Result<Origin, DiskError> {
 
 /// Makes `dir` the original. Call it once the raft log has everything that this member has ever acknowledged.
 pub(crate) async fn adopt(disk: &Disk, dir: &Path) -> Result<(), DiskError> {
-    // The old marks go first: on a full disk, a directory that has caught up must not stay a copy.
-    for mark in marks(disk, dir).await? {
-        disk.remove(&mark).await?;
+    // The old markers go first: on a full disk, a directory that has caught up must not stay a copy.
+    for marker in markers(disk, dir).await? {
+        disk.remove(&marker).await?;
     }
     let unnamed = dir.join("original.new");
     disk.replace_small(&unnamed, &[]).await?;
-    disk.rename(&unnamed, &mark_path(dir, disk.birth(&unnamed).await?)).await?;
+    disk.rename(&unnamed, &marker_path(dir, disk.birth(&unnamed).await?)).await?;
     disk.sync_dir(dir).await
 }
 
@@ -56,12 +56,12 @@ pub(crate) async fn mark_duplicate(disk: &Disk, dir: &Path) -> Result<(), DiskEr
     disk.replace_small(&duplicate_path(dir), &[]).await
 }
 
-async fn marks(disk: &Disk, dir: &Path) -> Result<Vec<PathBuf>, DiskError> {
+async fn markers(disk: &Disk, dir: &Path) -> Result<Vec<PathBuf>, DiskError> {
     let entries = disk.list(dir).await?;
     Ok(entries.iter().filter(|entry| entry.name.starts_with(ORIGINAL)).map(|entry| dir.join(&entry.name)).collect())
 }
 
-fn mark_path(dir: &Path, birth: u64) -> PathBuf {
+fn marker_path(dir: &Path, birth: u64) -> PathBuf {
     dir.join(format!("{ORIGINAL}{birth:016x}"))
 }
 

@@ -6,7 +6,7 @@
 
 use std::path::Path;
 
-use metadata::image::{Image, Kinship, Member};
+use metadata::image::{HistoryRelation, Image, Member};
 use storage::disk::Disk;
 
 use super::open::{self, Opened};
@@ -51,7 +51,7 @@ impl Survivor {
 
     /// Whether `newer` includes all that this broker knows to be committed.
     pub fn is_continued_by(&self, newer: &Image) -> bool {
-        self.committed.kinship(newer.version(), newer.history()) == Kinship::Same
+        self.committed.compare_history(newer.version(), newer.history()) == HistoryRelation::Same
     }
 
     /// Goes on from a snapshot of the archive that is newer than this broker's log.

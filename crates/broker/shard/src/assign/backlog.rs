@@ -15,7 +15,7 @@ use futures_util::stream::{self, StreamExt};
 use mesh::message::Assigned;
 use metadata::image::Topic;
 use model::PartitionId;
-use storage::data_dir::aside::Fate;
+use storage::data_dir::aside::Disposal;
 
 use super::Assigner;
 use crate::log_dir::LogDir;
@@ -32,7 +32,7 @@ pub(super) struct Retiree {
     pub(super) dir: Rc<LogDir>,
     pub(super) topic: Arc<Topic>,
     pub(super) id: PartitionId,
-    pub(super) fate: Fate,
+    pub(super) disposal: Disposal,
 }
 
 /// Each item has the version of the publication before its own: no later one may be acknowledged while the item waits.
@@ -120,7 +120,7 @@ impl Assigner {
     /// Gives up the next directories. Returns whether none is left.
     pub(super) async fn retire_next(&self, count_max: usize) -> bool {
         let retirees = take(&mut self.backlog.borrow_mut().retiring, count_max);
-        // A second rename of the same path could hit a new topic's directory. The first fate counts.
+        // A second rename of the same path could hit a new topic's directory. The first disposal counts.
         let retirees = BTreeMap::from_iter(retirees.into_iter().rev().map(|it| ((it.id, it.dir.id()), it)));
         let renames = stream::iter(retirees.into_values()).map(retire).buffer_unordered(RENAMES_AT_ONCE);
         let dirs: Vec<_> = renames.collect().await;
@@ -135,9 +135,9 @@ impl Assigner {
 }
 
 /// Returns the data directory if it needs a flush.
-async fn retire(Retiree { dir, topic, id, fate }: Retiree) -> Option<Rc<LogDir>> {
+async fn retire(Retiree { dir, topic, id, disposal }: Retiree) -> Option<Rc<LogDir>> {
     dir.works().ok()?;
-    let was_there = dir.retire_partition(&topic.directory, id, fate).await.inspect_err(|error| {
+    let was_there = dir.retire_partition(&topic.directory, id, disposal).await.inspect_err(|error| {
         let (name, index) = (&topic.name, id.partition);
         tracing::warn!("cannot give up the files of {name}-{index}, which has no replica here any more: {error}");
     });

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use metadata::image::{Image, Partition, Topic};
 use model::PartitionId;
 use replication::AckError;
-use storage::data_dir::aside::{Cause, Fate};
+use storage::data_dir::aside::{Cause, Disposal};
 use storage::destroy::DeleteReason;
 
 use super::backlog::Retiree;
@@ -49,8 +49,8 @@ impl Assigner {
     /// Closes a partition, and leaves its files to the backlog.
     pub(super) async fn close(&self, topic: &Arc<Topic>, id: PartitionId, why: Gone) {
         self.followers.cancel_truncation(id).await;
-        let fate = fate(why, topic.partition(id.partition), self.replicas.table().get(id));
-        if let Fate::SetAside(_) = fate {
+        let disposal = disposal(why, topic.partition(id.partition), self.replicas.table().get(id));
+        if let Disposal::SetAside(_) = disposal {
             self.with_role(id, |role, effects| {
                 role.resign(id, AckError::NotLeader, effects);
                 *role = Role::without_leader(role.leader_epoch(), *role.offsets(), self.cx.config.injected);
@@ -79,20 +79,20 @@ impl Assigner {
                 self.replicas.on_not_opened(id, &error);
             }
         }
-        self.backlog.borrow_mut().retire(Retiree { dir, topic: topic.clone(), id, fate });
+        self.backlog.borrow_mut().retire(Retiree { dir, topic: topic.clone(), id, disposal });
     }
 }
 
-fn fate(why: Gone, partition: Option<&Partition>, replica: Option<&LocalReplica>) -> Fate {
+fn disposal(why: Gone, partition: Option<&Partition>, replica: Option<&LocalReplica>) -> Disposal {
     match (why, partition.zip(replica)) {
-        (Gone::TopicDeleted, _) => Fate::Destroy(DeleteReason::TopicDeleted),
-        (Gone::Absent, _) => Fate::SetAside(Cause::Absent),
-        (Gone::Relocated, _) => Fate::SetAside(Cause::Moving),
+        (Gone::TopicDeleted, _) => Disposal::Destroy(DeleteReason::TopicDeleted),
+        (Gone::Absent, _) => Disposal::SetAside(Cause::Absent),
+        (Gone::Relocated, _) => Disposal::SetAside(Cause::Moving),
         (Gone::Moved, Some((partition, replica))) if is_inherited(replica, partition) => {
-            Fate::Destroy(DeleteReason::Moved)
+            Disposal::Destroy(DeleteReason::Moved)
         }
         // That includes files which this broker has not opened: the metadata may be older than they are.
-        (Gone::Moved, _) => Fate::SetAside(Cause::Stray),
+        (Gone::Moved, _) => Disposal::SetAside(Cause::Stray),
     }
 }
 

@@ -15,7 +15,7 @@ use replication::offsets::{LogEndOffset, LogStartOffset, ReplicaOffsets};
 use runtime::local::{Budget, Pass, Pulse};
 use runtime::shortage;
 use storage::checkpoints::Checkpoint;
-use storage::data_dir::aside::{self, Cause, Fate};
+use storage::data_dir::aside::{self, Cause, Disposal};
 use storage::destroy::DeleteReason;
 use storage::disk::DiskError;
 use storage::epoch_journal::EpochChange;
@@ -117,8 +117,8 @@ impl Followers {
             let journalled = self.replicas.table().get(id).map_or(0, |replica| replica.log.last_journalled());
             dir.forget_journalled(journalled).await?;
         }
-        let mark = dir.recovery.note_epoch(id, EpochChange::Truncate { end_offset: to.0 });
-        dir.make_epochs_durable(mark).await?;
+        let lsn = dir.recovery.note_epoch(id, EpochChange::Truncate { end_offset: to.0 });
+        dir.make_epochs_durable(lsn).await?;
         let done = match plan {
             Some(plan) => match self.execute_truncation(&dir, id, plan).await {
                 Some(done) => Some(done),
@@ -200,17 +200,17 @@ impl Followers {
     }
 
     /// What becomes of a log that is replaced by an empty one at `at`.
-    fn fate_of(&self, replica: &LocalReplica, at: LogStartOffset) -> Fate {
+    fn disposal_of(&self, replica: &LocalReplica, at: LogStartOffset) -> Disposal {
         let offsets = replica.log.offsets();
         let last_epoch = replica.log.epochs().epoch_at(offsets.log_end_offset - 1);
         if offsets.log_start_offset == offsets.log_end_offset {
-            Fate::Destroy(DeleteReason::LogStart)
+            Disposal::Destroy(DeleteReason::LogStart)
         } else if !self.is_inherited(replica.id, last_epoch) {
-            Fate::SetAside(Cause::Overruled)
+            Disposal::SetAside(Cause::Overruled)
         } else if offsets.log_end_offset > at.0 {
-            Fate::SetAside(Cause::Stray)
+            Disposal::SetAside(Cause::Stray)
         } else {
-            Fate::Destroy(DeleteReason::LogStart)
+            Disposal::Destroy(DeleteReason::LogStart)
         }
     }
 
@@ -249,8 +249,10 @@ impl Followers {
 
     async fn begin_at(&self, id: PartitionId, at: LogStartOffset) -> Result<(), NotOpened> {
         self.set_progress(id, Progress::HasBegun);
-        let Some(fate) = self.replicas.table().get(id).map(|replica| self.fate_of(replica, at)) else { return Ok(()) };
-        self.replace_log(id, at, fate, |role, _| {
+        let Some(disposal) = self.replicas.table().get(id).map(|replica| self.disposal_of(replica, at)) else {
+            return Ok(());
+        };
+        self.replace_log(id, at, disposal, |role, _| {
             tracing::info!(
                 "{}: copying the leader's log anew from offset {}: the leader has deleted records or tombstones that \
                  this replica lacks",
@@ -271,11 +273,11 @@ impl Followers {
             Some((tier.as_ref().filter(|tier| !continues(log, tier))?.end_offset, log.offsets()))
         });
         let Some((at, had)) = behind.filter(|_| !self.cx.config.injected.lead_beside_tier) else { return Ok(()) };
-        let fate = match had.log_start_offset < had.log_end_offset {
-            true => Fate::SetAside(Cause::Overruled),
-            false => Fate::Destroy(DeleteReason::LogStart),
+        let disposal = match had.log_start_offset < had.log_end_offset {
+            true => Disposal::SetAside(Cause::Overruled),
+            false => Disposal::Destroy(DeleteReason::LogStart),
         };
-        self.replace_log(id, LogStartOffset(at), fate, |role, offsets| {
+        self.replace_log(id, LogStartOffset(at), disposal, |role, offsets| {
             tracing::info!("{}: the log begins anew at offset {at}, after the uploaded records", self.cx.name_of(id));
             *role = Role::without_leader(role.leader_epoch(), offsets, self.cx.config.injected);
         })
@@ -287,10 +289,10 @@ impl Followers {
         &self,
         id: PartitionId,
         at: LogStartOffset,
-        fate: Fate,
+        disposal: Disposal,
         on_begun: impl FnOnce(&mut Role, ReplicaOffsets),
     ) -> Result<(), NotOpened> {
-        let is_kept = matches!(fate, Fate::SetAside(_));
+        let is_kept = matches!(disposal, Disposal::SetAside(_));
         if is_kept {
             self.logs.complete_files(id).await;
         }
@@ -305,10 +307,10 @@ impl Followers {
         dir.recovery.note(id, starting_at(first_start));
         let opening = async {
             dir.save_checkpoint().await?;
-            let mark = dir.recovery.note_epoch(id, EpochChange::Truncate { end_offset: 0 });
-            dir.make_epochs_durable(mark).await?;
+            let lsn = dir.recovery.note_epoch(id, EpochChange::Truncate { end_offset: 0 });
+            dir.make_epochs_durable(lsn).await?;
             dir.forget_journalled(journalled).await?;
-            dir.retire(&path, fate).await?;
+            dir.retire(&path, disposal).await?;
             if first_start != at.0 {
                 dir.recovery.note(id, starting_at(at.0));
                 dir.save_checkpoint().await?;

@@ -9,7 +9,7 @@ use futures_lite::future::or;
 use model::{Monotonic, PartitionId};
 use runtime::Rt;
 use runtime::local::{Notify, Pulse};
-use storage::epoch_journal::Mark;
+use storage::epoch_journal::EpochLsn;
 
 use super::pacer::{NextCycle, Pacer};
 
@@ -18,9 +18,9 @@ pub(crate) struct FlushCycles {
     pub(super) pacer: RefCell<Pacer>,
     /// The logs that have unflushed data, in the order in which they got it; each at most once.
     dirty: RefCell<Vec<PartitionId>>,
-    /// The mark up to which the next cycle must make the epoch journal durable. It is set when replicated batches
+    /// The LSN up to which the next cycle must make the epoch journal durable. It is set when replicated batches
     /// introduce a new leader epoch.
-    epochs: Cell<Option<Mark>>,
+    epochs: Cell<Option<EpochLsn>>,
     /// Wakes the flush loop: there may be something to flush.
     work: Notify,
     /// Number of cycles that have ended, which is also the number of the oldest one in flight.
@@ -62,16 +62,16 @@ impl FlushCycles {
         self.dirty.take()
     }
 
-    /// The next cycle makes the epoch journal durable up to `mark`.
-    pub(crate) fn add_epochs(&self, mark: Mark) {
-        self.epochs.set(Some(mark));
+    /// The next cycle makes the epoch journal durable up to `lsn`.
+    pub(crate) fn add_epochs(&self, lsn: EpochLsn) {
+        self.epochs.set(Some(lsn));
     }
 
-    pub(crate) fn epochs(&self) -> Option<Mark> {
+    pub(crate) fn epochs(&self) -> Option<EpochLsn> {
         self.epochs.get()
     }
 
-    pub(crate) fn take_epochs(&self) -> Option<Mark> {
+    pub(crate) fn take_epochs(&self) -> Option<EpochLsn> {
         self.epochs.take()
     }
 

@@ -6,7 +6,7 @@ use model::{LeaderEpoch, PartitionId};
 use runtime::shortage;
 use storage::checkpoints::{Checkpoint, Checkpoints};
 use storage::disk::DiskError;
-use storage::epoch_journal::{EpochChange, EpochChanges, EpochJournal, Mark};
+use storage::epoch_journal::{EpochChange, EpochChanges, EpochJournal, EpochLsn};
 use storage::log::KnownPoints;
 
 use super::{LogDir, NotOpened};
@@ -59,7 +59,7 @@ impl Recovery {
         recovery_point: i64,
     ) -> Result<(), DiskError> {
         match self.epoch_journal.opened(id, unrecorded, recovery_point) {
-            Some(mark) => self.durable(mark).await,
+            Some(lsn) => self.durable(lsn).await,
             None => Ok(()),
         }
     }
@@ -70,13 +70,13 @@ impl Recovery {
     }
 
     /// Queues a change of a partition's leader epochs for the journal.
-    pub(crate) fn note_epoch(&self, id: PartitionId, change: EpochChange) -> Mark {
+    pub(crate) fn note_epoch(&self, id: PartitionId, change: EpochChange) -> EpochLsn {
         self.epoch_journal.queue([(id, change)])
     }
 
-    /// Makes the epoch journal durable up to `mark`.
-    pub(crate) async fn durable(&self, mark: Mark) -> Result<(), DiskError> {
-        self.epoch_journal.durable(mark).await
+    /// Makes the epoch journal durable up to `lsn`.
+    pub(crate) async fn durable(&self, lsn: EpochLsn) -> Result<(), DiskError> {
+        self.epoch_journal.durable(lsn).await
     }
 
     /// Sets a partition's entry in the next checkpoint.
@@ -160,9 +160,9 @@ impl LogDir {
         self.write_small("the checkpoint", async || self.recovery.save().await).await
     }
 
-    /// Makes the epoch journal durable up to `mark`.
-    pub(crate) async fn make_epochs_durable(&self, mark: Mark) -> Result<(), NotOpened> {
-        self.write_small("the epoch journal", async || self.recovery.durable(mark).await).await
+    /// Makes the epoch journal durable up to `lsn`.
+    pub(crate) async fn make_epochs_durable(&self, lsn: EpochLsn) -> Result<(), NotOpened> {
+        self.write_small("the epoch journal", async || self.recovery.durable(lsn).await).await
     }
 
     async fn write_small(

@@ -12,7 +12,7 @@ use model::PartitionId;
 use replication::{AckError, Effects};
 use runtime::local::Pass;
 use storage::disk::{DiskError, DiskErrorReason};
-use storage::epoch_journal::Mark;
+use storage::epoch_journal::EpochLsn;
 use storage::flush_cycle::{self, CycleOutcome};
 use storage::journal::{EntryPlan, Lease};
 use storage::log::{FlushPlan, JournalShare, LogOutcome};
@@ -87,7 +87,7 @@ impl Logs {
         cycle: FlushCycle,
         plans: Vec<FlushPlan>,
         entry: Option<EntryPlan>,
-        epochs: Option<Mark>,
+        epochs: Option<EpochLsn>,
     ) {
         let outcome = self.make_durable(&dir, &cycle, plans, entry, epochs).await;
         dir.cycles.until_oldest(number).await;
@@ -102,7 +102,7 @@ impl Logs {
         cycle: &FlushCycle,
         plans: Vec<FlushPlan>,
         entry: Option<EntryPlan>,
-        epochs: Option<Mark>,
+        epochs: Option<EpochLsn>,
     ) -> CycleOutcome {
         let begun = self.cx.rt.now();
         let durable = async {
@@ -113,7 +113,7 @@ impl Logs {
         let outcome = match epochs {
             None => durable.await,
             // A new leader epoch must be durable before its batches are acknowledged. An error fails the directory.
-            Some(mark) => join(durable, dir.make_epochs_durable(mark)).await.0,
+            Some(lsn) => join(durable, dir.make_epochs_durable(lsn)).await.0,
         };
         self.cx.metrics.cycle(self.cx.rt.now().since(begun), cycle.logs(), outcome.bytes, cycle.written.is_empty());
         trust(dir, &outcome);

@@ -103,8 +103,8 @@ impl Logs {
             let name = self.cx.name_of(id);
             tracing::warn!("{name}: its directory is missing, so its records are copied from the leader again");
         }
-        let mark = dir.recovery.note_epoch(id, EpochChange::Truncate { end_offset: 0 });
-        dir.recovery.durable(mark).await?;
+        let lsn = dir.recovery.note_epoch(id, EpochChange::Truncate { end_offset: 0 });
+        dir.recovery.durable(lsn).await?;
         dir.recovery.on_opened(id);
         // An empty log that begins where its leader's does has no directory either.
         let log_start_offset = if is_new { known.log_start_offset } else { 0 };

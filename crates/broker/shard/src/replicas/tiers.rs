@@ -7,7 +7,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use metadata::controller::TierCommit;
-use metadata::image::{Mark, Tier};
+use metadata::image::{GcHorizon, Tier};
 use metadata::request::CommitTiers;
 use model::epochs::EpochCache;
 use model::{LeaderEpoch, Monotonic, PartitionId};
@@ -139,7 +139,10 @@ impl Replicas {
     ) -> bool {
         for _ in 0..ATTEMPTS {
             let commit = self.led(id, Some(leader_epoch)).ok().and_then(|replica| {
-                let first = Tier { mark: Mark { at_ms: self.cx.rt.wall_ms(), ..Mark::default() }, ..Tier::default() };
+                let first = Tier {
+                    gc_horizon: GcHorizon { at_ms: self.cx.rt.wall_ms(), ..GcHorizon::default() },
+                    ..Tier::default()
+                };
                 let current = replica.tier.as_deref().unwrap_or(&first);
                 let next = change(current, &replica)?;
                 let tier = Tier { number: next.number.max(current.number + 1), ..next };

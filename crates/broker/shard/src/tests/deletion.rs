@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use model::{PartitionId, TopicId};
-use storage::data_dir::aside::Fate;
+use storage::data_dir::aside::Disposal;
 use storage::destroy::DeleteReason;
 use uuid::Uuid;
 
@@ -55,7 +55,7 @@ fn an_early_creation_waits_for_the_directory_of_a_deleted_topic() {
     rig.pass(Duration::from_secs(1));
     let data_dir = rig.shard.dirs.all()[0].data_dir().clone();
     let aside = async move {
-        data_dir.retire_partition("topic", deleted, Fate::Destroy(DeleteReason::TopicDeleted), (0, 1)).await
+        data_dir.retire_partition("topic", deleted, Disposal::Destroy(DeleteReason::TopicDeleted), (0, 1)).await
     };
     assert!(rig.run(aside).expect("the disk works"));
     rig.run(created).expect("it is not given up");

@@ -1,7 +1,7 @@
 //! One step of a leader's work with the store. Each step ends with a commit.
 //!
 //! *Invariants*: a manifest is committed only on top of the one that it was made from, or on a tier that deletions have
-//! emptied since. No mark may have come in between: a sweep may remove what is older than a mark.
+//! emptied since. The GC horizon must not have moved: a sweep may remove what is older than the horizon.
 
 use std::sync::Arc;
 
@@ -79,7 +79,8 @@ impl<'a> Job<'a> {
             limits,
             has_lost_manifest: stored.is_some_and(|it| state.lost_manifest.as_ref() == Some(&it.manifest)),
             may_begin: state.paused_until <= Some(cx.rt.now()) && cx.view.borrow_image().controller().is_some(),
-            is_sweep_due: cx.store.is_some() && replica.tier.as_ref().is_some_and(|tier| tier.mark.at_ms <= delayed_ms),
+            is_sweep_due: cx.store.is_some()
+                && replica.tier.as_ref().is_some_and(|tier| tier.gc_horizon.at_ms <= delayed_ms),
             is_sweep_paused: state.sweep_paused_until > Some(cx.rt.now()),
             metrics: replica.metrics.clone(),
         })
@@ -185,7 +186,7 @@ impl<'a> Job<'a> {
             let is_same = (tier.end_offset, &tier.stored) == (base.end_offset, &base.stored);
             // Tiering may have been off for a moment, in which the log has deleted records by itself.
             let is_kept = replica.role.offsets().log_start().0 <= self.log_start_offset.max(tier.local_start_offset);
-            ((is_same || is_emptied) && tier.mark == base.mark && is_kept)
+            ((is_same || is_emptied) && tier.gc_horizon == base.gc_horizon && is_kept)
                 .then(|| Tier { end_offset, stored: stored.clone(), ..*tier }.trimmed(start_offset))
         })
         .await
@@ -200,7 +201,8 @@ impl<'a> Job<'a> {
         let names = folder.names().await?;
         let signs = self.tiering.signs().await?;
         let image = cx.image();
-        let tier = image.tier(self.id).filter(|tier| tier.mark == self.tier.mark).ok_or(Failure::Outdated)?;
+        let tier =
+            image.tier(self.id).filter(|tier| tier.gc_horizon == self.tier.gc_horizon).ok_or(Failure::Outdated)?;
         let deletes_inherited = cx.view.topic_config(topic).is_some_and(|config| config.deletes_inherited);
         let tier = if cx.config.injected.sweep_referenced { &Tier { stored: None, ..**tier } } else { &**tier };
         let swept =
@@ -213,6 +215,9 @@ impl<'a> Job<'a> {
                 Some(cx.rt.now().after(self.tiering.interval() * INTERVALS_AFTER_REFUSED_SWEEP));
         }
         swept?;
-        self.commit(|tier, _| Some(Tier { mark: destroy::mark(tier, self.tiering.now_ms()), ..tier.clone() })).await
+        self.commit(|tier, _| {
+            Some(Tier { gc_horizon: destroy::gc_horizon(tier, self.tiering.now_ms()), ..tier.clone() })
+        })
+        .await
     }
 }

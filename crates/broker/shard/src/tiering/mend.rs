@@ -25,8 +25,10 @@ impl Job<'_> {
                 None => return Err(TierError::Lost(tier.end_offset..offset).into()),
             },
         };
-        self.commit(|current, _| (current.number == tier.number).then(|| Tier { mark: current.mark, ..next.clone() }))
-            .await
+        self.commit(|current, _| {
+            (current.number == tier.number).then(|| Tier { gc_horizon: current.gc_horizon, ..next.clone() })
+        })
+        .await
     }
 
     /// The tier of the oldest manifest that reaches the log. A newer one may be of a cluster that has gone on beside

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use extensions::import::{CAUGHT_UP, STOPPED};
 use operator::table::{count, size};
 use operator::{Consent, Failure, Outcome, Verdict, note};
-use takeover::topic::{CaughtUp, Standing};
+use takeover::topic::{CaughtUp, TopicState};
 use uuid::Uuid;
 
 use super::access::Access;
@@ -134,7 +134,7 @@ impl Copier<'_> {
                 }
             }
             let is_left =
-                |pair: &Pair| matches!(pair.standing, Standing::New | Standing::Importing | Standing::Held(_));
+                |pair: &Pair| matches!(pair.state, TopicState::New | TopicState::Importing | TopicState::Held(_));
             let is_over = !self.pairs.iter().any(is_left) || (self.args.until_end && summary.is_at_end);
             if is_current && is_over {
                 drop(terminal);
@@ -149,7 +149,7 @@ impl Copier<'_> {
 
     fn conclude(&mut self, summary: &Summary, started: Instant) -> Outcome {
         self.write_notes()?;
-        let is_fine = |pair: &&Pair| pair.is_promoted() || pair.standing == Standing::Importing;
+        let is_fine = |pair: &&Pair| pair.is_promoted() || pair.state == TopicState::Importing;
         note(summary.line((started, 0)));
         let look = readiness::look(self.clusters, &self.pairs);
         let late = readiness::lines(&look.late(&self.pairs));
@@ -177,12 +177,12 @@ impl Copier<'_> {
         let key = |pair: &Pair| Some((pair.name.clone(), pair.kafka.as_ref()?.id));
         self.promoted.extend(self.pairs.iter().filter(|pair| pair.is_promoted()).filter_map(key));
         self.pairs
-            .retain(|pair| pair.standing != Standing::New || key(pair).is_none_or(|it| !self.promoted.contains(&it)));
+            .retain(|pair| pair.state != TopicState::New || key(pair).is_none_or(|it| !self.promoted.contains(&it)));
         // The ACLs are read after the topics, and added before them: no record may be here without its protection.
         let access = self.follow_access();
         let hold = access.as_ref().map_or(Some("its ACLs cannot be copied".to_owned()), |it| it.exposure.clone());
-        for pair in self.pairs.iter_mut().filter(|pair| pair.standing == Standing::Importing) {
-            pair.standing = hold.clone().map_or(Standing::Importing, Standing::Held);
+        for pair in self.pairs.iter_mut().filter(|pair| pair.state == TopicState::Importing) {
+            pair.state = hold.clone().map_or(TopicState::Importing, TopicState::Held);
         }
         self.workers.assign(&self.pairs);
         let (created, followed) = (access.and_then(|access| self.create_topics(&access)), self.follow_topics());
@@ -210,7 +210,7 @@ impl Copier<'_> {
         if self.args.until_end && !refused.is_empty() {
             return Err(format!("{} cannot be created", count(refused.len(), "topic")).into());
         }
-        Ok(self.pairs.iter().all(|pair| pair.standing != Standing::New || refused.contains_key(&pair.name)))
+        Ok(self.pairs.iter().all(|pair| pair.state != TopicState::New || refused.contains_key(&pair.name)))
     }
 
     /// Gives the copies Kafka's partitions and configs. Returns false if it has added a partition.
@@ -219,7 +219,7 @@ impl Copier<'_> {
         let (mut lines, mut changes, mut is_current) = (Vec::new(), Vec::new(), true);
         for pair in &self.pairs {
             let name = &pair.name;
-            lines.extend(pair.standing.obstacle().map(|why| format!("topic {name} is not copied: {why}")));
+            lines.extend(pair.state.obstacle().map(|why| format!("topic {name} is not copied: {why}")));
             let Some((kafka, ours)) = pair.importing() else { continue };
             if ours.partitions < kafka.partitions {
                 let grown = topics::grow(here, name, kafka.partitions);

@@ -11,7 +11,7 @@ use operator::{Failure, Outcome, Verdict, note};
 use serde::Serialize;
 use serde_json::json;
 use takeover::group::{self, Group};
-use takeover::topic::Standing;
+use takeover::topic::TopicState;
 
 use super::readiness::{self, Blockers};
 use super::topics::{self, Pair};
@@ -89,13 +89,13 @@ fn move_group(clusters: &mut Clusters, pairs: &BTreeMap<&str, &Pair>, late: &Blo
     [&mut clusters.kafka, &mut clusters.here].into_iter().for_each(Cluster::forget_coordinators);
     let Some(commits) = due_commits(clusters, pairs, name)? else { return Ok("moved already".to_owned()) };
     for partition in commits.keys() {
-        let (topic, standing) = (&partition.topic, pairs.get(&*partition.topic).map(|pair| &pair.standing));
-        match standing {
+        let (topic, state) = (&partition.topic, pairs.get(&*partition.topic).map(|pair| &pair.state));
+        match state {
             Some(_) if late.contains_key(topic) => {
                 let why = "has late records in Kafka, whose offsets belong to other records in Chronik";
                 return Err(format!("topic {topic} {why}; set the offsets with `chronik group seek`").into());
             }
-            Some(Standing::Importing | Standing::Promoted { .. }) => {}
+            Some(TopicState::Importing | TopicState::Promoted { .. }) => {}
             Some(_) => return Err(format!("it reads topic {topic}, which is not being copied").into()),
             // Its members would begin that topic anywhere.
             None => {

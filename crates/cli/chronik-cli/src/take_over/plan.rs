@@ -6,7 +6,7 @@ use std::fmt;
 use kafka_protocol::messages::DescribeLogDirsRequest;
 use operator::table::{count, or_dash, printable, size, table, time};
 use serde::Serialize;
-use takeover::topic::{Configs, Standing};
+use takeover::topic::{Configs, TopicState};
 
 use super::access::{self, Access};
 use super::topics::{Pair, Template};
@@ -65,10 +65,10 @@ impl Plan {
         };
         let mut remarks = BTreeMap::<(bool, String), Vec<&str>>::new();
         for pair in pairs {
-            let (name, obstacle) = (&pair.name, refused.get(&pair.name).cloned().or(pair.standing.obstacle()));
+            let (name, obstacle) = (&pair.name, refused.get(&pair.name).cloned().or(pair.state.obstacle()));
             let mut planned = Planned {
                 name: name.clone(),
-                state: if refused.contains_key(name) { Standing::NameTaken.word() } else { pair.standing.word() },
+                state: if refused.contains_key(name) { TopicState::NameTaken.word() } else { pair.state.word() },
                 partitions: pair.partitions().len(),
                 replicas: pair.here.as_ref().map_or(template.replicas as usize, |it| it.replicas),
                 bytes: theirs.get(name).copied(),
@@ -85,7 +85,7 @@ impl Plan {
                 let rest = planned.bytes.map(|bytes| bytes.saturating_sub(ours.get(name).copied().unwrap_or(0)));
                 plan.needed_bytes = plan.needed_bytes.zip(rest).map(|(sum, rest)| sum + rest * planned.replicas as u64);
                 planned.configs = taken.set;
-                plan.new_topics += usize::from(pair.standing == Standing::New);
+                plan.new_topics += usize::from(pair.state == TopicState::New);
             }
             plan.topics.push(planned);
         }

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use operator::table::count;
 use operator::{Consent, Outcome, Verdict, note};
 use serde_json::json;
-use takeover::topic::{self, Standing};
+use takeover::topic::{self, TopicState};
 
 use super::access::Access;
 use super::readiness::{self, Blockers};
@@ -61,7 +61,7 @@ pub(super) fn run(args: &Args) -> Outcome {
             let Some(source) = pair.importing().and_then(|(_, here)| topic::source_of(&here.configs)) else { continue };
             let offsets = look.offsets_of(pair).expect("unknown offsets block");
             changes.push((pair.name.clone(), topic::promotion(source, offsets)));
-            pair.standing = Standing::Promoted { offsets };
+            pair.state = TopicState::Promoted { offsets };
         }
         alter_topics(&mut clusters.here, &changes)?;
         note(format_args!("producers can write here now; watching Kafka for {} s", args.watch));

@@ -9,7 +9,7 @@ use kafka_protocol::messages::DescribeLogDirsRequest;
 use operator::Failure;
 use operator::client::{Client, RETRY_PAUSE};
 use takeover::promotion::{Facts, Offsets, Replica};
-use takeover::topic::Standing;
+use takeover::topic::TopicState;
 
 use super::access::Access;
 use super::requests::FETCH_BYTES_MAX;
@@ -33,7 +33,7 @@ pub(super) struct Look {
 
 /// Covers all partitions that Kafka has of these topics.
 pub(super) fn look(Clusters { kafka, here }: &mut Clusters, pairs: &[Pair]) -> Look {
-    let is_paired = |pair: &&Pair| pair.is_copy() && pair.standing != Standing::Orphaned;
+    let is_paired = |pair: &&Pair| pair.is_copy() && pair.state != TopicState::Orphaned;
     let theirs = Vec::from_iter(pairs.iter().filter(is_paired).flat_map(Pair::partitions));
     let ours = pairs.iter().filter_map(|pair| Some(pair.importing()?.1.partitions_as(&pair.name)));
     let (ours, mut failures) = (Vec::from_iter(ours.flatten()), Vec::new());
@@ -99,8 +99,8 @@ fn flushed_ends(here: &mut Cluster, broker: i32) -> Result<Each<i64>> {
 pub(super) fn blockers(both: &Both, pairs: &[Pair], access: &Access, look: &Look) -> Blockers {
     let mut blockers = Blockers::new();
     for pair in pairs.iter().filter(|pair| !pair.is_promoted()) {
-        let mut all = Vec::from_iter(pair.standing.obstacle());
-        all.extend((pair.standing == Standing::New).then(|| "it has no copy; run `chronik take-over copy`".to_owned()));
+        let mut all = Vec::from_iter(pair.state.obstacle());
+        all.extend((pair.state == TopicState::New).then(|| "it has no copy; run `chronik take-over copy`".to_owned()));
         if let Some((kafka, here)) = pair.importing() {
             all.extend(access.exposure.clone());
             all.extend(access.missing().map(|missing| {
@@ -196,9 +196,9 @@ impl Look {
 
     /// Says how many records Kafka has beyond those that the copy had at its promotion.
     pub(super) fn late_records(&self, pair: &Pair) -> Option<String> {
-        let copied = match pair.standing {
-            Standing::Promoted { offsets } => offsets,
-            Standing::Recreated => 0,
+        let copied = match pair.state {
+            TopicState::Promoted { offsets } => offsets,
+            TopicState::Recreated => 0,
             _ => return None,
         };
         let late = Some(self.offsets_of(pair)? - copied).filter(|late| *late > 0)?;

@@ -7,7 +7,7 @@ use operator::table::{count, printable};
 use operator::{Outcome, Verdict, note};
 use serde::Serialize;
 use serde_json::json;
-use takeover::topic::Standing;
+use takeover::topic::TopicState;
 
 use super::access::{self, Access};
 use super::plan::some_of;
@@ -37,7 +37,7 @@ pub(super) fn run(both: &Both) -> Outcome {
     blockers.extend(look.late(&pairs));
     let topics = Vec::from_iter(pairs.iter().map(|pair| Row {
         name: &pair.name,
-        state: pair.standing.word(),
+        state: pair.state.word(),
         partitions: pair.partitions().len().max(pair.here.as_ref().map_or(0, |it| it.partitions as usize)),
         lag: pair.importing().and_then(|_| pair.partitions().iter().map(|it| look.facts[it].lag()).sum()),
         blockers: blockers.get(&pair.name).map_or(&[], Vec::as_slice),
@@ -68,7 +68,7 @@ pub(super) fn run(both: &Both) -> Outcome {
 
 /// What applications may miss here, although it endangers no record.
 pub(super) fn remarks(clusters: &mut Clusters, pairs: &[Pair]) -> Vec<String> {
-    let promoted = pairs.iter().filter(|pair| matches!(pair.standing, Standing::Promoted { .. }));
+    let promoted = pairs.iter().filter(|pair| matches!(pair.state, TopicState::Promoted { .. }));
     let mut remarks = Vec::from_iter(promoted.filter_map(|pair| {
         let (name, theirs, ours) = (&pair.name, pair.kafka.as_ref()?.partitions, pair.here.as_ref()?.partitions);
         (theirs > ours).then(|| format!("topic {name} has {theirs} partitions in Kafka, but only {ours} here"))

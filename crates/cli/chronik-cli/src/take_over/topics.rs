@@ -16,7 +16,7 @@ use kafka_protocol::messages::{CreatePartitionsRequest, CreateTopicsRequest, Des
 use operator::client::{check, text};
 use operator::{Failure, note};
 use takeover::configs::{self, Origin, SourceConfigs, Taken, Value};
-use takeover::topic::{CaughtUp, Configs, Standing, source_name};
+use takeover::topic::{CaughtUp, Configs, TopicState, source_name};
 use uuid::Uuid;
 
 use super::access::Access;
@@ -38,7 +38,7 @@ pub(super) struct Topic<C> {
 
 pub(super) struct Pair {
     pub name: String,
-    pub standing: Standing,
+    pub state: TopicState,
     pub kafka: Option<Topic<SourceConfigs>>,
     pub here: Option<Topic<Configs>>,
 }
@@ -68,12 +68,12 @@ pub(super) fn pairs(both: &Both, clusters: &mut Clusters) -> Result<Vec<Pair>> {
     let pairs = names.into_iter().filter_map(|name| {
         let (mut kafka, here) = (kafka.remove(&name), here.remove(&name));
         let id = kafka.as_ref().map(|it| id_text(it.id));
-        let standing = Standing::of(clusters.kafka.id(), id.as_deref(), here.as_ref().map(|it| &it.configs))?;
-        let standing = match (standing, kafka.as_mut().and_then(|it| it.refusal.take())) {
-            (Standing::New | Standing::Importing, Some(why)) => Standing::Held(in_kafka(why).to_string()),
-            (standing, _) => standing,
+        let state = TopicState::of(clusters.kafka.id(), id.as_deref(), here.as_ref().map(|it| &it.configs))?;
+        let state = match (state, kafka.as_mut().and_then(|it| it.refusal.take())) {
+            (TopicState::New | TopicState::Importing, Some(why)) => TopicState::Held(in_kafka(why).to_string()),
+            (state, _) => state,
         };
-        Some(Pair { name, standing, kafka, here })
+        Some(Pair { name, state, kafka, here })
     });
     Ok(pairs.collect())
 }
@@ -92,11 +92,11 @@ pub(super) fn some_pairs(both: &Both, clusters: &mut Clusters) -> Result<Vec<Pai
 /// The new topics among the pairs, and all copies of this Kafka, selected or not.
 pub(super) fn stages(clusters: &mut Clusters, pairs: &[Pair]) -> Result<Stages> {
     let all = ours(&mut clusters.here, &|_| true)?;
-    let new = pairs.iter().filter(|pair| pair.standing == Standing::New && !all.contains_key(&pair.name));
+    let new = pairs.iter().filter(|pair| pair.state == TopicState::New && !all.contains_key(&pair.name));
     let mut stages = Stages { promoted: Vec::new(), waiting: new.map(|pair| pair.name.clone()).collect() };
     for (name, topic) in all {
-        match Standing::of(clusters.kafka.id(), None, Some(&topic.configs)) {
-            Some(Standing::Promoted { .. }) => stages.promoted.push(name),
+        match TopicState::of(clusters.kafka.id(), None, Some(&topic.configs)) {
+            Some(TopicState::Promoted { .. }) => stages.promoted.push(name),
             Some(_) => stages.waiting.push(name),
             None => {}
         }
@@ -163,16 +163,16 @@ fn id_text(id: Uuid) -> String {
 impl Pair {
     /// Both topics, while the copy follows Kafka's.
     pub(super) fn importing(&self) -> Option<(&Topic<SourceConfigs>, &Topic<Configs>)> {
-        self.kafka.as_ref().zip(self.here.as_ref()).filter(|_| self.standing == Standing::Importing)
+        self.kafka.as_ref().zip(self.here.as_ref()).filter(|_| self.state == TopicState::Importing)
     }
 
     pub(super) fn is_promoted(&self) -> bool {
-        matches!(self.standing, Standing::Promoted { .. } | Standing::Recreated)
+        matches!(self.state, TopicState::Promoted { .. } | TopicState::Recreated)
     }
 
     /// Whether Chronik's topic stems from this Kafka.
     pub(super) fn is_copy(&self) -> bool {
-        self.here.is_some() && !matches!(self.standing, Standing::NameTaken | Standing::OfOtherSource(_))
+        self.here.is_some() && !matches!(self.state, TopicState::NameTaken | TopicState::OfOtherSource(_))
     }
 
     /// Those of Kafka's topic.
@@ -234,7 +234,7 @@ impl Template {
         access: &Access,
         validate_only: bool,
     ) -> Result<BTreeMap<String, String>> {
-        let new = pairs.iter().filter(|pair| pair.standing == Standing::New);
+        let new = pairs.iter().filter(|pair| pair.state == TopicState::New);
         if let Some(why) = &access.exposure {
             return Ok(new.map(|pair| (pair.name.clone(), why.clone())).collect());
         }

@@ -9,7 +9,7 @@ use operator::{Failure, Outcome, Verdict, note};
 use serde::Serialize;
 use serde_json::json;
 use takeover::compare::{Comparison, Fetched, Report, Side};
-use takeover::topic::Standing;
+use takeover::topic::TopicState;
 
 use super::requests::{self, FETCH_BYTES_MAX, Place};
 use super::topics::{self, Pair};
@@ -39,13 +39,13 @@ pub(super) fn run(both: &Both) -> Outcome {
     let look = readiness::look(clusters, &pairs);
     let (mut rows, mut partitions) = (BTreeMap::new(), Vec::new());
     for pair in &pairs {
-        let mut findings = Vec::from_iter(pair.standing.obstacle().or(look.late_records(pair)));
-        match &pair.standing {
-            Standing::New => findings.push("it has no copy".to_owned()),
-            _ if pair.kafka.is_none() || pair.standing == Standing::Recreated => {
+        let mut findings = Vec::from_iter(pair.state.obstacle().or(look.late_records(pair)));
+        match &pair.state {
+            TopicState::New => findings.push("it has no copy".to_owned()),
+            _ if pair.kafka.is_none() || pair.state == TopicState::Recreated => {
                 note(format_args!("topic {} is not compared: Kafka has deleted it", pair.name));
             }
-            Standing::Orphaned | Standing::Held(_) | Standing::NameTaken | Standing::OfOtherSource(_) => {}
+            TopicState::Orphaned | TopicState::Held(_) | TopicState::NameTaken | TopicState::OfOtherSource(_) => {}
             _ => partitions.extend(pair.partitions().into_iter().map(|it| (pair, it))),
         }
         rows.insert(&pair.name, Row { name: pair.name.clone(), findings, ..Row::default() });

@@ -7,7 +7,7 @@ use model::Id;
 use proptest::prelude::*;
 
 use super::*;
-use crate::image::{Mark, Stored, Tier};
+use crate::image::{GcHorizon, Stored, Tier};
 
 fn id(low: u64) -> Id {
     Id { high: 0, low }
@@ -98,8 +98,8 @@ fn tier() -> Tier {
         first_ms: 6,
         last_upload: 0,
     };
-    let mark = Mark { at_ms: 1, number: 2, start_offset: 3, manifest_number: 4 };
-    Tier { number: 5, start_offset: 6, local_start_offset: 7, end_offset: 8, stored: Some(stored), mark }
+    let gc_horizon = GcHorizon { at_ms: 1, number: 2, start_offset: 3, manifest_number: 4 };
+    Tier { number: 5, start_offset: 6, local_start_offset: 7, end_offset: 8, stored: Some(stored), gc_horizon }
 }
 
 fn access() -> ChangeAccess {

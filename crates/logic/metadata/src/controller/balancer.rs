@@ -32,7 +32,7 @@ use crate::change::{Change, PartitionChange, Reason};
 use crate::image::{ACTIVE_SITE, Image, PLACEMENT, Partition};
 use crate::limits;
 use loads::Loads;
-use planner::{Circumstances, Move, Standing};
+use planner::{BrokerState, Circumstances, Move};
 
 pub use hold::hold_balancer;
 pub use loads::{DiskSpace, LoadReport, PartitionLoad};
@@ -144,13 +144,13 @@ impl Balancer {
 
     fn circumstances(&self, image: &Image, rules: &Rules, liveness: &Liveness, now: Monotonic) -> Circumstances {
         let settings = rules.balancer.under(image);
-        let standing = |id: BrokerId| match self.absent_since.get(&id).zip(settings.absence) {
-            _ if image.is_draining(id) => Standing::Draining,
-            _ if image.lives(id) && liveness.has_disk(id, now) && self.loads.has_reported(id) => Standing::Steady,
-            Some((since, absence)) if !image.lives(id) && now.since(*since) >= absence => Standing::Lost,
-            _ => Standing::Absent,
+        let state = |id: BrokerId| match self.absent_since.get(&id).zip(settings.absence) {
+            _ if image.is_draining(id) => BrokerState::Draining,
+            _ if image.lives(id) && liveness.has_disk(id, now) && self.loads.has_reported(id) => BrokerState::Steady,
+            Some((since, absence)) if !image.lives(id) && now.since(*since) >= absence => BrokerState::Lost,
+            _ => BrokerState::Absent,
         };
-        let brokers = image.brokers().keys().map(|id| (*id, standing(*id))).collect();
+        let brokers = image.brokers().keys().map(|id| (*id, state(*id))).collect();
         Circumstances {
             settings,
             is_held: image.is_assigned_by_hand(),

@@ -147,8 +147,8 @@ pub fn without_hidden_replicas(
 /// `None` unless another broker runs that is in sync.
 fn without_replica(image: &Image, before: &Partition, broker: BrokerId, policy: Policy) -> Option<Partition> {
     let others = |brokers: &BrokerList| BrokerList::from_iter(brokers.iter().copied().filter(|id| *id != broker));
-    let heir = others(&before.isr).into_iter().find(|id| image.lives(*id) && !before.is_moving())?;
-    let leader = before.leader.filter(|leader| *leader != broker).unwrap_or(heir);
+    let new_leader = others(&before.isr).into_iter().find(|id| image.lives(*id) && !before.is_moving())?;
+    let leader = before.leader.filter(|leader| *leader != broker).unwrap_or(new_leader);
     let [replicas, offline, asynchronous, copying] =
         [&before.replicas, &before.offline, &before.asynchronous, &before.copying].map(others);
     let shrunk = Partition { replicas, offline, asynchronous, copying, ..before.clone() };

@@ -157,9 +157,9 @@ pub(super) fn relieve_draining(image: &Image, rules: &Rules) -> Vec<Change> {
     let elected = image.topics().filter(|_| !draining.is_empty()).flat_map(|topic| {
         let led = topic.partitions.iter().filter(|(_, it)| it.leader.is_some_and(|leader| draining.contains(&leader)));
         led.filter_map(|(partition, before)| {
-            let heir = before.target().iter().find(|id| before.isr.contains(id) && !image.is_draining(**id))?;
+            let new_leader = before.target().iter().find(|id| before.isr.contains(id) && !image.is_draining(**id))?;
             let after =
-                succession::successor(before, before.isr.clone(), Some(*heir), Policy::of(&topic.configs, rules));
+                succession::successor(before, before.isr.clone(), Some(*new_leader), Policy::of(&topic.configs, rules));
             Some(succession::change(topic.id, *partition, &after))
         })
     });

@@ -68,8 +68,8 @@ pub fn hand_over_damaged(
     change_each(image, (broker, epoch), logs, rules, Reason::Damaged, |before, policy| {
         let place = before.replicas.iter().position(|id| before.leader == Some(*id) && *id == broker)?;
         let mut others = before.replicas[place + 1..].iter().chain(&before.replicas[..place]);
-        let heir = others.find(|id| before.isr.contains(id) && image.lives(**id))?;
-        Some(succession::successor(before, before.isr.clone(), Some(*heir), policy))
+        let new_leader = others.find(|id| before.isr.contains(id) && image.lives(**id))?;
+        Some(succession::successor(before, before.isr.clone(), Some(*new_leader), policy))
     })
 }
 

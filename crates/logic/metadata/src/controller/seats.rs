@@ -35,7 +35,7 @@ pub fn approach_voter_goal(image: &Image, quorum: &Quorum) -> Result<Option<Chan
     let (mut seats, lacking) = (before.clone(), lacking_sites(image, goal, &before));
     if seats.len() < count {
         for _ in seats.len()..attainable(count, seats.len() + ready.len()) {
-            seats.extend(best_heir(image, goal, &seats, ready.iter().copied()));
+            seats.extend(best_replacement(image, goal, &seats, ready.iter().copied()));
         }
     } else if seats.len() > count && !goal.sites.is_empty() {
         let is_surplus = |node: &BrokerId| {
@@ -57,7 +57,12 @@ pub fn approach_voter_goal(image: &Image, quorum: &Quorum) -> Result<Option<Chan
         let is_harmless =
             |site| 2 * (seats_in(image, &before, site) + 1) < count || !standby_sites(image).contains(site);
         let is_wanted = |site| lacking.contains(&site) && is_harmless(site);
-        seats.extend(best_heir(image, goal, &before, ready.into_iter().filter(|node| is_wanted(site(image, *node)))));
+        seats.extend(best_replacement(
+            image,
+            goal,
+            &before,
+            ready.into_iter().filter(|node| is_wanted(site(image, *node))),
+        ));
     }
     Ok((seats != before).then(|| set_seats(&seats, Some(goal.clone()))))
 }
@@ -69,12 +74,12 @@ pub(super) fn vacate(image: &Image, node: BrokerId) -> (Seats, Vec<Change>) {
     let goal = image.voter_goal().cloned().or_else(|| goal_of(image, &before));
     let Some(goal) = goal.filter(|_| had_seat) else { return (seats, Vec::new()) };
     if image.level() < level::VOTER_GOAL {
-        // The metadata cannot keep the goal yet, so the heir is chosen now.
-        let best = |may_inherit: &dyn Fn(&BrokerId) -> bool| {
-            best_heir(image, &goal, &seats, candidates(image, &before).filter(may_inherit))
+        // The metadata cannot keep the goal yet, so the replacement is chosen now.
+        let best = |is_eligible: &dyn Fn(&BrokerId) -> bool| {
+            best_replacement(image, &goal, &seats, candidates(image, &before).filter(is_eligible))
         };
-        let heir = best(&|heir| image.lives(*heir)).or_else(|| best(&|_| true));
-        seats.extend(heir);
+        let replacement = best(&|id| image.lives(*id)).or_else(|| best(&|_| true));
+        seats.extend(replacement);
         return (seats, Vec::new());
     }
     let mut changes = vec![set_seats(&before, Some(goal))];
@@ -117,16 +122,16 @@ fn attainable(goal: usize, brokers: usize) -> usize {
 }
 
 /// Prefers a site that lacks a voter, then a rack without a voter, then the site with the fewest.
-fn best_heir(
+fn best_replacement(
     image: &Image,
     goal: &VoterGoal,
     seats: &Seats,
-    heirs: impl Iterator<Item = BrokerId>,
+    nodes: impl Iterator<Item = BrokerId>,
 ) -> Option<BrokerId> {
     let lacking = lacking_sites(image, goal, seats);
     let rack = |node: BrokerId| image.brokers().get(&node).and_then(|broker| broker.rack.as_ref());
-    heirs.filter(|heir| !seats.contains(heir)).min_by_key(|heir| {
-        let (site, shares_rack) = (site(image, *heir), seats.iter().any(|seat| rack(*seat) == rack(*heir)));
+    nodes.filter(|node| !seats.contains(node)).min_by_key(|node| {
+        let (site, shares_rack) = (site(image, *node), seats.iter().any(|seat| rack(*seat) == rack(*node)));
         (!lacking.contains(&site), shares_rack, seats_in(image, seats, site))
     })
 }

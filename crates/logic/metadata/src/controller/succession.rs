@@ -154,18 +154,18 @@ pub(super) fn without(
     recompute_from(before, &current, lives, policy)
 }
 
-/// The partition's next record after its leader has stepped down for `heir`. The other in-sync replicas have no more
-/// than that leader, so they are neither in sync nor eligible any longer.
+/// The partition's next record after its leader has stepped down for `new_leader`. The other in-sync replicas have no
+/// more than that leader, so they are neither in sync nor eligible any longer.
 pub(super) fn step_down(
     before: &Partition,
-    heir: BrokerId,
+    new_leader: BrokerId,
     lives: impl Fn(BrokerId) -> bool,
     policy: Policy,
 ) -> Option<Partition> {
     let mut current = before.clone();
-    current.isr = [heir].into_iter().collect();
-    current.elr.retain(|id| *id != heir);
-    // The heir may be fenced because it is still starting, and an unclean election would choose the same leader again.
+    current.isr = [new_leader].into_iter().collect();
+    current.elr.retain(|id| *id != new_leader);
+    // `new_leader` may be fenced because it is still starting, and an unclean election would choose the old one again.
     recompute_from(before, &current, lives, policy.choosing(None))
 }
 

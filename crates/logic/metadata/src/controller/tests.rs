@@ -167,8 +167,8 @@ impl Cluster {
                 let decision = register_broker(&self.image, &registration(broker, directory), &rules);
                 assert_eq!(decision.outcome, Ok(()));
                 self.conclude(&decision.changes);
-                let marks = ids.iter().flat_map(|id| &self.image.partition(*id).unwrap().offline);
-                assert!(!marks.into_iter().any(|id| id.0 == broker), "a new incarnation has failed nowhere yet");
+                let offline = ids.iter().flat_map(|id| &self.image.partition(*id).unwrap().offline);
+                assert!(!offline.into_iter().any(|id| id.0 == broker), "a new incarnation has failed nowhere yet");
             }
             2..=4 => self.beat(broker, false),
             5 => self.beat(broker, true),

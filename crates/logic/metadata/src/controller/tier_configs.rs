@@ -91,9 +91,9 @@ fn check_retention(image: &Image, configs: &Configs, local_name: &str, total_nam
     let local = number(configs, local_name).filter(|local| *local != -2);
     let total = number(configs, total_name).or_else(|| default_retention(image, &format!("log.{total_name}")));
     let Some((local, total)) = local.zip(total) else { return Ok(()) };
-    let fault = if keeps(local) > keeps(total) {
+    let fault = if retention_or_unlimited(local) > retention_or_unlimited(total) {
         "keeps more than"
-    } else if keeps(local) < keeps(total) && is_on(configs, COPY_DISABLE) {
+    } else if retention_or_unlimited(local) < retention_or_unlimited(total) && is_on(configs, COPY_DISABLE) {
         &format!("cannot be met with {COPY_DISABLE}=true and")
     } else {
         return Ok(());
@@ -106,11 +106,11 @@ fn default_retention(image: &Image, name: &str) -> Option<i64> {
     let changed = |owner| number(image.broker_configs(owner)?, name);
     let of =
         |broker| changed(Some(broker)).or(changed(None)).or_else(|| number(image.declared_settings(broker)?, name));
-    image.brokers().keys().copied().filter_map(of).max_by_key(|value| keeps(*value))
+    image.brokers().keys().copied().filter_map(of).max_by_key(|value| retention_or_unlimited(*value))
 }
 
 /// A negative retention is no limit.
-fn keeps(retention: i64) -> u64 {
+fn retention_or_unlimited(retention: i64) -> u64 {
     u64::try_from(retention).unwrap_or(u64::MAX)
 }
 

@@ -24,7 +24,7 @@ pub struct TierCommit {
 }
 
 /// Combines the acceptable commits of one broker into one change. A request without commits makes an empty change,
-/// which advances the history's stamp.
+/// which advances the history's last change id.
 pub fn commit_tiers(
     image: &Image,
     broker: BrokerId,
@@ -59,7 +59,7 @@ pub fn commit_tiers(
 fn is_acceptable(image: &Image, broker: BrokerId, commit: &TierCommit, before: Option<&Tier>) -> bool {
     let TierCommit { partition: id, leader_epoch, previous, tier } = commit;
     let (Some(topic), Some(partition)) = (image.topic(id.topic_id), image.partition(*id)) else { return false };
-    // After tiering was switched off, the leader still commits the marks by which it removes the objects.
+    // After tiering was switched off, the leader still commits the GC horizons by which it removes the objects.
     let is_allowed = is_tiered(&topic.configs) || (before.is_some() && tier.stored.is_none());
     is_allowed
         && (partition.leader, partition.leader_epoch) == (Some(broker), *leader_epoch)

@@ -44,9 +44,9 @@ struct Term {
     last_index: u64,
 }
 
-/// What other metadata is to an image.
+/// How another broker's metadata relates to an image.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kinship {
+pub enum HistoryRelation {
     /// One continues the other, as far as the two remember.
     Same,
     /// Each has committed a change that the other will never have.
@@ -71,16 +71,16 @@ impl History {
     }
 
     /// Identifies the last change: the low bits of its term's id, and its index. Both are 0 before the first term.
-    pub fn stamp(&self) -> (u32, u64) {
+    pub fn last_change_id(&self) -> (u32, u64) {
         self.terms.last().map_or((0, 0), |term| (term.id as u32, term.last_index))
     }
 
-    /// Whether this history once had that stamp. One that is older than the history remembers counts as its own.
-    pub fn has(&self, stamp: (u32, u64)) -> bool {
-        self.remembers(stamp) || self.terms.len() >= TERMS_MAX && stamp.1 < self.terms[0].first_index
+    /// Whether this history includes that change. One that is older than the history remembers counts as its own.
+    pub fn has(&self, change_id: (u32, u64)) -> bool {
+        self.remembers(change_id) || self.terms.len() >= TERMS_MAX && change_id.1 < self.terms[0].first_index
     }
 
-    /// Whether this history has certainly had that stamp.
+    /// Whether this history certainly includes that change.
     pub fn remembers(&self, (id, index): (u32, u64)) -> bool {
         let includes = |term: &Term| term.id as u32 == id && (term.first_index..=term.last_index).contains(&index);
         (id, index) == (0, 0) || self.terms.iter().any(includes)
@@ -106,16 +106,16 @@ impl Image {
     }
 
     /// Compares this image with metadata that has this version and history.
-    pub fn kinship(&self, version: u64, history: &History) -> Kinship {
+    pub fn compare_history(&self, version: u64, history: &History) -> HistoryRelation {
         // Every member begins with version 1, also one that joins after a recovery.
         if self.version.min(version) <= 1 {
-            Kinship::Same
+            HistoryRelation::Same
         } else if self.history.id != history.id || self.version.abs_diff(version) > History::REACH {
-            if version > self.version { Kinship::Successor } else { Kinship::Predecessor }
+            if version > self.version { HistoryRelation::Successor } else { HistoryRelation::Predecessor }
         } else if self.history.excludes(history) || history.excludes(&self.history) {
-            Kinship::Diverged
+            HistoryRelation::Diverged
         } else {
-            Kinship::Same
+            HistoryRelation::Same
         }
     }
 
@@ -178,8 +178,8 @@ mod tests {
         })
     }
 
-    fn kinship(ours: &Image, theirs: &Image) -> Kinship {
-        ours.kinship(theirs.version(), theirs.history())
+    fn relation(ours: &Image, theirs: &Image) -> HistoryRelation {
+        ours.compare_history(theirs.version(), theirs.history())
     }
 
     #[test]
@@ -188,13 +188,14 @@ mod tests {
         let entries: Vec<char> = format!("+.a++..b.c+{many}").chars().collect();
         let images: Vec<Image> = (0..=entries.len()).map(|end| after(&String::from_iter(&entries[..end]))).collect();
         for (ours, theirs) in images.iter().flat_map(|ours| images.iter().map(move |theirs| (ours, theirs))) {
-            assert_eq!(kinship(ours, theirs), Kinship::Same, "{} and {}", ours.version(), theirs.version());
-            assert!(ours.version() < theirs.version() || ours.history().has(theirs.history().stamp()));
+            assert_eq!(relation(ours, theirs), HistoryRelation::Same, "{} and {}", ours.version(), theirs.version());
+            assert!(ours.version() < theirs.version() || ours.history().has(theirs.history().last_change_id()));
         }
         let last = images.last().unwrap();
         assert_eq!(last.history().terms.len(), TERMS_MAX);
         assert!(
-            last.history().remembers(last.history().stamp()) && !last.history().remembers(after("z").history().stamp())
+            last.history().remembers(last.history().last_change_id())
+                && !last.history().remembers(after("z").history().last_change_id())
         );
         assert_eq!(Image::from_bytes(&last.to_bytes()).unwrap(), *last);
     }
@@ -209,9 +210,9 @@ mod tests {
             ("a++++++", "a+.b"),
             (".a", "....b"),
         ] {
-            assert_eq!(kinship(&after(one), &after(other)), Kinship::Diverged, "{one} and {other}");
-            assert_eq!(kinship(&after(other), &after(one)), Kinship::Diverged, "{other} and {one}");
-            let has = |ours, theirs| after(ours).history().has(after(theirs).history().stamp());
+            assert_eq!(relation(&after(one), &after(other)), HistoryRelation::Diverged, "{one} and {other}");
+            assert_eq!(relation(&after(other), &after(one)), HistoryRelation::Diverged, "{other} and {one}");
+            let has = |ours, theirs| after(ours).history().has(after(theirs).history().last_change_id());
             assert!(!has(one, other) && !has(other, one), "{one} and {other}");
         }
     }
@@ -221,11 +222,14 @@ mod tests {
         let before = after("+a+");
         let recovered = before.skip(before.version() + INDEX_STEP);
         for recovered in [recovered.clone(), recovered.with_history_id(7)] {
-            assert_eq!(kinship(&before, &recovered), Kinship::Successor);
-            assert_eq!(kinship(&recovered, &before), Kinship::Predecessor);
-            assert_eq!(kinship(&after(""), &recovered), Kinship::Same, "a new member has no history");
+            assert_eq!(relation(&before, &recovered), HistoryRelation::Successor);
+            assert_eq!(relation(&recovered, &before), HistoryRelation::Predecessor);
+            assert_eq!(relation(&after(""), &recovered), HistoryRelation::Same, "a new member has no history");
         }
-        assert_eq!(kinship(&before.clone().with_history_id(7), &before.with_history_id(8)), Kinship::Predecessor);
+        assert_eq!(
+            relation(&before.clone().with_history_id(7), &before.with_history_id(8)),
+            HistoryRelation::Predecessor
+        );
         assert_eq!(after(".").with_history_id(7).history().id, 0, "an older build would drop it");
     }
 }

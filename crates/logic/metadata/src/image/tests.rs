@@ -94,12 +94,12 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(48))]
     #[test]
     fn snapshots_restore_every_image_and_deltas_list_all_changes(
-        wishes in proptest::collection::vec((any::<u8>(), any::<usize>(), any::<u8>()), 1..80),
+        choices in proptest::collection::vec((any::<u8>(), any::<usize>(), any::<u8>()), 1..80),
         start in any::<prop::sample::Index>(),
     ) {
         let mut image = Image::empty("cluster", [voter()]);
         let mut history = vec![(image.clone(), Delta::default())];
-        for (kind, pick, value) in wishes {
+        for (kind, pick, value) in choices {
             if let Some(action) = fit(&image, kind, pick, value) {
                 let (next, delta) = step(&image, action);
                 prop_assert!(Delta::between(&image, &next).is_within(&delta));

@@ -25,7 +25,7 @@ pub struct Tier {
     #[prost(message, optional, tag = "5")]
     pub stored: Option<Stored>,
     #[prost(message, required, tag = "6")]
-    pub mark: Mark,
+    pub gc_horizon: GcHorizon,
 }
 
 /// The name of a manifest, and enough of its content to apply retention without reading it.
@@ -54,9 +54,10 @@ pub struct Stored {
     pub last_upload: u32,
 }
 
-/// The tier as it was at one time. What it did not refer to then may be removed once the deletion delay has passed.
+/// The horizon of garbage collection: the tier as it was at one time. What it did not refer to then may be removed once
+/// the deletion delay has passed.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize, prost::Message)]
-pub struct Mark {
+pub struct GcHorizon {
     #[prost(int64, tag = "1")]
     pub at_ms: i64,
     #[prost(uint64, tag = "2")]

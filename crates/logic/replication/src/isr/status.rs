@@ -48,7 +48,8 @@ impl ReplicaStatus<'_> {
 
     /// Whether consumers may be sent to this follower: it is in sync, or asynchronous and within the lag limit.
     pub fn is_current(&self, broker: BrokerId, log_end: i64, now: Monotonic) -> bool {
-        let is_recent = |end| self.0.marks.caught_up_at(end).is_some_and(|at| now.since(at) <= self.0.lag_limits.time);
+        let is_recent =
+            |end| self.0.log_ends.caught_up_at(end).is_some_and(|at| now.since(at) <= self.0.lag_limits.time);
         self.other(broker).filter(|replica| replica.is_eligible()).is_some_and(|replica| match replica.mode {
             Mode::Local | Mode::Distant => replica.is_member && replica.is_caught_up,
             Mode::Asynchronous => replica.flushed_end.is_some_and(|end| end >= log_end || is_recent(end)),
@@ -94,7 +95,7 @@ impl ReplicaStatus<'_> {
     /// Why a replica is not caught up; `None`: it is.
     pub fn lag(&self, broker: BrokerId, offsets: &ReplicaOffsets, now: Monotonic) -> Option<Lag> {
         let replica = self.other(broker)?;
-        let lag = replica.why_not_caught_up(&view(&self.0.marks, self.0.lag_limits, offsets, now));
+        let lag = replica.why_not_caught_up(&view(&self.0.log_ends, self.0.lag_limits, offsets, now));
         lag.or((!replica.is_caught_up && replica.pace.is_slow).then_some(Lag::Slow))
     }
 

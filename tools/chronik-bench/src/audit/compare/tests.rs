@@ -1,4 +1,4 @@
-//! Plants each kind of fault, and checks that the auditor finds it.
+//! Injects each kind of fault, and checks that the auditor finds it.
 
 use super::*;
 
@@ -20,7 +20,7 @@ fn log() -> Vec<Observed> {
     (0..RECORDS).map(|n| record(10 + n, n as u64)).collect()
 }
 
-/// Numbers the records consecutively again after a fault was planted.
+/// Numbers the records consecutively again after a fault was injected.
 fn renumbered(mut log: Vec<Observed>) -> Vec<Observed> {
     for (n, record) in log.iter_mut().enumerate() {
         record.offset = 10 + n as i64;

@@ -37,7 +37,7 @@ impl Machine {
             delta.controller = true;
         }
         if !Arc::ptr_eq(&before, &self.image) {
-            self.review_standings();
+            self.review_statuses();
             // No shard may act on an image that has turned out to differ from the cluster's.
             if let Some(fault) = self.fault.take() {
                 return Output { fault: Some(fault), ..Output::default() };
@@ -55,7 +55,7 @@ impl Machine {
                 output.committed.push(now.since(waiting.submitted));
             }
         }
-        output.conflicts = self.standings.conflicting.len();
+        output.conflicts = self.restore.conflicting.len();
         output.led_term = (self.raw.raft.leader_id != 0).then_some(self.raw.raft.term);
         self.answer_up_to(acknowledged.min(self.image.version()));
         output

@@ -18,7 +18,7 @@ use uuid::Uuid;
 
 use super::world::{content, create, created, dir, heartbeat, registration, rules};
 use crate::node::{Node, NodeOptions};
-use crate::peer::standing::StandingKey;
+use crate::peer::status::StatusKey;
 use crate::raft_log::Identity;
 
 mod histories;
@@ -33,12 +33,12 @@ struct Process {
     cut_off: bool,
     /// If set, log entries are not delivered to this member, but all other messages are.
     is_slow: bool,
-    /// A member that does not get this one's standing.
+    /// A member that does not get this one's status.
     is_unheard_by: Option<usize>,
     /// Number of snapshots that the member has received.
     snapshots: Cell<usize>,
-    /// The standing that this member has of each other one.
-    told: [Cell<Option<StandingKey>>; 3],
+    /// The status that this member has of each other one.
+    told: [Cell<Option<StatusKey>>; 3],
 }
 
 struct Group {
@@ -126,26 +126,26 @@ impl Group {
         result
     }
 
-    /// Does for the standings what the transport does.
-    fn tell_standings(&self) {
+    /// Does for the statuses what the transport does.
+    fn tell_statuses(&self) {
         for (from, to) in [(0, 1), (0, 2), (1, 0), (1, 2), (2, 0), (2, 1)] {
             let (sender, receiver) = (&self.members[from], &self.members[to]);
             let connected = sender
                 .node
                 .as_ref()
                 .filter(|_| !sender.cut_off && !receiver.cut_off && sender.is_unheard_by != Some(to));
-            let key = connected.map(|node| node.standing_key());
+            let key = connected.map(|node| node.status_key());
             if let Some(node) = &receiver.node
                 && receiver.told[from].replace(key) != key
             {
-                node.on_standing(from as u64 + 1, connected.map(|node| node.standing()));
+                node.on_status(from as u64 + 1, connected.map(|node| node.status()));
             }
         }
     }
 
     fn step(&self) {
         self.runtime.run_ready();
-        self.tell_standings();
+        self.tell_statuses();
         self.runtime.run_ready();
         let messages: Vec<Message> = self.wire.borrow_mut().drain(..).collect();
         let delivered = !messages.is_empty();

@@ -49,15 +49,9 @@ fn address(host: u8) -> SocketAddr {
 
 async fn dial(net: Net) -> Result<Connection, Failure> {
     let (read, writer) = net.connect(address(2)).await?;
-    let (cluster_id, directory_id, standing) = Default::default();
-    let peer = Welcome {
-        format: PEER_FORMAT,
-        cluster_id,
-        node: BrokerId(2),
-        directory_id,
-        supports: Supported::OURS,
-        standing,
-    };
+    let (cluster_id, directory_id, status) = Default::default();
+    let peer =
+        Welcome { format: PEER_FORMAT, cluster_id, node: BrokerId(2), directory_id, supports: Supported::OURS, status };
     Ok(Connection { reader: PeerFrameReader::new(read, 2), writer, peer, version: 1 })
 }
 

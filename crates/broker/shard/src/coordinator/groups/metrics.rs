@@ -14,7 +14,7 @@ use super::{Coordinator, GroupCoordinators, Machine};
 
 /// The status that was shown last.
 pub(crate) struct Published {
-    by_partition: BTreeMap<PartitionId, (Mark, Arc<Vec<GroupStatus>>)>,
+    by_partition: BTreeMap<PartitionId, (Fingerprint, Arc<Vec<GroupStatus>>)>,
     /// The earliest time for the next update.
     next: Monotonic,
 }
@@ -25,9 +25,9 @@ impl Default for Published {
     }
 }
 
-/// Detects changes: as long as a partition's mark stays the same, its groups have not changed.
+/// Detects changes: as long as a partition's fingerprint stays the same, its groups have not changed.
 #[derive(Clone, Copy, PartialEq, Eq)]
-struct Mark {
+struct Fingerprint {
     leader_epoch: LeaderEpoch,
     end_offset: i64,
     rebalances: Rebalances,
@@ -45,14 +45,14 @@ impl GroupCoordinators {
         let mut before = std::mem::take(&mut published.by_partition);
         let mut has_changed = before.len() != coordinators.len();
         for coordinator in coordinators {
-            let mark = coordinator.mark();
+            let fingerprint = coordinator.fingerprint();
             let same = before.remove(&coordinator.partition);
-            let same = same.filter(|(known, _)| *known == mark && mark.rebalances.under_way() == 0);
+            let same = same.filter(|(known, _)| *known == fingerprint && fingerprint.rebalances.under_way() == 0);
             let now = match same {
                 Some(same) => same,
                 None => {
                     has_changed = true;
-                    (mark, Arc::new(self.group_statuses(&coordinator).await))
+                    (fingerprint, Arc::new(self.group_statuses(&coordinator).await))
                 }
             };
             published.by_partition.insert(coordinator.partition, now);
@@ -85,8 +85,12 @@ impl GroupCoordinators {
 }
 
 impl Coordinator<Groups> {
-    fn mark(&self) -> Mark {
+    fn fingerprint(&self) -> Fingerprint {
         let groups = &self.state.borrow().machine;
-        Mark { leader_epoch: self.leader_epoch, end_offset: groups.end_offset(), rebalances: groups.rebalances() }
+        Fingerprint {
+            leader_epoch: self.leader_epoch,
+            end_offset: groups.end_offset(),
+            rebalances: groups.rebalances(),
+        }
     }
 }

@@ -41,7 +41,7 @@ pub(super) fn until_ready(
     loop {
         let (asked_at, look) = (Instant::now(), readiness::look(clusters, &pairs));
         let mut blockers = readiness::blockers(both, &pairs, &access, &look);
-        let is_hopeless = pairs.iter().any(|pair| pair.standing.obstacle().is_some());
+        let is_hopeless = pairs.iter().any(|pair| pair.state.obstacle().is_some());
         let is_last = is_hopeless || started.elapsed() > patience;
         let (mut unprobed, mut growing) = (Each::new(), BTreeSet::new());
         for partition in pairs.iter().filter(|pair| pair.importing().is_some()).flat_map(Pair::partitions) {

@@ -3,15 +3,15 @@
 //! *Invariants*: each goes to the least loaded of the brokers that suit it best, so that it need not move again.
 
 use super::layout::{DISK_SHARE_HIGH, DISK_SHARE_LOW, Layout, Part};
-use super::planner::{Goal, Standing, Stuck};
+use super::planner::{BrokerState, Goal, Stuck};
 use super::scale::{Role, Scale};
 
-/// Empties the brokers of a standing. A rebuilt replica rather shares a rack than stays missing; a drain can wait.
-pub(super) fn brokers(layout: &mut Layout, standing: Standing, goal: Goal) -> Vec<Stuck> {
-    if layout.nodes.iter().all(|node| node.standing != standing) {
+/// Empties the brokers in `state`. A rebuilt replica rather shares a rack than stays missing; a drain can wait.
+pub(super) fn brokers(layout: &mut Layout, state: BrokerState, goal: Goal) -> Vec<Stuck> {
+    if layout.nodes.iter().all(|node| node.state != state) {
         return Vec::new();
     }
-    let must_leave = |layout: &Layout, _: &Part, from: usize| layout.nodes[from].standing == standing;
+    let must_leave = |layout: &Layout, _: &Part, from: usize| layout.nodes[from].state == state;
     let suits = |layout: &Layout, part: &Part, from, to| {
         let keeps_racks = !layout.shares_rack(part, to, from) || layout.shares_rack(part, from, from);
         let fits = layout.keeps_site(part, from, to) && layout.has_room(part, to);
@@ -23,7 +23,7 @@ pub(super) fn brokers(layout: &mut Layout, standing: Standing, goal: Goal) -> Ve
             || (0..layout.nodes.len()).filter(|to| !part.replicas.contains(to) && layout.keeps_site(part, from, *to));
         let why = if !part.has_leader {
             "it has no leader to copy from"
-        } else if others().all(|node| layout.nodes[node].standing != Standing::Steady) {
+        } else if others().all(|node| layout.nodes[node].state != BrokerState::Steady) {
             match part.is_placed {
                 true => "every working broker of its site has a replica of it already",
                 false => "every working broker has a replica of it already",

@@ -9,7 +9,7 @@ use model::{BrokerId, PartitionId};
 use smallvec::SmallVec;
 
 use super::loads::Load;
-use super::planner::{Goal, Move, Situation, Standing};
+use super::planner::{BrokerState, Goal, Move, Situation};
 use crate::controller::{elections, has_coordinators};
 use crate::image::Partition;
 
@@ -33,7 +33,7 @@ pub(super) struct Layout {
 
 pub(super) struct Node {
     pub(super) id: BrokerId,
-    pub(super) standing: Standing,
+    pub(super) state: BrokerState,
     /// Whether the broker may gain from an optional move.
     pub(super) is_ready: bool,
     pub(super) rack: usize,
@@ -97,7 +97,7 @@ impl Layout {
     /// Whether a broker can take a replica of the partition at all.
     pub(super) fn has_room(&self, part: &Part, to: usize) -> bool {
         let node = &self.nodes[to];
-        node.standing == Standing::Steady
+        node.state == BrokerState::Steady
             && !part.replicas.contains(&to)
             && node.replicas < self.replicas_max
             && node.used_bytes + part.load.bytes + DISK_RESERVE_BYTES.min(node.total_bytes / 20.0) <= node.total_bytes
@@ -174,14 +174,14 @@ impl Layout {
 /// In the order of their ids.
 fn nodes(situation: &Situation) -> Vec<Node> {
     let (brokers, busy) = (situation.image.brokers(), elections::busy_brokers(&situation.image));
-    let nodes = situation.circumstances.brokers.iter().enumerate().map(|(index, (id, standing))| {
+    let nodes = situation.circumstances.brokers.iter().enumerate().map(|(index, (id, state))| {
         let rack = brokers[id].rack.as_ref();
         let first_in_rack = brokers.values().position(|other| rack.is_some() && other.rack.as_ref() == rack);
         let space = situation.loads.space(*id).filter(|space| space.total_bytes > 0);
         Node {
             id: *id,
-            standing: *standing,
-            is_ready: *standing == Standing::Steady && !busy.contains(id),
+            state: *state,
+            is_ready: *state == BrokerState::Steady && !busy.contains(id),
             rack: first_in_rack.unwrap_or(index),
             site: brokers.values().position(|other| other.site() == brokers[id].site()).unwrap_or(index),
             replicas: 0,

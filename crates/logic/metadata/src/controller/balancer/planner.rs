@@ -37,13 +37,13 @@ pub(super) struct Circumstances {
     pub(super) settings: BalancerSettings,
     /// See [`super::hold`].
     pub(super) is_held: bool,
-    pub(super) brokers: BTreeMap<BrokerId, Standing>,
+    pub(super) brokers: BTreeMap<BrokerId, BrokerState>,
     pub(super) placements_changed: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Standing {
-    /// The only standing in which a broker gets replicas.
+pub(super) enum BrokerState {
+    /// The only state in which a broker gets replicas.
     Steady,
     /// The broker is down, its disk does not work, or it has not reported yet. It is expected back.
     Absent,
@@ -59,7 +59,7 @@ impl Circumstances {
 
     /// A broker that is expected back. Until then, balancing would move replicas that must move again.
     pub(super) fn absent(&self) -> Option<BrokerId> {
-        self.brokers.iter().find(|(_, standing)| **standing == Standing::Absent).map(|(id, _)| *id)
+        self.brokers.iter().find(|(_, state)| **state == BrokerState::Absent).map(|(id, _)| *id)
     }
 }
 
@@ -137,16 +137,16 @@ pub fn plan(situation: &Situation) -> Plan {
     let mode = circumstances.mode();
     let mut moves = None;
     let mut stuck = sites::place(layout, &situation.image);
-    stuck.extend(evacuate::brokers(layout, Standing::Draining, Goal::Drain));
+    stuck.extend(evacuate::brokers(layout, BrokerState::Draining, Goal::Drain));
     if situation.injected.refill_drained_brokers {
-        let drained = layout.nodes.iter_mut().filter(|node| node.standing == Standing::Draining);
-        drained.for_each(|node| (node.standing, node.is_ready) = (Standing::Steady, true));
+        let drained = layout.nodes.iter_mut().filter(|node| node.state == BrokerState::Draining);
+        drained.for_each(|node| (node.state, node.is_ready) = (BrokerState::Steady, true));
     }
     if mode != Mode::On {
         moves = Some(layout.take_moves());
     }
     if mode != Mode::Off {
-        stuck.extend(evacuate::brokers(layout, Standing::Lost, Goal::Rebuild));
+        stuck.extend(evacuate::brokers(layout, BrokerState::Lost, Goal::Rebuild));
         if circumstances.is_held {
             moves.get_or_insert_with(|| layout.take_moves());
         }

@@ -10,7 +10,7 @@
 use std::ops::Range;
 
 use super::layout::{Layout, Part};
-use super::planner::Standing;
+use super::planner::BrokerState;
 
 /// Count, bytes, and bytes per second.
 pub(super) type Weight = [f64; 3];
@@ -67,7 +67,8 @@ impl Scale {
         for part in class.iter().flat_map(|topic| &layout.parts[topic.clone()]) {
             role.holders(part).iter().for_each(|node| add(&mut totals[*node], role.weight(part), 1.0));
         }
-        let staying = layout.nodes.iter().filter(|node| matches!(node.standing, Standing::Steady | Standing::Absent));
+        let staying =
+            layout.nodes.iter().filter(|node| matches!(node.state, BrokerState::Steady | BrokerState::Absent));
         let (share, mut mean) = (1.0 / staying.count().max(1) as f64, [0.0; 3]);
         totals.iter().for_each(|total| add(&mut mean, *total, share));
         let unit = std::array::from_fn(|dimension| mean[dimension].max(MEAN_MIN[dimension]));

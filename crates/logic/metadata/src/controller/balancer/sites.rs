@@ -6,7 +6,7 @@
 use std::ops::Range;
 
 use super::layout::{Indexes, Layout};
-use super::planner::{Standing, Stuck};
+use super::planner::{BrokerState, Stuck};
 use super::scale::{Role, Scale};
 use crate::controller::reassign::meant_asynchronous;
 use crate::image::{Image, Placement, SiteReplicas};
@@ -56,7 +56,7 @@ fn choose(layout: &Layout, image: &Image, scale: &Scale, index: usize, placement
         let is_there = |node: &usize| image.is_in_site(layout.nodes[*node].id, site);
         let mut there: Indexes = part.replicas.iter().copied().filter(is_there).collect();
         if there.len() > *count {
-            there.sort_by_key(|node| layout.nodes[*node].standing != Standing::Steady);
+            there.sort_by_key(|node| layout.nodes[*node].state != BrokerState::Steady);
             there.truncate(*count);
         }
         while there.len() < *count {

@@ -9,7 +9,7 @@ use storage::disk::sim_block_on;
 
 use super::*;
 use crate::peer::hello::{Dismissal, Refusal};
-use crate::peer::standing::{EntryId, Standing};
+use crate::peer::status::{EntryId, NodeStatus};
 use crate::peer::supported::Supported;
 use crate::raft_log::recovery::Survivor;
 
@@ -94,7 +94,7 @@ impl Group {
 }
 
 /// A copy that passes for the original, as an image of the device does.
-fn without_mark(mut files: Files) -> Files {
+fn without_origin_marker(mut files: Files) -> Files {
     files.retain(|path, _| !path.to_string_lossy().contains("original-"));
     files
 }
@@ -160,7 +160,7 @@ fn a_copy_that_hears_only_the_controller_follows_it_once_that_has_kept_its_major
 #[test]
 fn an_image_from_before_a_registration_is_recognised_by_a_voter_that_knows_it() {
     let mut group = Group::stopped(6);
-    let image = without_mark(group.files(0));
+    let image = without_origin_marker(group.files(0));
     (0..3).for_each(|member| group.start(member));
     let leader = group.elect();
     let Request::RegisterBroker(mut register) = registration(0) else { panic!() };
@@ -221,7 +221,7 @@ fn copies_of_all_voters_elect_the_newest_once_all_run() {
 fn a_copy_that_is_not_recognised_elects_nobody_who_lacks_what_a_running_member_has_applied() {
     for seed in 0..10 {
         let mut group = Group::stopped(seed);
-        let copy = without_mark(group.files(0));
+        let copy = without_origin_marker(group.files(0));
         group.create_with([0, 1], &["first", "second"]);
         group.restore(0, &copy);
         (0..3).for_each(|member| group.start(member));
@@ -234,7 +234,7 @@ fn a_copy_that_is_not_recognised_elects_nobody_who_lacks_what_a_running_member_h
 fn a_member_whose_metadata_has_diverged_stops_and_the_majority_goes_on() {
     for later in [&["w", "x"][..], &["w", "x", "y"], &["w", "x", "y", "z"]] {
         let mut group = Group::stopped(3);
-        let copy = without_mark(group.files(0));
+        let copy = without_origin_marker(group.files(0));
         group.create_with([0, 1], &["first", "second", "third"]);
         group.restore(0, &copy);
         group.create_with([0, 2], later);
@@ -283,8 +283,8 @@ fn a_survivor_without_a_controller_follows_a_recovery_and_keeps_its_last_logs_as
 #[test]
 fn one_member_of_another_history_ends_no_node_but_keeps_it_from_electing() {
     let disown = |group: &Group, by: u64, index: u64| {
-        let standing = Standing { applied: EntryId { term: 1, index }, ..Standing::default() };
-        let dismissal = Some(Dismissal::Removed(Some(Box::new(standing))));
+        let status = NodeStatus { applied: EntryId { term: 1, index }, ..NodeStatus::default() };
+        let dismissal = Some(Dismissal::Removed(Some(Box::new(status))));
         let refusal = Refusal { reason: "removed".into(), dismissal };
         group.with_node(0, async move |node| node.on_dialed(by, Some(&refusal)).await);
     };

@@ -1,15 +1,15 @@
 //! What a member tells the others about its metadata, from protocol version 7 on.
 //!
-//! *Which core*: metadata. *Invariants*: a standing may be outdated, but it was true of the process that sent it.
-//! *Not here*: what follows from it (`node::machine::standing`).
+//! *Which core*: metadata. *Invariants*: a status may be outdated, but it was true of the process that sent it.
+//! *Not here*: what follows from it (`node::machine::restore`).
 
 use std::collections::BTreeMap;
 
-use metadata::image::{History, Image, Kinship};
+use metadata::image::{History, HistoryRelation, Image};
 
-/// The part of a standing whose changes are sent to the other members.
+/// The part of a status whose changes are sent to the other members.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) struct StandingKey {
+pub(crate) struct StatusKey {
     /// The history's id, and the jumps of the index: a recovery below the level of histories changes only those.
     pub(crate) history: (u64, u64),
     pub(crate) term_id: Option<u64>,
@@ -19,7 +19,7 @@ pub(crate) struct StandingKey {
 }
 
 #[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct Standing {
+pub struct NodeStatus {
     /// Random, and new at each start.
     #[prost(fixed64, tag = "1")]
     pub process_id: u64,
@@ -55,9 +55,9 @@ pub struct EntryId {
     pub index: u64,
 }
 
-impl Standing {
-    /// What this member's metadata is to `image`.
-    pub fn kinship_to(&self, image: &Image) -> Kinship {
-        image.kinship(self.applied.index, &self.history)
+impl NodeStatus {
+    /// How this member's metadata relates to `image`.
+    pub fn relation_to(&self, image: &Image) -> HistoryRelation {
+        image.compare_history(self.applied.index, &self.history)
     }
 }

@@ -13,7 +13,7 @@ use storage::log::detached::Extent;
 const EMPTY_BYTES_MAX: u64 = 256 << 10;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Standing {
+pub(super) enum Redundancy {
     MaybeOnly,
     /// At least two replicas in sync have all its committed records, unless they were deleted for a reason.
     Spare,
@@ -22,31 +22,31 @@ pub(super) enum Standing {
     Unfinished,
 }
 
-impl Standing {
+impl Redundancy {
     /// `extent` is `None` if the directory has no intact batch.
-    pub(super) fn of(aside: &Aside, extent: Option<&Extent>, image: &Image, me: BrokerId) -> Standing {
+    pub(super) fn of(aside: &Aside, extent: Option<&Extent>, image: &Image, me: BrokerId) -> Redundancy {
         if aside.topic_id.is_some_and(|id| image.topic(id).is_none() && image.was_deleted(id)) {
-            return Standing::Worthless(DeleteReason::TopicDeleted);
+            return Redundancy::Worthless(DeleteReason::TopicDeleted);
         }
         let id = aside.topic_id.zip(aside.partition).map(|(topic_id, partition)| PartitionId { topic_id, partition });
-        Standing::beside(aside, extent, id.and_then(|id| image.partition(id)), me)
+        Redundancy::beside(aside, extent, id.and_then(|id| image.partition(id)), me)
     }
 
-    fn beside(aside: &Aside, extent: Option<&Extent>, partition: Option<&Partition>, me: BrokerId) -> Standing {
+    fn beside(aside: &Aside, extent: Option<&Extent>, partition: Option<&Partition>, me: BrokerId) -> Redundancy {
         let lives_elsewhere = |it: &&Partition| it.leader.is_some() && it.isr.iter().any(|broker| *broker != me);
         match (extent, aside.cause, partition.filter(lives_elsewhere)) {
             (Some(extent), Cause::Moving | Cause::Stray, Some(it)) if it.descends_from(extent.last_epoch) => {
                 match aside.cause {
-                    Cause::Moving if it.isr.contains(&me) => Standing::Worthless(DeleteReason::Moved),
+                    Cause::Moving if it.isr.contains(&me) => Redundancy::Worthless(DeleteReason::Moved),
                     // A single replica may be damaged, and this copy then has the only intact records.
-                    _ if it.isr.len() == 1 => Standing::MaybeOnly,
-                    _ => Standing::Spare,
+                    _ if it.isr.len() == 1 => Redundancy::MaybeOnly,
+                    _ => Redundancy::Spare,
                 }
             }
-            (Some(_), ..) => Standing::MaybeOnly,
-            (None, ..) if aside.bytes.is_none_or(|bytes| bytes > EMPTY_BYTES_MAX) => Standing::MaybeOnly,
-            (None, Cause::Overruled, _) => Standing::Unfinished,
-            (None, ..) => Standing::Worthless(DeleteReason::Uncommitted),
+            (Some(_), ..) => Redundancy::MaybeOnly,
+            (None, ..) if aside.bytes.is_none_or(|bytes| bytes > EMPTY_BYTES_MAX) => Redundancy::MaybeOnly,
+            (None, Cause::Overruled, _) => Redundancy::Unfinished,
+            (None, ..) => Redundancy::Worthless(DeleteReason::Uncommitted),
         }
     }
 }
@@ -56,7 +56,7 @@ mod tests {
     use metadata::change::PartitionRecord;
     use model::LeaderEpoch;
 
-    use super::Standing::*;
+    use super::Redundancy::*;
     use super::*;
 
     const ME: BrokerId = BrokerId(1);
@@ -77,7 +77,7 @@ mod tests {
     fn only_a_stray_whose_records_two_replicas_have_inherited_is_spare() {
         let extent = Extent { offsets: 0..10, last_epoch: LeaderEpoch(3) };
         let judged = |cause, record: Option<PartitionRecord>| {
-            Standing::beside(&aside(cause, 1), Some(&extent), record.as_ref().map(Partition::from).as_ref(), ME)
+            Redundancy::beside(&aside(cause, 1), Some(&extent), record.as_ref().map(Partition::from).as_ref(), ME)
         };
         let moved = || PartitionRecord { isr: vec![2, 3], leader: 2, leader_epoch: 5, ..Default::default() };
         assert_eq!(judged(Cause::Stray, Some(moved())), Spare);
@@ -102,11 +102,11 @@ mod tests {
 
     #[test]
     fn a_directory_without_a_batch_goes_unless_it_is_damaged_or_being_filled() {
-        let judged = |cause, bytes| Standing::beside(&aside(cause, bytes), None, None, ME);
+        let judged = |cause, bytes| Redundancy::beside(&aside(cause, bytes), None, None, ME);
         assert_eq!(judged(Cause::Unidentified, 43), Worthless(DeleteReason::Uncommitted));
         assert_eq!(judged(Cause::Unidentified, 1 << 20), MaybeOnly);
         assert_eq!(judged(Cause::Overruled, 43), Unfinished);
         let unreadable = Aside { bytes: None, ..aside(Cause::Absent, 0) };
-        assert_eq!(Standing::beside(&unreadable, None, None, ME), MaybeOnly);
+        assert_eq!(Redundancy::beside(&unreadable, None, None, ME), MaybeOnly);
     }
 }
