@@ -1,16 +1,12 @@
 //! Requests about topics, which both the tests and the tools send.
 
+pub use kafka_client::text;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{CreateTopicsRequest, DeleteTopicsRequest, MetadataRequest, TopicName};
-use kafka_protocol::protocol::StrBytes;
 
 /// How long a broker may take for a request. It is less than a client waits for the response.
 pub const TIMEOUT_MS: i32 = 25_000;
-
-pub fn text(text: &str) -> StrBytes {
-    StrBytes::from_string(text.to_owned())
-}
 
 pub fn topic_name(name: &str) -> TopicName {
     TopicName(text(name))

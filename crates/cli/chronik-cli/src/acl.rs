@@ -7,16 +7,16 @@ use std::collections::BTreeSet;
 use std::fmt::Debug;
 
 use auth::acl::{Acl, CLUSTER, EVERY_PRINCIPAL, Operation, Pattern, Permission, ResourceType, WILDCARD};
+use kafka_client::cluster::Cluster;
+use kafka_client::{Client, check, text};
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
 use kafka_protocol::messages::{CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest};
-use operator::client::{Client, check, text};
 use operator::table::count;
 use operator::{Common, Consent, Outcome, note};
 use serde_json::json;
 
 use crate::Result;
-use crate::cluster::Cluster;
 use crate::terminal::{show, table};
 
 #[derive(clap::Subcommand)]
@@ -86,7 +86,7 @@ impl Task {
                 if flags.consumer && flags.group.is_empty() && !flags.deny {
                     note("without --group, these ACLs let the user join no consumer group");
                 }
-                let cluster = &mut Cluster::connect(&flags.common)?;
+                let cluster = &mut flags.common.cluster()?;
                 add(cluster, &acls)?;
                 cluster.await_spread(|broker| Ok(list(broker)?.is_superset(&acls)));
                 flags.show(&format!("added {}\n", count(acls.len(), "ACL")), &acls)
@@ -97,7 +97,7 @@ impl Task {
                         .to_owned()
                         .into());
                 }
-                let cluster = &mut Cluster::connect(&flags.common)?;
+                let cluster = &mut flags.common.cluster()?;
                 let mut acls = list(&mut cluster.any)?;
                 acls.retain(|acl| flags.name_exactly(acl));
                 if acls.is_empty() {

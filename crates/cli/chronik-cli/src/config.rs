@@ -1,11 +1,11 @@
 //! `chronik config`: the settings of the brokers.
 
+use kafka_client::cluster::only;
 use operator::table::{or_dash, printable};
 use operator::{Common, Consent, Outcome};
 use serde_json::json;
 
 use crate::Result;
-use crate::cluster::{Cluster, only};
 use crate::configs::{self, Change, Config, Resource};
 use crate::terminal::{pair, show};
 
@@ -78,14 +78,14 @@ impl Task {
 
 impl Scope {
     fn read(&self) -> Result<(i32, Vec<Config>)> {
-        let cluster = &mut Cluster::connect(&self.common)?;
+        let cluster = &mut self.common.cluster()?;
         let broker = self.broker.map_or_else(|| only(cluster.broker_ids()), Ok)?;
         Ok((broker, Resource::Broker(broker).describe(cluster)?))
     }
 
     fn change(&self, changes: &[Change], consent: &Consent) -> Outcome {
         let (cluster, resource) =
-            (&mut Cluster::connect(&self.common)?, self.broker.map_or(Resource::Cluster, Resource::Broker));
+            (&mut self.common.cluster()?, self.broker.map_or(Resource::Cluster, Resource::Broker));
         resource.review(cluster, changes, consent)?;
         let mut before = self.read().map(|(_, configs)| configs).unwrap_or_default();
         before.retain(|it| changes.iter().any(|(name, _)| *name == it.name));

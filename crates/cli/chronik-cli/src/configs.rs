@@ -1,15 +1,15 @@
 //! Reads and changes the configs of a topic, of brokers, or of a broker's loggers.
 
+use kafka_client::cluster::{Cluster, only};
+use kafka_client::{Client, check, text};
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use kafka_protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};
 use operator::Consent;
-use operator::client::{Client, check, text};
 use operator::table::or_dash;
 use serde::Serialize;
 
 use crate::Result;
-use crate::cluster::{Cluster, only};
 use crate::sizes::remote_note;
 use crate::terminal::table;
 

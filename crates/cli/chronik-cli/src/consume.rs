@@ -10,10 +10,10 @@ use std::io::{self, BufWriter, IsTerminal, StdoutLock, Write};
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
+use kafka_client::cluster::{Cluster, Each, Partition};
 use operator::{Common, Outcome, Verdict, note};
 
 use crate::Result;
-use crate::cluster::{Cluster, Each, Partition};
 use crate::group::{commits, is_stable};
 use crate::position::{self, FORMS, Isolation, Position};
 use crate::stop::Stop;
@@ -77,7 +77,7 @@ struct Consumer<'a> {
 pub(crate) fn run(args: &Args) -> Outcome {
     let mut consumer = Consumer {
         args,
-        cluster: Cluster::connect(&args.common)?,
+        cluster: args.common.cluster()?,
         fetcher: Fetcher::new(if args.uncommitted { Isolation::Uncommitted } else { Isolation::Committed }),
         wanted: Each::new(),
         output: BufWriter::new(io::stdout().lock()),

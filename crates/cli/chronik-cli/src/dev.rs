@@ -12,8 +12,8 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use clap::builder::{PossibleValuesParser, TypedValueParser};
+use kafka_client::Client;
 use kafka_protocol::messages::MetadataRequest;
-use operator::client::Client;
 use operator::init_secure::{self, ADMIN_OFFSET, PEER_OFFSET};
 use operator::{Outcome, Verdict, note};
 

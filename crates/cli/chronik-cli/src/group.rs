@@ -3,17 +3,17 @@
 pub(crate) mod commits;
 pub(crate) mod description;
 
+use kafka_client::cluster::{Cluster, Of, keys, only};
+use kafka_client::{Client, check, text};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::list_groups_response::ListedGroup;
 use kafka_protocol::messages::{DeleteGroupsRequest, ListGroupsRequest};
-use operator::client::{Client, check, text};
 use operator::table::{count, or_dash};
 use operator::{Common, Consent, Outcome, note};
 use serde::Serialize;
 use serde_json::json;
 
 use crate::Result;
-use crate::cluster::{Cluster, Of, keys, only};
 use crate::position::{self, FORMS, Isolation, Position};
 use crate::terminal::{done, show, table};
 use description::Description;
@@ -47,7 +47,7 @@ impl Task {
         match self {
             Task::List(common) => list(&common),
             Task::Describe { group, common } => {
-                let description = Description::of(&mut Cluster::connect(&common)?, &group)?;
+                let description = Description::of(&mut common.cluster()?, &group)?;
                 show(&common, json!(description), description)
             }
             Task::Seek(args) => args.run(),
@@ -70,7 +70,7 @@ pub(crate) fn listed(broker: &mut Client) -> Result<Vec<ListedGroup>> {
 }
 
 fn list(common: &Common) -> Outcome {
-    let mut groups = Cluster::connect(common)?.ask_brokers(|coordinator, broker| {
+    let mut groups = common.cluster()?.ask_brokers(|coordinator, broker| {
         let groups = listed(broker)?.into_iter().map(|it| Listed {
             name: it.group_id.to_string(),
             state: it.group_state.to_string(),
@@ -86,7 +86,7 @@ fn list(common: &Common) -> Outcome {
 }
 
 fn delete(group: &str, consent: &Consent, common: &Common) -> Outcome {
-    let cluster = &mut Cluster::connect(common)?;
+    let cluster = &mut common.cluster()?;
     check_stopped(cluster, group)?;
     let preview = Description::of(cluster, group)?.to_string();
     consent.ask(&cluster.any, &preview, "delete this group and its committed offsets for good")?;
@@ -121,7 +121,7 @@ pub(crate) struct Seek {
 
 impl Seek {
     fn run(&self) -> Outcome {
-        let (cluster, group) = (&mut Cluster::connect(&self.common)?, &self.group);
+        let (cluster, group) = (&mut self.common.cluster()?, &self.group);
         check_stopped(cluster, group)?;
         let old = commits::read(cluster, group, Isolation::Committed)?;
         let topics = if self.topic.is_empty() {

@@ -1,12 +1,12 @@
 //! `chronik log-level`: each broker keeps its own levels, so each is asked.
 
 use clap::builder::{StringValueParser, TypedValueParser};
+use kafka_client::cluster::Cluster;
 use operator::table::or_dash;
 use operator::{Common, Outcome, Verdict};
 use serde_json::json;
 
 use crate::Result;
-use crate::cluster::Cluster;
 use crate::configs::{Config, Resource};
 use crate::terminal::{show, table};
 
@@ -31,7 +31,7 @@ pub(crate) struct Args {
 }
 
 pub(crate) fn run(args: &Args) -> Outcome {
-    let (cluster, mut levels, mut failures) = (&mut Cluster::connect(&args.common)?, Vec::new(), Vec::new());
+    let (cluster, mut levels, mut failures) = (&mut args.common.cluster()?, Vec::new(), Vec::new());
     for broker in args.broker.map_or_else(|| cluster.broker_ids(), |id| vec![id]) {
         let all = apply(args, cluster, broker).map_err(|why| failures.push(format!("broker {broker}: {why}")));
         levels.extend(all.into_iter().flatten().map(|it| (broker, it.name, or_dash(it.value).to_lowercase())));

@@ -1,12 +1,11 @@
 //! `chronik`: the command for daily work.
 //!
-//! Each noun of the command line has a module. Below them, `cluster` takes a request to the right broker, and
-//! `terminal` talks to the user. The commands for brokers and sites are in the crate `operator`.
+//! Each noun of the command line has a module. Below them, `terminal` talks to the user, and the crate
+//! `kafka-client` takes a request to the right broker. The commands for brokers and sites are in the crate `operator`.
 //! *Invariants*: the commands for daily work use only Kafka's APIs, so they work against Apache Kafka too. What a command
 //! destroys is what its preview has shown.
 
 mod acl;
-mod cluster;
 mod config;
 mod configs;
 mod consume;

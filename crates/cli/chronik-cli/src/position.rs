@@ -4,13 +4,13 @@ use std::ops::Range;
 use std::str::FromStr;
 
 use chrono::{DateTime, SecondsFormat, Utc};
+use kafka_client::Client;
+use kafka_client::cluster::{Answers, Cluster, Each, Partition, by_topic, keys};
 use kafka_protocol::messages::ListOffsetsRequest;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use operator::client::Client;
 use operator::note;
 
 use crate::Result;
-use crate::cluster::{Answers, Cluster, Each, Partition, by_topic, keys};
 
 pub(crate) const FORMS: &str = "`start`, `end`, an offset, `-N` for N offsets before the end (the end of a transaction takes one too), \
     a time such as 2026-01-31T12:00:00Z, or an age such as 15m";

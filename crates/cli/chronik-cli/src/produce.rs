@@ -14,7 +14,6 @@ use records::batch::Compression;
 use serde_json::json;
 
 use crate::Result;
-use crate::cluster::Cluster;
 use crate::record::{BYTES_MAX, Data, Header, Record};
 use crate::terminal::{Progress, done, pair};
 use producer::Producer;
@@ -50,7 +49,7 @@ pub(crate) struct Args {
 }
 
 pub(crate) fn run(args: &Args) -> Outcome {
-    let mut producer = Producer::start(Cluster::connect(&args.common)?, &args.topic, args.compression)?;
+    let mut producer = Producer::start(args.common.cluster()?, &args.topic, args.compression)?;
     if io::stdin().is_terminal() {
         note("Each line is a record. Ctrl-D ends the input.");
     }

@@ -2,15 +2,15 @@
 
 use std::collections::BTreeMap;
 
+use kafka_client::cluster::{Cluster, only};
+use kafka_client::{Client, check, text};
 use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use kafka_protocol::messages::{AlterClientQuotasRequest, DescribeClientQuotasRequest};
-use operator::client::{Client, check, text};
 use operator::{Common, Outcome};
 use serde::Serialize;
 use serde_json::json;
 
 use crate::Result;
-use crate::cluster::{Cluster, only};
 use crate::terminal::{done, pair, show, table};
 
 /// Names by their types, such as `user`. `None` is the default of that type.
@@ -102,7 +102,7 @@ impl Whose {
         if entity.is_empty() {
             return Err("give --user, --default-user, --client-id or --default-client-id".to_owned().into());
         }
-        alter(&mut Cluster::connect(&self.common)?, &entity, changes)?;
+        alter(&mut self.common.cluster()?, &entity, changes)?;
         done(
             &self.common,
             json!({"entity": entity, "changed": names}),

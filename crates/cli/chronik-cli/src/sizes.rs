@@ -1,12 +1,11 @@
 //! The sizes of partitions, on their leaders' disks and in the remote store.
 
 use extensions::remote::Remote;
+use kafka_client::Client;
+use kafka_client::cluster::{Answers, Cluster, Each, Partition, by_topic};
 use kafka_protocol::messages::DescribeLogDirsRequest;
 use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
-use operator::client::Client;
 use operator::table::{count, size};
-
-use crate::cluster::{Answers, Cluster, Each, Partition, by_topic};
 
 pub(crate) struct Size {
     pub local_bytes: u64,

@@ -19,14 +19,14 @@ mod users;
 mod verify;
 mod workers;
 
+use kafka_client::cluster::Cluster;
+use kafka_client::{Client, text};
 use kafka_protocol::messages::ApiVersionsRequest;
 use model::level;
-use operator::client::{Client, text};
 use operator::{Common, Failure, Outcome};
 use regex::Regex;
 
 use crate::Result;
-use crate::cluster::Cluster;
 
 #[derive(clap::Subcommand)]
 pub(crate) enum Task {
@@ -100,7 +100,7 @@ impl Both {
     }
 
     fn connect_to_chronik(&self) -> Result<Cluster> {
-        let mut here = Cluster::connect(&self.common)?;
+        let mut here = self.common.cluster()?;
         check_target(&mut here.any).map(|()| here)
     }
 
@@ -165,7 +165,7 @@ fn connect_to_kafka(from: &[String], settings: Option<&kafka_client::Settings>, 
     if addresses.is_empty() {
         return Err("give Kafka's brokers with --from: the file has no bootstrap.servers".to_owned().into());
     }
-    let kafka = Cluster::connect_over(Client::new(addresses, here.any.timeout(), settings))
+    let kafka = Cluster::connect(Client::new(addresses, here.any.timeout(), settings), operator::note)
         .map_err(|failure| in_kafka(failure.reworded(|text| text.replace("--command-config", "--from-config"))))?;
     match kafka.id() == here.id() {
         true => Err(format!("--from and -b both lead to cluster {}; -b must name Chronik", here.id()).into()),

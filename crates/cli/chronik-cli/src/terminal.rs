@@ -5,8 +5,9 @@ use std::io::{self, BufRead, IsTerminal, Read, Write};
 use std::time::{Duration, Instant};
 
 use auth::settings::Secret;
+use kafka_client::cluster::SILENT_WAIT_MAX;
 use operator::table::printable;
-use operator::{Common, Outcome, Verdict};
+use operator::{Common, Outcome, Verdict, note};
 use serde_json::Value;
 
 use crate::Result;
@@ -108,4 +109,13 @@ impl Drop for Progress {
             let _ = write!(io::stderr(), "\x1b[K");
         }
     }
+}
+
+/// Waits out a throttle time. The broker reads no request meanwhile, so an earlier one would time out.
+pub(crate) fn obey_quota(throttle_time_ms: i32) {
+    let pause = Duration::from_millis(throttle_time_ms.max(0) as u64);
+    if pause > SILENT_WAIT_MAX {
+        note(format_args!("a quota makes this client wait for {} s", pause.as_secs()));
+    }
+    std::thread::sleep(pause);
 }

@@ -1,19 +1,19 @@
 //! `chronik transaction`: finds the transaction that holds consumers back, and ends it.
 
+use kafka_client::cluster::{Cluster, Each, Of, Partition, by_topic, only};
+use kafka_client::{check, text};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::describe_producers_request::TopicRequest;
 use kafka_protocol::messages::describe_producers_response::ProducerState;
 use kafka_protocol::messages::{
     DescribeProducersRequest, DescribeTransactionsRequest, InitProducerIdRequest, ListTransactionsRequest,
 };
-use operator::client::{check, text};
 use operator::table::{or_dash, time};
 use operator::{Common, Consent, Failure, Outcome};
 use serde::Serialize;
 use serde_json::json;
 
 use crate::Result;
-use crate::cluster::{Cluster, Each, Of, Partition, by_topic, only};
 use crate::position::time_text;
 use crate::terminal::{done, show, table};
 
@@ -51,7 +51,7 @@ impl Task {
         match self {
             Task::List(common) => list(&common),
             Task::Describe { id, common } => {
-                let transaction = Transaction::of(&mut Cluster::connect(&common)?, &id)?;
+                let transaction = Transaction::of(&mut common.cluster()?, &id)?;
                 show(&common, json!(transaction), transaction.text())
             }
             Task::Producers { topic, common } => producers(&topic, &common),
@@ -69,7 +69,7 @@ struct Listed {
 }
 
 fn list(common: &Common) -> Outcome {
-    let mut all = Cluster::connect(common)?.ask_brokers(|coordinator, broker| {
+    let mut all = common.cluster()?.ask_brokers(|coordinator, broker| {
         let listed = broker.call(&ListTransactionsRequest::default())?;
         check("cannot list the transactions", listed.error_code, None)?;
         let all = listed.transaction_states.iter().map(|it| Listed {
@@ -135,7 +135,7 @@ impl Transaction {
 
 /// Does what a new instance of the producer does. A commit that has been decided is then completed, not undone.
 fn abort(id: &str, consent: &Consent, common: &Common) -> Outcome {
-    let cluster = &mut Cluster::connect(common)?;
+    let cluster = &mut common.cluster()?;
     let shown = Transaction::of(cluster, id)?;
     if shown.state != "Ongoing" {
         return Err(format!("{id} has no open transaction: its state is {}", shown.state).into());
@@ -182,7 +182,7 @@ pub(crate) fn active_producers(cluster: &mut Cluster, partitions: &[Partition]) 
 }
 
 fn producers(topic: &str, common: &Common) -> Outcome {
-    let cluster = &mut Cluster::connect(common)?;
+    let cluster = &mut common.cluster()?;
     let partitions = cluster.partitions(&[topic.to_owned()], &[])?;
     let found = active_producers(cluster, &partitions)?;
     let mut all = Vec::from_iter(found.iter().flat_map(|(partition, producers)| {

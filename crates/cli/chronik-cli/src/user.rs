@@ -8,16 +8,16 @@ use std::collections::BTreeMap;
 use auth::credential::ScramHash;
 use auth::settings::Mechanism;
 use bytes::Bytes;
+use kafka_client::cluster::{Cluster, only};
+use kafka_client::{Client, check, text};
 use kafka_protocol::messages::alter_user_scram_credentials_request::{
     ScramCredentialDeletion, ScramCredentialUpsertion,
 };
 use kafka_protocol::messages::{AlterUserScramCredentialsRequest, DescribeUserScramCredentialsRequest};
-use operator::client::{Client, check, text};
 use operator::{Common, Consent, Outcome};
 use serde_json::json;
 
 use crate::Result;
-use crate::cluster::{Cluster, only};
 use crate::terminal::{self, done, show, table};
 
 /// Kafka's default.
@@ -68,7 +68,7 @@ impl Task {
                 show(&common, json!({"users": json}), listing(&users))
             }
             Task::Create { name, mechanism, common } => {
-                let cluster = &mut Cluster::connect(&common)?;
+                let cluster = &mut common.cluster()?;
                 if list(&mut cluster.any)?.contains_key(&name) {
                     return Err(
                         format!("user {name} exists already; `chronik user password` changes the password").into()
@@ -81,13 +81,13 @@ impl Task {
                 done(&common, json!({"created": name}), format!("created user {name}"))
             }
             Task::Password { name, common } => {
-                let cluster = &mut Cluster::connect(&common)?;
+                let cluster = &mut common.cluster()?;
                 let credentials = find(cluster, &name)?;
                 set_password(cluster, &name, credentials)?;
                 done(&common, json!({"changed": name}), format!("changed the password of {name}"))
             }
             Task::Delete { name, consent, common } => {
-                let cluster = &mut Cluster::connect(&common)?;
+                let cluster = &mut common.cluster()?;
                 let credentials = find(cluster, &name)?;
                 consent.ask(&cluster.any, &listing([(&name, &credentials)]), "delete this user")?;
                 for (hash, _) in credentials {

@@ -1,12 +1,18 @@
-//! The client's side of a connection, with TLS and SASL, for this project's own programs.
+//! The Kafka client of this project's own programs. It blocks. Each layer uses only those before it:
 //!
-//! [`Settings`] come from a client's properties file, written for Kafka's tools or for librdkafka. [`Stream::open`]
-//! turns a TCP connection into one that is encrypted and logged in, and [`wire`] sends requests over it.
+//! 1. [`Stream`] is a TCP connection with TLS and a SASL login. Its [`Settings`] come from a client's properties file,
+//!    written for Kafka's tools or for librdkafka.
+//! 2. [`wire`] sends requests over one stream, and retries nothing.
+//! 3. [`Client`] calls whichever of some brokers answers, and retries a transient [`Failure`] on request.
+//! 4. [`cluster`] finds leaders and coordinators.
 //!
 //! *Invariants*: no secret shows in a `Debug` or an error. Every wait is bounded by the socket's timeouts.
 //! *Not here*: the formats of keys and certificates (`keys`), fetching tokens from an identity provider, Kerberos.
 
+mod client;
+pub mod cluster;
 mod error;
+mod failure;
 mod jaas;
 mod librdkafka;
 mod mechanism;
@@ -16,7 +22,10 @@ mod settings;
 mod stream;
 pub mod wire;
 
+pub use client::{Client, RETRY_PAUSE};
 pub use error::Error;
+pub use failure::{Failure, NO_CONTROLLER, check, check_allowed};
 pub use mechanism::{Conversation, Credentials, Token};
 pub use settings::Settings;
 pub use stream::Stream;
+pub use wire::text;

@@ -251,6 +251,15 @@ pub fn frame_length(prefix: [u8; 4]) -> io::Result<usize> {
     usize::try_from(length).ok().filter(|length| (4..=FRAME_BYTES_MAX).contains(length)).ok_or_else(wrong)
 }
 
+pub fn text(text: &str) -> StrBytes {
+    StrBytes::from_string(text.to_owned())
+}
+
+/// `host:port`, with an IPv6 address in brackets.
+pub fn address(host: &str, port: i32) -> String {
+    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
+}
+
 pub fn error_name(code: i16) -> String {
     match kafka_protocol::ResponseError::try_from_code(code) {
         None => "None".to_owned(),

@@ -11,11 +11,11 @@ use std::time::{Duration, Instant};
 
 use config::topic::loss::{self, LostOffsets, parse_offsets, show_offsets};
 use extensions::damage::DamagedOffsets;
+use kafka_client::{Client, check, text};
 use kafka_protocol::messages::IncrementalAlterConfigsRequest;
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use serde::Serialize;
 
-use crate::client::{Client, check, text};
 use crate::partitions::describe;
 use crate::survey::{Partition, Survey, TOPIC_RESOURCE};
 use crate::table::printable;

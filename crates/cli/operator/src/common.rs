@@ -3,10 +3,11 @@
 use std::fmt::Display;
 use std::time::Duration;
 
+use kafka_client::cluster::Cluster;
+use kafka_client::{Client, Settings};
 use serde::Serialize;
 
-use crate::client::Client;
-use crate::{print, profiles};
+use crate::{Failure, note, print, profiles};
 
 // The flags of every subcommand that talks to a cluster. (A doc comment would replace the subcommand's help.)
 #[derive(Debug, clap::Args)]
@@ -19,11 +20,11 @@ pub struct Common {
     #[arg(long, value_name = "SECONDS", default_value_t = 30, value_parser = clap::value_parser!(u64).range(1..=86_400))]
     timeout: u64,
     /// A client's properties file with the settings for TLS and SASL, in Java's or librdkafka's form
-    #[arg(long, value_name = "FILE", value_parser = |path: &str| kafka_client::Settings::read(path.as_ref()))]
-    command_config: Option<kafka_client::Settings>,
+    #[arg(long, value_name = "FILE", value_parser = |path: &str| Settings::read(path.as_ref()))]
+    command_config: Option<Settings>,
     /// The addresses and login that `chronik profile save` has saved under this name
     #[arg(long, value_name = "NAME", value_parser = profiles::read, conflicts_with = "command_config")]
-    profile: Option<kafka_client::Settings>,
+    profile: Option<Settings>,
     /// Prints the result as JSON
     #[arg(long)]
     pub json: bool,
@@ -34,7 +35,11 @@ impl Common {
         Client::new(self.addresses(), Duration::from_secs(self.timeout), self.settings())
     }
 
-    pub fn settings(&self) -> kafka_client::Settings {
+    pub fn cluster(&self) -> Result<Cluster, Failure> {
+        Cluster::connect(self.client(), note)
+    }
+
+    pub fn settings(&self) -> Settings {
         self.command_config.as_ref().or(self.profile.as_ref()).cloned().unwrap_or_default()
     }
 

@@ -4,7 +4,8 @@
 
 use std::io::{self, IsTerminal, Write};
 
-use crate::client::Client;
+use kafka_client::Client;
+
 use crate::{Failure, note};
 
 #[derive(Debug, clap::Args)]

@@ -7,6 +7,7 @@ use std::fmt;
 use bytes::Bytes;
 use extensions::DELETED_TAG;
 use extensions::deleted::DeletedTopic;
+use kafka_client::{Client, check, text};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
@@ -15,7 +16,6 @@ use model::kafka_id;
 use serde::Serialize;
 use uuid::Uuid;
 
-use crate::client::{Client, check, text};
 use crate::survey;
 use crate::table::{count, printable, table, time};
 use crate::{Common, Consent, Failure, Outcome, Verdict};

@@ -9,13 +9,13 @@ mod offsets;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use kafka_client::{Client, check, text};
 use kafka_protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
 use kafka_protocol::messages::{ApiVersionsRequest, OffsetForLeaderEpochRequest, TopicName};
 use metadata::controller::{Election, PartitionName};
 use metadata::image::ACTIVE_SITE;
 use serde::Serialize;
 
-use crate::client::{Client, check, text};
 use crate::sites;
 use crate::survey::{Partition, Survey};
 use crate::table::{count, ids, printable, table};

@@ -2,12 +2,12 @@
 
 use std::fmt;
 
+use kafka_client::{check, text};
 use kafka_protocol::messages::UpdateFeaturesRequest;
 use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
 use model::level;
 use serde::Serialize;
 
-use crate::client::{check, text};
 use crate::{Common, Outcome, Verdict};
 
 const TIMEOUT_MS: i32 = 20_000;

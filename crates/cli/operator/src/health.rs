@@ -6,9 +6,9 @@
 use std::fmt;
 
 use extensions::trouble::{Kind, Trouble};
+use kafka_client::NO_CONTROLLER;
 use serde::Serialize;
 
-use crate::client::NO_CONTROLLER;
 use crate::partitions::{self, State};
 use crate::survey::{self, Survey};
 use crate::table::{count, ids, or_dash, printable};

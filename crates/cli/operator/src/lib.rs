@@ -8,7 +8,6 @@
 mod accept_loss;
 mod balance;
 mod brokers;
-pub mod client;
 mod common;
 mod consent;
 mod convert;
@@ -32,7 +31,8 @@ mod voters;
 
 pub use common::{Common, address};
 pub use consent::Consent;
-pub use outcome::{Failure, Outcome, TROUBLE_EXIT_CODE, Verdict, exit_code, note, print};
+pub use kafka_client::Failure;
+pub use outcome::{Outcome, TROUBLE_EXIT_CODE, Verdict, exit_code, note, print};
 pub use survey::asynchronous_replicas;
 
 #[derive(Debug, clap::Subcommand)]

@@ -6,6 +6,7 @@ use std::fmt::Display;
 use std::io::Write;
 use std::process::ExitCode;
 
+use kafka_client::Failure;
 use serde::Serialize;
 
 use crate::table::printable;
@@ -24,33 +25,6 @@ pub enum Verdict {
 impl Verdict {
     pub fn fine_if(is_fine: bool) -> Verdict {
         if is_fine { Verdict::Fine } else { Verdict::Trouble }
-    }
-}
-
-/// Why a subcommand has not done its work.
-#[derive(Debug, thiserror::Error)]
-pub enum Failure {
-    /// No broker has answered, or the answer says to try again. A change may have taken effect.
-    #[error("{0}")]
-    Transient(String),
-    /// Trying again will not help.
-    #[error("{0}")]
-    Final(String),
-}
-
-impl Failure {
-    /// The same kind of failure in other words.
-    pub fn reworded(self, change: impl FnOnce(String) -> String) -> Failure {
-        match self {
-            Failure::Transient(text) => Failure::Transient(change(text)),
-            Failure::Final(text) => Failure::Final(change(text)),
-        }
-    }
-}
-
-impl From<String> for Failure {
-    fn from(why: String) -> Failure {
-        Failure::Final(why)
     }
 }
 
@@ -79,4 +53,19 @@ pub fn print(result: &(impl Serialize + Display), as_json: bool) {
 /// Prints one line to standard error.
 pub fn note(line: impl Display) {
     let _ = writeln!(std::io::stderr(), "{}", printable(&line.to_string()));
+}
+
+#[cfg(test)]
+mod tests {
+    use kafka_client::{NO_CONTROLLER, check, text};
+    use kafka_protocol::ResponseError;
+    use metadata::request::SubmitError;
+
+    /// `kafka-client` does not depend on the broker's crates, so it has a copy of the message.
+    #[test]
+    fn the_client_recognises_a_broker_without_a_controller() {
+        let message = text(&SubmitError::NotController { controller: None }.to_string());
+        let failure = check("refused", ResponseError::NotController.code(), Some(&message)).unwrap_err();
+        assert_eq!(failure.to_string(), format!("refused: {NO_CONTROLLER}"));
+    }
 }

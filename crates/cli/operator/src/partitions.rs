@@ -6,9 +6,9 @@ use std::fmt;
 
 use config::topic::loss::show_offsets;
 use extensions::damage::DamagedOffsets;
+use kafka_client::{Client, NO_CONTROLLER};
 use serde::Serialize;
 
-use crate::client::{Client, NO_CONTROLLER};
 use crate::survey::{self, Partition, Survey};
 use crate::table::{ids, or_dash, printable, table};
 use crate::{Common, Failure, Outcome, Verdict};

@@ -6,11 +6,11 @@
 use std::fmt;
 use std::time::Duration;
 
+use kafka_client::{Client, check};
 use kafka_protocol::messages::UnregisterBrokerRequest;
 use metadata::image::DRAINING;
 use serde::Serialize;
 
-use crate::client::{Client, check};
 use crate::moves::waits_for;
 use crate::survey::{self, Survey};
 use crate::table::{count, size};

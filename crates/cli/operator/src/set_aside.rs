@@ -9,12 +9,12 @@ use std::fmt;
 use bytes::Bytes;
 use extensions::SET_ASIDE_TAG;
 use extensions::set_aside::{AsideCommand, SetAside};
+use kafka_client::{Client, check_allowed};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{AlterReplicaLogDirsRequest, DescribeLogDirsRequest};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::client::{Client, check_allowed};
 use crate::survey::Survey;
 use crate::table::{or_dash, printable, size, table};
 use crate::{Common, Consent, Failure, Outcome, Verdict, note};

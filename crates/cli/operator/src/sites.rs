@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use kafka_client::{Client, check, text};
 use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
 use kafka_protocol::messages::{ElectLeadersRequest, TopicName};
 use metadata::controller::Election;
 
-use crate::client::{Client, check, text};
 use crate::survey::{Partition, Survey};
 use crate::voters;
 use crate::{Failure, note};

@@ -9,6 +9,8 @@ use bytes::Bytes;
 use extensions::damage::DamagedOffsets;
 use extensions::trouble::Trouble;
 use extensions::{ASYNCHRONOUS_TAG, AT_LIMIT_TAG, BALANCE_TAG, TROUBLES_TAG, UNCLEAN_EPOCH_TAG};
+use kafka_client::wire::address;
+use kafka_client::{Client, check, check_allowed, text};
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
 use kafka_protocol::messages::describe_topic_partitions_request::Cursor;
@@ -23,7 +25,6 @@ use metadata::image::site_of;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::client::{Client, check, check_allowed, text};
 use crate::{Failure, note};
 
 pub(crate) const TOPIC_RESOURCE: i8 = 2;
@@ -105,12 +106,10 @@ impl Survey {
             )));
         }
         let brokers = cluster.brokers.iter().map(|broker| {
-            let host = broker.host.as_str();
-            let host = if host.contains(':') { format!("[{host}]") } else { host.to_owned() };
             let rack = broker.rack.as_ref().map(|rack| rack.to_string());
             Broker {
                 id: broker.broker_id.0,
-                address: if host.is_empty() { "-".into() } else { format!("{host}:{}", broker.port) },
+                address: if broker.host.is_empty() { "-".into() } else { address(&broker.host, broker.port) },
                 rack,
                 fenced: broker.is_fenced,
             }

@@ -7,11 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
+use kafka_client::Client;
 use metadata::controller::Election;
 use metadata::image::{ACTIVE_SITE, PLACEMENT, Placement};
 use serde::Serialize;
 
-use crate::client::Client;
 use crate::moves::waits_for;
 use crate::survey::{self, Partition, Survey};
 use crate::table::{count, ids};

@@ -2,12 +2,12 @@
 
 use std::fmt;
 
+use kafka_client::{Client, check};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{AddRaftVoterRequest, RemoveRaftVoterRequest};
 use serde::Serialize;
 use uuid::Uuid;
 
-use crate::client::{Client, check};
 use crate::survey::quorum;
 use crate::{Common, Failure, Outcome, Verdict};
 

@@ -4,19 +4,20 @@ use std::error::Error;
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
+use kafka_client::cluster::{Cluster, Each, Partition, by_topic};
+use kafka_client::{Client, check};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::FetchRequest;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::fetch_response::PartitionData;
-use operator::client::{Client, check};
 use operator::{Failure, note};
 use records::{Record, Records};
 use takeover::batches::{Aborts, whole};
 
 use crate::Result;
-use crate::cluster::{Cluster, Each, Partition, by_topic, obey_quota};
 use crate::position::Isolation;
 use crate::record::BYTES_MAX;
+use crate::terminal::obey_quota;
 
 /// A round ends when its slowest leader answers, so a new record can be this late.
 const WAIT: Duration = Duration::from_millis(200);

@@ -5,10 +5,10 @@
 use std::io::{self, Write};
 use std::str::FromStr;
 
+use kafka_client::cluster::Partition;
 use operator::table::printable;
 use records::Record;
 
-use crate::cluster::Partition;
 use crate::position::time_text;
 use crate::record::{self, Data, Header};
 

@@ -9,6 +9,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use groups::subscription;
+use kafka_client::cluster::{Cluster, Each, Of, Partition};
+use kafka_client::{check_allowed, text};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::consumer_protocol_assignment::TopicPartition;
 use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
@@ -19,11 +21,9 @@ use kafka_protocol::messages::{
     SyncGroupRequest,
 };
 use kafka_protocol::protocol::{Encodable, StrBytes};
-use operator::client::{check_allowed, text};
 use operator::note;
 
 use crate::Result;
-use crate::cluster::{Cluster, Each, Of, Partition};
 use crate::group::commits::{self, is_current};
 
 pub(crate) const PROTOCOL_TYPE: &str = "consumer";

@@ -1,13 +1,13 @@
 //! Reads and writes the committed offsets of a group.
 
+use kafka_client::cluster::{Cluster, Each, Of, Partition, by_topic, keys};
+use kafka_client::{check, text};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use kafka_protocol::messages::{OffsetCommitRequest, OffsetFetchRequest};
 use kafka_protocol::protocol::StrBytes;
-use operator::client::{check, text};
 
 use crate::Result;
-use crate::cluster::{Cluster, Each, Of, Partition, by_topic, keys};
 use crate::position::Isolation;
 
 /// An offset, and the text that the consumer has stored with it.

@@ -2,15 +2,15 @@
 
 use std::fmt;
 
+use kafka_client::cluster::{Cluster, Each, Of, Partition, keys, only};
+use kafka_client::{Client, check, text};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{ConsumerGroupDescribeRequest, DescribeGroupsRequest};
-use operator::client::{Client, check, text};
 use operator::table::{count, or_dash, printable, table};
 use serde::Serialize;
 
 use super::commits;
 use crate::Result;
-use crate::cluster::{Cluster, Each, Of, Partition, keys, only};
 use crate::consume::member::{PROTOCOL_TYPE, assigned};
 use crate::position::{Isolation, known_ranges};
 

@@ -3,19 +3,20 @@
 //! *Invariants*: a retry sends the same bytes with the same sequence number, so the broker can drop a duplicate.
 
 use bytes::Bytes;
+use kafka_client::cluster::{Answers, Cluster, Each, Partition, by_topic, keys};
+use kafka_client::{Client, check};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{InitProducerIdRequest, ProduceRequest};
 use model::ProducerId;
 use operator::Failure;
-use operator::client::{Client, check};
 use operator::table::size;
 use records::batch::{BatchBuilder, Compression, NewRecord};
 
 use crate::Result;
-use crate::cluster::{Answers, Cluster, Each, Partition, by_topic, keys, obey_quota};
 use crate::position::now_ms;
 use crate::record::Record;
+use crate::terminal::obey_quota;
 
 pub(super) struct Producer {
     cluster: Cluster,

@@ -10,16 +10,16 @@ use std::collections::BTreeSet;
 
 use auth::acl::{Acl, Pattern, Permission, ResourceType};
 use auth::quota::Rate;
+use kafka_client::cluster::Cluster;
+use kafka_client::text;
 use kafka_protocol::messages::alter_client_quotas_request::OpData;
 use operator::Failure;
-use operator::client::text;
 use operator::table::count;
 use serde::Serialize;
 
 use super::plan::some_of;
 use super::topics::{self, Pair, Stages};
 use super::{Both, Clusters, in_kafka};
-use crate::cluster::Cluster;
 use crate::quota::Quotas;
 use crate::{Result, acl, quota, user};
 

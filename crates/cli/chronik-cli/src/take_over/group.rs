@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use kafka_client::cluster::{Cluster, Each, Of, Partition, keys};
 use kafka_protocol::messages::list_groups_response::ListedGroup;
 
 use operator::table::count;
@@ -17,7 +18,6 @@ use super::readiness::{self, Blockers};
 use super::topics::{self, Pair};
 use super::{Both, Clusters, in_kafka};
 use crate::Result;
-use crate::cluster::{Cluster, Each, Of, Partition, keys};
 use crate::group::commits::{self, Commit};
 use crate::group::description::membership;
 use crate::group::listed;

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use kafka_client::cluster::{Cluster, Partition};
 use kafka_protocol::messages::DescribeLogDirsRequest;
 use operator::table::{count, or_dash, printable, size, table, time};
 use serde::Serialize;
@@ -11,7 +12,6 @@ use takeover::topic::{Configs, TopicState};
 use super::access::{self, Access};
 use super::topics::{Pair, Template};
 use super::{Both, Clusters};
-use crate::cluster::{Cluster, Partition};
 use crate::{Result, sizes};
 
 /// A lower `delete.retention.ms` gets a warning: a restart or a large topic may take that long.

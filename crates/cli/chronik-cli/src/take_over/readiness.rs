@@ -5,9 +5,10 @@ use std::thread;
 
 use extensions::IMPORT_TAG;
 use extensions::import::Span;
+use kafka_client::cluster::{Answers, Cluster, Each, Partition};
+use kafka_client::{Client, RETRY_PAUSE};
 use kafka_protocol::messages::DescribeLogDirsRequest;
 use operator::Failure;
-use operator::client::{Client, RETRY_PAUSE};
 use takeover::promotion::{Facts, Offsets, Replica};
 use takeover::topic::TopicState;
 
@@ -17,7 +18,6 @@ use super::steps::Copies;
 use super::topics::Pair;
 use super::{Both, Clusters, in_kafka};
 use crate::Result;
-use crate::cluster::{Answers, Cluster, Each, Partition};
 use crate::configs::can_delete;
 use crate::position::{Isolation, both_ends, high_watermarks, log_ends};
 

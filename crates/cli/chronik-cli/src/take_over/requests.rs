@@ -8,6 +8,8 @@ use std::ops::Range;
 use bytes::Bytes;
 use extensions::IMPORT_TAG;
 use extensions::import::Span;
+use kafka_client::cluster::{Answers, Each, Partition, by_topic};
+use kafka_client::{Client, check};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
@@ -16,11 +18,10 @@ use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProdu
 use kafka_protocol::messages::{DeleteRecordsRequest, FetchRequest, ProduceRequest};
 use kafka_protocol::protocol::Message;
 use operator::Failure;
-use operator::client::{Client, check};
 use uuid::Uuid;
 
-use crate::cluster::{Answers, Each, Partition, by_topic, obey_quota};
 use crate::position::{Isolation, now_ms};
+use crate::terminal::obey_quota;
 
 /// Only a single larger batch exceeds this. A worker holds up to four times as much.
 pub(super) const FETCH_BYTES_MAX: i32 = 4 << 20;

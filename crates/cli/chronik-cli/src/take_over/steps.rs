@@ -3,15 +3,15 @@
 use std::ops::Range;
 
 use extensions::import::Span;
+use kafka_client::Client;
+use kafka_client::cluster::{Answers, Cluster, Each, Partition, keys};
 use operator::Failure;
-use operator::client::Client;
 use takeover::partition::{Fetched, PartitionCopy, Step, Stop};
 use takeover::topic::CaughtUp;
 
 use super::requests::{self, FETCH_BYTES_MAX, FETCH_BYTES_MIN, Place, TopicIds};
 use super::topics::Pair;
 use super::{Clusters, in_kafka};
-use crate::cluster::{Answers, Cluster, Each, Partition, keys};
 use crate::position::{Isolation, both_ends};
 
 /// Copies that take their steps together.

@@ -11,16 +11,16 @@ use std::path::{Path, PathBuf};
 use auth::credential::{Credential, ScramHash};
 use auth::settings::Mechanism;
 use extensions::stored_keys::StoredKeys;
+use kafka_client::cluster::Cluster;
+use kafka_client::{Client, check, check_allowed, text};
 use kafka_protocol::messages::AlterUserScramCredentialsRequest;
 use kafka_protocol::messages::alter_user_scram_credentials_request::ScramCredentialUpsertion;
-use operator::client::{Client, check, check_allowed, text};
 use operator::{Common, Consent, Failure, Outcome, Verdict, note};
 use serde_json::json;
 use takeover::users::{self, Action, Login, Users};
 
 use super::{Names, in_kafka};
 use crate::Result;
-use crate::cluster::Cluster;
 use crate::position::time_text;
 use crate::terminal::{show, table};
 
@@ -61,7 +61,7 @@ pub(crate) struct Args {
 
 pub(super) fn run(args: &Args) -> Outcome {
     let found = read(&args.files).map_err(|why| format!("{why}\nnothing was changed"))?;
-    let cluster = &mut Cluster::connect(&args.common)?;
+    let cluster = &mut args.common.cluster()?;
     super::check_target(&mut cluster.any)?;
     let here = cluster.persist(|cluster| list(&mut cluster.any))?;
     let of_kafka = args.list_in_kafka(cluster)?;

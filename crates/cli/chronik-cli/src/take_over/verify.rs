@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::thread;
 
+use kafka_client::cluster::{Cluster, Partition};
 use operator::table::{count, printable};
 use operator::{Failure, Outcome, Verdict, note};
 use serde::Serialize;
@@ -15,7 +16,6 @@ use super::requests::{self, FETCH_BYTES_MAX, Place};
 use super::topics::{self, Pair};
 use super::{Both, Clusters, in_kafka, readiness};
 use crate::Result;
-use crate::cluster::{Cluster, Partition};
 use crate::consume::fetch::aborts_of;
 use crate::position::{Isolation, ranges};
 use crate::terminal::{Progress, show, table};

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::{Condvar, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
+use kafka_client::cluster::Partition;
 use operator::Failure;
 use operator::table::size;
 use takeover::partition::{PartitionCopy, Stop};
@@ -19,7 +20,6 @@ use super::Clusters;
 use super::requests::{FETCH_BYTES_MAX, FETCH_BYTES_MIN};
 use super::steps::{Copies, Round};
 use super::topics::Pair;
-use crate::cluster::Partition;
 
 const PARTITIONS_PER_TURN: usize = 500;
 /// How often a partition that has caught up is fetched; less often once it has been idle for a while.

@@ -2,18 +2,18 @@
 //!
 //! *Invariants*: the broker checks every part of a command before the first part is done.
 
+use kafka_client::cluster::{Cluster, Partition, only};
+use kafka_client::{check, text};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kafka_protocol::messages::create_topics_response::CreatableTopicResult;
 use kafka_protocol::messages::{CreatePartitionsRequest, CreateTopicsRequest};
-use operator::client::{check, text};
 use operator::table::count;
 use operator::{Common, Consent, Failure, Outcome, note};
 use serde_json::json;
 
 use crate::Result;
-use crate::cluster::{Cluster, Partition, only};
 use crate::configs::{self, Resource};
 use crate::position::{self, Isolation};
 use crate::terminal::{pair, show};
@@ -41,7 +41,7 @@ pub(crate) struct Create {
 
 impl Create {
     pub(super) fn run(&self) -> Outcome {
-        let cluster = &mut Cluster::connect(&self.common)?;
+        let cluster = &mut self.common.cluster()?;
         cluster.persist(|cluster| self.send(cluster, true))?;
         let (mut created, mut lines) = (Vec::new(), Vec::new());
         for topic in self.send(cluster, false)? {
@@ -105,7 +105,7 @@ pub(crate) struct Alter {
 
 impl Alter {
     pub(super) fn run(&self) -> Outcome {
-        let (cluster, topic) = (&mut Cluster::connect(&self.common)?, &self.topic);
+        let (cluster, topic) = (&mut self.common.cluster()?, &self.topic);
         let before = cluster.partitions(std::slice::from_ref(topic), &[])?.len() as i32;
         let (after, changes) = (self.partitions.unwrap_or(before), configs::changes(&self.set, &self.unset));
         if after != before {

@@ -2,16 +2,16 @@
 //!
 //! *Invariants*: a topic that has taken the name while the user read the preview is left alone.
 
+use kafka_client::check;
+use kafka_client::cluster::{Partition, by_topic, keys, only, partitions_of};
 use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::{DeleteRecordsRequest, DeleteTopicsRequest};
 use model::kafka_id;
-use operator::client::check;
 use operator::table::{count, or_dash, time};
 use operator::{Common, Consent, Outcome, deleted};
 use serde_json::json;
 
-use crate::cluster::{Cluster, Partition, by_topic, keys, only, partitions_of};
 use crate::position::{self, FORMS, Isolation, Position};
 use crate::sizes::remote_note;
 use crate::terminal::{show, table};
@@ -29,7 +29,7 @@ pub(crate) struct Delete {
 
 impl Delete {
     pub(super) fn run(&self) -> Outcome {
-        let cluster = &mut Cluster::connect(&self.common)?;
+        let cluster = &mut self.common.cluster()?;
         let topics = cluster.topics(&self.names)?;
         if let Some((name, _)) = topics.iter().find(|(_, topic)| topic.is_internal) {
             return Err(format!("the cluster needs its own topic {name}; nothing was deleted").into());
@@ -88,7 +88,7 @@ pub(crate) struct Trim {
 
 impl Trim {
     pub(super) fn run(&self) -> Outcome {
-        let (cluster, names) = (&mut Cluster::connect(&self.common)?, std::slice::from_ref(&self.topic));
+        let (cluster, names) = (&mut self.common.cluster()?, std::slice::from_ref(&self.topic));
         let mut partitions = cluster.partitions(names, &self.partition)?;
         let ranges = position::ranges(cluster, &partitions, Isolation::Uncommitted)?;
         self.before.check_reached(&ranges)?;

@@ -4,10 +4,11 @@
 
 use extensions::RESTORE_TAG;
 use extensions::restore::{Page, Plan, Question, SEARCH_TIME_MAX, StoredTopic};
+use kafka_client::cluster::{Cluster, only};
+use kafka_client::{check, text};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::{CreateTopicsRequest, DescribeClusterRequest};
-use operator::client::{check, text};
 use operator::table::{count, or_dash, printable, size};
 use operator::{Common, Consent, Outcome, note};
 use serde::de::DeserializeOwned;
@@ -15,7 +16,6 @@ use serde_json::json;
 
 use super::change::await_leaders;
 use crate::Result;
-use crate::cluster::{Cluster, only};
 use crate::position::time_text;
 use crate::terminal::{show, table};
 
@@ -45,7 +45,7 @@ pub(crate) struct Restore {
 
 impl Restore {
     pub(super) fn run(&self) -> Outcome {
-        let cluster = &mut Cluster::connect(&self.common)?;
+        let cluster = &mut self.common.cluster()?;
         let stored = list(cluster)?;
         stored.unreadable.iter().for_each(|(id, why)| note(printable(&format!("cannot read the topic {id}: {why}"))));
         let Some(wanted) = &self.topic else {

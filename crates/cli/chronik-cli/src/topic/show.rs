@@ -1,5 +1,6 @@
 //! `chronik topic list` and `describe`.
 
+use kafka_client::cluster::{Partition, keys, only, partitions_of};
 use kafka_protocol::messages::BrokerId;
 use model::kafka_id;
 use operator::table::{count, ids, or_dash, size};
@@ -7,7 +8,6 @@ use operator::{Common, Outcome, note};
 use serde::Serialize;
 use serde_json::json;
 
-use crate::cluster::{Cluster, Partition, keys, only, partitions_of};
 use crate::configs::{self, Resource};
 use crate::position::known_ranges;
 use crate::sizes;
@@ -31,7 +31,7 @@ struct Listed {
 
 impl List {
     pub(super) fn run(&self) -> Outcome {
-        let mut topics = Cluster::connect(&self.common)?.persist(|cluster| cluster.metadata(None))?;
+        let mut topics = self.common.cluster()?.persist(|cluster| cluster.metadata(None))?;
         topics.retain(|_, topic| self.internal || !topic.is_internal);
         let topics = Vec::from_iter(topics.into_iter().map(|(name, topic)| Listed {
             name,
@@ -71,7 +71,7 @@ impl Describe {
     pub(super) fn run(&self) -> Outcome {
         /// Everybody wants to know how long records stay.
         const ALWAYS: [&str; 3] = ["cleanup.policy", "retention.bytes", "retention.ms"];
-        let (cluster, name) = (&mut Cluster::connect(&self.common)?, &self.topic);
+        let (cluster, name) = (&mut self.common.cluster()?, &self.topic);
         let topics = cluster.topics(std::slice::from_ref(name))?;
         let (ranges, topic) = (known_ranges(cluster, &partitions_of(&topics)), only(topics.into_values().collect())?);
         let sizes = sizes::known(cluster, &keys(&ranges));

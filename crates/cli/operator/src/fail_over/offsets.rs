@@ -7,6 +7,7 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
+use kafka_client::{Client, check, text};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::leave_group_request::MemberIdentity;
 use kafka_protocol::messages::list_groups_response::ListedGroup;
@@ -22,7 +23,6 @@ use serde::Serialize;
 
 use super::epoch_ends;
 use crate::Failure;
-use crate::client::{Client, check, text};
 use crate::survey::{Partition, Survey};
 
 #[derive(Serialize)]

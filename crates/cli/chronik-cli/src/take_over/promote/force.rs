@@ -5,17 +5,17 @@
 use std::collections::BTreeMap;
 
 use extensions::import::SOURCE;
+use kafka_client::cluster::{Cluster, Each, Partition};
+use kafka_client::{check, text};
 use kafka_protocol::messages::WriteTxnMarkersRequest;
 use kafka_protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
 use model::ProducerId;
-use operator::client::{check, text};
 use operator::table::count;
 use operator::{Consent, Failure, Outcome, note};
 use serde_json::json;
 use takeover::topic;
 
 use crate::Result;
-use crate::cluster::{Cluster, Each, Partition};
 use crate::configs::alter_topics;
 use crate::position::high_watermarks;
 use crate::take_over::access::Access;
@@ -73,7 +73,7 @@ pub(super) fn run(both: &Both, consent: &Consent) -> Outcome {
     let mut aborted = Vec::new();
     // A leader may take imports until it has learnt of the promotion, and refuses aborts as long.
     here.await_spread(|broker| {
-        let still = topics::ours(&mut Cluster::connect_over(broker.to(broker.address()))?, &selects)?;
+        let still = topics::ours(&mut Cluster::connect(broker.to(broker.address()), note)?, &selects)?;
         Ok(importing.keys().all(|name| still.get(*name).is_none_or(|it| !it.configs.contains_key(SOURCE))))
     });
     for open in open_transactions(&mut here, &partitions)? {

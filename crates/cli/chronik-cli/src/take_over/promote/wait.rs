@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use kafka_client::cluster::Each;
 use operator::{Failure, note};
 use takeover::promotion::Blocker;
 
 use crate::Result;
-use crate::cluster::Each;
 use crate::take_over::access::Access;
 use crate::take_over::readiness::{self, Look};
 use crate::take_over::topics::{self, Pair};

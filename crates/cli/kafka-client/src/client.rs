@@ -9,15 +9,12 @@ use std::io::ErrorKind;
 use std::ops::RangeInclusive;
 use std::time::{Duration, Instant};
 
-use kafka_client::Settings;
-use kafka_client::wire::{self, Wire};
-use kafka_protocol::ResponseError;
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use kafka_protocol::messages::{ApiKey, IncrementalAlterConfigsRequest};
-use kafka_protocol::protocol::{Request, StrBytes};
-use metadata::request::SubmitError;
+use kafka_protocol::protocol::Request;
 
-use crate::Failure;
+use crate::wire::{self, Wire, text};
+use crate::{Error, Failure, Settings, check};
 
 /// How long a broker may take to accept a connection, and again for each answer until it has named its APIs. A frozen
 /// broker costs no more.
@@ -27,9 +24,6 @@ pub const RETRY_PAUSE: Duration = Duration::from_millis(200);
 const BROKER_RESOURCE: i8 = 4;
 const SET: i8 = 0;
 const DELETE: i8 = 1;
-
-pub const NO_CONTROLLER: &str = "no controller: the broker that answers reaches no majority of the voters. Start \
-                                        them; if they are lost for good, see \"A lost majority\" in docs/operate/recovery.md";
 
 pub struct Client {
     addresses: Vec<String>,
@@ -64,7 +58,7 @@ impl Client {
         else {
             return Err(Failure::Final(format!("the broker at {address} does not support {api}: upgrade it first")));
         };
-        let limited = wire::set_limits(connection.stream().socket(), self.timeout).map_err(kafka_client::Error::from);
+        let limited = wire::set_limits(connection.stream().socket(), self.timeout).map_err(Error::from);
         match limited.and_then(|()| Ok(connection.ask(request, version)?)) {
             Ok(response) => {
                 self.connection = Some(connection);
@@ -78,8 +72,8 @@ impl Client {
     }
 
     /// Asks whether the broker has closed the connection because this client has not logged in.
-    fn find_missing_login(&self, error: &kafka_client::Error) -> Option<kafka_client::Error> {
-        let kafka_client::Error::Io(error) = error else { return None };
+    fn find_missing_login(&self, error: &Error) -> Option<Error> {
+        let Error::Io(error) = error else { return None };
         let is_closed = matches!(error.kind(), ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset);
         if !is_closed || self.settings.credentials().is_some() {
             return None;
@@ -87,7 +81,7 @@ impl Client {
         self.greet().ok()?.explain_close()
     }
 
-    fn greet(&self) -> Result<Wire, kafka_client::Error> {
+    fn greet(&self) -> Result<Wire, Error> {
         Ok(Wire::greet_within(self.address(), self.timeout.min(GREETING_TIME_MAX), CLIENT_ID, &self.settings)?)
     }
 
@@ -121,18 +115,7 @@ impl Client {
 
     /// Repeats `attempt` while it fails for a passing reason, until the timeout is over.
     pub fn persist<T>(&mut self, attempt: impl Fn(&mut Client) -> Result<T, Failure>) -> Result<T, Failure> {
-        let mut failing_since = None;
-        loop {
-            match attempt(self) {
-                Err(Failure::Transient(_))
-                    if failing_since.get_or_insert_with(Instant::now).elapsed() < self.timeout =>
-                {
-                    self.move_on();
-                    std::thread::sleep(RETRY_PAUSE);
-                }
-                outcome => return outcome,
-            }
-        }
+        retry(self.timeout, self, attempt, |client, _, _| client.move_on())
     }
 
     /// Adds addresses to fall back on, unless they are known.
@@ -171,54 +154,29 @@ impl Client {
     }
 }
 
-fn describe(error: &kafka_client::Error, timeout: Duration) -> String {
-    let kafka_client::Error::Io(error) = error else { return error.to_string() };
+/// Repeats `attempt` while its failure is transient, until `timeout` has passed since the first failure.
+/// `before_retry` gets the reason, and the time since the first failure.
+pub(crate) fn retry<C, T>(
+    timeout: Duration,
+    client: &mut C,
+    mut attempt: impl FnMut(&mut C) -> Result<T, Failure>,
+    mut before_retry: impl FnMut(&mut C, &str, Duration),
+) -> Result<T, Failure> {
+    let mut failing_since = None;
+    loop {
+        let outcome = attempt(client);
+        let waited = failing_since.get_or_insert_with(Instant::now).elapsed();
+        let (Err(Failure::Transient(why)), true) = (&outcome, waited < timeout) else { return outcome };
+        before_retry(client, why, waited);
+        std::thread::sleep(RETRY_PAUSE);
+    }
+}
+
+fn describe(error: &Error, timeout: Duration) -> String {
+    let Error::Io(error) = error else { return error.to_string() };
     match error.kind() {
         ErrorKind::WouldBlock | ErrorKind::TimedOut => format!("no response within {} s", timeout.as_secs()),
         ErrorKind::UnexpectedEof => "the connection was closed".to_owned(),
         _ => error.to_string(),
     }
-}
-
-/// Fails if an error code of a response says that an ACL is missing.
-pub fn check_allowed(what: &str, code: i16) -> Result<(), Failure> {
-    let (resource, needed) = match ResponseError::try_from_code(code) {
-        Some(ResponseError::ClusterAuthorizationFailed) => {
-            ("the cluster", "Describe to look at it; also Alter, AlterConfigs and DescribeConfigs to change it")
-        }
-        Some(ResponseError::TopicAuthorizationFailed) => (
-            "the topic",
-            "Describe and DescribeConfigs to look at it; Write to produce; Read to consume; Create, Alter, \
-             AlterConfigs or Delete to change it",
-        ),
-        Some(ResponseError::GroupAuthorizationFailed) => {
-            ("the group", "Describe to look at it; Read to consume or to change its offsets; Delete to delete it")
-        }
-        Some(ResponseError::TransactionalIdAuthorizationFailed) => {
-            ("the transactional id", "Describe to look at it; Write to abort")
-        }
-        _ => return Ok(()),
-    };
-    Err(Failure::Final(format!(
-        "{what}: this user lacks an ACL on {resource} ({needed}). A super user can add it with `chronik acl add`"
-    )))
-}
-
-/// Turns an error code of a response into a failure. `what` names what was asked for.
-pub fn check(what: &str, code: i16, message: Option<&StrBytes>) -> Result<(), Failure> {
-    check_allowed(what, code)?;
-    let Some(error) = ResponseError::try_from_code(code) else { return Ok(()) };
-    let text = match message.filter(|message| !message.is_empty()) {
-        // Every broker passes requests on, so this is no reason to ask another one.
-        Some(message) if message.as_str() == SubmitError::NotController { controller: None }.to_string() => {
-            format!("{what}: {NO_CONTROLLER}")
-        }
-        Some(message) => format!("{what}: {}", message.as_str()),
-        None => format!("{what}: {error}"),
-    };
-    Err(if error.is_retriable() { Failure::Transient(text) } else { Failure::Final(text) })
-}
-
-pub fn text(text: &str) -> StrBytes {
-    StrBytes::from_string(text.to_owned())
 }

@@ -12,37 +12,39 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 use kafka_protocol::messages::{FindCoordinatorRequest, MetadataRequest, TopicName};
-use operator::client::{Client, RETRY_PAUSE, check, text};
-use operator::{Common, Failure, note};
 use serde::Serialize;
 use uuid::Uuid;
 
-use crate::Result;
+use crate::client::retry;
+use crate::wire::{address, text};
+use crate::{Client, Failure, check};
+
+type Result<T> = std::result::Result<T, Failure>;
 
 const LOOK_PAUSE: Duration = Duration::from_secs(2);
 /// A longer wait is explained to the user.
-const SILENT_WAIT_MAX: Duration = Duration::from_secs(3);
+pub const SILENT_WAIT_MAX: Duration = Duration::from_secs(3);
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-pub(crate) struct Partition {
+pub struct Partition {
     pub topic: String,
     #[serde(rename = "partition")]
     pub index: i32,
 }
 
-pub(crate) type Each<T> = BTreeMap<Partition, T>;
-pub(crate) type Topics = BTreeMap<String, MetadataResponseTopic>;
+pub type Each<T> = BTreeMap<Partition, T>;
+pub type Topics = BTreeMap<String, MetadataResponseTopic>;
 /// What one leader says about its partitions.
-pub(crate) type Answers<T> = Result<Each<Result<T>>>;
+pub type Answers<T> = Result<Each<Result<T>>>;
 
 /// What a coordinator is for, with Kafka's codes.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Of {
+pub enum Of {
     Group = 0,
     Transaction = 1,
 }
 
-pub(crate) struct Cluster {
+pub struct Cluster {
     pub any: Client,
     brokers: BTreeMap<i32, Client>,
     id: String,
@@ -52,55 +54,48 @@ pub(crate) struct Cluster {
     coordinators: BTreeMap<(Of, String), Client>,
     topic_ids: BTreeMap<String, Uuid>,
     looked_at: Instant,
+    note: fn(String),
 }
 
 impl Cluster {
-    /// Tries each address once, so that a mistyped one gets a quick error.
-    pub(crate) fn connect(common: &Common) -> Result<Cluster> {
-        Cluster::connect_over(common.client())
-    }
-
-    pub(crate) fn connect_over(any: Client) -> Result<Cluster> {
-        let mut cluster = Cluster::over(any);
+    /// Tries each address once, so that a mistyped one gets a quick error. `note` shows a line to the user.
+    pub fn connect(any: Client, note: fn(String)) -> Result<Cluster> {
+        let mut cluster = Cluster::over(any, note);
         cluster.metadata(Some(&[]))?;
         Ok(cluster)
     }
 
     /// The same cluster, for another thread.
-    pub(crate) fn twin(&self) -> Cluster {
+    pub fn twin(&self) -> Cluster {
         let mut any = self.any.to(self.any.address());
         any.also(self.brokers.values().map(|it| it.address().to_owned()));
-        Cluster { id: self.id.clone(), ..Cluster::over(any) }
+        Cluster { id: self.id.clone(), ..Cluster::over(any, self.note) }
     }
 
-    fn over(any: Client) -> Cluster {
+    fn over(any: Client, note: fn(String)) -> Cluster {
         let (brokers, id, leaders, coordinators, topic_ids) = Default::default();
-        Cluster { any, brokers, id, leaders, coordinators, topic_ids, looked_at: Instant::now() }
+        Cluster { any, brokers, id, leaders, coordinators, topic_ids, looked_at: Instant::now(), note }
     }
 
     /// For a request's own timeout. It ends before the client's, so that the broker can still say what went wrong.
-    pub(crate) fn timeout_ms(&self) -> i32 {
+    pub fn timeout_ms(&self) -> i32 {
         (self.any.timeout().as_millis() * 3 / 4) as i32
     }
 
     /// Repeats `attempt` while it fails for a passing reason, until the timeout is over.
-    pub(crate) fn persist<T>(&mut self, mut attempt: impl FnMut(&mut Cluster) -> Result<T>) -> Result<T> {
-        let (mut failing_since, mut has_explained) = (None, false);
-        loop {
-            let outcome = attempt(self);
-            let waited = failing_since.get_or_insert_with(Instant::now).elapsed();
-            let (Err(Failure::Transient(why)), true) = (&outcome, waited < self.any.timeout()) else { return outcome };
+    pub fn persist<T>(&mut self, attempt: impl FnMut(&mut Cluster) -> Result<T>) -> Result<T> {
+        let (timeout, mut has_explained) = (self.any.timeout(), false);
+        retry(timeout, self, attempt, |cluster, why, waited| {
             if waited > SILENT_WAIT_MAX && !std::mem::replace(&mut has_explained, true) {
-                note(format_args!("{why}; trying again for up to {} s", self.any.timeout().as_secs()));
+                (cluster.note)(format!("{why}; trying again for up to {} s", timeout.as_secs()));
             }
-            self.coordinators.clear();
-            self.any.move_on();
-            thread::sleep(RETRY_PAUSE);
-        }
+            cluster.coordinators.clear();
+            cluster.any.move_on();
+        })
     }
 
     /// `None` asks for all topics. Each topic has an error code of its own.
-    pub(crate) fn metadata(&mut self, names: Option<&[String]>) -> Result<Topics> {
+    pub fn metadata(&mut self, names: Option<&[String]>) -> Result<Topics> {
         let named = |name: &String| MetadataRequestTopic::default().with_name(Some(text(name).into()));
         let topics = names.map(|names| BTreeSet::from_iter(names).into_iter().map(named).collect());
         let response =
@@ -130,35 +125,35 @@ impl Cluster {
         Ok(topics)
     }
 
-    pub(crate) fn topic_ids(&self) -> &BTreeMap<String, Uuid> {
+    pub fn topic_ids(&self) -> &BTreeMap<String, Uuid> {
         &self.topic_ids
     }
 
     /// Lets names stand for other topics than before.
-    pub(crate) fn forget_topic_ids(&mut self) {
+    pub fn forget_topic_ids(&mut self) {
         self.topic_ids.clear();
     }
 
     /// Closes their connections.
-    pub(crate) fn forget_coordinators(&mut self) {
+    pub fn forget_coordinators(&mut self) {
         self.coordinators.clear();
     }
 
-    pub(crate) fn id(&self) -> &str {
+    pub fn id(&self) -> &str {
         &self.id
     }
 
-    pub(crate) fn leader(&self, partition: &Partition) -> Option<i32> {
+    pub fn leader(&self, partition: &Partition) -> Option<i32> {
         self.leaders.get(partition).map(|(leader, _)| *leader)
     }
 
     /// -1 if it is unknown.
-    pub(crate) fn leader_epoch(&self, partition: &Partition) -> i32 {
+    pub fn leader_epoch(&self, partition: &Partition) -> i32 {
         self.leaders.get(partition).map_or(-1, |(_, leader_epoch)| *leader_epoch)
     }
 
     /// True every few seconds: a command that runs for long should then look for new partitions.
-    pub(crate) fn is_look_due(&mut self) -> bool {
+    pub fn is_look_due(&mut self) -> bool {
         let is_due = self.looked_at.elapsed() > LOOK_PAUSE;
         if is_due {
             self.looked_at = Instant::now();
@@ -174,7 +169,7 @@ impl Cluster {
     }
 
     /// Fails unless all these topics exist.
-    pub(crate) fn topics(&mut self, names: &[String]) -> Result<Topics> {
+    pub fn topics(&mut self, names: &[String]) -> Result<Topics> {
         self.persist(|cluster| {
             let topics = cluster.metadata(Some(names))?;
             for (name, topic) in &topics {
@@ -188,7 +183,7 @@ impl Cluster {
     }
 
     /// The partitions of these topics that have one of `indexes`, or all if there are none.
-    pub(crate) fn partitions(&mut self, names: &[String], indexes: &[i32]) -> Result<Vec<Partition>> {
+    pub fn partitions(&mut self, names: &[String], indexes: &[i32]) -> Result<Vec<Partition>> {
         let topics = self.topics(names)?;
         for (name, topic) in &topics {
             let last = topic.partitions.len() as i32 - 1;
@@ -200,16 +195,16 @@ impl Cluster {
     }
 
     /// The brokers that were live at the last look.
-    pub(crate) fn broker_ids(&self) -> Vec<i32> {
+    pub fn broker_ids(&self) -> Vec<i32> {
         self.brokers.keys().copied().collect()
     }
 
-    pub(crate) fn broker(&mut self, id: i32) -> Result<&mut Client> {
+    pub fn broker(&mut self, id: i32) -> Result<&mut Client> {
         self.brokers.get_mut(&id).ok_or_else(|| format!("the cluster has no live broker {id}").into())
     }
 
     /// Joins the lists of all live brokers.
-    pub(crate) fn ask_brokers<T>(&mut self, ask: impl Fn(i32, &mut Client) -> Result<Vec<T>>) -> Result<Vec<T>> {
+    pub fn ask_brokers<T>(&mut self, ask: impl Fn(i32, &mut Client) -> Result<Vec<T>>) -> Result<Vec<T>> {
         self.persist(|cluster| {
             let mut all = Vec::new();
             cluster.metadata(Some(&[]))?;
@@ -221,7 +216,7 @@ impl Cluster {
     }
 
     /// Waits until every broker that answers has a change, so that the next command of a script may go to any.
-    pub(crate) fn await_spread(&mut self, has_it: impl Fn(&mut Client) -> Result<bool>) {
+    pub fn await_spread(&mut self, has_it: impl Fn(&mut Client) -> Result<bool>) {
         let mut behind = self.broker_ids();
         let spread = self.persist(|cluster| {
             behind.retain(|id| matches!(cluster.broker(*id).and_then(&has_it), Ok(false)));
@@ -229,10 +224,10 @@ impl Cluster {
                 .first()
                 .map_or(Ok(()), |id| Err(Failure::Transient(format!("broker {id} does not have the change yet"))))
         });
-        spread.unwrap_or_else(note);
+        spread.unwrap_or_else(|failure| (self.note)(failure.to_string()));
     }
 
-    pub(crate) fn ask_coordinator<T>(
+    pub fn ask_coordinator<T>(
         &mut self,
         of: Of,
         name: &str,
@@ -241,7 +236,7 @@ impl Cluster {
         self.persist(|cluster| ask(cluster.coordinator(of, name)?))
     }
 
-    pub(crate) fn coordinator(&mut self, of: Of, name: &str) -> Result<&mut Client> {
+    pub fn coordinator(&mut self, of: Of, name: &str) -> Result<&mut Client> {
         match self.coordinators.entry((of, name.to_owned())) {
             Entry::Occupied(known) => Ok(known.into_mut()),
             Entry::Vacant(place) => {
@@ -258,7 +253,7 @@ impl Cluster {
     }
 
     /// Asks again for the partitions that have no answer yet, until all have one.
-    pub(crate) fn ask_leaders<T: Send>(
+    pub fn ask_leaders<T: Send>(
         &mut self,
         partitions: &[Partition],
         ask: impl Fn(&mut Client, &[Partition]) -> Answers<T> + Sync,
@@ -269,7 +264,7 @@ impl Cluster {
     }
 
     /// Asks all leaders at the same time for what `answers` lacks. Adds what it gets, and fails if that is not all.
-    pub(crate) fn ask_leaders_once<T: Send>(
+    pub fn ask_leaders_once<T: Send>(
         &mut self,
         partitions: &[Partition],
         answers: &mut Each<T>,
@@ -308,16 +303,16 @@ impl Cluster {
 }
 
 impl Partition {
-    pub(crate) fn new(topic: &str, index: i32) -> Partition {
+    pub fn new(topic: &str, index: i32) -> Partition {
         Partition { topic: topic.to_owned(), index }
     }
 
-    pub(crate) fn all(topic: &str, indexes: &[i32]) -> impl Iterator<Item = Partition> {
+    pub fn all(topic: &str, indexes: &[i32]) -> impl Iterator<Item = Partition> {
         indexes.iter().map(|index| Partition::new(topic, *index))
     }
 
     /// An entry of [`Answers`].
-    pub(crate) fn answer<T>(self, error_code: i16, value: T) -> (Partition, Result<T>) {
+    pub fn answer<T>(self, error_code: i16, value: T) -> (Partition, Result<T>) {
         let answer = check(&format!("partition {self}"), error_code, None).map(|()| value);
         (self, answer)
     }
@@ -329,32 +324,19 @@ impl fmt::Display for Partition {
     }
 }
 
-fn address(host: &str, port: i32) -> String {
-    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
-}
-
-/// The broker reads no request meanwhile, so an earlier one would time out.
-pub(crate) fn obey_quota(throttle_time_ms: i32) {
-    let pause = Duration::from_millis(throttle_time_ms.max(0) as u64);
-    if pause > SILENT_WAIT_MAX {
-        note(format_args!("a quota makes this client wait for {} s", pause.as_secs()));
-    }
-    thread::sleep(pause);
-}
-
-pub(crate) fn partitions_of(topics: &Topics) -> Vec<Partition> {
+pub fn partitions_of(topics: &Topics) -> Vec<Partition> {
     topics
         .iter()
         .flat_map(|(name, topic)| topic.partitions.iter().map(|it| Partition::new(name, it.partition_index)))
         .collect()
 }
 
-pub(crate) fn keys<T>(each: &Each<T>) -> Vec<Partition> {
+pub fn keys<T>(each: &Each<T>) -> Vec<Partition> {
     each.keys().cloned().collect()
 }
 
 /// Nests sorted partitions under their topics, as requests have them.
-pub(crate) fn by_topic<P, T>(
+pub fn by_topic<P, T>(
     partitions: &[Partition],
     entry: impl Fn(&Partition) -> P,
     topic: impl Fn(TopicName, Vec<P>) -> T,
@@ -364,6 +346,6 @@ pub(crate) fn by_topic<P, T>(
 }
 
 /// The result in the response to a request with one entry.
-pub(crate) fn only<T>(results: Vec<T>) -> Result<T> {
+pub fn only<T>(results: Vec<T>) -> Result<T> {
     results.into_iter().next().ok_or_else(|| "the broker's response is empty".to_owned().into())
 }
