@@ -4,7 +4,7 @@
 
 pub(crate) mod fetch;
 mod format;
-pub(crate) mod member;
+pub(crate) mod membership;
 
 use std::io::{self, BufWriter, IsTerminal, StdoutLock, Write};
 use std::ops::Range;
@@ -20,7 +20,7 @@ use crate::stop::Stop;
 use crate::terminal::{Progress, is_written};
 use fetch::Fetcher;
 use format::Format;
-use member::Member;
+use membership::Membership;
 
 /// With a slow reader, a round is cut short, so that a member commits and takes part in rebalances.
 const PRINT_TIME_MAX: Duration = Duration::from_secs(1);
@@ -86,7 +86,7 @@ pub(crate) fn run(args: &Args) -> Outcome {
     let partitions = consumer.cluster.partitions(&args.topics, &args.partition)?;
     let mut progress = Progress::beside(&io::stdout());
     if let Some(group) = &args.group {
-        let (mut member, stop) = (Member::new(group, &args.topics), Stop::on_signals());
+        let (mut member, stop) = (Membership::new(group, &args.topics), Stop::on_signals());
         let outcome = consumer.run_in(group, &mut member, &stop, &mut progress);
         member.leaving()(&mut consumer.cluster);
         outcome?;
@@ -104,7 +104,7 @@ pub(crate) fn run(args: &Args) -> Outcome {
 }
 
 impl Consumer<'_> {
-    fn run_in(&mut self, group: &str, member: &mut Member, stop: &Stop, progress: &mut Progress) -> Result<()> {
+    fn run_in(&mut self, group: &str, member: &mut Membership, stop: &Stop, progress: &mut Progress) -> Result<()> {
         while !stop.is_asked() {
             // The coordinator holds a join until the slowest member has joined too.
             let (leave, mut twin) = (member.leaving(), self.cluster.twin());

@@ -4,6 +4,7 @@ pub(crate) mod commits;
 pub(crate) mod description;
 
 use kafka_client::cluster::{Cluster, Of, keys, only};
+use kafka_client::group::Member;
 use kafka_client::{Client, check, text};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::list_groups_response::ListedGroup;
@@ -143,7 +144,7 @@ impl Seek {
             new.iter().map(|(it, to)| [it.topic.clone(), it.index.to_string(), or_dash(old.get(it)), to.to_string()]);
         let plan = table(["TOPIC", "PARTITION", "OLD OFFSET", "NEW OFFSET"], rows);
         self.consent.ask(&cluster.any, &plan, &format!("replace these offsets of group {group}"))?;
-        if !commits::write(cluster, group, None, &new)? {
+        if !commits::write(cluster, &Member::new(group), &new)? {
             return Err(format!("a consumer has joined group {group}: stop it first").into());
         }
         let moves =

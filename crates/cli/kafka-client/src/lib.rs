@@ -6,6 +6,8 @@
 //! 3. [`Client`] calls whichever of some brokers answers, and retries a transient [`Failure`] on request.
 //! 4. [`cluster`] finds leaders and coordinators.
 //!
+//! [`group`] builds the requests of a consumer group's member, for any of these layers to send.
+//!
 //! *Invariants*: no secret shows in a `Debug` or an error. Every wait is bounded by the socket's timeouts.
 //! *Not here*: the formats of keys and certificates (`keys`), fetching tokens from an identity provider, Kerberos.
 
@@ -13,6 +15,7 @@ mod client;
 pub mod cluster;
 mod error;
 mod failure;
+pub mod group;
 mod jaas;
 mod librdkafka;
 mod mechanism;

@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use harness::wire::Wire;
+use kafka_client::group::Member;
 use kafka_protocol::ResponseError;
 
 use super::elapsed_s;
@@ -19,8 +20,8 @@ use super::progress::Progress;
 use crate::client::Plan;
 use crate::clock::now_ns;
 use crate::figures::{Counts, Figures, SharedRecorder, merged};
+use crate::group::{self, Connections};
 use crate::load::{Load, Step, Window};
-use crate::member::{Connections, Member};
 use crate::sys;
 use crate::topic::Topic;
 
@@ -79,12 +80,12 @@ pub(crate) fn run(plan: &Plan) -> Result<Figures> {
 impl Lane {
     fn send(&mut self, topic: &Topic, group: &Group, due_ns: u64) -> Result<RawFd> {
         let wire = self.connections.to(&group.coordinator)?;
-        group.member.send_commit(wire, topic, (due_ns / 1_000_000) as i64)?;
+        group::send_commit(&group.member, wire, topic, (due_ns / 1_000_000) as i64)?;
         Ok(wire.as_raw_fd())
     }
 
     fn receive(&mut self, group: &Group) -> Outcome {
-        Member::receive_commit(self.connections.to(&group.coordinator)?)
+        group::receive_commit(self.connections.to(&group.coordinator)?)
     }
 }
 
@@ -94,7 +95,7 @@ impl<'a> Committers<'a> {
         let (options, mut connections) = (&plan.options, Connections::new(&plan.options));
         let group = |number| {
             let member = Member::new(&format!("{}-{:x}-{number}", plan.topic.name, plan.run));
-            let coordinator = member.find_coordinator(options, &mut connections)?;
+            let coordinator = group::find_coordinator(&member, options, &mut connections)?;
             Ok(Group { member, coordinator })
         };
         let mut groups = (0..options.groups()).map(group).collect::<Result<Vec<_>>>()?;
@@ -108,12 +109,9 @@ impl<'a> Committers<'a> {
                     act(&mut group.member, lane.connections.to(&group.coordinator)?, &plan.topic)
                 })
             };
-            each(|member, wire, topic| member.send_join(wire, topic))?;
-            each(|member, wire, topic| {
-                let members = member.receive_join(wire)?;
-                member.send_sync(wire, topic, members)
-            })?;
-            each(|member, wire, _| member.receive_sync(wire))?;
+            each(|member, wire, topic| group::send_join(member, wire, topic))?;
+            each(group::send_sync_when_joined)?;
+            each(|_, wire, _| group::receive_sync(wire))?;
         }
         let idle = (0..lanes.len()).collect();
         Ok(Self { plan, groups, lanes, idle, connections })
@@ -199,7 +197,7 @@ impl<'a> Committers<'a> {
                 Err(_) => lane.connections.close(&group.coordinator),
             }
             thread::sleep(RETRY);
-            group.coordinator = group.member.find_coordinator(options, &mut self.connections)?;
+            group.coordinator = group::find_coordinator(&group.member, options, &mut self.connections)?;
             outcome = lane.send(&self.plan.topic, group, due_ns).and_then(|_| lane.receive(group));
         }
     }

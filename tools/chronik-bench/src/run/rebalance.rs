@@ -8,6 +8,7 @@ use std::thread;
 
 use anyhow::{Context, Result};
 use harness::wire::Wire;
+use kafka_client::group::Member;
 
 use super::elapsed_s;
 use super::progress::Progress;
@@ -15,15 +16,15 @@ use crate::client::Plan;
 use crate::client::connect;
 use crate::clock::now_ns;
 use crate::figures::{Counts, Figures, SharedRecorder, merged};
+use crate::group::{self, Connections};
 use crate::load::{Load, Step, Window};
-use crate::member::{Connections, Member};
 use crate::topic::Topic;
 
 /// Triggers rebalances until the configured duration or number of rebalances is reached.
 pub(crate) fn run(plan: &Plan) -> Result<Figures> {
     let options = &plan.options;
     let group_id = format!("{}-{:x}", plan.topic.name, plan.run);
-    let coordinator = Member::new(&group_id).find_coordinator(options, &mut Connections::new(options))?;
+    let coordinator = group::find_coordinator(&Member::new(&group_id), options, &mut Connections::new(options))?;
     let mut members = Vec::new();
     for _ in 0..options.concurrency() {
         members.push((Member::new(&group_id), connect(&coordinator, &options.login())?));
@@ -62,21 +63,20 @@ fn rebalance_all(
 fn rebalance(members: &mut [(Member, Wire)], first: usize, topic: &Topic) -> Result<u64> {
     let (member, wire) = &mut members[first];
     let mut last_join_ns = now_ns();
-    member.send_join(wire, topic)?;
+    group::send_join(member, wire, topic)?;
     let mut others = members.iter_mut().enumerate().filter(|(place, _)| *place != first).map(|(_, it)| it).peekable();
     if let Some((member, wire)) = others.peek_mut() {
         // The other members must not join before the broker has seen the first join: it would answer them at once, with
         // the old assignments.
-        while !member.must_rejoin(wire).context("a member that waits for a rebalance")? {}
+        while !group::must_rejoin(member, wire).context("a member that waits for a rebalance")? {}
     }
     for (member, wire) in others {
         last_join_ns = now_ns();
-        member.send_join(wire, topic)?;
+        group::send_join(member, wire, topic)?;
     }
     for (member, wire) in members.iter_mut() {
-        let to_assign = member.receive_join(wire)?;
-        member.send_sync(wire, topic, to_assign)?;
+        group::send_sync_when_joined(member, wire, topic)?;
     }
-    members.iter_mut().try_for_each(|(member, wire)| member.receive_sync(wire))?;
+    members.iter_mut().try_for_each(|(_, wire)| group::receive_sync(wire))?;
     Ok(last_join_ns)
 }

@@ -1,10 +1,10 @@
 //! Reads and writes the committed offsets of a group.
 
-use kafka_client::cluster::{Cluster, Each, Of, Partition, by_topic, keys};
+use kafka_client::cluster::{Cluster, Each, Of, Partition};
+use kafka_client::group::Member;
 use kafka_client::{check, text};
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
-use kafka_protocol::messages::{OffsetCommitRequest, OffsetFetchRequest};
+use kafka_protocol::messages::OffsetFetchRequest;
 use kafka_protocol::protocol::StrBytes;
 
 use crate::Result;
@@ -43,40 +43,15 @@ pub(crate) fn read_whole(cluster: &mut Cluster, group: &str, isolation: Isolatio
     })
 }
 
-/// Commits as a member with this id and generation, or for an empty group. `false`: the group's members have changed.
-pub(crate) fn write(
-    cluster: &mut Cluster,
-    group: &str,
-    member: Option<(StrBytes, i32)>,
-    offsets: &Each<i64>,
-) -> Result<bool> {
+/// `false`: the group's members have changed.
+pub(crate) fn write(cluster: &mut Cluster, member: &Member, offsets: &Each<i64>) -> Result<bool> {
     let commit = |offset| Commit { offset, metadata: Some(StrBytes::default()) };
-    write_whole(cluster, group, member, &offsets.iter().map(|(it, offset)| (it.clone(), commit(*offset))).collect())
+    write_whole(cluster, member, &offsets.iter().map(|(it, offset)| (it.clone(), commit(*offset))).collect())
 }
 
-/// The commits have no leader epochs.
-pub(crate) fn write_whole(
-    cluster: &mut Cluster,
-    group: &str,
-    member: Option<(StrBytes, i32)>,
-    offsets: &Each<Commit>,
-) -> Result<bool> {
-    let topics = by_topic(
-        &keys(offsets),
-        |it| {
-            OffsetCommitRequestPartition::default()
-                .with_partition_index(it.index)
-                .with_committed_offset(offsets[it].offset)
-                .with_committed_metadata(offsets[it].metadata.clone())
-        },
-        |name, partitions| OffsetCommitRequestTopic::default().with_name(name).with_partitions(partitions),
-    );
-    let (id, generation) = member.unwrap_or((StrBytes::default(), -1));
-    let request = OffsetCommitRequest::default()
-        .with_group_id(text(group).into())
-        .with_member_id(id)
-        .with_generation_id_or_member_epoch(generation)
-        .with_topics(topics);
+pub(crate) fn write_whole(cluster: &mut Cluster, member: &Member, offsets: &Each<Commit>) -> Result<bool> {
+    let commits = offsets.iter().map(|(it, commit)| (&*it.topic, it.index, commit.offset, commit.metadata.clone()));
+    let (group, request) = (member.group().as_str(), member.commit_request(commits));
     cluster.ask_coordinator(Of::Group, group, |coordinator| {
         let results = coordinator.call_in(2..=9, &request)?.topics.into_iter().flat_map(|it| it.partitions);
         let code = results.map(|it| it.error_code).find(|code| *code != 0).unwrap_or(0);

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use kafka_client::cluster::{Cluster, Each, Of, Partition, keys, only};
+use kafka_client::group::PROTOCOL_TYPE;
 use kafka_client::{Client, check, text};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{ConsumerGroupDescribeRequest, DescribeGroupsRequest};
@@ -11,7 +12,7 @@ use serde::Serialize;
 
 use super::commits;
 use crate::Result;
-use crate::consume::member::{PROTOCOL_TYPE, assigned};
+use crate::consume::membership::assigned;
 use crate::position::{Isolation, known_ranges};
 
 const WHAT: &str = "cannot describe the group";

@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use kafka_client::cluster::{Cluster, Each, Of, Partition, keys};
+use kafka_client::group::Member;
 use kafka_protocol::messages::list_groups_response::ListedGroup;
 
 use operator::table::count;
@@ -123,7 +124,7 @@ fn move_group(clusters: &mut Clusters, pairs: &BTreeMap<&str, &Pair>, late: &Blo
     // The wait may have been long.
     let is_unchanged = |now: Option<Each<Commit>>| now.is_none_or(|now| now == commits);
     if !is_unchanged(due_commits(clusters, pairs, name)?)
-        || !commits::write_whole(&mut clusters.here, name, None, &commits)?
+        || !commits::write_whole(&mut clusters.here, &Member::new(name), &commits)?
     {
         return Err("it has been used meanwhile; stop it, and try again".to_owned().into());
     }

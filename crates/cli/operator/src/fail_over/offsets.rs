@@ -7,16 +7,16 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
-use kafka_client::{Client, check, text};
+use kafka_client::group::Member;
+use kafka_client::{Client, check};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::leave_group_request::MemberIdentity;
 use kafka_protocol::messages::list_groups_response::ListedGroup;
-use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use kafka_protocol::messages::offset_fetch_response::OffsetFetchResponsePartitions;
 use kafka_protocol::messages::{
     ConsumerGroupDescribeRequest, DescribeGroupsRequest, GroupId, LeaveGroupRequest, ListGroupsRequest,
-    OffsetCommitRequest, OffsetFetchRequest, TopicName,
+    OffsetFetchRequest,
 };
 use metadata::controller::{CONSUMER_OFFSETS, PartitionName};
 use serde::Serialize;
@@ -192,14 +192,9 @@ fn remove_members(coordinator: &mut Client, group: &ListedGroup) -> Result<(), F
 }
 
 fn commit(coordinator: &mut Client, group: &GroupId, commits: &Commits, lowered: &[Lowered]) -> Result<(), Failure> {
-    let topics = lowered.iter().map(|it| {
-        let partition = OffsetCommitRequestPartition::default()
-            .with_partition_index(it.partition)
-            .with_committed_offset(it.to)
-            .with_committed_metadata(commits[&(it.topic.clone(), it.partition)].metadata.clone());
-        OffsetCommitRequestTopic::default().with_name(TopicName(text(&it.topic))).with_partitions(vec![partition])
-    });
-    let request = OffsetCommitRequest::default().with_group_id(group.clone()).with_topics(topics.collect());
+    let metadata = |it: &Lowered| commits[&(it.topic.clone(), it.partition)].metadata.clone();
+    let offsets = lowered.iter().map(|it| (&*it.topic, it.partition, it.to, metadata(it)));
+    let request = Member::new(group).commit_request(offsets);
     let what = format!("cannot lower the offsets of {}", group.as_str());
     coordinator.call(&request)?.topics.iter().flat_map(|topic| &topic.partitions).try_for_each(|it| {
         match ResponseError::try_from_code(it.error_code) {
