@@ -20,3 +20,8 @@ pub(crate) fn nanoseconds(duration: Duration) -> u64 {
 pub(crate) fn unix_ms() -> i64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64)
 }
+
+/// Formats a time as `2031-05-17 09:30 UTC`.
+pub(crate) fn utc(unix_ms: i64) -> String {
+    chrono::DateTime::from_timestamp_millis(unix_ms).unwrap_or_default().format("%Y-%m-%d %H:%M UTC").to_string()
+}

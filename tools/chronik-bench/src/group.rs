@@ -7,6 +7,7 @@
 //! joined, and one thread serves all members.
 
 use std::collections::BTreeMap;
+use std::os::fd::{AsFd, BorrowedFd};
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail, ensure};
@@ -54,6 +55,11 @@ impl Connections {
             self.open.insert(address.to_owned(), connect(address, &self.login)?);
         }
         Ok(self.open.get_mut(address).expect("it was just made"))
+    }
+
+    /// The connection must be open.
+    pub(crate) fn socket(&self, address: &str) -> BorrowedFd<'_> {
+        self.open[address].as_fd()
     }
 
     /// Closes the connection to this address, because it is broken.

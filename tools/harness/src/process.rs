@@ -13,6 +13,7 @@ use std::sync::mpsc::{Sender, channel};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use rustix::process::{Pid, Signal, getpid, kill_process, set_parent_process_death_signal};
 
 use crate::{PAUSE, poll};
 
@@ -68,9 +69,8 @@ impl Process {
     }
 
     pub fn signal(&self, signal: i32) -> Result<()> {
-        // SAFETY: plain system call on our own child, which has not been waited for.
-        ensure!(unsafe { libc::kill(self.pid()?.try_into()?, signal) } == 0, io::Error::last_os_error());
-        Ok(())
+        let pid = Pid::from_raw(self.pid()?.try_into()?).context("a child has a positive id")?;
+        Ok(kill_process(pid, Signal::from_named_raw(signal).with_context(|| format!("no signal {signal}"))?)?)
     }
 
     /// Waits until the process has ended.
@@ -81,7 +81,7 @@ impl Process {
 
     /// Sends SIGTERM, unless the process has ended.
     pub fn request_stop(&self) {
-        let _ended = self.signal(libc::SIGTERM);
+        let _ended = self.signal(Signal::TERM.as_raw());
     }
 
     /// Waits for the end after [`Self::request_stop`], and kills the process if that takes too long.
@@ -121,8 +121,7 @@ impl Process {
     /// CPU time, user and system.
     pub fn cpu_seconds(&self) -> Result<f64> {
         let ticks = self.stat(14)? + self.stat(15)?;
-        // SAFETY: plain library call.
-        Ok(ticks as f64 / unsafe { libc::sysconf(libc::_SC_CLK_TCK) } as f64)
+        Ok(ticks as f64 / rustix::param::clock_ticks_per_second() as f64)
     }
 
     /// Page faults that did not read from a disk.
@@ -202,14 +201,8 @@ pub fn spawn(command: &mut Command) -> io::Result<Child> {
         sender
     });
     // SAFETY: prctl is async-signal-safe and touches only the new process.
-    unsafe {
-        command.pre_exec(|| match libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL) {
-            0 => Ok(()),
-            _ => Err(io::Error::last_os_error()),
-        });
-    }
-    // SAFETY: plain system calls.
-    if unsafe { libc::gettid() == libc::getpid() } {
+    unsafe { command.pre_exec(|| Ok(set_parent_process_death_signal(Some(Signal::KILL))?)) };
+    if rustix::thread::gettid() == getpid() {
         return command.spawn();
     }
     let (reply, started) = channel();

@@ -16,6 +16,7 @@ use kafka_client::Client;
 use kafka_protocol::messages::MetadataRequest;
 use operator::init_secure::{self, ADMIN_OFFSET, PEER_OFFSET};
 use operator::{Outcome, Verdict, note};
+use rustix::process::{Signal, set_parent_process_death_signal};
 
 use crate::Result;
 use crate::profile::{self, DEV, DevProfile, at};
@@ -149,12 +150,7 @@ impl Args {
             .stderr(File::create(&log).map_err(at(&log))?)
             .process_group(0);
         // SAFETY: prctl is a plain system call, which a forked child may make.
-        unsafe {
-            command.pre_exec(|| match libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL as libc::c_ulong) {
-                0 => Ok(()),
-                _ => Err(std::io::Error::last_os_error()),
-            });
-        }
+        unsafe { command.pre_exec(|| Ok(set_parent_process_death_signal(Some(Signal::KILL))?)) };
         let process = command
             .spawn()
             .map_err(|error| format!("cannot start {SERVER}, which must be beside this program or in PATH: {error}"))?;

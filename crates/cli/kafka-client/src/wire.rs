@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
-use std::os::fd::{AsRawFd, RawFd};
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd, RawFd};
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
@@ -150,6 +150,12 @@ impl Wire {
     /// Waits for the response to the last request, which must be an `R` and the only one that is outstanding.
     pub fn receive_last<R: Request>(&mut self) -> Result<R::Response> {
         decode::<R>(&mut self.receive_raw().context("no answer")?, self.version, self.correlation_id)
+    }
+}
+
+impl AsFd for Wire {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        self.stream.socket().as_fd()
     }
 }
 

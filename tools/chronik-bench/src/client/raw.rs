@@ -175,16 +175,14 @@ impl Client {
         }
         let unanswered = self.plan.options.acks == Acks::None;
         let timeout_ns = if unanswered && self.take_written(recorder) { 0 } else { timeout_ns };
-        let mut interests: Vec<sys::Interest> = self.connections.iter().map(Connection::interest).collect();
-        if !sys::wait(&mut interests, timeout_ns).context("cannot wait for sockets")? {
-            return Ok(());
-        }
+        let interests = self.connections.iter().map(Connection::interest).collect();
+        let sockets = sys::wait(interests, timeout_ns).context("cannot wait for sockets")?;
         // Goes backwards, because dropping a connection shifts the indexes of those after it.
-        for place in (0..interests.len()).rev() {
-            if sys::is_writable(&interests[place]) {
+        for (place, ready) in sockets.into_iter().enumerate().rev() {
+            if ready.write {
                 self.connections[place].on_writable();
             }
-            if sys::is_readable(&interests[place])
+            if ready.read
                 && let Err(error) = self.receive(place, recorder)
             {
                 self.on_connection_error(place, &error, recorder);

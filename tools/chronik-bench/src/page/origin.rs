@@ -4,8 +4,8 @@
 
 use std::fs;
 
+use crate::clock;
 use crate::options::values::is_secret;
-use crate::{clock, sys};
 
 pub(crate) struct Origin {
     pub command: String,
@@ -20,7 +20,7 @@ impl Origin {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let machine =
             machine(cores, &read("/proc/cpuinfo"), &read("/proc/meminfo"), &read("/proc/sys/kernel/osrelease"));
-        Self { command: command(arguments), started: sys::utc(clock::unix_ms()), machine, broker_hardware }
+        Self { command: command(arguments), started: clock::utc(clock::unix_ms()), machine, broker_hardware }
     }
 }
 
@@ -86,6 +86,6 @@ mod tests {
 
     #[test]
     fn the_start_is_a_date() {
-        assert_eq!(sys::utc(1_709_210_096_000), "2024-02-29 12:34 UTC");
+        assert_eq!(clock::utc(1_709_210_096_000), "2024-02-29 12:34 UTC");
     }
 }

@@ -6,7 +6,6 @@
 //! Why one request at a time on a connection: consumers do the same, and some brokers handle one request after the
 //!   other on each connection.
 
-use std::os::fd::{AsRawFd, RawFd};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -39,6 +38,8 @@ struct Group {
 /// A set of connections that carries at most one outstanding commit.
 struct Lane {
     connections: Connections,
+    /// The address that has got the last commit.
+    sent_to: String,
     waits_for: Option<Waiting>,
 }
 
@@ -46,7 +47,6 @@ struct Lane {
 struct Waiting {
     group: usize,
     due_ns: u64,
-    socket: RawFd,
 }
 
 /// The response to a commit: the first error, if there is one. `Err` if the coordinator does not answer.
@@ -78,10 +78,10 @@ pub(crate) fn run(plan: &Plan) -> Result<Figures> {
 }
 
 impl Lane {
-    fn send(&mut self, topic: &Topic, group: &Group, due_ns: u64) -> Result<RawFd> {
+    fn send(&mut self, topic: &Topic, group: &Group, due_ns: u64) -> Result<()> {
+        self.sent_to.clone_from(&group.coordinator);
         let wire = self.connections.to(&group.coordinator)?;
-        group::send_commit(&group.member, wire, topic, (due_ns / 1_000_000) as i64)?;
-        Ok(wire.as_raw_fd())
+        group::send_commit(&group.member, wire, topic, (due_ns / 1_000_000) as i64)
     }
 
     fn receive(&mut self, group: &Group) -> Outcome {
@@ -100,7 +100,7 @@ impl<'a> Committers<'a> {
         };
         let mut groups = (0..options.groups()).map(group).collect::<Result<Vec<_>>>()?;
         let mut lanes: Vec<Lane> = (0..options.concurrency())
-            .map(|_| Lane { connections: Connections::new(options), waits_for: None })
+            .map(|_| Lane { connections: Connections::new(options), sent_to: String::new(), waits_for: None })
             .collect();
         for some in groups.chunks_mut(lanes.len()) {
             let mut each = |act: fn(&mut Member, &mut Wire, &Topic) -> Result<()>| {
@@ -144,8 +144,8 @@ impl<'a> Committers<'a> {
     fn send(&mut self, group: usize, due_ns: u64, recorder: &SharedRecorder) -> Result<()> {
         let place = self.idle.pop().context("there are as many lanes as commits outstanding")?;
         match self.lanes[place].send(&self.plan.topic, &self.groups[group], due_ns) {
-            Ok(socket) => {
-                self.lanes[place].waits_for = Some(Waiting { group, due_ns, socket });
+            Ok(()) => {
+                self.lanes[place].waits_for = Some(Waiting { group, due_ns });
                 Ok(())
             }
             Err(error) => self.finish(place, group, due_ns, Err(error), recorder),
@@ -156,12 +156,13 @@ impl<'a> Committers<'a> {
     fn receive(&mut self, recorder: &SharedRecorder) -> Result<()> {
         let lanes = self.lanes.iter().enumerate();
         let waiting: Vec<(usize, Waiting)> = lanes.filter_map(|(place, lane)| Some((place, lane.waits_for?))).collect();
-        let mut interests: Vec<_> = waiting.iter().map(|(_, waiting)| sys::interest(waiting.socket, false)).collect();
-        if !sys::wait(&mut interests, WAIT_NS_MAX).context("cannot wait for responses")? {
-            return Ok(());
-        }
-        for ((place, Waiting { group, due_ns, .. }), interest) in waiting.into_iter().zip(&interests) {
-            if sys::is_readable(interest) {
+        let interests = waiting.iter().map(|(place, _)| {
+            let lane = &self.lanes[*place];
+            sys::interest(lane.connections.socket(&lane.sent_to), false)
+        });
+        let sockets = sys::wait(interests.collect(), WAIT_NS_MAX).context("cannot wait for responses")?;
+        for ((place, Waiting { group, due_ns }), ready) in waiting.into_iter().zip(sockets) {
+            if ready.read {
                 self.lanes[place].waits_for = None;
                 let outcome = self.lanes[place].receive(&self.groups[group]);
                 self.finish(place, group, due_ns, outcome, recorder)?;
@@ -198,7 +199,7 @@ impl<'a> Committers<'a> {
             }
             thread::sleep(RETRY);
             group.coordinator = group::find_coordinator(&group.member, options, &mut self.connections)?;
-            outcome = lane.send(&self.plan.topic, group, due_ns).and_then(|_| lane.receive(group));
+            outcome = lane.send(&self.plan.topic, group, due_ns).and_then(|()| lane.receive(group));
         }
     }
 }

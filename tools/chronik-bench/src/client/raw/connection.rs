@@ -5,12 +5,13 @@
 
 use std::collections::VecDeque;
 use std::io::{ErrorKind, IoSlice, Read, Write};
-use std::os::fd::AsRawFd;
+use std::os::fd::AsFd;
 
 use anyhow::{Result, bail, ensure};
 use bytes::{Buf, Bytes, BytesMut};
 use harness::wire;
 use kafka_client::Stream;
+use rustix::event::PollFd;
 
 use crate::sys;
 
@@ -207,7 +208,7 @@ impl Connection {
     }
 
     /// The socket events to wait for.
-    pub(crate) fn interest(&self) -> sys::Interest {
-        sys::interest(self.stream.socket().as_raw_fd(), self.has_output())
+    pub(crate) fn interest(&self) -> PollFd<'_> {
+        sys::interest(self.stream.socket().as_fd(), self.has_output())
     }
 }
