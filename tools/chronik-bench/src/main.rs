@@ -3,7 +3,7 @@
 //! Owns: starting a run or a sweep from the command line, and the exit status.
 //! Map: `options` -> `run` (or `sweep`, many runs) -> `topic` -> `client` (librdkafka or raw), which asks
 //!   `load` when to send and reports answers to `figures` -> `audit` -> `report`, `plot`, `page`. Modes for consumer
-//!   groups use `member` instead of `client`.
+//!   groups use `group` instead of `client`.
 //! Not here: anything specific to our own broker. This tool knows only Kafka's protocol.
 
 mod audit;

@@ -1,7 +1,7 @@
 //! `chronik`: the command for daily work.
 //!
-//! Each noun of the command line has a module. Below them, `terminal` talks to the user, and the crate
-//! `kafka-client` takes a request to the right broker. The commands for brokers and sites are in the crate `operator`.
+//! Each noun of the command line has a module. Below them, `terminal` talks to the user, and the crate `kafka-client`
+//! takes a request to the right broker. The commands for brokers and sites are in the crate `operator`.
 //! *Invariants*: the commands for daily work use only Kafka's APIs, so they work against Apache Kafka too. What a command
 //! destroys is what its preview has shown.
 

@@ -2,8 +2,8 @@
 //!
 //! *Not here*: sending. `chronik consume` retries each request and has a thread for heartbeats, while `chronik-bench`
 //! serves many members on one thread and must see every error.
-//! *Why* the classic protocol and the name of the range assignor: every broker and every client has them, and a group of
-//! the newer protocol admits such members.
+//! *Why* the classic protocol and the name of the range assignor: every broker and every client has them, and a group
+//! of the newer protocol admits such members.
 
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
@@ -117,7 +117,7 @@ impl Member {
             .with_topics(topics)
     }
 
-    /// For versions up to 2. `None`: the coordinator does not know this member.
+    /// For versions up to 2. `None`: the member has no id yet.
     pub fn leave_request(&self) -> Option<LeaveGroupRequest> {
         let request = LeaveGroupRequest::default().with_group_id(self.group.clone()).with_member_id(self.id.clone());
         (!self.id.is_empty()).then_some(request)

@@ -38,7 +38,7 @@ struct Group {
 /// A set of connections that carries at most one outstanding commit.
 struct Lane {
     connections: Connections,
-    /// The address that has got the last commit.
+    /// Where the last commit was sent. Another lane may have found a new coordinator since.
     sent_to: String,
     waits_for: Option<Waiting>,
 }
