@@ -50,9 +50,9 @@ pub(crate) struct Directories {
     world: World,
     setup: Setup,
     node: Rc<Node>,
-    /// The first holds the metadata.
+    /// The data directories. The first holds the metadata.
     all: Vec<Directory>,
-    /// Whether the broker has several directories, or has had.
+    /// Whether replicas' directories are recorded: the broker has several directories, or once had.
     keeps_places: bool,
     places: RefCell<Arc<Places>>,
     /// Held while replicas are placed.
@@ -60,7 +60,7 @@ pub(crate) struct Directories {
     /// The directories that an operator has chosen: at most one for each partition.
     move_requests: RefCell<BTreeMap<PartitionId, moves::MoveRequest>>,
     asides: aside::Asides,
-    /// Beats after each look at the directories.
+    /// Raised after each check of the directories.
     looked: Pulse,
 }
 
@@ -69,7 +69,7 @@ struct Directory {
     /// `None`: it could not be opened.
     data_dir: Option<DataDir>,
     failure: OnceCell<String>,
-    /// As of the last look.
+    /// How full the disk was at the last check.
     usage: Cell<limit::Usage>,
     /// Whether it began empty, and has yet to hold all its replicas.
     is_refilling: Cell<bool>,

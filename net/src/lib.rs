@@ -1,4 +1,4 @@
-//! Bytes in flight: listeners, streams, frames, names.
+//! The broker's networking: TCP listeners and streams, with or without TLS, frames, and DNS.
 //!
 //! *Which core*: any executor. *Not here*: Kafka's messages, partitions, disks. This crate does not use `storage`.
 

@@ -3,7 +3,7 @@
 //! *Which core*: a listener or connection belongs to the executor that created or bound it; only an [`Accepted`] moves
 //! between executors.
 //! *Invariants*: without TLS, bytes are copied only into the caller's buffer. A connection closes when both halves are dropped.
-//! *Not here*: frames (`frame`), time-outs and limits (the server's).
+//! *Not here*: frames (`frame`), time-outs and limits (the caller's).
 //! *Why own system calls*: one `recv` reads into spare capacity, and one `sendmsg` writes all slices; the ring is used
 //! only to wait.
 

@@ -1,4 +1,5 @@
-//! Keeps track of the directories that are set aside, and destroys those that it has a reason for.
+//! Manages set-aside directories, which hold logs that the broker no longer serves. It tracks them, and destroys one
+//! only if it has a reason.
 //!
 //! *Invariants*: a directory that may hold the only copy of a record goes only with its topic, or on an operator's
 //! command. A broker that has nothing set aside does not look for it again until a shard has counted something.
@@ -41,10 +42,10 @@ pub(super) struct Asides {
 
 #[derive(Default)]
 struct Swept {
-    /// What the shards had counted, and which directories lacked space.
+    /// The shards' count of set-aside directories at the last sweep, and which data directories lacked space then.
     saw: Option<(u64, Vec<bool>)>,
     again_at: Option<Monotonic>,
-    /// What each directory held when it had this size.
+    /// Caches what each set-aside directory holds, by its path and size.
     extents: BTreeMap<(PathBuf, Option<u64>), Option<Extent>>,
 }
 
@@ -56,7 +57,7 @@ struct Kept {
 }
 
 impl Asides {
-    /// The data directory of a partition whose files were set aside before.
+    /// The data directory with the files of a partition that was just restored from a set-aside directory.
     pub(super) fn place_of(&self, id: PartitionId) -> Option<Uuid> {
         self.restored.get().filter(|(restored, _)| *restored == id).map(|(_, directory)| directory)
     }
@@ -101,7 +102,7 @@ impl Directories {
         let (AsideCommand::Restore { name, .. } | AsideCommand::Discard { name }) = &command;
         let kept = self.sweep(swept).await.map_err(|error| error.to_string())?;
         let kept = kept.iter().find(|kept| kept.aside.name == *name).ok_or("the directory is not set aside here")?;
-        // The metrics must follow.
+        // Force the next sweep, so that the metrics show the command's effect.
         swept.saw = None;
         match command {
             AsideCommand::Restore { topic, .. } => self.restore(control, kept, topic).await,

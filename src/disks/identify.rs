@@ -1,5 +1,5 @@
-//! Tells, at a start, which partition each directory belongs to, and what becomes of those that the metadata does not
-//! know.
+//! Identifies at startup which partition each directory belongs to, and decides what becomes of the directories that
+//! the metadata does not know.
 //!
 //! *Invariants*: a directory is destroyed only if the metadata remembers the deletion of its topic. A name alone never
 //! identifies a directory: it may be that of an earlier topic with the same name.

@@ -59,7 +59,7 @@ impl Limit {
     /// The usage now, if it was `before` at the last look.
     pub(super) fn usage(self, space: Space, before: Usage) -> Usage {
         let (used, limit) = (used_bytes(space), self.bytes(space));
-        // Half of the space above the limit is left for what is never refused.
+        // Refuse halfway between the limit and a full disk. The other half is for writes that are never refused.
         let refusing_from = if before == Usage::Refusing { limit } else { limit.midpoint(space.total_bytes) };
         match self.excess_bytes(space) {
             0 => Usage::Low,

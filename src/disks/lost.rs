@@ -1,4 +1,5 @@
-//! Gives new, empty logs to lost replicas that a start has left offline, once an operator has given them up.
+//! Gives new, empty logs to replicas that are offline because their data directory is gone, once an operator has given
+//! their records up.
 //!
 //! *Invariants*: as at a start, a replica gets a new directory only when it is in neither the ISR nor the ELR. It is
 //! offline meanwhile, so it cannot return to them.

@@ -131,8 +131,8 @@ impl Directories {
         if open.is_empty() { vec![self.first().identity().directory_id] } else { open }
     }
 
-    /// Without space for the records, the `new` replicas stay with the metadata, where they need none. Waiting would hold
-    /// up the publication that deletes a topic and so frees space.
+    /// Saves and applies `places`. If the disk has no space for that, the `new` replicas go to the directory with the
+    /// metadata, which needs no record. Waiting would hold up the publication that deletes a topic and so frees space.
     async fn adopt(&self, placed: &mut Placed, mut places: Places, new: &[PartitionId]) {
         if let Err(error) = self.save(placed, &mut places).await {
             let first = self.first();

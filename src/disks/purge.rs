@@ -1,4 +1,5 @@
-//! Has hidden topics purged: when the time for undoing their deletion is over, or when a disk needs their space.
+//! Asks the controller to purge deleted (hidden) topics: when the time for undoing the deletion is over, or when a disk
+//! needs their space.
 //!
 //! *Invariants*: the wall clock counts only for the time before this broker started, so a clock that jumps, or another
 //! broker's that is wrong, purges nothing early.
@@ -95,7 +96,8 @@ impl Directories {
 }
 
 impl Directory {
-    /// As of the last look. A disk that is being refilled may be the wrong one, and must not cost the others anything.
+    /// Whether the disk lacked space at the last check. A refilling disk does not count: it may be the wrong one, and
+    /// must not cause purges on other brokers.
     pub(super) fn needs_space(&self) -> bool {
         self.working().is_some() && !self.is_refilling.get() && (self.is_nearly_full() || self.usage.get() > Usage::Low)
     }

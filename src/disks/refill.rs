@@ -1,4 +1,5 @@
-//! Knows which data directories began empty, and have yet to show that their disks can hold their replicas.
+//! Tracks the data directories that began empty and are *refilling*: they have yet to show that their disks can hold
+//! their replicas.
 //!
 //! *Invariants*: a directory is refilling from before it copies anything until all its replicas are in sync while its
 //! disk is below the limit, also across restarts. Meanwhile its disk has no records deleted.
@@ -32,11 +33,11 @@ impl Directories {
         }
     }
 
-    /// The directory's disk is below its limit.
+    /// Call this only while the directory's disk is below its limit.
     pub(super) async fn end_refill_if_complete(&self, dir: &Directory, data_dir: &DataDir) {
         if dir.is_refilling.get() && !self.lacks_replicas(data_dir.identity().directory_id) {
             dir.is_refilling.set(false);
-            // If the file stays, the next run comes here again.
+            // A failure is harmless: the broker's next run tries to remove the file again.
             if let Err(error) = data_dir.disk().remove(&dir.path.join(MARKER)).await {
                 tracing::debug!("{error}");
             }

@@ -1,4 +1,4 @@
-//! Compares the recorded directories of the replicas with those that a start has found.
+//! Reconciles at startup each replica's recorded data directory with the directories that were found.
 //!
 //! | the recorded directory | the replica |
 //! |---|---|
@@ -24,7 +24,7 @@ impl Directories {
         let places = self.places.borrow();
         let may_return =
             |id| self.all.iter().any(|dir| dir.working().is_none() && places.paths.get(id) == Some(&dir.path));
-        // A replica that is being added has nothing to wait for.
+        // A replica that is being added counts as lost at once: it has no reason to wait for its directory.
         let (image, me) = (self.node.image(), self.setup.config.process.node_id);
         let is_new = |id| image.partition(id).is_some_and(|partition| partition.is_new_on(me));
         let missing = places.replicas.iter().filter(|(_, directory)| !self.works(**directory));

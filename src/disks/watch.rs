@@ -1,5 +1,4 @@
-//! Looks at the data directories regularly, and keeps the shards and this core agreed on which of them work, and which
-//! are too full.
+//! Checks regularly which data directories work and which are too full, and keeps the shards and this core in step.
 //!
 //! *Invariants*: one look is in flight at a time, so a hung device takes only one thread of the blocking pool. Each shard
 //! is called by a task of its own, so a blocked shard delays no other. With one directory and no limit, no shard is
@@ -69,7 +68,7 @@ impl Directories {
                 dir.path.display()
             )),
             Ok(false) => dir.fail("it was unmounted, emptied or replaced"),
-            // A read that fails may work again, and is not worth the whole broker.
+            // A failed read may work next time, so it is no reason to stop the whole broker.
             Err(_) if holds_metadata => {}
             Err(DataDirError::Disk(error)) if error.is_shortage() => {}
             Err(error) => dir.fail(&error.to_string()),

@@ -1,4 +1,4 @@
-//! The one way to destroy records: every function here demands a [`DeleteReason`].
+//! Destroys records on disk. All code that does so goes through this module, and must give a [`DeleteReason`].
 //!
 //! *Which core*: any.
 //! *Invariants*: no other module removes, replaces, shortens or zeroes a segment's batches, or removes a partition's

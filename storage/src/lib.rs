@@ -1,4 +1,4 @@
-//! Bytes at rest: segments, logs, their recovery, and the disk below them.
+//! The broker's storage: partition logs, their segments and recovery, and the disk below them.
 //!
 //! *Which core*: every shard's core, and the metadata core for the raft log. Nothing here is shared between cores.
 //! *Invariants*: `log_start_offset <= flushed_end_offset <= log_end_offset`; the bytes after a log's tail on disk are

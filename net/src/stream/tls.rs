@@ -3,7 +3,7 @@
 //! *Which core*: the connection's, for records; the handshake's steps run in [`runtime::Rt::compute`].
 //! *Invariants*: only the writing half sends. An idle connection holds no buffer: the large ones belong to the thread.
 //! An end of the stream between records is a normal close, even without close_notify: frames carry their own lengths.
-//! *Not here*: certificates and keys (`keys`), time-outs (the caller's).
+//! *Not here*: certificates and keys (the crate `tls`), time-outs (the caller's).
 //! *Why* rustls's unbuffered interface: the buffered one receives 4 KiB at a time and keeps its buffers.
 
 mod handshake;

@@ -1,4 +1,4 @@
-//! What the check finds out, as plain data: tests describe machines with it.
+//! The facts that `chronik-server check` gathers about a machine. They are plain data, so tests can invent machines.
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;

@@ -1,4 +1,4 @@
-//! Asks the system for the facts. Nothing here decides what is good or bad.
+//! Gathers the facts for `chronik-server check` from the system. Nothing here decides what is good or bad.
 
 #![allow(clippy::disallowed_methods, reason = "the simulator runs no subcommands")]
 

@@ -1,4 +1,4 @@
-//! Turns facts into findings. Pure.
+//! Turns the facts that `chronik-server check` has gathered into findings. Pure.
 
 mod directory;
 mod host;

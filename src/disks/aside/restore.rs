@@ -13,7 +13,7 @@ use super::{Directories, Kept};
 
 enum NotCreated {
     Refused(String),
-    /// The topic may still be created.
+    /// The outcome is unknown: the topic may still be created.
     Unknown,
 }
 

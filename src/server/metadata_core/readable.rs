@@ -1,6 +1,6 @@
 //! Tells other brokers which offsets consumers can read in the partitions that this broker leads.
 //!
-//! *Which core*: metadata. *Not here*: who asks, and why (`shard::coordinator::lag`).
+//! *Which core*: metadata. *Not here*: who asks, and why (`shard::coordinator::groups::lag`).
 
 use std::collections::BTreeMap;
 use std::ops::Range;

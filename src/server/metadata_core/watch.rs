@@ -1,5 +1,5 @@
-//! Calls each shard regularly: the call tells the shard how current its metadata is, and the reply shows that the
-//! shard's thread runs.
+//! The shards' watchdog. It calls each shard regularly: the call tells the shard how current its metadata is, and the
+//! reply shows that the shard's thread runs.
 //!
 //! *Which core*: metadata.
 //! *Why* from here: a hung device can block a shard's thread inside a system call, and with it the shard's own check of

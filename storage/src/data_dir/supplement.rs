@@ -1,5 +1,5 @@
-//! A file with an entry for each partition may have a supplement: a second file of the same format, with the entries that
-//! have changed since the first was written. A small change then costs a small write.
+//! Saves small changes to a large file cheaply. A file with an entry for each partition may have a *supplement*: a
+//! second file of the same format, with only the entries that have changed since the first was written.
 //!
 //! *Not here*: which changes a supplement can express, and the order of the writes (`checkpoints`, `places`).
 //! *Why* not appends: both files are replaced atomically, so a wrong checksum always means damage, never a torn write.

@@ -1,4 +1,4 @@
-//! What one write takes: whole, aligned blocks from one or more frozen buffers.
+//! The data of one write: whole, aligned blocks from one or more frozen buffers.
 
 use bytes::{Buf, Bytes};
 use smallvec::SmallVec;

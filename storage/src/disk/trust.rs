@@ -1,4 +1,4 @@
-//! Trust in flushes: once a flush has failed, no later one counts as successful.
+//! Remembers that a flush has failed, so that no later one counts as successful.
 //!
 //! *Which core*: any; the state belongs to the process.
 //! *Invariants*: no flush succeeds after another one has failed, whatever the files or directories. Only the failure of

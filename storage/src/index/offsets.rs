@@ -1,4 +1,4 @@
-//! The offset index.
+//! A segment's offset index (`.index`), which maps offsets to positions in the file.
 
 use super::{ENTRIES_MAX, IndexError, entries, relative};
 

@@ -1,4 +1,4 @@
-//! The time index.
+//! A segment's time index (`.timeindex`), which maps timestamps to offsets.
 
 use super::{ENTRIES_MAX, IndexError, entries, relative};
 

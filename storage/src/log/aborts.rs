@@ -1,4 +1,4 @@
-//! What a reader of committed records needs: the last stable offset, and the aborted transactions.
+//! Tracks a log's aborted transactions and its last stable offset, for `read_committed` consumers.
 //!
 //! *Which core*: the log's.
 //! *Invariants*: every aborted record in the log has an abort entry. No entry outlives its marker: a consumer would

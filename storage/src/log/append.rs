@@ -3,8 +3,8 @@
 //! *Which core*: the log's.
 //! *Invariants*: offsets are dense; leader epochs never decrease; each append also updates the producer table and
 //! the aborted transactions, on followers too.
-//! *Not here*: checking a producer's batch (`batch::produced`) and its sequence numbers (`producers`): the caller does
-//! that first.
+//! *Not here*: checking a producer's batch (`records::batch::produced`) and its sequence numbers (`producers`): the
+//! caller does that first.
 
 use model::LeaderEpoch;
 use records::batch::{self, BatchError, BatchHeader};

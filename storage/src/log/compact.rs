@@ -2,8 +2,8 @@
 //!
 //! *Which core*: the log's; batches are decoded and encoded on another thread.
 //! *Invariants*: only segments below the last stable offset and the recovery point are compacted, never the active one.
-//! Records keep their offsets: an empty batch (`batch::empty`) covers a range whose records are removed. A new segment
-//! replaces old ones only once it is complete and durable, and then in one step (`replace`).
+//! Records keep their offsets: an empty batch (`records::batch::empty`) covers a range whose records are removed. A new
+//! segment replaces old ones only once it is complete and durable, and then in one step (`replace`).
 //! *Not here*: when a log is compacted, and how fast (`plan`, and the shard); which records stay (`filter`).
 //!
 //! ```text

@@ -3,7 +3,7 @@
 //! *Which core*: the log's.
 //! *Invariants*: a changed limit applies from the next append or step of maintenance on; existing segments are not
 //! rewritten.
-//! *Not here*: Kafka's names and defaults (the server's config).
+//! *Not here*: Kafka's names and defaults (the crate `config`).
 
 use model::injected::LogFaults;
 

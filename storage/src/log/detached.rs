@@ -1,5 +1,5 @@
-//! A log that no checkpoint and no epoch journal describes, because it is set aside: what it holds, and how it gets ready
-//! to be opened as another partition.
+//! Inspects a log that was set aside, and prepares it to be opened as another partition. No checkpoint and no epoch
+//! journal describes such a log.
 //!
 //! *Which core*: any; nothing else may use the directory meanwhile.
 

@@ -1,4 +1,4 @@
-//! The sizes and ages of a log's segments, for decisions that are made outside the log.
+//! Summarizes the sizes and ages of a log's segments, for decisions that are made outside the log, such as tiering.
 
 use std::ops::Range;
 

@@ -1,4 +1,4 @@
-//! The bytes after a log's end: are they the remains of torn writes, or batches that must not be lost?
+//! Examines the bytes after a log's end, to tell the remains of torn writes from batches that must not be lost.
 //!
 //! *Which core*: the log's.
 //! *Not here*: finding the end, and erasing what follows it (recover, truncate).

@@ -1,5 +1,5 @@
-//! A busy log overwrites the files of its deleted segments. Such a write allocates nothing, so its flush needs no commit of
-//! the file system's journal, and all logs of a cycle can share one flush of the device.
+//! Reuses the files of a busy log's deleted segments for new ones. Such a write allocates nothing, so its flush needs
+//! no commit of the file system's journal, and all logs of a cycle can share one flush of the device.
 //!
 //! *Which core*: the log's.
 //! *Invariants*: old bytes follow the last batch only in a file whose name says so. Recovery, truncation and sealing first

@@ -1,4 +1,4 @@
-//! What a broker keeps of a password (RFC 5802): enough to check it, but not to log in with.
+//! A user's SCRAM credential (RFC 5802). It is enough to check the password, but not to log in with.
 
 use std::fmt;
 use std::num::NonZeroU32;

@@ -2,7 +2,8 @@
 //!
 //! *Which core*: any. Pure: time and random bytes are arguments.
 //! *Invariants*: no secret has a `Display`, and none shows in a `Debug` or an error.
-//! *Not here*: cryptography itself (`ring`), files of keys (`keys`), TLS (`net`), which API needs which ACL (`api`).
+//! *Not here*: cryptography itself (`ring`), files of keys (`tls`), TLS streams (`net`), which API needs which ACL
+//! (`api`).
 
 pub mod acl;
 pub mod credential;

@@ -1,4 +1,4 @@
-//! A topic whose deletion can still be undone.
+//! Describes a deleted topic to the operator's commands, for as long as it can be undeleted.
 
 use serde::{Deserialize, Serialize};
 

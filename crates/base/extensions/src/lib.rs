@@ -1,4 +1,4 @@
-//! What brokers and our own commands exchange beyond Kafka's protocol.
+//! Chronik's extensions of Kafka's protocol: the extra data that brokers and our own commands exchange.
 //!
 //! It all travels in tagged fields of Kafka's requests, so it needs their login and ACLs, and other clients skip it.
 //! *Invariants*: a tag never changes its meaning. Ours are far above Kafka's, which count from 0.

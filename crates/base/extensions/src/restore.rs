@@ -1,4 +1,5 @@
-//! What a broker finds in its store for `chronik topic restore`. Ids are written as Kafka's tools write them.
+//! The messages with which `chronik topic restore` asks a broker which topics are in the remote store. Ids are written
+//! as Kafka's tools write them.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

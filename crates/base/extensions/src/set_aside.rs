@@ -1,4 +1,4 @@
-//! What a broker says about the directories that it has set aside, and what an operator can ask it to do with them.
+//! The messages that list, restore and discard set-aside directories: logs that a broker keeps but no longer serves.
 //!
 //! DescribeLogDirs carries the list and AlterReplicaLogDirs the commands, so they need the same ACLs as those.
 

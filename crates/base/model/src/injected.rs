@@ -1,4 +1,4 @@
-//! Deliberate faults, for the simulator to find.
+//! Bugs that tests can switch on, to prove that the simulator finds them.
 //!
 //! *Which core*: any. *Invariants*: no setting turns them on, so a server never has one.
 //! *Why* in the product itself: only a broker with a real fault shows whether the simulator's checkers notice it.

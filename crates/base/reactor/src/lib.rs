@@ -1,4 +1,4 @@
-//! The executors, and everything that they wait for. This is the only crate that uses glommio.
+//! The real executors, one thread each, and their I/O. This is the only crate that uses glommio.
 //!
 //! glommio runs the tasks. All waiting is done in one io_uring of our own: for sockets, files, timers and other
 //! threads. So a single system call submits work and waits for the next event.

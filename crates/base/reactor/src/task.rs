@@ -1,4 +1,4 @@
-//! Tasks.
+//! Spawns tasks on the current executor, and lets them yield.
 
 use futures_lite::future::yield_now;
 

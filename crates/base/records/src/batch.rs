@@ -5,7 +5,7 @@
 //! `partition_leader_epoch`, which the CRC does not cover. If the header's timestamps are wrong or the topic uses
 //! `LogAppendTime`, the broker also updates the timestamp fields and the CRC (`produced`). If the topic requires a
 //! different codec, the batch is rebuilt (`recompress`).
-//! *Not here*: what is inside a batch (`records`, `compression`).
+//! *Not here*: what is inside a batch (the crate's root, `compression`).
 //!
 //! ```text
 //!  0 base_offset i64          16 magic i8                27 base_timestamp i64    51 producer_epoch i16

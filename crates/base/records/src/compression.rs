@@ -3,7 +3,7 @@
 //! *Which core*: any thread where it does not block a shard's other tasks, because 1 MiB takes several milliseconds.
 //! *Invariants*: the output is never larger than the caller's limit, and little more than that is ever allocated,
 //! whatever size the input claims. No input causes a panic.
-//! *Not here*: the format of the records (`records`), decompression piece by piece (`stream`).
+//! *Not here*: the format of the records (the crate's root), decompression piece by piece (`stream`).
 
 mod gzip;
 mod lz4;

@@ -1,10 +1,11 @@
-//! The records within a batch (magic 2).
+//! Kafka's record format (magic 2), as it is on the wire and on disk. `batch` reads, checks and builds record batches,
+//! and `compression` has their codecs. This file reads and writes the records within a batch; `skim` checks records
+//! that arrive in pieces.
 //!
 //! *Which core*: any thread where decompressing a batch does not block other tasks.
 //! *Invariants*: every length is checked against the remaining bytes before it is used; no input causes a panic.
 //! Offsets rise strictly within a batch, and stay within its header's range.
-//! *Not here*: the batch's own header and checksum (`batch`), the codecs (`compression`), records that arrive in
-//! pieces (`skim`).
+//! *Not here*: segments and logs (`storage`), Kafka's requests (`api`).
 //!
 //! ```text
 //! length varint | attributes i8 | timestamp delta varlong | offset delta varint | key | value |

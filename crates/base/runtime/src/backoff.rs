@@ -1,4 +1,4 @@
-//! The pauses between the attempts of something that keeps failing.
+//! Backoff: how long to pause before each retry.
 
 use std::time::Duration;
 

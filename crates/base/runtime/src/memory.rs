@@ -4,7 +4,7 @@
 //! `Rt::unblock`.
 //! *Invariants*: the smallest limit of the process's cgroup and all its parents applies, as in the kernel. A limit that
 //! cannot be read is ignored.
-//! *Not here*: what the memory is used for (the server's `limits`).
+//! *Not here*: what the memory is used for (the crate `limits`).
 //! *Why* our own code: both versions of cgroups are in use, and a container finds its cgroup at the root of a mount or
 //! below it.
 

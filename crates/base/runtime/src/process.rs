@@ -1,4 +1,4 @@
-//! What the executors of a process have in common: limits, processors, signals, and the exit when a task panics.
+//! Sets up the process for its executors: limits, processors, signals, and the exit when a task panics.
 //!
 //! *Which core*: the main thread, before executors start; the panic hook runs on the thread that panics.
 //! *Invariants*: a panic on any executor ends the whole process, with a message that names the executor.

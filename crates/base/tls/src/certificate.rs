@@ -1,4 +1,4 @@
-//! What this crate needs to know of a certificate.
+//! Parses an X.509 certificate into the fields that this crate checks.
 
 use std::net::IpAddr;
 use std::ops::RangeInclusive;

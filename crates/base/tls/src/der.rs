@@ -1,4 +1,4 @@
-//! The little DER that the crates for certificates and key stores do not read or write for us.
+//! Reads and writes the few DER structures that the libraries for certificates and key stores do not cover.
 
 use pkcs8::der::{Encode, Length};
 use x509_parser::asn1_rs::{Any, FromDer};

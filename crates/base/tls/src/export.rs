@@ -1,4 +1,4 @@
-//! The contents of stores as PEM, for libraries that read nothing else.
+//! Converts key stores and trust stores to PEM, for libraries that read nothing else.
 
 use auth::settings::{KeyStore, Secret, TrustStore};
 use rustls::pki_types::PrivateKeyDer;

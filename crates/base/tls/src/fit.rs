@@ -1,4 +1,4 @@
-//! Whether the other end will accept a certificate. The tests are those of a handshake.
+//! Predicts whether the other end of a connection will accept a certificate, with the same checks as a handshake.
 
 use auth::settings::{File, TrustStore};
 use webpki::KeyUsage;

@@ -1,4 +1,5 @@
-//! What can be wrong with stores that have been read, and what follows from it.
+//! The flaws that a readable key store or trust store can have, such as an expired certificate, and which of them keep
+//! a broker from starting.
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Flaw {

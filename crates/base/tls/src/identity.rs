@@ -1,4 +1,4 @@
-//! Makes a key with its chain out of what a key store holds, in any order.
+//! Builds a private key with its certificate chain from the entries of a key store, which may come in any order.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Keys and certificates as people have them, and the TLS configurations that they make.
+//! Loads keys and certificates from files, checks them, and builds the TLS configurations of brokers and clients.
 //!
 //! The content of a file decides how it is read: PEM, DER, PKCS#12 or JKS. Every function here reads files and may derive keys
 //! from passwords, so none belongs on an executor.

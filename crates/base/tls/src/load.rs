@@ -1,5 +1,5 @@
-//! Reads the stores of a broker's listeners, and finds their flaws. Each file is read once, so what is judged is what
-//! is used.
+//! Loads the key stores and trust stores of a broker's listeners, and finds their flaws. Each file is read once, so the
+//! broker uses exactly what was checked.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Why a handshake has failed, and the remedy. "It" is the other end.
+//! Explains why a TLS handshake has failed, and what to do. In the texts, "it" is the other end.
 
 use std::borrow::Cow;
 use std::sync::Arc;

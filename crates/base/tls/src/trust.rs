@@ -1,4 +1,4 @@
-//! The certificates that are trusted. Each admits itself; only a CA's admits those that it has signed.
+//! The certificates of a trust store. Each admits itself; only a CA's also admits those that it has signed.
 
 use auth::settings::TrustStore;
 use rustls::pki_types::TrustAnchor;

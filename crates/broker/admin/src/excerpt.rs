@@ -1,4 +1,4 @@
-//! What keeps reports and pages small: some rows of a long table, and the beginning of a long name. Pure.
+//! Shortens long tables and long names, to keep reports and the status page small. Pure.
 
 use std::borrow::Cow;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};

@@ -1,4 +1,4 @@
-//! The one layer in front of all routes: it demands HTTPS and a password, where the settings do.
+//! The middleware in front of all admin routes: it demands HTTPS and a password if the settings require them.
 //!
 //! *Invariants*: a route is protected unless it is one of the probes. These need neither, so that a supervisor's checks
 //! work unchanged on a protected port; they tell only the broker's state.

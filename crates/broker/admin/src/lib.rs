@@ -1,9 +1,11 @@
-//! The admin listener: metrics, health, and a status page.
+//! The broker's HTTP listener for operators. It serves metrics, health probes and a status page (`page`), which joins a
+//! `report` from each broker. `bounded` limits its connections, and `guard` demands HTTPS and passwords.
 //!
 //! *Which core*: a thread of its own, unpinned, with a runtime of its own; nothing here may run on an executor.
 //! *Invariants*: it reads atomics, and only the page of a group waits for a shard, briefly; connections are bounded in
 //! number and age.
-//! *Not here*: what the numbers mean (`metrics`). It asks for no password by default, so it then binds to loopback.
+//! *Not here*: what the numbers mean (`metrics`). The listener asks for no password by default, so it then binds to
+//! loopback.
 
 #![cfg_attr(not(test), warn(clippy::disallowed_methods))]
 

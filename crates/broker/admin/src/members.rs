@@ -1,4 +1,5 @@
-//! The troubles of the metadata group: voters that fall short of their goal, and `--peers` that lead nowhere. Pure.
+//! Finds troubles of the metadata group for the status page: voters that fall short of their goal, and wrong entries in
+//! `--peers`. Pure.
 
 use config::cluster::ClusterConfig;
 use extensions::trouble::{Kind, Trouble};

@@ -1,4 +1,5 @@
-//! A broker's part of the status page: what only this broker knows. The page of any broker asks all others for theirs.
+//! The report that each broker contributes to the status page: the facts that only it knows. The broker that serves the
+//! page asks all others for their reports.
 //!
 //! *Which core*: the admin thread. *Invariants*: a report's size depends on the rows that the page shows, not on the
 //! number of topics or groups. Fields may come and go between builds, so each has a default.

@@ -1,4 +1,5 @@
-//! Finds the shard that a connection mostly calls, with one counter however many shards there are. Pure.
+//! Finds the shard that gets most of a connection's requests, so that the connection can move there. It needs one
+//! counter, however many shards there are. Pure.
 
 use std::cell::Cell;
 

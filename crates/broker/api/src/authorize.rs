@@ -1,5 +1,5 @@
-//! Which ACLs each API needs. A rule stands around its handler: it takes the parts that are denied out of the request,
-//! lets the handler serve the rest, and completes the response.
+//! Checks each request against the ACLs. Every API has a rule that wraps its handler: the rule takes the denied parts
+//! out of the request, lets the handler serve the rest, and completes the response.
 //!
 //! *Invariants*: [`serve`] is the only way to decode a request, and takes only requests with a rule. A rule decides before
 //! the handler looks for a resource, waits or creates anything, so a hidden name and a missing one get the same error.

@@ -3,7 +3,7 @@
 //!
 //! *Which core*: one per shard executor.
 //! *Invariants*: one message per shard for each step of a request.
-//! *Not here*: Kafka's wire structs (`api`), partitions (`shard`).
+//! *Not here*: Kafka's wire structs (the handlers), partitions (`shard`).
 
 mod batch_checks;
 mod fetch_sessions;

@@ -3,7 +3,7 @@
 //! *Which core*: the shard that got the connection from the acceptor, until it `moves`.
 //! *Invariants*: responses are sent in request order; a body is read only once it fits the memory budgets; requests in
 //! flight are bounded, so the broker stops reading from a client that does not read its responses.
-//! *Not here*: what a request means (`api`).
+//! *Not here*: what a request means (`dispatch` and the handlers).
 //! *Why* two tasks: the reader dispatches produce requests while earlier ones are still being flushed. Kafka handles
 //! one request at a time per connection.
 

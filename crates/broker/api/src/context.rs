@@ -1,4 +1,4 @@
-//! What a handler knows besides the body of its request.
+//! The context that a handler gets beside the body of its request: the broker, the header and the client's session.
 
 use std::cell::Cell;
 use std::rc::Rc;

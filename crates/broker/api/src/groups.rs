@@ -1,4 +1,5 @@
-//! Shared by the APIs of consumer groups: finds and calls a group's coordinator.
+//! The APIs of consumer groups, one submodule each. This file has what they share: it finds and calls a group's
+//! coordinator.
 //!
 //! *Behaviour*: the coordinator of a group is the leader of one partition of `__consumer_offsets`, chosen by Kafka's
 //! hash of the group id. Any other broker answers NOT_COORDINATOR, and clients send FindCoordinator again.

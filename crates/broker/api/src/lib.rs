@@ -1,10 +1,24 @@
-//! Kafka's APIs, one file each: decode the request, ask the shards or the metadata core, encode the response.
+//! Serves Kafka's clients: reads requests from their connections, asks the shards or the metadata core, and writes the
+//! responses.
 //!
 //! *Which core*: the shard that owns the connection.
 //! *Invariants*: the broker advertises exactly the APIs that it implements: both come from the rows of `apis!`. Kafka's
-//! wire structs are not used below this module. A request's lengths are checked against its size before it is decoded.
-//! A request can be decoded only through its rule of authorization, so an API without one does not compile.
-//! *Not here*: sockets, order of responses (`connection`), partitions (`shard`).
+//! wire structs are not used in the broker's other crates. A request's lengths are checked against its size before it
+//! is decoded. A request can be decoded only through its rule of authorization, so an API without one does not compile.
+//! *Not here*: accepting connections (the server), partitions (`shard`).
+//!
+//! ```text
+//! clients                         the entry point for the server
+//! connection, session, affinity   a client's socket and state, the order of its responses, its move to another shard
+//! this file, context              the table of APIs, and the dispatch of a request to its handler
+//! authorize, throttle, memory     the ACLs, quotas and memory budgets that apply to a request
+//! records, groups, transactions   the handlers of those APIs, one file for each
+//! topics, configs, cluster        the handlers of the admin APIs
+//! access                          the handlers of logins, ACLs, users and quotas
+//! broker                          the handlers' way to the shards and the metadata core
+//! wire, tags                      versions, error codes and encoding; Chronik's own tagged fields
+//! log_levels                      the levels of the process's log, which clients can change
+//! ```
 
 #![cfg_attr(not(test), warn(clippy::disallowed_methods))]
 

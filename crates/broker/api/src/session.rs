@@ -1,4 +1,4 @@
-//! What is known about the client of a connection, for its requests and for log lines.
+//! The state of a connection's client, such as its address and login, for the handlers and for log lines.
 
 use std::cell::{Cell, OnceCell};
 use std::fmt;

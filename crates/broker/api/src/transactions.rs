@@ -1,4 +1,5 @@
-//! Shared by the APIs of transactions: finds and calls the coordinator of a transactional id.
+//! The APIs of transactions, one submodule each. This file has what they share: it finds and calls the coordinator of a
+//! transactional id.
 //!
 //! *Behaviour*: the coordinator is the leader of one partition of `__transaction_state`, chosen by the same hash as a
 //! group's. Any other broker answers NOT_COORDINATOR, and clients send FindCoordinator again.

@@ -1,5 +1,5 @@
-//! What makes brokers a cluster: their connections (`peer`), and the raft group that agrees on changes of the metadata.
-//! Each change produces a new image, and every shard receives the image.
+//! Joins brokers into a cluster: their connections (`peer`), and the raft group that agrees on changes of the metadata.
+//! Each change produces a new image of the metadata, and every shard receives that image.
 //!
 //! *Which core*: metadata; images are read on every core.
 //! *Invariants*: nothing else stores this metadata; a request is answered only after its change is committed, applied,

@@ -1,4 +1,4 @@
-//! Settings that are valid one by one, but not together.
+//! Finds settings that are valid one by one, but not together.
 //!
 //! *Which core*: the main thread, once.
 //! *Invariants*: a combination is refused only if it cannot work. One that works in some setup, or in part, is a

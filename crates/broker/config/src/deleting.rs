@@ -1,4 +1,5 @@
-//! The broker settings that delete are the cluster's. Where brokers differ, the value that keeps most is in force on all.
+//! Combines the brokers' settings that delete data, such as retention. Where brokers differ, the value that keeps most
+//! is in force on all.
 //!
 //! *Which core*: any.
 //! *Invariants*: a broker that is down still counts, with the values that it last declared. This broker counts with the

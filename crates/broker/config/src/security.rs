@@ -2,7 +2,7 @@
 //!
 //! *Invariants*: clients can change only the limits on connections, so no client can make the broker read a file or a
 //! URL. A broker without these settings has one listener, `PLAINTEXT`, and protects nothing.
-//! *Not here*: reading the files that they name (`keys`, the server).
+//! *Not here*: reading the files that they name (the crates `tls` and `security`).
 
 mod listeners;
 mod scope;

@@ -1,4 +1,6 @@
-//! The bounds of connections, requests and shards, each with its reason. The other crates have their own `limits`.
+//! The bounds of connections, requests and shards, each with its reason. This file has the constants. `memory`,
+//! `growth` and `descriptors` divide the machine's resources; `allowance` and `log_limit` limit rates. Lower crates
+//! have their own `limits` modules.
 //!
 //! *Which core*: any. *Not here*: what the operator can set (`config`), and bounds of Kafka's protocol. The memory
 //! budgets in this file are upper limits. [`ShardMemory`] derives the actual ones from the available memory.

@@ -1,4 +1,4 @@
-//! What passes between the admin thread and the executors. Neither blocks the other, and every queue is bounded.
+//! The queues between the admin thread and the executors. Neither side blocks the other, and every queue is bounded.
 
 use std::sync::Arc;
 

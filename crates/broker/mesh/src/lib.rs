@@ -1,11 +1,12 @@
-//! Calls between executors. Each executor has one inbox, a lock-free queue to which all others send. Each call is
-//! numbered and gets one reply.
+//! Communication between executors. Each executor has one inbox, a lock-free queue to which all others send. Each call
+//! is numbered and gets one reply.
 //!
 //! *Which core*: each executor has its own [`Mesh`].
 //! *Invariants*: messages between two executors keep their order. Callers limit their outstanding calls, which bounds
 //! the inboxes: a connection has one request in progress at a time, except for produce requests, which hold their part
 //! of a memory budget until the reply.
-//! *Not here*: the calls themselves (`message`).
+//! *Modules*: `message` defines the calls, `meter` charges their time to a client's quota, and `admin_link` connects
+//! the executors to the admin thread.
 //! *Why* not a queue for each pair of executors: memory and tasks would grow with the square of the cores.
 
 #![cfg_attr(not(test), warn(clippy::disallowed_methods))]

@@ -2,7 +2,7 @@
 //!
 //! *Which core*: made on one executor, consumed on another; all of it is `Send` and owned.
 //! *Invariants*: one message per shard for each step of a request, never one per partition.
-//! *Not here*: Kafka's wire structs (they stop at `api`), and how messages travel (`mesh`).
+//! *Not here*: Kafka's wire structs (they stop at `api`), and how messages travel (the crate's root).
 
 mod directories;
 mod imports;
@@ -341,7 +341,7 @@ pub struct ClientConnection {
     pub accepted: net::stream::Accepted,
     /// An index into the listeners of the settings.
     pub listener: usize,
-    /// What it brings from its former shard, which only `connection` can read. `None` for a new connection.
+    /// What it brings from its former shard, which only `api::connection` can read. `None` for a new connection.
     pub moving: Option<Box<dyn std::any::Any + Send>>,
 }
 

@@ -1,4 +1,4 @@
-//! How much the metrics page shows.
+//! The size limits of the metrics page.
 
 /// Longer group ids are shortened on the metrics page, where each of the group's series repeats the id.
 pub(crate) const GROUP_ID_SHOWN_BYTES_MAX: usize = 256;

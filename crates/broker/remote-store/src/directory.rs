@@ -1,4 +1,4 @@
-//! A directory as a store. Several brokers may share it, as over NFS.
+//! An object store in a directory. Several brokers may share it, as over NFS.
 //!
 //! *Which core*: none; all calls block.
 //! *Invariants*: a file gets its key only after it is flushed. Until then it lies in the root under a hidden name, so
@@ -19,11 +19,11 @@ use crate::{Change, NAMES_MAX, Part, StoreError, sizes, span};
 
 /// The file by which the operator declares a directory to be a store.
 pub const MARKER: &str = "chronik-store";
-/// How the names of unfinished files begin.
+/// The prefix of the names of unfinished files.
 const PARTIAL: &str = ".chronik-partial-";
 /// Unfinished files are removed at this age. If a clock is wrong, a put in progress fails and nothing is lost.
 const PARTIAL_AGE_MAX: Duration = Duration::from_secs(3600);
-/// How often a put creates its folders, which a concurrent delete removes while they are empty.
+/// How many times a put tries to create its folders: a concurrent delete removes them while they are empty.
 const RENAMES_MAX: usize = 16;
 
 pub(crate) struct Directory {
@@ -87,7 +87,7 @@ impl Directory {
             _ = (fs::remove_file(&partial), self.prune(path));
             return Err(error);
         }
-        // Also the folders that existed: the put that created them may not have flushed them yet.
+        // Flush the folders that existed too: the put that created them may not have flushed them yet.
         self.folders_above(path).chain([self.root.as_path()]).try_for_each(flush)
     }
 
@@ -118,7 +118,7 @@ impl Directory {
         if_present(flush(kept.unwrap_or(&self.root))).map(drop)
     }
 
-    /// Innermost first, without the root.
+    /// The folders that contain `path`, innermost first, without the root.
     fn folders_above<'a>(&'a self, path: &'a Path) -> impl Iterator<Item = &'a Path> {
         path.ancestors().skip(1).take_while(|folder| *folder != self.root)
     }
@@ -169,7 +169,7 @@ fn flush(folder: &Path) -> io::Result<()> {
     File::open(folder)?.sync_all()
 }
 
-/// As in S3, an object and a folder of the same name are different things.
+/// Maps a missing path to `None`. As in S3, a folder does not count as an object of the same name, or the reverse.
 fn if_present<T>(done: io::Result<T>) -> io::Result<Option<T>> {
     let absent = [ErrorKind::NotFound, ErrorKind::NotADirectory, ErrorKind::IsADirectory];
     done.map(Some).or_else(|error| if absent.contains(&error.kind()) { Ok(None) } else { Err(error) })

@@ -1,4 +1,4 @@
-//! An object store: S3, a directory, or a simulated one.
+//! The client of the object store for tiered records and archived metadata: S3, a directory, or a simulated store.
 //!
 //! *Which core*: any executor asks; the real stores work on threads of their own.
 //! *Invariants*: every request ends within a time limit. A put or delete that failed or was dropped may still take
@@ -36,7 +36,7 @@ enum Part {
     Whole {
         bytes_max: u64,
     },
-    /// A piece between each two positions.
+    /// One piece between each two adjacent byte positions.
     Pieces(Vec<u64>),
 }
 
@@ -136,7 +136,7 @@ fn sizes(positions: &[u64]) -> impl Iterator<Item = usize> {
     positions.windows(2).map(|pair| (pair[1] - pair[0]) as usize)
 }
 
-/// Keys may come from objects in the store, and must not lead out of it.
+/// Refuses a key that could lead out of the store. Keys may come from stored objects, so they are not trusted.
 fn check_key(key: &str) -> Result<(), StoreError> {
     if key.split('/').all(is_name) { Ok(()) } else { Err(StoreError::InvalidKey(key.to_owned())) }
 }

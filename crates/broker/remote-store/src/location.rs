@@ -1,4 +1,4 @@
-//! The URLs of stores.
+//! Parses the URL that names a store.
 
 use std::path::PathBuf;
 

@@ -22,7 +22,7 @@ use crate::{Change, Part, StoreError};
 const S3_REQUESTS_MAX: usize = 128;
 /// The same for a directory, where each takes a thread.
 const DIRECTORY_REQUESTS_MAX: usize = 16;
-/// The threads give way to the executors, whose processors they share, but not so far that they starve.
+/// The store's threads have a lower priority than the executors, whose processors they share, but do not starve.
 const NICENESS: i32 = 5;
 
 #[derive(Clone)]

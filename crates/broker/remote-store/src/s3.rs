@@ -1,4 +1,4 @@
-//! S3, and what speaks like it, through `object_store`.
+//! An object store in S3 or a compatible service, through the crate `object_store`.
 //!
 //! *Which core*: the store's own threads.
 //! *Invariants*: the library's retries end before a request's time limit, so that the caller gets the library's last
@@ -60,7 +60,7 @@ impl S3 {
             let mut piece = Vec::with_capacity(size);
             while piece.len() < size {
                 if arrived.is_empty() {
-                    // The client reuses its buffer only if nothing refers to it.
+                    // Drop the chunk now: the HTTP client reuses its buffer only if nothing refers to it.
                     drop(arrived);
                     arrived =
                         body.try_next().await.map_err(failed)?.ok_or_else(|| StoreError::TooShort(key.to_owned()))?;
@@ -69,7 +69,7 @@ impl S3 {
             }
             pieces.push(piece.into());
         }
-        // The connection is reused only after the end of the body.
+        // Read to the end of the body, so that the connection can be reused.
         body.try_next().await.map(|_| pieces).map_err(failed)
     }
 
@@ -83,7 +83,7 @@ impl S3 {
             let page = page.map_err(|error| self.account.explain(folder, &error))?;
             let children =
                 page.result.objects.iter().map(|object| &object.location).chain(&page.result.common_prefixes);
-            // Consoles create an empty object for the folder itself.
+            // Skip the folder itself, for which web consoles create an empty object.
             names.extend(children.filter(|child| **child != path).filter_map(Path::filename).map(str::to_owned));
             page_token = page.page_token.filter(|token| !token.is_empty());
             if page_token.is_none() || names.len() > NAMES_MAX {

@@ -28,7 +28,7 @@ pub struct Faults {
     pub is_down: bool,
     /// Requests fail without effect, after [`TIME_LIMIT`].
     pub is_frozen: bool,
-    /// Requests that fail. Of a folder to delete, they may remove a part.
+    /// Requests that fail. A failed deletion of a folder may still remove a part of it.
     pub failed_percent: u64,
     /// Puts and deletes that take effect, and then fail.
     pub lost_answer_percent: u64,
@@ -179,7 +179,7 @@ impl Attached {
         Ok(faults)
     }
 
-    /// The way to the store, or back.
+    /// Simulates the trip to the store, or back.
     async fn travel(&self, faults: &Faults, fails: bool) -> Result<(), StoreError> {
         self.rt.sleep(self.up_to(DELAY_MAX + faults.slow_by / 2)).await;
         if fails { Err(StoreError::failed("the simulated store failed", "try again")) } else { Ok(()) }

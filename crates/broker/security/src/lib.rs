@@ -1,10 +1,10 @@
-//! What all threads share to admit clients: keys and users from files, keys for tokens, the allowances of quotas, and the
-//! audit log.
+//! The security state that all threads of a broker share: keys and users from files (`stores`, `reload`), keys for
+//! tokens (`jwks`), the usage of quotas (`allowances`), and the audit log (`audit`).
 //!
 //! *Which core*: any. Files are read, and the log is written, on threads of their own.
 //! *Invariants*: a broker without the settings of security starts no thread here. No secret is logged.
-//! *Not here*: the logic of SASL and ACLs (the crate `security`), logins (`connection`, `api::login`), the rule of each
-//! API (`api::authorize`).
+//! *Not here*: the logic of SASL and ACLs (the crate `auth`), logins (`api::connection`, `api::access::login`), the
+//! rule of each API (`api::authorize`).
 
 #![cfg_attr(not(test), warn(clippy::disallowed_methods))]
 

@@ -1,4 +1,4 @@
-//! Loads the stores again when their files change.
+//! Reloads keys, certificates and users when their files change.
 //!
 //! *Which core*: a thread of its own.
 //! *Invariants*: files that are refused leave the earlier value in place. Open connections are not affected.

@@ -1,4 +1,4 @@
-//! The keys and users that a broker has from files.
+//! Loads and holds the keys, certificates and users that a broker reads from files.
 //!
 //! *Which core*: none; the main thread and that of `reload` read files, and any thread takes the present value without a lock.
 //! *Invariants*: a start, a reload and `check` load and judge each store with the same function. [`FlawKind`] says what

@@ -1,4 +1,4 @@
-//! Work that is due by the clock: checkpoints, metrics, retention and compaction.
+//! A shard's periodic work: checkpoints, metrics, retention and compaction.
 //!
 //! *Invariants*: an idle shard only checks its clock now and then.
 

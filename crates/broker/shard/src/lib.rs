@@ -1,7 +1,8 @@
-//! A shard: one core, its partitions, and the tasks that work on them.
+//! The partitions of one core, called a shard: it stores and replicates them, serves their reads and writes, and runs
+//! the coordinators of groups and transactions.
 //!
 //! *Which core*: its own executor; nothing here is shared with another.
-//! *Not here*: Kafka's wire structs (`api`), sockets of clients (`connection`), files (`storage`).
+//! *Not here*: Kafka's wire structs and the sockets of clients (`api`), files (`storage`).
 //! *Why* [`Shard::start`] and [`Shard::stop`] box their futures: an `async fn` is compiled in the crate that awaits it.
 //!
 //! A shard is made of parts. Each has private state, and may use only parts from lower rows:

@@ -2,7 +2,7 @@
 //!
 //! *Invariants*: a replica is opened only in the directory that the metadata core has recorded for it. Without a
 //! record, that is the directory with the metadata.
-//! *Not here*: choosing directories (`server::metadata_core::directories`).
+//! *Not here*: choosing directories (the server's `disks`).
 
 use std::cell::RefCell;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! Work that is left for one task.
+//! A queue in which other parts of the shard leave work for one task.
 
 use std::cell::RefCell;
 

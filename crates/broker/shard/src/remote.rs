@@ -1,4 +1,4 @@
-//! A shard's way to the store of tiered topics: its memory, caches and rate limits.
+//! A shard's access to the remote store of tiered topics, with the memory budget, caches and rate limits for it.
 //!
 //! *Not here*: reads for clients (`reads::tiered`), uploads and removals (`tiering`).
 
@@ -22,12 +22,12 @@ use blocks::Blocks;
 pub(super) use blocks::{Claim, Need};
 use throttle::Throttle;
 
-/// A request to the store takes about as long to begin as to send this much.
+/// The size of a block. Starting a request to the store takes about as long as sending this many bytes.
 const BLOCK_BYTES_MAX: usize = 1 << 20;
 const PAGE_ENTRIES_MAX: usize = 256;
-/// Fetches of further offsets return nothing.
+/// Maximum number of entries in `Remote::wanted`. Beyond it, fetches of further offsets return nothing.
 pub(super) const WANTED_MAX: usize = 1024;
-/// A store that is down fails for all partitions at once.
+/// Minimum time between two warnings, because a store that is down fails for all partitions at once.
 const LOGGED_EVERY: Duration = Duration::from_secs(10);
 
 pub(crate) struct Remote {
@@ -39,7 +39,7 @@ pub(crate) struct Remote {
     /// Limits the searches through lists, each of which holds a list that the cache may not have room for.
     pub(super) searches: Budget,
     pub(super) upload_memory: Budget,
-    /// Held by the upload that reads or pauses, so that the pacer's share is that of all together.
+    /// Held by an upload while it reads or pauses, so that all uploads together keep to the pacer's share.
     pub(super) upload_turn: Budget,
     pub(super) upload_rate: Throttle,
     pub(super) download_rate: Throttle,
@@ -81,7 +81,7 @@ impl Remote {
         (self.bytes_max / 32).min(BLOCK_BYTES_MAX)
     }
 
-    /// How many blocks a consumer may have downloaded ahead, so that the others have as many.
+    /// How many blocks may be downloaded ahead for one consumer. All consumers get the same share.
     pub(super) fn blocks_per_reader(&self) -> usize {
         self.blocks.share().max(self.block_bytes()).min(self.download_rate.spare_bytes(&self.cx)) / self.block_bytes()
     }
@@ -107,8 +107,8 @@ impl Remote {
         Ok(Folder::new(self.cx.store.clone().ok_or(TierError::NoStore)?, self.lists.clone(), topic, id.partition))
     }
 
-    /// Nothing is written or removed while the brokers name different stores: one of them may be a copy, and the others
-    /// would never see what it gets.
+    /// Fails if another broker names a different store. Nothing is written or removed then: one store may be a copy,
+    /// and the other brokers would never see what is written to it.
     pub(super) fn check_store(&self) -> Result<(), TierError> {
         let (image, ours) = (self.cx.image(), self.cx.config.declared().remove(STORE).ok_or(TierError::NoStore)?);
         image.brokers().keys().try_for_each(|broker| {

@@ -1,5 +1,5 @@
-//! The state of replication streams at their two ends: what must be sent next. Replicas queue work here, and the
-//! tasks in `lead` and `follow` carry it out.
+//! The send queues of the replication streams, on the leader's end and on the follower's. Replicas queue work here, and
+//! the tasks in `lead` and `follow` carry it out.
 
 pub(super) mod to_follower;
 pub(super) mod to_leader;

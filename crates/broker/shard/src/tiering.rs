@@ -1,4 +1,5 @@
-//! What the leaders of tiered partitions do regularly: retention, uploads and sweeps (`docs/internals/tiering.md`).
+//! Runs tiered storage for the partitions that this shard leads: applies retention, uploads segments, and sweeps unused
+//! objects from the store (`docs/internals/tiering.md`).
 //!
 //! *Invariants*: the check of all partitions never waits for the store, so disks are freed during an outage too. It
 //! queues the work that needs the store, and a partition has one such job at a time. Nothing waits for a job.
@@ -30,10 +31,10 @@ use super::replicas::{Leading, LocalReplica, Replicas};
 use job::{Failure, Job};
 
 const JOBS_AT_ONCE: usize = 4;
-/// Their commits share a request to the controller.
+/// Partitions that are checked together. Their commits share one request to the controller.
 const CHECKS_AT_ONCE: usize = 256;
 const LOGS_MAINTAINED_AT_ONCE: usize = 4;
-/// How long a failed read stays a trouble if no consumer tries again.
+/// How long a failed read is shown as a trouble if no consumer tries again.
 const READ_ERROR_SHOWN: Duration = Duration::from_secs(120);
 const PAUSE_AFTER_FAILURE_MAX: Duration = Duration::from_secs(1);
 const PAUSE_DOUBLINGS_MAX: u32 = 8;
@@ -80,7 +81,7 @@ impl Tiering {
         self.clock.borrow_mut().read(self.cx.rt.now(), self.cx.rt.wall_ms())
     }
 
-    /// The deletion delay has passed for what happened up to this time.
+    /// The latest time for which the deletion delay has passed.
     fn delayed_ms(&self) -> i64 {
         if self.has_awaited_signs() { self.now_ms().saturating_sub(self.delay_ms()) } else { i64::MIN }
     }
@@ -120,7 +121,8 @@ impl Tiering {
         }
     }
 
-    /// A log without producers would otherwise keep its files until the next check of all logs.
+    /// Runs a log's pending maintenance now. An idle log would otherwise keep its files until the next check of all
+    /// logs.
     async fn maintain(&self, id: PartitionId) {
         if self.replicas.table().get(id).is_some_and(|replica| replica.log.has_chores()) {
             self.logs.maintain_at_once(id).await;
@@ -166,8 +168,8 @@ impl Tiering {
         }
     }
 
-    /// What a failed step has uploaded stays in the store for the deletion delay. So each such failure in a row doubles
-    /// the pause before the partition's next step.
+    /// Runs the partition's next step. Each step in a row that uploads and then fails doubles the pause before the
+    /// next, because its objects stay in the store for the deletion delay.
     async fn step(&self, id: PartitionId) -> Result<bool, Failure> {
         let job = Job::of(self, id, self.delayed_ms()).filter(|job| job.is_due() && job.may_begin);
         let Some(job) = job else { return Ok(false) };
@@ -197,7 +199,7 @@ impl Tiering {
             } else {
                 self.busy.borrow_mut().remove(&id);
             }
-            // The other partitions would fail in the same way.
+            // Pause after an error of the store: the other partitions would fail in the same way.
             if let Err(Failure::Tier(TierError::Store(_))) = outcome {
                 self.cx.rt.sleep(self.interval().min(PAUSE_AFTER_FAILURE_MAX)).await;
             }

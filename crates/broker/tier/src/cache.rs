@@ -1,4 +1,4 @@
-//! The lists that a shard has used last.
+//! A shard's LRU cache of the manifests, pages and indexes that it has read from the store.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -20,7 +20,7 @@ struct State {
     bytes_max: usize,
 }
 
-/// For a list's key, and its places in both maps.
+/// The memory that a list is charged for its key, and for its entries in both maps.
 const SLOT_BYTES: usize = 256;
 
 impl ListCache {

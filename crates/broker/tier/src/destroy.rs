@@ -1,4 +1,4 @@
-//! The one way to remove objects from the store. As in [`storage::destroy`], each removal has a reason.
+//! Removes objects from the store; no other code does. As in [`storage::destroy`], each removal has a reason.
 //!
 //! *Invariants*: the committed metadata proves that nothing will refer to the object again. A cluster removes only
 //! what it has written itself, unless an operator says otherwise.
@@ -19,7 +19,7 @@ const REMOVALS_AT_ONCE: usize = 8;
 
 /// The cluster and the topic for which objects are removed.
 pub struct Remover<'a> {
-    /// At least as new as the names: it must know the terms in which they were written.
+    /// Must be at least as new as the objects' names, so that it knows the raft terms in which they were written.
     pub image: &'a Image,
     pub topic: TopicId,
     pub signs: &'a Signs,
@@ -108,7 +108,7 @@ impl Folder {
             }
         }
         names.retain(is_due);
-        // A twin inherits the topic's configs too, so none of them can allow this.
+        // No topic config overrides this check, because a clone of the cluster inherits the configs too.
         if !names.is_empty() {
             by.signs.check(by.image)?;
         }

@@ -13,7 +13,7 @@ use remote_store::Store;
 use crate::{Folder, Kind, ListCache, Name, Origin, TierError};
 
 const PARTITIONS_AT_ONCE: usize = 16;
-/// For the lists of the partitions that are read at once.
+/// The size of the cache for the lists of the partitions that are read at once.
 const CACHE_BYTES: usize = 1 << 20;
 
 /// A topic in the store.
@@ -41,7 +41,8 @@ pub async fn origin(store: &Store, topic: TopicId) -> Result<Option<Origin>, Tie
     Ok(None)
 }
 
-/// Returns `None` if no partition has a manifest. Where several clusters have written, `cluster` comes first.
+/// Finds a topic's tiers. Returns `None` if no partition has a manifest. Where several clusters have written, the
+/// manifests of `cluster` are preferred.
 pub async fn topic(store: &Store, topic: TopicId, cluster: Option<&str>) -> Result<Option<Found>, TierError> {
     let newest = async |(index, folder): (i32, Folder)| {
         let branches = folder.branches().await?;
@@ -71,7 +72,7 @@ async fn partitions(store: &Store, topic: TopicId) -> Result<Vec<(i32, Folder)>,
 }
 
 impl Folder {
-    /// By rising number.
+    /// The names of the folder's manifests, by rising number.
     pub async fn manifests(&self) -> Result<Vec<Name>, TierError> {
         Ok(self.names().await?.into_iter().filter(|name| name.kind == Kind::Manifest).collect())
     }

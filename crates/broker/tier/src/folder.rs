@@ -1,4 +1,4 @@
-//! Reads and writes the objects in a partition's folder.
+//! Reads and writes the objects of one tiered partition, which share a folder in the store.
 
 use std::rc::Rc;
 
@@ -10,7 +10,7 @@ use storage::log::{Block, NewBlock};
 use crate::list::Location;
 use crate::{Entry, Kind, List, ListCache, Name, Place, TierError};
 
-/// Far more than a broker writes: a list has some thousand entries.
+/// Maximum size of a list that is read. A broker writes far less: a list has a few thousand entries.
 const LIST_BYTES_MAX: u64 = 16 << 20;
 
 pub(crate) const MISSING: &str = "missing from this broker's store";
@@ -64,7 +64,7 @@ impl Folder {
         Folder { store, lists, path: format!("{}/{partition}", topic.0).into() }
     }
 
-    /// In ascending order. Whatever else is in the folder is left alone.
+    /// The names of the folder's objects, in ascending order. Names that no broker would write are ignored.
     pub async fn names(&self) -> Result<Vec<Name>, TierError> {
         let mut names = Vec::from_iter(self.store.list(&self.path).await?.iter().filter_map(|name| Name::parse(name)));
         names.sort_unstable();

@@ -1,4 +1,5 @@
-//! A partition's records in the store: the objects, and the decisions about them (`docs/internals/tiering.md`).
+//! The objects in which tiered storage keeps a partition's older records: their names and formats, searches, retention
+//! and removal. A *tier* is what the metadata holds of those objects. See `docs/internals/tiering.md`.
 //!
 //! *Which core*: any.
 //! *Invariants*: an object never changes, and is checked when it is read. Only `destroy` removes objects.

@@ -1,4 +1,5 @@
-//! Manifests, pages and indexes. All three are lists of entries with rising offsets, and together they form a tree.
+//! The lists that locate a partition's records in the store. A *manifest* lists pages and the newest uploads, a *page*
+//! lists older uploads, and an upload's *index* lists its blocks. All have rising offsets, and together form a tree.
 //!
 //! ```text
 //! manifest -> page -> index of an upload -> block
@@ -61,7 +62,7 @@ pub struct Entry {
     /// -1: no record has a timestamp.
     #[prost(int64, tag = "5")]
     pub max_timestamp: i64,
-    /// The time from which the age counts; at least `max_timestamp`.
+    /// The time from which retention counts the age; at least `max_timestamp`.
     #[prost(int64, tag = "6")]
     pub newest_ms: i64,
     #[prost(int32, tag = "7")]
@@ -84,7 +85,7 @@ pub struct Location {
 }
 
 impl Entry {
-    /// The entry for a list of these entries.
+    /// Summarizes `entries` as one entry, which a higher list uses to refer to them.
     pub(crate) fn over(name: String, entries: &[Entry]) -> Entry {
         let max = |field: fn(&Entry) -> i64| entries.iter().map(field).max().unwrap_or(-1);
         Entry {
@@ -115,7 +116,8 @@ impl List {
         List::decode(intact?.0).ok().filter(|list| list.fits(name))
     }
 
-    /// A search ends because each list names only lower levels, and offsets rise.
+    /// Whether the list is consistent with its name. It must name only lower levels, with rising offsets, so that every
+    /// search ends.
     fn fits(&self, name: Name) -> bool {
         let is_valid = |entry: &Entry| {
             let is_lower = match entry.block {

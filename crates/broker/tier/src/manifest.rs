@@ -1,4 +1,4 @@
-//! Makes a partition's next manifest.
+//! Builds and stores a partition's next manifest, the object that lists its uploads.
 //!
 //! *Invariants*: a page is never written again. It may name deleted uploads, so every reader goes by the manifest's
 //! start. The manifest's entry for the page counts only the others.
@@ -24,16 +24,16 @@ impl Folder {
         Ok(manifest)
     }
 
-    /// All of a manifest's uploads as one entry, with the name of the last. The index of the next upload keeps it, so
-    /// the committed uploads form a chain, which has no failed attempt and no upload of another cluster.
+    /// Summarizes all of a manifest's uploads as one entry, named after the last. The index of the next upload stores
+    /// that entry, so the committed uploads form a chain without failed attempts or uploads of other clusters.
     pub async fn preceding(&self, manifest: &List) -> Result<Option<Box<Entry>>, TierError> {
         let Some(last) = manifest.entries.last() else { return Ok(None) };
         let last = self.uploads_in(last, manifest.start_offset).await?.pop();
         Ok(last.map(|last| Box::new(Entry::over(last.name, &manifest.entries))))
     }
 
-    /// Makes the tier's manifest again from the chain of its uploads. Fails unless all are there that retention keeps: a
-    /// store that is only half copied must not lose the rest. The other arguments are as for [`Folder::expire`].
+    /// Rebuilds the tier's manifest from the chain of its uploads. Fails if an upload is missing that retention keeps:
+    /// a store that is only half copied must not lose the rest. The other arguments are as for [`Folder::expire`].
     pub async fn rebuild_manifest(&self, tier: &Tier, limits: Limits, mut later_bytes: u64) -> Result<List, TierError> {
         let missing = |end_offset| TierError::Damaged {
             key: format!("{}/{end_offset}-*.upload", self.path),
@@ -112,11 +112,11 @@ impl Folder {
         }
         let name = writer.name(Kind::Manifest, end_offset);
         self.write_list(name, &manifest).await?;
-        // Replicas will delete records on its word, so it must be readable.
+        // Read the manifest back: replicas will delete their local records because it lists them.
         self.summarize(name).await.map(Some)
     }
 
-    /// What a tier says of a manifest.
+    /// Reads a manifest, and returns the summary that the metadata keeps of it.
     pub async fn summarize(&self, name: Name) -> Result<Stored, TierError> {
         let manifest = self.read_list(&name.to_string()).await?;
         let all = Entry::over(name.to_string(), &manifest.entries);

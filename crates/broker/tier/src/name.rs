@@ -1,4 +1,4 @@
-//! The names in a partition's folder. A name alone tells which cluster may remove its object, and when.
+//! The names of a partition's objects in the store. A name alone tells which cluster may remove its object, and when.
 //!
 //! ```text
 //! END_OFFSET-NUMBER-OWNER-TERM-INDEX-RANDOM.KIND      the first two are decimal, the next four hexadecimal
@@ -10,7 +10,7 @@ use metadata::image::Image;
 use model::TopicId;
 use ring::digest;
 
-/// In the order of their removal, so that no list outlives what it names.
+/// The kinds of objects, in the order in which they are removed, so that no list outlives what it names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
     Manifest,
@@ -28,7 +28,7 @@ impl Kind {
     }
 }
 
-/// One attempt to change a tier.
+/// Identifies one attempt to change a tier. It is part of the name of each object that the attempt writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Writer {
     /// Higher than the number of the tier with which the attempt began.

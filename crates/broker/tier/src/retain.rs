@@ -1,4 +1,5 @@
-//! What retention can decide from the tier and the leader's log alone, also while the store is down. Pure.
+//! Decides what retention deletes of a tiered partition. It needs only the metadata and the leader's log, so it also
+//! works while the store is down. Pure.
 //!
 //! *Invariants*: no byte counts twice. A segment that is partly uploaded counts only with that part, so an error keeps
 //! records longer.
@@ -6,7 +7,7 @@
 use metadata::image::Tier;
 use storage::log::Outline;
 
-/// Total or local retention, as of one time.
+/// The limits of total or of local retention, and the time at which they are applied.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
     pub ms: Option<i64>,
@@ -15,14 +16,14 @@ pub struct Limits {
 }
 
 impl Limits {
-    /// Whether the oldest records go, if `later_bytes` follow them.
+    /// Whether retention deletes the oldest records, given their newest time and the bytes that follow them.
     pub fn drops(self, newest_ms: i64, later_bytes: u64) -> bool {
         self.ms.is_some_and(|max| self.now_ms.saturating_sub(newest_ms) > max)
             || self.bytes.is_some_and(|max| later_bytes >= max)
     }
 }
 
-/// The start of the partition. It moves only if all uploads go: see [`needs_manifest`].
+/// The partition's start after retention. It moves only if all uploads expire; otherwise see [`needs_manifest`].
 pub fn start_offset(tier: &Tier, log: &Outline, limits: Limits) -> i64 {
     if tier.stored.as_ref().is_some_and(|it| !limits.drops(it.newest_ms, log.bytes_from(tier.end_offset))) {
         return tier.start_offset;

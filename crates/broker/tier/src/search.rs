@@ -1,4 +1,4 @@
-//! Finds blocks by offset and by time.
+//! Finds the block in the store that holds an offset or a timestamp.
 
 use std::ops::Range;
 use std::rc::Rc;
@@ -66,7 +66,7 @@ impl Folder {
                 }
                 Some(entry) => name.clone_from(&entry.name),
                 None if name == manifest => return Ok(None),
-                // The timestamp that led here is that of a deleted record.
+                // The timestamp that led to this list belongs to a deleted record. Search again after the list.
                 None => {
                     offsets.start = list.entries.last().map_or(i64::MAX, |last| last.end_offset);
                     (name, later_timestamp) = (manifest.to_owned(), -1);

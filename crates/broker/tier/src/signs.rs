@@ -1,4 +1,4 @@
-//! Signs of life, by which two clusters notice that they have come from the same disks.
+//! Detects a clone of this cluster that uses the same store. Each cluster leaves *signs* of life there for the other.
 //!
 //! *Why*: a cluster that starts from snapshots of the devices takes itself for the original, and would remove objects
 //! that the original needs. The original may not write to a quiet topic's folder for months. So each cluster regularly

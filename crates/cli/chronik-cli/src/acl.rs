@@ -1,4 +1,4 @@
-//! `chronik acl`: the same flags add ACLs and select them, so `delete` with the flags of an `add` undoes it.
+//! `chronik acl`: manages ACLs. The same flags add and select them, so `delete` with the flags of an `add` undoes it.
 //!
 //! *Invariants*: `delete` names each ACL of its preview exactly, and takes no denial unless it is asked to: that would
 //! give rights.

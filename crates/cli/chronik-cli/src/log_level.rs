@@ -1,4 +1,4 @@
-//! `chronik log-level`: each broker keeps its own levels, so each is asked.
+//! `chronik log-level`: shows and changes the brokers' log levels. Each broker keeps its own, so each is asked.
 
 use clap::builder::{StringValueParser, TypedValueParser};
 use kafka_client::cluster::Cluster;

@@ -1,4 +1,4 @@
-//! A place in a partition as users write it, and the offset that it stands for.
+//! Parses a position in a partition as users write it, and resolves it to an offset.
 
 use std::ops::Range;
 use std::str::FromStr;

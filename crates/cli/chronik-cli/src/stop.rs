@@ -1,4 +1,4 @@
-//! Ctrl-C and its relatives, for the commands that clean up before they end.
+//! Catches Ctrl-C and other stop signals, for the commands that clean up before they end.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -9,7 +9,7 @@
 //! [`group`] builds the requests of a consumer group's member, for any of these layers to send.
 //!
 //! *Invariants*: no secret shows in a `Debug` or an error. Every wait is bounded by the socket's timeouts.
-//! *Not here*: the formats of keys and certificates (`keys`), fetching tokens from an identity provider, Kerberos.
+//! *Not here*: the formats of keys and certificates (`tls`), fetching tokens from an identity provider, Kerberos.
 
 mod client;
 pub mod cluster;

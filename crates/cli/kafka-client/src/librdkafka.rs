@@ -1,4 +1,4 @@
-//! The same settings under librdkafka's names. It cannot read Java's stores, so it gets their contents as PEM.
+//! Translates a client's settings to librdkafka's names. librdkafka cannot read Java's stores, so it gets them as PEM.
 
 use auth::settings::Secret;
 

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use model::ProducerId;
 use records::batch::{self, BatchError, BatchHeader, HEADER_BYTES};
 
-/// The ids of each earlier take-over lie this much higher.
+/// The producer ids of each earlier take-over are higher by this amount.
 const TAKE_OVER_STEP: i64 = 1 << 56;
 
 /// The id that a producer of the source has in the copy.

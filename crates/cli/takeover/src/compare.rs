@@ -14,7 +14,7 @@ use records::Records;
 use crate::batches::{Aborts, whole};
 
 const DECOMPRESSED_BYTES_MAX: usize = 256 << 20;
-/// The most keys that are followed. Each takes up to 100 bytes.
+/// Maximum number of keys that a comparison tracks. Each takes up to 100 bytes.
 const KEYS_MAX: usize = 1 << 20;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,7 +46,7 @@ pub struct Report {
     pub equal: u64,
     pub differences: u64,
     pub first_difference: Option<(i64, Difference)>,
-    /// Values that one side lacks, and whose keys there was no room to follow.
+    /// Values that one side lacks, and that were not checked because there was no room to track their keys.
     pub unchecked: u64,
 }
 
@@ -94,7 +94,7 @@ impl Comparison {
         open.map(|(side, unread)| (side, unread.start)).min_by_key(|(_, offset)| *offset)
     }
 
-    /// Returns whether the response has brought the comparison forward.
+    /// Returns whether the response has advanced the comparison.
     pub fn on_fetched(&mut self, side: Side, fetched: Fetched<'_>) -> Result<bool, String> {
         let (reader, hasher) = (&mut self.readers[side as usize], FixedState::default());
         let (before, mut aborts) = (reader.unread.start, fetched.aborts);

@@ -1,4 +1,4 @@
-//! Which configs of a source's topic its copy gets.
+//! Decides which configs of a source's topic its copy gets.
 //!
 //! *Invariants*: the copy behaves as the source does, wherever a value comes from there. Only replication and tiering
 //! stay this cluster's own.
@@ -36,7 +36,8 @@ pub struct Taken {
     pub left: BTreeMap<String, String>,
 }
 
-/// `here` has the effective configs of the copy, or the defaults for a new one. `check` refuses what this cluster would.
+/// Chooses the copy's configs. `here` has its effective configs, or the defaults for a new copy. `check` fails for a
+/// value that this cluster would refuse.
 pub fn take(
     source: &SourceConfigs,
     here: &Configs,
@@ -59,7 +60,7 @@ pub fn take(
         match own_matter(name, text, ours).map_or_else(|| check(name, text), |why| Err(why.to_owned())) {
             Err(_) if *origin == Origin::BuiltIn || is_same => {}
             Err(why) => _ = taken.left.insert(name.to_owned(), why),
-            // What the topic has by name must not change with this cluster's defaults.
+            // Copy a config that is set on the topic even if it equals our default, because the default may change.
             Ok(()) if !is_same || (is_new && *origin == Origin::Topic) => {
                 taken.set.insert(name.to_owned(), text.clone());
             }

@@ -1,4 +1,4 @@
-//! When a consumer group's offsets may move to the copy.
+//! Decides when a consumer group's committed offsets may move to the copy.
 //!
 //! *Invariants*: offsets that a group has here are never changed, so nothing can rewind it.
 
@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Group<P> {
     pub members: usize,
-    /// Those that no open transaction can change.
+    /// The committed offsets that no open transaction can change.
     pub offsets: BTreeMap<P, i64>,
 }
 

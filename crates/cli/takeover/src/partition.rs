@@ -99,14 +99,14 @@ pub struct PartitionCopy {
     last: Last,
     /// What `last` will be when the current import has succeeded.
     last_sent: Last,
-    /// `None` while it is in doubt.
+    /// The source's offsets; `None` while they are in doubt.
     source: Option<Range<i64>>,
     source_leader_epoch: i32,
     /// The source's current leader has `last`.
     is_anchored: bool,
     /// The source has been seen to end before the copy.
     was_shorter: bool,
-    /// A fetch below the source's high watermark has had room, and yet brought nothing.
+    /// A fetch below the source's high watermark has returned nothing, although the response had room.
     has_met_gap: bool,
     /// The source's `delete.retention.ms`, if it compacts the topic.
     delete_retention_ms: Option<i64>,
@@ -214,7 +214,7 @@ impl PartitionCopy {
 
     pub fn on_located(&mut self, here: Range<i64>) {
         if here.end < self.here.end {
-            // The lost records are of any age.
+            // The copy has lost records, which may be of any age. So it counts as never having caught up.
             self.caught_up.at_ms = 0;
         }
         if here.end != self.here.end {
@@ -235,7 +235,7 @@ impl PartitionCopy {
         self.here.start = start_offset;
     }
 
-    /// A response without a whole batch says nothing.
+    /// Takes the response to a `Step::Recall`. A response without a whole batch is ignored.
     pub fn on_recalled(&mut self, batches: &[u8]) {
         match whole(batches).next() {
             Some(Ok((header, _))) if header.end_offset() > self.here.end => self.doubt_copy(),
@@ -351,9 +351,10 @@ impl PartitionCopy {
         write_as(id, header, bytes, out)
     }
 
-    /// The source has compacted offsets that the copy lacks. They may have had a tombstone or marker for a copied record.
+    /// Called when the source has compacted offsets that the copy lacks. Fails if the copy is so far behind that they
+    /// may have had a tombstone or marker for a copied record.
     fn check_fresh(&self, fetched: &Fetched<'_>) -> Result<(), Stop> {
-        // That holds also if the topic is no longer compacted.
+        // The copy is stale even if the topic is no longer compacted.
         let is_late = self.caught_up.is_stale(fetched.during_ms.end);
         match is_late && !self.here.is_empty() && !self.faults.ignore_delete_retention {
             true => Err(Stop::Stale(self.here.end)),

@@ -1,4 +1,4 @@
-//! Whether a partition's copy may take its source's place.
+//! Decides whether a partition's copy may be promoted, and so take its source's place.
 //!
 //! *Invariants*: what is unknown blocks. A lag of 0 is never assumed.
 
@@ -19,7 +19,7 @@ pub type Replica = (i32, Option<i64>);
 pub struct Facts {
     pub source: Option<Offsets>,
     pub copy: Option<Offsets>,
-    /// Those of the copy.
+    /// The copy's asynchronous replicas.
     pub asynchronous: Vec<Replica>,
 }
 
@@ -41,7 +41,7 @@ pub enum Blocker {
     OpenInCopy(i64),
     #[error("the copy still has records before offset {0} that Kafka has deleted")]
     Untrimmed(i64),
-    /// The promotion is in the metadata, and could survive a failover that these records do not.
+    /// An asynchronous replica lacks records. A failover to it could keep the promotion, and lose those records.
     #[error("the asynchronous replica on broker {0} lacks records")]
     Asynchronous(i32),
     #[error("Kafka still gets records: stop its producers")]

@@ -1,4 +1,4 @@
-//! How far a topic's take-over has come. All of that is in the copy's configs, so a copier needs no files.
+//! The state of a topic's take-over. It is stored in the copy's configs, so a copier needs no files.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -40,7 +40,7 @@ impl CaughtUp {
         now_ms >= self.stale_from_ms()
     }
 
-    /// What holds for two partitions.
+    /// Combines the values of two partitions: the earlier time and the shorter retention.
     pub fn min(self, other: CaughtUp) -> CaughtUp {
         CaughtUp { at_ms: self.at_ms.min(other.at_ms), ..self.at_most(Some(other.retention_ms)) }
     }

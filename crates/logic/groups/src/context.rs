@@ -1,4 +1,4 @@
-//! What a group needs from the coordinator while it handles one call.
+//! The context in which a group handles one call: the time, the settings, and the buffers for its effects.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

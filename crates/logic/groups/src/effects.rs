@@ -1,4 +1,4 @@
-//! What the coordinator of groups asks of its caller, beside responses and writes.
+//! The notices for operators that the coordinator of groups returns, beside responses and writes.
 
 use std::fmt;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! A group id, and the protocol that is in force for it.
+//! The state of one group id: a classic group or a KIP-848 group, and which of them is in force.
 //!
 //! *Why* both kinds side by side, and not one of two: their records have different keys, so a log can have both for a
 //! while, in any order. Each kind replays its own records, whatever the other one holds.

@@ -1,4 +1,4 @@
-//! What groups are charged for, and the budgets that they are charged to.
+//! Accounts for the memory of groups, and holds them to their budgets.
 //!
 //! *Invariants*: only requests are refused, never records of the log. A request that needs no more memory than its
 //! group has already is never refused.

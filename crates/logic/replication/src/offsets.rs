@@ -1,4 +1,4 @@
-//! The four offsets of a replica, in ascending order.
+//! A replica's four offsets, in ascending order: log start, high watermark, flushed end and log end.
 //!
 //! *Invariants*: the order is checked after every change, in release builds too. A violation is a programming error,
 //! never bad input.

@@ -1,6 +1,6 @@
-//! The probation of a leader that has not been in sync with another leader since its broker started. Its data directory
-//! may have been restored from an older copy, which it cannot tell from its own files. So it compares its log with
-//! those of the other replicas before it serves clients, and steps down for a replica that has more.
+//! Protects records from a leader whose data directory was restored from an older copy, which its own files do not
+//! show. A leader that has not been in sync with another leader since its broker started is on probation: it compares
+//! its log with the other replicas' before it serves clients, and steps down for a replica that has more.
 //!
 //! *Which core*: the leader's shard.
 //! *Invariants*: the successor has every committed record that this leader has; a leader that steps down never serves

@@ -1,4 +1,4 @@
-//! Whose log is believed when a leader and a follower differ: the two rules that decide whether acknowledged records
+//! Decides whose log counts when a leader and a follower differ. These two rules determine whether acknowledged records
 //! survive a restored directory or an unclean election.
 //!
 //! *Which core*: the shard that owns the partition.

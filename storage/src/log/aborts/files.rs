@@ -1,4 +1,4 @@
-//! When a log writes and reads its `.txnindex` files.
+//! Writes and reads a log's `.txnindex` files, which list its aborted transactions.
 //!
 //! *Invariants*: from a log's first transaction on, each segment has such a file, even one without entries. The files
 //! are durable before the producer snapshot that relies on them, and the snapshot says where transactions begin. So a

@@ -1,5 +1,5 @@
-//! Batches without records, which compaction leaves where it removed all records of a batch, and an import where its
-//! source has no batch.
+//! Record batches without records, which keep a log's offsets contiguous. Compaction leaves one where it has removed
+//! all records of a batch. An import writes one where its source has no batch.
 //!
 //! *Invariants*: compaction changes no offset, and the batches of a log still follow each other without a gap. A *gap
 //! batch* stands for a range of offsets whose records are all gone: it is a header with a record count of 0 and without

@@ -1,4 +1,4 @@
-//! Whole batches for a reader, as slices of the buffers of a tail or of the read cache.
+//! Hands whole batches to a reader without copying them: as slices of the buffers of a log's tail or of the read cache.
 //!
 //! *Which core*: any. *Invariants*: they keep at most four times their own size alive.
 

@@ -1,4 +1,4 @@
-//! The blocks of snappy data.
+//! Splits snappy data into its blocks.
 //!
 //! *Why* two forms: under the same codec number, librdkafka writes one raw block, and Java writes the stream format of
 //! xerial's library, which is a header and blocks that each follow their length.

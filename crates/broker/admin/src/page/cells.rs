@@ -1,4 +1,4 @@
-//! What the page's tables are built from: the frame, figures, badges, and links to topics, groups and further rows.
+//! The building blocks of the status page: the frame, figures, badges, and links to topics, groups and more rows.
 
 use maud::{Markup, html};
 use model::BrokerId;

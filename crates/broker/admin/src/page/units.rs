@@ -1,4 +1,4 @@
-//! Numbers as people read them.
+//! Formats numbers and their units for the status page.
 
 /// `12,345`.
 pub(crate) fn number(number: impl ToString) -> String {

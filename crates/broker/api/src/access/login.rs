@@ -1,4 +1,4 @@
-//! How far a connection has come with SASL, and which requests it may send.
+//! The SASL login state of a connection, which decides what requests the client may send.
 //!
 //! *Invariants*: the state changes when a request is read, not when it is answered, so it holds for all later requests.
 //! A login that has expired closes the connection only at the next request: an idle client may still renew it (KIP-368).

@@ -1,4 +1,4 @@
-//! The rules of the APIs that concern the cluster as a whole.
+//! The authorization rules of the APIs that concern the cluster as a whole.
 
 use auth::acl::Operation;
 use kafka_protocol::messages::alter_replica_log_dirs_response::{

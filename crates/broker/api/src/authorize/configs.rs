@@ -1,4 +1,4 @@
-//! The rules of the APIs for configs: those of a topic or group need its ACL, all others the cluster's.
+//! The authorization rules of the APIs for configs: those of a topic or group need its ACL, all others the cluster's.
 //!
 //! Changing the configs of an import also needs Alter on the cluster. A topic's owner could otherwise promote it too early.
 

@@ -1,4 +1,4 @@
-//! The rules of the APIs for the members of groups, and for finding, describing and deleting groups.
+//! The authorization rules of the APIs for the members of groups, and for finding, describing and deleting groups.
 
 use std::collections::BTreeSet;
 

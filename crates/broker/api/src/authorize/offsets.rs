@@ -1,4 +1,4 @@
-//! The rules of the APIs for committed offsets: first the group, then each topic.
+//! The authorization rules of the APIs for committed offsets: first the group, then each topic.
 
 use auth::acl::{Operation, ResourceType};
 use kafka_protocol::messages::offset_commit_request::OffsetCommitRequestTopic;

@@ -1,4 +1,4 @@
-//! The rules of the APIs that write, read, find and delete records.
+//! The authorization rules of the APIs that write, read, find and delete records.
 
 use auth::acl::{Operation, ResourceType};
 use kafka_protocol::messages::delete_records_response::{DeleteRecordsPartitionResult, DeleteRecordsTopicResult};

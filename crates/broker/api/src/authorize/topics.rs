@@ -1,4 +1,4 @@
-//! The rules of the APIs that describe, create, grow and delete topics.
+//! The authorization rules of the APIs that describe, create, grow and delete topics.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! The rules of the APIs that a coordinator of transactions answers: first the transactional id, then what joins it.
+//! The authorization rules of the APIs of transactions: first the transactional id, then the topics or the group.
 
 use std::collections::BTreeSet;
 

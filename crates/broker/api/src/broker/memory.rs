@@ -1,8 +1,8 @@
-//! The budgets that requests take while they are handled, and responses until they are written.
+//! The memory budgets of a shard's requests while they are handled, and of responses until they are written.
 //!
 //! *Invariants*: a request takes `decoded` first, and then either `records` or `responses`. It never waits for a budget
 //! of which it holds a part, so requests cannot deadlock.
-//! *Not here*: what a request is charged (`api::memory`), the bytes of requests as they arrive (`connection::body`).
+//! *Not here*: what a request is charged (`crate::memory`), the bytes of requests as they arrive (`connection::body`).
 
 use limits::ShardMemory;
 use metrics::ShardMetrics;

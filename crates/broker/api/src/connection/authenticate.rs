@@ -1,4 +1,4 @@
-//! What comes before a client's first ordinary request: the TLS handshake, and the login with SASL.
+//! Authenticates a new connection: the TLS handshake and the SASL login, before the first ordinary request.
 //!
 //! *Invariants*: a client that is not known yet gets little: ten seconds, a few small requests one at a time, and a
 //! budget that known clients do not depend on. When too many wait, the oldest is closed, so that connections which stay

@@ -1,4 +1,4 @@
-//! How long a client may hold memory for which other clients wait.
+//! Decides when to disconnect a slow client that holds memory for which other clients wait.
 //!
 //! *Invariants*: a slow client is closed only while another waits for a budget of which it holds a part.
 //! *Why* patience runs out: of a thousand clients that do not read, a budget admits a few at a time. If each got the

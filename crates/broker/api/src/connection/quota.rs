@@ -2,7 +2,7 @@
 //!
 //! *Invariants*: a client that has left does not keep its place among the connections for the rest of a pause,
 //! unless its first produce request waits.
-//! *Not here*: for how long it waits (`api::throttle`).
+//! *Not here*: for how long it waits (`crate::throttle`).
 
 use bytes::Buf;
 use futures_lite::future::{or, pending, yield_now};

@@ -28,7 +28,7 @@ use respond::Listed;
 use round::Round;
 pub(crate) use session::SessionPlace;
 
-/// What a request asks for all its partitions.
+/// The parameters of a fetch that apply to all its partitions.
 struct Terms {
     isolation: Isolation,
     location: Option<Location>,
@@ -49,7 +49,7 @@ pub(crate) async fn run(context: &RequestContext, request: FetchRequest) -> Resu
     context.session.affinity.is_bound.update(|is_bound| is_bound || session.is_some());
     let quota = context.metered_fetch();
     let Some(allowed_bytes) = quota.as_ref().map_or(Some(usize::MAX), Metered::readable_bytes) else {
-        // Clients take an empty response to a full request for a failure, and begin again.
+        // Drop a new session: clients take an empty response to a full request for a failure, and begin again.
         let session_id = place.put_back(session.filter(|session| !session.is_new()));
         quota.inspect(|quota| quota.charge(0));
         let response = FetchResponse::default().with_throttle_time_ms(context.pause_ms());
@@ -57,7 +57,7 @@ pub(crate) async fn run(context: &RequestContext, request: FetchRequest) -> Resu
     };
     let terms = Terms::of(context, &request, allowed_bytes);
     let read = match &mut session {
-        // Boxed, so that the futures of other fetches have no room for it.
+        // Boxed to keep the future small for fetches without a session.
         Some(session) => Box::pin(session.fetch(context, &terms)).await,
         None => {
             wait::read_enough(context, Round::new(context, request.topics), &terms).await.map(|it| (it, Listed::All))
@@ -103,7 +103,7 @@ pub(crate) fn epoch(number: i32) -> Option<LeaderEpoch> {
     (number >= 0).then_some(LeaderEpoch(number))
 }
 
-/// An unknown level counts as the stricter one.
+/// An unknown isolation level counts as `read_committed`, the stricter one.
 pub(crate) fn isolation(level: i8) -> Isolation {
     if level == 0 { Isolation::ReadUncommitted } else { Isolation::ReadCommitted }
 }

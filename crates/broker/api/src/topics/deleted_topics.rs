@@ -1,4 +1,5 @@
-//! How the operator's subcommands reach hidden topics. Kafka has no API for them, so three requests take a tagged field.
+//! Lists, undeletes and purges hidden topics: those that are deleted, but can still be brought back. Kafka has no API
+//! for that, so three requests take a tagged field.
 //!
 //! | request | field | effect |
 //! |---|---|---|

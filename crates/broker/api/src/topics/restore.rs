@@ -1,4 +1,5 @@
-//! How `chronik topic restore` reaches the store. Kafka has no API for it, so two requests take a tagged field.
+//! Serves `chronik topic restore`, which creates a topic from its records in the remote store. Kafka has no API for
+//! that, so two requests take a tagged field.
 //!
 //! | request | field | effect |
 //! |---|---|---|

@@ -1,4 +1,4 @@
-//! The node's part in knowing which process and which history is the real one.
+//! Detects two processes that run as the same broker, and brokers whose metadata has a different history.
 //!
 //! *Which core*: metadata.
 //! *Invariants*: a process is refused as a duplicate only before it has registered, and so before it has served a client.

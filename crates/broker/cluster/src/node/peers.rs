@@ -1,4 +1,4 @@
-//! What the connections to other members tell the node, and take from it.
+//! The node's interface to the peer connections: raft messages in and out, and reports of failed connections.
 
 use metadata::controller::Build;
 use model::BrokerId;

@@ -11,7 +11,7 @@ use metadata::controller::balancer::plan;
 
 use super::Node;
 
-/// The time between two looks whether a plan is due.
+/// How often the node checks whether a plan is due.
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
 
 impl Node {

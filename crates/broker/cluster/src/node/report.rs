@@ -20,8 +20,8 @@ pub(super) fn report_controller(controller: Option<BrokerId>, term: u64) {
     }
 }
 
-/// Logs that an election has lasted too long to be one. `awaited`: the voters that this node must hear before it votes.
-/// `ahead`: the observers with newer metadata than every voter.
+/// Logs that there has been no controller for longer than an election takes. `awaited`: the voters that this node must
+/// hear before it votes. `ahead`: the observers with newer metadata than every voter.
 pub(super) fn report_no_controller(time: Duration, awaited: &[BrokerId], ahead: &[BrokerId]) {
     if !ahead.is_empty() {
         return tracing::warn!(

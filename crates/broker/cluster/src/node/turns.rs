@@ -1,4 +1,4 @@
-//! Clients' requests take turns, with a pause after each.
+//! Runs clients' requests to the controller one at a time, with a pause after each.
 //!
 //! *Why*: every shard of every broker may forward a large request at the same moment. If the controller decided them
 //! without a pause, raft would miss its heartbeats, and this broker would lose its leaderships.
@@ -19,8 +19,8 @@ impl Turns {
         Turns { rt, queue: Budget::new(1) }
     }
 
-    /// Runs `work` after that of earlier callers. The next one then waits for as long as it took. `None`: it has not run,
-    /// because the caller's broker would soon give up on the answer.
+    /// Runs `work` after that of earlier callers. The next caller then waits for as long as `work` took. Returns `None`
+    /// without running it if the caller's broker would soon give up on the answer.
     pub(super) async fn run<T: 'static>(&self, work: impl FnOnce() -> T + 'static) -> Option<T> {
         let (Turns { rt, queue }, (sender, result)) = (self.clone(), oneshot());
         // In a task of its own, because a caller that is not polled must not keep the turn.

@@ -1,4 +1,4 @@
-//! The content of repair connections: a replica asks another for offsets, and gets one answer for each request.
+//! The messages with which a damaged replica asks another for the batches at some offsets: one answer per request.
 //!
 //! *Which core*: the partition's shard at each end.
 //! *Not here*: length and CRC of a frame (`net::peer_frame`), checking the batches (`storage::log`).

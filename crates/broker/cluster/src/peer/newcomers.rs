@@ -1,4 +1,4 @@
-//! The accepted connections that have not sent their hello yet. Anyone who reaches the port can open them.
+//! Limits the peer connections that have not sent their hello yet: anyone who reaches the port can open them.
 //!
 //! *Which core*: metadata.
 //! *Invariants*: their number is bounded. At the bound, the oldest gives way to a new one, so that silent connections

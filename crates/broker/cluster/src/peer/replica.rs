@@ -1,4 +1,4 @@
-//! The content of replication streams: each frame has entries for many partitions.
+//! The wire format of replication streams: each frame has entries for many partitions.
 //!
 //! *Which core*: a shard of the follower at one end, a shard of the leader at the other.
 //! *Invariants*: a frame consists of complete entries. A truncated entry, or one with an invalid number, is refused

@@ -8,7 +8,7 @@
 //! ```
 //!
 //! *Invariants*: one cause always gives the same text, because the callers log a text only when it changes.
-//! *Not here*: which certificates are accepted (`keys`).
+//! *Not here*: which certificates are accepted (the crate `tls`).
 
 use std::io;
 use std::rc::Rc;

@@ -1,4 +1,4 @@
-//! A member's part when a broker asks it to join: it checks who the applicant is, and asks the controller.
+//! Handles a broker's request to join the cluster: a member checks who the applicant is, and asks the controller.
 //!
 //! *Which core*: metadata.
 //! *Invariants*: an applicant is admitted only if it can be reached at the address that it registers.

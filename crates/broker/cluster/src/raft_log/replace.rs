@@ -1,4 +1,4 @@
-//! The only way to replace a raft log. It demands the reason.
+//! Replaces a raft log. All code that does so goes through this module, and must give a reason.
 //!
 //! *Which core*: metadata.
 //! *Invariants*: a log or snapshot that the new snapshot is not known to cover is copied to `replaced-<index>/` first.

@@ -1,4 +1,4 @@
-//! Turns the library's errors into a short cause and a remedy.
+//! Turns the errors of the crate `object_store` into a short cause and a remedy.
 //!
 //! *Invariants*: of an error document, only the code and the message are shown: the rest may repeat the request's
 //! credentials.

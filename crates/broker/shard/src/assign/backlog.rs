@@ -1,5 +1,5 @@
-//! The work on files that publications leave behind: directories to give up, and logs to open. It is done in steps, and
-//! newer publications are applied in between, so a failover never waits for a large topic.
+//! Does the file work that new metadata requires: gives up directories, and opens logs. It works in steps, and newer
+//! metadata (publications) is applied in between, so a failover never waits for a large topic.
 //!
 //! *Invariants*: no log is opened while a directory waits to be given up, because the log may need its name. A log is
 //! opened as the newest metadata says, as if the publications since had been joined. The metadata never changes during

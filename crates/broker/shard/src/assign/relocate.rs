@@ -1,7 +1,7 @@
 //! The shard's part when a replica changes its data directory: it stops following, and later goes on in the old directory
 //! or begins anew in another. A replica whose directory is lost only begins anew.
 //!
-//! *Not here*: the order of the steps, which makes that safe (`server::metadata_core::directories`).
+//! *Not here*: the order of the steps, which makes that safe (the server's `disks::moves`).
 
 use mesh::message::Paused;
 use metadata::image::Image;

@@ -1,4 +1,4 @@
-//! Calls a machine, and executes its effects: responses, and batches for its partition.
+//! Calls a coordinator's state machine, and executes its effects: responses, and batches for its partition.
 //!
 //! *Invariants*: a batch is applied to the machine when it is appended, before any other call.
 

@@ -1,4 +1,4 @@
-//! The coordinators of consumer groups: what they need beside the common runtime.
+//! Connects the state machine of consumer groups to the shard's runtime for coordinators.
 
 mod budgets;
 mod lag;

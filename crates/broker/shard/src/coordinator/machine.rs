@@ -1,4 +1,4 @@
-//! What the runtime needs to know of a kind of coordinator.
+//! The trait that a coordinator's state machine implements, so that a shard can run it.
 
 use std::rc::Rc;
 use std::sync::Arc;

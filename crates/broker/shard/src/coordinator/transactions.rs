@@ -1,4 +1,4 @@
-//! The coordinators of transactions: what they need beside the common runtime, which is mainly the sending of markers.
+//! Connects the state machine of transactions to the shard's runtime for coordinators, and sends its markers.
 
 use std::cell::Cell;
 use std::rc::Rc;

@@ -1,4 +1,4 @@
-//! Leaders that are suspected to have just failed, because a replication stream from them has broken.
+//! Tracks leaders that have probably just failed, because a replication stream from them has broken.
 //!
 //! *Which core*: the followers' shard.
 //! *Invariants*: a leader is suspected for at most [`limits::LEADER_SUSPECTED_MAX`]. The suspicion ends earlier

@@ -3,7 +3,7 @@
 //!
 //! *Invariants*: one line for each topic, at most every ten minutes, covering all records refused since the previous
 //! line.
-//! *Not here*: the check (`api::produce`).
+//! *Not here*: the check (`api::records::produce`).
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Answers the questions that followers ask for `safe` reads.
+//! Confirms the leader's high watermark to followers that serve `safe` reads, which must see every acknowledged record.
 //!
 //! *Invariants*: a question is answered by a read index that was requested after it arrived. Each stream waits for one
 //! read index at a time, which serves all its partitions.

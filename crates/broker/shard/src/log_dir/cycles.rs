@@ -1,4 +1,4 @@
-//! The logs that wait for a flush cycle, and the cycles in flight.
+//! Tracks a directory's flush cycles (group commits): the logs that wait for one, and the cycles in flight.
 //!
 //! *Invariants*: cycles end in the order in which they began.
 //! *Not here*: when a cycle may begin (`pacer`), what it does (`logs::flush`).

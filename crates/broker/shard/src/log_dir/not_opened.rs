@@ -1,4 +1,4 @@
-//! Tells a shortage, which is waited out, from a failure.
+//! The error of opening a replica. It tells a shortage, which is retried, from damage and from a failed disk.
 
 use std::path::{Path, PathBuf};
 

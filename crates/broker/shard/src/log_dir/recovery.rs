@@ -1,4 +1,4 @@
-//! The checkpoint and the epoch journal: what the next start needs to know, so that it need not read all logs.
+//! Writes a directory's checkpoint and epoch journal, so that the next start need not read all logs.
 
 use std::cell::{Cell, RefCell};
 

@@ -1,4 +1,4 @@
-//! Reads the records that only the store has.
+//! Serves reads of tiered records that are no longer on the local disk, from the remote store.
 //!
 //! *Invariants*: a fetch never waits here. A failure is never "out of range", after which a consumer would skip the
 //! records, and is never blamed on the local disk.

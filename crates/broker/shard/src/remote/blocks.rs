@@ -1,4 +1,4 @@
-//! The blocks that a shard has downloaded, or is downloading.
+//! A shard's cache of the blocks of records that it has downloaded from the remote store, or is downloading.
 //!
 //! *Invariants*: a block has its memory before its download begins, and is downloaded once for all its readers. It
 //! stays for a while until it is read: otherwise consumers could evict each other's blocks for ever. Read-aheads never
@@ -17,11 +17,11 @@ use runtime::local::{Budget, Permit, Pulse};
 use storage::log::Block;
 use tier::TierError;
 
-/// How long a block is safe from other downloads: after its arrival, and again after its first read.
+/// How long a block is safe from eviction: after its arrival, and again after its first read.
 const GRACE: Duration = Duration::from_secs(3);
 const ROOM_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 const IDLE_MAX: Duration = Duration::from_secs(30);
-/// A block counts as at least this part of the budget, which bounds their number.
+/// Maximum number of blocks: each is charged at least the budget divided by this number.
 const BLOCKS_MAX: usize = 2048;
 
 /// A partition, and the end offset of a block.
@@ -45,7 +45,7 @@ struct Slot {
     _memory: Permit,
 }
 
-/// In the order of eviction.
+/// How far a block has been read. Blocks are evicted in this order.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Progress {
     Finished,
@@ -75,7 +75,8 @@ impl Blocks {
         self.memory.used()
     }
 
-    /// Half of the memory, divided among the readers. Each has a row of blocks that it has not finished.
+    /// The bytes that one reader may use: half of the memory, divided among the readers. Each run of adjacent
+    /// unfinished blocks counts as one reader.
     pub(super) fn share(&self) -> usize {
         let (slots, mut previous) = (self.slots.borrow(), None);
         let unfinished = slots.iter().filter(|(_, slot)| slot.progress != Progress::Finished);
@@ -90,7 +91,8 @@ impl Blocks {
         (slot.start_offset <= offset).then(|| (*end_offset, slot.block.clone()))
     }
 
-    /// A reader has got the block's records below `next_offset`. Returns whether it is the first, or has finished.
+    /// Notes that a reader has got the block's records below `next_offset`. Returns whether this was the block's first
+    /// read, or has reached its end.
     pub(crate) fn on_read(&self, key: Key, next_offset: i64) -> bool {
         let progress = if next_offset < key.1 { Progress::Begun } else { Progress::Finished };
         self.changed.beat();
@@ -103,7 +105,7 @@ impl Blocks {
         })
     }
 
-    /// Returns the block, after a `download` if no other task gets it.
+    /// Returns the block. Runs `download` unless the block is cached, or another task downloads it.
     pub(crate) async fn get(
         &self,
         (id, offsets): (PartitionId, Range<i64>),

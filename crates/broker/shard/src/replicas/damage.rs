@@ -1,4 +1,4 @@
-//! The logs of a shard that are known or suspected to be damaged, until they are repaired.
+//! Tracks the logs of a shard that are known or suspected to be damaged, until they are repaired.
 //!
 //! *Invariants*: an open log stays in sync and takes records despite its damage. A leader whose readers run into the
 //! damage hands its partition over, unless no replica has the offsets.

@@ -1,5 +1,5 @@
-//! What replicas do about a disk that is at its limit: leaders refuse producers or delete old segments, and followers ask
-//! their leaders to.
+//! Handles a disk that is at its usage limit: leaders refuse producers or delete old segments, and followers ask their
+//! leaders to.
 //!
 //! *Invariants*: only a leader raises a log start, never above its high watermark, and only if the topic's
 //! `cleanup.policy` contains `delete`. The topic of committed offsets is neither refused nor deleted from. Only a replica

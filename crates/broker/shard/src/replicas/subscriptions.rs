@@ -2,7 +2,7 @@
 //!
 //! *Invariants*: a subscribed partition is parked with the role of its replica, which wakes it when its offsets move or
 //! the role ends. Otherwise it is among the changed ones, or was reported as unreadable.
-//! *Not here*: the session (`api::fetch::session`), whose budget also covers this memory.
+//! *Not here*: the session (`api::records::fetch::session`), whose budget also covers this memory.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;

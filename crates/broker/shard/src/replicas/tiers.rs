@@ -1,4 +1,5 @@
-//! A replica's tier: where the partition begins for clients, and how its leader changes that.
+//! Applies and commits the tier of a replica: the metadata that says where a tiered partition begins, in the store and
+//! on the local disk.
 //!
 //! *Invariants*: a leader trims its log only to a local start that is committed.
 //! *Not here*: the store (`remote`), and what a leader wants to change (`tiering`).

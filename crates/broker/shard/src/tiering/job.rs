@@ -1,4 +1,5 @@
-//! One step of a leader's work with the store. Each step ends with a commit.
+//! Runs the next step of tiered storage for one partition, such as an upload or a sweep. Each step ends by committing
+//! the partition's new tier to the metadata.
 //!
 //! *Invariants*: a manifest is committed only on top of the one that it was made from, or on a tier that deletions have
 //! emptied since. The GC horizon must not have moved: a sweep may remove what is older than the horizon.
@@ -19,12 +20,12 @@ use crate::replicas::{Leading, LocalReplica, Role};
 
 const INTERVALS_AFTER_REFUSED_SWEEP: u32 = 24;
 
-/// A led partition, as of the beginning of a step.
+/// The state of a partition that this shard leads, as of the beginning of a step.
 pub(super) struct Job<'a> {
     pub(super) tiering: &'a Tiering,
     pub(super) id: PartitionId,
     pub(super) leader_epoch: LeaderEpoch,
-    /// Its number is 0 if the partition has none yet.
+    /// The partition's tier. Its number is 0 if the partition has none yet.
     pub(super) tier: Arc<Tier>,
     pub(super) log: Outline,
     pub(super) log_start_offset: i64,
@@ -96,7 +97,7 @@ impl<'a> Job<'a> {
         self.limits.is_some() && self.log_start_offset > self.tier.end_offset
     }
 
-    /// The total retention, if it needs a new manifest.
+    /// The limits of total retention, if applying them needs a new manifest.
     fn expiry(&self) -> Option<Limits> {
         self.limits.map(|(total, _)| total).filter(|total| retain::needs_manifest(&self.tier, &self.log, *total))
     }
@@ -117,7 +118,7 @@ impl<'a> Job<'a> {
                 self.tiering.replicas.on_tier_error(self.id, &stored.manifest, error);
             }
             if !matches!(failure, Failure::Outdated) {
-                // Lost records are as grave as a failed read, also if no consumer asks for them.
+                // Report lost records as a failed read, even if no consumer has asked for them.
                 let is_loss = matches!(failure, Failure::Tier(TierError::Damaged { .. }));
                 let last = if is_loss { &self.metrics.tier.read_error } else { last };
                 remote.report(&self.metrics, last, format_args!("cannot {step}: {failure}"));
@@ -131,7 +132,8 @@ impl<'a> Job<'a> {
             None if self.backlog().next().is_some() => ("upload", Some(self.upload().await)),
             None => ("", None),
         };
-        // A busy partition always has a backlog, and a full store takes no upload. So a sweep waits for neither.
+        // Sweep even if uploads are due or fail: a busy partition always has a backlog, and a full store needs the
+        // room.
         let swept = if self.is_sweep_due && !self.has_gap() { self.sweep().await } else { Ok(()) };
         let swept = swept.inspect_err(|failure| report("remove unused objects", failure));
         let has_stepped = outcome.transpose().inspect_err(|failure| report(step, failure))?.is_some();
@@ -153,7 +155,7 @@ impl<'a> Job<'a> {
         if is_committed { Ok(()) } else { Err(Failure::Outdated) }
     }
 
-    /// Has the next summary of deleted records include those that retention has deleted below `start_offset`.
+    /// Counts the records that retention has deleted below `start_offset`, for the next summary in the broker's log.
     pub(super) fn log_deleted(&self, start_offset: i64) {
         if let Some(replica) = self.tiering.replicas.table_mut().get_mut(self.id) {
             replica.log.count_expired(start_offset - self.tier.start_offset);
@@ -181,7 +183,8 @@ impl<'a> Job<'a> {
         let end_offset = manifest.entries.last().map_or(base.end_offset, |last| last.end_offset);
         let stored = self.folder()?.write_manifest(writer, manifest, replicas.remote.page_entries()).await?;
         self.commit(|tier, replica| {
-            // Retention may have emptied the tier meanwhile. A log that is at its retention would never catch up otherwise.
+            // Commit even if retention has emptied the tier meanwhile. Otherwise the uploads of a log that is at its
+            // retention limit would never catch up.
             let is_emptied = (base.end_offset..end_offset).contains(&tier.start_offset) && tier.stored.is_none();
             let is_same = (tier.end_offset, &tier.stored) == (base.end_offset, &base.stored);
             // Tiering may have been off for a moment, in which the log has deleted records by itself.
@@ -207,7 +210,7 @@ impl<'a> Job<'a> {
         let tier = if cx.config.injected.sweep_referenced { &Tier { stored: None, ..**tier } } else { &**tier };
         let swept =
             folder.sweep(names, tier, &Remover { image: &image, topic, signs: &signs, deletes_inherited }).await;
-        // These last until an operator acts, and a store bills each listing.
+        // Pause the sweeps: these errors last until an operator acts, and a store bills each listing.
         if let Err(TierError::Shared(_) | TierError::Twin(_)) = swept
             && let Some(leading) = self.tiering.replicas.table_mut().leading(self.id)
         {

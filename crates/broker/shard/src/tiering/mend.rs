@@ -1,4 +1,5 @@
-//! Mends a tier that does not fit the log or the store, mostly after the metadata was recovered or restored.
+//! Repairs a partition's tier metadata if it does not match the log or the store. That mostly happens after the
+//! metadata was recovered or restored.
 //!
 //! *Invariants*: records that only the store has are never given up here.
 
@@ -9,7 +10,8 @@ use super::job::{Failure, Job};
 use crate::replicas::continues;
 
 impl Job<'_> {
-    /// The log has deleted records while it was not tiered, or the metadata is older than the log.
+    /// Handles a log that begins beyond the tier's end. Either the log has deleted records while it was not tiered, or
+    /// the metadata is older than the log.
     pub(super) async fn close_gap(&self) -> Result<(), Failure> {
         let (tier, offset) = (&*self.tier, self.log_start_offset);
         let is_original = self.tiering.cx.image().history().lineage() == 0;
@@ -31,14 +33,14 @@ impl Job<'_> {
         .await
     }
 
-    /// The tier of the oldest manifest that reaches the log. A newer one may be of a cluster that has gone on beside
-    /// this one.
+    /// Returns the tier of the oldest manifest that reaches the log. A newer manifest may belong to another cluster
+    /// that has run beside this one.
     async fn find_newer(&self) -> Result<Option<Tier>, Failure> {
         let (folder, offset) = (self.folder()?, self.log_start_offset);
-        // An empty tier may have been switched off, which has deleted what the earlier manifests name.
+        // Skip earlier manifests if the tier is empty: tiering may have been switched off, which deletes their uploads.
         let known = if self.tier.stored.is_some() { 0 } else { self.tier.number };
         let mut names = folder.manifests().await?;
-        // The rehearsal of a restore writes to the same folder, as another owner.
+        // Prefer manifests of the tier's owner: the rehearsal of a restore writes to the same folder, as another owner.
         let owner = self.tier.stored.as_ref().and_then(|it| Name::parse(&it.manifest)).map(|name| name.writer.owner);
         names.sort_by_key(|name| Some(name.writer.owner) != owner);
         for name in names.into_iter().filter(|it| it.writer.number > known && it.end_offset >= offset) {
@@ -54,7 +56,7 @@ impl Job<'_> {
         Ok(None)
     }
 
-    /// A backup that is older than the deletion delay names a manifest that is gone.
+    /// Replaces a manifest that is missing or damaged. A backup that is older than the deletion delay names such a one.
     pub(super) async fn rebuild(&self) -> Result<(), Failure> {
         let (folder, (limits, _)) = (self.folder()?, self.limits.ok_or(Failure::Outdated)?);
         let manifest = match folder.referenced(&self.tier).await {
@@ -62,7 +64,7 @@ impl Job<'_> {
                 folder.rebuild_manifest(&self.tier, limits, self.log.bytes_from(self.tier.end_offset)).await?
             }
             Err(error) => return Err(error.into()),
-            // An operator has put it back.
+            // An operator has put the manifest back.
             Ok(_) => folder.manifest_of(&self.tier).await?,
         };
         self.publish(self.writer(), manifest).await

@@ -14,7 +14,8 @@ use super::Tiering;
 use super::job::Failure;
 use crate::replicas::LocalReplica;
 
-/// The other brokers learn of a new tier at about the same time as the leader.
+/// How many times a leader looks for the other brokers' objects. Those brokers learn of a new tier at about the same
+/// time as the leader, so their objects may come a little later.
 const LOOKS: u32 = 6;
 const BETWEEN_LOOKS: Backoff = Backoff::from_millis(50, 1000);
 
@@ -34,7 +35,7 @@ impl Tiering {
             or(self.replicas.remote.has_empty_tier.notified(), self.cx.rt.sleep(self.interval())).await;
             if self.replicas.table().iter().any(is_awaited) {
                 match store.put(&format!("{}/{}", self.brokers_folder(), self.cx.me.0), Vec::new()).await {
-                    // It is written again, because an operator may mount another directory meanwhile.
+                    // Write the object again later, because an operator may mount another directory meanwhile.
                     Ok(()) => self.cx.rt.sleep(12 * self.interval()).await,
                     Err(error) => self.replicas.remote.warn(format_args!("cannot write to the store: {error}")),
                 }

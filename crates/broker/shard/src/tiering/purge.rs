@@ -11,7 +11,7 @@ use tier::{Folder, ListCache, TierError};
 use super::Tiering;
 
 impl Tiering {
-    /// A topic that fails does not hold up the others.
+    /// Removes the objects of each purged topic whose deletion delay is over. One failure does not hold up the others.
     pub(super) async fn purge_all(&self) -> Result<(), TierError> {
         let due = Vec::from_iter(self.cx.image().purged_tiers().filter(|it| it.at_ms <= self.delayed_ms()).cloned());
         let mut outcome = Ok(());

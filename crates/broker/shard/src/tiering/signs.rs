@@ -1,4 +1,5 @@
-//! Leaves the cluster's [`Signs`] in the store. One shard of the controller's broker does so.
+//! Writes [`Signs`] to the store, by which a cluster and its clone detect each other. One shard of the controller's
+//! broker does so.
 //!
 //! *Invariants*: signs come more often than deletion delays end, so one precedes the first removal by a copy.
 
@@ -10,13 +11,14 @@ use tier::{Signs, TierError};
 
 use super::Tiering;
 
-/// Far below the default delay, because the operator of a copy may shorten its delay.
+/// The longest time between two signs. It is far below the default deletion delay, because the operator of a clone may
+/// shorten the delay there.
 const BETWEEN_SIGNS_MAX: Duration = Duration::from_secs(60);
-/// By default, that is a little longer than [`BETWEEN_SIGNS_MAX`].
+/// Task intervals from the start to the first removal. By default, a little longer than [`BETWEEN_SIGNS_MAX`].
 const INTERVALS_BEFORE_REMOVALS: u32 = 15;
 
 impl Tiering {
-    /// Whether an original that has started together with this broker has had the time for a sign.
+    /// Whether this broker has run long enough to see a sign of an original cluster that started at the same time.
     pub(super) fn has_awaited_signs(&self) -> bool {
         self.cx.rt.now().since(self.started_at) >= self.interval().saturating_mul(INTERVALS_BEFORE_REMOVALS)
     }

@@ -21,7 +21,7 @@ const STEP_BYTES: u64 = 256 << 20;
 impl Job<'_> {
     pub(super) async fn upload(&self) -> Result<(), Failure> {
         if self.tier.number == 0 {
-            // An empty tier has the replicas announce themselves in the store.
+            // Commit an empty tier first. It makes the replicas announce themselves in the store.
             return self.commit(|tier, _| Some(tier.clone())).await;
         }
         if self.tier.stored.is_none() {
@@ -32,7 +32,7 @@ impl Job<'_> {
             match self.upload_segment(writer, segment, &manifest).await {
                 Ok(entry) => manifest.entries.push(entry),
                 Err(failure) if bytes == 0 => return Err(failure),
-                // The next step reports it.
+                // Commit what is uploaded. The next step reports the failure.
                 Err(_) => break,
             }
             if self.tiering.cx.config.injected.evict_before_commit {
@@ -47,7 +47,8 @@ impl Job<'_> {
         self.publish(writer, manifest).await
     }
 
-    /// Replicas roll at different offsets, so an earlier leader may have uploaded the beginning of the segment.
+    /// Uploads the part of a segment that the store lacks. Replicas roll at different offsets, so an earlier leader may
+    /// have uploaded its beginning.
     async fn upload_segment(&self, writer: Writer, segment: &ClosedSegment, manifest: &List) -> Result<Entry, Failure> {
         let (cx, remote, folder) = (&self.tiering.cx, &self.tiering.replicas.remote, &self.folder()?);
         let start_offset = segment.offsets.start.max(self.tier.end_offset).max(self.log_start_offset);

@@ -1,4 +1,4 @@
-//! The ACLs and quotas that Kafka has and Chronik lacks.
+//! Copies the ACLs and quotas that Kafka has and Chronik lacks.
 //!
 //! *Invariants*: nothing is removed or overwritten. Kafka's rules apply only to what Kafka still owns: after the first
 //! promotion, only ACLs that a waiting topic lacks are added, and none that covers a promoted topic. The operator may have

@@ -1,4 +1,4 @@
-//! `chronik take-over status`: asks both clusters, so it needs no running copier.
+//! `chronik take-over status`: shows how far the copy has come. It asks both clusters, so it needs no running copier.
 
 use std::collections::BTreeSet;
 use std::fmt::Write;

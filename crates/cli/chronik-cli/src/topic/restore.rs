@@ -1,4 +1,5 @@
-//! `chronik topic restore`. The broker reads the store, so this command needs no credentials for it.
+//! `chronik topic restore`: creates a topic from its records in the remote store. The broker reads the store, so this
+//! command needs no credentials for it.
 //!
 //! *Invariants*: a name that several topics in the store have had is never guessed at: the operator gives the id.
 

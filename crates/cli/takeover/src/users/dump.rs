@@ -52,7 +52,7 @@ impl Encoding {
         }
     }
 
-    /// A longer line than any batch would give comes in pieces.
+    /// Reads a line. One that is longer than any batch could produce is returned in pieces.
     fn read_line(self, file: &mut impl BufRead) -> io::Result<Option<String>> {
         let (mut file, mut bytes) = (file.take(BATCH_BYTES_MAX as u64), Vec::new());
         let line = match self {

@@ -59,7 +59,7 @@ impl Record {
 
 #[derive(Debug)]
 pub struct Part {
-    /// Without its folder.
+    /// The file's name, without its folder.
     pub(super) name: String,
     pub(super) is_snapshot: bool,
     has_footer: bool,

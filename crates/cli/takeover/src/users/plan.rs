@@ -1,4 +1,4 @@
-//! Decides what happens to each credential.
+//! Decides for each of Kafka's SCRAM credentials whether it is imported.
 //!
 //! *Invariants*: a credential that exists here is changed only on request, so a second run never reverts a password.
 //! Nothing is deleted.

@@ -1,4 +1,4 @@
-//! The classic group's part in a change of protocol.
+//! The classic group's side of a conversion to or from a KIP-848 group.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,5 @@
-//! The members' timers, which are not in the log: sessions, and the time to revoke partitions or to rejoin.
+//! The timers of a KIP-848 group's members, which are not in the log: sessions, and the time to revoke partitions or to
+//! rejoin.
 
 use super::member::Member;
 use super::{Batch, Group};

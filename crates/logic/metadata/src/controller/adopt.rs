@@ -1,4 +1,4 @@
-//! Creates a topic around a log that a broker has set aside.
+//! Creates a topic for a log that a broker has set aside, so that clients can read its records again.
 //!
 //! *Which core*: metadata. Pure.
 //! *Invariants*: the request can be repeated. The topic keeps its records whatever their age and size, because they were

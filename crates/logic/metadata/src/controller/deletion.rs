@@ -10,7 +10,7 @@
 //! *Which core*: metadata. Pure.
 //! *Invariants*: only a client's request makes a listed topic hidden or gone. An internal topic is never hidden: its
 //! coordinators could not go back to an earlier state.
-//! *Not here*: the clock and the disks, which the brokers watch (`server::metadata_core::directories::purge`).
+//! *Not here*: the clock and the disks, which the brokers watch (the server's `disks::purge`).
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Replicas whose data directory is gone, does not work or is to change, on a broker that has others.
+//! Handles replicas whose data directory is gone, has failed or is to change, on a broker that has other directories.
 //!
 //! *Which core*: metadata. Pure.
 //! *Invariants*: a replica that has lost its records is neither in sync nor eligible, or else it is offline.

@@ -1,4 +1,4 @@
-//! Replicas whose disks have lost records that they had acknowledged.
+//! Handles reports of replicas whose disks have lost records that they had acknowledged.
 //!
 //! *Which core*: metadata. Pure.
 //! *Invariants*: such a replica is neither in sync nor eligible to lead until it has caught up; only the current leader

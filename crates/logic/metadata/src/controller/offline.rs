@@ -1,4 +1,4 @@
-//! Replicas whose logs have failed, or are damaged, on brokers that otherwise work.
+//! Takes replicas offline whose logs have failed or are damaged, on brokers that otherwise work.
 //!
 //! *Which core*: metadata. Pure.
 //! *Invariants*: a failed log stays offline until it is repaired or its broker restarts. Reports with an old broker

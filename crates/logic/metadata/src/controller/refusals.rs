@@ -1,4 +1,4 @@
-//! Brokers whose port refuses connections, which shows that their process has probably exited.
+//! Detects quickly that a broker's process has exited, from refused connections to its port.
 //!
 //! *Which core*: metadata. Pure: the time is passed in.
 //! *Invariants*: a refused connection counts only against the incarnation that was registered when the attempt began.

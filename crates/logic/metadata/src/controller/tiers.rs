@@ -1,4 +1,4 @@
-//! Commits the tiers that leaders propose, and keeps track of purged ones.
+//! Commits the changes that leaders of tiered partitions propose, such as uploads, and tracks purged tiers.
 //!
 //! *Which core*: metadata. Pure.
 //! *Invariants*: a tier replaces exactly the one that its leader has built on. So a proposal that is late, repeated,

@@ -1,4 +1,4 @@
-//! Unclean elections, which choose by what the replicas hold.
+//! Decides unclean elections, from the replicas' reports of what their logs hold.
 //!
 //! *Which core*: metadata. Pure.
 //! *Invariants*: among several candidates, none is elected until all have reported their logs. A report counts only in

@@ -1,4 +1,4 @@
-//! What the metadata says to the balancer.
+//! The balancer's inputs in the metadata, such as draining brokers and assignments by hand.
 //!
 //! *Which core*: any. Pure.
 //! *Not here*: what the balancer makes of it (`controller::balancer`).

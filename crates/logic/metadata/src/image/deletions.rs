@@ -1,4 +1,4 @@
-//! What the metadata can vouch for when a broker asks whether records may be destroyed.
+//! Remembers the deletions of topics, so that a broker can check whether it may destroy their records.
 //!
 //! *Which core*: any. Pure.
 //! *Invariants*: absence is not deletion. The metadata may have lost its last changes in a recovery, or be older than

@@ -1,4 +1,4 @@
-//! Sites, and how many replicas a topic has in each.
+//! Sites (data centres), and a topic's placement: how many replicas it has in each site.
 //!
 //! *Which core*: any. Pure.
 //! *Invariants*: a placement names each site once, and its first site is synchronous.

@@ -1,4 +1,4 @@
-//! What the metadata holds of a partition's records in the store (`docs/internals/tiering.md`).
+//! A partition's *tier*: what the metadata holds of its records in the remote store (`docs/internals/tiering.md`).
 //!
 //! *Invariants*: `start_offset <= local_start_offset <= end_offset`. The first two never fall.
 //! *Not here*: the list of uploads, which is in the store: snapshots of the metadata have no room for it.

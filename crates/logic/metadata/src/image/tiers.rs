@@ -1,4 +1,4 @@
-//! The image's tiers, and the folders that purged topics have left in the store.
+//! The tiers of all tiered partitions, and the folders that purged topics have left in the remote store.
 //!
 //! *Which core*: any. Pure.
 //! *Invariants*: a partition keeps its tier until its topic is purged. Only a tiered topic has records in the store. No

@@ -1,4 +1,4 @@
-//! When a deletion of records may be confirmed to its client.
+//! Decides when a deletion of records (DeleteRecords) may be confirmed to its client.
 //!
 //! *Invariants*: every replica that may be elected has applied every confirmed deletion. So a deletion waits for the
 //! ISR, and a replica joins the ISR only with all of them. A new leader takes its whole log start for confirmed.

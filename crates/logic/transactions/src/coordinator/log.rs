@@ -1,4 +1,4 @@
-//! What happens in the coordinator's log: records are replayed, writes end, and the high watermark rises.
+//! Handles the events of the coordinator's log: records are replayed, writes end, and the high watermark rises.
 //!
 //! Markers follow the high watermark and not the outcome of a write, because a record can replicate after its write has
 //! timed out.

@@ -1,4 +1,4 @@
-//! What happens without a request: transactions time out, idle ids expire, and waiting requests are tried again.
+//! Handles the coordinator's timer: transactions time out, idle ids expire, and waiting requests are tried again.
 //!
 //! Timeouts and expiry count from timestamps in the records, so that a new coordinator goes on where the last one was.
 

@@ -24,7 +24,7 @@ const STAY_MIN: Duration = Duration::from_secs(1);
 /// The partitions of a round that the response lists.
 pub(super) enum Listed {
     All,
-    /// One flag for each. Those with records or an error are always listed.
+    /// One flag for each partition. Partitions with records or an error are always listed.
     Only(Vec<bool>),
 }
 

@@ -1,4 +1,4 @@
-//! Reads some partitions once, on all their shards, and decides whether that is enough for a response.
+//! One round of a fetch: reads its partitions once, on all their shards, and decides whether that is enough to respond.
 
 use std::rc::Rc;
 
@@ -70,7 +70,8 @@ impl Round {
         Ok(waits.then(|| terms.bytes_min - found))
     }
 
-    /// Charges what the records keep alive. If that is much more than was granted, and memory is short, they are copied.
+    /// Charges the memory that the records keep alive. If that is much more than was granted, and memory is short,
+    /// first copies the records into smaller buffers.
     fn settle_memory(&mut self, broker: &Broker) {
         let held_bytes = |round: &Round| round.fetched().map(|(_, fetched)| fetched.held_bytes()).sum::<usize>();
         let granted = self.held.as_ref().map_or(limits::FREE_RESPONSE_BYTES, Permit::bytes);
@@ -95,7 +96,7 @@ impl Round {
         self.fetched().any(|(_, fetched)| fetched.has_more(terms.isolation))
     }
 
-    /// The memory with which the read must be repeated.
+    /// If the read must be repeated with more memory, returns the bytes that it needs.
     fn lacks_memory(&self, terms: &Terms) -> Option<usize> {
         let withheld = self.fetched().find_map(|(_, fetched)| fetched.withheld_bytes);
         let lacks = withheld.is_some() || self.held.is_none() && self.lags(terms);
@@ -194,7 +195,7 @@ impl Round {
         self.outcomes[index].as_ref()?.as_ref().ok()
     }
 
-    /// An ACL may have been deleted while the request has waited.
+    /// Checks the ACLs again, because one may have been deleted while the request waited.
     pub(super) fn refuse_revoked(&mut self, context: &RequestContext) {
         let broker = &context.broker;
         if broker.security.watches_requests() && broker.shard.cx.view.borrow_image().version() != self.version {

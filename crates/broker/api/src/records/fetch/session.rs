@@ -42,7 +42,7 @@ pub(crate) struct SessionPlace(Cell<Option<Box<FetchSession>>>);
 
 pub(super) struct FetchSession {
     id: i32,
-    /// That of the latest request.
+    /// The session epoch of the latest request.
     epoch: i32,
     uses_topic_ids: bool,
     partitions: Partitions,
@@ -145,7 +145,8 @@ impl FetchSession {
         Ok((round, Listed::Only(listed)))
     }
 
-    /// To leave out a partition says that it has nothing new. Under the policy `safe`, each replica must prove that.
+    /// Reads all partitions, for the policy `safe`. A response that omits a partition says that it has nothing new, and
+    /// under that policy each replica must prove that.
     async fn read_all(&mut self, context: &RequestContext, terms: &Terms) -> Result<(Vec<Slot>, Round), Stopping> {
         self.partitions.make_all_due();
         let (slots, topics) = self.partitions.take_due();
@@ -162,7 +163,7 @@ impl FetchSession {
         loop {
             changes.extend(self.subscriptions.arrived().await?);
             changes.drain(..).for_each(|change| self.partitions.make_due(change.slot));
-            // Any change may concern ACLs, topics or the nearest replica.
+            // Read all partitions after a metadata change: it may concern ACLs, topics or the nearest replica.
             let version = broker.shard.cx.view.borrow_image().version_without_tiers();
             if std::mem::replace(&mut self.version, version) != version {
                 self.partitions.make_all_due();

@@ -52,8 +52,8 @@ pub(super) async fn unless_needed<T>(
     or(broker.shard.wait_until_stop(wait), needed).await
 }
 
-/// Waits for memory for records, until the deadline. A consumer that reads its empty response then asks again, so
-/// those that do not read leave the queue by themselves.
+/// Waits for memory for records, until the deadline. The consumer then gets an empty response, and must read it before
+/// it asks again. So consumers that do not read drop out of the queue.
 pub(super) async fn for_memory(context: &RequestContext, terms: &Terms, bytes: usize) -> Option<Permit> {
     let Broker { rt, memory, .. } = &*context.broker;
     let late = async {
@@ -61,7 +61,7 @@ pub(super) async fn for_memory(context: &RequestContext, terms: &Terms, bytes: u
         None
     };
     let granted = async {
-        // Slow consumers hold memory for seconds, and would leave none for those that need it for a moment.
+        // A slow consumer gets only spare memory: it holds it for seconds, and would leave none for fast ones.
         while context.session.held.reads_slowly.get() && bytes > limits::SMALL_AMOUNT_BYTES_MAX {
             match memory.records.try_acquire_spare(bytes) {
                 Some(permit) => return Some(permit),
@@ -86,7 +86,7 @@ async fn watch(broker: &Broker, round: &Round, terms: &Terms, missing: usize) ->
     let (bytes_min, may_follow) = (missing.div_ceil(by_shard.len().max(1)), terms.location.is_some());
     let Terms { isolation, deadline, .. } = *terms;
     let watches = by_shard.into_iter().map(|(shard, mut parts)| {
-        // The shard looks at each part whenever one of them gets records.
+        // Remove duplicates: the shard looks at every listed partition whenever one of them gets records.
         parts.sort_unstable();
         parts.dedup_by_key(|(partition, _)| *partition);
         let (waiting, is_over) = oneshot::channel();

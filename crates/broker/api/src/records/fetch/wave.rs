@@ -1,4 +1,5 @@
-//! Divides the room of a response between partitions, so that all shards can read at the same time. Pure.
+//! Divides the byte limit of a fetch response between its partitions, so that all shards can read at the same time. A
+//! *wave* is a set of partitions that are read together. Pure.
 //!
 //! *Invariants*: earlier partitions get their room first. Clients and sessions rotate them, so none is starved (KIP-74).
 //! *Why* there may be several waves: the size of a read from disk is known only afterwards. The room that it has not
@@ -13,7 +14,7 @@ const PAGE_BYTES: usize = storage::log::PAGE_BYTES as usize;
 /// A partition that has records for the consumer.
 #[derive(Clone, Copy)]
 pub(super) struct Wanted {
-    /// Its place in the request.
+    /// The partition's index in the request.
     pub(super) index: usize,
     pub(super) bytes_max: usize,
     pub(super) unread: Unread,
@@ -22,7 +23,7 @@ pub(super) struct Wanted {
 /// Takes the partitions of the next wave from `waiting`, at least one, and lowers their limits to their part of `room`.
 /// With `is_first`, the first one may exceed its limit by a batch.
 pub(super) fn next(waiting: &mut &[Wanted], room: usize, is_first: bool) -> SmallVec<[Wanted; 4]> {
-    // For records that have arrived since the shards were asked.
+    // Leave room for records that have arrived since the shards were asked.
     let slack = room / (2 * waiting.len());
     let (mut wave, mut free) = (SmallVec::new(), room);
     while let Some((&wanted, rest)) = waiting.split_first() {

@@ -1,4 +1,4 @@
-//! The bytes of a Fetch response. Partitions with an error or a tagged field are left to the library.
+//! Encodes a Fetch response. Partitions with an error or a tagged field are left to the crate `kafka-protocol`.
 
 use bytes::{BufMut, Bytes};
 use kafka_protocol::messages::fetch_request::FetchTopic;
@@ -11,7 +11,7 @@ use crate::wire::error::{self, Code};
 use crate::wire::frame::{Frame, FrameWriter, LARGE_FIELD_BYTES_MIN};
 use crate::{Close, Header};
 
-/// More than the fixed fields of a partition, of a topic or of the response take.
+/// An upper bound for the fixed fields of a partition, of a topic or of the response.
 const FIELDS_BYTES: usize = 48;
 
 /// The fields in front of the topics.

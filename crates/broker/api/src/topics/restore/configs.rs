@@ -1,4 +1,4 @@
-//! The configs of a restored topic. Pure.
+//! Chooses the configs of a topic that is restored from the remote store. Pure.
 
 use std::collections::BTreeMap;
 

@@ -60,7 +60,8 @@ impl Machine {
         }
     }
 
-    /// A voter forgets a silent leader when it campaigns. A learner would name it as the controller for ever.
+    /// Makes a learner forget a silent leader, which it would otherwise name as the controller for ever. A voter
+    /// forgets the leader when it campaigns.
     pub(super) fn forget_silent_leader(&mut self) {
         let raft = &mut self.raw.raft;
         if !raft.promotable() && raft.leader_id != INVALID_ID && raft.election_elapsed >= 2 * ELECTION_TICKS {

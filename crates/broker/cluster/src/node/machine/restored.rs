@@ -1,5 +1,5 @@
-//! Voters whose data directories were restored from older copies. Raft assumes that a voter keeps the entries that it
-//! has acknowledged: the leader never sends them again, and its heartbeats commit them unseen.
+//! Keeps raft safe when a voter's data directory was restored from an older copy. Raft assumes that a voter keeps the
+//! entries that it has acknowledged: the leader never sends them again, and its heartbeats commit them unseen.
 //!
 //! *Which core*: metadata.
 //! *Invariants*: a follower commits only entries that it knows to be the leader's; the leader sends again what a

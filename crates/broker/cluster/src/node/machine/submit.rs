@@ -67,7 +67,7 @@ impl Machine {
         }
         let in_flight = !changes.is_empty();
         self.propose_all(&changes)?;
-        // At once, so that a client finds the new level as soon as the last broker is ready.
+        // Raise the level now, so that a client finds the new one as soon as the last broker is ready.
         if in_flight || matches!(request, Request::RegisterBroker(_)) {
             self.raise_level();
         }

@@ -1,4 +1,5 @@
-//! The calling end: at most one connection to each broker, from the first call until it fails or the client is dropped.
+//! The calling end of calls between brokers. It keeps at most one connection to each broker, from the first call until
+//! the connection fails or the client is dropped.
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;

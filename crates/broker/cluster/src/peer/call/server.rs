@@ -1,4 +1,5 @@
-//! The answering end. It reads no more questions while it is at its bounds, or while the peer does not read the answers.
+//! The answering end of calls between brokers. It stops reading questions while it is at its bounds, or while the peer
+//! does not read the answers.
 
 use std::iter;
 

@@ -1,4 +1,4 @@
-//! A leader's frame, which borrows large batches from their logs, and its checksum.
+//! Assembles a leader's replication frame and its checksum. Large batches are borrowed from their logs, not copied.
 //!
 //! *Invariants*: every byte is covered by the frame's CRC or by a batch's own, which the follower checks before it
 //! appends the batch.

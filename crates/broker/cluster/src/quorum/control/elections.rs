@@ -1,4 +1,5 @@
-//! Asks the replicas what they hold, and passes their reports to the controller, until an unclean election is decided.
+//! Drives an unclean election: asks the replicas what they hold, and passes their reports to the controller until it
+//! has decided.
 //!
 //! *Which core*: metadata, on the broker that got an operator's request; for topics that enable unclean elections, on
 //! the controller's.

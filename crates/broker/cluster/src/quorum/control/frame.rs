@@ -1,4 +1,4 @@
-//! Encoding of calls and answers.
+//! Encodes the calls to the controller, and their answers.
 //!
 //! *Which core*: metadata. *Not here*: the requests and replies within the frames ([`wire`]).
 

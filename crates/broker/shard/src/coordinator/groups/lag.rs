@@ -1,5 +1,5 @@
-//! Learns where the partitions end that this shard's groups read, if this broker has no in-sync replica of them. The
-//! metrics need that for the groups' lag.
+//! Fetches the end offsets of the partitions that this shard's groups consume, if this broker has no in-sync replica of
+//! them. The metrics need those offsets for the groups' lag.
 //!
 //! *Invariants*: while a leader does not answer, its last answer stays, so that an alert on the lag does not reset.
 //! *Not here*: the lag itself, which each scrape computes.

@@ -1,5 +1,5 @@
-//! Offsets in transactions. Their partition of `__consumer_offsets` takes part as any other does, but its batches and
-//! markers pass through the group's coordinator, whose state follows the log.
+//! Handles offsets that are committed in transactions. Their partition of `__consumer_offsets` takes part like any
+//! other, but its batches and markers pass through the group's coordinator, whose state follows the log.
 
 use std::rc::Rc;
 

@@ -1,4 +1,5 @@
-//! A shard's turn to compact. The metadata core gives turns to a few shards at a time.
+//! Gets and renews a shard's permission to compact, its *turn*. The metadata core gives turns to a few shards at a
+//! time.
 //!
 //! *Invariants*: a turn is renewed only while its compaction makes progress.
 

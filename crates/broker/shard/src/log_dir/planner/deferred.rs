@@ -1,5 +1,5 @@
-//! The logs whose writes would make a flush cycle long: the first write of a log, which creates its directory, and the
-//! writes for which a cycle has no room. They are written in small groups, beside the cycles.
+//! Keeps slow writes out of the flush cycles: the first write of a log, which creates its directory, and the writes for
+//! which a cycle has no room. They are written in small groups, beside the cycles.
 //!
 //! *Invariants*: one group is in flight at a time, and no flush cycle waits for it. The work of a cycle and of a group is
 //! bounded, so their age shows whether the disk stalls, however many logs wait.

@@ -2,7 +2,7 @@
 //!
 //! *Invariants*: an import is appended only where its sender expects the log to end, so a retry or a second sender changes
 //! nothing. A stored batch differs from the source's only in its leader epoch.
-//! *Not here*: checking the batches (`api::produce::import`).
+//! *Not here*: checking the batches (`api::records::produce::import`).
 
 use std::ops::Range;
 

@@ -1,4 +1,5 @@
-//! The hosts of ACLs. Kafka compares them with Java's text of the client's address, while Chronik compares addresses.
+//! Converts the hosts of Kafka's ACLs. Kafka compares them with Java's text of the client's address, while Chronik
+//! compares addresses.
 //!
 //! *Invariants*: a copy never allows more than its original, and never denies less.
 

@@ -1,4 +1,4 @@
-//! Reads and writes the values that the parent module draws.
+//! Reads and writes the values of the records of KIP-848 groups. The parent module shows their format.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

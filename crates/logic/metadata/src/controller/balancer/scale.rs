@@ -1,4 +1,4 @@
-//! Measures how uneven the brokers are, and what a move would gain.
+//! Measures how unevenly the brokers are loaded, and what a move would gain.
 //!
 //! Each broker has a total in three dimensions: count, bytes and rate, each as a multiple of the brokers' mean. The
 //! imbalance is the sum of the squares of all totals. A move must lower it by more than its friction, which is in

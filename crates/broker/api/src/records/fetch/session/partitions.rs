@@ -16,7 +16,7 @@ use uuid::Uuid;
 
 use crate::records::fetch::round::Round;
 
-/// A request has only one of the two, depending on its version.
+/// A topic's id and name. A request has only one of the two, depending on its version.
 type TopicKey = (Uuid, TopicName);
 
 /// The log start offset, the last stable offset and the high watermark.
@@ -25,9 +25,9 @@ type Offsets = [i64; 3];
 pub(super) struct Partitions {
     entries: Slab<Entry>,
     topics: BTreeMap<TopicKey, BTreeMap<i32, Slot>>,
-    /// In the order in which they are read.
+    /// The partitions that the next fetch must read, in that order.
     due: Vec<Slot>,
-    /// Its partitions are the most that there ever were: the tables do not shrink.
+    /// Counts the most partitions that the session ever had, because the tables do not shrink.
     size: Size,
     drops_unread: bool,
 }
@@ -35,7 +35,7 @@ pub(super) struct Partitions {
 struct Entry {
     topic: TopicKey,
     wanted: FetchPartition,
-    /// `None`: the next response lists the partition in any case.
+    /// The offsets that the client was last sent. `None`: the next response lists the partition in any case.
     told: Option<Offsets>,
     is_due: bool,
     /// The shard that has a subscription, and what it has reported since that was last renewed.
@@ -61,7 +61,7 @@ impl Size {
         self.partitions == 0
     }
 
-    /// On the connection's shard and on those of the partitions together.
+    /// The session's total memory, on the connection's shard and on the shards of its partitions.
     pub(super) fn bytes(self, shards: usize) -> usize {
         let of_shards = (1 + shards.min(self.partitions)) * limits::SESSION_SHARD_BYTES;
         of_shards + self.partitions * limits::SESSION_ENTRY_BYTES + self.topic_bytes

@@ -1,4 +1,4 @@
-//! A fetch session's side of its subscriptions: it tells the shards which partitions to watch, and gets their reports.
+//! Lets a fetch session learn which partitions have changed: it subscribes on their shards, and gets the reports.
 //!
 //! *Invariants*: each shard with a subscription has one call that waits for changes, also between fetches. The
 //! session does not await its other calls, but they cannot pile up: it subscribes only after that shard has answered a read.
