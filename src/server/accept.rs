@@ -24,7 +24,7 @@ use mesh::Mesh;
 use mesh::message::{ClientConnection, Core, CoreLoad};
 use model::{BrokerId, Monotonic, ShardId};
 use net::stream::{Accepted, Listener};
-use runtime::Rt;
+use runtime::{LogLimit, Rt};
 
 use crate::server::metadata_core::BlockedShards;
 use crate::server::{Setup, World};
@@ -94,20 +94,6 @@ enum Bound {
     Memory,
 }
 
-/// Limits how often a log line is written.
-#[derive(Default)]
-struct LogThrottle(Option<Monotonic>);
-
-impl LogThrottle {
-    fn is_due(&mut self, now: Monotonic) -> bool {
-        let is_due = self.0.is_none_or(|last| now.since(last) >= limits::REFUSALS_LOGGED);
-        if is_due {
-            self.0 = Some(now);
-        }
-        is_due
-    }
-}
-
 /// The open connections.
 struct Open {
     by_shard: Vec<usize>,
@@ -156,7 +142,7 @@ pub(crate) fn start(
 impl Acceptor {
     async fn run(self: Rc<Self>, index: usize, listener: Listener) {
         let (rt, metrics) = (&self.world.rt, &self.setup.metrics.process);
-        let (mut refusal_line, mut failure_line) = (LogThrottle::default(), LogThrottle::default());
+        let lines = LogLimit::new(1, limits::REFUSALS_LOGGED);
         let mut backoff = limits::ACCEPT_BACKOFF;
         while !self.setup.stop.is_raised() {
             // `accept` does not wait while connections are queued, and raft runs on this core too.
@@ -165,7 +151,7 @@ impl Acceptor {
                 Ok(accepted) => accepted,
                 Err(error) => {
                     // EMFILE and similar errors return at once, again and again, for as long as the shortage lasts.
-                    if failure_line.is_due(rt.now()) {
+                    if lines.admit_about("failure", rt.now()).is_some() {
                         tracing::warn!("cannot accept connections, retrying: {error}");
                     }
                     metrics.accept_failed();
@@ -183,7 +169,7 @@ impl Acceptor {
                 None => self.hand_on(ClientConnection { accepted, listener: index, moving: None }),
                 Some((open_count, why)) => {
                     metrics.connection_refused();
-                    if refusal_line.is_due(rt.now()) {
+                    if lines.admit_about("refusal", rt.now()).is_some() {
                         tracing::warn!("refused the connection of {client}, {open_count} are open: {why}");
                     }
                 }

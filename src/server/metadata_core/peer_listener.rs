@@ -11,14 +11,14 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use cluster::peer::hello::Purpose;
-use cluster::peer::{Incoming, IncomingError, Local, Newcomer, Newcomers, PeerTls, Repeats, receive};
+use cluster::peer::{Incoming, IncomingError, Local, Newcomer, Newcomers, PeerTls, receive};
 use cluster::quorum::{Bootstrap, Control, Transport};
 use mesh::Mesh;
 use mesh::message::{Core, ReplicaStream};
 use metrics::Metrics;
 use model::ShardId;
 use net::stream::{Accepted, Listener, Net};
-use runtime::Rt;
+use runtime::{LogLimit, Rt};
 
 use crate::server::{Setup, World};
 
@@ -33,7 +33,7 @@ pub(super) struct PeerListener {
     group: OnceCell<(Rc<Transport>, Rc<Control>)>,
     mesh: OnceCell<Mesh>,
     connections: Cell<usize>,
-    logged: RefCell<Repeats>,
+    logged: LogLimit,
 }
 
 impl PeerListener {
@@ -60,7 +60,7 @@ impl PeerListener {
             group: OnceCell::new(),
             mesh: OnceCell::new(),
             connections: Cell::new(0),
-            logged: RefCell::default(),
+            logged: cluster::limits::peer_lines(),
         });
         world.rt.spawn(peer_listener.clone().accept(listener));
         Ok(peer_listener)
@@ -110,7 +110,7 @@ impl PeerListener {
     }
 
     fn is_due(&self, subject: &str) -> bool {
-        self.logged.borrow_mut().is_due(subject, self.rt.now())
+        self.logged.admit_about(subject, self.rt.now()).is_some()
     }
 
     fn log_closed(&self, from: SocketAddr, error: &IncomingError) {

@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use limits::token_bucket::TokenBucket;
 use mesh::message::Copied;
 use model::{BrokerId, Monotonic};
 
@@ -18,34 +19,22 @@ const SAVED_MAX: Duration = Duration::from_millis(50);
 /// One token bucket for all that this broker sends, and one for each follower.
 #[derive(Default)]
 pub(super) struct Buckets {
-    leader: Bucket,
-    followers: BTreeMap<BrokerId, Bucket>,
+    leader: TokenBucket,
+    followers: BTreeMap<BrokerId, TokenBucket>,
 }
 
 impl Buckets {
     pub(super) fn on_copied(&mut self, Copied { follower, bytes, throttles }: Copied, now: Monotonic) -> Duration {
-        let of_follower = self.followers.entry(follower).or_default().take(bytes, throttles.follower, now);
-        self.leader.take(bytes, throttles.leader, now).max(of_follower)
-    }
-}
-
-#[derive(Default)]
-struct Bucket {
-    /// Negative while more was sent than the limit allows.
-    bytes: f64,
-    filled: Option<Monotonic>,
-}
-
-impl Bucket {
-    /// Returns the pause before the next bytes.
-    fn take(&mut self, bytes: usize, bytes_per_second: Option<u64>, now: Monotonic) -> Duration {
-        let Some(rate) = bytes_per_second.map(|rate| rate as f64) else {
-            *self = Bucket::default();
-            return Duration::ZERO;
+        let take = |bucket: &mut TokenBucket, bytes_per_second: Option<u64>| {
+            let Some(rate) = bytes_per_second.map(|rate| rate as f64) else {
+                *bucket = TokenBucket::default();
+                return Duration::ZERO;
+            };
+            bucket.take(bytes, rate, SAVED_MAX, now);
+            bucket.debt(rate, now).min(PAUSE_MAX)
         };
-        let earned = self.filled.replace(now).map_or(0.0, |filled| now.since(filled).as_secs_f64() * rate);
-        self.bytes = (self.bytes + earned).min(SAVED_MAX.as_secs_f64() * rate) - bytes as f64;
-        Duration::from_secs_f64((-self.bytes / rate).clamp(0.0, PAUSE_MAX.as_secs_f64()))
+        let of_follower = take(self.followers.entry(follower).or_default(), throttles.follower);
+        take(&mut self.leader, throttles.leader).max(of_follower)
     }
 }
 

@@ -11,6 +11,7 @@
 mod backoff;
 mod compute;
 pub mod local;
+mod log_limit;
 mod memory;
 mod process;
 pub mod shortage;
@@ -28,6 +29,7 @@ use uuid::Uuid;
 
 pub use backoff::Backoff;
 pub use compute::{Urgency, compute, start_compute_threads};
+pub use log_limit::{LeftOut, LogLimit};
 pub use process::block_stop_signals;
 pub use process::{Limits, allowed_cpus, raise_limits, usable_processors, wait_for_stop_signal};
 pub use reactor::probe_io_uring;

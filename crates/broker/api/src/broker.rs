@@ -19,7 +19,6 @@ use config::Config;
 use config::running::Running;
 use futures_lite::future::or;
 use futures_util::future::join_all;
-use limits::log_limit::LogLimit;
 use mesh::admin_link::Link;
 use mesh::message::{Call, Core, ShardRequest, SharedImage};
 use mesh::{Caller, Mesh, ReplyFuture};
@@ -27,8 +26,8 @@ use metadata::image::{Image, Partition};
 use metadata::request::{ControllerCall, SubmitError};
 use metrics::ShardMetrics;
 use model::{Monotonic, PartitionId, ShardId};
-use runtime::Rt;
 use runtime::local::Budget;
+use runtime::{LogLimit, Rt};
 use security::Security;
 use shard::Shard;
 

@@ -49,8 +49,8 @@ impl Clients {
             memory: HandlerMemory::new(memory),
             security,
             admin,
-            login_lines: Default::default(),
-            closing_lines: Default::default(),
+            login_lines: limits::client_lines(),
+            closing_lines: limits::client_lines(),
         });
         broker.rt.spawn(sweep(broker.clone(), connections.clone()));
         if id.0 == 0 {

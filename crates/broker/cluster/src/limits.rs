@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use metadata::limits::PEER_BACKOFF_MAX;
-use runtime::Backoff;
+use runtime::{Backoff, LogLimit};
 
 /// Interval at which a shard checks whether its disk works.
 pub const DISK_CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -14,6 +14,11 @@ pub const DISK_TROUBLE_MAX: Duration = Duration::from_secs(2);
 /// The pauses before a peer is dialed again. The first is short so that this broker notices early when
 /// the peer's process has ended: the peer's port then refuses connections.
 pub(crate) const PEER_BACKOFF: Backoff = Backoff::from_millis(3, PEER_BACKOFF_MAX.as_millis() as u64);
+
+/// Limits the log lines about peers: a broker dials many times a second, and from every shard.
+pub const fn peer_lines() -> LogLimit {
+    LogLimit::new(1, Duration::from_secs(300))
+}
 
 /// Maximum frame size during cluster bootstrap, bytes: enough for several hundred voters.
 pub(crate) const BOOTSTRAP_FRAME_BYTES_MAX: usize = 64 << 10;

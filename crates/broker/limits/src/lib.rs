@@ -10,12 +10,12 @@
 pub mod allowance;
 mod descriptors;
 mod growth;
-pub mod log_limit;
 mod memory;
+pub mod token_bucket;
 
 use std::time::Duration;
 
-use runtime::Backoff;
+use runtime::{Backoff, LogLimit};
 
 pub use cluster::limits::{DISK_CHECK_INTERVAL, DISK_TROUBLE_MAX};
 pub use descriptors::{connections_max, descriptors_needed};
@@ -242,6 +242,11 @@ pub const REFUSALS_LOGGED: Duration = Duration::from_secs(300);
 
 /// Minimum interval between a shard's log messages about requests that exceed the same memory budget.
 pub const OVER_BUDGET_LOGGED: Duration = Duration::from_secs(60);
+
+/// Limits a kind of log line that clients can cause.
+pub const fn client_lines() -> LogLimit {
+    LogLimit::new(50, Duration::from_secs(10))
+}
 
 /// Longest time for which a stopping broker waits for requests in flight.
 pub const DRAIN_MAX: Duration = Duration::from_secs(5);

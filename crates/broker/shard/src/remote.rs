@@ -5,7 +5,7 @@
 mod blocks;
 mod throttle;
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::rc::Rc;
@@ -13,7 +13,8 @@ use std::time::Duration;
 
 use metadata::controller::STORE;
 use metrics::{LastError, PartitionMetrics};
-use model::{Monotonic, PartitionId};
+use model::PartitionId;
+use runtime::LogLimit;
 use runtime::local::{Budget, Notify};
 use tier::{Folder, ListCache, TierError};
 
@@ -48,7 +49,7 @@ pub(crate) struct Remote {
     /// Notified when a disk needs the space of uploaded records.
     pub(super) needs_space: Notify,
     bytes_max: usize,
-    logged_at: Cell<Option<Monotonic>>,
+    warnings: LogLimit,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -70,7 +71,7 @@ impl Remote {
             download_rate: Throttle::new(|config| config.remote_log_manager_fetch_max_bytes_per_second),
             has_empty_tier: Notify::default(),
             needs_space: Notify::default(),
-            logged_at: Cell::new(None),
+            warnings: LogLimit::new(1, LOGGED_EVERY),
             bytes_max,
             cx,
         }
@@ -129,9 +130,7 @@ impl Remote {
     }
 
     pub(super) fn warn(&self, line: impl Display) {
-        let now = self.cx.rt.now();
-        if self.logged_at.get().is_none_or(|at| now.since(at) >= LOGGED_EVERY) {
-            self.logged_at.set(Some(now));
+        if self.warnings.admit(self.cx.rt.now()).is_some() {
             tracing::warn!("tiered storage: {line}");
         }
     }

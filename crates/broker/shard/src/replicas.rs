@@ -30,8 +30,9 @@ use std::rc::Rc;
 use limits::MemoryLeft;
 use mesh::message::{FetchError, Subscriber};
 use metadata::controller::{LogEnd, ReplicaLog, TierCommit};
-use model::{IsrProposal, LeaderEpoch, Monotonic, PartitionId};
+use model::{IsrProposal, LeaderEpoch, PartitionId};
 use replication::Effects;
+use runtime::LogLimit;
 use runtime::local::{Notify, OneshotSender};
 use slab::Slab;
 use storage::log::ReadCache;
@@ -75,7 +76,7 @@ pub(crate) struct Replicas {
     /// Reused for every update, so that a produce need not allocate a list of effects.
     effects: Cell<Effects>,
     /// When a follower's full disk was last logged.
-    full_follower_logged: Cell<Option<Monotonic>>,
+    full_follower_lines: LogLimit,
     /// The list of partitions in the metrics is outdated.
     is_list_outdated: Cell<bool>,
     timer: Notify,
@@ -107,7 +108,7 @@ impl Replicas {
             tier_commits: Outbox::default(),
             log_memory,
             effects: Cell::default(),
-            full_follower_logged: Cell::new(None),
+            full_follower_lines: LogLimit::new(1, space::LOGGED_EVERY),
             is_list_outdated: Cell::new(false),
             timer: Notify::default(),
             last_session: Cell::new(0),

@@ -21,6 +21,7 @@ use futures_lite::future::or;
 use futures_util::stream::{self, StreamExt};
 use metadata::image::Tier;
 use model::{BrokerId, Monotonic, PartitionId};
+use runtime::Backoff;
 use runtime::local::Pulse;
 use tier::{TierError, retain};
 
@@ -37,7 +38,7 @@ const LOGS_MAINTAINED_AT_ONCE: usize = 4;
 /// How long a failed read is shown as a trouble if no consumer tries again.
 const READ_ERROR_SHOWN: Duration = Duration::from_secs(120);
 const PAUSE_AFTER_FAILURE_MAX: Duration = Duration::from_secs(1);
-const PAUSE_DOUBLINGS_MAX: u32 = 8;
+const PAUSE_INTERVALS_MAX: u64 = 64;
 
 pub(super) struct Tiering {
     cx: Rc<Context>,
@@ -179,8 +180,11 @@ impl Tiering {
             && let Some(Leading { tiering, .. }) = self.replicas.table_mut().leading(id)
         {
             tiering.wasted_uploads = if outcome.is_ok() { 0 } else { tiering.wasted_uploads + 1 };
-            let intervals = (1 << tiering.wasted_uploads.min(PAUSE_DOUBLINGS_MAX)) / 4;
-            tiering.paused_until = Some(self.cx.rt.now().after(self.interval() * intervals));
+            let interval_ms = self.cx.config.broker.remote_log_manager_task_interval_ms;
+            let backoff = Backoff::from_millis(interval_ms, interval_ms.saturating_mul(PAUSE_INTERVALS_MAX));
+            // The first failure is free.
+            let pause = tiering.wasted_uploads.checked_sub(2).map_or(Duration::ZERO, |pauses| backoff.after(pauses));
+            tiering.paused_until = Some(self.cx.rt.now().after(pause));
         }
         outcome
     }

@@ -15,16 +15,15 @@ use futures_util::stream::{FuturesUnordered, StreamExt};
 use model::BrokerId;
 use net::peer_frame::{self, PeerFrameError, PeerFrameReader};
 use net::stream::{Net, ReadHalf, WriteHalf};
-use runtime::{Rt, Urgency};
+use runtime::{LogLimit, Rt, Urgency};
 
 use super::hello::{ANY_BROKER, HELLO_BYTES_MAX, Hello, HelloReply, InvalidHello, PEER_FORMAT, Refusal, Welcome};
-use super::repeats::Repeats;
 use super::supported::Supported;
 use super::tls::{self, PeerTls};
 use crate::limits;
 
 /// The warnings about connections that have fallen back to plain text. All executors dial the same peers.
-static FALLBACKS: Mutex<Repeats> = Mutex::new(Repeats::new());
+static FALLBACKS: Mutex<LogLimit> = Mutex::new(limits::peer_lines());
 
 /// How an executor reaches peers.
 #[derive(Clone)]
@@ -151,7 +150,7 @@ impl Dialer {
             connection.peer.node.0,
             address.port()
         );
-        if FALLBACKS.lock().unwrap_or_else(PoisonError::into_inner).is_due(&line, rt.now()) {
+        if FALLBACKS.lock().unwrap_or_else(PoisonError::into_inner).admit_about(&line, rt.now()).is_some() {
             tracing::warn!("{line}");
         }
         Ok(connection)

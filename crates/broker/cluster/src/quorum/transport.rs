@@ -20,6 +20,7 @@ use net::peer_frame::{PeerFrameError, PeerFrameReader};
 use net::stream::ReadHalf;
 use raft::SnapshotStatus;
 use raft::eraftpb::{Message, MessageType};
+use runtime::LogLimit;
 use runtime::local::Pulse;
 use storage::disk::SMALL_FILE_BYTES_MAX;
 
@@ -28,7 +29,6 @@ use super::message::{self, Frame};
 use super::peers::Peers;
 use crate::limits;
 use crate::node::Node;
-use crate::peer::Repeats;
 use crate::peer::hello::{Dismissal, Hello, Refusal};
 use crate::peer::status::NodeStatus;
 use crate::peer::supported::TELLS_STATUS;
@@ -47,7 +47,7 @@ pub struct Transport {
     incoming_count: Cell<u64>,
     /// Raised when an incoming stream is replaced, or its member is removed.
     incoming_changed: Pulse,
-    logged: RefCell<Repeats>,
+    logged: LogLimit,
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -88,7 +88,7 @@ impl Transport {
     pub fn start(node: Rc<Node>, peers: Rc<Peers>) -> Rc<Transport> {
         let status = node.status();
         peers.set_process_id(status.process_id);
-        let (outgoing, introduced, incoming, incoming_count, incoming_changed, logged) = Default::default();
+        let (outgoing, introduced, incoming, incoming_count, incoming_changed) = Default::default();
         let transport = Rc::new(Transport {
             node,
             peers,
@@ -98,7 +98,7 @@ impl Transport {
             incoming,
             incoming_count,
             incoming_changed,
-            logged,
+            logged: limits::peer_lines(),
         });
         transport.peers.rt.spawn(transport.clone().follow_members());
         transport.peers.rt.spawn(transport.clone().route());
@@ -231,7 +231,7 @@ impl Transport {
              clone. To add a broker, use an empty directory and another id; see docs/operate/brokers.md",
             hello.node.0
         );
-        if self.logged.borrow_mut().is_due(&reason, self.peers.rt.now()) {
+        if self.logged.admit_about(&reason, self.peers.rt.now()).is_some() {
             tracing::warn!("metadata: refused a duplicate: {reason}");
         }
         self.node.on_duplicate_refused();

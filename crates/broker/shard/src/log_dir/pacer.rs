@@ -15,6 +15,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use limits::token_bucket::time_for;
 use model::Monotonic;
 
 /// A kind of background work.
@@ -83,8 +84,7 @@ impl Step {
     pub(super) fn pause(self, class: Class, bytes_per_second: f64) -> Duration {
         let Share { work, pause, pause_max } = class.share();
         let by_share = if self.is_urgent { Duration::ZERO } else { (self.time * pause / work).min(pause_max) };
-        let at_limit = Duration::try_from_secs_f64(self.bytes as f64 / bytes_per_second).unwrap_or(Duration::MAX);
-        by_share.max(at_limit.saturating_sub(self.time))
+        by_share.max(time_for(self.bytes as f64, bytes_per_second).saturating_sub(self.time))
     }
 }
 

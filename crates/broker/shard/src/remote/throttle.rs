@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use config::broker::BrokerConfig;
 use futures_util::lock::Mutex;
-use model::Monotonic;
+use limits::token_bucket::TokenBucket;
 
 use crate::context::Context;
 
@@ -13,18 +13,17 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(crate) struct Throttle {
     bytes_per_second: fn(&BrokerConfig) -> u64,
-    /// The last transfer that was admitted: its time and size.
-    last: Mutex<(Monotonic, usize)>,
+    bucket: Mutex<TokenBucket>,
 }
 
 impl Throttle {
     pub(super) fn new(bytes_per_second: fn(&BrokerConfig) -> u64) -> Throttle {
-        Throttle { bytes_per_second, last: Mutex::new((Monotonic(0), 0)) }
+        Throttle { bytes_per_second, bucket: Mutex::default() }
     }
 
     /// The bytes that a read-ahead may download: one second of the rate, or none while another download waits.
     pub(super) fn spare_bytes(&self, cx: &Context) -> usize {
-        self.last.try_lock().map_or(0, |_| self.rate(cx) as usize)
+        self.bucket.try_lock().map_or(0, |_| self.rate(cx) as usize)
     }
 
     fn rate(&self, cx: &Context) -> f64 {
@@ -33,11 +32,11 @@ impl Throttle {
 
     /// Waits until the previous transfer is paid for.
     pub(crate) async fn admit(&self, cx: &Context, bytes: usize) {
-        let mut last = self.last.lock().await;
+        let mut bucket = self.bucket.lock().await;
         loop {
-            let cost = Duration::try_from_secs_f64(last.1 as f64 / self.rate(cx)).unwrap_or(CHECK_INTERVAL);
-            match cost.saturating_sub(cx.rt.now().since(last.0)) {
-                Duration::ZERO => return *last = (cx.rt.now(), bytes),
+            let (rate, now) = (self.rate(cx), cx.rt.now());
+            match bucket.debt(rate, now) {
+                Duration::ZERO => return bucket.take(bytes, rate, Duration::ZERO, now),
                 pause => cx.rt.sleep(pause.min(CHECK_INTERVAL)).await,
             }
         }

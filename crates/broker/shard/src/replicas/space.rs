@@ -23,7 +23,7 @@ use super::{LocalReplica, Replicas, Role};
 
 /// How long a leader refuses producers after a follower has last asked for that. Spans several of its requests.
 const REFUSAL_LASTS: Duration = limits::DISK_CHECK_INTERVAL.saturating_mul(4);
-const LOGGED_EVERY: Duration = Duration::from_secs(60);
+pub(super) const LOGGED_EVERY: Duration = Duration::from_secs(60);
 
 impl Replicas {
     /// Whether the partition holds the state of groups or transactions, which goes on while the disk is at its limit.
@@ -126,8 +126,7 @@ impl Replicas {
             }
             Remedy::Refuse | Remedy::DeleteBelow(_) | Remedy::EvictBelow(_) => return,
         }
-        if self.full_follower_logged.get().is_none_or(|logged| now.since(logged) >= LOGGED_EVERY) {
-            self.full_follower_logged.set(Some(now));
+        if self.full_follower_lines.admit(now).is_some() {
             tracing::warn!(
                 "a disk of broker {} is at its limit: partitions with an in-sync replica there refuse producers",
                 broker.0
