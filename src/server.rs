@@ -26,6 +26,7 @@ use config::{Config, JournalBounds};
 use limits::ShardMemory;
 use mesh::MeshEnds;
 use mesh::admin_link::Link;
+use mesh::disk_status::DiskStatus;
 use metrics::Metrics;
 use model::ShardId;
 use net::stream::Net;
@@ -54,6 +55,7 @@ pub struct Setup {
     pub stop: StopFlag,
     pub shards: usize,
     pub admin: Arc<Link>,
+    pub disk_status: Arc<DiskStatus>,
     pub security: Arc<Security>,
 }
 
@@ -104,8 +106,15 @@ pub fn run(mut config: Config) -> ExitCode {
         Ok(store) => store,
         Err(error) => return fail(&format!("--remote-storage: {error}")),
     };
-    let setup =
-        Setup { metrics, security, stop: stop_flag.clone(), shards, config: Arc::new(config), admin: Arc::default() };
+    let setup = Setup {
+        metrics,
+        security,
+        stop: stop_flag.clone(),
+        shards,
+        config: Arc::new(config),
+        admin: Arc::default(),
+        disk_status: Arc::default(),
+    };
     // The executors open these listeners later, but their addresses are checked here: a second broker on the same ports would
     // otherwise fail on the admin port first, with a less clear error.
     for address in setup.config.process.listeners.iter().map(|listener| listener.bind) {

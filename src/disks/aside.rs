@@ -65,14 +65,14 @@ impl Asides {
 
 impl Directory {
     fn lacks_space(&self) -> bool {
-        self.usage.get() >= Usage::Deleting || self.is_nearly_full()
+        self.usage.get() >= Usage::Deleting || self.is_nearly_full.get()
     }
 }
 
 impl Directories {
     pub(super) async fn sweep_aside_if_due(&self) {
         let Some(mut swept) = self.asides.swept.try_lock() else { return };
-        let counted = self.setup.metrics.shards.iter().map(|shard| shard.set_aside.get()).sum();
+        let counted = self.setup.disk_status.set_aside_count();
         let sees = Some((counted, self.all.iter().map(Directory::lacks_space).collect()));
         if swept.saw != sees || swept.again_at.is_some_and(|at| at <= self.world.rt.now()) {
             swept.saw = sees;
@@ -153,10 +153,9 @@ impl Directories {
                     here.push(kept);
                 }
             }
-            dir.metrics.aside_bytes.set_size(here.iter().filter_map(|kept| kept.aside.bytes).sum::<u64>() as usize);
-            dir.metrics
-                .only_copies
-                .set_size(here.iter().filter(|kept| kept.redundancy == Redundancy::MaybeOnly).count());
+            dir.aside_bytes.set(here.iter().filter_map(|kept| kept.aside.bytes).sum());
+            dir.metrics.aside_bytes.set_size(dir.aside_bytes.get() as usize);
+            dir.metrics.only_copies.set_size(here.iter().filter(|kept| kept.redundancy == Redundancy::MaybeOnly).count());
             all.extend(here);
         }
         swept.again_at = swept.again_at.filter(|_| is_any_left || !all.is_empty());

@@ -72,7 +72,7 @@ impl Directories {
     /// `dirs` share a file system. Returns the segments that are to go, the oldest first.
     async fn delete_oldest(&self, mesh: &Mesh, dirs: &[&Directory], limit: Limit) -> Option<Segments> {
         let first = dirs[0].working()?;
-        let aside_bytes = dirs.iter().map(|dir| dir.metrics.aside_bytes.get().unsigned_abs()).sum();
+        let aside_bytes = dirs.iter().map(|dir| dir.aside_bytes.get()).sum();
         let excess_bytes =
             async || Some(limit.excess_bytes(first.disk().space(first.path()).await.ok()?).saturating_sub(aside_bytes));
         let directories = dirs.iter().filter_map(|dir| dir.id()).collect();

@@ -99,7 +99,9 @@ impl Directory {
     /// Whether the disk lacked space at the last check. A refilling disk does not count: it may be the wrong one, and
     /// must not cause purges on other brokers.
     pub(super) fn needs_space(&self) -> bool {
-        self.working().is_some() && !self.is_refilling.get() && (self.is_nearly_full() || self.usage.get() > Usage::Low)
+        self.working().is_some()
+            && !self.is_refilling.get()
+            && (self.is_nearly_full.get() || self.usage.get() > Usage::Low)
     }
 }
 

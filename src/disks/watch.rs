@@ -97,6 +97,7 @@ impl Directories {
 impl Directory {
     fn on_space(&self, space: Space, limit: Option<Limit>) {
         let usage = limit.map_or(Usage::Low, |limit| limit.usage(space, self.usage.get()));
+        self.is_nearly_full.set(space.free_bytes < space.total_bytes / 10);
         self.metrics.size.set_size(space.total_bytes as usize);
         self.metrics.used.set_size(limit::used_bytes(space) as usize);
         self.metrics.free.set_size(space.free_bytes as usize);

@@ -14,13 +14,13 @@ use std::time::Duration;
 use cluster::node::Node;
 use cluster::quorum::Control;
 use futures_lite::future::or;
+use mesh::disk_status::DiskStatus;
 use metadata::controller::{BrokerRegistration, HeartbeatReply, IncarnationError, MissingLog, STORE};
 use metadata::image::{Configs, Image};
 use metadata::request::{
     ControllerCall, DeclareDefaults, DeclareSettings, HandOver, Heartbeat, RegisterBroker, ReleaseReplica,
     ReportMissingLogs, SubmitError,
 };
-use metrics::Metrics;
 use model::{BrokerEpoch, BrokerId, Monotonic, PartitionId, ReplicationDefaults, level};
 use runtime::Rt;
 use runtime::local::Pulse;
@@ -39,7 +39,7 @@ pub struct Session {
     last_reply: Cell<Option<HeartbeatReply>>,
     replied: Pulse,
     stopping: Pulse,
-    metrics: Arc<Metrics>,
+    disk_status: Arc<DiskStatus>,
 }
 
 impl Session {
@@ -50,7 +50,7 @@ impl Session {
         control: Rc<Control>,
         registration: BrokerRegistration,
         interval: Duration,
-        metrics: Arc<Metrics>,
+        disk_status: Arc<DiskStatus>,
     ) -> Result<Rc<Session>, String> {
         let broker = registration.broker;
         let epoch = register(rt, &control, registration).await?;
@@ -67,7 +67,7 @@ impl Session {
             last_reply: Cell::new(None),
             replied: Pulse::default(),
             stopping: Pulse::default(),
-            metrics,
+            disk_status,
         }))
     }
 
@@ -97,11 +97,7 @@ impl Session {
             }
             self.declare(defaults(&self.node.image())).await;
             self.declare_deleting(&deleting).await;
-            let shards = &self.metrics.shards;
-            if self.node.disk_stalls_for(limits::DISK_TROUBLE_MAX)
-                || blocked.any()
-                || shards.iter().any(|shard| shard.disk_trouble.get() > 0)
-            {
+            if self.node.disk_stalls_for(limits::DISK_TROUBLE_MAX) || blocked.any() || self.disk_status.has_trouble() {
                 self.hand_over().await;
             }
             or(self.next_is_due(begun), self.leaves()).await;

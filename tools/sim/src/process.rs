@@ -100,7 +100,8 @@ impl Broker {
             let (_, stop) = stop_pair();
             let config = Arc::new(self.config(ip, shards));
             let security = security::Security::start(&config, &metrics.security, [0; 32]).expect("it has no files");
-            let setup = Setup { config, metrics, stop, shards, admin: Arc::default(), security };
+            let setup =
+                Setup { config, metrics, stop, shards, admin: Arc::default(), disk_status: Arc::default(), security };
             let earlier = Running::newest_image([&self.running]);
             self.running.0.replace(Some(Shown { setup: setup.clone(), image: None, earlier }));
             for (executor, (rt, ends)) in executors.into_iter().zip(mesh::full_mesh(shards)).enumerate() {

@@ -12,6 +12,7 @@
 #![cfg_attr(not(test), warn(clippy::disallowed_methods))]
 
 pub mod admin_link;
+pub mod disk_status;
 pub mod message;
 pub mod meter;
 

@@ -10,6 +10,7 @@ use config::Config;
 use config::running::Running;
 use futures_lite::future::or;
 use limits::{ShardMemory, StoredMemory};
+use mesh::disk_status::DiskStatus;
 use mesh::message::{AwaitCurrent, Call, Core, MetadataRequest, ShardRequest, SharedImage};
 use mesh::{Mesh, ReplyFuture};
 use metadata::image::{Image, Topic};
@@ -33,6 +34,7 @@ pub struct Host {
     pub mesh: Mesh,
     pub config: Arc<Config>,
     pub metrics: Arc<ShardMetrics>,
+    pub disk_status: Arc<DiskStatus>,
     pub store: Option<remote_store::Store>,
 }
 
@@ -44,6 +46,7 @@ pub struct Context {
     pub(crate) rt: Rt,
     pub config: Arc<Config>,
     pub metrics: Arc<ShardMetrics>,
+    pub(crate) disk_status: Arc<DiskStatus>,
     /// `None` without `--remote-storage`.
     pub store: Option<remote_store::Store>,
     /// The shard's share of the memory, by purpose.
@@ -56,7 +59,7 @@ pub struct Context {
 
 impl Context {
     pub(super) fn new(host: Host, me: BrokerId, image: SharedImage) -> Context {
-        let Host { id, shards, rt, mesh, config, metrics, store } = host;
+        let Host { id, shards, rt, mesh, config, metrics, disk_status, store } = host;
         let memory = ShardMemory::new(rt.memory_bytes(), shards);
         let budgets = Budgets::new(rt.clone(), StoredMemory::new(rt.memory_bytes(), shards));
         let map = ShardMap::local(&image, me, shards);
@@ -69,6 +72,7 @@ impl Context {
             rt,
             config,
             metrics,
+            disk_status,
             store,
             memory,
             budgets,
@@ -76,6 +80,12 @@ impl Context {
             mesh,
             is_stopping: Cell::new(false),
         }
+    }
+
+    /// Makes the metadata core look at what is set aside.
+    pub(crate) fn on_set_aside(&self) {
+        self.metrics.set_aside.add(1);
+        self.disk_status.on_set_aside();
     }
 
     /// The shard that a replica of the partition on this broker would belong to.

@@ -217,9 +217,10 @@ impl LogDir {
         Ok(())
     }
 
-    /// The count makes the metadata core look at what is set aside.
     fn count(&self, disposal: Disposal, was_there: bool) {
-        self.cx.metrics.set_aside.add((was_there && matches!(disposal, Disposal::SetAside(_))).into());
+        if was_there && matches!(disposal, Disposal::SetAside(_)) {
+            self.cx.on_set_aside();
+        }
     }
 
     /// What makes the name of a directory unique once it is given up.

@@ -12,7 +12,6 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use metadata::controller::STORE;
-use metrics::{LastError, PartitionMetrics};
 use model::PartitionId;
 use runtime::LogLimit;
 use runtime::local::{Budget, Notify};
@@ -120,13 +119,6 @@ impl Remote {
                 Some(_) | None => Ok(()),
             }
         })
-    }
-
-    /// Tells the operator of a failure. `last` is one of the errors of `partition`.
-    pub(super) fn report(&self, partition: &PartitionMetrics, last: &LastError, error: impl Display) {
-        partition.tier.errors.add(1);
-        last.set(error.to_string().into(), self.cx.rt.now());
-        self.warn(format_args!("{}-{}: {error}", partition.topic, partition.partition));
     }
 
     pub(super) fn warn(&self, line: impl Display) {

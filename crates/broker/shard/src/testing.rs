@@ -35,6 +35,7 @@ pub fn config() -> Config {
 /// The executor of a broker's only shard.
 pub fn host(rt: Rt, mesh: Mesh) -> Host {
     Host {
+        disk_status: Default::default(),
         id: ShardId(0),
         shards: 1,
         rt,

@@ -174,9 +174,8 @@ impl Tiering {
     async fn step(&self, id: PartitionId) -> Result<bool, Failure> {
         let job = Job::of(self, id, self.delayed_ms()).filter(|job| job.is_due() && job.may_begin);
         let Some(job) = job else { return Ok(false) };
-        let (metrics, uploaded) = (job.metrics.clone(), job.metrics.tier.uploaded.get());
         let outcome = job.run().await;
-        if metrics.tier.uploaded.get() > uploaded
+        if job.has_uploaded.get()
             && let Some(Leading { tiering, .. }) = self.replicas.table_mut().leading(id)
         {
             tiering.wasted_uploads = if outcome.is_ok() { 0 } else { tiering.wasted_uploads + 1 };

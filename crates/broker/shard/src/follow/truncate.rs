@@ -144,7 +144,9 @@ impl Followers {
         };
         let notice = format_args!("the truncation of {name} waits");
         let done = shortage::wait_out(&self.cx.rt, notice, goes_on, async || plan.execute().await).await.ok();
-        self.cx.metrics.set_aside.add(plan.sets_aside().into());
+        if plan.sets_aside() {
+            self.cx.on_set_aside();
+        }
         done
     }
 

@@ -20,6 +20,7 @@ impl Logs {
     /// Checks the disks for as long as the shard lives. Each check retries the logs whose operations have failed, and so
     /// soon shows whether a disk works again.
     pub(crate) async fn watch_disks(self: Rc<Self>) {
+        let mut had_trouble = false;
         loop {
             self.cx.rt.sleep(limits::DISK_CHECK_INTERVAL).await;
             let mut concerns_broker = false;
@@ -36,7 +37,7 @@ impl Logs {
             if self.dirs.working().any(|dir| dir.is_at_limit()) {
                 self.replicas.ask_leaders_to_refuse();
             }
-            // The metadata core acts on the metric.
+            self.cx.disk_status.on_checked(std::mem::replace(&mut had_trouble, concerns_broker), concerns_broker);
             self.cx.metrics.set_disk_trouble(concerns_broker);
         }
     }

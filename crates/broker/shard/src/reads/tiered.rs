@@ -211,8 +211,10 @@ impl History {
     }
 
     fn reported<T>(&self, outcome: Result<T, TierError>) -> Option<T> {
-        let (remote, last) = (&self.reads.replicas.remote, &self.metrics.tier.read_error);
-        let outcome = outcome.inspect_err(|error| self.reads.replicas.on_tier_error(self.id, &self.manifest, error));
-        outcome.map_err(|error| remote.report(&self.metrics, last, format_args!("cannot read: {error}"))).ok()
+        let (replicas, last) = (&self.reads.replicas, &self.metrics.tier.read_error);
+        let outcome = outcome.inspect_err(|error| replicas.on_tier_error(self.id, &self.manifest, error));
+        let report =
+            |error| replicas.report_tier_failure(self.id, &self.metrics, last, format_args!("cannot read: {error}"));
+        outcome.map_err(report).ok()
     }
 }

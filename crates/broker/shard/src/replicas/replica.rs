@@ -40,6 +40,8 @@ pub(crate) struct LocalReplica {
     pub(crate) log: Log,
     /// As in the shard's metadata.
     pub(crate) tier: Option<Arc<Tier>>,
+    /// Whether work with the store has failed since the replica was opened, or its topic was renamed.
+    pub(crate) has_tier_failed: bool,
     pub(crate) metrics: Arc<PartitionMetrics>,
     /// Does the log wait for a flush cycle?
     pub(crate) is_dirty: bool,
@@ -148,6 +150,7 @@ impl LocalReplica {
             role,
             log,
             tier: None,
+            has_tier_failed: false,
             metrics,
             is_dirty: false,
             tail_bytes: 0,

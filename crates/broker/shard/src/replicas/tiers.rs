@@ -4,12 +4,14 @@
 //! *Invariants*: a leader trims its log only to a local start that is committed.
 //! *Not here*: the store (`remote`), and what a leader wants to change (`tiering`).
 
+use std::fmt::Display;
 use std::rc::Rc;
 use std::time::Duration;
 
 use metadata::controller::TierCommit;
 use metadata::image::{GcHorizon, Tier};
 use metadata::request::CommitTiers;
+use metrics::{LastError, PartitionMetrics};
 use model::epochs::EpochCache;
 use model::{LeaderEpoch, Monotonic, PartitionId};
 use replication::Effects;
@@ -115,6 +117,20 @@ impl Replicas {
         if let (TierError::Unlisted { .. }, Some(leading)) = (error, self.table_mut().leading(id)) {
             leading.tiering.lost_manifest = Some(manifest.to_owned());
         }
+    }
+
+    /// Tells the operator of a failure. `last` is one of the errors of `partition`.
+    pub(crate) fn report_tier_failure(
+        &self,
+        id: PartitionId,
+        partition: &PartitionMetrics,
+        last: &LastError,
+        error: impl Display,
+    ) {
+        self.table_mut().get_mut(id).into_iter().for_each(|replica| replica.has_tier_failed = true);
+        partition.tier.errors.add(1);
+        last.set(error.to_string().into(), self.cx.rt.now());
+        self.remote.warn(format_args!("{}-{}: {error}", partition.topic, partition.partition));
     }
 
     pub(crate) fn trim_to_tier(&self, id: PartitionId) {

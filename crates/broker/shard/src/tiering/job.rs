@@ -4,6 +4,7 @@
 //! *Invariants*: a manifest is committed only on top of the one that it was made from, or on a tier that deletions have
 //! emptied since. The GC horizon must not have moved: a sweep may remove what is older than the horizon.
 
+use std::cell::Cell;
 use std::sync::Arc;
 
 use mesh::message::Isolation;
@@ -40,6 +41,9 @@ pub(super) struct Job<'a> {
     pub(super) has_lost_manifest: bool,
     /// False during a pause, and without a controller that could commit the step.
     pub(super) may_begin: bool,
+    pub(super) has_tier_failed: bool,
+    /// Whether this step has written records to the store.
+    pub(super) has_uploaded: Cell<bool>,
     pub(super) metrics: Arc<PartitionMetrics>,
 }
 
@@ -83,6 +87,8 @@ impl<'a> Job<'a> {
             is_sweep_due: cx.store.is_some()
                 && replica.tier.as_ref().is_some_and(|tier| tier.gc_horizon.at_ms <= delayed_ms),
             is_sweep_paused: state.sweep_paused_until > Some(cx.rt.now()),
+            has_tier_failed: replica.has_tier_failed,
+            has_uploaded: Cell::new(false),
             metrics: replica.metrics.clone(),
         })
     }
@@ -111,7 +117,7 @@ impl<'a> Job<'a> {
     }
 
     /// Returns whether the next step may follow at once.
-    pub(super) async fn run(self) -> Result<bool, Failure> {
+    pub(super) async fn run(&self) -> Result<bool, Failure> {
         let (remote, last) = (&self.tiering.replicas.remote, &self.metrics.tier.write_error);
         let report = |step: &str, failure: &Failure| {
             if let (Failure::Tier(error), Some(stored)) = (failure, &self.tier.stored) {
@@ -121,7 +127,12 @@ impl<'a> Job<'a> {
                 // Report lost records as a failed read, even if no consumer has asked for them.
                 let is_loss = matches!(failure, Failure::Tier(TierError::Damaged { .. }));
                 let last = if is_loss { &self.metrics.tier.read_error } else { last };
-                remote.report(&self.metrics, last, format_args!("cannot {step}: {failure}"));
+                self.tiering.replicas.report_tier_failure(
+                    self.id,
+                    &self.metrics,
+                    last,
+                    format_args!("cannot {step}: {failure}"),
+                );
             }
         };
         remote.check_store().map_err(Failure::from).inspect_err(|failure| report("use the store", failure))?;

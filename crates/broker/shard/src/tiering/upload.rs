@@ -25,7 +25,7 @@ impl Job<'_> {
             return self.commit(|tier, _| Some(tier.clone())).await;
         }
         if self.tier.stored.is_none() {
-            self.tiering.await_presence(self.id, self.metrics.tier.errors.get() == 0).await?;
+            self.tiering.await_presence(self.id, !self.has_tier_failed).await?;
         }
         let (mut manifest, writer, mut bytes) = (self.folder()?.manifest_of(&self.tier).await?, self.writer(), 0);
         for segment in self.backlog().take(STEP_SEGMENTS_MAX) {
@@ -71,6 +71,7 @@ impl Job<'_> {
         let written = parts.map_ok(|(part, memory)| async move {
             remote.upload_rate.admit(cx, part.bytes()).await;
             let entries = folder.write_part(name, part).await?;
+            self.has_uploaded.set(true);
             self.metrics.tier.uploaded.add(memory.bytes() as u64);
             Ok(entries)
         });
