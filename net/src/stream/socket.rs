@@ -253,7 +253,8 @@ impl RingReadHalf {
     }
 }
 
-/// Receives into the spare capacity. Returns how many bytes came, and how many there was room for.
+/// Receives into the spare capacity. Returns how many bytes came, and how many there was room for. This and [`send`] go
+/// through libc, where `tests/costs` counts the calls.
 fn receive(fd: RawFd, buffer: &mut BytesMut, bytes_max: usize, flags: libc::c_int) -> io::Result<(usize, usize)> {
     let spare = buffer.spare_capacity_mut();
     let room = spare.len().min(bytes_max);

@@ -35,13 +35,8 @@ pub(super) fn forbid_while_open(file: &fs::File) {
     }
 }
 
-fn is_on(file: &fs::File, file_system: libc::__fsword_t) -> bool {
-    // SAFETY: an all-zero statfs is a valid one, and the call writes within it.
-    let (returned, found) = unsafe {
-        let mut found: libc::statfs = std::mem::zeroed();
-        (libc::fstatfs(file.as_raw_fd(), &raw mut found), found)
-    };
-    returned == 0 && found.f_type == file_system
+fn is_on(file: &fs::File, file_system: rustix::fs::FsWord) -> bool {
+    rustix::fs::fstatfs(file).is_ok_and(|found| found.f_type == file_system)
 }
 
 /// Sets the flag recursively. A directory is flagged after its contents, so a flagged directory can be skipped.

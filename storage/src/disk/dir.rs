@@ -10,10 +10,10 @@ use super::pin::{self, reach};
 use super::ring::{blocking, detached};
 use super::{Device, DirEntry, DiskError, DiskErrorReason, SMALL_FILE_BYTES_MAX, defragment, shrink, trust};
 use crate::staged_file::temporary_path;
+use rustix::fs::{StatVfs, statvfs};
 use std::fs;
 use std::io::{self, ErrorKind, Read, Write};
 use std::os::fd::AsRawFd;
-use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -188,20 +188,14 @@ pub struct Space {
     pub free_bytes: u64,
 }
 
+impl Space {
+    pub(super) fn of(found: &StatVfs) -> Space {
+        Space { total_bytes: found.f_blocks * found.f_frsize, free_bytes: found.f_bavail * found.f_frsize }
+    }
+}
+
 pub(super) async fn space(path: PathBuf) -> Result<Space, DiskError> {
-    on_pool("look up the space of", path, |path| {
-        let path = std::ffi::CString::new(reach(path).as_os_str().as_bytes())?;
-        // SAFETY: an all-zero statvfs is a valid one, the path ends with a zero, and the call writes within the struct.
-        let (outcome, facts) = unsafe {
-            let mut facts: libc::statvfs = std::mem::zeroed();
-            (libc::statvfs(path.as_ptr(), &raw mut facts), facts)
-        };
-        if outcome != 0 {
-            return Err(io::Error::last_os_error());
-        }
-        Ok(Space { total_bytes: facts.f_blocks * facts.f_frsize, free_bytes: facts.f_bavail * facts.f_frsize })
-    })
-    .await
+    on_pool("look up the space of", path, |path| Ok(Space::of(&statvfs(reach(path).as_os_str())?))).await
 }
 
 /// The lock belongs to the open file, so a second attempt fails even in the same process.

@@ -7,9 +7,10 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError, Weak, mpsc};
-use std::{io, iter, mem, thread};
+use std::{io, iter, thread};
 
 use futures_channel::oneshot;
+use rustix::thread::{sched_getaffinity, sched_setaffinity};
 
 /// Gets the flush's error number, if it fails.
 type Request = oneshot::Sender<Result<(), i32>>;
@@ -56,13 +57,8 @@ fn serve(requests: &mpsc::Receiver<Request>, mut flush: impl FnMut() -> io::Resu
 
 /// Lets this thread run wherever the process's first thread may. It has inherited the one core of a shard.
 fn unpin() {
-    // SAFETY: all zeros is the empty set, and both calls stay within its size. If one fails, the thread stays pinned.
-    unsafe {
-        let mut cores: libc::cpu_set_t = mem::zeroed();
-        if libc::sched_getaffinity(libc::getpid(), size_of_val(&cores), &raw mut cores) == 0 {
-            libc::sched_setaffinity(0, size_of_val(&cores), &raw const cores);
-        }
-    }
+    // If a call fails, the thread stays pinned.
+    _ = sched_getaffinity(Some(rustix::process::getpid())).and_then(|cores| sched_setaffinity(None, &cores));
 }
 
 #[cfg(test)]

@@ -102,6 +102,7 @@ pub(super) fn syncfs(file: RawFd) -> io::Result<()> {
     }
 }
 
+/// Goes through libc, where tests make it slow.
 fn fsync(file: RawFd) -> io::Result<()> {
     // SAFETY: as above.
     completed(|| unsafe { libc::fsync(file) })

@@ -16,6 +16,8 @@ use super::{
 use bytes::Buf;
 use futures_util::future::LocalBoxFuture;
 use reactor::DirectFile;
+use rustix::fs::{FallocateFlags, fallocate};
+use rustix::io::Errno;
 use std::any::Any;
 use std::cell::{Cell, OnceCell, RefCell};
 use std::future::{Future, poll_fn};
@@ -133,14 +135,9 @@ fn open_by_name(path: &Path, mode: OpenMode) -> std::io::Result<std::fs::File> {
 /// the file's first block exists. fsync does not wait, nor does truncating a file to its current size on ext4. If
 /// fallocate is unsupported or the disk is full, there is no fallback and the error is ignored.
 fn await_writes_of_others(file: &std::fs::File) -> std::io::Result<()> {
-    // SAFETY: the call takes no pointers, and the descriptor is open.
-    if unsafe { libc::fallocate(file.as_raw_fd(), libc::FALLOC_FL_KEEP_SIZE, 0, 1) } == 0 {
-        return Ok(());
-    }
-    let error = std::io::Error::last_os_error();
-    match error.raw_os_error() {
-        Some(libc::ENOSPC | libc::EDQUOT | libc::EOPNOTSUPP) => Ok(()),
-        _ => Err(error),
+    match fallocate(file, FallocateFlags::KEEP_SIZE, 0, 1) {
+        Ok(()) | Err(Errno::NOSPC | Errno::DQUOT | Errno::OPNOTSUPP) => Ok(()),
+        Err(error) => Err(error.into()),
     }
 }
 

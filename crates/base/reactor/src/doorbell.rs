@@ -11,7 +11,7 @@ use std::cell::{Cell, RefCell};
 use std::fs::File;
 use std::future::poll_fn;
 use std::io::{self, Write};
-use std::os::fd::{AsRawFd, FromRawFd, RawFd};
+use std::os::fd::{AsRawFd, RawFd};
 use std::pin::pin;
 use std::ptr;
 use std::rc::Rc;
@@ -19,6 +19,8 @@ use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::sync::atomic::{AtomicBool, fence};
 use std::sync::{Arc, mpsc};
 use std::task::{Context, Wake, Waker};
+
+use rustix::event::{EventfdFlags, eventfd};
 
 use crate::OnDrop;
 
@@ -131,11 +133,7 @@ pub(crate) struct Listener {
 
 impl Listener {
     pub(crate) fn new() -> io::Result<Listener> {
-        // SAFETY: the call takes no memory, and returns a descriptor that nothing else owns.
-        let eventfd = match unsafe { libc::eventfd(0, libc::EFD_CLOEXEC) } {
-            ..0 => return Err(io::Error::last_os_error()),
-            descriptor => unsafe { File::from_raw_fd(descriptor) },
-        };
+        let eventfd = File::from(eventfd(0, EventfdFlags::CLOEXEC)?);
         let (sender, woken) = mpsc::channel();
         Ok(Listener { doorbell: Arc::new(Doorbell { woken: sender, is_asleep: false.into(), eventfd }), woken })
     }

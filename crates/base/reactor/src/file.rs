@@ -2,9 +2,10 @@
 
 use std::fs::File;
 use std::io;
-use std::mem::zeroed;
 use std::os::fd::{AsRawFd, RawFd};
 use std::sync::Arc;
+
+use rustix::fs::{AtFlags, OFlags, StatxFlags, fcntl_setfl, fstatfs, statx};
 
 use crate::{operation, pool, unblock};
 
@@ -23,18 +24,10 @@ pub struct DirectFile {
 impl DirectFile {
     /// Switches `file` to direct I/O; fails with EINVAL if its file system has none. May block.
     pub fn new(file: File) -> io::Result<DirectFile> {
-        let descriptor = file.as_raw_fd();
-        // SAFETY: all zeros are valid values of these structs, and the calls write only to them.
-        let (status, file_system) = unsafe {
-            let (mut status, mut file_system) = (zeroed::<libc::statx>(), zeroed::<libc::statfs>());
-            checked(libc::statx(descriptor, c"".as_ptr(), libc::AT_EMPTY_PATH, libc::STATX_DIOALIGN, &raw mut status))?;
-            checked(libc::fstatfs(descriptor, &raw mut file_system))?;
-            (status, file_system)
-        };
+        let status = statx(&file, c"", AtFlags::EMPTY_PATH, StatxFlags::DIOALIGN)?;
         // tmpfs has no cache to bypass, and refuses the flag before Linux 6.6.
-        if file_system.f_type != libc::TMPFS_MAGIC {
-            // SAFETY: the call takes no memory.
-            checked(unsafe { libc::fcntl(descriptor, libc::F_SETFL, libc::O_DIRECT) })?;
+        if fstatfs(&file)?.f_type != libc::TMPFS_MAGIC {
+            fcntl_setfl(&file, OFlags::DIRECT)?;
         }
         let device = (status.stx_dev_major, status.stx_dev_minor);
         Ok(DirectFile { file: Some(Arc::new(file)), device, alignment: status.stx_dio_offset_align.max(SECTOR_BYTES) })
@@ -89,8 +82,4 @@ impl AsRawFd for DirectFile {
     fn as_raw_fd(&self) -> RawFd {
         self.file().as_raw_fd()
     }
-}
-
-fn checked(result: libc::c_int) -> io::Result<()> {
-    if result < 0 { Err(io::Error::last_os_error()) } else { Ok(()) }
 }

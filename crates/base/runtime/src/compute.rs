@@ -40,8 +40,8 @@ pub fn start_compute_threads() {
 }
 
 fn serve() {
-    // SAFETY: on Linux this changes only the calling thread. A failure leaves its priority as it is.
-    unsafe { libc::nice(NICENESS) };
+    // On Linux this changes only the calling thread. A failure leaves its priority as it is.
+    _ = rustix::process::nice(NICENESS);
     loop {
         let queues = QUEUES.lock().unwrap_or_else(PoisonError::into_inner);
         let filled = QUEUED.wait_while(queues, |queues| queues.iter().all(VecDeque::is_empty));

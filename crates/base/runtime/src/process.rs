@@ -9,6 +9,11 @@
 use std::cell::Cell;
 use std::io::{self, Write};
 
+use rustix::io::Errno;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use rustix::thread::{CpuSet, disable_transparent_huge_pages, sched_getaffinity, sched_setaffinity};
+use rustix::time::{ClockId, clock_gettime};
+
 /// The exit code after a panic.
 pub(super) const PANIC_EXIT_CODE: i32 = 101;
 
@@ -57,19 +62,11 @@ pub(super) fn end_process_on_panic() {
 
 /// The processors that this process may run on, ascending. Based on its affinity, so cpusets and taskset are respected.
 pub fn allowed_cpus() -> Vec<usize> {
-    // SAFETY: a cpu_set_t is plain bits, all zeros is the empty set.
-    let mut set: libc::cpu_set_t = unsafe { std::mem::zeroed() };
-    // SAFETY: the pointer and the size describe `set`.
-    let result = unsafe { libc::sched_getaffinity(0, size_of::<libc::cpu_set_t>(), &raw mut set) };
-    if result != 0 {
-        // The machine has more processors than the set can hold. Assumes that the process may use the first `count` of
-        // them.
-        let count = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
-        return (0..count).collect();
+    match sched_getaffinity(None) {
+        Ok(set) => (0..CpuSet::MAX_CPU).filter(|cpu| set.is_set(*cpu)).collect(),
+        // The machine has more processors than the set can hold. Assumes that the process may use the first ones.
+        Err(_) => (0..usable_processors()).collect(),
     }
-    let bits = 8 * size_of::<libc::cpu_set_t>();
-    // SAFETY: `cpu` is below the number of bits of the set.
-    (0..bits).filter(|&cpu| unsafe { libc::CPU_ISSET(cpu, &set) }).collect()
 }
 
 /// Number of processors that this process can keep busy, given its affinity and its cgroup's CPU quota.
@@ -79,16 +76,12 @@ pub fn usable_processors() -> usize {
 
 /// Binds this thread to these processors. The threads that it starts inherit that.
 pub(super) fn bind_thread(cpus: &[usize]) -> io::Result<()> {
-    if cpus.iter().any(|cpu| *cpu >= 8 * size_of::<libc::cpu_set_t>()) {
-        return Err(io::Error::from_raw_os_error(libc::EINVAL));
+    if cpus.iter().any(|cpu| *cpu >= CpuSet::MAX_CPU) {
+        return Err(Errno::INVAL.into());
     }
-    // SAFETY: as in `allowed_cpus`; each of `cpus` is within the set.
-    let result = unsafe {
-        let mut set: libc::cpu_set_t = std::mem::zeroed();
-        cpus.iter().for_each(|cpu| libc::CPU_SET(*cpu, &mut set));
-        libc::sched_setaffinity(0, size_of::<libc::cpu_set_t>(), &raw const set)
-    };
-    if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
+    let mut set = CpuSet::new();
+    cpus.iter().for_each(|cpu| set.set(*cpu));
+    Ok(sched_setaffinity(None, &set)?)
 }
 
 /// The limits after [`raise_limits`]; `u64::MAX` means unlimited.
@@ -102,43 +95,31 @@ pub struct Limits {
 
 /// Raises the soft limits of locked memory and open files to the hard ones.
 pub fn raise_limits() -> Limits {
-    Limits { memlock_bytes: raise(libc::RLIMIT_MEMLOCK), open_files: raise(libc::RLIMIT_NOFILE) }
+    Limits { memlock_bytes: raise(Resource::Memlock), open_files: raise(Resource::Nofile) }
 }
 
 /// Disables huge pages for this process. On the first access to any byte of a huge page, the kernel clears all of its 2
 /// MiB. In a virtual machine that can stop a core for 5 ms, and the kernel may first have to compact memory. That outweighs
 /// the processor time that huge pages save, which is about a tenth at most.
 pub(super) fn refuse_huge_pages() {
-    // SAFETY: `prctl` takes only numbers here. An old kernel without this option returns an error, which is harmless.
-    unsafe { libc::prctl(libc::PR_SET_THP_DISABLE, 1, 0, 0, 0) };
+    // An old kernel without this option returns an error, which is harmless.
+    _ = disable_transparent_huge_pages(true);
 }
 
 pub(super) fn thread_cpu_time() -> std::time::Duration {
-    let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
-    // SAFETY: `time` is a valid timespec to write to.
-    unsafe { libc::clock_gettime(libc::CLOCK_THREAD_CPUTIME_ID, &raw mut time) };
+    let time = clock_gettime(ClockId::ThreadCPUTime);
     std::time::Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
 }
 
 /// The current RLIMIT_NOFILE. Other processes can change it.
 pub(super) fn open_files_max() -> u64 {
-    limit(libc::RLIMIT_NOFILE).rlim_cur
+    getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)
 }
 
-fn limit(resource: libc::__rlimit_resource_t) -> libc::rlimit {
-    let mut limit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
-    // SAFETY: `limit` is a valid rlimit to write to. The call fails only for an unknown resource, and then leaves the
-    // zeros.
-    unsafe { libc::getrlimit(resource, &raw mut limit) };
-    limit
-}
-
-fn raise(resource: libc::__rlimit_resource_t) -> u64 {
-    let limit = limit(resource);
-    let raised = libc::rlimit { rlim_cur: limit.rlim_max, rlim_max: limit.rlim_max };
-    // SAFETY: `raised` is a valid rlimit to read from.
-    let is_raised = limit.rlim_cur < limit.rlim_max && unsafe { libc::setrlimit(resource, &raw const raised) } == 0;
-    if is_raised { raised.rlim_cur } else { limit.rlim_cur }
+fn raise(resource: Resource) -> u64 {
+    let Rlimit { current, maximum } = getrlimit(resource);
+    let is_raised = current != maximum && setrlimit(resource, Rlimit { current: maximum, maximum }).is_ok();
+    if is_raised { maximum } else { current }.unwrap_or(u64::MAX)
 }
 
 /// A signal that asks the process to end.

@@ -177,8 +177,9 @@ fn a_stop_signal_reaches_the_main_thread_only() {
 }
 
 fn signals_children() {
+    use rustix::process::{Pid, Signal, kill_process};
     use std::io::{BufRead, BufReader, Read};
-    for (signal, name) in [(libc::SIGTERM, "Terminate"), (libc::SIGINT, "Interrupt")] {
+    for (signal, name) in [(Signal::TERM, "Terminate"), (Signal::INT, "Interrupt")] {
         let child = child("tests::a_stop_signal_reaches_the_main_thread_only", "wait").spawn();
         let mut child = child.expect("the child starts");
         let mut output = BufReader::new(child.stdout.take().expect("it is piped"));
@@ -187,9 +188,7 @@ fn signals_children() {
             line.clear();
             assert!(output.read_line(&mut line).expect("it can be read") > 0, "the child ended early");
         }
-        let pid = i32::try_from(child.id()).expect("a process id fits");
-        // SAFETY: the signal goes to our own child process, which was not waited for yet.
-        assert_eq!(unsafe { libc::kill(pid, signal) }, 0);
+        assert_eq!(kill_process(Pid::from_child(&child), signal), Ok(()));
         let mut rest = String::new();
         output.read_to_string(&mut rest).expect("it can be read");
         assert!(child.wait().expect("it ends").success());

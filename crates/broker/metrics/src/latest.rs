@@ -5,52 +5,33 @@
 //! *Why not a lock*: the admin thread is not pinned. The kernel could suspend it while it holds the lock, and the shard
 //! would wait.
 
-use std::ptr;
-use std::sync::atomic::{AtomicPtr, Ordering};
+use std::sync::Arc;
+
+use arc_swap::ArcSwapOption;
 
 /// A slot for the latest value; see the module.
-pub struct Latest<T>(AtomicPtr<T>, std::marker::PhantomData<T>);
-
-// SAFETY: a value moves from thread to thread through the pointer, as through a channel; it is never shared.
-unsafe impl<T: Send> Send for Latest<T> {}
-// SAFETY: as above; every access takes the whole value out by one atomic swap.
-unsafe impl<T: Send> Sync for Latest<T> {}
+pub struct Latest<T>(ArcSwapOption<T>);
 
 impl<T> Default for Latest<T> {
     fn default() -> Self {
-        Latest(AtomicPtr::new(ptr::null_mut()), std::marker::PhantomData)
+        Latest(ArcSwapOption::empty())
     }
 }
 
-impl<T> Latest<T> {
+impl<T: Clone> Latest<T> {
     /// Stores a value, dropping the previous value if it was not taken.
     pub fn put(&self, value: T) {
-        self.swap(Box::into_raw(Box::new(value)));
+        self.0.store(Some(Arc::new(value)));
     }
 
     /// Takes the value, if one was put since the last call.
     pub fn take(&self) -> Option<T> {
-        self.swap(ptr::null_mut())
-    }
-
-    fn swap(&self, new: *mut T) -> Option<T> {
-        let old = self.0.swap(new, Ordering::AcqRel);
-        // SAFETY: it is not null, so it came from `Box::into_raw` in `put`. The swap took it out, so no other thread
-        // has it.
-        (!old.is_null()).then(|| *unsafe { Box::from_raw(old) })
-    }
-}
-
-impl<T> Drop for Latest<T> {
-    fn drop(&mut self) {
-        self.take();
+        self.0.swap(None).map(Arc::unwrap_or_clone)
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use super::*;
 
     #[test]

@@ -180,14 +180,13 @@ struct Threads {
 
 impl Threads {
     fn start(count: usize) -> std::io::Result<Threads> {
-        // SAFETY: the call takes no pointer, and cannot fail for the calling thread.
-        let niceness = unsafe { libc::getpriority(libc::PRIO_PROCESS, 0) } + NICENESS;
+        let niceness = rustix::process::getpriority_process(None)? + NICENESS;
         let runtime = Builder::new_multi_thread()
             .worker_threads(count)
             .max_blocking_threads(DIRECTORY_REQUESTS_MAX)
             .thread_name("store")
-            // SAFETY: on Linux this changes only the calling thread. A failure leaves its priority as it is.
-            .on_thread_start(move || _ = unsafe { libc::setpriority(libc::PRIO_PROCESS, 0, niceness) })
+            // On Linux this changes only the calling thread. A failure leaves its priority as it is.
+            .on_thread_start(move || _ = rustix::process::setpriority_process(None, niceness))
             .enable_all()
             .build()?;
         Ok(Threads { handle: runtime.handle().clone(), runtime: Some(runtime) })

@@ -3,14 +3,13 @@
 //! *Invariants*: no directory is created: the broker's user could not use one that root has made. The directory's lock
 //! is not taken, not even for a moment: a broker that starts just then would exit.
 
-use std::ffi::CString;
 use std::fs;
 use std::io::{self, ErrorKind};
-use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use config::process::ProcessConfig;
+use rustix::fs::{Access, AtFlags, CWD, accessat};
 use storage::data_dir::identity::Identity;
 use storage::disk::FsFacts;
 
@@ -77,11 +76,8 @@ fn obstacle(path: &Path, existing: &Path, entries: &[PathBuf], process: &Process
 }
 
 fn may_write(path: &Path) -> io::Result<()> {
-    let mode = libc::R_OK | libc::W_OK | if path.is_dir() { libc::X_OK } else { 0 };
-    let path = CString::new(path.as_os_str().as_bytes())?;
-    // SAFETY: the path ends with a zero.
-    let is_allowed = unsafe { libc::faccessat(libc::AT_FDCWD, path.as_ptr(), mode, libc::AT_EACCESS) } == 0;
-    if is_allowed { Ok(()) } else { Err(io::Error::last_os_error()) }
+    let access = Access::READ_OK | Access::WRITE_OK | if path.is_dir() { Access::EXEC_OK } else { Access::empty() };
+    Ok(accessat(CWD, path, access, AtFlags::EACCESS)?)
 }
 
 /// Finds the lock in lines such as `1: FLOCK  ADVISORY  WRITE 4711 fe:00:1234 0 EOF` (proc_locks(5)).

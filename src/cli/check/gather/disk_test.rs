@@ -12,6 +12,7 @@ use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use rustix::fs::{FallocateFlags, fallocate};
 use storage::disk::{BLOCK_BYTES, FsFacts};
 
 use crate::cli::check::facts::{Directory, DiskTest, Speed};
@@ -66,13 +67,8 @@ fn measure(directory: &Path, cycles: u64, sync_writes: bool) -> io::Result<Speed
 
 /// Returns the bytes per second. Writes at least one cycle.
 fn write_large(file: &File, bytes: &[u8], cycles: u64) -> io::Result<f64> {
-    // SAFETY: the call takes no pointers.
-    if unsafe { libc::fallocate(file.as_raw_fd(), 0, 0, (cycles * CYCLE_BYTES).cast_signed()) } != 0 {
-        let error = io::Error::last_os_error();
-        if error.kind() != io::ErrorKind::Unsupported {
-            return Err(error);
-        }
-    }
+    let allocated = fallocate(file, FallocateFlags::empty(), 0, cycles * CYCLE_BYTES).map_err(io::Error::from);
+    allocated.or_else(|error| if error.kind() == io::ErrorKind::Unsupported { Ok(()) } else { Err(error) })?;
     let (begun, mut written) = (Instant::now(), 0);
     while written == 0 || written < cycles * CYCLE_BYTES && begun.elapsed() < LARGE_TIME_MAX {
         std::thread::scope(|scope| {

@@ -15,8 +15,7 @@ pub(super) fn gather(executors: usize) -> Host {
     let governors: BTreeSet<String> = runtime::allowed_cpus().into_iter().filter_map(governor).collect();
     Host {
         kernel: read("/proc/sys/kernel/osrelease").unwrap_or_default(),
-        // SAFETY: the call takes no arguments and cannot fail.
-        user: user(unsafe { libc::geteuid() }),
+        user: user(rustix::process::geteuid().as_raw()),
         io_uring_disabled: read("/proc/sys/kernel/io_uring_disabled").and_then(|it| it.parse().ok()).unwrap_or(0),
         has_seccomp_filter: status.lines().any(|line| line.split_whitespace().eq(["Seccomp:", "2"])),
         open_files: limits.open_files,

@@ -90,12 +90,5 @@ impl FsFacts {
 }
 
 fn space(directory: &Path) -> io::Result<Space> {
-    let directory = File::open(directory)?;
-    // SAFETY: an all-zero statvfs is a valid one, and the call writes within it.
-    let (outcome, found) = unsafe {
-        let mut found: libc::statvfs = std::mem::zeroed();
-        (libc::fstatvfs(std::os::fd::AsRawFd::as_raw_fd(&directory), &raw mut found), found)
-    };
-    let space = Space { total_bytes: found.f_blocks * found.f_frsize, free_bytes: found.f_bavail * found.f_frsize };
-    if outcome == 0 { Ok(space) } else { Err(io::Error::last_os_error()) }
+    Ok(Space::of(&rustix::fs::fstatvfs(File::open(directory)?)?))
 }
