@@ -21,7 +21,7 @@ use std::time::Duration;
 
 use futures_lite::future::or;
 use mesh::Caller;
-use model::coordinator::{Now, Ticket};
+use model::coordinator::{Now, Ticket, WriteError};
 use model::{LeaderEpoch, PartitionId};
 use replication::Leader;
 use runtime::local::Notify;
@@ -29,7 +29,7 @@ use slab::Slab;
 
 use super::context::Context;
 use super::replicas::Replicas;
-use machine::{Ask, Effects, Event, Machine, Unserved};
+use machine::{Ask, Effects, Event, Machine};
 
 pub(super) use self::groups::{GroupCoordinators, Published};
 pub(super) use self::transactions::TransactionCoordinators;
@@ -88,7 +88,7 @@ impl<M: Machine> Coordinators<M> {
             by_partition.extract_if(.., |_, coordinator| !of_led(coordinator)).map(|(_, ended)| ended).collect()
         };
         for coordinator in ended {
-            coordinator.refuse_early(Unserved::NotCoordinator);
+            coordinator.refuse_early(WriteError::NotLeader.into());
             coordinator.tell(self, Event::Unload);
         }
         for (partition, leader_epoch) in led {
@@ -138,17 +138,17 @@ impl<M: Machine> Coordinators<M> {
     }
 
     /// The coordinator of a partition's present leadership. It may still be loading.
-    fn current(&self, id: PartitionId) -> Result<Rc<Coordinator<M>>, Unserved> {
-        let leader_epoch = self.leads_in(id).ok_or(Unserved::NotCoordinator)?;
+    fn current(&self, id: PartitionId) -> Result<Rc<Coordinator<M>>, M::Error> {
+        let leader_epoch = self.leads_in(id).ok_or(WriteError::NotLeader)?;
         let coordinator = self.by_partition.borrow().get(&id).cloned();
-        coordinator.filter(|coordinator| coordinator.leader_epoch == leader_epoch).ok_or(Unserved::Loading)
+        coordinator.filter(|coordinator| coordinator.leader_epoch == leader_epoch).ok_or(M::LOADING)
     }
 
     /// Passes a request on to the coordinator of a partition.
     pub(crate) fn coordinate(self: &Rc<Self>, partition: PartitionId, ask: Ask<M>, caller: Caller) {
         let coordinator = match self.current(partition) {
             Ok(coordinator) => coordinator,
-            Err(why) => return caller.reply::<M::Call>(Err(M::error(why))),
+            Err(error) => return caller.reply::<M::Call>(Err(error)),
         };
         if let Some(early) = &mut coordinator.state.borrow_mut().early {
             return early.push((ask, caller));
@@ -202,8 +202,8 @@ impl<M: Machine> Coordinator<M> {
         self.state.borrow_mut().early.take().unwrap_or_default()
     }
 
-    fn refuse_early(&self, why: Unserved) {
-        self.take_early().into_iter().for_each(|(_, caller)| caller.reply::<M::Call>(Err(M::error(why))));
+    fn refuse_early(&self, error: M::Error) {
+        self.take_early().into_iter().for_each(|(_, caller)| caller.reply::<M::Call>(Err(error)));
     }
 }
 

@@ -10,7 +10,7 @@ use model::coordinator::{Effect, Now, Record, Ticket, WriteError, WriteId};
 use model::transaction::Producer;
 use records::batch::{BatchBuilder, NewRecord};
 
-use super::machine::{Effects, Event, Machine, Unserved};
+use super::machine::{Effects, Event, Machine};
 use super::{Coordinator, Coordinators, State};
 use crate::replicas::Awaited;
 
@@ -68,8 +68,8 @@ impl<M: Machine> Coordinator<M> {
         all.cx.rt.spawn(async move {
             caller.reply::<M::Call>(match replicated.await {
                 Ok(()) => Ok(response),
-                Err(ProduceError::NotLeader | ProduceError::Storage) => Err(M::error(Unserved::NotCoordinator)),
-                Err(_) => Err(M::error(Unserved::NotReplicated)),
+                Err(ProduceError::NotLeader | ProduceError::Storage) => Err(WriteError::NotLeader.into()),
+                Err(_) => Err(WriteError::TimedOut.into()),
             });
         });
     }

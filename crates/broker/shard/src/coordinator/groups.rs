@@ -17,7 +17,7 @@ use metadata::image::{Image, Topic};
 use model::transaction::Marker;
 use model::{LeaderEpoch, ProducerId};
 
-use super::machine::{Event, Machine, Unserved};
+use super::machine::{Event, Machine};
 use super::{Coordinator, Coordinators, shortened};
 use crate::context::Context;
 
@@ -42,19 +42,12 @@ impl Machine for Groups {
     type Shared = Shared;
     type Counts = (Memory, Rebalances);
     const NAME: &str = "consumer groups";
+    const LOADING: Error = Error::CoordinatorLoadInProgress;
     const HAS_PRODUCERS: bool = true;
     const BOUNDS_BATCHES: bool = false;
 
     fn topic(image: &Image) -> Option<&Arc<Topic>> {
         offsets_topic(image)
-    }
-
-    fn error(why: Unserved) -> Error {
-        match why {
-            Unserved::NotCoordinator => Error::NotCoordinator,
-            Unserved::Loading => Error::CoordinatorLoadInProgress,
-            Unserved::NotReplicated => Error::CoordinatorNotAvailable,
-        }
     }
 
     fn create(cx: &Context, _: LeaderEpoch) -> Groups {

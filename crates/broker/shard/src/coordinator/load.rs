@@ -14,7 +14,7 @@ use futures_lite::future::or;
 use records::Records;
 use records::batch::{batches, read_marker};
 
-use super::machine::{Event, Machine, Unserved};
+use super::machine::{Event, Machine};
 use super::{Coordinator, Coordinators};
 
 /// Number of bytes to read at a time; a batch may be larger.
@@ -34,7 +34,7 @@ const SLOW_LOAD: Duration = Duration::from_secs(10);
 pub(super) async fn run<M: Machine>(coordinators: Rc<Coordinators<M>>, coordinator: Rc<Coordinator<M>>) {
     let if_slow = async {
         coordinators.cx.rt.sleep(REQUESTS_WAIT).await;
-        coordinator.refuse_early(Unserved::Loading);
+        coordinator.refuse_early(M::LOADING);
         coordinators.cx.rt.sleep(SLOW_LOAD).await;
         let (what, name) = (M::NAME, coordinators.cx.name_of(coordinator.partition));
         tracing::warn!(

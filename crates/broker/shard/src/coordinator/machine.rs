@@ -19,7 +19,7 @@ pub(crate) type Ask<M> = Box<dyn FnOnce(&mut M, &Image, Now, Ticket, &mut Effect
 /// A pure state machine over the records of one partition.
 pub(crate) trait Machine: Sized + 'static {
     type Response: 'static;
-    type Error: 'static;
+    type Error: From<WriteError> + Copy + 'static;
     type Action;
     /// The message with which clients' requests come.
     type Call: Call<Reply = Result<Self::Response, Self::Error>>;
@@ -28,13 +28,14 @@ pub(crate) trait Machine: Sized + 'static {
     type Counts: Copy + Default;
     /// What it coordinates, for the log.
     const NAME: &str;
+    /// The answer while the records are being loaded.
+    const LOADING: Self::Error;
     /// Whether the clients of its writes come back at once, as producers do, so that a flush cycle may wait for them.
     const HAS_PRODUCERS: bool;
     /// Whether it bounds its batches by itself, so that `max.message.bytes` does not apply.
     const BOUNDS_BATCHES: bool;
 
     fn topic(image: &Image) -> Option<&Arc<Topic>>;
-    fn error(why: Unserved) -> Self::Error;
     fn create(cx: &Context, leader_epoch: LeaderEpoch) -> Self;
     /// Applies a record, which may belong to a transaction. Returns false if no coordinator has written it.
     fn apply(&mut self, offset: i64, transaction: Option<ProducerId>, key: &[u8], value: Option<&[u8]>) -> bool;
@@ -69,12 +70,4 @@ pub(crate) enum Event {
     /// The batch is in the log, and may still be replicated.
     NotReplicated(WriteId, WriteError),
     Unload,
-}
-
-/// Why the runtime answers a request itself.
-#[derive(Clone, Copy)]
-pub(crate) enum Unserved {
-    NotCoordinator,
-    Loading,
-    NotReplicated,
 }

@@ -12,7 +12,7 @@ use model::transaction::Marker;
 use model::{LeaderEpoch, PartitionId, ProducerId};
 use transactions::{Action, Effects, Ended, Error, Now, Response, Settings, Transactions};
 
-use super::machine::{Event, Machine, Unserved};
+use super::machine::{Event, Machine};
 use super::{Coordinator, Coordinators, shortened};
 use crate::calls::Calls;
 use crate::context::Context;
@@ -39,20 +39,13 @@ impl Machine for Transactions {
     type Shared = Shared;
     type Counts = Ended;
     const NAME: &str = "transactions";
+    const LOADING: Error = Error::CoordinatorLoadInProgress;
     const HAS_PRODUCERS: bool = false;
     // With a lower limit, a transaction that has begun could never end.
     const BOUNDS_BATCHES: bool = true;
 
     fn topic(image: &Image) -> Option<&Arc<Topic>> {
         transactions_topic(image)
-    }
-
-    fn error(why: Unserved) -> Error {
-        match why {
-            Unserved::NotCoordinator => Error::NotCoordinator,
-            Unserved::Loading => Error::CoordinatorLoadInProgress,
-            Unserved::NotReplicated => Error::CoordinatorNotAvailable,
-        }
     }
 
     fn create(cx: &Context, leader_epoch: LeaderEpoch) -> Transactions {

@@ -10,7 +10,7 @@ use groups::{Error, GroupStatus, Groups, MemberStatus, Rebalances};
 use mesh::message::ListMembers;
 use model::{LeaderEpoch, Monotonic, PartitionId};
 
-use super::{Coordinator, GroupCoordinators, Machine};
+use super::{Coordinator, GroupCoordinators};
 
 /// The status that was shown last.
 pub(crate) struct Published {
@@ -66,7 +66,7 @@ impl GroupCoordinators {
     }
 
     pub(crate) fn members(&self, call: &ListMembers) -> Result<Vec<MemberStatus>, Error> {
-        let coordinator = self.current(call.partition).map_err(<Groups as Machine>::error)?;
+        let coordinator = self.current(call.partition)?;
         coordinator.state.borrow().machine.member_statuses(&call.group_id)
     }
 
