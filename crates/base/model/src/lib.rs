@@ -6,6 +6,7 @@ pub mod coordinator;
 mod defaults;
 pub mod epochs;
 pub mod fields;
+pub mod group;
 mod ids;
 pub mod injected;
 mod isr;

@@ -6,7 +6,7 @@ use std::collections::HashMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use groups::GroupStatus;
+use model::group::GroupStatus;
 
 use crate::Metrics;
 use crate::partition::PartitionMetrics;

@@ -5,8 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use groups::{Allowance, GroupStatus, Rebalances};
-use transactions::{Ended, Summary};
+use model::group::GroupStatus;
 
 use super::instrument::{Amount, ByApi, ByError, Counter, Gauge, LatencyMs, SecondsByApi, SizeBytes};
 use super::latest::Latest;
@@ -337,25 +336,6 @@ impl ShardMetrics {
         self.flush_journalled.add(logs as u64);
     }
 
-    pub fn rebalances(&self, more: Rebalances) {
-        self.rebalances_started.add(more.started);
-        self.rebalances_completed.add(more.completed);
-        self.rebalances_failed.add(more.failed);
-    }
-
-    pub fn transactions_ended(&self, more: Ended) {
-        self.transactions_committed.add(more.committed);
-        self.transactions_aborted.add(more.aborted);
-    }
-
-    /// Shows the sum of this shard's coordinators.
-    pub fn set_transactions(&self, summaries: &[Summary], wall_ms: i64) {
-        self.transactional_ids.set_size(summaries.iter().map(|summary| summary.ids).sum());
-        self.transactions_open.set_size(summaries.iter().map(|summary| summary.open).sum());
-        let started_ms = summaries.iter().filter_map(|summary| summary.oldest_started_ms).min().unwrap_or(wall_ms);
-        self.transaction_age.set_size(usize::try_from((wall_ms - started_ms) / 1000).unwrap_or(0));
-    }
-
     /// Counts batches that were received from a leader on another broker.
     pub fn replicated_in(&self, bytes: usize) {
         self.replicated_in.add(bytes as u64);
@@ -456,13 +436,6 @@ impl ShardMetrics {
     pub fn set_partition_memory(&self, bytes: usize, bytes_max: usize) {
         self.partition_memory.set_size(bytes);
         self.partition_memory_max.set_size(bytes_max);
-    }
-
-    pub fn set_group_memory(&self, Allowance { used, limit }: Allowance) {
-        self.group_memory.set_size(used.groups);
-        self.group_memory_max.set_size(limit.groups);
-        self.member_memory.set_size(used.members);
-        self.member_memory_max.set_size(limit.members);
     }
 
     /// Counts the bytes that a compaction removed from a log.

@@ -19,7 +19,7 @@ mod unreplicated;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-pub use observe::{Assigned, GroupStatus, MemberStatus, Rebalances};
+pub use observe::{Assigned, MemberStatus, Rebalances};
 
 use cleanup::Cleanup;
 use deadlines::Deadlines;

@@ -43,18 +43,19 @@ mod settings;
 pub mod subscription;
 
 pub use catalog::{Catalog, GroupConfig};
-pub use coordinator::{Assigned, GroupStatus, Groups, MemberStatus, Rebalances};
+pub use coordinator::{Assigned, Groups, MemberStatus, Rebalances};
 pub use effects::{Effect, Effects, Missed, Notice, Removal};
 pub use error::{Error, Refusal};
 pub use memory::{Allowance, Budget, Memory};
 pub use model::coordinator::{Now, Record, Ticket, WriteError, WriteId};
+pub use model::group::{GroupState, GroupStatus};
 pub use request::{
     CommitOffsets, ConsumerHeartbeat, DeleteOffsets, FetchOffsets, Heartbeat, Join, Leave, LeavingMember, ListGroups,
     MemberAssignment, OffsetToCommit, Protocol, Sync, TopicOffsets, TopicPartitions,
 };
 pub use response::{
     AssignedTopic, ConsumerBeat, DescribedConsumer, DescribedConsumerGroup, DescribedGroup, DescribedMember,
-    FetchedOffset, FetchedTopic, GroupState, GroupType, JoinRefused, Joined, JoinedMember, LeftMember, ListedGroup,
+    FetchedOffset, FetchedTopic, GroupType, JoinRefused, Joined, JoinedMember, LeftMember, ListedGroup,
     PartitionResult, Response, Synced, TopicResult,
 };
 pub use settings::Settings;

@@ -7,7 +7,7 @@ use model::TopicId;
 
 use crate::assignor::{Assignment, Assignor};
 use crate::record::consumer::Profile;
-use crate::{Error, Refusal};
+use crate::{Error, GroupState, Refusal};
 
 /// A response to the request of the same name.
 #[derive(Clone, Debug, PartialEq)]
@@ -131,36 +131,6 @@ pub struct FetchedOffset {
     pub metadata: Arc<str>,
     /// Whether an open transaction may replace the offset.
     pub is_unstable: bool,
-}
-
-/// The phase of a group's rebalance.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub enum GroupState {
-    /// The group has no members, but may have committed offsets.
-    #[default]
-    Empty,
-    PreparingRebalance,
-    /// All members have joined, and wait for the leader's assignment.
-    CompletingRebalance,
-    /// The targets of a KIP-848 group are older than its members or topics.
-    Assigning,
-    /// Members of a KIP-848 group have not reached their targets yet.
-    Reconciling,
-    /// Each member has an assignment.
-    Stable,
-}
-
-impl GroupState {
-    pub fn name(self) -> &'static str {
-        match self {
-            GroupState::Empty => "Empty",
-            GroupState::PreparingRebalance => "PreparingRebalance",
-            GroupState::CompletingRebalance => "CompletingRebalance",
-            GroupState::Assigning => "Assigning",
-            GroupState::Reconciling => "Reconciling",
-            GroupState::Stable => "Stable",
-        }
-    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::hash::BuildHasher;
 
-use groups::{GroupState, GroupStatus};
+use model::group::{GroupState, GroupStatus};
 
 use super::Page;
 use super::partitions::{escaped, topic_label};

@@ -3,11 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use ::groups::GroupState;
 use model::BrokerId;
+use model::group::{GroupState, GroupStatus};
 use runtime::Rt;
-
-use ::groups::GroupStatus;
 
 use super::*;
 use crate::PartitionMetrics;

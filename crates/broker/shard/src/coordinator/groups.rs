@@ -110,7 +110,10 @@ impl Machine for Groups {
         let groups = &coordinator.state.borrow().machine;
         let (memory, rebalances) = coordinator.counted.replace((groups.memory(), groups.rebalances()));
         all.shared.memory_used.update(|used| used + groups.memory() - memory);
-        all.cx.metrics.rebalances(groups.rebalances().since(rebalances));
+        let (metrics, more) = (&all.cx.metrics, groups.rebalances().since(rebalances));
+        metrics.rebalances_started.add(more.started);
+        metrics.rebalances_completed.add(more.completed);
+        metrics.rebalances_failed.add(more.failed);
     }
 }
 

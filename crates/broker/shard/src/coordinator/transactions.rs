@@ -94,7 +94,9 @@ impl Machine for Transactions {
 
     fn finish(all: &Rc<TransactionCoordinators>, coordinator: &Rc<Coordinator<Transactions>>, actions: Vec<Action>) {
         let ended = coordinator.state.borrow().machine.ended();
-        all.cx.metrics.transactions_ended(ended.since(coordinator.counted.replace(ended)));
+        let more = ended.since(coordinator.counted.replace(ended));
+        all.cx.metrics.transactions_committed.add(more.committed);
+        all.cx.metrics.transactions_aborted.add(more.aborted);
         for action in actions {
             match action {
                 Action::SendMarkers { transactional_id, marker, is_v2, prepare_offset, partitions } => {
@@ -130,10 +132,14 @@ impl TransactionCoordinators {
     pub(crate) fn update_metrics(&self) {
         let all = self.all();
         let summaries: Vec<_> = all.iter().map(|it| it.state.borrow().machine.summary()).collect();
-        self.cx.metrics.set_transactions(&summaries, self.cx.rt.wall_ms());
+        let (metrics, wall_ms) = (&self.cx.metrics, self.cx.rt.wall_ms());
+        metrics.transactional_ids.set_size(summaries.iter().map(|summary| summary.ids).sum());
+        metrics.transactions_open.set_size(summaries.iter().map(|summary| summary.open).sum());
+        let started_ms = summaries.iter().filter_map(|summary| summary.oldest_started_ms).min().unwrap_or(wall_ms);
+        metrics.transaction_age.set_size(usize::try_from((wall_ms - started_ms) / 1000).unwrap_or(0));
         let fullest = all.iter().map(|it| it.state.borrow().machine.memory()).max().unwrap_or(0);
-        self.cx.metrics.transaction_memory.set_size(fullest * self.local_partitions());
-        self.cx.metrics.transaction_memory_max.set_size(self.cx.budgets.memory.transactions);
+        metrics.transaction_memory.set_size(fullest * self.local_partitions());
+        metrics.transaction_memory_max.set_size(self.cx.budgets.memory.transactions);
     }
 }
 

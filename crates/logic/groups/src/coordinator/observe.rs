@@ -10,7 +10,7 @@ use model::TopicId;
 
 use crate::record::consumer::Current;
 use crate::subscription::{self, Partitions};
-use crate::{Error, GroupState, Groups};
+use crate::{Error, GroupStatus, Groups};
 
 /// Rebalance counters for one leadership of the partition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -22,16 +22,6 @@ pub struct Rebalances {
     /// Number of rebalances that had to restart because a member was missing or the assignment could not be stored, or
     /// that were interrupted by the end of the leadership.
     pub failed: u64,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct GroupStatus {
-    pub group_id: Arc<str>,
-    pub state: GroupState,
-    /// Number of members.
-    pub members: usize,
-    /// Topic, partition and committed offset, in this order.
-    pub offsets: Vec<(Arc<str>, i32, i64)>,
 }
 
 /// A member of either protocol. Every field is shared with the group, so its cost does not depend on the assignment.

@@ -36,7 +36,11 @@ struct Fingerprint {
 impl GroupCoordinators {
     /// Publishes the groups' status to the metrics, if it has changed.
     pub(crate) async fn update_metrics(&self, published: &mut Published) {
-        self.cx.metrics.set_group_memory(self.allowance());
+        let (metrics, allowance) = (&self.cx.metrics, self.allowance());
+        metrics.group_memory.set_size(allowance.used.groups);
+        metrics.group_memory_max.set_size(allowance.limit.groups);
+        metrics.member_memory.set_size(allowance.used.members);
+        metrics.member_memory_max.set_size(allowance.limit.members);
         let coordinators = self.all();
         let begun = self.cx.rt.now();
         if begun < published.next || (coordinators.is_empty() && published.by_partition.is_empty()) {
