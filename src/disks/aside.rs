@@ -155,7 +155,9 @@ impl Directories {
             }
             dir.aside_bytes.set(here.iter().filter_map(|kept| kept.aside.bytes).sum());
             dir.metrics.aside_bytes.set_size(dir.aside_bytes.get() as usize);
-            dir.metrics.only_copies.set_size(here.iter().filter(|kept| kept.redundancy == Redundancy::MaybeOnly).count());
+            dir.metrics
+                .only_copies
+                .set_size(here.iter().filter(|kept| kept.redundancy == Redundancy::MaybeOnly).count());
             all.extend(here);
         }
         swept.again_at = swept.again_at.filter(|_| is_any_left || !all.is_empty());

@@ -7,7 +7,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::support::clients::succeed;
+use crate::support::clients::{program, succeed};
 use crate::support::temporary_folder;
 
 const SERVER: &str = env!("CARGO_BIN_EXE_chronik-server");
@@ -30,16 +30,11 @@ fn systemd_accepts_the_unit_and_rates_it_as_confined() {
     let unit = folder.path().join("chronik.service");
     fs::write(&unit, read("chronik.service").replace("/usr/bin/chronik-server", SERVER)).unwrap();
     // An unknown key is only a warning.
-    let verified =
-        crate::support::clients::program("systemd-analyze").args(["verify", "--man=no"]).arg(&unit).output().unwrap();
+    let verified = program("systemd-analyze").args(["verify", "--man=no"]).arg(&unit).output().unwrap();
     let complaints = String::from_utf8_lossy(&verified.stderr);
     assert!(verified.status.success() && !complaints.contains("chronik"), "{complaints}");
     // The exposure goes from 0 to 100. A unit with only `User=` has about 90.
-    succeed(
-        crate::support::clients::program("systemd-analyze")
-            .args(["security", "--offline=true", "--threshold=20"])
-            .arg(&unit),
-    );
+    succeed(program("systemd-analyze").args(["security", "--offline=true", "--threshold=20"]).arg(&unit));
 }
 
 /// The settings that the unit's command line gets from this file.
@@ -82,11 +77,7 @@ fn the_settings_file_is_accepted_as_it_is_and_uncommented() {
 
 #[test]
 fn the_maintainer_scripts_pass_shellcheck() {
-    succeed(
-        crate::support::clients::program("shellcheck")
-            .args(["postinst", "prerm", "postrm"])
-            .current_dir(packaging("debian")),
-    );
+    succeed(program("shellcheck").args(["postinst", "prerm", "postrm"]).current_dir(packaging("debian")));
 }
 
 #[test]
@@ -99,8 +90,10 @@ fn the_seccomp_profile_allows_io_uring_and_refuses_by_default() {
     let allowed: BTreeSet<&str> =
         rules.flat_map(|rule| rule["names"].as_array().unwrap()).map(|name| name.as_str().unwrap()).collect();
     assert!(allowed.is_superset(&["io_uring_setup", "io_uring_enter", "io_uring_register"].into()));
+    // Nothing would fail without it, but other users could read the records.
+    assert!(allowed.contains("umask"));
     // Container runtimes ignore a misspelt name.
-    let known = succeed(crate::support::clients::program("systemd-analyze").args(["syscall-filter", "@known"]));
+    let known = succeed(program("systemd-analyze").args(["syscall-filter", "@known"]));
     assert_eq!(allowed.difference(&known.split_whitespace().collect()).collect::<Vec<_>>(), [&""; 0]);
 }
 

@@ -8,7 +8,7 @@ use serde_json::json;
 
 use crate::support::bad_disk::{BadDisk, Behaviour};
 use crate::support::broker::Options;
-use crate::support::clients::succeed;
+use crate::support::clients::{program, succeed};
 use crate::support::cluster::{Cluster, NODES};
 use crate::support::load::create_topic;
 use crate::support::wire::batch;
@@ -47,7 +47,7 @@ fn a_large_replica_is_copied_alone_and_beside_a_producer() {
 
 /// MB/s of sequential direct writes with a flush at the end, on the brokers' disk.
 fn flushed_write_rate(megabytes: u32) -> f64 {
-    let (folder, mut fio) = (temporary_folder("disk-"), crate::support::clients::program("fio"));
+    let (folder, mut fio) = (temporary_folder("disk-"), program("fio"));
     fio.args("--name=write --rw=write --bs=1m --iodepth=8 --ioengine=io_uring --direct=1 --end_fsync=1".split(' '));
     fio.args(["--output-format=json", &format!("--size={megabytes}m")]).current_dir(folder.path());
     let report: serde_json::Value = serde_json::from_str(&succeed(&mut fio)).expect("fio prints JSON");
