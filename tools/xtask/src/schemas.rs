@@ -1,4 +1,5 @@
-//! Generates `crates/broker/api/src/wire/schemas.rs` for the APIs in `crates/broker/api/src/lib.rs`, from the message schemas in Kafka's client library.
+//! Generates `crates/broker/api/src/wire/schemas.rs` for the APIs in `crates/broker/api/src/lib.rs`, from the message
+//! schemas in Kafka's client library.
 //!
 //! Invariants: the schemas are read from the jar, and never copied into the repository.
 

@@ -2,7 +2,7 @@
 //!
 //! *Which core*: any. A charge costs one atomic operation.
 //! *Invariants*: no debt is forgiven, so the rate holds however many connections share it.
-//! *Not here*: who shares an allowance (`auth::allowances`), and who waits for its debt (`api::throttle`).
+//! *Not here*: who shares an allowance (`security::allowances`), and who waits for its debt (`api::throttle`).
 
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 use std::time::Duration;

@@ -3,7 +3,8 @@
 //! *Behaviour*: raises the log start offset to the given offset, or to the high watermark for -1. Returns the new log
 //! start offset once every in-sync replica has deleted the records, or REQUEST_TIMED_OUT. Internal topics and topics
 //! that are only compacted are refused: their old records are state that applications still need. An
-//! importing topic takes only deletions with [`tags::DELETE_IMPORTED`], also if it is compacted, and no other topic takes those.
+//! importing topic takes only deletions with [`tags::DELETE_IMPORTED`], also if it is compacted, and no other topic
+//! takes those.
 //! *Versions*: 0 to 2.
 
 use std::time::Duration;
