@@ -4,19 +4,18 @@
 //! its own, a suite reaches only the brokers of this run, and fixed ports are free.
 
 use std::fs;
-use std::io::Error;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use project::command::{command, run};
+use rustix::process::{getegid, geteuid};
+use rustix::thread::{UnshareFlags, unshare_unsafe};
 
 /// Moves this process and its future children into a new network namespace. All downloads must finish before this call.
 pub(crate) fn leave() -> Result<()> {
-    // SAFETY: plain system calls.
-    let (user, group) = unsafe { (libc::geteuid(), libc::getegid()) };
-    let flags = if user == 0 { libc::CLONE_NEWNET } else { libc::CLONE_NEWUSER | libc::CLONE_NEWNET };
-    // SAFETY: plain system call; this process has no other threads, as a new user namespace demands.
-    let outcome = unsafe { libc::unshare(flags) };
-    ensure!(outcome == 0, "a network namespace cannot be made here: {}", Error::last_os_error());
+    let (user, group) = (geteuid().as_raw(), getegid().as_raw());
+    let flags = if user == 0 { UnshareFlags::NEWNET } else { UnshareFlags::NEWUSER | UnshareFlags::NEWNET };
+    // SAFETY: the table of descriptors stays shared. This process has no other threads, as a new user namespace demands.
+    unsafe { unshare_unsafe(flags) }.context("a network namespace cannot be made here")?;
     if user != 0 {
         // Without this mapping to root, the process would lose the right to configure the network when it executes
         // another program.

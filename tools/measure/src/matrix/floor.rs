@@ -4,15 +4,17 @@
 //! Not here: parsing, partitions, or any way to find a record again.
 
 use std::fs::{self, File};
-use std::io::{Error, Read, Write};
+use std::io::{Read, Write};
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
-use std::os::fd::AsRawFd;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::Instant;
 
 use anyhow::{Result, bail, ensure};
+use rustix::event::{PollFd, PollFlags, poll};
+use rustix::fs::{Advice, fadvise};
+use rustix::time::{ClockId, clock_gettime};
 
 use super::shapes::{Client, Shape};
 use crate::ratio::Turn;
@@ -35,8 +37,8 @@ impl Floor {
         fs::write(&path, vec![1; FILE_BYTES])?;
         let file = File::options().write(true).custom_flags(libc::O_DIRECT | libc::O_DSYNC).open(&path)?;
         file.sync_all()?;
-        // SAFETY: plain system call. Direct writes would otherwise have to remove the pages from the cache.
-        unsafe { libc::posix_fadvise(file.as_raw_fd(), 0, 0, libc::POSIX_FADV_DONTNEED) };
+        // Direct writes would otherwise have to remove the pages from the cache.
+        fadvise(&file, 0, None, Advice::DontNeed)?;
         Ok(Self { path, file })
     }
 
@@ -109,13 +111,11 @@ impl Sockets {
 
     /// Waits for bytes, and reads once from each socket that has some. Returns how much of `buffer` they fill.
     fn receive(&mut self, buffer: &mut [u8]) -> Result<usize> {
-        let watch = |socket: &TcpStream| libc::pollfd { fd: socket.as_raw_fd(), events: libc::POLLIN, revents: 0 };
-        let mut polled = Vec::from_iter(self.0.iter().map(|(socket, _)| watch(socket)));
-        // SAFETY: the list has the stated length.
-        let ready = unsafe { libc::poll(polled.as_mut_ptr(), polled.len() as libc::nfds_t, -1) };
-        ensure!(ready > 0, Error::last_os_error());
+        let mut polled = Vec::from_iter(self.0.iter().map(|(socket, _)| PollFd::new(socket, PollFlags::IN)));
+        poll(&mut polled, None)?;
+        let ready = Vec::from_iter(polled.iter().map(|socket| !socket.revents().is_empty()));
         let mut filled = 0;
-        for ((socket, unanswered), _) in self.0.iter_mut().zip(polled).filter(|(_, it)| it.revents != 0) {
+        for ((socket, unanswered), _) in self.0.iter_mut().zip(ready).filter(|(_, is_ready)| *is_ready) {
             let bytes = socket.read(&mut buffer[filled..])?;
             ensure!(bytes > 0, "the other end has closed");
             (filled, *unanswered) = (filled + bytes, *unanswered + bytes);
@@ -132,9 +132,7 @@ impl Sockets {
 }
 
 fn thread_seconds() -> f64 {
-    let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
-    // SAFETY: the call writes only the struct.
-    unsafe { libc::clock_gettime(libc::CLOCK_THREAD_CPUTIME_ID, &raw mut time) };
+    let time = clock_gettime(ClockId::ThreadCPUTime);
     time.tv_sec as f64 + time.tv_nsec as f64 / 1e9
 }
 

@@ -4,11 +4,12 @@ use std::cell::RefCell;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, anyhow, ensure};
+use anyhow::{Context, Result, anyhow};
 use harness::process::Process;
 use harness::wire::Wire;
 use kafka_client::Settings;
 use kafka_protocol::messages::MetadataRequest;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde_json::{Value, json};
 
 use super::{Rig, Side};
@@ -98,12 +99,7 @@ fn ask(wire: &mut Wire) -> Result<()> {
 }
 
 fn raise_descriptor_limit() -> Result<()> {
-    let mut limit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
-    // SAFETY: both calls use only the struct that they are given.
-    let is_raised = unsafe {
-        libc::getrlimit(libc::RLIMIT_NOFILE, &raw mut limit) == 0
-            && libc::setrlimit(libc::RLIMIT_NOFILE, &libc::rlimit { rlim_cur: limit.rlim_max, ..limit }) == 0
-    };
-    ensure!(is_raised, "cannot raise the limit of open files: {}", std::io::Error::last_os_error());
-    Ok(())
+    let limit = getrlimit(Resource::Nofile);
+    setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit })
+        .context("cannot raise the limit of open files")
 }

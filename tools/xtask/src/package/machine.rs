@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use project::command::{capture, command, quietly};
 use project::{install, workspace};
+use rustix::process::{Pid, Signal, geteuid, kill_process};
 
 const BOOTSTRAP: [&str; 3] = ["--variant=minbase", "--include=systemd,dbus,kcat,curl", "bookworm"];
 const WAIT_MAX: Duration = Duration::from_secs(120);
@@ -24,8 +25,7 @@ pub(super) struct Machine {
 
 impl Machine {
     pub(super) fn fresh() -> Result<Self> {
-        // SAFETY: plain system call.
-        ensure!(unsafe { libc::geteuid() } == 0, "--test needs root, for debootstrap and systemd-nspawn");
+        ensure!(geteuid().is_root(), "--test needs root, for debootstrap and systemd-nspawn");
         let base = workspace::target().join("debian-base");
         install::once(&base, &BOOTSTRAP.join(" "), || quietly(command("/usr/sbin/debootstrap", BOOTSTRAP).arg(&base)))?;
         let root = workspace::empty_folder(workspace::target().join("debian-trial"))?;
@@ -89,8 +89,7 @@ impl Drop for Machine {
     fn drop(&mut self) {
         if let Some(supervisor) = &mut self.supervisor {
             // SIGTERM makes nspawn power the machine off.
-            // SAFETY: plain system call on our own child, which has not been waited for.
-            unsafe { libc::kill(supervisor.id().cast_signed(), libc::SIGTERM) };
+            let _gone = kill_process(Pid::from_child(supervisor), Signal::TERM);
             let _ended = supervisor.wait();
         }
     }

@@ -7,7 +7,6 @@
 use std::ffi::CString;
 use std::fs::{self, File};
 use std::io;
-use std::os::fd::AsRawFd;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -15,6 +14,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use clap::Args;
 use project::command::{command, quietly, watched};
+use rustix::system::{RebootCommand, finit_module, reboot};
 
 use super::machine::Boot;
 
@@ -40,9 +40,7 @@ pub(crate) fn run(options: &GuestOptions) -> Result<()> {
     println!("{said}");
     // If this write fails, the host finds no outcome, and treats that as a failure.
     let _unwritten = fs::write(Path::new(RESULTS).join("outcome"), said);
-    // SAFETY: plain system call, in a machine of our own.
-    unsafe { libc::reboot(libc::RB_POWER_OFF) };
-    Ok(())
+    reboot(RebootCommand::PowerOff).context("cannot power the machine off")
 }
 
 fn live(settings: &Path) -> Result<()> {
@@ -124,11 +122,7 @@ fn load_modules() -> Result<()> {
         if !path.exists() {
             continue;
         }
-        let module = File::open(&path)?;
-        // SAFETY: plain system call; the empty parameter string is static.
-        if unsafe { libc::syscall(libc::SYS_finit_module, module.as_raw_fd(), c"".as_ptr(), 0) } != 0 {
-            return Err(io::Error::last_os_error()).with_context(|| path.display().to_string());
-        }
+        finit_module(File::open(&path)?, c"", 0).with_context(|| path.display().to_string())?;
     }
     Ok(())
 }

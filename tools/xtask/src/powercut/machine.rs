@@ -3,7 +3,6 @@
 //! Invariants: the image from before the boot is kept; the machine is stopped at a time limit.
 
 use std::fs::{self, File};
-use std::io;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -11,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use project::command::{command, quietly};
+use rustix::process::{Pid, Signal, kill_process_group};
 use serde::{Deserialize, Serialize};
 
 /// Time limit for one boot, including mount, recovery, audit and load.
@@ -124,11 +124,7 @@ impl Boot {
         let deadline = Instant::now() + LIMIT;
         while machine.try_wait()?.is_none() {
             if Instant::now() > deadline {
-                let group = i32::try_from(machine.id()).context("a pid")?;
-                // SAFETY: plain system call; the group is that of our own child, which has not been waited for.
-                if unsafe { libc::kill(-group, libc::SIGKILL) } != 0 {
-                    return Err(io::Error::last_os_error()).context("stopping the machine");
-                }
+                kill_process_group(Pid::from_child(&machine), Signal::KILL).context("stopping the machine")?;
                 machine.wait()?;
                 bail!("the machine was not off after {LIMIT:?}");
             }
