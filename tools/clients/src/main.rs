@@ -40,7 +40,7 @@ use clap::builder::PossibleValuesParser;
 use clap::{Parser, Subcommand};
 use harness::broker;
 use harness::cluster::{Cluster, ports};
-use project::build;
+use project::build::{self, SERVER};
 use project::workspace;
 
 use security::Protocol;
@@ -153,11 +153,13 @@ fn main() -> ExitCode {
 
 /// Runs the suites, and updates the table in the docs for each suite that passed.
 fn run(options: &Options) -> Result<()> {
-    build::server()?;
-    match &options.task {
-        Some(Task::ExactlyOnce(options)) => return exactly_once::run(options),
-        Some(Task::TakeOver(options)) => return take_over::run(options),
-        None => {}
+    if let Some(Task::TakeOver(options)) = &options.task {
+        // It builds for itself, because it may store figures.
+        return take_over::run(options);
+    }
+    build::binaries(&[SERVER])?;
+    if let Some(Task::ExactlyOnce(options)) = &options.task {
+        return exactly_once::run(options);
     }
     begin(if options.quick { "quick" } else { options.only.first().map_or("all", String::as_str) }, options.secure)?;
     selection::choose(&options.test);
@@ -277,7 +279,7 @@ fn brokers_with(
         }
         adapt(node, options)
     };
-    Cluster::chronik(&workspace::server(), &folder, PORT, nodes, options)
+    Cluster::chronik(&SERVER.path(), &folder, PORT, nodes, options)
 }
 
 /// An empty folder of this run.

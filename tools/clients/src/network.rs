@@ -14,7 +14,7 @@ use rustix::thread::{UnshareFlags, unshare_unsafe};
 pub(crate) fn leave() -> Result<()> {
     let (user, group) = (geteuid().as_raw(), getegid().as_raw());
     let flags = if user == 0 { UnshareFlags::NEWNET } else { UnshareFlags::NEWUSER | UnshareFlags::NEWNET };
-    // SAFETY: the table of descriptors stays shared. This process has no other threads, as a new user namespace demands.
+    // SAFETY: no descriptor is affected. This process has no other threads, as a new user namespace demands.
     unsafe { unshare_unsafe(flags) }.context("a network namespace cannot be made here")?;
     if user != 0 {
         // Without this mapping to root, the process would lose the right to configure the network when it executes

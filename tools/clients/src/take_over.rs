@@ -21,19 +21,20 @@ use std::time::Instant;
 use anyhow::{Context, Result, ensure};
 use clap::Args;
 use clap::builder::PossibleValuesParser;
-use project::build;
+use project::build::{COMMAND, SERVER};
 use project::command::command;
+use project::results::{self, Store, Storing};
 use project::workspace;
 
 use crate::{java, kafka_tools, logs, network, python};
 
 const NAME: &str = "take-over";
-const PREBUILT: &str = "CHRONIK_TEST_COMMAND";
+const FIGURES: &str = "figures";
 
 #[derive(Args)]
 #[command(
     after_help = "CHRONIK_TEST_SERVER and CHRONIK_TEST_COMMAND name a chronik-server and a chronik to use instead \
-    of release builds."
+    of builds of this tree."
 )]
 pub(crate) struct Options {
     /// Run only this part (may be repeated).
@@ -51,27 +52,26 @@ struct Part {
     name: &'static str,
     /// Installs what only this part needs.
     install: fn() -> Result<()>,
-    run: fn(&Options) -> Result<()>,
+    run: fn(&Options, &Store) -> Result<()>,
 }
 
 const PARTS: [Part; 5] = [
-    Part { name: "kills", install: readers::install, run: |options| kills::run(options.kills) },
-    Part { name: "applications", install: || install_jars(&applications::SUITES), run: |_| applications::run() },
-    Part { name: "secure", install: || Ok(()), run: |_| secure::run() },
-    Part { name: "old", install: || install_jars(&[old::SUITE]), run: |_| old::run() },
+    Part { name: "kills", install: readers::install, run: |options, _| kills::run(options.kills) },
+    Part { name: "applications", install: || install_jars(&applications::SUITES), run: |_, _| applications::run() },
+    Part { name: "secure", install: || Ok(()), run: |_, _| secure::run() },
+    Part { name: "old", install: || install_jars(&[old::SUITE]), run: |_, _| old::run() },
     Part {
-        name: "figures",
+        name: FIGURES,
         install: || install_jars(&[figures::SUITE]),
-        run: |options| figures::run(&options.figures),
+        run: |options, store| figures::run(&options.figures, store),
     },
 ];
 
 pub(crate) fn run(options: &Options) -> Result<()> {
-    if std::env::var_os(PREBUILT).is_none() {
-        build::optimised("chronik")?;
-    }
     let is_chosen = |part: &&Part| options.only.is_empty() || options.only.iter().any(|name| name == part.name);
     let parts: Vec<&Part> = PARTS.iter().filter(is_chosen).collect();
+    let stores = !options.figures.no_store && parts.iter().any(|part| part.name == FIGURES);
+    let store = results::prepare(Storing::Required.unless(!stores), &[SERVER, COMMAND])?;
     crate::begin(&format!("{NAME}-{}", parts[0].name), false)?;
     kafka_tools::install(NAME)?;
     python::install("confluent-kafka")?;
@@ -81,7 +81,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     for part in parts {
         println!("\n== {}", part.name);
         let (started, logs) = (Instant::now(), workspace::empty_folder(logs(&format!("{NAME}/{}", part.name))?)?);
-        match (part.run)(options) {
+        match (part.run)(options, &store) {
             Ok(()) => println!("== {}: passed in {} s", part.name, started.elapsed().as_secs()),
             Err(error) => {
                 println!("== {}: FAILED, the logs are in {}: {error:#}", part.name, logs.display());
@@ -95,11 +95,6 @@ pub(crate) fn run(options: &Options) -> Result<()> {
 
 fn install_jars(suites: &[&str]) -> Result<()> {
     suites.iter().try_for_each(|suite| java::install(suite).map(drop))
-}
-
-/// The `chronik` under test.
-fn chronik() -> PathBuf {
-    std::env::var_os(PREBUILT).map_or_else(|| workspace::optimised_binary("chronik"), Into::into)
 }
 
 /// A file of this command's test programs.

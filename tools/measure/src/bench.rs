@@ -1,8 +1,7 @@
 //! Named benchmarks that run only our broker. Each result is compared with a reference: the hardware's limit, or the
 //! same broker under a lighter load.
 //!
-//! Owns: what each benchmark measures, and its rounds.
-//! Invariants: runs only from a clean tree; every result is stored (see `results`).
+//! Owns: what each benchmark measures, and the medians of its rounds.
 //! Not here: comparison with another broker (`versus`).
 
 mod cluster;
@@ -17,12 +16,15 @@ use anyhow::{Context, Result, ensure};
 use clap::{Args, ValueEnum};
 use harness::cluster::Cluster;
 use harness::process::Process;
+use project::build;
 use project::command::{cargo, output};
 use project::install::kafka;
-use project::results;
+use project::results::{self, Storing};
 use serde_json::{Value, json};
 
 use crate::chronik_bench::{self, Figures};
+use crate::clusters::{self, Usage};
+use crate::runner::{self, Rounds};
 use crate::statistics::median;
 
 const PORT: u16 = 27_592;
@@ -80,10 +82,7 @@ enum Name {
 /// Runs one benchmark, prints its medians, and stores the result.
 pub(crate) fn run(options: &Options) -> Result<()> {
     ensure!(options.rounds > 0, "at least one round");
-    if !options.no_store {
-        results::require_clean_tree()?;
-    }
-    crate::build()?;
+    let store = runner::prepare(Storing::Required.unless(options.no_store))?;
     let measure = match options.name {
         Name::Floor => floor,
         Name::OneRecord => one_record,
@@ -101,41 +100,28 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         Name::DeadLeader => cluster::dead_leader,
         Name::ClusterDisk => cluster::cluster_disk,
     };
-    let result = rounds(options.rounds, measure)?;
-    let name = options.name.to_possible_value().expect("no name is hidden").get_name().to_owned();
-    println!("{}", serde_json::to_string_pretty(&result["median"])?);
-    if options.no_store {
-        return Ok(());
-    }
-    results::store("bench", json!({ "bench": name, "result": result }))
+    let rounds = Rounds::measured(options.rounds).alone(|_| measure())?;
+    let medians = medians(&rounds)?;
+    println!("{medians:#}");
+    // `floor` builds its program during the rounds.
+    store.require_same_tree()?;
+    let name = options.name.to_possible_value().expect("no name is hidden");
+    store.put("bench", json!({ "bench": name.get_name(), "result": { "median": medians, "rounds": rounds } }))
 }
 
-/// Runs all rounds. Returns each round's results, and the median of every numeric figure.
-fn rounds(count: u32, measure: fn() -> Result<Value>) -> Result<Value> {
-    let rounds: Vec<Value> = (0..count).map(|_| measure()).collect::<Result<_>>()?;
+/// The median of every numeric figure.
+fn medians(rounds: &[Value]) -> Result<Value> {
     let names = rounds[0].as_object().context("a round is an object")?.keys();
-    let medians: serde_json::Map<String, Value> = names
-        .filter_map(|name| {
-            let values = rounds.iter().filter_map(|round| round[name].as_f64()).collect();
-            Some((name.clone(), json!(median(values)?)))
-        })
-        .collect();
-    Ok(json!({ "median": medians, "rounds": rounds }))
+    let median_of = |name: &str| median(rounds.iter().filter_map(|round| round[name].as_f64()).collect());
+    Ok(names.filter_map(|name| Some((name, median_of(name)?))).collect())
 }
 
 fn floor() -> Result<Value> {
-    results::last_json(&output(&mut cargo([
-        "bench",
-        "--quiet",
-        "--profile",
-        project::build::profile(),
-        "--bench",
-        "floor",
-    ]))?)
+    results::last_json(&output(&mut cargo(["bench", "--quiet", "--profile", build::profile(), "--bench", "floor"]))?)
 }
 
 fn broker() -> Result<Cluster> {
-    crate::start(PORT, 1, &[])
+    clusters::under_test(PORT, 1, &[])
 }
 
 fn load(broker: &Cluster, arguments: &str) -> Result<Figures> {
@@ -160,16 +146,15 @@ fn large_batches() -> Result<Value> {
     let floor = floor()?;
     let bound = number(&floor, "sequential_write_mb_per_s")?.min(number(&floor, "loopback_mb_per_s")?);
     let broker = broker()?;
-    let before = broker.sum(Process::cpu_seconds)?;
     let batches = "--client raw --message-size 1024 --batch-records 1000 --partitions 4 --connections 4 --in-flight 4";
-    let figures = load(&broker, &format!("{batches} --duration 10s --warm-up 0s"))?;
+    let (figures, used) = Usage::during(&broker, || load(&broker, &format!("{batches} --duration 10s --warm-up 0s")))?;
     let mb_per_s = figures.number("mb_per_s")?;
     let gigabytes = figures.number("messages")? * 1024.0 / 1e9;
     Ok(json!({
         "bound_mb_per_s": bound,
         "mb_per_s": mb_per_s,
         "p99_ms": figures.number("p99_ms")?,
-        "cpu_s_per_gb": (broker.sum(Process::cpu_seconds)? - before) / gigabytes,
+        "cpu_s_per_gb": used.cpu_seconds / gigabytes,
         "ratio": mb_per_s / bound,
     }))
 }

@@ -1,19 +1,23 @@
 //! Runs chronik-bench and reads its line of JSON.
 //!
-//! The program is the release build, unless `CHRONIK_TEST_BENCH` names another one.
 //! Invariants: a run with failed records is an error, and yields no figures.
 
 use anyhow::{Context, Result, ensure};
-use project::build;
-use project::command::{capture, command, quietly};
-use project::{results, workspace};
+use project::build::BENCH;
+use project::command::{capture, command};
+use project::results;
 use serde_json::Value;
 
-const PREBUILT: &str = "CHRONIK_TEST_BENCH";
+use crate::runner::Report;
 
 pub(crate) struct Figures(Value);
 
 impl Figures {
+    pub(crate) fn report(&self) -> Result<Report> {
+        let (records, msgs_per_s) = (self.number("messages")?, self.number("msgs_per_s")?);
+        Ok(Report { records, msgs_per_s, p50_ms: self.maybe("p50_ms"), p99_ms: self.maybe("p99_ms") })
+    }
+
     /// Returns the named number, or an error if the output lacks it.
     pub(crate) fn number(&self, name: &str) -> Result<f64> {
         self.maybe(name).with_context(|| format!("no {name} in {}", self.0))
@@ -33,14 +37,6 @@ impl Figures {
     }
 }
 
-/// Builds the program, or checks that the named one runs.
-pub(crate) fn build() -> Result<()> {
-    match std::env::var_os(PREBUILT) {
-        Some(program) => quietly(&mut command(program, ["--version"])).context(PREBUILT),
-        None => build::optimised("chronik-bench").map(drop),
-    }
-}
-
 /// Runs chronik-bench once, with arguments that are separated by spaces.
 pub(crate) fn run(bootstrap: &str, arguments: &str) -> Result<Figures> {
     run_with(bootstrap, arguments, &[])
@@ -48,8 +44,7 @@ pub(crate) fn run(bootstrap: &str, arguments: &str) -> Result<Figures> {
 
 /// As [`run`], with further arguments that may contain spaces.
 pub(crate) fn run_with(bootstrap: &str, arguments: &str, further: &[&str]) -> Result<Figures> {
-    let program = std::env::var_os(PREBUILT).map_or_else(|| workspace::optimised_binary("chronik-bench"), Into::into);
-    let mut bench = command(program, arguments.split_whitespace());
+    let mut bench = command(BENCH.path(), arguments.split_whitespace());
     bench.args(further).args(["--bootstrap-servers", bootstrap, "--quiet", "--json", "-"]);
     let figures = parse(&capture(&mut bench)?)?;
     ensure!(figures.number("failed")? == 0.0, "records failed: {}", figures.0);

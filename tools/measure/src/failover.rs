@@ -14,11 +14,13 @@ use anyhow::{Context, Result, ensure};
 use clap::{Args, ValueEnum};
 use harness::broker::Broker;
 use harness::cluster::Cluster;
-use project::results;
+use project::results::Storing;
 use serde::Serialize;
 use serde_json::json;
 
 use crate::chronik_bench::{self, Figures};
+use crate::clusters;
+use crate::runner::{self, Rounds};
 use crate::statistics::median;
 use crate::topics::Topics;
 
@@ -70,18 +72,14 @@ struct Round {
 /// Runs all rounds, prints a summary, and stores the result.
 pub(crate) fn run(options: &Options) -> Result<()> {
     ensure!(options.rounds > 0, "at least one round");
-    if !options.no_store {
-        results::require_clean_tree()?;
-    }
-    crate::build()?;
-    let mut cluster = crate::start(PORT, NODES, &["default.replication.factor=3"])?;
-    let mut rounds = Vec::new();
-    for number in 1..=options.rounds {
-        let round = round(&mut cluster, options)?;
+    let store = runner::prepare(Storing::Required.unless(options.no_store))?;
+    let mut cluster = clusters::under_test(PORT, NODES, &["default.replication.factor=3"])?;
+    let rounds = Rounds::measured(options.rounds).alone(|earlier| {
+        let (number, round) = (earlier + 1, round(&mut cluster, options)?);
         let also = if round.was_controller { ", which was also the controller" } else { "" };
         println!("{number:>3}: {:.0} ms without an acknowledgement after the loss of the leader{also}", round.gap_ms);
-        rounds.push(round);
-    }
+        Ok(round)
+    })?;
     let gaps = |of: &dyn Fn(&Round) -> bool| {
         let gaps: Vec<f64> = rounds.iter().filter(|round| of(round)).map(|round| round.gap_ms).collect();
         let max_ms = gaps.iter().copied().reduce(f64::max);
@@ -93,11 +91,8 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         "others": gaps(&|round| !round.was_controller),
     });
     println!("{}", serde_json::to_string_pretty(&summary)?);
-    if options.no_store {
-        return Ok(());
-    }
     let (how, retry_backoff_ms) = (options.how, options.retry_backoff_ms);
-    results::store(
+    store.put(
         "failover",
         json!({ "bench": "failover", "how": how, "retry_backoff_ms": retry_backoff_ms, "gaps": summary, "rounds": rounds }),
     )

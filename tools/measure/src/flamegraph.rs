@@ -12,14 +12,14 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use clap::Args;
-use harness::broker;
-use harness::cluster::Cluster;
 use perf::{Perf, Unwinding};
+use project::build::{BENCH, SERVER};
 use project::command::{self, cargo};
+use project::results::Storing;
 use project::workspace;
 use stacks::Stacks;
 
-use crate::{chronik_bench, disk};
+use crate::{chronik_bench, clusters, disk, runner};
 
 /// With a larger share of broken stacks, the picture misleads.
 const BROKEN_SHARE_MAX: f64 = 0.1;
@@ -63,13 +63,13 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     let cannot_write = || format!("cannot write {}", output.display());
     // Finds a wrong path before the build, and keeps an earlier picture until there is a new one.
     fs::File::options().append(true).create(true).open(&output).with_context(cannot_write)?;
-    let is_built_here = options.pid.is_none() && std::env::var_os("CHRONIK_TEST_SERVER").is_none();
+    let is_built_here = options.pid.is_none() && SERVER.prebuilt().is_none();
     let unwinding = options.call_graph.unwrap_or(if is_built_here { Unwinding::Fp } else { Unwinding::Dwarf });
     let data = folder.join("perf.data");
     let perf = Perf::new(&data, unwinding)?;
     let subject = match options.pid {
         Some(pid) => record_running(&perf, pid, options.seconds)?,
-        None => record_loaded(&perf, &if is_built_here { build_server()? } else { workspace::server() }, options)?,
+        None => record_loaded(&perf, &if is_built_here { build_server()? } else { SERVER.path() }, options)?,
     };
     let stacks = perf.read(Stacks::fold)?;
     let svg = stacks.draw(&format!("{subject}; {} s", options.seconds))?;
@@ -109,9 +109,8 @@ fn record_loaded(perf: &Perf, server: &Path, options: &Options) -> Result<String
     let (load, nodes) = (options.load.as_deref().unwrap_or_default(), options.nodes);
     let is_time = |word: &str| ["--duration", "--warm-up"].iter().any(|flag| word.starts_with(flag));
     ensure!(!load.split_whitespace().any(is_time), "--load takes neither --duration nor --warm-up: use --seconds");
-    chronik_bench::build()?;
-    let settings = |_| broker::Options::with(&options.set);
-    let cluster = Cluster::chronik(server, &disk::folder("flamegraph")?, options.port, nodes, settings)?;
+    runner::prepare_only(Storing::Never, &[BENCH])?;
+    let cluster = clusters::chronik(server, &disk::folder("flamegraph")?, options.port, nodes, &options.set)?;
     let bench = |load: &str, seconds: u64| {
         let flags = format!("--replication-factor {nodes} {load} --warm-up 0s --duration {seconds}s");
         chronik_bench::run(&cluster.bootstrap(), &flags)

@@ -1,21 +1,20 @@
 //! Measures brokers under load. `cargo xtask` forwards its commands of the same names to this program.
 //!
-//! Owns: the command line, and how a measured cluster is started. Each command has a module.
+//! Owns: the command line. Each command has a module, which gives its sides and turns to `runner`.
 //! Not here: the load (chronik-bench).
 
 mod bench;
 mod chronik_bench;
+mod clusters;
 mod disk;
 mod failover;
 mod flamegraph;
-mod kafka;
 mod matrix;
 mod paired;
 mod producer_performance;
-mod ratio;
+mod runner;
 mod security;
 mod soak;
-mod started;
 mod statistics;
 mod topics;
 mod transactions;
@@ -23,12 +22,7 @@ mod versus;
 
 use std::process::ExitCode;
 
-use anyhow::Result;
 use clap::Parser;
-use harness::broker::Options;
-use harness::cluster::Cluster;
-use project::build;
-use project::workspace;
 
 #[derive(Parser)]
 #[command(name = "cargo xtask", bin_name = "cargo xtask")]
@@ -63,13 +57,4 @@ fn main() -> ExitCode {
         Task::Soak(options) => soak::run(&options),
     };
     outcome.inspect_err(|error| eprintln!("xtask: {error:#}")).map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS)
-}
-
-fn build() -> Result<()> {
-    build::server().and_then(|()| chronik_bench::build())
-}
-
-/// Starts the server under test, with these `name=value` settings.
-fn start(port: u16, nodes: u16, settings: &[&str]) -> Result<Cluster> {
-    Cluster::chronik(&workspace::server(), &disk::folder("chronik")?, port, nodes, |_| Options::with(settings))
 }

@@ -1,11 +1,11 @@
 //! The benchmark of the docs: everyday loads on Chronik, a warm Apache Kafka with and without flushes, and the bare
 //! disk, on one broker and on three.
 //!
-//! Owns: the order of rows and turns.
+//! Owns: the order of rows, and the length of their turns.
 //! Map: `shapes` are the rows, and `sides` the columns. `turn`, `limit` and `floor` measure a cell, after `warm` has warmed
 //!   Kafka. `stored` keeps the results, and `docs` and `plot` show them.
-//! Invariants: only one side has load at a time, and the order of the sides is reversed in every other round. A row is
-//!   stored as soon as it is measured. A failed turn leaves a gap and fails the command, but only at its end.
+//! Invariants: a row is stored as soon as it is measured. A failed turn leaves a gap and fails the command, but only at
+//!   its end.
 
 mod docs;
 mod floor;
@@ -23,13 +23,12 @@ use std::path::PathBuf;
 use std::time::Instant;
 
 use anyhow::{Result, ensure};
-use project::build;
+use project::build::{BENCH, SERVER};
 use project::install::kafka;
-use project::results::Origin;
+use project::results::{Store, Storing};
 
-use crate::disk::Disk;
-use crate::ratio::{self, Turn};
-use crate::{chronik_bench, disk};
+use crate::disk::{self, Disk};
+use crate::runner::{self, Rounds, Turn};
 use floor::Floor;
 use limit::Limit;
 pub(crate) use options::Options;
@@ -51,8 +50,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     let sides = options.sides()?;
     let sizes: Vec<u16> = options.nodes.iter().copied().filter(|nodes| !options.shapes(*nodes).is_empty()).collect();
     ensure!(!sizes.is_empty(), "these rows run on one broker only");
-    let origin = (!options.no_store).then(Origin::now).transpose()?;
-    build(options, &sides)?;
+    let store = prepare(options, &sides)?;
     let folder = disk::folder("matrix")?;
     let _mounted = options.disk.map(|disk| disk.mount(&folder, IMAGE_GIB)).transpose()?;
     let mut matrix = Matrix { options, sides, folder, started: Instant::now(), failures: 0 };
@@ -64,8 +62,8 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         for shape in options.shapes(nodes) {
             let mut run = Run::new(shape, nodes, matrix.row(shape, nodes, &brokers)?, setup.clone());
             run.on_fast_device = options.disk.is_some_and(Disk::is_fast);
-            if let Some(origin) = &origin {
-                run.store(origin)?;
+            if store.is_enabled() {
+                run.store(&store)?;
                 docs::write()?;
             }
             runs.push(run);
@@ -76,14 +74,14 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     Ok(())
 }
 
-fn build(options: &Options, sides: &[Side]) -> Result<()> {
-    if sides.contains(&Side::Chronik) && !options.is_remote() {
-        build::server()?;
-    }
+fn prepare(options: &Options, sides: &[Side]) -> Result<Store> {
+    let needs_server = sides.contains(&Side::Chronik) && !options.is_remote();
+    let binaries: &[_] = if needs_server { &[SERVER, BENCH] } else { &[BENCH] };
+    let store = runner::prepare_only(Storing::Required.unless(options.no_store), binaries)?;
     if options.shapes(1).iter().any(|shape| matches!(shape.client, Client::Java(_))) {
         kafka::install()?;
     }
-    chronik_bench::build()
+    Ok(store)
 }
 
 struct Matrix<'a> {
@@ -121,7 +119,8 @@ impl Matrix<'_> {
 
         let limit = sides.contains(&Side::Limit).then(|| Limit::prepare(&self.folder, shape, nodes)).transpose()?;
         let floor = sides.contains(&Side::Floor).then(|| Floor::prepare(&self.folder)).transpose()?;
-        for (round, side) in ratio::turns(options.rounds, &sides) {
+        let rounds = Rounds::measured(options.rounds);
+        let turns = rounds.run(&sides, |round, side| {
             let outcome = match (side, &limit, &floor) {
                 // These have nothing to settle, and need less time for the same precision.
                 (Side::Limit, Some(limit), _) => limit.turn(measured.seconds / 3.0),
@@ -131,9 +130,9 @@ impl Matrix<'_> {
                     turn::run(brokers[&side], shape, Length { settle_s, measured_s, msgs_per_s: rates[&side] })
                 }
             };
-            let turn = self.report(&label(&format!("round {}", round + 1), side), outcome, Turn::line);
-            measured.turns.entry(side).or_default().push(turn.unwrap_or_default());
-        }
+            Ok(self.report(&label(&rounds.label(round), side), outcome, Turn::line).unwrap_or_default())
+        })?;
+        measured.turns = sides.into_iter().zip(turns).collect();
 
         for (&side, brokers) in brokers.iter().filter(|(side, _)| shape.extra == Extra::NewTopic && !side.is_kafka()) {
             let label = label("new topic", side);

@@ -1,21 +1,18 @@
-//! Figures that compare two sides, which take turns: the common options, the rounds, and storing the results.
-//!
-//! Invariants: the turns go A B, B A, A B and so on. Each ratio is taken within a round.
+//! What `security` and `transactions` share: their options, their ports, and the figure that compares two builds.
 
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use clap::Args;
-use harness::broker;
 use harness::cluster::Cluster;
-use project::results::Origin;
-use project::workspace;
+use project::build::SERVER;
+use project::results::Storing;
 use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::chronik_bench::{self, Figures};
-use crate::disk;
-use crate::ratio::{self, Turn};
+use crate::runner::{self, Rounds, Turn};
+use crate::{clusters, disk};
 
 /// The first ports of the two sides.
 pub(crate) const PORTS: [u16; 2] = [27_692, 27_792];
@@ -42,11 +39,8 @@ pub(crate) struct Paired {
 impl Paired {
     /// Builds the programs. Returns what stores a figure's result in `bench-results/<file>.jsonl`.
     pub(crate) fn begin<F: Serialize>(&self, file: &str) -> Result<impl Fn(F, Value) -> Result<()>> {
-        let origin = (!self.no_store).then(Origin::now).transpose()?;
-        crate::build()?;
-        Ok(move |figure, result| {
-            origin.as_ref().map_or(Ok(()), |origin| origin.store(file, json!({ "bench": figure, "result": result })))
-        })
+        let store = runner::prepare(Storing::Required.unless(self.no_store))?;
+        Ok(move |figure, result| store.put(file, json!({ "bench": figure, "result": result })))
     }
 
     /// The arguments of chronik-bench for a turn of `--seconds`.
@@ -54,30 +48,20 @@ impl Paired {
         format!("{load} --duration {}s --warm-up 500ms", self.seconds)
     }
 
-    /// Runs `turn` on side 0 and side 1 in each round. A turn gives a result for each of `titles`. Prints and returns the
-    /// ratios of side 1 over side 0.
+    /// Runs [`Rounds::compare`]. Returns each comparison under its title.
     pub(crate) fn compare<const N: usize>(
         &self,
         titles: [&str; N],
         mut turn: impl FnMut(usize) -> Result<[Turn; N]>,
     ) -> Result<Value> {
-        let mut rows = titles.map(|_| [Vec::new(), Vec::new()]);
-        for (_, side) in ratio::turns(self.rounds, &[0, 1]) {
-            rows.iter_mut().zip(turn(side)?).for_each(|(rows, result)| rows[side].push(result));
-        }
-        let mut result = json!({});
-        for (title, rows) in titles.into_iter().zip(rows) {
-            let ratios = ratio::of(&rows[0], &rows[1]);
-            ratio::print(title, self.rounds, &ratios);
-            result[title] = json!({ "ratios": ratios, "rounds": rows });
-        }
-        Ok(result)
+        let compared = Rounds::measured(self.rounds).compare(titles, |_, side| turn(side))?;
+        Ok(titles.into_iter().zip(compared).map(|(title, comparison)| (title, json!(comparison))).collect())
     }
 
     /// The produce rate of this build over that of `before`. Every broker has a replica of each partition.
     pub(crate) fn plain_produce(&self, before: &Path, nodes: u16) -> Result<Value> {
         let settings = [format!("min.insync.replicas={}", nodes.min(2))];
-        let sides = [start(before, 0, nodes, &settings)?, start(&workspace::server(), 1, nodes, &settings)?];
+        let sides = [start(before, 0, nodes, &settings)?, start(&SERVER.path(), 1, nodes, &settings)?];
         let turn = |side: usize, load| {
             let arguments = format!("{} --replication-factor {nodes}", self.timed(load));
             rate(&chronik_bench::run(&sides[side].bootstrap(), &arguments)?)
@@ -90,9 +74,7 @@ impl Paired {
 
 /// Starts a build of this broker on the ports of a side.
 pub(crate) fn start(server: &Path, side: usize, nodes: u16, settings: &[impl AsRef<str>]) -> Result<Cluster> {
-    let folder = disk::folder(&format!("side-{side}"))?;
-    let cluster = Cluster::chronik(server, &folder, PORTS[side], nodes, |_| broker::Options::with(settings));
-    cluster.with_context(|| server.display().to_string())
+    clusters::chronik(server, &disk::folder(&format!("side-{side}"))?, PORTS[side], nodes, settings)
 }
 
 pub(crate) fn rate(figures: &Figures) -> Result<Turn> {

@@ -6,16 +6,11 @@ use anyhow::{Context, Result, ensure};
 use project::command::capture;
 use project::install::kafka;
 
-pub(crate) struct Summary {
-    pub records: f64,
-    pub msgs_per_s: f64,
-    /// The tool reports whole milliseconds.
-    pub p50_ms: Option<f64>,
-    pub p99_ms: Option<f64>,
-}
+use crate::runner::Report;
 
-/// Sends `unmeasured` records and then `measured` ones. The arguments are separated by spaces.
-pub(crate) fn run(bootstrap: &str, unmeasured: u64, measured: u64, arguments: &str) -> Result<Summary> {
+/// Sends `unmeasured` records and then `measured` ones. The arguments are separated by spaces. The tool reports
+/// whole milliseconds.
+pub(crate) fn run(bootstrap: &str, unmeasured: u64, measured: u64, arguments: &str) -> Result<Report> {
     let mut tool = kafka::tool("ProducerPerformance", bootstrap)?;
     tool.args(["--num-records", &(unmeasured + measured).to_string(), "--warmup-records", &unmeasured.to_string()]);
     let printed = capture(tool.args(arguments.split_whitespace()))?;
@@ -27,10 +22,10 @@ pub(crate) fn run(bootstrap: &str, unmeasured: u64, measured: u64, arguments: &s
 }
 
 /// Parses `500000 records sent, 77000.5 records/sec (...), ..., 5 ms 50th, ..., 99 ms 99th, ...`
-fn summary(line: &str) -> Option<Summary> {
+fn summary(line: &str) -> Option<Report> {
     let before =
         |words: &str| line.split(words).next()?.rsplit([' ', ',']).find(|word| !word.is_empty())?.parse::<f64>().ok();
-    Some(Summary {
+    Some(Report {
         records: line.split(' ').next()?.parse().ok()?,
         msgs_per_s: before(" records/sec")?,
         p50_ms: before(" ms 50th"),

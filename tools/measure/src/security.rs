@@ -2,7 +2,7 @@
 //!
 //! Owns: the options, and starting the sides.
 //! Invariants: every broker has a listener in plain text on its own port, for topics and ACLs. The load uses another.
-//! Not here: the figures themselves (`tls`, `acls`, `connections`), the rounds (`paired`).
+//! Not here: the figures themselves (`tls`, `acls`, `connections`), the rounds (`runner`).
 
 mod acls;
 mod connections;
@@ -12,7 +12,7 @@ use anyhow::{Result, ensure};
 use clap::{Args, ValueEnum};
 use harness::cluster::Cluster;
 use harness::secrets::Secrets;
-use project::workspace;
+use project::build::SERVER;
 use serde::Serialize;
 
 use crate::chronik_bench::{self, Figures};
@@ -101,7 +101,7 @@ impl Rig<'_> {
             all.extend(self.secrets.sasl_settings());
         }
         all.extend(settings.iter().map(ToString::to_string));
-        self.side(paired::start(&workspace::server(), side, 1, &all)?, protocol)
+        self.side(paired::start(&SERVER.path(), side, 1, &all)?, protocol)
     }
 
     fn side(&self, cluster: Cluster, protocol: &str) -> Result<Side> {

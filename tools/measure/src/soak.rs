@@ -15,9 +15,10 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use clap::Args;
 use harness::process::Process;
+use project::results::Storing;
 
-use crate::chronik_bench;
 use crate::statistics::median;
+use crate::{chronik_bench, clusters, runner};
 
 const PORT: u16 = 27_892;
 /// Uses short intervals and small segments, so that each round triggers housekeeping that would normally take a week.
@@ -60,8 +61,8 @@ const MEASURES: [Measure; 3] = [
 
 /// Runs all rounds, and fails if a resource has grown.
 pub(crate) fn run(options: &Options) -> Result<()> {
-    crate::build()?;
-    let cluster = crate::start(PORT, 1, &SETTINGS)?;
+    runner::prepare(Storing::Never)?;
+    let cluster = clusters::under_test(PORT, 1, &SETTINGS)?;
     let deadline = Instant::now() + Duration::from_secs(options.minutes * 60);
     let mut rounds = Vec::new();
     while Instant::now() < deadline || rounds.len() < ROUNDS_MIN {

@@ -8,23 +8,23 @@
 mod java;
 mod librdkafka;
 
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, SystemTime};
 
 use anyhow::{Result, ensure};
 use clap::{Args, ValueEnum};
 use harness::process::Process;
 use harness::wire::Wire;
 use kafka_protocol::messages::ApiVersionsRequest;
-use project::workspace;
+use project::build::SERVER;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use crate::clusters::{self, Started};
+use crate::disk;
 use crate::paired::{self, PORTS, Paired};
-use crate::ratio::Turn;
-use crate::started::Started;
+use crate::runner::{self, Turn};
 use crate::statistics::percentile;
 use crate::topics::{Offsets, Topics};
-use crate::{disk, kafka};
 use java::Java;
 
 const NODES: u16 = 3;
@@ -170,32 +170,30 @@ struct Rig<'a> {
 impl<'a> Rig<'a> {
     fn start(options: &'a Options) -> Result<Self> {
         let java = Java::start()?;
-        let kafka = Started::new(kafka::start(&disk::folder("kafka")?, PORTS[KAFKA], NODES, &SETTINGS)?)?;
-        let chronik = Started::new(paired::start(&workspace::server(), CHRONIK, NODES, &SETTINGS)?)?;
+        let kafka = Started::new(clusters::kafka(&disk::folder("kafka")?, PORTS[KAFKA], NODES, &SETTINGS)?)?;
+        let chronik = Started::new(paired::start(&SERVER.path(), CHRONIK, NODES, &SETTINGS)?)?;
         Ok(Self { options, sides: [kafka, chronik], java, topics: [0; 2] })
     }
 
     /// Warms Kafka, and the JVM of the Java clients with it. Each side creates its `__transaction_state`.
     fn warm(&mut self) -> Result<Value> {
-        let (started, mut rates) = (Instant::now(), Vec::new());
-        while rates.is_empty() || started.elapsed().as_secs() < self.options.warm_up {
-            let [java, _] = self.transact(KAFKA, Client::Java, MANY_PRODUCERS)?;
-            let [librdkafka, _] = self.transact(KAFKA, Client::Librdkafka, MANY_PRODUCERS)?;
-            println!("warming Kafka: Java {}; librdkafka {}", java.line(), librdkafka.line());
-            rates.push([java.msgs_per_s, librdkafka.msgs_per_s]);
-        }
+        let seconds = self.options.warm_up;
+        let pass = || self.many_producers(KAFKA).map(|[java, librdkafka]| [("Java", java), ("librdkafka", librdkafka)]);
+        let rates = runner::warm_kafka(seconds, 1, |turn| turn.msgs_per_s, pass)?;
         self.transact(CHRONIK, Client::Java, MANY_PRODUCERS)?;
         self.sides.iter().try_for_each(require_version_2)?;
-        Ok(json!({ "seconds": self.options.warm_up, "commits_per_s": rates }))
+        Ok(json!({ "seconds": seconds, "commits_per_s": rates }))
     }
 
     fn rate(&mut self) -> Result<Value> {
         let titles = ["32 producers, Java: chronik over kafka", "32 producers, librdkafka: chronik over kafka"];
-        self.options.paired.compare(titles, |side| {
-            let [java, _] = self.transact(side, Client::Java, MANY_PRODUCERS)?;
-            let [librdkafka, _] = self.transact(side, Client::Librdkafka, MANY_PRODUCERS)?;
-            Ok([java, librdkafka])
-        })
+        self.options.paired.compare(titles, |side| self.many_producers(side))
+    }
+
+    fn many_producers(&mut self, side: usize) -> Result<[Turn; 2]> {
+        let [java, _] = self.transact(side, Client::Java, MANY_PRODUCERS)?;
+        let [librdkafka, _] = self.transact(side, Client::Librdkafka, MANY_PRODUCERS)?;
+        Ok([java, librdkafka])
     }
 
     fn latency(&mut self) -> Result<Value> {
@@ -219,10 +217,7 @@ impl<'a> Rig<'a> {
             create_topic(&self.sides[side], WIDE_TOPIC, partitions)?;
             self.tail(side, partitions)?;
         }
-        let started = Instant::now();
-        while started.elapsed().as_secs() < warm_up / 6 {
-            println!("warming Kafka: {}", self.tail(KAFKA, partitions)?.line());
-        }
+        runner::warm_kafka(warm_up / 6, 0, |_| None, || Ok([("consumer", self.tail(KAFKA, partitions)?)]))?;
         let all = format!("a consumer of {partitions} partitions: chronik over kafka");
         let titles = [all.as_str(), "a consumer of only the busy one: chronik over kafka"];
         self.options.paired.compare(titles, |side| Ok([self.tail(side, partitions)?, self.tail(side, 1)?]))

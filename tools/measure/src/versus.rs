@@ -1,12 +1,9 @@
-//! Compares this broker with Apache Kafka, or with another build, under the same load. The brokers take turns, so that
-//! the ratios hold even on a noisy machine.
+//! Compares this broker with Apache Kafka, or with another build, under the same load.
 //!
-//! Owns: the order of turns, the measurements around a turn, and the ratios.
-//! Invariants: both brokers run all the time, but only one has load; the turns go A B, B A, A B and so on. Turns at the
-//!   beginning are not measured, because a JVM more than doubles its speed in its first minute. Each ratio is taken
-//!   within a round; the result is the median over the rounds.
+//! Owns: the two sides, and the measurements around a turn.
+//! Invariants: both brokers run all the time. Rounds at the beginning are not measured, because a JVM more than doubles
+//!   its speed in its first minute.
 //! Not here: the loads (`load`), the fixed set of loads that the docs show (`matrix`).
-//! Why ratios: absolute figures do not carry over to other machines, especially when measured on a shared one.
 
 mod cores;
 mod load;
@@ -16,18 +13,18 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use clap::Args;
-use harness::broker;
 use harness::cluster::Cluster;
 use harness::process::Process;
-use project::{results, workspace};
+use project::build::SERVER;
+use project::results::Storing;
 use serde::Serialize;
 use serde_json::json;
 
+use crate::clusters::{self, Usage};
 use crate::disk::{self, Disk, Mounted};
-use crate::kafka;
-use crate::ratio::{self, Turn};
+use crate::runner::{self, Rounds, Turn};
 use crate::topics::Topics;
-use load::{Load, Outcome};
+use load::Load;
 
 const BASELINE_PORT: u16 = 27_192;
 const CHRONIK_PORT: u16 = 27_392;
@@ -100,7 +97,6 @@ pub(crate) struct Options {
     no_store: bool,
 }
 
-/// One of the two clusters that are compared.
 struct Side {
     name: &'static str,
     cluster: Cluster,
@@ -118,23 +114,19 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     );
     ensure!(paced || options.in_flight.is_none(), "--in-flight is for --load rdkafka and java");
     ensure!(options.load == Load::Rdkafka || options.compression.is_none(), "--compression is for --load rdkafka");
-    crate::build()?;
-    let sides = start(options)?;
-    let mut rows: [Vec<Turn>; 2] = [Vec::new(), Vec::new()];
-    for (round, side) in ratio::turns(options.warm + options.rounds, &[0, 1]) {
-        let row = turn(options, &sides[side].cluster, round)?;
-        let measured = round.checked_sub(options.warm).map(|round| round + 1);
-        let label = measured.map_or_else(|| "warm-up".to_owned(), |round| format!("round {round}"));
-        println!("{label:<8} {:<12} {}", sides[side].name, row.line());
-        if measured.is_some() {
-            rows[side].push(row);
-        }
-    }
-    let [baseline, chronik] = sides.each_ref().map(|side| side.name);
-    let ratios = ratio::of(&rows[0], &rows[1]);
-    ratio::print(&format!("{chronik} over {baseline}"), options.rounds, &ratios);
-    let result = json!({ "bench": "versus", "peer": baseline, "options": options, "ratios": ratios, "rounds": rows });
-    if options.no_store { Ok(()) } else { results::store_if_clean("versus", result) }
+    let store = runner::prepare(Storing::IfPossible.unless(options.no_store))?;
+    let (sides, rounds) = (start(options)?, Rounds { unmeasured: options.warm, measured: options.rounds });
+    let [peer, chronik] = sides.each_ref().map(|side| side.name);
+    let [compared] = rounds.compare([&format!("{chronik} over {peer}")], |round, side| {
+        let turn = turn(options, &sides[side].cluster, round)?;
+        println!("{:<8} {:<12} {}", rounds.label(round), sides[side].name, turn.line());
+        Ok([turn])
+    })?;
+    let (ratios, rounds) = (compared.ratios, compared.rounds);
+    store.put(
+        "versus",
+        json!({ "bench": "versus", "peer": peer, "options": options, "ratios": ratios, "rounds": rounds }),
+    )
 }
 
 /// Starts the brokers of both sides.
@@ -154,17 +146,17 @@ fn start(options: &Options) -> Result<[Side; 2]> {
         anyhow::Ok(Side { name, cluster: start(&folder)?, _disk })
     };
     let ours = |name, server: &Path, port, settings: &[String]| {
-        side(name, &|folder| Cluster::chronik(server, folder, port, options.nodes, |_| broker::Options::with(settings)))
+        side(name, &|folder| clusters::chronik(server, folder, port, options.nodes, settings))
     };
     let baseline = match &options.baseline {
         Some(server) => ours("baseline", server, BASELINE_PORT, &common)?,
         None => {
             let (name, settings): (_, &[&str]) =
                 if options.flush { ("kafka-flush", &["log.flush.interval.messages=1"]) } else { ("kafka", &[]) };
-            side(name, &|folder| kafka::start(folder, BASELINE_PORT, options.nodes, settings))?
+            side(name, &|folder| clusters::kafka(folder, BASELINE_PORT, options.nodes, settings))?
         }
     };
-    let chronik = ours("chronik", &workspace::server(), CHRONIK_PORT, &[&options.settings[..], &common].concat())?;
+    let chronik = ours("chronik", &SERVER.path(), CHRONIK_PORT, &[&options.settings[..], &common].concat())?;
     if options.one_core {
         cores::allow(&cores[1..])?;
     }
@@ -181,22 +173,18 @@ fn turn(options: &Options, cluster: &Cluster, round: u32) -> Result<Turn> {
     // Lets the leaders open their logs, and the other side remove its last topic.
     std::thread::sleep(Duration::from_secs(1));
     load::prepare(options, &bootstrap, &topic)?;
-    let (before, written_before) = (cluster.sum(Process::cpu_seconds)?, cluster.sum(Process::written_bytes)?);
-    let Outcome { msgs_per_s, p50_ms, p99_ms, records } = load::run(options, &bootstrap, &topic)?;
-    let cpu_seconds = cluster.sum(Process::cpu_seconds)? - before;
-    let written = (cluster.sum(Process::written_bytes)? - written_before) / f64::from(replicas);
+    let (report, used) = Usage::during(cluster, || load::run(options, &bootstrap, &topic))?;
+    let (records, written) = (report.records, used.written_bytes / f64::from(replicas));
     let is_of_groups = options.load.is_of_groups();
     // Commits and rebalances carry no values.
     let size = (!is_of_groups).then_some(options.size as f64);
     let row = Turn {
-        msgs_per_s: Some(msgs_per_s),
-        mb_per_s: size.map(|size| msgs_per_s * size / 1e6),
-        p50_ms,
-        p99_ms,
-        cpu_s_per_gb: size.map(|size| cpu_seconds / (records * size / 1e9)),
-        cpu_us_each: is_of_groups.then_some(cpu_seconds / records * 1e6),
+        mb_per_s: size.map(|size| report.msgs_per_s * size / 1e6),
+        cpu_s_per_gb: size.map(|size| used.cpu_seconds / (records * size / 1e9)),
+        cpu_us_each: is_of_groups.then_some(used.cpu_seconds / records * 1e6),
         write_amplification: size.filter(|_| options.load.only_produces()).map(|size| written / (records * size)),
         rss_mib: Some(cluster.sum(Process::resident_mib)?),
+        ..report.into()
     };
     topics.delete(&topic)?;
     Ok(row)

@@ -1,13 +1,14 @@
 //! Builds the workspace: for its tests, and optimised for a measurement or a long test.
 //!
 //! Invariants: programs are selected with `--bin`, never with `--package`. Cargo would otherwise give the dependencies
-//!   other features, and build everything above them again.
+//!   other features, and build everything above them again. A process uses one optimised profile: `dist` if
+//!   [`crate::results::prepare`] has chosen it, and otherwise `measure`.
 
 use std::path::PathBuf;
 use std::process::Command;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::OnceLock;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 
 use crate::command::{cargo, run};
 use crate::workspace;
@@ -15,7 +16,40 @@ use crate::workspace;
 /// The arguments of `cargo build` for all tests. With the tests, the simulator gets the same features as they do.
 pub const TESTS_AND_SIMULATOR: [&str; 3] = ["--tests", "--bin=sim", "--examples"];
 
-static STORES_FIGURES: AtomicBool = AtomicBool::new(false);
+pub const SERVER: Binary = Binary { name: "chronik-server", variable: "CHRONIK_TEST_SERVER" };
+pub const BENCH: Binary = Binary { name: "chronik-bench", variable: "CHRONIK_TEST_BENCH" };
+pub const COMMAND: Binary = Binary { name: "chronik", variable: "CHRONIK_TEST_COMMAND" };
+
+/// The profile of the packages and of stored figures.
+const DIST: &str = "dist";
+
+static PROFILE: OnceLock<&str> = OnceLock::new();
+
+/// A program of the product that a measurement or a long test runs.
+#[derive(Clone, Copy)]
+pub struct Binary {
+    name: &'static str,
+    /// The environment variable that names a prebuilt program to use instead.
+    pub variable: &'static str,
+}
+
+impl Binary {
+    pub fn prebuilt(self) -> Option<PathBuf> {
+        std::env::var_os(self.variable).map(PathBuf::from)
+    }
+
+    /// The prebuilt program, or the one that [`binaries`] builds.
+    pub fn path(self) -> PathBuf {
+        self.prebuilt().unwrap_or_else(|| workspace::optimised_binary(self.name))
+    }
+
+    /// Only its folder tells the profile of a prebuilt program.
+    pub(crate) fn is_prebuilt_outside_dist(self) -> bool {
+        self.prebuilt().is_some_and(|path| {
+            !workspace::root().join(path).canonicalize().is_ok_and(|file| file.with_file_name("").ends_with(DIST))
+        })
+    }
+}
 
 /// A cargo command in the profile of `cargo test`, which all steps of the gate share.
 pub fn test_cargo(subcommand: &str) -> Command {
@@ -38,26 +72,31 @@ pub fn as_for_tests(name: &str) -> Result<PathBuf> {
     Ok(workspace::debug_binary(name))
 }
 
-/// From now on, [`optimised`] builds what the packages contain.
-pub(crate) fn for_stored_figures() {
-    STORES_FIGURES.store(true, Relaxed);
+/// Fails if this process has already built or looked up a program in another profile.
+pub(crate) fn choose_dist() -> Result<()> {
+    let chosen = *PROFILE.get_or_init(|| DIST);
+    ensure!(chosen == DIST, "no figure can be stored, because this run already uses the profile `{chosen}`");
+    Ok(())
 }
 
-/// `dist` if this run stores a figure, and otherwise `measure`, which is quick to rebuild.
+/// The optimised profile of this process. The first call fixes it.
 pub fn profile() -> &'static str {
-    if STORES_FIGURES.load(Relaxed) { "dist" } else { "measure" }
+    PROFILE.get_or_init(|| "measure")
 }
 
 /// Builds a program in [`profile`], and returns its path.
 pub fn optimised(name: &str) -> Result<PathBuf> {
-    run(&mut cargo(["build", "--quiet", "--profile", profile(), "--bin", name]))?;
+    run(optimised_build().args(["--bin", name]))?;
     Ok(workspace::optimised_binary(name))
 }
 
-/// Builds the server under test, unless `CHRONIK_TEST_SERVER` names one.
-pub fn server() -> Result<()> {
-    match std::env::var_os("CHRONIK_TEST_SERVER") {
-        Some(_) => Ok(()),
-        None => optimised("chronik-server").map(drop),
-    }
+/// Builds those programs that are not prebuilt, in [`profile`]. One command lets cargo link them in parallel.
+pub fn binaries(binaries: &[Binary]) -> Result<()> {
+    let own = binaries.iter().filter(|binary| binary.prebuilt().is_none());
+    let targets = Vec::from_iter(own.flat_map(|binary| ["--bin", binary.name]));
+    if targets.is_empty() { Ok(()) } else { run(optimised_build().args(targets)) }
+}
+
+fn optimised_build() -> Command {
+    cargo(["build", "--quiet", "--profile", profile()])
 }

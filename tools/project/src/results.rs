@@ -1,17 +1,18 @@
 //! Stores results of benchmarks: one line of JSON for each command, in bench-results/.
 //!
 //! Invariants: each line names the commit that was measured. Nothing is stored from a tree with uncommitted changes.
-//!   A run that stores its figures builds its programs in the profile `dist`.
+//!   Only [`prepare`] makes a [`Store`], and it builds the programs of a run that stores in the profile `dist`.
 //! Not here: measuring.
 
 use std::fs;
 use std::path::PathBuf;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use serde_json::{Value, json};
 
+use crate::build::{self, Binary};
 use crate::command::{command, output};
-use crate::{build, workspace};
+use crate::workspace;
 
 /// The last line of a program's output that is a JSON object.
 pub fn last_json(output: &str) -> Result<Value> {
@@ -19,57 +20,87 @@ pub fn last_json(output: &str) -> Result<Value> {
     Ok(serde_json::from_str(line.with_context(|| format!("no line of JSON in\n{output}"))?)?)
 }
 
-/// Whether the tree has no uncommitted changes. Results in bench-results/, and the pages that show them, do not count.
-fn tree_is_clean() -> Result<bool> {
+/// Whether a run stores its figures.
+#[derive(Clone, Copy)]
+pub enum Storing {
+    Never,
+    /// The run fails at its start if it cannot store them.
+    Required,
+    /// The run takes place in any case.
+    IfPossible,
+}
+
+impl Storing {
+    /// Applies the option `--no-store`.
+    pub fn unless(self, no_store: bool) -> Self {
+        if no_store { Storing::Never } else { self }
+    }
+}
+
+/// Builds the programs of a run: in the profile `dist` if its figures will be stored, and otherwise in `measure`.
+pub fn prepare(storing: Storing, binaries: &[Binary]) -> Result<Store> {
+    let origin = match storing {
+        Storing::Never => None,
+        Storing::Required => {
+            Some(Origin::now(binaries).context("cannot store the figures (--no-store only prints them)")?)
+        }
+        Storing::IfPossible => {
+            Origin::now(binaries).inspect_err(|error| println!("the figures will not be stored: {error:#}")).ok()
+        }
+    };
+    if origin.is_some() {
+        build::choose_dist()?;
+    }
+    build::binaries(binaries)?;
+    let store = Store(origin);
+    store.require_same_tree().map(|()| store)
+}
+
+/// Takes the figures of one run. It drops them if the run stores none.
+pub struct Store(Option<Origin>);
+
+impl Store {
+    pub fn is_enabled(&self) -> bool {
+        self.0.is_some()
+    }
+
+    /// Fails if the tree has changed since the run began. Call it after a build; later changes do no harm.
+    pub fn require_same_tree(&self) -> Result<()> {
+        let Some(origin) = &self.0 else { return Ok(()) };
+        let is_same = clean_commit().is_ok_and(|commit| commit == origin.commit);
+        ensure!(is_same, "the tree has changed, so the programs may not be those of commit {}", origin.commit);
+        Ok(())
+    }
+
+    /// Stores a result in `bench-results/<file>.jsonl`, replacing the previous result of the same command.
+    pub fn put(&self, file: &str, what: Value) -> Result<()> {
+        self.0.as_ref().map_or(Ok(()), |origin| origin.store(file, what))
+    }
+}
+
+/// The current commit. Fails if the tree has changes, except in bench-results/ and the pages that show those results.
+fn clean_commit() -> Result<String> {
     let changed = output(&mut command("git", ["status", "--porcelain", "--", ".", ":!bench-results", ":!*.md"]))?;
-    Ok(changed.trim().is_empty())
+    ensure!(changed.trim().is_empty(), "the tree has changes, and a result must name the commit that it measured");
+    Ok(output(&mut command("git", ["rev-parse", "HEAD"]))?.trim().to_owned())
 }
 
-/// Announces a run that stores its figures, before it builds anything. Fails if the tree has uncommitted changes.
-pub fn require_clean_tree() -> Result<()> {
-    ensure!(tree_is_clean()?, "the tree has changes: a result must name the commit that it measured");
-    build::for_stored_figures();
-    Ok(())
-}
-
-/// Announces a run that ends with [`store_if_clean`], before it builds anything.
-pub fn plan_to_store() -> Result<()> {
-    if tree_is_clean()? {
-        build::for_stored_figures();
-    }
-    Ok(())
-}
-
-/// Stores a result as [`store`] does. If the tree has had uncommitted changes, prints that the result is not stored.
-pub fn store_if_clean(file: &str, what: Value) -> Result<()> {
-    if build::profile() == "dist" && tree_is_clean()? {
-        return store(file, what);
-    }
-    println!("not stored: the tree has changes");
-    Ok(())
-}
-
-/// Stores a result in `bench-results/<file>.jsonl`, replacing the previous result of the same command.
-pub fn store(file: &str, what: Value) -> Result<()> {
-    Origin::now()?.store(file, what)
-}
-
-/// The commit and the machine that results come from. A long run takes them at its start: the tree may change later.
-pub struct Origin {
+/// The commit and the machine that results come from. A run takes them at its start: the tree may change later.
+struct Origin {
     commit: String,
     machine: Value,
 }
 
 impl Origin {
-    /// Fails if the tree has uncommitted changes.
-    pub fn now() -> Result<Self> {
-        require_clean_tree()?;
-        let commit = output(&mut command("git", ["rev-parse", "HEAD"]))?.trim().to_owned();
-        Ok(Self { commit, machine: machine()? })
+    /// Fails if figures of these programs must not be stored.
+    fn now(binaries: &[Binary]) -> Result<Self> {
+        if let Some(binary) = binaries.iter().find(|binary| binary.is_prebuilt_outside_dist()) {
+            bail!("{} names no program in a folder `dist`, and only that profile is published", binary.variable);
+        }
+        Ok(Self { commit: clean_commit()?, machine: machine()? })
     }
 
-    /// See [`store`].
-    pub fn store(&self, file: &str, what: Value) -> Result<()> {
+    fn store(&self, file: &str, what: Value) -> Result<()> {
         let date = output(&mut command("date", ["-u", "+%FT%TZ"]))?;
         let mut line = json!({ "commit": self.commit, "date": date.trim(), "machine": self.machine });
         let fields = line.as_object_mut().expect("an object was just made");

@@ -20,7 +20,7 @@ pub fn target() -> PathBuf {
     std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| root().join("target"), |dir| root().join(dir))
 }
 
-/// Path of a program that [`crate::build::optimised`] has built.
+/// Path of a program that was built in [`crate::build::profile`].
 pub fn optimised_binary(name: &str) -> PathBuf {
     target().join(crate::build::profile()).join(name)
 }
@@ -28,11 +28,6 @@ pub fn optimised_binary(name: &str) -> PathBuf {
 /// Path of a program that was built in the profile `dev` or `test`.
 pub fn debug_binary(name: &str) -> PathBuf {
     target().join("debug").join(name)
-}
-
-/// The server under test: the optimised build, unless `CHRONIK_TEST_SERVER` names another one.
-pub fn server() -> PathBuf {
-    std::env::var_os("CHRONIK_TEST_SERVER").map_or_else(|| optimised_binary("chronik-server"), Into::into)
 }
 
 /// Reads a text file. A relative path begins at the repository root.

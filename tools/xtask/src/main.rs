@@ -66,40 +66,8 @@ enum Task {
     Sim(search::SimOptions),
     /// Runs every fuzz target for an equal share of the time.
     Fuzz(search::FuzzOptions),
-    /// Kills a loaded broker with SIGKILL again and again, and checks that every acknowledged record is there.
-    Crash(long_tests::CrashOptions),
-    /// Kills, freezes and restarts the brokers of a loaded cluster, and compares all replicas.
-    Campaign(long_tests::CampaignOptions),
-    /// Cuts the network between loaded brokers, loses packets, and makes disks fail: measures how long clients wait.
-    #[command(alias = "cuts")]
-    Outages(long_tests::OutagesOptions),
-    /// Lets members of consumer groups come and go, and kills coordinators: every record is processed, and no committed
-    /// offset is lost.
-    Groups(long_tests::GroupsOptions),
-    /// Compacts a large topic under load: measures how far it shrinks, and how much it disturbs producers and
-    /// consumers.
-    Compaction(long_tests::CompactionOptions),
-    /// Updates compacted topics while brokers are killed, records deleted and configs changed: every replica must have
-    /// the newest value of every key.
-    Keys(long_tests::KeysOptions),
-    /// Puts a broker among thousands of clients, some of which misbehave, and gives one 100,000 partitions.
-    Crowd(long_tests::CrowdOptions),
-    /// Reassigns all partitions of a loaded cluster again and again, and kills a broker each time: nothing is lost.
-    Reassignments(long_tests::ReassignmentsOptions),
-    /// Wipes the disks of a loaded cluster one after another, and lets a broker join through a real S3 server.
-    Members(long_tests::MembersOptions),
-    /// Lets one of the two disks of a loaded broker fail, and replaces it, again and again.
-    Disks(long_tests::DisksOptions),
-    /// Measures how fast a replica is copied, and the producers' latency beside a copy and beside a slow follower.
-    Copies(long_tests::CopiesOptions),
-    /// Takes two sites, 100 ms apart, through a cut, a planned switch and a failover. Measures latency and lag.
-    Sites(long_tests::SitesOptions),
-    /// Lets four client libraries read from followers through kills and a reassignment. Measures the latency.
-    FollowerReads,
-    /// Loads tiered topics while brokers are killed and wiped, and the store freezes: nothing is lost or left over.
-    Tiering(long_tests::TieringOptions),
-    /// Damages segments of a loaded cluster: each must be repaired, and no client may notice.
-    Damage(long_tests::DamageOptions),
+    #[command(flatten)]
+    Long(long_tests::LongTest),
     /// Measures everyday loads on this broker, a warm Apache Kafka and the bare disk; writes docs/internals/benchmarks.md.
     Matrix(Forwarded),
     /// Compares this broker with Apache Kafka under one load of your choice, in turns.
@@ -147,21 +115,7 @@ fn main() -> std::process::ExitCode {
         Task::ExactlyOnce(_) | Task::TakeOver(_) => clients(1),
         Task::Sim(options) => search::sim(&options),
         Task::Fuzz(options) => search::fuzz(&options),
-        Task::Crash(options) => long_tests::crash(&options),
-        Task::Campaign(options) => long_tests::campaign(&options),
-        Task::Outages(options) => long_tests::outages(&options),
-        Task::Groups(options) => long_tests::groups(&options),
-        Task::Compaction(options) => long_tests::compaction(&options),
-        Task::Disks(options) => long_tests::disks(&options),
-        Task::Crowd(options) => long_tests::crowd(&options),
-        Task::Keys(options) => long_tests::keys(&options),
-        Task::Reassignments(options) => long_tests::reassignments(&options),
-        Task::Members(options) => long_tests::members(&options),
-        Task::Copies(options) => long_tests::copies(&options),
-        Task::Sites(options) => long_tests::sites(&options),
-        Task::FollowerReads => long_tests::follower_reads(),
-        Task::Tiering(options) => long_tests::tiering(&options),
-        Task::Damage(options) => long_tests::damage(&options),
+        Task::Long(test) => test.run(),
         Task::Matrix(_) | Task::Versus(_) | Task::Bench(_) | Task::Flamegraph(_) => measure(),
         Task::Security(_) | Task::Transactions(_) | Task::Failover(_) | Task::Soak(_) => measure(),
         Task::Upgrade(options) => upgrade::run(&options),

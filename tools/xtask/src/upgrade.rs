@@ -11,7 +11,7 @@ use clap::Args;
 use project::command::{cargo, command, run as run_command};
 use project::workspace;
 
-use crate::long_tests::{black_box, pass};
+use crate::long_tests::Tests;
 
 /// Arguments of `cargo xtask upgrade`.
 #[derive(Args)]
@@ -37,12 +37,12 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         (None, Some(commit)) => build(commit)?,
         (None, None) => unreachable!("clap asks for one of them"),
     };
-    let mut test = black_box("upgrade::")?;
-    test.env("CHRONIK_UPGRADE_FROM", old).env("CHRONIK_UPGRADE_SECONDS", options.seconds.to_string());
+    let mut tests =
+        Tests::of(&["upgrade::"]).env("CHRONIK_UPGRADE_FROM", old).set("CHRONIK_UPGRADE_SECONDS", options.seconds);
     if options.without_groups {
-        test.env("CHRONIK_UPGRADE_WITHOUT_GROUPS", "1");
+        tests = tests.set("CHRONIK_UPGRADE_WITHOUT_GROUPS", 1);
     }
-    pass(&mut test).map(drop)
+    tests.run()
 }
 
 /// Builds the server of an earlier commit, in a git worktree that is kept for the next run.

@@ -10,10 +10,11 @@ use std::time::Duration;
 use anyhow::{Context, Result, anyhow, ensure};
 use harness::cluster::Cluster;
 use harness::process::Process;
+use project::build::COMMAND;
 use project::command::command;
 use project::install::kafka;
 
-use super::{NAME, chronik};
+use super::NAME;
 use crate::{java, logs, run_folder};
 
 pub(super) const KAFKA_PORT: u16 = 19_092;
@@ -52,7 +53,7 @@ impl Clusters {
     /// `chronik take-over` with a subcommand and its options, which are separated by spaces.
     pub(super) fn command(&self, words: &str) -> Command {
         let [from, to] = self.addresses();
-        let mut command = command(chronik(), [NAME]);
+        let mut command = command(COMMAND.path(), [NAME]);
         command.args(words.split(' ')).args(["--from", &from, "-b", &to]).args(&self.arguments);
         command
     }

@@ -12,7 +12,7 @@ use clap::{Args, value_parser};
 use harness::process::Process;
 use project::command::quietly;
 use project::install::kafka;
-use project::results::{Origin, last_json};
+use project::results::{Store, last_json};
 use project::workspace;
 use serde_json::{Value, json};
 
@@ -76,23 +76,25 @@ pub(super) struct Options {
     nodes: u16,
     /// Print the results without storing them, and allow uncommitted changes.
     #[arg(long)]
-    no_store: bool,
+    pub no_store: bool,
 }
 
-pub(super) fn run(options: &Options) -> Result<()> {
-    let origin = (!options.no_store).then(Origin::now).transpose()?;
-    let store = |figure: Value| origin.as_ref().map_or(Ok(()), |origin| origin.store(NAME, figure));
+pub(super) fn run(options: &Options, store: &Store) -> Result<()> {
     let prompt_deletion = ["log.retention.check.interval.ms=1000", "log.segment.delete.delay.ms=100"];
     let kafka =
         harness::kafka::start(|flags| kafka::java(flags, ""), &run_folder("kafka")?, KAFKA_PORT, 1, &prompt_deletion)?;
     let chronik = brokers(options.nodes, &[&format!("default.replication.factor={}", options.nodes)])?;
     let clusters = Clusters::new("figures", kafka, chronik)?;
     let result = summary("the copy", compare(&clusters, options)?);
-    store(json!({ "bench": "copy", "nodes": options.nodes, "records": options.records, "result": result }))?;
+    store
+        .put(NAME, json!({ "bench": "copy", "nodes": options.nodes, "records": options.records, "result": result }))?;
     topics::create(&clusters.kafka.bootstrap(), WIDE, options.partitions, &[])?;
     let rounds = (0..options.rounds).map(|_| promotions(&clusters, options.partitions)).collect::<Result<_>>()?;
     let result = summary("from the last acknowledgement in Kafka to the first one here, and to all partitions", rounds);
-    store(json!({ "bench": "promotion", "nodes": options.nodes, "partitions": options.partitions, "result": result }))
+    store.put(
+        NAME,
+        json!({ "bench": "promotion", "nodes": options.nodes, "partitions": options.partitions, "result": result }),
+    )
 }
 
 /// The figures of one round, with their names.

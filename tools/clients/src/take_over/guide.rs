@@ -4,8 +4,8 @@ use std::os::unix::fs::symlink;
 
 use anyhow::{Context, Result};
 use harness::process::Process;
+use project::build::COMMAND;
 
-use super::chronik;
 use super::clusters::{Clusters, finish};
 use crate::page::{self, Page};
 use crate::run_folder;
@@ -27,7 +27,7 @@ pub(super) struct Guide<'a> {
 impl<'a> Guide<'a> {
     pub(super) fn new(clusters: &'a Clusters) -> Result<Self> {
         let programs = run_folder("programs")?;
-        symlink(std::path::absolute(chronik())?, programs.join("chronik"))?;
+        symlink(std::path::absolute(COMMAND.path())?, programs.join("chronik"))?;
         Ok(Self {
             page: Page::read(PAGE)?,
             clusters,

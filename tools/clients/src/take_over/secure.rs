@@ -8,12 +8,12 @@ use anyhow::{Context, Result, ensure};
 use harness::broker;
 use harness::cluster::Cluster;
 use harness::secrets::{AUTHORIZER, MECHANISM, USER};
+use project::build::{COMMAND, SERVER};
 use project::command::{capture, command};
 use project::install::kafka;
-use project::workspace;
 
 use super::clusters::{Clusters, KAFKA_PORT, QUICK, finish, small_kafka};
-use super::{NAME, chronik, python_script, topics};
+use super::{NAME, python_script, topics};
 use crate::security::secrets;
 use crate::{PORT, java, run_folder};
 
@@ -59,7 +59,7 @@ pub(super) fn run() -> Result<()> {
     clusters.arguments = ["--from-config", &copier_file, "--command-config", &admin_file].map(str::to_owned).to_vec();
     clusters.take_over("copy --yes --until-end")?;
     ensure_refused(log_in(&clusters, chronik, "shop", "orders write early"), "_AUTHENTICATION")?;
-    let mut users = command(self::chronik(), [NAME, "users", "--yes", "-b", chronik, "--command-config", &admin_file]);
+    let mut users = command(COMMAND.path(), [NAME, "users", "--yes", "-b", chronik, "--command-config", &admin_file]);
     capture(users.arg(clusters.kafka.folder().join("data-1/__cluster_metadata-0")))?;
     clusters.take_over("group --all")?;
     clusters.take_over("status")?;
@@ -125,7 +125,7 @@ fn start_chronik() -> Result<Cluster> {
     let own = vec![format!("listeners={SASL_SSL}://127.0.0.1:{PORT}"), format!("super.users=User:{USER}")];
     let mut options = broker::Options::with(&[&QUICK[..], &[AUTHORIZER]].concat());
     options.settings.extend([own, secrets().tls_settings(), secrets().sasl_settings()].concat());
-    Cluster::chronik(&workspace::server(), &run_folder("brokers")?, PORT, 1, |_| options.clone())
+    Cluster::chronik(&SERVER.path(), &run_folder("brokers")?, PORT, 1, |_| options.clone())
 }
 
 /// Runs one of Kafka's tools with arguments that are separated by spaces.

@@ -17,6 +17,7 @@ use serde_json::{Value, json};
 
 use super::histogram::Histogram;
 use crate::chronik_bench::{self, Figures};
+use crate::clusters::{self, Usage};
 use crate::statistics::median;
 use crate::topics::{LIMIT, Topics};
 
@@ -159,7 +160,7 @@ fn with_many_partitions() -> Result<Cluster> {
 /// Measures the bytes written to disk per second of broker CPU time under librdkafka load, and reports the ratio of a
 /// three-broker cluster to a single broker.
 pub(crate) fn cluster_disk() -> Result<Value> {
-    let one = disk_mb_per_cpu_s(crate::start(PORT, 1, &[])?)?;
+    let one = disk_mb_per_cpu_s(clusters::under_test(PORT, 1, &[])?)?;
     let three = disk_mb_per_cpu_s(three_brokers()?)?;
     Ok(json!({ "one_mb_per_cpu_s": one, "three_mb_per_cpu_s": three, "ratio": three / one }))
 }
@@ -167,9 +168,8 @@ pub(crate) fn cluster_disk() -> Result<Value> {
 fn disk_mb_per_cpu_s(cluster: Cluster) -> Result<f64> {
     // A first load on another topic warms the brokers up.
     rdkafka(&cluster, "warm", "--records 200000 --concurrency 100000")?;
-    let (cpu, bytes) = (cluster.sum(Process::cpu_seconds)?, cluster.sum(Process::written_bytes)?);
-    rdkafka(&cluster, "load", "--records 1500000 --concurrency 100000")?;
-    Ok((cluster.sum(Process::written_bytes)? - bytes) / 1e6 / (cluster.sum(Process::cpu_seconds)? - cpu))
+    let (_, used) = Usage::during(&cluster, || rdkafka(&cluster, "load", "--records 1500000 --concurrency 100000"))?;
+    Ok(used.written_bytes / 1e6 / used.cpu_seconds)
 }
 
 /// Runs the load of `versus --load rdkafka`, on a topic of four partitions with a replica on every broker.
@@ -181,7 +181,7 @@ fn rdkafka(cluster: &Cluster, topic: &str, more: &str) -> Result<Figures> {
 }
 
 fn three_brokers() -> Result<Cluster> {
-    crate::start(PORT, NODES, &[])
+    clusters::under_test(PORT, NODES, &[])
 }
 
 /// Waits until this number of partitions have leaders, and all replicas are in sync.

@@ -15,6 +15,7 @@ use harness::process::Process;
 use serde_json::{Value, json};
 
 use crate::chronik_bench::{self, Figures};
+use crate::clusters;
 use crate::failover::{gap_ms, unix_ms};
 use crate::topics::LIMIT;
 
@@ -35,7 +36,7 @@ pub(crate) fn many_groups() -> Result<Value> {
 /// Measures the memory used per group. The broker is restarted first, so that memory left over from the requests that
 /// created the groups is not counted.
 fn kib_each() -> Result<f64> {
-    let mut cluster = crate::start(PORT, 1, &[QUICK])?;
+    let mut cluster = clusters::under_test(PORT, 1, &[QUICK])?;
     let mut mib_with = |groups: u16| {
         commit(&cluster.bootstrap(), &format!("--groups {groups} --records {groups}"))?;
         cluster.restart()?;
@@ -49,7 +50,7 @@ fn kib_each() -> Result<f64> {
 }
 
 fn failover_ms() -> Result<f64> {
-    let mut cluster = crate::start(PORT, 3, &[QUICK, TOGETHER])?;
+    let mut cluster = clusters::under_test(PORT, 3, &[QUICK, TOGETHER])?;
     let bootstrap = cluster.bootstrap();
     let load = thread::spawn(move || commit(&bootstrap, &format!("--groups {GROUPS} --duration 20s")));
     let coordinator = await_groups(&cluster, GROUPS)?;

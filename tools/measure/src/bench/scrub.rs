@@ -7,6 +7,7 @@ use harness::process::Process;
 use serde_json::{Value, json};
 
 use super::{PORT, load};
+use crate::clusters;
 
 /// How long the broker gets for the work that the load has left, and how long it is then measured.
 const IDLE: Duration = Duration::from_secs(10);
@@ -24,7 +25,7 @@ pub(super) fn scrub() -> Result<Value> {
 
 /// The percentage of a core that a broker uses which only scrubs, and the rate at which it does.
 fn measure(batches: &str) -> Result<(f64, f64)> {
-    let broker = crate::start(PORT, 1, &["log.scrub.interval.ms=100"])?;
+    let broker = clusters::under_test(PORT, 1, &["log.scrub.interval.ms=100"])?;
     load(&broker, &format!("--client raw --partitions 8 --duration 10s {batches}"))?;
     let sample = || -> Result<(f64, f64)> {
         std::thread::sleep(IDLE);

@@ -14,8 +14,8 @@ use harness::requests::topic_name;
 use harness::wire::Wire;
 use kafka_protocol::messages::FetchRequest;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use project::build::SERVER;
 use project::command::command;
-use project::workspace;
 use serde_json::{Map, Value, json};
 
 use crate::chronik_bench;
@@ -39,7 +39,7 @@ pub(crate) fn many_shards() -> Result<Value> {
 
 fn measure(shards: u32) -> Result<[(&'static str, f64); 11]> {
     let cluster =
-        Cluster::chronik(&workspace::server(), &folder("chronik")?, PORT, 1, |_| Options::default().shards(shards))?;
+        Cluster::chronik(&SERVER.path(), &folder("chronik")?, PORT, 1, |_| Options::default().shards(shards))?;
     let broker = &cluster.brokers[0];
     let idle = count(broker, || {
         std::thread::sleep(IDLE);

@@ -17,7 +17,7 @@ use rustix::fs::{Advice, fadvise};
 use rustix::time::{ClockId, clock_gettime};
 
 use super::shapes::{Client, Shape};
-use crate::ratio::Turn;
+use crate::runner::Turn;
 
 const BLOCK_BYTES: usize = 4096;
 /// More than any shape has in flight.

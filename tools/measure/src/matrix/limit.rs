@@ -16,7 +16,7 @@ use anyhow::{Context, Result, ensure};
 use project::workspace;
 
 use super::shapes::Shape;
-use crate::ratio::Turn;
+use crate::runner::Turn;
 
 const BLOCK_BYTES: u64 = 4096;
 /// Size of all files together; less where [`CYCLES_MAX`] cycles need less. Writes start over at a file's end.

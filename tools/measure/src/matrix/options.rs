@@ -13,7 +13,7 @@ use super::sides::Side;
 use crate::disk::Disk;
 
 const PREBUILT: &str = "CHRONIK_TEST_SERVER and CHRONIK_TEST_BENCH name a server and a chronik-bench to use instead of \
-                        release builds of this tree.";
+                        builds of this tree.";
 /// Options whose values are private to a machine, and what the stored command has instead.
 const PRIVATE: [(&str, &str); 4] = [
     ("--baseline", "BINARY"),

@@ -10,12 +10,12 @@ use anyhow::{Context, Result, ensure};
 use clap::ValueEnum;
 use harness::broker;
 use harness::cluster::Cluster;
+use project::build::SERVER;
 use project::workspace;
 use serde::{Deserialize, Serialize};
 
 use super::Options;
-use crate::kafka;
-use crate::started::Started;
+use crate::clusters::{self, Started};
 use crate::topics::Topics;
 
 /// Both brokers check every five minutes by default, which is longer than a turn.
@@ -99,8 +99,8 @@ impl Brokers {
             ours.server.clone_from(&options.baseline);
         }
         let cluster = match side.is_kafka() {
-            true => kafka::start(&folder, port, nodes, &[&PROMPT_DELETION[..], &[RETENTION_CHECK]].concat())?,
-            false => Cluster::chronik(&workspace::server(), &folder, port, nodes, |_| ours.clone())?,
+            true => clusters::kafka(&folder, port, nodes, &[&PROMPT_DELETION[..], &[RETENTION_CHECK]].concat())?,
+            false => Cluster::chronik(&SERVER.path(), &folder, port, nodes, |_| ours.clone())?,
         };
         let started = Started::new(cluster)?;
         Ok(Self { side, nodes, addresses: started.addresses.clone(), started: Some(Rc::new(started)) })

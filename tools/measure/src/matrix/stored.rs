@@ -7,14 +7,14 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context, Result};
 use project::install::kafka;
-use project::results::{self, Origin};
+use project::results::{self, Store};
 use serde::{Deserialize, Serialize};
 
 use super::options::{Options, public_command};
 use super::shapes::{SHAPES, Shape};
 use super::sides::Side;
 use super::warm::WarmUp;
-use crate::ratio::{self, Turn};
+use crate::runner::{Turn, ratio};
 use crate::statistics::Spread;
 
 const FILE: &str = "matrix";
@@ -31,7 +31,7 @@ pub(super) const WRITTEN: Figure = |turn| turn.write_amplification;
 /// All rounds of one row.
 #[derive(Deserialize, Serialize)]
 pub(super) struct Run {
-    /// [`Origin`] adds the commit and the machine.
+    /// [`Store`] adds the commit and the machine.
     #[serde(skip_serializing)]
     pub commit: String,
     #[serde(skip_serializing)]
@@ -114,8 +114,8 @@ impl Run {
         }
     }
 
-    pub(super) fn store(&self, origin: &Origin) -> Result<()> {
-        origin.store(FILE, serde_json::to_value(self)?)
+    pub(super) fn store(&self, store: &Store) -> Result<()> {
+        store.put(FILE, serde_json::to_value(self)?)
     }
 
     /// Oldest first.

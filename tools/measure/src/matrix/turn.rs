@@ -11,13 +11,13 @@ use std::thread::{self, ScopedJoinHandle};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
-use harness::process::Process;
 use harness::{PAUSE, poll};
 use project::workspace;
 
 use super::shapes::{Client, Extra, FIVE_BATCHES, SEGMENT_BYTES, Shape};
 use super::sides::{Brokers, Side};
-use crate::ratio::Turn;
+use crate::clusters::Usage;
+use crate::runner::Turn;
 use crate::topics::{Offsets, Topics};
 use crate::{chronik_bench, producer_performance};
 
@@ -137,8 +137,7 @@ struct Sample {
     stored: i64,
     deleted: i64,
     /// `None` for brokers on other machines.
-    cpu_seconds: Option<f64>,
-    written_bytes: Option<f64>,
+    usage: Option<Usage>,
 }
 
 impl Topic<'_> {
@@ -174,12 +173,11 @@ impl Topic<'_> {
             anyhow::Ok((joined(load)?, first, last))
         })?;
         let bytes = (last.stored - first.stored) as f64 * self.shape.record_bytes as f64;
-        let per_byte = |first: Option<f64>, last: Option<f64>| Some((last? - first?) / bytes).filter(|_| bytes > 0.0);
+        let used = first.usage.zip(last.usage).map(|(first, last)| last.since(first)).filter(|_| bytes > 0.0);
         let turn = Turn {
             mb_per_s: turn.msgs_per_s.map(|rate| rate * self.shape.record_bytes as f64 / 1e6),
-            cpu_s_per_gb: per_byte(first.cpu_seconds, last.cpu_seconds).map(|seconds| seconds * 1e9),
-            write_amplification: per_byte(first.written_bytes, last.written_bytes)
-                .map(|written| written / f64::from(self.brokers.nodes)),
+            cpu_s_per_gb: used.map(|used| used.cpu_seconds / bytes * 1e9),
+            write_amplification: used.map(|used| used.written_bytes / bytes / f64::from(self.brokers.nodes)),
             ..turn
         };
         Ok((turn, last.deleted - first.deleted))
@@ -188,13 +186,7 @@ impl Topic<'_> {
     fn sample(&mut self) -> Result<Sample> {
         let deleted = if self.shape.extra == Extra::Retention { self.offsets.log_start()? } else { 0 };
         let stored = self.offsets.high_watermark()?;
-        let sum = |figure| self.brokers.cluster().map(|cluster| cluster.sum(figure)).transpose();
-        Ok(Sample {
-            stored,
-            deleted,
-            cpu_seconds: sum(Process::cpu_seconds)?,
-            written_bytes: sum(Process::written_bytes)?,
-        })
+        Ok(Sample { stored, deleted, usage: self.brokers.cluster().map(Usage::so_far).transpose()? })
     }
 
     /// The client's run, for another thread. It returns the rate and the latencies.
@@ -207,10 +199,9 @@ impl Topic<'_> {
                 arguments += &format!(" --warm-up {:.0}ms", length.settle_s * 1e3);
                 arguments += &format!(" --duration {:.0}ms", length.measured_s * 1e3);
                 arguments.extend(rate.map(|rate| format!(" --rate {rate}")));
-                let figures = chronik_bench::run(&bootstrap, &arguments)?;
-                anyhow::Ok((figures.number("msgs_per_s")?, figures.maybe("p50_ms"), figures.maybe("p99_ms")))
+                chronik_bench::run(&bootstrap, &arguments)?.report()
             };
-            let (msgs_per_s, p50_ms, p99_ms) = match client {
+            let report = match client {
                 Client::Bench(own) => bench(own)?,
                 Client::Raw(window) => bench(&window.arguments())?,
                 Client::Java(own) => {
@@ -218,11 +209,10 @@ impl Topic<'_> {
                         "--topic {topic} --record-size {size} --throughput -1 --command-property acks=all {own}"
                     );
                     let (unmeasured, measured) = java_records(length);
-                    let summary = producer_performance::run(&bootstrap, unmeasured, measured, &arguments)?;
-                    (summary.msgs_per_s, summary.p50_ms, summary.p99_ms)
+                    producer_performance::run(&bootstrap, unmeasured, measured, &arguments)?
                 }
             };
-            Ok(Turn { msgs_per_s: Some(msgs_per_s), p50_ms, p99_ms, ..Turn::default() })
+            Ok(report.into())
         }
     }
 }

@@ -13,7 +13,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde_json::{Value, json};
 
 use super::{Rig, Side};
-use crate::ratio::Turn;
+use crate::runner::Turn;
 
 const PROTOCOL: &str = "SASL_SSL";
 /// These are opened before the memory is first read, so that what the broker allocates only once does not count.

@@ -2,17 +2,17 @@
 //!
 //! Why librdkafka with large batches: encryption then outweighs the cost of requests, at which Kafka is slower.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::Result;
-use harness::process::Process;
 use serde_json::{Value, json};
 
 use super::{Rig, Side, listeners};
+use crate::clusters::{self, Usage};
+use crate::disk;
 use crate::paired::PORTS;
-use crate::ratio::Turn;
+use crate::runner::{self, Turn};
 use crate::topics::Topics;
-use crate::{disk, kafka};
 
 /// Each broker offers nothing else.
 const CIPHER: [&str; 2] = ["ssl.enabled.protocols=TLSv1.3", "ssl.cipher.suites=TLS_AES_256_GCM_SHA384"];
@@ -21,12 +21,8 @@ const PARTITIONS: i32 = 4;
 
 pub(super) fn cpu(rig: &Rig) -> Result<Value> {
     let sides = [start_kafka(rig)?, rig.start(1, "SSL", &CIPHER)?];
-    let (started, mut warming) = (Instant::now(), Vec::new());
-    while started.elapsed() < Duration::from_secs(rig.options.warm_up) {
-        let [produced, consumed] = turn(rig, &sides[0])?;
-        println!("warming Kafka: produce {}; consume {}", produced.line(), consumed.line());
-        warming.push([produced.cpu_s_per_gb, consumed.cpu_s_per_gb]);
-    }
+    let pass = || turn(rig, &sides[0]).map(|[produced, consumed]| [("produce", produced), ("consume", consumed)]);
+    let warming = runner::warm_kafka(rig.options.warm_up, 0, |turn| turn.cpu_s_per_gb, pass)?;
     let titles = ["produce over TLS: chronik over kafka", "consume over TLS: chronik over kafka"];
     let mut result = rig.options.paired.compare(titles, |side| turn(rig, &sides[side]))?;
     result["warm_up"] = json!({ "seconds": rig.options.warm_up, "cpu_s_per_gb": warming });
@@ -44,7 +40,7 @@ fn start_kafka(rig: &Rig) -> Result<Side> {
         "log.segment.delete.delay.ms=100",
     ];
     let settings: Vec<&str> = settings.iter().map(String::as_str).chain(others).chain(CIPHER).collect();
-    rig.side(kafka::start(&disk::folder("kafka")?, port, 1, &settings)?, "SSL")
+    rig.side(clusters::kafka(&disk::folder("kafka")?, port, 1, &settings)?, "SSL")
 }
 
 /// Fills a new topic, and reads it.
@@ -55,13 +51,11 @@ fn turn(rig: &Rig, side: &Side) -> Result<[Turn; 2]> {
     // Lets the broker open its logs, and the other side remove its last topic.
     std::thread::sleep(Duration::from_millis(500));
     let measure = |load: &str| {
-        let before = side.cluster.sum(Process::cpu_seconds)?;
         let common =
             format!("--topic tls --message-size {RECORD_BYTES} --records {} --warm-up 0s", rig.options.records);
-        let figures = side.load(&format!("{common} {load}"))?;
-        let gb = figures.number("messages")? * f64::from(RECORD_BYTES) / 1e9;
-        let cpu_s_per_gb = Some((side.cluster.sum(Process::cpu_seconds)? - before) / gb);
-        anyhow::Ok(Turn { msgs_per_s: Some(figures.number("msgs_per_s")?), cpu_s_per_gb, ..Turn::default() })
+        let (report, used) = Usage::during(&side.cluster, || side.load(&format!("{common} {load}"))?.report())?;
+        let cpu_s_per_gb = Some(used.cpu_seconds / (report.records * f64::from(RECORD_BYTES) / 1e9));
+        anyhow::Ok(Turn { msgs_per_s: Some(report.msgs_per_s), cpu_s_per_gb, ..Turn::default() })
     };
     let turns = [measure("--linger-ms 5 --concurrency 100000")?, measure("--mode consume")?];
     topics.delete("tls")?;

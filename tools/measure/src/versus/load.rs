@@ -7,8 +7,8 @@ use clap::ValueEnum;
 use serde::Serialize;
 
 use super::Options;
-use crate::chronik_bench;
-use crate::producer_performance::{self, Summary};
+use crate::runner::Report;
+use crate::{chronik_bench, producer_performance};
 
 /// Warm-up time at the start of a fixed-duration run. It is not measured.
 const RAMP_SECONDS: u64 = 2;
@@ -45,18 +45,6 @@ impl Load {
     }
 }
 
-/// Figures that the load reports.
-pub(crate) struct Outcome {
-    /// Records per second.
-    pub msgs_per_s: f64,
-    /// Median latency, if the load reports it.
-    pub p50_ms: Option<f64>,
-    /// 99th percentile of the latency.
-    pub p99_ms: Option<f64>,
-    /// Number of records that the broker handled, including the warm-up.
-    pub records: f64,
-}
-
 /// Writes the backlog that a consume load will read; other loads need nothing.
 pub(crate) fn prepare(options: &Options, bootstrap: &str, topic: &str) -> Result<()> {
     if matches!(options.load, Load::Consume | Load::Behind) {
@@ -66,8 +54,8 @@ pub(crate) fn prepare(options: &Options, bootstrap: &str, topic: &str) -> Result
     Ok(())
 }
 
-/// Runs the load of one turn.
-pub(crate) fn run(options: &Options, bootstrap: &str, topic: &str) -> Result<Outcome> {
+/// Runs the load of one turn. The reported records include those of its warm-up.
+pub(crate) fn run(options: &Options, bootstrap: &str, topic: &str) -> Result<Report> {
     match options.load {
         Load::Closed => closed(options, bootstrap, topic, ""),
         Load::Commit => closed(options, bootstrap, topic, "--client raw --mode commit"),
@@ -79,7 +67,7 @@ pub(crate) fn run(options: &Options, bootstrap: &str, topic: &str) -> Result<Out
     }
 }
 
-fn closed(options: &Options, bootstrap: &str, topic: &str, mode: &str) -> Result<Outcome> {
+fn closed(options: &Options, bootstrap: &str, topic: &str, mode: &str) -> Result<Report> {
     let Options { outstanding, seconds, .. } = options;
     let arguments = format!("--concurrency {outstanding} --duration {seconds}s --warm-up {RAMP_SECONDS}s {mode}");
     let mut figures = bench(options, bootstrap, topic, &arguments)?;
@@ -88,7 +76,7 @@ fn closed(options: &Options, bootstrap: &str, topic: &str, mode: &str) -> Result
     Ok(figures)
 }
 
-fn rdkafka(options: &Options, bootstrap: &str, topic: &str) -> Result<Outcome> {
+fn rdkafka(options: &Options, bootstrap: &str, topic: &str) -> Result<Report> {
     let Options { records, linger, batch, .. } = options;
     let mut arguments = format!("--records {records} --warm-up 0s --linger-ms {linger} --batch-bytes {batch}");
     arguments += &options.rate.map_or(" --concurrency 100000".into(), |rate| format!(" --rate {rate}"));
@@ -97,13 +85,13 @@ fn rdkafka(options: &Options, bootstrap: &str, topic: &str) -> Result<Outcome> {
     bench(options, bootstrap, topic, &arguments)
 }
 
-fn consume(options: &Options, bootstrap: &str, topic: &str) -> Result<Outcome> {
+fn consume(options: &Options, bootstrap: &str, topic: &str) -> Result<Report> {
     let mut figures = bench(options, bootstrap, topic, &format!("--mode consume --records {}", options.records))?;
     (figures.p50_ms, figures.p99_ms) = (None, None);
     Ok(figures)
 }
 
-fn behind(options: &Options, bootstrap: &str, topic: &str) -> Result<Outcome> {
+fn behind(options: &Options, bootstrap: &str, topic: &str) -> Result<Report> {
     let steady = format!("--rate 1000 --duration {}s --warm-up {RAMP_SECONDS}s --delete-topic", options.seconds);
     std::thread::scope(|scope| {
         let producer = scope.spawn(|| bench(options, bootstrap, &format!("{topic}-new"), &steady));
@@ -114,29 +102,21 @@ fn behind(options: &Options, bootstrap: &str, topic: &str) -> Result<Outcome> {
         }
         // The latency is the producer's, and the rate is the consumer's: what one gains, the other may lose.
         let produced = producer.join().ok().context("the producer's thread panicked")??;
-        Ok(Outcome { msgs_per_s: records / seconds, records, ..produced })
+        Ok(Report { msgs_per_s: records / seconds, records, ..produced })
     })
 }
 
-fn java(options: &Options, bootstrap: &str, topic: &str) -> Result<Outcome> {
+fn java(options: &Options, bootstrap: &str, topic: &str) -> Result<Report> {
     let Options { records, size, linger, batch, .. } = options;
     let rate = options.rate.map_or_else(|| "-1".to_owned(), |rate| rate.to_string());
     let mut arguments = format!("--topic {topic} --record-size {size} --throughput {rate}");
     arguments += &format!(" --command-property acks=all linger.ms={linger} batch.size={batch}");
     arguments.extend(options.in_flight.map(|requests| format!(" max.in.flight.requests.per.connection={requests}")));
-    let Summary { records, msgs_per_s, p50_ms, p99_ms } =
-        producer_performance::run(bootstrap, 0, *records, &arguments)?;
-    Ok(Outcome { msgs_per_s, p50_ms, p99_ms, records })
+    producer_performance::run(bootstrap, 0, *records, &arguments)
 }
 
 /// Runs chronik-bench with these arguments.
-fn bench(options: &Options, bootstrap: &str, topic: &str, arguments: &str) -> Result<Outcome> {
+fn bench(options: &Options, bootstrap: &str, topic: &str, arguments: &str) -> Result<Report> {
     let common = format!("--topic {topic} --partitions {} --message-size {}", options.partitions, options.size);
-    let figures = chronik_bench::run(bootstrap, &format!("{common} {arguments}"))?;
-    Ok(Outcome {
-        msgs_per_s: figures.number("msgs_per_s")?,
-        p50_ms: figures.maybe("p50_ms"),
-        p99_ms: figures.maybe("p99_ms"),
-        records: figures.number("messages")?,
-    })
+    chronik_bench::run(bootstrap, &format!("{common} {arguments}"))?.report()
 }

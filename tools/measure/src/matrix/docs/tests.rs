@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::matrix::stored::{Measured, Setup};
-use crate::ratio::Turn;
+use crate::runner::Turn;
 
 /// A run on one broker, with the rate of each side in each round. 0 is a failed turn.
 fn run(name: &str, rates: &[(Side, &[f64])]) -> Run {

@@ -25,6 +25,21 @@ pub(crate) struct Turn {
     pub rss_mib: Option<f64>,
 }
 
+/// What a load generator reports.
+#[derive(Clone, Copy)]
+pub(crate) struct Report {
+    pub records: f64,
+    pub msgs_per_s: f64,
+    pub p50_ms: Option<f64>,
+    pub p99_ms: Option<f64>,
+}
+
+impl From<Report> for Turn {
+    fn from(Report { msgs_per_s, p50_ms, p99_ms, .. }: Report) -> Self {
+        Self { msgs_per_s: Some(msgs_per_s), p50_ms, p99_ms, ..Self::default() }
+    }
+}
+
 impl Turn {
     fn figures(&self) -> [(&'static str, Option<f64>); 8] {
         [
@@ -46,11 +61,24 @@ impl Turn {
     }
 }
 
-/// Each round, counted from 0, with each side. The turns go A B, B A, A B and so on, so that a drift favours no side.
-pub(crate) fn turns<S: Copy>(rounds: u32, sides: &[S]) -> impl Iterator<Item = (u32, S)> {
-    (0..rounds).flat_map(move |round| {
-        (0..sides.len()).map(move |turn| (round, sides[if round % 2 == 0 { turn } else { sides.len() - 1 - turn }]))
-    })
+/// The turns of two sides in the same rounds, and the ratios of the second over the first.
+#[derive(Serialize)]
+pub(crate) struct Comparison {
+    pub ratios: Vec<Ratio>,
+    pub rounds: [Vec<Turn>; 2],
+}
+
+impl Comparison {
+    pub(super) fn of(rounds: [Vec<Turn>; 2]) -> Self {
+        Self { ratios: of(&rounds[0], &rounds[1]), rounds }
+    }
+
+    pub(super) fn print(&self, title: &str) {
+        println!("\n{title}, median of {} paired rounds (min to max)", self.rounds[0].len());
+        for Ratio { what, first, second, ratio, min, max } in &self.ratios {
+            println!("  {what:<20} {first:>12.2} {second:>12.2}   x {ratio:.2}  ({min:.2} to {max:.2})");
+        }
+    }
 }
 
 /// A comparison of one measurement between two brokers.
@@ -71,7 +99,7 @@ pub(crate) struct Ratio {
 }
 
 /// The ratios between two brokers' turns, which were measured in the same rounds.
-pub(crate) fn of(first: &[Turn], second: &[Turn]) -> Vec<Ratio> {
+fn of(first: &[Turn], second: &[Turn]) -> Vec<Ratio> {
     let names = Turn::default().figures();
     let column = |turns: &[Turn], index: usize| turns.iter().map(|turn| turn.figures()[index].1).collect::<Vec<_>>();
     let ratio = |(index, (what, _)): (usize, (&'static str, Option<f64>))| {
@@ -89,27 +117,12 @@ pub(crate) fn paired(first: &[Option<f64>], second: &[Option<f64>]) -> Option<Sp
     Spread::of(first.iter().zip(second).filter_map(ratio).collect())
 }
 
-pub(crate) fn print(title: &str, rounds: u32, ratios: &[Ratio]) {
-    println!("\n{title}, median of {rounds} paired rounds (min to max)");
-    for ratio in ratios {
-        println!(
-            "  {:<20} {:>12.2} {:>12.2}   x {:.2}  ({:.2} to {:.2})",
-            ratio.what, ratio.first, ratio.second, ratio.ratio, ratio.min, ratio.max
-        );
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     fn turn(msgs_per_s: f64) -> Turn {
         Turn { msgs_per_s: Some(msgs_per_s), ..Turn::default() }
-    }
-
-    #[test]
-    fn every_other_round_is_reversed() {
-        assert_eq!(String::from_iter(turns(3, &['a', 'b', 'c']).map(|(_, side)| side)), "abccbaabc");
     }
 
     #[test]
