@@ -1,20 +1,18 @@
 //! Compacted topics on three brokers keep the newest value of every key, while brokers are killed, records are deleted
 //! and configs change.
 //!
-//! Owns: the faults, and the order of the steps. `writer` has the model, `group` the consumers, and `audit` the final
-//! comparison. `CHRONIK_KEYS_MINUTES` is the duration of the long test. `CHRONIK_CAMPAIGN_SEED` reproduces the random
-//! choices.
+//! Owns: the faults, and the order of the steps. `support::updates` has the model and the final comparison, and
+//! `support::members::sole` the consumers. `CHRONIK_KEYS_MINUTES` is the duration of the long test.
+//! `CHRONIK_CAMPAIGN_SEED` reproduces the random choices.
 
-mod audit;
 mod balance;
 mod damaged;
 mod disks;
-mod group;
 mod load;
 mod moves;
 mod wiped;
-mod writer;
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_lite::future::block_on;
@@ -25,11 +23,11 @@ use rdkafka::admin::{AlterConfig, ResourceSpecifier};
 
 use crate::support::cluster::{Cluster, LIMIT, NODES};
 use crate::support::load::{admin, admin_options, at_offset, create_topic};
+use crate::support::members::sole::SoleMember;
+use crate::support::pump::Pump;
+use crate::support::updates::{self, History, PARTITIONS, audit};
 use crate::support::{eventually, number_from_environment, random_from_environment};
-use group::Member;
-use writer::Writer;
 
-const PARTITIONS: usize = 2;
 /// Names and `cleanup.policy` of the topics. Records are deleted from the last one.
 const TOPICS: [(&str, &str); 2] = [("compact", "compact"), ("both", "compact,delete")];
 const SETTINGS: [&str; 6] = [
@@ -78,8 +76,9 @@ const FAULTS: [Fault; 3] = [Fault::LongAbsence, Fault::ShortAbsence, Fault::AllK
 struct Topic {
     name: &'static str,
     policy: &'static str,
-    writer: Writer,
-    member: Member,
+    pump: Pump,
+    history: Arc<History>,
+    member: SoleMember,
     /// For each partition, the offset below which records were deleted.
     starts: [usize; PARTITIONS],
 }
@@ -90,7 +89,7 @@ fn run(time: Duration) {
     let bootstrap = cluster.bootstrap();
     let mut topics = TOPICS.map(|(name, policy)| Topic::start(&bootstrap, name, policy, random.random()));
     advance(&topics, 200);
-    topics.iter().for_each(|topic| topic.member.await_commits(&topic.writer.acknowledged()));
+    topics.iter().for_each(Topic::await_commits);
     let begun = Instant::now();
     for round in (0..).take_while(|round| *round < FAULTS.len() || begun.elapsed() < time) {
         let fault = *FAULTS.get(round).or(FAULTS.choose(&mut random)).expect("there are some");
@@ -111,7 +110,7 @@ fn run(time: Duration) {
         topic.alter(&bootstrap, &configs(topic.policy, |values| values.choose(&mut random).expect("there are some")));
         advance(&topics, random.random_range(50..400));
         topics.iter_mut().for_each(|topic| topic.member.check_committed());
-        println!("{:.0?}: {fault:?} of {victims:?}, {:?} records", begun.elapsed(), topics[0].writer.acknowledged());
+        println!("{:.0?}: {fault:?} of {victims:?}, {:?} records", begun.elapsed(), topics[0].acknowledged());
     }
     finish(&mut cluster, &mut topics);
 }
@@ -142,16 +141,27 @@ fn configs(
 
 /// Waits until each partition has acknowledged this many more records.
 fn advance(topics: &[Topic], records: usize) {
-    let goals: Vec<_> = topics.iter().map(|topic| topic.writer.acknowledged().map(|count| count + records)).collect();
-    topics.iter().zip(goals).for_each(|(topic, goal)| topic.writer.await_acknowledged(&goal));
+    let goal = |topic: &Topic| Vec::from_iter(topic.acknowledged().iter().map(|count| count + records as i64));
+    let goals: Vec<_> = topics.iter().map(goal).collect();
+    topics.iter().zip(goals).for_each(|(topic, goal)| topic.pump.await_acknowledged(&goal));
 }
 
 impl Topic {
     fn start(bootstrap: &str, name: &'static str, policy: &'static str, seed: u64) -> Topic {
         create_topic(bootstrap, name, PARTITIONS as i32, &configs(policy, |values| values[0]));
-        let writer = Writer::start(bootstrap, name, seed);
-        let member = Member::join(bootstrap, name, writer.history());
-        Topic { name, policy, writer, member, starts: [0; PARTITIONS] }
+        let (pump, history) = updates::start(bootstrap, name, seed);
+        let member = SoleMember::join(bootstrap, name, Arc::clone(&history));
+        Topic { name, policy, pump, history, member, starts: [0; PARTITIONS] }
+    }
+
+    fn acknowledged(&self) -> Vec<i64> {
+        self.pump.assert_sound();
+        self.pump.acknowledged_each()
+    }
+
+    /// Waits until the member has committed all records that are acknowledged now.
+    fn await_commits(&self) {
+        self.member.await_commits(&self.acknowledged());
     }
 
     /// Stops the producer, and waits until the member has read and committed everything.
@@ -164,22 +174,21 @@ impl Topic {
             ("max.compaction.lag.ms", "1000"),
         ];
         self.alter(bootstrap, &last);
-        self.writer.finish();
-        self.member.await_commits(&self.writer.acknowledged());
+        self.pump.stop();
+        self.await_commits();
         self.member.finish(&self.starts);
     }
 
     /// Compares a partition that `node` leads with the model.
     fn compare(&self, cluster: &Cluster, node: i32, partition: usize) {
-        let history = self.writer.history();
-        audit::compare(cluster, node, (self.name, partition), self.starts[partition], &history.of(partition));
+        audit::compare(cluster, node, (self.name, partition), self.starts[partition], &self.history.of(partition));
     }
 
     /// Deletes some of the older records of a partition.
     fn delete_records(&mut self, bootstrap: &str, random: &mut SmallRng) {
         let partition = random.random_range(0..PARTITIONS);
         let start = self.starts[partition];
-        let start = start + random.random_range(0..=(self.writer.acknowledged()[partition] - start) / 4);
+        let start = start + random.random_range(0..=(self.acknowledged()[partition] as usize - start) / 4);
         let offsets = at_offset(self.name, partition as i32, start as i64);
         eventually(LIMIT * 3, "records are deleted", || {
             let answer = block_on(admin(bootstrap).delete_records(&offsets, &admin_options())).ok()?;

@@ -3,6 +3,7 @@
 //! Not here: any test.
 
 pub(crate) mod access;
+pub(crate) mod background;
 pub(crate) mod bad_disk;
 pub(crate) mod broker;
 pub(crate) mod cgroup;
@@ -30,6 +31,7 @@ pub(crate) mod shared;
 pub(crate) mod store;
 pub(crate) mod transactional_ids;
 pub(crate) mod trimmer;
+pub(crate) mod updates;
 pub(crate) mod wire;
 
 use std::fmt::Display;

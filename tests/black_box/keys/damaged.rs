@@ -8,9 +8,7 @@ use rand::Rng;
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
 
-use super::group::Member;
-use super::writer::Writer;
-use super::{PARTITIONS, SETTINGS, Topic, advance, configs, finish};
+use super::{SETTINGS, Topic, advance, finish};
 use crate::support::broker::Broker;
 use crate::support::cluster::{Cluster, KEEP_SLOW, LIMIT};
 use crate::support::damage::Segment;
@@ -46,15 +44,12 @@ fn damaged_segments_are_repaired_and_no_client_notices() {
     let mut cluster = Cluster::with(&[&SETTINGS[..], &SCRUBBING, &[KEEP_SLOW]].concat());
     let bootstrap = cluster.bootstrap();
     create_topic(&bootstrap, PLAIN, 1, &[("internal.segment.bytes", "131072")]);
-    create_topic(&bootstrap, COMPACTED, PARTITIONS as i32, &configs("compact", |values| values[0]));
+    let mut topics = [Topic::start(&bootstrap, COMPACTED, "compact", random.random())];
     let pump = Pump::start(&bootstrap, PLAIN, 1, random.random());
-    let writer = Writer::start(&bootstrap, COMPACTED, random.random());
-    let member = Member::join(&bootstrap, COMPACTED, writer.history());
-    let mut topics = [Topic { name: COMPACTED, policy: "compact", writer, member, starts: [0; PARTITIONS] }];
     pump.advance(3000);
     pump.set_pause(Duration::from_millis(10));
     advance(&topics, 200);
-    topics[0].member.await_commits(&topics[0].writer.acknowledged());
+    topics[0].await_commits();
 
     for damage in DAMAGES.into_iter().cycle().take(rounds) {
         let node = random.random_range(1..=3);

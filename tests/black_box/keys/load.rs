@@ -30,7 +30,7 @@ impl Load {
         self.pump.advance_each(50);
         advance(&self.table, 50);
         let [table] = &mut self.table;
-        table.member.await_commits(&table.writer.acknowledged());
+        table.await_commits();
         table.member.check_committed();
     }
 

@@ -1,7 +1,6 @@
 //! Measures the latency of a producer with acks=-1 that sends 1 kB every millisecond.
 
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -9,6 +8,7 @@ use rdkafka::client::ClientContext;
 use rdkafka::message::DeliveryResult;
 use rdkafka::producer::{BaseRecord, Producer, ProducerContext, ThreadedProducer};
 
+use super::background::Stop;
 use super::load::config;
 
 const PHASE: Duration = Duration::from_secs(5);
@@ -46,31 +46,22 @@ impl Waits {
     }
 }
 
-/// Stops the producer, also when the measurement panics.
-struct Stop<'a>(&'a AtomicBool);
-
-impl Drop for Stop<'_> {
-    fn drop(&mut self) {
-        self.0.store(true, Ordering::SeqCst);
-    }
-}
-
 /// Produces to `topic`, and calls `measure` after one phase of warming up.
 pub(crate) fn while_producing<T>(bootstrap: &str, topic: &str, measure: impl FnOnce(&Waits) -> T) -> T {
     let mut settings = config(bootstrap);
     settings.set("acks", "-1").set("linger.ms", "0");
     let producer: ThreadedProducer<Waits> = settings.create_with_context(Waits::default()).expect("valid settings");
-    let is_over = AtomicBool::new(false);
+    let stop = Stop::default();
     thread::scope(|scope| {
         scope.spawn(|| {
-            while !is_over.load(Ordering::SeqCst) {
+            while !stop.is_requested() {
                 let record: BaseRecord<'_, [u8], [u8], Box<Instant>> =
                     BaseRecord::with_opaque_to(topic, Box::new(Instant::now()));
                 producer.send(record.payload(&[b'.'; 1_000])).map_err(|(error, _)| error).expect("there is room");
                 thread::sleep(Duration::from_millis(1));
             }
         });
-        let _stop = Stop(&is_over);
+        let _guard = stop.on_drop();
         producer.context().p99_ms();
         measure(producer.context())
     })

@@ -18,6 +18,10 @@ use rdkafka::{Offset, TopicPartitionList};
 /// The time limit for one request, long enough for a busy machine.
 pub(crate) const LIMIT: Duration = Duration::from_secs(30);
 
+/// Settings for a client that finds a restarted broker at once.
+pub(crate) const QUICK_RECONNECT: [(&str, &str); 2] =
+    [("reconnect.backoff.ms", "20"), ("reconnect.backoff.max.ms", "200")];
+
 /// One record, as sent or as read.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Record {
@@ -53,6 +57,15 @@ impl Record {
 pub(crate) fn config(bootstrap: &str) -> ClientConfig {
     let mut config = ClientConfig::new();
     config.set("bootstrap.servers", bootstrap).set("log_level", "2");
+    config
+}
+
+/// As [`config`], with lists of further settings. A later setting overrides an earlier one.
+pub(crate) fn config_with(bootstrap: &str, lists: &[&[(&str, &str)]]) -> ClientConfig {
+    let mut config = config(bootstrap);
+    for (name, value) in lists.concat() {
+        config.set(name, value);
+    }
     config
 }
 
@@ -130,11 +143,7 @@ pub(crate) fn try_produce(
     settings: &[(&str, &str)],
     records: &[Record],
 ) -> Vec<Result<i64, KafkaError>> {
-    let mut config = config(bootstrap);
-    config.set("acks", "-1").set("message.timeout.ms", "30000");
-    for (key, value) in settings {
-        config.set(*key, *value);
-    }
+    let config = config_with(bootstrap, &[&[("acks", "-1"), ("message.timeout.ms", "30000")], settings]);
     let producer: BaseProducer<Deliveries> =
         config.create_with_context(Deliveries::default()).expect("the settings are valid");
     for (index, record) in records.iter().enumerate() {
@@ -211,15 +220,17 @@ pub(crate) fn reader_with(
     offset: i64,
     settings: &[(&str, &str)],
 ) -> BaseConsumer {
-    let mut config = config(bootstrap);
-    for (key, value) in settings {
-        config.set(*key, *value);
-    }
+    reader_of(bootstrap, &at_offset(topic, partition, offset), settings)
+}
+
+/// As [`reader_with`], for any number of partitions.
+pub(crate) fn reader_of(bootstrap: &str, assignment: &TopicPartitionList, settings: &[(&str, &str)]) -> BaseConsumer {
+    let mut config = config_with(bootstrap, &[settings]);
     // librdkafka needs a group id even if the group is never joined.
     config.set("group.id", "unused").set("enable.auto.commit", "false");
     config.set("check.crcs", "true").set("auto.offset.reset", "error");
     let consumer: BaseConsumer = config.create().expect("the settings are valid");
-    consumer.assign(&at_offset(topic, partition, offset)).expect("an assignment of one partition");
+    consumer.assign(assignment).expect("an assignment");
     consumer
 }
 

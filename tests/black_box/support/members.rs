@@ -1,24 +1,28 @@
 //! Consumers in one group. They join and leave while records are produced, and a ledger tracks which member owns each
 //! partition and which records were processed.
 //!
-//! Invariants: a partition has one owner at a time, and only the owner processes its records; no record is skipped; a
-//! committed offset is never lost, and never moves back.
+//! Invariants: a partition has one owner at a time, and only the owner processes its records; no record is skipped.
+//! `progress` has those of the committed offsets.
 //! Not here: producing the records (`pump`). Record n of a partition has offset n.
 
+mod progress;
+pub(crate) mod sole;
+
 use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
-use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use ::groups::record::{Key, OffsetValue};
 use rdkafka::client::ClientContext;
-use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer, ConsumerContext, Rebalance};
+use rdkafka::consumer::{BaseConsumer, Consumer, ConsumerContext, Rebalance};
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::{Message, Offset, TopicPartitionList};
 
+use super::background::{Stop, Worker};
 use super::eventually;
-use super::load::{LIMIT, config, read_all};
+use super::load::{LIMIT, QUICK_RECONNECT, config, config_with, read_all};
+use progress::Progress;
 
 /// How many records a member processes between two commits.
 const COMMIT_EVERY: usize = 500;
@@ -32,27 +36,20 @@ pub(crate) struct Group {
     name: String,
     strategy: String,
     ledger: Arc<Ledger>,
+    /// The committed offsets at the last check.
     committed: Vec<i64>,
     next_member: AtomicUsize,
 }
 
 /// A member of the group; it leaves when this is dropped.
-pub(crate) struct Member {
-    leaves: Arc<AtomicBool>,
-    thread: Option<JoinHandle<()>>,
-}
+pub(crate) struct Member(Worker);
 
 struct Ledger {
     /// The member that owns each partition.
     owners: Mutex<Vec<Option<usize>>>,
-    /// For each partition, the offset below which all records were processed.
-    processed: Vec<AtomicI64>,
-    /// For each partition, the highest offset whose commit was acknowledged, or -1 if there is none.
-    acknowledged: Vec<AtomicI64>,
+    progress: Progress,
     /// How many commits have no response yet.
     commits_in_flight: AtomicUsize,
-    /// The first error that was found.
-    fault: Mutex<Option<String>>,
     /// The errors that the members got from their clients.
     errors: Mutex<Vec<String>>,
 }
@@ -88,10 +85,6 @@ impl ConsumerContext for Context {
 }
 
 impl Ledger {
-    fn note(&self, fault: String) {
-        self.fault.lock().expect("no holder panics").get_or_insert(fault);
-    }
-
     fn on_error(&self, error: &KafkaError) {
         // librdkafka reports each closed connection in this way. No operation has failed.
         if error.rdkafka_error_code() != Some(RDKafkaErrorCode::BrokerTransportFailure) {
@@ -104,7 +97,8 @@ impl Ledger {
         for partition in partitions.elements() {
             let owner = &mut owners[partition.partition() as usize];
             if let Some(other) = owner.replace(member).filter(|other| *other != member) {
-                self.note(format!("partition {} belongs to members {other} and {member}", partition.partition()));
+                let index = partition.partition();
+                self.progress.violation.note(format!("partition {index} belongs to members {other} and {member}"));
             }
         }
     }
@@ -130,24 +124,24 @@ impl Ledger {
             return;
         }
         self.commits_in_flight.fetch_add(1, Ordering::SeqCst);
-        let committed = consumer.commit(&offsets, CommitMode::Sync).inspect_err(|error| self.on_error(error));
-        self.commits_in_flight.fetch_sub(1, Ordering::SeqCst);
-        for at in offsets.elements().iter().filter(|_| committed.is_ok()) {
-            let Offset::Offset(offset) = at.offset() else { continue };
-            self.acknowledged[at.partition() as usize].fetch_max(offset, Ordering::SeqCst);
+        if let Err(error) = self.progress.commit(consumer, &offsets) {
+            self.on_error(&error);
         }
+        self.commits_in_flight.fetch_sub(1, Ordering::SeqCst);
     }
 
     fn on_record(&self, member: usize, partition: i32, offset: i64) {
+        let Progress { processed, violation, .. } = &self.progress;
         let owner = self.owners.lock().expect("no holder panics")[partition as usize];
         if owner != Some(member) {
-            self.note(format!("partition {partition}: member {member} processes offset {offset} of owner {owner:?}"));
+            violation
+                .note(format!("partition {partition}: member {member} processes offset {offset} of owner {owner:?}"));
         }
-        let processed = &self.processed[partition as usize];
-        if offset > processed.load(Ordering::SeqCst) {
-            self.note(format!("partition {partition}: offset {offset} after {processed:?}"));
+        let next = processed.get(partition as usize);
+        if offset > next {
+            violation.note(format!("partition {partition}: offset {offset} after {next}"));
         }
-        processed.fetch_max(offset + 1, Ordering::SeqCst);
+        processed.raise(partition as usize, offset + 1);
     }
 }
 
@@ -157,10 +151,8 @@ impl Group {
     pub(crate) fn new(bootstrap: &str, topic: &str, partitions: usize, strategy: &str) -> Self {
         let ledger = Ledger {
             owners: Mutex::new(vec![None; partitions]),
-            processed: (0..partitions).map(|_| AtomicI64::new(0)).collect(),
-            acknowledged: (0..partitions).map(|_| AtomicI64::new(-1)).collect(),
+            progress: Progress::new(partitions),
             commits_in_flight: AtomicUsize::new(0),
-            fault: Mutex::default(),
             errors: Mutex::default(),
         };
         Self {
@@ -192,40 +184,25 @@ impl Group {
 
     pub(crate) fn join_with(&self, settings: &[(&str, &str)]) -> Member {
         let member = self.next_member.fetch_add(1, Ordering::SeqCst);
-        let mut config = config(&self.bootstrap);
-        config.set("group.id", &self.name);
-        settings.iter().for_each(|(name, value)| _ = config.set(*name, *value));
+        let mut config = config_with(&self.bootstrap, &[&[("group.id", &self.name)], settings, &QUICK_RECONNECT]);
         config.set("enable.auto.commit", "false").set("auto.offset.reset", "earliest");
-        config.set("reconnect.backoff.ms", "20").set("reconnect.backoff.max.ms", "200");
         let context = Context { is_closing: AtomicBool::new(false), member, ledger: Arc::clone(&self.ledger) };
         let consumer: BaseConsumer<Context> = config.create_with_context(context).expect("the settings are valid");
         consumer.subscribe(&[&self.topic]).expect("a subscription");
-        let leaves = Arc::new(AtomicBool::new(false));
-        let thread = {
-            let (leaves, ledger) = (Arc::clone(&leaves), Arc::clone(&self.ledger));
-            std::thread::spawn(move || consume(&consumer, &ledger, &leaves))
-        };
-        Member { leaves, thread: Some(thread) }
+        Member(Worker::spawn(move |stop| consume(&consumer, stop)))
     }
 
     /// Waits until the members have processed this many more records of each partition.
     pub(crate) fn advance_each(&self, records: i64) {
-        let processed = || self.ledger.processed.iter().map(|count| count.load(Ordering::SeqCst));
-        self.await_all(&processed().map(|count| count + records).collect::<Vec<i64>>());
+        self.await_all(&Vec::from_iter(self.ledger.progress.processed.all().iter().map(|count| count + records)));
     }
 
     /// Waits until all records below these offsets, one for each partition, were processed.
     pub(crate) fn await_all(&self, ends: &[i64]) {
-        let deadline = Instant::now() + LIMIT * 3;
-        loop {
-            self.assert_sound();
-            let processed: Vec<i64> = self.ledger.processed.iter().map(|count| count.load(Ordering::SeqCst)).collect();
-            if processed.iter().zip(ends).all(|(count, end)| count >= end) {
-                return;
-            }
+        let Progress { processed, violation, .. } = &self.ledger.progress;
+        if let Err(error) = processed.await_all(ends, LIMIT * 3, violation) {
             let owners = self.ledger.owners.lock().expect("no holder panics").clone();
-            assert!(Instant::now() < deadline, "{processed:?} of {ends:?} are processed, owners: {owners:?}");
-            std::thread::sleep(Duration::from_millis(20));
+            panic!("{error} are processed, owners: {owners:?}");
         }
     }
 
@@ -243,10 +220,6 @@ impl Group {
         std::mem::take(&mut self.ledger.errors.lock().expect("no holder panics"))
     }
 
-    fn assert_sound(&self) {
-        assert_eq!(*self.ledger.fault.lock().expect("no holder panics"), None);
-    }
-
     /// Waits until a member has sent a commit and has no response yet.
     pub(crate) fn await_commit(&self) {
         let deadline = Instant::now() + LIMIT;
@@ -259,25 +232,13 @@ impl Group {
 
     /// Asserts that no committed offset was lost, has moved back, or is higher than what was processed.
     pub(crate) fn check_committed(&mut self) {
-        self.assert_sound();
-        let load = |offsets: &[AtomicI64]| -> Vec<i64> { offsets.iter().map(|it| it.load(Ordering::SeqCst)).collect() };
-        let acknowledged = load(&self.ledger.acknowledged);
-        let consumer: BaseConsumer =
-            config(&self.bootstrap).set("group.id", &self.name).create().expect("valid settings");
-        let mut wanted = TopicPartitionList::new();
-        (0..self.committed.len()).for_each(|partition| _ = wanted.add_partition(&self.topic, partition as i32));
-        let found = eventually(LIMIT, "committed offsets are known", || {
-            consumer.committed_offsets(wanted.clone(), Duration::from_secs(5)).ok()
+        self.committed = self.ledger.progress.check(&self.topic, |wanted| {
+            let consumer: BaseConsumer =
+                config(&self.bootstrap).set("group.id", &self.name).create().expect("valid settings");
+            eventually(LIMIT, "committed offsets are known", || {
+                consumer.committed_offsets(wanted.clone(), Duration::from_secs(5)).ok()
+            })
         });
-        let processed = load(&self.ledger.processed);
-        for (partition, found) in found.elements().iter().enumerate() {
-            let offset = if let Offset::Offset(offset) = found.offset() { offset } else { -1 };
-            let least = acknowledged[partition].max(self.committed[partition]);
-            assert!(offset >= least, "partition {partition}: {offset} is committed after {least} was");
-            let processed = processed[partition];
-            assert!(offset <= processed, "partition {partition}: {offset} is committed, {processed} are processed");
-            self.committed[partition] = offset;
-        }
     }
 
     /// Asserts that in the coordinator's log no committed offset is lower than the one before it. Returns the number of
@@ -302,9 +263,9 @@ impl Group {
     }
 }
 
-fn consume(consumer: &BaseConsumer<Context>, ledger: &Ledger, leaves: &AtomicBool) {
-    let (member, mut uncommitted) = (consumer.context().member, 0);
-    while !leaves.load(Ordering::SeqCst) {
+fn consume(consumer: &BaseConsumer<Context>, stop: &Stop) {
+    let (member, ledger, mut uncommitted) = (consumer.context().member, &consumer.context().ledger, 0);
+    while !stop.is_requested() {
         // The client recovers from most errors, but librdkafka 2.12 does not retry an OffsetFetch after NOT_COORDINATOR.
         // The errors are printed, so that a member that stands still for this reason can be told from a broker's fault.
         let polled = consumer.poll(Duration::from_millis(50)).transpose().inspect_err(|error| ledger.on_error(error));
@@ -313,8 +274,6 @@ fn consume(consumer: &BaseConsumer<Context>, ledger: &Ledger, leaves: &AtomicBoo
         uncommitted += 1;
         if uncommitted >= COMMIT_EVERY {
             uncommitted = 0;
-            // Commit synchronously: the client retries an unanswered commit, and the retry could otherwise arrive after
-            // a later commit.
             ledger.commit(consumer);
         }
     }
@@ -332,10 +291,7 @@ fn consume(consumer: &BaseConsumer<Context>, ledger: &Ledger, leaves: &AtomicBoo
 
 impl Drop for Member {
     fn drop(&mut self) {
-        self.leaves.store(true, Ordering::SeqCst);
-        if let Some(thread) = self.thread.take() {
-            // The thread's result is ignored, because the ledger has its errors.
-            let _ended = thread.join();
-        }
+        // The thread's result is ignored, because the ledger has its errors.
+        let _ended = self.0.finish();
     }
 }

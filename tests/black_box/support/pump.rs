@@ -3,11 +3,10 @@
 //!
 //! Invariants: record n of a partition contains the number n. So a log without loss, duplicates or reordering has n at
 //! offset n.
-//! Not here: the faults.
+//! Not here: the faults, and the records with keys that a pump can send instead (`updates`).
 
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex};
-use std::thread::JoinHandle;
 use std::time::{Duration, SystemTime};
 
 use rand::{Rng, SeedableRng, rngs::SmallRng};
@@ -18,8 +17,9 @@ use rdkafka::message::{DeliveryResult, Message};
 use rdkafka::producer::{BaseRecord, ProducerContext, ThreadedProducer};
 use rdkafka::types::RDKafkaErrorCode;
 
+use super::background::{Offsets, Stop, Violation, Worker};
 use super::eventually;
-use super::load::{LIMIT, config, read, try_offsets};
+use super::load::{LIMIT, QUICK_RECONNECT, config_with, read, try_offsets};
 
 /// Maximum number of unacknowledged records per partition.
 const AHEAD_MAX: i64 = 5000;
@@ -32,19 +32,17 @@ const UNKNOWN_OFFSET: i64 = -1001;
 /// The producer's progress, which its thread and the test share.
 struct Ledger {
     /// The number that the next record carries.
-    sent: Vec<AtomicI64>,
+    sent: Offsets,
     /// All records below this number were acknowledged.
-    acknowledged: Vec<AtomicI64>,
+    acknowledged: Offsets,
     waits: Vec<Waits>,
     /// The pause between two records of a partition, in ms; 0: as fast as the brokers accept them.
     pause_ms: AtomicU64,
     /// No new records are sent while this is set.
     is_held: AtomicBool,
-    /// The first error that was found.
-    fault: Mutex<Option<String>>,
-    /// Notified when a record is acknowledged. Used with the `fault` mutex.
-    news: Condvar,
-    stop: AtomicBool,
+    violation: Violation,
+    /// Notified when a record is acknowledged.
+    news: (Mutex<()>, Condvar),
 }
 
 /// How long a partition's records waited for an acknowledgement, in ms of the system clock, which also sets the
@@ -84,25 +82,43 @@ impl ProducerContext for Context {
             Ok(message) => {
                 let partition = usize::try_from(message.partition()).expect("not negative");
                 self.0.waits[partition].end(message.timestamp().to_millis().expect("the client has set it"));
-                let before = self.0.acknowledged[partition].swap(number + 1, Ordering::SeqCst);
+                let before = self.0.acknowledged.raise(partition, number + 1);
                 if before != number || ![number, UNKNOWN_OFFSET].contains(&message.offset()) {
                     let offset = message.offset();
-                    self.0.note(format!(
+                    self.0.violation.note(format!(
                         "partition {partition}: record {number} acknowledged at offset {offset}, after {before}"
                     ));
                 }
-                self.0.news.notify_all();
+                self.0.news.1.notify_all();
             }
             Err((error, message)) => {
-                self.0.note(format!("partition {}: record {number}: {error}", message.partition()))
+                self.0.violation.note(format!("partition {}: record {number}: {error}", message.partition()))
             }
         }
     }
 }
 
-impl Ledger {
-    fn note(&self, fault: String) {
-        self.fault.lock().expect("no holder panics").get_or_insert(fault);
+/// The producer, as the pump's thread uses it.
+pub(super) struct Sender<'a> {
+    producer: ThreadedProducer<Context>,
+    topic: &'a str,
+    ledger: &'a Ledger,
+    pub stop: &'a Stop,
+}
+
+impl Sender<'_> {
+    pub(super) fn unacknowledged(&self, partition: usize) -> i64 {
+        self.ledger.sent.get(partition) - self.ledger.acknowledged.get(partition)
+    }
+
+    /// Sends the next record of a partition.
+    pub(super) fn send(&self, partition: usize, key: Option<&[u8]>, value: Option<&[u8]>) -> Result<(), KafkaError> {
+        let number = self.ledger.sent.get(partition);
+        let mut record = BaseRecord::with_opaque_to(self.topic, usize::try_from(number).expect("not negative"));
+        (record.partition, record.key, record.payload) = (Some(i32::try_from(partition).expect("few")), key, value);
+        self.producer.send(record).map_err(|(error, _)| error)?;
+        self.ledger.sent.raise(partition, number + 1);
+        Ok(())
     }
 }
 
@@ -110,7 +126,9 @@ pub(crate) struct Pump {
     bootstrap: String,
     topic: String,
     ledger: Arc<Ledger>,
-    thread: Option<JoinHandle<()>>,
+    worker: Worker,
+    /// The time limit of a wait for acknowledgements.
+    limit: Duration,
     /// For each partition, the offset below which all records have been read back.
     audited: Vec<i64>,
 }
@@ -128,23 +146,43 @@ impl Pump {
 
     /// As [`Self::go_on`], with additional client settings.
     pub(crate) fn start_with(bootstrap: &str, topic: &str, ends: &[i64], seed: u64, settings: &[(&str, &str)]) -> Self {
-        let counters = || ends.iter().copied().map(AtomicI64::new).collect();
+        Self::spawn(bootstrap, topic, ends, settings, LIMIT * 2, move |sender| send_numbers(sender, seed))
+    }
+
+    /// Starts a pump whose records `write` sends until it is told to stop. [`Self::audit`] and [`Self::finish`] expect
+    /// numbered records, so a pump with other records ends with [`Self::stop`].
+    pub(super) fn spawn(
+        bootstrap: &str,
+        topic: &str,
+        ends: &[i64],
+        settings: &[(&str, &str)],
+        limit: Duration,
+        write: impl FnOnce(&Sender<'_>) + Send + 'static,
+    ) -> Self {
         let ledger = Arc::new(Ledger {
-            sent: counters(),
-            acknowledged: counters(),
+            sent: Offsets::new(ends),
+            acknowledged: Offsets::new(ends),
             waits: ends.iter().map(|_| Waits::default()).collect(),
             pause_ms: AtomicU64::new(0),
             is_held: AtomicBool::new(false),
-            fault: Mutex::default(),
-            news: Condvar::new(),
-            stop: AtomicBool::new(false),
+            violation: Violation::default(),
+            news: Default::default(),
         });
-        let thread = {
+        let worker = {
             let (config, topic, ledger) = (producer_config(bootstrap, settings), topic.to_owned(), Arc::clone(&ledger));
-            std::thread::spawn(move || produce(&config, &topic, &ledger, seed))
+            Worker::spawn(move |stop| {
+                let producer =
+                    config.create_with_context(Context(Arc::clone(&ledger))).expect("the settings are valid");
+                let sender = Sender { producer, topic: &topic, ledger: &ledger, stop };
+                write(&sender);
+                // Avoid `flush`: it would report deliveries concurrently with the producer's thread, and so out of order.
+                eventually(limit, "all that was sent is acknowledged", || {
+                    (ledger.sent.all() == ledger.acknowledged.all() || ledger.violation.is_found()).then_some(())
+                });
+            })
         };
         let (bootstrap, topic) = (bootstrap.to_owned(), topic.to_owned());
-        Self { bootstrap, topic, ledger, thread: Some(thread), audited: ends.to_vec() }
+        Self { bootstrap, topic, ledger, worker, limit, audited: ends.to_vec() }
     }
 
     /// Changes the pause between two records of a partition.
@@ -173,13 +211,13 @@ impl Pump {
 
     /// How many records of each partition were acknowledged.
     pub(crate) fn acknowledged_each(&self) -> Vec<i64> {
-        self.ledger.acknowledged.iter().map(|counter| counter.load(Ordering::SeqCst)).collect()
+        self.ledger.acknowledged.all()
     }
 
     /// Waits until this many more records are acknowledged.
     pub(crate) fn advance(&self, records: i64) {
         let goal = self.acknowledged() + records;
-        eventually(LIMIT * 2, "the producer goes on", || {
+        eventually(self.limit, "the producer goes on", || {
             self.assert_sound();
             (self.acknowledged() >= goal).then_some(())
         });
@@ -188,35 +226,42 @@ impl Pump {
     /// Waits until this many more records of each partition are acknowledged.
     pub(crate) fn advance_each(&self, records: i64) {
         let goals: Vec<i64> = self.acknowledged_each().iter().map(|count| count + records).collect();
-        eventually(LIMIT * 2, "the producer goes on in every partition", || {
-            self.assert_sound();
-            self.acknowledged_each().iter().zip(&goals).all(|(count, goal)| count >= goal).then_some(())
-        });
+        self.await_acknowledged(&goals);
+    }
+
+    /// Waits until all records below these offsets, one for each partition, are acknowledged.
+    pub(crate) fn await_acknowledged(&self, ends: &[i64]) {
+        let Ledger { acknowledged, violation, .. } = &*self.ledger;
+        acknowledged.await_all(ends, self.limit, violation).expect("the producer goes on in every partition");
     }
 
     /// Waits for the next acknowledgement, at most for `limit`.
     pub(crate) fn wait_for_news(&self, limit: Duration) {
-        let fault = self.ledger.fault.lock().expect("no holder panics");
-        drop(self.ledger.news.wait_timeout(fault, limit).expect("no holder panics"));
+        let (lock, news) = &self.ledger.news;
+        drop(news.wait_timeout(lock.lock().expect("no holder panics"), limit).expect("no holder panics"));
     }
 
     /// Asserts that no record failed, or was acknowledged out of order or at a wrong offset.
     pub(crate) fn assert_sound(&self) {
-        let fault = self.ledger.fault.lock().expect("no holder panics").clone();
-        assert_eq!(fault, None);
+        self.ledger.violation.assert_none();
     }
 
     /// Reads the records that were acknowledged since the last audit, and asserts that record n has offset n.
     pub(crate) fn audit(&mut self) {
         self.assert_sound();
         for partition in 0..self.audited.len() {
-            let end_offset = self.ledger.acknowledged[partition].load(Ordering::SeqCst);
-            self.audit_up_to(partition, end_offset);
+            self.audit_up_to(partition, self.ledger.acknowledged.get(partition));
         }
     }
 
-    /// Stops producing, waits until all records are acknowledged, and reads them back from the first one on. Returns
-    /// how many each partition has.
+    /// Stops producing, and waits until all records are acknowledged.
+    pub(crate) fn stop(&mut self) {
+        self.worker.finish().expect("the producer flushed");
+        self.assert_sound();
+        assert_eq!(self.acknowledged_each(), self.ledger.sent.all());
+    }
+
+    /// Stops, and reads all records back from the first one on. Returns how many each partition has.
     pub(crate) fn finish(self) -> Vec<i64> {
         let begins = vec![0; self.audited.len()];
         self.finish_from(&begins)
@@ -224,12 +269,9 @@ impl Pump {
 
     /// As [`Self::finish`], for partitions whose first records were deleted. `begins` holds their log start offsets.
     pub(crate) fn finish_from(mut self, begins: &[i64]) -> Vec<i64> {
-        self.ledger.stop.store(true, Ordering::SeqCst);
-        self.thread.take().expect("it runs").join().expect("the producer flushed");
-        self.assert_sound();
+        self.stop();
         for (partition, begin) in begins.iter().copied().enumerate() {
-            let sent = self.ledger.sent[partition].load(Ordering::SeqCst);
-            assert_eq!(self.ledger.acknowledged[partition].load(Ordering::SeqCst), sent);
+            let sent = self.ledger.sent.get(partition);
             self.audited[partition] = begin;
             // A former leader that does not know of its successor yet may answer with lower offsets for a moment.
             let index = i32::try_from(partition).expect("few");
@@ -257,50 +299,32 @@ pub(crate) fn audit(bootstrap: &str, topic: &str, partition: i32, from: i64, end
     }
 }
 
-impl Drop for Pump {
-    fn drop(&mut self) {
-        self.ledger.stop.store(true, Ordering::SeqCst);
-    }
-}
-
 /// The settings of an idempotent producer that outlasts any fault.
 pub(crate) fn producer_config(bootstrap: &str, settings: &[(&str, &str)]) -> ClientConfig {
-    let mut config = config(bootstrap);
-    config.set("enable.idempotence", "true").set("acks", "-1").set("linger.ms", "2");
-    config.set("message.timeout.ms", "300000").set("request.timeout.ms", "10000");
-    config.set("reconnect.backoff.ms", "20").set("reconnect.backoff.max.ms", "200");
-    config.set("retry.backoff.ms", "20").set("retry.backoff.max.ms", "200");
-    for (name, value) in settings {
-        config.set(*name, *value);
-    }
-    config
+    let idempotent = [("enable.idempotence", "true"), ("acks", "-1"), ("linger.ms", "2")];
+    let timeouts = [("message.timeout.ms", "300000"), ("request.timeout.ms", "10000")];
+    let retries = [("retry.backoff.ms", "20"), ("retry.backoff.max.ms", "200")];
+    config_with(bootstrap, &[&idempotent, &timeouts, &retries, &QUICK_RECONNECT, settings])
 }
 
-fn produce(config: &ClientConfig, topic: &str, ledger: &Arc<Ledger>, seed: u64) {
-    let producer: ThreadedProducer<Context> =
-        config.create_with_context(Context(Arc::clone(ledger))).expect("the settings are valid");
+fn send_numbers(sender: &Sender<'_>, seed: u64) {
+    let ledger = sender.ledger;
     let mut random = SmallRng::seed_from_u64(seed);
     let filling = vec![b'.'; 3000];
-    while !ledger.stop.load(Ordering::SeqCst) {
+    while !sender.stop.is_requested() {
         if ledger.is_held.load(Ordering::SeqCst) {
             std::thread::sleep(harness::PAUSE);
             continue;
         }
-        for (partition, next) in ledger.sent.iter().enumerate() {
-            let number = next.load(Ordering::SeqCst);
-            if number - ledger.acknowledged[partition].load(Ordering::SeqCst) >= AHEAD_MAX {
+        for (partition, number) in ledger.sent.all().into_iter().enumerate() {
+            if sender.unacknowledged(partition) >= AHEAD_MAX {
                 continue;
             }
             let bytes = if random.random_ratio(1, 50) { 3000 } else { random.random_range(0..300) };
             let value = [&number.to_be_bytes()[..], &filling[..bytes]].concat();
-            let opaque = usize::try_from(number).expect("not negative");
-            let mut record: BaseRecord<'_, [u8], [u8], usize> =
-                BaseRecord::with_opaque_to(topic, opaque).payload(&value);
-            record.partition = Some(i32::try_from(partition).expect("few"));
-            match producer.send(record) {
-                Ok(()) => next.store(number + 1, Ordering::SeqCst),
-                Err((KafkaError::MessageProduction(RDKafkaErrorCode::QueueFull), _)) => {}
-                Err((error, _)) => return ledger.note(format!("cannot be sent: {error}")),
+            match sender.send(partition, None, Some(&value)) {
+                Ok(()) | Err(KafkaError::MessageProduction(RDKafkaErrorCode::QueueFull)) => {}
+                Err(error) => return ledger.violation.note(format!("cannot be sent: {error}")),
             }
         }
         let pause_ms = ledger.pause_ms.load(Ordering::SeqCst);
@@ -312,10 +336,4 @@ fn produce(config: &ClientConfig, topic: &str, ledger: &Arc<Ledger>, seed: u64) 
             std::thread::sleep(Duration::from_millis(random.random_range(0..8)));
         }
     }
-    // Avoid `flush`: it would report deliveries concurrently with the producer's thread, and therefore out of order.
-    eventually(LIMIT * 2, "all that was sent is acknowledged", || {
-        let mut counters = ledger.sent.iter().zip(&ledger.acknowledged);
-        let is_over = counters.all(|(sent, done)| sent.load(Ordering::SeqCst) == done.load(Ordering::SeqCst));
-        (is_over || ledger.fault.lock().expect("no holder panics").is_some()).then_some(())
-    });
 }

@@ -4,14 +4,12 @@
 //! Invariants: a partition's log start offset never falls below a value that a broker has confirmed.
 //! Not here: whether the other records are there (`pump`).
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use futures_lite::future::block_on;
 use rdkafka::Offset;
 
+use super::background::Worker;
 use super::eventually;
 use super::load::{LIMIT, admin, admin_options, at_offset, try_offsets};
 
@@ -19,10 +17,7 @@ use super::load::{LIMIT, admin, admin_options, at_offset, try_offsets};
 const PAUSE: Duration = Duration::from_millis(200);
 
 /// The thread that deletes records.
-pub(crate) struct Trimmer {
-    stop: Arc<AtomicBool>,
-    thread: JoinHandle<Vec<i64>>,
-}
+pub(crate) struct Trimmer(Worker<Vec<i64>>);
 
 /// Each request uses a new client: a librdkafka client that sends only such requests does not notice when leadership
 /// returns to the preferred leaders.
@@ -48,10 +43,8 @@ impl Trimmer {
     ) -> Self {
         let (bootstrap, topic) = (bootstrap.to_owned(), topic.to_owned());
         let mut deletions = Deletions { topic, bootstrap, begins: vec![0; read().len()] };
-        let stop = Arc::new(AtomicBool::new(false));
-        let is_over = Arc::clone(&stop);
-        let thread = std::thread::spawn(move || {
-            while !is_over.load(Ordering::SeqCst) {
+        Self(Worker::spawn(move |stop| {
+            while !stop.is_requested() {
                 for (partition, end) in read().into_iter().enumerate() {
                     deletions.assert_gone(partition);
                     deletions.try_delete(partition, end);
@@ -64,14 +57,12 @@ impl Trimmer {
                 eventually(LIMIT, "records are deleted", || deletions.try_delete(partition, end).then_some(()));
             }
             deletions.begins
-        });
-        Self { stop, thread }
+        }))
     }
 
     /// Runs a final deletion and stops. Returns each partition's log start offset.
-    pub(crate) fn finish(self) -> Vec<i64> {
-        self.stop.store(true, Ordering::SeqCst);
-        self.thread.join().expect("what was deleted stays so")
+    pub(crate) fn finish(mut self) -> Vec<i64> {
+        self.0.finish().expect("what was deleted stays so")
     }
 }
 

@@ -2,28 +2,24 @@
 //! a transaction open from one step of the test to the next. An error of either fails the test.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
-use std::thread::{self, JoinHandle};
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::thread;
 use std::time::Duration;
 
 use rdkafka::producer::{BaseProducer, Producer};
 
 use super::{PARTITIONS, begin_in, producer_of, values};
+use crate::support::background::Worker;
 use crate::support::cluster::{Cluster, LIMIT};
 use crate::support::eventually;
 
 pub(crate) const TOPIC: &str = "steady";
 
 pub(crate) struct Steady {
-    progress: Arc<Progress>,
-    quick: JoinHandle<Vec<String>>,
+    /// How many quick transactions have ended.
+    ended: Arc<AtomicUsize>,
+    quick: Worker<Vec<String>>,
     slow: Series,
-}
-
-#[derive(Default)]
-struct Progress {
-    ended: AtomicUsize,
-    is_stopped: AtomicBool,
 }
 
 /// A producer that always has an open transaction, and aborts every third.
@@ -74,33 +70,32 @@ impl Steady {
 
     /// Each quick transaction stays open for `pause`.
     pub(crate) fn start_in_existing_topic(cluster: &Cluster, pause: Duration) -> Steady {
-        let (progress, mut series) = (Arc::new(Progress::default()), Series::begin(cluster, "quick"));
-        let shared = progress.clone();
-        let quick = thread::spawn(move || {
-            while !shared.is_stopped.load(Relaxed) {
+        let (ended, mut series) = (Arc::new(AtomicUsize::new(0)), Series::begin(cluster, "quick"));
+        let shared = Arc::clone(&ended);
+        let quick = Worker::spawn(move |stop| {
+            while !stop.is_requested() {
                 thread::sleep(pause);
                 series.next();
-                shared.ended.fetch_add(1, Relaxed);
+                shared.fetch_add(1, Relaxed);
             }
             series.finish()
         });
-        Steady { progress, quick, slow: Series::begin(cluster, "slow") }
+        Steady { ended, quick, slow: Series::begin(cluster, "slow") }
     }
 
     /// Ends the open transaction, begins the next, and waits for some quick ones.
     pub(crate) fn advance(&mut self) {
         self.slow.next();
-        let goal = self.progress.ended.load(Relaxed) + 6;
+        let goal = self.ended.load(Relaxed) + 6;
         eventually(4 * LIMIT, "transactions end", || {
-            assert!(!self.quick.is_finished(), "the producer has failed");
-            (self.progress.ended.load(Relaxed) >= goal).then_some(())
+            assert!(!self.quick.has_ended(), "the producer has failed");
+            (self.ended.load(Relaxed) >= goal).then_some(())
         });
     }
 
     /// Checks that exactly the committed transactions are read, and returns their number.
-    pub(crate) fn finish(self, cluster: &Cluster) -> usize {
-        self.progress.is_stopped.store(true, Relaxed);
-        let mut committed = [self.quick.join().expect("the producer gets no error"), self.slow.finish()].concat();
+    pub(crate) fn finish(mut self, cluster: &Cluster) -> usize {
+        let mut committed = [self.quick.finish().expect("the producer gets no error"), self.slow.finish()].concat();
         committed.sort();
         let read = eventually(LIMIT, "all commits are read", || {
             Some(values(cluster, TOPIC, "read_committed")).filter(|read| read.len() >= committed.len())

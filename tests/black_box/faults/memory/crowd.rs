@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::thread::{scope, sleep};
 use std::time::{Duration, Instant};
 
@@ -13,6 +13,7 @@ use rand::seq::IndexedRandom;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 
 use super::requests::{ask, budget_mib, send_unread};
+use crate::support::background::Stop;
 use crate::support::broker::{Broker, Options};
 use crate::support::cgroup::Cgroup;
 use crate::support::cluster::Cluster;
@@ -30,15 +31,6 @@ const DECODED_BYTES_MAX: usize = (16 << 20) - 1024;
 
 fn expensive_requests(decoded_bytes: usize) -> Vec<Expensive> {
     TABLE.iter().flat_map(|api| expensive::requests(api, decoded_bytes)).collect()
-}
-
-/// Ends the clients of a test, also when an assertion fails.
-struct Ending<'a>(&'a AtomicBool);
-
-impl Drop for Ending<'_> {
-    fn drop(&mut self) {
-        self.0.store(true, Relaxed);
-    }
 }
 
 #[test]
@@ -63,11 +55,11 @@ fn a_small_broker_keeps_its_memory_and_its_leaderships_among_misbehaving_clients
             .filter(|it| it.name.as_ref().is_some_and(|name| ["pumped", "news", "large"].contains(&name.as_str())));
         BTreeMap::from_iter(lasting.map(|it| (it.name, it.partitions.iter().map(|it| it.leader_epoch).sum::<i32>())))
     };
-    let (before, is_over, received) = (epochs(), &AtomicBool::new(false), &AtomicUsize::new(0));
-    let rounds = || (0..).take_while(|_| !is_over.load(Relaxed));
+    let (before, stop, received) = (epochs(), &Stop::default(), &AtomicUsize::new(0));
+    let rounds = || (0..).take_while(|_| !stop.is_requested());
     let (mut slowest, end) = (Duration::ZERO, Instant::now() + 60 * minutes * SECOND);
     scope(|scope| {
-        let _ending = Ending(is_over);
+        let _guard = stop.on_drop();
         (0..1_000).for_each(|_| drop(scope.spawn(|| consume(small, rounds(), received))));
         scope.spawn(|| misbehave(small, rounds(), &requests));
         scope.spawn(|| run_transactions(all, rounds()));

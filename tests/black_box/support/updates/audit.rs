@@ -7,7 +7,7 @@ use kafka_protocol::messages::fetch_response::PartitionData;
 use records::Records;
 use records::batch::batches;
 
-use super::writer::{Update, newest_values};
+use super::{Update, newest_values};
 use crate::support::cluster::{Cluster, LIMIT};
 use crate::support::eventually;
 use crate::support::wire::{FETCH_VERSION, Wire, fetch_request};
@@ -17,7 +17,7 @@ const REREAD_PAUSE: Duration = Duration::from_millis(300);
 
 /// Reads a partition from broker `node` until compaction has left one record of each key. Asserts each time that its log
 /// begins at `start`, ends with the history, and gives the model's value for every key.
-pub(super) fn compare(cluster: &Cluster, node: i32, at: (&str, usize), start: usize, history: &[Update]) {
+pub(crate) fn compare(cluster: &Cluster, node: i32, at: (&str, usize), start: usize, history: &[Update]) {
     let name = format!("{}-{} on broker {node}", at.0, at.1);
     let keys = eventually(LIMIT * 3, &format!("{name} is compacted"), || {
         let read = read(&cluster[node].bootstrap(), &name, at, start, history);
