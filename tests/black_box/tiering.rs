@@ -7,13 +7,10 @@ mod history;
 mod mistakes;
 mod operators;
 
-use std::time::Instant;
-
 use harness::requests::topic_name;
 use kafka_protocol::messages::ListOffsetsRequest;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use rdkafka::Message;
-use rdkafka::error::KafkaError;
 
 use crate::support::broker::{Broker, Options};
 use crate::support::cluster::LIMIT;
@@ -89,14 +86,7 @@ fn await_local_start(leader: &Broker, topic: &str, at_least: i64) {
 
 /// The offsets of all records that librdkafka reads under `read_committed`.
 fn committed_offsets(bootstrap: &str, topic: &str, partition: i32) -> Vec<i64> {
-    let settings = [("isolation.level", "read_committed"), ("enable.partition.eof", "true")];
-    let (consumer, begun) = (load::reader_with(bootstrap, topic, partition, 0, &settings), Instant::now());
     let mut offsets = Vec::new();
-    loop {
-        match consumer.poll(LIMIT) {
-            Some(Ok(message)) => offsets.push(message.offset()),
-            Some(Err(KafkaError::PartitionEOF(_))) => break offsets,
-            other => assert!(begun.elapsed() < LIMIT, "{topic}-{partition}: {other:?}"),
-        }
-    }
+    load::read_to_end(bootstrap, topic, partition, "read_committed", |message| offsets.push(message.offset()));
+    offsets
 }

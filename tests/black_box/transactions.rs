@@ -2,13 +2,12 @@
 
 pub(crate) mod steady;
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use harness::process::Process;
 use harness::requests::text;
 use kafka_protocol::messages::{FindCoordinatorRequest, ProduceRequest};
 use rdkafka::Message;
-use rdkafka::error::KafkaError;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 
 use crate::support::broker::Options;
@@ -29,19 +28,11 @@ fn start(topics: &[&str]) -> Cluster {
 
 /// The values of a topic up to the last stable offsets, or up to the high watermarks; sorted.
 fn values(cluster: &Cluster, topic: &str, isolation: &str) -> Vec<String> {
-    let (mut values, settings) = (Vec::new(), [("isolation.level", isolation), ("enable.partition.eof", "true")]);
+    let mut values = Vec::new();
     for partition in 0..PARTITIONS {
-        let (consumer, begun) =
-            (load::reader_with(&cluster.bootstrap(), topic, partition, 0, &settings), Instant::now());
-        loop {
-            match consumer.poll(LIMIT) {
-                Some(Ok(message)) => {
-                    values.extend(message.payload().map(|it| String::from_utf8_lossy(it).into_owned()))
-                }
-                Some(Err(KafkaError::PartitionEOF(_))) => break,
-                other => assert!(begun.elapsed() < LIMIT, "{topic}-{partition}: {other:?}"),
-            }
-        }
+        load::read_to_end(&cluster.bootstrap(), topic, partition, isolation, |message| {
+            values.extend(message.payload().map(|it| String::from_utf8_lossy(it).into_owned()));
+        });
     }
     values.sort();
     values

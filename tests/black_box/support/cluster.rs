@@ -10,7 +10,7 @@ use std::ops::{Index, IndexMut, Range};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use kafka_protocol::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
+use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 use kafka_protocol::messages::{
     DescribeQuorumRequest, ElectLeadersRequest, ListPartitionReassignmentsRequest, MetadataRequest, MetadataResponse,
     TopicName, describe_quorum_request, describe_quorum_response,
@@ -227,14 +227,9 @@ impl Cluster {
         eventually(LIMIT, "all know the same", || {
             let mut known = nodes.iter().map(|node| self.metadata(*node).topics);
             let first = known.next().expect("some brokers");
-            let is_whole = |topic: &MetadataResponseTopic| {
-                let of_all = |partition: &MetadataResponsePartition| {
-                    partition.leader_id.0 >= 0 && partition.isr_nodes.len() == partition.replica_nodes.len()
-                };
-                topic.partitions.iter().all(of_all)
-            };
-            let is_good = first.len() == topics && first.iter().all(is_whole) && known.all(|other| other == first);
-            is_good.then_some(first)
+            let are_led = first.iter().flat_map(|topic| &topic.partitions).all(|partition| partition.leader_id.0 >= 0);
+            let is_whole = first.len() == topics && are_led && under_replicated(&first).is_none();
+            (is_whole && known.all(|other| other == first)).then_some(first)
         })
     }
 
@@ -321,22 +316,13 @@ impl Cluster {
         for node in nodes {
             let mut lacking = None;
             let waited = harness::poll(LIMIT, harness::PAUSE, "all replicas are in sync", || {
-                lacking = self.under_replicated(*node);
+                lacking = under_replicated(&self.metadata(*node).topics);
                 Ok(lacking.is_none().then_some(()))
             });
             if let (Err(error), Some((name, isr))) = (waited, lacking) {
                 panic!("{error}. Broker {node} has the ISR {isr:?} for {name}.\n{}", self.last_proposals(&name));
             }
         }
-    }
-
-    /// The name and the ISR of a partition with a replica that is out of sync, according to one broker.
-    fn under_replicated(&self, node: i32) -> Option<(String, Vec<i32>)> {
-        self.metadata(node).topics.iter().find_map(|topic| {
-            let found = topic.partitions.iter().find(|found| found.isr_nodes.len() != found.replica_nodes.len())?;
-            let name = format!("{}-{}", topic.name.as_ref().map_or("", |name| name.as_str()), found.partition_index);
-            Some((name, found.isr_nodes.iter().map(|node| node.0).collect()))
-        })
     }
 
     /// Each broker's last log line about a change that it wanted in a partition's ISR. The line gives the reason.
@@ -425,4 +411,13 @@ impl IndexMut<i32> for Cluster {
     fn index_mut(&mut self, node: i32) -> &mut Broker {
         self.brokers.get_mut(&node).expect("a broker of this cluster")
     }
+}
+
+/// The name and the ISR of a partition with a replica that is out of sync.
+fn under_replicated(topics: &[MetadataResponseTopic]) -> Option<(String, Vec<i32>)> {
+    topics.iter().find_map(|topic| {
+        let found = topic.partitions.iter().find(|found| found.isr_nodes.len() != found.replica_nodes.len())?;
+        let name = format!("{}-{}", topic.name.as_ref().map_or("", |name| name.as_str()), found.partition_index);
+        Some((name, found.isr_nodes.iter().map(|node| node.0).collect()))
+    })
 }

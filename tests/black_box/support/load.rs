@@ -259,3 +259,22 @@ pub(crate) fn read_all(bootstrap: &str, topic: &str, partition: i32) -> Vec<Reco
     let (from, end_offset) = offsets(bootstrap, topic, partition);
     read(bootstrap, topic, partition, from, end_offset)
 }
+
+/// Reads a partition from offset 0 to the end that this `isolation.level` sees. Gaps in the offsets are allowed.
+pub(crate) fn read_to_end(
+    bootstrap: &str,
+    topic: &str,
+    partition: i32,
+    isolation: &str,
+    mut on_record: impl FnMut(&BorrowedMessage<'_>),
+) {
+    let settings = [("isolation.level", isolation), ("enable.partition.eof", "true")];
+    let (consumer, begun) = (reader_with(bootstrap, topic, partition, 0, &settings), Instant::now());
+    loop {
+        match consumer.poll(LIMIT) {
+            Some(Ok(message)) => on_record(&message),
+            Some(Err(KafkaError::PartitionEOF(_))) => break,
+            other => assert!(begun.elapsed() < LIMIT, "{topic}-{partition}: {other:?}"),
+        }
+    }
+}

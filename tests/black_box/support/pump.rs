@@ -175,7 +175,7 @@ impl Pump {
                     config.create_with_context(Context(Arc::clone(&ledger))).expect("the settings are valid");
                 let sender = Sender { producer, topic: &topic, ledger: &ledger, stop };
                 write(&sender);
-                // Avoid `flush`: it would report deliveries concurrently with the producer's thread, and so out of order.
+                // `flush` would report deliveries concurrently with the producer's thread, and so out of order.
                 eventually(limit, "all that was sent is acknowledged", || {
                     (ledger.sent.all() == ledger.acknowledged.all() || ledger.violation.is_found()).then_some(())
                 });
