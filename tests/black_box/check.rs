@@ -2,7 +2,6 @@
 
 use std::fs;
 use std::net::{Ipv4Addr, TcpListener, TcpStream, UdpSocket};
-use std::os::fd::AsRawFd;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
@@ -151,8 +150,7 @@ fn a_held_port_and_a_file_in_place_of_the_directory_are_found() {
 fn the_ways_in_which_a_peer_is_not_reached_are_told_apart() {
     let ((_open, open), (deaf_listener, deaf), closed) = (listener(), listener(), free_port());
     // The kernel drops further connection requests to a full queue, as a firewall does.
-    // SAFETY: the call takes no pointers.
-    assert_eq!(unsafe { libc::listen(deaf_listener.as_raw_fd(), 0) }, 0);
+    rustix::net::listen(&deaf_listener, 0).expect("it listens already");
     let _queued = TcpStream::connect((Ipv4Addr::LOCALHOST, deaf)).expect("the queue has one place");
     let silent_dns = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).expect("a free port");
     let line = format!(

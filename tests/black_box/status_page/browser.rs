@@ -29,8 +29,8 @@ impl Browser {
                      --disable-component-update --disable-sync --disable-dev-shm-usage";
         let mut arguments = Vec::from_iter(flags.split(' ').map(str::to_owned));
         arguments.push(format!("--user-data-dir={}", home.path().join("profile").display()));
-        // SAFETY: `geteuid` only reads. Chromium's sandbox refuses to run as root.
-        arguments.extend((unsafe { libc::geteuid() } == 0).then(|| "--no-sandbox".to_owned()));
+        // Chromium's sandbox refuses to run as root.
+        arguments.extend(rustix::process::geteuid().is_root().then(|| "--no-sandbox".to_owned()));
         let capabilities =
             json!({ "goog:chromeOptions": { "args": arguments }, "goog:loggingPrefs": { "browser": "WARNING" } });
         let created = call(port, "POST /session", &json!({ "capabilities": { "alwaysMatch": capabilities } }));

@@ -7,8 +7,10 @@
 
 use std::fs::File;
 use std::net::Ipv4Addr;
-use std::os::fd::AsRawFd;
+use std::os::fd::AsFd;
 use std::time::Duration;
+
+use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
 use super::broker::Options;
 use super::clients;
@@ -94,8 +96,8 @@ impl Network {
     pub(crate) fn inside<T: Send>(&self, node: i32, work: impl FnOnce() -> T + Send) -> T {
         let namespace = File::open(format!("/run/netns/{}", self.machine(node).namespace)).expect("it was added");
         let enter_and_work = || {
-            // SAFETY: the call changes only this thread's namespace.
-            assert_eq!(unsafe { libc::setns(namespace.as_raw_fd(), libc::CLONE_NEWNET) }, 0);
+            move_into_link_name_space(namespace.as_fd(), Some(LinkNameSpaceType::Network))
+                .expect("the thread may enter");
             work()
         };
         std::thread::scope(|scope| scope.spawn(enter_and_work).join().expect("the work succeeds"))

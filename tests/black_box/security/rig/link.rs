@@ -2,12 +2,12 @@
 
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, SocketAddrV4, TcpStream};
-use std::os::fd::FromRawFd;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use kafka_protocol::messages::ApiVersionsRequest;
 use kafka_protocol::protocol::Request;
+use rustix::net::{AddressFamily, SocketFlags, SocketType, bind, connect, socket_with};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
@@ -45,24 +45,12 @@ impl Link<StreamOwned<ClientConnection, TcpStream>> {
 impl Link<TcpStream> {
     /// Connects from 127.0.0.`host`.
     pub(crate) fn from_host(host: u8, address: &str) -> Self {
-        let raw = |address: SocketAddrV4| libc::sockaddr_in {
-            sin_family: libc::AF_INET as libc::sa_family_t,
-            sin_port: address.port().to_be(),
-            sin_addr: libc::in_addr { s_addr: address.ip().to_bits().to_be() },
-            sin_zero: [0; 8],
-        };
-        let from = raw(SocketAddrV4::new(Ipv4Addr::new(127, 0, 0, host), 0));
-        let to = raw(address.parse().expect("an IPv4 address"));
-        let length = size_of::<libc::sockaddr_in>() as libc::socklen_t;
-        // SAFETY: the addresses outlive the calls, and the stream is the only owner of the new descriptor.
-        let stream = unsafe {
-            let socket = libc::socket(libc::AF_INET, libc::SOCK_STREAM | libc::SOCK_CLOEXEC, 0);
-            let is_connected = libc::bind(socket, (&raw const from).cast(), length) == 0
-                && libc::connect(socket, (&raw const to).cast(), length) == 0;
-            assert!(is_connected, "{}", std::io::Error::last_os_error());
-            TcpStream::from_raw_fd(socket)
-        };
-        Self(limited(stream))
+        let to: SocketAddrV4 = address.parse().expect("an IPv4 address");
+        let socket =
+            socket_with(AddressFamily::INET, SocketType::STREAM, SocketFlags::CLOEXEC, None).expect("a socket");
+        bind(&socket, &SocketAddrV4::new(Ipv4Addr::new(127, 0, 0, host), 0)).expect("an address of loopback");
+        connect(&socket, &to).expect("the broker listens");
+        Self(limited(socket.into()))
     }
 }
 
