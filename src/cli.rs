@@ -71,17 +71,14 @@ pub enum CliError {
     /// Unknown or missing arguments; also `--help` and `--version`, which clap prints.
     #[error(transparent)]
     Usage(#[from] clap::Error),
-    /// The file cannot be read.
     #[error("{}: {error}", auth::misplaced::shown(path))]
     File {
         /// The path, as the user wrote it.
         path: PathBuf,
         error: std::io::Error,
     },
-    /// An environment variable is not valid text.
     #[error("environment {0}: it is not UTF-8")]
     NotText(String),
-    /// A flag is given both before and after the subcommand.
     #[error("flag --{0}: it is given twice, before and after the subcommand")]
     Twice(String),
     /// The settings are not accepted.

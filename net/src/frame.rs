@@ -25,7 +25,6 @@ pub enum FrameError {
     /// The socket failed, or the peer closed it within a frame.
     #[error(transparent)]
     Io(#[from] io::Error),
-    /// The length is negative.
     #[error("a frame of {0} bytes")]
     Negative(i32),
     /// The length is more than is allowed.
@@ -50,7 +49,6 @@ pub struct FrameReader {
 }
 
 impl FrameReader {
-    /// Reads frames of at most `frame_bytes_max` bytes from `stream`.
     pub fn new(stream: ReadHalf, frame_bytes_max: usize) -> FrameReader {
         let (buffer, buffers, large_buffer) = Default::default();
         FrameReader { stream, buffer, frame_bytes_max, read_bytes: READ_BYTES_MIN, buffers, large_buffer }

@@ -128,7 +128,6 @@ pub struct PeerFrameReader {
 }
 
 impl PeerFrameReader {
-    /// Reads frames whose bodies have at most `bytes_max` bytes.
     pub fn new(stream: ReadHalf, bytes_max: usize) -> PeerFrameReader {
         PeerFrameReader { stream, buffer: BytesMut::new(), bytes_max, read_bytes: READ_BYTES, is_large: false }
     }

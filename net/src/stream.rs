@@ -51,7 +51,6 @@ pub enum Accepted {
 
 /// A connection's reading side. One task reads while another writes.
 pub struct ReadHalf(ReadSide);
-/// A connection's writing side.
 pub struct WriteHalf(WriteSide);
 
 enum ReadSide {

@@ -29,7 +29,6 @@ use runtime::{LogLimit, Rt};
 use crate::server::metadata_core::BlockedShards;
 use crate::server::{Setup, World};
 
-/// The bounds on the number of connections.
 struct Bounds {
     rt: Rt,
     node: Rc<Node>,
@@ -94,7 +93,6 @@ enum Bound {
     Memory,
 }
 
-/// The open connections.
 struct Open {
     by_shard: Vec<usize>,
     by_listener: Vec<usize>,

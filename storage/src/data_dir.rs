@@ -47,7 +47,6 @@ pub enum DataDirError {
     /// A relative path would name another directory if the working directory changed.
     #[error("data directory {path} must be given as an absolute path", path = .0.display())]
     Relative(PathBuf),
-    /// One data directory lies within another.
     #[error("data directory {inner} lies inside data directory {outer}: give each its own place",
         inner = inner.display(), outer = outer.display())]
     Nested {
@@ -80,7 +79,6 @@ impl DataDirError {
     }
 }
 
-/// A data directory of this process.
 #[derive(Clone)]
 pub struct DataDir {
     disk: Disk,

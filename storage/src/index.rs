@@ -34,13 +34,11 @@ pub enum IndexError {
     /// The file ends within an entry.
     #[error("{bytes} bytes are no whole number of entries of {entry_bytes}")]
     Partial { bytes: usize, entry_bytes: usize },
-    /// There are more than [`ENTRIES_MAX`] entries.
     #[error("{0} entries are more than any index has")]
     TooMany(usize),
     /// An entry is not above the one before it.
     #[error("entry {0} does not lie beyond the one before it")]
     NotRising(usize),
-    /// An offset or a position lies outside the segment.
     #[error("entry {0} lies outside the segment")]
     Outside(usize),
 }
@@ -56,7 +54,6 @@ pub struct IndexBuilder {
 }
 
 impl IndexBuilder {
-    /// A builder for the segment that begins at `base_offset`.
     pub fn new(base_offset: i64, interval_bytes: u64) -> IndexBuilder {
         IndexBuilder {
             interval_bytes,

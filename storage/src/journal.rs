@@ -200,11 +200,9 @@ pub struct EntryPlan {
 }
 
 impl EntryPlan {
-    /// Number of bytes to write.
     pub fn bytes(&self) -> usize {
         self.buffer.len()
     }
-    /// Writes the entry synchronously: it is durable on return.
     pub(crate) async fn write_durably(self) -> Result<(), DiskError> {
         self.file.overwrite_durably(self.buffer.into(), self.position).await
     }

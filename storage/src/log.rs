@@ -247,7 +247,6 @@ impl Log {
     fn segment_of(&self, offset: i64) -> usize {
         self.segments.partition_point(|segment| segment.base_offset <= offset).saturating_sub(1)
     }
-    /// The end offset of the segment at `index`.
     fn segment_end_offset(&self, index: usize) -> i64 {
         self.segments.get(index + 1).map_or(self.log_end_offset, |next| next.base_offset)
     }

@@ -40,7 +40,6 @@ pub(crate) const BATCHES_REMEMBERED: usize = 5;
 /// The producer map is shrunk when its capacity exceeds its length by more than this factor.
 const ROOM_MAX: usize = 4;
 
-/// A batch that was appended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Batch {
     base_sequence: i32,
@@ -262,7 +261,6 @@ pub enum SequenceError {
     /// A newer epoch of this producer has written already.
     #[error("producer {producer_id:?} has epoch {found}, epoch {current} has written already")]
     InvalidProducerEpoch { producer_id: ProducerId, found: i16, current: i16 },
-    /// The batch is not transactional, and its producer has an open transaction.
     #[error("producer {producer_id:?} sent a batch outside its open transaction")]
     InTransaction { producer_id: ProducerId },
 }

@@ -14,7 +14,6 @@ use crate::support::{clients, eventually, temporary_folder};
 
 const NO_DISK_TEST: &str = "--no-disk-test";
 
-/// The result of a check.
 struct Checked(Value);
 
 impl Checked {

@@ -26,7 +26,6 @@ pub use host::{SimAccepted, SimHost, SimListener};
 /// How a simulated network behaves; times in ns of virtual time.
 #[derive(Clone, Copy, Debug)]
 pub struct SimNetOptions {
-    /// Minimum one-way latency.
     pub latency_min_ns: u64,
     /// Maximum one-way latency, except for slow packets.
     pub latency_max_ns: u64,

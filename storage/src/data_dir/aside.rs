@@ -21,7 +21,6 @@ use crate::destroy::{DESTROYED, DeleteReason};
 use crate::disk::{DiskError, DiskErrorReason};
 use crate::log::{detached, reuse};
 
-/// Longest name of a file, in bytes.
 const NAME_BYTES_MAX: usize = 255;
 
 /// Why records are set aside.

@@ -33,7 +33,6 @@ pub enum Mismatch {
     /// A newer release wrote the directory.
     #[error("it is of format {found}, this release knows formats up to {FORMAT_VERSION}: use a newer release")]
     NewerFormat { found: u32 },
-    /// The file is damaged.
     #[error("{0}")]
     Damaged(String),
 }

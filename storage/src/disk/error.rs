@@ -6,7 +6,6 @@
 
 use std::path::{Path, PathBuf};
 
-/// A failed operation, its path and the reason.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{operation} {path}: {reason}", path = path.display())]
 pub struct DiskError {

@@ -41,7 +41,6 @@ pub struct SimDisk {
     mounted: Option<Rc<(PathBuf, SimDisk)>>,
 }
 
-/// What kind of disk to simulate.
 #[derive(Clone, Debug)]
 pub struct SimDiskOptions {
     /// Latency of a read, in ns, without the transfer of its bytes.
@@ -64,11 +63,8 @@ pub struct SimDiskOptions {
     pub barrier_holds: bool,
     /// Can a write bypass the cache?
     pub has_fua: bool,
-    /// Number of reads in a million that fail.
     pub read_errors_per_million: u32,
-    /// Number of writes in a million that fail.
     pub write_errors_per_million: u32,
-    /// Number of flushes in a million that fail.
     pub flush_errors_per_million: u32,
     /// Injected fault: a flush makes only its own file durable, although the disk claims more.
     pub bug_forget_barrier: bool,
@@ -111,7 +107,6 @@ impl SimDisk {
     pub fn with_mounted(&self, dir: &Path, other: SimDisk) -> SimDisk {
         SimDisk { world: self.world.clone(), mounted: Some(Rc::new((dir.to_owned(), other))) }
     }
-    /// The device and the disk that hold `path`.
     pub fn at(&self, path: &Path) -> (super::Device, SimDisk) {
         match self.mounted.as_deref() {
             Some((dir, other)) if path.starts_with(dir) => ((0, 1), other.clone()),
@@ -178,7 +173,6 @@ impl SimDisk {
     pub(crate) fn open_files(&self) -> usize {
         self.world.borrow().tree.open_count()
     }
-    /// Bytes that were read from the device.
     #[cfg(test)]
     pub(crate) fn read_bytes(&self) -> u64 {
         self.world.borrow().read_bytes

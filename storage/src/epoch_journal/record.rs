@@ -15,7 +15,6 @@ use uuid::Uuid;
 
 pub(super) const RECORD_BYTES: usize = 40;
 
-/// A change of one partition's leader epochs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EpochChange {
     /// Batches from this offset on belong to this leader epoch.

@@ -21,7 +21,6 @@ use model::ProducerId;
 const ENTRY_BYTES: usize = 34;
 const TRAILER_BYTES: usize = 24;
 
-/// A transaction that was aborted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AbortEntry {
     pub producer_id: ProducerId,

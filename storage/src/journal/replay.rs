@@ -149,7 +149,6 @@ async fn replay_shard(
     written.map_err(|it| if it.reason == DiskErrorReason::NoSpace { ReplayError::NoSpace(it) } else { it.into() })
 }
 
-/// The contents of one of the journal's files.
 struct Contents {
     path: PathBuf,
     bytes: Vec<u8>,

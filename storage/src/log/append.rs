@@ -20,7 +20,6 @@ pub struct Appended {
     pub last_offset: i64,
 }
 
-/// Why nothing was appended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AppendError {
     /// The last flush ran out of disk space, file descriptors or memory. The append can be retried later.

@@ -115,7 +115,6 @@ impl Page {
 }
 
 impl ReadCache {
-    /// A cache of at most `bytes_max` bytes.
     pub fn new(bytes_max: usize) -> ReadCache {
         ReadCache { state: Rc::new(RefCell::new(State { bytes_max, ..State::default() })) }
     }
@@ -161,7 +160,6 @@ impl ReadCache {
         }
     }
 
-    /// The page at `index`.
     pub(super) async fn page(&self, source: &Source, index: u64) -> Result<Page, DiskError> {
         self.load(source, index, Use::Used).await
     }

@@ -48,7 +48,6 @@ pub struct LogOutcome {
 }
 
 impl FlushPlan {
-    /// Number of bytes that the plan writes.
     pub fn bytes(&self) -> usize {
         self.blocks.bytes()
     }

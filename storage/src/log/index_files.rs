@@ -15,7 +15,6 @@ use super::sparse::{IndexEntry, SparseIndex};
 use crate::disk::DiskError;
 use crate::index::{OffsetIndex, TimeIndex};
 
-/// The index files of one segment.
 pub(super) struct IndexFiles {
     pub(super) offsets: OffsetIndex,
     pub(super) times: TimeIndex,

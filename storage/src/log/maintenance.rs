@@ -81,7 +81,6 @@ enum StepDone {
     StoreProgress(StoreProgress),
 }
 
-/// Why a step failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum StepError {
     /// The step is retried, or the log goes offline.
@@ -106,7 +105,6 @@ pub enum MaintenanceError {
     /// A flush failed: **the process must end**, as after [`crate::flush_cycle::CycleOutcome::flush_error`].
     #[error("a flush failed, so later flushes cannot be trusted: {0}")]
     Flush(DiskError),
-    /// The log is offline now.
     #[error("the log is offline: {0}")]
     Offline(DiskError),
     /// Space, descriptors or memory are short, or the disk cannot be read; the step will be tried again.

@@ -57,7 +57,6 @@ pub struct ReadDone {
     /// Whole batches. The first one holds the requested offset and may begin before it. Empty if there is no batch
     /// below the limit, or the first one is too large.
     pub records: SharedBatches,
-    /// The offset at which the next read begins.
     pub next_offset: i64,
     /// The size of the first batch, if [`ReadPlan::within`] has kept it out.
     pub withheld_bytes: Option<usize>,
@@ -108,7 +107,6 @@ impl ReadPlan {
             Kind::Disk(read) => read.execute(pause).await,
         }
     }
-    /// The read ends at this offset at the latest.
     pub fn end_offset_max(&self) -> i64 {
         match &self.kind {
             Kind::Done(done) => done.next_offset,
@@ -161,7 +159,6 @@ impl Log {
         let (runs, _) = self.holds_in_memory(offset).then(|| self.read_memory(offset, self.log_end_offset, 1))?;
         BatchHeader::parse(runs.first()?).ok().map(|header| header.base_offset)
     }
-    /// Is everything from `offset` on in memory?
     pub fn holds_in_memory(&self, offset: i64) -> bool {
         let is_whole = self.offline.is_none() && self.segments.truncating_to().is_none();
         is_whole && offset >= self.tail.start_offset(self.log_end_offset) && offset <= self.log_end_offset

@@ -23,7 +23,6 @@ use crate::disk::DiskErrorReason;
 const READ_BYTES_MAX: usize = 8 << 20;
 /// Number of bytes that a read checks between two calls to `pause`: about 10 us of work.
 const PAUSE_EVERY_BYTES: usize = 64 << 10;
-/// Maximum size of a read-ahead.
 const READ_AHEAD_BYTES_MAX: u64 = 4 << 20;
 
 /// Where a read begins its search for the first wanted batch: at that batch or an earlier one.

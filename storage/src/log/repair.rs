@@ -68,7 +68,6 @@ pub enum RepairError {
     Io(#[from] CompactError),
 }
 
-/// The repair of one segment.
 pub struct Repair {
     base_offset: i64,
     /// Empty until the segment has been checked.

@@ -49,7 +49,6 @@ impl Log {
     pub fn tail_bytes(&self) -> usize {
         self.tail.bytes().saturating_sub(BLOCK_BYTES)
     }
-    /// How many segment files are open.
     pub fn open_files(&self) -> usize {
         self.segments.iter().filter(|segment| segment.file.is_open()).count()
     }

@@ -25,7 +25,6 @@ const SAVE_INTERVAL_MS: i64 = 5_000;
 /// The active segment's index is saved only if the segment is at least this large: recovery can scan a smaller segment
 /// as fast as it could read the index.
 const INDEX_WORTH_BYTES: u64 = 96 << 10;
-/// How many producer snapshots are kept.
 const SNAPSHOTS_KEPT: usize = 2;
 pub(super) const EPOCHS_NAME: &str = "leader-epoch-checkpoint";
 

@@ -42,7 +42,6 @@ pub(super) struct Scanner {
     file_bytes: u64,
     window: Option<(u64, IoBuffer)>,
     window_bytes: usize,
-    /// Position of the next batch.
     pub(super) position: u64,
     /// The base offset that the next batch must have.
     pub(super) expected: i64,

@@ -92,7 +92,6 @@ struct Left {
     progress: Progress,
 }
 
-/// A truncation that was executed.
 pub struct TruncateDone {
     outcome: Result<(Ended, Left), StepError>,
 }

@@ -24,7 +24,6 @@ const REPORT_INTERVAL_MS: u64 = 600_000;
 
 thread_local!(static BUDGET: Rc<Budget> = Rc::new(Budget::new(BYTES_MAX)));
 
-/// The budget of this thread's shard.
 pub(super) fn of_this_thread() -> Rc<Budget> {
     BUDGET.with(Rc::clone)
 }

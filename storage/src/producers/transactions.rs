@@ -163,7 +163,6 @@ impl ProducerTable {
         watched.map(|(first_offset, since_ms)| (first_offset, monotonic_ms - since_ms))
     }
 
-    /// The offset of the producer's last marker.
     pub fn last_marker_offset(&self, id: ProducerId) -> Option<i64> {
         self.known.borrow().producers.get(&id.0)?.last_marker_offset()
     }

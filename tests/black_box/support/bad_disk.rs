@@ -59,7 +59,6 @@ impl BadDisk {
         Self { image: Some(Image::on(&disk)), server, folder }
     }
 
-    /// Where the disk is mounted.
     pub(crate) fn path(&self) -> PathBuf {
         self.image.as_ref().expect("it is mounted").path()
     }

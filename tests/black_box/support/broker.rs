@@ -26,7 +26,6 @@ pub(crate) struct Broker {
 }
 
 impl Broker {
-    /// Starts a broker with the defaults.
     pub(crate) fn start() -> Self {
         Self::start_with(Options::default())
     }
@@ -58,7 +57,6 @@ impl Broker {
         self.broker.start().expect("the server binary runs");
     }
 
-    /// The command of the next launch.
     pub(crate) fn next_command(&self) -> Command {
         without_test_variables(self.options.to_command(&server(), self.port(), &self.data_dir()))
     }
@@ -107,7 +105,6 @@ impl Broker {
         self.data_dir().join("partitions").join(format!("{topic}-{partition}"))
     }
 
-    /// Waits until the broker has logged this text.
     pub(crate) fn await_logged(&self, text: &str) {
         eventually(LIMIT, &format!("the broker logs {text:?}"), || self.log().contains(text).then_some(()));
     }

@@ -77,7 +77,6 @@ impl Image {
         self
     }
 
-    /// Where the image is mounted.
     pub(crate) fn path(&self) -> PathBuf {
         self.folder.path().join("mounted")
     }

@@ -42,7 +42,6 @@ impl Wire {
         Self(harness::wire::Wire::open(bootstrap, client_id).expect("the broker listens"))
     }
 
-    /// Sends a request; returns its correlation id.
     pub(crate) fn send<R: Request>(&mut self, request: &R, version: i16) -> i32 {
         self.0.send(request, version).expect("the connection is open")
     }
@@ -52,7 +51,6 @@ impl Wire {
         decode::<R>(self.receive_raw().expect("a response"), version, correlation_id)
     }
 
-    /// Sends a request and returns its response.
     pub(crate) fn ask<R: Request>(&mut self, request: &R, version: i16) -> R::Response {
         let id = self.send(request, version);
         self.receive::<R>(version, id)

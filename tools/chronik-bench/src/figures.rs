@@ -42,7 +42,6 @@ pub(crate) struct Figures {
     pub p999_ms: Option<f64>,
     /// 99.99th percentile of the latency.
     pub p9999_ms: Option<f64>,
-    /// Largest latency.
     pub max_ms: Option<f64>,
     /// Number of records answered during the measurement window.
     pub messages: u64,
@@ -50,7 +49,6 @@ pub(crate) struct Figures {
     pub failed: u64,
     /// 90th percentile of the latency.
     pub p90_ms: Option<f64>,
-    /// Mean latency.
     pub mean_ms: Option<f64>,
     /// Duration of the measurement.
     pub elapsed_s: f64,

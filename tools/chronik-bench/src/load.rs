@@ -45,7 +45,6 @@ pub(crate) enum Step {
         /// When the records were due; not later than now.
         due_ns: u64,
     },
-    /// Wait for an answer.
     AwaitAnswer,
     /// Wait until this time.
     AwaitTime(u64),

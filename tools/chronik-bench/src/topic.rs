@@ -42,7 +42,6 @@ pub(crate) struct Topic {
 }
 
 impl Topic {
-    /// Number of partitions.
     pub(crate) fn partitions(&self) -> u32 {
         self.leaders.len() as u32
     }

@@ -62,7 +62,6 @@ const PROXY_API: u16 = 8474;
 /// Ports where sarama's tests expect brokers 1 to 5.
 const PROXY_PORTS: std::ops::Range<u16> = 29_091..29_096;
 
-/// Runs franz-go's tests.
 pub(crate) fn run_franz(client: &str, skips: &[Skip]) -> Result<Vec<Test>> {
     let protocol = security::protocol_for(client);
     let cluster = brokers_with(protocol, 3, &["group.initial.rebalance.delay.ms=0"], |_, options| options)?;
@@ -82,7 +81,6 @@ pub(crate) fn install_sarama(_client: &str) -> Result<String> {
     Ok(version)
 }
 
-/// Runs sarama's tests.
 pub(crate) fn run_sarama(_client: &str, skips: &[Skip]) -> Result<Vec<Test>> {
     let settings = ["group.initial.rebalance.delay.ms=0", "auto.create.topics.enable=false"];
     let cluster = brokers_with(Protocol::Plaintext, PROXY_PORTS.len().try_into()?, &settings, |node, options| {

@@ -37,7 +37,6 @@ impl<W: Write> Lines<W> {
         Self { into, written: 0 }
     }
 
-    /// Writes lines until the attempt succeeds.
     pub(crate) fn write_until<T>(&mut self, mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
         eventually(|| {
             for _ in 0..BURST {
@@ -49,7 +48,6 @@ impl<W: Write> Lines<W> {
         })
     }
 
-    /// The line that will be written next.
     pub(crate) fn next(&self) -> String {
         line(self.written)
     }

@@ -282,7 +282,6 @@ fn brokers_with(
     Cluster::chronik(&SERVER.path(), &folder, PORT, nodes, options)
 }
 
-/// An empty folder of this run.
 fn run_folder(name: &str) -> Result<PathBuf> {
     workspace::empty_folder(RUN_FOLDER.get().expect("the run has begun").join(name))
 }

@@ -39,7 +39,6 @@ fn unpack(version: &str) -> Result<()> {
     Ok(fs::write(sources(version).join("test/__init__.py"), "")?)
 }
 
-/// Runs kafka-python's own tests.
 pub(crate) fn run_kafka_python(client: &str, skips: &[Skip]) -> Result<Vec<Test>> {
     // Some members in these tests have a session timeout of 3 s, which is less than the default minimum.
     let settings = ["num.partitions=4", "group.initial.rebalance.delay.ms=0", "group.min.session.timeout.ms=1000"];

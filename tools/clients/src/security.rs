@@ -82,7 +82,6 @@ pub(crate) fn java_properties() -> String {
     if is_secure() { secrets().for_java(protocol().name()) } else { String::new() }
 }
 
-/// The arguments of Kafka's tools.
 pub(crate) fn tool_arguments() -> Vec<String> {
     if is_secure() { vec!["--command-config".to_owned(), secrets().path(JAVA_FILE)] } else { Vec::new() }
 }

@@ -17,7 +17,6 @@ const BEGIN: &str = "<!-- written by cargo xtask clients -->\n";
 const END: &str = "<!-- end -->\n";
 const HEAD: &str = "| Client | Version | Tests | Passed | Left out |\n|---|---|---|---|---|\n";
 
-/// The result of a suite.
 pub(crate) struct Row<'a> {
     pub client: &'a str,
     pub about: &'a str,

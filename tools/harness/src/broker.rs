@@ -125,7 +125,6 @@ impl Broker {
         self.process.await_until(|| if has_admin { is_ok(address, "/ready") } else { listens(address) })
     }
 
-    /// Whether anything listens on the broker's port.
     pub fn listens(&self) -> bool {
         listens(self.address)
     }

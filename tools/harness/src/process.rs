@@ -73,7 +73,6 @@ impl Process {
         Ok(kill_process(pid, Signal::from_named_raw(signal).with_context(|| format!("no signal {signal}"))?)?)
     }
 
-    /// Waits until the process has ended.
     pub fn wait(&mut self, limit: Duration) -> Result<ExitStatus> {
         poll(limit, PAUSE, &format!("{} has ended", self.name()), || Ok((!self.is_running()).then_some(())))?;
         self.status.with_context(|| format!("{} was never started", self.name()))
@@ -136,7 +135,6 @@ impl Process {
         Ok(value.with_context(|| format!("no field {field} in {stat}"))?.parse()?)
     }
 
-    /// CPU time of the threads with this name.
     pub fn thread_cpu_seconds(&self, name: &str) -> Result<f64> {
         let of_thread = |task: fs::DirEntry| {
             let read = |file| fs::read_to_string(task.path().join(file)).ok();
@@ -147,7 +145,6 @@ impl Process {
         Ok(nanoseconds.with_context(|| format!("no thread is named {name}"))? / 1e9)
     }
 
-    /// Bytes written to disk.
     pub fn written_bytes(&self) -> Result<f64> {
         self.number("io", "write_bytes:")
     }

@@ -18,7 +18,6 @@ use kafka_protocol::messages::{
 /// Longest wait for a cluster to reach an expected state.
 pub(crate) const LIMIT: Duration = Duration::from_secs(90);
 
-/// A connection to one broker.
 pub(crate) struct Topics(Wire);
 
 impl Topics {

@@ -41,7 +41,6 @@ const RUN_UP: Duration = Duration::from_millis(500);
 
 /// Of the topic of transactions. Record `n` of producer `p` goes to partition `(p + n % 2) % PARTITIONS`.
 const PARTITIONS: usize = 6;
-/// Records in a transaction.
 const RECORDS: usize = 10;
 const RECORD_BYTES: usize = 100;
 const MANY_PRODUCERS: usize = 32;

@@ -9,7 +9,6 @@ use anyhow::{Context, Result};
 
 use crate::command::{capture, command, quietly};
 
-/// The repository root.
 pub fn root() -> PathBuf {
     let package = Path::new(env!("CARGO_MANIFEST_DIR"));
     package.ancestors().nth(2).expect("this package lies two folders below the root").to_path_buf()

@@ -54,7 +54,6 @@ pub(crate) struct Clients {
     pub mix: Rc<Mix>,
     /// The plain topic comes first.
     pub topics: Vec<Rc<Topic>>,
-    /// The addresses of all brokers.
     pub addresses: Vec<SocketAddr>,
     /// When the newest process of each broker started.
     pub started_ns: Vec<Rc<Cell<u64>>>,

@@ -78,7 +78,6 @@ impl Wire {
         R::Response::decode(&mut body, version)
     }
 
-    /// Sends a request and waits for its response.
     pub(crate) async fn ask<R: Request>(&mut self, request: &R, version: i16) -> Result<R::Response> {
         self.send(request, version).await?;
         self.receive::<R>(version).await

@@ -94,7 +94,6 @@ pub(crate) enum Crash {
     Power,
 }
 
-/// Why a run stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Stopped {
     Condition,
@@ -226,7 +225,6 @@ impl World {
         }
     }
 
-    /// Whether the machine's process is running.
     pub(crate) fn is_up(&self, id: MachineId) -> bool {
         !self.machines[id.0].executors.is_empty()
     }

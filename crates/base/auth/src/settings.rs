@@ -60,7 +60,6 @@ pub struct TrustStore {
     pub certificates: Option<String>,
 }
 
-/// The files that the stores are read from.
 fn files<'a>(keys: &'a KeyStore, trusted: Option<&'a TrustStore>) -> Vec<&'a Path> {
     let all = keys.location.iter().chain(&keys.key_location).chain(trusted.and_then(|it| it.location.as_ref()));
     all.map(|file| &*file.path).collect()
@@ -141,7 +140,6 @@ impl Mechanism {
     }
 }
 
-/// SASL of a listener.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Sasl {
     pub mechanisms: Vec<Mechanism>,

@@ -4,7 +4,6 @@
 
 use serde::{Deserialize, Serialize};
 
-/// A directory that is set aside.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SetAside {
     pub broker: i32,

@@ -12,7 +12,6 @@ pub use checkpoint::CheckpointError;
 
 use crate::LeaderEpoch;
 
-/// The leader epochs of one log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct EpochCache {
     entries: Vec<(LeaderEpoch, i64)>,

@@ -36,7 +36,6 @@ impl GroupState {
 pub struct GroupStatus {
     pub group_id: Arc<str>,
     pub state: GroupState,
-    /// Number of members.
     pub members: usize,
     /// Topic, partition and committed offset, in this order.
     pub offsets: Vec<(Arc<str>, i32, i64)>,

@@ -11,7 +11,6 @@ pub struct LostReplica {
     pub partition: PartitionId,
     /// The epoch of the leader that noticed the loss.
     pub leader_epoch: LeaderEpoch,
-    /// The broker with that replica.
     pub replica: BrokerId,
 }
 
@@ -19,7 +18,6 @@ pub struct LostReplica {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct StepDown {
     pub partition: PartitionId,
-    /// The epoch of the leader that steps down.
     pub leader_epoch: LeaderEpoch,
     pub successor: BrokerId,
 }
@@ -49,7 +47,6 @@ pub struct IsrMember {
 /// Includes the leader.
 pub type ProposedIsr = SmallVec<[IsrMember; 3]>;
 
-/// The controller's answer to an ISR proposal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum IsrAnswer {
     /// Committed, with this new partition epoch. Only leaders of earlier builds read the value.

@@ -33,7 +33,6 @@ pub struct SessionRequest {
     pub reassigned_epoch: PartitionEpoch,
 }
 
-/// The leader's answer to a [`SessionRequest`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SessionAnswer {
     /// The follower's log is a prefix of the leader's: data follows.

@@ -91,7 +91,6 @@ pub async fn poll_io() {
     futures_lite::future::yield_now().await;
 }
 
-/// The size of a file, in bytes.
 pub(crate) async fn size(file: impl AsRawFd + Unpin + 'static) -> io::Result<u64> {
     // SAFETY: all zeros are a valid statx.
     let mut status: Rc<libc::statx> = Rc::new(unsafe { std::mem::zeroed() });

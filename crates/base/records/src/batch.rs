@@ -60,7 +60,6 @@ const CONTROL: i16 = 0x20;
 /// Attribute bit: the base timestamp is the time until which compaction keeps the batch's tombstones (KIP-534).
 pub const DELETE_HORIZON: i16 = 0x40;
 
-/// A batch's decoded header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BatchHeader {
     /// Offset of the first record.
@@ -93,7 +92,6 @@ pub struct BatchHeader {
 /// Why a batch is invalid or unsupported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BatchError {
-    /// Fewer bytes than the batch needs.
     #[error("{have} bytes, {need} needed")]
     Truncated {
         have: usize,
@@ -127,7 +125,6 @@ pub enum Compression {
     Gzip = 1,
     /// snappy, raw or in xerial framing.
     Snappy = 2,
-    /// LZ4 frames.
     Lz4 = 3,
     Zstd = 4,
 }

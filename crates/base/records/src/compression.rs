@@ -38,13 +38,11 @@ impl From<Compression> for Codec {
     }
 }
 
-/// Why decompression failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DecompressError {
     /// The bytes are not valid output of the codec.
     #[error("{codec:?} cannot read the records: {reason}")]
     Corrupt { codec: Compression, reason: String },
-    /// The decompressed bytes exceed the caller's limit.
     #[error("the records are larger than {bytes_max} bytes when decompressed")]
     TooLarge { bytes_max: usize },
 }
@@ -70,7 +68,6 @@ pub fn compress(codec: impl Into<Codec>, bytes: &[u8]) -> Vec<u8> {
     written.expect("memory takes all that is written to it, and a batch is smaller than any codec's limit")
 }
 
-/// Decompresses `bytes`, to at most `bytes_max` bytes.
 pub fn decompress(codec: Compression, bytes: &[u8], bytes_max: usize) -> Result<Cow<'_, [u8]>, DecompressError> {
     let decompressed = match codec {
         Compression::None if bytes.len() > bytes_max => Err(DecompressError::TooLarge { bytes_max }),

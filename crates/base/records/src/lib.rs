@@ -243,7 +243,6 @@ fn take_header<'a>(bytes: &mut &'a [u8]) -> Result<(&'a [u8], Option<&'a [u8]>),
     Ok((name, take_bytes(bytes)?))
 }
 
-/// Appends one record to `out`.
 pub(crate) fn encode(out: &mut Vec<u8>, offset_delta: i32, record: &NewRecord<'_>) {
     let mut body = vec![0];
     put_varint(&mut body, record.timestamp_delta);

@@ -14,7 +14,6 @@ impl Backoff {
         Backoff { next: Duration::from_millis(first), longest: Duration::from_millis(longest) }
     }
 
-    /// The pause that follows a failure.
     pub fn pause(&mut self) -> Duration {
         let (pause, next) = (self.next, self.after(1));
         self.next = next;

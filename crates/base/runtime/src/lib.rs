@@ -42,7 +42,6 @@ pub use stop::stop_pair;
 pub enum Rt {
     /// An executor with io_uring.
     Ring,
-    /// A simulated executor.
     Sim(sim::SimRt),
 }
 

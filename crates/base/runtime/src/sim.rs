@@ -132,7 +132,6 @@ impl SimRuntime {
         self.world.state.borrow_mut().executors[executor.0].stalled_until_ns = until_ns;
     }
 
-    /// Number of tasks of an executor.
     pub fn task_count(&self, executor: SimExecutor) -> usize {
         self.world.state.borrow().tasks.count_of(executor.0)
     }

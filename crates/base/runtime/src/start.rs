@@ -25,7 +25,6 @@ use super::{Rt, process_start};
 /// The function that an executor runs. When its future ends, so does the executor.
 pub type Main = Box<dyn FnOnce(Rt) -> Pin<Box<dyn Future<Output = ()>>> + Send>;
 
-/// An executor to start.
 pub struct ExecutorSpec {
     /// The name, for threads and messages.
     pub name: String,
@@ -59,13 +58,11 @@ pub enum StartError {
     Memlock {
         /// The present limit.
         memlock_bytes: u64,
-        /// Number of executors to start.
         executors: usize,
     },
     /// One executor could not be created, although others could.
     #[error("the io_uring of executor {name} cannot be set up: {reason}")]
     Executor { name: String, reason: io::Error },
-    /// A thread could not be started.
     #[error("cannot start a thread: {0}")]
     Thread(io::Error),
 }

@@ -53,10 +53,8 @@ const UNSENT_PAGES_MAX: usize = 4;
 /// Why the admin listener did not start.
 #[derive(Debug, thiserror::Error)]
 pub enum AdminError {
-    /// The address cannot be bound.
     #[error("the admin listener cannot listen on {address}: {error} (--admin-port, --admin-bind-addr)")]
     Bind { address: SocketAddr, error: io::Error },
-    /// The thread or its runtime cannot be created.
     #[error("the admin thread cannot be started: {0}")]
     Thread(io::Error),
 }

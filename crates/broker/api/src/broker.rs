@@ -54,7 +54,6 @@ pub(crate) struct Broker {
     pub mesh: Mesh,
     pub config: Arc<Config>,
     pub metrics: Arc<ShardMetrics>,
-    /// How many shards there are.
     pub shards: usize,
     pub producer_ids: ProducerIds,
     pub batch_checks: BatchChecks,
@@ -81,7 +80,6 @@ impl Broker {
         self.shard.cx.running(image)
     }
 
-    /// The shard that owns a partition.
     pub(crate) fn shard_of(&self, partition: PartitionId) -> ShardId {
         self.shard.cx.shard_of(partition)
     }

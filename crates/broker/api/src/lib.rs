@@ -280,7 +280,6 @@ pub(crate) enum Close {
          \"decoded_requests\". Send smaller requests, or give the broker more memory"
     )]
     TooManyEntries { api: ApiKey, max: usize },
-    /// The request is too short for a header.
     #[error("a request of {0} bytes has no header")]
     NoHeader(usize),
     /// This API or version is not served. Kafka closes the connection, too.

@@ -5,7 +5,6 @@ use std::time::Duration;
 use metadata::limits::PEER_BACKOFF_MAX;
 use runtime::{Backoff, LogLimit};
 
-/// Interval at which a shard checks whether its disk works.
 pub const DISK_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// How long a disk may stall or fail before this broker's leaderships are moved to other brokers.

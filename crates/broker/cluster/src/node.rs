@@ -123,7 +123,6 @@ pub struct Node {
     publisher: Publisher,
     /// Raised when the machine, the writer or a subscriber has new work for the node.
     work: Rc<Pulse>,
-    /// Jobs queued for the writer.
     jobs: RefCell<VecDeque<write::Job>>,
     /// Raised when a job is added or the node stops.
     jobs_changed: Pulse,
@@ -203,7 +202,6 @@ impl Node {
         self.machine.borrow().image()
     }
 
-    /// This node's id in raft.
     pub fn raft_id(&self) -> u64 {
         self.machine.borrow().member().raft_id
     }

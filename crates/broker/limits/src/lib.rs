@@ -170,7 +170,6 @@ pub const DISK_STALL_WHEN_STOPPING_MAX: Duration = Duration::from_secs(1);
 /// over as leaders.
 pub const DISK_STALL_FOR_CLIENTS_MAX: Duration = Duration::from_secs(4);
 
-/// Interval of a shard's housekeeping.
 pub const HOUSEKEEPING_INTERVAL: Duration = Duration::from_secs(2);
 /// Maximum size of the metrics page, however much memory there is.
 pub const METRICS_PAGE_BYTES_MAX: usize = 32 << 20;
@@ -230,7 +229,6 @@ pub const SMALL_BYTES_PER_SHARD_MAX: usize = 32 << 20;
 /// Minimum amount that a small request is charged against the memory budget.
 pub const SMALL_BYTES_MIN: usize = 1 << 10;
 
-/// Maximum number of concurrent connections per shard.
 pub const CONNECTIONS_PER_SHARD_MAX: usize = 16 << 10;
 
 /// The broker warns at startup if the open-file limit allows fewer connections than this.
@@ -339,7 +337,6 @@ pub const CONTROLLER_ANSWER_MAX: Duration = Duration::from_secs(3);
 
 /// The pauses before a shard reports failed logs to the controller again.
 pub const FAILED_LOGS_BACKOFF: Backoff = Backoff::from_millis(100, 1_000);
-/// Maximum number of failed logs in one report to the controller.
 pub const FAILED_LOGS_PER_REPORT_MAX: usize = 1_000;
 
 /// Interval at which leaders check whether followers still lag. There are no checks while none lags.

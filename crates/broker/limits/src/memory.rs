@@ -76,7 +76,6 @@ pub struct ShardMemory {
     pub kept_buffers: usize,
     /// Budget for the state of idempotent producers.
     pub producers: usize,
-    /// Budget for the fetch sessions of the shard's connections.
     pub fetch_sessions: usize,
     pub produce_request_max: usize,
     /// Maximum size of a non-produce request.

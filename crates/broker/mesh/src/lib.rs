@@ -97,7 +97,6 @@ impl Caller {
         (Caller(ReplyTo::Here(sender)), ReplyFuture(receiver, PhantomData))
     }
 
-    /// Replies to a call of type `C`.
     pub fn reply<C: Call>(self, reply: C::Reply) {
         let reply = C::into_reply(reply);
         match self.0 {

@@ -319,7 +319,6 @@ pub struct ReplicaStream {
     pub hello: Hello,
 }
 
-/// The state with which a shard starts.
 pub struct ShardStart {
     /// The data directories that could be opened. The first holds the metadata.
     pub dirs: Vec<DirectoryStart>,

@@ -27,7 +27,6 @@ use super::view::View;
 #[derive(Clone)]
 pub struct Host {
     pub id: ShardId,
-    /// The number of shards.
     pub shards: usize,
     pub rt: Rt,
     /// Sends messages to the other cores.

@@ -125,7 +125,6 @@ impl Wire {
         Ok(self.correlation_id)
     }
 
-    /// Sends a request and waits for the response.
     pub fn ask<R: Request>(&mut self, request: &R, version: i16) -> Result<R::Response> {
         self.send(request, version)?;
         self.receive_last::<R>()

@@ -38,7 +38,6 @@ pub(crate) enum State {
 }
 
 impl State {
-    /// The state by the replicas that are in sync.
     fn of(partition: &Partition, min_insync_replicas: usize) -> State {
         let is_settled =
             |replica: &&i32| !partition.adding.contains(replica) && !partition.asynchronous.contains(replica);

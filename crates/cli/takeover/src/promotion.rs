@@ -19,7 +19,6 @@ pub type Replica = (i32, Option<i64>);
 pub struct Facts {
     pub source: Option<Offsets>,
     pub copy: Option<Offsets>,
-    /// The copy's asynchronous replicas.
     pub asynchronous: Vec<Replica>,
 }
 

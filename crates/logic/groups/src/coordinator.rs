@@ -165,7 +165,6 @@ impl Groups {
         effects.answer_after(ticket, Response::DescribeGroup(result), self.read_at(Some(group_id)));
     }
 
-    /// Lists the groups of this partition.
     pub fn list_groups(&self, ticket: Ticket, request: &ListGroups<'_>, effects: &mut Effects) {
         let matches =
             |names: &[&str], name| names.is_empty() || names.iter().any(|asked| asked.eq_ignore_ascii_case(name));

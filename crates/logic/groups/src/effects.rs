@@ -28,7 +28,6 @@ pub struct Removal {
     pub member_ids: Vec<Arc<str>>,
 }
 
-/// The deadline that a member missed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Missed {
     /// No heartbeat arrived within the session timeout.

@@ -65,7 +65,6 @@ pub enum Error {
     /// Another member id holds the group instance id.
     #[error("FENCED_INSTANCE_ID")]
     FencedInstanceId,
-    /// A member of the group is subscribed to the topic.
     #[error("GROUP_SUBSCRIBED_TO_TOPIC")]
     GroupSubscribedToTopic,
     /// The member must give up its partitions and join again.

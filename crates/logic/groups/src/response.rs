@@ -98,14 +98,12 @@ pub struct LeftMember {
     pub result: Result<(), Error>,
 }
 
-/// Outcomes for one topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicResult {
     pub topic: Arc<str>,
     pub partitions: Vec<PartitionResult>,
 }
 
-/// The outcome for one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PartitionResult {
     pub partition: i32,
@@ -157,7 +155,6 @@ pub struct DescribedMember {
     pub assignment: Bytes,
 }
 
-/// A group in a ListGroups response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ListedGroup {
     pub group_id: Arc<str>,

@@ -52,7 +52,6 @@ pub struct Change {
     pub action: Option<Action>,
 }
 
-/// What a change does.
 #[derive(Clone, PartialEq, prost::Oneof)]
 pub enum Action {
     #[prost(message, tag = "2")]
@@ -78,10 +77,8 @@ pub enum Action {
     /// Sets and removes configs of topics and brokers.
     #[prost(message, tag = "6")]
     SetConfigs(SetConfigs),
-    /// Registers a broker that has started.
     #[prost(message, tag = "7")]
     RegisterBroker(RegisterBroker),
-    /// Allocates a block of producer ids to a broker.
     #[prost(message, tag = "8")]
     AllocateProducerIds(AllocateProducerIds),
     /// Says whether the balancer must leave an operator's assignments alone.
@@ -90,7 +87,6 @@ pub enum Action {
     /// Finalises a feature's level (KIP-584).
     #[prost(message, tag = "9")]
     SetFeature(SetFeature),
-    /// Fences or unfences brokers.
     #[prost(message, tag = "10")]
     FenceBrokers(FenceBrokers),
     /// The first change of a controller, with a random id for its term: see [`crate::image::History`].
@@ -144,7 +140,6 @@ pub enum ChangeError {
     /// A newer build wrote the change.
     #[error("command of format {0}, newer than this build's {CHANGE_FORMAT}, or of a kind it does not know")]
     Unknown(u32),
-    /// The change is larger than [`CHANGE_BYTES_MAX`].
     #[error("command of {0} bytes, at most {CHANGE_BYTES_MAX} are allowed")]
     TooLarge(usize),
     /// The change is well-formed, but contains invalid values.

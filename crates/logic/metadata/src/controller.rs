@@ -118,11 +118,9 @@ pub struct Rules {
     pub balancer: balancer::BalancerSettings,
     /// The memory of the broker that has the least, as far as the controller knows.
     pub memory_bytes: u64,
-    /// Checks one config of a topic.
     pub check_topic_config: ConfigCheck,
     /// Checks all configs of a topic together, for a given metadata level.
     pub check_topic_configs: fn(&Configs, u32) -> Result<(), String>,
-    /// Checks one dynamic config of a broker.
     pub check_broker_config: ConfigCheck,
     pub group_bounds: group_configs::GroupBounds,
     /// The default of a config whose type is a list; `None` for other types.

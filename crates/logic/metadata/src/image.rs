@@ -288,13 +288,11 @@ impl Image {
         self.controller
     }
 
-    /// Returns a copy of this image with the given controller.
     #[must_use]
     pub fn with_controller(&self, controller: Option<BrokerId>) -> Image {
         Image { controller, ..self.clone() }
     }
 
-    /// The registered brokers, by id.
     pub fn brokers(&self) -> &BTreeMap<BrokerId, Arc<Broker>> {
         &self.brokers
     }

@@ -217,7 +217,6 @@ pub type Accepted = Result<(), IncarnationError>;
 pub struct Quorum {
     pub leader: BrokerId,
     pub term: u64,
-    /// Index of the last committed entry.
     pub committed_index: u64,
     pub voters: Vec<QuorumVoter>,
     #[serde(with = "Since::<4>")]

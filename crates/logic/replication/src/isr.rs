@@ -40,7 +40,6 @@ pub struct AssignedReplica {
     pub broker: BrokerId,
     /// Is it in the committed ISR?
     pub in_sync: bool,
-    /// Is it an eligible leader (ELR)?
     pub is_eligible_leader: bool,
     /// Is a reassignment that is still in progress adding it?
     pub is_adding: bool,

@@ -65,7 +65,6 @@ impl ReplicaOffsets {
         self.check();
     }
 
-    /// Advances the flushed end offset.
     pub(crate) fn flush_to(&mut self, end: FlushedEndOffset) {
         assert!(end.0 >= self.flushed_end, "flushed end offset fell from {} to {}", self.flushed_end, end.0);
         self.flushed_end = end.0;

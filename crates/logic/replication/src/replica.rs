@@ -19,7 +19,6 @@ use crate::pace::Pace;
 /// data, belongs to one session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct ReplicationSession {
-    /// The epoch of the follower's broker.
     pub broker_epoch: BrokerEpoch,
     /// The follower counts its sessions: a newer one has a higher number.
     pub number: u32,

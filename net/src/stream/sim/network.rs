@@ -49,7 +49,6 @@ pub(super) struct Backlog {
     pub(super) waker: Option<Waker>,
 }
 
-/// An attempt to connect.
 pub(super) struct Attempt {
     pub(super) from: SocketAddr,
     pub(super) to: SocketAddr,

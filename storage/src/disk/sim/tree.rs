@@ -82,7 +82,6 @@ impl Tree {
             Some(Node::File(_)) | None => unreachable!("a resolved directory is one"),
         }
     }
-    /// The node that a path names.
     pub(super) fn resolve(&self, path: &Path) -> Outcome<NodeId> {
         names_of(path)
             .try_fold(ROOT, |dir, name| self.entries(dir)?.get(&name).copied().ok_or(DiskErrorReason::NotFound))

@@ -27,7 +27,6 @@ use crate::producers::{ProducerTable, ProducerVerdict};
 /// Longer than one interval between compactions, and shorter than two.
 const DELETE_RETENTION_MS: i64 = 8_000;
 
-/// A record as it was appended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Appended {
     timestamp: i64,
@@ -129,7 +128,6 @@ impl Compacted {
         Some(())
     }
 
-    /// Plans a compaction if one is due.
     fn plan(&mut self) -> Option<CompactionPlan> {
         let (now_ms, high_watermark) = (self.rig.now_ms, self.rig.acknowledged_end);
         self.rig.log().compaction_due(now_ms, high_watermark);

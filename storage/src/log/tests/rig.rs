@@ -77,7 +77,6 @@ pub(crate) struct FlushCycle {
 /// What the log must be given once its journal entry is durable.
 pub(crate) type Journalled = (JournalShare, Lease);
 
-/// A flush cycle that was executed.
 pub(crate) type CycleDone = (CycleOutcome, Option<Journalled>);
 
 impl FlushCycle {
@@ -85,7 +84,6 @@ impl FlushCycle {
     pub(crate) fn is_any(&self) -> bool {
         self.plan.is_some() || self.entry.is_some()
     }
-    /// Does this flush cycle write to the journal?
     pub(crate) fn is_journalled(&self) -> bool {
         self.entry.is_some()
     }

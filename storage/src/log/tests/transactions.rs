@@ -125,7 +125,6 @@ impl Rig {
         Some(())
     }
 
-    /// The offsets in the names of the files with this extension.
     fn offsets_of_files(&self, extension: &str) -> Vec<i64> {
         self.disk_names().iter().filter_map(|name| parse_segment_name(name, extension)).collect()
     }

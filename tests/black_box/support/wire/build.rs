@@ -60,7 +60,6 @@ pub(crate) fn with_right_crc(mut batch: Vec<u8>) -> Vec<u8> {
     batch
 }
 
-/// A produce request with one batch for one partition.
 pub(crate) fn produce_request(topic: &str, partition: i32, acks: i16, batch: Bytes) -> ProduceRequest {
     produce(topic, partition..partition + 1, acks, &batch)
 }

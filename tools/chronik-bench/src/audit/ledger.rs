@@ -6,12 +6,9 @@
 /// Consecutive records of one lane that were acknowledged at consecutive offsets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Run {
-    /// Offset of the first record.
     pub base_offset: i64,
     pub lane: u32,
-    /// Sequence of the first record.
     pub base_sequence: u64,
-    /// Number of records.
     pub count: u64,
 }
 

@@ -7,7 +7,6 @@ use hdrhistogram::Histogram;
 const NS_MAX: u64 = 3_600_000_000_000;
 const CURVE_POINTS_PER_NINE: f64 = 20.0;
 
-/// A histogram of durations in nanoseconds.
 #[derive(Clone, Debug)]
 pub(crate) struct Latency(Histogram<u64>);
 
@@ -27,7 +26,6 @@ impl Latency {
         self.0.add(&other.0).expect("both have the same bounds");
     }
 
-    /// Number of durations.
     pub(crate) fn count(&self) -> u64 {
         self.0.len()
     }

@@ -104,7 +104,6 @@ impl Recorder {
         }
     }
 
-    /// Counts failed records.
     pub(crate) fn on_failure(&mut self, code: &str, records: u64) {
         match self.errors.get_mut(code) {
             Some(count) => *count += records,
@@ -135,7 +134,6 @@ impl Recorder {
         }
     }
 
-    /// Number of failed records.
     pub(crate) fn failed(&self) -> u64 {
         self.errors.values().sum()
     }

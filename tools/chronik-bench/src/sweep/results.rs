@@ -50,7 +50,6 @@ impl Results {
         self.setting(step).map_or_else(|| name.clone(), |setting| format!("{setting} on {name}"))
     }
 
-    /// The unit of throughput.
     pub(crate) fn unit(&self) -> &'static str {
         let unit = |run: &Run| match run.options.mode {
             Mode::Produce | Mode::Consume | Mode::EndToEnd => "records/s",

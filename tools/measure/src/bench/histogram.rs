@@ -29,7 +29,6 @@ impl Histogram {
         Histogram(self.0.iter().zip(&earlier.0).map(|((bound, now), (_, then))| (*bound, now - then)).collect())
     }
 
-    /// Number of values.
     pub(crate) fn count(&self) -> f64 {
         self.0.last().map_or(0.0, |(_, count)| *count)
     }

@@ -86,9 +86,7 @@ impl Comparison {
 pub(crate) struct Ratio {
     /// Name of the measurement, with its unit as a suffix.
     pub what: &'static str,
-    /// Median of the first broker.
     pub first: f64,
-    /// Median of the second broker.
     pub second: f64,
     /// Median over all rounds of the second broker's value divided by the first broker's.
     pub ratio: f64,

@@ -18,7 +18,6 @@ pub fn environment(name: &str, requirements: &str) -> Result<()> {
     })
 }
 
-/// The command for one of pip's subcommands.
 pub fn pip(python: &Path, subcommand: &str) -> std::process::Command {
     command(python, ["-m", "pip", subcommand, "-q", "--disable-pip-version-check"])
 }

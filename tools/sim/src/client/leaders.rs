@@ -37,7 +37,6 @@ impl Leaders {
         self.brokers.get(&self.partitions.get(&partition)?.broker?).copied()
     }
 
-    /// The newest known leader epoch of a partition.
     pub(crate) fn leader_epoch(&self, partition: i32) -> Option<i32> {
         self.partitions.get(&partition).map(|leader| leader.leader_epoch)
     }

@@ -27,7 +27,6 @@ pub(crate) const BOUNDS: JournalBounds = JournalBounds {
 
 /// A chunk of a partition's data, and where it belongs in a segment.
 pub(crate) struct Piece {
-    /// The segment's base offset.
     pub segment: i64,
     /// The position in the segment's file.
     pub position: usize,

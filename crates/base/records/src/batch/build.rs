@@ -65,7 +65,6 @@ impl BatchBuilder {
         }
     }
 
-    /// Sets the base offset and the leader epoch.
     pub fn at(mut self, base_offset: i64, leader_epoch: LeaderEpoch) -> BatchBuilder {
         (self.base_offset, self.leader_epoch) = (base_offset, leader_epoch);
         self

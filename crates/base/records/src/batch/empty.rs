@@ -37,7 +37,6 @@ impl BatchHeader {
         }
     }
 
-    /// A gap batch for these offsets.
     pub fn gap(offsets: Range<i64>, leader_epoch: LeaderEpoch) -> BatchHeader {
         let last_offset_delta = i32::try_from(offsets.end - offsets.start - 1).expect("a gap within one segment");
         BatchHeader {

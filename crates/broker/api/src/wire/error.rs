@@ -72,7 +72,6 @@ macro_rules! responses {
 }
 pub(crate) use responses;
 
-/// An error that has a Kafka code.
 pub(crate) trait KafkaCode {
     /// Never 0.
     fn code(&self) -> Code;

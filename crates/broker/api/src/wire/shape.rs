@@ -76,13 +76,11 @@ macro_rules! requests {
 }
 pub(crate) use requests;
 
-/// What is wrong with a request's shape.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ShapeError {
     /// A field goes beyond the request's end.
     #[error("a field ends beyond the request's {0} bytes")]
     Truncated(usize),
-    /// An array claims more elements than there are bytes for.
     #[error("an array claims {count} elements, but only {left} bytes are left")]
     Array { count: u64, left: usize },
     /// A variable-length integer of more than five bytes.

@@ -37,7 +37,6 @@ impl Drain for Bridge {
     }
 }
 
-/// A `slog` logger for raft.
 pub(super) fn bridge() -> Logger {
     Logger::root(Bridge, o!())
 }

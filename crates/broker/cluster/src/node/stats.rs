@@ -24,9 +24,7 @@ pub(crate) struct NodeStats {
     pub snapshot_count: u64,
     pub election_count: u64,
     pub term: u64,
-    /// Index of the last committed entry.
     pub committed_index: u64,
-    /// Index of the last applied entry.
     pub applied_index: u64,
     pub is_controller: bool,
     pub waiting_requests: usize,

@@ -29,7 +29,6 @@ use crate::raft_log::{Identity, snapshot};
 /// Maximum size of a write with several records, in bytes; a larger record is written alone.
 const WRITE_BYTES_MAX: usize = 1 << 20;
 
-/// A job for the writer.
 pub(super) enum Job {
     /// One `Ready` of raft: make it durable, report that to raft, then send `messages`.
     Record {

@@ -34,7 +34,6 @@ pub struct Dialer {
 
 /// A connection to a peer that has completed the handshake.
 pub struct Connection {
-    /// Frames from the peer.
     pub reader: PeerFrameReader,
     /// Frames to the peer, written with [`peer_frame::write`].
     pub writer: WriteHalf,
@@ -51,7 +50,6 @@ pub enum DialError {
     /// The peer's address is known, but no process listens there.
     #[error("connection refused")]
     NobodyListens,
-    /// The peer has no known address.
     #[error("broker {} has no address", .0.0)]
     Unknown(BrokerId),
     #[error("no answer within {} ms", limits::PEER_HELLO_MAX.as_millis())]

@@ -15,7 +15,6 @@ use crate::peer::supported::Supported;
 /// The format of a hello. It stays 1, because the first release refuses all others. The messages after the hello have
 /// separate versions ([`Supported`]).
 pub const PEER_FORMAT: u32 = 1;
-/// Maximum size of a hello or its answer, in bytes.
 pub const HELLO_BYTES_MAX: usize = 4 << 10;
 /// As [`Hello::to`] of a connection for [`Purpose::Bootstrap`]: whichever broker listens there, even the sender.
 pub const ANY_BROKER: BrokerId = BrokerId(-1);

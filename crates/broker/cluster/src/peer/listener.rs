@@ -49,7 +49,6 @@ pub enum IncomingError {
     /// The socket failed, or the peer sent an invalid frame.
     #[error(transparent)]
     Frame(#[from] PeerFrameError),
-    /// The peer closed the connection before it sent anything.
     #[error("the peer closed the connection without a hello")]
     Silent,
     #[error("no hello within {} ms", limits::PEER_HELLO_MAX.as_millis())]

@@ -121,7 +121,6 @@ pub enum Remedy {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DataEntry {
     pub leader_epoch: LeaderEpoch,
-    /// The session that this entry belongs to.
     pub session: u32,
     pub high_watermark: i64,
     pub log_start_offset: i64,

@@ -34,15 +34,12 @@ pub const TELLS_PRODUCERS: u32 = 7;
 /// The first protocol version in which the CRC of a leader's frame leaves out the records of large batches.
 pub(crate) const TRUSTS_BATCH_CRCS: u32 = 8;
 
-/// The newest version that this build supports.
 const NEWEST_VERSION: u32 = 8;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Supported {
-    /// The oldest protocol version that the build supports.
     pub oldest_version: u32,
     pub newest_version: u32,
-    /// The newest metadata level that the build supports.
     pub metadata_level: u32,
     /// The broker's memory, which limits the partitions of its cluster. Only the metadata core announces it.
     pub memory_bytes: Option<u64>,

@@ -97,7 +97,6 @@ pub enum BootstrapError {
     /// The peers' cluster does not accept this broker.
     #[error("broker {node} cannot join cluster {cluster_id}: {reason}", node = node.0)]
     NoPlace { node: BrokerId, cluster_id: String, reason: String },
-    /// The peers belong to two different clusters.
     #[error("the peers belong to two clusters, {0} and {1}: --peers must name brokers of one")]
     TwoClusters(String, String),
 }

@@ -38,7 +38,6 @@ pub struct Control {
 }
 
 impl Control {
-    /// Control connections between this node and its peers.
     pub fn new(node: Rc<Node>, peers: Rc<Peers>) -> Rc<Control> {
         let [to_controller, for_clients, for_questions] = [(); 3].map(|()| Client::new(peers.rt.clone()));
         Rc::new(Control { node, peers, to_controller, for_clients, for_questions, questions: Default::default() })

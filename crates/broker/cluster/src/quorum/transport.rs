@@ -62,7 +62,6 @@ pub enum StreamError {
     /// The socket failed, or a frame is damaged.
     #[error(transparent)]
     Frame(#[from] PeerFrameError),
-    /// The content of a frame is malformed.
     #[error("not a message of the metadata group: {0}")]
     Malformed(String),
     /// The message's sender is not the stream's peer, or its recipient is not this node.

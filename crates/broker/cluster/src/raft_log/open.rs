@@ -176,7 +176,6 @@ async fn recover(disk: &Disk, dir: &Path, identity: &Identity, newest: u64) -> R
     Ok(Opened { wal, tail, image, member: voter })
 }
 
-/// The content of a log file.
 struct Log {
     start: LogStart,
     tail: Tail,

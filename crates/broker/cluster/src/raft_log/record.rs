@@ -20,7 +20,6 @@ const LAST_OF_WRITE: u64 = 1 << 63;
 /// The version of the format that this build writes, and the newest that it reads.
 const LOG_FORMAT: u32 = 1;
 
-/// A decoded record header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RecordHeader {
     /// Size of the payload, without padding.
@@ -31,7 +30,6 @@ pub struct RecordHeader {
     pub write: u64,
     /// Whether this is the last record of that write.
     pub ends_write: bool,
-    /// CRC-32C of the payload.
     pub payload_crc: u32,
 }
 
@@ -45,7 +43,6 @@ pub enum HeaderBytes {
 }
 
 impl RecordHeader {
-    /// The header of a payload.
     pub fn of(payload: &[u8], number: u64, write: u64, ends_write: bool) -> RecordHeader {
         let payload_crc = crc32c::crc32c(payload);
         RecordHeader { payload_bytes: payload.len(), number, write, ends_write, payload_crc }
@@ -126,7 +123,6 @@ pub struct LogStart {
     pub node_id: i32,
     #[prost(message, required, tag = "4")]
     pub directory_id: Id,
-    /// This node's id in raft.
     #[prost(uint64, tag = "5")]
     pub raft_id: u64,
     /// Index of the last entry before this log.

@@ -44,7 +44,6 @@ pub(super) struct LogEnd {
 }
 
 impl<'a> Scan<'a> {
-    /// Begins to scan `file`, which is at `path`.
     pub(super) async fn new(path: &'a Path, file: &'a File) -> Result<Scan<'a>, DiskError> {
         let window = Window { file, file_bytes: file.size().await?, start: 0, buffer: None };
         Ok(Scan { path, window, position: 0, number: 0, write: 0, write_ended: true })

@@ -66,7 +66,6 @@ impl Tail {
         self.conf_state = conf_state;
     }
 
-    /// Whether there is a membership entry above `index`.
     pub(crate) fn changes_members_above(&self, index: u64) -> bool {
         let mut above = self.entries.iter().rev().take_while(|entry| entry.index > index);
         above.any(|entry| entry.get_entry_type() != EntryType::EntryNormal)
@@ -77,7 +76,6 @@ impl Tail {
         self.truncated.0 + self.entries.len() as u64
     }
 
-    /// Term of the last entry.
     pub(crate) fn last_term(&self) -> u64 {
         self.entries.back().map_or(self.truncated.1, |entry| entry.term)
     }
@@ -104,7 +102,6 @@ impl Tail {
         Ok(())
     }
 
-    /// The entries above `index`.
     pub fn entries_above(&self, index: u64) -> Vec<Entry> {
         self.entries.iter().filter(|entry| entry.index > index).cloned().collect()
     }

@@ -119,7 +119,6 @@ async fn compact(disk: &Disk, opened: &mut Opened) -> Result<(), DiskError> {
     Ok(())
 }
 
-/// Durable entries survive a kill or a power loss at any step.
 #[test]
 fn durable_entries_survive_a_kill_or_power_loss_at_any_step() {
     for seed in 0..200 {

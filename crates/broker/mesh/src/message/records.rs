@@ -34,7 +34,6 @@ pub struct ProducePart {
     pub transaction: Option<super::InTransaction>,
 }
 
-/// The result of a produce request for one partition.
 pub type ProduceOutcome = Result<Acknowledged, ProduceError>;
 
 /// Why a batch was not acknowledged.
@@ -127,7 +126,6 @@ pub struct FetchPart {
     pub is_in_doubt: bool,
 }
 
-/// The result of a fetch for one partition.
 pub type FetchOutcome = Result<Fetched, FetchError>;
 
 /// Whole batches, and the partition's offsets.
@@ -281,7 +279,6 @@ pub enum OffsetQuery {
     AtOrAfter(i64),
 }
 
-/// A query for an offset of one partition.
 #[derive(Clone, Copy, Debug)]
 pub struct ListOffsetsPart {
     pub partition: PartitionId,
@@ -294,7 +291,6 @@ pub struct ListOffsetsPart {
 /// The result of a query for an offset. `None`: no record has that timestamp or a later one.
 pub type ListOffsetsOutcome = Result<Option<FoundOffset>, ListOffsetsError>;
 
-/// The offset that a query has found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FoundOffset {
     pub offset: i64,
@@ -328,7 +324,6 @@ pub struct EpochEndPart {
 /// The largest leader epoch up to the requested one, and its end offset; `None`: there is none.
 pub type EpochEndOutcome = Result<Option<(LeaderEpoch, i64)>, FetchError>;
 
-/// Records to delete from one partition.
 #[derive(Clone, Copy, Debug)]
 pub struct DeleteRecordsPart {
     pub partition: PartitionId,
@@ -338,7 +333,6 @@ pub struct DeleteRecordsPart {
     pub is_import: bool,
 }
 
-/// Why records were not deleted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DeleteRecordsError {
     /// An error that a fetch could return, too.

@@ -33,7 +33,6 @@ pub(crate) enum Truncation {
     BeginAt(LogStartOffset),
 }
 
-/// The truncations of a shard's logs.
 pub(super) struct Truncations {
     next_number: Cell<u64>,
     /// Limits how many truncations are executed at the same time.

@@ -48,7 +48,6 @@ impl FlushCycles {
         }
     }
 
-    /// Adds a log to the next cycle.
     pub(crate) fn add_dirty(&self, id: PartitionId) {
         self.dirty.borrow_mut().push(id);
         self.wake();
@@ -75,7 +74,6 @@ impl FlushCycles {
         self.epochs.take()
     }
 
-    /// Wakes the flush loop.
     pub(crate) fn wake(&self) {
         self.work.notify();
     }
@@ -85,7 +83,6 @@ impl FlushCycles {
         self.work.notified().await;
     }
 
-    /// The number that the next cycle gets.
     pub(crate) fn next_number(&self) -> u64 {
         self.ended.get() + self.in_flight() as u64
     }

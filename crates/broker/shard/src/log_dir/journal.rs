@@ -35,7 +35,6 @@ impl JournalBudget {
     }
 }
 
-/// The state of the shard's journal.
 #[derive(Default)]
 pub(super) struct Journalling {
     stage: Stage,

@@ -53,7 +53,6 @@ impl Class {
     }
 }
 
-/// Maximum number of flush cycles in flight.
 const CYCLES_MAX: usize = storage::journal::ENTRIES_IN_FLIGHT_MAX;
 /// Flush cycles overlap only if they take longer than this. Overlapping faster ones costs up to a tenth of the rate.
 const CYCLE_SLOW: Duration = Duration::from_millis(1);

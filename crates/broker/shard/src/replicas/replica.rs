@@ -234,7 +234,6 @@ impl Read {
     pub(crate) fn is_backlog(&self) -> bool {
         !self.plan.is_ready()
     }
-    /// The read ends at this offset at the latest.
     pub(crate) fn end_offset_max(&self) -> i64 {
         self.plan.end_offset_max()
     }
@@ -362,7 +361,6 @@ impl Leading {
         }
     }
 
-    /// Ends the followers' sessions.
     pub(crate) fn end_sessions(&mut self, id: PartitionId) {
         self.streams.drain(..).for_each(|stream| stream.close(id));
     }

@@ -113,7 +113,6 @@ pub(crate) enum Notice {
 pub(crate) struct Cursor {
     pub(crate) session: u32,
     pub(crate) leader_epoch: LeaderEpoch,
-    /// The next offset to send.
     pub(crate) next_offset: i64,
     pub(crate) in_flight_bytes: usize,
 }
@@ -292,7 +291,6 @@ impl StreamToFollower {
         self.state.borrow_mut().at(id, session).is_some()
     }
 
-    /// Partitions with a session on this stream.
     pub(crate) fn open_partitions(&self) -> Vec<PartitionId> {
         self.state.borrow().open.keys().copied().collect()
     }

@@ -111,7 +111,6 @@ impl StreamToLeader {
         self.open(id);
     }
 
-    /// Stops following the partition.
     pub(crate) fn remove(&self, id: PartitionId) {
         let state = &mut *self.state.borrow_mut();
         if state.partitions.remove(&id) {

@@ -159,13 +159,11 @@ impl Rig {
         self.shard.replicas.produce(call, caller);
         reply
     }
-    /// Does the partition have a directory?
     pub(super) fn has_directory(&self, partition: i32) -> bool {
         let path = self.shard.dirs.all()[0].data_dir().partition_path("topic", partition);
         let disk = self.shard.dirs.all()[0].disk.clone();
         self.run(async move { disk.exists(&path).await }).expect("an answer")
     }
-    /// The memory of each log, in bytes.
     pub(super) fn memory_bytes(&self) -> Vec<usize> {
         self.shard.replicas.table().iter().map(|replica| replica.log.memory_bytes()).collect()
     }

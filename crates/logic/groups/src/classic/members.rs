@@ -223,7 +223,6 @@ impl Members {
         self.by_id.is_empty()
     }
 
-    /// The member that holds a `group.instance.id`.
     pub(crate) fn with_instance_id(&self, instance_id: &str) -> Option<&Member> {
         self.iter().find(|member| member.instance_id.as_deref() == Some(instance_id))
     }

@@ -78,7 +78,6 @@ impl Rebalances {
         }
     }
 
-    /// Number of rebalances under way.
     pub fn under_way(self) -> u64 {
         self.started - self.completed - self.failed
     }

@@ -91,7 +91,6 @@ pub struct BeginLeaving {
 /// See [`super::Action::BindVoter`].
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct BindVoter {
-    /// The voter's id in raft.
     #[prost(uint64, tag = "1")]
     pub raft_id: u64,
     #[prost(message, required, tag = "2")]

@@ -139,7 +139,6 @@ pub struct RenameTopic {
     pub name: String,
 }
 
-/// New partitions of one topic.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct NewPartitions {
     #[prost(message, required, tag = "1")]

@@ -19,7 +19,6 @@ use crate::request::wire::Since;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BrokerRegistration {
     pub broker: BrokerId,
-    /// The id of the broker's data directory.
     pub directory_id: Uuid,
     /// The broker's addresses for clients.
     pub endpoints: Vec<Endpoint>,
@@ -32,7 +31,6 @@ pub struct BrokerRegistration {
     pub is_copy: bool,
 }
 
-/// Why a broker is not registered.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 pub enum RegisterBrokerError {
     /// The broker id, directory id or an endpoint is invalid.
@@ -103,7 +101,6 @@ pub fn recompute_leaders(image: &Image, rules: &Rules) -> Vec<Change> {
     succession::changes(partitions, Reason::Reconfigured)
 }
 
-/// The answer to a broker's heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HeartbeatReply {
     /// Whether the broker is fenced, and so may not lead.
@@ -122,7 +119,6 @@ pub enum IncarnationError {
     StaleBrokerEpoch {
         /// The epoch in the request.
         asked: BrokerEpoch,
-        /// The broker's current epoch.
         registered: BrokerEpoch,
     },
 }
@@ -186,7 +182,6 @@ pub enum AllocateProducerIdsError {
     Exhausted,
 }
 
-/// Allocates a block of producer ids.
 pub fn allocate_producer_ids(
     image: &Image,
     broker: BrokerId,

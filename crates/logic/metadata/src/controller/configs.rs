@@ -26,7 +26,6 @@ pub const CONNECTION_LIMITS: [&str; 3] =
 /// The topic, broker or group whose configs a client changes.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum ConfigTarget {
-    /// A topic, by name.
     Topic(String),
     Broker(BrokerId),
     /// The defaults for all brokers.

@@ -24,7 +24,6 @@ use super::{CreateTopicError, Decision, MembersError, Rules, duplicates, is_inte
 use crate::change::{Action, Change, DeleteTopics, HideTopics, Reason, RenameTopic};
 use crate::image::{BrokerList, Image, Partition};
 
-/// A topic by name or id.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum TopicRef {
     Name(String),
@@ -40,10 +39,8 @@ pub struct DeletedTopic {
 /// Why a topic is not deleted. The text is sent to the client.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 pub enum DeleteTopicError {
-    /// No topic has this name.
     #[error("This server does not host this topic-partition.")]
     UnknownName,
-    /// No topic has this id.
     #[error("This server does not host this topic ID.")]
     UnknownId,
     /// The request contradicts itself, for example by naming a topic twice.

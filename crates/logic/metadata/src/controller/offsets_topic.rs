@@ -24,7 +24,6 @@ use crate::image::{Image, Topic};
 
 pub(super) const CLEANUP_POLICY: &str = "cleanup.policy";
 
-/// Settings for the topic of committed offsets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OffsetsTopic {
     /// Number of partitions. It never changes once the topic exists, because it determines which partition a group

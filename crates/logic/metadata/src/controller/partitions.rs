@@ -27,7 +27,6 @@ pub struct PartitionIncrease {
 /// Why a topic gets no new partitions. The text is sent to the client.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 pub enum CreatePartitionsError {
-    /// No topic has this name.
     #[error("This server does not host this topic-partition.")]
     UnknownTopic,
     #[error("{0}")]

@@ -78,7 +78,6 @@ impl Policy {
     }
 }
 
-/// A broker that has restarted.
 #[derive(Clone, Copy)]
 pub(super) struct Restarted {
     pub(super) broker: BrokerId,

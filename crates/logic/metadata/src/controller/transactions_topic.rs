@@ -18,7 +18,6 @@ use crate::image::{Image, Topic};
 /// Retention or an unclean election would lose outcomes whose markers are partly written.
 pub(super) const FIXED: [(&str, &str); 2] = [(CLEANUP_POLICY, "compact"), ("unclean.leader.election.enable", "false")];
 
-/// Settings for the topic of transactions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TransactionsTopic {
     /// Number of partitions. It never changes, because it determines the coordinator of each transactional id.
@@ -30,7 +29,6 @@ pub struct TransactionsTopic {
     pub min_insync_replicas: Option<i32>,
 }
 
-/// The topic of transactions, if it exists.
 pub fn transactions_topic(image: &Image) -> Option<&Arc<Topic>> {
     let has = |topic: &Topic, name, value| topic.configs.get(name).is_some_and(|present| present == value);
     let topic = image.topic_by_name(TRANSACTION_STATE).filter(|_| image.level() >= level::TRANSACTIONS)?;

@@ -25,7 +25,6 @@ const RECENT_MS: u64 = 1000;
 /// Why a broker is not bound as a voter.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 pub enum BindVoterError {
-    /// The broker is not a voter of this cluster.
     #[error("broker {} is no voter of this cluster", .0.0)]
     NoVoter(BrokerId),
     /// The voter is bound to another directory.

@@ -140,7 +140,6 @@ impl Acls {
         self.by_principal.remove(&(acl.principal.as_str().into(), acl));
     }
 
-    /// The resources with ACLs that cover the name.
     fn covering<'a>(&'a self, resource_type: ResourceType, name: &'a str) -> impl Iterator<Item = Resource<'a>> {
         let literals = [name].into_iter().chain((name != WILDCARD).then_some(WILDCARD));
         literals

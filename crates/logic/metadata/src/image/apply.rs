@@ -310,7 +310,6 @@ impl Image {
 }
 
 impl ConfigChange {
-    /// Applies this change to `configs`.
     pub(crate) fn apply_to(&self, configs: &mut Configs) {
         for ConfigRecord { name, value } in &self.configs {
             match value {
@@ -415,7 +414,6 @@ impl RegisterBroker {
 }
 
 impl PartitionRecord {
-    /// The record of a partition.
     pub fn of(partition: i32, state: &Partition) -> PartitionRecord {
         PartitionRecord {
             partition,

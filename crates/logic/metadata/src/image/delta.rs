@@ -66,7 +66,6 @@ impl Delta {
         self.controller |= later.controller;
     }
 
-    /// The changes from `older` to `newer`.
     pub fn between(older: &Image, newer: &Image) -> Delta {
         let mut delta = Delta { controller: older.controller != newer.controller, ..Delta::default() };
         for (id, before, after) in changes(older.topics.iter(), newer.topics.iter(), Arc::ptr_eq) {

@@ -118,7 +118,6 @@ impl<K: Ord + Clone, V: Clone> OrderedMap<K, V> {
         }
     }
 
-    /// Removes a key; returns its value.
     pub fn remove(&mut self, key: &K) -> Option<V> {
         let (chunk, slot) = self.search(|probe| probe.cmp(key)).ok()?;
         let chunks = Arc::make_mut(&mut self.chunks);

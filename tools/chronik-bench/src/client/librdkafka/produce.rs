@@ -42,7 +42,6 @@ pub(crate) struct Sent {
     bytes: u32,
 }
 
-/// A connected producer.
 pub(crate) struct Producer {
     producer: Arc<BaseProducer<Answers>>,
     plan: Arc<Plan>,

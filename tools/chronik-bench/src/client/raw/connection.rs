@@ -63,7 +63,6 @@ pub(crate) struct Part {
     pub bytes: u64,
 }
 
-/// A connection to one broker.
 pub(crate) struct Connection {
     stream: Stream,
     pub broker: i32,

@@ -22,7 +22,6 @@ const COPIED_BYTES_MAX: usize = 4096;
 /// Fields that are the same in all requests of a run.
 #[derive(Clone, Debug)]
 pub(crate) struct Produce {
-    /// Version of the Produce API.
     pub version: i16,
     /// Required acknowledgements, as Kafka encodes them: -1 (all in-sync replicas), 1 or 0.
     pub acks: i16,

@@ -78,7 +78,6 @@ impl Machine {
         }
     }
 
-    /// Transfers leadership to another voter.
     pub(in crate::node) fn transfer_leadership(&mut self, why: &str, now: Monotonic) {
         // A node that was deposed since the last turn would forward the transfer to its successor.
         self.watch_leadership();

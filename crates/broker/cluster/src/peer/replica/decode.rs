@@ -18,10 +18,8 @@ use super::{
 pub enum BadEntry {
     #[error("a frame ends within an entry")]
     Short,
-    /// An entry of unknown kind.
     #[error("unknown entry kind {0}")]
     Kind(u8),
-    /// An answer of unknown kind.
     #[error("unknown answer kind {0}")]
     Answer(u8),
     /// An offset, an epoch or a partition is negative.

@@ -118,7 +118,6 @@ impl EntryWriter {
         self.head(LEAVE, partition);
     }
 
-    /// The leader answers a request for a session.
     pub fn answer(&mut self, partition: PartitionId, session: u32, answer: SessionAnswer) {
         let (kind, epoch, offset) = match answer {
             SessionAnswer::Agreed => (0, -1, -1),

@@ -32,7 +32,6 @@ impl<'a> LeaderFrame<'a> {
         LeaderFrame { entries, runs: SmallVec::new(), run_bytes: 0 }
     }
 
-    /// The size of the body.
     pub fn bytes(&self) -> usize {
         self.entries.body().len() + self.run_bytes
     }

@@ -12,7 +12,6 @@ use prost::Message;
 
 use super::initial_config::{AcceptedRecord, Ballot, BallotRecord, InitialConfig, InitialConfigRecord};
 
-/// The version of the file's format.
 const FORMAT: u32 = 1;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
