@@ -21,6 +21,7 @@ const TARGETS: &[(&str, &str)] = &[
     ("api::configs", "chronik::api"),
     ("api::connection", "chronik::connection"),
     ("api::groups", "chronik::api"),
+    ("api::log_levels", "chronik::log_levels"),
     ("api::topics", "chronik::api"),
     ("api", "chronik::api"),
     ("chronik::disks::recover", "chronik::server::metadata_core::shards"),

@@ -29,7 +29,7 @@ use uuid::Uuid;
 
 use super::{Close, RequestContext};
 use crate::access::authorized_operations::NOT_ASKED;
-use crate::tags::{self, Fields, IMPORTING};
+use crate::tags::IMPORTING;
 use crate::wire::error::Code;
 
 /// Maximum number of topics whose decisions a connection keeps.
@@ -147,10 +147,9 @@ impl<'a> Access<'a> {
         self.decide(operation, resource, is_change)
     }
 
-    /// Whether the client may use our own tags among these fields.
-    fn permits_tags<'f>(self, fields: impl IntoIterator<Item = &'f Fields>) -> bool {
-        let needed = BTreeSet::from_iter(fields.into_iter().flat_map(|fields| tags::needs(self.0.header.key, fields)));
-        needed.into_iter().all(|operation| self.permits(operation, THE_CLUSTER))
+    /// Decides each of these operations on the cluster once.
+    fn permits_on_cluster(self, needed: impl Iterator<Item = Operation>) -> bool {
+        BTreeSet::from_iter(needed).into_iter().all(|operation| self.permits(operation, THE_CLUSTER))
     }
 
     /// As [`Access::permits`], for what the same operation on the cluster allows too.

@@ -82,7 +82,7 @@ pub(crate) fn name_of(target: &str) -> String {
     target.replace("::", ".")
 }
 
-/// Takes the `directives` of `--log-level`, such as `info,shard=debug`, before anything is logged.
+/// Takes the `directives` of `--log-level`, such as `info,chronik::shard=debug`, before anything is logged.
 pub fn start(directives: &str) -> Result<(), ParseError> {
     *levels() = Levels::new(&directives.parse()?);
     Ok(())
@@ -90,7 +90,7 @@ pub fn start(directives: &str) -> Result<(), ParseError> {
 
 /// Changes are logged at every level, so that a silent log explains itself.
 pub fn is_enabled(target: &str, level: Level) -> bool {
-    target == module_path!() || level <= levels().of(target)
+    target == "chronik::log_levels" || level <= levels().of(target)
 }
 
 /// The level in force for each logger, by name.

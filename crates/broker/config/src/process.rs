@@ -100,7 +100,7 @@ settings! {
         /// processor time.
         spin_us: u64 = "spin-us", Kind::Long(between(0, 1_000_000)), Some("0");
         /// The level of the log on standard error: off, error, warn, info, debug or trace. You can add levels for the
-        /// targets that log lines show, as in `info,shard=debug`. If you name only targets, nothing else is
+        /// targets that log lines show, as in `info,chronik::shard=debug`. If you name only targets, nothing else is
         /// logged. `chronik log-level` changes levels while the broker runs.
         log_level: String = "log-level", Kind::Text(check_log_level), Some("info");
         /// Shows metrics for each partition, on the broker that leads it. Metrics for each topic are always shown.
@@ -475,7 +475,7 @@ mod tests {
 
     #[test]
     fn a_log_level_that_is_misspelt_is_refused() {
-        for good in ["info", "WARN", "info,shard=debug", "chronik=trace,raft=off"] {
+        for good in ["info", "WARN", "info,chronik::shard=debug", "chronik=trace,raft=off"] {
             assert_eq!(check_log_level(good), Ok(()));
         }
         for bad in ["inof", "", "chronik", "a=b", "=info", "info,", "chronik=info debug"] {

@@ -8,7 +8,7 @@ use kafka_protocol::messages::*;
 
 use super::{Access, Authorize, CLUSTER_DENIED, Resource, THE_CLUSTER, message, whole};
 use crate::topics::elect_leaders;
-use crate::{Close, Pending};
+use crate::{Close, Pending, tags};
 
 whole! {
     ApiVersionsRequest => ApiVersionsResponse: nothing;
@@ -59,7 +59,7 @@ impl Authorize for DescribeClusterRequest {
     type Answer = DescribeClusterResponse;
 
     async fn guard(self, access: Access<'_>, serve: impl AsyncFnOnce(Self) -> Self::Answer) -> Self::Answer {
-        if !access.permits_tags([&self.unknown_tagged_fields]) {
+        if !access.permits_on_cluster(tags::needs(ApiKey::DescribeCluster, &self.unknown_tagged_fields)) {
             return DescribeClusterResponse::default().with_error_code(CLUSTER_DENIED).with_error_message(message());
         }
         let mut response = serve(self).await;
@@ -72,7 +72,9 @@ impl Authorize for AlterUserScramCredentialsRequest {
     type Answer = AlterUserScramCredentialsResponse;
 
     async fn guard(self, access: Access<'_>, serve: impl AsyncFnOnce(Self) -> Self::Answer) -> Self::Answer {
-        let is_allowed = access.permits_tags(self.upsertions.iter().map(|it| &it.unknown_tagged_fields))
+        let fields = self.upsertions.iter().map(|it| &it.unknown_tagged_fields);
+        let is_allowed = access
+            .permits_on_cluster(fields.flat_map(|it| tags::needs(ApiKey::AlterUserScramCredentials, it)))
             && access.permits(Operation::Alter, THE_CLUSTER);
         if is_allowed { serve(self).await } else { alter_users(self) }
     }

@@ -98,8 +98,8 @@ impl Authorize for CreateTopicsRequest {
     async fn guard(mut self, access: Access<'_>, serve: impl AsyncFnOnce(Self) -> Self::Answer) -> Self::Answer {
         let denied = take_denied(&mut self.topics, |it| {
             let imports = it.configs.iter().any(|config| import::CONFIGS.contains(&config.name.as_str()));
-            access.permits_tags([&it.unknown_tagged_fields])
-                && (!imports || access.permits(tags::IMPORTING, THE_CLUSTER))
+            let needed = tags::needs(ApiKey::CreateTopics, &it.unknown_tagged_fields);
+            access.permits_on_cluster(needed.chain(imports.then_some(tags::IMPORTING)))
                 && access.permits_by_cluster_or(Operation::Create, topic(&it.name))
         });
         let mut response = if self.topics.is_empty() { CreateTopicsResponse::default() } else { serve(self).await };

@@ -8,7 +8,7 @@ use storage::disk::Disk;
 use super::world::{create, created, options, registration};
 use crate::node::Node;
 
-/// Prints how long a commit takes: `cargo test -p chronik --lib ring -- --nocapture`.
+/// Prints how long a commit takes: `cargo test -p cluster --lib ring -- --nocapture`.
 #[test]
 fn a_node_on_a_real_disk_starts_commits_and_comes_back() {
     let folder = tempfile::tempdir().unwrap();
