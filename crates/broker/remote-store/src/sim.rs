@@ -94,11 +94,6 @@ impl SimStore {
         self.set_object(key, Some(flipped(&self.object(key)?, random)))
     }
 
-    /// Applies all puts and deletes that are in flight, however late they would have been.
-    pub fn apply_late(&self) {
-        self.apply_due(Monotonic(u64::MAX));
-    }
-
     fn apply_due(&self, now: Monotonic) {
         let due = Vec::from_iter(self.0.borrow_mut().in_flight.extract_if(..=now, |_, _| true));
         for (key, content) in due.into_iter().flat_map(|(_, changes)| changes) {

@@ -64,11 +64,6 @@ impl Stream {
         Err(Error::Refused(format!("the broker does not end the login with {name}")))
     }
 
-    /// How long the last login holds; `None` if it does not expire.
-    pub fn session_lifetime(&self) -> Option<Duration> {
-        self.session.as_ref()?.lifetime
-    }
-
     /// Whether the next request needs [`Stream::renew`] first, or a new connection.
     pub fn is_expiring(&self) -> bool {
         let Some(Session { lifetime: Some(lifetime), asked, .. }) = &self.session else { return false };

@@ -1,4 +1,4 @@
-//! One row for each bug that can be injected: its name, how to inject it, the mix that aims at it, and the checkers
+//! One row for each bug that can be injected: its name, the fields that turn it on, the mix that aims at it, and the checkers
 //! that must notice it.
 
 use super::Bug;
@@ -9,522 +9,277 @@ use crate::mix::{Aim, GroupProtocol};
 use crate::nemesis::StoreFault;
 use crate::nemesis::Strike::*;
 
-pub(crate) const BUGS: &[Bug] = &[
-    Bug {
-        name: "skip-flush",
-        inject: |faults| faults.skip_flush = true,
-        aim: Aim { features: &[], strikes: &[Power], tune: quickly },
-        checkers: &[InSync, OneValue, Sequence, NoFatalError, Offsets],
-    },
-    Bug {
-        name: "forget-barrier",
-        inject: |faults| faults.forget_barrier = true,
-        aim: Aim { features: &[], strikes: &[Power], tune: on_one_busy_shard },
-        checkers: &[InSync, OneValue, Sequence, NoFatalError, Offsets],
-    },
-    Bug {
-        name: "take-over-early",
-        inject: |faults| faults.take_over_early = true,
-        aim: Aim { features: &[], strikes: &[Kill], tune: during_writes },
-        checkers: &[InSync, OneValue, Sequence, NoFatalError, Offsets],
-    },
-    Bug {
-        name: "never-probe-connections",
-        inject: |faults| faults.never_probe = true,
-        aim: Aim { features: &[Cluster, LoneFault], strikes: &[LongCut], tune: on_every_broker },
-        checkers: &[EqualReplicas],
-    },
-    Bug {
-        name: "keep-leading-without-disk",
-        inject: |faults| faults.broker.keep_leading_without_disk = true,
-        aim: Aim { features: &[Cluster, LoneFault, TinySegments], strikes: &[LongFillDisk], tune: as_drawn },
-        checkers: &[Availability],
-    },
-    Bug {
-        name: "refill-drained-brokers",
-        inject: |faults| faults.broker.refill_drained_brokers = true,
-        aim: Aim { features: &[Cluster, Balance], strikes: &[Kill], tune: with_time_to_recover },
-        checkers: &[OneHistory, Balanced],
-    },
-    Bug {
-        name: "keep-fetched-memory",
-        inject: |faults| faults.broker.keep_fetched_memory = true,
-        aim: Aim { features: &[], strikes: &[Kill], tune: with_little_memory_for_fetches },
-        checkers: &[Progress],
-    },
-    Bug {
-        name: "reconnect-escapes-quota",
-        inject: |faults| faults.broker.reconnect_escapes_quota = true,
-        aim: Aim { features: &[Tenant], strikes: &[Kill], tune: with_time_to_recover },
-        checkers: &[Quotas],
-    },
-    Bug {
-        name: "session-drops-unread",
-        inject: |faults| faults.broker.session_drops_unread = true,
-        aim: Aim { features: &[FetchSessions], strikes: &[Kill], tune: with_time_to_recover },
-        checkers: &[ReaderEnds],
-    },
-    Bug {
-        name: "confirm-without-read-index",
-        inject: |faults| faults.broker.confirm_without_read_index = true,
-        aim: Aim { features: &[Cluster, FollowerReads], strikes: &[LongIsolate], tune: with_safe_reads },
-        checkers: &[FreshReads],
-    },
-    Bug {
-        name: "read-before-confirmed-offset",
-        inject: |faults| faults.broker.read_before_confirmed_offset = true,
-        aim: Aim { features: &[Cluster, FollowerReads, Sites], strikes: &[Delay], tune: with_safe_reads },
-        checkers: &[FreshReads],
-    },
-    Bug {
-        name: "elect-asynchronous",
-        inject: |faults| faults.broker.elect_asynchronous = true,
-        aim: Aim { features: &[Cluster, Sites], strikes: &[CutSites], tune: led_in_the_west },
-        checkers: &[OneHistory, InSync, OneValue],
-    },
-    Bug {
-        name: "trust-partial-answer",
-        inject: |faults| faults.broker.trust_partial_answer = true,
-        aim: Aim { features: &[Cluster, Dns], strikes: &[HideNames], tune: as_drawn },
-        checkers: &[OneHistory],
-    },
-    Bug {
-        name: "snapshot-without-acls",
-        inject: |faults| faults.broker.snapshot_without_acls = true,
-        aim: Aim { features: &[Security], strikes: &[Kill], tune: with_many_snapshots },
-        checkers: &[Access],
-    },
-    Bug {
-        name: "keep-deleted-acls",
-        inject: |faults| faults.broker.keep_deleted_acls = true,
-        aim: Aim { features: &[Security], strikes: &[Kill], tune: with_many_snapshots },
-        checkers: &[Access],
-    },
-    Bug {
-        name: "move-forgets-principal",
-        inject: |faults| faults.broker.move_forgets_principal = true,
-        aim: Aim { features: &[Security], strikes: &[Kill], tune: with_connections_that_move },
-        checkers: &[Access],
-    },
-    Bug {
-        name: "acknowledge-early",
-        inject: |faults| faults.broker.log.acknowledge_early = true,
-        aim: Aim { features: &[SlowFlushes], strikes: &[Power], tune: quickly },
-        checkers: &[InSync, OneValue, Sequence, NoFatalError, Offsets],
-    },
-    Bug {
-        name: "keep-torn-tail",
-        inject: |faults| faults.broker.log.keep_torn_tail = true,
-        aim: Aim { features: &[SlowFlushes], strikes: &[Power], tune: tearing_writes },
-        checkers: &[CleanTail],
-    },
-    Bug {
-        name: "forget-producers",
-        inject: |faults| faults.broker.log.forget_producers = true,
-        aim: Aim { features: &[SlowFlushes], strikes: &[Kill], tune: on_one_busy_shard },
-        checkers: &[Sequence, NoFatalError],
-    },
-    Bug {
-        name: "append-overtaking-batches",
-        inject: |faults| faults.broker.append_overtaking_batches = true,
-        aim: Aim { features: &[], strikes: &[Reset], tune: quickly },
-        checkers: &[NoFatalError],
-    },
-    Bug {
-        name: "release-journal-early",
-        inject: |faults| faults.broker.log.release_journal_early = true,
-        aim: Aim { features: &[SlowFlushes], strikes: &[Power], tune: on_one_busy_shard },
-        checkers: &[InSync, OneValue, Sequence, NoFatalError, Offsets],
-    },
-    Bug {
-        name: "skip-end-marks",
-        inject: |faults| faults.broker.log.skip_end_marks = true,
-        aim: Aim { features: &[crate::mix::Feature::Retention], strikes: &[Power, Kill], tune: reusing_segments },
-        checkers: &[InSync, OneValue, Sequence, NoFatalError, Offsets],
-    },
-    Bug {
-        name: "skip-replay",
-        inject: |faults| faults.broker.log.skip_replay = true,
-        aim: Aim { features: &[SlowFlushes], strikes: &[Power], tune: on_one_busy_shard },
-        checkers: &[InSync, OneValue, Sequence, NoFatalError, Offsets],
-    },
-    Bug {
-        name: "replay-what-was-cut",
-        inject: |faults| faults.broker.log.replay_what_was_cut = true,
-        aim: Aim { features: &[Cluster, SlowFlushes], strikes: &[Isolate], tune: beside_the_journal },
-        checkers: &[InSync, EqualReplicas, OneValue],
-    },
-    Bug {
-        name: "keep-cut-tail",
-        inject: |faults| faults.broker.log.keep_tail_on_truncation = true,
-        aim: Aim { features: &[Cluster, LoneFault], strikes: &[LongIsolate], tune: without_writes_after_truncation },
-        checkers: &[EqualReplicas],
-    },
-    Bug {
-        name: "serve-unreplicated",
-        inject: |faults| faults.broker.serve_unreplicated = true,
-        aim: Aim { features: &[Cluster], strikes: &[Isolate], tune: as_drawn },
-        checkers: &[Offsets],
-    },
-    Bug {
-        name: "acknowledge-unflushed",
-        inject: |faults| faults.broker.acknowledge_unflushed = true,
-        aim: Aim { features: &[Cluster, SlowFlushes], strikes: &[SlowDisk, StallDisk], tune: audited_often },
-        checkers: &[InSync, EnoughCopies],
-    },
-    Bug {
-        name: "skip-truncation",
-        inject: |faults| faults.broker.skip_truncation = true,
-        aim: Aim { features: &[Cluster, LoneFault], strikes: &[LongIsolate], tune: on_every_broker },
-        checkers: &[InSync, EqualReplicas, OneValue],
-    },
-    Bug {
-        name: "cut-to-high-watermark",
-        inject: |faults| faults.broker.cut_to_high_watermark = true,
-        aim: Aim { features: &[Cluster, SlowFlushes], strikes: &[PowerOfAll], tune: audited_between_flushes },
-        checkers: &[InSync, EnoughCopies, OneValue],
-    },
-    Bug {
-        name: "act-on-unconfirmed-shrink",
-        inject: |faults| faults.broker.act_on_unconfirmed_shrink = true,
-        aim: Aim { features: &[Cluster], strikes: &[LongIsolate], tune: with_one_copy },
-        checkers: &[InSync, OneValue],
-    },
-    Bug {
-        name: "expand-early",
-        inject: |faults| faults.broker.expand_early = true,
-        aim: Aim { features: &[Cluster, SlowFlushes], strikes: &[Kill], tune: every_second },
-        checkers: &[InSync],
-    },
-    Bug {
-        name: "lead-from-log-end",
-        inject: |faults| faults.broker.lead_from_log_end = true,
-        aim: Aim { features: &[Cluster], strikes: &[Kill, StallDisk], tune: with_unreplicated_records },
-        checkers: &[InSync, EnoughCopies, OneValue],
-    },
-    Bug {
-        name: "ignore-min-insync",
-        inject: |faults| faults.broker.ignore_min_insync = true,
-        aim: Aim { features: &[Cluster], strikes: &[StallDisk, FillDisk], tune: audited_often },
-        checkers: &[EnoughCopies, InSync],
-    },
-    Bug {
-        name: "answer-duplicates-at-once",
-        inject: |faults| faults.broker.answer_duplicates_at_once = true,
-        aim: Aim { features: &[Cluster], strikes: &[Isolate], tune: audited_often },
-        checkers: &[InSync, EnoughCopies, OneValue],
-    },
-    Bug {
-        name: "forget-unrecorded-epochs",
-        inject: |faults| faults.broker.forget_unrecorded_epochs = true,
-        aim: Aim { features: &[Cluster], strikes: &[BreakEpochJournals], tune: with_time_to_recover },
-        checkers: &[LeaderEpochs],
-    },
-    Bug {
-        name: "unclean-election",
-        inject: |faults| faults.broker.unclean_election = true,
-        aim: Aim { features: &[Cluster], strikes: &[Kill, Isolate], tune: every_second },
-        checkers: &[OneHistory, OneValue, InSync],
-    },
-    Bug {
-        name: "stay-eligible",
-        inject: |faults| faults.broker.stay_eligible = true,
-        aim: Aim { features: &[Cluster], strikes: &[Absence], tune: as_drawn },
-        checkers: &[InSync],
-    },
-    Bug {
-        name: "complete-reassignment-early",
-        inject: |faults| faults.broker.complete_reassignment_early = true,
-        aim: Aim { features: &[Cluster, Reassignment], strikes: &[Absence], tune: as_drawn },
-        checkers: &[EnoughCopies],
-    },
-    Bug {
-        name: "trust-new-directory",
-        inject: |faults| faults.broker.trust_new_directory = true,
-        aim: Aim { features: &[Cluster, LostDisk], strikes: &[PowerOfAll], tune: on_every_broker },
-        checkers: &[InSync, EnoughCopies, OneValue],
-    },
-    Bug {
-        name: "promote-in-name-only",
-        inject: |faults| faults.broker.promote_in_name_only = true,
-        aim: Aim { features: &[Cluster, Growth, ConfigChanges], strikes: &[Isolate], tune: audited_often },
-        checkers: &[OneHistory],
-    },
-    Bug {
-        name: "keep-slow-replica-out",
-        inject: |faults| faults.broker.keep_slow_replica_out = true,
-        aim: Aim { features: &[Cluster, LoneFault], strikes: &[LongSlowDisk], tune: on_every_broker },
-        checkers: &[EqualReplicas],
-    },
-    Bug {
-        name: "vote-twice",
-        inject: |faults| faults.broker.vote_twice = true,
-        aim: Aim { features: &[Cluster], strikes: &[PowerOfAll, Delay], tune: with_many_elections },
-        checkers: &[OneHistory],
-    },
-    Bug {
-        name: "send-before-flush",
-        inject: |faults| faults.broker.send_before_flush = true,
-        aim: Aim { features: &[Cluster, ConfigChanges], strikes: &[StallDisk, Isolate], tune: audited_often },
-        checkers: &[OneHistory],
-    },
-    Bug {
-        name: "find-deleted-records",
-        inject: |faults| faults.broker.find_deleted_records = true,
-        aim: Aim { features: &[DeleteRecords], strikes: &[Reset], tune: as_drawn },
-        checkers: &[ByTime],
-    },
-    Bug {
-        name: "compact-latest",
-        inject: |faults| faults.broker.log.compact_latest = true,
-        aim: Aim { features: &[Compaction, TinySegments], strikes: &[Reset], tune: compacting_eagerly },
-        checkers: &[NewestValue],
-    },
-    Bug {
-        name: "answer-commits-early",
-        inject: |faults| faults.broker.answer_commits_early = true,
-        aim: Aim { features: &[Cluster, Groups], strikes: &[Isolate], tune: every_second },
-        checkers: &[CommittedOffsets, OneOwner],
-    },
-    Bug {
-        name: "take-any-commit",
-        inject: |faults| faults.broker.take_any_commit = true,
-        aim: Aim { features: &[Groups], strikes: &[Reset], tune: as_drawn },
-        checkers: &[CommittedOffsets],
-    },
-    Bug {
-        name: "assign-before-revoke",
-        inject: |faults| faults.broker.assign_before_revoke = true,
-        aim: Aim { features: &[Groups], strikes: &[Reset], tune: |mix| mix.group_protocol = GroupProtocol::Consumer },
-        checkers: &[OneOwner, CommittedOffsets],
-    },
-    Bug {
-        name: "install-unfinished-segment",
-        inject: |faults| faults.broker.log.install_unfinished_segment = true,
-        aim: Aim { features: &[Compaction, SlowFlushes], strikes: &[Power], tune: behind_slow_maintenance },
-        checkers: &[NewestValue, InSync],
-    },
-    Bug {
-        name: "compact-past-discarded",
-        inject: |faults| faults.broker.log.compact_past_discarded = true,
-        aim: Aim { features: &[Compaction, DeleteRecords], strikes: &[Reset], tune: with_slow_compactions },
-        checkers: &[DeletedKeys],
-    },
-    Bug {
-        name: "stop-reads-at-memory",
-        inject: |faults| faults.broker.log.stop_reads_at_memory = true,
-        aim: Aim { features: &[Compaction, TinySegments], strikes: &[Kill], tune: compacting_between_restarts },
-        checkers: &[ReaderEnds],
-    },
-    Bug {
-        name: "expire-tombstones-alone",
-        inject: |faults| faults.broker.log.expire_tombstones_alone = true,
-        aim: Aim { features: &[Cluster, Compaction, TinySegments], strikes: &[Absence], tune: compacting_eagerly },
-        checkers: &[DeletedKeys],
-    },
-    Bug {
-        name: "trust-restored-directory",
-        inject: |faults| faults.broker.trust_restored_directory = true,
-        aim: Aim { features: &[Cluster, Restore], strikes: &[Reset], tune: audited_often },
+macro_rules! bugs {
+    ($($name:literal: $($($field:ident).+)&+, $aim:expr, $checkers:expr;)*) => {
+        pub(crate) const BUGS: &[Bug] =
+            &[$(Bug { name: $name, inject: |faults| { $(faults.$($field).+ = true;)+ }, aim: $aim, checkers: &$checkers },)*];
+    };
+}
+
+bugs! {
+    "skip-flush": skip_flush,
+        Aim { features: &[], strikes: &[Power], tune: quickly },
+        [InSync, OneValue, Sequence, NoFatalError, Offsets];
+    "forget-barrier": forget_barrier,
+        Aim { features: &[], strikes: &[Power], tune: on_one_busy_shard },
+        [InSync, OneValue, Sequence, NoFatalError, Offsets];
+    "take-over-early": take_over_early,
+        Aim { features: &[], strikes: &[Kill], tune: during_writes },
+        [InSync, OneValue, Sequence, NoFatalError, Offsets];
+    "never-probe-connections": never_probe,
+        Aim { features: &[Cluster, LoneFault], strikes: &[LongCut], tune: on_every_broker },
+        [EqualReplicas];
+    "keep-leading-without-disk": broker.keep_leading_without_disk,
+        Aim { features: &[Cluster, LoneFault, TinySegments], strikes: &[LongFillDisk], tune: as_drawn },
+        [Availability];
+    "refill-drained-brokers": broker.refill_drained_brokers,
+        Aim { features: &[Cluster, Balance], strikes: &[Kill], tune: with_time_to_recover },
+        [OneHistory, Balanced];
+    "keep-fetched-memory": broker.keep_fetched_memory,
+        Aim { features: &[], strikes: &[Kill], tune: with_little_memory_for_fetches },
+        [Progress];
+    "reconnect-escapes-quota": broker.reconnect_escapes_quota,
+        Aim { features: &[Tenant], strikes: &[Kill], tune: with_time_to_recover },
+        [Quotas];
+    "session-drops-unread": broker.session_drops_unread,
+        Aim { features: &[FetchSessions], strikes: &[Kill], tune: with_time_to_recover },
+        [ReaderEnds];
+    "confirm-without-read-index": broker.confirm_without_read_index,
+        Aim { features: &[Cluster, FollowerReads], strikes: &[LongIsolate], tune: with_safe_reads },
+        [FreshReads];
+    "read-before-confirmed-offset": broker.read_before_confirmed_offset,
+        Aim { features: &[Cluster, FollowerReads, Sites], strikes: &[Delay], tune: with_safe_reads },
+        [FreshReads];
+    "elect-asynchronous": broker.elect_asynchronous,
+        Aim { features: &[Cluster, Sites], strikes: &[CutSites], tune: led_in_the_west },
+        [OneHistory, InSync, OneValue];
+    "trust-partial-answer": broker.trust_partial_answer,
+        Aim { features: &[Cluster, Dns], strikes: &[HideNames], tune: as_drawn },
+        [OneHistory];
+    "snapshot-without-acls": broker.snapshot_without_acls,
+        Aim { features: &[Security], strikes: &[Kill], tune: with_many_snapshots },
+        [Access];
+    "keep-deleted-acls": broker.keep_deleted_acls,
+        Aim { features: &[Security], strikes: &[Kill], tune: with_many_snapshots },
+        [Access];
+    "move-forgets-principal": broker.move_forgets_principal,
+        Aim { features: &[Security], strikes: &[Kill], tune: with_connections_that_move },
+        [Access];
+    "acknowledge-early": broker.log.acknowledge_early,
+        Aim { features: &[SlowFlushes], strikes: &[Power], tune: quickly },
+        [InSync, OneValue, Sequence, NoFatalError, Offsets];
+    "keep-torn-tail": broker.log.keep_torn_tail,
+        Aim { features: &[SlowFlushes], strikes: &[Power], tune: tearing_writes },
+        [CleanTail];
+    "forget-producers": broker.log.forget_producers,
+        Aim { features: &[SlowFlushes], strikes: &[Kill], tune: on_one_busy_shard },
+        [Sequence, NoFatalError];
+    "append-overtaking-batches": broker.append_overtaking_batches,
+        Aim { features: &[], strikes: &[Reset], tune: quickly },
+        [NoFatalError];
+    "release-journal-early": broker.log.release_journal_early,
+        Aim { features: &[SlowFlushes], strikes: &[Power], tune: on_one_busy_shard },
+        [InSync, OneValue, Sequence, NoFatalError, Offsets];
+    "skip-end-marks": broker.log.skip_end_marks,
+        Aim { features: &[crate::mix::Feature::Retention], strikes: &[Power, Kill], tune: reusing_segments },
+        [InSync, OneValue, Sequence, NoFatalError, Offsets];
+    "skip-replay": broker.log.skip_replay,
+        Aim { features: &[SlowFlushes], strikes: &[Power], tune: on_one_busy_shard },
+        [InSync, OneValue, Sequence, NoFatalError, Offsets];
+    "replay-what-was-cut": broker.log.replay_what_was_cut,
+        Aim { features: &[Cluster, SlowFlushes], strikes: &[Isolate], tune: beside_the_journal },
+        [InSync, EqualReplicas, OneValue];
+    "keep-cut-tail": broker.log.keep_tail_on_truncation,
+        Aim { features: &[Cluster, LoneFault], strikes: &[LongIsolate], tune: without_writes_after_truncation },
+        [EqualReplicas];
+    "serve-unreplicated": broker.serve_unreplicated,
+        Aim { features: &[Cluster], strikes: &[Isolate], tune: as_drawn },
+        [Offsets];
+    "acknowledge-unflushed": broker.acknowledge_unflushed,
+        Aim { features: &[Cluster, SlowFlushes], strikes: &[SlowDisk, StallDisk], tune: audited_often },
+        [InSync, EnoughCopies];
+    "skip-truncation": broker.skip_truncation,
+        Aim { features: &[Cluster, LoneFault], strikes: &[LongIsolate], tune: on_every_broker },
+        [InSync, EqualReplicas, OneValue];
+    "cut-to-high-watermark": broker.cut_to_high_watermark,
+        Aim { features: &[Cluster, SlowFlushes], strikes: &[PowerOfAll], tune: audited_between_flushes },
+        [InSync, EnoughCopies, OneValue];
+    "act-on-unconfirmed-shrink": broker.act_on_unconfirmed_shrink,
+        Aim { features: &[Cluster], strikes: &[LongIsolate], tune: with_one_copy },
+        [InSync, OneValue];
+    "expand-early": broker.expand_early,
+        Aim { features: &[Cluster, SlowFlushes], strikes: &[Kill], tune: every_second },
+        [InSync];
+    "lead-from-log-end": broker.lead_from_log_end,
+        Aim { features: &[Cluster], strikes: &[Kill, StallDisk], tune: with_unreplicated_records },
+        [InSync, EnoughCopies, OneValue];
+    "ignore-min-insync": broker.ignore_min_insync,
+        Aim { features: &[Cluster], strikes: &[StallDisk, FillDisk], tune: audited_often },
+        [EnoughCopies, InSync];
+    "answer-duplicates-at-once": broker.answer_duplicates_at_once,
+        Aim { features: &[Cluster], strikes: &[Isolate], tune: audited_often },
+        [InSync, EnoughCopies, OneValue];
+    "forget-unrecorded-epochs": broker.forget_unrecorded_epochs,
+        Aim { features: &[Cluster], strikes: &[BreakEpochJournals], tune: with_time_to_recover },
+        [LeaderEpochs];
+    "unclean-election": broker.unclean_election,
+        Aim { features: &[Cluster], strikes: &[Kill, Isolate], tune: every_second },
+        [OneHistory, OneValue, InSync];
+    "stay-eligible": broker.stay_eligible,
+        Aim { features: &[Cluster], strikes: &[Absence], tune: as_drawn },
+        [InSync];
+    "complete-reassignment-early": broker.complete_reassignment_early,
+        Aim { features: &[Cluster, Reassignment], strikes: &[Absence], tune: as_drawn },
+        [EnoughCopies];
+    "trust-new-directory": broker.trust_new_directory,
+        Aim { features: &[Cluster, LostDisk], strikes: &[PowerOfAll], tune: on_every_broker },
+        [InSync, EnoughCopies, OneValue];
+    "promote-in-name-only": broker.promote_in_name_only,
+        Aim { features: &[Cluster, Growth, ConfigChanges], strikes: &[Isolate], tune: audited_often },
+        [OneHistory];
+    "keep-slow-replica-out": broker.keep_slow_replica_out,
+        Aim { features: &[Cluster, LoneFault], strikes: &[LongSlowDisk], tune: on_every_broker },
+        [EqualReplicas];
+    "vote-twice": broker.vote_twice,
+        Aim { features: &[Cluster], strikes: &[PowerOfAll, Delay], tune: with_many_elections },
+        [OneHistory];
+    "send-before-flush": broker.send_before_flush,
+        Aim { features: &[Cluster, ConfigChanges], strikes: &[StallDisk, Isolate], tune: audited_often },
+        [OneHistory];
+    "find-deleted-records": broker.find_deleted_records,
+        Aim { features: &[DeleteRecords], strikes: &[Reset], tune: as_drawn },
+        [ByTime];
+    "compact-latest": broker.log.compact_latest,
+        Aim { features: &[Compaction, TinySegments], strikes: &[Reset], tune: compacting_eagerly },
+        [NewestValue];
+    "answer-commits-early": broker.answer_commits_early,
+        Aim { features: &[Cluster, Groups], strikes: &[Isolate], tune: every_second },
+        [CommittedOffsets, OneOwner];
+    "take-any-commit": broker.take_any_commit,
+        Aim { features: &[Groups], strikes: &[Reset], tune: as_drawn },
+        [CommittedOffsets];
+    "assign-before-revoke": broker.assign_before_revoke,
+        Aim { features: &[Groups], strikes: &[Reset], tune: |mix| mix.group_protocol = GroupProtocol::Consumer },
+        [OneOwner, CommittedOffsets];
+    "install-unfinished-segment": broker.log.install_unfinished_segment,
+        Aim { features: &[Compaction, SlowFlushes], strikes: &[Power], tune: behind_slow_maintenance },
+        [NewestValue, InSync];
+    "compact-past-discarded": broker.log.compact_past_discarded,
+        Aim { features: &[Compaction, DeleteRecords], strikes: &[Reset], tune: with_slow_compactions },
+        [DeletedKeys];
+    "stop-reads-at-memory": broker.log.stop_reads_at_memory,
+        Aim { features: &[Compaction, TinySegments], strikes: &[Kill], tune: compacting_between_restarts },
+        [ReaderEnds];
+    "expire-tombstones-alone": broker.log.expire_tombstones_alone,
+        Aim { features: &[Cluster, Compaction, TinySegments], strikes: &[Absence], tune: compacting_eagerly },
+        [DeletedKeys];
+    "trust-restored-directory": broker.trust_restored_directory,
+        Aim { features: &[Cluster, Restore], strikes: &[Reset], tune: audited_often },
         // A producer may meet the gap that its lost records have left before the disks are next examined.
-        checkers: &[InSync, EnoughCopies, OneValue, Sequence, NoFatalError],
-    },
-    Bug {
-        name: "own-retention-defaults",
-        inject: |faults| faults.broker.own_retention_defaults = true,
-        aim: Aim { features: &[Cluster, OtherSettings, TinySegments], strikes: &[Kill], tune: with_changing_leaders },
-        checkers: &[crate::check::Checker::Retention, InSync, EnoughCopies],
-    },
-    Bug {
-        name: "vote-after-restore",
-        inject: |faults| faults.broker.vote_after_restore = true,
-        aim: Aim { features: &[Cluster, CarelessOperator], strikes: &[Reset], tune: restoring_a_voter },
-        checkers: &[OneHistory, NothingLost, OneValue],
-    },
-    Bug {
-        name: "elect-without-asking",
-        inject: |faults| faults.broker.elect_without_asking = true,
-        aim: Aim { features: &[Cluster, Sites, CarelessOperator], strikes: &[Reset], tune: failing_over },
-        checkers: &[OneHistory, NothingLost, OneValue],
-    },
-    Bug {
-        name: "hide-lost-directory",
-        inject: |faults| faults.broker.hide_lost_directory = true,
-        aim: Aim {
+        [InSync, EnoughCopies, OneValue, Sequence, NoFatalError];
+    "own-retention-defaults": broker.own_retention_defaults,
+        Aim { features: &[Cluster, OtherSettings, TinySegments], strikes: &[Kill], tune: with_changing_leaders },
+        [crate::check::Checker::Retention, InSync, EnoughCopies];
+    "vote-after-restore": broker.vote_after_restore,
+        Aim { features: &[Cluster, CarelessOperator], strikes: &[Reset], tune: restoring_a_voter },
+        [OneHistory, NothingLost, OneValue];
+    "elect-without-asking": broker.elect_without_asking,
+        Aim { features: &[Cluster, Sites, CarelessOperator], strikes: &[Reset], tune: failing_over },
+        [OneHistory, NothingLost, OneValue];
+    "hide-lost-directory": broker.hide_lost_directory,
+        Aim {
             features: &[Cluster, SeveralDirectories, LostDirectory],
             strikes: &[PowerOfAll],
             tune: on_every_broker,
         },
-        checkers: &[InSync, EnoughCopies, OneValue],
-    },
-    Bug {
-        name: "drop-damaged-batches",
-        inject: |faults| faults.broker.log.drop_damaged_batches = true,
-        aim: Aim { features: &[Cluster, BitRot, TinySegments], strikes: &[Rot], tune: every_second },
-        checkers: &[InSync, Offsets],
-    },
-    Bug {
-        name: "scrub-only-leaders",
-        inject: |faults| faults.broker.scrub_only_leaders = true,
-        aim: Aim { features: &[Cluster, BitRot, TinySegments], strikes: &[Rot], tune: every_second },
-        checkers: &[Repaired],
-    },
-    Bug {
-        name: "trust-first-segment",
-        inject: |faults| faults.broker.trust_first_segment = true,
-        aim: Aim { features: &[Cluster, BitRot, TinySegments], strikes: &[RemoveOldest], tune: every_second },
-        checkers: &[Repaired, crate::check::Checker::Retention],
-    },
-    Bug {
-        name: "no-markers-after-load",
-        inject: |faults| faults.broker.no_markers_after_load = true,
-        aim: Aim { features: &[Transactions, SlowFlushes], strikes: &[Kill], tune: with_slow_markers },
-        checkers: &[TransactionsEnd, Progress],
-    },
-    Bug {
-        name: "send-markers-early",
-        inject: |faults| faults.broker.send_markers_early = true,
-        aim: Aim { features: &[Transactions, SeveralDirectories], strikes: &[StallDisk, Power], tune: on_two_disks },
-        checkers: &[WholeTransactions, CommittedView, ExactlyOnce],
-    },
-    Bug {
-        name: "keep-producer-epoch",
-        inject: |faults| faults.broker.keep_producer_epoch = true,
-        aim: Aim { features: &[Transactions], strikes: &[Reset], tune: in_version::<2> },
-        checkers: &[AbortedReads, WholeTransactions, CommittedView],
-    },
-    Bug {
-        name: "skip-verification",
-        inject: |faults| faults.broker.skip_verification = true,
-        aim: Aim { features: &[Transactions], strikes: &[Reset], tune: in_version::<1> },
-        checkers: &[AbortedReads, CommittedView, TransactionsEnd],
-    },
-    Bug {
-        name: "ignore-require-stable",
-        inject: |faults| faults.broker.ignore_require_stable = true,
-        aim: Aim { features: &[Cluster, Sites, Transactions], strikes: &[Reset], tune: with_distant_coordinators },
-        checkers: &[ExactlyOnce],
-    },
-    Bug {
-        name: "lose-abort-entries",
-        inject: |faults| faults.broker.log.lose_abort_entries = true,
-        aim: Aim { features: &[Transactions], strikes: &[Kill], tune: transacting },
-        checkers: &[AbortedReads, WholeTransactions],
-    },
-    Bug {
-        name: "evict-open-transactions",
-        inject: |faults| faults.broker.log.evict_open_transactions = true,
-        aim: Aim { features: &[Transactions, TinySegments], strikes: &[Reset], tune: transacting },
-        checkers: &[AbortedReads, WholeTransactions],
-    },
-    Bug {
-        name: "keep-transaction-closed",
-        inject: |faults| faults.broker.log.keep_transaction_closed = true,
-        aim: Aim {
+        [InSync, EnoughCopies, OneValue];
+    "drop-damaged-batches": broker.log.drop_damaged_batches,
+        Aim { features: &[Cluster, BitRot, TinySegments], strikes: &[Rot], tune: every_second },
+        [InSync, Offsets];
+    "scrub-only-leaders": broker.scrub_only_leaders,
+        Aim { features: &[Cluster, BitRot, TinySegments], strikes: &[Rot], tune: every_second },
+        [Repaired];
+    "trust-first-segment": broker.trust_first_segment,
+        Aim { features: &[Cluster, BitRot, TinySegments], strikes: &[RemoveOldest], tune: every_second },
+        [Repaired, crate::check::Checker::Retention];
+    "no-markers-after-load": broker.no_markers_after_load,
+        Aim { features: &[Transactions, SlowFlushes], strikes: &[Kill], tune: with_slow_markers },
+        [TransactionsEnd, Progress];
+    "send-markers-early": broker.send_markers_early,
+        Aim { features: &[Transactions, SeveralDirectories], strikes: &[StallDisk, Power], tune: on_two_disks },
+        [WholeTransactions, CommittedView, ExactlyOnce];
+    "keep-producer-epoch": broker.keep_producer_epoch,
+        Aim { features: &[Transactions], strikes: &[Reset], tune: in_version::<2> },
+        [AbortedReads, WholeTransactions, CommittedView];
+    "skip-verification": broker.skip_verification,
+        Aim { features: &[Transactions], strikes: &[Reset], tune: in_version::<1> },
+        [AbortedReads, CommittedView, TransactionsEnd];
+    "ignore-require-stable": broker.ignore_require_stable,
+        Aim { features: &[Cluster, Sites, Transactions], strikes: &[Reset], tune: with_distant_coordinators },
+        [ExactlyOnce];
+    "lose-abort-entries": broker.log.lose_abort_entries,
+        Aim { features: &[Transactions], strikes: &[Kill], tune: transacting },
+        [AbortedReads, WholeTransactions];
+    "evict-open-transactions": broker.log.evict_open_transactions,
+        Aim { features: &[Transactions, TinySegments], strikes: &[Reset], tune: transacting },
+        [AbortedReads, WholeTransactions];
+    "keep-transaction-closed": broker.log.keep_transaction_closed,
+        Aim {
             features: &[Cluster, Transactions, FollowerReads],
             strikes: &[Isolate],
             tune: with_lone_coordinators,
         },
-        checkers: &[AbortedReads, WholeTransactions, TransactionsEnd],
-    },
-    Bug {
-        name: "let-aborted-supersede",
-        inject: |faults| faults.broker.log.let_aborted_supersede = true,
-        aim: Aim { features: &[Transactions, TinySegments], strikes: &[Reset], tune: compacting_transactions },
-        checkers: &[NewestValue],
-    },
-    Bug {
-        name: "remove-markers-early",
-        inject: |faults| faults.broker.log.remove_markers_early = true,
-        aim: Aim { features: &[Cluster, Transactions, TinySegments], strikes: &[Absence], tune: missing_markers },
-        checkers: &[CommittedView, AbortedReads, WholeTransactions, NewestValue],
-    },
-    Bug {
-        name: "evict-before-commit",
-        inject: |faults| faults.broker.evict_before_commit = true,
-        aim: Aim { features: &[Tiering, TinySegments], strikes: &[Kill], tune: evicting_before_slow_commits },
-        checkers: &[TierWhole, InSync],
-    },
-    Bug {
-        name: "sweep-referenced",
-        inject: |faults| faults.broker.sweep_referenced = true,
-        aim: Aim { features: &[Tiering, TinySegments], strikes: &[Reset], tune: tiering_eagerly },
-        checkers: &[TierWhole],
-    },
-    Bug {
-        name: "lead-beside-tier",
-        inject: |faults| faults.broker.lead_beside_tier = true,
-        aim: Aim { features: &[Cluster, Tiering, CarelessOperator], strikes: &[Reset], tune: electing_a_stale_leader },
-        checkers: &[TierEqual],
-    },
-    Bug {
-        name: "forget-purged-tier",
-        inject: |faults| faults.broker.forget_purged_tier = true,
-        aim: Aim { features: &[Tiering, TopicDeletion], strikes: &[Reset], tune: tiering_eagerly },
-        checkers: &[TierEnds],
-    },
-    Bug {
-        name: "await-store-in-fetch",
-        inject: |faults| faults.broker.await_store_in_fetch = true,
-        aim: Aim {
+        [AbortedReads, WholeTransactions, TransactionsEnd];
+    "let-aborted-supersede": broker.log.let_aborted_supersede,
+        Aim { features: &[Transactions, TinySegments], strikes: &[Reset], tune: compacting_transactions },
+        [NewestValue];
+    "remove-markers-early": broker.log.remove_markers_early,
+        Aim { features: &[Cluster, Transactions, TinySegments], strikes: &[Absence], tune: missing_markers },
+        [CommittedView, AbortedReads, WholeTransactions, NewestValue];
+    "evict-before-commit": broker.evict_before_commit,
+        Aim { features: &[Tiering, TinySegments], strikes: &[Kill], tune: evicting_before_slow_commits },
+        [TierWhole, InSync];
+    "sweep-referenced": broker.sweep_referenced,
+        Aim { features: &[Tiering, TinySegments], strikes: &[Reset], tune: tiering_eagerly },
+        [TierWhole];
+    "lead-beside-tier": broker.lead_beside_tier,
+        Aim { features: &[Cluster, Tiering, CarelessOperator], strikes: &[Reset], tune: electing_a_stale_leader },
+        [TierEqual];
+    "forget-purged-tier": broker.forget_purged_tier,
+        Aim { features: &[Tiering, TopicDeletion], strikes: &[Reset], tune: tiering_eagerly },
+        [TierEnds];
+    "await-store-in-fetch": broker.await_store_in_fetch,
+        Aim {
             features: &[Cluster, LoneFault, Tiering, TinySegments],
             strikes: &[Store(StoreFault::Frozen)],
             tune: with_cold_uploads,
         },
-        checkers: &[Availability],
-    },
-    Bug {
-        name: "upload-without-aborts",
-        inject: |faults| faults.broker.upload_without_aborts = true,
-        aim: Aim { features: &[Tiering, Transactions, TinySegments], strikes: &[Reset], tune: tiering_transactions },
-        checkers: &[AbortedReads, WholeTransactions],
-    },
-    Bug {
-        name: "import-anywhere",
-        inject: |faults| faults.broker.import_anywhere = true,
-        aim: Aim { features: &[Import], strikes: &[Reset], tune: with_two_copiers },
-        checkers: &[SameOffsets],
-    },
-    Bug {
-        name: "check-import-in-handler",
-        inject: |faults| faults.broker.check_import_in_handler = true,
-        aim: Aim { features: &[Import], strikes: &[Stall], tune: promoting_between_stalls },
-        checkers: &[OneWriter],
-    },
-    Bug {
-        name: "keep-producer-ids",
-        inject: |faults| (faults.import.copier.keep_producer_ids, faults.broker.accept_own_producer_ids) = (true, true),
-        aim: Aim { features: &[Import], strikes: &[Reset], tune: importing },
-        checkers: &[Sequence, NoFatalError, SameOffsets, OneValue],
-    },
-    Bug {
-        name: "drop-markers",
-        inject: |faults| faults.import.copier.drop_markers = true,
-        aim: Aim { features: &[Import], strikes: &[Reset], tune: importing },
-        checkers: &[AbortedReads, TransactionsEnd],
-    },
-    Bug {
-        name: "ignore-delete-retention",
-        inject: |faults| faults.import.copier.ignore_delete_retention = true,
-        aim: Aim { features: &[Import], strikes: &[Reset], tune: with_a_late_copier },
-        checkers: &[DeletedKeys, AbortedReads, TransactionsEnd],
-    },
-    Bug {
-        name: "trust-source",
-        inject: |faults| faults.import.copier.trust_source = true,
-        aim: Aim { features: &[Import], strikes: &[Reset], tune: with_a_lost_tail },
-        checkers: &[SameOffsets, AbortedReads],
-    },
-    Bug {
-        name: "promote-at-log-end",
-        inject: |faults| faults.import.promote_at_log_end = true,
-        aim: Aim { features: &[Cluster, Import], strikes: &[Reset], tune: promoting_before_slow_flushes },
-        checkers: &[SameOffsets],
-    },
-    Bug {
-        name: "commit-before-records",
-        inject: |faults| faults.import.commit_before_records = true,
-        aim: Aim { features: &[Import, Groups], strikes: &[Reset], tune: moving_a_group },
-        checkers: &[MovedGroups],
-    },
-];
+        [Availability];
+    "upload-without-aborts": broker.upload_without_aborts,
+        Aim { features: &[Tiering, Transactions, TinySegments], strikes: &[Reset], tune: tiering_transactions },
+        [AbortedReads, WholeTransactions];
+    "import-anywhere": broker.import_anywhere,
+        Aim { features: &[Import], strikes: &[Reset], tune: with_two_copiers },
+        [SameOffsets];
+    "check-import-in-handler": broker.check_import_in_handler,
+        Aim { features: &[Import], strikes: &[Stall], tune: promoting_between_stalls },
+        [OneWriter];
+    "keep-producer-ids": import.copier.keep_producer_ids & broker.accept_own_producer_ids,
+        Aim { features: &[Import], strikes: &[Reset], tune: importing },
+        [Sequence, NoFatalError, SameOffsets, OneValue];
+    "drop-markers": import.copier.drop_markers,
+        Aim { features: &[Import], strikes: &[Reset], tune: importing },
+        [AbortedReads, TransactionsEnd];
+    "ignore-delete-retention": import.copier.ignore_delete_retention,
+        Aim { features: &[Import], strikes: &[Reset], tune: with_a_late_copier },
+        [DeletedKeys, AbortedReads, TransactionsEnd];
+    "trust-source": import.copier.trust_source,
+        Aim { features: &[Import], strikes: &[Reset], tune: with_a_lost_tail },
+        [SameOffsets, AbortedReads];
+    "promote-at-log-end": import.promote_at_log_end,
+        Aim { features: &[Cluster, Import], strikes: &[Reset], tune: promoting_before_slow_flushes },
+        [SameOffsets];
+    "commit-before-records": import.commit_before_records,
+        Aim { features: &[Import, Groups], strikes: &[Reset], tune: moving_a_group },
+        [MovedGroups];
+}
