@@ -37,6 +37,7 @@ pub(crate) fn java(heap: &str) -> Command {
     let (jars, mut java) = (installed("kafka-tools"), program("java"));
     // A tool runs for about a second: the simple compiler and garbage collector start fastest.
     java.args([heap, "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]);
+    java.arg(format!("-XX:SharedArchiveFile={}", jars.join("classes.jsa").display())).arg("-Xlog:cds*=off");
     java.arg(format!("-Dlog4j2.configurationFile={}", jars.join("log4j2.properties").display()));
     java.arg("-cp").arg(jars.join("*"));
     java

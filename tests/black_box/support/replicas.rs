@@ -49,7 +49,8 @@ impl Batches {
                 match file.read_exact(&mut batch) {
                     Ok(()) if batch[8..12] != [0; 4] => {
                         let length = u32::from_be_bytes([batch[8], batch[9], batch[10], batch[11]]);
-                        batch.resize(HEAD_BYTES + length as usize, 0);
+                        // Unlike `resize`, this is quick without optimisation.
+                        batch = [batch, vec![0; length as usize]].concat();
                         file.read_exact(&mut batch[HEAD_BYTES..]).expect("a whole batch");
                         return Some(batch);
                     }

@@ -3,6 +3,7 @@
 //! Invariants: if the pom has changed since the jars were downloaded, the folder is emptied and filled again.
 
 use std::fs;
+use std::net::{Ipv4Addr, TcpListener};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -35,8 +36,25 @@ pub fn jars() -> PathBuf {
 pub fn install() -> Result<()> {
     super::once(&jars(), &workspace::read(POM)?, || {
         fetch_jars(&workspace::root().join(POM), &jars())?;
-        Ok(fs::write(jars().join("log4j2.properties"), LOGGING)?)
+        fs::write(jars().join("log4j2.properties"), LOGGING)?;
+        archive_classes()
     })
+}
+
+/// Lets the JVM store the classes that an admin tool loads, which halves the CPU time of each tool that the tests start.
+/// A JVM that finds no usable archive loads the classes as usual, so the outcome is not checked.
+fn archive_classes() -> Result<()> {
+    let (silent, settings) = (TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?, jars().join("impatient.properties"));
+    fs::write(&settings, "request.timeout.ms=100\ndefault.api.timeout.ms=100\n")?;
+    let archive = format!("-XX:ArchiveClassesAtExit={}", jars().join("classes.jsa").display());
+    let mut tool = java(&["-Xmx256m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", &archive], "")?;
+    tool.args([
+        "org.apache.kafka.tools.TopicCommand",
+        "--list",
+        "--bootstrap-server",
+        &silent.local_addr()?.to_string(),
+    ]);
+    Ok(tool.arg("--command-config").arg(settings).output().map(drop)?)
 }
 
 /// Downloads the jars that a pom lists, and their dependencies, into a folder.
