@@ -23,12 +23,9 @@ use config::{CONFIG_VARIABLE, Config, ConfigErrors, Given, Origin, Setting, Sour
 
 use check::Check;
 
-/// What the command line asks for.
 #[derive(Debug)]
 pub enum Action {
-    /// Run a broker.
     Run(Box<Config>),
-    /// Print this text and exit.
     Print(String),
     /// Run one of the operator's subcommands.
     Operate(Tool),
@@ -65,7 +62,6 @@ pub enum Operation {
     RecoverMetadata(recover_metadata::Args),
 }
 
-/// Why the command line is refused.
 #[derive(Debug, thiserror::Error)]
 pub enum CliError {
     /// Unknown or missing arguments; also `--help` and `--version`, which clap prints.
@@ -81,7 +77,6 @@ pub enum CliError {
     NotText(String),
     #[error("flag --{0}: it is given twice, before and after the subcommand")]
     Twice(String),
-    /// The settings are not accepted.
     #[error(transparent)]
     Settings(#[from] ConfigErrors),
 }

@@ -51,7 +51,6 @@ pub struct World {
 pub struct Setup {
     pub config: Arc<Config>,
     pub metrics: Arc<Metrics>,
-    /// Raised when the broker must stop.
     pub stop: StopFlag,
     pub shards: usize,
     pub admin: Arc<Link>,
@@ -76,7 +75,6 @@ impl Setup {
 /// supervisors kill a process.
 const STOP_TIME_MAX: Duration = Duration::from_millis(9_500);
 
-/// Runs a broker until it is told to stop.
 #[expect(clippy::disallowed_methods, reason = "the simulator has no main thread")]
 pub fn run(mut config: Config) -> ExitCode {
     tracing::info!("chronik-server {} starts", program::version::text());

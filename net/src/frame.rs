@@ -19,7 +19,6 @@ pub const READ_BYTES_MAX: usize = 64 << 10;
 /// A large buffer has the beginning of a frame, and room for a read.
 const LARGE_BUFFER_BYTES: usize = 2 * READ_BYTES_MAX;
 
-/// Why a frame could not be read.
 #[derive(Debug, thiserror::Error)]
 pub enum FrameError {
     /// The socket failed, or the peer closed it within a frame.
@@ -27,7 +26,6 @@ pub enum FrameError {
     Io(#[from] io::Error),
     #[error("a frame of {0} bytes")]
     Negative(i32),
-    /// The length is more than is allowed.
     #[error("a frame of {bytes} bytes, at most {max} are allowed")]
     TooLarge {
         /// The length that the peer announced.
@@ -36,7 +34,6 @@ pub enum FrameError {
     },
 }
 
-/// Splits a stream into frames.
 pub struct FrameReader {
     stream: ReadHalf,
     buffer: BytesMut,

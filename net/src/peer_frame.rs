@@ -13,7 +13,6 @@ use bytes::{Buf, Bytes, BytesMut};
 
 use crate::stream::{ReadHalf, WriteHalf};
 
-/// Size of the header that precedes each body.
 pub const HEADER_BYTES: usize = 8;
 /// Initial and maximum size of a read. A read exceeds the maximum only for a body that is known to be larger.
 const READ_BYTES: usize = 16 << 10;
@@ -21,20 +20,17 @@ const READ_BYTES_MAX: usize = 128 << 10;
 /// How far a read goes beyond a large frame.
 const BEYOND_BYTES: usize = 1 << 10;
 
-/// Why a frame could not be read.
 #[derive(Debug, thiserror::Error)]
 pub enum PeerFrameError {
     /// The socket failed, or the peer closed it within a frame.
     #[error(transparent)]
     Io(#[from] io::Error),
-    /// The length is more than is allowed.
     #[error("a frame of {bytes} bytes, at most {max} are allowed")]
     TooLarge {
         /// The length that the peer announced.
         bytes: usize,
         max: usize,
     },
-    /// The body was damaged on its way.
     #[error("a frame whose checksum does not fit its {0} bytes")]
     Corrupt(usize),
 }
@@ -98,7 +94,6 @@ pub async fn read_exactly(stream: &mut ReadHalf, bytes_max: usize) -> Result<Opt
     Ok(Some(body.freeze()))
 }
 
-/// An empty buffer with room for exactly `bytes` bytes.
 fn exactly(bytes: usize) -> BytesMut {
     let mut buffer = BytesMut::with_capacity(bytes);
     drop(buffer.split_off(bytes));
@@ -116,7 +111,6 @@ async fn fill(stream: &mut ReadHalf, buffer: &mut BytesMut) -> io::Result<bool> 
     Ok(true)
 }
 
-/// Splits a stream into frames.
 pub struct PeerFrameReader {
     stream: ReadHalf,
     buffer: BytesMut,

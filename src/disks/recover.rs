@@ -18,7 +18,6 @@ use uuid::Uuid;
 
 use super::{Directories, identify};
 
-/// What a data directory holds.
 pub(crate) struct Recovered {
     pub(crate) data_dir: DataDir,
     facts: FsFacts,

@@ -256,7 +256,6 @@ fn serve(
     }
 }
 
-/// Exits the process if the metadata node fails.
 async fn exit_on_failure(node: Rc<Node>, rt: Rt) {
     let failure = node.failed().await;
     if matches!(failure, NodeFailure::Removed(_)) {

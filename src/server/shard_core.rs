@@ -29,7 +29,6 @@ struct Begun {
     clients: Clients,
 }
 
-/// Runs a shard until it is told to stop.
 pub async fn run(world: World, setup: Setup, id: ShardId, ends: MeshEnds) {
     let rt = world.rt.clone();
     rt.spawn(end_with_a_failed_flush(world.clone()));

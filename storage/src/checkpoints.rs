@@ -26,7 +26,6 @@ use crate::data_dir::generations::{self, FileNumber};
 use crate::data_dir::supplement;
 use crate::disk::{Disk, DiskError};
 
-/// Maximum number of partitions in a checkpoint file.
 pub const PARTITIONS_MAX: usize = 1 << 20;
 /// Added to the number of a shard's file to name its supplement.
 const SUPPLEMENT_NUMBER: u32 = 1_000_000;
@@ -147,7 +146,6 @@ impl Checkpoints {
             state.is_main_due = true;
         }
     }
-    /// Forgets every partition for which `is_here` returns false.
     pub fn retain(&self, is_here: impl Fn(PartitionId) -> bool) {
         let state = &mut *self.state.borrow_mut();
         let count = state.checkpoints.len();

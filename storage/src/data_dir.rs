@@ -38,7 +38,6 @@ use identity::{Identity, Mismatch};
 
 const META: &str = "meta.properties";
 
-/// Why a data directory can't be used.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DataDirError {
     /// The disk failed, or the lock is taken.
@@ -49,22 +48,14 @@ pub enum DataDirError {
     Relative(PathBuf),
     #[error("data directory {inner} lies inside data directory {outer}: give each its own place",
         inner = inner.display(), outer = outer.display())]
-    Nested {
-        inner: PathBuf,
-        /// The data directory that contains `inner`.
-        outer: PathBuf,
-    },
+    Nested { inner: PathBuf, outer: PathBuf },
     /// There are partitions, but no `meta.properties` that says which broker they belong to.
     #[error("{path} holds partitions but no meta.properties: it is damaged, or not a data directory",
         path = .0.display())]
     Unnamed(PathBuf),
     /// The directory belongs to another broker or cluster, or has a format that we cannot read.
     #[error("{path}: {mismatch}", path = path.display())]
-    Mismatch {
-        /// Path of `meta.properties`.
-        path: PathBuf,
-        mismatch: Mismatch,
-    },
+    Mismatch { path: PathBuf, mismatch: Mismatch },
     /// The topic's name cannot be part of a directory's name.
     #[error("topic {0:?} has a name that no topic may have")]
     TopicName(String),
@@ -164,7 +155,6 @@ impl DataDir {
     pub fn disk(&self) -> &Disk {
         &self.disk
     }
-    /// Where the partitions' directories are.
     pub(crate) fn partitions_path(&self) -> PathBuf {
         self.path.join("partitions")
     }

@@ -226,7 +226,6 @@ impl Disk {
             Disk::Sim(sim) => sim.space(absolute(path)).await,
         }
     }
-    /// What the file system under the directory `path` guarantees.
     pub async fn fs_facts(&self, path: &Path) -> Result<FsFacts, DiskError> {
         match self {
             Disk::Ring => facts::gather(absolute(path)).await.map(|found| found.facts),

@@ -227,7 +227,6 @@ impl EpochJournal {
     pub fn forget(&self, id: PartitionId) {
         self.state.borrow_mut().needed.remove(&id);
     }
-    /// Forgets every partition for which `is_here` returns false.
     pub fn retain(&self, is_here: impl Fn(PartitionId) -> bool) {
         self.state.borrow_mut().needed.retain(|id, _| is_here(*id));
     }

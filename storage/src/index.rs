@@ -28,7 +28,6 @@ pub use times::{TimeEntry, TimeIndex};
 /// Maximum number of entries in an index: as many offset entries as fit Kafka's default `segment.index.bytes` (10 MiB).
 pub(crate) const ENTRIES_MAX: usize = (10 << 20) / 8;
 
-/// Why an index file is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum IndexError {
     /// The file ends within an entry.

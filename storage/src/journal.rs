@@ -55,14 +55,12 @@ impl Lease {
     }
 }
 
-/// The journal of one shard.
 pub struct Journal {
     halves: [Half; 2],
     /// Index of the file that is being written.
     current: usize,
     secret: u64,
     next_number: u64,
-    /// Size of each file.
     file_bytes: u64,
     /// Size of the last entry, with its padding.
     entry_bytes: usize,

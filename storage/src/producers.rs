@@ -192,7 +192,6 @@ impl Known {
     }
 }
 
-/// The producers of one log.
 #[derive(Debug)]
 pub struct ProducerTable {
     known: Rc<RefCell<Known>>,
@@ -231,7 +230,6 @@ impl PartialEq for ProducerTable {
 
 impl Eq for ProducerTable {}
 
-/// What to do with a producer's batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ProducerVerdict {
     /// The batch has no producer id: append it.
@@ -241,7 +239,6 @@ pub enum ProducerVerdict {
     /// The table cannot tell which sequence number comes next: the producer is new, was forgotten, or its last batches
     /// were removed. Append the batch, unless it may have overtaken an earlier one that will be sent again.
     First,
-    /// The log has the batch already.
     Duplicate {
         /// Offset of the stored batch's first record.
         base_offset: i64,
@@ -252,10 +249,8 @@ pub enum ProducerVerdict {
     },
 }
 
-/// Why a producer's batch must not be appended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SequenceError {
-    /// The sequence number is not the next one.
     #[error("producer {producer_id:?} sent sequence {found}, {expected} comes next")]
     OutOfOrderSequence { producer_id: ProducerId, found: i32, expected: i32 },
     /// A newer epoch of this producer has written already.

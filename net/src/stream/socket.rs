@@ -24,7 +24,6 @@ const SLICES_MAX: usize = libc::UIO_MAXIOV as usize;
 /// kernel would keep retransmitting to a dead or unreachable machine for 15 minutes, and a side that only reads would
 /// never notice. When a leader and a follower lose contact, producers wait slightly longer than this.
 pub(super) const SILENCE_MAX: Duration = Duration::from_millis(2_500);
-/// Interval between TCP keepalive probes on an idle connection.
 pub(super) const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
 pub struct RingListener {

@@ -69,7 +69,6 @@ pub(super) enum IoUring {
     Refused(String),
     /// The executors need more locked memory than the limit allows.
     LacksLockedMemory,
-    /// The executors did not start for another reason.
     Failed(String),
 }
 
@@ -90,7 +89,6 @@ pub(super) struct Directory {
     pub(super) disk_test: Option<DiskTest>,
 }
 
-/// Why a broker cannot use a directory.
 pub(super) enum Obstacle {
     NotADirectory,
     ReadOnly,

@@ -20,7 +20,6 @@ use metadata::image::{HistoryRelation, Image};
 use runtime::Rt;
 use storage::disk::Disk;
 
-/// Pause before the next attempt to store a snapshot.
 const RETRY: Duration = Duration::from_secs(30);
 /// How often to check whether a call to the archive has finished.
 const POLL: Duration = Duration::from_millis(20);

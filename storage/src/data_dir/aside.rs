@@ -23,7 +23,6 @@ use crate::log::{detached, reuse};
 
 const NAME_BYTES_MAX: usize = 255;
 
-/// Why records are set aside.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Cause {
     #[error("the metadata lacks its partition, and knows of no deletion")]
@@ -64,7 +63,6 @@ pub enum Disposal {
     SetAside(Cause),
 }
 
-/// A directory that is set aside.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Aside {
     pub name: String,

@@ -13,7 +13,6 @@ use uuid::Uuid;
 /// Version of the layout of everything in a data directory. A broker reads its own version and older ones.
 pub(crate) const FORMAT_VERSION: u32 = 1;
 
-/// The broker that a data directory belongs to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identity {
     /// The cluster; none until the broker has joined one.
@@ -23,7 +22,6 @@ pub struct Identity {
     pub directory_id: Uuid,
 }
 
-/// Why this broker cannot use a directory.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Mismatch {
     #[error("it belongs to cluster {found}, this broker is of cluster {wanted}")]

@@ -13,7 +13,6 @@ use super::aside::parse_name;
 use super::home::{read_topic_id, write_topic_id};
 use super::{DataDir, DataDirError};
 
-/// Maximum number of `partition.metadata` files that are read concurrently.
 const READS_AT_ONCE: usize = 64;
 /// Longest name of a topic, in characters (Kafka's limit).
 const TOPIC_CHARS_MAX: usize = 249;

@@ -182,7 +182,6 @@ pub(super) async fn replace_small(path: PathBuf, contents: Vec<u8>) -> Result<()
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Space {
-    /// Size of the whole file system.
     pub total_bytes: u64,
     /// Space that this process may still use.
     pub free_bytes: u64,
@@ -243,7 +242,6 @@ fn device_of(metadata: &fs::Metadata) -> Device {
     (libc::major(metadata.dev()), libc::minor(metadata.dev()))
 }
 
-/// Makes a new directory and its name durable.
 fn sync_new_dir(directory: &Path) -> io::Result<()> {
     if FsyncCovers::of(&fs::File::open(reach(directory))?)? == FsyncCovers::Itself {
         sync(directory)?;

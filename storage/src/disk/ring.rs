@@ -32,7 +32,6 @@ use std::task::{Poll, Waker};
 const NO_DIRECT_IO: &str =
     "its file system does not support direct I/O (O_DIRECT): put the data directory on another one, best ext4 or XFS";
 
-/// An open file on the real disk.
 pub struct RingFile {
     file: DirectFile,
     path: PathBuf,

@@ -30,7 +30,6 @@ pub struct AbortEntry {
     pub stable_offset: i64,
 }
 
-/// Why a `.txnindex` cannot be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AbortIndexError {
     #[error("its length does not fit its count of entries")]

@@ -28,7 +28,6 @@ pub const ENTRY_ROOM_BYTES: usize = ENTRY_BYTES_MAX - HEADER_BYTES;
 /// Entries above this size are padded to a multiple of it.
 const GRAIN_BYTES: usize = 64 << 10;
 
-/// An entry that is being filled.
 pub struct Entry {
     number: u64,
     lease: Lease,

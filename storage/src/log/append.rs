@@ -13,7 +13,6 @@ use super::Log;
 use super::segment::Begun;
 use crate::producers::SnapshotError;
 
-/// The offsets that a batch was given.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Appended {
     pub base_offset: i64,
@@ -36,7 +35,6 @@ pub enum FollowError {
     /// A reason that also applies to a leader's append.
     #[error(transparent)]
     Append(#[from] AppendError),
-    /// The batch does not begin at the log's end.
     #[error("a batch at offset {found}, {expected} comes next")]
     NotContiguous { expected: i64, found: i64 },
     /// The batch's leader epoch is older than the newest one in the log.

@@ -131,7 +131,6 @@ impl ReadCache {
     pub fn grown_bytes(&self) -> usize {
         self.state.borrow().growth.bytes()
     }
-    /// Bytes that the cache holds now.
     pub fn bytes(&self) -> usize {
         let state = self.state.borrow();
         state.bytes + state.index_bytes()

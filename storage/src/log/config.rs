@@ -9,7 +9,6 @@ use model::injected::LogFaults;
 
 use model::log::CompactionConfig;
 
-/// The limits of one log.
 #[derive(Clone, Debug, PartialEq)]
 pub struct LogConfig {
     /// A segment that would grow beyond this is rolled (`segment.bytes`).

@@ -9,7 +9,6 @@ use std::collections::BTreeMap;
 use super::Log;
 use crate::destroy::DeleteReason;
 
-/// How much was deleted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Deleted {
     /// Number of offsets that are no longer served.

@@ -38,7 +38,6 @@ pub(crate) struct FlushWritten {
     written: Result<Cell<Option<File>>, DiskError>,
 }
 
-/// The result of a log's write and flush.
 pub struct LogOutcome {
     file: Rc<SegmentFile>,
     end_offset: i64,

@@ -149,7 +149,6 @@ impl MaintenanceDone {
 }
 
 impl Log {
-    /// Whether a step is in flight.
     pub fn is_in_maintenance(&self) -> bool {
         self.maintenance_in_flight
     }

@@ -102,7 +102,6 @@ pub struct RecoveryReport {
     pub torn: Option<String>,
 }
 
-/// Why a log can't be opened.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum OpenError {
     #[error(transparent)]

@@ -22,7 +22,6 @@ use crate::disk::DiskError;
 /// Maximum number of recent reads whose end positions are remembered, so that sequential readers need no search.
 const CURSORS_MAX: usize = 8;
 
-/// Why nothing could be read.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReadError {
     /// The offset is below the log start or above the log end.
@@ -34,7 +33,6 @@ pub enum ReadError {
     /// The bytes on disk are not those that were written.
     #[error("{path} is corrupt at byte {position}: {reason}", path = path.display())]
     Corrupt { path: PathBuf, position: u64, reason: String },
-    /// The disk failed to read.
     #[error(transparent)]
     Disk(#[from] DiskError),
 }

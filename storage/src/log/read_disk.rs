@@ -38,7 +38,6 @@ pub(super) enum Start {
     IndexFile,
 }
 
-/// A read of one segment.
 pub(super) struct DiskRead {
     pub(super) cache: ReadCache,
     /// The segment file. Below `source.end` it has flushed batches and nothing else.

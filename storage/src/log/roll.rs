@@ -82,7 +82,6 @@ impl Log {
         }
     }
 
-    /// Can the log be rolled without an append?
     pub(super) fn may_roll_by_time(&self) -> bool {
         let is_durable = self.offsets().flushed_end_offset == self.log_end_offset;
         self.active().bytes > 0 && is_durable && self.segments.truncating_to().is_none()

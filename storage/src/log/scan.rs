@@ -30,13 +30,11 @@ pub(super) enum Stop {
     Bad(String),
 }
 
-/// What the scan finds next in a segment.
 pub(super) enum Scanned {
     Batch(BatchHeader),
     Stop(Stop),
 }
 
-/// A scan of a segment file.
 pub(super) struct Scanner {
     file: File,
     file_bytes: u64,

@@ -184,7 +184,6 @@ impl Segments {
         assert!(self.truncating_to().is_none() && self.running_claim().is_none(), "a truncation during another change");
         self.change = Change::Truncation { to_offset };
     }
-    /// The target offset of the truncation under way.
     pub(super) fn truncating_to(&self) -> Option<i64> {
         match self.change {
             Change::Truncation { to_offset } => Some(to_offset),

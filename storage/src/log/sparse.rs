@@ -23,7 +23,6 @@ pub(super) struct IndexEntry {
     pub(super) position: u64,
 }
 
-/// The index of one segment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct SparseIndex {
     places: Vec<IndexEntry>,
@@ -88,7 +87,6 @@ impl SparseIndex {
         self.places.shrink_to(entries_max);
         self.times.shrink_to(entries_max);
     }
-    /// Memory that the index takes.
     pub(super) fn bytes(&self) -> usize {
         self.places.capacity() * size_of::<IndexEntry>() + self.times.capacity() * size_of::<(i64, i64)>()
     }

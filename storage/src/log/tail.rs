@@ -80,7 +80,6 @@ impl Chunk {
             sparse_index: SmallVec::new(),
         }
     }
-    /// Position in the file after the last byte.
     pub(super) fn end_position(&self) -> u64 {
         self.start + self.used as u64
     }
@@ -158,7 +157,6 @@ enum Found {
     Changed(Vec<u8>),
 }
 
-/// The chunks of one log.
 pub(super) struct Tail {
     chunks: VecDeque<Chunk>,
     /// Memory that the chunks take, in bytes.

@@ -19,7 +19,6 @@ use super::read_disk::{DiskRead, Start};
 use super::segment::Segment;
 use super::sparse::SparseIndex;
 
-/// A record that a search by time has found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FoundOffset {
     pub offset: i64,

@@ -35,7 +35,6 @@ use crate::disk::{BLOCK_BYTES, Disk, DiskError};
 use crate::index::AbortIndex;
 use crate::producers::ProducerTable;
 
-/// Why a log can't be truncated now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TruncateError {
     /// Some batches are not flushed, or a flush, a step of maintenance, a compaction or a truncation is in flight: the

@@ -33,11 +33,9 @@ pub fn limit_memory(bytes_max: usize) {
     BUDGET.with(|budget| budget.bytes_max.set(bytes_max.min(BYTES_MAX)));
 }
 
-/// Memory use of a shard's idempotent producers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Usage {
     pub bytes: usize,
-    /// The memory limit for the shard's producers.
     pub bytes_max: usize,
     /// Number of producers that were forgotten early, for lack of memory, since the process began.
     pub forgotten: u64,

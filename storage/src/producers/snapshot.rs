@@ -45,10 +45,8 @@ const NO_OFFSET: i64 = -1;
 /// Last sequence, last offset and offset delta of a producer without a batch.
 const NO_BATCH: [u8; 16] = [255, 255, 255, 255, 255, 255, 255, 255, 255, 255, 255, 255, 0, 0, 0, 0];
 
-/// Why a snapshot cannot be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SnapshotError {
-    /// The snapshot is too short or too long.
     #[error("its length is wrong")]
     Length,
     #[error("CRC-32C is {found:#010x}, it says {expected:#010x}")]

@@ -6,7 +6,6 @@ use crate::support::{fresh_name, shared};
 
 const CONFIGS: &str = "kafka.admin.ConfigCommand";
 
-/// Runs a tool that must fail.
 fn refusal(class: &str, bootstrap: &str, arguments: &str) -> Output {
     let output = run(&mut kafka_tool(class, &format!("--bootstrap-server {bootstrap} {arguments}")), b"", 3 * LIMIT);
     assert!(!output.status.success(), "{}", output.stdout);

@@ -66,7 +66,6 @@ fn a_large_topic_shrinks_under_load_and_keeps_its_newest_values() {
     println!("{}", json!({ "bench": "compaction", "gigabytes": gigabytes, "result": result }));
 }
 
-/// Limits the speed of compaction from now on.
 fn set_pace(broker: &Broker, bytes_per_second: &str) {
     let limit = AlterConfig::new(ResourceSpecifier::Broker(1));
     let limit = limit.set("log.cleaner.io.max.bytes.per.second", bytes_per_second);

@@ -29,7 +29,6 @@ pub(super) struct Topic {
     time_steps: i64,
 }
 
-/// A record that a consumer has read.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Read {
     pub(super) offset: i64,

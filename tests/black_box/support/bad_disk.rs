@@ -21,13 +21,11 @@ const PROGRAM: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/black_box/supp
 /// What the disk does. The values are the letters that the serving program (`bad_disk.c`) understands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Behaviour {
-    /// All operations succeed.
     Works = b'w' as isize,
     /// No operation completes.
     Stalls = b's' as isize,
     /// Every read fails; writes and flushes succeed.
     IsUnreadable = b'r' as isize,
-    /// Every operation fails.
     Fails = b'f' as isize,
     /// Every flush takes 50 ms longer.
     IsSlow = b'l' as isize,
@@ -40,7 +38,6 @@ pub(crate) struct BadDisk {
 }
 
 impl BadDisk {
-    /// Makes and mounts a disk of this size.
     pub(crate) fn mounted(bytes: u64) -> Self {
         let folder = temporary_folder("bad-disk-");
         let at = |name: &str| folder.path().join(name);
@@ -63,7 +60,6 @@ impl BadDisk {
         self.image.as_ref().expect("it is mounted").path()
     }
 
-    /// Changes what the disk does from now on.
     pub(crate) fn set(&self, behaviour: Behaviour) {
         use std::os::unix::fs::FileExt;
         // Written in place, because the program has the file open.

@@ -37,7 +37,6 @@ impl Broker {
         broker
     }
 
-    /// A broker that is not started yet.
     pub(crate) fn new(options: Options) -> Self {
         let home = temporary_folder("broker-");
         let log = home.path().join("broker.log");

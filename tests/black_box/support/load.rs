@@ -35,7 +35,6 @@ pub(crate) struct Record {
 }
 
 impl Record {
-    /// A record with just a value.
     pub(crate) fn of(value: impl Into<Vec<u8>>) -> Self {
         Self { value: Some(value.into()), ..Self::default() }
     }

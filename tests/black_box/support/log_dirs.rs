@@ -11,7 +11,6 @@ use super::cluster::LIMIT;
 use super::eventually;
 use super::wire::Wire;
 
-/// A topic and a partition.
 pub(crate) type Replica = (String, i32);
 
 #[derive(Debug, PartialEq, Eq)]

@@ -45,7 +45,6 @@ pub(crate) struct Group {
 pub(crate) struct Member(Worker);
 
 struct Ledger {
-    /// The member that owns each partition.
     owners: Mutex<Vec<Option<usize>>>,
     progress: Progress,
     /// How many commits have no response yet.

@@ -68,7 +68,6 @@ fn unix_ms() -> i64 {
     i64::try_from(now.as_millis()).expect("a time that fits")
 }
 
-/// Receives librdkafka's delivery reports.
 struct Context(Arc<Ledger>);
 
 impl ClientContext for Context {}
@@ -185,7 +184,6 @@ impl Pump {
         Self { bootstrap, topic, ledger, worker, limit, audited: ends.to_vec() }
     }
 
-    /// Changes the pause between two records of a partition.
     pub(crate) fn set_pause(&self, pause: Duration) {
         self.ledger.pause_ms.store(u64::try_from(pause.as_millis()).expect("short"), Ordering::SeqCst);
     }
@@ -209,7 +207,6 @@ impl Pump {
         self.acknowledged_each().iter().sum()
     }
 
-    /// How many records of each partition were acknowledged.
     pub(crate) fn acknowledged_each(&self) -> Vec<i64> {
         self.ledger.acknowledged.all()
     }

@@ -16,7 +16,6 @@ use super::load::{LIMIT, admin, admin_options, at_offset, try_offsets};
 /// The pause between two rounds of deletions.
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// The thread that deletes records.
 pub(crate) struct Trimmer(Worker<Vec<i64>>);
 
 /// Each request uses a new client: a librdkafka client that sends only such requests does not notice when leadership

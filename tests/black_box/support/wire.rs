@@ -133,7 +133,6 @@ impl Wire {
         self.ask(&describe_configs_request(of, names), 4).results.remove(0)
     }
 
-    /// The value of one config.
     pub(crate) fn config(&mut self, of: Resource, name: &str) -> String {
         self.describe_configs(of, Some(&[name])).configs[0].value.as_ref().expect("a value").to_string()
     }

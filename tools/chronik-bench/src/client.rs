@@ -19,7 +19,6 @@ use crate::options::{ClientKind, Options};
 use crate::payload::{BODIES_DEFAULT, Payloads};
 use crate::topic::Topic;
 
-/// The client id that this program sends to brokers.
 pub(crate) const CLIENT_ID: &str = "chronik-bench";
 
 /// Connects to the first of `host:port,...` that answers, for occasional requests.
@@ -27,7 +26,6 @@ pub(crate) fn connect(addresses: &str, login: &Settings) -> Result<Wire> {
     Wire::greet_with(addresses, CLIENT_ID, login)
 }
 
-/// Connects to a bootstrap server.
 pub(crate) fn bootstrap(options: &Options) -> Result<Wire> {
     connect(&options.bootstrap_servers, &options.login())
 }
@@ -38,7 +36,6 @@ pub(crate) fn explain(error: anyhow::Error, options: &Options) -> anyhow::Error 
     wire.and_then(Wire::explain_close).map_or(error, Into::into)
 }
 
-/// The data that all threads of a run share.
 pub(crate) struct Plan {
     pub options: Options,
     pub topic: Topic,
@@ -58,22 +55,18 @@ impl Plan {
     }
 }
 
-/// The connected client of one thread.
 pub(crate) enum Sender {
     Librdkafka(librdkafka::Producer),
     Raw(Box<raw::Client>),
 }
 
-/// The result of one thread.
 pub(crate) struct Finished {
     /// Acknowledged records; empty unless the run is audited.
     pub ledger: Ledger,
-    /// When the thread stopped sending.
     pub stopped_ns: u64,
 }
 
 impl Sender {
-    /// Connects the client of `thread`.
     pub(crate) fn connect(plan: &Arc<Plan>, thread: u32) -> Result<Self> {
         Ok(match plan.options.client {
             ClientKind::Librdkafka => Self::Librdkafka(librdkafka::Producer::connect(plan, thread)?),

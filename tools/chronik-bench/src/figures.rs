@@ -50,11 +50,9 @@ pub(crate) struct Figures {
     /// 90th percentile of the latency.
     pub p90_ms: Option<f64>,
     pub mean_ms: Option<f64>,
-    /// Duration of the measurement.
     pub elapsed_s: f64,
     /// Number of records with a measured latency.
     pub latencies: u64,
-    /// Number of failures for each error code.
     pub errors: BTreeMap<String, u64>,
     /// Open loop: number of records that were due during the window but were never sent.
     pub unsent: u64,

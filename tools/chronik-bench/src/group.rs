@@ -35,7 +35,6 @@ const HEARTBEAT_VERSION_MAX: i16 = 3;
 /// From version 8 on, a request may name several groups.
 const FETCH_VERSION_MAX: i16 = 7;
 const COMMIT_VERSION_MAX: i16 = 8;
-/// Pause between two attempts to find an available coordinator.
 const RETRY: Duration = Duration::from_millis(5);
 
 /// Open connections, by their address or comma-separated list of addresses.

@@ -37,7 +37,6 @@ impl Window {
     }
 }
 
-/// What a client has to do next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Step {
     /// Send; the latency of these records counts from `due_ns`.
@@ -46,13 +45,11 @@ pub(crate) enum Step {
         due_ns: u64,
     },
     AwaitAnswer,
-    /// Wait until this time.
     AwaitTime(u64),
     /// The run is over: nothing more is sent.
     Done,
 }
 
-/// The load of one thread.
 #[derive(Clone, Debug)]
 pub(crate) enum Load {
     /// Each answer triggers the next send.
@@ -83,7 +80,6 @@ impl Load {
         }
     }
 
-    /// Whether nothing more will be sent.
     pub(crate) fn is_over(&self, now_ns: u64) -> bool {
         match self {
             Self::Closed(closed) => closed.is_over(now_ns),

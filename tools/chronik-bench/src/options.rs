@@ -75,7 +75,6 @@ pub(crate) enum Compression {
 }
 
 impl Compression {
-    /// The name on the command line and in librdkafka.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::None => "none",
@@ -346,7 +345,6 @@ impl Options {
         self.command_config.clone().map(|config| config.0).unwrap_or_default()
     }
 
-    /// Whether each record must carry its identity.
     pub(crate) fn carries_identity(&self) -> bool {
         self.audit || self.mode == Mode::EndToEnd
     }

@@ -53,7 +53,6 @@ const WORDS: [&str; 32] = [
     "node-",
 ];
 
-/// Identifies a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Identity {
     /// Random id of the run that sent the record. Records of earlier runs have other ids.
@@ -93,7 +92,6 @@ impl Identity {
     }
 }
 
-/// All values of a run.
 #[derive(Clone)]
 pub(crate) struct Payloads {
     text: Vec<u8>,

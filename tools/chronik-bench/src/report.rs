@@ -92,7 +92,6 @@ pub(crate) fn json(options: &Options, figures: &Figures) -> Result<String> {
     serde_json::to_string(&line).context("figures that are no JSON")
 }
 
-/// Formats the human-readable report.
 pub(crate) fn text(options: &Options, figures: &Figures) -> String {
     let mut text = heading(options);
     let mut line = |name: &str, what: String| {

@@ -80,9 +80,7 @@ fn produce(plan: &Arc<Plan>) -> Result<Figures> {
 /// Result of sending, and of receiving in end-to-end mode.
 struct Sent {
     window: Window,
-    /// Counts of acknowledged records.
     sent: Recorder,
-    /// Counts of received records.
     received: Recorder,
     ledger: Ledger,
     stopped_ns: u64,

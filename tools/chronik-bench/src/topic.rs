@@ -29,7 +29,6 @@ const DELETE_VERSION_MAX: i16 = 5;
 const LEADERS_TIMEOUT: Duration = Duration::from_secs(20);
 const RETRY: Duration = Duration::from_millis(50);
 
-/// A topic and the leaders of its partitions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Topic {
     pub name: String,
@@ -149,7 +148,6 @@ pub(crate) fn delete(options: &Options) -> Result<()> {
     Ok(())
 }
 
-/// Asks a cluster how many brokers it has.
 pub(crate) fn count_brokers(options: &Options) -> Result<usize> {
     Ok(cluster(&mut bootstrap(options)?).map_err(|error| explain(error, options))?.brokers.len())
 }

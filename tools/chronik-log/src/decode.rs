@@ -32,7 +32,6 @@ pub(crate) enum Decoded {
     Json(Value),
 }
 
-/// How records are printed.
 #[derive(Clone, Copy)]
 pub(crate) struct Form {
     pub is_json: bool,

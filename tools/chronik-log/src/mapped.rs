@@ -10,7 +10,6 @@ use anyhow::{Context, Result};
 use memmap2::{Advice, Mmap};
 use storage::log::reuse;
 
-/// A file that is mapped for reading.
 #[derive(Default)]
 pub(crate) struct Mapped {
     /// `None` if the file is empty.

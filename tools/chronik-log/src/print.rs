@@ -37,7 +37,6 @@ pub(crate) fn bad(out: &mut impl Write, json: bool, file: &Path, position: usize
     writeln!(out, "BAD {}: byte {position}: {reason}", file.display())
 }
 
-/// Describes why a batch is bad.
 pub(crate) fn reason(bad: &Bad) -> String {
     let mut reason = format!("{} (the batch at byte {})", bad.fault, bad.batch_position);
     if let Some((position, offset)) = bad.next_good {

@@ -13,7 +13,6 @@ use crate::partition::Partition;
 use crate::print;
 use crate::walk::{Step, Walk};
 
-/// Totals for a set of batches.
 #[derive(Default)]
 struct Count {
     batches: u64,

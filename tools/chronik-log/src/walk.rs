@@ -8,21 +8,14 @@ use records::batch::{BatchError, BatchHeader, CRC_START, LENGTH_PREFIX_BYTES, ba
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Fault {
-    /// The bytes are not a valid batch.
     #[error(transparent)]
     Batch(#[from] BatchError),
     /// A valid batch with the wrong offset.
     #[error("the batch begins at offset {found}, {expected} comes next")]
-    Offset {
-        /// The batch's base offset.
-        found: i64,
-        /// The offset that should come next.
-        expected: i64,
-    },
+    Offset { found: i64, expected: i64 },
     /// The leader epoch is lower than that of the batch before: a leader that was already replaced wrote this batch.
     #[error("the batch has leader epoch {found}, the one before it has {before}")]
     Epoch {
-        /// The batch's leader epoch.
         found: i32,
         /// The leader epoch of the batch before it.
         before: i32,
@@ -35,7 +28,6 @@ pub(crate) enum Fault {
     },
 }
 
-/// The first fault in a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Bad {
     /// Where the bad batch begins, or where a batch should begin.
@@ -48,12 +40,10 @@ pub(crate) struct Bad {
     pub next_good: Option<(usize, i64)>,
 }
 
-/// One item of a [`Walk`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Step<'a> {
     /// A good batch.
     Batch {
-        /// Where the batch begins.
         position: usize,
         header: BatchHeader,
         /// The whole batch, header included.
@@ -70,7 +60,6 @@ pub(crate) enum Step<'a> {
     Bad(Bad),
 }
 
-/// Iterator over the batches of one segment.
 pub(crate) struct Walk<'a> {
     bytes: &'a [u8],
     position: usize,

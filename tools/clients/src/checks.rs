@@ -7,7 +7,6 @@ use anyhow::{Result, ensure};
 
 use super::{Outcome, Skip, Test, brokers, logs, selection};
 
-/// A test with its name.
 pub(crate) type Check = (&'static str, fn(&str) -> Result<()>);
 
 /// Runs the tests one after the other, against a cluster of each of these sizes.

@@ -63,7 +63,6 @@ pub(crate) fn line(number: usize) -> String {
     format!("line-{number} word-{}", number % 100)
 }
 
-/// Fails unless `arrived` contains all of these lines.
 pub(crate) fn ensure_arrived(wanted: &[String], arrived: &str) -> Result<()> {
     let arrived: HashSet<&str> = arrived.lines().collect();
     let missing: Vec<&String> = wanted.iter().filter(|line| !arrived.contains(line.as_str())).collect();

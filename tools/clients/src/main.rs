@@ -86,7 +86,6 @@ enum Task {
     TakeOver(take_over::Options),
 }
 
-/// A client and its tests.
 struct Suite {
     client: &'static str,
     /// Description of the tests, for the table.
@@ -120,11 +119,9 @@ const SUITES: [Suite; 13] = [
 /// Sarama's tests have no setting for a login, and the commands of the guide to MirrorMaker are for plain text.
 const ONLY_PLAIN: [&str; 2] = ["sarama", "mirror-maker"];
 
-/// A test that has run.
 struct Test {
     name: String,
     outcome: Outcome,
-    /// File with the test's output.
     log: PathBuf,
 }
 
@@ -286,7 +283,6 @@ fn run_folder(name: &str) -> Result<PathBuf> {
     workspace::empty_folder(RUN_FOLDER.get().expect("the run has begun").join(name))
 }
 
-/// The folder for the output of a suite's tests.
 fn logs(client: &str) -> Result<PathBuf> {
     let folder = workspace::target().join("client-logs").join(client);
     fs::create_dir_all(&folder).with_context(|| folder.display().to_string())?;

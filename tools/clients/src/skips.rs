@@ -7,7 +7,6 @@ use project::workspace;
 
 const FILE: &str = "tests/clients/skips.txt";
 
-/// A test that is left out.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Skip {
     pub client: String,

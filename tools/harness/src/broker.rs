@@ -119,7 +119,6 @@ impl Broker {
         Ok(Self { has_admin: false, ..Self::chronik(command, None, port, log)? })
     }
 
-    /// Waits until the started process is ready.
     pub fn await_ready(&mut self) -> Result<()> {
         let (address, has_admin) = (self.address, self.has_admin);
         self.process.await_until(|| if has_admin { is_ok(address, "/ready") } else { listens(address) })

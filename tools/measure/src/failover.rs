@@ -29,7 +29,6 @@ const NODES: u16 = 3;
 const TOPIC: &str = "failover";
 /// Time from the start of the load until the leader is killed or stopped.
 const BEFORE: Duration = Duration::from_millis(2_500);
-/// Duration of the load.
 const LOAD: &str = "7s";
 
 /// Arguments of `cargo xtask failover`.

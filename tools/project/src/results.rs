@@ -20,7 +20,6 @@ pub fn last_json(output: &str) -> Result<Value> {
     Ok(serde_json::from_str(line.with_context(|| format!("no line of JSON in\n{output}"))?)?)
 }
 
-/// Whether a run stores its figures.
 #[derive(Clone, Copy)]
 pub enum Storing {
     Never,
@@ -31,7 +30,6 @@ pub enum Storing {
 }
 
 impl Storing {
-    /// Applies the option `--no-store`.
     pub fn unless(self, no_store: bool) -> Self {
         if no_store { Storing::Never } else { self }
     }

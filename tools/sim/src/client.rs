@@ -49,7 +49,6 @@ use member::Member;
 const MEMBERS: usize = 4;
 const GUESTS: usize = 2;
 
-/// What the clients of a run share.
 pub(crate) struct Clients {
     pub mix: Rc<Mix>,
     /// The plain topic comes first.
@@ -269,7 +268,6 @@ impl Client {
         self.rt.random_u64() % below
     }
 
-    /// Sleeps for a random time shorter than `ms_max`.
     async fn pause(&self, ms_max: u64) {
         self.rt.sleep(Duration::from_millis(self.random(ms_max))).await;
     }

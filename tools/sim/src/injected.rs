@@ -48,12 +48,10 @@ pub(crate) struct InjectedFaults {
 }
 
 impl InjectedFaults {
-    /// Adds the network's faults to its options.
     pub(crate) fn of_net(&self, options: SimNetOptions) -> SimNetOptions {
         SimNetOptions { bug_never_probe: self.never_probe, ..options }
     }
 
-    /// Adds the disk's faults to its options.
     pub(crate) fn of_disk(&self, options: SimDiskOptions) -> SimDiskOptions {
         SimDiskOptions {
             bug_skip_flush: self.skip_flush,

@@ -184,7 +184,6 @@ impl Nemesis {
         world.start(broker, 1 + shards);
     }
 
-    /// The time of the next fault or repair.
     pub(crate) fn next_ns(&self) -> u64 {
         let plans = self.mends.iter().map(|(at_ns, _)| *at_ns).chain(self.restore.as_ref().map(Restore::next_ns));
         plans.fold(self.next_strike_ns, u64::min)

@@ -57,7 +57,6 @@ impl fmt::Display for Slip {
 
 /// How long the operator waits for a whole cluster before giving up all further slips.
 const PATIENCE_NS: u64 = 30 * SECOND;
-/// The time between two looks at the cluster.
 const POLL_NS: u64 = 100 * MS;
 const ANSWER_TIME: Duration = Duration::from_secs(5);
 
@@ -212,7 +211,6 @@ impl Operator<'_> {
         Ok(())
     }
 
-    /// Lets a random time pass.
     fn pause(&mut self, ms: Range<u64>) -> Step {
         let time_ns = self.run.world.dice.random_range(ms.start * MS..ms.end * MS);
         self.pass(time_ns)

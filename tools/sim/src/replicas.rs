@@ -90,7 +90,6 @@ pub(crate) struct ReplicaLog {
     pub end_offset: i64,
     /// The batches below this offset are from the store, and `start_offset` is then that of the tier.
     pub local_start_offset: i64,
-    /// The base offsets of the segments on the disk.
     pub segment_bases: Vec<i64>,
     pub batches: Vec<Batch>,
     /// Without markers.
@@ -286,7 +285,6 @@ fn whole_batch(bytes: &[u8]) -> Option<BatchHeader> {
 /// An entry of the metadata log.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Entry {
-    /// The term it was proposed in.
     pub term: u64,
     /// `None`: the empty entry with which a leader begins.
     pub change: Option<Change>,

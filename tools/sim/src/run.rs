@@ -30,7 +30,6 @@ pub(crate) struct Report {
     pub verdict: Result<(), Breach>,
     /// Hash of everything that happened.
     pub digest: u64,
-    /// How many steps of virtual time the run took.
     pub steps: u64,
 }
 

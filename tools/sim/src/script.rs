@@ -37,7 +37,6 @@ use crate::world::{Crash, MS, MachineId, SECOND, Stopped, World, WorldOptions};
 /// The topic that the calls are about.
 pub(crate) const TOPIC: &str = "topic";
 const WAIT_NS_MAX: u64 = 60 * SECOND;
-/// The time between two looks at a condition.
 const POLL_NS: u64 = MS;
 
 pub(crate) struct Cluster {
@@ -144,7 +143,6 @@ impl Cluster {
         self.world.net.heal_all();
     }
 
-    /// A broker's first disk.
     pub(crate) fn disk(&self, broker: i32) -> &SimDisk {
         self.world.disk(self.machine(broker))
     }

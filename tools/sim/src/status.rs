@@ -11,7 +11,6 @@ use crate::check::Breach;
 /// The phases of a run, in order.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Phase {
-    /// The nemesis injects faults.
     #[default]
     Faults,
     /// All faults are repaired, and the clients that change the cluster finish. Then the operator makes slips.

@@ -85,7 +85,6 @@ struct Machine {
     earlier_disk_errors: u64,
 }
 
-/// How a process is ended from outside.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Crash {
     /// `kill -9`: data that the process wrote stays, and its peers notice the closed connections.
@@ -97,7 +96,6 @@ pub(crate) enum Crash {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Stopped {
     Condition,
-    /// The run reached its time limit.
     Time,
     /// No part of the world has another event.
     Quiet,
@@ -293,7 +291,6 @@ impl World {
         &self.machines[id.0].executors
     }
 
-    /// The current virtual time.
     pub(crate) fn now_ns(&self) -> u64 {
         self.now_ns
     }

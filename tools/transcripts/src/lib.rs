@@ -52,7 +52,6 @@ pub struct Input<'a> {
 }
 
 impl<'a> Input<'a> {
-    /// Splits a line at its spaces.
     pub fn new(line: &'a str) -> Input<'a> {
         let mut words = line.split(' ');
         Input { verb: words.next().unwrap_or_default(), words: words.collect() }

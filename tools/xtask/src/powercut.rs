@@ -93,7 +93,6 @@ impl FileSystem {
     }
 }
 
-/// Runs the chain of boots and power cuts.
 pub(crate) fn run(options: &Options) -> Result<()> {
     let mut boot = prepare(options)?;
     let mut random = SmallRng::seed_from_u64(options.seed);

@@ -39,7 +39,6 @@ pub(crate) struct FuzzOptions {
     seconds: u64,
 }
 
-/// Runs the simulator with these arguments.
 pub(crate) fn sim(options: &SimOptions) -> Result<()> {
     match options.long {
         true => run(cargo(["run", "--quiet", "--profile=search", "--bin=sim", "--"]).args(&options.arguments)),

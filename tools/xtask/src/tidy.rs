@@ -22,7 +22,6 @@ use project::workspace;
 /// Files with more lines than this get a notice.
 const LINES_NOTICED: usize = 450;
 
-/// A broken rule.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Finding {
     file: PathBuf,

@@ -30,7 +30,6 @@ pub(crate) struct Options {
     seconds: u32,
 }
 
-/// Runs the whole upgrade.
 pub(crate) fn run(options: &Options) -> Result<()> {
     let old = match (&options.from_server, &options.from) {
         (Some(server), _) => server.canonicalize().with_context(|| server.display().to_string())?,

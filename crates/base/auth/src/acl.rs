@@ -79,7 +79,6 @@ coded!(Permission: Deny, Allow);
 coded!(Operation: All, Read, Write, Create, Delete, Alter, Describe, ClusterAction, DescribeConfigs, AlterConfigs,
     IdempotentWrite, CreateTokens, DescribeTokens, TwoPhaseCommit);
 
-/// Who asks.
 #[derive(Clone, Copy, Debug)]
 pub struct Client<'a> {
     /// Such as `User:alice`.
@@ -112,7 +111,6 @@ pub enum Verdict<'a> {
 }
 
 impl Acl {
-    /// Whether the ACL's pattern includes the name.
     pub fn covers(&self, name: &str) -> bool {
         match self.pattern {
             Pattern::Literal => self.name == name || self.name == WILDCARD,

@@ -33,7 +33,6 @@ pub struct Known<'a> {
     pub now_ms: i64,
 }
 
-/// The answer to one message of the client.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Step {
     /// Send this, and pass the client's next message to [`Exchange::step`].
@@ -60,7 +59,6 @@ pub struct Exchange {
     lacks_key: bool,
 }
 
-/// Which message comes next.
 enum State {
     Plain,
     /// With the broker's nonce.

@@ -40,7 +40,6 @@ pub struct StoredTopic {
     pub used_by: Option<String>,
 }
 
-/// What a restore would create.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Plan {
     pub topic: StoredTopic,

@@ -11,7 +11,6 @@ use crate::transaction::Producer;
 
 pub use hash::partition_for;
 
-/// The time of a call.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Now {
     /// Monotonic time, used for deadlines.
@@ -28,7 +27,6 @@ pub struct Ticket(pub u64);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct WriteId(pub u64);
 
-/// A record of a coordinator's partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
     /// Never empty: the topic is compacted.

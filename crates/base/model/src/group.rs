@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-/// The phase of a group's rebalance.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum GroupState {
     /// The group has no members, but may have committed offsets.

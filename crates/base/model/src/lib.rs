@@ -53,10 +53,8 @@ pub struct BrokerEpoch(pub i64);
 /// A UUID as two integers, which need neither a length check nor an allocation.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct Id {
-    /// The more significant half.
     #[prost(fixed64, tag = "1")]
     pub high: u64,
-    /// The less significant half.
     #[prost(fixed64, tag = "2")]
     pub low: u64,
 }

@@ -16,14 +16,12 @@
 
 use crate::{LeaderEpoch, PartitionEpoch};
 
-/// A follower asks its leader for a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SessionRequest {
     /// The newest leader epoch that the follower knows.
     pub leader_epoch: LeaderEpoch,
     /// The session number, which the follower increases for each new session.
     pub session: u32,
-    /// The follower's log end offset.
     pub end_offset: i64,
     /// Leader epoch of the follower's last record; `None`: its log is empty.
     pub last_epoch: Option<LeaderEpoch>,
@@ -49,7 +47,6 @@ pub enum SessionAnswer {
     Shorter {
         /// The epoch of the leader's last record.
         leader_epoch: LeaderEpoch,
-        /// The leader's log end offset.
         end_offset: i64,
         log_start_offset: i64,
     },
@@ -92,7 +89,6 @@ pub struct ReplicaLogStart {
     pub log_start_offset: i64,
 }
 
-/// How far a follower has flushed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReplicaAck {
     /// The leader epoch that the follower knows.

@@ -11,7 +11,6 @@ pub struct Producer {
     pub epoch: i16,
 }
 
-/// How a transaction ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Outcome {
     Abort,

@@ -7,7 +7,6 @@ use std::sync::{LazyLock, OnceLock};
 #[doc(hidden)]
 pub use commit::head;
 
-/// The version of the release.
 pub const NUMBER: &str = env!("CARGO_PKG_VERSION");
 
 #[doc(hidden)]

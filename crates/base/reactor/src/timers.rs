@@ -21,7 +21,6 @@ impl Timers {
         self.waiting.first_key_value().map(|((deadline, _), _)| deadline.saturating_duration_since(now))
     }
 
-    /// Wakes the tasks whose deadlines have passed.
     pub(crate) fn wake_due(&mut self, now: Instant) {
         while let Some(due) = self.waiting.first_entry().filter(|first| first.key().0 <= now) {
             due.remove().wake();

@@ -62,7 +62,6 @@ pub const DELETE_HORIZON: i16 = 0x40;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BatchHeader {
-    /// Offset of the first record.
     pub base_offset: i64,
     /// Size of the whole batch, header included.
     pub batch_bytes: usize,
@@ -89,7 +88,6 @@ pub struct BatchHeader {
     pub record_count: i32,
 }
 
-/// Why a batch is invalid or unsupported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BatchError {
     #[error("{have} bytes, {need} needed")]
@@ -216,7 +214,6 @@ impl BatchHeader {
         self.attributes & TRANSACTIONAL != 0
     }
 
-    /// Is it a control batch (a transaction marker)?
     pub fn is_control(&self) -> bool {
         self.attributes & CONTROL != 0
     }

@@ -40,7 +40,6 @@ impl From<Compression> for Codec {
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DecompressError {
-    /// The bytes are not valid output of the codec.
     #[error("{codec:?} cannot read the records: {reason}")]
     Corrupt { codec: Compression, reason: String },
     #[error("the records are larger than {bytes_max} bytes when decompressed")]

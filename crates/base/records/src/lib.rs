@@ -32,7 +32,6 @@ use varint::{put_bytes, put_varint, take_bytes, take_varint, take_varlong};
 /// Minimum size of a record: its length, attributes, two deltas, null key, null value and no headers.
 const RECORD_BYTES_MIN: usize = 7;
 
-/// Why a batch's records cannot be read.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RecordsError {
     /// The codec is unknown, or the batch is shorter than its header says.

@@ -86,7 +86,6 @@ impl Rt {
         }
     }
 
-    /// Sleeps at least for `time`.
     pub async fn sleep(&self, time: Duration) {
         match self {
             Rt::Ring => reactor::sleep(time).await,

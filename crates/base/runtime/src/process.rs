@@ -121,7 +121,6 @@ fn raise(resource: Resource) -> u64 {
     if is_raised { maximum } else { current }.unwrap_or(u64::MAX)
 }
 
-/// A signal that asks the process to end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StopSignal {
     /// SIGTERM.

@@ -39,10 +39,8 @@ pub struct Options {
     pub spin_before_park: Duration,
 }
 
-/// Why executors did not start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// The kernel refuses io_uring.
     #[error(
         "io_uring is not available ({0}). It needs Linux 6.1 or later, `sysctl kernel.io_uring_disabled` = 0, and a \
          container runtime whose seccomp profile allows io_uring_setup"

@@ -16,7 +16,6 @@ use super::process::allowed_cpus;
 
 const CPUS: &str = "/sys/devices/system/cpu";
 const NODES: &str = "/sys/devices/system/node";
-/// The efficiency cores of Intel's hybrid processors.
 const SLOW_CPUS: &str = "/sys/devices/cpu_atom/cpus";
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -37,7 +37,6 @@ pub use load::{Loaded, Loader};
 pub use refusal::explain;
 pub use subject::subject;
 
-/// The cryptography of every TLS configuration.
 #[expect(deprecated, reason = "`ring` lacks post-quantum key exchange, but the alternative needs a large C build")]
 pub fn provider() -> rustls::crypto::CryptoProvider {
     rustls::crypto::ring::default_provider()

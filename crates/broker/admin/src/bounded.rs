@@ -26,7 +26,6 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::time::{Instant, Sleep};
 use tokio_rustls::TlsAcceptor;
 
-/// Maximum number of concurrent connections.
 const CONNECTIONS_MAX: usize = 64;
 /// A connection makes room for another only from this age on, so that a burst of short requests merely queues.
 const AGE_MIN: Duration = Duration::from_millis(500);

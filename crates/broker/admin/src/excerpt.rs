@@ -5,7 +5,6 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
 use serde::{Deserialize, Serialize};
 
-/// Number of rows of the tables that have pages.
 pub(super) const PAGE_ROWS: usize = 50;
 /// Every topic's name is shorter.
 const LABEL_CHARS_MAX: usize = 250;

@@ -50,7 +50,6 @@ const STOP_TIME_MAX: Duration = Duration::from_millis(500);
 /// So many pages of metrics of the largest size may wait for their clients.
 const UNSENT_PAGES_MAX: usize = 4;
 
-/// Why the admin listener did not start.
 #[derive(Debug, thiserror::Error)]
 pub enum AdminError {
     #[error("the admin listener cannot listen on {address}: {error} (--admin-port, --admin-bind-addr)")]
@@ -65,7 +64,6 @@ pub struct Admin {
     thread: JoinHandle<()>,
 }
 
-/// State that all request handlers use.
 struct Shared {
     metrics: Arc<Metrics>,
     renderer: Mutex<Renderer>,

@@ -41,7 +41,6 @@ use rows::{PageQuery, Rows};
 /// How long the page waits for the reports of other brokers.
 const ANSWER_MAX: Duration = Duration::from_millis(1500);
 
-/// All that one page shows.
 struct View<'a> {
     me: BrokerId,
     config: &'a Config,

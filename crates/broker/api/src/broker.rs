@@ -47,10 +47,8 @@ pub(crate) fn timeout(ms: i32) -> Duration {
 
 /// The broker, seen from one shard.
 pub(crate) struct Broker {
-    /// The runtime of this shard.
     pub rt: Rt,
     pub(crate) shard: Rc<Shard>,
-    /// Sends messages to the other cores.
     pub mesh: Mesh,
     pub config: Arc<Config>,
     pub metrics: Arc<ShardMetrics>,

@@ -54,10 +54,8 @@ pub(crate) struct Connections {
 /// State shared by a connection's reader, its writer and the shard's sweep for idle connections.
 struct Connection {
     session: Rc<Session>,
-    /// Memory budget for this connection's unanswered requests.
     request_bytes: Budget,
     responses: Responses,
-    /// Notified when the connection must end.
     end: Notify,
     /// The client has closed its side, so it will not read the responses in flight.
     client_left: Cell<bool>,

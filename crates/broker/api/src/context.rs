@@ -27,7 +27,6 @@ pub(super) struct RequestContext {
 }
 
 impl RequestContext {
-    /// The listener that the client has connected to.
     pub(super) fn listener(&self) -> &Listener {
         &self.broker.config.process.listeners[self.session.listener]
     }

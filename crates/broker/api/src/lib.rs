@@ -245,7 +245,6 @@ fn in_turn<R: Authorize<Answer: Response> + 'static>(
     }))
 }
 
-/// The result of dispatching a request.
 pub(crate) enum Pending {
     Ready(EncodedResponse),
     /// A produce request that is waiting for acknowledgements. Its batches have been handed to their shards, but may

@@ -16,7 +16,6 @@ use crate::access::login::Login;
 use crate::broker::Broker;
 use crate::records::fetch::SessionPlace;
 
-/// The principal of a client without credentials.
 const ANONYMOUS: &str = "User:ANONYMOUS";
 
 /// Longest client id in a log line, in characters; longer ones are cut.

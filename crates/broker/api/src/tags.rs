@@ -99,7 +99,6 @@ pub(crate) fn json(answer: &impl Serialize) -> Bytes {
     serde_json::to_vec(answer).expect("plain data can be written").into()
 }
 
-/// Why a question has no answer.
 pub(crate) struct Refusal {
     pub(crate) code: Code,
     pub(crate) message: Option<String>,

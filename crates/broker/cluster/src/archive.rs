@@ -41,19 +41,13 @@ pub struct Archive {
     options: Options,
 }
 
-/// Why a snapshot was not stored or fetched.
 #[derive(Debug, thiserror::Error)]
 pub enum ArchiveError {
-    /// The storage refuses the request or cannot be reached.
     #[error(transparent)]
     Storage(#[from] StoreError),
     /// An object is damaged, or its content does not match its name.
     #[error("{object}: {reason}")]
-    Corrupt {
-        object: String,
-        /// Why the object cannot be used.
-        reason: String,
-    },
+    Corrupt { object: String, reason: String },
 }
 
 impl Archive {

@@ -69,10 +69,8 @@ pub enum OpenError {
     /// The state contradicts itself, or a part of it is missing.
     #[error("raft state in {dir} is inconsistent: {reason}", dir = dir.display())]
     Inconsistent { dir: PathBuf, reason: String },
-    /// The state belongs to another broker or cluster.
     #[error("{dir} belongs to {found:?}, not to {expected:?}", dir = dir.display())]
     Foreign { dir: PathBuf, found: Box<Identity>, expected: Box<Identity> },
-    /// The image in a snapshot cannot be read.
     #[error("{path}: {source}", path = path.display())]
     Image { path: PathBuf, source: ImageError },
     /// There is no state, and no initial voters were given.

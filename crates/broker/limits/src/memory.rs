@@ -47,9 +47,7 @@ pub struct ShardMemory {
     pub arriving: usize,
     /// Budget for large produce requests that arrive slowly.
     pub arriving_slowly: usize,
-    /// Budget for large non-produce requests.
     pub control: usize,
-    /// Budget for small non-produce requests.
     pub small: usize,
     /// Budget for fetched records that are not written to their sockets yet.
     pub fetched: usize,
@@ -74,11 +72,9 @@ pub struct ShardMemory {
     pub tails: usize,
     /// Budget for freed disk buffers that are kept for reuse.
     pub kept_buffers: usize,
-    /// Budget for the state of idempotent producers.
     pub producers: usize,
     pub fetch_sessions: usize,
     pub produce_request_max: usize,
-    /// Maximum size of a non-produce request.
     pub control_request_max: usize,
     /// Maximum number of connections; each has some memory of its own.
     pub connections: usize,

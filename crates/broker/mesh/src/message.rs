@@ -235,7 +235,6 @@ pub struct DescribeDamage;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogSize {
     pub partition: PartitionId,
-    /// The id of its data directory.
     pub directory: Uuid,
     /// The size of the log's records.
     pub bytes: u64,

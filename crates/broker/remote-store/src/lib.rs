@@ -21,7 +21,6 @@ pub use error::StoreError;
 pub use location::parse_url;
 pub use real::{Options, RealStore};
 
-/// Maximum number of names in a listing.
 const NAMES_MAX: usize = 1 << 20;
 
 /// An executor's handle to a store. Cheap to clone; not `Send`.
@@ -31,7 +30,6 @@ pub enum Store {
     Sim(sim::Attached),
 }
 
-/// The part of an object to read.
 enum Part {
     Whole {
         bytes_max: u64,

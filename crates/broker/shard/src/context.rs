@@ -29,7 +29,6 @@ pub struct Host {
     pub id: ShardId,
     pub shards: usize,
     pub rt: Rt,
-    /// Sends messages to the other cores.
     pub mesh: Mesh,
     pub config: Arc<Config>,
     pub metrics: Arc<ShardMetrics>,

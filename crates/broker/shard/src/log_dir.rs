@@ -53,7 +53,6 @@ pub struct LogDir {
     cx: Rc<Context>,
     pub(super) disk: Disk,
     data_dir: DataDir,
-    /// Why the directory has failed.
     failure: OnceCell<String>,
     failed: Flag,
     /// Whether the disk is so full that producers are refused.
@@ -162,7 +161,6 @@ impl LogDir {
         self.failure.get().map(String::as_str)
     }
 
-    /// Returns an error if the directory has failed.
     pub(super) fn works(&self) -> Result<(), NotOpened> {
         self.failure().map_or(Ok(()), |_| Err(NotOpened::without_directory(self.path())))
     }

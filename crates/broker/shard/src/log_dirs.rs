@@ -37,7 +37,6 @@ impl LogDirs {
         LogDirs { all: join_all(attached).await.into_iter().map(Rc::new).collect(), places: RefCell::default() }
     }
 
-    /// The directories that have not failed.
     pub fn working(&self) -> impl Iterator<Item = &Rc<LogDir>> {
         self.all.iter().filter(|dir| dir.failure().is_none())
     }

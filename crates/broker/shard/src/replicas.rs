@@ -77,7 +77,6 @@ pub(crate) struct Replicas {
     effects: Cell<Effects>,
     /// When a follower's full disk was last logged.
     full_follower_lines: LogLimit,
-    /// The list of partitions in the metrics is outdated.
     is_list_outdated: Cell<bool>,
     timer: Notify,
     /// The highest session number of any follower that was closed. Its partition may return within one leader epoch.

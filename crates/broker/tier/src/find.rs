@@ -26,7 +26,6 @@ pub struct Found {
     pub clusters: BTreeSet<String>,
 }
 
-/// The folders of all topics.
 pub async fn folders(store: &Store) -> Result<Vec<TopicId>, TierError> {
     Ok(store.list("").await?.iter().filter_map(|name| name.parse().ok()).map(TopicId).collect())
 }

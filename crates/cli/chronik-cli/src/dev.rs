@@ -95,7 +95,6 @@ pub(crate) fn run(args: &Args) -> Outcome {
 }
 
 impl Args {
-    /// The id and the port of each broker.
     fn nodes(&self) -> impl Iterator<Item = (u16, u16)> {
         (1..=self.brokers).zip(self.port..)
     }

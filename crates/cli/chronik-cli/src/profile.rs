@@ -17,7 +17,6 @@ use crate::Result;
 use crate::terminal::{self, done, say, table};
 
 const VARIABLE: &str = "CHRONIK_PROFILE";
-/// The file with the name of the current profile.
 const CURRENT: &str = "current";
 /// The profile of a running `chronik dev`.
 pub(crate) const DEV: &str = "dev";

@@ -19,7 +19,6 @@ use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request, Str
 use crate::error::explain_length;
 use crate::{Error, Settings, Stream};
 
-/// Largest response that is accepted.
 const FRAME_BYTES_MAX: usize = 128 << 20;
 /// How long a client that has other addresses to try waits for a connection.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -98,7 +97,6 @@ impl Wire {
         self.stream.explain_close(self.client_id)
     }
 
-    /// Changes how long a read may wait.
     pub fn set_limit(&self, limit: Duration) {
         self.stream.socket().set_read_timeout(Some(limit)).expect("the limit is not zero");
     }

@@ -28,7 +28,6 @@ use serde::de::DeserializeOwned;
 use crate::{Failure, note};
 
 pub(crate) const TOPIC_RESOURCE: i8 = 2;
-/// Number of topics whose configs one request asks for.
 const TOPICS_PER_REQUEST: usize = 500;
 /// A directory with less free space than this counts as full: segments grow in steps.
 const FULL_BELOW_BYTES: i64 = 16 << 20;

@@ -51,7 +51,6 @@ pub struct Import {
     pub batches: Vec<u8>,
 }
 
-/// Why a partition cannot be copied any further.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Stop {
     #[error("the copy has other records than Kafka at offset {0}: Kafka has lost records that were copied already")]

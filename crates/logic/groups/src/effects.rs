@@ -8,7 +8,6 @@ use crate::{Budget, Response};
 pub type Effect = model::coordinator::Effect<Response, Notice>;
 pub type Effects = model::coordinator::Effects<Response, Notice>;
 
-/// Something that operators must be told.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Notice {
     Removal(Removal),
@@ -19,7 +18,6 @@ pub enum Notice {
     },
 }
 
-/// A group has removed members that missed a deadline.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Removal {
     pub group_id: Arc<str>,

@@ -14,13 +14,11 @@ pub enum Error {
     /// The metadata of an offset is longer than `offset.metadata.max.bytes`.
     #[error("OFFSET_METADATA_TOO_LARGE")]
     OffsetMetadataTooLarge,
-    /// The partition of `__consumer_offsets` is still being loaded.
     #[error("COORDINATOR_LOAD_IN_PROGRESS")]
     CoordinatorLoadInProgress,
     /// The write was not replicated in time.
     #[error("COORDINATOR_NOT_AVAILABLE")]
     CoordinatorNotAvailable,
-    /// Another broker coordinates the group.
     #[error("NOT_COORDINATOR")]
     NotCoordinator,
     /// The generation in the request differs from the group's generation.

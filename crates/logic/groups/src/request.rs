@@ -31,7 +31,6 @@ pub struct Join<'a> {
     pub supports_skip_assignment: bool,
 }
 
-/// An assignment strategy that a member supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Protocol<'a> {
     pub name: &'a str,
@@ -57,7 +56,6 @@ pub struct Sync<'a> {
     pub assignments: Vec<MemberAssignment<'a>>,
 }
 
-/// What the leader assigns to one member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MemberAssignment<'a> {
     pub member_id: &'a str,

@@ -36,7 +36,6 @@ pub enum Response {
     DescribeConsumerGroup(Result<DescribedConsumerGroup, Error>),
 }
 
-/// A successful JoinGroup response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Joined {
     /// The member's id from now on.
@@ -63,7 +62,6 @@ pub struct JoinedMember {
     pub metadata: Bytes,
 }
 
-/// A JoinGroup that did not succeed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JoinRefused {
     pub error: Error,
@@ -87,14 +85,12 @@ pub struct Synced {
     pub assignment: Bytes,
 }
 
-/// The outcome of one member's LeaveGroup.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LeftMember {
     /// As in the request.
     pub member_id: Arc<str>,
     /// As in the request.
     pub instance_id: Option<Arc<str>>,
-    /// Whether the member was removed.
     pub result: Result<(), Error>,
 }
 
@@ -111,7 +107,6 @@ pub struct PartitionResult {
     pub result: Result<(), Error>,
 }
 
-/// Committed offsets of one topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FetchedTopic {
     pub topic: Arc<str>,
@@ -141,7 +136,6 @@ pub struct DescribedGroup {
     pub members: Vec<DescribedMember>,
 }
 
-/// A member in a DescribeGroups response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DescribedMember {
     pub member_id: Arc<str>,
@@ -180,7 +174,6 @@ impl GroupType {
     }
 }
 
-/// A successful ConsumerGroupHeartbeat response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConsumerBeat {
     pub member_id: Arc<str>,
@@ -199,7 +192,6 @@ pub struct DescribedConsumerGroup {
     pub members: Vec<DescribedConsumer>,
 }
 
-/// A member in a ConsumerGroupDescribe response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DescribedConsumer {
     pub member_id: Arc<str>,

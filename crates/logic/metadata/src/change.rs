@@ -62,19 +62,15 @@ pub enum Action {
     /// Deletes topics as far as clients can tell. Their replicas go on, and each partition begins a new leader epoch.
     #[prost(message, tag = "50")]
     HideTopics(HideTopics),
-    /// Gives a hidden topic a name again.
     #[prost(message, tag = "51")]
     UndeleteTopic(RenameTopic),
     /// Records the settings that delete, as a broker was started with them.
     #[prost(message, tag = "52")]
     DeclareSettings(DeclareSettings),
-    /// Adds partitions to topics.
     #[prost(message, tag = "4")]
     CreatePartitions(CreatePartitions),
-    /// Changes leaders and in-sync replicas.
     #[prost(message, tag = "5")]
     ChangePartitions(ChangePartitions),
-    /// Sets and removes configs of topics and brokers.
     #[prost(message, tag = "6")]
     SetConfigs(SetConfigs),
     #[prost(message, tag = "7")]
@@ -131,7 +127,6 @@ pub enum Action {
     ForgetTier(Id),
 }
 
-/// Why a change cannot be encoded or decoded.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ChangeError {
     /// The bytes are not a protobuf message of this type.

@@ -162,7 +162,6 @@ impl<T> Decision<T> {
     }
 }
 
-/// The items that occur more than once.
 fn duplicates<'a, T: Ord + 'a>(items: impl Iterator<Item = &'a T>) -> BTreeSet<&'a T> {
     let mut seen = BTreeSet::new();
     items.filter(|item| !seen.insert(*item)).collect()

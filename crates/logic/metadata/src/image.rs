@@ -52,7 +52,6 @@ pub use snapshot::ImageError;
 pub use tier::{GcHorizon, Stored, Tier};
 pub use tiers::{DELETE_INHERITED, PurgedTier, TIERED, deletes_inherited, is_tiered};
 
-/// A short list of brokers.
 pub type BrokerList = SmallVec<[BrokerId; 4]>;
 /// Names and values of configs that differ from the defaults.
 pub type Configs = BTreeMap<String, String>;
@@ -62,7 +61,6 @@ pub type Configs = BTreeMap<String, String>;
 pub struct Partition {
     /// The brokers that have a replica, the preferred leader first. During a reassignment: its target, then `removing`.
     pub replicas: BrokerList,
-    /// The in-sync replicas.
     pub isr: BrokerList,
     /// Eligible leader replicas (KIP-966): not in sync, but they have every record below the high watermark, which
     /// cannot advance meanwhile. They may lead if no in-sync replica can.
@@ -98,7 +96,6 @@ pub struct Partition {
 }
 
 impl Partition {
-    /// Whether a reassignment is in progress.
     pub fn is_moving(&self) -> bool {
         !self.original.is_empty()
     }
@@ -316,12 +313,10 @@ impl Image {
         self.names.values().filter_map(|id| self.topics.get(id))
     }
 
-    /// Number of listed topics.
     pub fn topic_count(&self) -> usize {
         self.names.len()
     }
 
-    /// Total number of partitions across the listed topics.
     pub fn partition_count(&self) -> usize {
         self.partition_count
     }

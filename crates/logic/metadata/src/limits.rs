@@ -10,7 +10,6 @@ pub fn partitions_bytes(memory_bytes: u64) -> usize {
     usize::try_from(memory_bytes / 8).unwrap_or(usize::MAX)
 }
 
-/// Longest pause before a peer is dialed again.
 pub const PEER_BACKOFF_MAX: Duration = Duration::from_secs(1);
 
 /// Maximum number of brokers in a cluster. Each has a connection to every other, and the controller sends its log to all.

@@ -223,7 +223,6 @@ pub struct Quorum {
     pub learners: Vec<QuorumVoter>,
 }
 
-/// A member of the metadata group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QuorumVoter {
     pub node: BrokerId,

@@ -58,12 +58,7 @@ pub enum LeaderFault {
     /// A batch does not begin at the end of the previous batch, or of the log; or its end offset is not above its base
     /// offset.
     #[error("a batch at {base_offset}..{end_offset} where {expected} comes next")]
-    NotContiguous {
-        /// The expected base offset.
-        expected: i64,
-        base_offset: i64,
-        end_offset: i64,
-    },
+    NotContiguous { expected: i64, base_offset: i64, end_offset: i64 },
     /// A batch's leader epoch is lower than the previous record's, or higher than the current leader's.
     #[error("a batch of {batch:?} after {last:?}")]
     EpochOrder {
@@ -301,18 +296,15 @@ impl Follower {
         Ok(last)
     }
 
-    /// The log has grown to `end`.
     pub fn on_appended(&mut self, end: LogEndOffset) {
         self.offsets.append_to(end);
     }
 
-    /// The log is durable up to `end`.
     pub fn on_flushed(&mut self, end: FlushedEndOffset) {
         self.offsets.flush_to(end);
         self.advance_high_watermark();
     }
 
-    /// Records below `to` were deleted.
     pub fn on_trimmed(&mut self, to: LogStartOffset) {
         self.offsets.trim_to(to);
     }

@@ -136,13 +136,11 @@ impl Leader {
         self.serves() && self.offsets.high_watermark().0 >= self.epoch_start_offset
     }
 
-    /// Whether a produce with these acks may be appended.
     pub fn admit(&self, acks: Acks) -> Result<(), NotEnoughReplicas> {
         let is_refused = acks == Acks::All && (self.is_deserted || !self.isr.is_enough());
         if is_refused { Err(NotEnoughReplicas) } else { Ok(()) }
     }
 
-    /// The log has grown to `end`.
     pub fn on_appended(&mut self, end: LogEndOffset, now: Monotonic) {
         self.isr.on_append(self.offsets.log_end().0, end.0, now);
         self.offsets.append_to(end);
@@ -163,7 +161,6 @@ impl Leader {
         }
     }
 
-    /// The leader's own log is durable up to `end`.
     pub fn on_flushed(&mut self, end: FlushedEndOffset, fx: &mut Effects) {
         self.offsets.flush_to(end);
         let log_start = self.client_start();
@@ -226,7 +223,6 @@ impl Leader {
         Some(answer)
     }
 
-    /// A follower's stream has broken.
     pub fn on_disconnected(&mut self, broker: BrokerId, now: Monotonic, fx: &mut Effects) {
         self.isr.on_closed(broker, now);
         self.reevaluate(now, fx);

@@ -80,7 +80,6 @@ pub enum AckError {
     /// The other replicas have not flushed the batch within the request's timeout, or this broker's disk hangs.
     #[error("not replicated within the request's timeout")]
     TimedOut,
-    /// This replica is no longer the leader.
     #[error("leadership was lost")]
     NotLeader,
     /// The log's disk has failed.

@@ -3,7 +3,6 @@
 /// The highest epoch that a client gets. The one above it is left for the markers that fence this one.
 pub const LAST_EPOCH: i16 = i16::MAX - 1;
 
-/// Maximum length of a transactional id.
 pub const ID_BYTES: usize = 16_000;
 
 /// Maximum number of transactional ids in one partition, which bounds its load time and a listing.

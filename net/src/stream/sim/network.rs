@@ -26,7 +26,6 @@ pub(super) type AttemptId = u64;
 /// Identifies an endpoint of a connection: 0 is the connecting side, 1 the accepting side.
 pub(super) type Side = usize;
 
-/// How a host fails.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Crash {
     /// Its process dies; its kernel runs on, and ends the connections.

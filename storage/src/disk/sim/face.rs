@@ -281,7 +281,6 @@ fn parent(path: &Path) -> PathBuf {
     path.parent().unwrap_or(path).to_owned()
 }
 
-/// An open file of a simulated disk.
 pub struct SimFile {
     disk: SimDisk,
     node: NodeId,

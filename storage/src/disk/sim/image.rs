@@ -142,7 +142,6 @@ pub(super) struct Loss<'a> {
     pub(super) sector_bytes: usize,
 }
 
-/// A file of the simulated disk.
 #[derive(Debug, Default)]
 pub(super) struct SimInode {
     current: Image,

@@ -37,7 +37,6 @@ struct NameChange {
     unflushed: Vec<NodeId>,
 }
 
-/// All names and nodes of a disk.
 #[derive(Debug)]
 pub(super) struct Tree {
     nodes: BTreeMap<NodeId, Node>,

@@ -74,7 +74,6 @@ impl LatestOffsets {
     pub(super) fn get(&self, key: KeyHash) -> Option<i64> {
         self.offsets.get(&key).copied()
     }
-    /// Memory that the table takes.
     pub(super) fn bytes(&self) -> usize {
         self.offsets.allocation_size()
     }

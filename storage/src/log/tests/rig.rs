@@ -411,7 +411,6 @@ impl Rig {
             assert!(known, "producer {producer} at {}: {verdict:?}", last.base_offset);
         }
     }
-    /// Names of the files in the log's directory.
     pub(crate) fn disk_names(&self) -> Vec<String> {
         let entries = sim_block_on(&self.sim, self.disk.list(&self.dir)).expect("the directory is there");
         entries.into_iter().map(|entry| entry.name).collect()

@@ -12,7 +12,6 @@ use crate::support::image::fill_up;
 use crate::support::reader::Reader;
 
 const DISK_BYTES: u64 = 512 << 20;
-/// How long each fault lasts.
 const TIME: Duration = Duration::from_secs(30);
 /// The longest time that a partition may go without acknowledgements.
 const WAIT_MAX: Duration = Duration::from_secs(5);

@@ -14,7 +14,6 @@ use crate::support::cluster::Cluster;
 use crate::support::network::Network;
 use crate::support::{number_from_environment, random_from_environment};
 
-/// How long each cut lasts.
 const CUT: Duration = Duration::from_secs(20);
 const LOSS: Duration = Duration::from_secs(60);
 const LOSS_PERCENT: u8 = 15;

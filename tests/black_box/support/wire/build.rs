@@ -53,7 +53,6 @@ fn record(offset: i64, value: &[u8]) -> Record {
     }
 }
 
-/// Corrects the checksum of a batch that was changed.
 pub(crate) fn with_right_crc(mut batch: Vec<u8>) -> Vec<u8> {
     let crc = crc32c::crc32c(&batch[21..]);
     batch[17..21].copy_from_slice(&crc.to_be_bytes());

@@ -8,7 +8,6 @@ use super::Audit;
 use super::ledger::{Ledger, Run};
 use crate::payload::Identity;
 
-/// A record that was read back.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Observed {
     pub partition: u32,

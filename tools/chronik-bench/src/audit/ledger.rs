@@ -60,7 +60,6 @@ impl Ledger {
         }
     }
 
-    /// Number of acknowledged records.
     pub(crate) fn count(&self) -> u64 {
         self.partitions.iter().flatten().map(|run| run.count).sum()
     }

@@ -26,7 +26,6 @@ const COMPLAINTS_MAX: u32 = 20;
 const TOKEN_MS: i64 = 10_000;
 static COMPLAINTS: AtomicU32 = AtomicU32::new(0);
 
-/// Settings shared by producers and consumers.
 fn config(options: &Options) -> Result<ClientConfig> {
     let mut config = ClientConfig::new();
     config.set("bootstrap.servers", &options.bootstrap_servers);

@@ -39,9 +39,7 @@ use crate::options::{Acks, Options};
 use crate::sys;
 use crate::topic::{self, Topic};
 
-/// Maximum number of distinct batches.
 const BATCHES: u64 = 16;
-/// Maximum size of all distinct batches together.
 const BATCHES_BYTES: u64 = 32 << 20;
 const SCRATCH_BYTES: usize = 256 << 10;
 /// Pause in sending after a failure.
@@ -63,7 +61,6 @@ fn distinct_batches(options: &Options) -> u64 {
     (BATCHES_BYTES / batch_bytes).clamp(1, BATCHES)
 }
 
-/// The raw connections of one thread.
 pub(crate) struct Client {
     plan: Arc<Plan>,
     produce: Produce,

@@ -21,7 +21,6 @@ impl Latency {
         self.0.saturating_record_n(duration_ns, records);
     }
 
-    /// Adds the counts of another histogram.
     pub(crate) fn add(&mut self, other: &Self) {
         self.0.add(&other.0).expect("both have the same bounds");
     }

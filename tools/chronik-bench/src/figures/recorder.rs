@@ -12,7 +12,6 @@ use crate::load::Window;
 
 /// Shortest time between two answers that counts as a pause.
 const PAUSE_NS_MIN: u64 = 10_000_000;
-/// Maximum number of pauses kept for each thread.
 const PAUSES_MAX: usize = 4096;
 
 /// A number of records and the total size of their values.
@@ -29,7 +28,6 @@ impl Counts {
     }
 }
 
-/// The counters and histograms of one thread.
 #[derive(Clone, Debug)]
 pub(crate) struct Recorder {
     window: Window,
@@ -41,13 +39,11 @@ pub(crate) struct Recorder {
     pub latency: Latency,
     /// How late records were sent, compared with their schedule.
     pub send_late: Latency,
-    /// Latencies of empty requests.
     pub probe: Latency,
     /// Number of failures for each error code, over the whole run.
     pub errors: BTreeMap<String, u64>,
     /// Number of records that were due during the window but were never sent.
     pub unsent: u64,
-    /// When the last successful answer came.
     pub last_answer_ns: u64,
     /// The periods in which no successful response arrived.
     pub pauses: Vec<Pause>,
@@ -127,7 +123,6 @@ impl Recorder {
         self.send_late.record(now_ns.saturating_sub(due_ns), 1);
     }
 
-    /// Records the latency of a probe request.
     pub(crate) fn on_probe(&mut self, sent_ns: u64, now_ns: u64) {
         if self.window.contains(sent_ns) {
             self.probe.record(now_ns.saturating_sub(sent_ns), 1);
@@ -138,7 +133,6 @@ impl Recorder {
         self.errors.values().sum()
     }
 
-    /// Adds another thread's counts.
     pub(crate) fn add(&mut self, other: &Self) {
         self.window_counts.add(other.window_counts);
         self.all_counts.add(other.all_counts);
@@ -178,7 +172,6 @@ impl SharedRecorder {
     }
 }
 
-/// Adds up the counts of all threads.
 pub(crate) fn merged(recorders: &[SharedRecorder], window: Window) -> Recorder {
     let mut sum = Recorder::new(window);
     for recorder in recorders {

@@ -19,7 +19,6 @@ impl Closed {
         Self { concurrency, window, records_left: records }
     }
 
-    /// Whether nothing more will be sent.
     pub(crate) fn is_over(&self, now_ns: u64) -> bool {
         now_ns >= self.window.until_ns || self.records_left == 0
     }

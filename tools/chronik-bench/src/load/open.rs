@@ -28,12 +28,10 @@ impl Open {
         Self { records_per_s: records_per_s / f64::from(threads), start_ns, window, sent: 0, records_left: records }
     }
 
-    /// When the next record is due.
     fn due_ns(&self) -> u64 {
         self.start_ns + (self.sent as f64 * 1e9 / self.records_per_s) as u64
     }
 
-    /// Whether nothing more will be sent.
     pub(crate) fn is_over(&self, now_ns: u64) -> bool {
         let until_ns = self.window.until_ns;
         let all_sent = self.due_ns() >= until_ns && now_ns >= until_ns;

@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use serde::{Serialize, Serializer};
 
-/// Largest value of `--message-size`.
 const MESSAGE_BYTES_MAX: u64 = 32 << 20;
 
 /// Parses `30s`, `500ms`, `2m` or `1h`; a number without a unit is seconds.
@@ -91,11 +90,9 @@ impl Serialize for SizeRange {
     }
 }
 
-/// Which acknowledgement a record waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Acks {
     None,
-    /// The leader's acknowledgement.
     Leader,
     /// The acknowledgement of all in-sync replicas.
     All,
@@ -151,9 +148,7 @@ pub(crate) fn is_secret(name: &str) -> bool {
 /// A name and a value, written as `name=value`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Pair {
-    /// The text before the first `=`.
     pub name: String,
-    /// The text after the first `=`.
     pub value: String,
 }
 

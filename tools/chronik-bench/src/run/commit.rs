@@ -26,7 +26,6 @@ use crate::topic::Topic;
 
 /// Maximum time to wait for responses before checking again whether a commit is due.
 const WAIT_NS_MAX: u64 = 20_000_000;
-/// Pause before a commit is sent again.
 const RETRY: Duration = Duration::from_millis(5);
 
 /// A group with one member, and its coordinator's address.

@@ -17,7 +17,6 @@ use crate::sys;
 
 const LINE_NS: u64 = 1_000_000_000;
 
-/// Prints the progress line.
 pub(crate) struct Progress {
     label: &'static str,
     quiet: bool,

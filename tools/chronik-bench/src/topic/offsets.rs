@@ -22,7 +22,6 @@ const VERSION_MAX: i16 = 6;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum At {
-    /// The first offset.
     Start,
     /// The end offset: the first one that consumers cannot read yet.
     End,

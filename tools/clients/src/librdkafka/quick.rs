@@ -64,7 +64,6 @@ pub(crate) fn install() -> Result<()> {
     quietly(make.arg(format!("OBJS={}", objects.join(" "))).current_dir(tests))
 }
 
-/// Runs the tests against a cluster.
 pub(crate) fn run() -> Result<Vec<Test>> {
     let cluster = brokers(3, &SETTINGS)?;
     let jobs = NUMBERS.map(Job::whole);

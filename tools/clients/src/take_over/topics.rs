@@ -56,7 +56,6 @@ pub(super) fn starts(bootstrap: &str, topic: &str) -> Result<Vec<i64>> {
     offsets(bootstrap, topic, EARLIEST)
 }
 
-/// Fails unless the high watermarks have reached these offsets.
 pub(super) fn ensure_reached(bootstrap: &str, topic: &str, wanted: &[i64]) -> Result<()> {
     let ends = ends(bootstrap, topic)?;
     let has_reached = ends.len() == wanted.len() && ends.iter().zip(wanted).all(|(end, wanted)| end >= wanted);

@@ -41,7 +41,6 @@ pub(super) enum Side {
 }
 
 impl Side {
-    /// The name on the command line.
     pub(super) fn name(self) -> String {
         self.to_possible_value().expect("no side is hidden").get_name().to_owned()
     }
@@ -55,7 +54,6 @@ impl Side {
     }
 }
 
-/// The brokers of a side.
 #[derive(Clone)]
 pub(super) struct Brokers {
     pub side: Side,

@@ -54,7 +54,6 @@ impl Turn {
         ]
     }
 
-    /// Formats the figures as one line.
     pub(crate) fn line(&self) -> String {
         let told = self.figures().into_iter().filter_map(|(name, value)| Some(format!("{name} {:.2}", value?)));
         told.collect::<Vec<_>>().join("  ")
@@ -90,9 +89,7 @@ pub(crate) struct Ratio {
     pub second: f64,
     /// Median over all rounds of the second broker's value divided by the first broker's.
     pub ratio: f64,
-    /// Smallest ratio of a round.
     pub min: f64,
-    /// Largest ratio of a round.
     pub max: f64,
 }
 

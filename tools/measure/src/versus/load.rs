@@ -115,7 +115,6 @@ fn java(options: &Options, bootstrap: &str, topic: &str) -> Result<Report> {
     producer_performance::run(bootstrap, 0, *records, &arguments)
 }
 
-/// Runs chronik-bench with these arguments.
 fn bench(options: &Options, bootstrap: &str, topic: &str, arguments: &str) -> Result<Report> {
     let common = format!("--topic {topic} --partitions {} --message-size {}", options.partitions, options.size);
     chronik_bench::run(bootstrap, &format!("{common} {arguments}"))?.report()

@@ -22,7 +22,6 @@ pub fn path_with(program: &str, package: &str) -> Result<OsString> {
     Ok(std::env::join_paths(path)?)
 }
 
-/// Whether [`path_with`] has a way to get the program.
 pub fn can_provide(program: &str) -> bool {
     is_in_path(program) || is_in_path("micromamba")
 }

@@ -9,7 +9,6 @@ use anyhow::{Context, Result, bail};
 
 use crate::command::{command, exists, quietly};
 
-/// What a package is needed for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Need {
     /// To compile the workspace (librdkafka's C sources come inside a crate).
@@ -20,15 +19,12 @@ pub enum Need {
     Suites,
     /// To run a virtual machine whose power can be cut.
     PowerCut,
-    /// To make file systems in images.
     FileSystems,
     /// To install the packages into a fresh system.
     Packages,
-    /// To profile a broker.
     Profiles,
 }
 
-/// How to detect that a package is installed.
 #[derive(Clone, Copy)]
 enum Probe {
     Program(&'static str),

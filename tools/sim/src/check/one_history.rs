@@ -24,7 +24,6 @@ pub(crate) struct OneHistory {
     entries: BTreeMap<u64, Entry>,
     /// For each broker, the entries after its commit index. They may be committed without the broker knowing it yet.
     tails: BTreeMap<String, BTreeMap<u64, Entry>>,
-    /// Each broker's commit index.
     commits: BTreeMap<String, u64>,
     /// All entries that any broker had, by index and term.
     proposed: BTreeMap<(u64, u64), Entry>,

@@ -48,7 +48,6 @@ impl Leaders {
         }
     }
 
-    /// A broker answered with its metadata.
     pub(crate) fn on_metadata(&mut self, answer: &MetadataResponse) {
         for broker in &answer.brokers {
             if let (Ok(ip), Ok(port)) = (broker.host.parse(), u16::try_from(broker.port)) {

@@ -15,11 +15,9 @@ pub(crate) const RECORD_AGE_MS: i64 = DAY_MS;
 /// Kafka's default for `retention.ms`.
 pub(super) const WEEK_MS: i64 = 7 * DAY_MS;
 
-/// How large batches are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Sizes {
     Small,
-    /// Small and large batches.
     Mixed,
     /// Each batch fills exactly one block: then an outdated batch that is still on the disk begins exactly where the
     /// next batch is expected, and a faulty recovery would accept it.

@@ -32,7 +32,6 @@ enum Loss {
 }
 
 pub(super) struct Restore {
-    /// The index of the broker.
     victim: usize,
     /// When the copy is taken, or put back if it was taken.
     next_ns: u64,

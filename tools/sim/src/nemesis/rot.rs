@@ -14,7 +14,6 @@ use crate::mix::Feature;
 use crate::replicas::Files;
 use crate::world::{Crash, DATA_DIRS, MachineId, World};
 
-/// A damaged segment.
 pub(crate) struct Rot {
     pub machine: MachineId,
     pub path: PathBuf,

@@ -15,7 +15,6 @@ pub(crate) enum StoreFault {
     Down,
     /// Requests fail at their time limit.
     Frozen,
-    /// Some requests fail.
     Flaky,
     /// Some changes take effect, and then fail.
     LostAnswers,

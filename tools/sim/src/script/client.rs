@@ -36,7 +36,6 @@ pub(super) fn outcome(error_code: i16, offset: i64) -> Outcome {
 }
 
 impl Cluster {
-    /// Sends any request.
     pub(crate) fn ask<R: Request + 'static>(&mut self, broker: i32, request: R, version: i16) -> R::Response {
         self.run(async move |console| console.ask(broker, &request, version).await).expect("the broker answers")
     }

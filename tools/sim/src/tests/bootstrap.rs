@@ -18,7 +18,6 @@ fn three_brokers(seed: u64) -> Cluster {
     Cluster::down(seed, &[1, 1, 1], SimNetOptions::default(), |_| {})
 }
 
-/// The ids of the clusters that the brokers report.
 fn cluster_ids(cluster: &Cluster) -> BTreeSet<String> {
     let all = cluster.brokers().into_iter().filter_map(|broker| cluster.metrics(broker));
     all.filter_map(|metrics| metrics.process.health.cluster_id().map(str::to_owned)).collect()

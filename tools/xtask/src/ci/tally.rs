@@ -11,7 +11,6 @@ use super::timed::Time;
 
 const PANIC_LINES_MAX: usize = 6;
 
-/// A test that did not run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Skip {
     pub test: String,
@@ -23,7 +22,6 @@ pub(crate) struct Tally {
     pub passed: usize,
     pub failed: usize,
     pub skips: Vec<Skip>,
-    /// The names of the failed tests.
     pub failures: Vec<String>,
     /// Where and why they have panicked.
     pub panics: Vec<String>,

@@ -27,7 +27,6 @@ pub(crate) struct Crash {
     durable_end: usize,
     /// Entries from `durable_end` up to this index may be on the disk in part.
     maybe_end: usize,
-    /// Number of entries in the whole log.
     count: usize,
 }
 

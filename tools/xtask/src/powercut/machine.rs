@@ -38,7 +38,6 @@ pub(crate) struct Boot {
     pub ledger: String,
     /// Whether the broker starts on a copy of its data directory.
     pub copied: bool,
-    /// Seconds of load.
     pub seconds: u32,
 }
 

@@ -37,7 +37,6 @@ pub(crate) struct Entry {
 }
 
 pub(crate) struct WriteLog {
-    /// All entries in order.
     pub entries: Vec<Entry>,
     /// Size of a sector. Sectors are written whole or not at all.
     pub sector_bytes: usize,
@@ -92,7 +91,6 @@ impl WriteLog {
         Ok(from + length)
     }
 
-    /// Reads the data that an entry has written.
     pub(crate) fn data(&self, entry: &Entry) -> Result<Vec<u8>> {
         let mut data = vec![0; usize::try_from(entry.data.end - entry.data.start)?];
         self.file.read_exact_at(&mut data, entry.data.start).context("the log is cut short")?;

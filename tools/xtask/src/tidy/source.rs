@@ -17,7 +17,6 @@ pub(crate) struct Source {
 }
 
 impl Source {
-    /// Creates the views of a file's text.
     pub(crate) fn new(file: &Path, text: &str) -> Self {
         Self { file: file.to_path_buf(), text: text.to_owned(), code: blank_comments_and_literals(text) }
     }

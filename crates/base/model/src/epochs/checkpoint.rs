@@ -14,15 +14,12 @@ use crate::LeaderEpoch;
 
 const VERSION: &str = "0";
 
-/// Why a text is not a valid checkpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CheckpointError {
     #[error("it is not text")]
     NotText,
-    /// The last line is incomplete.
     #[error("its last line is cut")]
     Cut,
-    /// The file has another version.
     #[error("its version is not 0")]
     Version,
     #[error("line {0} makes no sense")]

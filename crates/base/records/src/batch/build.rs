@@ -6,7 +6,6 @@ use model::{LeaderEpoch, ProducerId};
 use super::{BatchHeader, CRC_START, Compression, HEADER_BYTES, LENGTH_PREFIX_BYTES, TRANSACTIONAL};
 use crate::compression;
 
-/// A record to put into a batch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct NewRecord<'a> {
     /// Milliseconds after the batch's base timestamp.
@@ -19,7 +18,6 @@ pub struct NewRecord<'a> {
 }
 
 impl<'a> NewRecord<'a> {
-    /// A record with a value and nothing else.
     pub fn value(value: &'a [u8]) -> NewRecord<'a> {
         NewRecord { value: Some(value), ..NewRecord::default() }
     }

@@ -12,7 +12,6 @@ use crate::{Outline, Skim};
 /// Most refused records that an error lists.
 const REFUSED_LISTED_MAX: usize = 1000;
 
-/// A batch whose records are valid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Checked {
     /// The header to store with the batch. Its max timestamp matches the records.
@@ -21,7 +20,6 @@ pub struct Checked {
     pub must_be_recompressed: bool,
 }
 
-/// The check of one batch.
 pub struct RecordCheck<'a> {
     stream: Stream<'a>,
     skim: Skim,

@@ -6,7 +6,6 @@ use super::{BatchError, BatchHeader, validate};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("no batch at byte {position}: {error}")]
 pub struct BadBatch {
-    /// Position of the invalid batch in the input.
     pub position: usize,
     pub error: BatchError,
 }
@@ -26,7 +25,6 @@ pub fn batches(bytes: &[u8]) -> Batches<'_> {
 }
 
 impl Batches<'_> {
-    /// Position of the next batch in the input.
     pub fn position(&self) -> usize {
         self.position
     }

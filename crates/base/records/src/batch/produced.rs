@@ -10,7 +10,6 @@ use super::{
 use crate::RecordsError;
 use crate::compression::DecompressError;
 
-/// A topic's limits on produced batches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ProducedLimits {
     /// `max.message.bytes`: the largest size of a whole batch.
@@ -27,10 +26,8 @@ pub struct ProducedLimits {
     pub is_transactional: bool,
 }
 
-/// Why a producer's batch is refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProducedError {
-    /// The batch is malformed or damaged.
     #[error(transparent)]
     Batch(#[from] BatchError),
     /// Bytes follow the batch: a request carries one batch for a partition (KIP-98).
@@ -59,7 +56,6 @@ pub enum ProducedError {
     /// The batch says that a broker set its timestamps, but has no max timestamp.
     #[error("timestamp type LogAppendTime without a timestamp")]
     LogAppendTime,
-    /// The records do not match the header.
     #[error("the records are malformed: {0}")]
     Records(RecordsError),
     /// The batch has a producer id, but no producer epoch or no sequence.

@@ -34,7 +34,6 @@ impl Budget {
         Budget(Rc::new(Inner { total: bytes, used: Cell::new(0), waiting: RefCell::default() }))
     }
 
-    /// Number of bytes available.
     pub fn left(&self) -> usize {
         self.0.left()
     }
@@ -44,7 +43,6 @@ impl Budget {
         self.0.total
     }
 
-    /// Number of bytes currently held by tasks.
     pub fn used(&self) -> usize {
         self.0.used.get()
     }

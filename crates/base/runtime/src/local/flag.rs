@@ -20,7 +20,6 @@ impl Flag {
         self.waiting.borrow().iter().for_each(|(_, waker)| waker.wake_by_ref());
     }
 
-    /// Waits until it is raised.
     pub async fn raised(&self) {
         let mut waiter = Waiter { flag: self, key: None };
         poll_fn(|context| {

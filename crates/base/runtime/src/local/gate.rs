@@ -26,7 +26,6 @@ impl Gate {
         Pass(self.0.clone())
     }
 
-    /// The number of passes that are held.
     pub(crate) fn inside(&self) -> usize {
         self.0.inside.get()
     }

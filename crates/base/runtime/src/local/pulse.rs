@@ -20,7 +20,6 @@ impl Pulse {
         waiting.into_iter().for_each(Waker::wake);
     }
 
-    /// Waits for the next beat.
     pub async fn next(&self) {
         let begun = self.beats.get();
         poll_fn(|context| {

@@ -57,7 +57,6 @@ struct Grant {
     renewed: Option<Monotonic>,
 }
 
-/// The broker's answer to a token.
 pub(crate) struct Reply {
     pub(crate) token: Vec<u8>,
     /// Of a completed login; zero: it has no limit, or the exchange goes on.

@@ -75,7 +75,6 @@ impl ProducerIds {
     }
 }
 
-/// Gets a new block of ids from the controller.
 async fn allocate(broker: &Broker) -> Result<Range<i64>, String> {
     let me = broker.shard.cx.me;
     let registered = broker.image().brokers().get(&me).map(|registered| registered.epoch);

@@ -13,7 +13,6 @@ use metadata::request::{ControllerCall, SubmitError};
 use crate::broker::Broker;
 use crate::wire::error::{Code, KafkaCode, NONE};
 
-/// The error code and message of a response.
 pub(crate) type Outcome = (Code, Option<StrBytes>);
 
 /// Repeats `request` until it has succeeded or failed for good, for at most `wait`.

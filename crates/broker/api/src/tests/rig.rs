@@ -44,7 +44,6 @@ pub(super) struct Controller {
     pub(super) takes: Cell<Duration>,
     /// The error with which it answers every request, if set.
     pub(super) refuses: RefCell<Option<SubmitError>>,
-    /// Number of requests received.
     pub(super) asked: Cell<usize>,
 }
 
@@ -120,7 +119,6 @@ impl Rig {
         (value, Duration::from_nanos(self.runtime.now_ns() - begun))
     }
 
-    /// Lets simulated time pass.
     pub(super) fn pass(&self, time: Duration) {
         let rt = self.broker.rt.clone();
         self.run(async move { rt.sleep(time).await });

@@ -102,7 +102,6 @@ struct Writing {
     then_campaign: bool,
 }
 
-/// The output of one call to `turn`.
 #[derive(Default)]
 pub(super) struct Output {
     pub(super) messages: Vec<Message>,
@@ -185,7 +184,6 @@ impl Machine {
         self.image.clone()
     }
 
-    /// Whether raft has no output to process.
     pub(super) fn is_idle(&self) -> bool {
         !self.raw.has_ready()
     }

@@ -19,7 +19,6 @@ pub(crate) struct NodeStats {
     /// Number of writes to the raft log, each with one flush.
     pub flush_count: u64,
     pub record_count: u64,
-    /// The current size of the raft log.
     pub log_bytes: u64,
     pub snapshot_count: u64,
     pub election_count: u64,

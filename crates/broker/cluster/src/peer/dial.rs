@@ -42,7 +42,6 @@ pub struct Connection {
     pub version: u32,
 }
 
-/// Why the peer was not reached.
 #[derive(Debug, thiserror::Error)]
 pub enum DialError {
     #[error(transparent)]

@@ -33,7 +33,6 @@ pub struct Hello {
     /// The broker that the sender wants to reach.
     pub to: BrokerId,
     pub purpose: Purpose,
-    /// What the sender's build supports.
     pub supports: Supported,
     /// Only on connections for raft. Without it, the sender is an initial voter.
     pub introduction: Option<Introduction>,
@@ -57,7 +56,6 @@ pub struct Introduction {
     pub process_id: u64,
 }
 
-/// What a connection is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Purpose {
     /// Raft messages of the metadata group, sent only by the connecting broker.
@@ -97,7 +95,6 @@ pub struct Refusal {
     pub dismissal: Option<Dismissal>,
 }
 
-/// Why a refused broker should exit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Dismissal {
     /// It is no member in the sender's metadata. The sender's status is missing before protocol version 7.

@@ -37,13 +37,11 @@ pub struct Local {
 /// A peer that has sent its hello and waits for the answer.
 pub struct Incoming {
     pub hello: Hello,
-    /// Where the connection comes from.
     pub source: IpAddr,
     read: ReadHalf,
     write: WriteHalf,
 }
 
-/// Why a connection was closed without a welcome.
 #[derive(Debug, thiserror::Error)]
 pub enum IncomingError {
     /// The socket failed, or the peer sent an invalid frame.
@@ -65,7 +63,6 @@ pub enum IncomingError {
          for one with require, set peer.tls and peer.ssl.* here"
     )]
     TlsIsOff,
-    /// The peer did not send a hello.
     #[error(transparent)]
     NotABroker(#[from] InvalidHello),
     /// The peer was refused, and has been told why.
@@ -174,7 +171,6 @@ impl Local {
 }
 
 impl Incoming {
-    /// The protocol version that both ends speak.
     pub fn version(&self) -> u32 {
         Supported::OURS.version_with(&self.hello.supports).expect("a peer without a common version is refused")
     }

@@ -22,7 +22,6 @@ pub struct Admission {
 }
 
 impl Admission {
-    /// Returns the applicant's raft id.
     pub(super) async fn admit(&self, hello: &Hello, applicant: Applicant) -> Result<u64, MembersError> {
         let (level, supported) = (self.node.image().level(), hello.supports.metadata_level);
         if supported < level {

@@ -28,7 +28,6 @@ const KINDS: [(u32, MessageType); 12] = [
     (18, MessageType::MsgRequestPreVoteResponse),
 ];
 
-/// The content of a frame.
 #[derive(Debug)]
 pub enum Frame {
     Message(Message),

@@ -56,7 +56,6 @@ struct IncomingStream {
     process_id: u64,
 }
 
-/// Why a peer's stream ended.
 #[derive(Debug, thiserror::Error)]
 pub enum StreamError {
     /// The socket failed, or a frame is damaged.

@@ -26,7 +26,6 @@ pub const BOOTSTRAP: (u64, u64) = (1, 1);
 pub struct Opened {
     pub wal: Wal,
     pub tail: Tail,
-    /// The image as of the last snapshot.
     pub image: Image,
     /// This node as a member. The image lacks it if it is older than the node's admission.
     pub member: Member,

@@ -139,7 +139,6 @@ pub struct HardStateRecord {
     /// The raft id that this node voted for in this term; 0: it has not voted.
     #[prost(uint64, tag = "2")]
     pub vote: u64,
-    /// Index of the last entry known to be committed.
     #[prost(uint64, tag = "3")]
     pub commit: u64,
 }

@@ -18,7 +18,6 @@ use super::{OpenError, RECORD_BYTES_MAX};
 
 const WINDOW_BYTES: usize = 1 << 20;
 
-/// Reads records one by one.
 pub(super) struct Scan<'a> {
     path: &'a Path,
     window: Window<'a>,

@@ -28,7 +28,6 @@ pub struct SnapshotImage {
     pub term: u64,
     /// The raft group's members at the snapshot's last entry.
     pub conf_state: ConfState,
-    /// The encoded image.
     pub image: Bytes,
 }
 

@@ -25,7 +25,6 @@ pub struct ImportPart {
 /// The offsets of the log after the import.
 pub type ImportOutcome = Result<Range<i64>, ImportError>;
 
-/// Why an import was not acknowledged.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ImportError {
     /// A part of the span may have been appended.

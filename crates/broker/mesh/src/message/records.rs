@@ -36,13 +36,11 @@ pub struct ProducePart {
 
 pub type ProduceOutcome = Result<Acknowledged, ProduceError>;
 
-/// Why a batch was not acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProduceError {
     /// The partition does not exist, or this broker does not know it yet.
     #[error("unknown partition")]
     UnknownPartition,
-    /// This broker does not lead the partition.
     #[error("not the leader")]
     NotLeader,
     /// Fewer replicas are in sync than `min.insync.replicas`; nothing was written.
@@ -55,7 +53,6 @@ pub enum ProduceError {
     /// not flush it for a long time.
     #[error("timed out")]
     TimedOut,
-    /// A gap in an idempotent producer's sequence.
     #[error("out of order sequence number")]
     OutOfOrderSequence,
     /// A producer with the same id and a newer producer epoch has already written to the partition.
@@ -111,12 +108,10 @@ pub struct Location {
     pub listener: usize,
 }
 
-/// A read of one partition.
 #[derive(Clone, Copy, Debug)]
 pub struct FetchPart {
     pub partition: PartitionId,
     pub offset: i64,
-    /// The limit for this part.
     pub bytes_max: usize,
     /// The leader epoch that the client knows, if it sent one.
     pub current_leader_epoch: Option<LeaderEpoch>,
@@ -135,7 +130,6 @@ pub struct Fetched {
     pub high_watermark: i64,
     /// First offset that may belong to an open transaction.
     pub last_stable_offset: i64,
-    /// First offset in the log.
     pub log_start_offset: i64,
     /// Whole batches; they may begin before the requested offset.
     pub records: SharedBatches,
@@ -212,13 +206,11 @@ impl Fetched {
     }
 }
 
-/// Why a partition could not be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FetchError {
     /// The partition does not exist, or this broker does not know it yet.
     #[error("unknown partition")]
     UnknownPartition,
-    /// This broker does not lead the partition.
     #[error("not the leader")]
     NotLeader,
     /// The client's leader epoch is older than this broker's.
@@ -230,7 +222,6 @@ pub enum FetchError {
     /// The offset is below the log's start or above its end.
     #[error("offset out of range: the log is {log_start_offset}..{high_watermark}")]
     OffsetOutOfRange {
-        /// First offset in the log.
         log_start_offset: i64,
         /// First offset that consumers may not see.
         high_watermark: i64,
@@ -260,7 +251,6 @@ pub struct Watched {
     pub may_follow: bool,
 }
 
-/// The offset that a client asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OffsetQuery {
     /// The log's start (-2).
@@ -300,7 +290,6 @@ pub struct FoundOffset {
     pub leader_epoch: Option<LeaderEpoch>,
 }
 
-/// Why an offset was not found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ListOffsetsError {
     /// An error that a fetch could return, too.

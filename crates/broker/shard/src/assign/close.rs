@@ -16,7 +16,6 @@ use super::backlog::Retiree;
 use super::{Assigner, ROLE_CHANGES_MAX};
 use crate::replicas::{LocalReplica, Role};
 
-/// Why a replica is closed.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Gone {
     TopicDeleted,

@@ -23,7 +23,6 @@ const READ_BYTES: usize = 1 << 20;
 const BATCH_BYTES_MAX: usize = 64 << 20;
 /// Interval for polling whether the high watermark is known: a new leader knows it once its followers have answered.
 const HIGH_WATERMARK_POLL: Duration = Duration::from_millis(5);
-/// The pauses after a failed load.
 const BACKOFF: runtime::Backoff = runtime::Backoff::from_millis(100, 30_000);
 /// How long requests wait for a load. Most loads are shorter, and some clients retry a commit only twice.
 const REQUESTS_WAIT: Duration = Duration::from_secs(1);

@@ -30,7 +30,6 @@ type Spans = SmallVec<[BatchSpan; 8]>;
 /// Truncations that a frame requires.
 type Required = Vec<(PartitionId, Truncation)>;
 
-/// Why a connection is closed.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Fault {
     #[error(transparent)]

@@ -25,7 +25,6 @@ use crate::follow::Followers;
 use crate::log_dir::{LogDir, NotOpened};
 use crate::replicas::{LocalReplica, Progress, ReplicaState, Role, continues};
 
-/// What to do with a follower's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Truncation {
     To(LogEndOffset),

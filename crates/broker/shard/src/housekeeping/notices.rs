@@ -38,13 +38,11 @@ impl<Subject> Default for Notices<Subject> {
 }
 
 impl<Subject: Ord + Clone> Notices<Subject> {
-    /// Adds records to the sum of a subject.
     pub(crate) fn count(&mut self, subject: Subject, more: Sum) {
         let unlogged = &mut self.subjects.entry(subject).or_default().unlogged;
         unlogged.records += more.records;
         unlogged.bytes += more.bytes;
     }
-    /// Takes the sums that must be logged now.
     pub(crate) fn take_due(&mut self, now: Monotonic) -> Vec<(Subject, Sum)> {
         let mut due = Vec::new();
         self.subjects.retain(|subject, noticed| {

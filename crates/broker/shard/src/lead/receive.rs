@@ -19,7 +19,6 @@ use crate::replicas::{BeginOffset, Leading, Role, Table};
 use crate::streams::StreamToFollower;
 use crate::streams::to_follower::Cursor;
 
-/// Why a stream is closed.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Fault {
     #[error(transparent)]

@@ -14,7 +14,6 @@ use model::{Monotonic, PartitionId};
 
 use super::LogDir;
 
-/// How the disk fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Trouble {
     Stalls,

@@ -15,7 +15,6 @@ pub(crate) enum NotOpened {
     /// Recovery has found damage in the file `path`. The log is opened again once that is repaired.
     #[error("{reason}")]
     Damaged { path: PathBuf, reason: String },
-    /// The disk has failed.
     #[error("{0}")]
     Failed(String),
 }

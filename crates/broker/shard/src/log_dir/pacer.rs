@@ -18,7 +18,6 @@ use std::time::Duration;
 use limits::token_bucket::time_for;
 use model::Monotonic;
 
-/// A kind of background work.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Class {
     /// Reading and sending records that are not in memory, in time slices between flush cycles. While the shard has
@@ -87,7 +86,6 @@ impl Step {
     }
 }
 
-/// When the next flush cycle may begin.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum NextCycle {
     Now,

@@ -21,7 +21,6 @@ use super::Logs;
 use crate::log_dir::{Dirty, LogDir, Route};
 use crate::replicas::LocalReplica;
 
-/// The logs that a flush cycle makes durable.
 #[derive(Default)]
 struct FlushCycle {
     /// The logs that write to their own files, in the same order as their flush plans.

@@ -29,7 +29,6 @@ struct Held {
     _at_work: Pass,
 }
 
-/// Why a segment is still damaged.
 enum Failure {
     Missing(Missing),
     /// The log is busy, or gone.

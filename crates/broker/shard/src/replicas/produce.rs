@@ -51,7 +51,6 @@ struct AppendOptions {
     now_ms: i64,
 }
 
-/// The produce calls that are not answered yet.
 #[derive(Default)]
 pub(super) struct Produces {
     pending: Slab<PendingProduce>,
@@ -77,7 +76,6 @@ impl Produces {
     }
 }
 
-/// A call whose parts are not all finished.
 struct PendingProduce {
     open: usize,
     outcomes: SmallVec<[Option<ProduceOutcome>; 1]>,

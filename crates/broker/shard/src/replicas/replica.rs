@@ -34,7 +34,6 @@ use crate::streams::{StreamToFollower, StreamToLeader};
 /// A partition's replica: its logic and its log.
 pub(crate) struct LocalReplica {
     pub(crate) id: PartitionId,
-    /// The directory that holds the log.
     pub(crate) dir: Rc<LogDir>,
     pub(crate) role: Role,
     pub(crate) log: Log,
@@ -43,7 +42,6 @@ pub(crate) struct LocalReplica {
     /// Whether work with the store has failed since the replica was opened, or its topic was renamed.
     pub(crate) has_tier_failed: bool,
     pub(crate) metrics: Arc<PartitionMetrics>,
-    /// Does the log wait for a flush cycle?
     pub(crate) is_dirty: bool,
     /// Size in bytes of the log's tail when it was last counted.
     pub(super) tail_bytes: usize,
@@ -57,7 +55,6 @@ pub(crate) struct LocalReplica {
 pub(crate) enum Role {
     /// Answers producers and consumers, replicates to followers.
     Leader(Leading),
-    /// Copies its leader's log.
     Follower(Following),
 }
 
@@ -159,14 +156,12 @@ impl LocalReplica {
         }
     }
 
-    /// Adds the log to the next flush cycle.
     pub(crate) fn mark_dirty(&mut self) {
         if !std::mem::replace(&mut self.is_dirty, true) {
             self.dir.cycles.add_dirty(self.id);
         }
     }
 
-    /// The log is durable up to `flushed_end`.
     pub(crate) fn on_flushed(&mut self, flushed_end: i64, effects: &mut Effects) {
         let id = self.id;
         self.log.on_high_watermark(self.role.offsets().high_watermark().0);
@@ -439,7 +434,6 @@ impl Role {
 }
 
 impl Following {
-    /// The follower's log is durable up to `end`.
     pub(crate) fn on_flushed(&mut self, id: PartitionId, end: FlushedEndOffset) {
         self.follower.on_flushed(end);
         self.wake_readers();

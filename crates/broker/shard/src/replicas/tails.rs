@@ -24,7 +24,6 @@ pub(super) struct Tails {
 }
 
 impl Tails {
-    /// Creates an unused budget of `bytes_max`.
     pub(super) fn new(bytes_max: usize) -> Tails {
         Tails { bytes_max, is_short: false, bytes: 0, holding: 0 }
     }
@@ -72,7 +71,6 @@ impl Tails {
             self.shrink(replica);
         }
     }
-    /// The total size of all tails.
     #[cfg(test)]
     pub(super) fn bytes(&self) -> usize {
         self.bytes

@@ -22,7 +22,6 @@ pub(crate) struct StreamToFollower {
     pub(crate) broker: BrokerId,
     /// The broker epoch of the follower's broker, from the stream's hello.
     pub(crate) broker_epoch: BrokerEpoch,
-    /// The protocol version of the connection.
     pub(crate) version: u32,
     pub(crate) window: Window,
     serves_reads: bool,

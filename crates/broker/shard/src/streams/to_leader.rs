@@ -35,7 +35,6 @@ pub(crate) struct StreamToLeader {
     pub(crate) key: StreamToLeaderKey,
     state: RefCell<State>,
     is_connected: Cell<bool>,
-    /// The protocol version of the current connection.
     version: Cell<u32>,
     /// Until this time, the leader is suspected to be down.
     pub(crate) suspected_until: Cell<Option<Monotonic>>,
@@ -192,7 +191,6 @@ impl StreamToLeader {
         self.wake_sender.notify();
     }
 
-    /// Takes the messages that must be sent.
     pub(crate) fn take_outbox(&self) -> Outbox {
         std::mem::take(&mut self.state.borrow_mut().outbox)
     }

@@ -41,7 +41,6 @@ impl Rig {
         rig.create_topic(1, partitions, 1 << 30);
         rig
     }
-    /// A shard without partitions.
     pub(super) fn empty(seed: u64) -> Rig {
         Rig::on_disk(seed, SimDiskOptions::default())
     }
@@ -121,7 +120,6 @@ impl Rig {
     pub(super) fn run<T: 'static>(&self, future: impl Future<Output = T> + 'static) -> T {
         run(&self.runtime, &self.rt, &self.disk, future)
     }
-    /// Runs the simulation for this time.
     pub(super) fn pass(&self, time: Duration) {
         let rt = self.rt.clone();
         self.run(async move { rt.sleep(time).await });

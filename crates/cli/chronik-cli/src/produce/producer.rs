@@ -61,7 +61,6 @@ impl Producer {
         Ok(Producer { cluster, topic, compression, id, producer_epoch, queues, sticky, batch_bytes_max: 1_000_000 })
     }
 
-    /// The number of acknowledged records.
     pub(super) fn stored(&self) -> usize {
         self.queues.iter().map(|queue| queue.stored).sum()
     }

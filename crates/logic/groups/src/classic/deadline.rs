@@ -6,7 +6,6 @@ use crate::context::Context;
 use crate::effects::Notices;
 
 impl Group {
-    /// Handles all expired deadlines.
     pub(crate) fn on_deadline(&mut self, cx: &mut Context<'_>) {
         let now = cx.now.monotonic_ms;
         self.pending.retain(|_, deadline| *deadline > now);

@@ -18,7 +18,6 @@ pub(crate) enum Parked {
     Sync(Ticket),
 }
 
-/// An assignment strategy that a member supports.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct MemberProtocol {
     pub(crate) name: Arc<str>,

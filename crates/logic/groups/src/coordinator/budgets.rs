@@ -6,7 +6,6 @@ use crate::memory::{GROUP_BYTES, offset_bytes};
 use crate::{Allowance, Budget, Effects, Error, Join, Memory, OffsetToCommit, Sync};
 
 impl Groups {
-    /// The memory that these groups are charged for.
     pub fn memory(&self) -> Memory {
         self.memory
     }

@@ -69,7 +69,6 @@ impl Assigned {
 }
 
 impl Rebalances {
-    /// Returns how much each counter has grown since `earlier`.
     pub fn since(self, earlier: Rebalances) -> Rebalances {
         Rebalances {
             started: self.started - earlier.started,

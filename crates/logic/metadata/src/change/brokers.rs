@@ -6,7 +6,6 @@ use model::Id;
 
 use super::PartitionChange;
 
-/// An address of a broker.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct EndpointRecord {
     /// The listener's name, such as PLAINTEXT.

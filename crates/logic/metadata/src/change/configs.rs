@@ -41,7 +41,6 @@ pub enum ConfigOwner {
 pub struct ConfigChange {
     #[prost(oneof = "ConfigOwner", tags = "1, 2, 3, 5")]
     pub owner: Option<ConfigOwner>,
-    /// The configs that are set or removed.
     #[prost(message, repeated, tag = "4")]
     pub configs: Vec<ConfigRecord>,
 }

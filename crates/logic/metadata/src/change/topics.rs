@@ -16,7 +16,6 @@ pub struct PartitionRecord {
     /// The brokers that have a replica, the preferred leader first.
     #[prost(int32, repeated, tag = "2")]
     pub replicas: Vec<i32>,
-    /// The in-sync replicas.
     #[prost(int32, repeated, tag = "3")]
     pub isr: Vec<i32>,
     /// The leading broker, or [`super::NO_LEADER`].
@@ -175,7 +174,6 @@ pub struct ChangePartitions {
     pub reason: i32,
 }
 
-/// Why a [`ChangePartitions`] change was proposed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
 pub enum Reason {
     /// No reason was given, or a newer build gave one that this build does not know.

@@ -109,18 +109,13 @@ pub struct HeartbeatReply {
     pub may_leave: bool,
 }
 
-/// Why a broker's request is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 pub enum IncarnationError {
     #[error("broker {} is not registered", .0.0)]
     NotRegistered(BrokerId),
     /// The broker has since re-registered and has a newer epoch.
     #[error("broker epoch {} is stale, the broker is at {}", .asked.0, .registered.0)]
-    StaleBrokerEpoch {
-        /// The epoch in the request.
-        asked: BrokerEpoch,
-        registered: BrokerEpoch,
-    },
+    StaleBrokerEpoch { asked: BrokerEpoch, registered: BrokerEpoch },
 }
 
 /// The broker, if `epoch` is its current epoch.
@@ -172,7 +167,6 @@ pub struct ProducerIdBlock {
     pub count: i64,
 }
 
-/// Why a broker gets no producer ids.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 pub enum AllocateProducerIdsError {
     /// The broker is not registered, or the request has a stale broker epoch.

@@ -28,7 +28,6 @@ pub const CONNECTION_LIMITS: [&str; 3] =
 pub enum ConfigTarget {
     Topic(String),
     Broker(BrokerId),
-    /// The defaults for all brokers.
     AllBrokers,
     /// A group, by id. Brokers send this only from [`level::CONSUMER_GROUPS`] on.
     Group(String),
@@ -39,9 +38,7 @@ pub enum ConfigVerb {
     Set,
     /// Remove the config, so that its default applies again.
     Delete,
-    /// Add the items of the value to a list.
     Append,
-    /// Remove the items of the value from a list.
     Subtract,
 }
 
@@ -53,7 +50,6 @@ pub struct ConfigOperation {
     pub value: Option<String>,
 }
 
-/// A client's request for one resource.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ConfigAlteration {
     pub target: ConfigTarget,

@@ -38,7 +38,6 @@ pub enum Election {
 /// Why no leader was elected. The text is sent to the client.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 pub enum ElectLeaderError {
-    /// No such topic or partition.
     #[error("{0}")]
     UnknownPartition(String),
     /// The preferred leader is already the leader or, for an unclean election, the partition already has a leader.

@@ -25,7 +25,6 @@ use crate::image::{Image, Member};
 use crate::limits::MEMBERS_MAX;
 use crate::request::Quorum;
 
-/// A broker that asks to become a member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Applicant {
     pub registration: BrokerRegistration,

@@ -14,7 +14,6 @@ use super::{Decision, PARTITIONS_PER_REQUEST_MAX, Rules, duplicates, names, plac
 use crate::change::{Action, CreatePartitions, NewPartitions, PartitionRecord};
 use crate::image::{Image, Topic};
 
-/// A client's request for more partitions of a topic.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PartitionIncrease {
     pub name: String,

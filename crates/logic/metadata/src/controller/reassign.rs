@@ -31,7 +31,6 @@ use crate::image::{BrokerList, Image, Partition, Topic};
 /// `__consumer_offsets` it loads its groups.
 const STEPS_AT_ONCE_MAX: usize = 50;
 
-/// A request for one partition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reassignment {
     pub partition: PartitionName,

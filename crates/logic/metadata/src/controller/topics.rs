@@ -17,7 +17,6 @@ use crate::change::{Action, CreateTopics, PartitionRecord, TopicRecord};
 use crate::image::{Configs, Image, PLACEMENT, Placement};
 use crate::request::wire::Since;
 
-/// A client's request for a new topic.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewTopic {
     pub name: String,

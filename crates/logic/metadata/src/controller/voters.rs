@@ -22,7 +22,6 @@ use crate::request::{Quorum, QuorumVoter};
 /// A member answers, or has caught up, if it did so within this time: the election timeout.
 const RECENT_MS: u64 = 1000;
 
-/// Why a broker is not bound as a voter.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 pub enum BindVoterError {
     #[error("broker {} is no voter of this cluster", .0.0)]

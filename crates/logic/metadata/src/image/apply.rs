@@ -18,7 +18,6 @@ use crate::change::{
     TopicRecord,
 };
 
-/// Why a change cannot be applied to the image.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("entry {index}: {reason}")]
 pub struct ApplyError {

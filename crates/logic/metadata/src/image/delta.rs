@@ -39,7 +39,6 @@ pub struct Delta {
 }
 
 impl Delta {
-    /// Whether nothing changed.
     pub fn is_empty(&self) -> bool {
         *self == Delta::default()
     }

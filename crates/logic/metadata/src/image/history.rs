@@ -44,7 +44,6 @@ struct Term {
     last_index: u64,
 }
 
-/// How another broker's metadata relates to an image.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HistoryRelation {
     /// One continues the other, as far as the two remember.

@@ -118,7 +118,6 @@ struct BrokerRecord {
     leaving: Option<u64>,
 }
 
-/// Why an image cannot be decoded.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ImageError {
     /// The bytes cannot be decompressed, or are too large when decompressed.

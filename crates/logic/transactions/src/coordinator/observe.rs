@@ -19,7 +19,6 @@ pub struct Ended {
 }
 
 impl Ended {
-    /// Returns how much each counter has grown since `earlier`.
     pub fn since(self, earlier: Ended) -> Ended {
         Ended { committed: self.committed - earlier.committed, aborted: self.aborted - earlier.aborted }
     }

@@ -19,14 +19,12 @@ use super::{complain, consumer_config, with_properties};
 use crate::options::{Mode, Options};
 use crate::topic::Topic;
 
-/// A consumer of one topic.
 pub(crate) struct Reader {
     consumer: BaseConsumer<Logged>,
     topic: String,
     ends: Vec<Option<i64>>,
 }
 
-/// The result of a read.
 pub(crate) enum Reading<'a> {
     Record(BorrowedMessage<'a>),
     /// No record came within the time-out.
@@ -64,7 +62,6 @@ impl ClientContext for Logged {
 impl ConsumerContext for Logged {}
 
 impl Reader {
-    /// Creates a consumer without partitions.
     pub(crate) fn connect(options: &Options, topic: &Topic) -> Result<Self> {
         let mut config = consumer_config(options)?;
         if options.mode == Mode::Consume {

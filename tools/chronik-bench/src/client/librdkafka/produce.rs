@@ -53,7 +53,6 @@ pub(crate) struct Answers {
     job: OnceLock<Job>,
 }
 
-/// State of one producer's run.
 struct Job {
     producer: Weak<BaseProducer<Answers>>,
     plan: Arc<Plan>,

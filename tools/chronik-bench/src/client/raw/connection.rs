@@ -17,7 +17,6 @@ use crate::sys;
 
 const SLICES_MAX: usize = 64;
 
-/// A request that is awaiting its response.
 #[derive(Debug)]
 pub(crate) struct InFlight {
     pub correlation_id: i32,
@@ -29,10 +28,8 @@ pub(crate) struct InFlight {
     pub end_position: u64,
 }
 
-/// What a request asked for.
 #[derive(Debug)]
 pub(crate) enum Kind {
-    /// A request to append these batches.
     Produce(Vec<Part>),
     /// An ApiVersions request, to measure the latency of a request that writes nothing.
     Probe,
@@ -104,7 +101,6 @@ impl Connection {
         self.correlation_id
     }
 
-    /// Queues a request for writing.
     pub(crate) fn queue(&mut self, pieces: Vec<Bytes>, correlation_id: i32, due_ns: u64, kind: Kind) {
         self.queued_position += pieces.iter().map(|piece| piece.len() as u64).sum::<u64>();
         self.output.extend(pieces);
@@ -206,7 +202,6 @@ impl Connection {
         }
     }
 
-    /// The socket events to wait for.
     pub(crate) fn interest(&self) -> PollFd<'_> {
         sys::interest(self.stream.socket().as_fd(), self.has_output())
     }

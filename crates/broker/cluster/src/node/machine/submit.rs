@@ -18,7 +18,6 @@ pub(crate) const WAITING_REQUESTS_MAX: usize = 4096;
 
 type Outcome = Result<Reply, SubmitError>;
 
-/// A request that is not answered yet.
 pub(super) struct Waiting {
     /// The answer is sent once this version is applied and acknowledged.
     pub(super) version: u64,

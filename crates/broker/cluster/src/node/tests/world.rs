@@ -76,7 +76,6 @@ impl World {
         true
     }
 
-    /// Runs a future as a task until it completes.
     pub(super) fn run<T: 'static>(&self, future: impl Future<Output = T> + 'static) -> T {
         let result = self.spawn(future);
         for _ in 0..2_000_000 {

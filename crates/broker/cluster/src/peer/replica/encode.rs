@@ -27,7 +27,6 @@ pub struct DataHead {
 }
 
 impl EntryWriter {
-    /// The frame's body so far.
     pub fn body(&self) -> &[u8] {
         &self.bytes
     }
@@ -44,7 +43,6 @@ impl EntryWriter {
         }
     }
 
-    /// The follower asks for a session.
     pub fn open(&mut self, partition: PartitionId, request: &SessionRequest) {
         let SessionRequest { leader_epoch, session, end_offset, last_epoch, objects, reassigned_epoch } = *request;
         let is_reassigned = reassigned_epoch.0 > 0;
@@ -156,7 +154,6 @@ impl EntryWriter {
         self.bytes.extend_from_slice(bytes);
     }
 
-    /// The leader has ended this session.
     pub fn closed(&mut self, partition: PartitionId, session: u32) {
         self.head(CLOSED, partition);
         self.u32(session);

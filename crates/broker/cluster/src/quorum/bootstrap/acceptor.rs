@@ -85,7 +85,6 @@ impl Acceptor {
         Ballot { round, node }
     }
 
-    /// Encodes the acceptor's state for its file.
     pub(crate) fn to_bytes(&self) -> Vec<u8> {
         let record = AcceptorRecord {
             format: FORMAT,

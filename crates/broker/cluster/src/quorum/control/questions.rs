@@ -31,7 +31,6 @@ pub struct Questions {
     pub replicas: Lookup<Vec<(PartitionId, LeaderEpoch)>, Vec<ReplicaLog>>,
 }
 
-/// Why a broker has not answered a question.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unanswered {
     Silent,

@@ -97,7 +97,6 @@ pub(super) struct Move {
     pub(super) from: BrokerList,
     pub(super) to: BrokerList,
     pub(super) goal: Goal,
-    /// The bytes to copy.
     pub(super) bytes: u64,
 }
 

@@ -9,7 +9,6 @@ use super::Mode;
 use super::planner::{Circumstances, Goal, Move, Plan};
 use crate::image::Image;
 
-/// Maximum length of each list.
 const LISTED_MAX: usize = 1000;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
