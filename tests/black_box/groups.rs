@@ -191,6 +191,7 @@ fn coordinator(cluster: &Cluster, group: &str) -> i32 {
 }
 
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn kafkas_tools_consume_describe_reset_and_delete_a_group() {
     let (bootstrap, topic, group) = (shared::bootstrap(), fresh_name("grouped"), fresh_name("tools"));
     create_topic(&bootstrap, &topic, 2, &[]);

@@ -65,6 +65,7 @@ fn a_refused_or_only_validated_log_level_changes_nothing() {
 }
 
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn kafka_configs_changes_and_describes_log_levels() {
     let broker = Broker::start();
     let run = |it: &str| run_tool("kafka.admin.ConfigCommand", &broker.bootstrap(), &format!("--broker-logger 1 {it}"));

@@ -83,6 +83,7 @@ fn neither_kafkas_file_nor_an_incomplete_conversion_starts_a_broker() {
 }
 
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn a_converted_broker_keeps_its_key_store_and_asks_clients_for_certificates() {
     let (folder, mut broker) = (temporary_folder("convert-"), Broker::new(Options::default()));
     let (path, port) = (folder.path().display(), broker.port());

@@ -35,6 +35,7 @@ fn dashboard_queries() -> Vec<String> {
 }
 
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn promtool_accepts_the_example_and_passes_the_tests_of_the_rules() {
     let promtool = |arguments: [&str; 3]| succeed(program("promtool").args(arguments).current_dir(path("monitoring")));
     assert!(promtool(["check", "config", "prometheus.yml"]).contains("rules found"));

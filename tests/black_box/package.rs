@@ -25,6 +25,7 @@ fn server(arguments: &[&str]) -> String {
 }
 
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn systemd_accepts_the_unit_and_rates_it_as_confined() {
     let folder = temporary_folder("unit-");
     let unit = folder.path().join("chronik.service");
@@ -76,11 +77,13 @@ fn the_settings_file_is_accepted_as_it_is_and_uncommented() {
 }
 
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn the_maintainer_scripts_pass_shellcheck() {
     succeed(program("shellcheck").args(["postinst", "prerm", "postrm"]).current_dir(packaging("debian")));
 }
 
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn the_seccomp_profile_allows_io_uring_and_refuses_by_default() {
     let profile: serde_json::Value = serde_json::from_str(&read("seccomp.json")).unwrap();
     // With another error, the C library would not fall back from clone3 to clone.

@@ -57,6 +57,7 @@ fn await_only_tls(cluster: &Cluster, nodes: &[i32]) {
 }
 
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn a_cluster_changes_to_tls_under_load_and_then_refuses_all_but_its_brokers() {
     let (files, mut cluster) = (files(), Cluster::build(&[2; 3], |_| Options::with(&[KEEP_SLOW])).started());
     create_topic(&cluster.bootstrap(), "t", 6, &[]);
@@ -101,6 +102,7 @@ fn a_cluster_changes_to_tls_under_load_and_then_refuses_all_but_its_brokers() {
 }
 
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn a_broker_joins_a_cluster_that_requires_tls_once_it_has_a_good_certificate() {
     let (files, mut cluster) = (files(), Cluster::with_learners(1, 3, |_| Options::default()));
     files.issue("late", "ca", "/CN=late");

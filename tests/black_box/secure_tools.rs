@@ -81,6 +81,7 @@ fn text(path: &Path) -> &str {
 }
 
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn a_standalone_broker_admits_the_generated_files_and_nothing_else() {
     let mut site = Site::new(1);
     let instructions = site.init(&format!("--port {}", site.brokers[0].port()));
@@ -118,6 +119,7 @@ fn a_standalone_broker_admits_the_generated_files_and_nothing_else() {
 }
 
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn a_second_run_adds_a_broker_that_joins_the_running_cluster() {
     let mut site = Site::new(4);
     let instructions = site.init(&format!("--hosts {}", [0, 1, 2].map(|index| site.address(index)).join(",")));
@@ -135,6 +137,7 @@ fn a_second_run_adds_a_broker_that_joins_the_running_cluster() {
 }
 
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn secrets_are_private_and_a_lost_ca_is_never_replaced() {
     let site = Site::new(1);
     site.init("--hosts a.example.com,192.0.2.1");

@@ -38,6 +38,7 @@ fn commit_offset(cluster: &Cluster, group: &str, topic: &str, offset: i64) -> i3
 }
 
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn an_open_page_follows_the_whole_cluster_into_trouble() {
     let mut cluster = Cluster::with(&["offsets.topic.num.partitions=3", "log.retention.ms=-1"]);
     let (browser, bootstrap) = (Browser::start(), cluster.bootstrap());
@@ -107,6 +108,7 @@ fn a_move_and_a_failed_disk_of_another_broker_are_shown() {
 }
 
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn ten_thousand_partitions_make_a_small_page_that_can_be_searched() {
     // The records of `batch` are years old, and this test may outlast the first check of the retention.
     let broker = Broker::start_with(Options::with(&["log.retention.ms=-1"]));

@@ -133,6 +133,7 @@ fn a_copy_of_a_copy_keeps_the_transactions_of_both_sources_apart() {
 }
 
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn a_worker_uses_the_same_memory_in_each_turn() {
     let brokers = [broker(), broker()];
     let it = TakeOver::new(brokers[0].bootstrap(), brokers[1].bootstrap());

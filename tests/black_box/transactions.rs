@@ -129,6 +129,7 @@ fn a_first_batch_waits_for_a_slow_coordinator_as_long_as_its_request_allows() {
 
 /// `cargo xtask exactly-once` also kills the copier and the brokers.
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn kafkas_copier_copies_each_record_once_although_it_aborts_transactions() {
     let (cluster, logs) = (start(&["in", "out"]), temporary_folder("copier-"));
     let written: Vec<String> = (0..200).map(|number| format!("{number:03}")).collect();

@@ -17,6 +17,7 @@ fn consume(bootstrap: &str, topic: &str, records: usize, fields: &[&str]) -> Str
 }
 
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn the_console_consumer_reads_what_the_console_producer_wrote_with_every_codec() {
     let (bootstrap, topic) = shared::new_topic("console", 1, &[]);
     for codec in ["none", "gzip", "snappy", "lz4", "zstd"] {
@@ -41,6 +42,7 @@ fn the_console_consumer_reads_what_the_console_producer_wrote_with_every_codec()
 
 /// The topic's `compression.type` changes, so that the broker recompresses batches with each codec.
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn the_console_consumer_reads_recompressed_batches_and_their_append_time() {
     let (bootstrap, topic) = shared::new_topic("recompressed", 1, &[("message.timestamp.type", "LogAppendTime")]);
     let codecs = ["uncompressed", "gzip", "snappy", "lz4", "zstd"];
@@ -66,6 +68,7 @@ fn the_console_consumer_reads_recompressed_batches_and_their_append_time() {
 }
 
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn the_producer_performance_tool_has_every_record_acknowledged() {
     let (bootstrap, topic) = shared::new_topic("perf", 4, &[]);
     let load = format!("--topic {topic} --num-records 50000 --record-size 1024 --throughput -1");
@@ -79,6 +82,7 @@ fn the_producer_performance_tool_has_every_record_acknowledged() {
 }
 
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn the_verifiable_producer_sees_its_offsets_in_order() {
     let (bootstrap, topic) = shared::new_topic("verifiable", 1, &[]);
     let said = run_tool("VerifiableProducer", &bootstrap, &format!("--topic {topic} --max-messages 500 --acks -1"));

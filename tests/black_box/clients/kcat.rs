@@ -4,6 +4,7 @@ use crate::support::clients::kcat;
 use crate::support::shared;
 
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn kcat_produces_lists_reads_and_queries() {
     let (bootstrap, topic) = shared::new_topic("kcat", 2, &[]);
     let broker = ["-b", &bootstrap, "-t", &topic];
@@ -23,6 +24,7 @@ fn kcat_produces_lists_reads_and_queries() {
 }
 
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn kcat_produces_idempotently_what_it_reads_from_a_pipe() {
     let (bootstrap, topic) = shared::new_topic("kcat-pipe", 1, &[]);
     let lines: String = (0..20_000).map(|n| format!("{n}\n")).collect();

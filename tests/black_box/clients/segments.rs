@@ -6,6 +6,7 @@ use crate::support::replicas::segment_files;
 use crate::support::{eventually, fresh_name, shared};
 
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn kafka_dumps_our_sealed_segments_and_finds_every_batch_valid() {
     let (bootstrap, topic) = (shared::bootstrap(), fresh_name("segments"));
     let folder = shared::partition_dir(&topic, 0);

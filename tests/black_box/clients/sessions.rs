@@ -10,6 +10,7 @@ use crate::support::session::total;
 use crate::support::wire::batch;
 
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn the_console_consumer_keeps_its_session_and_costs_only_the_partitions_that_change() {
     const PARTITIONS: i32 = 100;
     const RECORDS: i32 = 50;

@@ -13,6 +13,7 @@ fn refusal(class: &str, bootstrap: &str, arguments: &str) -> Output {
 }
 
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn kafka_topics_creates_describes_grows_and_deletes() {
     let (bootstrap, topic) = (shared::bootstrap(), fresh_name("topics"));
     let run = |arguments: &str| run_tool("TopicCommand", &bootstrap, arguments);
@@ -34,6 +35,7 @@ fn kafka_topics_creates_describes_grows_and_deletes() {
 }
 
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn kafka_topics_shows_why_a_request_was_refused() {
     let (bootstrap, topic) = shared::new_topic("wrong", 1, &[]);
     let refused = |arguments: &str| {
@@ -45,6 +47,7 @@ fn kafka_topics_shows_why_a_request_was_refused() {
 }
 
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn kafka_configs_alters_and_describes_a_topic() {
     let (bootstrap, topic) = shared::new_topic("configs", 1, &[]);
     let entity = format!("--entity-type topics --entity-name {topic}");
@@ -66,6 +69,7 @@ fn kafka_configs_alters_and_describes_a_topic() {
 }
 
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn kafka_configs_describes_the_broker() {
     let bootstrap = shared::bootstrap();
     let described = run_tool(CONFIGS, &bootstrap, "--entity-type brokers --entity-name 1 --describe --all");
@@ -74,6 +78,7 @@ fn kafka_configs_describes_the_broker() {
 }
 
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn kafka_get_offsets_and_kafka_delete_records_agree() {
     let (bootstrap, topic) = shared::new_topic("offsets", 2, &[]);
     let record = |timestamp_ms| Record { timestamp_ms: Some(timestamp_ms), ..Record::of("x") };
@@ -100,6 +105,7 @@ fn kafka_get_offsets_and_kafka_delete_records_agree() {
 }
 
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn kafkas_tools_show_api_versions_cluster_id_and_endpoints() {
     let bootstrap = shared::bootstrap();
     let versions = run_tool("BrokerApiVersionsCommand", &bootstrap, "");

@@ -26,6 +26,7 @@ fn while_the_leader_dies<T: Send>(cluster: &mut Cluster, client: impl FnOnce(&st
 }
 
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn a_java_producer_keeps_every_record_in_order_when_the_leader_dies() {
     let mut cluster = Cluster::start();
     // The tool disables retries and idempotence, which producers enable by default. This config re-enables them.
@@ -47,6 +48,7 @@ fn a_java_producer_keeps_every_record_in_order_when_the_leader_dies() {
 }
 
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn python_clients_go_on_when_their_leader_dies() {
     for client in ["confluent", "kafka-python"] {
         let mut cluster = Cluster::start();
@@ -60,6 +62,7 @@ fn python_clients_go_on_when_their_leader_dies() {
 
 /// The in-sync replicas shrink and grow again, as Kafka's tools show them to an operator.
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn kafkas_tools_show_the_current_isr_through_every_broker() {
     let mut cluster = Cluster::start();
     create_topic(&cluster.bootstrap(), "t", 1, &[]);

@@ -31,6 +31,7 @@ fn await_deleted(cluster: &Cluster, node: i32, topic: &str) {
 }
 
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn kafkas_tool_generates_throttles_lists_cancels_and_verifies() {
     let cluster = Cluster::start();
     fill(&cluster, "t", &[1, 2], 50);

@@ -30,6 +30,7 @@ struct Shipper {
 type Start = fn(&str, &Path) -> Shipper;
 
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn every_line_that_kcat_and_rsyslog_send_arrives_though_all_brokers_restart() {
     every_line_arrives(&[("kcat", kcat), ("rsyslog", rsyslog)]);
 }

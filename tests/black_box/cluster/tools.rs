@@ -19,6 +19,7 @@ fn brokers(list: &str) -> Vec<i32> {
 /// The in-sync replicas shrink and grow again, as an operator sees it through any broker. Then elections give
 /// leadership back to the preferred leaders.
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn kafkas_tools_show_the_isr_and_elect_preferred_leaders() {
     let mut cluster = Cluster::with(&["auto.leader.rebalance.enable=false"]);
     let bootstrap = |cluster: &Cluster, node: i32| cluster[node].bootstrap();
@@ -91,6 +92,7 @@ fn preferred_replicas_lead_again_once_they_are_back_in_the_isr() {
 }
 
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn kafka_metadata_quorum_describes_the_group_from_any_broker() {
     let mut cluster = Cluster::start();
     let controller = cluster.controller(&[1, 2, 3]);

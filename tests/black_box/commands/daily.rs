@@ -20,12 +20,14 @@ const SETTINGS: [&str; 5] = [
 ];
 
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn the_commands_work_against_chronik() {
     let broker = Broker::start_with(Options::with(&SETTINGS));
     Cli(broker.bootstrap()).try_all();
 }
 
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn the_commands_work_against_apache_kafka() {
     let (folder, port, controller) = (temporary_folder("kafka-"), free_port(), free_port());
     let listeners = format!("listeners=PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{controller}");

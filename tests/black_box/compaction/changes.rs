@@ -15,6 +15,7 @@ const LARGE: Option<usize> = Some(600_000);
 const SMALL: Option<usize> = Some(1);
 
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn no_key_is_lost_while_directories_flush_slowly() {
     let folder = tempfile::tempdir().expect("a folder");
     let library = folder.path().join("slow_fsync.so");
@@ -44,6 +45,7 @@ fn no_key_is_lost_while_directories_flush_slowly() {
 }
 
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn a_key_stays_deleted_if_records_are_deleted_during_a_compaction() {
     let settings = ["log.cleaner.io.max.bytes.per.second=1000000", "log.retention.check.interval.ms=500"];
     let broker = Broker::start_with(options(&settings));
@@ -106,6 +108,7 @@ fn a_tombstone_that_waits_for_another_compaction_stays_for_its_whole_time() {
 }
 
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn every_reader_reaches_the_end_while_recent_records_are_compacted() {
     let broker = Broker::start_with(options(&[]));
     let mut topic = Topic::create(&broker.bootstrap(), "recent", &[]);
@@ -119,6 +122,7 @@ fn every_reader_reaches_the_end_while_recent_records_are_compacted() {
 }
 
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn an_idle_topic_is_compacted_after_the_maximum_lag_also_across_a_restart() {
     let mut broker = Broker::start_with(options(&[]));
     let configs =

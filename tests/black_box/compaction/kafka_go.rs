@@ -16,6 +16,7 @@ fn go(arguments: &[&str]) -> String {
 }
 
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn kafka_go_reads_the_newest_record_of_each_key() {
     go(&["vet", "."]);
     let broker = Broker::start_with(options(&[]));

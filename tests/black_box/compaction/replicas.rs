@@ -28,6 +28,7 @@ fn compact_until_the_tombstone_is_gone(cluster: &mut Cluster, topic: &mut Topic)
 }
 
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn a_tombstone_waits_for_a_replica_that_is_away() {
     let (mut cluster, mut topic, node) = with_a_stopped_replica();
     topic.write_segment(&[("victim", None)]);
@@ -40,6 +41,7 @@ fn a_tombstone_waits_for_a_replica_that_is_away() {
 }
 
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn a_replica_that_is_restored_after_a_tombstone_has_gone_copies_the_log_anew() {
     let (mut cluster, mut topic, node) = with_a_stopped_replica();
     let backup = Backup::of(&cluster, node);

@@ -109,6 +109,7 @@ fn members_keep_their_partitions_when_their_coordinator_dies() {
 }
 
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn kafkas_tools_consume_and_describe_a_group() {
     let ((bootstrap, topic), group) = (shared::new_topic("consumed", 1, &[]), fresh_name("tools"));
     produce(&bootstrap, &topic, 0, &[], &[Record::of("one"), Record::of("two")]);

@@ -137,6 +137,7 @@ fn a_replica_that_comes_back_avoids_its_failed_directory() {
 }
 
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn kafkas_tool_moves_replicas_between_directories() {
     let cluster = with_two_dirs().started();
     NODES.iter().for_each(|node| cluster[*node].await_further_dirs());

@@ -54,6 +54,7 @@ fn await_data(prometheus: &Prometheus, queries: Vec<String>, meanwhile: impl Fn(
 }
 
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn prometheus_fills_the_dashboard_and_raises_the_alerts_of_a_failing_cluster() {
     let options = Options::with(&[
         "offsets.topic.num.partitions=3",

@@ -57,6 +57,7 @@ fn status(response: &str) -> &str {
 }
 
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn all_routes_but_the_probes_need_https_a_password_and_an_acl() {
     let broker = protected();
     let [admin, alice] = ["admin", "alice"].map(|user| basic(user, &password(user)));
@@ -95,6 +96,7 @@ fn all_routes_but_the_probes_need_https_a_password_and_an_acl() {
 }
 
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn the_page_tells_of_certificates_and_the_port_takes_a_new_one() {
     let (broker, admin) = (protected(), basic("admin", &password("admin")));
     let page = || https(&broker, "/", &admin);
@@ -112,6 +114,7 @@ fn the_page_tells_of_certificates_and_the_port_takes_a_new_one() {
 }
 
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn silent_connections_do_not_keep_the_probes_out() {
     let broker = protected();
     // Silence from the start, in a handshake, in a head, and after a response. Together they fill the listener.

@@ -79,6 +79,7 @@ fn a_certificate_outside_its_dates_replaces_no_other() {
 }
 
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn check_and_the_log_tell_why_a_clients_certificate_is_refused() {
     let mut site = Site::new(1);
     let instructions = site.init(&format!("--port {}", site.brokers[0].port()));

@@ -11,6 +11,7 @@ use crate::support::wire::Wire;
 const PRINCIPALS: [&str; 5] = ["ANONYMOUS", "CN=Jörg,OU=Sales,O=Shop\\, Inc,C=DE", "CN=Robot", "robot", "alice"];
 
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn a_certificate_gives_the_principal_that_the_listener_maps_it_to() {
     let with_tls = [("REQUIRED", "SSL"), ("REQUESTED", "SSL"), ("NONE", "SSL"), ("MAPPED", "SSL")];
     let with_sasl = [("ADMIN", "SASL_PLAINTEXT"), ("SASL", "SASL_SSL"), ("BOTH", "SASL_SSL")];

@@ -53,6 +53,7 @@ fn a_large_length_before_a_login_allocates_nothing() {
 }
 
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn a_connection_that_does_not_log_in_in_time_is_closed() {
     let broker = Secured::new(&[("SASL", "SASL_PLAINTEXT"), ("TLS", "SSL"), ("OPEN", "PLAINTEXT")]).started();
     let connect = |listener| Wire::connect(&broker.address(listener));
@@ -146,6 +147,7 @@ fn connections_beyond_the_creation_rate_wait() {
 }
 
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn a_flood_of_logins_causes_no_election() {
     let files = Files::new();
     let cluster = start_cluster(|_, broker| broker.secure(&[("OPEN", "PLAINTEXT"), ("SECURE", "SASL_SSL")], &files));

@@ -11,6 +11,7 @@ use crate::support::load::LIMIT;
 use crate::support::wire::{PRODUCE_VERSION, Wire, batch, produce_request};
 
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn a_producer_follows_its_partition_and_notices_nothing() {
     let broker = Secured::new(&[("CLIENTS", "SASL_SSL")]).with(&ACLS).shards(2).started();
     let [mut admin, mut alice] = ["admin", "alice"]

@@ -73,6 +73,7 @@ fn properties(more: &[&str]) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn librdkafka_logs_in_with_a_signed_token_and_kcat_not_with_an_unsigned_one() {
     let key = Key::ec();
     let broker = with_file(&key).started();
@@ -84,6 +85,7 @@ fn librdkafka_logs_in_with_a_signed_token_and_kcat_not_with_an_unsigned_one() {
 }
 
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn the_key_decides_the_algorithm() {
     let ec = Key::ec();
     let broker = with_file(&ec);
@@ -177,6 +179,7 @@ fn a_session_ends_with_its_token_unless_a_new_one_renews_it() {
 }
 
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn an_unknown_key_fetches_the_key_set_again_but_not_for_every_token() {
     let (old, new, (broker, server)) = (Key::ec(), Key::ec(), with_server("provider-ca"));
     server.publish("old", &old);
@@ -192,6 +195,7 @@ fn an_unknown_key_fetches_the_key_set_again_but_not_for_every_token() {
 }
 
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn a_failing_provider_prevents_no_start_and_loses_no_key() {
     let (key, (broker, server)) = (Key::ec(), with_server("provider-ca"));
     server.answer("503 Service Unavailable", "");
@@ -222,6 +226,7 @@ fn a_failing_provider_prevents_no_start_and_loses_no_key() {
 }
 
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn keys_from_a_server_that_no_root_vouches_for_are_not_used() {
     let (key, (broker, server)) = (Key::ec(), with_server("other-ca"));
     broker.files.create_authority("other-ca");

@@ -13,6 +13,7 @@ use crate::support::eventually;
 const RENEWED: [&str; 4] = ["RENAMED", "LINKED", "HALF", "EARLY"];
 
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn certificates_and_users_are_reloaded_and_unusable_files_are_not() {
     let broker = start();
     let files = &broker.files;

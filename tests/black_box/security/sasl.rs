@@ -24,6 +24,7 @@ fn properties(mechanism: &str, user: &str, password: &str) -> Vec<String> {
 
 /// Debian's kcat has a librdkafka that still repeats its nonce in SCRAM.
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn what_librdkafka_writes_kcat_reads_with_every_mechanism() {
     let (user, password) = ("jörg,x=y", "pä:ss wort=,");
     let broker = Secured::new(SASL);
@@ -42,6 +43,7 @@ fn what_librdkafka_writes_kcat_reads_with_every_mechanism() {
 }
 
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn kcat_reports_a_wrong_password_as_such() {
     let broker = Secured::new(SASL).started();
     std::thread::scope(|scope| {

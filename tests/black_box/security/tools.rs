@@ -22,6 +22,7 @@ fn run(broker: &Secured, class: &str, arguments: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn kafka_configs_manages_a_user_and_a_quota() {
     let broker = start();
     let configs =
@@ -38,6 +39,7 @@ fn kafka_configs_manages_a_user_and_a_quota() {
 }
 
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn kafka_acls_adds_lists_and_removes() {
     let broker = start();
     let acls = |arguments: &str| run(&broker, "AclCommand", arguments);

@@ -7,6 +7,7 @@ use crate::support::cluster::Cluster;
 use crate::support::members::Group;
 
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn any_broker_leads_from_a_topic_to_groups_of_any_name_and_to_their_members() {
     let cluster = Cluster::with(&["offsets.topic.num.partitions=3", "group.initial.rebalance.delay.ms=0"]);
     cluster[1].connect().create_topic_on("orders", &[1], &[("retention.ms", "-1")]);

@@ -137,16 +137,6 @@ fn installed(name: &str) -> PathBuf {
 }
 
 fn require_the_tools(name: &str) {
-    if let Ok(f) = std::env::var("DISCOVER") {
-        use std::io::Write;
-        let _ = std::fs::File::options()
-            .append(true)
-            .create(true)
-            .open(f)
-            .unwrap()
-            .write_all(format!("{:?} {name}\n", std::env::args().collect::<Vec<_>>()).as_bytes());
-        return;
-    } // DISCOVER
     let runs_ignored = std::env::args().any(|argument| argument == "--ignored" || argument == "--include-ignored");
     assert!(runs_ignored, r#"this test uses {name}: mark it with #[ignore = "needs cargo xtask tools"]"#);
 }

@@ -4,6 +4,7 @@ use super::*;
 use crate::support::broker::free_port;
 
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn records_groups_and_rights_arrive_with_their_offsets() {
     let (folder, port, controller) = (temporary_folder("kafka-"), free_port(), free_port());
     let listeners = format!("listeners=PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{controller}");

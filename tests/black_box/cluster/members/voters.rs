@@ -6,6 +6,7 @@ use crate::support::cluster::{Cluster, NODES};
 use crate::support::manual::Manual;
 
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn our_subcommands_and_kafkas_quorum_tool_add_and_remove_voters() {
     let mut cluster = Cluster::start();
     cluster.add(4, 1, &Options::default());
@@ -36,6 +37,7 @@ fn our_subcommands_and_kafkas_quorum_tool_add_and_remove_voters() {
 }
 
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn a_standalone_broker_grows_to_three_voters() {
     let mut cluster = Cluster::new(3, &Options::default());
     let in_cluster = std::mem::take(&mut cluster[1].options);
