@@ -1,5 +1,6 @@
 //! What each step of the gate does, and which steps it needs.
 
+use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
@@ -77,11 +78,7 @@ impl Step {
             Step::Build => Program::build_for(self, test_cargo("build").args(BLACK_BOX_TARGETS).arg("--bin=clients")),
             Step::BuildTests => Program::build_for(self, test_cargo("build").args(build::TESTS_AND_SIMULATOR)),
             Step::Clippy => run(test_cargo("clippy").args(["--all-targets", "--", "-D", "warnings"])),
-            Step::Doc => {
-                let mut doc = test_cargo("doc");
-                let built = run(doc.args(["--no-deps", "--document-private-items"]).env("RUSTDOCFLAGS", "-D warnings"));
-                run_doc_tests(tally).and(built)
-            }
+            Step::Doc => build_docs().and(run_doc_tests(tally)),
             Step::BlackBox => {
                 programs::run(&Program::built_by(Step::Build)?, is_wanted, tally)?;
                 ensure!(tally.passed > 0, "no black-box test ran");
@@ -97,6 +94,16 @@ impl Step {
             Step::Fuzz => search::fuzz_for(Duration::from_secs(60), &Program::built_by(Step::BuildTests)?),
         }
     }
+}
+
+/// The docs need every library checked. With the features of an example and with the variables that `cargo clippy` sets,
+/// cargo finds that clippy has done so.
+fn build_docs() -> Result<()> {
+    let mut doc = test_cargo("doc");
+    let clippy = Path::new(doc.get_program()).with_file_name("clippy-driver");
+    doc.env("RUSTC_WORKSPACE_WRAPPER", clippy).env("CLIPPY_ARGS", "-D__CLIPPY_HACKERY__warnings__CLIPPY_HACKERY__");
+    doc.args(["--lib", "--bins", "--examples", "--no-deps", "--document-private-items"]);
+    run(doc.env("RUSTDOCFLAGS", "-D warnings"))
 }
 
 fn run_doc_tests(tally: &mut Tally) -> Result<()> {

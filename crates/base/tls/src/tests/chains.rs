@@ -51,6 +51,7 @@ impl Files {
 }
 
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn certificates_as_people_make_them_get_in() {
     let files = Files::signed(
         r#"
@@ -77,6 +78,7 @@ fn certificates_as_people_make_them_get_in() {
 }
 
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn a_refused_certificate_has_its_cause_and_remedy() {
     let files = Files::signed(
         r#"
@@ -111,6 +113,7 @@ fn a_refused_certificate_has_its_cause_and_remedy() {
 }
 
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn no_byte_of_an_adapted_certificate_can_be_changed() {
     let files = Files::signed(r#"sign v1 root; sign v3 root "$CA\ncertificatePolicies=critical,1.2.3""#);
     let trusted = Trusted::load(&files.truststore("root.pem")).unwrap();
@@ -127,6 +130,7 @@ fn no_byte_of_an_adapted_certificate_can_be_changed() {
 }
 
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn a_clients_certificate_does_not_open_the_peer_port() {
     let files = Files::signed(
         "sign issuing middle $CA; sign other other $CA; sign broker root $LEAF; sign local issuing $LEAF
@@ -163,6 +167,7 @@ fn a_clients_certificate_does_not_open_the_peer_port() {
 }
 
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn an_expired_certificate_counts_only_up_to_the_leafs_issuer() {
     const DAY_MS: i64 = 86_400_000;
     let files = Files::signed("sign cross root $CA -days 2; sign ca cross $CA -days 4; sign own ca $LEAF -days 6");

@@ -23,6 +23,7 @@ impl Files {
 }
 
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn pem_and_der_work_in_all_their_forms() {
     let files = Files::made_by(
         r#"
@@ -68,6 +69,7 @@ fn pem_and_der_work_in_all_their_forms() {
 }
 
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn pkcs12_and_jks_work_whatever_the_file_is_called() {
     let files = Files::made_by(
         r#"
@@ -113,6 +115,7 @@ fn pkcs12_and_jks_work_whatever_the_file_is_called() {
 }
 
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn an_unusable_file_is_refused_with_what_it_holds_and_the_remedy() {
     let files = Files::made_by(
         r#"
@@ -150,6 +153,7 @@ fn an_unusable_file_is_refused_with_what_it_holds_and_the_remedy() {
 }
 
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn a_subject_is_written_as_java_writes_it() {
     let files = Files::made_by(
         r#"

@@ -53,6 +53,7 @@ pub(super) fn mutate(sample: &[u8], key_password: &str) {
 }
 
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn damaged_pem_der_and_pkcs12_cause_no_panic() {
     let files = Files::made_by(
         r#"

@@ -23,6 +23,7 @@ impl Ca {
 }
 
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn a_client_checks_issuer_host_and_time() {
     let ca = Ca::new();
     let (valid, expired) = (server(&tls(ca.keystore("a", 9))).unwrap(), server(&tls(ca.keystore("a", 0))).unwrap());
@@ -34,6 +35,7 @@ fn a_client_checks_issuer_host_and_time() {
 }
 
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn a_clients_certificate_is_checked_on_every_connection() {
     let (ca, other) = (Ca::new(), Ca::new());
     let listener = |client_auth| server(&Tls { client_auth, ..tls(ca.keystore("a", 9)) }).unwrap();
@@ -57,6 +59,7 @@ fn a_clients_certificate_is_checked_on_every_connection() {
 }
 
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn protocols_and_cipher_suites_are_chosen_by_their_names() {
     let ca = Ca::new();
     let agree = |protocols: &str, suites: &str| {
@@ -80,6 +83,7 @@ fn protocols_and_cipher_suites_are_chosen_by_their_names() {
 }
 
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn peers_check_each_others_names() {
     let ca = Ca::new();
     let broker = |ca: &Ca, host: &str, allowed: &[&str]| {
@@ -100,6 +104,7 @@ fn peers_check_each_others_names() {
 }
 
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn certificates_that_do_not_suit_peers_are_recognised() {
     let files = Files::made_by(
         "openssl req -x509 -key leaf.key -subj /CN=web -addext extendedKeyUsage=serverAuth -out web.pem",
