@@ -159,6 +159,7 @@ impl FrameReader {
     }
 
     /// Whether reading the next `bytes` bytes would wait for the peer, as far as is known without a system call.
+    #[inline]
     pub fn would_wait_for(&self, bytes: usize) -> bool {
         self.buffer.len() < bytes && self.stream.is_drained()
     }

@@ -226,6 +226,7 @@ impl WriteHalf {
     }
 
     /// Counts the bytes that the kernel has taken, also during a write. Simulations count none.
+    #[inline]
     pub fn sent_bytes(&self) -> Rc<Cell<usize>> {
         self.transport().sent_bytes()
     }

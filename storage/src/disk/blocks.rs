@@ -19,6 +19,7 @@ impl Blocks {
 }
 
 impl Buf for Blocks {
+    #[inline]
     fn remaining(&self) -> usize {
         self.bytes()
     }
@@ -27,6 +28,7 @@ impl Buf for Blocks {
         self.0.first().map_or(&[], |piece| piece)
     }
 
+    #[inline]
     fn advance(&mut self, mut bytes: usize) {
         while bytes > 0 && bytes >= self.0[0].len() {
             bytes -= self.0.remove(0).len();

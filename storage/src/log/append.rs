@@ -52,6 +52,7 @@ impl Log {
     /// Appends one validated batch as the leader of `leader_epoch`: gives it the next offsets, copies it once, and
     /// changes the copy where `header` differs from the batch's own header. The batch is not durable before it is
     /// flushed.
+    #[inline]
     pub fn append(
         &mut self,
         batch: &[u8],

@@ -116,6 +116,7 @@ impl FlushWritten {
 impl Log {
     /// Does the log have batches that are neither durable nor in a flush cycle? False during a shortage: then the caller
     /// retries [`Log::flush_plan`] after a while.
+    #[inline]
     pub fn needs_flush(&self) -> bool {
         let covered_end = self.writing_to.unwrap_or(self.flushed_end_offset).max(self.journalled.planned_end_offset());
         self.shortage.is_none() && self.is_writable() && covered_end < self.log_end_offset

@@ -67,6 +67,7 @@ impl Journalled {
 impl Log {
     /// How many bytes the next flush cycle has to make durable, if the journal can take them. It can if the active
     /// segment is durable under its final name, and has space allocated for them.
+    #[inline]
     pub fn journal_bytes(&self) -> Option<usize> {
         let (active, file) = (self.active(), &self.active().file);
         let has_place = file.place.get() == FileState::Named && !file.dir_dirty.get();

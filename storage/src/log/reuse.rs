@@ -178,6 +178,7 @@ impl Log {
 
     /// Does a file still have bytes of a deleted segment? Then the caller asks for [`Log::maintenance_plan`] every few
     /// seconds.
+    #[inline]
     pub fn has_deleted_bytes(&self) -> bool {
         let files = self.segments.iter().rev().take_while(|it| !it.has_files).map(|it| &it.file);
         !self.spares.files.is_empty() || files.chain(&self.prepared).any(|file| file.is_reused())

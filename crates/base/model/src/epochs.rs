@@ -36,6 +36,7 @@ impl EpochCache {
 
     /// Begins `epoch` at `start_offset`. Ignores an epoch that is negative (none), or not newer than the latest.
     /// Removes entries that begin at or above `start_offset`: their epochs wrote nothing.
+    #[inline]
     pub fn assign(&mut self, epoch: LeaderEpoch, start_offset: i64) {
         if epoch.0 < 0 || start_offset < 0 || self.latest().is_some_and(|latest| latest >= epoch) {
             return;

@@ -82,6 +82,7 @@ struct Relay {
 }
 
 impl Wake for Relay {
+    #[inline]
     fn wake(self: Arc<Self>) {
         self.wake_by_ref();
     }

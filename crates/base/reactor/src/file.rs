@@ -79,6 +79,7 @@ impl Drop for DirectFile {
 }
 
 impl AsRawFd for DirectFile {
+    #[inline]
     fn as_raw_fd(&self) -> RawFd {
         self.file().as_raw_fd()
     }

@@ -246,6 +246,7 @@ pub fn validate(bytes: &[u8]) -> Result<BatchHeader, BatchError> {
 }
 
 /// Sets the base offset and the leader epoch of the batch at the start of `bytes`. The CRC covers neither.
+#[inline]
 pub fn assign(bytes: &mut [u8], base_offset: i64, leader_epoch: LeaderEpoch) {
     bytes[0..8].copy_from_slice(&base_offset.to_be_bytes());
     bytes[12..16].copy_from_slice(&leader_epoch.0.to_be_bytes());

@@ -46,6 +46,7 @@ pub enum Rt {
 }
 
 impl Rt {
+    #[inline]
     pub fn now(&self) -> Monotonic {
         match self {
             Rt::Ring => Monotonic(u64::try_from(process_start().elapsed().as_nanos()).unwrap_or(u64::MAX)),
@@ -54,6 +55,7 @@ impl Rt {
     }
 
     /// Wall clock, ms since the Unix epoch; may jump.
+    #[inline]
     pub fn wall_ms(&self) -> i64 {
         match self {
             Rt::Ring => {

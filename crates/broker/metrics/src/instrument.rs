@@ -42,6 +42,7 @@ pub struct Counter(AtomicU64);
 
 impl Counter {
     /// Adds `count`. Only the writing thread may call it.
+    #[inline]
     pub fn add(&self, count: u64) {
         self.0.store(self.0.load(Relaxed).wrapping_add(count), Relaxed);
     }
@@ -63,6 +64,7 @@ impl Instrument for Counter {
 pub struct Gauge(AtomicI64);
 
 impl Gauge {
+    #[inline]
     pub fn set(&self, value: i64) {
         self.0.store(value, Relaxed);
     }

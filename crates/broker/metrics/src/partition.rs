@@ -91,6 +91,7 @@ impl LeaderMetrics {
     }
 
     /// Sets what the loss of this broker's site would cost: so many records, the oldest of which was appended `since`.
+    #[inline]
     pub fn set_failover_loss(&self, records: i64, since: Option<Monotonic>) {
         self.failover_loss.set(records);
         // A new leader does not know when the records were appended. They are at least as old as its first look.

@@ -259,6 +259,7 @@ metric_set! {
 }
 
 impl ShardMetrics {
+    #[inline]
     pub fn requests(&self, key: i16) {
         self.requests.add(key);
     }
@@ -277,6 +278,7 @@ impl ShardMetrics {
         self.cross_shard_calls.add(1);
     }
 
+    #[inline]
     pub fn bytes_in(&self, bytes: usize) {
         self.bytes_in.add(bytes as u64);
     }
@@ -286,6 +288,7 @@ impl ShardMetrics {
     }
 
     /// Counts a batch that was appended for a producer.
+    #[inline]
     pub fn produced(&self, records: usize, bytes: usize) {
         self.produce_records.add(records as u64);
         self.produce_bytes.add(bytes as u64);
@@ -298,27 +301,32 @@ impl ShardMetrics {
     }
 
     /// Records the time from the arrival of a produce request until the partitions' shard handled it.
+    #[inline]
     pub fn stage_queue(&self, time: Duration) {
         self.stage_queue.observe(time);
     }
 
     /// Records the duration of an append.
+    #[inline]
     pub fn stage_append(&self, time: Duration) {
         self.stage_append.observe(time);
     }
 
     /// Records the time from an append until all required replicas acknowledged it.
+    #[inline]
     pub fn stage_acks(&self, time: Duration) {
         self.stage_acks.observe(time);
     }
 
     /// Records the time from reading a produce request's last byte until the partitions' shard replied.
+    #[inline]
     pub fn stage_total(&self, time: Duration) {
         self.produce.observe(time);
     }
 
     /// Records a flush cycle that made `bytes` bytes in `logs` logs durable. `by_barrier` is true if a single flush
     /// covered all logs.
+    #[inline]
     pub fn cycle(&self, time: Duration, logs: usize, bytes: u64, by_barrier: bool) {
         self.flush_turn.observe(time);
         self.flush_turn_logs.observe(logs as u64);
@@ -327,6 +335,7 @@ impl ShardMetrics {
         cycles.add(1);
     }
 
+    #[inline]
     pub fn cycle_writes(&self, time: Duration) {
         self.flush_write.observe(time);
     }

@@ -145,6 +145,7 @@ impl Security {
     }
 
     /// Whether requests must pass their rules at all: to be checked, or to be recorded.
+    #[inline]
     pub fn watches_requests(&self) -> bool {
         self.policy.has_authorizer || self.audit.is_some()
     }

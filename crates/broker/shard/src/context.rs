@@ -87,6 +87,7 @@ impl Context {
     }
 
     /// The shard that a replica of the partition on this broker would belong to.
+    #[inline]
     pub fn shard_of(&self, id: PartitionId) -> ShardId {
         self.map.shard_of(id, self.view.borrow_image().partition(id))
     }

@@ -88,6 +88,7 @@ impl LogDirs {
     }
 
     /// A directory with producers, if there is one: work that is not bound to a directory gives way to it.
+    #[inline]
     pub fn busy(&self) -> &LogDir {
         self.all[1..].iter().find(|dir| dir.has_producers()).unwrap_or(&self.all[0])
     }

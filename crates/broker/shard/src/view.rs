@@ -48,6 +48,7 @@ impl View {
     }
 
     /// For short looks on a data path: all cores write to the count of an image's references.
+    #[inline]
     pub fn borrow_image(&self) -> Ref<'_, SharedImage> {
         self.image.borrow()
     }
@@ -74,6 +75,7 @@ impl View {
 
     /// Returns the limits for a batch that a producer sends at `wall_ms`, and the codec with which the broker stores
     /// it. Without a codec, the broker keeps the producer's. Returns `None` if the topic was deleted.
+    #[inline]
     pub fn batch_limits(&self, topic: TopicId, wall_ms: i64) -> Option<(ProducedLimits, Option<Codec>)> {
         let config = self.topic_config(topic)?;
         let limits = ProducedLimits {

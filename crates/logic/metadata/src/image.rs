@@ -345,6 +345,7 @@ impl Image {
         self.topic(id).filter(|topic| !topic.is_hidden())
     }
 
+    #[inline]
     pub fn topic_by_name(&self, name: &str) -> Option<&Arc<Topic>> {
         self.topic_like(name).filter(|topic| *topic.name == *name)
     }
@@ -355,6 +356,7 @@ impl Image {
         self.topics.get(id)
     }
 
+    #[inline]
     pub fn partition(&self, id: PartitionId) -> Option<&Partition> {
         self.topic(id.topic_id)?.partition(id.partition)
     }
@@ -389,6 +391,7 @@ impl Topic {
         self.deleted_at_ms.is_some()
     }
 
+    #[inline]
     pub fn partition(&self, partition: i32) -> Option<&Partition> {
         self.partitions.get(&partition).map(|partition| &**partition)
     }

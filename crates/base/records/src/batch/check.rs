@@ -65,6 +65,7 @@ impl<'a> RecordCheck<'a> {
     }
 
     /// Takes all steps without a pause.
+    #[inline]
     pub fn finish(mut self) -> Result<Checked, ProducedError> {
         loop {
             if let Some(checked) = self.step()? {

@@ -186,6 +186,7 @@ impl<'a> Produced<'a> {
 impl BatchHeader {
     /// Returns the header for a batch that is appended at `now_ms`. If the topic uses `LogAppendTime`
     /// ([`ProducedLimits::is_log_append_time`]), `now_ms` becomes the timestamp of all records.
+    #[inline]
     pub fn appended_at(self, batch: &[u8], now_ms: i64) -> BatchHeader {
         if !self.is_log_append_time() {
             return self;
@@ -205,6 +206,7 @@ impl BatchHeader {
 
 /// Replaces those header fields of the batch at the start of `bytes` that a broker may change: CRC, attributes and max
 /// timestamp.
+#[inline]
 pub fn correct(bytes: &mut [u8], header: &BatchHeader) {
     if u32::from_be_bytes(array(bytes, 17)) != header.crc {
         put_corrections(bytes, header);

@@ -48,6 +48,7 @@ impl Budget {
     }
 
     /// Takes `bytes` if they are free and no task waits. A request for more than the whole budget takes all of it.
+    #[inline]
     pub fn try_acquire(&self, bytes: usize) -> Option<Permit> {
         let bytes = bytes.min(self.0.total);
         if !self.0.waiting.borrow().is_empty() || self.0.left() < bytes {
@@ -113,6 +114,7 @@ impl Permit {
     }
 
     /// Corrects an estimate. This may overdraw the budget, which then grants nothing until that is made up for.
+    #[inline]
     pub fn resize(&mut self, bytes: usize) {
         self.budget.used.update(|used| used - self.bytes + bytes);
         self.bytes = bytes;
@@ -121,6 +123,7 @@ impl Permit {
 }
 
 impl Drop for Permit {
+    #[inline]
     fn drop(&mut self) {
         self.resize(0);
     }

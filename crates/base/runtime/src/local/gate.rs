@@ -39,6 +39,7 @@ impl Gate {
 }
 
 impl Drop for Pass {
+    #[inline]
     fn drop(&mut self) {
         self.0.inside.set(self.0.inside.get() - 1);
         if self.0.inside.get() == 0 {

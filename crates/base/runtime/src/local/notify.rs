@@ -13,6 +13,7 @@ pub struct Notify {
 
 impl Notify {
     /// Notifies the waiting task. If the task has not taken the last notification yet, the two count as one.
+    #[inline]
     pub fn notify(&self) {
         if !self.nudged.replace(true) {
             let waker = self.waker.borrow_mut().take();

@@ -35,6 +35,7 @@ pub fn topic_name_fault(name: &str) -> Option<String> {
 }
 
 /// Whether this is the name of one of Kafka's internal topics (Kafka's `Topic.isInternal`).
+#[inline]
 pub fn is_internal_topic(name: &str) -> bool {
     INTERNAL.contains(&name)
 }

@@ -83,6 +83,7 @@ impl ReplicaStatus<'_> {
     }
 
     /// Progress of the other replicas; `log_end` is the leader's log end offset.
+    #[inline]
     pub fn others(&self, log_end: i64) -> impl Iterator<Item = Progress> {
         self.0.others.iter().map(move |replica| self.0.progress(replica, log_end))
     }
