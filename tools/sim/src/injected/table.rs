@@ -1,5 +1,5 @@
-//! One row for each bug that can be injected: its name, the fields that turn it on, the mix that aims at it, and the checkers
-//! that must notice it.
+//! One row for each bug that can be injected: its name, the fields that turn it on, the mix that aims at it, and the
+//! checkers that must notice it.
 
 use super::Bug;
 use super::tunes::*;
