@@ -71,7 +71,8 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     let is_chosen = |part: &&Part| options.only.is_empty() || options.only.iter().any(|name| name == part.name);
     let parts: Vec<&Part> = PARTS.iter().filter(is_chosen).collect();
     let stores = !options.figures.no_store && parts.iter().any(|part| part.name == FIGURES);
-    let store = results::prepare(Storing::Required.unless(!stores), &[SERVER, COMMAND])?;
+    let storing = if parts.len() == 1 { Storing::Required } else { Storing::IfPossible };
+    let store = results::prepare(storing.unless(!stores), &[SERVER, COMMAND])?;
     crate::begin(&format!("{NAME}-{}", parts[0].name), false)?;
     kafka_tools::install(NAME)?;
     python::install("confluent-kafka")?;

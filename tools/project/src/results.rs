@@ -49,6 +49,7 @@ pub fn prepare(storing: Storing, binaries: &[Binary]) -> Result<Store> {
     if origin.is_some() {
         build::choose_dist()?;
     }
+    println!("what is built for this run has the profile {}: compare it only with such builds", build::profile());
     build::binaries(binaries)?;
     let store = Store(origin);
     store.require_same_tree().map(|()| store)

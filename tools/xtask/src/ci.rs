@@ -61,11 +61,12 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     let wanted = Step::value_variants().iter().filter(is_wanted).flat_map(|step| step.needs().iter().chain([step]));
     let outcomes: BTreeMap<Step, OnceLock<Outcome>> = wanted.map(|step| (*step, OnceLock::new())).collect();
     install::ensure_packages(install::Need::Build)?;
+    let has_two_lanes = LANES.iter().all(|lane| lane.iter().any(|step| outcomes.contains_key(step)));
     let run_lane = |lane: &[Step]| {
         for (step, outcome) in lane.iter().filter_map(|step| outcomes.get_key_value(step)) {
             step.needs().iter().for_each(|needed| _ = outcomes[needed].wait());
             let crashed = |error| Outcome::of(step.name(), |_| Err(error));
-            outcome.get_or_init(|| in_process(*step, options.failed).unwrap_or_else(crashed));
+            outcome.get_or_init(|| in_process(*step, options.failed, has_two_lanes).unwrap_or_else(crashed));
         }
     };
     std::thread::scope(|scope| LANES.iter().for_each(|lane| _ = scope.spawn(|| run_lane(lane))));
@@ -74,15 +75,15 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     report::conclude(&done, started.elapsed(), "cargo xtask ci --failed runs only those again")
 }
 
-/// Runs [`run_step`] in a process of its own. The second lane's output is printed in one piece.
-fn in_process(step: Step, only_failed: bool) -> Result<Outcome> {
+/// Runs [`run_step`] in a process of its own. Beside the first lane, the second prints its output in one piece.
+fn in_process(step: Step, only_failed: bool, has_two_lanes: bool) -> Result<Outcome> {
     // A build replaces this program's file.
     let this = format!("/proc/{}/exe", std::process::id());
-    let policy = if step.gets_only_idle_time() { "--idle" } else { "--other" };
+    let policy = if has_two_lanes && step.gets_only_idle_time() { "--idle" } else { "--other" };
     let mut process = command("chrt", [policy, "0", &this, "step", &step.name()]);
     process.args(only_failed.then_some("--failed"));
     _ = fs::remove_file(result_file(step));
-    let ended = timed::run(process, LANES[1].contains(&step))?;
+    let ended = timed::run(process, has_two_lanes && LANES[1].contains(&step))?;
     print!("{}", ended.output);
     let outcome = fs::read(result_file(step)).with_context(|| format!("it has ended with {}", ended.status))?;
     Ok(serde_json::from_slice(&outcome)?)

@@ -46,7 +46,7 @@ enum Task {
         #[arg(long)]
         failed: bool,
     },
-    /// Checks the house rules that no compiler checks: layers, file headers, allow-lists.
+    /// Checks the house rules that no compiler checks: pure crates, file headers, allow-lists.
     Tidy,
     /// Generates the shapes of requests from Kafka's message schemas.
     Schemas,

@@ -16,9 +16,10 @@ use project::command::{command, output};
 use project::workspace;
 use serde::{Deserialize, Serialize};
 
+use super::Step;
 use super::needs::{self, Need};
 use super::tally::Tally;
-use super::{Step, timed};
+use super::timed::{self, Ended};
 
 /// The program with real brokers.
 pub(crate) const BLACK_BOX: &str = "black_box";
@@ -115,17 +116,18 @@ impl Program {
         Ok(tests.into_iter().map(|test| (test.clone(), ignored.contains(&test))).collect())
     }
 
-    fn run_one(&self, test: &str, is_ignored: bool) -> Result<Tally> {
+    fn run_one(&self, test: &str, is_ignored: bool) -> Tally {
         let mut process = self.command();
         process.args(["--exact", test]).args(is_ignored.then_some("--ignored"));
-        let ended = timed::run(process, true)?;
+        let ended = timed::run(process, true)
+            .unwrap_or_else(|error| Ended { output: format!("{error:#}"), ..Ended::default() });
         let has_passed = ended.status.success() && ended.output.contains("test result: ok. 1 passed;");
         if !has_passed {
             println!("{}\ntest {test} ... FAILED ({}, {})", ended.output, self.name, ended.status);
         } else if self.name == BLACK_BOX {
             println!("{} ok {test}", ended.time);
         }
-        Ok(Tally::of_one(test, ended.time, (!has_passed).then_some(&ended.output)))
+        Tally::of_one(test, ended.time, (!has_passed).then_some(&ended.output))
     }
 }
 
@@ -147,13 +149,10 @@ pub(crate) fn run(programs: &[Program], is_wanted: &dyn Fn(&str) -> bool, tally:
     let (queue, failed_before) = (Mutex::new(queue.into_iter()), tally.failed);
     let next = || queue.lock().expect("no thread panics").next();
     let work = || Vec::from_iter(std::iter::from_fn(next).map(|(program, test, flag)| program.run_one(&test, flag)));
-    let outcomes = std::thread::scope(|scope| {
+    std::thread::scope(|scope| {
         let threads: Vec<_> = (0..at_once).map(|_| scope.spawn(work)).collect();
-        Vec::from_iter(threads.into_iter().flat_map(|thread| thread.join().expect("no thread panics")))
+        threads.into_iter().flat_map(|thread| thread.join().expect("no thread panics")).for_each(|it| tally.add(it));
     });
-    for outcome in outcomes {
-        tally.add(outcome?);
-    }
     ensure!(tally.failed == failed_before, "{} tests have failed", tally.failed - failed_before);
     Ok(())
 }

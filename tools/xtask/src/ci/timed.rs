@@ -23,6 +23,7 @@ impl fmt::Display for Time {
     }
 }
 
+#[derive(Default)]
 pub(super) struct Ended {
     pub status: ExitStatus,
     pub time: Time,

@@ -15,7 +15,8 @@ const END: &str = "<!-- end -->\n";
 #[test]
 fn the_compatibility_page_lists_every_served_api_and_its_versions() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(PAGE);
-    let page = fs::read_to_string(&path).expect("the page is there");
+    // Included, so that `cargo xtask check` runs this test after an edit of the page.
+    let page = include_str!("../../../../../docs/reference/compatibility.md");
     let (before, rest) = page.split_once(BEGIN).expect("the list begins");
     let (listed, after) = rest.split_once(END).expect("the list ends");
     let mut served = String::from("| API | Key | Versions |\n|---|---|---|\n");
