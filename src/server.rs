@@ -218,7 +218,7 @@ async fn end_with_a_failed_flush(world: World) {
 }
 
 fn metadata_main(setup: Setup, store: Option<RealStore>, ends: MeshEnds) -> runtime::Main {
-    Box::new(move |rt| Box::pin(metadata_core::run(world(rt, store), setup, ends)))
+    Box::new(move |rt| metadata_core::run(world(rt, store), setup, ends))
 }
 
 fn shard_main(setup: Setup, store: Option<RealStore>, id: ShardId, ends: MeshEnds) -> runtime::Main {

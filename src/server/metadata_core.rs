@@ -29,7 +29,7 @@ use cluster::quorum::Control;
 use config::security::PLAINTEXT;
 use extensions::set_aside::AsideCommand;
 use futures_lite::future::or;
-use futures_util::future::join_all;
+use futures_util::future::{LocalBoxFuture, join_all};
 use mesh::message::{
     AskLeader, AwaitCurrent, Copied, Core, EndCompaction, ListAside, ListMoves, MetadataRequest, MoveReplicas, Request,
     Stop,
@@ -63,7 +63,12 @@ const SYNC_PATIENCE: Duration = Duration::from_secs(5);
 const REMOVED_LINGER: Duration = Duration::from_secs(1);
 
 /// Runs the metadata core until the broker must stop.
-pub async fn run(world: World, setup: Setup, ends: MeshEnds) {
+/// The future is boxed, because the simulator would otherwise compile all of it again.
+pub fn run(world: World, setup: Setup, ends: MeshEnds) -> LocalBoxFuture<'static, ()> {
+    Box::pin(run_until_stop(world, setup, ends))
+}
+
+async fn run_until_stop(world: World, setup: Setup, ends: MeshEnds) {
     let rt = world.rt.clone();
     rt.spawn(end_with_a_failed_flush(world.clone()));
     let control = Rc::new(OnceCell::new());
