@@ -167,6 +167,7 @@ fn the_ways_in_which_a_peer_is_not_reached_are_told_apart() {
 }
 
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn keys_users_and_the_ports_of_all_listeners_are_examined() {
     let (folder, (_held, port)) = (temporary_folder("check-"), listener());
     let shell = |script: &str| clients::succeed(clients::program("sh").args(["-ec", script]).current_dir(&folder));

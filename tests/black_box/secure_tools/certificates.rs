@@ -46,6 +46,7 @@ fn check_finds_a_wrong_host_and_a_wrong_ca() {
 }
 
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn a_certificate_outside_its_dates_replaces_no_other() {
     let mut site = Site::new(1);
     let instructions = site.init(&format!("--port {}", site.brokers[0].port()));
