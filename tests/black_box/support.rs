@@ -6,6 +6,7 @@ pub(crate) mod access;
 pub(crate) mod background;
 pub(crate) mod bad_disk;
 pub(crate) mod broker;
+mod busy_wait;
 pub(crate) mod cgroup;
 pub(crate) mod clients;
 pub(crate) mod cluster;
