@@ -33,7 +33,7 @@ fn the_commands_work_against_apache_kafka() {
     let listeners = format!("listeners=PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{controller}");
     let voters = format!("controller.quorum.voters=1@127.0.0.1:{controller}");
     let settings = [&SETTINGS[..], &[&listeners, &voters]].concat();
-    let kafka = harness::kafka::start(|_| Ok(clients::java("-Xmx512m")), folder.path(), port, 1, &settings).unwrap();
+    let kafka = harness::kafka::start(|_| Ok(clients::java()), folder.path(), port, 1, &settings).unwrap();
     Cli(kafka.bootstrap()).try_all();
 }
 

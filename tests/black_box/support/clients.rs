@@ -26,17 +26,17 @@ pub(crate) struct Output {
 /// The command for `org.apache.kafka.tools.<class>`, or for a class of `kafka.` with its full name. The arguments are
 /// separated by spaces.
 pub(crate) fn kafka_tool(class: &str, arguments: &str) -> Command {
-    let (mut java, package) =
-        (java("-Xmx256m"), if class.starts_with("kafka.") { "" } else { "org.apache.kafka.tools." });
+    let package = if class.starts_with("kafka.") { "" } else { "org.apache.kafka.tools." };
+    let (jars, mut java) = (installed("kafka-tools"), program("java"));
+    java.arg(format!("@{}/tool.flags", jars.display())).arg("-cp").arg(jars.join("*"));
     java.arg(format!("{package}{class}")).args(arguments.split_whitespace());
     java
 }
 
-/// A JVM with Kafka's jars.
-pub(crate) fn java(heap: &str) -> Command {
+/// A JVM for Apache Kafka's broker, which starts quickly.
+pub(crate) fn java() -> Command {
     let (jars, mut java) = (installed("kafka-tools"), program("java"));
-    // A tool runs for about a second: the simple compiler and garbage collector start fastest.
-    java.args([heap, "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]);
+    java.args(["-Xmx512m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]);
     java.arg(format!("-XX:SharedArchiveFile={}", jars.join("classes.jsa").display())).arg("-Xlog:cds*=off");
     java.arg(format!("-Dlog4j2.configurationFile={}", jars.join("log4j2.properties").display()));
     java.arg("-cp").arg(jars.join("*"));
@@ -55,12 +55,15 @@ pub(crate) fn python(script: &str, arguments: &[&str]) -> String {
     succeed(&mut command)
 }
 
-/// Builds the consumer in support/go_reader into a folder, and returns its path.
-pub(crate) fn build_go_reader(folder: &Path) -> PathBuf {
-    let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/black_box/support/go_reader");
+/// Checks the Go program in this folder of tests/black_box, builds it into `folder`, and returns its path.
+pub(crate) fn build_go(sources: &str, folder: &Path) -> PathBuf {
+    // On a new machine Go first compiles its standard library, which takes far longer than the program runs.
+    const QUICKLY: [(&str, &str); 3] =
+        [("GOFLAGS", "-buildvcs=false '-gcflags=all=-N -l -dwarf=false'"), ("CGO_ENABLED", "0"), ("GOGC", "800")];
+    let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/black_box").join(sources);
     let binary = folder.join("reader");
     for arguments in [&["vet"][..], &["build", "-o", binary.to_str().expect("a path in UTF-8")]] {
-        let output = run(program("go").args(arguments).current_dir(&sources), b"", 7 * LIMIT);
+        let output = run(program("go").args(arguments).envs(QUICKLY).current_dir(&sources), b"", 7 * LIMIT);
         assert!(output.status.success(), "go {arguments:?}: {}", output.stderr);
     }
     binary

@@ -11,7 +11,7 @@ fn records_groups_and_rights_arrive_with_their_offsets() {
     let voters = format!("controller.quorum.voters=1@127.0.0.1:{controller}");
     let settings =
         [&SETTINGS[..], &[&listeners, &voters, "log.retention.hours=999", "log.cleaner.backoff.ms=100"]].concat();
-    let kafka = harness::kafka::start(|_| Ok(clients::java("-Xmx512m")), folder.path(), port, 1, &settings).unwrap();
+    let kafka = harness::kafka::start(|_| Ok(clients::java()), folder.path(), port, 1, &settings).unwrap();
     let here = broker();
     let it = TakeOver::new(kafka.bootstrap(), here.bootstrap());
     let open = fill(&it.from);

@@ -14,7 +14,7 @@ use rand::seq::SliceRandom;
 use rand::{Rng, rngs::SmallRng};
 
 use super::*;
-use crate::support::clients::{build_go_reader, kafka_tool, run};
+use crate::support::clients::{build_go, kafka_tool, run};
 use crate::support::cluster::{Cluster, KEEP_SLOW, NODES};
 use crate::support::pump::Pump;
 use crate::support::reader::Reader;
@@ -50,7 +50,7 @@ enum Outage {
 fn every_record_outlasts_faults_of_the_brokers_and_the_store() {
     let duration = Duration::from_secs(number_from_environment("CHRONIK_TIERING_SECONDS").unwrap_or(60).into());
     let (folder, mut store) = (temporary_folder("go-reader-"), Store::chosen());
-    let go_reader = build_go_reader(folder.path());
+    let go_reader = build_go("support/go_reader", folder.path());
     let (mut campaign, begun) = (Campaign::start(&store), Instant::now());
     while begun.elapsed() < duration {
         let mut faults = [Fault::Kill, Fault::Kill, Fault::KillAll, Fault::Wipe, Fault::Move];

@@ -7,7 +7,7 @@ use harness::process::Process;
 
 use super::{FAR, LEADER, NEAR, TOPIC, rack, start};
 use crate::support::broker::Broker;
-use crate::support::clients::{build_go_reader, kafka_tool};
+use crate::support::clients::{build_go, kafka_tool};
 use crate::support::cluster::{Cluster, LIMIT, NODES};
 use crate::support::pump::Pump;
 use crate::support::reader::Reader;
@@ -56,7 +56,7 @@ fn read_with_librdkafka(policy: &str) {
 
 fn read_with_go(client: &str) {
     let folder = temporary_folder("go-reader-");
-    let binary = build_go_reader(folder.path());
+    let binary = build_go("support/go_reader", folder.path());
     read_with_program(|bootstrap| {
         let mut reader = Command::new(&binary);
         reader.args([client, bootstrap, TOPIC, &rack(NEAR)]);

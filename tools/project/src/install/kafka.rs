@@ -27,33 +27,36 @@ appender.s.layout.type=PatternLayout
 appender.s.layout.pattern=%d %p %c{1} %m%n
 ";
 
-/// The folder with the jars and `log4j2.properties`.
+/// A tool runs for about a second, most of which is its start. So its JVM compiles little, and has the simplest garbage
+/// collector and logger.
+const TOOL_FLAGS: &str =
+    "-Xmx256m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -XX:CompileThresholdScaling=10 -Xlog:cds*=off
+-Dlog4j2.loggerContextFactory=org.apache.logging.log4j.simple.SimpleLoggerContextFactory -Dlog4j2.simplelogLevel=WARN";
+
+/// The folder with the jars, `log4j2.properties`, and `tool.flags`, the argument file for the JVM of a tool.
 pub fn jars() -> PathBuf {
     workspace::target().join("kafka-tools")
 }
 
 /// Downloads the jars, unless they are up to date.
 pub fn install() -> Result<()> {
-    super::once(&jars(), &workspace::read(POM)?, || {
+    super::once(&jars(), &(workspace::read(POM)? + TOOL_FLAGS), || {
         fetch_jars(&workspace::root().join(POM), &jars())?;
         fs::write(jars().join("log4j2.properties"), LOGGING)?;
-        archive_classes()
+        let archive = jars().join("classes.jsa");
+        fs::write(jars().join("tool.flags"), format!("{TOOL_FLAGS}\n-XX:SharedArchiveFile={archive:?}"))?;
+        archive_classes(&archive)
     })
 }
 
 /// Lets the JVM store the classes that an admin tool loads, which halves the CPU time of each tool that the tests start.
 /// A JVM that finds no usable archive loads the classes as usual, so the outcome is not checked.
-fn archive_classes() -> Result<()> {
+fn archive_classes(archive: &Path) -> Result<()> {
     let (silent, settings) = (TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?, jars().join("impatient.properties"));
     fs::write(&settings, "request.timeout.ms=100\ndefault.api.timeout.ms=100\n")?;
-    let archive = format!("-XX:ArchiveClassesAtExit={}", jars().join("classes.jsa").display());
-    let mut tool = java(&["-Xmx256m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", &archive], "")?;
-    tool.args([
-        "org.apache.kafka.tools.TopicCommand",
-        "--list",
-        "--bootstrap-server",
-        &silent.local_addr()?.to_string(),
-    ]);
+    let mut tool = java(&Vec::from_iter(TOOL_FLAGS.split_whitespace()), "")?;
+    tool.arg(format!("-XX:ArchiveClassesAtExit={}", archive.display())).arg("org.apache.kafka.tools.TopicCommand");
+    tool.args(["--list", "--bootstrap-server", &silent.local_addr()?.to_string()]);
     Ok(tool.arg("--command-config").arg(settings).output().map(drop)?)
 }
 
@@ -110,16 +113,13 @@ pub fn scripts() -> Result<PathBuf> {
     const LOGIN: &str = r#"${COMMAND_CONFIG:+--command-config "$COMMAND_CONFIG"}"#;
     let (home, jars) = (jars().join("scripts"), jars().display().to_string());
     fs::create_dir_all(home.join("bin"))?;
-    let java = format!(
-        "java -Xmx256m -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -Dlog4j2.configurationFile={jars}/log4j2.properties"
-    );
     let tool = |class| format!("'{jars}/*' org.apache.kafka.tools.{class} {LOGIN}");
     for (name, arguments) in [
         ("bin/kafka-topics.sh", tool("TopicCommand")),
         ("bin/kafka-acls.sh", tool("AclCommand")),
         ("bin/kafka-run-class.sh", format!("\"$CLASSPATH\":'{jars}/*'")),
     ] {
-        let text = format!("#!/bin/sh\nexec {java} -cp {arguments} \"$@\"\n");
+        let text = format!("#!/bin/sh\nexec java '@{jars}/tool.flags' -cp {arguments} \"$@\"\n");
         fs::write(home.join(name), text)?;
         fs::set_permissions(home.join(name), fs::Permissions::from_mode(0o755))?;
     }
