@@ -208,7 +208,11 @@ impl SimDisk {
     /// All files under `dir` whose names are durable, with their durable contents: what is left if the power fails now
     /// and everything that is not durable is lost.
     pub fn durable_files(&self, dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
-        self.world.borrow().tree.durable_files(dir)
+        self.world.borrow().tree.durable_files(dir, u64::MAX)
+    }
+    /// As [`SimDisk::durable_files`], with only one block of the zeros that were written ahead of each file's end.
+    pub fn durable_files_trimmed(&self, dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+        self.world.borrow().tree.durable_files(dir, 1)
     }
     /// Creates a durable file with these contents, and its directories.
     pub fn set_file_bytes(&self, path: &Path, contents: &[u8]) {

@@ -58,7 +58,7 @@ impl Journals {
         let mut dirs = BTreeMap::new();
         for dir in DATA_DIRS.map(Path::new) {
             let (_, disk) = disk.at(dir);
-            let copy = disk_with(&disk.durable_files(&dir.join("epochs")));
+            let copy = disk_with(&disk.durable_files_trimmed(&dir.join("epochs")));
             let replayed = sim_block_on(&copy, epoch_journal::replay(&Disk::Sim(copy.clone()), dir))?;
             dirs.insert(dir, (Journal::durable(&disk, dir), replayed.changes));
         }
@@ -66,14 +66,10 @@ impl Journals {
     }
 }
 
-/// A new disk with these files, for readers that need a disk. It leaves out most of the zeros that were written ahead
-/// of a file's end: reading those would take most of an audit's time.
+/// A new disk with these files, for readers that need a disk.
 fn disk_with(files: &Files) -> SimDisk {
     let disk = SimDisk::new(0, SimDiskOptions::default());
-    for (path, bytes) in files {
-        let last_used = bytes.chunks(BLOCK_BYTES).rposition(|block| !is_zeros(block));
-        disk.set_file_bytes(path, &bytes[..bytes.len().min((last_used.unwrap_or(0) + 2) * BLOCK_BYTES)]);
-    }
+    files.iter().for_each(|(path, bytes)| disk.set_file_bytes(path, bytes));
     disk
 }
 
@@ -130,7 +126,7 @@ impl ReplicaLog {
         let mut logs = Vec::new();
         for data_dir in DATA_DIRS.map(Path::new) {
             let partitions = data_dir.join("partitions");
-            let files = world.disk_at(machine, data_dir).durable_files(&partitions);
+            let files = world.disk_at(machine, data_dir).durable_files_trimmed(&partitions);
             let dirs = files.keys().filter_map(|path| path.parent()?.strip_prefix(&partitions).ok());
             for dir in dirs.filter(|dir| dir.to_string_lossy().starts_with(name)).collect::<BTreeSet<_>>() {
                 logs.extend(ReplicaLog::in_directory(world, machine, (data_dir, dir), id, &journals));
@@ -319,7 +315,7 @@ impl Committed {
 
 /// Whose metadata log a disk has.
 pub(crate) fn identity(disk: &SimDisk) -> Option<Identity> {
-    identity_in(&disk.durable_files(Path::new(METADATA_DIR)))
+    identity_in(&disk.durable_files_trimmed(Path::new(METADATA_DIR)))
 }
 
 fn identity_in(files: &Files) -> Option<Identity> {
@@ -331,7 +327,7 @@ fn identity_in(files: &Files) -> Option<Identity> {
 
 /// Reads a machine's metadata. None: its broker has not created the metadata log yet.
 pub(crate) fn committed(disk: &SimDisk) -> Result<Option<Committed>> {
-    let files = disk.durable_files(Path::new(METADATA_DIR));
+    let files = disk.durable_files_trimmed(Path::new(METADATA_DIR));
     let Some(identity) = identity_in(&files) else { return Ok(None) };
     // Opening the log may write to it, so this opens a copy.
     let copy = disk_with(&files);

@@ -166,8 +166,11 @@ impl SimInode {
     pub(super) fn current(&self) -> &Image {
         &self.current
     }
-    pub(super) fn durable_contents(&self) -> Vec<u8> {
-        let mut bytes = vec![0; self.durable.bytes as usize];
+    /// The durable bytes, with at most this many blocks of zeros at their end.
+    pub(super) fn durable_contents(&self, zero_blocks_max: u64) -> Vec<u8> {
+        let last_used = self.durable.blocks.iter().rfind(|(_, block)| block.written && block.content != Content::Zeros);
+        let blocks = (last_used.map_or(0, |(number, _)| *number) + 1).saturating_add(zero_blocks_max);
+        let mut bytes = vec![0; self.durable.bytes.min(blocks.saturating_mul(BLOCK_BYTES as u64)) as usize];
         self.durable.read(0, &mut bytes);
         bytes
     }

@@ -134,8 +134,8 @@ impl Tree {
     }
     /// Number of blocks in use: those of files with a name or an open handle.
     pub(super) fn block_count(&self) -> u64 {
-        let named = self.reachable(false);
-        let held = self.nodes.iter().filter(|(node, _)| named.contains(node) || self.opens.contains_key(node));
+        let is_named = self.reachable(false);
+        let held = self.nodes.iter().filter(|(node, _)| is_named(node) || self.opens.contains_key(node));
         held.map(|(_, node)| if let Node::File(file) = node { file.block_count() } else { 0 }).sum()
     }
 
@@ -205,13 +205,13 @@ impl Tree {
             .collect())
     }
     /// The files under `path` whose names are durable, with their durable contents.
-    pub(super) fn durable_files(&self, path: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+    pub(super) fn durable_files(&self, path: &Path, zero_blocks_max: u64) -> BTreeMap<PathBuf, Vec<u8>> {
         let mut found = BTreeMap::new();
         let mut todo = vec![(PathBuf::from("/"), ROOT)];
         while let Some((name, node)) = todo.pop() {
             match &self.nodes[&node] {
                 Node::File(file) if name.starts_with(path) => {
-                    found.insert(name, file.durable_contents());
+                    found.insert(name, file.durable_contents(zero_blocks_max));
                 }
                 Node::Dir { durable, .. } if name.starts_with(path) || path.starts_with(&name) => {
                     todo.extend(durable.iter().map(|(entry, node)| (name.join(entry), *node)));
@@ -350,12 +350,12 @@ impl Tree {
         self.opens.clear();
     }
 
-    /// Returns the nodes that are reachable from the root. If `ever` is set, includes nodes that could reappear after a
+    /// Tells whether a node is reachable from the root. If `ever` is set, includes nodes that could reappear after a
     /// crash.
-    fn reachable(&self, ever: bool) -> BTreeSet<NodeId> {
-        let (mut found, mut todo) = (BTreeSet::new(), vec![ROOT]);
+    fn reachable(&self, ever: bool) -> impl Fn(&NodeId) -> bool + use<> {
+        let (mut found, mut todo) = (vec![false; self.next_node as usize], vec![ROOT]);
         while let Some(id) = todo.pop() {
-            if !found.insert(id) {
+            if std::mem::replace(&mut found[id.0 as usize], true) {
                 continue;
             }
             if let Some(Node::Dir { entries, durable }) = self.nodes.get(&id) {
@@ -367,14 +367,14 @@ impl Tree {
                 }
             }
         }
-        found
+        move |id| found[id.0 as usize]
     }
     /// Drops nodes that have no name and no open handle, and that cannot reappear after a crash.
     fn sweep(&mut self) {
-        let found = self.reachable(true);
-        self.changes.retain(|change| change.places().any(|(dir, _)| found.contains(dir)));
+        let is_reachable = self.reachable(true);
+        self.changes.retain(|change| change.places().any(|(dir, _)| is_reachable(dir)));
         let opens = &self.opens;
-        self.nodes.retain(|id, _| found.contains(id) || opens.contains_key(id));
+        self.nodes.retain(|id, _| is_reachable(id) || opens.contains_key(id));
     }
 }
 
