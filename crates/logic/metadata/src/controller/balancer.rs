@@ -161,7 +161,7 @@ impl Balancer {
 }
 
 /// The number of replicas that each broker is copying, for the balancer or for an operator.
-fn copies(image: &Image) -> BTreeMap<BrokerId, usize> {
+pub fn copies(image: &Image) -> BTreeMap<BrokerId, usize> {
     let mut copies = BTreeMap::new();
     for (_, _, partition) in image.moving().filter(|(_, _, partition)| partition.leader.is_some()) {
         let is_copying = |broker: &&BrokerId| partition.is_behind_on(**broker) && !partition.offline.contains(broker);
@@ -186,6 +186,3 @@ fn begin(image: &Image, planned: &Move, rules: &Rules) -> Option<PartitionChange
     }
     Some(succession::change(topic.id, planned.partition.partition, &after))
 }
-
-#[cfg(test)]
-mod tests;

@@ -1,16 +1,20 @@
 //! What the balancer makes of whole clusters, together with reassignments and the return to preferred leaders.
+//!
+//! *Why* not unit tests: large clusters need the optimised library.
+
+#![allow(clippy::unwrap_used, reason = "a test may")]
 
 mod rig;
 
 use std::collections::BTreeSet;
 
+use metadata::change::{Action, Change, SetFeature};
+use metadata::controller::CONSUMER_OFFSETS;
+use metadata::controller::balancer::{MODE, Mode};
+use metadata::image::{DRAINING, Partition};
 use model::{BrokerId, PartitionId};
 use proptest::prelude::*;
 
-use super::*;
-use crate::change::{Action, SetFeature};
-use crate::controller::CONSUMER_OFFSETS;
-use crate::image::DRAINING;
 use rig::{ABSENCE, Rig};
 
 const GIB: u64 = 1 << 30;

@@ -3,16 +3,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use model::{BrokerId, Monotonic, PartitionId, TopicId, level};
+use metadata::change::{Action, Change, SetFeature};
+use metadata::controller::balancer::*;
+use metadata::controller::*;
+use metadata::image::{Endpoint, Image, Member, Partition, PeerAddress};
+use metadata::request::{AlterConfigs, Heartbeat, ReassignPartitions, Reply, Request};
+use model::{BrokerId, IsrAnswer, IsrMember, IsrProposal, Monotonic, PartitionId, TopicId, level};
 use uuid::Uuid;
-
-use crate::change::{Action, Change, Reason, SetFeature};
-use crate::controller::balancer::*;
-use crate::controller::succession::{self, Policy};
-use crate::controller::tests::{image_of, registration, transcripts};
-use crate::controller::*;
-use crate::image::{Image, Partition};
-use crate::request::{AlterConfigs, Heartbeat, ReassignPartitions, Reply, Request};
 
 const TICK: Duration = Duration::from_millis(100);
 const INTERVAL: Duration = Duration::from_secs(10);
@@ -42,11 +39,23 @@ impl Rig {
             balance_interval: Some(INTERVAL),
             check_broker_config: |_, _| Ok(()),
             group_bounds: Default::default(),
-            ..transcripts::rules()
+            partitions_default: 2,
+            replication_factor_default: 1,
+            min_insync_replicas_default: 1,
+            changed: Default::default(),
+            asks_replicas: false,
+            session: Duration::from_secs(2),
+            memory_bytes: u64::MAX,
+            check_topic_config: |_, _| Ok(()),
+            check_topic_configs: |_, _| Ok(()),
+            list_default: |_| None,
+            injected: Default::default(),
         };
         let (loads, disks, now) = (BTreeMap::new(), BTreeMap::new(), Monotonic(0));
         let balancer = Balancer::new(now);
-        let mut rig = Rig { image: image_of(3), rules, loads, disks, copied: 0, elected: 0, balancer, now };
+        let voter = |id: i32| Member { raft_id: id as u64 + 1, node_id: BrokerId(id), directory_id: None };
+        let image = Image::empty("cluster", (1..=3).map(voter));
+        let mut rig = Rig { image, rules, loads, disks, copied: 0, elected: 0, balancer, now };
         let raise = SetFeature { name: level::FEATURE.to_owned(), level: level::BALANCE };
         rig.apply(&[Change::new(Action::SetFeature(raise))]);
         (1..).zip(racks).for_each(|(broker, rack)| rig.start(broker, rack));
@@ -67,8 +76,15 @@ impl Rig {
     }
 
     pub(super) fn start(&mut self, broker: i32, rack: &str) {
-        let rack = Some(rack.to_owned()).filter(|rack| !rack.is_empty());
-        let request = BrokerRegistration { rack, ..registration(broker, broker as u64) };
+        let request = BrokerRegistration {
+            broker: BrokerId(broker),
+            directory_id: Uuid::from_u64_pair(0xd1, broker as u64),
+            endpoints: vec![Endpoint { listener: "PLAINTEXT".into(), host: "localhost".into(), port: 9092 }],
+            rack: Some(rack.to_owned()).filter(|rack| !rack.is_empty()),
+            peer: Some(PeerAddress { host: "localhost".into(), port: 9192 }),
+            shards: 1,
+            is_copy: false,
+        };
         self.apply(&register_broker(&self.image, &request, &self.rules).changes);
         let (broker, applied) = (BrokerId(broker), self.image.version());
         let beat = Heartbeat { broker, epoch: self.image.brokers()[&broker].epoch, wants_to_leave: false, applied };
@@ -168,21 +184,34 @@ impl Rig {
         self.apply(&advance_reassignments(&self.image, &rules));
         let moves = self.balancer.begin_moves(&self.image, &rules, &liveness, self.now);
         self.apply(&moves);
-        assert!(super::super::copies(&self.image).values().all(|count| *count <= rules.balancer.copies_per_broker));
+        assert!(copies(&self.image).values().all(|count| *count <= rules.balancer.copies_per_broker));
         let moving = self.image.moving().map(|(topic, partition, _)| PartitionId { topic_id: topic.id, partition });
         self.catch_up(moving.collect());
     }
 
+    /// The leaders of these partitions propose every live replica for the ISR.
     fn catch_up(&mut self, partitions: Vec<PartitionId>) {
-        let joined = partitions.into_iter().filter_map(|id| {
-            let before = self.image.partition(id).filter(|partition| partition.leader.is_some())?;
-            let isr: crate::image::BrokerList =
-                before.replicas.iter().copied().filter(|it| self.image.lives(*it)).collect();
-            let grows = isr.len() > before.isr.len();
-            let after = succession::successor(before, isr, before.leader, Policy::of(&Default::default(), &self.rules));
-            grows.then(|| succession::change(id.topic_id, id.partition, &after))
-        });
-        self.apply(&succession::changes(joined.collect(), Reason::Proposed));
+        let (image, mut proposals) = (self.image.clone(), BTreeMap::<_, Vec<_>>::new());
+        let epoch_of = |broker: BrokerId| image.brokers()[&broker].epoch;
+        for partition in partitions {
+            let &Partition { leader, leader_epoch, partition_epoch, ref replicas, ref isr, .. } =
+                image.partition(partition).unwrap();
+            let live = replicas.iter().copied().filter(|broker| image.lives(*broker));
+            if let Some(leader) = leader.filter(|_| live.clone().count() > isr.len()) {
+                let isr = live.map(|broker| IsrMember { broker, broker_epoch: Some(epoch_of(broker)) }).collect();
+                proposals.entry(leader).or_default().push(IsrProposal {
+                    partition,
+                    leader_epoch,
+                    partition_epoch,
+                    isr,
+                });
+            }
+        }
+        for (leader, proposals) in proposals {
+            let decision = alter_isr(&self.image, leader, epoch_of(leader), &proposals, |_, _| true, &self.rules);
+            assert!(decision.outcome.unwrap().iter().all(|answer| matches!(answer, IsrAnswer::Committed(_))));
+            self.apply(&decision.changes);
+        }
     }
 
     fn report(&mut self, time: Duration) {
