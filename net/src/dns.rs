@@ -19,6 +19,7 @@ use hickory_resolver::config::{NameServerConfig, ResolverConfig};
 use hickory_resolver::net::NetError;
 use hickory_resolver::net::runtime::TokioRuntimeProvider;
 use hickory_resolver::proto::rr::RData;
+use model::boxed;
 use tokio::runtime::Handle;
 use tokio::time::timeout;
 
@@ -49,6 +50,7 @@ impl Net {
     ///
     /// # Errors
     /// The host has never been found. The error names it.
+    #[boxed(?Send)]
     pub async fn resolve(&self, host: &str) -> io::Result<Vec<IpAddr>> {
         match (host.parse(), self) {
             (Ok(ip), _) => Ok(vec![ip]),
@@ -68,6 +70,7 @@ impl Net {
     ///
     /// # Errors
     /// There is none, or no answer. The error names `name`.
+    #[boxed(?Send)]
     pub async fn lookup_service(&self, name: &str) -> io::Result<Vec<Target>> {
         let mut targets = match self {
             Net::Ring => thread()?.spawn(targets(name.to_owned())).await??,

@@ -21,6 +21,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::BytesMut;
+use model::boxed;
 
 use plain::{PlainRead, PlainWrite};
 use sim::{SimAccepted, SimHost, SimListener, SimReadHalf, SimWriteHalf};
@@ -75,6 +76,7 @@ impl Net {
 
     /// Connects, with TCP_NODELAY. The only timeout is the kernel's, which can be minutes; drop the future to give up
     /// earlier.
+    #[boxed(?Send)]
     pub async fn connect(&self, address: SocketAddr) -> io::Result<(ReadHalf, WriteHalf)> {
         match self {
             Net::Ring => socket::connect(address).await.map(halves),

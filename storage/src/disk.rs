@@ -39,6 +39,8 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
+use model::boxed;
+
 /// Alignment, in bytes, of positions, lengths and memory of every read and write.
 pub const BLOCK_BYTES: usize = 4096;
 
@@ -93,6 +95,7 @@ impl Disk {
         }
     }
     /// The device on which `path` is, or would be created.
+    #[boxed(?Send)]
     pub async fn device(&self, path: &Path) -> Result<Device, DiskError> {
         match self {
             Disk::Ring => dir::device(absolute(path)).await,
@@ -109,6 +112,7 @@ impl Disk {
     }
     /// From now on, `path` and everything below it mean the directory that is there now, whatever is mounted, unmounted
     /// or renamed later. A simulated disk needs no pin: [`Disk::at`] has chosen it for good.
+    #[boxed(?Send)]
     pub(crate) async fn pin(&self, path: &Path) -> Result<(), DiskError> {
         match self {
             Disk::Ring => dir::pin(absolute(path)).await,
@@ -116,6 +120,7 @@ impl Disk {
         }
     }
     /// Whether other processes find something else at `path` than the directory that is pinned there.
+    #[boxed(?Send)]
     pub(crate) async fn is_displaced(&self, path: &Path) -> Result<bool, DiskError> {
         match self {
             Disk::Ring => dir::is_displaced(absolute(path)).await,
@@ -123,6 +128,7 @@ impl Disk {
         }
     }
     /// Opens a file for aligned, unbuffered I/O.
+    #[boxed(?Send)]
     pub async fn open(&self, path: &Path, mode: OpenMode) -> Result<File, DiskError> {
         match self {
             Disk::Ring => Ok(File::Ring(Rc::new(ring::open(absolute(path), mode).await?))),
@@ -130,6 +136,7 @@ impl Disk {
         }
     }
     /// Creates a directory and its missing parents, durably.
+    #[boxed(?Send)]
     pub async fn create_dir_all(&self, path: &Path) -> Result<(), DiskError> {
         match self {
             Disk::Ring => dir::create_dir_all(absolute(path)).await,
@@ -137,12 +144,14 @@ impl Disk {
         }
     }
     /// Lists the entries of a directory, sorted by name.
+    #[boxed(?Send)]
     pub async fn list(&self, path: &Path) -> Result<Vec<DirEntry>, DiskError> {
         match self {
             Disk::Ring => dir::list(absolute(path)).await,
             Disk::Sim(sim) => sim.list(absolute(path)).await,
         }
     }
+    #[boxed(?Send)]
     pub async fn exists(&self, path: &Path) -> Result<bool, DiskError> {
         match self {
             Disk::Ring => dir::exists(absolute(path)).await,
@@ -151,6 +160,7 @@ impl Disk {
     }
     /// Renames within the file system, and replaces a file at `to`. Durable only after [`Disk::sync_dir`] of both
     /// parents.
+    #[boxed(?Send)]
     pub async fn rename(&self, from: &Path, to: &Path) -> Result<(), DiskError> {
         match self {
             Disk::Ring => dir::rename(absolute(from), absolute(to)).await,
@@ -158,6 +168,7 @@ impl Disk {
         }
     }
     /// Removes a file; durable only after [`Disk::sync_dir`] of its parent. Open handles can still read and write it.
+    #[boxed(?Send)]
     pub async fn remove(&self, path: &Path) -> Result<(), DiskError> {
         match self {
             Disk::Ring => dir::remove(absolute(path)).await,
@@ -174,6 +185,7 @@ impl Disk {
         }
     }
     /// Removes a directory and everything in it; durable only after [`Disk::sync_dir`] of its parent.
+    #[boxed(?Send)]
     pub async fn remove_dir_all(&self, path: &Path) -> Result<(), DiskError> {
         match self {
             Disk::Ring => dir::remove_dir_all(absolute(path)).await,
@@ -181,6 +193,7 @@ impl Disk {
         }
     }
     /// Makes the directory's entries durable.
+    #[boxed(?Send)]
     pub async fn sync_dir(&self, path: &Path) -> Result<(), DiskError> {
         match self {
             Disk::Ring => dir::sync_dir(absolute(path)).await,
@@ -188,6 +201,7 @@ impl Disk {
         }
     }
     /// Reads a whole small file, of at most [`SMALL_FILE_BYTES_MAX`].
+    #[boxed(?Send)]
     pub async fn read_small(&self, path: &Path) -> Result<Vec<u8>, DiskError> {
         match self {
             Disk::Ring => dir::read_small(absolute(path)).await,
@@ -197,6 +211,7 @@ impl Disk {
     /// Replaces a small file: writes a temporary file `<name>.tmp`, flushes it, renames it and flushes the directory.
     /// After a crash the file has all of its old contents or all of its new ones; on return the new ones are durable.
     /// Only one call at a time may replace the same path.
+    #[boxed(?Send)]
     pub async fn replace_small(&self, path: &Path, contents: &[u8]) -> Result<(), DiskError> {
         assert!(contents.len() as u64 <= SMALL_FILE_BYTES_MAX, "{} is no small file", path.display());
         match self {
@@ -213,6 +228,7 @@ impl Disk {
     }
     /// A number that a file keeps when it is renamed, and that a copy of it does not have: the time of its creation, or
     /// its inode if the file system does not record that.
+    #[boxed(?Send)]
     pub async fn birth(&self, path: &Path) -> Result<u64, DiskError> {
         match self {
             Disk::Ring => dir::birth(absolute(path)).await,
@@ -220,12 +236,14 @@ impl Disk {
         }
     }
     /// The total and the free space of the file system under `path`.
+    #[boxed(?Send)]
     pub async fn space(&self, path: &Path) -> Result<Space, DiskError> {
         match self {
             Disk::Ring => dir::space(absolute(path)).await,
             Disk::Sim(sim) => sim.space(absolute(path)).await,
         }
     }
+    #[boxed(?Send)]
     pub async fn fs_facts(&self, path: &Path) -> Result<FsFacts, DiskError> {
         match self {
             Disk::Ring => facts::gather(absolute(path)).await.map(|found| found.facts),
@@ -233,6 +251,7 @@ impl Disk {
         }
     }
     /// Returns a warning, with advice, if the file system under `path` is known to put records at risk.
+    #[boxed(?Send)]
     pub async fn fs_warning(&self, path: &Path) -> Result<Option<String>, DiskError> {
         match self {
             Disk::Ring => facts::gather(absolute(path)).await.map(|found| found.warning),
@@ -241,6 +260,7 @@ impl Disk {
     }
     /// Makes everything durable that any process has written to the file system of the directory `path`. Waits as long
     /// as the device needs for that.
+    #[boxed(?Send)]
     pub(crate) async fn sync_file_system(&self, path: &Path) -> Result<(), DiskError> {
         match self {
             Disk::Ring => dir::sync_file_system(absolute(path)).await,
@@ -249,6 +269,7 @@ impl Disk {
     }
     /// Asks the file system not to move the blocks of any file below `path`, now or later. Does nothing where that is
     /// not possible or not needed.
+    #[boxed(?Send)]
     pub(crate) async fn forbid_defragmentation(&self, path: &Path) {
         match self {
             Disk::Ring => dir::forbid_defragmentation(absolute(path)).await,
@@ -257,6 +278,7 @@ impl Disk {
     }
     /// Takes an exclusive lock on the file `path`, and creates the file if needed. The lock is held until it is dropped
     /// or the process ends. If another process holds the lock, the error names the path and, where known, that process.
+    #[boxed(?Send)]
     pub async fn lock(&self, path: &Path) -> Result<DirLock, DiskError> {
         match self {
             Disk::Ring => Ok(DirLock { _held: HeldLock::Ring { _file: dir::lock(absolute(path)).await? } }),
@@ -346,6 +368,7 @@ impl File {
     }
     /// Reserves `blocks`, and extends the file to their end if it is shorter. The new blocks read as zeros; the file system
     /// still counts them as unwritten.
+    #[boxed(?Send)]
     pub async fn allocate(&self, blocks: Range<u64>) -> Result<(), DiskError> {
         match self {
             File::Ring(file) => ring::allocate(file, blocks).await,
@@ -353,12 +376,14 @@ impl File {
         }
     }
     /// Truncates or extends the file to `bytes`.
+    #[boxed(?Send)]
     pub async fn set_size(&self, bytes: u64) -> Result<(), DiskError> {
         match self {
             File::Ring(file) => ring::set_size(file, bytes).await,
             File::Sim(file) => file.set_size(bytes).await,
         }
     }
+    #[boxed(?Send)]
     pub async fn size(&self) -> Result<u64, DiskError> {
         match self {
             File::Ring(file) => ring::size(file).await,
@@ -386,6 +411,7 @@ impl File {
         }
     }
     /// Whether the first `bytes` are written, and no other name, copy or reader in any process shares them.
+    #[boxed(?Send)]
     pub(crate) async fn can_overwrite(&self, bytes: u64) -> bool {
         match self {
             File::Ring(file) => file.can_overwrite(bytes).await,
@@ -394,6 +420,7 @@ impl File {
     }
     /// Frees the blocks of a large, removed file step by step, which its last close would do at once. Does nothing while
     /// the file has a name or another reader, in any process.
+    #[boxed(?Send)]
     pub(crate) async fn free_removed(&self) {
         match self {
             File::Ring(file) if !self.is_shared() => file.free_removed().await,

@@ -23,8 +23,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::path::{Path, PathBuf};
 
 use futures_util::lock::Mutex;
-use model::PartitionId;
 use model::epochs::EpochCache;
+use model::{PartitionId, boxed};
 
 use crate::append_file::AppendFile;
 use crate::data_dir::generations::{self, FileNumber};
@@ -58,6 +58,7 @@ pub struct Replayed {
 }
 
 /// Reads the journals from all earlier runs, regardless of how many shards those runs had.
+#[boxed(?Send)]
 pub async fn replay(disk: &Disk, data_dir: &Path) -> Result<Replayed, DiskError> {
     let dir = dir_of(data_dir);
     let files = generations::list(disk, &dir).await?;

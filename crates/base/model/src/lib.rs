@@ -20,6 +20,9 @@ pub mod transaction;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+/// Makes an `async fn` return a boxed future, so that its own crate compiles it once. Otherwise every crate that awaits it
+/// compiles a copy, with all that it awaits in turn. Each call allocates, so the path of a record does without.
+pub use async_recursion::async_recursion as boxed;
 pub use defaults::ReplicationDefaults;
 pub use ids::{LeaderEpoch, PartitionId, ProducerId, TopicId};
 pub use isr::{IsrAnswer, IsrMember, IsrProposal, LostReplica, ProposedIsr, StepDown};

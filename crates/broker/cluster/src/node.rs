@@ -28,7 +28,7 @@ use metadata::controller::Rules;
 use metadata::image::{Image, Member};
 use metadata::request::{CreateTopics, Reply, Request, SubmitError};
 use metrics::MetadataMetrics;
-use model::{Monotonic, TopicId};
+use model::{Monotonic, TopicId, boxed};
 use raft::eraftpb::Message;
 use runtime::local::Pulse;
 use runtime::{Rt, shortage};
@@ -152,6 +152,7 @@ impl Node {
     /// # Errors
     /// See [`OpenError`]: the state is missing, corrupt, inconsistent or another broker's. The node never repairs it.
     /// A shortage of disk space, file descriptors or memory is not an error: this function waits until it is over.
+    #[boxed(?Send)]
     pub async fn open(rt: Rt, disk: Disk, dir: &Path, options: NodeOptions) -> Result<Rc<Node>, OpenError> {
         let (Opened { wal, tail, image, member }, origin) = open_despite_shortage(&rt, &disk, dir, &options).await?;
         if origin != Origin::Original {

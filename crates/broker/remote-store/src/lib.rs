@@ -15,6 +15,7 @@ pub mod sim;
 use std::ops::Range;
 
 use bytes::Bytes;
+use model::boxed;
 
 pub use directory::MARKER;
 pub use error::StoreError;
@@ -67,6 +68,7 @@ impl Store {
 
     /// The sorted names of the objects and folders directly in a folder. `""` is the root. A missing folder is empty.
     /// SeaweedFS may still list a folder whose objects are all deleted.
+    #[boxed(?Send)]
     pub async fn list(&self, folder: &str) -> Result<Vec<String>, StoreError> {
         if !folder.is_empty() {
             check_key(folder)?;
@@ -97,6 +99,7 @@ impl Store {
         self.change(folder, Change::DeleteFolder).await
     }
 
+    #[boxed(?Send)]
     async fn read(&self, key: &str, part: Part) -> Result<Vec<Bytes>, StoreError> {
         check_key(key)?;
         match self {
@@ -105,6 +108,7 @@ impl Store {
         }
     }
 
+    #[boxed(?Send)]
     async fn change(&self, key: &str, change: Change) -> Result<(), StoreError> {
         check_key(key)?;
         match self {

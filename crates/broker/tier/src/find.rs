@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use metadata::image::{GcHorizon, Tier};
-use model::TopicId;
+use model::{TopicId, boxed};
 use remote_store::Store;
 
 use crate::{Folder, Kind, ListCache, Name, Origin, TierError};
@@ -42,6 +42,7 @@ pub async fn origin(store: &Store, topic: TopicId) -> Result<Option<Origin>, Tie
 
 /// Finds a topic's tiers. Returns `None` if no partition has a manifest. Where several clusters have written, the
 /// manifests of `cluster` are preferred.
+#[boxed(?Send)]
 pub async fn topic(store: &Store, topic: TopicId, cluster: Option<&str>) -> Result<Option<Found>, TierError> {
     let newest = async |(index, folder): (i32, Folder)| {
         let branches = folder.branches().await?;

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
-use model::TopicId;
+use model::{TopicId, boxed};
 use remote_store::Store;
 use storage::log::{Block, NewBlock};
 
@@ -83,6 +83,7 @@ impl Folder {
     }
 
     /// Reads a manifest, a page, or the index of an upload.
+    #[boxed(?Send)]
     pub async fn read_list(&self, name: &str) -> Result<Rc<List>, TierError> {
         let name = Name::parse(name).ok_or_else(|| TierError::Unlisted { key: name.to_owned(), flaw: DAMAGED })?;
         let key = self.list_key(name);

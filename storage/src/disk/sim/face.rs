@@ -14,6 +14,8 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::task::{Poll, Waker};
 
+use model::boxed;
+
 use super::super::{
     BLOCK_BYTES, Blocks, DirEntry, Disk, DiskError, DiskErrorReason, FsFacts, IoBuffer, OpenMode, SMALL_FILE_BYTES_MAX,
 };
@@ -306,6 +308,7 @@ impl SimFile {
     pub(in crate::disk) fn path(&self) -> &Path {
         &self.path
     }
+    #[boxed(?Send)]
     pub(in crate::disk) async fn write_at(&self, blocks: Blocks, position: u64) -> Result<(), DiskError> {
         let (node, buffer) = (self.node, blocks.pieces().concat());
         self.run(FaultOn::Write, "write", buffer.len(), move |world, ending| {
@@ -313,6 +316,7 @@ impl SimFile {
         })
         .await
     }
+    #[boxed(?Send)]
     pub(in crate::disk) async fn overwrite_durably(&self, blocks: Blocks, position: u64) -> Result<(), DiskError> {
         let (node, block, buffer) = (self.node, BLOCK_BYTES as u64, blocks.pieces().concat());
         self.run(FaultOn::Write, "write", buffer.len(), move |world, ending| {
@@ -326,6 +330,7 @@ impl SimFile {
         .await?;
         self.disk.check_trust("flush", &self.path)
     }
+    #[boxed(?Send)]
     pub(in crate::disk) async fn read_at(&self, position: u64, bytes: usize) -> Result<IoBuffer, DiskError> {
         let node = self.node;
         self.run(FaultOn::Read, "read", bytes, move |world, _| {
@@ -339,6 +344,7 @@ impl SimFile {
         })
         .await
     }
+    #[boxed(?Send)]
     pub(in crate::disk) async fn flush(&self) -> Result<(), DiskError> {
         let node = self.node;
         let upto = self.disk.world.borrow().tree.sequence();

@@ -12,7 +12,7 @@ use std::sync::{Mutex, PoisonError};
 
 use futures_lite::future::or;
 use futures_util::stream::{FuturesUnordered, StreamExt};
-use model::BrokerId;
+use model::{BrokerId, boxed};
 use net::peer_frame::{self, PeerFrameError, PeerFrameReader};
 use net::stream::{Net, ReadHalf, WriteHalf};
 use runtime::{LogLimit, Rt, Urgency};
@@ -97,6 +97,7 @@ impl Dialer {
     ///
     /// # Errors
     /// See [`DialError`]; the connection is closed.
+    #[boxed(?Send)]
     pub async fn dial(
         &self,
         rt: &Rt,

@@ -15,7 +15,7 @@ use bytes::{Bytes, BytesMut};
 use futures_lite::future::or;
 use metadata::image::{Image, Member, PeerAddress};
 use metadata::request::BindVoter;
-use model::BrokerId;
+use model::{BrokerId, boxed};
 use net::peer_frame::{PeerFrameError, PeerFrameReader};
 use net::stream::ReadHalf;
 use raft::SnapshotStatus;
@@ -264,6 +264,7 @@ impl Transport {
     ///
     /// # Errors
     /// See [`StreamError`]; the caller must close the stream.
+    #[boxed(?Send)]
     pub async fn receive(&self, raft_id: u64, hello: &Hello, stream: ReadHalf) -> Result<(), StreamError> {
         self.incoming_count.update(|count| count + 1);
         let this = IncomingStream { number: self.incoming_count.get(), process_id: process_id(hello) };

@@ -9,6 +9,7 @@
 use std::path::Path;
 
 use metadata::image::{Image, Member};
+use model::boxed;
 use raft::eraftpb::{ConfState, HardState};
 use storage::disk::{Disk, OpenMode};
 
@@ -36,6 +37,7 @@ pub struct Opened {
 ///
 /// # Errors
 /// See [`OpenError`]. If it fails, nothing on disk has changed, except for files that were never part of the state.
+#[boxed(?Send)]
 pub async fn open(
     disk: &Disk,
     dir: &Path,
