@@ -9,7 +9,7 @@ use anyhow::{Context, Result, ensure};
 use clap::{Args, Subcommand};
 use project::build::{BENCH, Binary, SERVER};
 use project::command::watched;
-use project::install::{Need, conda, ensure_packages, seaweedfs};
+use project::install::{self, conda, seaweedfs};
 use project::results::{self, Storing};
 use serde_json::Value;
 
@@ -175,7 +175,7 @@ impl Tiering {
             !self.figures || self.store != "directory",
             "--figures needs a server, because a directory cannot be frozen"
         );
-        project::install::all()?;
+        install::all()?;
         let tests = if self.figures {
             let tests = Tests { binaries: &[SERVER, BENCH], ..Tests::of(&["tiering::figures::"]) };
             tests.set("CHRONIK_TIERING_PERCENT", self.percent).with_clients().serial().figures(no_goal)
@@ -250,7 +250,7 @@ impl Tests {
 
     pub(crate) fn run(self) -> Result<()> {
         if self.needs_clients {
-            ensure_packages(Need::Clients)?;
+            install::all()?;
         }
         let program = Program::black_box()?;
         let store = results::prepare(Storing::IfPossible.unless(self.goal.is_none()), self.binaries)?;

@@ -22,7 +22,7 @@ const CARGO_DEB: &str = "cargo-deb@3.8.0";
 /// Arguments of `cargo xtask package`.
 #[derive(Args)]
 pub(crate) struct Options {
-    /// Packages the three programs in this folder, instead of building a release.
+    /// Packages the four programs in this folder, instead of building them.
     #[arg(long, value_name = "DIR")]
     binaries: Option<PathBuf>,
     /// Then boots a fresh Debian system, and installs, runs, upgrades and removes the packages there. Needs root.

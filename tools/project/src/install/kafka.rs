@@ -31,7 +31,8 @@ appender.s.layout.pattern=%d %p %c{1} %m%n
 /// collector and logger.
 const TOOL_FLAGS: &str =
     "-Xmx256m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -XX:CompileThresholdScaling=10 -Xlog:cds*=off
--Dlog4j2.loggerContextFactory=org.apache.logging.log4j.simple.SimpleLoggerContextFactory -Dlog4j2.simplelogLevel=WARN";
+-Dlog4j2.loggerContextFactory=org.apache.logging.log4j.simple.SimpleLoggerContextFactory
+-Dlog4j2.simplelogLevel=WARN -Dlog4j2.simplelogShowdatetime=true";
 
 /// The folder with the jars, `log4j2.properties`, and `tool.flags`, the argument file for the JVM of a tool.
 pub fn jars() -> PathBuf {
