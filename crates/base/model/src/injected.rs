@@ -48,6 +48,8 @@ pub struct InjectedFaults {
     /// A broker that has restarted leads without comparing its log with the other replicas', and followers truncate
     /// even records that they know to be committed.
     pub trust_restored_directory: bool,
+    /// A follower destroys the records that its leader lacks, even if they may have been acknowledged.
+    pub destroy_divergent_tail: bool,
     /// The replicas of a data directory that was replaced begin empty, and the controller is not told.
     pub hide_lost_directory: bool,
     /// A reassignment completes without waiting for the added replicas.
@@ -58,6 +60,8 @@ pub struct InjectedFaults {
     pub promote_in_name_only: bool,
     /// A follower that was found slow stays out of the ISR, however fast it becomes.
     pub keep_slow_replica_out: bool,
+    /// A leader leaves slow followers out of the ISR, although the operator has not asked for that.
+    pub drop_slow_followers: bool,
     /// The balancer takes a broker that it has drained for one that lacks its share.
     pub refill_drained_brokers: bool,
     /// A broker deletes by its own defaults, whatever those of the other brokers are.
@@ -70,6 +74,8 @@ pub struct InjectedFaults {
     pub send_before_flush: bool,
     /// A broker whose disk does not work keeps its leaderships.
     pub keep_leading_without_disk: bool,
+    /// A shard applies no metadata while a truncation waits for space.
+    pub await_space_in_metadata: bool,
     /// Group coordinators treat records as replicated as soon as they are appended.
     pub answer_commits_early: bool,
     /// Group coordinators accept commits from members that have left the group.
@@ -120,6 +126,14 @@ pub struct InjectedFaults {
     pub check_import_in_handler: bool,
     /// An import may have producer ids that this cluster allocates too.
     pub accept_own_producer_ids: bool,
+    /// A topic begins at leader epoch 0, although a deleted topic of its name had higher ones.
+    pub restart_leader_epochs: bool,
+    /// An undeleted topic answers to the id that it had before its deletion.
+    pub undelete_with_old_id: bool,
+    /// An undeleted topic expects the sequences that its producers had reached before its deletion.
+    pub undelete_with_old_sequences: bool,
+    /// Groups lose their offsets when a topic is hidden.
+    pub drop_offsets_of_hidden_topics: bool,
 }
 
 /// Deliberate faults of a log.
