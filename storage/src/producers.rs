@@ -298,6 +298,11 @@ impl ProducerTable {
         self.len() == 0
     }
 
+    /// The offset after the producer's last batch; 0 for an unknown producer.
+    pub fn seen_end(&self, producer_id: ProducerId) -> i64 {
+        self.known.borrow().producers.get(&producer_id.0).map_or(0, Producer::seen_end)
+    }
+
     /// The last offsets of each producer's remembered batches and last marker. Its state can be rebuilt from those.
     pub(crate) fn last_offsets(&self) -> std::collections::HashSet<i64> {
         let table = self.known.borrow();

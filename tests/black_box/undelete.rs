@@ -92,11 +92,39 @@ fn clients_cannot_reach_a_deleted_topic_and_its_successor_inherits_nothing() {
     assert!(run("purge t").stderr.contains("no deleted topic t"));
     assert_eq!([values(&brokers, "old"), values(&brokers, "t")], [[b"old"], [b"3rd"]]);
     assert_eq!(wire.committed("g", "t"), Ok(7), "a purge leaves the offsets of the new topic alone");
+    assert_eq!(wire.committed("g", "old"), Ok(1), "the offsets follow their topic");
+    assert_eq!(wire.ask(&by_id, 12).topics[0].error_code, unknown, "an id never changes its name");
     assert!(!broker.partition_dir("t+2", 0).exists() && broker.partition_dir("t+3", 0).exists());
 
     load::delete_topic(&brokers, "old");
     assert_eq!(wire.alter_config((BROKER, ""), SET, "delete.topic.undo.ms", "1").0, 0);
     await_none_deleted(&page);
+}
+
+#[test]
+fn a_running_consumer_reads_each_topic_of_a_name_without_a_gap() {
+    let broker = Broker::start_with(Options::default());
+    let (brokers, mut wire) = (broker.bootstrap(), broker.connect());
+    let first = model::kafka_id::to_text(wire.create_topic("t", 1, 1).topic_id);
+    let reader = load::reader_with(&brokers, "t", 0, 0, &[("auto.offset.reset", "latest")]);
+    let reads = |values: &[&[u8]]| {
+        for value in values {
+            let record = eventually(LIMIT, "a record is read", || reader.poll(LIMIT)?.ok());
+            assert_eq!(rdkafka::Message::payload(&record), Some(*value));
+        }
+    };
+    let (old, new): ([&[u8]; 2], [&[u8]; 3]) = ([b"a", b"b"], [b"x", b"y", b"z"]);
+    assert_eq!(wire.produce("t", 0, -1, batch(&old)).error_code, 0);
+    reads(&old);
+
+    load::delete_topic(&brokers, "t");
+    assert_eq!(wire.create_topic("t", 1, 1).error_code, 0);
+    assert_eq!(wire.produce("t", 0, -1, batch(&new)).error_code, 0);
+    reads(&new);
+
+    load::delete_topic(&brokers, "t");
+    assert!(page(&brokers).shell(&format!("chronik-server undelete {first} -b $BROKERS")).status.success());
+    reads(&old);
 }
 
 #[test]

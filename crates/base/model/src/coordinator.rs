@@ -17,6 +17,8 @@ pub struct Now {
     pub monotonic_ms: u64,
     /// Time since the Unix epoch, used for record timestamps.
     pub wall_ms: i64,
+    /// The wall clock has jumped forward, and may yet be corrected. Nothing expires meanwhile.
+    pub has_jumped: bool,
 }
 
 /// Identifies a response that the caller owes to a client.

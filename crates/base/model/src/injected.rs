@@ -128,7 +128,7 @@ pub struct InjectedFaults {
     pub accept_own_producer_ids: bool,
     /// A topic begins at leader epoch 0, although a deleted topic of its name had higher ones.
     pub restart_leader_epochs: bool,
-    /// An undeleted topic answers to the id that it had before its deletion.
+    /// A topic that is undeleted under another name keeps its id.
     pub undelete_with_old_id: bool,
     /// An undeleted topic expects the sequences that its producers had reached before its deletion.
     pub undelete_with_old_sequences: bool,

@@ -69,7 +69,7 @@ impl Header {
     pub(super) fn topic<'a>(self, image: &'a Image, name: &str, id: Uuid) -> Option<&'a Arc<Topic>> {
         match self.version {
             ..13 => image.topic_by_name(name),
-            13.. => image.listed_topic(TopicId(id)),
+            13.. => image.topic_by_public_id(TopicId(id)),
         }
     }
 }

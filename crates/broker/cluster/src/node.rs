@@ -431,7 +431,7 @@ impl Node {
     fn fresh_ids(&self, request: &Request) -> Vec<TopicId> {
         let count = match request {
             Request::CreateTopics(CreateTopics { topics, .. }) => topics.len(),
-            Request::CreateOffsetsTopic(_) | Request::CreateTransactionsTopic(_) => 1,
+            Request::CreateOffsetsTopic(_) | Request::CreateTransactionsTopic(_) | Request::UndeleteTopic(_) => 1,
             _ => return Vec::new(),
         };
         let dash = |id: &uuid::Uuid| id.as_bytes()[0] >> 2 == 62;

@@ -84,11 +84,9 @@ impl Assigner {
             self.adopt(&image, delta.topics_created.iter().chain(&delta.topics_changed));
         }
         delta.tiers.iter().for_each(|id| self.replicas.on_tier(*id));
-        // A topic that was hidden before has given up its name, and a newer topic may have offsets under it.
-        let touched = delta.topics_deleted.keys().chain(&delta.topics_changed);
-        for topic in touched.filter_map(|id| before.listed_topic(*id)) {
-            if image.topic_by_name(&topic.name).is_none_or(|named| named.id != topic.id) {
-                self.coordinators.on_topic_deleted(&topic.name);
+        for topic in delta.topics_deleted.keys().chain(&delta.topics_changed).filter_map(|id| before.topic(*id)) {
+            if image.topic(topic.id).is_none_or(|now| now.name != topic.name || now.is_hidden() != topic.is_hidden()) {
+                self.coordinators.on_topic_changed(topic);
             }
         }
         self.note_arrivals(&image, mine.iter().copied().filter(|id| !is_here(&before, *id)));
@@ -254,7 +252,9 @@ impl Assigner {
         if let Some(start_offset) = epoch_starts_at {
             replica.log.assign_epoch(partition.leader_epoch, start_offset);
         }
-        replica.proof.on_leading(partition.leader_epoch);
+        replica
+            .proof
+            .on_leading(self.cx.image().topic(id.topic_id).is_some_and(|it| it.begins_with(partition.leader_epoch)));
         let probation = Duration::from_millis(self.cx.config.broker.broker_session_timeout_ms);
         let time = Duration::from_millis(self.cx.config.broker.replica_lag_time_max_ms);
         let leadership = Leadership {

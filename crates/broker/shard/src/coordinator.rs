@@ -27,6 +27,7 @@ use replication::Leader;
 use runtime::local::Notify;
 use slab::Slab;
 
+use super::age_clock::AgeClock;
 use super::context::Context;
 use super::replicas::Replicas;
 use machine::{Ask, Effects, Event, Machine};
@@ -43,6 +44,7 @@ pub(super) struct Coordinators<M: Machine> {
     timer_at: Cell<u64>,
     /// Wakes the timer: a deadline is earlier than `timer_at`.
     timer_changed: Notify,
+    clock: RefCell<AgeClock>,
     shared: M::Shared,
 }
 
@@ -69,8 +71,8 @@ struct State<M: Machine> {
 
 impl<M: Machine> Coordinators<M> {
     pub(super) fn new(cx: Rc<Context>, replicas: Rc<Replicas>, shared: M::Shared) -> Self {
-        let (by_partition, timer_at, timer_changed) = Default::default();
-        Coordinators { cx, replicas, by_partition, timer_at, timer_changed, shared }
+        let (by_partition, timer_at, timer_changed, clock) = Default::default();
+        Coordinators { cx, replicas, by_partition, timer_at, timer_changed, clock, shared }
     }
 
     fn all(&self) -> Vec<Rc<Coordinator<M>>> {
@@ -157,7 +159,12 @@ impl<M: Machine> Coordinators<M> {
     }
 
     fn now(&self) -> Now {
-        Now { monotonic_ms: self.cx.rt.now().0 / 1_000_000, wall_ms: self.cx.rt.wall_ms() }
+        let (now, wall_ms) = (self.cx.rt.now(), self.cx.rt.wall_ms());
+        Now {
+            monotonic_ms: now.0 / 1_000_000,
+            wall_ms,
+            has_jumped: self.clock.borrow_mut().read(now, wall_ms) < wall_ms,
+        }
     }
 }
 

@@ -76,16 +76,16 @@ pub fn undelete(args: &UndeleteArgs) -> Outcome {
     let wanted = CreatableTopic::default().with_name(text(&name).into()).with_num_partitions(0);
     let wanted = wanted.with_unknown_tagged_field(DELETED_TAG, Bytes::copy_from_slice(id.as_bytes()));
     let request = CreateTopicsRequest::default().with_topics(vec![wanted]).with_timeout_ms(TIMEOUT_MS);
-    client.persist(|client| {
-        client.call(&request)?.topics.iter().try_for_each(|it| {
+    let id = client.persist(|client| {
+        client.call(&request)?.topics.iter().try_fold(id, |_, it| {
             if it.error_code == ResponseError::TopicAlreadyExists.code() {
                 let remedy = "choose a free name with --as";
                 return Err(Failure::Final(format!("another topic has the name {name}: {remedy}")));
             }
-            check("cannot undelete the topic", it.error_code, it.error_message.as_ref())
+            check("cannot undelete the topic", it.error_code, it.error_message.as_ref()).map(|()| it.topic_id)
         })
     })?;
-    args.common.print(&Done::Undeleted { name, id: topic.id, partitions: topic.partitions });
+    args.common.print(&Done::Undeleted { name, id: kafka_id::to_text(id), partitions: topic.partitions });
     Ok(Verdict::Fine)
 }
 
@@ -145,7 +145,7 @@ impl fmt::Display for Done {
         match self {
             Done::Undeleted { name, partitions, .. } => {
                 writeln!(f, "topic {} is back, with {}", printable(name), count(*partitions, "partition"))?;
-                writeln!(f, "its groups have lost their committed offsets: set them before you start the consumers")
+                writeln!(f, "`chronik group describe GROUP` shows where a group goes on reading it")
             }
             Done::Purged { name, .. } => {
                 writeln!(f, "topic {} is purged; its space is free within a minute", printable(name))

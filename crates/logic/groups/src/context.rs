@@ -58,10 +58,9 @@ pub(crate) enum Purpose {
     Assignment { group_id: Arc<str> },
     /// A static member's new member id.
     StaticJoin(Box<StaticJoin>),
-    /// The record of a classic group whose last member has left, or the tombstones of an empty KIP-848 group. No request
-    /// waits for them.
-    EmptyGroup,
-    /// Tombstones of offsets that have expired or whose topic was deleted.
+    /// Records that no request waits for, such as that of a group whose last member has left.
+    Unawaited,
+    /// Tombstones of offsets that have expired, and the moves of strays.
     Cleanup,
     /// Records of a KIP-848 group, or those that change a group's protocol.
     Consumer(Box<Written>),

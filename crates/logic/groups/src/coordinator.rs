@@ -13,17 +13,18 @@ mod load;
 mod observe;
 mod offsets;
 mod outcome;
+mod strays;
 mod transactional;
 mod unreplicated;
 
 use std::collections::BTreeMap;
+use std::rc::Rc;
 use std::sync::Arc;
 
 pub use observe::{Assigned, MemberStatus, Rebalances};
 
 use cleanup::Cleanup;
 use deadlines::Deadlines;
-use load::TopicIds;
 use unreplicated::Unreplicated;
 
 use crate::classic::left;
@@ -33,7 +34,7 @@ use crate::offsets::{Offsets, TopicNames};
 use crate::pending::Pending;
 use crate::{
     Allowance, Effects, Error, Heartbeat, Join, JoinRefused, Leave, ListGroups, Memory, Now, Response, Settings, Sync,
-    Ticket, limits,
+    Ticket, Topics, limits,
 };
 
 /// The groups of one partition of `__consumer_offsets`, for one leadership.
@@ -44,7 +45,7 @@ pub struct Groups {
     entries: BTreeMap<Arc<str>, Box<Entry>>,
     pending: Pending,
     topic_names: TopicNames,
-    loaded_topic_ids: TopicIds,
+    topics: Rc<dyn Topics>,
     unreplicated: Unreplicated,
     deadlines: Deadlines,
     cleanup: Cleanup,
@@ -79,14 +80,14 @@ struct Entry {
 impl Groups {
     /// Creates an empty table of groups. Before [`Groups::on_loaded`], requests get COORDINATOR_LOAD_IN_PROGRESS,
     /// except heartbeats, which succeed.
-    pub fn new(settings: Settings) -> Groups {
+    pub fn new(settings: Settings, topics: Rc<dyn Topics>) -> Groups {
         Groups {
             settings,
             stage: Stage::Loading,
             entries: BTreeMap::new(),
             pending: Pending::default(),
             topic_names: TopicNames::default(),
-            loaded_topic_ids: TopicIds::default(),
+            topics,
             unreplicated: Unreplicated::default(),
             deadlines: Deadlines::default(),
             cleanup: Cleanup::default(),

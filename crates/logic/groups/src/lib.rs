@@ -8,8 +8,8 @@
 //!
 //! How the owner of the partition uses it:
 //!
-//! 1. Become leader: `Groups::new`, `replay` each record of the partition up to the log end, then `on_loaded` and
-//!    `forget_deleted_topics`. The log may be compacted.
+//! 1. Become leader: `Groups::new`, `replay` each record of the partition up to the log end, then `on_loaded`. The
+//!    log may be compacted.
 //! 2. Pass requests to the method of the same name, after `on_high_watermark` and `allow`. The caller chooses a ticket
 //!    for each response.
 //! 3. After *every* call, take all [`Effects`] out, in order, before the next request or timer:
@@ -41,6 +41,7 @@ mod request;
 mod response;
 mod settings;
 pub mod subscription;
+mod topics;
 
 pub use catalog::{Catalog, GroupConfig};
 pub use coordinator::{Assigned, Groups, MemberStatus, Rebalances};
@@ -59,3 +60,4 @@ pub use response::{
     PartitionResult, Response, Synced, TopicResult,
 };
 pub use settings::Settings;
+pub use topics::{KnownTopic, Topics};

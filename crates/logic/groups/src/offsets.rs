@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::record::{Key, OffsetValue};
+use crate::record::{Key, OffsetValue, TopicId};
 use crate::{FetchedOffset, Record, limits};
 
 /// A committed offset, as stored in the log.
@@ -13,41 +13,49 @@ use crate::{FetchedOffset, Record, limits};
 pub(crate) struct CommittedOffset {
     pub(crate) offset: i64,
     pub(crate) leader_epoch: i32,
-    pub(crate) metadata: Arc<str>,
+    pub(crate) topic_id: TopicId,
     pub(crate) commit_timestamp_ms: i64,
-    /// -1 if the client set no expiry time: an `Option` would take 8 bytes more.
-    expire_timestamp_ms: i64,
     /// The offset of its record in `__consumer_offsets`.
     pub(crate) record_offset: i64,
+    extras: Option<Box<Extras>>,
+}
+
+/// What most clients leave out.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Extras {
+    metadata: Arc<str>,
+    expire_timestamp_ms: Option<i64>,
 }
 
 impl CommittedOffset {
-    pub(crate) fn new(value: &OffsetValue<'_>, record_offset: i64) -> CommittedOffset {
-        CommittedOffset {
-            offset: value.offset,
-            leader_epoch: value.leader_epoch,
-            metadata: if value.metadata.is_empty() { Arc::default() } else { value.metadata.into() },
-            commit_timestamp_ms: value.commit_timestamp_ms,
-            expire_timestamp_ms: value.expire_timestamp_ms.unwrap_or(-1),
-            record_offset,
-        }
+    /// `owner` is asked for the topic if the value has no id.
+    pub(crate) fn new(value: &OffsetValue<'_>, record_offset: i64, owner: impl FnOnce() -> TopicId) -> CommittedOffset {
+        let OffsetValue { offset, leader_epoch, metadata, commit_timestamp_ms, expire_timestamp_ms, topic_id } = *value;
+        let has_extras = !metadata.is_empty() || expire_timestamp_ms.is_some();
+        let extras = has_extras.then(|| Box::new(Extras { metadata: metadata.into(), expire_timestamp_ms }));
+        let topic_id = topic_id.unwrap_or_else(owner);
+        CommittedOffset { offset, leader_epoch, topic_id, commit_timestamp_ms, record_offset, extras }
+    }
+
+    pub(crate) fn metadata(&self) -> &str {
+        self.extras.as_ref().map_or("", |extras| &extras.metadata)
     }
 
     /// When the offset expires, if the client set a time.
     pub(crate) fn expire_timestamp_ms(&self) -> Option<i64> {
-        Some(self.expire_timestamp_ms).filter(|at| *at >= 0)
+        self.extras.as_ref()?.expire_timestamp_ms
     }
 
-    /// The value of the offset's record, without the topic's id.
-    pub(crate) fn value(&self) -> OffsetValue<'_> {
-        OffsetValue {
+    pub(crate) fn record(&self, key: Key<'_>) -> Record {
+        let value = OffsetValue {
             offset: self.offset,
             leader_epoch: self.leader_epoch,
-            metadata: &self.metadata,
+            metadata: self.metadata(),
             commit_timestamp_ms: self.commit_timestamp_ms,
             expire_timestamp_ms: self.expire_timestamp_ms(),
-            topic_id: None,
-        }
+            topic_id: Some(self.topic_id),
+        };
+        Record { key: key.write(), value: Some(value.write()) }
     }
 }
 
@@ -92,12 +100,12 @@ pub(crate) fn fetched(partition: i32, committed: Option<&CommittedOffset>) -> Fe
         partition,
         offset: committed.map_or(-1, |committed| committed.offset),
         leader_epoch: committed.map_or(-1, |committed| committed.leader_epoch),
-        metadata: committed.map_or(Arc::default(), |committed| committed.metadata.clone()),
+        metadata: committed.and_then(|it| it.extras.as_ref()).map_or(Arc::default(), |it| it.metadata.clone()),
         is_unstable: false,
     }
 }
 
-/// A batch of tombstones, not much larger than [`limits::TOMBSTONE_BYTES`].
+/// A batch of tombstones, and of offsets that take their places. It is not much larger than [`limits::TOMBSTONE_BYTES`].
 #[derive(Debug, Default)]
 pub(crate) struct Tombstones {
     records: Vec<Record>,
@@ -112,12 +120,17 @@ impl Tombstones {
 
     /// As [`Tombstones::add`], for an encoded key.
     pub(crate) fn add_key(&mut self, key: Bytes) -> Option<()> {
-        if self.bytes >= limits::TOMBSTONE_BYTES {
-            return None;
-        }
-        self.bytes += key.len();
-        self.records.push(Record { key, value: None });
-        Some(())
+        (!self.is_full()).then(|| self.push(Record { key, value: None }))
+    }
+
+    pub(crate) fn is_full(&self) -> bool {
+        self.bytes >= limits::TOMBSTONE_BYTES
+    }
+
+    /// Adds a record even to a full batch.
+    pub(crate) fn push(&mut self, record: Record) {
+        self.bytes += record.key.len() + record.value.as_ref().map_or(0, Bytes::len);
+        self.records.push(record);
     }
 
     pub(crate) fn into_records(self) -> Vec<Record> {
@@ -142,11 +155,6 @@ impl TopicNames {
     /// Returns the interned name. `None` means that no group has an offset for this topic.
     pub(crate) fn get(&self, topic: &str) -> Option<&Arc<str>> {
         self.0.get(topic)
-    }
-
-    /// All names that are in use, and possibly some that no group uses any more.
-    pub(crate) fn iter(&self) -> impl Iterator<Item = &Arc<str>> {
-        self.0.iter()
     }
 
     /// Forgets the names that no group uses.

@@ -36,7 +36,7 @@ impl Pending {
 
     pub(crate) fn insert(&mut self, producer: ProducerId, place: Place, offset: CommittedOffset) {
         self.remove(producer, &place);
-        self.bytes += pending_bytes(&place.0, &offset.metadata);
+        self.bytes += pending_bytes(&place.0, offset.metadata());
         self.by_producer.entry(producer).or_default().insert(place.clone());
         self.offsets.insert((place, producer), offset);
     }
@@ -74,7 +74,7 @@ impl Pending {
 
     fn remove(&mut self, producer: ProducerId, place: &Place) -> Option<CommittedOffset> {
         let offset = self.offsets.remove(&(place.clone(), producer))?;
-        self.bytes -= pending_bytes(&place.0, &offset.metadata);
+        self.bytes -= pending_bytes(&place.0, offset.metadata());
         if self.by_producer.get_mut(&producer).is_some_and(|places| places.remove(place) && places.is_empty()) {
             self.by_producer.remove(&producer);
         }

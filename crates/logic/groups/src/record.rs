@@ -24,8 +24,20 @@ use model::fields::{
 };
 
 /// Tells a topic from an earlier one of the same name.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct TopicId(pub [u8; 16]);
+
+impl From<model::TopicId> for TopicId {
+    fn from(id: model::TopicId) -> TopicId {
+        TopicId(id.0.into_bytes())
+    }
+}
+
+impl From<TopicId> for model::TopicId {
+    fn from(id: TopicId) -> model::TopicId {
+        model::TopicId(uuid::Uuid::from_bytes(id.0))
+    }
+}
 
 /// The tagged field of an offset's value that holds the topic's id.
 const TOPIC_ID_TAG: u32 = 0;

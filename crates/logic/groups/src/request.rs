@@ -140,8 +140,7 @@ pub struct CommitOffsets<'a> {
 #[derive(Clone, Debug)]
 pub struct TopicOffsets<'a> {
     pub topic: &'a str,
-    /// `None` if the topic has been deleted meanwhile. The caller must look it up in the same metadata whose deletions
-    /// it passes to [`crate::Groups::on_topic_deleted`].
+    /// `None` if the topic has been deleted meanwhile. The caller must look it up in the metadata of [`crate::Topics`].
     pub topic_id: Option<TopicId>,
     pub partitions: Vec<OffsetToCommit<'a>>,
 }

@@ -7,11 +7,23 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use groups::record::{GroupValue, Key, MemberValue, OffsetValue, TopicId};
-use groups::{Effects, Groups, Now, Settings};
+use groups::{Effects, Groups, KnownTopic, Now, Settings, Topics};
 
 const GROUPS: usize = 10_000;
 const OFFSETS: usize = 10;
 const TOPIC_ID: TopicId = TopicId([1; 16]);
+
+struct NoTopics;
+
+impl Topics for NoTopics {
+    fn id_of(&self, _: &str) -> Option<TopicId> {
+        None
+    }
+
+    fn find(&self, _: TopicId) -> Option<KnownTopic> {
+        None
+    }
+}
 
 struct Counting;
 
@@ -43,12 +55,11 @@ fn ten_thousand_groups_are_small_and_load_fast() {
     let log = log();
     let before = ALLOCATED.load(Ordering::Relaxed);
     let started = Instant::now();
-    let mut groups = Groups::new(Settings::default());
+    let mut groups = Groups::new(Settings::default(), std::rc::Rc::new(NoTopics));
     for (offset, (key, value)) in log.iter().enumerate() {
         groups.replay(offset as i64, key, Some(value)).unwrap();
     }
     groups.on_loaded(Now::default(), &mut Effects::new());
-    groups.forget_deleted_topics(Now::default(), |_| Some(TOPIC_ID), &mut Effects::new());
     let elapsed = started.elapsed();
     let bytes = (ALLOCATED.load(Ordering::Relaxed) - before) / GROUPS;
     println!("{bytes} bytes a group, {elapsed:?} for {} records", log.len());

@@ -27,7 +27,7 @@ pub use configs::{
 pub use members::{ChangeMember, MemberStep, SetSeats, VoterGoal};
 pub use topics::{
     ChangePartitions, CreatePartitions, CreateTopics, DeleteTopics, HideTopics, NewPartitions, PartitionChange,
-    PartitionRecord, Reason, RenameTopic, SetTiers, TierChange, TopicRecord,
+    PartitionRecord, Reason, RenameTopic, SetTiers, TierChange, TopicRecord, UndeleteTopic,
 };
 
 /// The version of the format that this build writes, and the newest that it reads.
@@ -63,7 +63,7 @@ pub enum Action {
     #[prost(message, tag = "50")]
     HideTopics(HideTopics),
     #[prost(message, tag = "51")]
-    UndeleteTopic(RenameTopic),
+    UndeleteTopic(UndeleteTopic),
     /// Records the settings that delete, as a broker was started with them.
     #[prost(message, tag = "52")]
     DeclareSettings(DeclareSettings),

@@ -29,6 +29,7 @@ mod group_configs;
 mod hidden;
 mod history;
 mod members;
+mod names;
 mod ordered_map;
 mod quotas;
 mod recover;
@@ -45,6 +46,7 @@ pub use delta::Delta;
 pub use history::{History, HistoryRelation};
 pub use members::Member;
 use members::Members;
+pub use names::Listing;
 pub(crate) use ordered_map::OrderedMap;
 pub use quotas::Quotas;
 pub use sites::{ACTIVE_SITE, PLACEMENT, Placement, SiteReplicas, site_of};
@@ -129,7 +131,7 @@ impl Partition {
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct Topic {
-    /// The topic's id; it never changes.
+    /// It never changes. Clients see [`Topic::public_id`].
     pub id: TopicId,
     pub name: Arc<str>,
     /// The prefix of the partition directory names. It is the topic's original name, unless another topic's directories
@@ -142,6 +144,7 @@ pub struct Topic {
     pub deleted_at_ms: Option<i64>,
     /// The folder in the store from which the topic was restored.
     pub restored_from: Option<TopicId>,
+    pub listing: Listing,
 }
 
 /// An address of a broker for clients.
@@ -212,6 +215,10 @@ pub struct Image {
     hidden: OrderedMap<(i64, TopicId), ()>,
     /// The topics that were deleted last, the oldest first.
     deletions: Arc<VecDeque<TopicId>>,
+    /// See [`Image::epoch_floor`].
+    epoch_floors: OrderedMap<i32, i32>,
+    /// The topic of each of the [`Listing::aliases`].
+    aliases: OrderedMap<TopicId, TopicId>,
     tiers: OrderedMap<PartitionId, Arc<Tier>>,
     /// By the id of the purged topic.
     purged_tiers: OrderedMap<TopicId, PurgedTier>,
@@ -248,6 +255,8 @@ impl Image {
             names: OrderedMap::default(),
             hidden: OrderedMap::default(),
             deletions: Arc::default(),
+            epoch_floors: OrderedMap::default(),
+            aliases: OrderedMap::default(),
             tiers: OrderedMap::default(),
             purged_tiers: OrderedMap::default(),
             broker_configs: Arc::default(),
@@ -340,7 +349,6 @@ impl Image {
         self.topics.get(&id)
     }
 
-    /// The topic that a client means by this id.
     pub fn listed_topic(&self, id: TopicId) -> Option<&Arc<Topic>> {
         self.topic(id).filter(|topic| !topic.is_hidden())
     }
@@ -405,11 +413,11 @@ impl Topic {
         i32::try_from(self.partitions.len()).expect("partition indexes are i32")
     }
 
-    /// The partitions with their leader epochs raised by `jump`.
-    fn with_later_epochs(&self, jump: i32, delta: &mut Delta) -> OrderedMap<i32, Arc<Partition>> {
+    /// The partitions with their leader epochs replaced by `later`.
+    fn with_later_epochs(&self, later: impl Fn(i32) -> i32, delta: &mut Delta) -> OrderedMap<i32, Arc<Partition>> {
         let renewed = self.partitions.iter().map(|(index, partition)| {
             let mut partition = Partition::clone(partition);
-            partition.leader_epoch.0 = partition.leader_epoch.0.saturating_add(jump);
+            partition.leader_epoch.0 = later(partition.leader_epoch.0);
             partition.partition_epoch.0 += 1;
             delta.partitions.insert(PartitionId { topic_id: self.id, partition: *index });
             (*index, Arc::new(partition))

@@ -25,8 +25,8 @@ impl Proof {
     }
 
     /// The replica begins to lead. A restart ends a leadership, so the first leader of a partition has not restarted.
-    pub fn on_leading(&mut self, leader_epoch: LeaderEpoch) {
-        self.0 |= leader_epoch == LeaderEpoch(0);
+    pub fn on_leading(&mut self, is_first_leader: bool) {
+        self.0 |= is_first_leader;
     }
 
     /// The metadata of a partition has changed, and this replica does not lead it. Without a leader, its place in the

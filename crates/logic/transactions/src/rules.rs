@@ -107,6 +107,17 @@ impl Draft {
         Ok(Poll::Ready(()))
     }
 
+    /// Whether the open transaction has partitions with these names. A client of TV1 adds a name once, even if another
+    /// topic takes that name during the transaction.
+    pub(crate) fn has_by_name(&self, partitions: &Partitions) -> bool {
+        self.state.as_ref().filter(|state| state.status == Status::Ongoing).is_some_and(|state| {
+            partitions.ids().filter(|id| !state.partitions.contains(*id)).all(|id| {
+                let name = &partitions.0[&id.topic_id].name;
+                state.partitions.0.values().any(|it| it.name == *name && it.partitions.contains(&id.partition))
+            })
+        })
+    }
+
     /// Checks that a client of TV1 has added the partitions. It sends no batch before the add is answered, so there is
     /// nothing to wait for.
     pub(crate) fn verify(&self, producer: Producer, partitions: &Partitions) -> Result<(), EnlistError> {

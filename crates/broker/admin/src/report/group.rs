@@ -110,7 +110,7 @@ pub(crate) async fn open(shared: &Shared, asked: &Asked) -> Opened {
 /// A member's partitions, sorted. A classic group's leader can assign anything, so only existing ones count.
 fn assigned<'a>(image: &'a Image, member: &'a MemberStatus) -> Option<Vec<(&'a str, i32)>> {
     let mut all = Vec::new();
-    for (name, indexes) in member.assigned.partitions(|id| image.listed_topic(id).map(|topic| &*topic.name))? {
+    for (name, indexes) in member.assigned.partitions(|id| image.topic_by_public_id(id).map(|topic| &*topic.name))? {
         let existing = 0..image.topic_by_name(name).map_or(0, |topic| topic.partition_count());
         all.extend(indexes.into_iter().filter(|index| existing.contains(index)).map(|index| (name, index)));
     }

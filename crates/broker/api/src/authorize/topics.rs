@@ -149,7 +149,7 @@ impl Authorize for DeleteTopicsRequest {
 /// Only a client that may describe a topic learns its name, and whether it exists.
 fn refuse_deletion(access: Access<'_>, name: Option<&TopicName>, id: Uuid) -> Option<DeletableTopicResult> {
     let (image, refusal) = (access.0.broker.image(), DeletableTopicResult::default().with_topic_id(id));
-    let name = match (name, image.topic(TopicId(id))) {
+    let name = match (name, image.topic_known_as(TopicId(id))) {
         (Some(name), _) if id.is_nil() => name.clone(),
         (None, Some(found)) => TopicName(StrBytes::from_string(found.name.to_string())),
         // The controller may know the id already, so the request must not go on.

@@ -43,11 +43,11 @@ impl Catalog for Topics<'_> {
     }
 
     fn topic(&self, name: &str) -> Option<(TopicId, i32)> {
-        self.image.topic_by_name(name).map(|topic| (topic.id, topic.partition_count()))
+        self.image.topic_by_name(name).map(|topic| (topic.public_id(), topic.partition_count()))
     }
 
     fn name_of(&self, id: TopicId) -> Option<&str> {
-        self.image.listed_topic(id).map(|topic| &*topic.name)
+        self.image.topic_by_public_id(id).map(|topic| &*topic.name)
     }
 
     fn names(&self) -> Box<dyn Iterator<Item = &str> + '_> {

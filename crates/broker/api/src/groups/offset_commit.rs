@@ -4,7 +4,6 @@
 //! error code, regardless of the result for the group.
 //! *Versions*: 2 to 9. The codec does not have version 10, which names topics by id.
 
-use groups::record::TopicId;
 use groups::{CommitOffsets, OffsetToCommit, TopicOffsets};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
@@ -78,6 +77,6 @@ fn topic_offsets<'a>(image: &Image, topic: &'a OffsetCommitRequestTopic) -> Topi
         leader_epoch: partition.committed_leader_epoch,
         metadata: partition.committed_metadata.as_deref().unwrap_or_default(),
     });
-    let topic_id = image.topic_by_name(&topic.name).map(|known| TopicId(known.id.0.into_bytes()));
+    let topic_id = image.topic_by_name(&topic.name).map(|known| known.public_id().into());
     TopicOffsets { topic: &topic.name, topic_id, partitions: partitions.collect() }
 }

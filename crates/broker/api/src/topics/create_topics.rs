@@ -93,7 +93,10 @@ async fn undelete(broker: &Rc<Broker>, request: &CreateTopicsRequest, id: &[u8])
     let undelete =
         UndeleteTopic { id: TopicId(id), name: topic.name.to_string(), validate_only: request.validate_only };
     match broker.change_metadata(undelete, timeout(request.timeout_ms)).await {
-        Ok(Ok(())) => vec![CreatableTopicResult::default().with_name(topic.name.clone()).with_topic_id(id)],
+        Ok(Ok(())) => {
+            let id = broker.image().topic_known_as(TopicId(id)).map_or(id, |topic| topic.public_id().0);
+            vec![CreatableTopicResult::default().with_name(topic.name.clone()).with_topic_id(id)]
+        }
         Ok(Err(error)) => refuse(error.code(), error.to_string()),
         Err(error) => refuse(error.code(), error.to_string()),
     }

@@ -43,7 +43,7 @@ pub(crate) async fn run(context: &RequestContext, request: DeleteTopicsRequest) 
     let excess = quota.take_excess(context, &mut topics, |topic| {
         let found = match topic {
             TopicRef::Name(name) => image.topic_by_name(name),
-            TopicRef::Id(id) => image.listed_topic(*id),
+            TopicRef::Id(id) => image.topic_by_public_id(*id),
         };
         (topic.clone(), found.map_or(0, |found| found.partitions.len()))
     });

@@ -22,7 +22,7 @@ pub(crate) async fn list(context: &RequestContext, _: &[u8]) -> Result<Bytes, Re
         let age_ms = topic.deleted_at_ms.map_or(0, |at_ms| wall_ms.saturating_sub(at_ms).max(0));
         DeletedTopic {
             name: topic.name.to_string(),
-            id: kafka_id::to_text(topic.id.0),
+            id: kafka_id::to_text(topic.public_id().0),
             partitions: topic.partitions.len(),
             deleted_ms_ago: age_ms.unsigned_abs(),
             left_ms: (undo_ms - age_ms).max(0).unsigned_abs(),

@@ -75,7 +75,7 @@ impl Page {
             self.topics.push(
                 DescribeTopicPartitionsResponseTopic::default()
                     .with_name(Some(name(&topic.name)))
-                    .with_topic_id(topic.id.0)
+                    .with_topic_id(topic.public_id().0)
                     .with_is_internal(is_internal_topic(&topic.name))
                     .with_topic_authorized_operations(ON_TOPIC)
                     .with_partitions(partitions),

@@ -126,7 +126,7 @@ fn respond(context: &RequestContext, image: &Image, topics: Vec<MetadataResponse
 pub(crate) fn named<'a>(image: &'a Image, wanted: &MetadataRequestTopic) -> Option<&'a Arc<Topic>> {
     match &wanted.name {
         Some(name) if wanted.topic_id.is_nil() => image.topic_by_name(name.as_str()),
-        _ => image.listed_topic(TopicId(wanted.topic_id)),
+        _ => image.topic_by_public_id(TopicId(wanted.topic_id)),
     }
 }
 
@@ -180,7 +180,7 @@ fn describe(context: &RequestContext, image: &Image, topic: &Topic) -> MetadataR
     MetadataResponseTopic::default()
         .with_name(Some(TopicName(StrBytes::from_string(topic.name.to_string()))))
         .with_is_internal(is_internal_topic(&topic.name))
-        .with_topic_id(topic.id.0)
+        .with_topic_id(topic.public_id().0)
         .with_partitions(partitions.collect())
 }
 

@@ -4,7 +4,6 @@
 //! has the transaction's coordinator confirm its partition, and checks the member afterwards.
 //! *Versions*: 0 to 5. From 5 on, the request itself adds the group to the transaction (KIP-890).
 
-use groups::record::TopicId;
 use groups::{CommitOffsets, Error, OffsetToCommit, Response, TopicOffsets};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::txn_offset_commit_request::TxnOffsetCommitRequestTopic;
@@ -100,6 +99,6 @@ fn topic_offsets<'a>(image: &Image, topic: &'a TxnOffsetCommitRequestTopic) -> T
         leader_epoch: partition.committed_leader_epoch,
         metadata: partition.committed_metadata.as_deref().unwrap_or_default(),
     });
-    let topic_id = image.topic_by_name(&topic.name).map(|known| TopicId(known.id.0.into_bytes()));
+    let topic_id = image.topic_by_name(&topic.name).map(|known| known.public_id().into());
     TopicOffsets { topic: &topic.name, topic_id, partitions: partitions.collect() }
 }

@@ -60,9 +60,10 @@ pub(super) fn decide(request: &Request, inputs: &DecisionInputs<'_>) -> Decision
         Request::AdoptLog(AdoptLog { log }) => adopt_log(image, log, rules).map(Reply::AdoptLog),
         Request::DeleteTopics(DeleteTopics { topics }) => delete_topics(image, topics).map(Reply::DeleteTopics),
         Request::HideTopics(HideTopics { topics, at_ms }) => hide_topics(image, topics, *at_ms).map(Reply::HideTopics),
-        Request::UndeleteTopic(UndeleteTopic { id, name, validate_only }) => {
-            without_changes_if(*validate_only, undelete_topic(image, *id, name).map(Reply::UndeleteTopic))
-        }
+        Request::UndeleteTopic(UndeleteTopic { id, name, validate_only }) => without_changes_if(
+            *validate_only,
+            undelete_topic(image, (*id, name), ids[0], rules).map(Reply::UndeleteTopic),
+        ),
         Request::PurgeTopics(PurgeTopics { ids }) => purge_topics(image, ids).map(Reply::PurgeTopics),
         Request::DeclareSettings(DeclareSettings { broker, epoch, settings }) => {
             declare_settings(image, *broker, *epoch, &settings.iter().cloned().collect()).map(Reply::DeclareSettings)

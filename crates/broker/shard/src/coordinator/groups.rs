@@ -3,13 +3,13 @@
 mod budgets;
 mod lag;
 mod metrics;
+mod topics;
 mod transactional;
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use groups::record::TopicId;
 use groups::{Effects, Error, GroupStatus, Groups, Memory, Notice, Now, Rebalances, Removal, Response};
 use mesh::message::CoordinateGroup;
 use metadata::controller::offsets_topic;
@@ -50,12 +50,13 @@ impl Machine for Groups {
         offsets_topic(image)
     }
 
-    fn create(cx: &Context, _: LeaderEpoch) -> Groups {
-        Groups::new(groups::Settings {
+    fn create(cx: &Rc<Context>, _: LeaderEpoch) -> Groups {
+        let settings = groups::Settings {
             bug_take_any_commit: cx.config.injected.take_any_commit,
             bug_assign_before_revoke: cx.config.injected.assign_before_revoke,
             ..cx.running(&cx.image()).broker().groups()
-        })
+        };
+        Groups::new(settings, cx.clone())
     }
 
     fn apply(&mut self, offset: i64, transaction: Option<ProducerId>, key: &[u8], value: Option<&[u8]>) -> bool {
@@ -69,15 +70,10 @@ impl Machine for Groups {
         self.replay_marker(offset, marker);
     }
 
-    fn on(&mut self, event: Event, cx: &Context, now: Now, effects: &mut Effects) {
+    fn on(&mut self, event: Event, _: &Context, now: Now, effects: &mut Effects) {
         match event {
             Event::HighWatermark(offset) => self.on_high_watermark(offset),
             Event::Loaded => self.on_loaded(now, effects),
-            Event::Started => {
-                let image = cx.image();
-                let id_of = |name: &str| image.topic_by_name(name).map(|topic| TopicId(topic.id.0.into_bytes()));
-                self.forget_deleted_topics(now, id_of, effects);
-            }
             Event::Timer => self.on_timer(now, effects),
             Event::Refused(id, error) => self.on_refused(id, error, now, effects),
             Event::Replicated(id) => self.on_replicated(id, now, effects),
@@ -122,14 +118,6 @@ impl GroupCoordinators {
     pub(crate) fn on_settings(&self) {
         let minutes = self.cx.running(&self.cx.image()).broker().offsets_retention_minutes;
         self.all().iter().for_each(|coordinator| coordinator.state.borrow_mut().machine.retain_offsets_for(minutes));
-    }
-
-    /// A topic was deleted: removes the offsets that were committed for it. The shard must have adopted the image
-    /// without the topic, so that no further commit for it is accepted.
-    pub(crate) fn on_topic_deleted(self: &Rc<Self>, topic: &str) {
-        for coordinator in self.all() {
-            coordinator.act(self, |groups, now, effects| groups.on_topic_deleted(now, topic, effects));
-        }
     }
 }
 

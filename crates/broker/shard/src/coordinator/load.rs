@@ -123,7 +123,6 @@ impl<M: Machine> Coordinator<M> {
         }
         self.is_loaded.set(true);
         self.tell(coordinators, Event::Loaded);
-        self.tell(coordinators, Event::Started);
         Ok(Some(replayed))
     }
 

@@ -36,7 +36,7 @@ pub(crate) trait Machine: Sized + 'static {
     const BOUNDS_BATCHES: bool;
 
     fn topic(image: &Image) -> Option<&Arc<Topic>>;
-    fn create(cx: &Context, leader_epoch: LeaderEpoch) -> Self;
+    fn create(cx: &Rc<Context>, leader_epoch: LeaderEpoch) -> Self;
     /// Applies a record, which may belong to a transaction. Returns false if no coordinator has written it.
     fn apply(&mut self, offset: i64, transaction: Option<ProducerId>, key: &[u8], value: Option<&[u8]>) -> bool;
     fn apply_marker(&mut self, _offset: i64, _marker: &Marker) {}
@@ -62,8 +62,6 @@ pub(crate) enum Event {
     HighWatermark(i64),
     /// All records are applied, and the high watermark is known.
     Loaded,
-    /// Follows [`Event::Loaded`], when its effects are executed.
-    Started,
     Timer,
     Refused(WriteId, WriteError),
     Replicated(WriteId),

@@ -48,7 +48,7 @@ impl Machine for Transactions {
         transactions_topic(image)
     }
 
-    fn create(cx: &Context, leader_epoch: LeaderEpoch) -> Transactions {
+    fn create(cx: &Rc<Context>, leader_epoch: LeaderEpoch) -> Transactions {
         let settings = Settings {
             first_epoch: cx.config.first_producer_epoch,
             bug_no_markers_after_load: cx.config.injected.no_markers_after_load,
@@ -67,7 +67,6 @@ impl Machine for Transactions {
         match event {
             Event::HighWatermark(offset) => self.on_high_watermark(offset, now, effects),
             Event::Loaded => self.on_loaded(now, effects),
-            Event::Started => {}
             Event::Timer => self.on_timer(now, effects),
             Event::Refused(id, error) => self.on_refused(id, error, now, effects),
             Event::Replicated(id) => self.on_replicated(id, now, effects),

@@ -91,6 +91,11 @@ impl Reads {
     pub(crate) fn epoch_ends(&self, parts: &[EpochEndPart]) -> Vec<EpochEndOutcome> {
         let end = |part: &EpochEndPart| {
             let replica = self.replicas.led(part.partition, part.current_leader_epoch)?;
+            if self.cx.image().topic(replica.id.topic_id).is_some_and(|topic| topic.has_skipped(part.leader_epoch)) {
+                // The consumer's position is from another log, so it has read nothing that is known to be in this one.
+                let start = end_of(&replica, replica.start_offset());
+                return Ok(Some((start.leader_epoch.unwrap_or(LeaderEpoch(0)), start.offset)));
+            }
             let log_end = replica.role.offsets().log_end().0;
             Ok(replica.log.epochs().end_offset_for(part.leader_epoch, log_end))
         };

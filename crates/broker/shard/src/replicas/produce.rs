@@ -9,6 +9,7 @@ mod enlisting;
 mod import;
 mod own;
 mod skipped;
+mod undeleted;
 
 use std::ops::Range;
 use std::time::Duration;
@@ -203,7 +204,7 @@ impl Replicas {
     ) -> Result<Appended, ProduceError> {
         let (AppendOptions { now, now_ms, .. }, skipped) = (options, &mut self.produces.borrow_mut().skipped);
         let of_append = |time_ms: i64| part.header.is_log_append_time().then_some(time_ms);
-        let verdict = replica.log.producers().check(&part.header);
+        let verdict = replica.log.producers().check(&part.header).or_else(|error| self.excuse_gap(replica, error));
         if let Ok(ProducerVerdict::First) | Err(SequenceError::OutOfOrderSequence { .. }) = verdict
             && !self.cx.config.injected.append_overtaking_batches
         {

@@ -87,7 +87,7 @@ impl Group {
             // the new deadline.
             self.phase = Phase::Preparing { deadline: cx.deadline_in(limits::RETRY_MS), initial: None };
             let record = self.record(cx.now.wall_ms, |_| &[]);
-            cx.write(vec![record], Purpose::EmptyGroup);
+            cx.write(vec![record], Purpose::Unawaited);
         } else {
             self.phase = Phase::Completing { sync_deadline: cx.deadline_in(self.rebalance_timeout_ms()), write: None };
             self.answer_joins(cx);

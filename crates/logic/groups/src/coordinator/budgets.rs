@@ -51,7 +51,7 @@ impl Groups {
         let (growth, fits) = match self.entries.get(group_id) {
             Some(entry) => {
                 let present = self.topic_names.get(topic).and_then(|it| entry.offsets.get(it.clone(), asked.partition));
-                let growth = bytes.saturating_sub(present.map_or(0, |present| offset_bytes(&present.metadata)));
+                let growth = bytes.saturating_sub(present.map_or(0, |present| offset_bytes(present.metadata())));
                 (growth, growth == 0 || self.allowance.lets_grow(Budget::Groups, *taken + growth))
             }
             // The first offset decides whether the group may begin. Then it is an existing group.

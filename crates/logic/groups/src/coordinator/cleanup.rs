@@ -1,10 +1,8 @@
-//! Deletes offsets that have expired (KIP-211) or whose topic was deleted, and groups that have neither members nor
-//! offsets left.
+//! Deletes offsets that have expired (KIP-211), and groups that have neither members nor offsets left. Finds `strays`.
 //!
 //! A pass scans all groups, in steps of bounded work. Each step writes at most one batch of tombstones. The next step
 //! waits for the outcome of that write, so it always sees state that matches the log.
 
-use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
 
@@ -13,18 +11,15 @@ use crate::classic::UnusedSince;
 use crate::context::Purpose;
 use crate::offsets::{CommittedOffset, Tombstones};
 use crate::record::Key;
-use crate::{Effects, Now, limits};
-
-/// Deleted topics, and the end offset of the log when each was deleted. Offsets committed later belong to a new topic
-/// with the same name.
-type DeletedTopics = BTreeMap<Arc<str>, i64>;
+use crate::topics::is_parked;
+use crate::{Effects, KnownTopic, Now, limits};
 
 /// When the next step is due, and the state of the current pass.
 #[derive(Debug, Default)]
 pub(super) struct Cleanup {
     next_expiry_at: u64,
-    /// Topics that were deleted since the current pass began. The next pass handles them.
-    deleted_topics: DeletedTopics,
+    /// Whether another pass must look for strays.
+    is_pass_wanted: bool,
     pass: Option<Pass>,
     resume_at: u64,
     is_writing: bool,
@@ -34,9 +29,11 @@ pub(super) struct Cleanup {
 struct Pass {
     /// The last group that this pass has handled.
     after: Option<Arc<str>>,
-    /// Whether the pass also deletes expired offsets, and not only those of deleted topics.
+    /// Whether the pass also deletes expired offsets.
     expires: bool,
-    deleted_topics: DeletedTopics,
+    seeks_strays: bool,
+    leaves_strays: bool,
+    has_written: bool,
 }
 
 impl Cleanup {
@@ -45,7 +42,7 @@ impl Cleanup {
     }
 
     pub(super) fn deadline(&self) -> u64 {
-        let has_work = self.pass.is_some() || !self.deleted_topics.is_empty();
+        let has_work = self.pass.is_some() || self.is_pass_wanted;
         match (self.is_writing, has_work) {
             (true, _) => u64::MAX,
             (false, true) => self.resume_at,
@@ -53,15 +50,12 @@ impl Cleanup {
         }
     }
 
-    /// Schedules the deletion of the topic's offsets whose records lie below `end_offset`.
-    pub(super) fn on_topic_deleted(&mut self, topic: &Arc<str>, end_offset: i64) {
-        self.deleted_topics.insert(topic.clone(), end_offset);
+    pub(super) fn look_for_strays(&mut self) {
+        self.is_pass_wanted = true;
     }
 
-    /// Whether the offset belongs to a deleted topic, and only waits for its tombstone.
-    pub(super) fn is_of_deleted_topic(&self, topic: &str, committed: &CommittedOffset) -> bool {
-        let of_pass = self.pass.as_ref().and_then(|pass| pass.deleted_topics.get(topic));
-        self.deleted_topics.get(topic).or(of_pass).is_some_and(|end_offset| committed.record_offset < *end_offset)
+    pub(super) fn may_have_strays(&self) -> bool {
+        self.is_pass_wanted || self.pass.as_ref().is_some_and(|pass| pass.seeks_strays)
     }
 
     /// Handles the outcome of a step's batch. If the batch was refused, the pass begins again after a pause.
@@ -76,12 +70,13 @@ impl Cleanup {
 }
 
 impl Groups {
-    /// Must be called when a topic was deleted: deletes the topic's offsets from all groups. Before
-    /// [`Groups::on_loaded`] this has no effect; see [`Groups::forget_deleted_topics`].
-    pub fn on_topic_deleted(&mut self, now: Now, topic: &str, effects: &mut Effects) {
-        let Some(topic) = self.topic_names.get(topic).filter(|_| self.stage == Stage::Loaded) else { return };
-        self.cleanup.on_topic_deleted(topic, self.end_offset);
-        self.clean_up(now, effects);
+    /// Must be called when a topic was hidden, undeleted, renamed or removed. `before` is what it was until then.
+    pub fn on_topic_changed(&mut self, now: Now, before: &KnownTopic, effects: &mut Effects) {
+        let has_offsets = [&before.name, &before.parking()].iter().any(|name| self.topic_names.get(name).is_some());
+        if has_offsets && self.stage == Stage::Loaded {
+            self.cleanup.look_for_strays();
+            self.clean_up(now, effects);
+        }
     }
 
     /// Changes [`crate::Settings::offsets_retention_minutes`].
@@ -101,7 +96,7 @@ impl Groups {
         let mut groups = self.entries.range((begin, Bound::Unbounded));
         let is_done = loop {
             let Some((group_id, entry)) = groups.next() else { break true };
-            let is_complete = self.clean_group(now, &pass, entry, &mut batch).is_some();
+            let is_complete = self.clean_group(now, &mut pass, entry, &mut batch).is_some();
             looked_at += 1 + entry.offsets.len();
             if is_complete {
                 pass.after = Some(group_id.clone());
@@ -114,27 +109,26 @@ impl Groups {
         self.cleanup.resume_at = now.monotonic_ms + 1;
         let records = batch.into_records();
         if !records.is_empty() {
-            self.cleanup.is_writing = true;
+            (self.cleanup.is_writing, pass.has_written) = (true, true);
             self.writes.start(records, Purpose::Cleanup, effects);
         }
         if !is_done || self.cleanup.is_writing {
             self.cleanup.pass = Some(pass);
         } else {
-            self.keep_held_up(now, pass.deleted_topics);
-            self.topic_names.trim();
+            self.end_pass(now, &pass);
         }
     }
 
-    /// Leaves those deleted topics to a later pass whose offsets open transactions have kept, or may bring back.
-    fn keep_held_up(&mut self, now: Now, deleted_topics: DeletedTopics) {
-        for ((group_id, topic, partition), pending) in self.pending.iter() {
-            let Some(end_offset) = deleted_topics.get(topic) else { continue };
-            let committed = self.entries.get(group_id).and_then(|entry| entry.offsets.get(topic.clone(), *partition));
-            if committed.into_iter().chain([pending]).any(|it| it.record_offset < *end_offset) {
-                self.cleanup.deleted_topics.entry(topic.clone()).or_insert(*end_offset);
+    /// A stray may need another step, and an open transaction may hold one up or bring one.
+    fn end_pass(&mut self, now: Now, pass: &Pass) {
+        let mut pending = self.pending.iter().take_while(|_| pass.seeks_strays);
+        if pass.leaves_strays || pending.any(|((_, topic, _), offset)| self.is_stray(topic, offset)) {
+            self.cleanup.look_for_strays();
+            if !pass.has_written {
                 self.cleanup.resume_at = now.monotonic_ms.saturating_add_signed(limits::RETRY_MS);
             }
         }
+        self.topic_names.trim();
     }
 
     fn begin_pass(&mut self, now: Now) -> Pass {
@@ -143,19 +137,25 @@ impl Groups {
             let interval_ms = self.settings.offsets_retention_check_interval_ms.max(1);
             self.cleanup.next_expiry_at = now.monotonic_ms.saturating_add_signed(interval_ms);
         }
-        Pass { after: None, expires, deleted_topics: std::mem::take(&mut self.cleanup.deleted_topics) }
+        let seeks_strays = std::mem::take(&mut self.cleanup.is_pass_wanted);
+        Pass { after: None, expires, seeks_strays, leaves_strays: false, has_written: false }
     }
 
     /// Adds the group's tombstones to `batch`. Returns `None` if they do not all fit.
-    fn clean_group(&self, now: Now, pass: &Pass, entry: &Entry, batch: &mut Tombstones) -> Option<()> {
+    fn clean_group(&self, now: Now, pass: &mut Pass, entry: &Entry, batch: &mut Tombstones) -> Option<()> {
         let group_id = entry.group.id();
         let is_expired = self.expiry(now, pass, entry);
+        let strays = || entry.offsets.iter().filter(|(topic, _, committed)| self.is_stray(topic, committed));
+        // A stray that has yet to be parked may replace one that is.
+        let is_parking = pass.seeks_strays && strays().any(|(topic, ..)| !is_parked(topic));
         let mut is_used = !entry.group.is_unused() || self.pending.has_group(group_id);
         for (topic, partition, committed) in entry.offsets.iter() {
-            let deleted = pass.deleted_topics.get(topic);
-            let is_due = deleted.is_some_and(|end| committed.record_offset < *end) || is_expired(topic, committed);
-            // A tombstone would also delete the offset of an open transaction.
-            if is_due && !self.pending.has(group_id, topic, partition) {
+            if pass.seeks_strays && self.is_stray(topic, committed) {
+                is_used = true;
+                pass.leaves_strays |=
+                    is_parking && is_parked(topic) || !self.move_stray(entry, (topic, partition, committed), batch)?;
+            } else if is_expired(topic, committed) && !self.pending.has(group_id, topic, partition) {
+                // With an open transaction, the tombstone would delete that one's offset too.
                 batch.add(Key::Offset { group_id, topic, partition })?;
             } else {
                 is_used = true;
@@ -172,7 +172,7 @@ impl Groups {
         entry: &'a Entry,
     ) -> impl Fn(&Arc<str>, &CommittedOffset) -> bool + use<'a> {
         let retention_ms = i64::from(self.settings.offsets_retention_minutes) * 60_000;
-        let unused_since = entry.group.unused_since().filter(|_| pass.expires);
+        let unused_since = entry.group.unused_since().filter(|_| pass.expires && !now.has_jumped);
         let is_old = move |committed: &CommittedOffset| match (unused_since, committed.expire_timestamp_ms()) {
             (None, _) => false,
             (Some(_), Some(expire_timestamp_ms)) => now.wall_ms >= expire_timestamp_ms,
@@ -190,7 +190,10 @@ impl Groups {
         let has_old = entry.offsets.iter().any(|(_, _, committed)| is_old(committed));
         let subscriptions = has_old.then(|| entry.group.subscriptions());
         move |topic, committed| {
-            is_old(committed) && subscriptions.as_ref().is_some_and(|subscriptions| !subscriptions.include(topic))
+            // No subscription includes a parked offset, which goes when its topic is purged.
+            is_old(committed)
+                && !is_parked(topic)
+                && subscriptions.as_ref().is_some_and(|subscriptions| !subscriptions.include(topic))
         }
     }
 }

@@ -161,7 +161,7 @@ impl Groups {
     pub(super) fn give_way(&mut self, group_id: &str, effects: &mut Effects) {
         if let Some(group) = self.consumer(group_id) {
             let tombstones = group.tombstones().collect();
-            self.writes.start(tombstones, Purpose::EmptyGroup, effects);
+            self.writes.start(tombstones, Purpose::Unawaited, effects);
         }
     }
 

@@ -3,20 +3,14 @@
 //! *Invariants*: a record depends on no earlier one, because compaction leaves only the newest record of each key: a
 //! group's record may come before or after its offsets, and a tombstone may have nothing to delete.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
-
 use bytes::Bytes;
 
 use super::unreplicated::Change;
 use super::{Cleanup, Groups, Stage, outcome};
 use crate::memory::offset_bytes;
 use crate::offsets::CommittedOffset;
-use crate::record::{GroupValue, Key, Malformed, OffsetValue, TopicId, consumer};
+use crate::record::{GroupValue, Key, Malformed, OffsetValue, consumer};
 use crate::{Effects, Error, Now, Record};
-
-/// For each topic name in the loaded records: the ids that it had, each with the offset after its last record.
-pub(super) type TopicIds = BTreeMap<Arc<str>, BTreeMap<TopicId, i64>>;
 
 impl Groups {
     /// Applies a record of the partition. To load the partition, the caller passes all records in log order;
@@ -59,16 +53,15 @@ impl Groups {
         let Some(entry) = self.entries.get_mut(group_id) else { return };
         entry.end_offset = record_offset + 1;
         let topic = self.topic_names.intern(topic);
-        let offset = committed.map(|committed| CommittedOffset::new(&committed, record_offset));
-        let charge = |offset: &Option<CommittedOffset>| offset.as_ref().map_or(0, |it| offset_bytes(&it.metadata));
+        let offset =
+            committed.map(|committed| CommittedOffset::new(&committed, record_offset, || self.topics.owner_of(&topic)));
+        let charge = |offset: &Option<CommittedOffset>| offset.as_ref().map_or(0, |it| offset_bytes(it.metadata()));
         self.memory.groups += charge(&offset);
         let before = entry.offsets.set(topic.clone(), partition, offset);
         self.memory.groups -= charge(&before);
         if self.stage == Stage::Loaded {
             let group_id = entry.group.id().clone();
             self.unreplicated.push(Change { record_offset, group_id, topic, partition, before });
-        } else if let Some(topic_id) = committed.and_then(|committed| committed.topic_id) {
-            self.loaded_topic_ids.entry(topic).or_default().insert(topic_id, record_offset + 1);
         }
         if entry.is_vacant() {
             self.remove(group_id);
@@ -114,28 +107,14 @@ impl Groups {
     pub fn on_loaded(&mut self, now: Now, effects: &mut Effects) {
         self.stage = Stage::Loaded;
         self.cleanup = Cleanup::new(now, self.settings.offsets_retention_check_interval_ms);
+        // Topics may have changed while no broker had this partition loaded.
+        if !self.entries.is_empty() {
+            self.cleanup.look_for_strays();
+        }
         let group_ids: Vec<_> = self.entries.keys().cloned().collect();
         for group_id in group_ids {
             self.call(&group_id, now, effects, |group, cx| group.on_loaded(cx));
         }
-    }
-
-    /// Must be called after [`Groups::on_loaded`]: deletes the offsets of topics that were deleted while no broker had
-    /// this partition loaded. `id_of` returns the id of the topic that has a name now.
-    pub fn forget_deleted_topics(&mut self, now: Now, id_of: impl Fn(&str) -> Option<TopicId>, effects: &mut Effects) {
-        let loaded = std::mem::take(&mut self.loaded_topic_ids);
-        for topic in self.topic_names.iter() {
-            // Each coordinator has newer metadata than the one before, so the records of a deleted topic come before
-            // all records of its successor.
-            let deleted_end_offset = id_of(topic).map_or(Some(self.end_offset), |present| {
-                let earlier = loaded.get(topic)?.iter().filter(|(id, _)| **id != present);
-                earlier.map(|(_, end_offset)| *end_offset).max()
-            });
-            if let Some(end_offset) = deleted_end_offset {
-                self.cleanup.on_topic_deleted(topic, end_offset);
-            }
-        }
-        self.clean_up(now, effects);
     }
 
     /// Returns the durable state as the records of a compacted log, for comparison with a replay of the log. Omits the
@@ -143,8 +122,7 @@ impl Groups {
     pub fn records(&self) -> impl Iterator<Item = Record> {
         self.entries.values().flat_map(|entry| {
             let offsets = entry.offsets.iter().map(|(topic, partition, committed)| {
-                let key = Key::Offset { group_id: entry.group.id(), topic, partition };
-                Record { key: key.write(), value: Some(committed.value().write()) }
+                committed.record(Key::Offset { group_id: entry.group.id(), topic, partition })
             });
             offsets.chain(entry.group.rebuilt_records())
         })

@@ -2,6 +2,7 @@
 //!
 //! *Invariants*: nothing here changes a group. Each rebalance that was started is completed, failed or under way.
 
+use std::borrow::Cow;
 use std::ops::Bound;
 use std::sync::Arc;
 
@@ -107,7 +108,8 @@ impl Groups {
         let bound = group_id.map_or(Bound::Unbounded, Bound::Excluded);
         let (mut statuses, mut weight) = (Vec::new(), 0);
         for (group_id, entry) in self.entries.range::<str, _>((bound, Bound::Unbounded)) {
-            let offsets = entry.offsets.iter().map(|(topic, partition, it)| (topic.clone(), partition, it.offset));
+            let offsets = self.as_listed(Cow::Borrowed(&entry.offsets), false);
+            let offsets = offsets.iter().map(|(topic, partition, it)| (topic.clone(), partition, it.offset));
             let (state, members) = (entry.group.state(), entry.group.member_count());
             let status = GroupStatus { group_id: group_id.clone(), state, members, offsets: offsets.collect() };
             weight += 1 + status.offsets.len();

@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
+use model::LeaderEpoch;
 use model::transaction::Producer;
 
 use super::Groups;
 use crate::classic::Subscriptions;
 use crate::context::Purpose;
 use crate::effects::Notices;
-use crate::offsets::{CommittedOffset, Tombstones, fetched};
+use crate::offsets::{Tombstones, fetched};
 use crate::pending::pending_bytes;
 use crate::record::{Key, OffsetValue};
 use crate::{
@@ -35,7 +36,12 @@ impl Groups {
         let (mut records, mut taken, mut pending) = (Vec::new(), 0, 0);
         let mut commit = |topic: &TopicOffsets<'_>, asked: &OffsetToCommit<'_>| {
             check?;
-            topic.topic_id.ok_or(Error::UnknownTopicOrPartition)?;
+            let topic_id = topic.topic_id.ok_or(Error::UnknownTopicOrPartition)?;
+            // The position is in a topic that was deleted since, and must not replace the one that an undeletion has brought
+            // back. Clients would repeat a refused commit without reading on.
+            if self.topics.has_skipped(topic_id, LeaderEpoch(asked.leader_epoch)) {
+                return Ok(());
+            }
             if !self.fits(asked.metadata) {
                 return Err(Error::OffsetMetadataTooLarge);
             }
@@ -62,6 +68,7 @@ impl Groups {
         if records.is_empty() {
             effects.answer(ticket, Response::CommitOffsets(topics));
         } else {
+            self.make_way(request.group_id, effects);
             self.writes.start_in(transaction, records, Purpose::CommitOffsets { ticket, topics }, effects);
         }
     }
@@ -101,13 +108,11 @@ impl Groups {
     }
 
     fn fetch(&self, request: &FetchOffsets<'_>) -> Vec<FetchedTopic> {
-        let offsets = self.readable_offsets(request.group_id);
-        let is_live = |topic: &str, committed: &CommittedOffset| !self.cleanup.is_of_deleted_topic(topic, committed);
+        let has_members = self.entries.get(request.group_id).is_some_and(|entry| !entry.group.is_empty());
+        let offsets = self.as_listed(self.readable_offsets(request.group_id), has_members && request.topics.is_some());
         let mut fetched_topics: Vec<FetchedTopic> = Vec::new();
         let Some(topics) = &request.topics else {
-            for (topic, partition, committed) in
-                offsets.iter().filter(|(topic, _, committed)| is_live(topic, committed))
-            {
+            for (topic, partition, committed) in offsets.iter() {
                 if fetched_topics.last().is_none_or(|last| last.topic != *topic) {
                     fetched_topics.push(FetchedTopic { topic: topic.clone(), partitions: Vec::new() });
                 }
@@ -118,11 +123,8 @@ impl Groups {
             return fetched_topics;
         };
         for asked in topics {
-            let known = self.topic_names.get(asked.topic);
-            let committed = |partition| offsets.get(known?.clone(), partition).filter(|it| is_live(asked.topic, it));
-            let partitions =
-                asked.partitions.iter().map(|partition| fetched(*partition, committed(*partition))).collect();
-            let topic = known.cloned().unwrap_or_else(|| Arc::from(asked.topic));
+            let topic = self.topic_names.get(asked.topic).cloned().unwrap_or_else(|| Arc::from(asked.topic));
+            let partitions = asked.partitions.iter().map(|it| fetched(*it, offsets.get(topic.clone(), *it))).collect();
             fetched_topics.push(FetchedTopic { topic, partitions });
         }
         fetched_topics

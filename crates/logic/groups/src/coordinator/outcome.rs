@@ -31,7 +31,7 @@ impl Groups {
         effects: &mut Effects,
     ) {
         match (self.writes.finish(write), outcome) {
-            (None | Some(Purpose::EmptyGroup), _) => {}
+            (None | Some(Purpose::Unawaited), _) => {}
             (Some(Purpose::Consumer(written)), _) if was_appended => {
                 self.on_consumer_write(now, *written, outcome, effects);
             }
@@ -73,7 +73,7 @@ pub(super) fn refuse(purpose: Purpose, error: Error, effects: &mut Effects) {
         Purpose::StaticJoin(join) => refuse_join(join.ticket, error, effects),
         Purpose::Consumer(written) => written.finish(Err(error.into()), effects),
         // No request to answer here: SyncGroup requests that wait for the assignment are stored with their members.
-        Purpose::Assignment { .. } | Purpose::EmptyGroup | Purpose::Cleanup => {}
+        Purpose::Assignment { .. } | Purpose::Unawaited | Purpose::Cleanup => {}
     }
 }
 

@@ -6,7 +6,7 @@
 use model::ProducerId;
 use model::transaction::{Marker, Outcome, Producer};
 
-use super::{Groups, Stage};
+use super::Groups;
 use crate::memory::offset_bytes;
 use crate::offsets::CommittedOffset;
 use crate::pending::Pending;
@@ -45,16 +45,14 @@ impl Groups {
         };
         self.end_offset = offset + 1;
         let (value, topic) = (OffsetValue::read(value)?, self.topic_names.intern(topic));
-        if let Some(topic_id) = value.topic_id.filter(|_| self.stage == Stage::Loading) {
-            self.loaded_topic_ids.entry(topic.clone()).or_default().insert(topic_id, offset + 1);
-        }
+        let committed = CommittedOffset::new(&value, offset, || self.topics.owner_of(&topic));
         if !self.entries.contains_key(group_id) {
             self.create(group_id);
             // The tombstones of an earlier group with this id may not be replicated yet.
             self.entries.get_mut(group_id).into_iter().for_each(|entry| entry.end_offset = offset);
         }
         let place = (group_id.into(), topic, partition);
-        self.change_pending(|pending| pending.insert(producer, place, CommittedOffset::new(&value, offset)));
+        self.change_pending(|pending| pending.insert(producer, place, committed));
         Ok(())
     }
 
@@ -73,9 +71,9 @@ impl Groups {
             entry.end_offset = entry.end_offset.max(committed.record_offset + 1);
             let present = entry.offsets.get(topic.clone(), partition);
             if present.is_none_or(|present| present.record_offset < committed.record_offset) {
-                self.memory.groups += offset_bytes(&committed.metadata);
+                self.memory.groups += offset_bytes(committed.metadata());
                 let before = entry.offsets.set(topic, partition, Some(committed));
-                self.memory.groups -= before.map_or(0, |before| offset_bytes(&before.metadata));
+                self.memory.groups -= before.map_or(0, |before| offset_bytes(before.metadata()));
             }
         }
     }

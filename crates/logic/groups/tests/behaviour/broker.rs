@@ -1,14 +1,16 @@
 //! A test broker that drives the coordinator. It models one partition's log and high watermark, and records responses.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::rc::Rc;
 
 use groups::record::{Key, TopicId};
 use groups::{
     Allowance, Budget, ConsumerHeartbeat, DescribedConsumerGroup, Effect, Effects, GroupConfig, GroupState, Groups,
-    Join, ListedGroup, Memory, Now, Record, Removal, Response, Settings, Sync, Ticket, WriteError, WriteId,
+    Join, KnownTopic, ListedGroup, Memory, Now, Record, Removal, Response, Settings, Sync, Ticket, WriteError, WriteId,
 };
 
 use super::catalog::{Topics, id_of};
+use super::metadata::Metadata;
 
 /// Wall time at monotonic time 0.
 pub(crate) const EPOCH_MS: i64 = 1_700_000_000_000;
@@ -29,8 +31,7 @@ pub(crate) struct Broker {
     /// Everything that has happened since the test last emptied this list.
     pub done: Vec<Done>,
     pub memory_limit: Memory,
-    /// How often each topic was deleted and created again.
-    pub recreated: BTreeMap<String, u8>,
+    pub metadata: Rc<Metadata>,
     /// The topics that KIP-848 groups see.
     pub topics: Topics,
     /// Responses that wait for the high watermark.
@@ -54,8 +55,9 @@ pub(crate) enum Done {
 
 impl Broker {
     pub(crate) fn new(settings: Settings) -> Broker {
+        let metadata = Rc::<Metadata>::default();
         let mut broker = Broker {
-            groups: Groups::new(settings.clone()),
+            groups: Groups::new(settings.clone(), metadata.clone()),
             settings,
             now_ms: 0,
             log: Vec::new(),
@@ -65,7 +67,7 @@ impl Broker {
             refusals: VecDeque::new(),
             done: Vec::new(),
             memory_limit: Allowance::default().limit,
-            recreated: BTreeMap::new(),
+            metadata,
             topics: Topics::default(),
             waiting: Vec::new(),
             issued: BTreeSet::new(),
@@ -77,15 +79,19 @@ impl Broker {
     }
 
     pub(crate) fn now(&self) -> Now {
-        Now { monotonic_ms: self.now_ms, wall_ms: EPOCH_MS + self.now_ms as i64 }
+        Now { monotonic_ms: self.now_ms, wall_ms: EPOCH_MS + self.now_ms as i64, has_jumped: false }
     }
 
     pub(crate) fn topic_id(&self, topic: &str) -> Option<TopicId> {
-        topic_id(&self.recreated, topic)
+        self.metadata.named(topic)
+    }
+
+    pub(crate) fn on_topic_changed(&mut self, before: &KnownTopic) {
+        self.call(|groups, now, effects| groups.on_topic_changed(now, before, effects));
     }
 
     pub(crate) fn id_of(&self, topic: &str) -> model::TopicId {
-        id_of(topic, self.recreated.get(topic).copied().unwrap_or(0))
+        self.topic_id(topic).map_or(id_of(topic, 0), Into::into)
     }
 
     pub(crate) fn beat(&mut self, request: &ConsumerHeartbeat<'_>, config: &GroupConfig) -> Ticket {
@@ -210,13 +216,10 @@ impl Broker {
     }
 
     fn load(&mut self) {
-        self.groups = replayed(&self.settings, &self.log);
+        self.groups = replayed(self, &self.log);
         self.high_watermark = self.log.len() as i64;
         self.call(|groups, now, effects| groups.on_loaded(now, effects));
-        let recreated = self.recreated.clone();
-        self.call(|groups, now, effects| {
-            groups.forget_deleted_topics(now, |topic| topic_id(&recreated, topic), effects)
-        });
+        self.advance_to(self.now_ms);
     }
 
     fn answer(&mut self, ticket: Ticket, response: Response) {
@@ -234,9 +237,9 @@ impl Broker {
     pub(crate) fn check_replay(&self) {
         let collect = |groups: &Groups| groups.records().map(|record| (record.key, record.value)).collect();
         let (live, replayed): (BTreeMap<_, _>, BTreeMap<_, _>) =
-            (collect(&self.groups), collect(&replayed(&self.settings, &self.log)));
+            (collect(&self.groups), collect(&replayed(self, &self.log)));
         for keeps_tombstones in [true, false] {
-            let compacted = compacted(&self.settings, &self.log, keeps_tombstones);
+            let compacted = compacted(self, &self.log, keeps_tombstones);
             assert_eq!(collect(&compacted), replayed, "compaction changes nothing");
         }
         for (key, value) in &live {
@@ -282,8 +285,8 @@ impl Broker {
 }
 
 /// Replays `log` into a new coordinator, without calling `on_loaded`.
-pub(crate) fn replayed(settings: &Settings, log: &[Record]) -> Groups {
-    let mut groups = Groups::new(settings.clone());
+pub(crate) fn replayed(broker: &Broker, log: &[Record]) -> Groups {
+    let mut groups = Groups::new(broker.settings.clone(), broker.metadata.clone());
     for (offset, record) in log.iter().enumerate() {
         groups.replay(offset as i64, &record.key, record.value.as_deref()).unwrap();
     }
@@ -291,9 +294,9 @@ pub(crate) fn replayed(settings: &Settings, log: &[Record]) -> Groups {
 }
 
 /// Replays what compaction leaves of `log`: the newest record of each key, at its offset.
-fn compacted(settings: &Settings, log: &[Record], keeps_tombstones: bool) -> Groups {
+fn compacted(broker: &Broker, log: &[Record], keeps_tombstones: bool) -> Groups {
     let newest: BTreeMap<_, _> = log.iter().enumerate().map(|(offset, record)| (&record.key, offset)).collect();
-    let mut groups = Groups::new(settings.clone());
+    let mut groups = Groups::new(broker.settings.clone(), broker.metadata.clone());
     for offset in newest.into_values().collect::<BTreeSet<_>>() {
         let Record { key, value } = &log[offset];
         if keeps_tombstones || value.is_some() {
@@ -301,9 +304,4 @@ fn compacted(settings: &Settings, log: &[Record], keeps_tombstones: bool) -> Gro
         }
     }
     groups
-}
-
-/// Every topic exists, except the one named `gone`.
-fn topic_id(recreated: &BTreeMap<String, u8>, topic: &str) -> Option<TopicId> {
-    (topic != "gone").then(|| TopicId(id_of(topic, recreated.get(topic).copied().unwrap_or(0)).0.into_bytes()))
 }

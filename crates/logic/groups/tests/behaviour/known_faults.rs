@@ -4,6 +4,7 @@ use groups::record::{GroupValue, Key};
 use groups::{Groups, Response, Settings};
 
 use super::broker::{Broker, EPOCH_MS};
+use super::metadata::Metadata;
 use super::transcripts::Stage;
 
 /// Members a-1 and b-2, stable in generation 1.
@@ -19,7 +20,7 @@ fn replay(groups: &mut Groups, offset: i64, key: Key<'_>, value: Option<&[u8]>) 
 
 #[test]
 fn tombstones_of_unknown_groups_and_offsets_are_no_error() {
-    let mut groups = Groups::new(Settings::default());
+    let mut groups = Groups::new(Settings::default(), Metadata::with("t"));
     replay(&mut groups, 0, Key::Group { group_id: "g" }, None);
     replay(&mut groups, 1, Key::Offset { group_id: "g", topic: "t", partition: 0 }, None);
     assert_eq!(groups.records().count(), 0);
@@ -27,7 +28,7 @@ fn tombstones_of_unknown_groups_and_offsets_are_no_error() {
 
 #[test]
 fn records_of_other_kinds_of_groups_are_skipped() {
-    let mut groups = Groups::new(Settings::default());
+    let mut groups = Groups::new(Settings::default(), Metadata::with("t"));
     groups.replay(0, b"\0\x03\0\x01g", Some(b"\0\0\0\0\0\x01\0")).unwrap();
     groups.replay(1, b"\0\x63whatever", None).unwrap();
 }
@@ -37,7 +38,7 @@ fn the_log_may_have_gaps() {
     let mut stage = Stage::default();
     stage.play("commit - -1 t:0=5");
     let record = stage.broker.log.remove(0);
-    let mut groups = Groups::new(Settings::default());
+    let mut groups = Groups::new(Settings::default(), Metadata::with("t"));
     groups.replay(1_000, &record.key, record.value.as_deref()).unwrap();
     groups.replay(5_000, &record.key, record.value.as_deref()).unwrap();
     stage.broker.groups = groups;
@@ -194,7 +195,7 @@ fn offset_retention_starts_at_the_commit_if_the_group_record_has_no_timestamp() 
         members: vec![],
     };
     let key = Key::Group { group_id: "g" };
-    broker.groups = Groups::new(Settings::default());
+    broker.groups = Groups::new(Settings::default(), Metadata::with("t"));
     replay(&mut broker.groups, 0, key, Some(&value.write()));
     let commit = groups::record::OffsetValue {
         offset: 5,
@@ -227,7 +228,7 @@ fn while_the_log_is_loaded_only_heartbeats_succeed() {
     let mut stage = Stage::default();
     stage.play("hold\ncommit - -1 t:0=5");
     let log = std::mem::take(&mut stage.broker.log);
-    stage.broker.groups = super::broker::replayed(&Settings::default(), &log);
+    stage.broker.groups = super::broker::replayed(&stage.broker, &log);
     assert!(stage.play("heartbeat a-1 1").contains("alive"));
     for request in ["join a", "sync a-1 1", "leave a-1", "commit - -1 t:0=5", "fetch", "delete-offsets t:0"] {
         assert!(stage.play(request).contains("COORDINATOR_LOAD_IN_PROGRESS"), "{request}");

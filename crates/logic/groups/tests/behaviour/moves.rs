@@ -92,7 +92,7 @@ impl World {
         self.broker.check_replay();
         assert_eq!(self.broker.groups.rebalances().under_way(), 0);
         if self.group_type == Some(GroupType::Consumer) {
-            let loaded = replayed(&self.broker.settings, &self.broker.log);
+            let loaded = replayed(&self.broker, &self.broker.log);
             assert_eq!(self.broker.groups.memory().members, loaded.memory().members);
         }
         self.broker.advance_to(self.broker.now_ms + 200_000);

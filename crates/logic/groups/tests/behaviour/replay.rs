@@ -136,7 +136,7 @@ fn perform(broker: &mut Broker, known: &mut Known, step: Step) {
         14 => {
             broker.request(|groups, _, ticket, effects| groups.delete_group(ticket, group_id, effects));
         }
-        15 => broker.call(|groups, now, effects| groups.on_topic_deleted(now, topic, effects)),
+        15 => broker.on_topic_changed(&broker.metadata.delete(topic)),
         16 | 17 => broker.advance_to(broker.now_ms + 1 + u64::from(who) * u64::from(how) / 8),
         18 if broker.in_flight.is_empty() => broker.replicates = !broker.replicates,
         18 if how % 2 == 0 => broker.time_out(),

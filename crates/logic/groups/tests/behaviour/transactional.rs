@@ -1,5 +1,7 @@
 //! Offsets in transactions count from their markers on, in the order of their records.
 
+use std::rc::Rc;
+
 use groups::record::{Key, OffsetValue, TopicId};
 use groups::{
     Allowance, DeleteOffsets, Effect, Effects, FetchOffsets, Groups, Memory, Now, OffsetToCommit, Response, Settings,
@@ -8,6 +10,7 @@ use groups::{
 use model::ProducerId;
 use model::transaction::{Marker, Outcome, Producer};
 
+use super::metadata::Metadata;
 use super::requests;
 
 /// A record for the one partition of these tests.
@@ -23,7 +26,12 @@ use Logged::{End, Pending, Plain, Tombstone};
 use Outcome::{Abort, Commit};
 
 fn load(log: &[Logged]) -> Groups {
-    let (mut groups, key) = (Groups::new(Settings::default()), Key::Offset { group_id: "g", topic: "t", partition: 0 });
+    load_with(Metadata::with("t"), log)
+}
+
+fn load_with(metadata: Rc<Metadata>, log: &[Logged]) -> Groups {
+    let (mut groups, key) =
+        (Groups::new(Settings::default(), metadata), Key::Offset { group_id: "g", topic: "t", partition: 0 });
     let value = |offset| {
         let (expire_timestamp_ms, topic_id) = (None, None);
         OffsetValue { offset, leader_epoch: -1, metadata: "", commit_timestamp_ms: 0, expire_timestamp_ms, topic_id }
@@ -78,10 +86,12 @@ fn the_last_record_that_counts_decides() {
 
 #[test]
 fn an_open_transaction_keeps_offsets_from_expiring_and_brings_back_none_of_a_deleted_topic() {
-    let (mut groups, mut effects) = (load(&[Plain(3), Pending(1, 5)]), Effects::new());
-    let in_years = |years: u32| Now { monotonic_ms: u64::from(years) << 35, wall_ms: i64::from(years) << 35 };
+    let metadata = Metadata::with("t");
+    let (mut groups, mut effects) = (load_with(metadata.clone(), &[Plain(3), Pending(1, 5)]), Effects::new());
+    let in_years =
+        |years: u32| Now { monotonic_ms: u64::from(years) << 35, wall_ms: i64::from(years) << 35, has_jumped: false };
     groups.on_timer(in_years(1), &mut effects);
-    groups.on_topic_deleted(in_years(2), "t", &mut effects);
+    groups.on_topic_changed(in_years(2), &metadata.delete("t"), &mut effects);
     assert!(effects.is_empty(), "a tombstone would delete the pending offset");
     groups.replay_marker(2, &marker(1, Commit));
     assert_eq!(fetch(&groups), (-1, false));

@@ -212,10 +212,8 @@ impl Stage {
                 let request = ListGroups { states: names("states"), types: names("types") };
                 broker.request(|groups, _, ticket, effects| groups.list_groups(ticket, &request, effects));
             }
-            "topic-deleted" => {
-                broker.call(|groups, now, effects| groups.on_topic_deleted(now, input.words[0], effects));
-            }
-            "recreated" => *broker.recreated.entry(input.words[0].to_owned()).or_default() += 1,
+            "topic-deleted" => broker.on_topic_changed(&broker.metadata.delete(input.words[0])),
+            "recreated" => drop(broker.metadata.delete(input.words[0])),
             "budgets" => {
                 let bytes = |name| input.number(name, i32::MAX) as usize;
                 broker.memory_limit = Memory { groups: bytes("groups"), members: bytes("members") };

@@ -8,7 +8,7 @@ use model::Id;
 
 use super::{
     Action, AllocateProducerIds, CHANGE_FORMAT, Change, ChangeError, ConfigChange, ConfigOwner, MemberStep, NO_LEADER,
-    PartitionChange, PartitionRecord, RegisterBroker, TopicRecord,
+    PartitionChange, PartitionRecord, RegisterBroker, RenameTopic, TopicRecord, UndeleteTopic,
 };
 use crate::image::Tier;
 
@@ -50,9 +50,10 @@ pub(super) fn change(change: &Change) -> Result<(), ChangeError> {
             broker_ids("fenced brokers", &fence.brokers)?;
             partition_changes(&fence.partitions)
         }
-        Action::RenameTopic(rename) | Action::UndeleteTopic(rename) => {
-            id(&rename.id)?;
-            ensure(!rename.name.is_empty(), || "a new name for a topic that is none".to_owned())
+        Action::RenameTopic(RenameTopic { id: topic, name })
+        | Action::UndeleteTopic(UndeleteTopic { id: topic, name, .. }) => {
+            id(topic)?;
+            ensure(!name.is_empty(), || "a new name for a topic that is none".to_owned())
         }
         Action::BeginLeaving(leave) => {
             broker_ids("leaving brokers", &[leave.broker])?;

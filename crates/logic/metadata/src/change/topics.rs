@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use model::{Id, PartitionId};
 
-use crate::image::Tier;
+use crate::image::{Listing, Tier};
 
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct PartitionRecord {
@@ -77,6 +77,8 @@ pub struct TopicRecord {
     /// By partition. A new topic has tiers only if it is restored.
     #[prost(btree_map = "int32, message", tag = "7")]
     pub tiers: BTreeMap<i32, Tier>,
+    #[prost(message, optional, tag = "8")]
+    pub listing: Option<Listing>,
 }
 
 /// See [`super::Action::CreateTopics`].
@@ -127,6 +129,21 @@ pub struct HideTopics {
     /// See [`crate::image::Topic::deleted_at_ms`].
     #[prost(int64, tag = "2")]
     pub at_ms: i64,
+}
+
+/// See [`super::Action::UndeleteTopic`].
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct UndeleteTopic {
+    #[prost(message, required, tag = "1")]
+    pub id: Id,
+    #[prost(string, tag = "2")]
+    pub name: String,
+    /// See [`Listing::aliases`].
+    #[prost(message, optional, tag = "3")]
+    pub alias: Option<Id>,
+    /// All partitions begin one new leader epoch, which is at least this one.
+    #[prost(int32, optional, tag = "4")]
+    pub epoch_floor: Option<i32>,
 }
 
 /// See [`super::Action::RenameTopic`].

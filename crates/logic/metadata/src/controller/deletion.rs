@@ -21,8 +21,11 @@ use super::capacity::Capacity;
 use super::succession::{self, Policy};
 use super::topics::check_name;
 use super::{CreateTopicError, Decision, MembersError, Rules, duplicates, is_internal_topic};
-use crate::change::{Action, Change, DeleteTopics, HideTopics, Reason, RenameTopic};
+use crate::change::{Action, Change, DeleteTopics, HideTopics, Reason, UndeleteTopic};
 use crate::image::{BrokerList, Image, Partition};
+
+/// A topic keeps every id that it has had, because committed offsets refer to them.
+const ALIASES_MAX: usize = 64;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum TopicRef {
@@ -71,27 +74,40 @@ pub fn hide_topics(image: &Image, requests: &[TopicRef], at_ms: i64) -> Decision
 
 /// Removes hidden topics for good. A topic that was undeleted meanwhile counts as unknown.
 pub fn purge_topics(image: &Image, ids: &[TopicId]) -> Decision<DeleteTopicsOutcome> {
-    let hidden = |id: &TopicId| image.topic(*id).filter(|topic| topic.is_hidden());
+    let hidden = |id: &TopicId| image.topic_known_as(*id).filter(|topic| topic.is_hidden());
     let outcome = ids.iter().map(|id| {
         let purged = hidden(id).map(|topic| DeletedTopic { id: *id, name: topic.name.to_string() });
         (TopicRef::Id(*id), purged.ok_or(DeleteTopicError::UnknownId))
     });
-    let purged: BTreeSet<TopicId> = ids.iter().copied().filter(|id| hidden(id).is_some()).collect();
+    let purged: BTreeSet<TopicId> = ids.iter().filter_map(hidden).map(|topic| topic.id).collect();
     Decision { outcome: outcome.collect(), changes: Vec::from_iter(removal(purged)) }
 }
 
-/// Lists a hidden topic again, under any free name. The request may be repeated.
-pub fn undelete_topic(image: &Image, id: TopicId, name: &str) -> Decision<Result<(), CreateTopicError>> {
-    let refusal = match image.topic(id) {
-        Some(topic) if topic.is_hidden() => check_name(image, name, &mut BTreeSet::new()).err(),
+/// Lists a hidden topic again, under any free name. The request may be repeated. `fresh_id` is for another name.
+pub fn undelete_topic(
+    image: &Image,
+    (id, name): (TopicId, &str),
+    fresh_id: TopicId,
+    rules: &Rules,
+) -> Decision<Result<(), CreateTopicError>> {
+    let refuse = |text: String| Decision::nothing(Err(CreateTopicError::InvalidRequest(text)));
+    let topic = match image.topic_known_as(id) {
+        Some(topic) if topic.is_hidden() => topic,
         Some(topic) if *topic.name == *name => return Decision::nothing(Ok(())),
-        Some(topic) => Some(CreateTopicError::InvalidRequest(format!("The topic exists, as '{}'.", topic.name))),
-        None => Some(CreateTopicError::InvalidRequest("The topic was purged: its records are gone.".to_owned())),
+        Some(topic) => return refuse(format!("The topic exists, as '{}'.", topic.name)),
+        None => return refuse("The topic was purged: its records are gone.".to_owned()),
     };
-    match refusal {
-        Some(refusal) => Decision::nothing(Err(refusal)),
-        None => Decision::propose(Ok(()), Action::UndeleteTopic(RenameTopic { id: id.into(), name: name.to_owned() })),
+    if let Err(refusal) = check_name(image, name, &mut BTreeSet::new()) {
+        return Decision::nothing(Err(refusal));
     }
+    let has_level = image.level() >= level::SUCCESSORS;
+    let alias = (has_level && *topic.name != *name && !rules.injected.undelete_with_old_id).then(|| fresh_id.into());
+    if alias.is_some() && topic.listing.aliases.len() >= ALIASES_MAX {
+        return refuse(format!("The topic has changed its name {ALIASES_MAX} times: undelete it as '{}'.", topic.name));
+    }
+    let epoch_floor = has_level.then(|| image.epoch_floor(name));
+    let undelete = UndeleteTopic { id: topic.id.into(), name: name.to_owned(), alias, epoch_floor };
+    Decision::propose(Ok(()), Action::UndeleteTopic(undelete))
 }
 
 /// Precedes a decision that adds replicas by purging the oldest hidden topics for which no memory is left then.
@@ -185,7 +201,7 @@ fn delete_topic(
 ) -> Result<DeletedTopic, DeleteTopicError> {
     let topic = match request {
         TopicRef::Name(name) => image.topic_by_name(name).ok_or(DeleteTopicError::UnknownName)?,
-        TopicRef::Id(id) => image.listed_topic(*id).ok_or(DeleteTopicError::UnknownId)?,
+        TopicRef::Id(id) => image.topic_by_public_id(*id).ok_or(DeleteTopicError::UnknownId)?,
     };
     if super::transactions_topic(image).is_some_and(|internal| internal.id == topic.id) {
         let text = "This topic cannot be deleted: partitions would refuse the markers of its successor.";
@@ -195,7 +211,7 @@ fn delete_topic(
         let text = "The provided topic name maps to an ID that was already supplied.";
         return Err(DeleteTopicError::InvalidRequest(text.to_owned()));
     }
-    Ok(DeletedTopic { id: topic.id, name: topic.name.to_string() })
+    Ok(DeletedTopic { id: topic.public_id(), name: topic.name.to_string() })
 }
 
 #[cfg(test)]

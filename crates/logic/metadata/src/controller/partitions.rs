@@ -112,7 +112,7 @@ fn increase(
         return Err(CreatePartitionsError::InvalidPartitions(text));
     }
     let additional = request.count - present;
-    let partitions = match &request.assignments {
+    let mut partitions = match &request.assignments {
         Some(assignments) => take_assignments(image, topic, additional, assignments)?,
         None if usize::try_from(additional).is_ok_and(|additional| additional <= room) => {
             choose_replicas(image, placer, topic, additional)?
@@ -122,6 +122,7 @@ fn increase(
     if partitions.len() > room {
         return Err(CreatePartitionsError::TooManyPartitions);
     }
+    partitions.iter_mut().for_each(|partition| partition.leader_epoch = topic.listing.first_epoch);
     Ok(NewPartitions { topic_id: topic.id.into(), partitions })
 }
 

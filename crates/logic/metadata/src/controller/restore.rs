@@ -44,7 +44,7 @@ impl Restored {
             return Err(format!("A cluster can have at most {TIERS_MAX} tiered partitions."));
         }
         let leader_epoch = tiers.values().map(last_epoch).fold(-1, i32::max) + 1;
-        record.partitions.iter_mut().for_each(|partition| partition.leader_epoch = leader_epoch);
+        record.partitions.iter_mut().for_each(|it| it.leader_epoch = it.leader_epoch.max(leader_epoch));
         (record.restored_from, record.tiers) = (Some(self.folder.into()), tiers);
         Ok(())
     }

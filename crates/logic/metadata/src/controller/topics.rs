@@ -14,7 +14,7 @@ use super::capacity::Capacity;
 use super::placement::Placer;
 use super::{Decision, PARTITIONS_PER_REQUEST_MAX, Restored, Rules, duplicates, names, placement, tier_configs};
 use crate::change::{Action, CreateTopics, PartitionRecord, TopicRecord};
-use crate::image::{Configs, Image, PLACEMENT, Placement};
+use crate::image::{Configs, Image, Listing, PLACEMENT, Placement};
 use crate::request::wire::Since;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -185,7 +185,7 @@ pub(super) fn create_topic(
     tier_configs::check_topic(image, &request.name, &Configs::new(), &configs)
         .map_err(CreateTopicError::InvalidConfig)?;
     let placement = image.placement(&configs);
-    let partitions = match &placement {
+    let mut partitions = match &placement {
         _ if !request.assignments.is_empty() => take_assignments(image, request, placement.as_ref())?,
         None => choose_replicas(placer, request, id, rules)?,
         Some(placement) => {
@@ -200,7 +200,10 @@ pub(super) fn create_topic(
             placed.map_err(CreateTopicError::InvalidReplicationFactor)?
         }
     };
-    Ok(TopicRecord { id: id.into(), name: request.name.clone(), partitions, configs, ..Default::default() })
+    let first_epoch = if rules.injected.restart_leader_epochs { 0 } else { image.epoch_floor(&request.name) };
+    partitions.iter_mut().for_each(|partition| partition.leader_epoch = first_epoch);
+    let listing = Listing { first_epoch, ..Listing::default() }.recorded();
+    Ok(TopicRecord { id: id.into(), name: request.name.clone(), partitions, configs, listing, ..Default::default() })
 }
 
 fn check_configs(

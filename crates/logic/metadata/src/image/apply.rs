@@ -334,6 +334,7 @@ impl From<&TopicRecord> for Topic {
             partitions: record.partitions.iter().map(numbered).collect(),
             deleted_at_ms: None,
             restored_from: record.restored_from.map(Into::into),
+            listing: record.listing.clone().unwrap_or_default(),
         }
     }
 }

@@ -88,7 +88,11 @@ impl Delta {
     }
 
     fn topic_changed(&mut self, before: &Topic, after: &Topic) {
-        if before.configs != after.configs || before.name != after.name || before.deleted_at_ms != after.deleted_at_ms {
+        if before.configs != after.configs
+            || before.name != after.name
+            || before.deleted_at_ms != after.deleted_at_ms
+            || before.listing != after.listing
+        {
             self.topics_changed.insert(after.id);
         }
         if !OrderedMap::same_version(&before.partitions, &after.partitions) {

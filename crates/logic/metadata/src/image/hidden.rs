@@ -12,7 +12,7 @@ use std::sync::Arc;
 use model::{PartitionId, TopicId};
 
 use super::{Delta, Image, Topic, TopicName};
-use crate::change::{HideTopics, RenameTopic};
+use crate::change::{HideTopics, UndeleteTopic};
 
 impl Image {
     /// The hidden topics, in the order of their deletion.
@@ -24,19 +24,26 @@ impl Image {
     pub(super) fn hide_topics(&mut self, hide: &HideTopics, delta: &mut Delta) -> Result<(), String> {
         hide.ids.iter().map(|id| TopicId::from(*id)).try_for_each(|topic_id| {
             let before = self.listed_topic(topic_id).ok_or_else(|| format!("no topic {topic_id:?} to hide"))?.clone();
-            let partitions = before.with_later_epochs(1, delta);
+            let partitions = before.with_later_epochs(|epoch| epoch.saturating_add(1), delta);
             delta.topics_changed.insert(topic_id);
             self.take_topic(topic_id);
             self.put_topic(Topic { partitions, deleted_at_ms: Some(hide.at_ms), ..Topic::clone(&before) })
         })
     }
 
-    pub(super) fn undelete_topic(&mut self, undelete: &RenameTopic, delta: &mut Delta) -> Result<(), String> {
+    pub(super) fn undelete_topic(&mut self, undelete: &UndeleteTopic, delta: &mut Delta) -> Result<(), String> {
         let id = undelete.id.into();
         let before = self.take_topic(id).filter(|it| it.is_hidden());
         let before = before.ok_or_else(|| format!("no topic {id:?} to undelete"))?;
         delta.topics_changed.insert(id);
-        self.put_topic(Topic { name: undelete.name.as_str().into(), deleted_at_ms: None, ..Topic::clone(&before) })
+        let mut topic = Topic { name: undelete.name.as_str().into(), deleted_at_ms: None, ..Topic::clone(&before) };
+        topic.listing.aliases.extend(undelete.alias);
+        if let Some(floor) = undelete.epoch_floor {
+            let first_epoch = floor.max(before.unused_epoch());
+            topic.listing.skip_epochs(before.unused_epoch(), first_epoch);
+            topic.partitions = before.with_later_epochs(|_| first_epoch, delta);
+        }
+        self.put_topic(topic)
     }
 
     /// Adds a topic, to the indexes and the totals too.
@@ -52,6 +59,7 @@ impl Image {
             }
         }
         self.directories.insert((topic.directory.clone(), topic.id), ());
+        topic.listing.aliases.iter().for_each(|alias| _ = self.aliases.insert((*alias).into(), topic.id));
         let name = topic.name.clone();
         match self.topics.insert(topic.id, Arc::new(topic)) {
             None => Ok(()),
@@ -62,6 +70,7 @@ impl Image {
     /// The reverse of [`Image::put_topic`].
     pub(super) fn take_topic(&mut self, id: TopicId) -> Option<Arc<Topic>> {
         let topic = self.topics.remove(&id)?;
+        topic.listing.aliases.iter().for_each(|alias| _ = self.aliases.remove(&(*alias).into()));
         self.directories.remove(&(topic.directory.clone(), id));
         for (partition, _) in topic.partitions.iter().filter(|(_, partition)| partition.is_moving()) {
             self.moving.remove(&PartitionId { topic_id: id, partition: *partition });
@@ -70,6 +79,7 @@ impl Image {
             Some(at_ms) => _ = self.hidden.remove(&(at_ms, id)),
             None => {
                 self.count_partitions(topic.partitions.values().map(|partition| &**partition), []);
+                self.raise_epoch_floor(&topic);
                 self.names.remove(&TopicName(topic.name.clone()));
             }
         }

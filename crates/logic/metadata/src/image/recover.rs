@@ -84,7 +84,7 @@ impl Image {
         let topic_ids = Vec::from_iter(self.topics().map(|topic| topic.id));
         topic_ids.into_iter().try_for_each(|topic_id| {
             self.change_topic(topic_id, |topic| {
-                topic.partitions = topic.with_later_epochs(jump, delta);
+                topic.partitions = topic.with_later_epochs(|epoch| epoch.saturating_add(jump), delta);
                 Ok(())
             })
         })

@@ -74,6 +74,8 @@ struct ImageRecord {
     purged_tiers: Vec<PurgedRecord>,
     #[prost(uint64, tag = "81")]
     tier_entries: u64,
+    #[prost(btree_map = "int32, int32", tag = "90")]
+    epoch_floors: BTreeMap<i32, i32>,
 }
 
 #[derive(Clone, Copy, PartialEq, prost::Message)]
@@ -190,6 +192,7 @@ impl Image {
                 .map(|(broker, settings)| DeclareSettings { broker: broker.0, settings: settings.clone() })
                 .collect(),
             purged_tiers: self.purged_tiers().map(PurgedRecord::of).collect(),
+            epoch_floors: self.epoch_floors.iter().map(|(slot, floor)| (*slot, *floor)).collect(),
             deletions: self.deletions.iter().map(|id| (*id).into()).collect(),
             broker_configs: self
                 .broker_configs
@@ -233,6 +236,7 @@ impl ImageRecord {
         }
         image.purged_tiers = self.purged_tiers.iter().map(|it| (it.topic_id.into(), it.purged())).collect();
         self.declared_settings.iter().for_each(|declare| image.declare_settings(declare));
+        image.epoch_floors = self.epoch_floors.into_iter().collect();
         image.deletions = Arc::new(self.deletions.iter().map(|id| (*id).into()).collect());
         let brokers = Arc::make_mut(&mut image.brokers);
         for record in &self.brokers {
@@ -290,6 +294,7 @@ fn topic_record(image: &Image, topic: &Topic) -> TopicRecord {
         configs: Configs::clone(&topic.configs),
         directory: (topic.directory != topic.name).then(|| topic.directory.to_string()),
         restored_from: topic.restored_from.map(Into::into),
+        listing: topic.listing.recorded(),
         tiers: image.tiers_of(topic.id).map(|(id, tier)| (id.partition, Tier::clone(tier))).collect(),
     }
 }

@@ -33,8 +33,8 @@ impl Request {
                 decided(draft.add(*producer, partitions, false)).map(Response::AddPartitions)
             }
             Request::Enlist { producer, partitions, is_v2, enlisted } => {
-                let result = match is_v2 {
-                    true => decided(draft.add(*producer, partitions, true))?.map_err(Into::into),
+                let result = match *is_v2 || draft.has_by_name(partitions) {
+                    true => decided(draft.add(*producer, partitions, *is_v2))?.map_err(Into::into),
                     false => draft.verify(*producer, partitions),
                 };
                 Some(Response::Enlist(result.map(|()| *enlisted)))

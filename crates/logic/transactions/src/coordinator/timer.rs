@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use super::{Stage, Transactions};
 use crate::limits::IDS_PER_TIMER;
-use crate::{Effects, Now, record};
+use crate::{Effects, Now, State, record};
 
 impl Transactions {
     /// When to call [`Transactions::on_timer`], in monotonic milliseconds; `None`: not before the next call.
@@ -30,22 +30,25 @@ impl Transactions {
         }
         let woken = self.parked.by_time().take_while(|(wake_ms, _)| *wake_ms <= now.monotonic_ms);
         let mut active: BTreeSet<Arc<str>> = woken.take(IDS_PER_TIMER).map(|(_, id)| id.clone()).collect();
-        let mut tombstones = Vec::new();
+        let mut records = Vec::new();
         let may_write = now.monotonic_ms >= self.paused_until_ms;
         active.extend(self.table.starting_after(now.wall_ms).take_while(|_| may_write).take(IDS_PER_TIMER).cloned());
         let due = self.table.by_due().take_while(|(due_ms, _)| may_write && *due_ms <= now.wall_ms);
         for (_, id) in due.take(IDS_PER_TIMER) {
-            if self.table.get(id).is_some_and(|entry| entry.state.is_unfinished()) || self.parked.count(id) > 0 {
+            let Some(entry) = self.table.get(id) else { continue };
+            if entry.state.is_unfinished() || self.parked.count(id) > 0 {
                 active.insert(id.clone());
             } else {
-                tombstones.push(record::encode(id, None));
+                // An id that only seems old begins its idle time again. Without it, its producer could not go on.
+                let renewed = now.has_jumped.then(|| State { updated_ms: now.wall_ms, ..entry.state.clone() });
+                records.push(record::encode(id, renewed.as_ref()));
             }
         }
         for id in active {
             self.advance(now, &id, None, effects);
         }
-        if !tombstones.is_empty() {
-            self.write(tombstones, Vec::new(), effects);
+        if !records.is_empty() {
+            self.write(records, Vec::new(), effects);
         }
     }
 }

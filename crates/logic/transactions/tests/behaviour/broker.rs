@@ -16,7 +16,7 @@ pub(crate) fn partition(topic: u8, partition: i32) -> PartitionId {
 
 pub(crate) fn name(topic_id: TopicId) -> Option<Arc<str>> {
     let letter = char::from(topic_id.0.as_u128() as u8);
-    (letter != 'z').then(|| letter.to_string().into())
+    (letter != 'z').then(|| letter.to_ascii_lowercase().to_string().into())
 }
 
 pub(crate) enum Event {
@@ -49,7 +49,7 @@ impl Broker {
     pub(crate) fn new() -> Broker {
         let mut broker = Broker {
             coordinator: Transactions::new(Settings::default(), 0),
-            now: Now { monotonic_ms: 0, wall_ms: 1_000_000 },
+            now: Now { monotonic_ms: 0, wall_ms: 1_000_000, has_jumped: false },
             log: Vec::new(),
             high_watermark: 0,
             holds: false,
@@ -156,7 +156,8 @@ impl Broker {
     }
 
     fn set_clock(&mut self, monotonic_ms: u64) {
-        self.now = Now { monotonic_ms, wall_ms: self.now.wall_ms + (monotonic_ms - self.now.monotonic_ms) as i64 };
+        self.now =
+            Now { monotonic_ms, wall_ms: self.now.wall_ms + (monotonic_ms - self.now.monotonic_ms) as i64, ..self.now };
     }
 
     /// Another broker takes over, with its own monotonic clock and the first `end_offset` records.

@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! > init | init 1/0 timeout=60000      the spare id is one above the highest so far; `no-spare` leaves it out
-//! > add 1/0 a:0 b:1                    AddPartitionsToTxn; no topic is named `z`
+//! > add 1/0 a:0 b:1                    AddPartitionsToTxn; no topic is named `z`, and `A` is a later topic named `a`
 //! > enlist 1/0 a:0 | verify 1/0 a:0    the calls of a leader under TV2 and TV1
 //! > commit 1/0 | abort 1/0 v2          EndTxn
 //! > markers                            the oldest markers are replicated
@@ -13,6 +13,7 @@
 //! > time 3000 | fail-over | unload | allow 4096
 //! > epoch 32766                        a fail-over, after which the producer has this epoch
 //! > marker a 0                         this partition has the marker for the last record
+//! > jumped                             from now on the wall clock is not trusted
 //! > reset                              an empty partition
 //! ```
 //!
@@ -57,6 +58,7 @@ fn perform(broker: &mut Broker, input: &Input<'_>) -> Option<String> {
         "fail-over" => broker.fail_over(broker.log.len()),
         "unload" => broker.call(|coordinator, _, effects| coordinator.unload(effects)),
         "allow" => broker.coordinator.allow(number() as usize),
+        "jumped" => broker.now.has_jumped = true,
         "reset" => *broker = Broker::new(),
         "summary" => return Some(format!("{:?} {:?}", broker.coordinator.summary(), broker.coordinator.ended())),
         "epoch" => {

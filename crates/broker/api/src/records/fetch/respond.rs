@@ -82,11 +82,13 @@ fn leaders(context: &RequestContext, targets: &[Target], outcomes: &[Option<Fetc
     }
     let image = broker.image();
     let mut hints = LeaderHints::new(&image, broker, context.session.listener);
+    // A client would apply the leader epoch of a hidden topic to the next topic of that name.
+    let listed = |id: model::PartitionId| image.listed_topic(id.topic_id)?.partition(id.partition);
     let each = targets.iter().zip(outcomes).map(|(target, outcome)| {
         let hint = target.ok().and_then(|part| match error(outcome)? {
-            FetchError::NotLeader => hints.elsewhere(image.partition(part.partition)?),
+            FetchError::NotLeader => hints.elsewhere(listed(part.partition)?),
             // This broker may be the leader, in a later epoch than the client knows.
-            FetchError::FencedLeaderEpoch => hints.anywhere(image.partition(part.partition)?),
+            FetchError::FencedLeaderEpoch => hints.anywhere(listed(part.partition)?),
             _ => None,
         });
         let named = |(leader, epoch)| LeaderIdAndEpoch::default().with_leader_id(leader).with_leader_epoch(epoch);

@@ -53,6 +53,15 @@ impl Cluster {
         assert!(self.decide(|image| hide_topics(image, &[TopicRef::Name(name.into())], at_ms))[0].1.is_ok());
     }
 
+    /// With another name, the topic gets the id `number + 100`.
+    fn undelete(&mut self, number: u64, name: &str) -> Result<(), CreateTopicError> {
+        self.decide(|image| undelete_topic(image, (id(number), name), id(number + 100), &rules()))
+    }
+
+    fn epoch(&self, name: &str, partition: i32) -> model::LeaderEpoch {
+        self.0.topic_by_name(name).unwrap().partition(partition).unwrap().leader_epoch
+    }
+
     fn hidden(&self) -> Vec<TopicId> {
         self.0.hidden_topics().map(|topic| topic.id).collect()
     }
@@ -74,13 +83,61 @@ fn a_hidden_topic_is_gone_for_clients_and_returns_as_it_was() {
     );
 
     for _ in 0..2 {
-        assert_eq!(cluster.decide(|image| undelete_topic(image, id(1), "t")), Ok(()));
+        assert_eq!(cluster.undelete(1, "t"), Ok(()));
     }
     let after = cluster.0.topic_by_name("t").unwrap().clone();
     assert_eq!((after.id, &after.configs, &after.directory), (before.id, &before.configs, &before.directory));
     assert!(after.partition(0).unwrap().leader_epoch > before.partition(0).unwrap().leader_epoch);
     assert_eq!(cluster.decide(|image| purge_topics(image, &[id(1)]))[0].1, Err(DeleteTopicError::UnknownId));
     assert_eq!(cluster.0.partition_count(), 2, "a late purge leaves the topic alone");
+}
+
+#[test]
+fn the_leader_epochs_of_a_name_never_fall() {
+    use crate::controller::{PartitionIncrease, create_partitions};
+    let mut cluster = Cluster::at_level(level::SUCCESSORS);
+    cluster.create("t", 1);
+    let first = cluster.epoch("t", 0);
+    cluster.hide("t");
+    cluster.create_within(&rules(), "t", 2, 3);
+    let second = cluster.epoch("t", 2);
+    assert!(cluster.0.topic(id(2)).unwrap().begins_with(second));
+    cluster.decide(|image| delete_topics(image, &[TopicRef::Id(id(2))]));
+    cluster.undelete(1, "t").unwrap();
+    let increase = PartitionIncrease { name: "t".into(), count: 3, assignments: None };
+    cluster.decide(|image| create_partitions(image, &[increase], &rules()));
+    let (third, topic) = (cluster.epoch("t", 0), cluster.0.topic(id(1)).unwrap());
+    assert!(first < second && second < third && cluster.epoch("t", 2) == third);
+    assert_eq!([first, second, third].map(|epoch| topic.has_skipped(epoch)), [false, true, false]);
+    assert!(!topic.begins_with(third) && topic.public_id() == id(1));
+    cluster.create("u", 3);
+    assert_eq!(cluster.epoch("u", 0).0, 0);
+}
+
+#[test]
+fn an_id_never_stands_for_another_name() {
+    let mut cluster = Cluster::at_level(level::SUCCESSORS);
+    cluster.create("t", 1);
+    for (number, [before, after]) in [(1, ["t", "u"]), (101, ["u", "t"])] {
+        cluster.hide(before);
+        assert_eq!([(); 2].map(|()| cluster.undelete(number, after)), [Ok(()), Ok(())]);
+        assert!(cluster.0.topic_by_public_id(id(number)).is_none());
+        assert_eq!(&*cluster.0.topic_by_public_id(id(number + 100)).unwrap().name, after);
+        assert!(cluster.decide(|image| hide_topics(image, &[TopicRef::Id(id(number))], 0))[0].1.is_err());
+    }
+    cluster.hide("t");
+    cluster.decide(|image| purge_topics(image, &[id(201)]));
+    assert_eq!(cluster.0.topics().count(), 0);
+}
+
+#[test]
+fn an_unfinished_upgrade_records_no_listing() {
+    let mut cluster = Cluster::at_level(level::SUCCESSORS - 1);
+    cluster.create("t", 1);
+    cluster.hide("t");
+    cluster.create("t", 2);
+    cluster.undelete(1, "u").unwrap();
+    assert!(cluster.0.topics().all(|topic| topic.listing.recorded().is_none()) && cluster.0.epoch_floor("t") == 0);
 }
 
 #[test]
@@ -98,15 +155,12 @@ fn topics_of_the_same_name_share_nothing() {
     assert!(BTreeSet::from_iter(&directories).len() == 6 && directories.iter().all(|it| it.len() <= 249));
 
     cluster.create("t", 7);
-    assert_eq!(
-        cluster.decide(|image| undelete_topic(image, id(1), "t")),
-        Err(CreateTopicError::AlreadyExists("t".into()))
-    );
-    assert!(cluster.decide(|image| undelete_topic(image, id(1), CONSUMER_OFFSETS)).is_err());
-    assert_eq!(cluster.decide(|image| undelete_topic(image, id(1), "old")), Ok(()));
+    assert_eq!(cluster.undelete(1, "t"), Err(CreateTopicError::AlreadyExists("t".into())));
+    assert!(cluster.undelete(1, CONSUMER_OFFSETS).is_err());
+    assert_eq!(cluster.undelete(1, "old"), Ok(()));
     cluster.decide(|image| purge_topics(image, &[id(2), id(2)]));
     assert_eq!(["t", "old"].map(|name| cluster.0.topic_by_name(name).unwrap().id), [id(7), id(1)]);
-    assert!(cluster.decide(|image| undelete_topic(image, id(2), "older")).is_err());
+    assert!(cluster.undelete(2, "older").is_err());
 }
 
 #[test]

@@ -18,7 +18,7 @@ impl super::Stage for Proof {
         let epoch = |name| input.value(name).map(|epoch| LeaderEpoch(epoch as i32));
         match input.verb {
             "open" => *self = Proof::default(),
-            "lead" => self.on_leading(LeaderEpoch(input.number(0) as i32)),
+            "lead" => self.on_leading(input.number(0) == 0),
             "follow" => self.on_following(Membership {
                 in_sync: has("isr"),
                 is_eligible_leader: has("elr"),

@@ -1,0 +1,101 @@
+//! Makes offsets follow their topics. An offset is a *stray* while it is stored under a name that is not its topic's.
+//!
+//! ```text
+//!                  the topic has lost the name                the topic is listed
+//! under a name ───────────────────────────────► parked ───────────────────────────► under its name
+//! ```
+//!
+//! *Invariants*: an offset applies only to the topic that it was committed for, and stays until that topic is gone for good.
+//! A parked offset is older than one of the same topic under a name.
+//! Reads show the outcome of all moves at once, so no client depends on when they are written.
+//! *Why* every move goes through parking: that place is always free, even if two topics have swapped their names.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use super::{Entry, Groups};
+use crate::context::Purpose;
+use crate::offsets::{CommittedOffset, Offsets, Tombstones};
+use crate::record::Key;
+use crate::topics::is_parked;
+use crate::{Effects, Record};
+
+impl Groups {
+    pub(super) fn is_stray(&self, name: &str, committed: &CommittedOffset) -> bool {
+        self.topics.find(committed.topic_id).is_none_or(|topic| !topic.is_at_home(name))
+    }
+
+    /// Adds a stray's next step to `batch`, unless it must wait. Returns whether that step is its last, or `None`
+    /// if the batch is full.
+    pub(super) fn move_stray(
+        &self,
+        entry: &Entry,
+        (name, partition, stray): (&Arc<str>, i32, &CommittedOffset),
+        batch: &mut Tombstones,
+    ) -> Option<bool> {
+        let group_id = entry.group.id();
+        // Any record for its place would undo the offset of an open transaction.
+        let is_pending = |name: &str| self.pending.has(group_id, name, partition);
+        let destination = match self.topics.find(stray.topic_id) {
+            _ if is_pending(name) => return Some(false),
+            None => None,
+            Some(topic) if !is_parked(name) => Some(topic.parking()),
+            Some(topic) => match entry.offsets.get(topic.name.clone(), partition) {
+                Some(newer) if !self.is_stray(&topic.name, newer) => None,
+                None if !is_pending(&topic.name) => Some(topic.name),
+                _ => return Some(false),
+            },
+        };
+        let is_last = destination.as_ref().is_none_or(|name| !self.is_stray(name, stray));
+        if batch.is_full() {
+            return None;
+        }
+        // The copy comes first, or a group without members would vanish in between.
+        destination.iter().for_each(|topic| batch.push(stray.record(Key::Offset { group_id, topic, partition })));
+        batch.push(Record { key: Key::Offset { group_id, topic: name, partition }.write(), value: None });
+        Some(is_last)
+    }
+
+    /// Parks a group's strays before a commit, which might overwrite one, or be overwritten by one later.
+    pub(super) fn make_way(&mut self, group_id: &str, effects: &mut Effects) {
+        let Some(entry) = self.cleanup.may_have_strays().then(|| self.entries.get(group_id)).flatten() else { return };
+        let mut batch = Tombstones::default();
+        for (name, partition, stray) in entry.offsets.iter().filter(|(name, ..)| !is_parked(name)) {
+            let Some(topic) = self.topics.find(stray.topic_id).filter(|it| !it.is_at_home(name)) else { continue };
+            if batch.is_full() {
+                self.writes.start(std::mem::take(&mut batch).into_records(), Purpose::Unawaited, effects);
+            }
+            batch.push(stray.record(Key::Offset { group_id, topic: &topic.parking(), partition }));
+            if !self.pending.has(group_id, name, partition) {
+                batch.push(Record { key: Key::Offset { group_id, topic: name, partition }.write(), value: None });
+            }
+        }
+        let records = batch.into_records();
+        if !records.is_empty() {
+            self.cleanup.look_for_strays();
+            self.writes.start(records, Purpose::Unawaited, effects);
+        }
+    }
+
+    /// The offsets by the names that clients see.
+    ///
+    /// A group's member may learn of an undeletion before this broker does, and would skip its backlog if it found no offset.
+    /// So `for_members` shows a hidden topic's offsets while its name is free. Their leader epochs tell a consumer that
+    /// they do not apply to any other topic.
+    pub(super) fn as_listed<'a>(&self, offsets: Cow<'a, Offsets>, for_members: bool) -> Cow<'a, Offsets> {
+        if !self.cleanup.may_have_strays() && offsets.iter().next().is_none_or(|(name, ..)| !is_parked(name)) {
+            return offsets;
+        }
+        let mut listed = Offsets::default();
+        // Parked offsets come first, so later commits replace them.
+        for (_, partition, committed) in offsets.iter() {
+            if let Some(topic) = self.topics.find(committed.topic_id)
+                && (!topic.is_hidden
+                    || for_members && committed.leader_epoch >= 0 && self.topics.id_of(&topic.name).is_none())
+            {
+                listed.set(topic.name, partition, Some(committed.clone()));
+            }
+        }
+        Cow::Owned(listed)
+    }
+}

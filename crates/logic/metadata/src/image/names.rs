@@ -1,0 +1,112 @@
+//! Keeps true what running clients remember of a name, while topics give it up and take it.
+//!
+//! *Which core*: any. Pure.
+//! *Invariants*, from [`level::SUCCESSORS`] on: the leader epochs of a name never fall, and an id that clients have seen
+//! never stands for another name.
+//! *Why*: librdkafka ignores a lower leader epoch for good, even with a new topic id, and producers address a topic by
+//! its id alone. With rising epochs, a consumer's own check of its position (KIP-320) also takes it to the new log's start.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use model::{Id, LeaderEpoch, TopicId, level};
+
+use super::{Image, Topic};
+
+/// Names share this many floors, so none is ever forgotten. A collision only makes a topic begin higher.
+const FLOORS: i32 = 1 << 16;
+/// The elections that a hidden topic can have before it reaches the leader epochs of its successor.
+const EPOCHS_RESERVED: i32 = 100;
+/// Later elections and recoveries need room above a floor.
+const FLOOR_MAX: i32 = i32::MAX / 2;
+/// A topic remembers the skipped epochs of this many undeletions.
+const UNDELETIONS_KEPT: usize = 16;
+
+/// How a topic has come by its name.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Listing {
+    /// The leader epoch with which the topic was created or last undeleted. Added partitions begin with it too.
+    #[prost(int32, tag = "1")]
+    pub first_epoch: i32,
+    /// For each undeletion, the start and the end of the leader epochs that other topics of the name may have used.
+    #[prost(btree_map = "int32, int32", tag = "2")]
+    pub skipped_epochs: BTreeMap<i32, i32>,
+    /// An id for each time that the topic was undeleted under another name.
+    #[prost(message, repeated, tag = "3")]
+    pub aliases: Vec<Id>,
+}
+
+impl Listing {
+    /// `None` if a record need not have it.
+    pub(crate) fn recorded(&self) -> Option<Listing> {
+        (*self != Listing::default()).then(|| self.clone())
+    }
+
+    pub(super) fn skip_epochs(&mut self, start: i32, end: i32) {
+        self.first_epoch = end;
+        self.skipped_epochs.insert(start, end);
+        if self.skipped_epochs.len() > UNDELETIONS_KEPT {
+            self.skipped_epochs.pop_first();
+        }
+    }
+}
+
+impl Topic {
+    /// The id that clients see. Logs, objects and brokers go by [`Topic::id`].
+    #[inline]
+    pub fn public_id(&self) -> TopicId {
+        self.listing.aliases.last().map_or(self.id, |alias| (*alias).into())
+    }
+
+    /// The leader epoch that began when the topic was last undeleted.
+    pub fn undeleted_in(&self) -> Option<LeaderEpoch> {
+        (!self.listing.skipped_epochs.is_empty()).then_some(LeaderEpoch(self.listing.first_epoch))
+    }
+
+    /// Whether a partition in this leader epoch has had no earlier one.
+    pub fn begins_with(&self, epoch: LeaderEpoch) -> bool {
+        epoch.0 == self.listing.first_epoch && self.undeleted_in().is_none()
+    }
+
+    /// Whether a position with this leader epoch is from a topic that had the name while this one was hidden.
+    pub fn has_skipped(&self, epoch: LeaderEpoch) -> bool {
+        self.listing.skipped_epochs.range(..=epoch.0).next_back().is_some_and(|(_, end)| epoch.0 < *end)
+    }
+
+    /// The lowest leader epoch that none of its partitions has reached.
+    pub(crate) fn unused_epoch(&self) -> i32 {
+        self.partitions.values().map(|it| it.leader_epoch.0.saturating_add(1)).max().unwrap_or(0)
+    }
+}
+
+impl Image {
+    /// The topic that a client means by this id.
+    #[inline]
+    pub fn topic_by_public_id(&self, id: TopicId) -> Option<&Arc<Topic>> {
+        self.topic_known_as(id).filter(|topic| !topic.is_hidden() && topic.public_id() == id)
+    }
+
+    /// The listed or hidden topic that has ever had this public id.
+    #[inline]
+    pub fn topic_known_as(&self, id: TopicId) -> Option<&Arc<Topic>> {
+        self.topic(id).or_else(|| self.topic(*self.aliases.get(&id)?))
+    }
+
+    /// The lowest leader epoch for a topic that takes this name.
+    pub(crate) fn epoch_floor(&self, name: &str) -> i32 {
+        self.epoch_floors.get(&floor_of(name)).copied().unwrap_or(0)
+    }
+
+    /// The topic gives up its name.
+    pub(super) fn raise_epoch_floor(&mut self, topic: &Topic) {
+        if self.level() >= level::SUCCESSORS {
+            let floor = topic.unused_epoch().saturating_add(EPOCHS_RESERVED).min(FLOOR_MAX);
+            self.epoch_floors.insert(floor_of(&topic.name), floor.max(self.epoch_floor(&topic.name)));
+        }
+    }
+}
+
+/// Snapshots depend on this hash.
+fn floor_of(name: &str) -> i32 {
+    model::coordinator::partition_for(name, FLOORS)
+}
