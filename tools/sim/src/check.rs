@@ -53,6 +53,7 @@ pub(crate) enum Checker {
     ReaderEnds,
     CompactionEnds,
     DeletedTopics,
+    NoSkip,
     OneOwner,
     CommittedOffsets,
     AbortedReads,

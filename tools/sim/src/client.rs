@@ -157,7 +157,7 @@ impl Clients {
                 client(plain, "tenant".into()).spawn(Phase::Calm, tenant::run);
             }
             if self.mix.has(Feature::TopicDeletion) {
-                client(plain, "recreator".into()).spawn(Phase::Calm, recreate::run);
+                recreate::spawn(|name| client(plain, name));
             }
         })
     }
@@ -229,6 +229,17 @@ impl Client {
         }
         let address = self.leaders.borrow().address(partition);
         self.connect_to(address.with_context(|| format!("{partition} has no leader"))?).await
+    }
+
+    /// Runs a fetch of committed offsets, and fails if the topic was deleted meanwhile: it then has none.
+    async fn while_listed<T>(&self, fetch: impl Future<Output = Result<T>>) -> Result<T> {
+        let (began_ns, fetched) = (self.rt.now().0, fetch.await?);
+        ensure!(self.status.is_listed_since(self.topic.mix.name, began_ns), "the topic was deleted");
+        Ok(fetched)
+    }
+
+    async fn committed(&self, wire: &mut Wire, group: &str, partitions: &[i32]) -> Result<Vec<(i32, i64)>> {
+        self.while_listed(requests::committed(wire, group, self.topic.mix.name, partitions)).await
     }
 
     /// A request to the partition's leader failed: the next connection looks for the leader again.

@@ -32,6 +32,8 @@ struct Inner {
     phase: Cell<Phase>,
     /// The clients that still work, each with the phase in which it must finish.
     working: RefCell<BTreeMap<String, Phase>>,
+    /// The topics that the operator has deleted, each with the time at which it was back.
+    deleted_until_ns: RefCell<BTreeMap<&'static str, u64>>,
     breach: RefCell<Option<Breach>>,
 }
 
@@ -60,6 +62,14 @@ impl Status {
     /// The first client that must finish in the current phase, and has not.
     pub(crate) fn unfinished(&self) -> Option<String> {
         self.0.working.borrow().iter().find(|(_, phase)| **phase <= self.phase()).map(|(name, _)| name.clone())
+    }
+
+    pub(crate) fn on_deleted(&self, topic: &'static str, until_ns: u64) {
+        self.0.deleted_until_ns.borrow_mut().insert(topic, until_ns);
+    }
+
+    pub(crate) fn is_listed_since(&self, topic: &str, since_ns: u64) -> bool {
+        self.0.deleted_until_ns.borrow().get(topic).is_none_or(|until_ns| *until_ns <= since_ns)
     }
 
     pub(crate) fn note(&self, outcome: Result<(), Breach>) {

@@ -44,8 +44,7 @@ pub(super) async fn run(client: Client) {
 impl Group {
     async fn check_and_commit(&mut self, client: &Client) -> Result<()> {
         let (topic, mut wire) = (client.topic.mix.name, client.connect_to_coordinator(&self.name).await?);
-        let (_, found) =
-            *requests::committed(&mut wire, &self.name, topic, &[0]).await?.first().context("no partition")?;
+        let (_, found) = *client.committed(&mut wire, &self.name, &[0]).await?.first().context("no partition")?;
         let is_right = found == self.acknowledged || self.uncertain.contains(&found);
         self.last_sent += 1;
         self.uncertain.insert(self.last_sent);

@@ -87,8 +87,7 @@ impl Member {
         self.client
             .log(format_args!("is {:?} in generation {}, with {partitions:?}", membership.id, membership.generation));
         // A coordinator that was replaced may return outdated offsets, but then it also rejects commits.
-        let mut positions =
-            requests::committed(&mut membership.wire, GROUP, self.client.topic.mix.name, &partitions).await?;
+        let mut positions = self.client.committed(&mut membership.wire, GROUP, &partitions).await?;
         let mut heartbeat_ns = None;
         while !self.is_done() {
             self.pause().await;

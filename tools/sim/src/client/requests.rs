@@ -37,8 +37,16 @@ pub(crate) fn topic_name(name: &str) -> TopicName {
 
 /// The metadata of one topic; `None` if the broker does not know it.
 pub(crate) async fn metadata(wire: &mut Wire, topic: &str) -> Result<Option<MetadataResponse>> {
+    metadata_or_creation(wire, topic, false).await
+}
+
+pub(super) async fn metadata_or_creation(
+    wire: &mut Wire,
+    topic: &str,
+    creates: bool,
+) -> Result<Option<MetadataResponse>> {
     let topic = MetadataRequestTopic::default().with_name(Some(topic_name(topic)));
-    let request = MetadataRequest::default().with_topics(Some(vec![topic])).with_allow_auto_topic_creation(false);
+    let request = MetadataRequest::default().with_topics(Some(vec![topic])).with_allow_auto_topic_creation(creates);
     let answer = wire.ask(&request, 12).await?;
     match answer.topics.first().map_or(-1, |topic| topic.error_code) {
         0 => Ok(Some(answer)),
@@ -89,6 +97,13 @@ pub(crate) fn create_on(
         .with_replication_factor(-1)
         .with_assignments((0..partitions).map(|index| assigned.clone().with_partition_index(index)).collect())
         .with_configs(configs.iter().map(config).collect());
+    CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS)
+}
+
+pub(crate) fn undelete(id: model::TopicId, name: &str) -> CreateTopicsRequest {
+    const DELETED_TAG: i32 = 17_250;
+    let topic = CreatableTopic::default().with_name(topic_name(name));
+    let topic = topic.with_unknown_tagged_field(DELETED_TAG, id.0.as_bytes().to_vec().into());
     CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS)
 }
 

@@ -258,6 +258,18 @@ bugs! {
     "upload-without-aborts": broker.upload_without_aborts,
         Aim { features: &[Tiering, Transactions, TinySegments], strikes: &[Reset], tune: tiering_transactions },
         [AbortedReads, WholeTransactions];
+    "restart-leader-epochs": broker.restart_leader_epochs,
+        Aim { features: &[TopicDeletion], strikes: &[Kill], tune: beside_a_quiet_topic },
+        [Progress, NoSkip];
+    "undelete-with-old-id": broker.undelete_with_old_id,
+        Aim { features: &[TopicDeletion], strikes: &[Reset], tune: beside_a_quiet_topic },
+        [DeletedTopics];
+    "undelete-with-old-sequences": broker.undelete_with_old_sequences,
+        Aim { features: &[TopicDeletion], strikes: &[Reset], tune: beside_a_quiet_topic },
+        [NoFatalError];
+    "drop-offsets-of-hidden-topics": broker.drop_offsets_of_hidden_topics,
+        Aim { features: &[Cluster, CarelessOperator, Groups], strikes: &[Reset], tune: deleting_by_mistake },
+        [CommittedOffsets];
     "import-anywhere": broker.import_anywhere,
         Aim { features: &[Import], strikes: &[Reset], tune: with_two_copiers },
         [SameOffsets];

@@ -19,6 +19,15 @@ pub(super) fn on_one_busy_shard(mix: &mut Mix) {
     (mix.records.partitions, mix.records.pause_ms_max, mix.records.sizes) = (3, 50, Sizes::Small);
 }
 
+pub(super) fn beside_a_quiet_topic(mix: &mut Mix) {
+    (mix.records.idempotent_producers, mix.records.plain_producers, mix.records.consumers) = (1, 0, 0);
+    (mix.faults_ms, mix.strike_pause_ms, mix.down_ms_max) = (40_000, 5_000, 200);
+}
+
+pub(super) fn deleting_by_mistake(mix: &mut Mix) {
+    (mix.faults_ms, mix.slips) = (4_000, vec![Slip::DeletedTopic]);
+}
+
 pub(super) fn in_blocks(mix: &mut Mix) {
     mix.records.sizes = Sizes::Blocks;
 }

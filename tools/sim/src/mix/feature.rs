@@ -25,7 +25,7 @@ pub(crate) enum Feature {
     Groups,
     /// Consumers begin each read in a fetch session.
     FetchSessions,
-    /// A topic is deleted and created again, repeatedly.
+    /// A topic is deleted, created again and undeleted, under clients that keep running.
     TopicDeletion,
     /// Segments of a few batches.
     TinySegments,

@@ -11,7 +11,7 @@ use kafka_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
 use kafka_protocol::protocol::StrBytes;
 
 use super::{GROUP, Member, SESSION_MS, group};
-use crate::client::requests::{self, text};
+use crate::client::requests::text;
 use crate::wire::Wire;
 
 const JOIN_EPOCH: i32 = 0;
@@ -62,7 +62,7 @@ impl Member {
             self.report(wire, life, std::mem::take(&mut is_full)).await?;
             let gained = Vec::from_iter(life.assigned.iter().copied().filter(|it| !life.owned.contains_key(it)));
             if !gained.is_empty() {
-                life.owned.extend(requests::committed(wire, GROUP, self.client.topic.mix.name, &gained).await?);
+                life.owned.extend(self.client.committed(wire, GROUP, &gained).await?);
             }
             if !life.owned.is_empty() {
                 self.advance(wire, life).await?;

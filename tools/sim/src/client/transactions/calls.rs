@@ -126,7 +126,7 @@ impl Calls {
             0 => Some(it.topics.first()?.partitions.first()?.error_code),
             code => Some(code),
         };
-        let topics = self.link.ask(Peer::GroupCoordinator, request, 7, code_of).await?.topics;
+        let topics = client.while_listed(self.link.ask(Peer::GroupCoordinator, request, 7, code_of)).await?.topics;
         let found = topics.into_iter().flat_map(|topic| topic.partitions).next().context("no partition")?;
         let (offset, metadata) = (found.committed_offset, found.metadata.unwrap_or_default());
         client.status.note(client.topic.ledger.borrow_mut().on_group_offset(&client.topic, offset, &metadata));
