@@ -9,7 +9,8 @@
 //! forgotten after a long idle time. Kafka accepts this since 2.5 (KIP-360), and no longer returns
 //! `UNKNOWN_PRODUCER_ID`.
 //! *Why* the table refuses a sequence number only if it has proof: librdkafka ends a producer that gets this error. A
-//! replica that has copied a compacted or trimmed log has not seen every batch (`Known::gaps_end`, `inherit`).
+//! replica that has copied a compacted or trimmed log has not seen every batch (`Known::gaps_end`, `inherit`), and
+//! one that forgets a producer may meet it again amid its retries (`Producer::is_partial`).
 
 mod budget;
 mod clock;
@@ -58,6 +59,9 @@ impl Batch {
 #[derive(Clone, Debug)]
 struct Producer {
     epoch: i16,
+    /// The table has missed or forgotten batches that may still be in flight, and those that it has may be retries. So
+    /// it cannot tell which sequence number comes next, until it has seen more batches than can be in flight.
+    is_partial: bool,
     coordinator_epoch: i32,
     transactional: Option<Box<Transactional>>,
     /// Those of this epoch, oldest first. Many producers write a single batch, which is stored inline. Only a
@@ -73,6 +77,7 @@ impl Producer {
     fn new(epoch: i16) -> Producer {
         Producer {
             epoch,
+            is_partial: false,
             coordinator_epoch: NO_COORDINATOR_EPOCH,
             transactional: None,
             batches: SmallVec::new(),
@@ -84,7 +89,7 @@ impl Producer {
     /// Sequence numbers begin anew with each epoch.
     fn begin_epoch(&mut self, epoch: i16) {
         if self.epoch != epoch {
-            (self.epoch, self.batches) = (epoch, SmallVec::new());
+            (self.epoch, self.batches, self.is_partial) = (epoch, SmallVec::new(), false);
         }
     }
 
@@ -94,7 +99,9 @@ impl Producer {
             // The leader had forgotten the producer, and has stored a retry again. The next retries are new to it too.
             if self.batches.last().is_some_and(|last| sequence_distance(last.base_sequence, header.base_sequence) < 0) {
                 self.batches.clear();
+                self.is_partial = true;
             }
+            self.is_partial |= self.batches.is_empty() && header.base_sequence != 0;
             self.push(Batch {
                 base_sequence: header.base_sequence,
                 last_offset: header.last_offset(),
@@ -115,7 +122,10 @@ impl Producer {
 
     fn push(&mut self, batch: Batch) {
         match self.batches.len() {
-            BATCHES_REMEMBERED => drop(self.batches.remove(0)),
+            BATCHES_REMEMBERED => {
+                self.batches.remove(0);
+                self.is_partial = false;
+            }
             1 => self.batches.reserve_exact(BATCHES_REMEMBERED - 1),
             _ => {}
         }
@@ -148,6 +158,8 @@ struct Known {
     /// The end of the last offsets whose batches were removed before the table saw them. Compaction keeps the last
     /// batches only of the producers that its own replica remembers.
     gaps_end: i64,
+    /// The highest id that was evicted since the log was opened.
+    evicted_id_max: Option<i64>,
 }
 
 impl Known {
@@ -163,7 +175,8 @@ impl Known {
     /// Notes that a producer writes. Returns it, and the memory that it took before.
     fn touch(&mut self, id: i64, epoch: i16, order: u64) -> (&mut Producer, usize) {
         let before = self.producers.get(&id).map_or(0, Producer::bytes);
-        let producer = self.producers.entry(id).or_insert_with(|| Producer::new(epoch));
+        let new = || Producer { is_partial: Some(id) <= self.evicted_id_max, ..Producer::new(epoch) };
+        let producer = self.producers.entry(id).or_insert_with(new);
         (producer.last_written_ms, producer.last_written_order) = (self.clock.now_ms(), order);
         (producer, before)
     }
@@ -253,6 +266,9 @@ pub enum ProducerVerdict {
 pub enum SequenceError {
     #[error("producer {producer_id:?} sent sequence {found}, {expected} comes next")]
     OutOfOrderSequence { producer_id: ProducerId, found: i32, expected: i32 },
+    /// The batch may be a retry that the table cannot recognise, and a transaction must not hold a record twice.
+    #[error("producer {producer_id:?} sent a sequence that cannot be checked within its open transaction")]
+    Uncertain { producer_id: ProducerId },
     /// A newer epoch of this producer has written already.
     #[error("producer {producer_id:?} has epoch {found}, epoch {current} has written already")]
     InvalidProducerEpoch { producer_id: ProducerId, found: i16, current: i16 },
@@ -333,9 +349,13 @@ impl ProducerTable {
             return Err(SequenceError::InTransaction { producer_id });
         }
         if has_sequence && found != expected {
+            if known.is_partial && known.open_since().is_some() {
+                return Err(SequenceError::Uncertain { producer_id });
+            }
             let has_only_markers = batch.producer_epoch == known.epoch && known.batches.is_empty();
             let unseen_max = table.gaps_end - known.seen_end();
-            if has_only_markers || (1..=unseen_max).contains(&sequence_distance(expected, found).into()) {
+            let may_follow_unseen = (1..=unseen_max).contains(&sequence_distance(expected, found).into());
+            if known.is_partial || has_only_markers || may_follow_unseen {
                 return Ok(ProducerVerdict::First);
             }
             return Err(SequenceError::OutOfOrderSequence { producer_id, found, expected });

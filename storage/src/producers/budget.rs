@@ -129,7 +129,9 @@ impl Budget {
         }
         idle.select_nth_unstable(count - 1);
         for (_, table, id) in &idle[..count] {
-            let freed = tables[*table].borrow_mut().forget([*id]);
+            let mut known = tables[*table].borrow_mut();
+            known.evicted_id_max = known.evicted_id_max.max(Some(*id));
+            let freed = known.forget([*id]);
             self.bytes.set(self.bytes.get() - freed);
         }
         count as u64

@@ -30,7 +30,8 @@ impl ProducerTable {
         }
         let mut passed = Known::default();
         for (id, producer) in chosen.into_iter().take(PRODUCERS_MAX) {
-            let mut producer = Producer { batches: producer.batches.clone(), ..Producer::new(producer.epoch) };
+            let (batches, is_partial) = (producer.batches.clone(), producer.is_partial);
+            let mut producer = Producer { batches, is_partial, ..Producer::new(producer.epoch) };
             producer.truncate_to(log.end);
             passed.producers.insert(*id, producer);
         }
@@ -51,9 +52,11 @@ impl ProducerTable {
             ours => ours.is_none_or(|ours| extent(ours) < extent(theirs)),
         });
         let has_news = !producers.is_empty();
-        for (id, Producer { epoch, batches, .. }) in producers {
+        for (id, Producer { epoch, batches, is_partial, .. }) in producers {
             self.write(id, epoch, |known| {
-                known.producers.entry(id).and_modify(|ours| (ours.epoch, ours.batches) = (epoch, batches));
+                if let Some(ours) = known.producers.get_mut(&id) {
+                    (ours.epoch, ours.batches, ours.is_partial) = (epoch, batches, is_partial);
+                }
                 known.gaps_end = known.gaps_end.max(gaps_end.min(end_offset));
             });
         }

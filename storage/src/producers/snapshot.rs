@@ -16,7 +16,9 @@
 //!
 //! If a producer may have batches that the table has not seen, one more entry says up to which offset: it has the
 //! highest id, an epoch that no client can have, and one batch that ends there. *Why* not a field: earlier releases
-//! must read the file. They take the entry for an idle producer.
+//! must read the file. They take the entry for an idle producer. For the same reason, a partial producer
+//! (`Producer::is_partial`) without a marker has the coordinator epoch -2 instead of -1. One with a marker counts as
+//! partial if its batches are few and begin in mid-sequence. A truncation may leave any other producer in that state.
 //!
 //! All big-endian. The first part is Kafka's own format; Kafka's tools read it and skip the rest. *Why* a second part:
 //! Kafka's format has one batch for each producer, but we promise to recognise the last five after a restart, too.
@@ -27,7 +29,7 @@
 
 use super::budget;
 use super::clock::Clock;
-use super::transactions::{Ended, Transactional, Transactions};
+use super::transactions::{Ended, NO_COORDINATOR_EPOCH, Transactional, Transactions};
 use super::{BATCHES_REMEMBERED, Batch, Known, Producer, ProducerTable, sequence_after};
 
 /// Version of Kafka's part.
@@ -41,6 +43,7 @@ const PREFIX_BYTES: usize = 6;
 const PRODUCER_BYTES_MIN: usize = 55;
 const GAPS_ID: i64 = i64::MAX;
 const GAPS_EPOCH: i16 = i16::MIN;
+const PARTIAL_COORDINATOR_EPOCH: i32 = -2;
 const NO_OFFSET: i64 = -1;
 /// Last sequence, last offset and offset delta of a producer without a batch.
 const NO_BATCH: [u8; 16] = [255, 255, 255, 255, 255, 255, 255, 255, 255, 255, 255, 255, 0, 0, 0, 0];
@@ -144,7 +147,11 @@ impl Known {
                 Some(newest) => put_batch(&mut out, newest),
                 None => out.extend(NO_BATCH.into_iter().chain(producer.state(*id).last_timestamp_ms.to_be_bytes())),
             }
-            out.extend(producer.coordinator_epoch.to_be_bytes());
+            let coordinator_epoch = match producer.coordinator_epoch {
+                NO_COORDINATOR_EPOCH if producer.is_partial => PARTIAL_COORDINATOR_EPOCH,
+                epoch => epoch,
+            };
+            out.extend(coordinator_epoch.to_be_bytes());
             out.extend(producer.open_since().unwrap_or(NO_OFFSET).to_be_bytes());
         }
         out.push(if self.transactions.is_some() { OURS_WITH_TRANSACTIONS } else { OURS_VERSION });
@@ -267,6 +274,15 @@ fn with_batches(
         producer.push(reader.batch()?);
     }
     newest.into_iter().for_each(|batch| producer.push(batch));
+    producer.is_partial = match producer.coordinator_epoch {
+        PARTIAL_COORDINATOR_EPOCH => true,
+        NO_COORDINATOR_EPOCH => false,
+        _ => {
+            producer.batches.len() < BATCHES_REMEMBERED
+                && producer.batches.first().is_some_and(|it| it.base_sequence != 0)
+        }
+    };
+    producer.coordinator_epoch = producer.coordinator_epoch.max(NO_COORDINATOR_EPOCH);
     let rises = producer.batches.is_sorted_by(|a, b| a.last_offset < b.last_offset);
     if rises { Ok(producer) } else { Err(SnapshotError::Content) }
 }

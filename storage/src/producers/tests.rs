@@ -116,6 +116,48 @@ fn an_unknown_producer_may_begin_anywhere() {
     assert_eq!(table.check(&of(-1, -1, -1, 1, 0)), Ok(ProducerVerdict::NotIdempotent));
 }
 
+fn restarted(table: &ProducerTable) -> ProducerTable {
+    ProducerTable::from_bytes(&table.to_bytes()).unwrap()
+}
+
+#[test]
+fn a_producer_that_was_met_in_mid_sequence_is_refused_only_after_six_batches() {
+    let mut table = table(&[]);
+    for sequence in 10..15 {
+        table.advance(&batch(0, sequence, 1, sequence.into()), 0);
+        table = restarted(&table);
+        assert_eq!([9, 20].map(|it| table.check(&batch(0, it, 1, 0))), [Ok(ProducerVerdict::First); 2]);
+        assert_eq!(table.states()[0].coordinator_epoch, -1);
+    }
+    table.advance(&batch(0, 15, 1, 15), 0);
+    assert!(table.truncate_to(13));
+    assert_eq!([9, 20].map(|it| expected_of(restarted(&table).check(&batch(0, it, 1, 0)))), [Some(13); 2]);
+}
+
+/// Batch 1 was acknowledged, but batch 0 was not.
+#[test]
+fn an_evicted_producer_goes_on_after_the_retry_of_an_older_batch() {
+    let (_budget, mut tables) = tables(1, 10 * Producer::new(0).bytes());
+    let mut log = vec![batch(0, 0, 1, 0), batch(0, 1, 1, 1)];
+    log.extend((10..30).map(|id| of(id, 0, 0, 1, id)).chain([batch(0, 0, 1, 30)]));
+    log.iter().for_each(|batch| tables[0].advance(batch, 0));
+    for replica in [&tables[0], &table(&log)] {
+        assert_eq!(replica.check(&batch(0, 2, 1, 0)), Ok(ProducerVerdict::First));
+    }
+}
+
+/// After the abort, franz-go keeps its epoch and uses the refused sequence number again.
+#[test]
+fn a_retry_that_cannot_be_recognised_costs_only_its_transaction() {
+    let (mut table, retry) = (table(&[]), in_transaction(batch(0, 8, 1, 0)));
+    end(&mut table, 0, 0);
+    table.advance(&in_transaction(batch(0, 9, 1, 1)), 0);
+    let mut table = restarted(&table);
+    assert_eq!(table.check(&retry), Err(SequenceError::Uncertain { producer_id: ProducerId(7) }));
+    end(&mut table, 0, 2);
+    assert_eq!(table.check(&retry), Ok(ProducerVerdict::First));
+}
+
 #[test]
 fn a_marker_alone_says_nothing_about_the_sequence() {
     let mut table = table(&[]);
@@ -183,7 +225,8 @@ fn a_newer_epoch_begins_at_zero_and_fences_the_older() {
 
 #[test]
 fn sequences_wrap_to_zero() {
-    let table = table(&[batch(0, i32::MAX - 3, 2, 0), batch(0, i32::MAX - 1, 3, 2)]);
+    let mut table = table(&[7, 6, 5, 4].map(|back| batch(0, i32::MAX - back, 1, 0)));
+    [batch(0, i32::MAX - 3, 2, 0), batch(0, i32::MAX - 1, 3, 2)].iter().for_each(|batch| table.advance(batch, 0));
     assert_eq!(table.check(&batch(0, 1, 1, 0)), Ok(ProducerVerdict::Append));
     assert_eq!(expected_of(table.check(&batch(0, 0, 1, 0))), Some(1));
     assert!(matches!(
@@ -357,6 +400,7 @@ fn a_truncation_removes_later_batches_or_reports_that_a_rebuild_is_needed() {
 #[test]
 fn the_snapshot_has_these_bytes() {
     let table = table(&[of(2, 1, 0, 1, 4), of(2, 1, 1, 3, 5), of(1, 0, 9, 1, 8)]);
+    table.known.borrow_mut().producers.values_mut().for_each(|producer| producer.is_partial = false);
     let hex: String = table.to_bytes().iter().map(|byte| format!("{byte:02x}")).collect();
     let kafkas = concat!(
         "00010462887600000002",

@@ -1,8 +1,13 @@
 //! Tests of idempotent producers whose batches are in flight while their partition gets a new leader.
 
-use kafka_protocol::ResponseError::{NotLeaderOrFollower, OutOfOrderSequenceNumber};
+use kafka_protocol::ResponseError::{NotLeaderOrFollower, OutOfOrderSequenceNumber, TransactionAbortable};
+use kafka_protocol::messages::{FindCoordinatorRequest, InitProducerIdRequest};
+use model::ProducerId;
+use model::transaction::Producer;
+use records::batch::{BatchBuilder, NewRecord};
 
-use crate::script::Cluster;
+use crate::client::requests::{self, text};
+use crate::script::{ALL, Cluster, TOPIC};
 use crate::world::{Crash, SECOND};
 
 const KNOWN: i64 = 1;
@@ -59,4 +64,51 @@ fn a_new_replica_recognises_the_retries_of_batches_that_were_deleted_before_it_b
     cluster.until("it leads again", |it| it.produce_in_sequence(3, KNOWN, 2).is_ok());
     assert_eq!(send(&mut cluster, 3), answers);
     assert_eq!(cluster.produce_in_sequence(3, KNOWN, 3), Ok(3));
+}
+
+#[test]
+fn a_producer_goes_on_although_a_new_replica_has_lost_what_it_has_inherited() {
+    let mut cluster = Cluster::ready(1, &[1, 1, 1]);
+    cluster.create_topic(1, &[1], &[]);
+    assert_eq!([0, 1, 2].map(|nth| cluster.produce_in_sequence(1, KNOWN, nth)), [Ok(0), Ok(1), Ok(2)]);
+    assert_eq!(cluster.delete_records(1, 0, 2), Ok(2));
+    cluster.move_to(2);
+    cluster.until("no other replica is left", |it| it.isr(0) == [2]);
+    cluster.crash(2, Crash::Kill);
+    let files = cluster.disk(2).durable_files_trimmed("/data".as_ref()).into_keys();
+    for snapshot in files.filter(|path| path.extension().is_some_and(|it| it == "snapshot")) {
+        cluster.disk(2).set_file_bytes(&snapshot, b"damaged");
+    }
+    cluster.start(2);
+    cluster.until("it leads again", |it| it.produce_in_sequence(2, KNOWN, 2).is_ok());
+    assert_eq!([0, 1, 2, 3].map(|nth| cluster.produce_in_sequence(2, KNOWN, nth)), [Ok(3), Ok(4), Ok(5), Ok(6)]);
+}
+
+#[test]
+fn a_transaction_can_be_aborted_if_a_new_replica_has_no_memory_for_its_deleted_batches() {
+    const ID: &str = "id";
+    // The retry of a deleted batch in version 1, and the batch after the deleted ones in version 2.
+    for (version, deleted_end, sequence) in [(11, 1, 0), (12, 2, 2)] {
+        let mut cluster = Cluster::ready_with(1, &[1, 1, 1], |broker| broker.producer_bytes_max = Some(0));
+        cluster.create_topic(1, &[1], &[]);
+        let mut producer = Producer { id: ProducerId(-1), epoch: -1 };
+        cluster.until("the producer has an id", |it| {
+            let found = it.ask(1, FindCoordinatorRequest::default().with_key_type(1).with_key(text(ID)), 3);
+            let request = InitProducerIdRequest::default().with_transactional_id(Some(text(ID).into()));
+            let answer = it.ask(found.node_id.0.max(1), request.with_transaction_timeout_ms(60_000), 4);
+            producer = Producer { id: ProducerId(answer.producer_id.0), epoch: answer.producer_epoch };
+            answer.error_code == 0
+        });
+        let send = |cluster: &mut Cluster, broker, sequence, version| {
+            let batch = BatchBuilder::new(-1).in_transaction(producer).producer(producer.id, producer.epoch, sequence);
+            let request = requests::produce(TOPIC, 0, batch.with(NewRecord::value(b"record")).build(), ALL);
+            let answer = cluster.ask(broker, request.with_transactional_id(Some(text(ID).into())), version);
+            answer.responses[0].partition_responses[0].error_code
+        };
+        assert_eq!([0, 1].map(|nth| send(&mut cluster, 1, nth, 12)), [0, 0]);
+        assert_eq!(cluster.delete_records(1, 0, deleted_end), Ok(deleted_end));
+        cluster.move_to(2);
+        cluster.until("it stops asking for retries", |it| send(it, 2, sequence, version) != NotLeaderOrFollower.code());
+        assert_eq!(send(&mut cluster, 2, sequence, version), TransactionAbortable.code());
+    }
 }

@@ -12,6 +12,7 @@
 //! | 2 CORRUPT_MESSAGE, 7 REQUEST_TIMED_OUT, 19 NOT_ENOUGH_REPLICAS, 20 (the same, after the append) | retry | retry | refresh |
 //! | 10 MESSAGE_TOO_LARGE | split the batch | fail | fail |
 //! | 45 OUT_OF_ORDER_SEQUENCE_NUMBER | retry | retry; fatal for the oldest batch in flight | fail |
+//! | 59 UNKNOWN_PRODUCER_ID | retry | retry; fatal for a batch that was retried before | fail |
 //! | any other | fail | fail | fail |
 //! | **Fetch**: 3, 6, 74 FENCED_LEADER_EPOCH | refresh | refresh | refresh |
 //! | 56, 100 UNKNOWN_TOPIC_ID | refresh | refresh | fail and refresh |
@@ -130,6 +131,7 @@ impl KafkaCode for ProduceError {
             ProduceError::NotEnlisted(EnlistError::Fenced) => ResponseError::InvalidProducerEpoch,
             ProduceError::NotEnlisted(EnlistError::WrongProducer) => ResponseError::InvalidProducerIdMapping,
             ProduceError::NotEnlisted(EnlistError::NotAdded | EnlistError::OverLimit)
+            | ProduceError::UncertainSequence
             | ProduceError::TooManyTransactions => ResponseError::TransactionAbortable,
             ProduceError::CoordinatorFenced => ResponseError::TransactionCoordinatorFenced,
         };

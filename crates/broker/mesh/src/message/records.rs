@@ -55,6 +55,8 @@ pub enum ProduceError {
     TimedOut,
     #[error("out of order sequence number")]
     OutOfOrderSequence,
+    #[error("the leader lacks the earlier batches of this producer: abort the transaction, and repeat it")]
+    UncertainSequence,
     /// A producer with the same id and a newer producer epoch has already written to the partition.
     #[error("fenced by a newer producer epoch")]
     InvalidProducerEpoch,
@@ -338,6 +340,7 @@ impl From<SequenceError> for ProduceError {
     fn from(error: SequenceError) -> ProduceError {
         match error {
             SequenceError::OutOfOrderSequence { .. } => ProduceError::OutOfOrderSequence,
+            SequenceError::Uncertain { .. } => ProduceError::UncertainSequence,
             SequenceError::InvalidProducerEpoch { .. } => ProduceError::InvalidProducerEpoch,
             SequenceError::InTransaction { .. } => ProduceError::InvalidTransactionState,
         }

@@ -204,21 +204,23 @@ impl Replicas {
         let (AppendOptions { now, now_ms, .. }, skipped) = (options, &mut self.produces.borrow_mut().skipped);
         let of_append = |time_ms: i64| part.header.is_log_append_time().then_some(time_ms);
         let verdict = replica.log.producers().check(&part.header);
-        if let Ok(ProducerVerdict::First) | Err(SequenceError::OutOfOrderSequence { .. }) = verdict
+        let is_uncertain = matches!(verdict, Ok(ProducerVerdict::First) | Err(SequenceError::Uncertain { .. }));
+        if (is_uncertain || matches!(verdict, Err(SequenceError::OutOfOrderSequence { .. })))
             && !self.cx.config.injected.append_overtaking_batches
         {
             let is_new = matches!(&replica.role, Role::Leader(it) if it.has_taken_over_within(FORMER_LEADER_WAIT, now));
-            let may_overtake = is_new || (options.follows_refusal && verdict.is_ok());
+            let may_overtake = is_new || (options.follows_refusal && is_uncertain);
             let refusal = match skipped.error_of_skipped(part.partition, &part.header, now) {
                 None if may_overtake => skipped.ask_for_retry(part.partition, &part.header, now),
                 refusal => refusal,
             };
             refusal.map_or(Ok(()), Err)?;
         }
-        // Each transaction of version 2 begins at 0, so an earlier batch is still on its way.
+        // Each transaction of version 2 begins at 0, so an earlier batch is still on its way, or has been deleted.
         let is_v2 = part.transaction.as_ref().is_some_and(|transaction| transaction.is_v2);
         if is_v2 && verdict == Ok(ProducerVerdict::First) && part.header.base_sequence != 0 {
-            return Err(ProduceError::OutOfOrderSequence);
+            let is_whole = replica.log.offsets().log_start_offset == 0;
+            return Err(if is_whole { ProduceError::OutOfOrderSequence } else { ProduceError::UncertainSequence });
         }
         if let ProducerVerdict::Duplicate { base_offset, last_offset, timestamp } = verdict? {
             let end_offset =

@@ -118,15 +118,8 @@ impl Link {
     }
 
     fn check_error(&self, peer: Peer, error: ResponseError) {
-        // A new replica without memory for producers cannot keep what it inherits about deleted batches.
-        let has_deleted = |partition| self.client.topic.history(partition).borrow().deleted.possible_end() > 0;
-        let is_excused = error == ResponseError::OutOfOrderSequenceNumber
-            && self.client.mix.producer_bytes_max.is_some()
-            && matches!(peer, Peer::Leader(partition) if has_deleted(partition));
-        if !is_excused {
-            let subject = format!("{} at {peer:?}", self.transactional_id);
-            self.client.status.note(Checker::NoFatalError.of(&subject, no_fatal_error::check(error.code(), true)));
-        }
+        let subject = format!("{} at {peer:?}", self.transactional_id);
+        self.client.status.note(Checker::NoFatalError.of(&subject, no_fatal_error::check(error.code(), true)));
     }
 
     /// Sends a request a little later, on a connection of its own, and ignores the answer.

@@ -61,7 +61,7 @@ impl Skipped {
             ProduceError::NotLeader
             | ProduceError::UnknownPartition
             | ProduceError::NotEnoughReplicas
-            | ProduceError::NotEnlisted(EnlistError::Unavailable)
+            | ProduceError::NotEnlisted(EnlistError::Unavailable | EnlistError::Ending)
             | ProduceError::Importing
             | ProduceError::Storage => true,
             ProduceError::NotEnoughReplicasAfterAppend
@@ -70,6 +70,7 @@ impl Skipped {
             | ProduceError::TooManyTransactions
             | ProduceError::CoordinatorFenced
             | ProduceError::OutOfOrderSequence
+            | ProduceError::UncertainSequence
             | ProduceError::InvalidProducerEpoch
             | ProduceError::InvalidTransactionState => false,
         };
