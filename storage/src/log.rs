@@ -150,6 +150,7 @@ pub struct Log {
     producers: ProducerTable,
     aborts: AbortIndex,
     abort_charge: Charge,
+    spanning_abort_charge: Charge,
     index_charge: Charge,
     /// A repair has changed abort entries below this offset, and their files are not written yet.
     stale_aborts_end: i64,

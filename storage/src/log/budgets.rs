@@ -2,7 +2,7 @@
 //!
 //! *Which core*: a shard's.
 //! *Invariants*: nothing is refused here. Indexes are thinned (`sparse`), and abort entries are left to their files
-//! (`aborts::paging`).
+//! (`aborts::paging`). Leaders limit the entries that cannot leave: see [`Log::is_full_of_spanning_aborts`].
 //! *Why* no fixed part for each log: a few busy logs may take all that the others leave. From three quarters of a budget
 //! on, a log that grows falls back to an equal share of half the budget. Only beyond the whole budget must the shard
 //! visit all logs, which is therefore rare.
@@ -21,13 +21,20 @@ pub struct LogBudgets {
     /// For the indexes of segments that are not sealed. The read cache pays for the others.
     pub indexes: Rc<Tally>,
     pub aborts: Rc<Tally>,
+    /// The part of `aborts` that the transactions which span segments may take.
+    pub(super) spanning_aborts: Rc<Tally>,
 }
 
 impl LogBudgets {
     pub fn new(limits: LogLimits) -> LogBudgets {
         let tally = |bytes_max| Rc::new(Tally { bytes_max, ..Tally::default() });
         let files = OpenFiles::new(limits.open_files);
-        LogBudgets { files, indexes: tally(limits.index_bytes), aborts: tally(limits.abort_bytes) }
+        LogBudgets {
+            files,
+            indexes: tally(limits.index_bytes),
+            aborts: tally(limits.abort_bytes),
+            spanning_aborts: tally(limits.abort_bytes / 2),
+        }
     }
 }
 

@@ -250,6 +250,7 @@ impl Log {
             producers,
             aborts: if config.injected.lose_abort_entries { AbortIndex::default() } else { aborts },
             abort_charge: Charge::new(&budgets.aborts),
+            spanning_abort_charge: Charge::new(&budgets.spanning_aborts),
             index_charge: Charge::new(&budgets.indexes),
             stale_aborts_end: 0,
             epochs,

@@ -354,3 +354,5 @@ pub const ENLISTING_MAX: Duration = Duration::from_secs(30);
 pub const ABORTS_PER_READ: usize = 1_024;
 /// The maximum number of open transactions in one partition. Their producers cannot be forgotten.
 pub const OPEN_TRANSACTIONS_MAX: usize = 20_000;
+/// The same while its aborted transactions that span segments exceed their budget. A segment then adds at most 2 KiB.
+pub const OPEN_TRANSACTIONS_CROWDED_MAX: usize = 64;

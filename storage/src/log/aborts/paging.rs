@@ -4,7 +4,7 @@
 //! segment needs only that segment's file, and the segment alone can rebuild what a damaged file had. A segment's entries
 //! are in memory whenever it is read for `read_committed`, compacted, repaired or truncated, or its file is written.
 //! Only a repair goes on without entries that are lost.
-//! *Why* not refuse transactions: one application could stop all others until retention has removed its markers.
+//! *Why* not refuse all transactions: one application could stop all others until retention has removed its markers.
 
 use std::ops::Range;
 use std::rc::Rc;
@@ -151,6 +151,7 @@ impl Log {
     /// Leaves entries to their files if they take more than the log's share of a budget that is nearly used up.
     pub fn fit_aborts(&mut self) {
         self.abort_charge.set(self.aborts.memory_bytes());
+        self.charge_spanning_aborts();
         // During a compaction or a truncation, and after a repair, the files differ from the memory.
         if self.abort_charge.exceeded_share().is_none() || self.segments.is_changing() || self.stale_aborts_end > 0 {
             return;
@@ -163,6 +164,25 @@ impl Log {
             }
         }
         self.abort_charge.set(self.aborts.memory_bytes());
+    }
+
+    /// Whether the entries that cannot leave the memory exceed this log's share of their budget. Each roll may add one
+    /// for every open transaction, so a leader must then keep those few.
+    pub fn is_full_of_spanning_aborts(&self) -> bool {
+        self.spanning_abort_charge.exceeded_share().is_some()
+    }
+
+    /// Counting visits every segment, so a log within its share of all entries is charged nothing.
+    fn charge_spanning_aborts(&mut self) {
+        let spanning_into = |index: usize| {
+            let (start, end) = (self.segments[index].base_offset, self.segment_end_offset(index));
+            match self.segments[index].aborts.is_loaded() {
+                true => self.aborts.marked_in(start..end).filter(|entry| entry.first_offset < start).count(),
+                false => self.aborts.count_from(start) - self.aborts.count_from(end),
+            }
+        };
+        let count = self.abort_charge.exceeded_share().map_or(0, |_| (0..self.segments.len()).map(spanning_into).sum());
+        self.spanning_abort_charge.set(count * size_of::<AbortEntry>());
     }
 
     /// Should the active segment be rolled, so that its entries can leave the memory?

@@ -102,8 +102,31 @@ fn with_aborts_beyond_their_budget() -> Rig {
         rig.flush_all();
         rig.maintain();
         assert!(!rig.budgets.aborts.is_exceeded(), "after {number} transactions");
+        assert!(!rig.log().is_full_of_spanning_aborts());
     }
     rig
+}
+
+#[test]
+fn a_log_is_full_of_aborts_that_span_segments_before_they_exceed_the_budget_and_until_they_go() {
+    let [mut rig, mut other] = rigs(LogLimits { abort_bytes: 4 << 10, ..ROOMY }, 1_000);
+    let abort_across_segments = |rig: &mut Rig| {
+        (1..=4).for_each(|id| rig.append_record(id, 0, 1));
+        rig.append_record(0, 0, 1_000);
+        (1..=4).for_each(|id| rig.append_marker(id, false, false));
+        rig.flush_all();
+        rig.maintain();
+    };
+    while !rig.log().is_full_of_spanning_aborts() {
+        assert!(!rig.budgets.aborts.is_exceeded());
+        abort_across_segments(&mut rig);
+    }
+    abort_across_segments(&mut other);
+    assert!(!other.log().is_full_of_spanning_aborts());
+    let mut plan = rig.log().truncate_plan(9, CutTail::Uncommitted, 0).unwrap().unwrap();
+    let done = sim_block_on(&rig.sim, plan.execute()).unwrap();
+    rig.log().apply_truncate(done).unwrap();
+    assert!(!rig.log().is_full_of_spanning_aborts());
 }
 
 #[test]

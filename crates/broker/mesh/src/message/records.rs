@@ -69,7 +69,7 @@ pub enum ProduceError {
     /// The coordinator has not confirmed that the partition belongs to the batch's transaction; nothing was written.
     #[error(transparent)]
     NotEnlisted(#[from] EnlistError),
-    #[error("the partition has too many open transactions")]
+    #[error("the partition has too many open transactions; it allows few while the memory budget \"aborts\" is full")]
     TooManyTransactions,
     /// A marker comes from an earlier coordinator than the producer's last one.
     #[error("fenced by a newer coordinator")]

@@ -42,11 +42,15 @@ impl LocalReplica {
     /// `None` if the producer's transaction is open here. Otherwise the coordinator must be asked.
     pub(super) fn guard(&self, producer: Producer) -> Result<Option<Guard>, ProduceError> {
         let Role::Leader(leading) = &self.role else { return Err(ProduceError::NotLeader) };
+        let open_max = match self.log.is_full_of_spanning_aborts() {
+            true => limits::OPEN_TRANSACTIONS_CROWDED_MAX,
+            false => limits::OPEN_TRANSACTIONS_MAX,
+        };
         let state = self.log.producers().state(producer.id);
         match &state {
             Some(state) if state.epoch > producer.epoch => return Err(ProduceError::InvalidProducerEpoch),
             Some(state) if state.epoch == producer.epoch && state.open_since.is_some() => return Ok(None),
-            _ if self.log.producers().open_transactions() >= limits::OPEN_TRANSACTIONS_MAX => {
+            _ if self.log.producers().open_transactions() >= open_max => {
                 return Err(ProduceError::TooManyTransactions);
             }
             _ => {}
