@@ -225,19 +225,28 @@ pub(crate) async fn dispatch(broker: &Rc<Broker>, session: &Rc<Session>, frame: 
 /// at a time, as in Kafka.
 fn in_turn<R: Authorize<Answer: Response> + 'static>(
     context: RequestContext,
-    body: Bytes,
+    mut body: Bytes,
     decoded_bytes: usize,
-    handler: impl AsyncFnOnce(&RequestContext, R) -> R::Answer + 'static,
+    handler: impl AsyncFnOnce(&RequestContext, R) -> R::Answer + Copy + 'static,
 ) -> Pending {
     Pending::InTurn(Box::pin(async move {
         let (broker, header) = (&context.broker, context.header);
         let begun = broker.rt.now();
         context.session.login.still_admits(begun)?;
         context.reserve_request(decoded_bytes).await;
-        let mut answer = authorize::serve(&context, body, handler).await?;
-        if let Some(bytes) = answer.bytes_to_encode(header) {
-            context.settle_response(bytes).await;
-        }
+        let mut answer = loop {
+            let kept = memory::is_repeatable(header.key).then(|| body.clone());
+            let answer = authorize::serve(&context, body, handler).await?;
+            let Some(bytes) = answer.bytes_to_encode(header) else { break answer };
+            let Some(kept) = kept.filter(|_| !context.try_cover_response(bytes)) else {
+                context.settle_response(bytes).await;
+                break answer;
+            };
+            // No budget would pay for the answer during the wait.
+            drop(answer);
+            context.reserve_again(bytes).await;
+            body = kept;
+        };
         answer.name_pause(&context);
         let response = answer.into_encoded(broker, header);
         broker.metrics.request_time.observe(header.key as i16, broker.rt.now().since(begun));

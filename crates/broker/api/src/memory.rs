@@ -77,6 +77,11 @@ fn is_listing(api: ApiKey) -> bool {
     )
 }
 
+/// Whether the API's response may be far larger than its request, and can be built twice without any effect.
+pub(super) fn is_repeatable(api: ApiKey) -> bool {
+    is_listing(api) || api == ApiKey::OffsetFetch
+}
+
 /// Awaits a call for each entry of a request, some at a time: a call takes more than its entry is charged. Other
 /// connections get their turns even if no call has to wait.
 pub(super) async fn join_bounded<F: Future>(
@@ -115,14 +120,34 @@ impl RequestContext {
         while bytes > limits::FREE_RESPONSE_BYTES && held.response.borrow().is_none() {
             let permit = self.broker.memory.responses.acquire(bytes).await;
             self.give_way(bytes).await;
-            // A listing that was granted at the same time may have taken far more than it had reserved.
+            // A response that was granted at the same time may have exceeded its estimate.
             let stands = bytes <= limits::SMALL_AMOUNT_BYTES_MAX || !self.broker.memory.responses.is_overdrawn();
             held.response.replace(stands.then_some(permit));
         }
     }
 
-    /// Waits until a response of `bytes` may be encoded, and gives back all other memory. A listing may be larger than
-    /// its reservation: later responses then wait until it is written.
+    /// Whether [`RequestContext::settle_response`] would neither wait nor overdraw the budget.
+    pub(super) fn try_cover_response(&self, bytes: usize) -> bool {
+        let (held, responses) = (&self.session.held, &self.broker.memory.responses);
+        let mut response = held.response.borrow_mut();
+        match &*response {
+            Some(permit) => responses.can_resize(permit, bytes),
+            None if bytes <= held.decoded.borrow().as_ref().map_or(limits::FREE_RESPONSE_BYTES, Permit::bytes) => true,
+            None => {
+                *response = responses.try_acquire(bytes);
+                response.is_some()
+            }
+        }
+    }
+
+    /// Waits until a response that had `bytes` may be built again. The reservation at least doubles, so a list that
+    /// keeps growing soon has the whole budget, which covers any size.
+    pub(super) async fn reserve_again(&self, bytes: usize) {
+        let before = self.session.held.response.take().map_or(0, |permit| permit.bytes());
+        self.reserve_response(bytes.max(2 * before)).await;
+    }
+
+    /// Waits until a response of `bytes` may be encoded, and gives back all other memory.
     pub(super) async fn settle_response(&self, bytes: usize) {
         let held = &self.session.held;
         if bytes > held.decoded.borrow().as_ref().map_or(0, Permit::bytes) {

@@ -1,5 +1,6 @@
 //! What clients are told when the controller is slow, changes or refuses.
 
+mod listings;
 mod page;
 mod rig;
 

@@ -17,12 +17,14 @@ pub(crate) struct HandlerMemory {
     pub(crate) responses: Lanes,
     /// Searches of the store for topics to restore, by their number.
     pub(crate) store_searches: Budget,
+    /// Long DescribeConfigs responses that are being built, by their number.
+    pub(crate) config_lists: Budget,
 }
 
 impl HandlerMemory {
     pub(crate) fn new(memory: &ShardMemory) -> HandlerMemory {
         let [decoded, records, responses] = [memory.decoded, memory.fetched, memory.responses].map(Lanes::new);
-        HandlerMemory { decoded, records, responses, store_searches: Budget::new(1) }
+        HandlerMemory { decoded, records, responses, store_searches: Budget::new(1), config_lists: Budget::new(1) }
     }
 
     pub(crate) fn show(&self, metrics: &ShardMetrics) {
@@ -59,6 +61,11 @@ impl Lanes {
 
     pub(crate) fn is_overdrawn(&self) -> bool {
         self.large.used() > self.large.total()
+    }
+
+    /// Whether a large amount can become `bytes` now. It may exceed the budget only while it is the only one.
+    pub(crate) fn can_resize(&self, permit: &Permit, bytes: usize) -> bool {
+        bytes.min(self.large.total()) <= permit.bytes() + self.large.left()
     }
 
     /// Takes `bytes` only if that leaves a third for other large amounts, or if there are none.

@@ -35,12 +35,21 @@ pub(crate) const BROKER_LOGGER: i8 = 8;
 /// Resource type of a group.
 pub(crate) const GROUP: i8 = 32;
 
+/// Other clients get a turn after this many resources.
+const RESOURCES_PER_TURN: usize = 8;
+
 const TOO_MANY: &str = "The memory budget \"decoded_requests\" is used up: describe fewer resources at a time.";
 
 pub(crate) async fn run(context: &RequestContext, request: DescribeConfigsRequest) -> DescribedConfigs {
     let (synonyms, documentation) = (request.include_synonyms, request.include_documentation);
     let (mut response, mut seen) = (DescribedConfigs::new(context.header.version), BTreeSet::new());
-    for resource in &request.resources {
+    // A response is charged only when it is finished, so several must not grow side by side.
+    let is_long = request.resources.len() > RESOURCES_PER_TURN;
+    let _only_one = if is_long { Some(context.broker.memory.config_lists.acquire(1).await) } else { None };
+    for (index, resource) in request.resources.iter().enumerate() {
+        if index > 0 && index.is_multiple_of(RESOURCES_PER_TURN) {
+            context.broker.rt.yield_if_needed().await;
+        }
         // Null and an empty list both mean all configs, as in Kafka.
         let keys = resource.configuration_keys.as_deref().unwrap_or_default();
         if !seen.insert((resource.resource_type, &resource.resource_name, keys)) {

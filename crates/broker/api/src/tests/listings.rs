@@ -1,0 +1,65 @@
+//! What long lists take of a shard's memory and time.
+
+use std::cell::Cell;
+use std::pin::pin;
+
+use bytes::BytesMut;
+use futures_util::future::{join_all, poll_fn};
+use kafka_protocol::messages::DescribeConfigsRequest;
+use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use kafka_protocol::protocol::Encodable;
+
+use super::*;
+use crate::configs::describe_configs;
+
+const VERSION: i16 = 4;
+
+/// The response repeats each name.
+fn describe(count: usize, name_bytes: usize) -> DescribeConfigsRequest {
+    let resource =
+        |number| DescribeConfigsResource::default().with_resource_name(format!("{number:name_bytes$}").into());
+    DescribeConfigsRequest::default().with_resources((0..count).map(resource).collect())
+}
+
+#[test]
+fn unread_lists_stay_within_their_budget_unless_one_is_alone() {
+    for (percent, held_max) in [(40, 2), (150, 1)] {
+        let (rig, mut body) = (Rig::new(), BytesMut::new());
+        let bytes = rig.broker.memory.responses.amount_max() * percent / 100;
+        describe(bytes / 30_000, 30_000).encode(&mut body, VERSION).expect("it is valid");
+        let (body, contexts) = (body.freeze(), [(); 8].map(|()| rig.context(ApiKey::DescribeConfigs, VERSION)));
+        let slow = async |context: &RequestContext, request| {
+            context.broker.rt.sleep(SHORT).await;
+            describe_configs::run(context, request).await
+        };
+        rig.run(async move {
+            let held = Cell::new(0);
+            let ask = async |context: RequestContext| {
+                let (rt, session) = (context.broker.rt.clone(), context.session.clone());
+                crate::in_turn(context, body.clone(), 0, slow).await.expect("it is answered");
+                held.update(|count| count + 1);
+                assert!(held.get() <= held_max, "lists of {percent} % of the budget");
+                rt.sleep(3 * SHORT).await;
+                held.update(|count| count - 1);
+                session.held.release();
+            };
+            join_all(contexts.map(&ask)).await;
+        });
+    }
+}
+
+#[test]
+fn other_clients_get_turns_while_many_configs_are_described() {
+    let rig = Rig::new();
+    let context = rig.context(ApiKey::DescribeConfigs, VERSION);
+    let turns = rig.run(async move {
+        let (mut work, mut turns) = (pin!(describe_configs::run(&context, describe(4_000, 4))), 0);
+        let counted = poll_fn(|task| {
+            turns += 1;
+            work.as_mut().poll(task)
+        });
+        counted.await;
+        turns
+    });
+    assert!(turns > 20, "{turns}");
+}
