@@ -55,6 +55,8 @@ pub enum ProduceError {
     TimedOut,
     #[error("out of order sequence number")]
     OutOfOrderSequence,
+    #[error("the leader lacks the earlier batches of this producer: abort the transaction, and repeat it")]
+    UncertainSequence,
     /// A producer with the same id and a newer producer epoch has already written to the partition.
     #[error("fenced by a newer producer epoch")]
     InvalidProducerEpoch,
@@ -67,7 +69,7 @@ pub enum ProduceError {
     /// The coordinator has not confirmed that the partition belongs to the batch's transaction; nothing was written.
     #[error(transparent)]
     NotEnlisted(#[from] EnlistError),
-    #[error("the partition has too many open transactions")]
+    #[error("the partition has too many open transactions; it allows few while the memory budget \"aborts\" is full")]
     TooManyTransactions,
     /// A marker comes from an earlier coordinator than the producer's last one.
     #[error("fenced by a newer coordinator")]
@@ -338,6 +340,7 @@ impl From<SequenceError> for ProduceError {
     fn from(error: SequenceError) -> ProduceError {
         match error {
             SequenceError::OutOfOrderSequence { .. } => ProduceError::OutOfOrderSequence,
+            SequenceError::Uncertain { .. } => ProduceError::UncertainSequence,
             SequenceError::InvalidProducerEpoch { .. } => ProduceError::InvalidProducerEpoch,
             SequenceError::InTransaction { .. } => ProduceError::InvalidTransactionState,
         }
