@@ -1,10 +1,12 @@
 //! Manages set-aside directories, which hold logs that the broker no longer serves. It tracks them, and destroys one
 //! only if it has a reason.
 //!
-//! *Invariants*: a directory that may hold the only copy of a record goes only with its topic, or on an operator's
-//! command. A broker that has nothing set aside does not look for it again until a shard has counted something.
+//! *Invariants*: a directory that may hold the only copy of a record goes only with its topic, on an operator's
+//! command, or by `expiry`. A broker that has nothing set aside does not look for it again until a shard has counted
+//! something.
 //! *Not here*: setting aside (the shards, `identify`).
 
+mod expiry;
 mod redundancy;
 mod restore;
 
@@ -25,6 +27,7 @@ use uuid::Uuid;
 
 use super::limit::Usage;
 use super::{Directories, Directory};
+use expiry::Expiry;
 use redundancy::Redundancy;
 
 /// How long a spare copy is kept, in ms: an operator has that long to notice a mistake.
@@ -47,6 +50,7 @@ struct Swept {
     again_at: Option<Monotonic>,
     /// Caches what each set-aside directory holds, by its path and size.
     extents: BTreeMap<(PathBuf, Option<u64>), Option<Extent>>,
+    expiry: Expiry,
 }
 
 struct Kept {
@@ -117,6 +121,7 @@ impl Directories {
         let (known, mut all, mut is_any_left) = (swept.extents.clone(), Vec::new(), false);
         swept.again_at = Some(self.world.rt.now().after(SWEEP_INTERVAL));
         swept.extents.clear();
+        let expiry = std::mem::take(&mut swept.expiry);
         for dir in &self.all {
             let Some(data_dir) = dir.working() else { continue };
             let mut here = Vec::new();
@@ -136,8 +141,10 @@ impl Directories {
                 let kept = Kept { data_dir: data_dir.clone(), aside, extent: extent.ok().flatten(), redundancy };
                 // A clock that has jumped costs at most a spare copy.
                 let is_old = self.world.rt.wall_ms().abs_diff(kept.aside.at_ms) >= SPARE_KEPT_MS;
+                let is_expired = swept.expiry.note(&expiry, &kept.aside, self.world.rt.now(), self.world.rt.wall_ms());
                 let reason = match redundancy {
                     Redundancy::Worthless(reason) => reason,
+                    _ if is_expired => DeleteReason::Unclaimed,
                     Redundancy::Spare if is_old || dir.lacks_space() => DeleteReason::Spare,
                     Redundancy::Spare | Redundancy::MaybeOnly => {
                         here.push(kept);

@@ -49,6 +49,8 @@ pub enum DeleteReason {
     Moved,
     #[error("other replicas have them")]
     Spare,
+    #[error("a cleanly elected leader lacked them, and no operator has restored them within a week")]
+    Unclaimed,
     #[error("an operator has discarded them")]
     Discarded,
     #[error("they were copied to a directory that is set aside")]

@@ -45,7 +45,7 @@ impl Redundancy {
             }
             (Some(_), ..) => Redundancy::MaybeOnly,
             (None, ..) if aside.bytes.is_none_or(|bytes| bytes > EMPTY_BYTES_MAX) => Redundancy::MaybeOnly,
-            (None, Cause::Overruled, _) => Redundancy::Unfinished,
+            (None, Cause::Overruled | Cause::Divergent, _) => Redundancy::Unfinished,
             (None, ..) => Redundancy::Worthless(DeleteReason::Uncommitted),
         }
     }
@@ -85,7 +85,7 @@ mod tests {
         assert_eq!(judged(Cause::Moving, Some(PartitionRecord { leader: -1, ..moved() })), MaybeOnly);
         let in_sync_again = PartitionRecord { isr: vec![2, ME.0], ..moved() };
         assert_eq!(judged(Cause::Moving, Some(in_sync_again)), Worthless(DeleteReason::Moved));
-        for cause in [Cause::Absent, Cause::Overruled, Cause::Unidentified] {
+        for cause in [Cause::Absent, Cause::Overruled, Cause::Divergent, Cause::Unidentified] {
             assert_eq!(judged(cause, Some(moved())), MaybeOnly);
         }
         for record in [

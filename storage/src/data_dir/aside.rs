@@ -31,6 +31,10 @@ pub enum Cause {
     Unidentified,
     #[error("the partition has gone on from a log without these records, which may have been acknowledged")]
     Overruled,
+    #[error(
+        "the leader lacks these records. They were never committed, unless a broker runs on an older copy of its disk"
+    )]
+    Divergent,
     #[error("the replica is being copied to another data directory")]
     Moving,
     /// The only cause that earlier builds know. They use it for all of the others, and ignore their names.
@@ -39,13 +43,15 @@ pub enum Cause {
 }
 
 impl Cause {
-    const ALL: [Cause; 5] = [Cause::Absent, Cause::Unidentified, Cause::Overruled, Cause::Moving, Cause::Stray];
+    const ALL: [Cause; 6] =
+        [Cause::Absent, Cause::Unidentified, Cause::Overruled, Cause::Divergent, Cause::Moving, Cause::Stray];
 
     pub fn name(self) -> &'static str {
         match self {
             Cause::Absent => "absent",
             Cause::Unidentified => "unidentified",
             Cause::Overruled => "overruled",
+            Cause::Divergent => "divergent",
             Cause::Moving => "moving",
             Cause::Stray => "stray",
         }
@@ -173,9 +179,9 @@ impl DataDir {
     }
 }
 
-/// A directory, yet to be created, for the overruled tail of the log in `dir`.
-pub fn home_of_tail(dir: &Path, topic_id: TopicId, unique: (i64, u64)) -> Home {
-    Home::missing(&name_for(dir, unique, Cause::Overruled.name()), topic_id)
+/// A directory, yet to be created, for the tail of the log in `dir`.
+pub fn home_of_tail(dir: &Path, topic_id: TopicId, cause: Cause, unique: (i64, u64)) -> Home {
+    Home::missing(&name_for(dir, unique, cause.name()), topic_id)
 }
 
 pub(crate) fn warn_of(path: &Path, cause: Cause) {

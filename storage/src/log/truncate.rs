@@ -50,7 +50,7 @@ pub enum TruncateError {
 pub enum CutTail {
     Uncommitted,
     /// They may have been acknowledged, and are set aside in this directory.
-    Overruled(Home),
+    SetAside(Home, Cause),
 }
 
 /// A planned truncation. It runs without borrowing the log. Execute it **only when a checkpoint with
@@ -104,7 +104,7 @@ struct Ended {
 
 impl TruncatePlan {
     pub fn sets_aside(&self) -> bool {
-        matches!(self.tail, CutTail::Overruled(_))
+        matches!(self.tail, CutTail::SetAside(..))
     }
 
     /// Executes the truncation.
@@ -132,14 +132,14 @@ impl TruncatePlan {
         self.remove_segments().await?;
         let reason = match &self.tail {
             CutTail::Uncommitted => DeleteReason::Uncommitted,
-            CutTail::Overruled(aside) => self.copy_rest(&ended, aside).await.map(|()| DeleteReason::SetAside)?,
+            CutTail::SetAside(aside, _) => self.copy_rest(&ended, aside).await.map(|()| DeleteReason::SetAside)?,
         };
         self.zero_rest(&mut ended, reason).await?;
         self.truncate_producers(&ended).await?;
         self.left.epochs.truncate_from_end(ended.end_offset);
         self.write_small(&ended).await?;
-        if let CutTail::Overruled(aside) = &self.tail {
-            warn_of(aside, Cause::Overruled);
+        if let CutTail::SetAside(aside, cause) = &self.tail {
+            warn_of(aside, *cause);
         }
         Ok((ended, std::mem::take(&mut self.left)))
     }
@@ -189,7 +189,7 @@ impl TruncatePlan {
             }
             match &self.tail {
                 CutTail::Uncommitted => destroy::segment(&self.disk, &file.path(), DeleteReason::Uncommitted).await?,
-                CutTail::Overruled(aside) => self.move_segment(file, aside).await?,
+                CutTail::SetAside(aside, _) => self.move_segment(file, aside).await?,
             }
             for extension in index_extensions(self.left.producers.transactions_start().is_some()) {
                 self.disk.remove_if_there(&self.dir.join(segment_name(file.base_offset.get(), extension))).await?;

@@ -175,6 +175,7 @@ impl Assigner {
         if !is_open && (has_failed || !Box::pin(self.open(topic, id, partition.leader_epoch)).await) {
             return;
         }
+        self.followers.note_handover(id);
         if partition.leader == Some(self.cx.me) && !has_failed {
             if let Err(error) = self.lead(id, partition).await {
                 self.replicas.on_not_opened(id, &error);

@@ -13,6 +13,7 @@ mod deleted;
 mod receive;
 mod send;
 mod suspects;
+mod tail;
 mod truncate;
 
 use std::cell::RefCell;

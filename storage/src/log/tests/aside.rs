@@ -7,7 +7,7 @@ use model::{LeaderEpoch, TopicId};
 use uuid::Uuid;
 
 use super::rig::{Rig, Stored, batch};
-use crate::data_dir::aside::home_of_tail;
+use crate::data_dir::aside::{Cause, home_of_tail};
 use crate::disk::{Fault, FaultOn, sim_block_on};
 use crate::log::detached::{self, Extent};
 use crate::log::{CutTail, KnownPoints, LogConfig, TruncatePlan};
@@ -28,9 +28,9 @@ fn filled(seed: u64) -> Rig {
 }
 
 fn plan(rig: &mut Rig, to_offset: i64, random: u64) -> (TruncatePlan, PathBuf) {
-    let home = home_of_tail(&rig.dir, TopicId(Uuid::nil()), (1, random));
+    let home = home_of_tail(&rig.dir, TopicId(Uuid::nil()), Cause::Overruled, (1, random));
     let path = home.to_path_buf();
-    let plan = rig.log().truncate_plan(to_offset, CutTail::Overruled(home), 0).expect("it is idle");
+    let plan = rig.log().truncate_plan(to_offset, CutTail::SetAside(home, Cause::Overruled), 0).expect("it is idle");
     (plan.expect("there is more"), path)
 }
 

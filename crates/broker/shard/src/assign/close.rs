@@ -87,6 +87,7 @@ fn disposal(why: Gone, partition: Option<&Partition>, replica: Option<&LocalRepl
         (Gone::TopicDeleted, _) => Disposal::Destroy(DeleteReason::TopicDeleted),
         (Gone::Absent, _) => Disposal::SetAside(Cause::Absent),
         (Gone::Relocated, _) => Disposal::SetAside(Cause::Moving),
+        (Gone::Moved, Some((_, replica))) if objects(replica) => Disposal::SetAside(Cause::Overruled),
         (Gone::Moved, Some((partition, replica))) if is_inherited(replica, partition) => {
             Disposal::Destroy(DeleteReason::Moved)
         }
@@ -95,10 +96,17 @@ fn disposal(why: Gone, partition: Option<&Partition>, replica: Option<&LocalRepl
     }
 }
 
+/// Whether the replica has committed records that its leader lacks.
+fn objects(replica: &LocalReplica) -> bool {
+    matches!(&replica.role, Role::Follower(it) if it.has_warned && !it.follower.is_following())
+}
+
 /// Whether the partition's leaders have inherited the replica's committed records.
 fn is_inherited(replica: &LocalReplica, partition: &Partition) -> bool {
     // An idle log has no record of the epoch in which it last agreed with a leader.
     let agrees = replica.proof.holds() || matches!(&replica.role, Role::Follower(it) if it.follower.is_following());
     let epoch = if agrees { Some(replica.role.leader_epoch()) } else { replica.log.epochs().latest() };
-    epoch.is_none_or(|epoch| partition.descends_from(epoch))
+    // The metadata does not show that a leader runs on an older copy of its disk.
+    let is_compared = agrees || replica.has_agreed || replica.role.serves();
+    epoch.is_none_or(|epoch| is_compared && partition.descends_from(epoch))
 }

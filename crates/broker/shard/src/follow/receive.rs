@@ -178,6 +178,7 @@ impl Followers {
         let Some(following) = follower_on(&mut replica.role, stream) else { return Ok(()) };
         match following.follower.on_answer(session, answer, replica.log.epochs(), clean_since)? {
             Some(Effect::Follow) => {
+                replica.has_agreed = true;
                 following.queue_ack(id);
                 if following.follower.offsets().log_start().0 > 0 {
                     replica.dir.trimmed.push(id);

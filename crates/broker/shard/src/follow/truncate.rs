@@ -10,16 +10,16 @@
 use std::cell::Cell;
 use std::rc::Rc;
 
-use model::{LeaderEpoch, PartitionId};
+use model::PartitionId;
 use replication::offsets::{LogEndOffset, LogStartOffset, ReplicaOffsets};
 use runtime::local::{Budget, Pass, Pulse};
 use runtime::shortage;
 use storage::checkpoints::Checkpoint;
-use storage::data_dir::aside::{self, Cause, Disposal};
+use storage::data_dir::aside::{Cause, Disposal};
 use storage::destroy::DeleteReason;
 use storage::disk::DiskError;
 use storage::epoch_journal::EpochChange;
-use storage::log::{CutTail, MaintenanceError, TruncateDone, TruncateError, TruncatePlan};
+use storage::log::{MaintenanceError, TruncateDone, TruncateError, TruncatePlan};
 
 use crate::follow::Followers;
 use crate::log_dir::{LogDir, NotOpened};
@@ -182,35 +182,6 @@ impl Followers {
                 }
             }
             self.cx.rt.sleep(backoff.pause()).await;
-        }
-    }
-
-    /// Whether the partition's leaders have inherited all that was committed up to a record of this leader epoch.
-    fn is_inherited(&self, id: PartitionId, epoch: Option<LeaderEpoch>) -> bool {
-        self.cx.image().partition(id).zip(epoch).is_some_and(|(partition, epoch)| partition.descends_from(epoch))
-    }
-
-    /// The high watermark alone does not show which records were acknowledged: a follower learns it late.
-    fn tail_of(&self, replica: &LocalReplica, to: LogEndOffset) -> CutTail {
-        let is_known_committed = to.0 < replica.role.offsets().high_watermark().0;
-        if !is_known_committed && self.is_inherited(replica.id, replica.log.epochs().epoch_at(to.0)) {
-            return CutTail::Uncommitted;
-        }
-        CutTail::Overruled(aside::home_of_tail(replica.log.dir(), replica.id.topic_id, replica.dir.unique()))
-    }
-
-    /// What becomes of a log that is replaced by an empty one at `at`.
-    fn disposal_of(&self, replica: &LocalReplica, at: LogStartOffset) -> Disposal {
-        let offsets = replica.log.offsets();
-        let last_epoch = replica.log.epochs().epoch_at(offsets.log_end_offset - 1);
-        if offsets.log_start_offset == offsets.log_end_offset {
-            Disposal::Destroy(DeleteReason::LogStart)
-        } else if !self.is_inherited(replica.id, last_epoch) {
-            Disposal::SetAside(Cause::Overruled)
-        } else if offsets.log_end_offset > at.0 {
-            Disposal::SetAside(Cause::Stray)
-        } else {
-            Disposal::Destroy(DeleteReason::LogStart)
         }
     }
 

@@ -16,7 +16,7 @@ use model::replication::SessionRequest;
 use model::{BrokerId, IsrProposal, LeaderEpoch, Monotonic, PartitionId};
 use replication::isr::Assignment;
 use replication::offsets::{FlushedEndOffset, HighWatermark, LogStartOffset, ReplicaOffsets};
-use replication::trust::Proof;
+use replication::trust::{Handovers, Proof};
 use replication::{AckError, Effects, Follower, Leader};
 use runtime::local::{Gate, Pass};
 use smallvec::SmallVec;
@@ -49,6 +49,9 @@ pub(crate) struct LocalReplica {
     /// the tasks might reach the files of a new topic with the same name.
     pub(crate) at_work: Gate,
     pub(crate) proof: Proof,
+    pub(crate) handovers: Handovers,
+    /// Whether the log has agreed with that of a leader since it was opened.
+    pub(crate) has_agreed: bool,
 }
 
 #[expect(clippy::large_enum_variant, reason = "most replicas of a busy shard lead, and a box would cost them a detour")]
@@ -153,6 +156,8 @@ impl LocalReplica {
             tail_bytes: 0,
             at_work,
             proof: Proof::default(),
+            handovers: Handovers::default(),
+            has_agreed: false,
         }
     }
 
