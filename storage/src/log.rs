@@ -89,7 +89,7 @@ pub use open::{KnownPoints, OPENING_BYTES, OpenError, Opened, RecoveryReport};
 pub use outline::{ClosedSegment, Outline};
 pub use read::{Pause, ReadDone, ReadError, ReadPlan};
 pub use read_disk::ReadAhead;
-pub use repair::{Donor, Obstacle, Repair, RepairError, Sources};
+pub use repair::{Donor, Obstacle, Repair, RepairError, Sources, Standing};
 pub use replace::Replacement;
 pub use retain::OldSegment;
 pub use times::{FoundOffset, TimePlan};

@@ -34,6 +34,8 @@ pub struct LogFiles {
     pub(super) claim: Rc<Claim>,
     /// For the repair of a segment with transactions, in an open log.
     pub(super) outcomes: Option<super::repair::Outcomes>,
+    /// The log is closed and has had transactions, so a segment without a `.txnindex` may have some too.
+    pub(super) may_lack_abort_files: bool,
 }
 
 pub(super) struct StoredSegment {
@@ -93,6 +95,7 @@ impl Log {
             config: self.config.clone(),
             claim,
             outcomes: None,
+            may_lack_abort_files: false,
         }
     }
 }

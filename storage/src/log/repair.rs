@@ -35,6 +35,19 @@ const STEP_BYTES: usize = 128 << 10;
 pub trait Donor {
     /// The replica's [`LogFiles::excerpt`]. The error says why it cannot be asked now.
     fn read(&mut self, offsets: Range<i64>) -> impl Future<Output = Result<Excerpt, String>>;
+
+    fn standing(&self) -> Standing;
+}
+
+/// What it proves that a donor has deleted offsets. A deletion may have reached only that donor, and then have failed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Standing {
+    /// The leader or the store, whose start every replica takes over.
+    Decisive,
+    /// Its deletion counts once all donors have answered, and none has supplied the offsets.
+    InSync,
+    /// Its deletion proves nothing.
+    Stale,
 }
 
 /// What a repair may put into holes.
@@ -75,6 +88,9 @@ pub struct Repair {
     stage: Stage,
     /// Has it taken more than holes? It does so only once, because the other replicas go on compacting.
     has_widened: bool,
+    has_transactions: bool,
+    /// Does the log know the outcomes of the segment's transactions without their markers?
+    knows_outcomes: bool,
 }
 
 /// What the next replacement takes from other replicas, apart from the holes of its segment.
@@ -99,7 +115,14 @@ enum Stage {
 impl Repair {
     /// For the segment with this base offset.
     pub fn of(base_offset: i64) -> Repair {
-        Repair { base_offset, holes: Vec::new(), stage: Stage::Holes, has_widened: false }
+        Repair {
+            base_offset,
+            holes: Vec::new(),
+            stage: Stage::Holes,
+            has_widened: false,
+            has_transactions: false,
+            knows_outcomes: false,
+        }
     }
 
     pub fn base_offset(&self) -> i64 {
@@ -115,10 +138,15 @@ impl Repair {
         pace: &impl AsyncFn(usize) -> bool,
     ) -> Result<&[Range<i64>], CompactError> {
         if let Some(segment) = self.segment_in(files) {
+            self.has_transactions = segment.has_transactions || files.may_lack_abort_files;
+            self.knows_outcomes = files.outcomes.is_some();
             let (mut walk, mut bytes) = (Walk::begin(segment, &files.epochs, self.base_offset).await?, 0);
             while let Some(part) = walk.next().await? {
                 match part {
-                    Part::Batch(header) => bytes += header.batch_bytes,
+                    Part::Batch(header) => {
+                        bytes += header.batch_bytes;
+                        self.has_transactions |= header.is_transactional();
+                    }
                     Part::Hole(hole) => {
                         self.holes.push(hole.start.max(files.log_start_offset.min(hole.end - 1))..hole.end)
                     }
@@ -133,6 +161,15 @@ impl Repair {
             self.stage = Stage::Done;
         }
         Ok(&self.holes)
+    }
+
+    /// Whether a transaction may change its outcome if the operator accepts the loss of offsets with this obstacle.
+    pub fn risks_outcomes(&self, obstacle: &Obstacle) -> bool {
+        match obstacle {
+            Obstacle::Lost => self.has_transactions && !self.knows_outcomes,
+            Obstacle::Compacted => self.has_transactions,
+            Obstacle::NoAnswer(_) => false,
+        }
     }
 
     /// Is the segment whole, once the last replacement is in place?

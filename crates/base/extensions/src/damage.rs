@@ -8,6 +8,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::DAMAGE_TAG;
 
+/// What the operator is told of [`DamagedOffsets::risks_outcomes`].
+pub const OUTCOME_WARNING: &str = "a transaction may lose its marker, and take the outcome of its producer's next one: \
+                                   consumers with read_committed may get aborted records, or miss committed ones";
+
 /// Offsets that one replica has not got from any other.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DamagedOffsets {
@@ -18,6 +22,9 @@ pub struct DamagedOffsets {
     pub last_offset: i64,
     /// Why another replica, which may have them, has not answered. `None`: no replica has a usable copy.
     pub waits_for: Option<String>,
+    /// Whether accepting their loss may change the outcome of a transaction.
+    #[serde(default)]
+    pub risks_outcomes: bool,
 }
 
 impl DamagedOffsets {

@@ -24,6 +24,7 @@ use config::topic::loss;
 use futures_lite::future::or;
 use model::{BrokerEpoch, BrokerId, Monotonic, PartitionId};
 use runtime::Backoff;
+use storage::log::Standing;
 
 use super::assign::Assigner;
 use super::context::Context;
@@ -61,7 +62,7 @@ struct Case {
 #[derive(Default, PartialEq, Eq)]
 struct Circumstances {
     /// The other replicas, those most likely to have the records first, with the broker epochs of the live ones.
-    others: Vec<(BrokerId, Option<BrokerEpoch>)>,
+    others: Vec<(BrokerId, Option<BrokerEpoch>, Standing)>,
     accepted: Vec<Range<i64>>,
     suspects: Vec<i64>,
 }
@@ -125,8 +126,13 @@ impl Repairs {
             partition.removing.contains(broker) && live_as(*broker).is_none() && !may_lead
         };
         let others = partition.replicas.iter().filter(|broker| **broker != self.cx.me && !is_given_up(broker));
-        let mut others: Vec<_> = others.map(|broker| (*broker, live_as(*broker))).collect();
-        others.sort_by_key(|(broker, epoch)| (epoch.is_none(), !partition.isr.contains(broker)));
+        let standing = |broker: BrokerId| match partition.leader {
+            Some(leader) if leader == broker => Standing::Decisive,
+            _ if partition.isr.contains(&broker) || partition.elr.contains(&broker) => Standing::InSync,
+            _ => Standing::Stale,
+        };
+        let mut others: Vec<_> = others.map(|broker| (*broker, live_as(*broker), standing(*broker))).collect();
+        others.sort_by_key(|(_, epoch, standing)| (epoch.is_none(), *standing));
         Circumstances { others, accepted: loss::accepted(&topic.configs, id.partition), suspects: self.suspects(id) }
     }
 

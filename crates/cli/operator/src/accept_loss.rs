@@ -10,7 +10,7 @@ use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use config::topic::loss::{self, LostOffsets, parse_offsets, show_offsets};
-use extensions::damage::DamagedOffsets;
+use extensions::damage::{DamagedOffsets, OUTCOME_WARNING};
 use kafka_client::{Client, check, text};
 use kafka_protocol::messages::IncrementalAlterConfigsRequest;
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
@@ -19,7 +19,7 @@ use serde::Serialize;
 use crate::partitions::describe;
 use crate::survey::{Partition, Survey, TOPIC_RESOURCE};
 use crate::table::printable;
-use crate::{Common, Failure, Outcome, Verdict};
+use crate::{Common, Failure, Outcome, Verdict, note};
 
 const APPEND: i8 = 2;
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -42,6 +42,8 @@ pub struct Args {
 struct Accepted {
     partition: String,
     offsets: Vec<String>,
+    /// Whether the loss may have changed the outcome of a transaction.
+    risks_outcomes: bool,
     /// What the partition still lacks. A segment is written anew only once all its lost offsets are accepted.
     still_damaged: Vec<DamagedOffsets>,
 }
@@ -50,6 +52,13 @@ pub(crate) fn run(args: &Args) -> Outcome {
     let client = &mut args.common.client();
     let partition = find(client, &args.partition)?;
     args.offsets.iter().try_for_each(|offsets| check_lost(&partition, offsets))?;
+    let is_named = |it: &DamagedOffsets| {
+        args.offsets.iter().any(|named| named.start <= it.last_offset && it.first_offset < named.end)
+    };
+    let risks_outcomes = partition.damaged.iter().any(|it| it.risks_outcomes && is_named(it));
+    if risks_outcomes {
+        note(format_args!("without these offsets, {OUTCOME_WARNING}; see docs/operate/recovery.md"));
+    }
     accept(client, &partition, &args.offsets)?;
     let until = Instant::now() + REPAIR_TIME_MAX;
     let still_damaged = loop {
@@ -64,7 +73,7 @@ pub(crate) fn run(args: &Args) -> Outcome {
     };
     let verdict = Verdict::fine_if(still_damaged.is_empty());
     let offsets = args.offsets.iter().map(show_offsets).collect();
-    args.common.print(&Accepted { partition: partition.name(), offsets, still_damaged });
+    args.common.print(&Accepted { partition: partition.name(), offsets, risks_outcomes, still_damaged });
     Ok(verdict)
 }
 

@@ -102,7 +102,15 @@ mod tests {
         let full = Stored { without_space: [moving.name()].into(), ..Stored::default() };
         assert_eq!(waits_for(&moving, &[(4, full)].into()).as_deref(), Some("space on broker 4"));
         let (topic, waiting) = (String::new(), |partition| waits_for(&partition, &BTreeMap::new()));
-        let lost = DamagedOffsets { broker: 1, topic, partition: 0, first_offset: 5, last_offset: 9, waits_for: None };
+        let lost = DamagedOffsets {
+            broker: 1,
+            topic,
+            partition: 0,
+            first_offset: 5,
+            last_offset: 9,
+            waits_for: None,
+            risks_outcomes: false,
+        };
         for (partition, lacks) in [
             (Partition { leader: None, ..moving.clone() }, Some("a leader")),
             (Partition { offline: vec![4], ..moving.clone() }, Some("broker 4")),

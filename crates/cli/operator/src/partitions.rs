@@ -5,7 +5,7 @@
 use std::fmt;
 
 use config::topic::loss::show_offsets;
-use extensions::damage::DamagedOffsets;
+use extensions::damage::{DamagedOffsets, OUTCOME_WARNING};
 use kafka_client::{Client, NO_CONTROLLER};
 use serde::Serialize;
 
@@ -129,7 +129,11 @@ impl fmt::Display for Listing {
 pub(crate) fn describe(damaged: &DamagedOffsets) -> String {
     let DamagedOffsets { broker, topic, partition, waits_for, .. } = damaged;
     let state = waits_for.as_ref().map_or("no replica has a usable copy".to_owned(), |it| format!("waiting for {it}"));
-    format!("{topic}-{partition}: offsets {} are damaged on broker {broker}; {state}", show_offsets(&damaged.offsets()))
+    let risk = if damaged.risks_outcomes { format!(". Without them, {OUTCOME_WARNING}") } else { String::new() };
+    format!(
+        "{topic}-{partition}: offsets {} are damaged on broker {broker}; {state}{risk}",
+        show_offsets(&damaged.offsets())
+    )
 }
 
 #[cfg(test)]

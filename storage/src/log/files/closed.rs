@@ -59,7 +59,16 @@ impl LogFiles {
             segment.offsets.end = std::mem::replace(&mut end_offset, segment.offsets.start);
         }
         let progress = Progress::read(disk, &dir).await?;
-        Ok(LogFiles { segments, epochs, log_start_offset, progress, config, claim: Rc::default(), outcomes: None })
+        Ok(LogFiles {
+            segments,
+            epochs,
+            log_start_offset,
+            progress,
+            config,
+            claim: Rc::default(),
+            outcomes: None,
+            may_lack_abort_files: known.has_transactions || !found.abort_indexes.is_empty(),
+        })
     }
 }
 

@@ -1,9 +1,10 @@
 //! Fills the holes of a segment from other replicas.
 //!
 //! *Invariants*: a batch is taken only if it has the offsets that are due, and the leader epoch that this log has
-//! recorded for them. It then has the same records, whether or not its replica is in sync.
+//! recorded for them. It then has the same records, whether or not its replica is in sync. Offsets are left out as
+//! deleted only as far as the donor's [`Standing`] allows.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
 use model::LeaderEpoch;
@@ -12,7 +13,7 @@ use records::batch::{self, BatchHeader};
 
 use super::rewrite::{Failure, Rewrite};
 use super::splice::Conflict;
-use super::{Donor, Obstacle, RepairError, Sources, commits, splice};
+use super::{Donor, Obstacle, RepairError, Sources, Standing, commits, splice};
 use crate::index::AbortIndex;
 use crate::log::compact::Progress;
 use crate::log::files::{Excerpt, LogFiles};
@@ -77,7 +78,12 @@ impl Filler<'_> {
         let first = offsets.start.max(self.files.log_start_offset);
         let accepted = sources.accepted.iter().find(|accepted| accepted.contains(&first));
         let (mut lacking_end, mut conflict, mut no_answer) = (offsets.end, None, None);
-        for donor in sources.donors.iter_mut() {
+        let mut turns = VecDeque::from_iter((0..sources.donors.len()).map(|index| (index, false)));
+        while let Some((index, is_last_resort)) = turns.pop_front() {
+            if is_last_resort && no_answer.is_some() {
+                break;
+            }
+            let donor = &mut sources.donors[index];
             let excerpt = match donor.read(first..offsets.end).await {
                 Ok(excerpt) => excerpt,
                 Err(reason) => {
@@ -85,6 +91,12 @@ impl Filler<'_> {
                     continue;
                 }
             };
+            let kept_from = kept_from(&excerpt);
+            if kept_from > first && donor.standing() != Standing::Decisive && !is_last_resort {
+                turns.extend((donor.standing() == Standing::InSync).then_some((index, true)));
+                lacking_end = lacking_end.min(kept_from);
+                continue;
+            }
             let mut batches = Vec::new();
             let end_offset = self.take(&excerpt, offsets.clone(), &mut batches);
             if end_offset <= first {
@@ -207,4 +219,10 @@ impl Filler<'_> {
         }
         offsets.end
     }
+}
+
+/// The offset below which a donor has deleted its records. Its log start may lie within a batch, which it then still has.
+fn kept_from(excerpt: &Excerpt) -> i64 {
+    let first = batch::batches(&excerpt.batches).map_while(Result::ok).next().filter(|(header, _)| !header.is_gap());
+    first.map_or(i64::MAX, |(header, _)| header.base_offset).min(excerpt.log_start_offset)
 }

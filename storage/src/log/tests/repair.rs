@@ -11,7 +11,9 @@ use super::rig::{Rig, batch};
 use crate::data_dir::home::Home;
 use crate::disk::{Fault, FaultOn, sim_block_on};
 use crate::log::file::segment_name;
-use crate::log::{CutTail, Donor, Excerpt, LogConfig, LogFiles, Obstacle, OpenError, Repair, RepairError, Sources};
+use crate::log::{
+    CutTail, Donor, Excerpt, LogConfig, LogFiles, Obstacle, OpenError, Repair, RepairError, Sources, Standing,
+};
 
 const BATCH_BYTES: usize = 100;
 /// Each batch has two offsets.
@@ -27,6 +29,20 @@ impl Donor for Other<'_> {
         let files = rig.log.as_ref().map_or_else(|| closed_files(rig), |log| log.files_at(offsets.start));
         sim_block_on(&rig.sim, files.excerpt(offsets, 250)).map_err(|error| error.to_string())
     }
+
+    fn standing(&self) -> Standing {
+        Standing::Decisive
+    }
+}
+
+impl Donor for (Other<'_>, Standing) {
+    async fn read(&mut self, offsets: Range<i64>) -> Result<Excerpt, String> {
+        self.0.read(offsets).await
+    }
+
+    fn standing(&self) -> Standing {
+        self.1
+    }
 }
 
 fn closed_files(rig: &Rig) -> LogFiles {
@@ -39,7 +55,7 @@ impl Rig {
     pub(super) fn repair_some(
         &mut self,
         base_offset: i64,
-        Sources { donors, accepted }: Sources<'_, Other<'_>>,
+        Sources { donors, accepted }: Sources<'_, impl Donor>,
         events: &mut u32,
     ) -> Option<Result<(), RepairError>> {
         let (sim, pace, mut repair) = (self.sim.clone(), async |_| true, Repair::of(base_offset));
@@ -69,6 +85,12 @@ impl Rig {
     pub(super) fn repair(&mut self, base: i64, others: &[&Rig], accepted: &[Range<i64>]) -> Result<(), RepairError> {
         let donors = &mut others.iter().map(|other| Other(Some(other))).collect::<Vec<_>>();
         self.repair_some(base, Sources { donors, accepted }, &mut { u32::MAX }).expect("it ends")
+    }
+
+    pub(super) fn loss_risks_outcomes(&mut self, base_offset: i64) -> bool {
+        let (files, mut repair) = (self.claim(base_offset), Repair::of(base_offset));
+        sim_block_on(&self.sim, repair.survey(&files, &async |_| true)).expect("the disk works");
+        repair.risks_outcomes(&Obstacle::Lost)
     }
 
     fn claim(&mut self, base_offset: i64) -> LogFiles {
@@ -154,6 +176,28 @@ fn a_read_serves_the_batches_before_damage_and_the_next_one_fails() {
         rig.damage(26, index);
         assert_eq!(rig.read(20, END_OFFSET, 1_000).map(|(_, next_offset)| next_offset), Ok(26));
         assert!(rig.read(26, END_OFFSET, 1_000).is_err());
+    }
+}
+
+#[test]
+fn the_deletion_of_another_replica_counts_only_as_far_as_its_standing_allows() {
+    let (mut trimmed, intact) = (replica(), replica());
+    trimmed.log().trim(30);
+    // The number of gaps after the repair, if there is no third replica, if it is down, and if it is intact.
+    for (standing, expected) in [
+        (Standing::Stale, [None, None, Some(0)]),
+        (Standing::InSync, [Some(1), None, Some(0)]),
+        (Standing::Decisive, [Some(1); 3]),
+    ] {
+        let gaps = [None, Some(Other(None)), Some(Other(Some(&intact)))].map(|third| {
+            let (mut rig, mut donors) = (replica(), vec![(Other(Some(&trimmed)), standing)]);
+            donors.extend(third.map(|third| (third, Standing::Stale)));
+            rig.damage(24, 70);
+            assert!(!rig.loss_risks_outcomes(20), "it has no transactions");
+            let repaired = rig.repair_some(20, Sources { donors: &mut donors, accepted: &[] }, &mut { u32::MAX });
+            repaired.expect("it ends").ok().map(|()| rig.gaps().len())
+        });
+        assert_eq!(gaps, expected, "{standing:?}");
     }
 }
 

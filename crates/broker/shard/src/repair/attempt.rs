@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures_lite::future::or;
 use model::PartitionId;
 use runtime::local::Pass;
-use storage::log::{CompactError, LogFiles, Repair, RepairError, Sources};
+use storage::log::{CompactError, LogFiles, Obstacle, Repair, RepairError, Sources, Standing};
 
 use super::donor::Source;
 use super::{Case, POLL_INTERVAL, Repairs};
@@ -64,18 +64,21 @@ impl Repairs {
         let base_offset = repair.base_offset();
         let mut held = self.hold(id, base_offset).await?;
         let surveyed = repair.survey(&held.files, &async |_| self.pace(id, &held).await).await;
-        let holes = surveyed.map_err(|error| failure(error.into(), &held))?;
+        let holes = surveyed.map(<[_]>::to_vec).map_err(|error| failure(error.into(), &repair, &held))?;
         if holes.is_empty() {
             return Ok(());
         }
         if case.confirmed.insert(base_offset) {
-            self.report_found(id, holes);
+            self.report_found(id, &holes);
         }
         loop {
             self.replace_next(id, &mut repair, held, case).await?;
             if repair.is_done() {
                 case.confirmed.remove(&base_offset);
                 self.report_repaired(id, base_offset);
+                if repair.risks_outcomes(&Obstacle::Lost) {
+                    self.report_outcomes(id, &holes, &case.circumstances.accepted);
+                }
                 return Ok(());
             }
             held = self.hold(id, base_offset).await?;
@@ -85,11 +88,12 @@ impl Repairs {
     async fn replace_next(&self, id: PartitionId, repair: &mut Repair, held: Held, case: &Case) -> Result<(), Failure> {
         let is_wanted = || self.is_wanted(id, &held);
         let others = case.circumstances.others.iter();
-        let mut donors: Vec<_> = others.map(|(broker, _)| Source::new(self, id, Some(*broker), &is_wanted)).collect();
+        let mut donors: Vec<_> =
+            others.map(|(broker, _, standing)| Source::new(self, id, Some(*broker), *standing, &is_wanted)).collect();
         // Which replica is asked first decides how much of a compacted log is taken, and so whether that is intact.
         let first = case.failures as usize % donors.len().max(1);
         donors.rotate_left(first);
-        donors.extend(self.cx.image().tier(id).map(|_| Source::new(self, id, None, &is_wanted)));
+        donors.extend(self.cx.image().tier(id).map(|_| Source::new(self, id, None, Standing::Decisive, &is_wanted)));
         let replaced = async {
             let sources = Sources { donors: &mut donors, accepted: &case.circumstances.accepted };
             let replacement = repair.write_next(&held.files, sources, &async |_| self.pace(id, &held).await).await?;
@@ -99,7 +103,7 @@ impl Repairs {
             }
             Ok(())
         };
-        replaced.await.map_err(|error| failure(error, &held))
+        replaced.await.map_err(|error| failure(error, repair, &held))
     }
 
     /// The files of a log, once the segment with this base offset can be replaced.
@@ -143,9 +147,11 @@ impl Repairs {
     }
 }
 
-fn failure(error: RepairError, held: &Held) -> Failure {
+fn failure(error: RepairError, repair: &Repair, held: &Held) -> Failure {
     match error {
-        RepairError::Missing { offsets, obstacle } => Failure::Missing(Missing { offsets, obstacle }),
+        RepairError::Missing { offsets, obstacle } => {
+            Failure::Missing(Missing { offsets, risks_outcomes: repair.risks_outcomes(&obstacle), obstacle })
+        }
         RepairError::Io(CompactError::Stopped) => Failure::Stopped,
         RepairError::Io(error @ CompactError::Flush(_)) => {
             held.dir.fail(error);

@@ -10,7 +10,7 @@ use cluster::peer::hello::Purpose;
 use futures_lite::future::or;
 use metadata::image::{Broker, Image};
 use model::{BrokerId, PartitionId};
-use storage::log::{Donor, Excerpt};
+use storage::log::{Donor, Excerpt, Standing};
 use tier::TierError;
 
 use super::{POLL_INTERVAL, Repairs};
@@ -22,6 +22,7 @@ pub(super) struct Source<'a> {
     partition: PartitionId,
     /// `None`: the store.
     broker: Option<BrokerId>,
+    standing: Standing,
     /// Once this returns false, no answer is awaited any more.
     is_wanted: &'a dyn Fn() -> bool,
     /// An error once the source has failed to answer.
@@ -46,6 +47,10 @@ impl Donor for Source<'_> {
                 .map_or_else(|| format!("the store: {reason}"), |broker| format!("broker {}: {reason}", broker.0))
         })
     }
+
+    fn standing(&self) -> Standing {
+        self.standing
+    }
 }
 
 impl<'a> Source<'a> {
@@ -53,9 +58,10 @@ impl<'a> Source<'a> {
         repairs: &'a Repairs,
         id: PartitionId,
         broker: Option<BrokerId>,
+        standing: Standing,
         is_wanted: &'a dyn Fn() -> bool,
     ) -> Self {
-        Source { repairs, partition: id, broker, is_wanted, client: Ok(Client::new(repairs.cx.rt.clone())) }
+        Source { repairs, partition: id, broker, standing, is_wanted, client: Ok(Client::new(repairs.cx.rt.clone())) }
     }
 
     /// Consumers will get the uploaded batches in the end, so an earlier compaction is no reason to refuse them.

@@ -5,7 +5,7 @@
 use std::ops::Range;
 
 use config::topic::loss::show_offsets;
-use extensions::damage::DamagedOffsets;
+use extensions::damage::{DamagedOffsets, OUTCOME_WARNING};
 use model::PartitionId;
 use storage::log::Obstacle;
 
@@ -26,6 +26,15 @@ impl Repairs {
         tracing::info!("{}: the segment at offset {base_offset} is repaired", self.cx.name_of(id));
     }
 
+    /// An accepted loss also covers later damage, of which no command has warned the operator.
+    pub(super) fn report_outcomes(&self, id: PartitionId, holes: &[Range<i64>], accepted: &[Range<i64>]) {
+        for offsets in accepted.iter().filter(|it| holes.iter().any(|hole| hole.start < it.end && it.start < hole.end))
+        {
+            let (name, offsets) = (self.cx.name_of(id), show_offsets(offsets));
+            tracing::warn!("{name}: the loss of the offsets {offsets} is accepted, so {OUTCOME_WARNING}");
+        }
+    }
+
     pub(super) fn report_error(&self, id: PartitionId, error: String, case: &mut Case) {
         if case.error.as_ref() != Some(&error) {
             tracing::warn!("{}: the repair has failed, and is tried again: {error}", self.cx.name_of(id));
@@ -35,7 +44,8 @@ impl Repairs {
 
     pub(super) fn report_missing(&self, id: PartitionId, missing: Vec<Missing>) {
         let (name, before) = (self.cx.name_of(id), self.replicas.damage.set_missing(id, missing.clone()));
-        for Missing { offsets, obstacle } in missing.iter().filter(|missing| !before.contains(missing)) {
+        for Missing { offsets, obstacle, risks_outcomes } in missing.iter().filter(|missing| !before.contains(missing))
+        {
             let offsets = show(offsets);
             let command = format!("chronik accept-loss {name} {offsets}");
             match obstacle {
@@ -51,12 +61,15 @@ impl Repairs {
                     tracing::warn!("{name}: the repair of the offsets {offsets} waits for {reason}");
                 }
             }
+            if *risks_outcomes {
+                tracing::warn!("{name}: without the offsets {offsets}, {OUTCOME_WARNING}");
+            }
         }
     }
 
     pub(crate) fn describe(&self) -> Vec<DamagedOffsets> {
         let (image, mut described) = (self.cx.image(), Vec::new());
-        for (id, Missing { offsets, obstacle }) in self.replicas.damage.missing() {
+        for (id, Missing { offsets, obstacle, risks_outcomes }) in self.replicas.damage.missing() {
             // A newer topic may have the name of a deleted one.
             let Some(topic) = image.listed_topic(id.topic_id) else { continue };
             described.extend(offsets.iter().take(RANGES_SHOWN_MAX).map(|offsets| DamagedOffsets {
@@ -66,6 +79,7 @@ impl Repairs {
                 first_offset: offsets.start,
                 last_offset: offsets.end - 1,
                 waits_for: if let Obstacle::NoAnswer(reason) = &obstacle { Some(reason.clone()) } else { None },
+                risks_outcomes,
             }));
         }
         described

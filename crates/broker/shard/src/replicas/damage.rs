@@ -41,6 +41,8 @@ struct DamagedLog {
 pub(crate) struct Missing {
     pub(crate) offsets: Vec<Range<i64>>,
     pub(crate) obstacle: Obstacle,
+    /// Whether accepting their loss may change the outcome of a transaction.
+    pub(crate) risks_outcomes: bool,
 }
 
 impl Damage {

@@ -133,6 +133,22 @@ fn a_transaction_keeps_its_outcome_when_the_loss_of_its_marker_is_accepted() {
     }
 }
 
+#[test]
+fn the_loss_of_a_marker_is_reported_as_a_risk_unless_the_log_knows_the_outcome() {
+    let mut pair = Pair::with_three_markers();
+    pair.fill();
+    pair.maintain(LEADER, NO_CUT);
+    let rig = &mut pair.rigs[LEADER];
+    assert!(rig.sim.flip_bit(&rig.segment_path(0), rig.stored[0].bytes.len() as u64 + 30, 0));
+    assert!(!rig.loss_risks_outcomes(0));
+    rig.log = None;
+    for offset in rig.offsets_of_files("txnindex") {
+        assert!(rig.loss_risks_outcomes(0));
+        assert!(rig.sim.remove_file(&rig.path(&segment_name(offset, "txnindex"))));
+    }
+    assert!(rig.loss_risks_outcomes(0));
+}
+
 /// The deletion may never be confirmed, and the repaired replica may lead. A closed log gives up the deleted records.
 #[test]
 fn no_outcome_changes_when_the_other_replica_has_deleted_a_damaged_marker() {
