@@ -39,7 +39,7 @@ mod tests {
         let hourly = |cause, walls_ms: [i64; 4]| {
             let (name, path) = Default::default();
             let aside = Aside { name, path, cause, at_ms: 0, topic_id: None, partition: None, bytes: None };
-            let (mut expiry, mut now) = (Expiry::default(), Monotonic::default());
+            let (mut expiry, mut now) = (Expiry::default(), Monotonic(0));
             walls_ms.map(|wall_ms| {
                 now = now.after(CONFIRMATION);
                 let before = std::mem::take(&mut expiry);

@@ -3,6 +3,7 @@
 //!
 //! *Not here*: how disks are read (`replicas`), what must hold (`check`).
 
+mod fork;
 mod tiers;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -39,6 +40,8 @@ pub(crate) struct Audit {
     restored: BTreeSet<MachineId>,
     /// The replicas that a broker has lost with a disk, until it is back.
     lost: Option<LostDirectory>,
+    /// `None` until a hidden restore may have forked the history.
+    spared: Option<Vec<fork::Spared>>,
     /// The records in all replicas, as of the last full audit.
     pub record_count: usize,
 }
@@ -71,6 +74,7 @@ impl Audit {
             availability: BTreeMap::new(),
             restored: BTreeSet::new(),
             lost: None,
+            spared: None,
             record_count: 0,
         }
     }
@@ -112,11 +116,14 @@ impl Audit {
 
     /// Checks what must hold at any time.
     pub(crate) fn check(&mut self, world: &World) -> Result<(), Breach> {
-        self.read_and_check(world).map(drop)
+        if self.is_forked() { self.check_spared(world) } else { self.read_and_check(world).map(drop) }
     }
 
     /// Checks what must hold whatever the operator does. At other times, [`Audit::check`] demands more.
     pub(crate) fn check_during_slip(&mut self, world: &World) -> Result<(), Breach> {
+        if self.is_forked() {
+            return self.check_spared(world);
+        }
         self.read_entries(world).and_then(|()| self.metadata.replay()).map_err(|it| Checker::OneHistory.breach(it))?;
         self.note_tiers(world)?;
         self.check_nothing_lost(world)

@@ -110,6 +110,8 @@ pub(crate) struct Mix {
     pub strikes: Vec<Strike>,
     /// What the operator does after the faults, in this order.
     pub slips: Vec<Slip>,
+    /// With [`Feature::Restore`]: whether the restore is hidden at an unsafe moment, rather than put off or announced.
+    pub restores_recklessly: bool,
     /// How long faults are injected.
     pub faults_ms: u64,
     /// The mean time between two faults.
@@ -189,6 +191,7 @@ impl Mix {
             fetched_bytes_max: (constraints.aim.is_none() && seed.is_multiple_of(4)).then_some(8 << 10),
             odd_broker: None,
             slips: Vec::new(),
+            restores_recklessly: constraints.aim.is_none() && seed.is_multiple_of(2) && may_fork(&features),
             features,
         };
         if mix.has(Feature::Transactions) {
@@ -366,10 +369,16 @@ fn draw_strikes(dice: &mut SmallRng, features: &BTreeSet<Feature>) -> Vec<Strike
     strikes
 }
 
+/// Whether the audit can follow a hidden restore. Rot may hit the last copy, and two histories would share one store.
+fn may_fork(features: &BTreeSet<Feature>) -> bool {
+    !features.contains(&Feature::BitRot) && !features.contains(&Feature::Tiering)
+}
+
 fn draw_slips(dice: &mut SmallRng, features: &BTreeSet<Feature>, forced: &[Slip]) -> Vec<Slip> {
     let mut slips = Slip::value_variants().to_vec();
     slips.retain(|slip| *slip != Slip::MissingDisk || features.contains(&Feature::SeveralDirectories));
     slips.retain(|slip| *slip != Slip::StaleLeader || features.contains(&Feature::Tiering));
+    slips.retain(|slip| *slip != Slip::HiddenRestore || may_fork(features));
     slips.shuffle(dice);
     slips.truncate(dice.random_range(1..=2));
     if forced.is_empty() { slips } else { forced.to_vec() }

@@ -17,6 +17,7 @@ use storage::disk::{Fault, SimDisk};
 use crate::mix::{Feature, Mix};
 use crate::world::{Crash, MS, MachineId, SECOND, World};
 use restore::Restore;
+pub(crate) use restore::Restored;
 
 pub(crate) use rot::Rot;
 pub(crate) use store::StoreFault;
@@ -189,9 +190,9 @@ impl Nemesis {
         plans.fold(self.next_strike_ns, u64::min)
     }
 
-    /// Performs any repairs that are due, and injects the next fault if it is due. Returns the broker that got an older
-    /// copy of its data directories, or an empty disk, if one did.
-    pub(crate) fn act(&mut self, world: &mut World) -> Option<MachineId> {
+    /// Performs any repairs that are due, and injects the next fault if it is due. Returns whether a broker got an
+    /// older copy of its data directories, or an empty disk.
+    pub(crate) fn act(&mut self, world: &mut World) -> Option<Restored> {
         let now_ns = world.now_ns();
         self.attend_to_the_dead(world);
         while let Some(due) = self.mends.iter().position(|(at_ns, _)| *at_ns <= now_ns) {

@@ -2,7 +2,8 @@
 //!
 //! *Invariants*: a slip begins in a whole cluster, and never takes away the last copy of a record or of an entry of the
 //! metadata: it is given up if it would. So a slip may cost time, but the clients' checkers hold throughout. Of the
-//! checkers of the disks, only `one-history` and `nothing-lost` run until the cluster is whole again.
+//! checkers of the disks, only `one-history` and `nothing-lost` run until the cluster is whole again. A hidden restore
+//! is the exception, and is the last slip of its run (`audit::fork`).
 //! *Why* the faults have ended by then: together with a slip, a fault can take the last copy away.
 
 mod disks;
@@ -47,6 +48,8 @@ pub(crate) enum Slip {
     DeletedTopic,
     /// An unclean election gives a tiered topic a leader that lacks uploaded records.
     StaleLeader,
+    /// The disks of a voter are rolled back unannounced, and it takes new records while the intact replicas are down.
+    HiddenRestore,
 }
 
 impl fmt::Display for Slip {
@@ -103,6 +106,10 @@ pub(crate) fn make_slips(run: &mut Run) -> Step {
             Slip::AllReplaced => operator.replace_all()?,
             Slip::DeletedTopic => operator.delete_topic()?,
             Slip::StaleLeader => operator.elect_stale_leader()?,
+            Slip::HiddenRestore => operator.hide_restore()?,
+        }
+        if operator.run.audit.is_forked() {
+            return Ok(());
         }
     }
     operator.until_whole().map(drop)

@@ -95,6 +95,8 @@ pub(crate) struct ReplicaLog {
     pub transactions: Scan,
     /// Whether anything but zeros follows the last batch in its file.
     pub has_remains: bool,
+    /// Whether this is what a truncation has set aside. Nothing was deleted before its start.
+    pub is_tail: bool,
     /// The leader epochs that `leader-epoch-checkpoint` or the epoch journals name.
     pub recorded_epochs: BTreeSet<i32>,
 }
@@ -146,11 +148,12 @@ impl ReplicaLog {
         let (mut files, pieces) = (files_after_cuts(&world.disk(machine).at(&dir).1, &dir)?, batches.pieces_of(id));
         world.rots.iter().filter(|rot| rot.machine == machine).for_each(|rot| _ = rot.undo(&mut files));
         let recorded_epochs = recorded_epochs(files.get(&dir.join("leader-epoch-checkpoint")), epochs.get(&id));
-        let mut log = ReplicaLog { recorded_epochs, ..ReplicaLog::default() };
+        let is_tail = ["-divergent", "-overruled"].iter().any(|cause| name.to_string_lossy().ends_with(cause));
+        let mut log = ReplicaLog { recorded_epochs, is_tail, ..ReplicaLog::default() };
         let mut segments = segments(files).into_iter().peekable();
         while let Some((base_offset, mut bytes)) = segments.next() {
             // The journal may still have pieces of a segment that compaction has replaced. Such a segment is complete.
-            if segments.peek().is_none_or(|(next, _)| end_of(&bytes) != Some(*next)) {
+            if !is_tail && segments.peek().is_none_or(|(next, _)| end_of(&bytes) != Some(*next)) {
                 pieces.iter().filter(|piece| piece.segment == base_offset).for_each(|piece| piece.apply(&mut bytes));
             }
             if log.segment_bases.is_empty() {

@@ -16,7 +16,7 @@ use crate::check::{Breach, Checker};
 use crate::client::Clients;
 use crate::injected::InjectedFaults;
 use crate::mix::{Feature, Mix};
-use crate::nemesis::Nemesis;
+use crate::nemesis::{Nemesis, Restored};
 use crate::operator;
 use crate::process::{Broker, KAFKA_PORT};
 use crate::status::{Phase, Status};
@@ -24,6 +24,8 @@ use crate::world::{Crash, MS, MachineId, SECOND, Stopped, World, WorldOptions};
 
 const PHASE_NS_MAX: u64 = 60 * SECOND;
 const SETTLE_NS_MAX: u64 = 300 * SECOND;
+/// How long all brokers run together after a hidden restore.
+const FORKED_NS: u64 = 8 * SECOND;
 
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Report {
@@ -122,11 +124,16 @@ impl Run {
 
     fn all_phases(&mut self) -> Result<(), Ended> {
         self.inject_faults()?;
-        if !self.mix.slips.is_empty() {
+        if !self.mix.slips.is_empty() && !self.audit.is_forked() {
             self.enter(Phase::Slips);
             operator::make_slips(self)?;
         }
         self.enter(Phase::Calm);
+        if self.audit.is_forked() {
+            // Only an operator can choose between two histories, so the cluster need not settle.
+            self.advance(self.world.now_ns() + FORKED_NS, |_| false)?;
+            return Ok(self.audit.check(&self.world)?);
+        }
         self.await_clients()?;
         self.enter(Phase::Idle);
         if self.mix.has(Feature::FinalRestart) {
@@ -158,8 +165,10 @@ impl Run {
                 }
             }
             operator::edit_settings_if_due(self);
-            if let Some(broker) = nemesis.act(&mut self.world) {
-                self.audit.on_restored(&self.world, broker)?;
+            match nemesis.act(&mut self.world) {
+                Some(Restored::Safely(broker)) => self.audit.on_restored(&self.world, broker)?,
+                Some(Restored::Unsafely) => self.audit.on_fork(&mut self.world),
+                None => {}
             }
         }
         nemesis.relent(&mut self.world);
@@ -209,8 +218,10 @@ impl Run {
     /// Runs until `until_ns` or until `is_done`, whichever is first.
     pub(crate) fn advance(&mut self, until_ns: u64, is_done: impl Fn(&Status) -> bool) -> Result<(), Ended> {
         let status = &self.status;
-        let stopped = self.world.run_until(until_ns, || status.verdict().is_err() || is_done(status));
-        status.verdict()?;
+        // After a fork, clients rightly see two records at one offset.
+        let verdict = || if self.audit.is_forked() { Ok(()) } else { status.verdict() };
+        let stopped = self.world.run_until(until_ns, || verdict().is_err() || is_done(status));
+        verdict()?;
         match stopped {
             Stopped::Condition | Stopped::Time | Stopped::Quiet => Ok(()),
             Stopped::Steps => Err(Ended::Steps),

@@ -7,5 +7,6 @@ mod operator;
 mod producers;
 mod repair;
 mod replication;
+mod tails;
 mod tiering;
 mod transactions;

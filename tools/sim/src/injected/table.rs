@@ -183,6 +183,9 @@ bugs! {
     "vote-after-restore": broker.vote_after_restore,
         Aim { features: &[Cluster, CarelessOperator], strikes: &[Reset], tune: restoring_a_voter },
         [OneHistory, NothingLost, OneValue];
+    "destroy-divergent-tail": broker.destroy_divergent_tail,
+        Aim { features: &[Cluster, CarelessOperator], strikes: &[Reset], tune: hiding_a_restore },
+        [NothingLost];
     "elect-without-asking": broker.elect_without_asking,
         Aim { features: &[Cluster, Sites, CarelessOperator], strikes: &[Reset], tune: failing_over },
         [OneHistory, NothingLost, OneValue];

@@ -175,6 +175,12 @@ pub(super) fn restoring_a_voter(mix: &mut Mix) {
     (mix.slips, mix.faults_ms, mix.audit_pause_ms) = (vec![Slip::RestoredVoter], 4_000, 1_000);
 }
 
+/// Each partition needs a plain producer, because the restored broker refuses the sequences of the others.
+pub(super) fn hiding_a_restore(mix: &mut Mix) {
+    (mix.slips, mix.faults_ms) = (vec![Slip::HiddenRestore], 4_000);
+    (mix.records.plain_producers, mix.records.pause_ms_max) = (3, 100);
+}
+
 /// The east is lost soon, and only the west's asynchronous replicas are left.
 pub(super) fn failing_over(mix: &mut Mix) {
     (mix.slips, mix.faults_ms, mix.distance_ms) = (vec![Slip::Failover], 4_000, 1);

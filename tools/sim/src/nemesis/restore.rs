@@ -4,6 +4,7 @@
 //! in sync, and the other voters are a majority. Before a restore, all other brokers have every metadata entry that this
 //! one has, and the metadata level lets replicas defend their records. A copy passes for the original only while all its
 //! partners are in sync: with one that lags, it could commit other records while the intact ones are down.
+//! The exception is a reckless restore, which is hidden whatever the state of the cluster (`audit::fork`).
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -29,6 +30,12 @@ enum Loss {
     SecondDisk,
     /// The disk with the metadata, and in half of the runs the second one, too.
     FirstDisk,
+}
+
+pub(crate) enum Restored {
+    Safely(MachineId),
+    /// The cluster may go on with a second history.
+    Unsafely,
 }
 
 pub(super) struct Restore {
@@ -61,8 +68,8 @@ impl Restore {
 }
 
 impl Nemesis {
-    /// Takes the copy or puts it back, if that is due. Returns the broker if its directory was replaced.
-    pub(super) fn restore_if_due(&mut self, world: &mut World) -> Option<MachineId> {
+    /// Takes the copy or puts it back, if that is due.
+    pub(super) fn restore_if_due(&mut self, world: &mut World) -> Option<Restored> {
         let restore = self.restore.as_mut().filter(|restore| restore.next_ns <= world.now_ns())?;
         let victim = self.victims[restore.victim];
         let loss = restore.loss;
@@ -80,11 +87,13 @@ impl Nemesis {
         }
         // A restored leader waits only briefly for the intact replicas: they must be able to reach it (docs/operate/recovery.md).
         let is_cut = loss == Loss::SinceCopy && self.mends.iter().any(|(_, mend)| matches!(mend, Mend::Heal(..)));
-        let Some(images) = images_if_safe(world, &self.victims, restore.victim, loss).filter(|_| !is_cut) else {
+        let images = images_if_safe(world, &self.victims, restore.victim, loss).filter(|_| !is_cut);
+        let may_hide = images.as_ref().is_some_and(|it| are_partners_in_sync(it, BrokerId(restore.victim as i32 + 1)));
+        let is_reckless = loss == Loss::SinceCopy && !may_hide && self.mix.restores_recklessly;
+        if images.is_none() && !is_reckless {
             restore.next_ns += RETRY_NS;
             return None;
-        };
-        let may_hide = are_partners_in_sync(&images, BrokerId(restore.victim as i32 + 1));
+        }
         let mut copy = self.restore.take()?.copy?;
         match world.chance(2) {
             true => self.crash_all(world, Crash::Kill),
@@ -100,7 +109,7 @@ impl Nemesis {
             world.replace_disk(victim, &BTreeMap::new());
         } else if loss == Loss::SinceCopy {
             world.log("nemesis", format_args!("restores the data directories of {name} from the copy"));
-            if world.chance(2) && may_hide {
+            if world.chance(2) && may_hide || is_reckless {
                 world.log(
                     "nemesis",
                     format_args!("lets the copy pass for the original, as an image of the device does"),
@@ -109,7 +118,7 @@ impl Nemesis {
             }
             world.replace_disk(victim, &copy);
         }
-        Some(victim)
+        Some(if is_reckless { Restored::Unsafely } else { Restored::Safely(victim) })
     }
 }
 

@@ -6,6 +6,7 @@ use model::BrokerId;
 
 use super::{Operator, Step};
 use crate::process::Broker;
+use crate::replicas;
 use crate::world::{Crash, SECOND};
 
 impl Operator<'_> {
@@ -19,10 +20,7 @@ impl Operator<'_> {
         let present = Vec::from_iter(self.all().into_iter().filter(|broker| !absent.contains(broker)));
         let (machine, copy) = (self.machine(victim), self.run.world.copy_disks(self.machine(victim)));
         self.log(format_args!("copies the disks of broker {victim}"));
-        self.crash(absent, Crash::Kill);
-        self.until("the absent brokers are fenced", 10 * SECOND, |it| {
-            Ok(absent.iter().all(|broker| !it.image().lives(BrokerId(*broker))))
-        })?;
+        self.fence(absent)?;
         self.pause(500..2_500)?;
         if self.can_spare(&[&[victim], absent].concat()) {
             self.audit()?;
@@ -35,6 +33,37 @@ impl Operator<'_> {
             self.audit()?;
         }
         self.start(&self.all());
+        Ok(())
+    }
+
+    /// The snapshot is so recent that the intact replicas may not know of any commit after it.
+    pub(super) fn hide_restore(&mut self) -> Step {
+        let voters = self.shuffled(self.image().voters().values().map(|voter| voter.node_id.0).collect());
+        if voters.len() < 3 {
+            return Ok(());
+        }
+        let (victim, absent) = (voters[0], &voters[1..=(voters.len() - 1) / 2]);
+        let present = Vec::from_iter(self.all().into_iter().filter(|broker| !absent.contains(broker)));
+        self.fence(absent)?;
+        self.pause(1_000..2_000)?;
+        let mut copy = self.run.world.copy_disks(self.machine(victim));
+        copy.retain(|path, _| !replicas::is_origin_marker(path));
+        self.pause(50..500)?;
+        self.crash(&present, Crash::Power);
+        self.log(format_args!("rolls the disks of broker {victim} back, and starts it with {absent:?}"));
+        self.run.world.replace_disk(self.machine(victim), &copy);
+        self.run.audit.on_fork(&mut self.run.world);
+        self.start(&[&[victim], absent].concat());
+        self.pause(7_000..10_000)?;
+        self.start(&self.all());
+        Ok(())
+    }
+
+    fn fence(&mut self, absent: &[i32]) -> Step {
+        self.crash(absent, Crash::Kill);
+        self.until("the absent brokers are fenced", 10 * SECOND, |it| {
+            Ok(absent.iter().all(|broker| !it.image().lives(BrokerId(*broker))))
+        })?;
         Ok(())
     }
 

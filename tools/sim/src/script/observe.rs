@@ -111,6 +111,13 @@ impl Cluster {
         ReplicaLog::durable(&self.world, self.machine(broker), &name, self.id(partition), &journals).expect("it opens")
     }
 
+    /// The offsets of the records that a broker's truncations have set aside.
+    pub(crate) fn offsets_aside(&self, broker: i32, partition: i32) -> Vec<i64> {
+        let name = format!("{TOPIC}-{partition}");
+        let logs = ReplicaLog::all_durable(&self.world, self.machine(broker), &name, self.id(partition));
+        logs.into_iter().filter(|log| log.is_tail).flat_map(|log| log.records.into_keys()).collect()
+    }
+
     /// Waits until all replicas of a partition are complete and in sync, and know it. Their disks must then have the
     /// same bytes.
     #[track_caller]
