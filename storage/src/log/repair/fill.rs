@@ -221,7 +221,7 @@ impl Filler<'_> {
     }
 }
 
-/// The offset below which a donor has deleted its records. Its log start may lie within a batch, which it then still has.
+/// The offset below which a donor has deleted its records. Its log start may lie within a batch that it still has.
 fn kept_from(excerpt: &Excerpt) -> i64 {
     let first = batch::batches(&excerpt.batches).map_while(Result::ok).next().filter(|(header, _)| !header.is_gap());
     first.map_or(i64::MAX, |(header, _)| header.base_offset).min(excerpt.log_start_offset)

@@ -1,5 +1,5 @@
-//! The audit after a restore that was hidden at an unsafe moment. The cluster may then have two histories, of its records
-//! and of its metadata. One promise is left: no broker destroys a record that the restore has spared.
+//! The audit after a restore that was hidden at an unsafe moment. The cluster may then have two histories, of records
+//! and of metadata. One promise is left: no broker destroys a record that the restore has spared.
 //!
 //! *Not here*: compacted topics, in which a record of either history may supersede one of the other.
 

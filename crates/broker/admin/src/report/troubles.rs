@@ -88,8 +88,8 @@ pub(super) fn find(
     }
     if let aside @ 1.. = metrics.directories.get().into_iter().flatten().map(|it| it.only_copies.get()).sum::<i64>() {
         let what = format!("Broker {me} has set aside {} whose records may exist nowhere else", count(aside, "log"));
-        let remedy = "`chronik set-aside` lists them, brings them back, or discards them. Those named `divergent` go after \
-                      a week, and matter only if a disk was rolled back or producers use acks=1.";
+        let remedy = "`chronik set-aside` lists them, brings them back, or discards them. Those named `divergent` \
+                      go after a week, and matter only if a disk was rolled back or producers use acks=1.";
         add(Kind::SetAside, what, remedy);
     }
     if let busy @ 1.. = report.shards.iter().filter(|shard| shard.busy >= BUSY_SHARE).count() {

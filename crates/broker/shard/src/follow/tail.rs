@@ -1,7 +1,7 @@
 //! Decides what becomes of the records that a follower gives up.
 //!
 //! *Invariants*: they are destroyed only if the leader has deleted their offsets, or if this replica has its own proof
-//! that they were never committed. A clean election is no such proof: nothing shows that a disk snapshot was rolled back.
+//! that they were never committed. A clean election is no such proof: nothing shows that a disk was rolled back.
 //! *Not here*: the truncation (`truncate`), and how long records stay set aside (the server).
 
 use model::{BrokerId, LeaderEpoch, PartitionId};
