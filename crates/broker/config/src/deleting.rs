@@ -8,6 +8,8 @@
 //! *Why*: a leader deletes on all replicas. So one broker that was started without its settings would otherwise delete
 //! what the others were told to keep.
 
+use std::cell::LazyCell;
+
 use metadata::controller::STORE;
 use metadata::image::Configs;
 use model::BrokerId;
@@ -72,7 +74,17 @@ impl Config {
 
 impl Running<'_> {
     pub fn disagreements(&self) -> impl Iterator<Item = Disagreement> {
-        TABLE.iter().filter_map(|setting| self.disagreement(setting))
+        let doubtful = if self.all_are_alike() { &[][..] } else { &TABLE };
+        doubtful.iter().filter_map(|setting| self.disagreement(setting))
+    }
+
+    /// The usual case, which is cheap to see: all brokers were started alike, and none has a change of its own.
+    fn all_are_alike(&self) -> bool {
+        let Some((image, me)) = self.cluster else { return true };
+        let own = LazyCell::new(|| self.started_with.declared());
+        let is_alike =
+            |other| image.broker_configs(Some(other)).is_none() && image.declared_settings(other) == Some(&*own);
+        self.of_broker.is_none() && image.brokers().keys().all(|broker| *broker == me || is_alike(*broker))
     }
 
     /// The value in force, if this broker's own is overruled.

@@ -161,7 +161,8 @@ impl Running<'_> {
         config.min_insync_replicas = self.replication.min_insync_replicas;
         config.default_replication_factor = self.replication.replication_factor;
         config.offsets_topic_replication_factor = self.replication.offsets_replication_factor;
-        for name in CHANGEABLE {
+        let changed = self.of_broker.into_iter().chain(self.of_all).flat_map(|layer| layer.keys());
+        for name in changed.filter(|name| CHANGEABLE.contains(&name.as_str())) {
             if let Some((_, value)) = self.changes(name).next()
                 && let Ok(value) = broker::check(name, &value)
             {

@@ -7,6 +7,7 @@
 //! `CHRONIK_KAFKA_PORT=tcp://10.0.0.1:9092` then has the name of a setting, so only its value shows where it comes
 //! from.
 
+use std::cell::LazyCell;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
@@ -19,8 +20,9 @@ const PROTOCOLS: [&str; 3] = ["tcp", "udp", "sctp"];
 pub(super) fn read(variables: &[(String, String)]) -> (Vec<Given>, Vec<ConfigError>) {
     // Our own names come last and win: CHRONIK_NODE_ID means `node-id`, not Kafka's `node.id`.
     let own = ProcessSettings::TABLE.iter().map(|setting| setting.name);
-    let known: BTreeMap<String, &str> =
-        broker::names().chain(own).map(|name| (setting::variable_of(name), name)).collect();
+    let known = LazyCell::new(|| {
+        BTreeMap::from_iter(broker::names().chain(own).map(|name| (setting::variable_of(name), name)))
+    });
     let (mut given, mut unknown) = (Vec::new(), Vec::new());
     let ours = variables.iter().filter(|(variable, text)| {
         variable.starts_with(VARIABLE_PREFIX) && !is_read_elsewhere(variable) && !is_of_a_service(variable, text)
