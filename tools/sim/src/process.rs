@@ -156,8 +156,9 @@ impl Broker {
         }
         flags.extend(self.rack.iter().map(|rack| given("broker.rack", rack)));
         flags.extend(self.uses_dns.then(|| given("initial-voters", &self.founders().to_string())));
-        flags.retain(|flag| self.settings.iter().all(|(name, _)| flag.name != *name));
-        flags.extend(self.settings.iter().chain(self.edited_settings.get()).map(|(name, value)| given(name, value)));
+        let own = || self.settings.iter().chain(self.edited_settings.get());
+        flags.retain(|flag| own().all(|(name, _)| flag.name != *name));
+        flags.extend(own().map(|(name, value)| given(name, value)));
         let machine = Machine::with_processors(1);
         let loaded = Config::load(&Sources { flags, ..Sources::default() }, &machine);
         let mut config = loaded.unwrap_or_else(|errors| panic!("{errors}"));

@@ -1,8 +1,8 @@
 //! The addresses of the other brokers, and how this broker introduces itself to them.
 //!
 //! *Which core*: metadata.
-//! *Invariants*: an initial voter that `--peers` names is dialed there. Any other member is dialed at the address with
-//! which it has introduced itself, or else registered. If DNS has led to the broker, that address is tried first.
+//! *Invariants*: a member is dialed at the address with which it has introduced itself, or else registered. If DNS has
+//! led to the broker, that address is tried first, and so is the address that `--peers` has for an initial voter.
 //! Until a member has been reached in this way, its address in `--peers` is tried too: the stored ones are all wrong
 //! after a whole cluster has moved. A restored copy prefers `--peers` to the addresses that it was copied with.
 
@@ -24,6 +24,14 @@ use crate::peer::status::NodeStatus;
 use crate::peer::supported::Supported;
 use crate::peer::{Connection, DialError, Dialer, Local, PeerTls};
 
+/// When a learnt address is tried, if `--peers` has one for the same broker.
+#[derive(Clone, Copy)]
+pub(super) enum Rank {
+    BeforeListed,
+    AfterListed,
+    UnlessListed,
+}
+
 pub struct Peers {
     pub rt: Rt,
     pub(super) dialer: Dialer,
@@ -34,6 +42,8 @@ pub struct Peers {
     pub(super) discovery: Option<Rc<Discovery>>,
     /// Those of other members.
     learnt: RefCell<BTreeMap<BrokerId, PeerAddress>>,
+    /// The addresses that are tried last. One at which its broker answers becomes the known address.
+    fallbacks: RefCell<BTreeMap<BrokerId, PeerAddress>>,
     /// The members that have answered at their known addresses. `--peers` may have an outdated one, and waiting for
     /// that would delay every dial.
     reached: RefCell<BTreeSet<BrokerId>>,
@@ -51,6 +61,7 @@ impl Peers {
             listed,
             discovery: None,
             learnt: RefCell::default(),
+            fallbacks: RefCell::default(),
             reached: RefCell::default(),
             introduction: RefCell::default(),
         }
@@ -94,11 +105,16 @@ impl Peers {
         self.introduction.borrow_mut().iter_mut().for_each(|introduction| introduction.is_bound = true);
     }
 
-    /// `overrules`: the address counts although `--peers` has one for that broker.
-    pub(super) fn learn(&self, node: BrokerId, overrules: bool, address: &PeerAddress) {
-        if overrules || !self.listed.contains_key(&node) {
-            self.learnt.borrow_mut().insert(node, address.clone());
-        }
+    pub(super) fn learn(&self, node: BrokerId, rank: Rank, address: &PeerAddress) {
+        let addresses = match if self.listed.contains_key(&node) { rank } else { Rank::BeforeListed } {
+            Rank::BeforeListed => {
+                self.fallbacks.borrow_mut().remove(&node);
+                &self.learnt
+            }
+            Rank::AfterListed => &self.fallbacks,
+            Rank::UnlessListed => return,
+        };
+        addresses.borrow_mut().insert(node, address.clone());
     }
 
     /// Connects to a peer.
@@ -109,7 +125,8 @@ impl Peers {
         let found = self.discovery.as_ref().and_then(|discovery| discovery.address_of(to));
         let listed = self.listed.get(&to).filter(|_| !self.reached.borrow().contains(&to));
         let (known, mut addresses) = (self.known_address(to), Vec::new());
-        for address in [found.as_ref(), known.as_ref(), listed].into_iter().flatten() {
+        let fallback = self.fallbacks.borrow().get(&to).cloned();
+        for address in [found.as_ref(), known.as_ref(), listed, fallback.as_ref()].into_iter().flatten() {
             if !addresses.contains(&address) {
                 addresses.push(address);
             }
@@ -120,6 +137,8 @@ impl Peers {
                 outcome @ (Ok(_) | Err(DialError::Dismissed(_))) => {
                     if Some(address) == known.as_ref() {
                         self.reached.borrow_mut().insert(to);
+                    } else if Some(address) == self.fallbacks.borrow().get(&to) {
+                        self.learnt.borrow_mut().insert(to, address.clone());
                     }
                     return outcome;
                 }

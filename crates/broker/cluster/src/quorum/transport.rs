@@ -27,6 +27,7 @@ use storage::disk::SMALL_FILE_BYTES_MAX;
 use super::member_stream::MemberStream;
 use super::message::{self, Frame};
 use super::peers::Peers;
+use super::peers::Rank;
 use crate::limits;
 use crate::node::Node;
 use crate::peer::hello::{Dismissal, Hello, Refusal};
@@ -127,7 +128,14 @@ impl Transport {
         for broker in image.brokers().values().filter(|broker| !self.introduced.borrow().contains_key(&broker.id)) {
             let has_joined = image.member(Member::initial(broker.id, None).raft_id).is_none();
             let is_copied = self.copied_up_to.is_some_and(|index| broker.epoch.0.unsigned_abs() <= index);
-            broker.peer.iter().for_each(|address| self.peers.learn(broker.id, has_joined && !is_copied, address));
+            let rank = match has_joined {
+                _ if is_copied => Rank::UnlessListed,
+                true => Rank::BeforeListed,
+                // A broker that a rehearsed restore has left out keeps the address of its original.
+                false if broker.fenced => Rank::UnlessListed,
+                false => Rank::AfterListed,
+            };
+            broker.peer.iter().for_each(|address| self.peers.learn(broker.id, rank, address));
         }
         image
             .members()
@@ -202,8 +210,8 @@ impl Transport {
         self.node.check_level(hello.node, &hello.supports)?;
         if let Some(introduction) = &hello.introduction {
             let port = u16::try_from(introduction.port).map_err(|error| error.to_string())?;
-            let has_joined = Member::admitted_at(peer.raft_id).is_some();
-            self.peers.learn(hello.node, has_joined, &PeerAddress { host: introduction.host.clone(), port });
+            let rank = if Member::admitted_at(peer.raft_id).is_some() { Rank::BeforeListed } else { Rank::AfterListed };
+            self.peers.learn(hello.node, rank, &PeerAddress { host: introduction.host.clone(), port });
             self.introduced.borrow_mut().insert(hello.node, peer.raft_id);
         }
         self.connect(&peer);
