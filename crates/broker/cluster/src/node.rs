@@ -380,9 +380,9 @@ impl Node {
     }
 
     async fn tick(self: Rc<Node>) {
-        self.state_changed
-            .until(|| (self.stopping.get() || !self.machine.borrow().is_surely_alone()).then_some(()))
-            .await;
+        // The only survivor of a recovery has no peer, but must still move replicas and roles off the lost brokers.
+        let has_duties = || !self.machine.borrow().is_surely_alone() || self.image().brokers().len() > 1;
+        self.state_changed.until(|| (self.stopping.get() || has_duties()).then_some(())).await;
         let mut ticks_without_controller = 0;
         while !self.stopping.get() {
             self.rt.sleep(TICK).await;

@@ -5,6 +5,7 @@
 //! *Not here*: which replica leads. The controller elects the one with the longest log.
 
 mod offsets;
+mod writes;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -21,6 +22,7 @@ use crate::survey::{Partition, Survey};
 use crate::table::{count, ids, printable, table};
 use crate::{Common, Failure, Outcome, Verdict, note};
 use offsets::{Lowered, Offsets};
+use writes::Writes;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Make sure that no client can reach the lost site, and stop all clients. If the lost site had \
@@ -47,6 +49,8 @@ struct Report {
     elected: Vec<Elected>,
     #[serde(flatten)]
     offsets: Offsets,
+    #[serde(flatten)]
+    writes: Writes,
     /// The partitions that are still without a leader.
     stranded: Vec<String>,
     voters: Vec<i32>,
@@ -73,6 +77,7 @@ pub(crate) fn run(args: &Args) -> Outcome {
         });
     let down: BTreeSet<i32> = orphans.iter().flat_map(|it| &it.offline).copied().collect();
     let down = Vec::from_iter(down.into_iter().filter(|broker| before.site(*broker) == Some(to)));
+    let writes = Writes::foresee(client, &before, from, to)?;
     if !down.is_empty() && !args.force {
         return Err(Failure::Final(format!(
             "nothing was changed: replicas on broker(s) {} in {to} are down, and may have more records than the others\n\
@@ -81,6 +86,7 @@ pub(crate) fn run(args: &Args) -> Outcome {
         )));
     } else if !args.confirm {
         stranded.iter().for_each(|it| note(format_args!("{} would stay without a leader", it.name())));
+        writes.advice().for_each(|line| note(format_args!("{line}")));
         return Err(Failure::Final(format!(
             "{to} would take over {}, without the records that only {from} has; {} would stay without a leader\n\
              nothing was changed: a failover needs --confirm (see --help)",
@@ -98,7 +104,7 @@ pub(crate) fn run(args: &Args) -> Outcome {
     let offsets = offsets::lower(client, &lost_epochs)?;
     let elected = ends.into_iter().map(|((topic, partition), end_offset)| Elected { topic, partition, end_offset });
     let (stranded, voters) = (stranded.iter().map(|it| it.name()).collect(), sites::move_voters(client, to)?);
-    let report = Report { elected: elected.collect(), offsets, stranded, voters };
+    let report = Report { elected: elected.collect(), offsets, writes, stranded, voters };
     args.common.print(&report);
     Ok(Verdict::fine_if(report.stranded.is_empty()))
 }
@@ -183,6 +189,7 @@ impl fmt::Display for Report {
             )?;
         }
         self.stranded.iter().try_for_each(|name| writeln!(f, "{name} {}", sites::LEADERLESS))?;
+        self.writes.advice().try_for_each(|line| writeln!(f, "{line}"))?;
         writeln!(f, "{} taken over; the voters are {}", count(self.elected.len(), "partition"), ids(&self.voters))
     }
 }

@@ -44,7 +44,12 @@ fn a_failover_waits_for_all_replicas_and_lost_commits_stay_lost() {
         assert!(!output.status.success(), "{}", output.stdout);
         output.stderr.contains("broker(s) 4 in west are down").then_some(())
     });
-    assert!(page.shell(&format!("{FAIL_OVER} --force")).status.success());
+    let forced = page.shell(&format!("{FAIL_OVER} --force"));
+    assert!(
+        forced.status.success() && forced.stdout.contains("\nt keeps new records on only one disk"),
+        "{}",
+        forced.stdout
+    );
     cluster.produce(2, "t", 0, -1, b"new");
     cluster.launch(&[1, 4]);
     eventually(LIMIT, "east has dropped its last commit", || {

@@ -126,7 +126,9 @@ impl Machine {
             return;
         }
         self.sync_controller_state(now);
-        let gone = self.controller_state.liveness.expired(&self.proposed, &self.refusals, now);
+        let mut gone = self.controller_state.liveness.expired(&self.proposed, &self.refusals, now);
+        // The only member may run standalone, without heartbeats, and no broker could take its place.
+        gone.retain(|broker| *broker != self.me.node_id || !self.is_alone());
         if !gone.is_empty() {
             let fences = fence_brokers(&self.proposed, &gone, &self.rules());
             let _ = self.propose_all(&fences);

@@ -1,0 +1,28 @@
+//! Tests of a failover to another site.
+
+use kafka_protocol::messages::ElectLeadersRequest;
+
+use crate::client::reconfigure;
+use crate::script::{ALL, Cluster};
+use crate::world::{Crash, SECOND};
+
+#[test]
+fn the_only_broker_of_an_asynchronous_site_takes_writes_after_a_failover() {
+    let site = |number| if number == 3 { "west" } else { "east" };
+    let mut cluster = Cluster::ready_with(1, &[1, 1, 1], |broker| broker.rack = Some(site(broker.number).to_owned()));
+    cluster.create_topic(1, &[1, 2, 3], &[("replica.placement", "east:2,west:1:async"), ("min.insync.replicas", "2")]);
+    assert_eq!(cluster.produce(1, 0, b"east", ALL), Ok(0));
+    cluster.until("west has the record", |it| it.log(3, 0).end_offset == 1);
+    cluster.brokers().into_iter().for_each(|broker| cluster.crash(broker, Crash::Kill));
+    cluster.recover_metadata(3, &[1, 2]);
+    cluster.start(3);
+    cluster.until("west is live", |it| it.image_of(3).is_some_and(|image| image.live_brokers().count() == 1));
+    cluster.pass(5 * SECOND);
+
+    assert_eq!(cluster.ask(3, reconfigure::request((4, ""), &[("active.site", "west")]), 1).responses[0].error_code, 0);
+    cluster.ask(3, ElectLeadersRequest::default().with_election_type(1).with_topic_partitions(None), 2);
+    cluster.until_led(3, 0);
+    cluster.until("east is asynchronous", |it| it.partition(0).asynchronous.len() == 2);
+    cluster.until("west takes a record", |it| it.produce(3, 0, b"west", ALL).is_ok());
+    assert_eq!(cluster.read(3, 0).expect("it leads"), ["east", "west"]);
+}
