@@ -25,9 +25,7 @@ const CRATE: &str = "rdkafka-sys";
 const AT_ONCE: usize = 4;
 const SECONDS_MAX: &str = "600";
 /// The tests expect these settings. The delay lets both members of a new group join its first generation.
-/// They also expect leaders to stay. After a move, their producers without idempotence repeat records, as with Kafka,
-/// and in 0107 the client ignores the leaders of a recreated topic.
-const SETTINGS: [&str; 3] = ["num.partitions=4", "group.initial.rebalance.delay.ms=500", "balance.mode=off"];
+const SETTINGS: [&str; 2] = ["num.partitions=4", "group.initial.rebalance.delay.ms=500"];
 /// Tests that depend on timing. They fail now and then on a busy machine, so they get a second attempt. In 0045, the
 /// client never subscribes again if it unsubscribes while a revocation is pending, also against Kafka. In 0097, it
 /// reports another error code if the broker refuses its certificate before the first `SSL_connect` returns.

@@ -40,7 +40,7 @@ mod tiers;
 use access::Access;
 pub use acls::Acls;
 pub use balance::DRAINING;
-pub(crate) use balance::is_true;
+pub(crate) use balance::{Shares, is_true};
 pub use delta::Delta;
 pub use history::{History, HistoryRelation};
 pub use members::Member;
@@ -227,6 +227,7 @@ pub struct Image {
     /// Number of partitions that each broker leads. Derived from `topics`, like `partition_count`.
     leader_counts: Arc<BTreeMap<BrokerId, usize>>,
     replica_counts: Arc<BTreeMap<BrokerId, usize>>,
+    shares: Arc<Shares>,
     /// The prefix of each topic's directories. Derived from `topics`, too.
     directories: OrderedMap<(Arc<str>, TopicId), ()>,
     /// The partitions with a reassignment in progress. Derived from `topics`, too.
@@ -261,6 +262,7 @@ impl Image {
             partition_count: 0,
             leader_counts: Arc::default(),
             replica_counts: Arc::default(),
+            shares: Arc::default(),
             directories: OrderedMap::default(),
             moving: OrderedMap::default(),
         }

@@ -137,7 +137,7 @@ fn choose_replicas(
 ) -> Result<Vec<PartitionRecord>, CreatePartitionsError> {
     if let Some(placement) = image.placement(&topic.configs) {
         let partitions = topic.partition_count()..topic.partition_count() + additional;
-        let placed = placer.place_in_sites(image, (topic.id, &placement), partitions);
+        let placed = placer.place_in_sites((topic.id, &placement), partitions);
         return placed.map_err(CreatePartitionsError::InvalidReplicationFactor);
     }
     let factor = i16::try_from(replication_factor(topic)).unwrap_or(i16::MAX);

@@ -2,60 +2,39 @@
 //!
 //! *Which core*: metadata. Pure.
 //! *Invariants*: the replicas of a partition are on different brokers, and in different racks as far as possible; the
-//! leaders and followers of a topic are spread evenly, starting with the broker that leads the fewest partitions. Only
-//! live brokers become leaders. Draining brokers get nothing. With a `replica.placement`, this holds within each site.
+//! leaders and followers of a topic are spread evenly, and what is left over goes to the brokers that have the fewest.
+//! Only live brokers become leaders. Draining brokers get nothing. With a `replica.placement`, this holds within each site.
 //! *Why* brokers that are not live also get replicas, if there are too few live ones: topics can be created while a
 //! broker restarts.
 //! *Why* the topics of users and of coordinators are counted apart: the balancer does so, and would move a new leader.
-//! *Why* the topic's id breaks ties: this code stays free of randomness, and small topics are still spread.
+
+mod ring;
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use model::{BrokerId, TopicId, level};
 
 use super::names::COORDINATED;
 use crate::change::PartitionRecord;
-use crate::image::{Image, PLACEMENT, Placement, site_of};
+use crate::image::{Broker, Image, PLACEMENT, Placement, Shares, Topic};
+use ring::Ring;
 
-/// The brokers and the number of partitions that each leads, including those that this request has already placed.
 pub(super) struct Placer {
-    /// Live brokers come first.
-    brokers: Vec<Candidate>,
-    live: usize,
-    is_any_draining: bool,
-    stride: u32,
-}
-
-#[derive(Clone)]
-struct Candidate {
-    id: BrokerId,
-    rack: Option<String>,
-    leads: usize,
+    image: Image,
+    /// Includes the partitions that this request has already placed.
+    shares: Shares,
 }
 
 impl Placer {
     /// Places the topics of users.
     pub(super) fn new(image: &Image) -> Placer {
-        let all = |broker| image.leader_counts().get(&broker).copied().unwrap_or(0);
-        Placer::counting(image, |broker| all(broker) - coordinators_on(image, broker))
+        Placer { image: image.clone(), shares: image.shares().clone().with(coordinated(image), -1) }
     }
 
     /// Places the topics of coordinators.
     pub(super) fn for_coordinators(image: &Image) -> Placer {
-        Placer::counting(image, |broker| coordinators_on(image, broker))
-    }
-
-    fn counting(image: &Image, leads: impl Fn(BrokerId) -> usize) -> Placer {
-        let candidate = |broker: &crate::image::Broker| Candidate {
-            id: broker.id,
-            rack: broker.rack.clone(),
-            leads: leads(broker.id),
-        };
-        let staying = image.brokers().values().filter(|broker| !image.is_draining(broker.id));
-        let (live, others): (Vec<_>, Vec<_>) = staying.partition(|broker| broker.is_live());
-        let brokers = live.iter().chain(&others).map(|broker| candidate(broker)).collect();
-        let is_any_draining = image.brokers().len() > live.len() + others.len();
-        Placer { brokers, live: live.len(), is_any_draining, stride: stride(image, live.len()) }
+        Placer { image: image.clone(), shares: Shares::default().with(coordinated(image), 1) }
     }
 
     /// Places `count` partitions, from index `first` on, with `replication_factor` replicas each.
@@ -69,23 +48,22 @@ impl Placer {
         count: i32,
         replication_factor: i16,
     ) -> Result<Vec<PartitionRecord>, String> {
-        let (replicas, registered) = (usize::try_from(replication_factor).unwrap_or(0), self.brokers.len());
-        if self.live == 0 {
+        let (replicas, registered) = (usize::try_from(replication_factor).unwrap_or(0), self.staying().count());
+        if !self.staying().any(Broker::is_live) {
             return Err("All brokers are currently fenced.".to_owned());
         }
         if replicas == 0 || replicas > registered {
-            let which = if self.is_any_draining { " and not draining" } else { "" };
+            let which = if registered < self.image.brokers().len() { " and not draining" } else { "" };
             return Err(format!(
                 "The target replication factor of {replication_factor} cannot be reached because only {registered} broker(s) are registered{which}."
             ));
         }
-        let start = self.start(topic_id);
-        let placed = (0..usize::try_from(count).unwrap_or(0)).map(|nth| {
-            let brokers = self.replicas(start + nth, replicas);
-            self.brokers[brokers[0]].leads += 1;
-            let ids = |slots: &[usize]| slots.iter().map(|slot| self.brokers[*slot].id.0).collect::<Vec<i32>>();
-            let partition = first.saturating_add(i32::try_from(nth).unwrap_or(i32::MAX));
-            fresh(partition, ids(&brokers), ids(&brokers[..replicas.min(self.live)]), self.stride)
+        let ring = self.ring(topic_id, self.staying());
+        let (chosen, live) = (ring.choose(usize::try_from(count).unwrap_or(0), replicas), ring.turns());
+        let placed = (first..=i32::MAX).zip(chosen).map(|(partition, brokers)| {
+            self.shares.count(&brokers, 1);
+            let ids = |brokers: &[BrokerId]| brokers.iter().map(|broker| broker.0).collect();
+            fresh(partition, ids(&brokers), ids(&brokers[..replicas.min(live)]), stride(&self.image, live))
         });
         Ok(placed.collect())
     }
@@ -96,69 +74,37 @@ impl Placer {
     /// A site has too few brokers, or no synchronous replica would be live.
     pub(super) fn place_in_sites(
         &mut self,
-        image: &Image,
         (topic_id, placement): (TopicId, &Placement),
         partitions: Range<i32>,
     ) -> Result<Vec<PartitionRecord>, String> {
+        let image = &self.image;
         placement.check(image, |broker| !image.is_draining(broker))?;
-        let sites: Vec<Placer> = placement.sites().iter().map(|it| self.of_site(&it.site)).collect();
-        let starts: Vec<usize> = sites.iter().map(|site| site.start(topic_id)).collect();
-        let placed = partitions.enumerate().map(|(nth, partition)| {
-            let each = sites.iter().zip(&starts).zip(placement.sites());
-            let chosen = each.flat_map(|((site, start), wanted)| {
-                site.replicas(start + nth, wanted.count).into_iter().map(|slot| site.brokers[slot].id)
-            });
-            let record = with_roles(image, partition, &chosen.collect::<Vec<_>>(), Some(placement));
-            let record = record
+        let (mut chosen, mut leaders) = (vec![Vec::new(); partitions.len()], None);
+        for wanted in placement.sites() {
+            let ring = self.ring(topic_id, self.staying().filter(|broker| broker.site() == Some(&wanted.site)));
+            leaders.get_or_insert(ring.turns());
+            chosen.iter_mut().zip(ring.choose(partitions.len(), wanted.count)).for_each(|(all, more)| all.extend(more));
+        }
+        let placed = partitions.zip(chosen).map(|(partition, brokers)| {
+            let record = with_roles(image, partition, &brokers, Some(placement))
                 .ok_or_else(|| format!("{PLACEMENT}={placement} cannot be met: no broker that could lead is live"))?;
-            self.brokers.iter_mut().filter(|it| it.id.0 == record.leader).for_each(|leader| leader.leads += 1);
-            Ok(PartitionRecord { stride: stride(image, sites[0].live), ..record })
+            self.shares.count(&brokers, 1);
+            Ok(PartitionRecord { stride: stride(image, leaders.unwrap_or(0)), ..record })
         });
         placed.collect()
     }
 
-    /// The brokers of one site. If none of them is live, they all take turns.
-    fn of_site(&self, site: &str) -> Placer {
-        let is_there = |it: &&Candidate| it.rack.as_deref().map(site_of) == Some(site);
-        let brokers: Vec<Candidate> = self.brokers.iter().filter(is_there).cloned().collect();
-        let live = self.brokers[..self.live].iter().filter(is_there).count();
-        Placer { live: if live == 0 { brokers.len() } else { live }, brokers, stride: 0, ..*self }
+    fn staying(&self) -> impl Iterator<Item = &Broker> {
+        self.image.brokers().values().map(Arc::as_ref).filter(|broker| !self.image.is_draining(broker.id))
     }
 
-    fn start(&self, topic_id: TopicId) -> usize {
-        let (high, low) = topic_id.0.as_u64_pair();
-        let live = self.live;
-        let dice = usize::try_from((high ^ low) % live as u64).unwrap_or(0);
-        (dice..dice + live).min_by_key(|slot| self.brokers[slot % live].leads).unwrap_or(dice)
-    }
-
-    /// Chooses the brokers of partition `index`, the leader first. Leaders rotate over the live brokers. Followers
-    /// rotate too, and shift by one more with each full round of leaders, so that all other brokers share the load of a
-    /// leader that fails. Live brokers are chosen before all others; within each of these two groups, brokers in a rack
-    /// that the partition does not use yet are preferred.
-    fn replicas(&self, index: usize, count: usize) -> Vec<usize> {
-        let (live, away) = (self.live, self.brokers.len() - self.live);
-        let leader = index % live;
-        let others = (0..live - 1).map(|nth| (leader + 1 + (index / live + nth) % (live - 1)) % live);
-        let last = (0..away).map(|nth| live + (index + nth) % away);
-        let mut chosen = vec![leader];
-        for mut slots in [others.collect::<Vec<_>>(), last.collect()] {
-            while chosen.len() < count && !slots.is_empty() {
-                let rack = |slot: &usize| self.brokers[*slot].rack.as_ref();
-                let in_other_rack =
-                    |slot: &usize| rack(slot).is_some() && chosen.iter().all(|taken| rack(taken) != rack(slot));
-                let next = slots.iter().position(in_other_rack).unwrap_or(0);
-                chosen.push(slots.remove(next));
-            }
-        }
-        chosen
+    fn ring<'a>(&'a self, topic_id: TopicId, brokers: impl Iterator<Item = &'a Broker>) -> Ring<'a> {
+        Ring::new(brokers, &self.shares, topic_id, &Shares::default().with(self.image.topic(topic_id), 1))
     }
 }
 
-/// How many partitions of the coordinators' topics a broker leads.
-fn coordinators_on(image: &Image, broker: BrokerId) -> usize {
-    let topics = COORDINATED.iter().filter_map(|name| image.topic_by_name(name));
-    topics.flat_map(|topic| topic.partitions.values()).filter(|partition| partition.leader == Some(broker)).count()
+fn coordinated(image: &Image) -> impl Iterator<Item = &Arc<Topic>> {
+    COORDINATED.iter().filter_map(|name| image.topic_by_name(name))
 }
 
 /// The stride of partitions that `leaders` brokers lead in turn, if the metadata can hold strides.

@@ -196,7 +196,7 @@ pub(super) fn create_topic(
                     format!("The replication factor {factor} contradicts {PLACEMENT}={placement}: leave it out.");
                 return Err(CreateTopicError::InvalidReplicationFactor(text));
             }
-            let placed = placer.place_in_sites(image, (id, placement), 0..partition_count(request, rules)?);
+            let placed = placer.place_in_sites((id, placement), 0..partition_count(request, rules)?);
             placed.map_err(CreateTopicError::InvalidReplicationFactor)?
         }
     };

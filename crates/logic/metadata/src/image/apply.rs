@@ -213,6 +213,7 @@ impl Image {
         for (partition, step) in come.into_iter().map(|it| (it, 1)).chain(gone.into_iter().map(|it| (it, -1))) {
             let count = |count: &mut usize| *count = count.saturating_add_signed(step);
             count(&mut self.partition_count);
+            Arc::make_mut(&mut self.shares).count(partition.target(), step);
             partition.leader.iter().for_each(|broker| count(leaders.entry(*broker).or_default()));
             partition.replicas.iter().for_each(|broker| count(replicas.entry(*broker).or_default()));
         }

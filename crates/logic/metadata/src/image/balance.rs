@@ -3,16 +3,59 @@
 //! *Which core*: any. Pure.
 //! *Not here*: what the balancer makes of it (`controller::balancer`).
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
 use model::BrokerId;
 
-use super::Image;
+use super::{Image, Topic};
 
 /// The config of a single broker that asks for its replicas to be moved away.
 pub const DRAINING: &str = "broker.draining";
 /// A feature whose level is the newest metadata level of the build that created the cluster.
 pub(super) const CREATED_FEATURE: &str = "chronik.created";
 
+/// The counts that the balancer evens out: a partition counts for its preferred leader, whichever broker leads it now,
+/// and a move counts as complete.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Shares(BTreeMap<BrokerId, Share>);
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Share {
+    pub(crate) leaders: isize,
+    pub(crate) replicas: isize,
+}
+
+impl Shares {
+    pub(crate) fn of(&self, broker: BrokerId) -> Share {
+        self.0.get(&broker).copied().unwrap_or_default()
+    }
+
+    /// Adds `step` partitions with these replicas, the preferred leader first.
+    pub(crate) fn count(&mut self, target: &[BrokerId], step: isize) {
+        for (place, broker) in target.iter().enumerate() {
+            let share = self.0.entry(*broker).or_default();
+            share.leaders += if place == 0 { step } else { 0 };
+            share.replicas += step;
+            if share.replicas == 0 {
+                self.0.remove(broker);
+            }
+        }
+    }
+
+    /// Adds each partition of these topics `step` times.
+    pub(crate) fn with<'a>(mut self, topics: impl IntoIterator<Item = &'a Arc<Topic>>, step: isize) -> Shares {
+        topics.into_iter().flat_map(|topic| topic.partitions.values()).for_each(|it| self.count(it.target(), step));
+        self
+    }
+}
+
 impl Image {
+    /// Of all topics that are not hidden.
+    pub(crate) fn shares(&self) -> &Shares {
+        &self.shares
+    }
+
     /// Whether the broker is being emptied. It gets no new replicas.
     pub fn is_draining(&self, broker: BrokerId) -> bool {
         self.broker_configs(Some(broker)).and_then(|configs| configs.get(DRAINING)).is_some_and(|value| is_true(value))

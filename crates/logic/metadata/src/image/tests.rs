@@ -128,6 +128,7 @@ proptest! {
             *replicas.entry(*broker).or_insert(0usize) += 1;
         }
         prop_assert_eq!(&replicas, image.replica_counts());
+        prop_assert_eq!(&super::Shares::default().with(image.listed_topics(), 1), image.shares());
         prop_assert_eq!(image.directories.len(), image.topics().count());
         for topic in image.topics() {
             prop_assert!(image.has_directory(&topic.directory));

@@ -67,6 +67,35 @@ fn the_leaders_of_new_topics_stay_where_they_were_placed() {
     }
 }
 
+#[test]
+fn topics_of_mixed_sizes_stay_where_they_were_placed() {
+    for racks in [&[""; 3][..], &[""; 4], &[""; 5], &[""; 7], &["a", "b", "c", "a", "b", "c"]] {
+        for factor in 1..=3 {
+            let mut rig = Rig::new(racks);
+            for (topic, partitions) in [1, 2, 4, 1, 1, 7, 3, 2, 12, 1, 5, 2, 4, 4].into_iter().enumerate() {
+                rig.create(&[format!("t{topic}")], partitions, factor);
+                if topic % 3 == 0 {
+                    rig.grow(&format!("t{topic}"), partitions + 2);
+                }
+                rig.settle();
+            }
+            // Where followers can be chosen, the broker that must lead next may already have the most replicas.
+            let allowed = if factor == 1 || factor as usize == racks.len() { 0 } else { 4 };
+            assert!(rig.copied + rig.elected <= allowed, "{racks:?} x {factor}: {} and {}", rig.copied, rig.elected);
+        }
+    }
+}
+
+#[test]
+fn a_broker_that_has_just_restarted_gets_no_more_than_its_share_of_new_leaders() {
+    let mut rig = Rig::new(&[""; 3]);
+    rig.create(&["old"], 9, 3);
+    rig.start(1, "");
+    assert_eq!(rig.leaders("old")[0], 0);
+    rig.create(&["new1", "new2", "new3"], 1, 3);
+    assert_eq!(rig.leaders("new"), [1, 1, 1]);
+}
+
 /// `cargo test -p metadata fewest -- --nocapture` prints the figures.
 #[test]
 fn ten_brokers_are_added_to_fifty_with_nearly_the_fewest_moves() {

@@ -127,6 +127,13 @@ impl Rig {
         self.apply(&decision.changes);
     }
 
+    pub(super) fn grow(&mut self, name: &str, count: i32) {
+        let increase = PartitionIncrease { name: name.to_owned(), count, assignments: None };
+        let decision = create_partitions(&self.image, &[increase], &self.rules);
+        assert!(decision.outcome[0].1.is_ok());
+        self.apply(&decision.changes);
+    }
+
     /// Sets a config of one broker, or of all.
     pub(super) fn set(&mut self, broker: Option<i32>, name: &str, value: &str) -> Result<(), String> {
         let operation = ConfigOperation { name: name.to_owned(), verb: ConfigVerb::Set, value: Some(value.to_owned()) };
