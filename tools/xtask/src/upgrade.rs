@@ -13,12 +13,14 @@ use project::workspace;
 
 use crate::long_tests::Tests;
 
+const PREVIOUS_RELEASE: &str = "64c10a14";
+
 /// Arguments of `cargo xtask upgrade`.
 #[derive(Args)]
 pub(crate) struct Options {
     /// Commit that the cluster runs at first; it is built in target/released.
-    #[arg(long, value_name = "COMMIT", required_unless_present = "from_server")]
-    from: Option<String>,
+    #[arg(long, value_name = "COMMIT", default_value = PREVIOUS_RELEASE)]
+    from: String,
     /// Use this built server instead of a commit.
     #[arg(long, value_name = "PATH")]
     from_server: Option<PathBuf>,
@@ -31,10 +33,9 @@ pub(crate) struct Options {
 }
 
 pub(crate) fn run(options: &Options) -> Result<()> {
-    let old = match (&options.from_server, &options.from) {
-        (Some(server), _) => server.canonicalize().with_context(|| server.display().to_string())?,
-        (None, Some(commit)) => build(commit)?,
-        (None, None) => unreachable!("clap asks for one of them"),
+    let old = match &options.from_server {
+        Some(server) => server.canonicalize().with_context(|| server.display().to_string())?,
+        None => build(&options.from)?,
     };
     let mut tests =
         Tests::of(&["upgrade::"]).env("CHRONIK_UPGRADE_FROM", old).set("CHRONIK_UPGRADE_SECONDS", options.seconds);
