@@ -18,7 +18,7 @@ use rand::rngs::SmallRng;
 
 use crate::support::broker::{Broker, Options};
 use crate::support::clients::run_tool;
-use crate::support::cluster::{Cluster, KEEP_SLOW};
+use crate::support::cluster::Cluster;
 use crate::support::load::{LIMIT, Record, create_topic, offsets, produce};
 use crate::support::members::{Group, Member};
 use crate::support::pump::Pump;
@@ -118,7 +118,7 @@ enum Moment {
 
 #[test]
 fn a_group_continues_after_its_coordinator_dies() {
-    let mut cluster = Cluster::with(&[QUICK, KEEP_SLOW]);
+    let mut cluster = Cluster::with(&[QUICK]);
     let mut random = random_from_environment("CHRONIK_CAMPAIGN_SEED");
     let topic = fresh_name("coordinated");
     create_topic(&cluster.bootstrap(), &topic, PARTITIONS as i32, &[]);

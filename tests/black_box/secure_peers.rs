@@ -13,7 +13,7 @@ use cluster::peer::hello::{HelloReply, Purpose};
 use self::stranger::{Peer, hello, tls};
 use crate::security::rig::Files;
 use crate::support::broker::{Broker, Options};
-use crate::support::cluster::{Cluster, KEEP_SLOW, LIMIT, NODES};
+use crate::support::cluster::{Cluster, LIMIT, NODES};
 use crate::support::eventually;
 use crate::support::load::create_topic;
 use crate::support::pump::Pump;
@@ -59,7 +59,7 @@ fn await_only_tls(cluster: &Cluster, nodes: &[i32]) {
 #[test]
 #[ignore = "needs cargo xtask tools"]
 fn a_cluster_changes_to_tls_under_load_and_then_refuses_all_but_its_brokers() {
-    let (files, mut cluster) = (files(), Cluster::build(&[2; 3], |_| Options::with(&[KEEP_SLOW])).started());
+    let (files, mut cluster) = (files(), Cluster::build(&[2; 3], |_| Options::default()).started());
     create_topic(&cluster.bootstrap(), "t", 6, &[]);
     let pump = Pump::start(&cluster.bootstrap(), "t", 6, 1);
     pump.set_pause(Duration::from_millis(2));

@@ -1,7 +1,7 @@
 //! The documented procedures, on a cluster that has none of its first disks and has changed a broker.
 
 use crate::support::broker::Options;
-use crate::support::cluster::{Cluster, KEEP_SLOW, LIMIT};
+use crate::support::cluster::{Cluster, LIMIT};
 use crate::support::eventually;
 use crate::support::load::read_all;
 use crate::support::manual::Manual;
@@ -12,7 +12,7 @@ const WEST: [i32; 3] = [5, 6, 7];
 
 fn options(node: i32) -> Options {
     let rack = format!("broker.rack={}/r{node}", if WEST.contains(&node) { "west" } else { "east" });
-    Options::with(&[rack.as_str(), "balance.interval.ms=1000", KEEP_SLOW])
+    Options::with(&[rack.as_str(), "balance.interval.ms=1000"])
 }
 
 /// The brokers of [`EAST`], with one record in the topic `t`.

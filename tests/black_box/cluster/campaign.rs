@@ -150,12 +150,9 @@ impl Campaign {
         }
     }
 
-    /// Waits until all replicas are in sync, and the producers are at work again. Slow followers may leave the ISR here,
-    /// so that this meets the faults too. They are sure to return only while no records arrive.
+    /// Waits until all replicas are in sync, and the producers are at work again.
     fn await_in_sync(&self) {
-        self.pumps.iter().for_each(|pump| pump.set_held(true));
         self.cluster.await_in_sync(&NODES);
-        self.pumps.iter().for_each(|pump| pump.set_held(false));
         self.pumps.iter().for_each(|pump| pump.advance(200));
     }
 

@@ -11,7 +11,7 @@ use rand::rngs::SmallRng;
 use rand::seq::SliceRandom;
 
 use crate::support::broker::Options;
-use crate::support::cluster::{Cluster, KEEP_SLOW, NODES};
+use crate::support::cluster::{Cluster, NODES};
 use crate::support::load::create_topic;
 use crate::support::network::Network;
 use crate::support::pump::Pump;
@@ -52,9 +52,9 @@ const OTHERS: [Cut; 5] = [
 fn network_cuts_lose_no_acknowledged_record_and_expose_no_uncommitted_one() {
     let network = Network::new(3);
     let mut random = random_from_environment("CHRONIK_CAMPAIGN_SEED");
-    // With these settings, a slow follower stays in sync for ten minutes. An unreachable follower must be removed from
+    // With this setting, a slow follower stays in sync for ten minutes. An unreachable follower must be removed from
     // the in-sync replicas sooner.
-    let patient = Options::with(&["replica.lag.time.max.ms=600000", KEEP_SLOW]);
+    let patient = Options::with(&["replica.lag.time.max.ms=600000"]);
     let mut cluster = Cluster::on(&network, &patient).started();
     let bootstrap = cluster.bootstrap();
     create_topic(&bootstrap, TOPIC, i32::try_from(PARTITIONS).expect("few"), &[]);

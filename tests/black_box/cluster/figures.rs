@@ -58,7 +58,8 @@ fn flushed_write_rate(megabytes: u32) -> f64 {
 #[ignore = "measures for minutes: cargo xtask copies"]
 fn one_follower_flushes_50_ms_later() {
     let disks = NODES.map(|_| BadDisk::mounted(512 << 20));
-    let cluster = Cluster::in_folders(&disks.each_ref().map(BadDisk::path), &Options::default()).started();
+    let options = Options::with(&["replica.lag.slow.ms=20"]);
+    let cluster = Cluster::in_folders(&disks.each_ref().map(BadDisk::path), &options).started();
     cluster[1].connect().create_topic_on("t", &NODES, &[]);
     let [healthy, at_first, later] = latency::while_producing(&cluster.bootstrap(), "t", |waits| {
         let healthy = waits.p99_ms();

@@ -14,7 +14,7 @@ use kafka_protocol::messages::FetchRequest;
 use kafka_protocol::messages::fetch_response::PartitionData;
 
 use crate::support::broker::{Broker, Options};
-use crate::support::cluster::{Cluster, KEEP_SLOW, LIMIT, NODES};
+use crate::support::cluster::{Cluster, LIMIT, NODES};
 use crate::support::eventually;
 use crate::support::wire::{FETCH_VERSION, fetch_request};
 
@@ -54,7 +54,7 @@ fn rack(node: i32) -> String {
 }
 
 fn options(node: i32, policy: &str) -> Options {
-    Options::with(&[&format!("broker.rack={}", rack(node)), &format!("follower.read.policy={policy}"), KEEP_SLOW])
+    Options::with(&[&format!("broker.rack={}", rack(node)), &format!("follower.read.policy={policy}")])
 }
 
 /// Starts three brokers, and creates the topic. [`FAR`] is the leader's successor.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::support::broker::Broker;
-use crate::support::cluster::{Cluster, KEEP_SLOW, LIMIT};
+use crate::support::cluster::{Cluster, LIMIT};
 use crate::support::eventually;
 use crate::support::load::create_topic;
 use crate::support::pump::Pump;
@@ -25,7 +25,7 @@ fn leads(scraped: &BTreeMap<String, f64>) -> Vec<f64> {
 
 #[test]
 fn the_cluster_metrics_match_the_state_of_the_cluster() {
-    let mut cluster = Cluster::with(&[KEEP_SLOW]);
+    let mut cluster = Cluster::start();
     let bootstrap = cluster.bootstrap();
     create_topic(&bootstrap, "t", 1, &[]);
     create_topic(&bootstrap, "strict", 1, &[("min.insync.replicas", "3")]);

@@ -6,7 +6,7 @@ use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListO
 use kafka_protocol::messages::produce_response::PartitionProduceResponse;
 use kafka_protocol::messages::{FetchRequest, ListOffsetsRequest, ProduceRequest};
 
-use crate::support::cluster::{Cluster, KEEP_SLOW, LIMIT};
+use crate::support::cluster::{Cluster, LIMIT};
 use crate::support::eventually;
 use crate::support::load::create_topic;
 use crate::support::pump::Pump;
@@ -108,7 +108,7 @@ fn a_leader_that_lost_its_followers_refuses_acks_all_and_accepts_acks_1() {
 /// The records that the follower missed are no longer in the leader's memory.
 #[test]
 fn a_follower_that_missed_many_segments_rejoins_the_isr_with_the_same_bytes() {
-    let mut cluster = Cluster::with(&[KEEP_SLOW]);
+    let mut cluster = Cluster::start();
     let bootstrap = cluster.bootstrap();
     create_topic(&bootstrap, "t", 1, &[("segment.bytes", "1048576")]);
     let pump = Pump::start(&bootstrap, "t", 1, 1);

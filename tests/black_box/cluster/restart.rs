@@ -1,6 +1,6 @@
 //! Brokers restart, all at once or one after the other and in any order, and keep their topics, configs and records.
 
-use crate::support::cluster::{Cluster, KEEP_SLOW, LIMIT, NODES};
+use crate::support::cluster::{Cluster, LIMIT, NODES};
 use crate::support::eventually;
 use crate::support::load::{self, Record, create_topic};
 use crate::support::pump::Pump;
@@ -14,7 +14,7 @@ fn configs(cluster: &Cluster, node: i32, topic: &str) -> Vec<(String, Option<Str
 
 #[test]
 fn brokers_killed_under_load_restart_in_any_order_with_all_their_data() {
-    let mut cluster = Cluster::with(&[KEEP_SLOW]);
+    let mut cluster = Cluster::start();
     let bootstrap = cluster.bootstrap();
     create_topic(&bootstrap, "kept", 1, &[("retention.ms", "123456789"), ("min.insync.replicas", "3")]);
     create_topic(&bootstrap, "t", 4, &[("segment.bytes", "1048576")]);
@@ -60,7 +60,7 @@ fn brokers_killed_under_load_restart_in_any_order_with_all_their_data() {
 /// A rolling upgrade: the operator waits only for `/stoppable` and `/ready`, and no client notices the restarts.
 #[test]
 fn brokers_restart_one_after_the_other_while_clients_go_on() {
-    let mut cluster = Cluster::with(&[KEEP_SLOW]);
+    let mut cluster = Cluster::start();
     let bootstrap = cluster.bootstrap();
     // The leader changes the codec and the timestamps of batches, and the followers must store the result.
     create_topic(&bootstrap, "t", 12, &[("compression.type", "lz4"), ("message.timestamp.type", "LogAppendTime")]);

@@ -26,8 +26,8 @@ fn a_follower_that_lags_by_too_many_records_leaves_the_isr_and_rejoins() {
 #[ignore = "needs mounts, FUSE"]
 fn a_follower_with_slow_flushes_is_in_sync_only_while_it_is_needed() {
     let disk = BadDisk::mounted(256 << 20);
-    let options =
-        |node| if node == 3 { Options::default().data_dir(disk.path().join("data")) } else { Options::default() };
+    let dropping = || Options::with(&["replica.lag.slow.ms=20"]);
+    let options = |node| if node == 3 { dropping().data_dir(disk.path().join("data")) } else { dropping() };
     let mut cluster = Cluster::build(&[1; 3], options).started();
     cluster[1].connect().create_topic_on("t", &[1, 2, 3], &[]);
     let pump = Pump::start(&cluster.bootstrap(), "t", 1, 1);

@@ -11,7 +11,7 @@ use rand::Rng;
 use super::{PARTITIONS, PAUSE, QUICK, coordinator, rounds};
 use crate::support::broker::{Broker, Options};
 use crate::support::clients::run_tool;
-use crate::support::cluster::{Cluster, KEEP_SLOW};
+use crate::support::cluster::Cluster;
 use crate::support::heartbeats::{join, join_by_regex, steady};
 use crate::support::load::{LIMIT, Record, create_topic, produce};
 use crate::support::members::Group;
@@ -83,7 +83,7 @@ fn a_running_group_changes_its_protocol_in_both_directions() {
 #[test]
 #[ignore = "kills brokers in rounds: cargo xtask groups"]
 fn members_keep_their_partitions_when_their_coordinator_dies() {
-    let mut cluster = Cluster::with(&[&SETTINGS[..], &[KEEP_SLOW]].concat());
+    let mut cluster = Cluster::with(&SETTINGS);
     create_topic(&cluster.bootstrap(), "t", PARTITIONS as i32, &[]);
     let seed = random_from_environment("CHRONIK_CAMPAIGN_SEED").random();
     let pump = Pump::start(&cluster.bootstrap(), "t", PARTITIONS, seed);

@@ -10,7 +10,7 @@ use rand::seq::IndexedRandom;
 
 use super::{SETTINGS, Topic, advance, finish};
 use crate::support::broker::Broker;
-use crate::support::cluster::{Cluster, KEEP_SLOW, LIMIT};
+use crate::support::cluster::{Cluster, LIMIT};
 use crate::support::damage::Segment;
 use crate::support::load::create_topic;
 use crate::support::pump::Pump;
@@ -41,7 +41,7 @@ const DAMAGES: [Damage; 5] =
 fn damaged_segments_are_repaired_and_no_client_notices() {
     let rounds = number_from_environment("CHRONIK_DAMAGED_SEGMENTS").map_or(DAMAGES.len(), |count| count as usize);
     let mut random = random_from_environment("CHRONIK_CAMPAIGN_SEED");
-    let mut cluster = Cluster::with(&[&SETTINGS[..], &SCRUBBING, &[KEEP_SLOW]].concat());
+    let mut cluster = Cluster::with(&[&SETTINGS[..], &SCRUBBING].concat());
     let bootstrap = cluster.bootstrap();
     create_topic(&bootstrap, PLAIN, 1, &[("internal.segment.bytes", "131072")]);
     let mut topics = [Topic::start(&bootstrap, COMPACTED, "compact", random.random())];

@@ -12,7 +12,7 @@ use super::load::Load;
 use super::{PARTITIONS, SETTINGS};
 use crate::support::bad_disk::{BadDisk, Behaviour};
 use crate::support::broker::Options;
-use crate::support::cluster::{Cluster, KEEP_SLOW, LIMIT, NODES};
+use crate::support::cluster::{Cluster, LIMIT, NODES};
 use crate::support::load::create_topic;
 use crate::support::log_dirs::Replica;
 use crate::support::manual::Manual;
@@ -38,7 +38,7 @@ fn finish(load: Load, cluster: &mut Cluster, node: i32) {
 
 /// Three brokers that are not started yet.
 fn with_two_dirs() -> Cluster {
-    let mut cluster = Cluster::build(&[2; 3], |_| Options::with(&[&SETTINGS[..], &[KEEP_SLOW]].concat()));
+    let mut cluster = Cluster::build(&[2; 3], |_| Options::with(&SETTINGS));
     for node in NODES {
         let (first, second) = (cluster[node].data_dir(), cluster[node].second_dir());
         cluster[node].set_log_dirs(&[&first, &second]);

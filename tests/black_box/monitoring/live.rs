@@ -10,7 +10,7 @@ use super::prometheus::Prometheus;
 use super::{dashboard_queries, names};
 use crate::support::broker::{Broker, Options};
 use crate::support::clients::{program, run};
-use crate::support::cluster::{Cluster, KEEP_SLOW, LIMIT, NODES};
+use crate::support::cluster::{Cluster, LIMIT, NODES};
 use crate::support::pump::Pump;
 use crate::support::store::{Store, await_reported};
 use crate::support::wire::{SET, TOPIC};
@@ -56,12 +56,8 @@ fn await_data(prometheus: &Prometheus, queries: Vec<String>, meanwhile: impl Fn(
 #[test]
 #[ignore = "needs cargo xtask tools"]
 fn prometheus_fills_the_dashboard_and_raises_the_alerts_of_a_failing_cluster() {
-    let options = Options::with(&[
-        "offsets.topic.num.partitions=3",
-        "group.initial.rebalance.delay.ms=0",
-        KEEP_SLOW,
-        "balance.mode=off",
-    ]);
+    let options =
+        Options::with(&["offsets.topic.num.partitions=3", "group.initial.rebalance.delay.ms=0", "balance.mode=off"]);
     let store = Store::directory();
     let cluster = Cluster::new(3, &store.attach(options));
     // Prometheus takes five seconds to find its targets, so it starts first.

@@ -28,10 +28,6 @@ pub(crate) const LIMIT: Duration = Duration::from_secs(30);
 /// The brokers of most clusters.
 pub(crate) const NODES: [i32; 3] = [1, 2, 3];
 
-/// The setting for tests that count on a full ISR under load. Their brokers share a disk and a few cores, so a healthy
-/// follower may flush much later than another for a minute, and would leave the ISR for that long.
-pub(crate) const KEEP_SLOW: &str = "replica.lag.slow.ms=-1";
-
 pub(crate) struct Cluster {
     brokers: BTreeMap<i32, Broker>,
     raft_ports: BTreeMap<i32, u16>,

@@ -5,7 +5,7 @@
 //! offset n.
 //! Not here: the faults, and the records with keys that a pump can send instead (`updates`).
 
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex};
 use std::time::{Duration, SystemTime};
 
@@ -38,8 +38,6 @@ struct Ledger {
     waits: Vec<Waits>,
     /// The pause between two records of a partition, in ms; 0: as fast as the brokers accept them.
     pause_ms: AtomicU64,
-    /// No new records are sent while this is set.
-    is_held: AtomicBool,
     violation: Violation,
     /// Notified when a record is acknowledged.
     news: (Mutex<()>, Condvar),
@@ -163,7 +161,6 @@ impl Pump {
             acknowledged: Offsets::new(ends),
             waits: ends.iter().map(|_| Waits::default()).collect(),
             pause_ms: AtomicU64::new(0),
-            is_held: AtomicBool::new(false),
             violation: Violation::default(),
             news: Default::default(),
         });
@@ -186,11 +183,6 @@ impl Pump {
 
     pub(crate) fn set_pause(&self, pause: Duration) {
         self.ledger.pause_ms.store(u64::try_from(pause.as_millis()).expect("short"), Ordering::SeqCst);
-    }
-
-    /// Stops sending new records, or resumes.
-    pub(crate) fn set_held(&self, is_held: bool) {
-        self.ledger.is_held.store(is_held, Ordering::SeqCst);
     }
 
     /// The longest time that a partition's records waited for an acknowledgement since the last call, and that
@@ -309,10 +301,6 @@ fn send_numbers(sender: &Sender<'_>, seed: u64) {
     let mut random = SmallRng::seed_from_u64(seed);
     let filling = vec![b'.'; 3000];
     while !sender.stop.is_requested() {
-        if ledger.is_held.load(Ordering::SeqCst) {
-            std::thread::sleep(harness::PAUSE);
-            continue;
-        }
         for (partition, number) in ledger.sent.all().into_iter().enumerate() {
             if sender.unacknowledged(partition) >= AHEAD_MAX {
                 continue;

@@ -15,7 +15,7 @@ use rand::{Rng, rngs::SmallRng};
 
 use super::*;
 use crate::support::clients::{build_go, kafka_tool, run};
-use crate::support::cluster::{Cluster, KEEP_SLOW, NODES};
+use crate::support::cluster::{Cluster, NODES};
 use crate::support::pump::Pump;
 use crate::support::reader::Reader;
 use crate::support::store::{Store, await_reported};
@@ -90,7 +90,7 @@ impl Campaign {
     fn start(store: &Store) -> Campaign {
         let mut random = random_from_environment("CHRONIK_CAMPAIGN_SEED");
         let delay = format!("remote.log.delete.delay.ms={}", DELETION_DELAY.as_millis());
-        let options = store.attach(prompt(&[&delay, "balance.mode=off", KEEP_SLOW]));
+        let options = store.attach(prompt(&[&delay, "balance.mode=off"]));
         let cluster = Cluster::build(&[2, 3, 2], |_| options.clone()).started();
         await_reported(&cluster[1]);
         let bootstrap = &cluster.bootstrap();

@@ -256,14 +256,33 @@ impl Mix {
             mix.group_protocol =
                 pick(dice, &[GroupProtocol::Classic, GroupProtocol::Consumer, GroupProtocol::Changing]);
         }
-        if mix.has(Feature::Transactions) && constraints.aim.is_none() && dice.random_ratio(1, 4) {
+        let has_slow_follower = mix.strikes == [Strike::SlowDiskThenKill];
+        if mix.has(Feature::Transactions) && constraints.aim.is_none() && !has_slow_follower && dice.random_ratio(1, 4)
+        {
             mix.producer_bytes_max = Some(pick(dice, &[0, 2_000]));
             // Outside a transaction, the retry of a forgotten producer is stored twice.
             for topic in [&mut mix.records, &mut mix.table, &mut mix.payments, &mut mix.imported] {
                 topic.idempotent_producers = 0;
             }
         }
+        if has_slow_follower {
+            mix.rely_on_back_pressure();
+        } else if is_cluster && constraints.aim.is_none() && dice.random_ratio(1, 3) {
+            mix.set("replica.lag.slow.ms", "20");
+        }
         mix
+    }
+
+    /// Leaves out whatever rightly takes a slow follower out of the ISR: producers that do not wait for it, a lag limit
+    /// below the default, and flushes that would take seconds on its disk.
+    fn rely_on_back_pressure(&mut self) {
+        for topic in [&mut self.records, &mut self.table, &mut self.payments, &mut self.imported] {
+            topic.plain_producers = 0;
+        }
+        self.set("replica.lag.time.max.ms", "10000");
+        self.disk.flush_ns = SimDiskOptions::default().flush_ns;
+        // Long enough after the kill for `availability` to notice an outage.
+        self.faults_ms = self.faults_ms.max(28_000);
     }
 
     pub(crate) fn has(&self, feature: Feature) -> bool {

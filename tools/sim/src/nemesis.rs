@@ -56,8 +56,10 @@ pub(crate) enum Strike {
     /// A whole process is suspended while the world continues. Afterwards, it still acts on its old state for a moment.
     Freeze,
     SlowDisk,
-    /// A disk is slow for long enough that its replicas leave the ISR.
+    /// A disk is slow for long enough that its replicas leave the ISR, if `replica.lag.slow.ms` is set.
     LongSlowDisk,
+    /// A disk stays slow, and after a long time another broker is killed. The slow replicas are then needed.
+    SlowDiskThenKill,
     /// A disk completes no operations for a while, and then completes the whole backlog.
     StallDisk,
     BreakDisk,
@@ -123,7 +125,8 @@ pub(crate) const OF_CLUSTERS: [Strike; 21] = [
 ];
 
 /// Faults that leave at least two of three brokers working and connected to each other and to all clients.
-pub(crate) const LONE: [Strike; 4] = [Strike::LongCut, Strike::LongIsolate, Strike::Chain, Strike::StallDisk];
+pub(crate) const LONE: [Strike; 5] =
+    [Strike::LongCut, Strike::LongIsolate, Strike::Chain, Strike::StallDisk, Strike::SlowDiskThenKill];
 
 const ABSENCE_NS: RangeInclusive<u64> = 5 * SECOND..=20 * SECOND;
 /// The clock is set back by at most 12 hours. The producers' timestamps are a day old, so they are never in the future,
@@ -151,6 +154,8 @@ pub(crate) struct Nemesis {
     mix: Mix,
     next_strike_ns: u64,
     mends: Vec<(u64, Mend)>,
+    /// When a broker is killed that then stays down until the faults end.
+    planned_kill: Option<(u64, MachineId)>,
     restore: Option<Restore>,
 }
 
@@ -163,6 +168,7 @@ impl Nemesis {
             mix: mix.clone(),
             next_strike_ns: mix.strike_pause_ms * MS,
             mends: Vec::new(),
+            planned_kill: None,
             restore: mix.loses_records().then(|| Restore::plan(world, mix, brokers)),
         };
         nemesis.separate_sites(world);
@@ -186,7 +192,7 @@ impl Nemesis {
 
     pub(crate) fn next_ns(&self) -> u64 {
         let plans = self.mends.iter().map(|(at_ns, _)| *at_ns).chain(self.restore.as_ref().map(Restore::next_ns));
-        plans.fold(self.next_strike_ns, u64::min)
+        plans.chain(self.planned_kill.map(|(at_ns, _)| at_ns)).fold(self.next_strike_ns, u64::min)
     }
 
     /// Performs any repairs that are due, and injects the next fault if it is due. Returns the broker that got an older
@@ -197,6 +203,12 @@ impl Nemesis {
         while let Some(due) = self.mends.iter().position(|(at_ns, _)| *at_ns <= now_ns) {
             let (_, mend) = self.mends.remove(due);
             self.mend(world, mend);
+        }
+        if let Some((_, victim)) = self.planned_kill.take_if(|(at_ns, _)| *at_ns <= now_ns)
+            && world.is_up(victim)
+        {
+            world.crash(victim, Crash::Kill);
+            self.mends.push((u64::MAX, Mend::Restart(victim)));
         }
         if self.next_strike_ns <= now_ns {
             self.strike(world);
@@ -287,6 +299,7 @@ impl Nemesis {
             Strike::Freeze => freeze(world, victim),
             Strike::SlowDisk => self.slow_disk(world, victim, MS..=5 * SECOND, 2..=200),
             Strike::LongSlowDisk => self.slow_disk(world, victim, 6 * SECOND..=15 * SECOND, 50..=200),
+            Strike::SlowDiskThenKill => self.slow_disk_then_kill(world, victim),
             Strike::StallDisk => self.stall_disk(world, victim),
             Strike::BreakDisk => self.break_something_of_disk(world, victim),
             Strike::FailSecondDisk => self.fail_second_disk(world, victim),

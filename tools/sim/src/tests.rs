@@ -1,5 +1,6 @@
 //! Scenarios that only tests run, each a [script](crate::script).
 
+mod addresses;
 mod bootstrap;
 mod deletion;
 mod failures;
@@ -7,5 +8,7 @@ mod operator;
 mod producers;
 mod repair;
 mod replication;
+mod sites;
+mod slow_followers;
 mod tiering;
 mod transactions;

@@ -272,8 +272,9 @@ settings! {
         /// removed this setting, because a burst of records makes healthy followers leave.
         replica_lag_max_messages: i64 = "replica.lag.max.messages", Kind::LongOrMinusOne(at_least(1)), Some("-1");
         /// A follower leaves the in-sync replicas if, for several seconds, it flushes this many milliseconds later than
-        /// the others and takes twice as long. The value -1 turns this off. Kafka has no such setting.
-        replica_lag_slow_ms: i64 = "replica.lag.slow.ms", Kind::LongOrMinusOne(at_least(1)), Some("20");
+        /// the others and takes twice as long. Writes may then stop if another broker fails. The value -1 turns this off.
+        /// Kafka has no such setting.
+        replica_lag_slow_ms: i64 = "replica.lag.slow.ms", Kind::LongOrMinusOne(at_least(1)), Some("-1");
         /// The time after which a follower that has not caught up leaves the in-sync replicas, in milliseconds. Kafka's
         /// default is 30000.
         replica_lag_time_max_ms: u64 = "replica.lag.time.max.ms", Kind::Long(at_least(1)), Some("10000");

@@ -61,6 +61,7 @@ const CHANGEABLE: &[&str] = &[
     "remote.log.manager.fetch.max.bytes.per.second",
     "replica.alter.log.dirs.io.max.bytes.per.second",
     "replica.catch.up.bytes.per.second.max",
+    "replica.lag.slow.ms",
     "replica.placement",
     "unclean.leader.election.enable",
 ];

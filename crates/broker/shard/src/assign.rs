@@ -142,6 +142,9 @@ impl Assigner {
         self.replicas.update(|table, effects| {
             for topic in topics.filter_map(|id| image.topic(*id)) {
                 let config = config::topic::effective(&topic.configs, &broker);
+                let injected = self.cx.config.injected.drop_slow_followers.then_some(Duration::from_millis(20));
+                let lag_slow = broker.lag_slow().or(injected);
+                self.cx.view.lag_slow.set(lag_slow);
                 for (index, _) in topic.partitions.iter() {
                     let id = PartitionId { topic_id: topic.id, partition: *index };
                     if let Some(replica) = table.get_mut(id) {
@@ -149,6 +152,7 @@ impl Assigner {
                         replica.log.set_config(self.logs.log_config(&config));
                         if let Role::Leader(leading) = &mut replica.role {
                             leading.leader.on_min_insync_replicas(config.min_insync_replicas, effects);
+                            leading.leader.on_lag_slow(lag_slow, self.cx.rt.now(), effects);
                             leading.on_moved(id);
                         }
                         replica.update_metrics();
@@ -264,7 +268,7 @@ impl Assigner {
             lag_limits: LagLimits {
                 time,
                 records: self.cx.config.broker.lag_records_max(),
-                slow: self.cx.config.broker.lag_slow(),
+                slow: self.cx.view.lag_slow.get(),
             },
             probation: (may_lack_records && !replica.proof.holds()).then_some(probation),
             injected: self.cx.config.injected,

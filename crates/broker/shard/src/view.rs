@@ -24,6 +24,8 @@ pub struct View {
     image: RefCell<SharedImage>,
     /// Settings of all topics, also of those without partitions here: batches are checked on the connection's shard.
     topic_configs: RefCell<Map<TopicId, Rc<TopicConfig>>>,
+    /// `replica.lag.slow.ms`, as of the topics' settings.
+    pub(super) lag_slow: Cell<Option<Duration>>,
     /// The time since which this shard has known no controller; `None`: it knows one.
     controller_lost: Cell<Option<Monotonic>>,
     pub health: Cell<MetadataHealth>,
@@ -37,6 +39,7 @@ impl View {
             rt,
             image: RefCell::new(image),
             topic_configs: RefCell::default(),
+            lag_slow: Cell::default(),
             controller_lost: Cell::new(None),
             health: Cell::default(),
             changed: Pulse::default(),

@@ -175,6 +175,15 @@ impl Isr {
         self.min_insync_replicas = count;
     }
 
+    /// Sets `replica.lag.slow.ms`. The verdicts that another value has led to are void. Returns whether it is new.
+    pub(crate) fn set_lag_slow(&mut self, margin: Option<Duration>) -> bool {
+        let is_new = std::mem::replace(&mut self.lag_limits.slow, margin) != margin;
+        if is_new {
+            self.forget_paces();
+        }
+        is_new
+    }
+
     /// The log, which ended at `end_offset` until now, is about to grow to `grown_to`.
     pub(crate) fn on_append(&mut self, end_offset: i64, grown_to: i64, now: Monotonic) {
         if !self.others.is_empty() {
@@ -212,9 +221,14 @@ impl Isr {
     }
 
     fn forget_lapsed_sample(&mut self, now: Monotonic) {
-        if self.sample.take_if(|sample| sample.has_lapsed(now) && !self.injected.keep_slow_replica_out).is_some() {
-            self.others.iter_mut().for_each(|replica| replica.pace = Pace::default());
+        if self.sample.is_some_and(|sample| sample.has_lapsed(now)) && !self.injected.keep_slow_replica_out {
+            self.forget_paces();
         }
+    }
+
+    fn forget_paces(&mut self) {
+        self.sample = None;
+        self.others.iter_mut().for_each(|replica| replica.pace = Pace::default());
     }
 
     /// How many replicas stay in sync however slow they are. Latency is no reason to keep records on a single disk.

@@ -293,6 +293,13 @@ impl Leader {
         self.advance_high_watermark(fx);
     }
 
+    /// `replica.lag.slow.ms` may have changed. A follower that was left out returns without waiting for a record.
+    pub fn on_lag_slow(&mut self, margin: Option<Duration>, now: Monotonic, fx: &mut Effects) {
+        if self.isr.set_lag_slow(margin) {
+            self.reevaluate(now, fx);
+        }
+    }
+
     /// Records below `to` were deleted. All waiting fetches are woken, since their offsets may be among them.
     pub fn on_trimmed(&mut self, to: LogStartOffset, fx: &mut Effects) {
         self.offsets.trim_to(to);

@@ -7,6 +7,8 @@
 //! *Not here*: whether the ISR can do without a slow follower (`isr`); followers that stand still (`replica`).
 //! *Why* followers are compared with each other, and not with a fixed time: load, a slow leader or a slow network delay
 //! them all, and removing one would gain nothing.
+//! *Why* this is off by default: producers no longer wait for a follower that is left out, so it can fall behind without
+//! bound. If another replica then fails, writes stop until the follower has caught up.
 
 use std::time::Duration;
 

@@ -138,8 +138,11 @@ bugs! {
         Aim { features: &[Cluster, Growth, ConfigChanges], strikes: &[Isolate], tune: audited_often },
         [OneHistory];
     "keep-slow-replica-out": broker.keep_slow_replica_out,
-        Aim { features: &[Cluster, LoneFault], strikes: &[LongSlowDisk], tune: on_every_broker },
+        Aim { features: &[Cluster, LoneFault], strikes: &[LongSlowDisk], tune: leaving_slow_followers_out },
         [EqualReplicas];
+    "drop-slow-followers": broker.drop_slow_followers,
+        Aim { features: &[Cluster, LoneFault], strikes: &[SlowDiskThenKill], tune: outrunning_a_slow_disk },
+        [Availability];
     "vote-twice": broker.vote_twice,
         Aim { features: &[Cluster], strikes: &[PowerOfAll, Delay], tune: with_many_elections },
         [OneHistory];

@@ -129,6 +129,18 @@ pub(super) fn on_every_broker(mix: &mut Mix) {
     (mix.records.partitions, mix.records.plain_producers, mix.strike_pause_ms) = (3, 3, 4_000);
 }
 
+pub(super) fn leaving_slow_followers_out(mix: &mut Mix) {
+    on_every_broker(mix);
+    mix.set("replica.lag.slow.ms", "20");
+}
+
+/// A producer that need not wait for the slow disk fills segments several times as fast as that disk begins them.
+pub(super) fn outrunning_a_slow_disk(mix: &mut Mix) {
+    (mix.shards, mix.records.partitions, mix.records.idempotent_producers) = (1..=1, 2, 2);
+    (mix.records.pause_ms_max, mix.records.consumers, mix.disk.sync_dir_ns) = (80, 0, 3 * MS..=3 * MS);
+    mix.records.set("internal.segment.bytes", &[2_000]);
+}
+
 pub(super) fn every_second(mix: &mut Mix) {
     mix.strike_pause_ms = 1_000;
 }

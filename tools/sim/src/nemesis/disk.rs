@@ -4,6 +4,7 @@ use std::ops::RangeInclusive;
 
 use cluster::limits;
 use rand::Rng;
+use rand::seq::IteratorRandom;
 use storage::disk::{Fault, FaultOn, SimDisk};
 
 use super::{MS, Mend, Nemesis};
@@ -96,6 +97,13 @@ impl Nemesis {
         world.log("nemesis", format_args!("makes {name} {factor} times as slow"));
         disk.slow_down(factor);
         self.mends.push((until_ns, Mend::SpeedUp(victim)));
+    }
+
+    pub(super) fn slow_disk_then_kill(&mut self, world: &mut World, victim: MachineId) {
+        let faults_ns = self.mix.faults_ms * MS;
+        self.slow_disk(world, victim, faults_ns..=faults_ns, 60..=100);
+        let other = self.victims.iter().filter(|other| **other != victim).choose(&mut world.dice);
+        self.planned_kill = other.map(|other| (world.now_ns() + 12 * SECOND, *other));
     }
 
     pub(super) fn stall_disk(&mut self, world: &mut World, victim: MachineId) {

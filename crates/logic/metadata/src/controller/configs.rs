@@ -23,6 +23,15 @@ use crate::image::{ACTIVE_SITE, Configs, Image, PLACEMENT, Placement};
 pub const CONNECTION_LIMITS: [&str; 3] =
     ["max.connection.creation.rate", "max.connections.per.ip", "max.connections.per.ip.overrides"];
 
+/// The metadata level from which every broker applies a change of this setting.
+fn changeable_since(name: &str) -> u32 {
+    match name {
+        "replica.lag.slow.ms" => level::SLOW_FOLLOWERS,
+        _ if CONNECTION_LIMITS.contains(&name) => level::CONNECTION_LIMITS,
+        _ => level::FIRST,
+    }
+}
+
 /// The topic, broker or group whose configs a client changes.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum ConfigTarget {
@@ -162,9 +171,7 @@ fn alter(
     let mut configs = results(&request.operations, present, check, rules)?;
     let mut cluster_wide = configs.keys().filter(|name| CLUSTER_WIDE.contains(&name.as_str()));
     cluster_wide.try_for_each(|name| check_reach(image, &request.target, name))?;
-    if image.level() < level::CONNECTION_LIMITS
-        && let Some(name) = CONNECTION_LIMITS.iter().find(|name| configs.contains_key(**name))
-    {
+    if let Some(name) = configs.keys().find(|name| image.level() < changeable_since(name)) {
         let text = format!("{name} cannot be changed until the upgrade of the cluster is complete");
         return Err(AlterConfigsError::InvalidConfig(text));
     }

@@ -70,6 +70,21 @@ fn partitions_and_brokers_get_strides_only_once_no_earlier_build_is_left() {
     assert_eq!(strides(&raised), [2, 2, 3], "two of the three voters are live");
 }
 
+#[test]
+fn a_setting_changes_only_once_every_build_would_apply_it() {
+    let rules = Rules { check_broker_config: |_, _| Ok(()), ..rules() };
+    for (name, since) in [("max.connections.per.ip", 9), ("replica.lag.slow.ms", 10)] {
+        let is_accepted_at = |level| {
+            let raise = crate::change::SetFeature { name: model::level::FEATURE.to_owned(), level };
+            let image = after(&image_of(1), vec![Change::new(Action::SetFeature(raise))]);
+            let set = ConfigOperation { name: name.to_owned(), verb: ConfigVerb::Set, value: Some("20".to_owned()) };
+            let request = ConfigAlteration { target: ConfigTarget::AllBrokers, operations: vec![set] };
+            alter_configs(&image, &[request], &rules).outcome[0].1.is_ok()
+        };
+        assert_eq!([since - 1, since].map(is_accepted_at), [false, true], "{name}");
+    }
+}
+
 /// The cluster, and for each partition the replicas that have every acknowledged record.
 struct Cluster {
     image: Image,
