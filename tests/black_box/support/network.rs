@@ -64,6 +64,7 @@ impl Network {
             ip(&format!("-n {namespace} link set eth0 up"));
             nft(namespace, "add table ip cuts");
             nft(namespace, "add chain ip cuts input { type filter hook input priority 0 ; }");
+            nft(namespace, "add chain ip cuts output { type filter hook output priority 0 ; }");
             nft(namespace, "add chain ip cuts marks { type filter hook input priority -10 ; }");
             nft(namespace, &format!("add rule ip cuts marks {RAFT_HELLO} ct mark set 1"));
         }
@@ -114,6 +115,13 @@ impl Network {
         nft(&self.machine(to).namespace, &rule);
     }
 
+    /// Drops everything between a broker and these others, in both directions and from the same instant on.
+    pub(crate) fn cut_at_once(&self, node: i32, others: &[i32]) {
+        let others = Vec::from_iter(others.iter().map(|other| self.machine(*other).address.to_string())).join(",");
+        let rule = |chain, field| format!("add rule ip cuts {chain} ip {field} {{ {others} }} drop");
+        nft(&self.machine(node).namespace, &format!("{} ; {}", rule("input", "saddr"), rule("output", "daddr")));
+    }
+
     /// Drops all raft messages that one broker sends to the other from now on. Replication, heartbeats and requests to
     /// the controller still arrive. The brokers must not use `peer.tls`.
     pub(crate) fn cut_raft(&self, from: i32, to: i32) {
@@ -134,7 +142,7 @@ impl Network {
     /// Restores all links and stops the packet loss.
     pub(crate) fn heal(&self) {
         for machine in &self.machines {
-            nft(&machine.namespace, "flush chain ip cuts input");
+            nft(&machine.namespace, "flush chain ip cuts input ; flush chain ip cuts output");
         }
     }
 }

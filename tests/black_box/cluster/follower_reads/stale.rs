@@ -19,16 +19,16 @@ const CUT_OFF: [i32; 3] = [OLD_LEADER, SAFE, UNSAFE];
 #[ignore = "needs network namespaces"]
 fn a_safe_read_never_misses_an_acknowledged_record_where_an_unsafe_one_does() {
     let network = Network::new(6);
-    let cluster = start(&network);
+    let mut cluster = start(&network);
     cluster[1].connect().create_topic_on(TOPIC, &[OLD_LEADER, SAFE, UNSAFE, 1, 2], &[]);
     cluster.await_alike(&[1, 2, OLD_LEADER, SAFE, UNSAFE], 1);
     cluster.produce(1, TOPIC, 0, -1, b"before the cut");
     [SAFE, UNSAFE].into_iter().for_each(|node| await_serving(&cluster, node, 1));
 
-    for (one, other) in CUT_OFF.into_iter().flat_map(|one| NODES.map(|other| (one, other))) {
-        network.cut(one, other);
-        network.cut(other, one);
-    }
+    // All three lose the controller together. One that kept it for a session longer would learn of the next leader.
+    let (controller, mut voters) = (cluster.controller(&NODES), NODES);
+    voters.sort_by_key(|voter| *voter != controller);
+    voters.into_iter().for_each(|voter| network.cut_at_once(voter, &CUT_OFF));
     eventually(LIMIT, "a voter leads", || cluster.leader(1, TOPIC, 0).filter(|leader| NODES.contains(leader)));
     cluster.produce(1, TOPIC, 0, -1, b"after the cut");
     let read = |node| fetch(&cluster[node], &rack(node), 1, 0);
@@ -41,7 +41,8 @@ fn a_safe_read_never_misses_an_acknowledged_record_where_an_unsafe_one_does() {
     eventually(LIMIT, "the safe follower serves again", || {
         let answer = read(SAFE);
         assert!(!matches!(answer, Empty { .. }), "a stale answer: {answer:?}");
-        (answer == Records { high_watermark: 2 }).then_some(())
+        // A produce that was retried may have left its record twice.
+        matches!(answer, Records { high_watermark: 2.. }).then_some(())
     });
 }
 
