@@ -12,6 +12,7 @@
 
 pub(crate) mod accept;
 pub mod data_dirs;
+mod file_times;
 pub mod metadata_core;
 pub mod shard_core;
 
@@ -19,7 +20,7 @@ use std::net::{SocketAddr, ToSocketAddrs};
 use std::process::ExitCode;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use cluster::peer::PeerTls;
 use config::{Config, JournalBounds};
@@ -132,6 +133,7 @@ pub fn run(mut config: Config) -> ExitCode {
     setup.config.doubts().iter().for_each(|doubt| tracing::warn!("{doubt}"));
     let signal = runtime::wait_for_stop_signal();
     tracing::info!("{signal:?}: stopping");
+    let stop_begun = Instant::now();
     stop.raise();
     std::thread::spawn(|| {
         std::thread::sleep(STOP_TIME_MAX);
@@ -141,6 +143,8 @@ pub fn run(mut config: Config) -> ExitCode {
     executors.join();
     admin.stop();
     setup.security.audit.iter().for_each(|audit| audit.flush());
+    let data_dirs = setup.config.process.data_dirs().cloned().collect();
+    file_times::advance(data_dirs, STOP_TIME_MAX.saturating_sub(stop_begun.elapsed()) * 3 / 4);
     tracing::info!("stopped");
     ExitCode::SUCCESS
 }
