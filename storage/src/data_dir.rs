@@ -33,10 +33,13 @@ use std::rc::Rc;
 use model::PartitionId;
 
 use crate::disk::{DirLock, Disk, DiskError, DiskErrorReason};
+use crate::epoch_journal;
 use crate::staged_file::TEMPORARY_SUFFIX;
 use identity::{Identity, Mismatch};
 
 const META: &str = "meta.properties";
+/// The free space with which a start has room for all its files.
+const START_BYTES: u64 = 1 << 30;
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DataDirError {
@@ -121,6 +124,17 @@ impl DataDir {
     pub fn attach(disk: &Disk, path: &Path, identity: &Identity, found: BTreeSet<PartitionId>) -> DataDir {
         let found = Rc::new(RefCell::new(found));
         DataDir { disk: disk.clone(), path: path.to_owned(), identity: identity.clone(), _lock: None, found }
+    }
+    /// Frees what earlier runs have left, if the disk is nearly full. Call it only at the start, whose next steps may
+    /// wait for space. They also report a disk that does not work.
+    #[model::boxed(?Send)]
+    pub async fn make_room(&self) {
+        if self.disk.space(&self.path).await.is_ok_and(|space| space.free_bytes < START_BYTES) {
+            let released = epoch_journal::release_space(&self.disk, &self.path).await;
+            if let Err(error) = self.remove_destroyed().await.and(released.map_err(DataDirError::from)) {
+                tracing::warn!("cannot free space for the start: {error}");
+            }
+        }
     }
     /// Records durably which cluster this broker has joined. Fails if the directory belongs to another cluster.
     pub async fn join_cluster(&mut self, cluster_id: &str) -> Result<(), DataDirError> {

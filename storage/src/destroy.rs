@@ -98,7 +98,15 @@ impl DataDir {
         unique: (i64, u64),
     ) -> Result<bool, DataDirError> {
         note(dir, reason);
-        self.rename_if_there(dir, &name_for(dir, unique, DESTROYED)).await
+        // A crash may leave a part of these, because no log is ever opened there again.
+        let is_final = matches!(reason, DeleteReason::TopicDeleted | DeleteReason::Discarded | DeleteReason::Spare);
+        match self.rename_if_there(dir, &name_for(dir, unique, DESTROYED)).await {
+            // The new name may need a block that a full disk lacks.
+            Err(DataDirError::Disk(error)) if is_final && error.reason == DiskErrorReason::NoSpace => {
+                Ok(remove_in_place(self.disk(), dir).await.map(|()| true)?)
+            }
+            renamed => renamed,
+        }
     }
 
     /// Frees the space of the directories that were destroyed, and returns how many there were. One that cannot be
@@ -122,6 +130,17 @@ impl DataDir {
         }
         Ok(outcome?)
     }
+}
+
+/// The segments go first: without the file that names their topic, a start would set them aside.
+async fn remove_in_place(disk: &Disk, dir: &Path) -> Result<(), DiskError> {
+    for path in disk.list(dir).await?.iter().map(|entry| dir.join(&entry.name)) {
+        if path.extension().is_some_and(|extension| extension == "log") {
+            disk.remove(&path).await?;
+        }
+    }
+    disk.sync_dir(dir).await?;
+    disk.remove_dir_all(dir).await
 }
 
 fn note(path: &Path, reason: DeleteReason) {

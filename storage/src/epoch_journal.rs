@@ -74,6 +74,18 @@ pub async fn replay(disk: &Disk, data_dir: &Path) -> Result<Replayed, DiskError>
     Ok(replayed)
 }
 
+/// Frees the unused space of the journals from earlier runs, which take no more records. So a broker that starts on a
+/// full disk has room for its new journals, without which it could lead no partition.
+pub(crate) async fn release_space(disk: &Disk, data_dir: &Path) -> Result<(), DiskError> {
+    let dir = dir_of(data_dir);
+    for number in generations::list(disk, &dir).await? {
+        let file = disk.open(&number.path(&dir), OpenMode::TakeOver).await?;
+        file::shorten(&file).await?;
+        file.close().await?;
+    }
+    Ok(())
+}
+
 /// Returns the changes that the journal must hold for a log that was just opened. Applying them to `written` (the
 /// leader epochs in the log's own checkpoint) yields `epochs` (the log's current leader epochs), whether or not the
 /// journal's existing `changes` are applied first.
@@ -191,6 +203,10 @@ impl EpochJournal {
             unrecorded.iter().for_each(|change| state.queue(id, *change));
         }
         state.queued.iter().any(|(queued, _)| *queued == id).then_some(state.queued_to)
+    }
+    /// The changes that the log's own checkpoint may lack.
+    pub fn changes_of(&self, id: PartitionId) -> Vec<EpochChange> {
+        self.state.borrow().needed.get(&id).into_iter().flatten().map(|needed| needed.change).collect()
     }
     /// The position after the last queued change: [`EpochJournal::durable`] can wait for it.
     pub fn end_lsn(&self) -> EpochLsn {

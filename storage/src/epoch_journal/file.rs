@@ -53,6 +53,16 @@ pub(super) async fn create(
     Ok(file)
 }
 
+/// Cuts off the blocks after the last record. A damaged file stays as it is, so that a replay notices the damage.
+pub(super) async fn shorten(file: &File) -> Result<(), DiskError> {
+    let mut end = BLOCK_BYTES;
+    if read(file, |_, _| end += RECORD_BYTES).await?.is_none() {
+        file.set_size(end.next_multiple_of(BLOCK_BYTES) as u64).await?;
+        file.flush().await?;
+    }
+    Ok(())
+}
+
 fn header(number: FileNumber) -> Vec<u8> {
     let mut header = Vec::with_capacity(BLOCK_BYTES);
     header.extend_from_slice(MAGIC);

@@ -32,6 +32,7 @@ const CALLS: [(&str, &[&str]); 9] = [
     (
         SET_SIZE,
         &[
+            "storage/src/epoch_journal/file.rs",
             "storage/src/log/compact/output.rs",
             "storage/src/log/flush.rs",
             "storage/src/log/reuse.rs",

@@ -16,6 +16,7 @@ use std::rc::Rc;
 use metadata::image::{HistoryRelation, Image};
 use raft::eraftpb::Message;
 use runtime::shortage;
+use storage::append_file::ZEROS_BYTES;
 use storage::disk::DiskError;
 
 use super::stats::add;
@@ -28,6 +29,9 @@ use crate::raft_log::{Identity, snapshot};
 
 /// Maximum size of a write with several records, in bytes; a larger record is written alone.
 const WRITE_BYTES_MAX: usize = 1 << 20;
+/// The log keeps room for about twenty changes of each partition.
+const AHEAD_BYTES_PER_PARTITION: u64 = 1 << 10;
+const AHEAD_BYTES_MAX: u64 = 16 << 20;
 
 pub(super) enum Job {
     /// One `Ready` of raft: make it durable, report that to raft, then send `messages`.
@@ -146,9 +150,27 @@ impl Writer {
         }
         self.node.stats.log_bytes.set(self.wal.bytes());
         self.snapshot_if_due();
-        if self.node.jobs.borrow().is_empty() {
-            // This space is not needed yet, so a shortage is not an error here.
-            none_on_shortage(self.wal.prewrite().await)?;
+        // This space is not needed yet, so a shortage is not an error here.
+        none_on_shortage(self.prewrite().await)?;
+        Ok(())
+    }
+
+    /// Reserves space in advance, in steps, while no record waits. On a full disk, that space must take the elections
+    /// that follow, and then the deletion that ends the shortage.
+    async fn prewrite(&mut self) -> Result<(), DiskError> {
+        let (node, least) = (&self.node, ZEROS_BYTES / 2);
+        let wanted = (least + node.image().partition_count() as u64 * AHEAD_BYTES_PER_PARTITION).min(AHEAD_BYTES_MAX);
+        for bytes in (least..=wanted).step_by(least as usize) {
+            if self.wal.has_room(bytes) {
+                continue;
+            }
+            // The shards need the last free space to start.
+            let is_spare =
+                async || node.disk.space(&self.dir).await.is_ok_and(|it| it.free_bytes > 4 * AHEAD_BYTES_MAX);
+            if !node.jobs.borrow().is_empty() || (bytes > least && !is_spare().await) {
+                break;
+            }
+            self.wal.reserve(bytes).await?;
         }
         Ok(())
     }

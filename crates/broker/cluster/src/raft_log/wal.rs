@@ -83,9 +83,8 @@ impl Wal {
         self.file.reserve(bytes).await
     }
 
-    /// Reserves space in advance. Call this when no records are waiting to be written.
-    pub(crate) async fn prewrite(&mut self) -> Result<(), DiskError> {
-        self.reserve(ZEROS_BYTES / 2).await
+    pub(crate) fn has_room(&self, bytes: u64) -> bool {
+        self.file.has_room(bytes)
     }
 
     /// Appends records with one write and flushes it. The caller has reserved the space. After an error the content of
