@@ -22,6 +22,7 @@ mod purge;
 mod recover;
 mod refill;
 mod settle;
+mod sizes;
 mod spread;
 mod watch;
 
@@ -71,8 +72,10 @@ struct Directory {
     failure: OnceCell<String>,
     /// How full the disk was at the last check.
     usage: Cell<limit::Usage>,
-    /// Whether less than a tenth was free at the last look. Such a disk keeps neither hidden topics nor spare copies.
+    /// Whether less than a tenth was free at the last look. Such a disk keeps neither large hidden topics nor spare copies.
     is_nearly_full: Cell<bool>,
+    /// The free space at the last look.
+    free_bytes: Cell<u64>,
     /// The size of what is set aside, as of the last sweep.
     aside_bytes: Cell<u64>,
     /// Whether it began empty, and has yet to hold all its replicas.
@@ -83,8 +86,8 @@ struct Directory {
 impl Directory {
     fn new(path: PathBuf, data_dir: Option<DataDir>) -> Directory {
         let metrics = Arc::new(DirectoryMetrics { path: path.display().to_string(), ..DirectoryMetrics::default() });
-        let (failure, usage, is_nearly_full, aside_bytes, is_refilling) = Default::default();
-        Directory { path, data_dir, failure, usage, is_nearly_full, aside_bytes, is_refilling, metrics }
+        let (failure, usage, is_nearly_full, free_bytes, aside_bytes, is_refilling) = Default::default();
+        Directory { path, data_dir, failure, usage, is_nearly_full, free_bytes, aside_bytes, is_refilling, metrics }
     }
 
     fn id(&self) -> Option<Uuid> {

@@ -64,7 +64,7 @@ impl Asides {
 }
 
 impl Directory {
-    fn lacks_space(&self) -> bool {
+    pub(super) fn lacks_space(&self) -> bool {
         self.usage.get() >= Usage::Deleting || self.is_nearly_full.get()
     }
 }

@@ -5,7 +5,7 @@
 //! *Invariants*: no more is deleted than brings the usage down to the low-water mark, plus one segment. Segments whose
 //! records are deleted already count first, and the space is looked up after the segments: so a round that comes before
 //! the last one has taken effect deletes nothing more. No record is deleted to make room for a deleted topic, or for
-//! what is set aside.
+//! what is set aside or was restored from there.
 //! *Not here*: which records may be deleted (`shard::replicas::space`).
 
 use std::collections::BTreeMap;
@@ -15,6 +15,7 @@ use futures_lite::future::or;
 use futures_util::future::join_all;
 use mesh::Mesh;
 use mesh::message::{Core, FreeSpace, OldestSegments};
+use metadata::controller::is_kept_as_adopted;
 use metadata::image::Image;
 use model::{PartitionId, ShardId};
 use storage::data_dir::DataDir;
@@ -35,25 +36,28 @@ impl Directories {
             self.world.rt.sleep(limits::DISK_CHECK_INTERVAL).await;
             self.sweep_aside_if_due().await;
             let image = self.node.image();
-            let mut by_device: BTreeMap<Device, (Vec<&Directory>, bool)> = BTreeMap::new();
+            let mut by_device: BTreeMap<Device, (Vec<&Directory>, bool, u64)> = BTreeMap::new();
             for dir in self.all.iter().filter(|dir| dir.usage.get() >= from) {
                 let Some(data_dir) = dir.working() else { continue };
-                let is_purged = self.hidden_in(dir, &image).next().is_none() && self.shards_reach(&image).await;
+                let hidden = self.hidden_in(&mesh, dir, &image).await;
+                let is_purged = hidden.in_the_way.is_empty() && self.shards_reach(&image).await;
+                let rescued_bytes = self.rescued_bytes(&mesh, dir, &image).await;
                 let has_freed = remove_destroyed(data_dir).await;
                 if let Ok(device) = self.world.disk.device(&dir.path).await {
-                    let (dirs, waits) = by_device.entry(device).or_default();
+                    let (dirs, waits, exempt_bytes) = by_device.entry(device).or_default();
                     dirs.push(dir);
+                    *exempt_bytes += dir.aside_bytes.get() + hidden.kept_bytes + rescued_bytes;
                     *waits |= has_freed || !is_purged || dir.is_refilling.get();
                 }
             }
             let before = std::mem::take(&mut chosen);
-            for (dirs, waits) in by_device.values() {
+            for (dirs, waits, exempt_bytes) in by_device.values() {
                 let Some(mut limit) = self.limit() else { break };
                 limit.deletes &= !waits && dirs.iter().any(|dir| dir.usage.get() >= Usage::Deleting);
                 if !limit.deletes && self.world.store.is_none() {
                     continue;
                 }
-                for (segment, id) in self.delete_oldest(&mesh, dirs, limit).await.unwrap_or_default() {
+                for (segment, id) in self.delete_oldest(&mesh, dirs, limit, *exempt_bytes).await.unwrap_or_default() {
                     if segment.newest_ms.is_some() && before.get(&id) < Some(&segment.end_offset) {
                         dirs[0].metrics.deleted.add(segment.bytes);
                     }
@@ -63,18 +67,30 @@ impl Directories {
         }
     }
 
+    /// The space of the topics that were restored from set-aside directories, and keep all their records.
+    async fn rescued_bytes(&self, mesh: &Mesh, dir: &Directory, image: &Image) -> u64 {
+        let rescued = image.listed_topics().map(|topic| &**topic).filter(|topic| is_kept_as_adopted(topic));
+        self.sizes_in(mesh, dir, rescued).await.into_iter().filter_map(|(bytes, _)| bytes).sum()
+    }
+
     /// Waits a moment for the shards to act on `image`. Until they have, a topic that it lacks may still have its files.
     async fn shards_reach(&self, image: &Image) -> bool {
         or(self.node.reached(image.version()), self.world.rt.sleep(limits::DISK_CHECK_INTERVAL)).await;
         self.node.acted_on() >= image.version()
     }
 
-    /// `dirs` share a file system. Returns the segments that are to go, the oldest first.
-    async fn delete_oldest(&self, mesh: &Mesh, dirs: &[&Directory], limit: Limit) -> Option<Segments> {
+    /// `dirs` share a file system, on which `exempt_bytes` do not count. Returns the segments that are to go, the oldest first.
+    async fn delete_oldest(
+        &self,
+        mesh: &Mesh,
+        dirs: &[&Directory],
+        limit: Limit,
+        exempt_bytes: u64,
+    ) -> Option<Segments> {
         let first = dirs[0].working()?;
-        let aside_bytes = dirs.iter().map(|dir| dir.aside_bytes.get()).sum();
-        let excess_bytes =
-            async || Some(limit.excess_bytes(first.disk().space(first.path()).await.ok()?).saturating_sub(aside_bytes));
+        let excess_bytes = async || {
+            Some(limit.excess_bytes(first.disk().space(first.path()).await.ok()?).saturating_sub(exempt_bytes))
+        };
         let directories = dirs.iter().filter_map(|dir| dir.id()).collect();
         let wanted = OldestSegments { directories, bytes: excess_bytes().await? };
         let shards = || (0..self.setup.shards).map(|shard| Core::Shard(ShardId(shard)));

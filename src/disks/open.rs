@@ -92,7 +92,9 @@ async fn open_further(world: &World, first: &DataDir, path: &Path, places: &Plac
     let directory_id = Uuid::from_u64_pair(world.rt.random_u64(), world.rt.random_u64());
     let wanted = Identity { directory_id, ..first.identity().clone() };
     let open = async || DataDir::open(&disk, path, &wanted).await;
-    shortage::wait_out(&world.rt, "waiting to start", DataDirError::is_shortage, open).await
+    let opened = shortage::wait_out(&world.rt, "waiting to start", DataDirError::is_shortage, open).await?;
+    opened.make_room().await;
+    Ok(opened)
 }
 
 fn is_mistake(error: &DataDirError) -> bool {

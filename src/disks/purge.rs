@@ -1,5 +1,5 @@
 //! Asks the controller to purge deleted (hidden) topics: when the time for undoing the deletion is over, or when a disk
-//! needs their space.
+//! needs space and they take enough to be of help.
 //!
 //! *Invariants*: the wall clock counts only for the time before this broker started, so a clock that jumps, or another
 //! broker's that is wrong, purges nothing early.
@@ -10,11 +10,14 @@ use std::rc::Rc;
 
 use cluster::quorum::Control;
 use config::running::Running;
-use metadata::image::{Image, Topic};
+use extensions::deleted::fit;
+use mesh::Mesh;
+use metadata::image::Image;
 use metadata::request::PurgeTopics;
-use model::{PartitionId, TopicId};
+use model::TopicId;
 
 use super::limit::Usage;
+use super::sizes::Sizes;
 use super::{Directories, Directory};
 
 /// Keeps a request small, however many topics are due.
@@ -45,7 +48,7 @@ impl Deletions {
 }
 
 impl Directories {
-    pub(crate) async fn purge_regularly(self: Rc<Self>, control: Rc<Control>) {
+    pub(crate) async fn purge_regularly(self: Rc<Self>, mesh: Mesh, control: Rc<Control>) {
         let (rt, me) = (&self.world.rt, self.setup.config.process.node_id);
         let (started, mut known) = (rt.now(), Deletions::at_start(deletions(&self.node.image()), rt.wall_ms()));
         while !self.setup.stop.is_raised() {
@@ -55,7 +58,7 @@ impl Directories {
             if known.0.is_empty() {
                 continue;
             }
-            let mut ids = self.in_the_way(&image);
+            let mut ids = self.in_the_way(&mesh, &image).await;
             if image.controller() == Some(me) {
                 let undo_ms = Running::of(&self.setup.config, &image, me).broker().delete_topic_undo_ms;
                 ids.extend(known.older_than(undo_ms, now_ms));
@@ -70,11 +73,11 @@ impl Directories {
     }
 
     /// The hidden topics with a replica on a disk that needs their space.
-    fn in_the_way(&self, image: &Image) -> Vec<TopicId> {
+    async fn in_the_way(&self, mesh: &Mesh, image: &Image) -> Vec<TopicId> {
         let mut ids = Vec::new();
         for dir in self.all.iter().filter(|dir| dir.needs_space()) {
             let before = ids.len();
-            ids.extend(self.hidden_in(dir, image));
+            ids.extend(self.hidden_in(mesh, dir, image).await.in_the_way);
             if ids.len() > before && image.controller().is_some() {
                 let (path, count) = (dir.path.display(), ids.len() - before);
                 tracing::warn!("the disk of {path} is nearly full: purging {count} deleted topic(s) before their time");
@@ -83,15 +86,33 @@ impl Directories {
         ids
     }
 
-    /// The hidden topics with a replica in this directory.
-    pub(super) fn hidden_in(&self, dir: &Directory, image: &Image) -> impl Iterator<Item = TopicId> {
-        let (places, me) = (self.places.borrow().clone(), self.setup.config.process.node_id);
-        let is_here = move |id| places.replicas.get(&id).copied().or(self.all[0].id()) == dir.id();
-        let has_replica = move |topic: &Topic| {
-            let mut mine = topic.partitions.iter().filter(|(_, partition)| partition.replicas.contains(&me));
-            mine.any(|(partition, _)| is_here(PartitionId { topic_id: topic.id, partition: *partition }))
-        };
-        image.hidden_topics().filter(move |topic| has_replica(topic)).map(|topic| topic.id)
+    pub(super) async fn hidden_in(&self, mesh: &Mesh, dir: &Directory, image: &Image) -> Hidden {
+        let sizes = self.sizes_in(mesh, dir, image.hidden_topics().map(|topic| &**topic)).await;
+        Hidden::of(sizes, dir.free_bytes.get(), dir.lacks_space())
+    }
+}
+
+/// The hidden topics with a replica in a directory that needs space.
+#[derive(Default)]
+pub(super) struct Hidden {
+    pub(super) in_the_way: Vec<TopicId>,
+    /// The space that the others take.
+    pub(super) kept_bytes: u64,
+}
+
+impl Hidden {
+    /// Keeps the smallest topics. One of unknown size goes only if that `is_urgent`: its logs may lack the space to open.
+    fn of(mut sizes: Sizes, free_bytes: u64, is_urgent: bool) -> Hidden {
+        let mut hidden = Hidden::default();
+        sizes.sort_unstable();
+        for (bytes, id) in sizes {
+            match bytes {
+                Some(bytes) if fit(hidden.kept_bytes + bytes, free_bytes) => hidden.kept_bytes += bytes,
+                None if !is_urgent => {}
+                Some(_) | None => hidden.in_the_way.push(id),
+            }
+        }
+        hidden
     }
 }
 
@@ -110,6 +131,17 @@ mod tests {
     use uuid::Uuid;
 
     use super::*;
+
+    #[test]
+    fn the_smallest_topics_stay_while_their_purge_would_be_no_help() {
+        let sizes = || [Some(6), Some(5), None, Some(0)].into_iter().zip((0..).map(|it| TopicId(Uuid::from_u128(it))));
+        let purged = |free_bytes, is_urgent| {
+            let hidden = Hidden::of(sizes().collect(), free_bytes, is_urgent);
+            Vec::from_iter(hidden.in_the_way.iter().map(|id| id.0.as_u128()))
+        };
+        assert!(purged(1200, false).is_empty());
+        assert_eq!([purged(1000, false), purged(1000, true), purged(0, true)], [&[0][..], &[2, 0], &[2, 3, 1, 0]]);
+    }
 
     #[test]
     fn a_deletion_ages_across_restarts_and_no_wrong_clock_hastens_it() {

@@ -1,8 +1,8 @@
 //! Checks regularly which data directories work and which are too full, and keeps the shards and this core in step.
 //!
 //! *Invariants*: one look is in flight at a time, so a hung device takes only one thread of the blocking pool. Each shard
-//! is called by a task of its own, so a blocked shard delays no other. With one directory and no limit, no shard is
-//! called.
+//! is called by a task of its own, so a blocked shard delays no other. With one directory, a shard is called only
+//! after a change.
 
 use std::rc::Rc;
 
@@ -78,12 +78,12 @@ impl Directories {
     async fn tell_regularly(self: Rc<Self>, mesh: Mesh, shard: ShardId) {
         let state = |dir: &Directory| {
             let (failure, refuses) = (dir.failure.get().cloned(), dir.usage.get() == Usage::Refusing);
-            Some(DirectoryState { id: dir.id()?, failure, refuses })
+            Some(DirectoryState { id: dir.id()?, failure, refuses, needs_space: dir.needs_space() })
         };
-        let mut refused = false;
+        let mut told = (false, false);
         loop {
             let states: Vec<DirectoryState> = self.all.iter().filter_map(state).collect();
-            let has_changed = std::mem::replace(&mut refused, states[0].refuses) != refused;
+            let has_changed = std::mem::replace(&mut told, (states[0].refuses, states[0].needs_space)) != told;
             if self.all.len() > 1 || has_changed {
                 let Ok(failed) = mesh.call(Core::Shard(shard), CheckDirectories(states)).await else { return };
                 failed.iter().for_each(|(id, reason)| self.fail(*id, reason));
@@ -98,6 +98,7 @@ impl Directory {
     fn on_space(&self, space: Space, limit: Option<Limit>) {
         let usage = limit.map_or(Usage::Low, |limit| limit.usage(space, self.usage.get()));
         self.is_nearly_full.set(space.free_bytes < space.total_bytes / 10);
+        self.free_bytes.set(space.free_bytes);
         self.metrics.size.set_size(space.total_bytes as usize);
         self.metrics.used.set_size(limit::used_bytes(space) as usize);
         self.metrics.free.set_size(space.free_bytes as usize);

@@ -162,7 +162,7 @@ async fn start(world: &World, setup: &Setup, mesh: &Mesh, control: &OnceCell<Ser
     });
     let blocked = BlockedShards::watch(&world.rt, &node, mesh, setup.shards);
     world.rt.spawn(memory::report(world.rt.clone(), mesh.clone(), setup.shards, blocked.clone()));
-    world.rt.spawn(directories.clone().purge_regularly(forwarding.clone()));
+    world.rt.spawn(directories.clone().purge_regularly(mesh.clone(), forwarding.clone()));
     if let Some(session) = &session {
         // The defaults rise as the cluster grows to three brokers.
         let config = setup.config.clone();
@@ -203,6 +203,7 @@ async fn open_data_dir(world: &World, setup: &Setup) -> Result<DataDir, String> 
         std::future::pending().await
     };
     let opened = or(opened, explained).await?;
+    opened.make_room().await;
     let path = opened.path().display();
     match &opened.identity().cluster_id {
         Some(cluster_id) => tracing::info!("data directory {path} of cluster {cluster_id}"),

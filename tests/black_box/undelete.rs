@@ -164,7 +164,7 @@ fn a_deleted_topic_is_purged_when_the_disk_needs_its_space() {
     assert_eq!(wire.produce("t", 0, -1, batch(&[b"value"])).error_code, 0);
     load::delete_topic(&broker.bootstrap(), "t");
     assert_eq!(page.json("deleted")["topics"][0]["name"], "t");
-    let ballast = "fallocate -l $(($(df -B1 --output=avail . | tail -1) - 16000000)) ballast";
+    let ballast = "fallocate -l $(($(df -B1 --output=avail . | tail -1) - 8000000)) ballast";
     assert!(page.shell(&format!("cd '{}' && {ballast}", image.path().display())).status.success());
     await_none_deleted(&page);
     broker.await_logged("purging 1 deleted topic(s) before their time");

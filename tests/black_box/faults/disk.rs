@@ -82,7 +82,7 @@ fn a_broker_killed_on_a_full_disk_serves_reads_and_appends_after_a_topic_deletio
         assert_holds(&broker, &kept);
         eventually(LIMIT * 2, "nothing more is taken", || refused(&broker, &mut kept));
     }
-    assert!(broker.log().contains("the files of the last start stay in use"), "it was full");
+    assert!(broker.log().contains("the disk is full"), "it was full");
     delete_topic(&broker.bootstrap(), "unwanted");
     eventually(LIMIT * 2, "there is space again", || refused(&broker, &mut kept).is_none().then_some(()));
     broker.kill();

@@ -232,5 +232,16 @@ fn no_records_are_deleted_to_make_room_for_a_deleted_topic_or_for_what_is_set_as
         (start > 0).then_some(end - start)
     });
     assert!(kept > 100 && aside.exists(), "{kept} records are kept");
+
+    let name = aside.file_name().expect("it has a name").display();
+    Manual::open(&bootstrap).with("NAME", name).run("Bringing it back");
+    let before = offsets(&bootstrap, "live", 0).0;
+    let kept = eventually(2 * LIMIT, "the limit is reached again", || {
+        (0..4).for_each(|_| cluster.produce(1, "live", 0, -1, &VALUE));
+        let (start, end) = offsets(&bootstrap, "live", 0);
+        (start > before).then_some(end - start)
+    });
+    assert!(kept > 100, "{kept} records are kept");
+    assert_eq!(offsets(&bootstrap, "orders-rescued", 0), (0, 300));
     cluster.kill(&NODES);
 }

@@ -33,6 +33,7 @@ pub const STORED_KEYS_TAG: i32 = 10_110;
 /// DescribeCluster: the balancer's report, in JSON.
 pub const BALANCE_TAG: i32 = 17_224;
 /// DescribeCluster: a list of [`deleted::DeletedTopic`], in JSON. CreateTopics: undelete. DeleteTopics: purge.
+/// DescribeLogDirs, on a directory: its disk needs space, and keeps only deleted topics that [`deleted::fit`].
 pub const DELETED_TAG: i32 = 17_250;
 /// DescribeCluster: a list of [`trouble::Trouble`], in JSON.
 pub const TROUBLES_TAG: i32 = 17_260;

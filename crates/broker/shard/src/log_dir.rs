@@ -9,6 +9,7 @@ mod background;
 mod cycles;
 mod disk_trouble;
 mod journal;
+mod no_space;
 mod not_opened;
 mod pacer;
 mod planner;
@@ -57,6 +58,8 @@ pub struct LogDir {
     failed: Flag,
     /// Whether the disk is so full that producers are refused.
     pub(super) at_limit: Cell<bool>,
+    /// Whether the disk is so full that deleted topics are purged early.
+    pub(super) needs_space: Cell<bool>,
     pub(super) barrier: Barrier,
     pub(super) reuse: Rc<Reuse>,
     pub(crate) cycles: FlushCycles,
@@ -71,6 +74,7 @@ pub struct LogDir {
     /// Beats when a group of logs has written back.
     written_back: Pulse,
     readers: background::Readers,
+    owed: no_space::Owed,
     health: disk_trouble::DiskHealth,
     /// The number of logs that are undergoing maintenance triggered by a flush.
     pub(super) maintained: Cell<usize>,
@@ -93,12 +97,16 @@ impl LogDir {
         let (generation, known) = start.checkpoints;
         let checkpoints = Checkpoints::new(&disk, path, generation, number, known);
         let (generation, changes) = start.epochs;
-        let epochs = EpochJournal::new(&disk, path, generation, number, limits::EPOCH_JOURNAL_BYTES, changes.clone());
+        // Half of the free space stays for the checkpoints.
+        let share = disk.space(path).await.map_or(u64::MAX, |space| space.free_bytes / (2 * cx.shards as u64));
+        let epochs =
+            EpochJournal::new(&disk, path, generation, number, limits::EPOCH_JOURNAL_BYTES.min(share), changes.clone());
         let (keep_ms, bytes_min) = (cx.config.broker.log_segment_reuse_ms, cx.config.journal.reused_bytes_min);
         let dir = LogDir {
             failure: OnceCell::new(),
             failed: Flag::default(),
             at_limit: Cell::new(false),
+            needs_space: Cell::new(false),
             barrier: barrier.clone().unwrap_or_default(),
             reuse: Reuse::new(&disk, path, keep_ms, bytes_min, cx.rt.random_u64()),
             cycles: FlushCycles::new(cx.rt.clone()),
@@ -110,6 +118,7 @@ impl LogDir {
             emptying: Mutex::default(),
             written_back: Pulse::default(),
             readers: background::Readers::new(),
+            owed: Default::default(),
             health: Default::default(),
             maintained: Cell::new(0),
             all_flushed: Notify::default(),
@@ -155,6 +164,10 @@ impl LogDir {
 
     pub fn is_at_limit(&self) -> bool {
         self.at_limit.get()
+    }
+
+    pub fn needs_space(&self) -> bool {
+        self.needs_space.get()
     }
 
     pub(crate) fn failure(&self) -> Option<&str> {

@@ -78,6 +78,7 @@ impl LogDirs {
         for state in states {
             let Some(dir) = self.get(state.id) else { continue };
             dir.at_limit.set(state.refuses);
+            dir.needs_space.set(state.needs_space);
             state.failure.iter().for_each(|failure| dir.fail(failure));
         }
         self.all.iter().filter_map(|dir| Some((dir.id(), dir.failure()?.to_owned()))).collect()

@@ -55,7 +55,7 @@ mod voters;
 
 pub use access::{AccessError, CredentialAlteration, QuotaAlteration};
 pub use access::{alter_credentials, alter_quotas, create_acls, delete_acls};
-pub use adopt::{AdoptedLog, adopt_log};
+pub use adopt::{AdoptedLog, adopt_log, is_kept_as_adopted};
 pub(crate) use brokers::{AllocateProducerIdsError, RegisterBrokerError};
 pub use brokers::{
     BrokerRegistration, ProducerIdBlock, allocate_producer_ids, fence_brokers, recompute_leaders, register_broker,

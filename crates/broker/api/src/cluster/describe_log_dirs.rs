@@ -5,15 +5,15 @@
 //! future replica in the new one.
 //! *Versions*: 1 to 4. From 2 on fields of our own name damaged offsets (`extensions::damage`) and directories at their limits.
 //! Another lists what is set aside (`set_aside`), and another what a partition has in the store (`extensions::remote`).
-//! From 4 on the response has the file system's total and free space.
+//! From 4 on the response has the file system's total and free space, and says whether deleted topics are purged early.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use extensions::AT_LIMIT_TAG;
 use extensions::damage::DamagedOffsets;
 use extensions::import::Span;
 use extensions::remote::Remote;
+use extensions::{AT_LIMIT_TAG, DELETED_TAG};
 use futures_util::future::join_all;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::describe_log_dirs_response::{
@@ -60,6 +60,9 @@ pub(crate) async fn run(context: &RequestContext, request: DescribeLogDirsReques
         result.topics = topics(&image, logs, is_wanted);
         if context.header.version >= 2 && dir.is_at_limit() {
             result.unknown_tagged_fields.insert(AT_LIMIT_TAG, Bytes::new());
+        }
+        if context.header.version >= 4 && dir.needs_space() {
+            result.unknown_tagged_fields.insert(DELETED_TAG, Bytes::new());
         }
         if context.header.version >= 4
             && let Some(space) = dir.space().await

@@ -40,6 +40,8 @@ pub struct DirectoryState {
     pub failure: Option<String>,
     /// Whether its disk is so full that producers are refused.
     pub refuses: bool,
+    /// Whether its disk is so full that deleted topics are purged early.
+    pub needs_space: bool,
 }
 
 /// See [`super::ShardRequest::OldestSegments`].

@@ -14,6 +14,7 @@ use storage::destroy::DeleteReason;
 
 use super::backlog::Retiree;
 use super::{Assigner, ROLE_CHANGES_MAX};
+use crate::log_dir::NotOpened;
 use crate::replicas::{LocalReplica, Role};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -66,6 +67,9 @@ impl Assigner {
         // The files in a directory that has failed are given up at the next start that finds it.
         let Ok(dir) = dir else { return };
         dir.recovery.forget(id);
+        if why == Gone::TopicDeleted {
+            dir.forget_owed(id);
+        }
         if let Some(LocalReplica { log, at_work, .. }) = replica {
             at_work.emptied().await;
             let journalled = log.last_journalled();
@@ -75,7 +79,10 @@ impl Assigner {
             if why != Gone::TopicDeleted
                 && let Err(error) = dir.forget_journalled(journalled).await
             {
-                self.replicas.on_not_opened(id, &error);
+                match error {
+                    NotOpened::NoSpace => dir.on_given_up(id, journalled),
+                    NotOpened::Damaged { .. } | NotOpened::Failed(_) => self.replicas.on_not_opened(id, &error),
+                }
             }
         }
         self.backlog.borrow_mut().retire(Retiree { dir, topic: topic.clone(), id, disposal });

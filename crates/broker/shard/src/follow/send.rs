@@ -89,6 +89,12 @@ impl Followers {
                 let Some(replica) = table.get_mut(id) else { continue };
                 if let Some(following) = follower_on(&mut replica.role, stream) {
                     following.ack_is_due = false;
+                    if replica.dir.owes_epochs() {
+                        // The next replication session begins with an acknowledgement.
+                        following.end_session();
+                        stream.open_later(id, self.cx.rt.now());
+                        continue;
+                    }
                     following.follower.ack().into_iter().for_each(|ack| frame.ack(id, &ack));
                 }
             }

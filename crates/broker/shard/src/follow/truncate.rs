@@ -110,49 +110,57 @@ impl Followers {
         let _slot = self.truncations.slots.acquire(1).await;
         let Some((plan, pass)) = self.plan_truncation(id, number, to).await? else { return Ok(None) };
         let dir = self.logs.dir_of(id)?;
+        let done = self.execute_truncation(&dir, id, to, plan).await;
+        drop(pass);
+        if let Err(NotOpened::NoSpace) = done {
+            self.give_up(id).await;
+        }
+        self.apply_truncation(id, to, done?).map(Some)
+    }
+
+    /// A truncation waits for space only while no other task waits for it: that task may delete a topic, which frees
+    /// the space.
+    fn may_wait(&self, id: PartitionId) -> bool {
+        self.progress(id) == Some(Progress::HasBegun)
+    }
+
+    /// Executes a truncation, and repeats each step after disk errors such as a full disk.
+    async fn execute_truncation(
+        &self,
+        dir: &LogDir,
+        id: PartitionId,
+        to: LogEndOffset,
+        plan: Option<TruncatePlan>,
+    ) -> Result<Option<TruncateDone>, NotOpened> {
+        let may_wait = || self.may_wait(id);
         if plan.is_some() {
-            dir.save_checkpoint().await?;
+            dir.save_checkpoint(&may_wait).await?;
             let journalled = self.replicas.table().get(id).map_or(0, |replica| replica.log.last_journalled());
             dir.forget_journalled(journalled).await?;
         }
         let lsn = dir.recovery.note_epoch(id, EpochChange::Truncate { end_offset: to.0 });
-        dir.make_epochs_durable(lsn).await?;
-        let done = match plan {
-            Some(plan) => match self.execute_truncation(&dir, id, plan).await {
-                Some(done) => Some(done),
-                None => {
-                    drop(pass);
-                    self.give_up(id);
-                    return dir.works().and(Err(NotOpened::NoSpace));
-                }
-            },
-            None => None,
-        };
-        drop(pass);
-        self.apply_truncation(id, to, done).map(Some)
-    }
-
-    /// Executes a truncation, and repeats it after disk errors such as a full disk. Returns `None` if it gave up
-    /// because another task waits for the truncation to end: that task may delete the topic, which frees space.
-    async fn execute_truncation(&self, dir: &LogDir, id: PartitionId, mut plan: TruncatePlan) -> Option<TruncateDone> {
+        dir.make_epochs_durable(lsn, &may_wait).await?;
+        let Some(mut plan) = plan else { return Ok(None) };
         let name = self.cx.name_of(id);
         let goes_on = |error: &DiskError| {
             dir.on_write_failed(error);
-            dir.failure().is_none() && self.progress(id) != Some(Progress::IsAwaited)
+            dir.failure().is_none() && may_wait()
         };
         let notice = format_args!("the truncation of {name} waits");
-        let done = shortage::wait_out(&self.cx.rt, notice, goes_on, async || plan.execute().await).await.ok();
+        let done = shortage::wait_out(&self.cx.rt, notice, goes_on, async || plan.execute().await).await;
         if plan.sets_aside() {
             self.cx.on_set_aside();
         }
-        done
+        done.map(Some).or_else(|_| dir.works().and(Err(NotOpened::NoSpace)))
     }
 
     /// Closes a log that is only partly truncated. It is opened again when there is space, which finishes the
     /// truncation as after a crash.
-    fn give_up(&self, id: PartitionId) {
+    async fn give_up(&self, id: PartitionId) {
         let Some(mut replica) = self.replicas.remove(id) else { return };
         self.replicas.update(|_, effects| replica.role.on_offline(id, effects));
+        replica.at_work.emptied().await;
+        replica.dir.on_given_up(id, replica.log.last_journalled());
     }
 
     /// Waits until the log is idle, and plans its truncation. `None`: the truncation was cancelled.
@@ -305,15 +313,16 @@ impl Followers {
         drop(log);
         let starting_at = |log_start_offset| Checkpoint { log_start_offset, ..Checkpoint::default() };
         dir.recovery.note(id, starting_at(first_start));
+        let may_wait = || self.may_wait(id);
         let opening = async {
-            dir.save_checkpoint().await?;
+            dir.save_checkpoint(&may_wait).await?;
             let lsn = dir.recovery.note_epoch(id, EpochChange::Truncate { end_offset: 0 });
-            dir.make_epochs_durable(lsn).await?;
+            dir.make_epochs_durable(lsn, &may_wait).await?;
             dir.forget_journalled(journalled).await?;
             dir.retire(&path, disposal).await?;
             if first_start != at.0 {
                 dir.recovery.note(id, starting_at(at.0));
-                dir.save_checkpoint().await?;
+                dir.save_checkpoint(&may_wait).await?;
             }
             self.logs.open_log(&dir, id, role.leader_epoch()).await
         };
@@ -324,6 +333,7 @@ impl Followers {
                 Ok(())
             }
             Err(error) => {
+                dir.on_given_up(id, journalled);
                 role.on_offline(id, &mut Vec::new());
                 Err(error)
             }

@@ -62,9 +62,13 @@ impl Failing {
 }
 
 impl LogDir {
-    /// A log could not be written because the disk is full.
+    /// A file could not be written because the disk is full.
     pub(crate) fn on_disk_full(&self) {
         self.health.full.note(self.cx.rt.now());
+    }
+
+    pub(super) fn stays_full(&self) -> bool {
+        self.health.full.lasts(self.cx.rt.now())
     }
 
     /// A log could not be read.
@@ -112,7 +116,7 @@ impl LogDir {
         if self.disk_stalls_for(limits::DISK_TROUBLE_MAX) {
             return Some(Trouble::Stalls);
         }
-        if self.health.full.lasts(now) {
+        if self.stays_full() {
             return Some(Trouble::IsFull);
         }
         self.health.unreadable.lasts(now).then_some(Trouble::IsUnreadable)

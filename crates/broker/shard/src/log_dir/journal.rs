@@ -174,8 +174,9 @@ impl LogDir {
     }
 
     /// Makes sure that no entry up to `number` is ever replayed. Called before a log whose newest entry has this number
-    /// is truncated or removed.
+    /// is truncated or removed. Gives up if a full disk takes no write-backs, which happens where overwrites need space.
     pub(crate) async fn forget_journalled(&self, number: u64) -> Result<(), NotOpened> {
+        let until = self.cx.rt.now().after(limits::DISK_TROUBLE_MAX);
         let one_at_a_time = self.emptying.lock().await;
         self.works()?;
         let is_forgotten = number < self.journal.borrow().first_number.max(1);
@@ -189,6 +190,10 @@ impl LogDir {
                 Some(journal) if journal.is_free() => break,
                 Some(_) => self.write_back_below(u64::MAX),
                 None => return Err(NotOpened::Failed("its shard's journal must be kept until the next start".into())),
+            }
+            if self.cx.rt.now() >= until && self.stays_full() {
+                self.journal.borrow_mut().is_closed = false;
+                return Err(NotOpened::NoSpace);
             }
             // The last log that needed the journal may be closed meanwhile, and then nothing is written back: check
             // again after a while.

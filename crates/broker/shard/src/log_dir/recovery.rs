@@ -3,12 +3,12 @@
 use std::cell::{Cell, RefCell};
 
 use model::{LeaderEpoch, PartitionId};
-use runtime::shortage;
 use storage::checkpoints::{Checkpoint, Checkpoints};
 use storage::disk::DiskError;
 use storage::epoch_journal::{EpochChange, EpochChanges, EpochJournal, EpochLsn};
 use storage::log::KnownPoints;
 
+use super::no_space::MayWait;
 use super::{LogDir, NotOpened};
 
 /// What the next start needs to know about the shard's partitions, apart from their logs.
@@ -67,6 +67,16 @@ impl Recovery {
     /// Forgets the changes that earlier epoch journals hold for a log: the log is open, and has applied them.
     pub(crate) fn on_opened(&self, id: PartitionId) {
         self.earlier_epochs.borrow_mut().remove(&id);
+    }
+
+    /// Has the next open of a log apply the changes that a start would find in the epoch journal.
+    pub(super) fn on_given_up(&self, id: PartitionId) {
+        self.earlier_epochs.borrow_mut().insert(id, self.epoch_journal.changes_of(id));
+    }
+
+    /// The position after the last queued change of leader epochs.
+    pub(super) fn end_lsn(&self) -> EpochLsn {
+        self.epoch_journal.end_lsn()
     }
 
     /// Queues a change of a partition's leader epochs for the journal.
@@ -133,11 +143,7 @@ impl LogDir {
     pub(crate) async fn take_over(&self) -> Result<(), NotOpened> {
         self.works()?;
         self.forget_gone();
-        let notice = "the files of the last start stay in use until new ones can be made";
-        let made =
-            shortage::wait_out(&self.cx.rt, notice, DiskError::is_shortage, async || self.make_files().await).await;
-        made.unwrap_or_else(|error| self.fail(error));
-        self.works()
+        self.write_small("the first checkpoint", &|| true, async || self.make_files().await).await
     }
 
     /// Forgets partitions that were deleted or moved while this broker was down.
@@ -154,26 +160,13 @@ impl LogDir {
         self.recovery.save().await
     }
 
-    /// Writes the checkpoint, and makes it durable. Retries while there is no space, because the caller must not go on
-    /// without it.
-    pub(crate) async fn save_checkpoint(&self) -> Result<(), NotOpened> {
-        self.write_small("the checkpoint", async || self.recovery.save().await).await
+    /// Writes the checkpoint, and makes it durable.
+    pub(crate) async fn save_checkpoint(&self, may_wait: MayWait<'_>) -> Result<(), NotOpened> {
+        self.write_small("the checkpoint", may_wait, async || self.recovery.save().await).await
     }
 
     /// Makes the epoch journal durable up to `lsn`.
-    pub(crate) async fn make_epochs_durable(&self, lsn: EpochLsn) -> Result<(), NotOpened> {
-        self.write_small("the epoch journal", async || self.recovery.durable(lsn).await).await
-    }
-
-    async fn write_small(
-        &self,
-        what: &str,
-        write: impl AsyncFnMut() -> Result<(), DiskError>,
-    ) -> Result<(), NotOpened> {
-        self.works()?;
-        let notice = format_args!("{what} waits for space");
-        let written = shortage::wait_out(&self.cx.rt, notice, DiskError::is_shortage, write).await;
-        written.unwrap_or_else(|error| self.fail(format_args!("{what} could not be written: {error}")));
-        self.works()
+    pub(crate) async fn make_epochs_durable(&self, lsn: EpochLsn, may_wait: MayWait<'_>) -> Result<(), NotOpened> {
+        self.write_small("the epoch journal", may_wait, async || self.recovery.durable(lsn).await).await
     }
 }

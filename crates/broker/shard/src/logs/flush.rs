@@ -97,7 +97,7 @@ impl Logs {
 
     async fn make_durable(
         &self,
-        dir: &LogDir,
+        dir: &Rc<LogDir>,
         cycle: &FlushCycle,
         plans: Vec<FlushPlan>,
         entry: Option<EntryPlan>,
@@ -112,7 +112,7 @@ impl Logs {
         let outcome = match epochs {
             None => durable.await,
             // A new leader epoch must be durable before its batches are acknowledged. An error fails the directory.
-            Some(lsn) => join(durable, dir.make_epochs_durable(lsn)).await.0,
+            Some(lsn) => join(durable, dir.write_or_owe_epochs(lsn)).await.0,
         };
         self.cx.metrics.cycle(self.cx.rt.now().since(begun), cycle.logs(), outcome.bytes, cycle.written.is_empty());
         trust(dir, &outcome);

@@ -9,7 +9,7 @@ use model::PartitionId;
 use replication::Effects;
 use replication::offsets::LogStartOffset;
 use runtime::local::{self, Pass};
-use storage::log::{MaintenanceDone, MaintenanceError, MaintenancePlan};
+use storage::log::{Log, MaintenanceDone, MaintenanceError, MaintenancePlan};
 
 use super::Logs;
 use crate::log_dir::LogDir;
@@ -95,7 +95,9 @@ impl Logs {
     /// the journal is not replayed there. Gives up on a disk that does not take them.
     pub(crate) async fn complete_files(&self, id: PartitionId) {
         let until = self.cx.rt.now().after(COMPLETION_WAIT);
-        while self.runs_with(id, |log| !log.is_flushed() && log.is_offline().is_none()) {
+        // Records that lack space, and are not in the journal, were never acknowledged by this replica.
+        let is_awaited = |log: &Log| if log.shortage().is_some() { log.is_owed(None) } else { !log.is_flushed() };
+        while self.runs_with(id, |log| is_awaited(log) && log.is_offline().is_none()) {
             if self.cx.rt.now() >= until {
                 return tracing::warn!("{}: its newest records cannot be written to its files", self.cx.name_of(id));
             }

@@ -24,6 +24,7 @@ impl Logs {
         let (Some(topic), Some(config)) = (topic, config) else {
             return Err(NotOpened::Failed("its topic is gone".into()));
         };
+        dir.write_owed(id).await?;
         let home = dir.home(&topic.directory, id).await?;
         if !home.is_made() {
             self.forget_if_removed(dir, id, leader_epoch).await?;

@@ -13,7 +13,7 @@ use operator::{Common, Consent, Outcome, deleted};
 use serde_json::json;
 
 use crate::position::{self, FORMS, Isolation, Position};
-use crate::sizes::remote_note;
+use crate::sizes::{purged_at_once, remote_note};
 use crate::terminal::{show, table};
 
 #[derive(clap::Args)]
@@ -42,7 +42,10 @@ impl Delete {
         });
         let deed = format!("delete {}, with all records and committed offsets", count(topics.len(), "topic"));
         let preview = table(["TOPIC", "PARTITIONS", "RECORDS (AT MOST)"], rows) + &remote_note(cluster, &keys(&ranges));
-        self.consent.ask(&cluster.any, &preview, &deed)?;
+        let purged = purged_at_once(cluster, &topics);
+        let warnings =
+            purged.iter().map(|name| format!("A disk needs the space of {name}: its deletion cannot be undone.\n"));
+        self.consent.ask(&cluster.any, &(preview + &String::from_iter(warnings)), &deed)?;
 
         let ids = topics.values().map(|it| DeleteTopicState::default().with_name(None).with_topic_id(it.topic_id));
         let request = DeleteTopicsRequest::default().with_topics(ids.collect()).with_timeout_ms(cluster.timeout_ms());
@@ -58,10 +61,15 @@ impl Delete {
                 continue;
             }
             let id = kafka_id::to_text(topic.topic_id);
-            let left_ms = kept.iter().find(|it| it.id == id).map(|it| it.left_ms);
-            let undo =
-                left_ms.map(|ms| format!("; `chronik topic undelete {name}` brings it back for up to {}", time(ms)));
-            lines.push(format!("deleted topic {name}{}", undo.unwrap_or_default()));
+            let left_ms = kept.iter().find(|it| it.id == id && !purged.contains(name)).map(|it| it.left_ms);
+            let undo = match left_ms.map(time) {
+                Some(left) => {
+                    format!("; `chronik topic undelete {name}` brings it back for up to {left}, unless a disk fills up")
+                }
+                None if purged.contains(name) => " for good, because a disk needs its space".to_owned(),
+                None => String::new(),
+            };
+            lines.push(format!("deleted topic {name}{undo}"));
             gone.push(json!({"name": name, "id": id, "left_ms": left_ms}));
         }
         match gone.len() == topics.len() {

@@ -13,9 +13,11 @@ use super::capacity::Capacity;
 use super::topics::check_name;
 use super::{CreateTopicError, Decision, Rules, placement};
 use crate::change::{Action, CreateTopics, PartitionRecord, TopicRecord};
-use crate::image::Image;
+use crate::image::{Image, Topic};
 
-const CONFIGS: [(&str, &str); 3] = [("cleanup.policy", "delete"), ("retention.bytes", "-1"), ("retention.ms", "-1")];
+const POLICY: &str = "cleanup.policy";
+/// Without the policy `delete`, a disk at its limit spares the records too. They are often its oldest.
+const CONFIGS: [(&str, &str); 3] = [(POLICY, ""), ("retention.bytes", "-1"), ("retention.ms", "-1")];
 /// What a directory's prefix keeps of the topic's name, so that the id fits behind it.
 const STEM_CHARS_MAX: usize = 200;
 
@@ -34,6 +36,12 @@ impl AdoptedLog {
     pub fn directory(&self) -> String {
         format!("{}+{}", String::from_iter(self.name.chars().take(STEM_CHARS_MAX)), self.topic_id.0.simple())
     }
+}
+
+/// Whether the topic was made for an adopted log, and has not been given a cleanup policy since.
+pub fn is_kept_as_adopted(topic: &Topic) -> bool {
+    topic.configs.get(POLICY).is_some_and(String::is_empty)
+        && topic.directory.ends_with(&topic.id.0.simple().to_string())
 }
 
 pub fn adopt_log(image: &Image, log: &AdoptedLog, rules: &Rules) -> Decision<Result<(), CreateTopicError>> {

@@ -1,0 +1,92 @@
+//! Waits for space in a directory, and keeps the writes that could not wait.
+//!
+//! *Invariants*: no task waits for space while metadata, a flush cycle or a stop waits for that task, because the space
+//! may come only with the next metadata. Such a task leaves its write owed. What relies on the write is refused until
+//! the write is done: the next open of a log, or a follower's acknowledgement.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use model::PartitionId;
+use runtime::shortage;
+use storage::disk::{DiskError, DiskErrorReason};
+use storage::epoch_journal::EpochLsn;
+
+use super::{LogDir, NotOpened};
+
+/// Decides after each failed attempt whether a write goes on waiting for space.
+pub(crate) type MayWait<'a> = &'a dyn Fn() -> bool;
+
+#[derive(Default)]
+pub(super) struct Owed {
+    /// The logs that were given up, each with the number of its newest entry in the journal.
+    logs: RefCell<BTreeMap<PartitionId, u64>>,
+    /// How far the epoch journal must be durable for the batches that followers have flushed, while it is not.
+    epochs: Cell<Option<EpochLsn>>,
+}
+
+impl LogDir {
+    /// Writes the checkpoint or the epoch journal. Any error but a shortage fails the directory.
+    pub(super) async fn write_small(
+        &self,
+        what: &str,
+        may_wait: MayWait<'_>,
+        write: impl AsyncFnMut() -> Result<(), DiskError>,
+    ) -> Result<(), NotOpened> {
+        self.works()?;
+        let goes_on = |error: &DiskError| {
+            if error.reason == DiskErrorReason::NoSpace {
+                self.on_disk_full();
+            }
+            error.is_shortage() && (may_wait() || self.cx.config.injected.await_space_in_metadata)
+        };
+        match shortage::wait_out(&self.cx.rt, format_args!("{what} waits for space"), goes_on, write).await {
+            Ok(()) => {}
+            Err(error) if error.is_shortage() => return Err(NotOpened::NoSpace),
+            Err(error) => self.fail(format_args!("{what} could not be written: {error}")),
+        }
+        self.works()
+    }
+
+    /// Makes the leader epochs of a flush cycle durable, or else leaves them to a task of their own.
+    pub(crate) async fn write_or_owe_epochs(self: &Rc<Self>, lsn: EpochLsn) {
+        let Err(NotOpened::NoSpace) = self.make_epochs_durable(lsn, &|| false).await else { return };
+        if self.owed.epochs.replace(Some(self.recovery.end_lsn())).is_none() {
+            self.cx.rt.spawn(self.clone().write_owed_epochs());
+        }
+    }
+
+    async fn write_owed_epochs(self: Rc<Self>) {
+        while let Some(lsn) = self.owed.epochs.get()
+            && self.make_epochs_durable(lsn, &|| true).await.is_ok()
+        {
+            self.owed.epochs.update(|owed| owed.filter(|owed| *owed > lsn));
+        }
+    }
+
+    /// While this holds, the directory's followers must acknowledge nothing.
+    pub(crate) fn owes_epochs(&self) -> bool {
+        self.owed.epochs.get().is_some()
+    }
+
+    /// A log was closed before the directory's files were ready for its truncation or removal.
+    pub(crate) fn on_given_up(&self, id: PartitionId, journalled: u64) {
+        self.owed.logs.borrow_mut().insert(id, journalled);
+        self.recovery.on_given_up(id);
+    }
+
+    /// Does the writes that a log left when it was given up. It can then be opened as after a crash.
+    pub(crate) async fn write_owed(&self, id: PartitionId) -> Result<(), NotOpened> {
+        let Some(journalled) = self.owed.logs.borrow().get(&id).copied() else { return Ok(()) };
+        self.save_checkpoint(&|| false).await?;
+        self.make_epochs_durable(self.recovery.end_lsn(), &|| false).await?;
+        self.forget_journalled(journalled).await?;
+        self.forget_owed(id);
+        Ok(())
+    }
+
+    pub(crate) fn forget_owed(&self, id: PartitionId) {
+        self.owed.logs.borrow_mut().remove(&id);
+    }
+}
