@@ -7,6 +7,7 @@
 
 mod disks;
 pub(crate) mod failover;
+mod full_disks;
 mod stale_leader;
 mod topics;
 mod voters;
@@ -47,6 +48,8 @@ pub(crate) enum Slip {
     DeletedTopic,
     /// An unclean election gives a tiered topic a leader that lacks uploaded records.
     StaleLeader,
+    /// Disks stay full, across restarts, until a topic is deleted.
+    FullDisks,
 }
 
 impl fmt::Display for Slip {
@@ -103,6 +106,7 @@ pub(crate) fn make_slips(run: &mut Run) -> Step {
             Slip::AllReplaced => operator.replace_all()?,
             Slip::DeletedTopic => operator.delete_topic()?,
             Slip::StaleLeader => operator.elect_stale_leader()?,
+            Slip::FullDisks => operator.let_disks_fill()?,
         }
     }
     operator.until_whole().map(drop)

@@ -29,6 +29,8 @@ pub(crate) struct Running(Rc<RefCell<Option<Shown>>>);
 
 struct Shown {
     setup: Setup,
+    signal: Box<dyn Fn()>,
+    has_stopped: Rc<Cell<bool>>,
     /// The process publishes each image only once.
     image: Option<Arc<Image>>,
     /// The newest image of the earlier processes.
@@ -42,6 +44,15 @@ impl Running {
 
     pub(crate) fn is_ready(&self) -> bool {
         self.metrics().is_some_and(|metrics| metrics.process.health.state() == State::Ready)
+    }
+
+    /// Does what SIGTERM does. The caller ends the process once it [has stopped](Running::has_stopped).
+    pub(crate) fn begin_stop(&self) {
+        self.0.borrow().iter().for_each(|shown| (shown.signal)());
+    }
+
+    pub(crate) fn has_stopped(&self) -> bool {
+        self.0.borrow().as_ref().is_none_or(|shown| shown.has_stopped.get())
     }
 
     /// The metadata that the process uses.
@@ -97,18 +108,26 @@ impl Broker {
             let shards = executors.len() - 1;
             let metrics = Arc::new(Metrics::new(shards));
             self.started_ns.set(executors[0].now().0);
-            let (_, stop) = stop_pair();
+            let ((signal, stop), has_stopped) = (stop_pair(), Rc::new(Cell::new(false)));
             let config = Arc::new(self.config(ip, shards));
             let security = security::Security::start(&config, &metrics.security, [0; 32]).expect("it has no files");
             let setup =
                 Setup { config, metrics, stop, shards, admin: Arc::default(), disk_status: Arc::default(), security };
             let earlier = Running::newest_image([&self.running]);
-            self.running.0.replace(Some(Shown { setup: setup.clone(), image: None, earlier }));
+            let signal = Box::new(move || signal.raise());
+            let shown = Shown { setup: setup.clone(), signal, has_stopped: has_stopped.clone(), image: None, earlier };
+            self.running.0.replace(Some(shown));
             for (executor, (rt, ends)) in executors.into_iter().zip(mesh::full_mesh(shards)).enumerate() {
                 let store = setup.config.process.remote_storage.as_ref().map(|_| store.attach(&rt));
                 let world = server::World { rt: rt.clone(), disk: disk.clone(), net: net.clone(), store };
                 match executor.checked_sub(1) {
-                    None => rt.spawn(metadata_core::run(world, setup.clone(), ends)),
+                    None => {
+                        let (core, has_stopped) = (metadata_core::run(world, setup.clone(), ends), has_stopped.clone());
+                        rt.spawn(async move {
+                            core.await;
+                            has_stopped.set(true);
+                        });
+                    }
                     Some(shard) => rt.spawn(shard_core::run(world, setup.clone(), ShardId(shard), ends)),
                 }
             }

@@ -3,6 +3,7 @@
 mod bootstrap;
 mod deletion;
 mod failures;
+mod full_disk;
 mod operator;
 mod producers;
 mod repair;

@@ -242,6 +242,9 @@ bugs! {
     "sweep-referenced": broker.sweep_referenced,
         Aim { features: &[Tiering, TinySegments], strikes: &[Reset], tune: tiering_eagerly },
         [TierWhole];
+    "await-space-in-metadata": broker.await_space_in_metadata,
+        Aim { features: &[Cluster, CarelessOperator], strikes: &[Reset], tune: filling_disks },
+        [Progress];
     "lead-beside-tier": broker.lead_beside_tier,
         Aim { features: &[Cluster, Tiering, CarelessOperator], strikes: &[Reset], tune: electing_a_stale_leader },
         [TierEqual];

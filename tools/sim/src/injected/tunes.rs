@@ -175,6 +175,10 @@ pub(super) fn restoring_a_voter(mix: &mut Mix) {
     (mix.slips, mix.faults_ms, mix.audit_pause_ms) = (vec![Slip::RestoredVoter], 4_000, 1_000);
 }
 
+pub(super) fn filling_disks(mix: &mut Mix) {
+    (mix.slips, mix.faults_ms, mix.records.consumers) = (vec![Slip::FullDisks], 3_000, 0);
+}
+
 /// The east is lost soon, and only the west's asynchronous replicas are left.
 pub(super) fn failing_over(mix: &mut Mix) {
     (mix.slips, mix.faults_ms, mix.distance_ms) = (vec![Slip::Failover], 4_000, 1);
