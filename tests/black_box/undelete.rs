@@ -168,4 +168,9 @@ fn a_deleted_topic_is_purged_when_the_disk_needs_its_space() {
     assert!(page.shell(&format!("cd '{}' && {ballast}", image.path().display())).status.success());
     await_none_deleted(&page);
     broker.await_logged("purging 1 deleted topic(s) before their time");
+
+    wire.create_topic("u", 1, 1);
+    assert_eq!(wire.produce("u", 0, -1, batch(&[&vec![7; 100_000]])).error_code, 0);
+    let said = page.shell("chronik topic delete u --yes -b $BROKERS").stdout;
+    assert!(said.contains("deleted topic u for good"), "{said}");
 }

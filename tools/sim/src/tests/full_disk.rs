@@ -94,6 +94,7 @@ fn a_deleted_topic_is_purged_early_only_when_that_helps_and_needs_no_space_for_i
     cluster.pass(3 * SECOND);
     assert_eq!(cluster.image().hidden_topics().count(), 1);
     cluster.disk(1).set_capacity_bytes(Some(0));
-    cluster.disk(1).fail(Fault::next(FaultOn::Name, "topic-0").with(DiskErrorReason::NoSpace));
+    // The broker reads the topic's id, and then renames the directory.
+    cluster.disk(1).fail(Fault::next(FaultOn::Name, "topic-0").after(1).with(DiskErrorReason::NoSpace));
     until_removed(&mut cluster, 1);
 }
