@@ -8,6 +8,7 @@
 
 mod disks;
 pub(crate) mod failover;
+mod full_disks;
 mod stale_leader;
 mod topics;
 mod voters;
@@ -50,6 +51,8 @@ pub(crate) enum Slip {
     StaleLeader,
     /// The disks of a voter are rolled back unannounced, and it takes new records while the intact replicas are down.
     HiddenRestore,
+    /// Disks stay full, across restarts, until a topic is deleted.
+    FullDisks,
 }
 
 impl fmt::Display for Slip {
@@ -107,6 +110,7 @@ pub(crate) fn make_slips(run: &mut Run) -> Step {
             Slip::DeletedTopic => operator.delete_topic()?,
             Slip::StaleLeader => operator.elect_stale_leader()?,
             Slip::HiddenRestore => operator.hide_restore()?,
+            Slip::FullDisks => operator.let_disks_fill()?,
         }
         if operator.run.audit.is_forked() {
             return Ok(());

@@ -4,6 +4,7 @@ mod addresses;
 mod bootstrap;
 mod deletion;
 mod failures;
+mod full_disk;
 mod operator;
 mod producers;
 mod repair;

@@ -202,6 +202,10 @@ pub(super) fn hiding_a_restore(mix: &mut Mix) {
     (mix.records.plain_producers, mix.records.pause_ms_max) = (3, 100);
 }
 
+pub(super) fn filling_disks(mix: &mut Mix) {
+    (mix.slips, mix.faults_ms, mix.records.consumers) = (vec![Slip::FullDisks], 3_000, 0);
+}
+
 /// The east is lost soon, and only the west's asynchronous replicas are left.
 pub(super) fn failing_over(mix: &mut Mix) {
     (mix.slips, mix.faults_ms, mix.distance_ms) = (vec![Slip::Failover], 4_000, 1);
