@@ -59,8 +59,12 @@ impl Pending {
     }
 
     pub(crate) fn has_group(&self, group_id: &Arc<str>) -> bool {
-        let first = ((group_id.clone(), Arc::default(), i32::MIN), ProducerId(i64::MIN));
-        self.offsets.range(first..).next().is_some_and(|((place, _), _)| place.0 == *group_id)
+        !self.is_empty() && self.of_group(group_id).next().is_some()
+    }
+
+    pub(crate) fn of_group(&self, group_id: &str) -> impl Iterator<Item = (&(Place, ProducerId), &CommittedOffset)> {
+        let first = ((group_id.into(), Arc::default(), i32::MIN), ProducerId(i64::MIN));
+        self.offsets.range(first..).take_while(move |((place, _), _)| *place.0 == *group_id)
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&Place, &CommittedOffset)> {

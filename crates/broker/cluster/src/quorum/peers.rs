@@ -27,9 +27,9 @@ use crate::peer::{Connection, DialError, Dialer, Local, PeerTls};
 /// When a learnt address is tried, if `--peers` has one for the same broker.
 #[derive(Clone, Copy)]
 pub(super) enum Rank {
-    BeforeListed,
-    AfterListed,
-    UnlessListed,
+    First,
+    Second,
+    Never,
 }
 
 pub struct Peers {
@@ -106,13 +106,13 @@ impl Peers {
     }
 
     pub(super) fn learn(&self, node: BrokerId, rank: Rank, address: &PeerAddress) {
-        let addresses = match if self.listed.contains_key(&node) { rank } else { Rank::BeforeListed } {
-            Rank::BeforeListed => {
+        let addresses = match if self.listed.contains_key(&node) { rank } else { Rank::First } {
+            Rank::First => {
                 self.fallbacks.borrow_mut().remove(&node);
                 &self.learnt
             }
-            Rank::AfterListed => &self.fallbacks,
-            Rank::UnlessListed => return,
+            Rank::Second => &self.fallbacks,
+            Rank::Never => return,
         };
         addresses.borrow_mut().insert(node, address.clone());
     }

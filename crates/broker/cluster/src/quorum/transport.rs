@@ -129,11 +129,11 @@ impl Transport {
             let has_joined = image.member(Member::initial(broker.id, None).raft_id).is_none();
             let is_copied = self.copied_up_to.is_some_and(|index| broker.epoch.0.unsigned_abs() <= index);
             let rank = match has_joined {
-                _ if is_copied => Rank::UnlessListed,
-                true => Rank::BeforeListed,
+                _ if is_copied => Rank::Never,
+                true => Rank::First,
                 // A broker that a rehearsed restore has left out keeps the address of its original.
-                false if broker.fenced => Rank::UnlessListed,
-                false => Rank::AfterListed,
+                false if broker.fenced => Rank::Never,
+                false => Rank::Second,
             };
             broker.peer.iter().for_each(|address| self.peers.learn(broker.id, rank, address));
         }
@@ -210,7 +210,7 @@ impl Transport {
         self.node.check_level(hello.node, &hello.supports)?;
         if let Some(introduction) = &hello.introduction {
             let port = u16::try_from(introduction.port).map_err(|error| error.to_string())?;
-            let rank = if Member::admitted_at(peer.raft_id).is_some() { Rank::BeforeListed } else { Rank::AfterListed };
+            let rank = if Member::admitted_at(peer.raft_id).is_some() { Rank::First } else { Rank::Second };
             self.peers.learn(hello.node, rank, &PeerAddress { host: introduction.host.clone(), port });
             self.introduced.borrow_mut().insert(hello.node, peer.raft_id);
         }

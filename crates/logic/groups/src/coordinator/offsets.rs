@@ -34,13 +34,17 @@ impl Groups {
         effects: &mut Effects,
     ) {
         let (mut records, mut taken, mut pending) = (Vec::new(), 0, 0);
+        let contested = self.contested(request.group_id, transaction.map(|producer| producer.id));
         let mut commit = |topic: &TopicOffsets<'_>, asked: &OffsetToCommit<'_>| {
             check?;
             let topic_id = topic.topic_id.ok_or(Error::UnknownTopicOrPartition)?;
-            // The position is in a topic that was deleted since, and must not replace the one that an undeletion has brought
-            // back. Clients would repeat a refused commit without reading on.
-            if self.topics.has_skipped(topic_id, LeaderEpoch(asked.leader_epoch)) {
+            // A member's position in a topic that was deleted since must not replace the offset that an undeletion has
+            // brought back. Clients would repeat a refused commit without reading on.
+            if request.generation >= 0 && self.topics.has_skipped(topic_id, LeaderEpoch(asked.leader_epoch)) {
                 return Ok(());
+            }
+            if !contested.is_empty() && contested.contains(&(topic.topic.into(), asked.partition)) {
+                return Err(Error::CoordinatorLoadInProgress);
             }
             if !self.fits(asked.metadata) {
                 return Err(Error::OffsetMetadataTooLarge);
@@ -101,8 +105,11 @@ impl Groups {
     }
 
     fn mark_unstable(&self, group_id: &str, mut topics: Vec<FetchedTopic>) -> Vec<FetchedTopic> {
+        let contested = self.contested(group_id, None);
         for FetchedTopic { topic, partitions } in &mut topics {
-            partitions.iter_mut().for_each(|it| it.is_unstable = self.pending.has(group_id, topic, it.partition));
+            let is_pending =
+                |index| self.pending.has(group_id, topic, index) || contested.contains(&(topic.clone(), index));
+            partitions.iter_mut().for_each(|it| it.is_unstable = is_pending(it.partition));
         }
         topics
     }

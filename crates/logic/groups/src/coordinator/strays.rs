@@ -11,7 +11,10 @@
 //! *Why* every move goes through parking: that place is always free, even if two topics have swapped their names.
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 use std::sync::Arc;
+
+use model::ProducerId;
 
 use super::{Entry, Groups};
 use crate::context::Purpose;
@@ -54,6 +57,22 @@ impl Groups {
         destination.iter().for_each(|topic| batch.push(stray.record(Key::Offset { group_id, topic, partition })));
         batch.push(Record { key: Key::Offset { group_id, topic: name, partition }.write(), value: None });
         Some(is_last)
+    }
+
+    /// The names and partitions under which a group's open transactions have strays, and those where the strays belong.
+    /// A later commit at either place would undo the transaction's offset, which cannot move before its marker.
+    pub(super) fn contested(&self, group_id: &str, except: Option<ProducerId>) -> BTreeSet<(Arc<str>, i32)> {
+        let mut places = BTreeSet::new();
+        for (((_, name, partition), producer), offset) in
+            self.cleanup.may_have_strays().then(|| self.pending.of_group(group_id)).into_iter().flatten()
+        {
+            if let Some(topic) =
+                self.topics.find(offset.topic_id).filter(|it| !it.is_at_home(name) && Some(*producer) != except)
+            {
+                places.extend([(name.clone(), *partition), (topic.name, *partition)]);
+            }
+        }
+        places
     }
 
     /// Parks a group's strays before a commit, which might overwrite one, or be overwritten by one later.

@@ -100,6 +100,26 @@ fn an_open_transaction_keeps_offsets_from_expiring_and_brings_back_none_of_a_del
 }
 
 #[test]
+fn the_offset_of_an_open_transaction_follows_its_topic_to_another_name() {
+    let (metadata, mut effects) = (Metadata::with("t"), Effects::new());
+    let (mut groups, id) = (load_with(metadata.clone(), &[Plain(3), Pending(1, 5)]), metadata.named("t").unwrap());
+    groups.on_topic_changed(Now::default(), &metadata.list(id, Some("u")), &mut effects);
+    let asked = OffsetToCommit { partition: 0, offset: 1, leader_epoch: -1, metadata: "" };
+    let request = requests::commit(TopicOffsets { topic: "t", topic_id: metadata.named("t"), partitions: vec![asked] });
+    groups.commit_offsets(Now::default(), Ticket(1), &request, &mut effects);
+    assert!(matches!(effects.pop(), Some(Effect::Answer { .. })), "the successor's commit must be repeated later");
+    for expected in [(3, true), (5, false)] {
+        groups.fetch_offsets(Ticket(2), &FetchOffsets { group_id: "g", topics: None }, &mut effects);
+        let Some(Effect::Answer { response: Response::FetchOffsets(Ok(topics)), .. }) = effects.pop() else { panic!() };
+        assert_eq!(
+            (&*topics[0].topic, (topics[0].partitions[0].offset, topics[0].partitions[0].is_unstable)),
+            ("u", expected)
+        );
+        groups.replay_marker(2, &marker(1, Commit));
+    }
+}
+
+#[test]
 fn a_full_budget_lets_transactions_replace_offsets_until_they_take_a_quarter_of_it() {
     let mut groups = load(&[Plain(3)]);
     let limit = Memory { groups: 1 << 20, members: 0 };

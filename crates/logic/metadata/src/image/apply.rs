@@ -298,11 +298,15 @@ impl Image {
 
     fn set_feature(&mut self, feature: &SetFeature, delta: &mut Delta) -> Result<(), String> {
         let level = i16::try_from(feature.level).map_err(|_| format!("feature level {}", feature.level))?;
+        let had_floors = self.level() >= model::level::SUCCESSORS;
         let features = Arc::make_mut(&mut self.features);
         if level == 0 {
             features.remove(&feature.name);
         } else {
             features.insert(feature.name.clone(), level);
+        }
+        if !had_floors {
+            self.raise_floors_of_hidden_topics();
         }
         delta.features.insert(feature.name.clone());
         Ok(())

@@ -44,7 +44,9 @@ impl Listing {
 
     pub(super) fn skip_epochs(&mut self, start: i32, end: i32) {
         self.first_epoch = end;
-        self.skipped_epochs.insert(start, end);
+        // The topic has raised the floor this far by itself.
+        let had_successor = end - start > EPOCHS_RESERVED;
+        self.skipped_epochs.insert(if had_successor { start } else { end }, end);
         if self.skipped_epochs.len() > UNDELETIONS_KEPT {
             self.skipped_epochs.pop_first();
         }
@@ -95,6 +97,11 @@ impl Image {
     /// The lowest leader epoch for a topic that takes this name.
     pub(crate) fn epoch_floor(&self, name: &str) -> i32 {
         self.epoch_floors.get(&floor_of(name)).copied().unwrap_or(0)
+    }
+
+    /// Catches up on the topics that were hidden at a lower level.
+    pub(super) fn raise_floors_of_hidden_topics(&mut self) {
+        Vec::from_iter(self.hidden_topics().cloned()).iter().for_each(|topic| self.raise_epoch_floor(topic));
     }
 
     /// The topic gives up its name.

@@ -112,6 +112,9 @@ fn the_leader_epochs_of_a_name_never_fall() {
     assert!(!topic.begins_with(third) && topic.public_id() == id(1));
     cluster.create("u", 3);
     assert_eq!(cluster.epoch("u", 0).0, 0);
+    cluster.hide("u");
+    cluster.undelete(3, "u").unwrap();
+    assert!(!cluster.0.topic(id(3)).unwrap().has_skipped(model::LeaderEpoch(5)), "it had no successor");
 }
 
 #[test]
@@ -138,6 +141,10 @@ fn an_unfinished_upgrade_records_no_listing() {
     cluster.create("t", 2);
     cluster.undelete(1, "u").unwrap();
     assert!(cluster.0.topics().all(|topic| topic.listing.recorded().is_none()) && cluster.0.epoch_floor("t") == 0);
+    cluster.hide("t");
+    let feature = SetFeature { name: level::FEATURE.to_owned(), level: level::SUCCESSORS };
+    cluster.decide(|_| Decision::propose((), Action::SetFeature(feature)));
+    assert!(cluster.0.epoch_floor("t") > 1);
 }
 
 #[test]
