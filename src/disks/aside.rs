@@ -133,7 +133,10 @@ impl Directories {
                 };
                 let redundancy = match &extent {
                     Ok(extent) => {
-                        swept.extents.insert(key, extent.clone());
+                        // A tail's copy gets its name last, which leaves the size as it is.
+                        if extent.is_some() {
+                            swept.extents.insert(key, extent.clone());
+                        }
                         Redundancy::of(&aside, extent.as_ref(), &self.node.image(), self.setup.config.process.node_id)
                     }
                     Err(_) => Redundancy::MaybeOnly,

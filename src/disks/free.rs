@@ -46,8 +46,8 @@ impl Directories {
                 if let Ok(device) = self.world.disk.device(&dir.path).await {
                     let (dirs, waits, exempt_bytes) = by_device.entry(device).or_default();
                     dirs.push(dir);
-                    *exempt_bytes += dir.aside_bytes.get() + hidden.kept_bytes + rescued_bytes;
-                    *waits |= has_freed || !is_purged || dir.is_refilling.get();
+                    *exempt_bytes += dir.aside_bytes.get() + hidden.kept_bytes + rescued_bytes.unwrap_or(0);
+                    *waits |= has_freed || !is_purged || rescued_bytes.is_none() || dir.is_refilling.get();
                 }
             }
             let before = std::mem::take(&mut chosen);
@@ -68,9 +68,9 @@ impl Directories {
     }
 
     /// The space of the topics that were restored from set-aside directories, and keep all their records.
-    async fn rescued_bytes(&self, mesh: &Mesh, dir: &Directory, image: &Image) -> u64 {
+    async fn rescued_bytes(&self, mesh: &Mesh, dir: &Directory, image: &Image) -> Option<u64> {
         let rescued = image.listed_topics().map(|topic| &**topic).filter(|topic| is_kept_as_adopted(topic));
-        self.sizes_in(mesh, dir, rescued).await.into_iter().filter_map(|(bytes, _)| bytes).sum()
+        self.sizes_in(mesh, dir, rescued).await.into_iter().map(|(bytes, _)| bytes).sum()
     }
 
     /// Waits a moment for the shards to act on `image`. Until they have, a topic that it lacks may still have its files.

@@ -1,7 +1,7 @@
 //! Ends the stay of `divergent` directories. Any crash can add one, so they must not wait for an operator for ever.
 //!
 //! *Which core*: any; pure.
-//! *Invariants*: neither a full disk nor a wall clock that is ahead for a moment shortens the stay.
+//! *Invariants*: neither a full disk nor a wall clock that jumps shortens the stay.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -14,17 +14,20 @@ const KEPT_MS: i64 = 7 * 24 * 3600 * 1000;
 /// How long the wall clock must keep saying that the time is over.
 const CONFIRMATION: Duration = Duration::from_secs(3600);
 
-/// When each directory goes that one sweep has found to be old.
+/// When each directory goes at the earliest.
 #[derive(Default)]
 pub(super) struct Expiry(BTreeMap<PathBuf, Monotonic>);
 
 impl Expiry {
     /// Notes a directory, and returns whether it must go. `before` is of the previous sweep.
     pub(super) fn note(&mut self, before: &Expiry, aside: &Aside, now: Monotonic, wall_ms: i64) -> bool {
-        if aside.cause != Cause::Divergent || wall_ms.saturating_sub(aside.at_ms) < KEPT_MS {
+        if aside.cause != Cause::Divergent {
             return false;
         }
-        let due = before.0.get(&aside.path).copied().unwrap_or_else(|| now.after(CONFIRMATION));
+        let left =
+            Duration::from_millis((KEPT_MS - wall_ms.saturating_sub(aside.at_ms).clamp(0, KEPT_MS)).unsigned_abs());
+        let due =
+            before.0.get(&aside.path).copied().filter(|_| left.is_zero()).unwrap_or(now.after(left.max(CONFIRMATION)));
         self.0.insert(aside.path.clone(), due);
         due <= now
     }
@@ -46,7 +49,8 @@ mod tests {
                 expiry.note(&before, &aside, now, wall_ms)
             })
         };
-        assert_eq!(hourly(Cause::Divergent, [KEPT_MS, 1, KEPT_MS, KEPT_MS]), [false, false, false, true]);
+        assert_eq!(hourly(Cause::Divergent, [KEPT_MS; 4]), [false, true, true, true]);
+        assert_eq!(hourly(Cause::Divergent, [KEPT_MS, 1, KEPT_MS, KEPT_MS]), [false; 4]);
         assert_eq!(hourly(Cause::Divergent, [-KEPT_MS; 4]), [false; 4]);
         assert_eq!(hourly(Cause::Overruled, [KEPT_MS; 4]), [false; 4]);
     }

@@ -170,6 +170,7 @@ impl Assigner {
         if self.follows_in(id, partition) {
             // Only other replicas have changed. A pending truncation of this replica must not be cancelled, because it
             // would not be requested again.
+            self.followers.note_handover(id);
             return self.follow(id, partition);
         }
         self.followers.cancel_truncation(id).await;

@@ -79,7 +79,7 @@ pub fn undelete(args: &UndeleteArgs) -> Outcome {
     let id = client.persist(|client| {
         client.call(&request)?.topics.iter().try_fold(id, |_, it| {
             if it.error_code == ResponseError::TopicAlreadyExists.code() {
-                let remedy = "choose a free name with --as";
+                let remedy = "choose a free name with --as, or stop its producers and delete it first";
                 return Err(Failure::Final(format!("another topic has the name {name}: {remedy}")));
             }
             check("cannot undelete the topic", it.error_code, it.error_message.as_ref()).map(|()| it.topic_id)

@@ -5,7 +5,7 @@
 
 use super::{Ended, TruncatePlan};
 use crate::data_dir::home::Home;
-use crate::disk::{BLOCK_BYTES, IoBuffer};
+use crate::disk::{BLOCK_BYTES, DiskError, DiskErrorReason, IoBuffer};
 use crate::log::file::{SegmentFile, segment_name};
 use crate::log::maintenance::StepError;
 use crate::staged_file::StagedFile;
@@ -30,6 +30,10 @@ impl TruncatePlan {
         let (start, to) = (ended.segment.bytes, aside.join(segment_name(ended.end_offset, "log")));
         if start >= *end || self.disk.exists(&to).await? {
             return Ok(());
+        }
+        // A copy that cannot fit would take the last space from other logs in each attempt.
+        if self.disk.space(&file.path()).await.is_ok_and(|space| space.free_bytes < end - start) {
+            return Err(DiskError { operation: "write", path: to, reason: DiskErrorReason::NoSpace }.into());
         }
         aside.make(&self.disk).await?;
         let (source, mut staged) = (file.open().await?, StagedFile::new(&self.disk, &to));

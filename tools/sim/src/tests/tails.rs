@@ -53,10 +53,38 @@ fn a_full_disk_keeps_the_tail_until_there_is_room_for_it() {
 }
 
 #[test]
+fn a_tail_without_room_goes_once_the_leader_has_deleted_its_offsets() {
+    let mut cluster = Cluster::ready(1, &[1, 1, 1]);
+    let [follower, leader, successor] = cluster.controller_and_others();
+    cluster.create_topic(1, &[leader, successor, follower], &[("segment.bytes", "16777216")]);
+    cluster.produce_batch(leader, 0, 1);
+    [follower, successor].into_iter().for_each(|other| cluster.cut(leader, other));
+    for offset in 1..4 {
+        assert_eq!(cluster.produce(leader, 0, &vec![1; 900_000], LEADER), Ok(offset));
+    }
+    cluster.crash(leader, Crash::Kill);
+    cluster.until_led(successor, 0);
+    cluster.produce_batch(successor, 0, 10);
+    cluster.start(leader);
+    cluster.pass(3 * SECOND);
+    cluster.disk(leader).set_capacity_bytes(Some(cluster.disk(leader).used_bytes() + 1_000_000));
+    cluster.heal();
+    cluster.pass(15 * SECOND);
+    assert_eq!(cluster.log(leader, 0).end_offset, 4);
+    _ = cluster.delete_records(successor, 0, 11);
+    cluster.until("the former leader is in sync", |it| it.isr(0).len() == 3);
+}
+
+#[test]
 fn a_follower_that_has_seen_the_failover_sets_nothing_aside() {
     let mut cluster = Cluster::ready(1, &[1, 1, 1]);
     let [follower, leader, successor] = cluster.controller_and_others();
     cluster.create_topic(1, &[leader, successor, follower], &[]);
+    // The follower must also note changes of the ISR within a leader epoch.
+    cluster.crash(successor, Crash::Kill);
+    cluster.until("the successor is out of sync", |it| it.isr(0).len() == 2);
+    cluster.start(successor);
+    cluster.until("it is back", |it| it.isr(0).len() == 3);
     cluster.produce_batch(leader, 0, 1);
     cluster.cut(leader, successor);
     assert_eq!(cluster.produce(leader, 0, b"uncommitted", LEADER), Ok(1));

@@ -9,6 +9,7 @@
 
 use std::cell::Cell;
 use std::rc::Rc;
+use std::time::Duration;
 
 use model::PartitionId;
 use replication::offsets::{LogEndOffset, LogStartOffset, ReplicaOffsets};
@@ -24,6 +25,10 @@ use storage::log::{MaintenanceError, TruncateDone, TruncateError, TruncatePlan};
 use crate::follow::Followers;
 use crate::log_dir::{LogDir, NotOpened};
 use crate::replicas::{LocalReplica, Progress, ReplicaState, Role, continues};
+
+/// A truncation that lacks space for this long is given up, and the follower asks its leader again. Retention may have made
+/// the whole log needless by then.
+const SPACE_WAIT_MAX: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Truncation {
@@ -142,9 +147,10 @@ impl Followers {
         dir.make_epochs_durable(lsn, &may_wait).await?;
         let Some(mut plan) = plan else { return Ok(None) };
         let name = self.cx.name_of(id);
+        let until = self.cx.rt.now().after(SPACE_WAIT_MAX);
         let goes_on = |error: &DiskError| {
             dir.on_write_failed(error);
-            dir.failure().is_none() && may_wait()
+            dir.failure().is_none() && may_wait() && (self.cx.rt.now() < until || !error.is_shortage())
         };
         let notice = format_args!("the truncation of {name} waits");
         let done = shortage::wait_out(&self.cx.rt, notice, goes_on, async || plan.execute().await).await;
