@@ -224,10 +224,10 @@ pub(crate) fn reader_with(
 
 /// As [`reader_with`], for any number of partitions.
 pub(crate) fn reader_of(bootstrap: &str, assignment: &TopicPartitionList, settings: &[(&str, &str)]) -> BaseConsumer {
-    let mut config = config_with(bootstrap, &[settings]);
+    let mut config = config_with(bootstrap, &[&[("auto.offset.reset", "error")], settings]);
     // librdkafka needs a group id even if the group is never joined.
     config.set("group.id", "unused").set("enable.auto.commit", "false");
-    config.set("check.crcs", "true").set("auto.offset.reset", "error");
+    config.set("check.crcs", "true");
     let consumer: BaseConsumer = config.create().expect("the settings are valid");
     consumer.assign(assignment).expect("an assignment");
     consumer

@@ -65,9 +65,11 @@ fn a_tail_without_room_goes_once_the_leader_has_deleted_its_offsets() {
     cluster.crash(leader, Crash::Kill);
     cluster.until_led(successor, 0);
     cluster.produce_batch(successor, 0, 10);
+    cluster.heal();
+    cluster.cut(leader, successor);
     cluster.start(leader);
     cluster.pass(3 * SECOND);
-    cluster.disk(leader).set_capacity_bytes(Some(cluster.disk(leader).used_bytes() + 1_000_000));
+    cluster.disk(leader).set_capacity_bytes(Some(cluster.disk(leader).used_bytes() + 200_000));
     cluster.heal();
     cluster.pass(15 * SECOND);
     assert_eq!(cluster.log(leader, 0).end_offset, 4);
