@@ -32,6 +32,11 @@ pub(super) async fn sort(
             Ok(id) => {
                 if dir.id() != Some(id) {
                     let outcome = data_dir.identify(&dir, id.topic_id).await;
+                    // A full disk has interrupted its creation. Records must not come before the id, or no deletion would
+                    // find them.
+                    if outcome.is_err() && data_dir.partition(&dir.topic, id).await.is_ok_and(|home| !home.is_made()) {
+                        continue;
+                    }
                     let outcome = outcome.map_or_else(|error| error.to_string(), |()| "it is written anew".into());
                     tracing::warn!("{}: its partition.metadata is damaged or missing: {outcome}", dir.path.display());
                 }

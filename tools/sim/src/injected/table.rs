@@ -76,7 +76,7 @@ bugs! {
         [Sequence, NoFatalError];
     "append-overtaking-batches": broker.append_overtaking_batches,
         Aim { features: &[], strikes: &[Reset], tune: quickly },
-        [NoFatalError];
+        [Sequence];
     "release-journal-early": broker.log.release_journal_early,
         Aim { features: &[SlowFlushes], strikes: &[Power], tune: on_one_busy_shard },
         [InSync, OneValue, Sequence, NoFatalError, Offsets];

@@ -98,3 +98,21 @@ fn a_deleted_topic_is_purged_early_only_when_that_helps_and_needs_no_space_for_i
     cluster.disk(1).fail(Fault::next(FaultOn::Name, "topic-0").after(1).with(DiskErrorReason::NoSpace));
     until_removed(&mut cluster, 1);
 }
+
+#[test]
+fn a_directory_whose_creation_lacked_space_goes_with_its_topic() {
+    let mut cluster = Cluster::ready(0, &[1]);
+    cluster.create_topic(1, &[1], &[]);
+    cluster.disk(1).set_capacity_bytes(Some(0));
+    let _unanswered = cluster.begin_produce(1, 0, &[b"first"], ALL);
+    cluster.pass(3 * SECOND);
+    cluster.crash(1, Crash::Kill);
+    cluster.start(1);
+    cluster.pass(3 * SECOND);
+    cluster.disk(1).set_capacity_bytes(None);
+    cluster.until("it takes records", |it| it.produce(1, 0, b"second", ALL).is_ok());
+    cluster.pass(10 * SECOND);
+    cluster.disk(1).set_capacity_bytes(Some(0));
+    delete_topic(&mut cluster, 1);
+    until_removed(&mut cluster, 1);
+}
