@@ -41,13 +41,13 @@ impl Directories {
                 let Some(data_dir) = dir.working() else { continue };
                 let hidden = self.hidden_in(&mesh, dir, &image).await;
                 let is_purged = hidden.in_the_way.is_empty() && self.shards_reach(&image).await;
-                let rescued_bytes = self.rescued_bytes(&mesh, dir, &image).await;
+                let rescued_bytes = self.rescued_bytes(data_dir, &image).await;
                 let has_freed = remove_destroyed(data_dir).await;
                 if let Ok(device) = self.world.disk.device(&dir.path).await {
                     let (dirs, waits, exempt_bytes) = by_device.entry(device).or_default();
                     dirs.push(dir);
-                    *exempt_bytes += dir.aside_bytes.get() + hidden.kept_bytes + rescued_bytes.unwrap_or(0);
-                    *waits |= has_freed || !is_purged || rescued_bytes.is_none() || dir.is_refilling.get();
+                    *exempt_bytes += dir.aside_bytes.get() + hidden.kept_bytes + rescued_bytes;
+                    *waits |= has_freed || !is_purged || dir.is_refilling.get();
                 }
             }
             let before = std::mem::take(&mut chosen);
@@ -68,9 +68,14 @@ impl Directories {
     }
 
     /// The space of the topics that were restored from set-aside directories, and keep all their records.
-    async fn rescued_bytes(&self, mesh: &Mesh, dir: &Directory, image: &Image) -> Option<u64> {
-        let rescued = image.listed_topics().map(|topic| &**topic).filter(|topic| is_kept_as_adopted(topic));
-        self.sizes_in(mesh, dir, rescued).await.into_iter().map(|(bytes, _)| bytes).sum()
+    /// It counts their files, because a damaged log cannot tell its size.
+    async fn rescued_bytes(&self, data_dir: &DataDir, image: &Image) -> u64 {
+        let mut bytes = 0;
+        for topic in image.listed_topics().filter(|topic| is_kept_as_adopted(topic)) {
+            let files = data_dir.disk().list(&data_dir.partition_path(&topic.directory, 0)).await.unwrap_or_default();
+            bytes += files.iter().map(|file| file.bytes).sum::<u64>();
+        }
+        bytes
     }
 
     /// Waits a moment for the shards to act on `image`. Until they have, a topic that it lacks may still have its files.

@@ -26,8 +26,9 @@ impl Expiry {
         }
         let left =
             Duration::from_millis((KEPT_MS - wall_ms.saturating_sub(aside.at_ms).clamp(0, KEPT_MS)).unsigned_abs());
+        let by_wall = now.after(left.max(CONFIRMATION));
         let due =
-            before.0.get(&aside.path).copied().filter(|_| left.is_zero()).unwrap_or(now.after(left.max(CONFIRMATION)));
+            before.0.get(&aside.path).map_or(by_wall, |due| if left.is_zero() { *due } else { by_wall.max(*due) });
         self.0.insert(aside.path.clone(), due);
         due <= now
     }
@@ -50,7 +51,7 @@ mod tests {
             })
         };
         assert_eq!(hourly(Cause::Divergent, [KEPT_MS; 4]), [false, true, true, true]);
-        assert_eq!(hourly(Cause::Divergent, [KEPT_MS, 1, KEPT_MS, KEPT_MS]), [false; 4]);
+        assert_eq!(hourly(Cause::Divergent, [KEPT_MS, 1, KEPT_MS - 1, KEPT_MS]), [false; 4]);
         assert_eq!(hourly(Cause::Divergent, [-KEPT_MS; 4]), [false; 4]);
         assert_eq!(hourly(Cause::Overruled, [KEPT_MS; 4]), [false; 4]);
     }

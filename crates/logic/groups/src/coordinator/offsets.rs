@@ -38,9 +38,9 @@ impl Groups {
         let mut commit = |topic: &TopicOffsets<'_>, asked: &OffsetToCommit<'_>| {
             check?;
             let topic_id = topic.topic_id.ok_or(Error::UnknownTopicOrPartition)?;
-            // A member's position in a topic that was deleted since must not replace the offset that an undeletion has
+            // A position in a topic that was deleted since must not replace the offset that an undeletion has
             // brought back. Clients would repeat a refused commit without reading on.
-            if request.generation >= 0 && self.topics.has_skipped(topic_id, LeaderEpoch(asked.leader_epoch)) {
+            if self.topics.has_skipped(topic_id, LeaderEpoch(asked.leader_epoch)) {
                 return Ok(());
             }
             if !contested.is_empty() && contested.contains(&(topic.topic.into(), asked.partition)) {

@@ -12,19 +12,8 @@ use super::transcripts::Stage;
 
 /// Returns whether the commit was acknowledged.
 fn commit(broker: &mut Broker, topic: &str, offset: i64, leader_epoch: i32) -> bool {
-    commit_as(broker, ("", -1), topic, offset, leader_epoch)
-}
-
-fn commit_as(
-    broker: &mut Broker,
-    (member_id, generation): (&str, i32),
-    topic: &str,
-    offset: i64,
-    leader_epoch: i32,
-) -> bool {
     let partitions = vec![OffsetToCommit { partition: 0, offset, leader_epoch, metadata: "" }];
     let request = requests::commit(TopicOffsets { topic, topic_id: broker.topic_id(topic), partitions });
-    let request = groups::CommitOffsets { member_id, generation, ..request };
     let response = broker.ask(|groups, now, ticket, effects| groups.commit_offsets(now, ticket, &request, effects));
     matches!(response, Response::CommitOffsets(topics) if topics[0].partitions[0].result.is_ok())
 }
@@ -67,14 +56,10 @@ proptest! {
 }
 
 #[test]
-fn a_members_position_in_another_topic_of_the_name_replaces_no_offset() {
-    let mut stage = Stage::default();
-    assert!(commit(&mut stage.broker, "t", 7, SKIPPED_EPOCH), "a tool may commit any epoch");
-    stage.play("join a old\ntime 3000\nsync a-1 1");
-    for (leader_epoch, expected) in [(SKIPPED_EPOCH, 7), (0, 90)] {
-        assert!(commit_as(&mut stage.broker, ("a-1", 1), "t", 90, leader_epoch));
-        assert_eq!(offsets(&mut stage.broker)["t"], expected);
-    }
+fn a_position_in_another_topic_of_the_name_replaces_no_offset() {
+    let mut broker = Broker::new(Settings::default());
+    assert!(commit(&mut broker, "t", 7, 0) && commit(&mut broker, "t", 90, SKIPPED_EPOCH));
+    assert_eq!(offsets(&mut broker)["t"], 7);
 }
 
 #[test]
