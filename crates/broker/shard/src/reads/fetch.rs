@@ -137,7 +137,7 @@ impl Reads {
         };
         let offsets = replica.role.offsets();
         let (log_start_offset, high_watermark, log_end) =
-            (replica.start_offset(), offsets.high_watermark().0, offsets.log_end().0);
+            (replica.reported_start_offset(), offsets.high_watermark().0, offsets.log_end().0);
         let last_stable_offset = self.replicas.readable_end(replica, Isolation::ReadCommitted);
         let empty = Fetched { high_watermark, last_stable_offset, log_start_offset, ..Fetched::unknown(part.offset) };
         // KIP-595: the client's last record may be one that this log does not have.
@@ -149,7 +149,7 @@ impl Reads {
         // A follower may learn of a tier later than of the local start that it allows.
         let is_here = match &replica.tier {
             Some(tier) if is_in_store => part.offset < tier.end_offset,
-            Some(_) | None => part.offset >= log_start_offset,
+            Some(_) | None => part.offset >= replica.start_offset(),
         };
         let preferred_replica = match &mut replica.role {
             Role::Leader(_) if part.is_in_doubt => return Err(FetchError::NotLeader),

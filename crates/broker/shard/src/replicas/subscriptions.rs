@@ -112,7 +112,8 @@ impl Replicas {
         self.table().get(part.partition).is_some_and(|replica| {
             let offsets = replica.role.offsets();
             let is_behind = matches!(&replica.role, Role::Follower(following) if following.behind_since().is_some());
-            (replica.start_offset(), offsets.high_watermark().0) == (part.log_start_offset, part.high_watermark)
+            (replica.reported_start_offset(), offsets.high_watermark().0)
+                == (part.log_start_offset, part.high_watermark)
                 && !is_behind
                 && !replica.is_only_in_store(part.offset)
         })

@@ -64,6 +64,15 @@ impl LocalReplica {
         }
     }
 
+    /// The log start offset for a fetch's response. A follower may have dropped records before it learns of their upload,
+    /// so until then it names no more than the start that the metadata proves.
+    pub(crate) fn reported_start_offset(&self) -> i64 {
+        match self.log.config().is_tiered && self.role.leader().is_none() {
+            true => self.tier.as_ref().map_or(0, |tier| tier.start_offset).min(self.start_offset()),
+            false => self.start_offset(),
+        }
+    }
+
     /// The first offset that is read from the log. The log may begin earlier, but a repair may have left out there what
     /// other replicas have dropped.
     pub(crate) fn local_start_offset(&self) -> i64 {

@@ -1,14 +1,16 @@
 //! What consumers get from both tiers.
 
-use kafka_protocol::messages::{EndTxnRequest, FindCoordinatorRequest, InitProducerIdRequest};
-use model::ProducerId;
+use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use kafka_protocol::messages::{EndTxnRequest, FetchRequest, FindCoordinatorRequest, InitProducerIdRequest};
 use model::transaction::Producer;
+use model::{BrokerId, ProducerId};
 use records::batch::{BatchBuilder, NewRecord};
 use remote_store::sim::Faults;
 
 use super::restart;
 use crate::client::requests::text;
-use crate::script::{ALL, Cluster};
+use crate::process::WITH_STORE;
+use crate::script::{ALL, Cluster, TOPIC};
 use crate::world::{MS, SECOND};
 
 /// Redpanda 7819.
@@ -111,4 +113,36 @@ fn under_a_rate_limit_a_fetch_does_not_queue_behind_read_aheads() {
     for offset in [0, 20, 12] {
         assert!(cluster.fetch(1, &[offset])[0].records.as_ref().is_some_and(|it| !it.is_empty()), "at {offset}");
     }
+}
+
+#[test]
+fn a_follower_that_has_not_learnt_of_the_uploads_calls_no_record_deleted() {
+    let mut cluster = Cluster::ready_with(1, &[1, 1, 1], |broker| {
+        broker.rack = Some(format!("rack-{}", broker.number));
+        broker.settings.extend([
+            WITH_STORE,
+            ("remote.log.manager.task.interval.ms", "100"),
+            ("follower.read.policy", "unsafe"),
+            // The follower stays in sync while it gets no metadata.
+            ("broker.session.timeout.ms", "60000"),
+        ]);
+    });
+    cluster.until("all brokers have declared their store", |it| {
+        it.brokers().into_iter().all(|broker| it.image().declared_settings(BrokerId(broker)).is_some())
+    });
+    let [controller, leader, follower] = cluster.controller_and_others();
+    let configs =
+        [("remote.storage.enable", "true"), ("internal.segment.bytes", "4000"), ("local.retention.bytes", "1")];
+    cluster.create_topic(1, &[leader, follower], &configs);
+    cluster.cut(controller, follower);
+    cluster.fill(leader, 0..8);
+    // The first upload takes longer than one wait allows.
+    cluster.pass(10 * SECOND);
+    cluster
+        .until("the follower has dropped records", |it| it.offsets(follower, 0).is_some_and(|[start, ..]| start > 0));
+    let wanted = FetchPartition::default().with_fetch_offset(7).with_partition_max_bytes(10_000);
+    let topic = FetchTopic::default().with_topic(text(TOPIC).into()).with_partitions(vec![wanted]);
+    let request = FetchRequest::default().with_rack_id(text(&format!("rack-{follower}"))).with_topics(vec![topic]);
+    let part = cluster.ask(follower, request, 11).responses.remove(0).partitions.remove(0);
+    assert_eq!((part.error_code, part.log_start_offset), (0, 0));
 }
