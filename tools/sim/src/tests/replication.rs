@@ -203,9 +203,14 @@ fn logs_are_identical_after_leader_changes_under_load() {
         for (leadership, partition) in (0..12).flat_map(|leadership| [(leadership, 0), (leadership, 1)]) {
             let leader = 1 + leadership % 3;
             cluster.until_led(leader, partition);
-            // Records are in flight when the next leader is elected.
-            let (election, mut number) = (cluster.begin_election(partition..partition + 1, leader % 3 + 1), 0);
-            while !election.is_done() {
+            // Records are in flight when the next leader is elected. The load begins earlier, or the election could
+            // overtake all of them.
+            let (mut election, mut number) = (None, 0);
+            while number < 10
+                || !election
+                    .get_or_insert_with(|| cluster.begin_election(partition..partition + 1, leader % 3 + 1))
+                    .is_done()
+            {
                 let (value, acks) = (format!("{leadership}-{number}"), if number % 3 == 0 { LEADER } else { ALL });
                 let answer = cluster.begin_produce(leader, partition, &[value.as_bytes()], acks);
                 sent.extend((acks == ALL).then_some((partition, value, answer)));
