@@ -6,11 +6,25 @@ use crate::client::reconfigure;
 use crate::script::{ALL, Cluster};
 use crate::world::{Crash, SECOND};
 
-#[test]
-fn the_only_broker_of_an_asynchronous_site_takes_writes_after_a_failover() {
+/// Broker 3 is the asynchronous site.
+fn two_sites() -> Cluster {
     let site = |number| if number == 3 { "west" } else { "east" };
     let mut cluster = Cluster::ready_with(1, &[1, 1, 1], |broker| broker.rack = Some(site(broker.number).to_owned()));
     cluster.create_topic(1, &[1, 2, 3], &[("replica.placement", "east:2,west:1:async"), ("min.insync.replicas", "2")]);
+    cluster
+}
+
+#[test]
+fn the_first_record_of_a_new_topic_counts_at_once_as_lost_in_a_failover() {
+    let mut cluster = two_sites();
+    cluster.cut(1, 3);
+    assert_eq!(cluster.produce(1, 0, b"east", ALL), Ok(0));
+    assert_eq!(cluster.partition_metrics(1, 0).map(|it| it.leader.failover_loss.get()), Some(1));
+}
+
+#[test]
+fn the_only_broker_of_an_asynchronous_site_takes_writes_after_a_failover() {
+    let mut cluster = two_sites();
     assert_eq!(cluster.produce(1, 0, b"east", ALL), Ok(0));
     cluster.until("west has the record", |it| it.log(3, 0).end_offset == 1);
     cluster.brokers().into_iter().for_each(|broker| cluster.crash(broker, Crash::Kill));

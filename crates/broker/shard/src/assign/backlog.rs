@@ -106,6 +106,7 @@ impl Assigner {
             let ids = take(&mut self.backlog.borrow_mut().opening, count_max);
             self.open_all(ids).await;
         }
+        self.replicas.show_changed_list();
         self.backlog.borrow().progress()
     }
 

@@ -88,6 +88,14 @@ impl Replicas {
         self.table().iter().map(load).collect()
     }
 
+    /// Shows new replicas at once: a sum that lacks them says that nothing is at risk. With many replicas, a pass for
+    /// each new topic would cost too much, so housekeeping shows them.
+    pub(crate) fn show_changed_list(&self) {
+        if self.is_list_outdated.get() && self.table().len() <= SIZES_PER_ROUND {
+            self.update_metrics(0);
+        }
+    }
+
     /// Updates the metrics that housekeeping refreshes now and then. `round` counts the calls.
     pub(crate) fn update_metrics(&self, round: usize) {
         let (metrics, cache, table) = (&self.cx.metrics, &self.read_cache, self.table());
