@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use model::PartitionId;
-use model::transaction::{Enlist, Enlisted};
+use model::transaction::{Enlist, Enlisted, Producer};
 
 pub use observe::{Ended, Summary};
 use parked::{Parked, Request, Waiting};
@@ -101,6 +101,11 @@ impl Transactions {
             Ok(partitions) => self.submit(now, ticket, transactional_id, Request::Add(*producer, partitions), effects),
             Err(error) => effects.answer(ticket, Response::AddPartitions(Err(error))),
         }
+    }
+
+    /// Notes that the broker refuses the producer's AddPartitionsToTxn, so that the producer can abort.
+    pub fn refuse_add(&mut self, now: Now, ticket: Ticket, id: &str, producer: Producer, effects: &mut Effects) {
+        self.submit(now, ticket, id, Request::RefusedAdd(producer), effects);
     }
 
     /// Handles the call of a partition's leader, which has got the first batch of a transaction.

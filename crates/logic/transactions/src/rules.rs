@@ -107,6 +107,20 @@ impl Draft {
         Ok(Poll::Ready(()))
     }
 
+    /// A transaction whose first add is refused counts as aborted. librdkafka then sends an abort, and ends the producer
+    /// if that fails. Java's client sends none, so a transaction that stayed open would time out and fence it.
+    pub(crate) fn refuse_add(&mut self, producer: Producer) -> Verdict<()> {
+        match self.state_of(producer)?.status {
+            Status::Prepare(Outcome::Commit) => return Ok(Poll::Pending),
+            Status::Empty | Status::Complete(Outcome::Commit) => self.change(|state| {
+                (state.started_ms, state.predecessor, state.is_v2) = (state.updated_ms, None, false);
+                state.status = Status::Complete(Outcome::Abort);
+            }),
+            Status::Ongoing | Status::Prepare(Outcome::Abort) | Status::Complete(Outcome::Abort) => {}
+        }
+        Ok(Poll::Ready(()))
+    }
+
     /// Whether the open transaction has partitions with these names. A client of TV1 adds a name once, even if another
     /// topic takes that name during the transaction.
     pub(crate) fn has_by_name(&self, partitions: &Partitions) -> bool {

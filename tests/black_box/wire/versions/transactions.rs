@@ -53,7 +53,8 @@ impl Client {
         assert_eq!(codes(&self.ask(&fenced.add(&topic, &[0]))), [self.fenced_since(2)]);
         let refused = self.ask(&current.add(&topic, &[0, NO_PARTITION]));
         assert_eq!(codes(&refused), [OPERATION_NOT_ATTEMPTED, UNKNOWN_TOPIC_OR_PARTITION]);
-        assert_eq!(self.wire.transaction_of(&current).transaction_state.as_str(), "Empty");
+        assert_eq!(self.wire.transaction_of(&current).transaction_state.as_str(), "CompleteAbort");
+        assert_eq!(self.wire.ask(&current.end(false), 3).error_code, 0, "librdkafka aborts now");
         assert_eq!(codes(&self.ask(&current.add(&topic, &[0]))), [0]);
     }
 

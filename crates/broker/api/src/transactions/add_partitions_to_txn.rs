@@ -1,7 +1,7 @@
 //! AddPartitionsToTxn (API 24).
 //!
-//! *Behaviour*: adds all partitions or none. If one is unknown, the others get OPERATION_NOT_ATTEMPTED. While the markers
-//! of the previous transaction are being written, the request waits.
+//! *Behaviour*: adds all partitions or none. If one is unknown, the others get OPERATION_NOT_ATTEMPTED, and the producer
+//! may abort. While the markers of the previous transaction are being written, the request waits.
 //! *Versions*: 0 to 3. Later ones are only for Kafka's brokers; ours call each other on the peer listener.
 
 use kafka_protocol::ResponseError;
@@ -16,7 +16,7 @@ use model::PartitionId;
 use transactions::AddPartitions;
 
 use crate::RequestContext;
-use crate::transactions::{add_partitions, producer};
+use crate::transactions::{add_partitions, ask, partition_of, producer};
 use crate::wire::error::{Code, NONE};
 
 pub(crate) const NOT_ATTEMPTED: Code = 55;
@@ -24,14 +24,18 @@ pub(crate) const NOT_ATTEMPTED: Code = 55;
 pub(crate) async fn run(context: &RequestContext, request: AddPartitionsToTxnRequest) -> AddPartitionsToTxnResponse {
     let (image, topics) = (context.broker.image(), &request.v3_and_below_topics);
     let named = topics.iter().flat_map(|topic| topic.partitions.iter().map(|index| find(&image, &topic.name, *index)));
+    let transactional_id = request.v3_and_below_transactional_id.to_string();
+    let producer = producer(request.v3_and_below_producer_id, request.v3_and_below_producer_epoch);
     let Ok(partitions) = named.collect() else {
+        let partition = partition_of(&image, &transactional_id);
+        let noted = ask(&context.broker, partition, move |transactions, _, now, ticket, effects| {
+            transactions.refuse_add(now, ticket, &transactional_id, producer, effects);
+        });
+        // As in Kafka, the partitions' errors come before the coordinator's.
+        _ = noted.await;
         return respond(topics, |name, index| find(&image, name, index).map_or_else(|it| it.code(), |_| NOT_ATTEMPTED));
     };
-    let add = AddPartitions {
-        transactional_id: request.v3_and_below_transactional_id.to_string(),
-        producer: producer(request.v3_and_below_producer_id, request.v3_and_below_producer_epoch),
-        partitions,
-    };
+    let add = AddPartitions { transactional_id, producer, partitions };
     let code = add_partitions(&context.broker, add).await.err().map_or(NONE, |error| context.header.code(&error));
     respond(topics, |_, _| code)
 }

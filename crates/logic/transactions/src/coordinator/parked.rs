@@ -16,6 +16,7 @@ use crate::{EndTransaction, Error, InitProducer, Partitions, Response, Ticket};
 pub(super) enum Request {
     Init(InitProducer),
     Add(Producer, Partitions),
+    RefusedAdd(Producer),
     Enlist { producer: Producer, partitions: Partitions, is_v2: bool, enlisted: Enlisted },
     End(EndTransaction),
 }
@@ -32,6 +33,7 @@ impl Request {
             Request::Add(producer, partitions) => {
                 decided(draft.add(*producer, partitions, false)).map(Response::AddPartitions)
             }
+            Request::RefusedAdd(producer) => decided(draft.refuse_add(*producer)).map(Response::AddPartitions),
             Request::Enlist { producer, partitions, is_v2, enlisted } => {
                 let result = match *is_v2 || draft.has_by_name(partitions) {
                     true => decided(draft.add(*producer, partitions, *is_v2))?.map_err(Into::into),
@@ -47,7 +49,7 @@ impl Request {
     pub(super) fn failed(&self, error: Error) -> Response {
         match self {
             Request::Init(_) => Response::InitProducer(Err(error)),
-            Request::Add(..) => Response::AddPartitions(Err(error)),
+            Request::Add(..) | Request::RefusedAdd(_) => Response::AddPartitions(Err(error)),
             Request::Enlist { .. } => Response::Enlist(Err(error.into())),
             Request::End(_) => Response::EndTransaction(Err(error)),
         }

@@ -4,6 +4,7 @@
 //! ```text
 //! > init | init 1/0 timeout=60000      the spare id is one above the highest so far; `no-spare` leaves it out
 //! > add 1/0 a:0 b:1                    AddPartitionsToTxn; no topic is named `z`, and `A` is a later topic named `a`
+//! > refused-add 1/0                    AddPartitionsToTxn with an unknown topic
 //! > enlist 1/0 a:0 | verify 1/0 a:0    the calls of a leader under TV2 and TV1
 //! > commit 1/0 | abort 1/0 v2          EndTxn
 //! > markers                            the oldest markers are replicated
@@ -91,6 +92,7 @@ fn request(broker: &mut Broker, input: &Input<'_>) {
             let request = AddPartitions { transactional_id, producer: current.unwrap(), partitions };
             coordinator.add_partitions(now, ticket, &request, &name, effects);
         }
+        "refused-add" => coordinator.refuse_add(now, ticket, &transactional_id, current.unwrap(), effects),
         "enlist" | "verify" => {
             let call =
                 Enlist { transactional_id, producer: current.unwrap(), partitions, is_v2: input.verb == "enlist" };
