@@ -68,7 +68,7 @@ impl Asides {
 }
 
 impl Directory {
-    pub(super) fn lacks_space(&self) -> bool {
+    fn lacks_space(&self) -> bool {
         self.usage.get() >= Usage::Deleting || self.is_nearly_full.get()
     }
 }

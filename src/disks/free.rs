@@ -23,6 +23,7 @@ use storage::disk::Device;
 use storage::log::OldSegment;
 
 use super::limit::{Limit, Usage};
+use super::sizes::size_of_files;
 use super::{Directories, Directory};
 
 type Segments = Vec<(OldSegment, PartitionId)>;
@@ -39,15 +40,13 @@ impl Directories {
             let mut by_device: BTreeMap<Device, (Vec<&Directory>, bool, u64)> = BTreeMap::new();
             for dir in self.all.iter().filter(|dir| dir.usage.get() >= from) {
                 let Some(data_dir) = dir.working() else { continue };
-                let hidden = self.hidden_in(&mesh, dir, &image).await;
-                let is_purged = hidden.in_the_way.is_empty() && self.shards_reach(&image).await;
-                let rescued_bytes = self.rescued_bytes(data_dir, &image).await;
+                let exempt_here = self.exempt_bytes(&mesh, dir, &image).await;
                 let has_freed = remove_destroyed(data_dir).await;
                 if let Ok(device) = self.world.disk.device(&dir.path).await {
                     let (dirs, waits, exempt_bytes) = by_device.entry(device).or_default();
                     dirs.push(dir);
-                    *exempt_bytes += dir.aside_bytes.get() + hidden.kept_bytes + rescued_bytes;
-                    *waits |= has_freed || !is_purged || dir.is_refilling.get();
+                    *exempt_bytes += exempt_here.unwrap_or(dir.aside_bytes.get());
+                    *waits |= has_freed || exempt_here.is_none() || dir.is_refilling.get();
                 }
             }
             let before = std::mem::take(&mut chosen);
@@ -67,15 +66,14 @@ impl Directories {
         }
     }
 
-    /// The space of the topics that were restored from set-aside directories, and keep all their records.
-    /// It counts their files, because a damaged log cannot tell its size.
-    async fn rescued_bytes(&self, data_dir: &DataDir, image: &Image) -> u64 {
-        let mut bytes = 0;
+    /// The space for which no records are deleted. `None` while that is unknown, or a purge is about to free some.
+    async fn exempt_bytes(&self, mesh: &Mesh, dir: &Directory, image: &Image) -> Option<u64> {
+        let hidden = self.hidden_in(mesh, dir, image).await.filter(|hidden| hidden.in_the_way.is_empty())?;
+        let mut bytes = dir.aside_bytes.get() + hidden.kept_bytes;
         for topic in image.listed_topics().filter(|topic| is_kept_as_adopted(topic)) {
-            let files = data_dir.disk().list(&data_dir.partition_path(&topic.directory, 0)).await.unwrap_or_default();
-            bytes += files.iter().map(|file| file.bytes).sum::<u64>();
+            bytes += size_of_files(dir.working()?, topic, 0).await?;
         }
-        bytes
+        self.shards_reach(image).await.then_some(bytes)
     }
 
     /// Waits a moment for the shards to act on `image`. Until they have, a topic that it lacks may still have its files.

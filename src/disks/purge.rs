@@ -77,7 +77,7 @@ impl Directories {
         let mut ids = Vec::new();
         for dir in self.all.iter().filter(|dir| dir.needs_space()) {
             let before = ids.len();
-            ids.extend(self.hidden_in(mesh, dir, image).await.in_the_way);
+            ids.extend(self.hidden_in(mesh, dir, image).await.unwrap_or_default().in_the_way);
             if ids.len() > before && image.controller().is_some() {
                 let (path, count) = (dir.path.display(), ids.len() - before);
                 tracing::warn!("the disk of {path} is nearly full: purging {count} deleted topic(s) before their time");
@@ -86,9 +86,9 @@ impl Directories {
         ids
     }
 
-    pub(super) async fn hidden_in(&self, mesh: &Mesh, dir: &Directory, image: &Image) -> Hidden {
-        let sizes = self.sizes_in(mesh, dir, image.hidden_topics().map(|topic| &**topic)).await;
-        Hidden::of(sizes, dir.free_bytes.get(), dir.lacks_space())
+    pub(super) async fn hidden_in(&self, mesh: &Mesh, dir: &Directory, image: &Image) -> Option<Hidden> {
+        let sizes = self.sizes_in(mesh, dir, image.hidden_topics().map(|topic| &**topic)).await?;
+        Some(Hidden::of(sizes, dir.free_bytes.get()))
     }
 }
 
@@ -101,15 +101,14 @@ pub(super) struct Hidden {
 }
 
 impl Hidden {
-    /// Keeps the smallest topics. One of unknown size goes only if that `is_urgent`: its logs may lack the space to open.
-    fn of(mut sizes: Sizes, free_bytes: u64, is_urgent: bool) -> Hidden {
+    /// Keeps the smallest topics.
+    fn of(mut sizes: Sizes, free_bytes: u64) -> Hidden {
         let mut hidden = Hidden::default();
         sizes.sort_unstable();
         for (bytes, id) in sizes {
-            match bytes {
-                Some(bytes) if fit(hidden.kept_bytes + bytes, free_bytes) => hidden.kept_bytes += bytes,
-                None if !is_urgent => {}
-                Some(_) | None => hidden.in_the_way.push(id),
+            match fit(hidden.kept_bytes + bytes, free_bytes) {
+                true => hidden.kept_bytes += bytes,
+                false => hidden.in_the_way.push(id),
             }
         }
         hidden
@@ -134,13 +133,12 @@ mod tests {
 
     #[test]
     fn the_smallest_topics_stay_while_their_purge_would_be_no_help() {
-        let sizes = || [Some(6), Some(5), None, Some(0)].into_iter().zip((0..).map(|it| TopicId(Uuid::from_u128(it))));
-        let purged = |free_bytes, is_urgent| {
-            let hidden = Hidden::of(sizes().collect(), free_bytes, is_urgent);
+        let sizes = || [6, 5, 0].into_iter().zip((0..).map(|it| TopicId(Uuid::from_u128(it))));
+        let purged = |free_bytes| {
+            let hidden = Hidden::of(sizes().collect(), free_bytes);
             Vec::from_iter(hidden.in_the_way.iter().map(|id| id.0.as_u128()))
         };
-        assert!(purged(1200, false).is_empty());
-        assert_eq!([purged(1000, false), purged(1000, true), purged(0, true)], [&[0][..], &[2, 0], &[2, 3, 1, 0]]);
+        assert_eq!([1200, 1000, 0].map(purged), [&[][..], &[0], &[2, 1, 0]]);
     }
 
     #[test]

@@ -1,4 +1,6 @@
-//! Asks the shards how much space topics take in a data directory.
+//! Finds out how much space topics take in a data directory.
+//!
+//! *Invariants*: no size is a guess, because records are deleted by it. A log that no shard reports is measured by its files.
 
 use std::collections::BTreeMap;
 
@@ -9,20 +11,41 @@ use mesh::Mesh;
 use mesh::message::{Core, DescribeLogs};
 use metadata::image::Topic;
 use model::{PartitionId, ShardId, TopicId};
+use storage::data_dir::DataDir;
+use storage::disk::DiskErrorReason;
 
 use super::{Directories, Directory};
 
-/// The space that each topic takes. `None`: one of its logs is not open, or a shard does not answer.
-pub(super) type Sizes = Vec<(Option<u64>, TopicId)>;
+/// The space that each topic takes.
+pub(super) type Sizes = Vec<(u64, TopicId)>;
 
 impl Directories {
-    /// The sizes of those of the topics that have a replica in this directory.
-    pub(super) async fn sizes_in(&self, mesh: &Mesh, dir: &Directory, topics: impl Iterator<Item = &Topic>) -> Sizes {
-        let mut topics = Vec::from_iter(topics.map(|topic| (topic.id, self.replicas_in(dir, topic))));
+    /// The sizes of those of the topics that have a replica in this directory. `None` if the disk cannot tell.
+    pub(super) async fn sizes_in(
+        &self,
+        mesh: &Mesh,
+        dir: &Directory,
+        topics: impl Iterator<Item = &Topic>,
+    ) -> Option<Sizes> {
+        let mut topics = Vec::from_iter(topics.map(|topic| (topic, self.replicas_in(dir, topic))));
         topics.retain(|(_, replicas)| !replicas.is_empty());
-        if topics.is_empty() {
-            return Sizes::new();
+        let open = if topics.is_empty() { BTreeMap::new() } else { self.sizes_of_open_logs(mesh).await };
+        let mut sizes = Sizes::new();
+        for (topic, replicas) in topics {
+            let mut bytes = 0;
+            for id in replicas {
+                bytes += match open.get(&id) {
+                    Some(bytes) => *bytes,
+                    None => size_of_files(dir.working()?, topic, id.partition).await?,
+                };
+            }
+            sizes.push((bytes, topic.id));
         }
+        Some(sizes)
+    }
+
+    /// Leaves out the logs of a shard that does not answer.
+    async fn sizes_of_open_logs(&self, mesh: &Mesh) -> BTreeMap<PartitionId, u64> {
         let ask = |shard| {
             or(async move { mesh.call(Core::Shard(ShardId(shard)), DescribeLogs).await.ok() }, async {
                 self.world.rt.sleep(limits::DISK_TROUBLE_MAX).await;
@@ -30,8 +53,7 @@ impl Directories {
             })
         };
         let logs = join_all((0..self.setup.shards).map(ask)).await.into_iter().flatten().flatten();
-        let known = BTreeMap::from_iter(logs.map(|log| (log.partition, space_of(log.bytes))));
-        topics.into_iter().map(|(topic, replicas)| (replicas.iter().map(|id| known.get(id)).sum(), topic)).collect()
+        logs.map(|log| (log.partition, space_of(log.bytes))).collect()
     }
 
     fn replicas_in(&self, dir: &Directory, topic: &Topic) -> Vec<PartitionId> {
@@ -39,5 +61,12 @@ impl Directories {
         let mine = topic.partitions.iter().filter(|(_, partition)| partition.replicas.contains(&me));
         let ids = mine.map(|(partition, _)| PartitionId { topic_id: topic.id, partition: *partition });
         ids.filter(|id| places.replicas.get(id).copied().or(self.all[0].id()) == dir.id()).collect()
+    }
+}
+
+pub(super) async fn size_of_files(dir: &DataDir, topic: &Topic, partition: i32) -> Option<u64> {
+    match dir.disk().list(&dir.partition_path(&topic.directory, partition)).await {
+        Ok(files) => Some(files.iter().map(|file| file.bytes).sum()),
+        Err(error) => matches!(error.reason, DiskErrorReason::NotFound).then_some(0),
     }
 }

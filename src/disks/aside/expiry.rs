@@ -1,7 +1,8 @@
 //! Ends the stay of `divergent` directories. Any crash can add one, so they must not wait for an operator for ever.
 //!
 //! *Which core*: any; pure.
-//! *Invariants*: neither a full disk nor a wall clock that jumps shortens the stay.
+//! *Invariants*: neither a full disk nor a wall clock that jumps shortens the stay. A clock that is ahead from the start
+//! must stay so for [`CONFIRMATION`].
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -12,7 +13,7 @@ use storage::data_dir::aside::{Aside, Cause};
 
 const KEPT_MS: i64 = 7 * 24 * 3600 * 1000;
 /// How long the wall clock must keep saying that the time is over.
-const CONFIRMATION: Duration = Duration::from_secs(3600);
+const CONFIRMATION: Duration = Duration::from_secs(24 * 3600);
 
 /// When each directory goes at the earliest.
 #[derive(Default)]
@@ -40,7 +41,7 @@ mod tests {
 
     #[test]
     fn only_a_divergent_tail_expires_and_only_if_the_clock_insists() {
-        let hourly = |cause, walls_ms: [i64; 4]| {
+        let daily = |cause, walls_ms: [i64; 4]| {
             let (name, path) = Default::default();
             let aside = Aside { name, path, cause, at_ms: 0, topic_id: None, partition: None, bytes: None };
             let (mut expiry, mut now) = (Expiry::default(), Monotonic(0));
@@ -50,9 +51,9 @@ mod tests {
                 expiry.note(&before, &aside, now, wall_ms)
             })
         };
-        assert_eq!(hourly(Cause::Divergent, [KEPT_MS; 4]), [false, true, true, true]);
-        assert_eq!(hourly(Cause::Divergent, [KEPT_MS, 1, KEPT_MS - 1, KEPT_MS]), [false; 4]);
-        assert_eq!(hourly(Cause::Divergent, [-KEPT_MS; 4]), [false; 4]);
-        assert_eq!(hourly(Cause::Overruled, [KEPT_MS; 4]), [false; 4]);
+        assert_eq!(daily(Cause::Divergent, [KEPT_MS; 4]), [false, true, true, true]);
+        assert_eq!(daily(Cause::Divergent, [KEPT_MS, 1, KEPT_MS - 1, KEPT_MS]), [false; 4]);
+        assert_eq!(daily(Cause::Divergent, [-KEPT_MS; 4]), [false; 4]);
+        assert_eq!(daily(Cause::Overruled, [KEPT_MS; 4]), [false; 4]);
     }
 }

@@ -100,6 +100,22 @@ fn a_deleted_topic_is_purged_early_only_when_that_helps_and_needs_no_space_for_i
 }
 
 #[test]
+fn a_small_deleted_topic_stays_although_no_shard_knows_its_size() {
+    let mut cluster = alone_with_records();
+    delete_topic(&mut cluster, 1);
+    cluster.crash(1, Crash::Kill);
+    cluster.disk(1).set_file_bytes(Path::new("/data/other"), &vec![1; 320 << 20]);
+    cluster.disk(1).set_capacity_bytes(Some(cluster.disk(1).used_bytes() + (32 << 20)));
+    cluster.disk(1).fail(Fault::every(FaultOn::Read, "topic-0/0"));
+    cluster.start(1);
+    cluster.until("its log is offline", |it| {
+        it.metrics(1).is_some_and(|it| it.shards.iter().any(|it| it.logs_offline.get() == 1))
+    });
+    cluster.pass(5 * SECOND);
+    assert_eq!(cluster.image().hidden_topics().count(), 1);
+}
+
+#[test]
 fn a_directory_whose_creation_lacked_space_goes_with_its_topic() {
     let mut cluster = Cluster::ready(0, &[1]);
     cluster.create_topic(1, &[1], &[]);
