@@ -62,7 +62,8 @@ fn record(image: &Image, log: &AdoptedLog, rules: &Rules) -> Result<TopicRecord,
     }
     let assigned = placement::assigned(image, 0, &[log.broker], None, None);
     let assigned = assigned.map_err(CreateTopicError::InvalidReplicaAssignment)?;
-    let partitions = vec![PartitionRecord { leader_epoch: log.last_epoch.0 + 1, ..assigned }];
+    let leader_epoch = image.epoch_floor(&log.name).max(log.last_epoch.0 + 1);
+    let partitions = vec![PartitionRecord { leader_epoch, ..assigned }];
     Capacity::new(image, rules.memory_bytes).take(&partitions).map_err(CreateTopicError::OverBudget)?;
     let configs = CONFIGS.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
     Ok(TopicRecord {

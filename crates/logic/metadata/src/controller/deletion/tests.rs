@@ -118,6 +118,19 @@ fn the_leader_epochs_of_a_name_never_fall() {
 }
 
 #[test]
+fn an_adopted_log_begins_above_the_leader_epochs_of_its_name() {
+    use crate::controller::{AdoptedLog, adopt_log};
+    let mut cluster = Cluster::at_level(level::SUCCESSORS);
+    for number in [1, 2] {
+        cluster.create("t", number);
+        cluster.hide("t");
+    }
+    let log = AdoptedLog { broker: BrokerId(1), topic_id: id(3), name: "t".into(), last_epoch: model::LeaderEpoch(0) };
+    cluster.decide(|image| adopt_log(image, &log, &rules())).unwrap();
+    assert!(cluster.epoch("t", 0).0 >= cluster.0.topic(id(2)).unwrap().unused_epoch());
+}
+
+#[test]
 fn an_id_never_stands_for_another_name() {
     let mut cluster = Cluster::at_level(level::SUCCESSORS);
     cluster.create("t", 1);
