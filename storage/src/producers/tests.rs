@@ -400,7 +400,15 @@ fn a_truncation_removes_later_batches_or_reports_that_a_rebuild_is_needed() {
 #[test]
 fn the_snapshot_has_these_bytes() {
     let table = table(&[of(2, 1, 0, 1, 4), of(2, 1, 1, 3, 5), of(1, 0, 9, 1, 8)]);
+    let partial = table.to_bytes();
     table.known.borrow_mut().producers.values_mut().for_each(|producer| producer.is_partial = false);
+    let changed =
+        (0..).zip(partial).zip(table.to_bytes()).filter_map(|(byte, whole)| (byte.1 != whole).then_some(byte));
+    assert_eq!(
+        Vec::from_iter(changed.skip_while(|(at, _)| *at < 6)),
+        [(47, 0xfe)],
+        "the coordinator epoch -2, after the CRC"
+    );
     let hex: String = table.to_bytes().iter().map(|byte| format!("{byte:02x}")).collect();
     let kafkas = concat!(
         "00010462887600000002",

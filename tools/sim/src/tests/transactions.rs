@@ -1,6 +1,6 @@
-//! Tests of transactions that their coordinator cannot serve.
+//! Tests of transactions that their coordinator or a leader cannot serve.
 
-use kafka_protocol::ResponseError::NotEnoughReplicas;
+use kafka_protocol::ResponseError::{NotEnoughReplicas, TransactionAbortable};
 use kafka_protocol::messages::{DeleteTopicsRequest, FindCoordinatorRequest, InitProducerIdRequest};
 use model::ProducerId;
 use model::transaction::Producer;
@@ -10,6 +10,22 @@ use crate::script::{Cluster, TOPIC};
 use crate::world::{Crash, SECOND};
 
 const ID: &str = "shop";
+
+/// Returns the producer and its coordinator.
+fn init_producer(cluster: &mut Cluster, id: &str, timeout_ms: i32) -> (Producer, i32) {
+    let (mut coordinator, mut producer) = (-1, None);
+    cluster.until("the id has a coordinator", |it| {
+        coordinator = it.ask(1, FindCoordinatorRequest::default().with_key_type(1).with_key(text(id)), 3).node_id.0;
+        coordinator > 0
+    });
+    cluster.until("the producer has an id", |it| {
+        let request = InitProducerIdRequest::default().with_transactional_id(Some(text(id).into()));
+        let answer = it.ask(coordinator, request.with_transaction_timeout_ms(timeout_ms), 4);
+        producer = Some(Producer { id: ProducerId(answer.producer_id.0), epoch: answer.producer_epoch });
+        answer.error_code == 0
+    });
+    (producer.expect("it was answered"), coordinator)
+}
 
 /// Returns a producer, its coordinator, which no other broker can replace, and another broker that leads the topic.
 fn with_a_producer() -> (Cluster, Producer, i32, i32) {
@@ -21,20 +37,10 @@ fn with_a_producer() -> (Cluster, Producer, i32, i32) {
             ("delete.topic.undo.ms", "0"),
         ]);
     });
-    let (mut coordinator, mut producer) = (-1, None);
-    cluster.until("the id has a coordinator", |it| {
-        coordinator = it.ask(1, FindCoordinatorRequest::default().with_key_type(1).with_key(text(ID)), 3).node_id.0;
-        coordinator > 0
-    });
-    cluster.until("the producer has an id", |it| {
-        let request = InitProducerIdRequest::default().with_transactional_id(Some(text(ID).into()));
-        let answer = it.ask(coordinator, request.with_transaction_timeout_ms(3_000), 4);
-        producer = Some(Producer { id: ProducerId(answer.producer_id.0), epoch: answer.producer_epoch });
-        answer.error_code == 0
-    });
+    let (producer, coordinator) = init_producer(&mut cluster, ID, 3_000);
     let leader = coordinator % 3 + 1;
     cluster.create_topic(1, &[leader], &[]);
-    (cluster, producer.expect("it was answered"), coordinator, leader)
+    (cluster, producer, coordinator, leader)
 }
 
 #[test]
@@ -62,4 +68,23 @@ fn a_request_stops_waiting_for_the_coordinator_when_its_topic_is_deleted() {
     let deleted_ns = cluster.world.now_ns();
     assert_eq!(cluster.finish(waiting), Err(NotEnoughReplicas));
     assert!(cluster.world.now_ns() - deleted_ns < SECOND);
+}
+
+#[test]
+fn a_log_that_is_full_of_aborts_across_segments_takes_only_64_transactions_at_once() {
+    let mut cluster = Cluster::ready_with(1, &[1], |broker| {
+        broker.has_tiny_log_limits = true;
+        broker.settings.push(("transaction.state.log.num.partitions", "1"));
+    });
+    cluster.create_topic(1, &[1], &[("internal.segment.bytes", "2000")]);
+    let ids = Vec::from_iter((0..70).map(|number| format!("id-{number}")));
+    let errors = [(); 2].map(|()| {
+        // A new instance aborts the transaction of the one before.
+        let producers = Vec::from_iter(ids.iter().map(|id| (id, init_producer(&mut cluster, id, 600_000).0)));
+        Vec::from_iter(producers.into_iter().filter_map(|(id, producer)| {
+            let begun = cluster.begin_transaction(1, id, producer);
+            cluster.finish(begun).err()
+        }))
+    });
+    assert_eq!(errors, [vec![], vec![TransactionAbortable; 6]]);
 }
