@@ -201,7 +201,7 @@ impl<M: Machine> Coordinator<M> {
     }
 
     fn tell(self: &Rc<Self>, all: &Rc<Coordinators<M>>, event: Event) {
-        self.act(all, |machine, now, effects| machine.on(event, &all.cx, now, effects));
+        self.act(all, |machine, now, effects| machine.on(event, now, effects));
     }
 
     /// Ends the wait of requests for the load.

@@ -23,7 +23,7 @@ impl<M: Machine> Coordinator<M> {
         self.state.borrow_mut().machine.prepare(all);
         if let Some(high_watermark) = self.high_watermark(all) {
             self.call(all, &mut actions, |machine, now, effects| {
-                machine.on(Event::HighWatermark(high_watermark), &all.cx, now, effects);
+                machine.on(Event::HighWatermark(high_watermark), now, effects);
             });
         }
         self.call(all, &mut actions, act);
@@ -51,7 +51,7 @@ impl<M: Machine> Coordinator<M> {
                     Ok(end_offset) => self.await_replicas(all, id, end_offset),
                     Err(error) => {
                         let State { machine, effects, .. } = &mut *self.state.borrow_mut();
-                        machine.on(Event::Refused(id, error), &all.cx, all.now(), effects);
+                        machine.on(Event::Refused(id, error), all.now(), effects);
                     }
                 },
                 Effect::Act(action) => actions.push(action),

@@ -70,7 +70,7 @@ impl Machine for Groups {
         self.replay_marker(offset, marker);
     }
 
-    fn on(&mut self, event: Event, _: &Context, now: Now, effects: &mut Effects) {
+    fn on(&mut self, event: Event, now: Now, effects: &mut Effects) {
         match event {
             Event::HighWatermark(offset) => self.on_high_watermark(offset),
             Event::Loaded => self.on_loaded(now, effects),

@@ -40,7 +40,7 @@ pub(crate) trait Machine: Sized + 'static {
     /// Applies a record, which may belong to a transaction. Returns false if no coordinator has written it.
     fn apply(&mut self, offset: i64, transaction: Option<ProducerId>, key: &[u8], value: Option<&[u8]>) -> bool;
     fn apply_marker(&mut self, _offset: i64, _marker: &Marker) {}
-    fn on(&mut self, event: Event, cx: &Context, now: Now, effects: &mut Effects<Self>);
+    fn on(&mut self, event: Event, now: Now, effects: &mut Effects<Self>);
     /// When [`Event::Timer`] is due, in monotonic ms.
     fn next_deadline(&self) -> Option<u64>;
     /// The machine waits for the high watermark to pass this offset, even if its write has failed or was not its own.

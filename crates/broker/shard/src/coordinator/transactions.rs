@@ -63,7 +63,7 @@ impl Machine for Transactions {
         self.replay(offset, key, value).is_ok()
     }
 
-    fn on(&mut self, event: Event, _: &Context, now: Now, effects: &mut Effects) {
+    fn on(&mut self, event: Event, now: Now, effects: &mut Effects) {
         match event {
             Event::HighWatermark(offset) => self.on_high_watermark(offset, now, effects),
             Event::Loaded => self.on_loaded(now, effects),
