@@ -48,7 +48,7 @@ bugs! {
         Aim { features: &[Cluster, FollowerReads], strikes: &[LongIsolate], tune: with_safe_reads },
         [FreshReads];
     "read-before-confirmed-offset": broker.read_before_confirmed_offset,
-        Aim { features: &[Cluster, FollowerReads, Sites], strikes: &[Delay], tune: with_safe_reads },
+        Aim { features: &[Cluster, FollowerReads, Sites], strikes: &[StallDisk, Delay], tune: reading_from_lagging_followers },
         [FreshReads];
     "elect-asynchronous": broker.elect_asynchronous,
         Aim { features: &[Cluster, Sites], strikes: &[CutSites], tune: led_in_the_west },
@@ -114,10 +114,10 @@ bugs! {
         Aim { features: &[Cluster], strikes: &[Kill, StallDisk], tune: with_unreplicated_records },
         [InSync, EnoughCopies, OneValue];
     "ignore-min-insync": broker.ignore_min_insync,
-        Aim { features: &[Cluster], strikes: &[StallDisk, FillDisk], tune: audited_often },
+        Aim { features: &[Cluster], strikes: &[Kill], tune: needing_every_replica },
         [EnoughCopies, InSync];
     "answer-duplicates-at-once": broker.answer_duplicates_at_once,
-        Aim { features: &[Cluster], strikes: &[Isolate], tune: audited_often },
+        Aim { features: &[Cluster], strikes: &[StallDisk, Reset, Reset], tune: retrying_often },
         [InSync, EnoughCopies, OneValue];
     "forget-unrecorded-epochs": broker.forget_unrecorded_epochs,
         Aim { features: &[Cluster], strikes: &[BreakEpochJournals], tune: with_time_to_recover },

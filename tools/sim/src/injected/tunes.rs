@@ -56,6 +56,15 @@ pub(super) fn audited_often(mix: &mut Mix) {
     (mix.audit_pause_ms, mix.strike_pause_ms) = (500, 1_000);
 }
 
+pub(super) fn needing_every_replica(mix: &mut Mix) {
+    (mix.audit_pause_ms, mix.strike_pause_ms, mix.down_ms_max, mix.min_insync_replicas) = (500, 4_000, 3_000, 3);
+}
+
+/// Connections break while their batches wait for a disk.
+pub(super) fn retrying_often(mix: &mut Mix) {
+    (mix.audit_pause_ms, mix.strike_pause_ms, mix.records.consumers) = (300, 300, 0);
+}
+
 /// Compactions follow each other closely, and tombstones go as soon as they may. The plain topic is nearly idle.
 pub(super) fn compacting_eagerly(mix: &mut Mix) {
     mix.set("log.cleaner.backoff.ms", "100");
@@ -179,6 +188,12 @@ pub(super) fn with_one_copy(mix: &mut Mix) {
 pub(super) fn with_safe_reads(mix: &mut Mix) {
     mix.set("follower.read.policy", "safe");
     (mix.strike_pause_ms, mix.records.partitions, mix.records.consumers) = (4_000, 3, 0);
+}
+
+pub(super) fn reading_from_lagging_followers(mix: &mut Mix) {
+    with_safe_reads(mix);
+    (mix.strike_pause_ms, mix.records.pause_ms_max) = (1_000, 200);
+    mix.records.set("replica.placement", &["east:3,west:2:async"]);
 }
 
 /// The controller is in the east, and fences the leaders when the link is cut.
