@@ -62,6 +62,8 @@ pub(crate) enum Purpose {
     Unawaited,
     /// Tombstones of offsets that have expired, and the moves of strays.
     Cleanup,
+    /// The moves of strays that precede a commit.
+    Parking,
     /// Records of a KIP-848 group, or those that change a group's protocol.
     Consumer(Box<Written>),
 }
@@ -108,6 +110,10 @@ impl Writes {
         self.purposes.insert(id, purpose);
         effects.write_in(transaction, id, records);
         id
+    }
+
+    pub(crate) fn purpose(&self, id: WriteId) -> Option<&Purpose> {
+        self.purposes.get(&id)
     }
 
     /// Removes a write whose outcome is known, and returns its purpose; `None` if the write belongs to an earlier

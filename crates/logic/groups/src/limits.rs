@@ -25,7 +25,7 @@ pub(crate) const GROUPS_PER_TIMER: usize = 256;
 /// Maximum number of groups plus offsets that one cleanup step examines. The step's last group may exceed the limit.
 pub(crate) const OFFSETS_PER_CLEANUP: usize = 10_000;
 
-/// Size limit for a batch of tombstones, well below `max.message.bytes`. A batch may exceed it by one record.
+/// Size limit for a batch of tombstones. A batch may exceed it by one record.
 pub(crate) const TOMBSTONE_BYTES: usize = 256 << 10;
 
 /// Delay before retrying a refused batch that no client is waiting for.

@@ -47,7 +47,7 @@ impl<M: Machine> Coordinator<M> {
             let Some(effect) = self.state.borrow_mut().effects.pop() else { break };
             match effect {
                 Effect::Answer { ticket, response, after } => self.answer(all, ticket, response, after),
-                Effect::Write { id, records, transaction } => match self.append(all, &records, transaction) {
+                Effect::Write { id, records, transaction } => match self.append(all, id, &records, transaction) {
                     Ok(end_offset) => self.await_replicas(all, id, end_offset),
                     Err(error) => {
                         let State { machine, effects, .. } = &mut *self.state.borrow_mut();
@@ -78,6 +78,7 @@ impl<M: Machine> Coordinator<M> {
     fn append(
         &self,
         all: &Coordinators<M>,
+        id: WriteId,
         records: &[Record],
         transaction: Option<Producer>,
     ) -> Result<i64, WriteError> {
@@ -89,7 +90,7 @@ impl<M: Machine> Coordinator<M> {
         }
         let batch = batch.build();
         let config = all.cx.view.topic_config(self.partition.topic_id);
-        if !M::BOUNDS_BATCHES && config.is_some_and(|config| batch.len() > config.max_message_bytes) {
+        if config.is_some_and(|it| batch.len() > it.max_message_bytes) && !self.state.borrow().machine.has_bounded(id) {
             let (name, bytes) = (all.cx.name_of(self.partition), batch.len());
             all.cx.budgets.on_refused(
                 "max.message.bytes",

@@ -10,7 +10,7 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use groups::{Effects, Error, GroupStatus, Groups, Memory, Notice, Now, Rebalances, Removal, Response};
+use groups::{Effects, Error, GroupStatus, Groups, Memory, Notice, Now, Rebalances, Removal, Response, WriteId};
 use mesh::message::CoordinateGroup;
 use metadata::controller::offsets_topic;
 use metadata::image::{Image, Topic};
@@ -44,7 +44,6 @@ impl Machine for Groups {
     const NAME: &str = "consumer groups";
     const LOADING: Error = Error::CoordinatorLoadInProgress;
     const HAS_PRODUCERS: bool = true;
-    const BOUNDS_BATCHES: bool = false;
 
     fn topic(image: &Image) -> Option<&Arc<Topic>> {
         offsets_topic(image)
@@ -57,6 +56,10 @@ impl Machine for Groups {
             ..cx.running(&cx.image()).broker().groups()
         };
         Groups::new(settings, cx.clone())
+    }
+
+    fn has_bounded(&self, write: WriteId) -> bool {
+        self.is_housekeeping(write)
     }
 
     fn apply(&mut self, offset: i64, transaction: Option<ProducerId>, key: &[u8], value: Option<&[u8]>) -> bool {

@@ -32,11 +32,11 @@ pub(crate) trait Machine: Sized + 'static {
     const LOADING: Self::Error;
     /// Whether the clients of its writes come back at once, as producers do, so that a flush cycle may wait for them.
     const HAS_PRODUCERS: bool;
-    /// Whether it bounds its batches by itself, so that `max.message.bytes` does not apply.
-    const BOUNDS_BATCHES: bool;
 
     fn topic(image: &Image) -> Option<&Arc<Topic>>;
     fn create(cx: &Rc<Context>, leader_epoch: LeaderEpoch) -> Self;
+    /// Whether it has bounded this batch by itself, so that `max.message.bytes` does not apply.
+    fn has_bounded(&self, write: WriteId) -> bool;
     /// Applies a record, which may belong to a transaction. Returns false if no coordinator has written it.
     fn apply(&mut self, offset: i64, transaction: Option<ProducerId>, key: &[u8], value: Option<&[u8]>) -> bool;
     fn apply_marker(&mut self, _offset: i64, _marker: &Marker) {}

@@ -10,7 +10,7 @@ use metadata::controller::transactions_topic;
 use metadata::image::{Image, Topic};
 use model::transaction::Marker;
 use model::{LeaderEpoch, PartitionId, ProducerId};
-use transactions::{Action, Effects, Ended, Error, Now, Response, Settings, Transactions};
+use transactions::{Action, Effects, Ended, Error, Now, Response, Settings, Transactions, WriteId};
 
 use super::machine::{Event, Machine};
 use super::{Coordinator, Coordinators, shortened};
@@ -41,8 +41,6 @@ impl Machine for Transactions {
     const NAME: &str = "transactions";
     const LOADING: Error = Error::CoordinatorLoadInProgress;
     const HAS_PRODUCERS: bool = false;
-    // With a lower limit, a transaction that has begun could never end.
-    const BOUNDS_BATCHES: bool = true;
 
     fn topic(image: &Image) -> Option<&Arc<Topic>> {
         transactions_topic(image)
@@ -57,6 +55,11 @@ impl Machine for Transactions {
             ..cx.config.broker.transactions()
         };
         Transactions::new(settings, leader_epoch.0)
+    }
+
+    /// With a lower limit, a transaction that has begun could never end.
+    fn has_bounded(&self, _: WriteId) -> bool {
+        true
     }
 
     fn apply(&mut self, offset: i64, _: Option<ProducerId>, key: &[u8], value: Option<&[u8]>) -> bool {

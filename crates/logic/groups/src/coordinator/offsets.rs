@@ -157,6 +157,10 @@ impl Groups {
         if subscriptions == Subscriptions::Private {
             return Err(Error::NonEmptyGroup);
         }
+        // A name's tombstone might miss the offset, or hit that of another topic.
+        if self.has_strays(entry) {
+            return Err(Error::CoordinatorLoadInProgress);
+        }
         let mut delete = |topic: &str, partition: i32| {
             if subscriptions.include(topic) {
                 return Err(Error::GroupSubscribedToTopic);

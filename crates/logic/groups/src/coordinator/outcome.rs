@@ -5,6 +5,11 @@ use crate::context::Purpose;
 use crate::{Effects, Error, JoinRefused, Now, Refusal, Response, Ticket, TopicResult, WriteError, WriteId};
 
 impl Groups {
+    /// Whether the batch only moves or removes stored offsets. It must not be refused for its size, which no client can change.
+    pub fn is_housekeeping(&self, write: WriteId) -> bool {
+        matches!(self.writes.purpose(write), Some(Purpose::Cleanup | Purpose::Parking | Purpose::DeleteGroup { .. }))
+    }
+
     /// Must be called when all in-sync replicas have the batch.
     pub fn on_replicated(&mut self, write: WriteId, now: Now, effects: &mut Effects) {
         self.on_outcome(write, Ok(()), true, now, effects);
@@ -31,7 +36,7 @@ impl Groups {
         effects: &mut Effects,
     ) {
         match (self.writes.finish(write), outcome) {
-            (None | Some(Purpose::Unawaited), _) => {}
+            (None | Some(Purpose::Unawaited | Purpose::Parking), _) => {}
             (Some(Purpose::Consumer(written)), _) if was_appended => {
                 self.on_consumer_write(now, *written, outcome, effects);
             }
@@ -73,7 +78,7 @@ pub(super) fn refuse(purpose: Purpose, error: Error, effects: &mut Effects) {
         Purpose::StaticJoin(join) => refuse_join(join.ticket, error, effects),
         Purpose::Consumer(written) => written.finish(Err(error.into()), effects),
         // No request to answer here: SyncGroup requests that wait for the assignment are stored with their members.
-        Purpose::Assignment { .. } | Purpose::Unawaited | Purpose::Cleanup => {}
+        Purpose::Assignment { .. } | Purpose::Unawaited | Purpose::Cleanup | Purpose::Parking => {}
     }
 }
 

@@ -28,6 +28,15 @@ impl Groups {
         self.topics.find(committed.topic_id).is_none_or(|topic| !topic.is_at_home(name))
     }
 
+    /// Whether the group or one of its open transactions has a stray of a topic that still exists.
+    pub(super) fn has_strays(&self, entry: &Entry) -> bool {
+        let is_away =
+            |name: &str, it: &CommittedOffset| self.topics.find(it.topic_id).is_some_and(|it| !it.is_at_home(name));
+        self.cleanup.may_have_strays()
+            && (entry.offsets.iter().any(|(name, _, it)| is_away(name, it))
+                || !self.contested(entry.group.id(), None).is_empty())
+    }
+
     /// Adds a stray's next step to `batch`, unless it must wait. Returns whether that step is its last, or `None`
     /// if the batch is full.
     pub(super) fn move_stray(
@@ -82,7 +91,7 @@ impl Groups {
         for (name, partition, stray) in entry.offsets.iter().filter(|(name, ..)| !is_parked(name)) {
             let Some(topic) = self.topics.find(stray.topic_id).filter(|it| !it.is_at_home(name)) else { continue };
             if batch.is_full() {
-                self.writes.start(std::mem::take(&mut batch).into_records(), Purpose::Unawaited, effects);
+                self.writes.start(std::mem::take(&mut batch).into_records(), Purpose::Parking, effects);
             }
             batch.push(stray.record(Key::Offset { group_id, topic: &topic.parking(), partition }));
             if !self.pending.has(group_id, name, partition) {
@@ -92,7 +101,7 @@ impl Groups {
         let records = batch.into_records();
         if !records.is_empty() {
             self.cleanup.look_for_strays();
-            self.writes.start(records, Purpose::Unawaited, effects);
+            self.writes.start(records, Purpose::Parking, effects);
         }
     }
 
@@ -106,8 +115,10 @@ impl Groups {
             return offsets;
         }
         let mut listed = Offsets::default();
-        // Parked offsets come first, so later commits replace them.
-        for (_, partition, committed) in offsets.iter() {
+        // Older offsets come first: those that are parked, then other strays.
+        let (older, newer): (Vec<_>, Vec<_>) =
+            offsets.iter().partition(|(name, _, it)| is_parked(name) || self.is_stray(name, it));
+        for (_, partition, committed) in older.into_iter().chain(newer) {
             if let Some(topic) = self.topics.find(committed.topic_id)
                 && (!topic.is_hidden
                     || for_members && committed.leader_epoch >= 0 && self.topics.id_of(&topic.name).is_none())

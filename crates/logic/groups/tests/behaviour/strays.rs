@@ -76,6 +76,19 @@ fn only_a_running_group_finds_the_offsets_of_a_hidden_topic_and_only_while_its_n
 }
 
 #[test]
+fn a_deletion_of_offsets_waits_until_they_are_under_their_names() {
+    let mut stage = Stage::default();
+    let metadata = stage.broker.metadata.clone();
+    assert!(commit(&mut stage.broker, "t", 7, 0));
+    stage.broker.refusals.push_back(WriteError::NotEnoughReplicas);
+    stage.broker.on_topic_changed(&metadata.list(metadata.id_of("t").unwrap(), Some("u")));
+    metadata.named("t");
+    assert!(stage.play("delete-offsets t:0").contains("COORDINATOR_LOAD_IN_PROGRESS"));
+    assert!(stage.play("time 6000\ndelete-offsets t:0\nfetch u:0").contains("u:0=7"));
+    assert!(stage.play("delete-offsets u:0\nfetch u:0").contains("u:0=-1"));
+}
+
+#[test]
 fn no_offset_expires_by_a_clock_that_has_jumped() {
     let mut broker = Broker::new(Settings::default());
     assert!(commit(&mut broker, "t", 7, 0));

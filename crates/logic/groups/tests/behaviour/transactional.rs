@@ -120,6 +120,27 @@ fn the_offset_of_an_open_transaction_follows_its_topic_to_another_name() {
 }
 
 #[test]
+fn a_transaction_that_commits_under_both_names_of_a_topic_leaves_its_later_offset() {
+    let (metadata, mut effects) = (Metadata::with("t"), Effects::new());
+    let (mut groups, topic_id) = (load_with(metadata.clone(), &[Pending(1, 5)]), metadata.named("t"));
+    groups.on_topic_changed(Now::default(), &metadata.list(topic_id.unwrap(), Some("a")), &mut effects);
+    let key = Key::Offset { group_id: "g", topic: "a", partition: 0 }.write();
+    let value = OffsetValue {
+        offset: 9,
+        leader_epoch: -1,
+        metadata: "",
+        commit_timestamp_ms: 0,
+        expire_timestamp_ms: None,
+        topic_id,
+    };
+    groups.replay_pending(1, ProducerId(1), &key, Some(&value.write())).unwrap();
+    groups.replay_marker(2, &marker(1, Commit));
+    groups.fetch_offsets(Ticket(1), &FetchOffsets { group_id: "g", topics: None }, &mut effects);
+    let Some(Effect::Answer { response: Response::FetchOffsets(Ok(topics)), .. }) = effects.pop() else { panic!() };
+    assert_eq!((&*topics[0].topic, topics[0].partitions[0].offset), ("a", 9));
+}
+
+#[test]
 fn a_full_budget_lets_transactions_replace_offsets_until_they_take_a_quarter_of_it() {
     let mut groups = load(&[Plain(3)]);
     let limit = Memory { groups: 1 << 20, members: 0 };

@@ -22,7 +22,10 @@ impl GroupCoordinators {
 
     pub(super) fn on_group_refused(&self, group_id: &str, budget: Budget) {
         let (name, remedy) = match budget {
-            Budget::Groups => ("groups", "Delete unused groups, lower offsets.retention.minutes,"),
+            Budget::Groups => (
+                "groups",
+                "Delete unused groups, purge deleted topics (`chronik topic deleted`), lower offsets.retention.minutes,",
+            ),
             Budget::Members => ("group_members", "Stop consumers that are not needed,"),
         };
         let Allowance { used, limit } = self.allowance();
