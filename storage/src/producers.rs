@@ -96,8 +96,9 @@ impl Producer {
     fn add(&mut self, header: &BatchHeader) {
         self.begin_epoch(header.producer_epoch);
         if header.base_sequence >= 0 {
-            // The leader had forgotten the producer, and has stored a retry again. The next retries are new to it too.
-            if self.batches.last().is_some_and(|last| sequence_distance(last.base_sequence, header.base_sequence) < 0) {
+            // The leader has taken the producer for a new one, so its earlier batches are no measure for the next ones.
+            if self.batches.last().is_some_and(|last| sequence_distance(last.base_sequence, header.base_sequence) <= 0)
+            {
                 self.batches.clear();
                 self.is_partial = true;
             }

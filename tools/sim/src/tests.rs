@@ -14,3 +14,4 @@ mod slow_followers;
 mod tails;
 mod tiering;
 mod transactions;
+mod undeletion;

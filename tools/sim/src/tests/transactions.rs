@@ -12,7 +12,7 @@ use crate::world::{Crash, SECOND};
 const ID: &str = "shop";
 
 /// Returns the producer and its coordinator.
-fn init_producer(cluster: &mut Cluster, id: &str, timeout_ms: i32) -> (Producer, i32) {
+pub(super) fn init_producer(cluster: &mut Cluster, id: &str, timeout_ms: i32) -> (Producer, i32) {
     let (mut coordinator, mut producer) = (-1, None);
     cluster.until("the id has a coordinator", |it| {
         coordinator = it.ask(1, FindCoordinatorRequest::default().with_key_type(1).with_key(text(id)), 3).node_id.0;

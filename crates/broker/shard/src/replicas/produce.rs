@@ -204,7 +204,7 @@ impl Replicas {
     ) -> Result<Appended, ProduceError> {
         let (AppendOptions { now, now_ms, .. }, skipped) = (options, &mut self.produces.borrow_mut().skipped);
         let of_append = |time_ms: i64| part.header.is_log_append_time().then_some(time_ms);
-        let verdict = replica.log.producers().check(&part.header).or_else(|error| self.excuse_gap(replica, error));
+        let verdict = self.check_sequence(replica, &part.header);
         let is_uncertain = matches!(verdict, Ok(ProducerVerdict::First) | Err(SequenceError::Uncertain { .. }));
         if (is_uncertain || matches!(verdict, Err(SequenceError::OutOfOrderSequence { .. })))
             && !self.cx.config.injected.append_overtaking_batches

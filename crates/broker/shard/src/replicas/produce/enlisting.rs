@@ -47,8 +47,7 @@ impl Replicas {
         // The append finds out what is wrong with these, or that the log has the batch already.
         let takes_batches = |replica: &&LocalReplica| replica.role.serves() && !replica.log.config().is_importing;
         let Some(replica) = table.get(partition).filter(takes_batches) else { return Some(part) };
-        if !matches!(replica.log.producers().check(&part.header), Ok(ProducerVerdict::Append | ProducerVerdict::First))
-        {
+        if !matches!(self.check_sequence(replica, &part.header), Ok(ProducerVerdict::Append | ProducerVerdict::First)) {
             return Some(part);
         }
         let [earliest, latest] = [limits::ENLISTING_MIN, limits::ENLISTING_MAX].map(|it| options.received.after(it));

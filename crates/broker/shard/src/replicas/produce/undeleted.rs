@@ -1,28 +1,47 @@
 //! Lets idempotent producers go on in a topic that was undeleted.
 //!
 //! A producer counts its sequence numbers by the topic's name. While this topic was hidden, another one of that name may
-//! have taken some of them.
+//! have taken some of them, or the producer may have begun again at 0, as franz-go does for a topic that is gone.
 
 use model::LeaderEpoch;
+use records::batch::BatchHeader;
 use storage::producers::{ProducerVerdict, SequenceError, sequence_distance};
 
 use crate::replicas::{LocalReplica, Replicas};
 
+type Verdict = Result<ProducerVerdict, SequenceError>;
+
 impl Replicas {
-    /// Takes a producer for a new one if its first batch since the undeletion leaves a gap.
+    /// May this batch be appended? Changes nothing.
+    pub(super) fn check_sequence(&self, replica: &LocalReplica, batch: &BatchHeader) -> Verdict {
+        let verdict = replica.log.producers().check(batch);
+        match verdict {
+            Ok(ProducerVerdict::Duplicate { .. }) | Err(_) => {
+                self.overrule(replica, batch, &verdict).unwrap_or(verdict)
+            }
+            Ok(_) => verdict,
+        }
+    }
+
+    /// Takes a producer for a new one if the verdict rests only on batches from before the undeletion.
     #[cold]
-    pub(super) fn excuse_gap(
-        &self,
-        replica: &LocalReplica,
-        error: SequenceError,
-    ) -> Result<ProducerVerdict, SequenceError> {
-        let SequenceError::OutOfOrderSequence { producer_id, found, expected } = error else { return Err(error) };
-        let is_first = self.undeleted_at(replica).is_some_and(|at| replica.log.producers().seen_end(producer_id) <= at);
-        let is_excused = is_first && sequence_distance(expected, found) > 0;
-        if is_excused && !self.cx.config.injected.undelete_with_old_sequences {
-            Ok(ProducerVerdict::First)
-        } else {
-            Err(error)
+    fn overrule(&self, replica: &LocalReplica, batch: &BatchHeader, verdict: &Verdict) -> Option<Verdict> {
+        let at = self.undeleted_at(replica).filter(|_| !self.cx.config.injected.undelete_with_old_sequences)?;
+        let (producers, producer_id) = (replica.log.producers(), batch.producer_id);
+        match *verdict {
+            Err(SequenceError::OutOfOrderSequence { found, expected, .. }) if producers.seen_end(producer_id) <= at => {
+                (found == 0 || sequence_distance(expected, found) > 0).then_some(Ok(ProducerVerdict::First))
+            }
+            // With LogAppendTime, a retry differs too. A duplicate is better than a loss, except within a transaction.
+            Ok(ProducerVerdict::Duplicate { base_offset, timestamp, .. })
+                if base_offset < at && timestamp != batch.max_timestamp =>
+            {
+                Some(match producers.state(producer_id)?.open_since {
+                    Some(_) => Err(SequenceError::Uncertain { producer_id }),
+                    None => Ok(ProducerVerdict::First),
+                })
+            }
+            Ok(_) | Err(_) => None,
         }
     }
 

@@ -1,0 +1,90 @@
+//! Tests of producers and groups that keep running while their topic is deleted and undeleted.
+
+use kafka_protocol::ResponseError::TransactionAbortable;
+use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
+use kafka_protocol::messages::{
+    DeleteTopicsRequest, EndTxnRequest, FindCoordinatorRequest, OffsetCommitRequest, OffsetFetchRequest,
+};
+use model::{ProducerId, TopicId};
+use records::batch::{BatchBuilder, NewRecord};
+
+use super::transactions::init_producer;
+use crate::client::requests::{self, text, topic_name};
+use crate::script::{ALL, Cluster, TOPIC};
+
+fn alone(settings: &[(&'static str, &'static str)]) -> Cluster {
+    let mut cluster = Cluster::ready_with(1, &[1], |broker| broker.settings.extend(settings));
+    cluster.create_topic(1, &[1], &[]);
+    cluster
+}
+
+fn delete(cluster: &mut Cluster) -> TopicId {
+    let id = cluster.image().topic_by_name(TOPIC).expect("it is listed").id;
+    let request = DeleteTopicsRequest::default().with_topic_names(vec![topic_name(TOPIC)]).with_timeout_ms(30_000);
+    assert_eq!(cluster.ask(1, request, 5).responses[0].error_code, 0);
+    id
+}
+
+fn undelete(cluster: &mut Cluster, id: TopicId) {
+    assert_eq!(cluster.ask(1, requests::undelete(id, TOPIC), 7).topics[0].error_code, 0);
+    cluster.until_led(1, 0);
+}
+
+#[test]
+fn a_producer_that_begins_again_at_0_loses_no_record_and_a_retry_adds_none() {
+    for count in [1, 3, 9] {
+        let mut cluster = alone(&[]);
+        let send = |cluster: &mut Cluster, sequence, timestamp_ms| {
+            let batch = BatchBuilder::new(timestamp_ms).producer(ProducerId(1), 0, sequence);
+            let pending = cluster.begin_batch(1, 0, batch.with(NewRecord::value(b"record")), ALL);
+            cluster.finish(pending).map(|offset| offset - i64::from(count))
+        };
+        (0..count).for_each(|sequence| _ = send(&mut cluster, sequence, 1).expect("it is in order"));
+        let id = delete(&mut cluster);
+        undelete(&mut cluster, id);
+        assert_eq!(send(&mut cluster, count - 1, 1), Ok(-1));
+        assert_eq!([0, 0, 1, 2].map(|sequence| send(&mut cluster, sequence, 2)), [0, 0, 1, 2].map(Ok));
+    }
+}
+
+/// No coordinator would ever end that transaction.
+#[test]
+fn a_batch_that_may_leave_a_gap_begins_no_transaction_by_itself() {
+    let mut cluster = alone(&[]);
+    let producer = init_producer(&mut cluster, "id", 60_000).0;
+    let begun = cluster.begin_transaction(1, "id", producer);
+    assert_eq!(cluster.finish(begun), Ok(0));
+    let abort = EndTxnRequest::default().with_transactional_id(text("id").into());
+    let abort = abort.with_producer_id(producer.id.0.into()).with_producer_epoch(producer.epoch);
+    assert_eq!(cluster.ask(1, abort, 3).error_code, 0);
+    cluster.until("the marker is written", |it| it.offsets(1, 0) == Some([0, 2, 2]));
+    let id = delete(&mut cluster);
+    undelete(&mut cluster, id);
+    let batch = BatchBuilder::new(-1).in_transaction(producer).producer(producer.id, producer.epoch, 7);
+    let request = requests::produce(TOPIC, 0, batch.with(NewRecord::value(b"late")).build(), ALL);
+    let answer = cluster.ask(1, request.with_transactional_id(Some(text("id").into())), 11);
+    assert_eq!(answer.responses[0].partition_responses[0].error_code, TransactionAbortable.code());
+}
+
+#[test]
+fn offsets_are_parked_however_low_the_limit_for_batches_is() {
+    // This is enough for a commit, but not for the two records that move it.
+    let mut cluster = alone(&[("message.max.bytes", "160")]);
+    let commit = |cluster: &mut Cluster, offset| {
+        let partitions = vec![OffsetCommitRequestPartition::default().with_committed_offset(offset)];
+        let topic = OffsetCommitRequestTopic::default().with_name(topic_name(TOPIC)).with_partitions(partitions);
+        let request = OffsetCommitRequest::default().with_group_id(text("g").into()).with_topics(vec![topic]);
+        cluster.until("the offset is committed", |it| {
+            it.ask(1, FindCoordinatorRequest::default().with_key(text("g")), 3);
+            it.ask(1, request.clone(), 8).topics[0].partitions[0].error_code == 0
+        });
+    };
+    commit(&mut cluster, 7);
+    let id = delete(&mut cluster);
+    cluster.create_topic(1, &[1], &[]);
+    commit(&mut cluster, 1);
+    delete(&mut cluster);
+    undelete(&mut cluster, id);
+    let fetched = cluster.ask(1, OffsetFetchRequest::default().with_group_id(text("g").into()).with_topics(None), 7);
+    assert_eq!(Vec::from_iter(fetched.topics.iter().map(|it| it.partitions[0].committed_offset)), [7]);
+}
