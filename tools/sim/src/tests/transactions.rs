@@ -1,7 +1,10 @@
 //! Tests of transactions that their coordinator or a leader cannot serve.
 
-use kafka_protocol::ResponseError::{NotEnoughReplicas, TransactionAbortable};
-use kafka_protocol::messages::{DeleteTopicsRequest, FindCoordinatorRequest, InitProducerIdRequest};
+use kafka_protocol::ResponseError::{NotCoordinator, NotEnoughReplicas, TransactionAbortable, UnknownTopicOrPartition};
+use kafka_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
+use kafka_protocol::messages::{
+    AddPartitionsToTxnRequest, DeleteTopicsRequest, FindCoordinatorRequest, InitProducerIdRequest,
+};
 use model::ProducerId;
 use model::transaction::Producer;
 
@@ -87,4 +90,18 @@ fn a_log_that_is_full_of_aborts_across_segments_takes_only_64_transactions_at_on
         }))
     });
     assert_eq!(errors, [vec![], vec![TransactionAbortable; 6]]);
+}
+
+#[test]
+fn only_the_coordinator_refuses_to_add_an_unknown_topic() {
+    let (mut cluster, producer, coordinator, other) = with_a_producer();
+    let topic = AddPartitionsToTxnTopic::default().with_name(topic_name("gone")).with_partitions(vec![0]);
+    let add = AddPartitionsToTxnRequest::default()
+        .with_v3_and_below_transactional_id(text(ID).into())
+        .with_v3_and_below_producer_id(producer.id.0.into())
+        .with_v3_and_below_topics(vec![topic]);
+    for (broker, error) in [(other, NotCoordinator), (coordinator, UnknownTopicOrPartition)] {
+        let topics = cluster.ask(broker, add.clone(), 3).results_by_topic_v3_and_below;
+        assert_eq!(topics[0].results_by_partition[0].partition_error_code, error.code());
+    }
 }

@@ -13,10 +13,10 @@ use kafka_protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResp
 use metadata::controller::is_internal_topic;
 use metadata::image::Image;
 use model::PartitionId;
-use transactions::AddPartitions;
+use transactions::{AddPartitions, Error};
 
 use crate::RequestContext;
-use crate::transactions::{add_partitions, ask, partition_of, producer};
+use crate::transactions::{add_partitions, ask, outcome, partition_of, producer};
 use crate::wire::error::{Code, NONE};
 
 pub(crate) const NOT_ATTEMPTED: Code = 55;
@@ -31,8 +31,16 @@ pub(crate) async fn run(context: &RequestContext, request: AddPartitionsToTxnReq
         let noted = ask(&context.broker, partition, move |transactions, _, now, ticket, effects| {
             transactions.refuse_add(now, ticket, &transactional_id, producer, effects);
         });
-        // As in Kafka, the partitions' errors come before the coordinator's.
-        _ = noted.await;
+        // The client must find its coordinator first. As in Kafka, the partitions' errors come before all others.
+        if let Err(
+            error @ (Error::NotCoordinator
+            | Error::CoordinatorNotAvailable
+            | Error::CoordinatorLoadInProgress
+            | Error::ConcurrentTransactions),
+        ) = outcome!(noted.await, AddPartitions)
+        {
+            return respond(topics, |_, _| context.header.code(&error));
+        }
         return respond(topics, |name, index| find(&image, name, index).map_or_else(|it| it.code(), |_| NOT_ATTEMPTED));
     };
     let add = AddPartitions { transactional_id, producer, partitions };
