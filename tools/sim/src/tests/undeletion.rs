@@ -11,6 +11,7 @@ use records::batch::{BatchBuilder, NewRecord};
 use super::transactions::init_producer;
 use crate::client::requests::{self, text, topic_name};
 use crate::script::{ALL, Cluster, TOPIC};
+use crate::world::SECOND;
 
 fn alone(settings: &[(&'static str, &'static str)]) -> Cluster {
     let mut cluster = Cluster::ready_with(1, &[1], |broker| broker.settings.extend(settings));
@@ -32,7 +33,8 @@ fn undelete(cluster: &mut Cluster, id: TopicId) {
 
 #[test]
 fn a_producer_that_begins_again_at_0_loses_no_record_and_a_retry_adds_none() {
-    for count in [1, 3, 9] {
+    // In the last case, another topic has taken the sequence number 0.
+    for (count, first, timestamp_ms) in [(1, 0, 1), (3, 0, 1), (9, 0, 1), (3, 1, 2)] {
         let mut cluster = alone(&[]);
         let send = |cluster: &mut Cluster, sequence, timestamp_ms| {
             let batch = BatchBuilder::new(timestamp_ms).producer(ProducerId(1), 0, sequence);
@@ -42,8 +44,12 @@ fn a_producer_that_begins_again_at_0_loses_no_record_and_a_retry_adds_none() {
         (0..count).for_each(|sequence| _ = send(&mut cluster, sequence, 1).expect("it is in order"));
         let id = delete(&mut cluster);
         undelete(&mut cluster, id);
-        assert_eq!(send(&mut cluster, count - 1, 1), Ok(-1));
-        assert_eq!([0, 0, 1, 2].map(|sequence| send(&mut cluster, sequence, 2)), [0, 0, 1, 2].map(Ok));
+        // A new leader would first ask for a retry.
+        cluster.pass(60 * SECOND);
+        if count > 1 {
+            assert_eq!(send(&mut cluster, count - 1, 1), Ok(-1));
+        }
+        assert_eq!([0, 0, 1, 2].map(|nth| send(&mut cluster, first + nth, timestamp_ms)), [0, 0, 1, 2].map(Ok));
     }
 }
 

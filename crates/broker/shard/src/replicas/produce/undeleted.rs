@@ -28,13 +28,16 @@ impl Replicas {
     fn overrule(&self, replica: &LocalReplica, batch: &BatchHeader, verdict: &Verdict) -> Option<Verdict> {
         let at = self.undeleted_at(replica).filter(|_| !self.cx.config.injected.undelete_with_old_sequences)?;
         let (producers, producer_id) = (replica.log.producers(), batch.producer_id);
+        // Equal timestamps prove nothing, because an application may set them.
+        let may_be_new =
+            |stored_ms| batch.base_sequence == 0 || !batch.is_log_append_time() && batch.max_timestamp != stored_ms;
         match *verdict {
             Err(SequenceError::OutOfOrderSequence { found, expected, .. }) if producers.seen_end(producer_id) <= at => {
                 (found == 0 || sequence_distance(expected, found) > 0).then_some(Ok(ProducerVerdict::First))
             }
-            // With LogAppendTime, a retry differs too. A duplicate is better than a loss, except within a transaction.
+            // A duplicate is better than a loss, except within a transaction.
             Ok(ProducerVerdict::Duplicate { base_offset, timestamp, .. })
-                if base_offset < at && timestamp != batch.max_timestamp =>
+                if base_offset < at && may_be_new(timestamp) =>
             {
                 Some(match producers.state(producer_id)?.open_since {
                     Some(_) => Err(SequenceError::Uncertain { producer_id }),
