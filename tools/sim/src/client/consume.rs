@@ -12,6 +12,7 @@ use super::requests::READ_COMMITTED;
 use super::transactions::sample;
 use super::{Client, inspect, requests};
 use crate::check::Checker;
+use crate::check::import::Stage;
 use crate::check::keys::{self, Table};
 use crate::check::offsets::FetchedOffsets;
 use crate::mix::{Feature, Sizes};
@@ -31,6 +32,8 @@ struct Read<'a> {
     due: i64,
     /// The highest high watermark that a leader has returned.
     high_watermark: i64,
+    /// The leader's high watermark, if a transaction that is open since the log start hides all its records. Otherwise 0.
+    hidden_end: i64,
     table: Table,
 }
 
@@ -78,7 +81,7 @@ fn end_of(client: &Client, part: &PartitionData) -> i64 {
 impl Read<'_> {
     fn new(client: &Client, partition: i32) -> Read<'_> {
         let leader_epoch = client.leader_epoch(partition);
-        Read { client, partition, leader_epoch, due: 0, high_watermark: 0, table: Table::default() }
+        Read { client, partition, leader_epoch, due: 0, high_watermark: 0, hidden_end: 0, table: Table::default() }
     }
 
     async fn continue_to_end(&mut self, is_last: bool) -> Result<()> {
@@ -88,7 +91,11 @@ impl Read<'_> {
         // This fails if a new leader's high watermark is still lower than its predecessor's was. The caller then retries.
         let told_end = self.client.topic.history(self.partition).borrow().told_end();
         let end = if is_last { told_end } else { self.high_watermark };
-        ensure!(self.due >= end, "the log ends at {}, but clients were told of all below {end}", self.due);
+        // In a stopped copy, that transaction never ends. An earlier leader may have served more, if it has never seen the
+        // transaction's deleted batches.
+        let reached =
+            if self.client.topic.stage() == Stage::Stopped { self.due.max(self.hidden_end) } else { self.due };
+        ensure!(reached >= end, "the log ends at {reached}, but clients were told of all below {end}");
         Ok(())
     }
 
@@ -138,6 +145,7 @@ impl Read<'_> {
         client.check(Checker::Offsets, partition, offsets.on_fetched(part.log_start_offset, end));
         client.on_log_start(partition, part.log_start_offset, deleted_end);
         self.high_watermark = self.high_watermark.max(end);
+        self.hidden_end = if end == part.log_start_offset { part.high_watermark } else { 0 };
         let taken = self.take(&part, offsets);
         client.check(Checker::OneValue, partition, taken);
         client.log(format_args!("{partition}: {before} to {} of {end}", self.due));
