@@ -87,6 +87,8 @@ pub const IMPORTS: u32 = 9;
 /// From this level on, a topic begins above the leader epochs of earlier topics with its name, and a new name gives it a
 /// new id. Earlier builds would drop both from their snapshots, and remove the offsets of hidden topics.
 pub const SUCCESSORS: u32 = 10;
+/// From this level on, a topic that becomes tiered gets new leader epochs. Earlier builds would keep the old ones.
+pub const TIERING_EPOCHS: u32 = 10;
 /// From this level on, `replica.lag.slow.ms` is dynamic. Earlier builds would ignore changes.
 pub const SLOW_FOLLOWERS: u32 = 10;
 /// The newest level that this build supports.

@@ -102,16 +102,15 @@ pub fn alter_configs(image: &Image, requests: &[ConfigAlteration], rules: &Rules
     if changes.is_empty() {
         return Decision::nothing(outcome);
     }
-    let set = Change::new(Action::SetConfigs(SetConfigs { changes }));
-    let mut commands = succession::changes(partitions_under(image, &set, rules), Reason::Reconfigured);
-    commands.push(set);
+    let mut commands = succession::changes(partitions_under(image, &changes, rules), Reason::Reconfigured);
+    commands.push(Change::new(Action::SetConfigs(SetConfigs { changes })));
     Decision { outcome, changes: commands }
 }
 
 /// Returns the partition updates that new configs require. For example, with a lower `min.insync.replicas` the high
 /// watermark may advance again, so replicas that were eligible to lead may soon lack records.
-fn partitions_under(image: &Image, set: &Change, rules: &Rules) -> Vec<PartitionChange> {
-    let Ok((after, delta)) = image.apply(image.version() + 1, set) else { return Vec::new() };
+fn partitions_under(image: &Image, changes: &[ConfigChange], rules: &Rules) -> Vec<PartitionChange> {
+    let Ok((after, delta)) = image.with_configs(changes) else { return Vec::new() };
     let (rules, lives) = (rules.under(&after), |broker| image.lives(broker));
     if delta.broker_configs.contains(&None) {
         return succession::recompute_all(&after, &rules, lives, None);

@@ -8,7 +8,7 @@
 
 use std::sync::Arc;
 
-use model::{BrokerEpoch, BrokerId, LeaderEpoch, PartitionEpoch, PartitionId, TopicId};
+use model::{BrokerEpoch, BrokerId, LeaderEpoch, PartitionEpoch, PartitionId, TopicId, level};
 
 use super::balance::CREATED_FEATURE;
 use super::{Broker, Configs, Delta, Endpoint, Image, OrderedMap, Partition, PeerAddress, Topic, TopicName, is_tiered};
@@ -75,7 +75,7 @@ impl Image {
                 create.topics.iter().try_for_each(|new| self.create_partitions(new, delta))
             }
             Action::ChangePartitions(changes) => self.change_partitions(&changes.partitions, delta),
-            Action::SetConfigs(set) => set.changes.iter().try_for_each(|change| self.set_configs(change, delta)),
+            Action::SetConfigs(set) => set.changes.iter().try_for_each(|change| self.reconfigure(change, delta)),
             Action::RegisterBroker(register) => self.register(register, delta),
             Action::AllocateProducerIds(block) => self.allocate_producer_ids(block),
             Action::SetFeature(feature) => self.set_feature(feature, delta),
@@ -221,6 +221,31 @@ impl Image {
         replicas.retain(|_, count| *count > 0);
     }
 
+    /// A preview of the new configs. Its partitions are still this image's.
+    pub(crate) fn with_configs(&self, changes: &[ConfigChange]) -> Result<(Image, Delta), String> {
+        let (mut image, mut delta) = (self.clone(), Delta::default());
+        changes.iter().try_for_each(|change| image.set_configs(change, &mut delta))?;
+        Ok((image, delta))
+    }
+
+    /// Tiering begins with new leader epochs, so no follower drops uploaded records while it takes them for deleted.
+    fn reconfigure(&mut self, change: &ConfigChange, delta: &mut Delta) -> Result<(), String> {
+        let Some(ConfigOwner::Topic(id)) = change.owner else { return self.set_configs(change, delta) };
+        let id = TopicId::from(id);
+        let is_tiered_in = |image: &Image| image.topic(id).is_some_and(|topic| is_tiered(&topic.configs));
+        let was_tiered = is_tiered_in(self);
+        self.set_configs(change, delta)?;
+        match (was_tiered, is_tiered_in(self)) {
+            (true, false) => self.switch_tiers_off(id, delta),
+            (false, true) if self.level() >= level::TIERING_EPOCHS => self.change_topic(id, |topic| {
+                topic.partitions = topic.with_later_epochs(|epoch| epoch.saturating_add(1), delta);
+                Ok(())
+            })?,
+            _ => {}
+        }
+        Ok(())
+    }
+
     fn set_configs(&mut self, change: &ConfigChange, delta: &mut Delta) -> Result<(), String> {
         let owner = match *change.owner.as_ref().ok_or("configs of nobody")? {
             ConfigOwner::Topic(id) => return self.set_topic_configs(id.into(), change, delta),
@@ -242,17 +267,11 @@ impl Image {
     }
 
     fn set_topic_configs(&mut self, id: TopicId, change: &ConfigChange, delta: &mut Delta) -> Result<(), String> {
-        let is_tiered_in = |image: &Image| image.topic(id).is_some_and(|topic| is_tiered(&topic.configs));
-        let was_tiered = is_tiered_in(self);
         delta.topics_changed.insert(id);
         self.change_topic(id, |topic| {
             change.apply_to(Arc::make_mut(&mut topic.configs));
             Ok(())
-        })?;
-        if was_tiered && !is_tiered_in(self) {
-            self.switch_tiers_off(id, delta);
-        }
-        Ok(())
+        })
     }
 
     fn register(&mut self, register: &RegisterBroker, delta: &mut Delta) -> Result<(), String> {

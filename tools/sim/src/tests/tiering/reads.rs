@@ -11,7 +11,7 @@ use super::restart;
 use crate::client::requests::text;
 use crate::process::WITH_STORE;
 use crate::script::{ALL, Cluster, TOPIC};
-use crate::world::{MS, SECOND};
+use crate::world::{Crash, MS, SECOND};
 
 /// Redpanda 7819.
 #[test]
@@ -115,8 +115,8 @@ fn under_a_rate_limit_a_fetch_does_not_queue_behind_read_aheads() {
     }
 }
 
-#[test]
-fn a_follower_that_has_not_learnt_of_the_uploads_calls_no_record_deleted() {
+/// Returns the leader, and a follower that serves consumers but gets no more metadata.
+fn with_outdated_follower(is_tiered: &str) -> (Cluster, i32, i32) {
     let mut cluster = Cluster::ready_with(1, &[1, 1, 1], |broker| {
         broker.rack = Some(format!("rack-{}", broker.number));
         broker.settings.extend([
@@ -132,10 +132,39 @@ fn a_follower_that_has_not_learnt_of_the_uploads_calls_no_record_deleted() {
     });
     let [controller, leader, follower] = cluster.controller_and_others();
     let configs =
-        [("remote.storage.enable", "true"), ("internal.segment.bytes", "4000"), ("local.retention.bytes", "1")];
+        [("remote.storage.enable", is_tiered), ("internal.segment.bytes", "4000"), ("local.retention.bytes", "1")];
     cluster.create_topic(1, &[leader, follower], &configs);
     cluster.cut(controller, follower);
     cluster.fill(leader, 0..8);
+    (cluster, leader, follower)
+}
+
+#[test]
+fn a_follower_that_has_not_learnt_that_its_topic_is_tiered_drops_no_record() {
+    let (mut cluster, leader, follower) = with_outdated_follower("false");
+    cluster.configure(&[("remote.storage.enable", "true")]);
+    cluster.pass(30 * SECOND);
+    cluster.until("the leader has dropped records", |it| it.log(leader, 0).start_offset > 0);
+    cluster.pass(3 * SECOND);
+    assert_eq!(cluster.offsets(follower, 0).map(|[start, ..]| start), Some(0));
+}
+
+#[test]
+fn partitions_can_change_in_the_request_that_makes_their_topic_tiered() {
+    let (mut cluster, _, follower) = with_outdated_follower("false");
+    cluster.configure(&[("min.insync.replicas", "2")]);
+    cluster.heal();
+    cluster.crash(follower, Crash::Kill);
+    cluster.pass(10 * SECOND);
+    cluster.until("the follower is out of sync", |it| it.isr(0).len() == 1);
+    let before = cluster.partition(0).partition_epoch.0;
+    cluster.configure(&[("remote.storage.enable", "true"), ("min.insync.replicas", "1")]);
+    cluster.until("both changes are applied", |it| it.partition(0).partition_epoch.0 == before + 2);
+}
+
+#[test]
+fn a_follower_that_has_not_learnt_of_the_uploads_calls_no_record_deleted() {
+    let (mut cluster, _, follower) = with_outdated_follower("true");
     // The first upload takes longer than one wait allows.
     cluster.pass(10 * SECOND);
     cluster
