@@ -100,8 +100,10 @@ pub(crate) fn create_on(
     CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS)
 }
 
+/// Marks a request as one about a deleted topic.
+pub(crate) const DELETED_TAG: i32 = 17_250;
+
 pub(crate) fn undelete(id: model::TopicId, name: &str) -> CreateTopicsRequest {
-    const DELETED_TAG: i32 = 17_250;
     let topic = CreatableTopic::default().with_name(topic_name(name));
     let topic = topic.with_unknown_tagged_field(DELETED_TAG, id.0.as_bytes().to_vec().into());
     CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS)

@@ -4,6 +4,7 @@
 //! every audit slow.
 
 use kafka_protocol::messages::DeleteTopicsRequest;
+use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use rand::Rng;
 use records::batch::{BatchBuilder, NewRecord};
 
@@ -41,7 +42,11 @@ impl Operator<'_> {
         self.delete_ballast()?;
         self.demand("the deleted topic's space is free", |it| {
             it.pass(SECOND)?;
-            it.set_capacity(&Vec::from_iter(full.extract_if(.., |broker| !it.has_ballast(*broker))), None);
+            it.set_capacity(&Vec::from_iter(full.extract_if(.., |broker| !it.has_file(*broker, TOPIC))), None);
+            // A disk that began empty may be the wrong one, so only the operator may purge a topic for it.
+            if !full.is_empty() && full.iter().all(|broker| it.has_file(*broker, "refilling")) {
+                it.purge_ballast()?;
+            }
             Ok(full.is_empty())
         })?;
         self.demand("every partition has a leader, and all replicas in sync", |it| Ok(it.is_whole()))
@@ -87,8 +92,19 @@ impl Operator<'_> {
         })
     }
 
-    fn has_ballast(&self, broker: i32) -> bool {
-        self.run.world.copy_disks(self.machine(broker)).keys().any(|path| path.to_string_lossy().contains(TOPIC))
+    fn purge_ballast(&mut self) -> Step {
+        let Some(id) = self.image().hidden_topics().find(|it| &*it.name == TOPIC).map(|it| it.id) else {
+            return Ok(());
+        };
+        let topic = DeleteTopicState::default().with_name(None).with_topic_id(id.0);
+        let purge = DeleteTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS);
+        let broker = self.any();
+        self.log(format_args!("purges {TOPIC}"));
+        self.ask(broker, purge.with_unknown_tagged_field(requests::DELETED_TAG, Default::default()), 6).map(drop)
+    }
+
+    fn has_file(&self, broker: i32, name: &str) -> bool {
+        self.run.world.copy_disks(self.machine(broker)).keys().any(|path| path.to_string_lossy().contains(name))
     }
 
     /// Fails the run unless the condition comes true in time.

@@ -46,7 +46,7 @@ pub(super) fn find(
             false if lists.partitions().any(|it| it.tier.backlog.get() > 0 && it.tier.write_error.get().is_some()) => {
                 "Mend the remote store, so that the broker can upload segments and free their space."
             }
-            false => "Delete topics or records, shorten retention, move replicas, or add space.",
+            false => "Delete and purge topics, delete records, shorten retention, move replicas, or add space.",
         };
         if disk.has_failed {
             let remedy = "Its replicas are offline. The broker's log says why; mend or replace the disk, then restart the broker.";
