@@ -68,7 +68,10 @@ pub(super) async fn run(client: Client, index: usize) {
         it.attempt(it.draw_plan()).await;
     }
     for _ in 0..LAST_COMMITS {
-        while !it.attempt(Plan::Commit).await {}
+        while !it.attempt(Plan::Commit).await {
+            // A timeout from the time of the faults may be too short for any transaction between two sites.
+            it.needs_epoch |= it.timeout_ms < CALM_TIMEOUT_MS;
+        }
     }
     // Only the timeout can end this one.
     if it.client.random(2) == 0 {
