@@ -17,6 +17,7 @@ use crate::check::keys::{self, Table};
 use crate::check::offsets::FetchedOffsets;
 use crate::mix::{Feature, Sizes};
 use crate::record::Record;
+use crate::status::Phase;
 use crate::wire::Wire;
 
 const FETCH_VERSION: i16 = 11;
@@ -57,6 +58,9 @@ pub(super) async fn run(client: Client) {
                 client.on_lost(partition);
                 client.back_off(&error.context(partition)).await;
             }
+            if read.must_give_way(is_last) {
+                break;
+            }
             read.check_keys(revived);
             if !is_last && let Err(error) = inspect::run(&client, partition).await {
                 client.log(format_args!("{partition}: {error:#}"));
@@ -84,10 +88,19 @@ impl Read<'_> {
         Read { client, partition, leader_epoch, due: 0, high_watermark: 0, hidden_end: 0, table: Table::default() }
     }
 
+    /// The last read needs all the time of its phase: with tiny limits, a fetch from the store brings only one batch.
+    fn must_give_way(&self, is_last: bool) -> bool {
+        !is_last && self.client.status.phase() == Phase::LastRead
+    }
+
     async fn continue_to_end(&mut self, is_last: bool) -> Result<()> {
         let mut wire = self.client.connect(self.partition).await?;
         let mut offsets = FetchedOffsets::default();
-        while self.fetch(&mut wire, &mut offsets).await? {}
+        while self.fetch(&mut wire, &mut offsets).await? {
+            if self.must_give_way(is_last) {
+                return Ok(());
+            }
+        }
         // This fails if a new leader's high watermark is still lower than its predecessor's was. The caller then retries.
         let told_end = self.client.topic.history(self.partition).borrow().told_end();
         let end = if is_last { told_end } else { self.high_watermark };
