@@ -391,18 +391,14 @@ fn a_second_recovery_scan_finds_the_segment_without_a_name() {
     run(0, options, config(None), ops);
 }
 
-/// How many runs it takes to find an injected fault; `None` if it was not found. The same run must pass without the fault.
+/// How many runs it takes to find an injected fault; `None` if it was not found.
 fn runs_until_found(options: &SimDiskOptions, injected: LogFaults) -> Option<u64> {
     let mut runner = TestRunner::deterministic();
     let ops = prop::collection::vec(op(), 1..120);
     (0..500).find(|seed| {
         let ops = ops.new_tree(&mut runner).expect("a strategy without filters").current();
-        let faulty = || run(*seed, options.clone(), LogConfig { injected, ..config(None) }, ops.clone());
-        let is_found = catch_unwind(AssertUnwindSafe(faulty)).is_err();
-        if is_found {
-            run(*seed, SimDiskOptions::default(), config(None), ops);
-        }
-        is_found
+        let (options, config) = (options.clone(), LogConfig { injected, ..config(None) });
+        catch_unwind(AssertUnwindSafe(|| run(*seed, options, config, ops))).is_err()
     })
 }
 
@@ -427,6 +423,7 @@ fn the_model_finds_every_deliberate_fault() {
         );
         assert!(runs.is_some(), "{injected:?}, {options:?}");
     }
+    assert_eq!(runs_until_found(&healthy, LogFaults::default()), None, "and no other");
 }
 
 #[test]
