@@ -81,6 +81,11 @@ impl Cluster {
         self.brokers.iter().map(|broker| figure(broker)).sum()
     }
 
+    /// The sum of a [`Broker::metric`]; `None` unless all brokers report it.
+    pub fn metric(&self, series: &str) -> Option<f64> {
+        self.brokers.iter().map(|broker| broker.metric(series)).sum()
+    }
+
     pub fn folder(&self) -> &Path {
         &self.folder
     }

@@ -1,22 +1,22 @@
 //! The folder for a cluster's data, either in cargo's build folder or on a dedicated file system.
 //!
 //! Invariants: the folder is empty at first. It is never on a tmpfs itself, because the file
-//!   system is part of what is measured.
+//!   system is part of what is measured. A mount, its loop device and an image in memory end with this process,
+//!   however it ends.
 //! Why a dedicated file system: a development machine may use an unusual one, such as ext4 without a journal.
 
 use std::fs::{self, File};
 use std::io::Write;
+use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use clap::ValueEnum;
 use project::command::{command, output, quietly};
 use project::install::{Need, ensure_packages};
 use project::workspace;
+use rustix::fs::{MemfdFlags, memfd_create, statvfs};
 use serde::Serialize;
-
-/// Largest image in memory. It never shrinks, and Kafka's page cache needs as much again.
-const MEMORY_GIB_MAX: u64 = 10;
 
 /// A new file system in an image file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize)]
@@ -37,10 +37,7 @@ pub(crate) enum Disk {
 
 /// An empty folder inside the build folder.
 pub(crate) fn folder(name: &str) -> Result<PathBuf> {
-    let path = workspace::target().join("peers").join(name);
-    // A run that was killed may have left the folder mounted.
-    unmount(&path);
-    workspace::empty_folder(path)
+    workspace::empty_folder(workspace::target().join("peers").join(name))
 }
 
 /// A file system that is unmounted when this is dropped.
@@ -53,7 +50,7 @@ pub(crate) struct Mounted {
 impl Drop for Mounted {
     fn drop(&mut self) {
         let _left = self.write_cache.as_ref().map(|setting| fs::write(setting, "write back"));
-        unmount(&self.folder);
+        let _left = quietly(command("umount", ["--quiet"]).arg(&self.folder));
         let _left = fs::remove_dir(&self.folder);
     }
 }
@@ -67,15 +64,25 @@ impl Disk {
         self == Disk::Memory || self.is_fast()
     }
 
+    /// Half the size for an image in memory, because Kafka's page cache needs as much again.
+    pub(crate) fn affordable(self, gib: u64) -> u64 {
+        if self.is_in_memory() { gib / 2 } else { gib }
+    }
+
     pub(crate) fn mount(self, at: &Path, gib: u64) -> Result<Mounted> {
         ensure_packages(Need::FileSystems)?;
-        let in_memory =
-            Path::new("/dev/shm").join(at.file_name().context("a folder has a name")?).with_extension("chronik-image");
+        keep_mounts_private()?;
+        let memory = memfd_create("image", MemfdFlags::CLOEXEC)?;
+        let in_memory = PathBuf::from(format!("/proc/{}/fd/{}", std::process::id(), memory.as_raw_fd()));
+        ensure!(
+            !self.is_in_memory() || gib < available_gib()?,
+            "an image of {gib} GiB does not fit in the free memory"
+        );
         let image = match self {
             Disk::Ext4 | Disk::Xfs => written_image(at.with_extension("image"), gib << 30)?,
-            Disk::Memory => sparse_image(in_memory, gib.min(MEMORY_GIB_MAX) << 30)?,
+            Disk::Memory => sparse_image(in_memory, gib << 30)?,
             // Written beforehand, because allocating its pages would take longer than the measured writes.
-            Disk::Fast | Disk::FastXfs => written_image(in_memory, (gib / 2) << 30)?,
+            Disk::Fast | Disk::FastXfs => written_image(in_memory, gib << 30)?,
         };
         // Discards are disabled because they would deallocate the image's blocks. The other options make mkfs do all
         // initialization now, so that the kernel does not do it during a measurement.
@@ -86,20 +93,14 @@ impl Disk {
             Disk::Xfs | Disk::FastXfs => command("/sbin/mkfs.xfs", ["-q", "-f", "-K"]),
         };
         quietly(make.arg(&image))?;
-        let mut attach = command("/sbin/losetup", ["--find", "--show"]);
+        // The kernel releases a loop device that `mount` has set up as soon as the mount ends.
+        quietly(command("mount", ["--no-canonicalize", "--options", "loop"]).arg(&image).arg(at))?;
+        let device = output(command("findmnt", ["--noheadings", "--output", "SOURCE"]).arg(at))?;
+        let device = device.trim();
         if !self.is_in_memory() {
             // Bypasses the page cache of the file system that holds the image, so that writes go to the disk.
-            attach.arg("--direct-io=on");
+            quietly(&mut command("/sbin/losetup", ["--direct-io=on", device]))?;
         }
-        let device = output(attach.arg(&image))?;
-        let device = device.trim();
-        let mounted = quietly(command("mount", [device]).arg(at));
-        // It is safe to release the loop device and the in-memory image now: the kernel keeps both until the unmount.
-        quietly(&mut command("/sbin/losetup", ["--detach", device]))?;
-        if self.is_in_memory() {
-            fs::remove_file(&image).with_context(|| image.display().to_string())?;
-        }
-        mounted?;
         let write_cache = format!("/sys/block/{}/queue/write_cache", device.trim_start_matches("/dev/"));
         let mounted = Mounted { folder: at.to_owned(), write_cache: self.is_fast().then(|| write_cache.clone()) };
         // Always set, because a run that was killed has left its value.
@@ -108,12 +109,26 @@ impl Disk {
     }
 }
 
+/// Gives this thread, and what it starts from now on, a mount namespace. Its mounts end with its last process.
+fn keep_mounts_private() -> Result<()> {
+    // SAFETY: this flag changes neither memory nor descriptors.
+    let is_private = unsafe { libc::unshare(libc::CLONE_NEWNS) } == 0;
+    ensure!(is_private, "mounting needs root: {}", std::io::Error::last_os_error());
+    quietly(&mut command("mount", ["--make-rslave", "/"]))
+}
+
+fn available_gib() -> Result<u64> {
+    let text = fs::read_to_string("/proc/meminfo")?;
+    let kib = text.split_whitespace().skip_while(|word| *word != "MemAvailable:").nth(1);
+    Ok(kib.context("/proc/meminfo has no MemAvailable")?.parse::<u64>()? >> 20)
+}
+
 /// Writes every block of an image, as on a used disk, unless an earlier run has left it.
 fn written_image(image: PathBuf, bytes: u64) -> Result<PathBuf> {
     if fs::metadata(&image).is_ok_and(|file| file.len() == bytes) {
         return Ok(image);
     }
-    println!("writing {}, {} GiB", image.display(), bytes >> 30);
+    println!("writing an image of {} GiB", bytes >> 30);
     let write = || {
         let mut file = File::create(&image)?;
         let zeros = vec![0; 16 << 20];
@@ -130,8 +145,8 @@ fn sparse_image(image: PathBuf, bytes: u64) -> Result<PathBuf> {
 }
 
 pub(crate) fn free_bytes(folder: &Path) -> Result<f64> {
-    let printed = output(command("stat", ["--file-system", "--format", "%a %S"]).arg(folder))?;
-    Ok(printed.split_whitespace().map(str::parse::<f64>).product::<Result<_, _>>()?)
+    let space = statvfs(folder)?;
+    Ok((space.f_bavail * space.f_frsize) as f64)
 }
 
 /// Describes the file system that [`folder`] is on, or the image that `disk` mounts there. Names no device or path.
@@ -159,9 +174,4 @@ pub(crate) fn describe(disk: Option<Disk>) -> Result<String> {
         Some(Disk::Fast) => "ext4 with a journal, on a device in memory without a write cache".to_owned(),
         Some(Disk::FastXfs) => "XFS, on a device in memory without a write cache".to_owned(),
     })
-}
-
-/// Unmounts the folder, if something is mounted there.
-fn unmount(path: &Path) {
-    let _not_mounted = quietly(command("umount", ["--quiet"]).arg(path));
 }

@@ -6,14 +6,20 @@
 mod bench;
 mod chronik_bench;
 mod clusters;
+mod counts;
 mod disk;
+mod duel;
 mod failover;
 mod flamegraph;
+mod interrupt;
+mod loaded;
 mod matrix;
 mod paired;
+mod place;
 mod producer_performance;
 mod runner;
 mod security;
+mod shapes;
 mod soak;
 mod statistics;
 mod topics;
@@ -29,6 +35,8 @@ use clap::Parser;
 enum Task {
     /// Measures everyday loads on this broker, a warm Apache Kafka and the bare disk; writes docs/internals/benchmarks.md.
     Matrix(matrix::Options),
+    /// Compares the CPU time and the rate of two builds in turns of 50 ms, and prints the standard error.
+    Duel(duel::Options),
     /// Compares this broker with Apache Kafka under one load of your choice, in turns.
     Versus(versus::Options),
     /// Runs a named benchmark of this broker, and stores the result in bench-results/.
@@ -48,6 +56,7 @@ enum Task {
 fn main() -> ExitCode {
     let outcome = match Task::parse() {
         Task::Matrix(options) => matrix::run(&options),
+        Task::Duel(options) => duel::run(&options),
         Task::Versus(options) => versus::run(&options),
         Task::Bench(options) => bench::run(&options),
         Task::Security(options) => security::run(&options),

@@ -12,7 +12,6 @@ mod floor;
 mod limit;
 mod options;
 mod plot;
-mod shapes;
 mod sides;
 mod stored;
 mod turn;
@@ -29,10 +28,10 @@ use project::results::{Store, Storing};
 
 use crate::disk::{self, Disk};
 use crate::runner::{self, Rounds, Turn};
+use crate::shapes::{Client, Extra, Shape};
 use floor::Floor;
 use limit::Limit;
 pub(crate) use options::Options;
-use shapes::{Client, Extra, Shape};
 use sides::{Brokers, Side};
 use stored::{Measured, Run, Setup};
 use turn::{Length, NEW_TOPIC_SECONDS};
@@ -52,7 +51,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     ensure!(!sizes.is_empty(), "these rows run on one broker only");
     let store = prepare(options, &sides)?;
     let folder = disk::folder("matrix")?;
-    let _mounted = options.disk.map(|disk| disk.mount(&folder, IMAGE_GIB)).transpose()?;
+    let _mounted = options.disk.map(|disk| disk.mount(&folder, disk.affordable(IMAGE_GIB))).transpose()?;
     let mut matrix = Matrix { options, sides, folder, started: Instant::now(), failures: 0 };
     let mut runs = Vec::new();
     for nodes in sizes {

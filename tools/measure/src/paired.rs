@@ -1,6 +1,4 @@
-//! What `security` and `transactions` share: their options, their ports, and the figure that compares two builds.
-
-use std::path::{Path, PathBuf};
+//! What `security` and `transactions` share: their options and their ports.
 
 use anyhow::Result;
 use clap::Args;
@@ -10,7 +8,7 @@ use project::results::Storing;
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use crate::chronik_bench::{self, Figures};
+use crate::chronik_bench::Figures;
 use crate::runner::{self, Rounds, Turn};
 use crate::{clusters, disk};
 
@@ -18,13 +16,9 @@ use crate::{clusters, disk};
 pub(crate) const PORTS: [u16; 2] = [27_692, 27_792];
 /// One record in each request, where the cost of a request shows most.
 pub(crate) const UNBATCHED: &str = "--topic load-0 --delete-topic --client raw --connections 4 --in-flight 256";
-const BATCHED: &str = "--topic load-0 --delete-topic --linger-ms 5 --concurrency 100000";
 
 #[derive(Args)]
 pub(crate) struct Paired {
-    /// An earlier build of chronik-server. Without it, the figure that needs it is left out.
-    #[arg(long, value_name = "PATH")]
-    pub before: Option<PathBuf>,
     /// Number of paired rounds; the medians are reported.
     #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u32).range(1..))]
     rounds: u32,
@@ -57,24 +51,11 @@ impl Paired {
         let compared = Rounds::measured(self.rounds).compare(titles, |_, side| turn(side))?;
         Ok(titles.into_iter().zip(compared).map(|(title, comparison)| (title, json!(comparison))).collect())
     }
-
-    /// The produce rate of this build over that of `before`. Every broker has a replica of each partition.
-    pub(crate) fn plain_produce(&self, before: &Path, nodes: u16) -> Result<Value> {
-        let settings = [format!("min.insync.replicas={}", nodes.min(2))];
-        let sides = [start(before, 0, nodes, &settings)?, start(&SERVER.path(), 1, nodes, &settings)?];
-        let turn = |side: usize, load| {
-            let arguments = format!("{} --replication-factor {nodes}", self.timed(load));
-            rate(&chronik_bench::run(&sides[side].bootstrap(), &arguments)?)
-        };
-        let titles =
-            ["plain text, single records: this build over before", "plain text, batches: this build over before"];
-        self.compare(titles, |side| Ok([turn(side, UNBATCHED)?, turn(side, BATCHED)?]))
-    }
 }
 
-/// Starts a build of this broker on the ports of a side.
-pub(crate) fn start(server: &Path, side: usize, nodes: u16, settings: &[impl AsRef<str>]) -> Result<Cluster> {
-    clusters::chronik(server, &disk::folder(&format!("side-{side}"))?, PORTS[side], nodes, settings)
+/// Starts the server under test on the ports of a side.
+pub(crate) fn start(side: usize, nodes: u16, settings: &[impl AsRef<str>]) -> Result<Cluster> {
+    clusters::chronik(&SERVER.path(), &disk::folder(&format!("side-{side}"))?, PORTS[side], nodes, settings)
 }
 
 pub(crate) fn rate(figures: &Figures) -> Result<Turn> {

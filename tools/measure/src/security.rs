@@ -8,11 +8,10 @@ mod acls;
 mod connections;
 mod tls;
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use clap::{Args, ValueEnum};
 use harness::cluster::Cluster;
 use harness::secrets::Secrets;
-use project::build::SERVER;
 use serde::Serialize;
 
 use crate::chronik_bench::{self, Figures};
@@ -48,8 +47,6 @@ enum Figure {
     Tls,
     /// The produce rate with 10,000 ACLs, over that without an authorizer.
     Acls,
-    /// The produce rate in plain text, over that of the build `--before`.
-    PlainText,
     /// The broker's memory for each idle connection with TLS and a login.
     IdleConnection,
     /// A producer's latency beside 200 new connections a second with TLS and SCRAM, over that without them.
@@ -58,18 +55,14 @@ enum Figure {
 
 /// Measures the figures, and stores each as soon as it is known.
 pub(crate) fn run(options: &Options) -> Result<()> {
-    let has_before = options.paired.before.is_some();
-    ensure!(has_before || !options.only.contains(&Figure::PlainText), "plain-text needs --before PATH");
     let store = options.paired.begin("security")?;
     let rig = Rig { options, secrets: Secrets::create(&disk::folder("secrets")?)? };
     for figure in if options.only.is_empty() { Figure::value_variants() } else { &options.only } {
-        let result = match (figure, &options.paired.before) {
-            (Figure::Tls, _) => tls::cpu(&rig)?,
-            (Figure::Acls, _) => acls::rate(&rig)?,
-            (Figure::PlainText, Some(before)) => options.paired.plain_produce(before, 1)?,
-            (Figure::PlainText, None) => continue,
-            (Figure::IdleConnection, _) => connections::idle(&rig)?,
-            (Figure::Logins, _) => connections::logins(&rig)?,
+        let result = match figure {
+            Figure::Tls => tls::cpu(&rig)?,
+            Figure::Acls => acls::rate(&rig)?,
+            Figure::IdleConnection => connections::idle(&rig)?,
+            Figure::Logins => connections::logins(&rig)?,
         };
         store(figure, result)?;
     }
@@ -101,7 +94,7 @@ impl Rig<'_> {
             all.extend(self.secrets.sasl_settings());
         }
         all.extend(settings.iter().map(ToString::to_string));
-        self.side(paired::start(&SERVER.path(), side, 1, &all)?, protocol)
+        self.side(paired::start(side, 1, &all)?, protocol)
     }
 
     fn side(&self, cluster: Cluster, protocol: &str) -> Result<Side> {

@@ -1,4 +1,4 @@
-//! The median, the spread around it, and percentiles.
+//! The median, the spread around it, percentiles, and the mean of ratios with its error.
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Spread {
@@ -12,6 +12,23 @@ impl Spread {
     pub(crate) fn of(values: Vec<f64>) -> Option<Self> {
         let (min, max) = (values.iter().copied().reduce(f64::min)?, values.iter().copied().reduce(f64::max)?);
         Some(Self { median: median(values)?, min, max })
+    }
+}
+
+/// A geometric mean and its standard error. Unlike the arithmetic mean, it favours neither side of a ratio.
+pub(crate) struct Estimate {
+    pub mean: f64,
+    /// Not a number with fewer than two ratios.
+    pub error: f64,
+}
+
+impl Estimate {
+    pub(crate) fn of_ratios(ratios: impl IntoIterator<Item = f64>) -> Self {
+        let logs = Vec::from_iter(ratios.into_iter().map(f64::ln));
+        let count = logs.len() as f64;
+        let middle = logs.iter().sum::<f64>() / count;
+        let variance = logs.iter().map(|log| (log - middle).powi(2)).sum::<f64>() / (count - 1.0);
+        Self { mean: middle.exp(), error: middle.exp() * (variance / count).sqrt() }
     }
 }
 
@@ -32,6 +49,13 @@ pub(crate) fn percentile(mut values: Vec<f64>, percent: usize) -> Option<f64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn opposite_ratios_cancel_and_leave_an_error() {
+        let Estimate { mean, error } = Estimate::of_ratios([2.0, 0.5]);
+        assert_eq!(format!("{mean:.3} {error:.3}"), "1.000 0.693");
+        assert_eq!(Estimate::of_ratios([0.8, 0.8]).error, 0.0);
+    }
 
     #[test]
     fn the_median_of_an_even_count_lies_in_the_middle() {

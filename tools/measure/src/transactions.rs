@@ -15,7 +15,6 @@ use clap::{Args, ValueEnum};
 use harness::process::Process;
 use harness::wire::Wire;
 use kafka_protocol::messages::ApiVersionsRequest;
-use project::build::SERVER;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -75,36 +74,25 @@ enum Figure {
     Latency,
     /// The brokers' CPU for a consumer of many partitions, of which one is busy.
     Sessions,
-    /// The produce rate without transactions, over that of the build `--before`.
-    Plain,
 }
 
 /// Measures the figures, and stores each as soon as it is known.
 pub(crate) fn run(options: &Options) -> Result<()> {
-    let before = options.paired.before.as_ref();
-    ensure!(before.is_some() || !options.only.contains(&Figure::Plain), "plain needs --before PATH");
     let store = options.paired.begin("transactions")?;
     let is_wanted = |figure: &Figure| options.only.is_empty() || options.only.contains(figure);
+    let mut rig = Rig::start(options)?;
+    let warm_up = rig.warm()?;
     // The wide topic slows Kafka down for good, so `sessions` comes last.
-    let beside_kafka: Vec<_> =
-        [Figure::Rate, Figure::Latency, Figure::Sessions].into_iter().filter(is_wanted).collect();
-    if !beside_kafka.is_empty() {
-        let mut rig = Rig::start(options)?;
-        let warm_up = rig.warm()?;
-        for figure in beside_kafka {
-            let mut result = match figure {
-                Figure::Rate => rig.rate()?,
-                Figure::Latency => rig.latency()?,
-                _ => rig.sessions()?,
-            };
-            result["warm_up"] = warm_up.clone();
-            store(figure, result)?;
-        }
+    for figure in [Figure::Rate, Figure::Latency, Figure::Sessions].into_iter().filter(is_wanted) {
+        let mut result = match figure {
+            Figure::Rate => rig.rate()?,
+            Figure::Latency => rig.latency()?,
+            Figure::Sessions => rig.sessions()?,
+        };
+        result["warm_up"] = warm_up.clone();
+        store(figure, result)?;
     }
-    match before.filter(|_| is_wanted(&Figure::Plain)) {
-        Some(before) => store(Figure::Plain, options.paired.plain_produce(before, NODES)?),
-        None => Ok(()),
-    }
+    Ok(())
 }
 
 #[derive(Clone, Copy)]
@@ -170,7 +158,7 @@ impl<'a> Rig<'a> {
     fn start(options: &'a Options) -> Result<Self> {
         let java = Java::start()?;
         let kafka = Started::new(clusters::kafka(&disk::folder("kafka")?, PORTS[KAFKA], NODES, &SETTINGS)?)?;
-        let chronik = Started::new(paired::start(&SERVER.path(), CHRONIK, NODES, &SETTINGS)?)?;
+        let chronik = Started::new(paired::start(CHRONIK, NODES, &SETTINGS)?)?;
         Ok(Self { options, sides: [kafka, chronik], java, topics: [0; 2] })
     }
 

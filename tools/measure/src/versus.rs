@@ -1,4 +1,4 @@
-//! Compares this broker with Apache Kafka, or with another build, under the same load.
+//! Compares this broker with Apache Kafka under the same load.
 //!
 //! Owns: the two sides, and the measurements around a turn.
 //! Invariants: both brokers run all the time. Rounds at the beginning are not measured, because a JVM more than doubles
@@ -8,7 +8,7 @@
 mod cores;
 mod load;
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
@@ -26,7 +26,7 @@ use crate::runner::{self, Rounds, Turn};
 use crate::topics::Topics;
 use load::Load;
 
-const BASELINE_PORT: u16 = 27_192;
+const KAFKA_PORT: u16 = 27_192;
 const CHRONIK_PORT: u16 = 27_392;
 /// An image must hold the data of several turns, because Kafka keeps the files of a deleted topic for a minute.
 const IMAGE_GIB: u64 = 10;
@@ -79,13 +79,10 @@ pub(crate) struct Options {
     /// Requests in flight from a client to each broker, for `rdkafka` and `java` [default: the client's own].
     #[arg(long, value_name = "REQUESTS")]
     in_flight: Option<u32>,
-    /// File system for each side's data, made for this run in an image of 10 GiB [default: that of the build folder].
-    /// Images on the disk stay in target/peers for the next run.
+    /// File system for each side's data, made for this run in an image of 10 GiB, or 5 in memory [default: that of the
+    /// build folder]. Images on the disk stay in target/peers for the next run.
     #[arg(long, value_enum)]
     disk: Option<Disk>,
-    /// Compare with this server, another build of ours, instead of Apache Kafka. It runs with its defaults.
-    #[arg(long, value_name = "PATH", conflicts_with = "flush")]
-    baseline: Option<PathBuf>,
     /// Make Kafka sync every append (`log.flush.interval.messages=1`), for the same durability as ours.
     #[arg(long)]
     flush: bool,
@@ -136,31 +133,22 @@ fn start(options: &Options) -> Result<[Side; 2]> {
         ensure!(cores.len() > 1, "--one-core needs another core for the load");
         cores::allow(&cores[..1])?;
     }
-    // Disable the initial rebalance delay, as on the Kafka brokers. Only group loads set this, because builds without
-    // consumer groups reject the setting.
-    let no_delay = "group.initial.rebalance.delay.ms=0".to_owned();
-    let common = Vec::from_iter(options.load.is_of_groups().then_some(no_delay));
+    // Disable the initial rebalance delay, as on the Kafka brokers.
+    let ours = [&options.settings[..], &["group.initial.rebalance.delay.ms=0".to_owned()]].concat();
     let side = |name, start: &dyn Fn(&Path) -> Result<Cluster>| {
         let folder = disk::folder(name)?;
-        let _disk = options.disk.map(|disk| disk.mount(&folder, IMAGE_GIB)).transpose()?;
+        let _disk = options.disk.map(|disk| disk.mount(&folder, disk.affordable(IMAGE_GIB))).transpose()?;
         anyhow::Ok(Side { name, cluster: start(&folder)?, _disk })
     };
-    let ours = |name, server: &Path, port, settings: &[String]| {
-        side(name, &|folder| clusters::chronik(server, folder, port, options.nodes, settings))
-    };
-    let baseline = match &options.baseline {
-        Some(server) => ours("baseline", server, BASELINE_PORT, &common)?,
-        None => {
-            let (name, settings): (_, &[&str]) =
-                if options.flush { ("kafka-flush", &["log.flush.interval.messages=1"]) } else { ("kafka", &[]) };
-            side(name, &|folder| clusters::kafka(folder, BASELINE_PORT, options.nodes, settings))?
-        }
-    };
-    let chronik = ours("chronik", &SERVER.path(), CHRONIK_PORT, &[&options.settings[..], &common].concat())?;
+    let (name, settings): (_, &[&str]) =
+        if options.flush { ("kafka-flush", &["log.flush.interval.messages=1"]) } else { ("kafka", &[]) };
+    let kafka = side(name, &|folder| clusters::kafka(folder, KAFKA_PORT, options.nodes, settings))?;
+    let chronik =
+        side("chronik", &|folder| clusters::chronik(&SERVER.path(), folder, CHRONIK_PORT, options.nodes, &ours))?;
     if options.one_core {
         cores::allow(&cores[1..])?;
     }
-    Ok([baseline, chronik])
+    Ok([kafka, chronik])
 }
 
 /// Runs the load once against one side, on a new topic.

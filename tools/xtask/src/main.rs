@@ -70,6 +70,8 @@ enum Task {
     Long(long_tests::LongTest),
     /// Measures everyday loads on this broker, a warm Apache Kafka and the bare disk; writes docs/internals/benchmarks.md.
     Matrix(Forwarded),
+    /// Compares the CPU time and the rate of two builds in turns of 50 ms, and prints the standard error.
+    Duel(Forwarded),
     /// Compares this broker with Apache Kafka under one load of your choice, in turns.
     Versus(Forwarded),
     /// Runs a named benchmark of this broker, and stores the result in bench-results/.
@@ -116,7 +118,7 @@ fn main() -> std::process::ExitCode {
         Task::Sim(options) => search::sim(&options),
         Task::Fuzz(options) => search::fuzz(&options),
         Task::Long(test) => test.run(),
-        Task::Matrix(_) | Task::Versus(_) | Task::Bench(_) | Task::Flamegraph(_) => measure(),
+        Task::Matrix(_) | Task::Duel(_) | Task::Versus(_) | Task::Bench(_) | Task::Flamegraph(_) => measure(),
         Task::Security(_) | Task::Transactions(_) | Task::Failover(_) | Task::Soak(_) => measure(),
         Task::Upgrade(options) => upgrade::run(&options),
         Task::Powercut(options) => powercut::run(&options),

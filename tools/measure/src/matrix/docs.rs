@@ -11,9 +11,9 @@ use project::workspace;
 
 use super::limit::Cycle;
 use super::plot;
-use super::shapes::{Pace, SHAPES, Shape};
 use super::sides::Side;
 use super::stored::{CPU, Figure, MB_PER_S, Outcome, P50, P99, RATE, Row, Run, WRITTEN, others};
+use crate::shapes::{Pace, SHAPES, Shape};
 use crate::statistics::Spread;
 
 const BEGIN: &str = "<!-- written by cargo xtask matrix -->\n";

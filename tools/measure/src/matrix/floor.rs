@@ -16,8 +16,8 @@ use rustix::event::{PollFd, PollFlags, poll};
 use rustix::fs::{Advice, fadvise};
 use rustix::time::{ClockId, clock_gettime};
 
-use super::shapes::{Client, Shape};
 use crate::runner::Turn;
+use crate::shapes::{Client, Shape};
 
 const BLOCK_BYTES: usize = 4096;
 /// More than any shape has in flight.

@@ -15,8 +15,8 @@ use std::time::Instant;
 use anyhow::{Context, Result, ensure};
 use project::workspace;
 
-use super::shapes::Shape;
 use crate::runner::Turn;
+use crate::shapes::Shape;
 
 const BLOCK_BYTES: u64 = 4096;
 /// Size of all files together; less where [`CYCLES_MAX`] cycles need less. Writes start over at a file's end.

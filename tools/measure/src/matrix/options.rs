@@ -5,12 +5,12 @@
 use std::path::PathBuf;
 
 use anyhow::{Result, ensure};
-use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
+use clap::builder::{PossibleValue, PossibleValuesParser};
 use clap::{Args, ValueEnum};
 
-use super::shapes::{Client, SHAPES, Shape};
 use super::sides::Side;
 use crate::disk::Disk;
+use crate::shapes::{Client, SHAPES, Shape};
 
 const PREBUILT: &str = "CHRONIK_TEST_SERVER and CHRONIK_TEST_BENCH name a server and a chronik-bench to use instead of \
                         builds of this tree.";
@@ -30,7 +30,7 @@ pub(crate) struct Options {
     #[arg(long, value_name = "ROW,..", value_delimiter = ',', value_parser = rows())]
     only: Vec<String>,
     /// Sizes of the clusters. With three brokers each partition has three replicas, and two must be in sync.
-    #[arg(long, value_name = "COUNT,..", value_delimiter = ',', default_value = "1,3", value_parser = nodes())]
+    #[arg(long, value_name = "COUNT,..", value_delimiter = ',', default_value = "1,3", value_parser = crate::clusters::nodes_parser())]
     pub(super) nodes: Vec<u16>,
     /// Sides to measure [default: all that the other options allow, but not three Kafka brokers on this machine].
     #[arg(long, value_name = "SIDE,..", value_delimiter = ',', value_enum)]
@@ -159,10 +159,6 @@ fn is_listed(names: &[String], shape: &Shape) -> bool {
 
 fn rows() -> PossibleValuesParser {
     PossibleValuesParser::new(SHAPES.iter().map(|shape| PossibleValue::new(shape.name)))
-}
-
-fn nodes() -> impl TypedValueParser<Value = u16> {
-    PossibleValuesParser::new(["1", "3"]).try_map(|count| count.parse::<u16>())
 }
 
 fn seconds(text: &str) -> Result<f64> {

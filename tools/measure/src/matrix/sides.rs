@@ -15,11 +15,9 @@ use project::workspace;
 use serde::{Deserialize, Serialize};
 
 use super::Options;
-use crate::clusters::{self, Started};
+use crate::clusters::{self, RETENTION_CHECK, Started};
 use crate::topics::Topics;
 
-/// Both brokers check every five minutes by default, which is longer than a turn.
-const RETENTION_CHECK: &str = "log.retention.check.interval.ms=500";
 /// Kafka keeps deleted files for a minute, and deletes none in its first half minute. They would fill the disk.
 const PROMPT_DELETION: [&str; 2] = ["log.segment.delete.delay.ms=100", "log.initial.task.delay.ms=100"];
 

@@ -11,10 +11,10 @@ use project::results::{self, Store};
 use serde::{Deserialize, Serialize};
 
 use super::options::{Options, public_command};
-use super::shapes::{SHAPES, Shape};
 use super::sides::Side;
 use super::warm::WarmUp;
 use crate::runner::{Turn, ratio};
+use crate::shapes::{SHAPES, Shape};
 use crate::statistics::Spread;
 
 const FILE: &str = "matrix";

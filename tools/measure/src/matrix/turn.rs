@@ -14,18 +14,16 @@ use anyhow::{Context, Result, bail};
 use harness::{PAUSE, poll};
 use project::workspace;
 
-use super::shapes::{Client, Extra, FIVE_BATCHES, SEGMENT_BYTES, Shape};
 use super::sides::{Brokers, Side};
 use crate::clusters::Usage;
 use crate::runner::Turn;
+use crate::shapes::{Client, Extra, FILL_SEGMENTS, FIVE_BATCHES, Shape};
 use crate::topics::{Offsets, Topics};
 use crate::{chronik_bench, producer_performance};
 
 /// The seconds of a new topic that [`new_topic`] compares: the first three, and three after twenty.
 pub(super) const NEW_TOPIC_SECONDS: [u64; 4] = [0, 3, 20, 23];
 const FILL: &str = "--message-size 1024 --batch-records 500 --concurrency 4000";
-/// For each partition: three times what retention keeps, so that the space of deleted segments is in use again.
-const FILL_RECORDS: i32 = 96_000;
 /// Bounds how far a low expected rate lengthens the first try of a turn with retention.
 const RETENTION_WAIT_S_MAX: f64 = 10.0;
 /// The Java client starts cold in every turn.
@@ -54,10 +52,10 @@ pub(super) fn run(brokers: &Brokers, shape: &Shape, length: Length) -> Result<Tu
             topic.write_to_each_partition()?;
             return Ok(topic.measure(length)?.0);
         }
-        topic.write(&format!("{FILL} --records {}", FILL_RECORDS * shape.partitions))?;
+        topic
+            .write(&format!("{FILL} --records {}", Shape { record_bytes: 1024, ..*shape }.records_in(FILL_SEGMENTS)))?;
         // The partitions fill their segments at the same pace, so all delete at about the same time.
-        let between_deletions = f64::from(shape.partitions) * SEGMENT_BYTES as f64;
-        let needed_s = between_deletions / (length.msgs_per_s * shape.record_bytes as f64);
+        let needed_s = shape.records_in(1) as f64 / length.msgs_per_s;
         let needed_s = needed_s.min(RETENTION_WAIT_S_MAX).max(length.measured_s);
         for measured_s in [needed_s, needed_s * 2.0] {
             if let (turn, 1..) = topic.measure(Length { measured_s, ..length })? {
@@ -99,10 +97,7 @@ fn on_new_topic<T>(brokers: &Brokers, shape: &Shape, work: impl FnOnce(&mut Topi
     static TOPICS: AtomicU32 = AtomicU32::new(0);
     let name = format!("matrix-{}-{:04}", std::process::id(), TOPICS.fetch_add(1, Ordering::Relaxed));
     let mut configs = Vec::from_iter((brokers.side == Side::KafkaFlush).then_some(("flush.messages", "1")));
-    let (segment, kept) = (SEGMENT_BYTES.to_string(), (2 * SEGMENT_BYTES).to_string());
-    if shape.extra == Extra::Retention {
-        configs.extend([("segment.bytes", &*segment), ("retention.bytes", &*kept)]);
-    }
+    configs.extend_from_slice(shape.topic_configs());
     let mut topics = Topics::at_any(&brokers.bootstrap())?;
     topics.create_with(&name, shape.partitions, brokers.nodes, &configs)?;
     let outcome = Offsets::of(&name, shape.partitions, &brokers.addresses).and_then(|mut offsets| {
@@ -192,18 +187,12 @@ impl Topic<'_> {
     /// The client's run, for another thread. It returns the rate and the latencies.
     fn load(&self, length: Length) -> impl FnOnce() -> Result<Turn> + Send + use<> {
         let (bootstrap, topic) = (self.brokers.bootstrap(), self.name.to_owned());
-        let (client, size, rate) = (self.shape.client, self.shape.record_bytes, self.shape.rate(self.brokers.nodes));
+        let (client, size) = (self.shape.client, self.shape.record_bytes);
+        let mut arguments = format!("--topic {topic} {}", self.shape.arguments(self.brokers.nodes));
+        arguments += &format!(" --warm-up {:.0}ms --duration {:.0}ms", length.settle_s * 1e3, length.measured_s * 1e3);
         move || {
-            let bench = |own: &str| {
-                let mut arguments = format!("--topic {topic} --message-size {size} {own}");
-                arguments += &format!(" --warm-up {:.0}ms", length.settle_s * 1e3);
-                arguments += &format!(" --duration {:.0}ms", length.measured_s * 1e3);
-                arguments.extend(rate.map(|rate| format!(" --rate {rate}")));
-                chronik_bench::run(&bootstrap, &arguments)?.report()
-            };
             let report = match client {
-                Client::Bench(own) => bench(own)?,
-                Client::Raw(window) => bench(&window.arguments())?,
+                Client::Bench(_) | Client::Raw(_) => chronik_bench::run(&bootstrap, &arguments)?.report()?,
                 Client::Java(own) => {
                     let arguments = format!(
                         "--topic {topic} --record-size {size} --throughput -1 --command-property acks=all {own}"

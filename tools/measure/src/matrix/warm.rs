@@ -8,9 +8,9 @@ use std::time::Instant;
 
 use serde::{Deserialize, Serialize};
 
-use super::shapes::Shape;
 use super::sides::{Brokers, Side};
 use super::turn;
+use crate::shapes::Shape;
 
 const PASS: [(&str, Side); 4] = [
     ("unbatched", Side::Kafka),

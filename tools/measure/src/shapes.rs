@@ -1,10 +1,12 @@
-//! The rows of the matrix: each load, and what it keeps in flight.
+//! The named loads, and what each keeps in flight.
 //!
 //! Invariants: every producer waits for all in-sync replicas. A name is a key of the stored results.
 
+use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
+
 /// What sends the records, with its arguments beyond topic, record size, rate and duration.
 #[derive(Clone, Copy)]
-pub(super) enum Client {
+pub(crate) enum Client {
     Bench(&'static str),
     /// chronik-bench's raw client with a full window. The floor imitates it.
     Raw(Window),
@@ -13,7 +15,7 @@ pub(super) enum Client {
 }
 
 #[derive(Clone, Copy)]
-pub(super) struct Window {
+pub(crate) struct Window {
     pub connections: u64,
     /// In flight on each connection.
     pub requests: u64,
@@ -24,7 +26,7 @@ pub(super) struct Window {
 }
 
 impl Window {
-    pub(super) fn arguments(self) -> String {
+    fn arguments(self) -> String {
         let Window { connections, requests, batches, records } = self;
         format!(
             "--client raw --connections {connections} --in-flight {requests} --partitions-per-request {batches} \
@@ -35,7 +37,7 @@ impl Window {
 
 /// What limits the load.
 #[derive(Clone, Copy)]
-pub(super) enum Pace {
+pub(crate) enum Pace {
     /// Records in flight. This restates the client's arguments, for the disk's limit.
     InFlight(u64),
     InFlightToEachBroker(u64),
@@ -44,7 +46,7 @@ pub(super) enum Pace {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Extra {
+pub(crate) enum Extra {
     None,
     /// Also compares the first seconds of a new topic with later ones.
     NewTopic,
@@ -52,7 +54,7 @@ pub(super) enum Extra {
     Retention,
 }
 
-pub(super) struct Shape {
+pub(crate) struct Shape {
     pub name: &'static str,
     pub about: &'static str,
     pub client: Client,
@@ -63,11 +65,11 @@ pub(super) struct Shape {
 }
 
 /// The client's queue is long enough to fill every batch, and short enough to drain soon after a turn.
-pub(super) const FIVE_BATCHES: Client =
+pub(crate) const FIVE_BATCHES: Client =
     Client::Bench("--in-flight 5 --batch-bytes 16384 --linger-ms 1 --concurrency 10000");
 
 #[rustfmt::skip]
-pub(super) static SHAPES: [Shape; 16] = [
+pub(crate) static SHAPES: [Shape; 18] = [
     Shape {
         name: "bulk", about: "raw client: 4 connections, each with 2 batches of 500 records in flight",
         client: Client::Raw(Window { connections: 4, requests: 2, batches: 1, records: 500 }),
@@ -99,6 +101,16 @@ pub(super) static SHAPES: [Shape; 16] = [
         record_bytes: 1024, partitions: 32, pace: Pace::InFlight(32 * 5 * 15), extra: Extra::Retention,
     },
     Shape {
+        name: "wide-steady", about: "wide on such a topic",
+        client: Client::Raw(Window { connections: 4, requests: 5, batches: 25, records: 4 }),
+        record_bytes: 1024, partitions: 100, pace: Pace::InFlight(4 * 5 * 25 * 4), extra: Extra::Retention,
+    },
+    Shape {
+        name: "compressed", about: "librdkafka, linger 5 ms: 4,000 records outstanding, in LZ4 batches of 64 KiB",
+        client: Client::Bench("--concurrency 4000 --linger-ms 5 --batch-bytes 65536 --compression lz4"),
+        record_bytes: 1024, partitions: 8, pace: Pace::InFlight(4_000), extra: Extra::None,
+    },
+    Shape {
         name: "consumed", about: "librdkafka, linger 5 ms: 4,000 records outstanding; latency until a consumer has the record",
         client: Client::Bench("--mode end-to-end --concurrency 4000 --linger-ms 5"),
         record_bytes: 1024, partitions: 8, pace: Pace::InFlight(4_000), extra: Extra::None,
@@ -119,7 +131,7 @@ pub(super) static SHAPES: [Shape; 16] = [
         record_bytes: 256, partitions: 4, pace: Pace::InFlightToEachBroker(5 * 64), extra: Extra::None,
     },
     Shape {
-        name: "retention", about: "the same on a full topic: retention keeps 32 MiB of a partition, in 16 MiB segments",
+        name: "retention", about: "the same on a full topic: retention keeps one segment of 16 MiB",
         client: FIVE_BATCHES,
         record_bytes: 256, partitions: 4, pace: Pace::InFlightToEachBroker(5 * 64), extra: Extra::Retention,
     },
@@ -150,20 +162,49 @@ pub(super) static SHAPES: [Shape; 16] = [
     },
 ];
 
-/// The segments of [`Extra::Retention`], of which two are kept. They are small, so that some are deleted in every turn.
-pub(super) const SEGMENT_BYTES: u64 = 16 << 20;
+/// The segments of [`Extra::Retention`] are small, so that some are deleted in every turn.
+const SEGMENT_BYTES: u64 = 16_777_216;
+const RETENTION: [(&str, &str); 2] = [("segment.bytes", "16777216"), ("retention.bytes", "16777216")];
+/// After this many segments of each partition, the space of deleted segments is in use again.
+pub(crate) const FILL_SEGMENTS: u64 = 4;
+
+/// Parses the name of a load that `is_offered`.
+pub(crate) fn parser(is_offered: fn(&&Shape) -> bool) -> impl TypedValueParser<Value = &'static Shape> {
+    let names = SHAPES.iter().filter(is_offered).map(|shape| PossibleValue::new(shape.name).help(shape.about));
+    PossibleValuesParser::new(names).map(|name| Shape::named(&name))
+}
 
 impl Shape {
-    pub(super) fn named(name: &str) -> &'static Self {
+    pub(crate) fn named(name: &str) -> &'static Self {
         SHAPES.iter().find(|shape| shape.name == name).expect("the name is one of the table")
     }
 
-    pub(super) fn runs_on(&self, nodes: u16) -> bool {
+    /// The arguments of chronik-bench, apart from the brokers, the topic and the duration.
+    pub(crate) fn arguments(&self, nodes: u16) -> String {
+        let own = match self.client {
+            Client::Bench(own) => own.to_owned(),
+            Client::Raw(window) => window.arguments(),
+            Client::Java(_) => String::new(),
+        };
+        let rate = self.rate(nodes).map_or_else(String::new, |rate| format!(" --rate {rate}"));
+        format!("--message-size {} --partitions {} {own}{rate}", self.record_bytes, self.partitions)
+    }
+
+    pub(crate) fn topic_configs(&self) -> &'static [(&'static str, &'static str)] {
+        if self.extra == Extra::Retention { &RETENTION } else { &[] }
+    }
+
+    /// The records that fill so many small segments of every partition.
+    pub(crate) fn records_in(&self, segments: u64) -> u64 {
+        segments * SEGMENT_BYTES * self.partitions as u64 / self.record_bytes
+    }
+
+    pub(crate) fn runs_on(&self, nodes: u16) -> bool {
         nodes == 1 || self.extra != Extra::Retention
     }
 
     /// Records per second, if the load has a fixed rate.
-    pub(super) fn rate(&self, nodes: u16) -> Option<u64> {
+    pub(crate) fn rate(&self, nodes: u16) -> Option<u64> {
         match self.pace {
             Pace::Rate(one, three) => Some(if nodes == 1 { one } else { three }),
             Pace::InFlight(_) | Pace::InFlightToEachBroker(_) => None,
@@ -171,7 +212,7 @@ impl Shape {
     }
 
     /// The most records that one flush can cover; one for a fixed rate.
-    pub(super) fn records_in_flight(&self, nodes: u16) -> u64 {
+    pub(crate) fn records_in_flight(&self, nodes: u16) -> u64 {
         match self.pace {
             Pace::InFlight(records) => records,
             Pace::InFlightToEachBroker(records) => records * u64::from(nodes),

@@ -1,0 +1,70 @@
+//! A limit that a figure of the duel must keep, such as `bulk:cpu<=0.8`.
+//!
+//! Invariants: the mean is judged, without allowance for its error. A figure that is not a number misses every bound.
+
+use std::fmt;
+use std::ops::RangeInclusive;
+use std::str::FromStr;
+
+use anyhow::{Context, Result, bail};
+
+use super::table::Table;
+
+#[derive(Clone)]
+pub(super) struct Bound {
+    text: String,
+    load: Option<String>,
+    figure: fn(&Table) -> f64,
+    allowed: RangeInclusive<f64>,
+}
+
+impl Bound {
+    pub(super) fn applies_to(&self, load: &str) -> bool {
+        self.load.as_ref().is_none_or(|own| own == load)
+    }
+
+    /// The complaint, if the load misses this bound.
+    pub(super) fn miss(&self, load: &str, table: &Table) -> Option<String> {
+        let value = (self.figure)(table);
+        (self.applies_to(load) && !self.allowed.contains(&value))
+            .then(|| format!("{load} misses {self} with {value:.3}"))
+    }
+}
+
+impl FromStr for Bound {
+    type Err = anyhow::Error;
+
+    fn from_str(text: &str) -> Result<Self> {
+        let (load, rule) = text.split_once(':').map_or((None, text), |(load, rule)| (Some(load.to_owned()), rule));
+        let (name, limit) = rule.split_once("<=").or(rule.split_once(">=")).context("a bound needs <= or >=")?;
+        let allowed = if rule.contains("<=") { 0.0..=limit.parse()? } else { limit.parse()?..=f64::MAX };
+        let figure: fn(&Table) -> f64 = match name {
+            "cpu" => |table| table.ratio(|it| it.cpu_s_per_gb).mean,
+            "rate" => |table| table.ratio(|it| it.mb_per_s).mean,
+            "written" => |table| table.means(|it| it.written)[1],
+            _ => bail!("the figures are cpu, rate and written"),
+        };
+        Ok(Self { text: text.to_owned(), load, figure, allowed })
+    }
+}
+
+impl fmt::Display for Bound {
+    fn fmt(&self, formatter: &mut fmt::Formatter) -> fmt::Result {
+        formatter.write_str(&self.text)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::duel::table::Outcome;
+
+    #[test]
+    fn a_bound_judges_its_own_figure_and_load() {
+        let table = Table(vec![[4.0, 3.0].map(|it| Outcome { cpu_s_per_gb: it, written: it, ..Outcome::default() })]);
+        let holds = |text: &str| text.parse::<Bound>().ok().map(|bound| bound.miss("bulk", &table).is_none());
+        assert_eq!(["cpu<=0.8", "cpu>=0.7", "wide:cpu<=0.1", "written<=3"].map(holds), [Some(true); 4]);
+        assert_eq!(["bulk:cpu<=0.7", "cpu>=0.8", "written<=2", "rate>=0"].map(holds), [Some(false); 4]);
+        assert_eq!(["cpu", "cpu<1", "cpu<=", "speed>=1"].map(holds), [None; 4]);
+    }
+}
