@@ -11,6 +11,7 @@ mod disk;
 mod duel;
 mod failover;
 mod flamegraph;
+mod floor;
 mod interrupt;
 mod loaded;
 mod matrix;
@@ -22,6 +23,7 @@ mod security;
 mod shapes;
 mod soak;
 mod statistics;
+mod tail;
 mod topics;
 mod transactions;
 mod versus;
@@ -37,6 +39,8 @@ enum Task {
     Matrix(matrix::Options),
     /// Compares the CPU time and the rate of two builds in turns of 50 ms, and prints the standard error.
     Duel(duel::Options),
+    /// Compares a broker's latency at 8,000 records/s with that of a program that only receives, writes and answers.
+    Tail(tail::Options),
     /// Compares this broker with Apache Kafka under one load of your choice, in turns.
     Versus(versus::Options),
     /// Runs a named benchmark of this broker, and stores the result in bench-results/.
@@ -57,6 +61,7 @@ fn main() -> ExitCode {
     let outcome = match Task::parse() {
         Task::Matrix(options) => matrix::run(&options),
         Task::Duel(options) => duel::run(&options),
+        Task::Tail(options) => tail::run(&options),
         Task::Versus(options) => versus::run(&options),
         Task::Bench(options) => bench::run(&options),
         Task::Security(options) => security::run(&options),

@@ -8,7 +8,6 @@
 //!   its end.
 
 mod docs;
-mod floor;
 mod limit;
 mod options;
 mod plot;
@@ -27,9 +26,9 @@ use project::install::kafka;
 use project::results::{Store, Storing};
 
 use crate::disk::{self, Disk};
+use crate::floor::Floor;
 use crate::runner::{self, Rounds, Turn};
 use crate::shapes::{Client, Extra, Shape};
-use floor::Floor;
 use limit::Limit;
 pub(crate) use options::Options;
 use sides::{Brokers, Side};

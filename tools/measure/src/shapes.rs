@@ -8,7 +8,7 @@ use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 #[derive(Clone, Copy)]
 pub(crate) enum Client {
     Bench(&'static str),
-    /// chronik-bench's raw client with a full window. The floor imitates it.
+    /// chronik-bench's raw client with a full window, or at a fixed rate on one connection. The floor imitates it.
     Raw(Window),
     /// Kafka's ProducerPerformance, with these producer properties.
     Java(&'static str),
@@ -69,7 +69,7 @@ pub(crate) const FIVE_BATCHES: Client =
     Client::Bench("--in-flight 5 --batch-bytes 16384 --linger-ms 1 --concurrency 10000");
 
 #[rustfmt::skip]
-pub(crate) static SHAPES: [Shape; 18] = [
+pub(crate) static SHAPES: [Shape; 19] = [
     Shape {
         name: "bulk", about: "raw client: 4 connections, each with 2 batches of 500 records in flight",
         client: Client::Raw(Window { connections: 4, requests: 2, batches: 1, records: 500 }),
@@ -139,6 +139,11 @@ pub(crate) static SHAPES: [Shape; 18] = [
         name: "java", about: "Kafka's ProducerPerformance: 5 requests in flight to each broker, batches of 16 KiB",
         client: Client::Java("max.in.flight.requests.per.connection=5 batch.size=16384 linger.ms=1"),
         record_bytes: 1024, partitions: 4, pace: Pace::InFlightToEachBroker(5 * 16), extra: Extra::None,
+    },
+    Shape {
+        name: "paced", about: "raw client: single records",
+        client: Client::Raw(Window { connections: 1, requests: 1_000, batches: 1, records: 1 }),
+        record_bytes: 1024, partitions: 4, pace: Pace::Rate(8_000, 8_000), extra: Extra::None,
     },
     Shape {
         name: "fixed-rate", about: "librdkafka without linger",

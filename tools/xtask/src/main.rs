@@ -72,6 +72,8 @@ enum Task {
     Matrix(Forwarded),
     /// Compares the CPU time and the rate of two builds in turns of 50 ms, and prints the standard error.
     Duel(Forwarded),
+    /// Compares a broker's latency at 8,000 records/s with that of a program that only receives, writes and answers.
+    Tail(Forwarded),
     /// Compares this broker with Apache Kafka under one load of your choice, in turns.
     Versus(Forwarded),
     /// Runs a named benchmark of this broker, and stores the result in bench-results/.
@@ -118,8 +120,10 @@ fn main() -> std::process::ExitCode {
         Task::Sim(options) => search::sim(&options),
         Task::Fuzz(options) => search::fuzz(&options),
         Task::Long(test) => test.run(),
-        Task::Matrix(_) | Task::Duel(_) | Task::Versus(_) | Task::Bench(_) | Task::Flamegraph(_) => measure(),
-        Task::Security(_) | Task::Transactions(_) | Task::Failover(_) | Task::Soak(_) => measure(),
+        Task::Matrix(_) | Task::Duel(_) | Task::Tail(_) | Task::Versus(_) | Task::Bench(_) => measure(),
+        Task::Security(_) | Task::Transactions(_) | Task::Failover(_) | Task::Soak(_) | Task::Flamegraph(_) => {
+            measure()
+        }
         Task::Upgrade(options) => upgrade::run(&options),
         Task::Powercut(options) => powercut::run(&options),
         Task::PowercutGuest(options) => powercut::run_guest(&options),
