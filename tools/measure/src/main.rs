@@ -25,6 +25,7 @@ mod soak;
 mod statistics;
 mod tail;
 mod topics;
+mod train;
 mod transactions;
 mod versus;
 
@@ -55,6 +56,9 @@ enum Task {
     Failover(failover::Options),
     /// Loads a broker while clients and topics come and go: memory, open files and disk space must not grow.
     Soak(soak::Options),
+    /// The training load of `cargo xtask package --guided`.
+    #[command(hide = true)]
+    Train(train::Options),
 }
 
 fn main() -> ExitCode {
@@ -69,6 +73,7 @@ fn main() -> ExitCode {
         Task::Flamegraph(options) => flamegraph::run(&options),
         Task::Failover(options) => failover::run(&options),
         Task::Soak(options) => soak::run(&options),
+        Task::Train(options) => train::run(&options),
     };
     outcome.inspect_err(|error| eprintln!("xtask: {error:#}")).map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS)
 }

@@ -4,11 +4,13 @@
 //! Not here: which file goes where (`tree`), the .deb's control fields (Cargo.toml) and scripts (packaging/debian), and
 //!   the test of the installed packages (`trial`).
 
+mod guided;
 mod machine;
 mod tree;
 mod trial;
 
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use clap::Args;
@@ -25,6 +27,12 @@ pub(crate) struct Options {
     /// Packages the four programs in this folder, instead of building them.
     #[arg(long, value_name = "DIR")]
     binaries: Option<PathBuf>,
+    /// Builds the server twice, and optimises it for what it does under a mixed load. Needs rustup's llvm-tools.
+    #[arg(long, conflicts_with = "binaries")]
+    guided: bool,
+    /// Where that load keeps up to 3 GB of data, ideally on a drive like those of your brokers [default: the build folder].
+    #[arg(long, value_name = "DIR", requires = "guided")]
+    training_dir: Option<PathBuf>,
     /// Then boots a fresh Debian system, and installs, runs, upgrades and removes the packages there. Needs root.
     #[arg(long)]
     test: bool,
@@ -34,7 +42,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     let version = version()?;
     let binaries = match &options.binaries {
         Some(folder) => std::path::absolute(folder)?,
-        None => build()?,
+        None => build(options)?,
     };
     for program in PROGRAMS {
         ensure!(binaries.join(program).is_file(), "{} has no {program}: build it first", binaries.display());
@@ -61,11 +69,18 @@ fn version() -> Result<String> {
 }
 
 /// Returns the folder of the programs.
-fn build() -> Result<PathBuf> {
+fn build(options: &Options) -> Result<PathBuf> {
     ensure_packages(Need::Build)?;
-    let programs = PROGRAMS.iter().flat_map(|program| ["--bin", program]);
-    run_command(cargo(["build", "--profile=dist", "--locked"]).args(programs))?;
+    if options.guided {
+        return guided::build(options.training_dir.as_deref());
+    }
+    run_command(&mut dist_build(PROGRAMS))?;
     Ok(workspace::target().join("dist"))
+}
+
+fn dist_build(programs: impl IntoIterator<Item = &'static str>) -> Command {
+    let programs = programs.into_iter().flat_map(|program| ["--bin", program]);
+    cargo(["build", "--profile=dist", "--locked"].into_iter().chain(programs))
 }
 
 fn deb(binaries: &Path, folder: &Path, version: &str) -> Result<PathBuf> {
