@@ -56,17 +56,12 @@ impl Drop for Mounted {
 }
 
 impl Disk {
-    pub(crate) fn is_fast(self) -> bool {
+    fn is_fast(self) -> bool {
         matches!(self, Disk::Fast | Disk::FastXfs)
     }
 
-    fn is_in_memory(self) -> bool {
+    pub(crate) fn is_in_memory(self) -> bool {
         self == Disk::Memory || self.is_fast()
-    }
-
-    /// Half the size for an image in memory, because Kafka's page cache needs as much again.
-    pub(crate) fn affordable(self, gib: u64) -> u64 {
-        if self.is_in_memory() { gib / 2 } else { gib }
     }
 
     pub(crate) fn mount(self, at: &Path, gib: u64) -> Result<Mounted> {

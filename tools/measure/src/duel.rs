@@ -21,7 +21,7 @@ use crate::disk;
 use crate::loaded::{Loaded, Setup};
 use crate::paired::PORTS;
 use crate::place::Place;
-use crate::shapes::{self, Client, Extra, FILL_SEGMENTS, Shape};
+use crate::shapes::{self, Client, FILL_SEGMENTS, Shape};
 use bound::Bound;
 use table::{Outcome, Table};
 
@@ -32,6 +32,8 @@ const QUIET_BYTES: f64 = 1e6;
 const QUIET_TRIES: usize = 30;
 /// A round ends early when only this share of the space is left that was free at its start.
 const SPACE_SHARE_MIN: f64 = 0.4;
+/// A load with retention cannot end early. With less space left than this share, its peaks may stop the reuse of segments.
+const REUSE_SHARE_MIN: f64 = 0.25;
 
 /// Arguments of `cargo xtask duel`.
 #[derive(Args)]
@@ -84,13 +86,13 @@ pub(crate) fn run(options: &Options) -> Result<()> {
 
 /// Returns the outcomes of OLD and NEW.
 fn round(options: &Options, shape: &'static Shape, folder: &Path, is_swapped: bool) -> Result<[Outcome; 2]> {
-    let reserve = disk::free_bytes(folder)? * SPACE_SHARE_MIN;
+    let space = disk::free_bytes(folder)?;
     let start = |build, port| Loaded::start(build, shape, options.setup, folder, port);
     let [first, second] = swapped([&options.old, &options.new], is_swapped);
     let mut sides = [start(first, PORTS[0])?, start(second, PORTS[1])?];
-    let play = |sides: &mut _, seconds, segments| match shape.extra {
-        Extra::Retention => alternate_until_written(sides, seconds, shape.records_in(segments) as f64),
-        _ => alternate(sides, seconds, || Ok(disk::free_bytes(folder)? > reserve)),
+    let play = |sides: &mut _, seconds, segments| match shape.has_retention {
+        true => alternate_until_written(sides, seconds, shape.records_in(segments) as f64),
+        false => alternate(sides, seconds, || Ok(disk::free_bytes(folder)? > space * SPACE_SHARE_MIN)),
     };
     // Each shard fills a new journal with zeros after its first writes. More shards need longer to get there.
     for _ in 0..=(options.setup.shards * u32::from(options.setup.nodes)).ilog2() {
@@ -104,6 +106,9 @@ fn round(options: &Options, shape: &'static Shape, folder: &Path, is_swapped: bo
     let before = [sides[0].work()?, sides[1].work()?];
     // The partitions roll and delete at about the same time, so a part of a segment would not be typical.
     play(&mut sides, options.seconds.into(), 1)?;
+    if shape.has_retention && disk::free_bytes(folder)? < space * REUSE_SHARE_MIN {
+        eprintln!("{}: the file system is nearly full, so the brokers may have reused fewer segments", shape.name);
+    }
     let mut outcome = |index: usize| {
         let work = sides[index].work()?.since(before[index])?;
         let counts = counting[index].take().map(|counting| counting.finish(&sides[index].cluster)).transpose()?;

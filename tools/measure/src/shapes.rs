@@ -1,4 +1,4 @@
-//! The named loads, and what each keeps in flight.
+//! The named loads.
 //!
 //! Invariants: every producer waits for all in-sync replicas. A name is a key of the stored results.
 
@@ -35,33 +35,16 @@ impl Window {
     }
 }
 
-/// What limits the load.
-#[derive(Clone, Copy)]
-pub(crate) enum Pace {
-    /// Records in flight. This restates the client's arguments, for the disk's limit.
-    InFlight(u64),
-    InFlightToEachBroker(u64),
-    /// Records per second, on one broker and on three.
-    Rate(u64, u64),
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Extra {
-    None,
-    /// Also compares the first seconds of a new topic with later ones.
-    NewTopic,
-    /// The topic is full, and retention deletes as much as the load writes. Runs on one broker only.
-    Retention,
-}
-
 pub(crate) struct Shape {
     pub name: &'static str,
     pub about: &'static str,
     pub client: Client,
     pub record_bytes: u64,
     pub partitions: i32,
-    pub pace: Pace,
-    pub extra: Extra,
+    /// A fixed number of records per second, on one broker and on three.
+    pub rates: Option<[u64; 2]>,
+    /// The topic is full, and retention deletes as much as the load writes.
+    pub has_retention: bool,
 }
 
 /// The client's queue is long enough to fill every batch, and short enough to drain soon after a turn.
@@ -73,101 +56,101 @@ pub(crate) static SHAPES: [Shape; 19] = [
     Shape {
         name: "bulk", about: "raw client: 4 connections, each with 2 batches of 500 records in flight",
         client: Client::Raw(Window { connections: 4, requests: 2, batches: 1, records: 500 }),
-        record_bytes: 1024, partitions: 8, pace: Pace::InFlight(4 * 2 * 500), extra: Extra::None,
+        record_bytes: 1024, partitions: 8, rates: None, has_retention: false,
     },
     Shape {
         name: "many-producers", about: "raw client: 32 connections, each with 5 batches of 15 records in flight",
         client: Client::Raw(Window { connections: 32, requests: 5, batches: 1, records: 15 }),
-        record_bytes: 1024, partitions: 32, pace: Pace::InFlight(32 * 5 * 15), extra: Extra::None,
+        record_bytes: 1024, partitions: 32, rates: None, has_retention: false,
     },
     Shape {
         name: "one-window", about: "raw client: 5 batches of 15 records in flight",
         client: Client::Raw(Window { connections: 1, requests: 5, batches: 1, records: 15 }),
-        record_bytes: 1024, partitions: 4, pace: Pace::InFlight(5 * 15), extra: Extra::None,
+        record_bytes: 1024, partitions: 4, rates: None, has_retention: false,
     },
     Shape {
         name: "wide", about: "raw client: 4 connections, each with 5 requests of 25 batches of 4 records in flight",
         client: Client::Raw(Window { connections: 4, requests: 5, batches: 25, records: 4 }),
-        record_bytes: 1024, partitions: 100, pace: Pace::InFlight(4 * 5 * 25 * 4), extra: Extra::NewTopic,
+        record_bytes: 1024, partitions: 100, rates: None, has_retention: false,
     },
     Shape {
         name: "tiny", about: "raw client: 32 connections, each with 5 single records in flight",
         client: Client::Raw(Window { connections: 32, requests: 5, batches: 1, records: 1 }),
-        record_bytes: 256, partitions: 32, pace: Pace::InFlight(32 * 5), extra: Extra::None,
+        record_bytes: 256, partitions: 32, rates: None, has_retention: false,
     },
     Shape {
         name: "steady", about: "many-producers on a full topic, whose retention deletes as much as is written",
         client: Client::Raw(Window { connections: 32, requests: 5, batches: 1, records: 15 }),
-        record_bytes: 1024, partitions: 32, pace: Pace::InFlight(32 * 5 * 15), extra: Extra::Retention,
+        record_bytes: 1024, partitions: 32, rates: None, has_retention: true,
     },
     Shape {
         name: "wide-steady", about: "wide on such a topic",
         client: Client::Raw(Window { connections: 4, requests: 5, batches: 25, records: 4 }),
-        record_bytes: 1024, partitions: 100, pace: Pace::InFlight(4 * 5 * 25 * 4), extra: Extra::Retention,
+        record_bytes: 1024, partitions: 100, rates: None, has_retention: true,
     },
     Shape {
         name: "compressed", about: "librdkafka, linger 5 ms: 4,000 records outstanding, in LZ4 batches of 64 KiB",
         client: Client::Bench("--concurrency 4000 --linger-ms 5 --batch-bytes 65536 --compression lz4"),
-        record_bytes: 1024, partitions: 8, pace: Pace::InFlight(4_000), extra: Extra::None,
+        record_bytes: 1024, partitions: 8, rates: None, has_retention: false,
     },
     Shape {
         name: "consumed", about: "librdkafka, linger 5 ms: 4,000 records outstanding; latency until a consumer has the record",
         client: Client::Bench("--mode end-to-end --concurrency 4000 --linger-ms 5"),
-        record_bytes: 1024, partitions: 8, pace: Pace::InFlight(4_000), extra: Extra::None,
+        record_bytes: 1024, partitions: 8, rates: None, has_retention: false,
     },
     Shape {
         name: "unbatched", about: "librdkafka without linger: 128 records outstanding",
         client: Client::Bench("--concurrency 128"),
-        record_bytes: 256, partitions: 4, pace: Pace::InFlight(128), extra: Extra::None,
+        record_bytes: 256, partitions: 4, rates: None, has_retention: false,
     },
     Shape {
         name: "one-record", about: "librdkafka: one record in flight",
         client: Client::Bench("--concurrency 1"),
-        record_bytes: 256, partitions: 1, pace: Pace::InFlight(1), extra: Extra::None,
+        record_bytes: 256, partitions: 1, rates: None, has_retention: false,
     },
     Shape {
         name: "librdkafka", about: "librdkafka: 5 batches of 16 KiB in flight to each broker",
         client: FIVE_BATCHES,
-        record_bytes: 256, partitions: 4, pace: Pace::InFlightToEachBroker(5 * 64), extra: Extra::None,
+        record_bytes: 256, partitions: 4, rates: None, has_retention: false,
     },
     Shape {
         name: "retention", about: "the same on a full topic: retention keeps one segment of 16 MiB",
         client: FIVE_BATCHES,
-        record_bytes: 256, partitions: 4, pace: Pace::InFlightToEachBroker(5 * 64), extra: Extra::Retention,
+        record_bytes: 256, partitions: 4, rates: None, has_retention: true,
     },
     Shape {
         name: "java", about: "Kafka's ProducerPerformance: 5 requests in flight to each broker, batches of 16 KiB",
         client: Client::Java("max.in.flight.requests.per.connection=5 batch.size=16384 linger.ms=1"),
-        record_bytes: 1024, partitions: 4, pace: Pace::InFlightToEachBroker(5 * 16), extra: Extra::None,
+        record_bytes: 1024, partitions: 4, rates: None, has_retention: false,
     },
     Shape {
         name: "paced", about: "raw client: single records",
         client: Client::Raw(Window { connections: 1, requests: 1_000, batches: 1, records: 1 }),
-        record_bytes: 1024, partitions: 4, pace: Pace::Rate(8_000, 8_000), extra: Extra::None,
+        record_bytes: 1024, partitions: 4, rates: Some([8_000, 8_000]), has_retention: false,
     },
     Shape {
         name: "fixed-rate", about: "librdkafka without linger",
         client: Client::Bench("--batch-bytes 16384"),
-        record_bytes: 1024, partitions: 4, pace: Pace::Rate(30_000, 8_000), extra: Extra::None,
+        record_bytes: 1024, partitions: 4, rates: Some([30_000, 8_000]), has_retention: false,
     },
     Shape {
         name: "large-batches", about: "raw client: batches of 250 records",
         client: Client::Bench("--client raw --batch-records 250"),
-        record_bytes: 1000, partitions: 4, pace: Pace::Rate(30_000, 30_000), extra: Extra::None,
+        record_bytes: 1000, partitions: 4, rates: Some([30_000, 30_000]), has_retention: false,
     },
     Shape {
         name: "tail-100", about: "librdkafka, idempotent, linger 1 ms; latency until a consumer has the record",
         client: Client::Bench("--mode end-to-end --idempotence --linger-ms 1"),
-        record_bytes: 1024, partitions: 100, pace: Pace::Rate(5_000, 5_000), extra: Extra::None,
+        record_bytes: 1024, partitions: 100, rates: Some([5_000, 5_000]), has_retention: false,
     },
     Shape {
         name: "tail-quiet", about: "the same without linger",
         client: Client::Bench("--mode end-to-end --idempotence"),
-        record_bytes: 1024, partitions: 4, pace: Pace::Rate(200, 200), extra: Extra::None,
+        record_bytes: 1024, partitions: 4, rates: Some([200, 200]), has_retention: false,
     },
 ];
 
-/// The segments of [`Extra::Retention`] are small, so that some are deleted in every turn.
+/// The segments of a load with retention are small, so that some are deleted in every turn.
 const SEGMENT_BYTES: u64 = 16_777_216;
 const RETENTION: [(&str, &str); 2] = [("segment.bytes", "16777216"), ("retention.bytes", "16777216")];
 /// After this many segments of each partition, the space of deleted segments is in use again.
@@ -196,7 +179,7 @@ impl Shape {
     }
 
     pub(crate) fn topic_configs(&self) -> &'static [(&'static str, &'static str)] {
-        if self.extra == Extra::Retention { &RETENTION } else { &[] }
+        if self.has_retention { &RETENTION } else { &[] }
     }
 
     /// The records that fill so many small segments of every partition.
@@ -204,24 +187,8 @@ impl Shape {
         segments * SEGMENT_BYTES * self.partitions as u64 / self.record_bytes
     }
 
-    pub(crate) fn runs_on(&self, nodes: u16) -> bool {
-        nodes == 1 || self.extra != Extra::Retention
-    }
-
     /// Records per second, if the load has a fixed rate.
     pub(crate) fn rate(&self, nodes: u16) -> Option<u64> {
-        match self.pace {
-            Pace::Rate(one, three) => Some(if nodes == 1 { one } else { three }),
-            Pace::InFlight(_) | Pace::InFlightToEachBroker(_) => None,
-        }
-    }
-
-    /// The most records that one flush can cover; one for a fixed rate.
-    pub(crate) fn records_in_flight(&self, nodes: u16) -> u64 {
-        match self.pace {
-            Pace::InFlight(records) => records,
-            Pace::InFlightToEachBroker(records) => records * u64::from(nodes),
-            Pace::Rate(..) => 1,
-        }
+        self.rates.map(|rates| rates[usize::from(nodes > 1)])
     }
 }

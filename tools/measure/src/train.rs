@@ -15,7 +15,7 @@ use crate::clusters::Build;
 use crate::loaded::{Loaded, Setup};
 use crate::paired::PORTS;
 use crate::place::Place;
-use crate::shapes::{Client, Extra, Shape};
+use crate::shapes::{Client, Shape};
 
 const ONE: Setup = Setup { nodes: 1, shards: 1, consumer: false, tls: false };
 const SHARDED: Setup = Setup { shards: 4, ..ONE };
@@ -65,7 +65,7 @@ fn train(options: &Options, shape: &Shape, setup: Setup, folder: &Path) -> Resul
     let mut loaded = Loaded::start(&options.server, shape, setup, folder, PORTS[0])?;
     let mut work = loaded.work()?;
     while work.records * (shape.record_bytes as f64) < BYTES_MAX
-        && (shape.extra == Extra::Retention || work.seconds < options.seconds)
+        && (shape.has_retention || work.seconds < options.seconds)
     {
         loaded.turn(STEP)?;
         work = loaded.work()?;

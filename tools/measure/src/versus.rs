@@ -135,9 +135,11 @@ fn start(options: &Options) -> Result<[Side; 2]> {
     }
     // Disable the initial rebalance delay, as on the Kafka brokers.
     let ours = [&options.settings[..], &["group.initial.rebalance.delay.ms=0".to_owned()]].concat();
+    // Two images must fit in memory beside Kafka's page cache.
+    let gib = |disk: Disk| if disk.is_in_memory() { IMAGE_GIB / 2 } else { IMAGE_GIB };
     let side = |name, start: &dyn Fn(&Path) -> Result<Cluster>| {
         let folder = disk::folder(name)?;
-        let _disk = options.disk.map(|disk| disk.mount(&folder, disk.affordable(IMAGE_GIB))).transpose()?;
+        let _disk = options.disk.map(|disk| disk.mount(&folder, gib(disk))).transpose()?;
         anyhow::Ok(Side { name, cluster: start(&folder)?, _disk })
     };
     let (name, settings): (_, &[&str]) =

@@ -1,6 +1,6 @@
 //! The sides of the matrix, and the clusters behind them: started here, or running on other machines.
 //!
-//! Invariants: all started clusters share one file system, and run until the last row of their size is measured.
+//! Invariants: all started clusters share one file system, and run until the last row of their table is measured.
 //! Why one Kafka serves two sides: `flush.messages` is a topic config, and warming a second cluster takes minutes.
 
 use std::path::Path;
@@ -30,10 +30,6 @@ pub(super) enum Side {
     Kafka,
     /// Apache Kafka with `flush.messages=1`.
     KafkaFlush,
-    /// The disk alone, without a broker.
-    Limit,
-    /// Another build of Chronik.
-    Baseline,
     /// A program that only receives, checksums, writes and answers.
     Floor,
 }
@@ -44,7 +40,7 @@ impl Side {
     }
 
     pub(super) fn has_brokers(self) -> bool {
-        !matches!(self, Side::Limit | Side::Floor)
+        self != Side::Floor
     }
 
     pub(super) fn is_kafka(self) -> bool {
@@ -88,12 +84,8 @@ impl Brokers {
         let folder = workspace::empty_folder(folder.join(side.name()))?;
         let port = options.port + 10 * side as u16;
         let mut ours = broker::Options::with(&[RETENTION_CHECK]);
-        if side == Side::Chronik {
-            ours.settings.extend_from_slice(&options.settings);
-            ours = options.shards.into_iter().fold(ours, broker::Options::shards);
-        } else {
-            ours.server.clone_from(&options.baseline);
-        }
+        ours.settings.extend_from_slice(&options.own.settings);
+        let ours = options.own.shards.into_iter().fold(ours, broker::Options::shards);
         let cluster = match side.is_kafka() {
             true => clusters::kafka(&folder, port, nodes, &[&PROMPT_DELETION[..], &[RETENTION_CHECK]].concat())?,
             false => Cluster::chronik(&SERVER.path(), &folder, port, nodes, |_| ours.clone())?,

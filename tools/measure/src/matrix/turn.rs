@@ -17,12 +17,10 @@ use project::workspace;
 use super::sides::{Brokers, Side};
 use crate::clusters::Usage;
 use crate::runner::Turn;
-use crate::shapes::{Client, Extra, FILL_SEGMENTS, FIVE_BATCHES, Shape};
+use crate::shapes::{Client, FILL_SEGMENTS, FIVE_BATCHES, Shape};
 use crate::topics::{Offsets, Topics};
 use crate::{chronik_bench, producer_performance};
 
-/// The seconds of a new topic that [`new_topic`] compares: the first three, and three after twenty.
-pub(super) const NEW_TOPIC_SECONDS: [u64; 4] = [0, 3, 20, 23];
 const FILL: &str = "--message-size 1024 --batch-records 500 --concurrency 4000";
 /// Bounds how far a low expected rate lengthens the first try of a turn with retention.
 const RETENTION_WAIT_S_MAX: f64 = 10.0;
@@ -39,16 +37,10 @@ pub(super) struct Length {
     pub msgs_per_s: f64,
 }
 
-impl Length {
-    fn without_settling(measured_s: f64) -> Self {
-        Self { settle_s: 0.0, measured_s, msgs_per_s: 0.0 }
-    }
-}
-
 /// A measured turn.
 pub(super) fn run(brokers: &Brokers, shape: &Shape, length: Length) -> Result<Turn> {
     on_new_topic(brokers, shape, |topic| {
-        if shape.extra != Extra::Retention {
+        if !shape.has_retention {
             topic.write_to_each_partition()?;
             return Ok(topic.measure(length)?.0);
         }
@@ -72,24 +64,8 @@ pub(super) fn rehearse(brokers: &Brokers, shape: &Shape, seconds: f64) -> Result
     let client = if matches!(shape.client, Client::Java(_)) { FIVE_BATCHES } else { shape.client };
     on_new_topic(brokers, &Shape { client, ..*shape }, |topic| {
         topic.write_to_each_partition()?;
-        topic.load(Length::without_settling(seconds))()?.msgs_per_s.context("every client reports its rate")
-    })
-}
-
-/// The rate in the first seconds of a topic that has never had a record, over the rate later.
-pub(super) fn new_topic(brokers: &Brokers, shape: &Shape) -> Result<f64> {
-    on_new_topic(brokers, shape, |topic| {
-        let load = topic.load(Length::without_settling(NEW_TOPIC_SECONDS[3] as f64));
-        thread::scope(|scope| {
-            let (started, load) = (Instant::now(), scope.spawn(load));
-            let mut stored = [0; 4];
-            for (records, second) in stored.iter_mut().zip(NEW_TOPIC_SECONDS).skip(1) {
-                thread::sleep(Duration::from_secs(second).saturating_sub(started.elapsed()));
-                *records = topic.offsets.high_watermark()?;
-            }
-            joined(load)?;
-            Ok((stored[1] - stored[0]) as f64 / (stored[3] - stored[2]) as f64)
-        })
+        let length = Length { settle_s: 0.0, measured_s: seconds, msgs_per_s: 0.0 };
+        topic.load(length)()?.msgs_per_s.context("every client reports its rate")
     })
 }
 
@@ -179,7 +155,7 @@ impl Topic<'_> {
     }
 
     fn sample(&mut self) -> Result<Sample> {
-        let deleted = if self.shape.extra == Extra::Retention { self.offsets.log_start()? } else { 0 };
+        let deleted = if self.shape.has_retention { self.offsets.log_start()? } else { 0 };
         let stored = self.offsets.high_watermark()?;
         Ok(Sample { stored, deleted, usage: self.brokers.cluster().map(Usage::so_far).transpose()? })
     }
