@@ -135,5 +135,10 @@ impl Drop for Loaded {
     /// A clean stop takes longer, and the data is not used again.
     fn drop(&mut self) {
         self.cluster.brokers.iter_mut().for_each(|broker| broker.kill_if_running());
+        // The kernel closes a dead broker's listener a moment later. If it does not, the next start says so.
+        let killed = Instant::now();
+        while self.cluster.brokers.iter().any(|broker| broker.listens()) && killed.elapsed().as_secs() < 5 {
+            std::thread::sleep(Duration::from_millis(5));
+        }
     }
 }
