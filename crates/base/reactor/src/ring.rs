@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use hashbrown::HashMap;
 use io_uring::types::{SubmitArgs, Timespec};
-use io_uring::{IoUring, opcode, squeue};
+use io_uring::{EnterFlags, IoUring, opcode, squeue};
 
 /// Sizes of the kernel's queues. Further submissions wait in [`Ring::queued`], and further completions in the kernel.
 const SUBMISSIONS: u32 = 128;
@@ -37,9 +37,10 @@ enum State {
 
 impl Ring {
     pub(crate) fn new() -> io::Result<Ring> {
-        // With these flags, a completion does not interrupt the core: it is posted at the thread's next system call.
+        // With these flags, a completion does not interrupt the core: all are posted when the thread next enters the ring.
         let mut builder = IoUring::builder();
-        builder.setup_coop_taskrun().setup_taskrun_flag().setup_submit_all().setup_cqsize(COMPLETIONS);
+        builder.setup_single_issuer().setup_defer_taskrun().setup_taskrun_flag();
+        builder.setup_submit_all().setup_cqsize(COMPLETIONS);
         let uring = builder.build(SUBMISSIONS)?;
         // The flushes of a cycle share one commit only if each has a worker at once. The default is four for each core.
         uring.submitter().register_iowq_max_workers(&mut [WORKERS_MAX, 0])?;
@@ -121,7 +122,9 @@ impl Ring {
         let entered = if !timeout.is_zero() && self.queued.is_empty() {
             self.uring.submitter().submit_with_args(1, &SubmitArgs::new().timespec(&Timespec::from(timeout)))
         } else if needs_kernel {
-            self.uring.submit()
+            let count = self.uring.submission().len() as u32;
+            // SAFETY: the call has no argument in memory.
+            unsafe { self.uring.submitter().enter::<()>(count, 0, EnterFlags::GETEVENTS.bits(), None) }
         } else {
             Ok(0)
         };
@@ -136,10 +139,12 @@ impl Ring {
         let mut has_woken = false;
         for completion in self.uring.completion() {
             let id = completion.user_data();
-            if let Some(State::Waiting(waker)) = self.operations.remove(&id) {
-                self.operations.insert(id, State::Complete(completion.result()));
+            let Some(state) = self.operations.get_mut(&id) else { continue };
+            if let State::Waiting(waker) = std::mem::replace(state, State::Complete(completion.result())) {
                 waker.wake();
                 has_woken = true;
+            } else {
+                self.operations.remove(&id);
             }
         }
         has_woken
