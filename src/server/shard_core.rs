@@ -39,6 +39,7 @@ pub async fn run(world: World, setup: Setup, id: ShardId, ends: MeshEnds) {
     };
     let memory = ShardMemory { fetched: setup.config.fetched_bytes_max.unwrap_or(memory.fetched), ..memory };
     storage::disk::keep_buffers_up_to(memory.kept_buffers);
+    rt.use_huge_pages(memory.huge_pages);
     storage::producers::limit_memory(setup.config.producer_bytes_max.unwrap_or(memory.producers));
     let core = Rc::new(ShardCore {
         world,

@@ -4,12 +4,12 @@
 //! *Invariants*: a new buffer is zeroed, because its padding is written to disk. The exception is
 //! [`IoBuffer::uncleared`], whose callers fill the buffer themselves. A buffer never changes during a write: a write
 //! takes only frozen buffers.
-//! *Not here*: buffers registered with the ring. They save about a twentieth of the CPU time of large writes, but need a
-//! fixed arena that is locked and never given back, and a newer kernel for a write of several chunks.
+//! *Not here*: buffers registered with the ring. On huge pages, pinning takes about 0.5 % of the CPU time, which is not
+//! worth locked memory.
 
 use super::BLOCK_BYTES;
 use bytes::Bytes;
-use reactor::AlignedMemory;
+use reactor::{AlignedMemory, HugePart};
 use std::cell::RefCell;
 use std::ops::{Deref, DerefMut};
 
@@ -25,10 +25,14 @@ pub fn keep_buffers_up_to(bytes_max: usize) {
 
 /// Block-aligned memory that the disk can write from and read into.
 pub struct IoBuffer {
-    /// `None` only while the buffer is dropped.
-    memory: Option<AlignedMemory>,
+    memory: Memory,
     /// The length, which trimming makes less than that of `memory`.
     bytes: usize,
+}
+
+enum Memory {
+    Heap(AlignedMemory),
+    Huge(HugePart),
 }
 
 impl IoBuffer {
@@ -48,18 +52,27 @@ impl IoBuffer {
     /// A buffer of `bytes` with arbitrary contents, such as data of earlier writes. The caller must fill or clear every
     /// byte that it passes on.
     pub(crate) fn uncleared(bytes: usize) -> IoBuffer {
-        let (buffer, _) = IoBuffer::taken(bytes);
-        // Makes unfilled bytes visible in tests, where most memory is new and would be zeros.
-        if cfg!(debug_assertions) { buffer.filled_with(0xa5) } else { buffer }
+        IoBuffer::taken(bytes).0.soiled()
+    }
+    /// As [`IoBuffer::uncleared`], but on a huge page if possible. Not for caches, which would keep the pool full.
+    pub(crate) fn for_new_records(bytes: usize) -> IoBuffer {
+        match HugePart::take(bytes) {
+            Some(part) => IoBuffer { memory: Memory::Huge(part), bytes }.soiled(),
+            None => IoBuffer::uncleared(bytes),
+        }
+    }
+    /// Makes unfilled bytes visible in tests, where most memory is new and would be zeros.
+    fn soiled(self) -> IoBuffer {
+        if cfg!(debug_assertions) { self.filled_with(0xa5) } else { self }
     }
     /// Reuses or allocates a buffer. The flag is true for a reused buffer, which still has its old contents, and false
     /// for a new, zeroed one.
     fn taken(bytes: usize) -> (IoBuffer, bool) {
         assert!(bytes > 0 && bytes.is_multiple_of(BLOCK_BYTES), "a buffer of {bytes} bytes");
         if let Some(memory) = KEPT.with_borrow_mut(|kept| kept.take(bytes)) {
-            return (IoBuffer { memory: Some(memory), bytes }, true);
+            return (IoBuffer { memory: Memory::Heap(memory), bytes }, true);
         }
-        (IoBuffer { memory: Some(AlignedMemory::zeroed(bytes)), bytes }, false)
+        (IoBuffer { memory: Memory::Heap(AlignedMemory::zeroed(bytes)), bytes }, false)
     }
     fn filled_with(mut self, byte: u8) -> IoBuffer {
         self.fill(byte);
@@ -89,21 +102,27 @@ impl AsRef<[u8]> for IoBuffer {
 impl Deref for IoBuffer {
     type Target = [u8];
     fn deref(&self) -> &[u8] {
-        self.memory.as_ref().map_or(&[], |memory| &memory[..self.bytes])
+        match &self.memory {
+            Memory::Heap(memory) => &memory[..self.bytes],
+            Memory::Huge(part) => &part[..self.bytes],
+        }
     }
 }
 
 impl DerefMut for IoBuffer {
     fn deref_mut(&mut self) -> &mut [u8] {
-        self.memory.as_mut().map_or(&mut [], |memory| &mut memory[..self.bytes])
+        match &mut self.memory {
+            Memory::Heap(memory) => &mut memory[..self.bytes],
+            Memory::Huge(part) => &mut part[..self.bytes],
+        }
     }
 }
 
 impl Drop for IoBuffer {
     fn drop(&mut self) {
-        if let Some(memory) = self.memory.take() {
+        if let Memory::Heap(memory) = &mut self.memory {
             // If the thread is exiting, its buffer pool may already be destroyed; the memory is then simply freed.
-            let _ = KEPT.try_with(|kept| kept.borrow_mut().put(memory));
+            let _ = KEPT.try_with(|kept| kept.borrow_mut().put(std::mem::take(memory)));
         }
     }
 }

@@ -119,7 +119,7 @@ impl Entry {
 
 /// Few sizes, because only a buffer of the same size can be reused.
 fn buffer_for(length: usize) -> IoBuffer {
-    IoBuffer::uncleared(length.next_power_of_two().max(BLOCK_BYTES))
+    IoBuffer::for_new_records(length.next_power_of_two().max(BLOCK_BYTES))
 }
 
 /// Space that an entry of `length` bytes takes in its file.

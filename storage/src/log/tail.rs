@@ -212,7 +212,7 @@ impl Tail {
     fn begin_chunk(&mut self, file: &Rc<SegmentFile>, end_position: u64, end_offset: i64, room_bytes: usize) {
         let partial = (end_position % BLOCK_BYTES as u64) as usize;
         let start = end_position - partial as u64;
-        let mut buffer = IoBuffer::uncleared(capacity_for(partial + room_bytes, self.unwritten_bytes));
+        let mut buffer = IoBuffer::for_new_records(capacity_for(partial + room_bytes, self.unwritten_bytes));
         let (mut first, mut base_offset, mut sparse_index) = (partial, end_offset, SmallVec::new());
         if partial > 0 {
             let last = self.chunks.back_mut().expect("the partial last block is in memory");

@@ -116,6 +116,11 @@ pub(crate) async fn relayed<T>(task: impl Future<Output = T>) -> T {
     .await
 }
 
+/// Whether this thread runs an executor.
+pub(crate) fn is_installed() -> bool {
+    !OWN_ADDRESS.get().is_null()
+}
+
 /// Whether this executor has woken one of its own tasks since the last call.
 pub(crate) fn take_has_woken() -> bool {
     HAS_WOKEN.replace(false)

@@ -14,6 +14,7 @@
 mod doorbell;
 mod driver;
 mod file;
+mod huge_pages;
 mod memory;
 mod operation;
 mod pool;
@@ -31,10 +32,11 @@ use glommio::{LocalExecutor, LocalExecutorBuilder, Placement};
 
 pub use file::DirectFile;
 pub use futures_lite::future::yield_now;
+pub use huge_pages::{HugePart, provide_huge_pages};
 pub use memory::AlignedMemory;
 pub use operation::{fallocate, fdatasync, poll_io, read, readable, writable, write};
 pub use pool::unblock;
-pub use task::{spawn, yield_if_needed};
+pub use task::{spawn, uncancelled, yield_if_needed};
 pub use timers::sleep;
 
 /// Size of the memory that glommio registers with its rings. No I/O uses it, and the kernel locks it three times.
@@ -66,6 +68,7 @@ impl Reactor {
 /// glommio registers the process for memory barriers. That takes tens of ms on a large machine once there are threads.
 pub fn prepare_process() {
     glommio::early_init();
+    huge_pages::reserve_for_pools();
 }
 
 /// Sets up a ring as an executor does, and checks that it runs operations and knows all that the executors use.

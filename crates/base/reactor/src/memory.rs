@@ -6,6 +6,7 @@ use std::slice;
 #[repr(C, align(4096))]
 struct Page([u8; 4096]);
 
+#[derive(Default)]
 pub struct AlignedMemory(Box<[Page]>);
 
 impl AlignedMemory {

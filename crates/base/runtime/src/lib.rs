@@ -9,6 +9,7 @@
 #![allow(clippy::disallowed_methods, reason = "this is the interface to the real system")]
 
 mod backoff;
+mod clock;
 mod compute;
 pub mod local;
 mod log_limit;
@@ -22,7 +23,7 @@ pub mod topology;
 
 use std::future::Future;
 use std::pin::Pin;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use model::Monotonic;
 use uuid::Uuid;
@@ -49,7 +50,7 @@ impl Rt {
     #[inline]
     pub fn now(&self) -> Monotonic {
         match self {
-            Rt::Ring => Monotonic(u64::try_from(process_start().elapsed().as_nanos()).unwrap_or(u64::MAX)),
+            Rt::Ring => clock::now(),
             Rt::Sim(sim) => Monotonic(sim.now_ns()),
         }
     }
@@ -58,10 +59,16 @@ impl Rt {
     #[inline]
     pub fn wall_ms(&self) -> i64 {
         match self {
-            Rt::Ring => {
-                let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-                i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
-            }
+            Rt::Ring => clock::wall_ms(),
+            Rt::Sim(sim) => sim.wall_ms(),
+        }
+    }
+
+    /// The wall clock at `now` or later. For a caller that has just read [`Rt::now`], this saves most readings.
+    #[inline]
+    pub fn wall_ms_since(&self, now: Monotonic) -> i64 {
+        match self {
+            Rt::Ring => clock::wall_ms_since(now),
             Rt::Sim(sim) => sim.wall_ms(),
         }
     }
@@ -184,6 +191,13 @@ impl Rt {
         }
     }
 
+    /// Lets this executor keep up to `bytes_max` of records on huge pages. Simulations have none.
+    pub fn use_huge_pages(&self, bytes_max: usize) {
+        if let Rt::Ring = self {
+            self.spawn(reactor::provide_huge_pages(bytes_max));
+        }
+    }
+
     /// Maximum number of files and sockets that this process may have open at once. Unlimited in simulations.
     pub fn open_files_max(&self) -> u64 {
         match self {
@@ -203,12 +217,6 @@ impl Rt {
             Rt::Sim(sim) => sim.unblock(work).await,
         }
     }
-}
-
-/// The instant from which [`Monotonic`] is measured outside simulations.
-fn process_start() -> Instant {
-    static START: std::sync::OnceLock<Instant> = std::sync::OnceLock::new();
-    *START.get_or_init(Instant::now)
 }
 
 #[cfg(test)]

@@ -11,7 +11,7 @@ use std::io::{self, Write};
 
 use rustix::io::Errno;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use rustix::thread::{CpuSet, disable_transparent_huge_pages, sched_getaffinity, sched_setaffinity};
+use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 use rustix::time::{ClockId, clock_gettime};
 
 pub(super) const PANIC_EXIT_CODE: i32 = 101;
@@ -95,14 +95,6 @@ pub struct Limits {
 /// Raises the soft limits of locked memory and open files to the hard ones.
 pub fn raise_limits() -> Limits {
     Limits { memlock_bytes: raise(Resource::Memlock), open_files: raise(Resource::Nofile) }
-}
-
-/// Disables huge pages for this process. On the first access to any byte of a huge page, the kernel clears all of its 2
-/// MiB. In a virtual machine that can stop a core for 5 ms, and the kernel may first have to compact memory. That outweighs
-/// the processor time that huge pages save, which is about a tenth at most.
-pub(super) fn refuse_huge_pages() {
-    // An old kernel without this option returns an error, which is harmless.
-    _ = disable_transparent_huge_pages(true);
 }
 
 pub(super) fn thread_cpu_time() -> std::time::Duration {

@@ -20,7 +20,7 @@ use reactor::Executor;
 
 use super::process::{self, Limits, allowed_cpus};
 use super::topology::Topology;
-use super::{Rt, process_start};
+use super::{Rt, clock};
 
 /// The function that an executor runs. When its future ends, so does the executor.
 pub type Main = Box<dyn FnOnce(Rt) -> Pin<Box<dyn Future<Output = ()>>> + Send>;
@@ -111,8 +111,7 @@ impl Executors {
 /// Starts executors. Returns once all of them run. From then on, a panic on any of them ends the process.
 pub fn start(specs: Vec<ExecutorSpec>, options: &Options) -> Result<Executors, StartError> {
     reactor::prepare_process();
-    process_start();
-    process::refuse_huge_pages();
+    clock::now();
     let limits = process::raise_limits();
     tracing::info!(
         memlock_bytes = limits.memlock_bytes,

@@ -72,6 +72,8 @@ pub struct ShardMemory {
     pub tails: usize,
     /// Budget for freed disk buffers that are kept for reuse.
     pub kept_buffers: usize,
+    /// Size of the pool of huge pages. The part that is in use also counts in `tails` or in `journal_file`.
+    pub huge_pages: usize,
     pub producers: usize,
     pub fetch_sessions: usize,
     pub produce_request_max: usize,
@@ -130,6 +132,7 @@ const LARGE: ShardMemory = ShardMemory {
     reads_ahead: READS_AHEAD_MAX,
     tails: TAIL_BYTES_PER_SHARD_MAX,
     kept_buffers: storage::disk::KEPT_BYTES_MAX,
+    huge_pages: TAIL_BYTES_PER_SHARD_MAX,
     producers: storage::producers::BYTES_MAX,
     fetch_sessions: SESSION_BYTES_PER_SHARD_MAX,
     // Only `socket.request.max.bytes` limits the request size. A request that is larger than the budget for produce
@@ -159,6 +162,7 @@ impl ShardMemory {
             reads_ahead: part(LARGE.reads_ahead, LARGE.read_cache.min(share / 8), LARGE.read_cache).max(1),
             tails: LARGE.tails.min(share / 8),
             kept_buffers: LARGE.kept_buffers.min(share / 32),
+            huge_pages: LARGE.huge_pages.min(share / 32),
             producers: LARGE.producers.min(share / 16),
             decoded: LARGE.decoded.min(share / 8),
             responses: LARGE.responses.min(share / 32),

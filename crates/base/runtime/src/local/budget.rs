@@ -118,7 +118,9 @@ impl Permit {
     pub fn resize(&mut self, bytes: usize) {
         self.budget.used.update(|used| used - self.bytes + bytes);
         self.bytes = bytes;
-        grant(&self.budget);
+        if !self.budget.waiting.borrow().is_empty() {
+            grant(&self.budget);
+        }
     }
 }
 

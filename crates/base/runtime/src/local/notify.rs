@@ -27,7 +27,7 @@ impl Notify {
             if self.nudged.replace(false) {
                 return Poll::Ready(());
             }
-            *self.waker.borrow_mut() = Some(context.waker().clone());
+            self.waker.borrow_mut().get_or_insert_with(|| context.waker().clone()).clone_from(context.waker());
             Poll::Pending
         })
         .await;
