@@ -1,7 +1,7 @@
 //! Files on the real disk, read and written through io_uring.
 //!
 //! *Which core*: the executor that opened the file.
-//! *Invariants*: an operation that changes the disk runs in a detached task, because dropping a future cancels its
+//! *Invariants*: an operation that changes the disk is [`detached`], because dropping a future cancels its
 //! operation, usually before it is submitted. A write is complete or fails. A read is short only at the end of the
 //! file.
 //! *Not here*: directories (dir.rs), memory (buffer.rs).
@@ -14,7 +14,7 @@ use super::{
     BLOCK_BYTES, Blocks, DiskError, DiskErrorReason, IoBuffer, OpenMode, defragment, dir, extents, shrink, trust,
 };
 use bytes::Buf;
-use futures_util::future::LocalBoxFuture;
+use futures_util::FutureExt;
 use reactor::DirectFile;
 use rustix::fs::{FallocateFlags, fallocate};
 use rustix::io::Errno;
@@ -252,24 +252,18 @@ thread_local! {
 
 /// Runs `operation` to completion, even if the returned future is dropped.
 pub(super) async fn detached<T: 'static>(operation: impl Future<Output = T> + 'static) -> T {
-    // The types are erased, so that the executor's code for a task is compiled once, and not for each operation.
-    let outcome = detach(Box::pin(async move { Box::new(operation.await) as Box<dyn Any> })).await;
-    *outcome.expect("a detached task is never cancelled").downcast().expect("the operation returns this type")
+    IN_FLIGHT.set(IN_FLIGHT.get() + 1);
+    reactor::uncancelled(Box::pin(operation.inspect(|_| on_ended()))).await
 }
 
-fn detach(operation: LocalBoxFuture<'static, Box<dyn Any>>) -> impl Future<Output = Option<Box<dyn Any>>> {
-    IN_FLIGHT.set(IN_FLIGHT.get() + 1);
-    reactor::spawn(async move {
-        let outcome = operation.await;
-        IN_FLIGHT.set(IN_FLIGHT.get() - 1);
-        if IN_FLIGHT.get() == 0 {
-            DRAIN_WAITERS.take().into_iter().for_each(Waker::wake);
-        }
-        if trust::failure().is_some() {
-            FAILURE_WAITERS.take().into_iter().for_each(Waker::wake);
-        }
-        outcome
-    })
+fn on_ended() {
+    IN_FLIGHT.set(IN_FLIGHT.get() - 1);
+    if IN_FLIGHT.get() == 0 {
+        DRAIN_WAITERS.take().into_iter().for_each(Waker::wake);
+    }
+    if trust::failure().is_some() {
+        FAILURE_WAITERS.take().into_iter().for_each(Waker::wake);
+    }
 }
 
 /// Waits until every detached operation of this thread has ended.
@@ -298,7 +292,7 @@ pub(super) async fn flush_failed() -> String {
 
 /// Runs a system call that the ring does not offer, on the executor's pool.
 pub(super) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    // The types are erased for the same reason as in `detached`.
+    // The types are erased, so that the pool's code is compiled once, and not for each job.
     let work: Box<dyn FnOnce() -> Box<dyn Any + Send> + Send> = Box::new(move || Box::new(work()));
     *reactor::unblock(work).await.downcast().expect("the work returns this type")
 }
