@@ -86,6 +86,11 @@ impl FrameReader {
         if self.large_buffer.is_some() && self.would_wait_for(1) && self.buffers.as_ref().is_some_and(is_scarce) {
             (self.buffer, self.read_bytes, self.large_buffer) = (BytesMut::new(), READ_BYTES_MIN, None);
         }
+        // The readers of a core then take turns with a few buffers, which stay in the processor's cache.
+        if self.read_bytes > READ_BYTES_MIN && self.would_wait_for(1) && self.buffer.try_reclaim(self.read_bytes) {
+            self.buffer = BytesMut::new();
+            self.stream.readable().await?;
+        }
         if self.buffer.is_empty() && self.fill(0).await? == 0 {
             return Ok(None);
         }

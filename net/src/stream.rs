@@ -189,6 +189,14 @@ impl ReadHalf {
         }
     }
 
+    /// Waits until a stream that [is drained](Self::is_drained) probably has more bytes, or has ended.
+    pub(crate) async fn readable(&mut self) -> io::Result<()> {
+        match &mut self.0 {
+            ReadSide::Plain(half) => half.readable(1).await,
+            ReadSide::Tls(half) => half.readable().await,
+        }
+    }
+
     pub fn is_tls(&self) -> bool {
         matches!(self.0, ReadSide::Tls(_))
     }

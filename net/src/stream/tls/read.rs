@@ -52,6 +52,10 @@ impl TlsRead {
         }
     }
 
+    pub(in crate::stream) async fn readable(&mut self) -> io::Result<()> {
+        self.transport.readable(1).await
+    }
+
     pub(in crate::stream) fn is_drained(&self) -> bool {
         self.transport.is_drained() && !self.shared.session.borrow().has_news()
     }
