@@ -12,7 +12,7 @@ use storage::log::Unwritten;
 
 /// A write-back is due when the log's own file lacks this much. Each one costs a commit of the file system's journal,
 /// and delays the next flush by the time that its bytes take.
-const DUE_BYTES: usize = 256 << 10;
+const DUE_BYTES: usize = 1 << 20;
 /// Each byte of the journal lets logs write back this many.
 const CREDIT_PER_BYTE: isize = 4;
 /// The credit of a group that was asked for, which must not depend on further entries.
