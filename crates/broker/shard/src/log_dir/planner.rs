@@ -26,6 +26,8 @@ use write_backs::WriteBacks;
 /// The most logs that write to their own files in one cycle, or in one group of deferred writes. Each takes a descriptor
 /// and a thread of the kernel.
 const FILES_MAX: usize = 128;
+/// A write to a reused segment allocates nothing and needs no flush of its own. This many cost as much as one other.
+const OVERWRITES_PER_FILE: usize = 3;
 
 pub(crate) struct Planner {
     bounds: JournalBounds,
@@ -40,6 +42,8 @@ pub(crate) struct Dirty {
     pub(crate) id: PartitionId,
     /// Their size, if the journal could take them.
     pub(crate) journal_bytes: Option<usize>,
+    /// Whether its segment is a reused one.
+    pub(crate) overwrites: bool,
     pub(crate) has_directory: bool,
 }
 
@@ -67,9 +71,14 @@ impl Planner {
     /// and a commit.
     fn small_among(&self, dirty: &[Dirty]) -> impl Fn(&Dirty) -> Option<usize> + use<> {
         let JournalBounds { file_cost_bytes, commit_cost_bytes, .. } = self.bounds;
-        let beyond_files = dirty.iter().filter_map(|log| log.journal_bytes?.checked_sub(file_cost_bytes));
-        let bytes_max = if beyond_files.sum::<usize>() <= commit_cost_bytes { usize::MAX } else { file_cost_bytes };
-        move |log| log.journal_bytes.filter(|bytes| *bytes <= bytes_max.min(ENTRY_ROOM_BYTES - SHARE_HEADER_BYTES))
+        let cost =
+            move |log: &Dirty| if log.overwrites { file_cost_bytes / OVERWRITES_PER_FILE } else { file_cost_bytes };
+        let beyond_files = dirty.iter().filter_map(|log| log.journal_bytes?.checked_sub(cost(log)));
+        let are_all = beyond_files.sum::<usize>() <= commit_cost_bytes;
+        move |log| {
+            log.journal_bytes
+                .filter(|bytes| (are_all || *bytes <= cost(log)) && bytes + SHARE_HEADER_BYTES <= ENTRY_ROOM_BYTES)
+        }
     }
 
     /// How many of these logs would use a journal.

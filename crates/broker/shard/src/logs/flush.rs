@@ -189,7 +189,12 @@ impl Logs {
         let (mut cycle, mut plans) = (FlushCycle::default(), Vec::new());
         let dirty = Vec::from_iter(dir.cycles.take_dirty().into_iter().filter_map(|id| {
             let log = &table.get(id).filter(|replica| dir.holds(replica))?.log;
-            Some(Dirty { id, journal_bytes: log.journal_bytes(), has_directory: log.has_directory() })
+            Some(Dirty {
+                id,
+                journal_bytes: log.journal_bytes(),
+                overwrites: log.overwrites(),
+                has_directory: log.has_directory(),
+            })
         }));
         let small_writes = dir.planner.borrow().small_writes(&dirty);
         let mut entry = dir.begin_entry(small_writes);
