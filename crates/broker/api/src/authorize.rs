@@ -25,9 +25,10 @@ use kafka_protocol::protocol::{Decodable, StrBytes};
 use metadata::image::{Image, Topic};
 use model::TopicId;
 use security::audit::{Event, cut};
+use shard::TopicKey;
 use uuid::Uuid;
 
-use super::{Close, RequestContext};
+use super::{Close, Header, RequestContext};
 use crate::access::authorized_operations::NOT_ASKED;
 use crate::tags::IMPORTING;
 use crate::wire::error::Code;
@@ -42,8 +43,18 @@ const GROUP_DENIED: Code = 30;
 const CLUSTER_DENIED: Code = 31;
 const TRANSACTIONAL_ID_DENIED: Code = 53;
 
+pub(super) trait Decode: Sized {
+    fn decode(body: Bytes, header: Header) -> Result<Self, Close>;
+}
+
+impl<R: Decodable> Decode for R {
+    fn decode(mut body: Bytes, header: Header) -> Result<R, Close> {
+        Decodable::decode(&mut body, header.codec_version()).map_err(|error| header.malformed(error))
+    }
+}
+
 /// The rule of an API.
-pub(super) trait Authorize: Decodable {
+pub(super) trait Authorize: Decode {
     /// What the API's handler returns.
     type Answer;
 
@@ -53,11 +64,10 @@ pub(super) trait Authorize: Decodable {
 /// Decodes a request whose shape has been checked, and passes it through its rule to its handler.
 pub(super) async fn serve<R: Authorize>(
     context: &RequestContext,
-    mut body: Bytes,
+    body: Bytes,
     handler: impl AsyncFnOnce(&RequestContext, R) -> R::Answer,
 ) -> Result<R::Answer, Close> {
-    let header = context.header;
-    let request = R::decode(&mut body, header.codec_version()).map_err(|error| header.malformed(error))?;
+    let request = R::decode(body, context.header)?;
     if !context.broker.security.watches_requests() {
         return Ok(handler(context, request).await);
     }
@@ -205,12 +215,25 @@ impl<'a> Access<'a> {
         id: Uuid,
     ) -> Result<Option<&'i Arc<Topic>>, ResponseError> {
         let found = self.0.header.topic(image, name, id);
-        let is_allowed = match found {
+        let key = if self.version() >= 13 { TopicKey::PublicId(TopicId(id)) } else { TopicKey::Name(name.as_bytes()) };
+        self.found_topic(image, operation, key, found).map(|()| found)
+    }
+
+    /// As [`Access::topic`], for a caller that has looked for the topic.
+    pub(super) fn found_topic(
+        self,
+        image: &Image,
+        operation: Operation,
+        key: TopicKey<'_>,
+        found: Option<&Arc<Topic>>,
+    ) -> Result<(), ResponseError> {
+        let is_allowed = match (found, key) {
             _ if !self.0.broker.security.watches_requests() => true,
-            Some(found) => self.permits_on_known(image, operation, topic(&found.name), (&found.name, found.id)),
-            None => self.version() >= 13 || self.permits(operation, topic(name)),
+            (Some(found), _) => self.permits_on_known(image, operation, topic(&found.name), (&found.name, found.id)),
+            (None, TopicKey::Name(name)) => self.permits(operation, topic(&String::from_utf8_lossy(name))),
+            (None, TopicKey::PublicId(_)) => true,
         };
-        if is_allowed { Ok(found) } else { Err(ResponseError::TopicAuthorizationFailed) }
+        if is_allowed { Ok(()) } else { Err(ResponseError::TopicAuthorizationFailed) }
     }
 
     /// Whether the client may import into any topic that it may write to.

@@ -258,7 +258,7 @@ pub(crate) enum Pending {
     Ready(EncodedResponse),
     /// A produce request that is waiting for acknowledgements. Its batches have been handed to their shards, but may
     /// still be queued and have no offsets yet.
-    Produce(records::produce::Pending),
+    Produce(Box<records::produce::Pending>),
     /// The same for an import.
     Import(Pin<Box<dyn Future<Output = Result<EncodedResponse, Close>>>>),
     /// Any other request. It starts when it is first polled.

@@ -39,7 +39,7 @@ pub struct Host {
 pub struct Context {
     pub id: ShardId,
     pub(crate) shards: usize,
-    map: ShardMap,
+    pub(crate) map: ShardMap,
     pub me: BrokerId,
     pub(crate) rt: Rt,
     pub config: Arc<Config>,

@@ -17,7 +17,7 @@
 //! replicas                        the table of replicas; appends; the requests that wait for a replica
 //! log_dirs, log_dir, streams      the data directories, their flush cycles and pacers; what is queued for other brokers
 //! remote                          memory, caches and rate limits for the store of tiered topics
-//! context                         the shard's ids, runtime and settings, and its view of the cluster
+//! context, destinations           the shard's ids, runtime and settings, and its view of the cluster
 //! ```
 
 #![cfg_attr(not(test), warn(clippy::disallowed_methods))]
@@ -28,6 +28,7 @@ mod budgets;
 mod calls;
 mod context;
 mod coordinator;
+mod destinations;
 mod follow;
 mod housekeeping;
 mod lead;
@@ -88,6 +89,7 @@ use scrub::Scrubber;
 use tiering::Tiering;
 
 pub use context::Host;
+pub use destinations::{Destination, TopicKey};
 
 /// A map that iterates in the same order in every run, so that the simulator can repeat a run.
 type Map<K, V> = HashMap<K, V, foldhash::fast::FixedState>;

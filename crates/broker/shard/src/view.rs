@@ -12,18 +12,18 @@ use futures_lite::future::or;
 use mesh::message::{MetadataHealth, SharedImage};
 use metadata::image::Image;
 use model::{Monotonic, TopicId};
-use records::batch::ProducedLimits;
-use records::compression::Codec;
 use runtime::Rt;
 use runtime::local::Pulse;
 
 use super::Map;
+use super::destinations::Destinations;
 
 pub struct View {
     rt: Rt,
     image: RefCell<SharedImage>,
     /// Settings of all topics, also of those without partitions here: batches are checked on the connection's shard.
     topic_configs: RefCell<Map<TopicId, Rc<TopicConfig>>>,
+    pub(super) destinations: RefCell<Destinations>,
     /// `replica.lag.slow.ms`, as of the topics' settings.
     pub(super) lag_slow: Cell<Option<Duration>>,
     /// The time since which this shard has known no controller; `None`: it knows one.
@@ -39,6 +39,7 @@ impl View {
             rt,
             image: RefCell::new(image),
             topic_configs: RefCell::default(),
+            destinations: RefCell::default(),
             lag_slow: Cell::default(),
             controller_lost: Cell::new(None),
             health: Cell::default(),
@@ -60,6 +61,7 @@ impl View {
         let lost = self.controller_lost.get().unwrap_or_else(|| self.rt.now());
         self.controller_lost.set(image.controller().is_none().then_some(lost));
         self.image.replace(image);
+        self.destinations.take();
         self.changed.beat();
     }
 
@@ -70,33 +72,19 @@ impl View {
 
     pub(super) fn set_topic_config(&self, topic: TopicId, config: TopicConfig) {
         self.topic_configs.borrow_mut().insert(topic, Rc::new(config));
+        self.destinations.take();
     }
 
     pub(super) fn forget_topic(&self, topic: TopicId) {
         self.topic_configs.borrow_mut().remove(&topic);
-    }
-
-    /// Returns the limits for a batch that a producer sends at `wall_ms`, and the codec with which the broker stores
-    /// it. Without a codec, the broker keeps the producer's. Returns `None` if the topic was deleted.
-    #[inline]
-    pub fn batch_limits(&self, topic: TopicId, wall_ms: i64) -> Option<(ProducedLimits, Option<Codec>)> {
-        let config = self.topic_config(topic)?;
-        let limits = ProducedLimits {
-            batch_bytes_max: config.max_message_bytes,
-            timestamp_min: wall_ms.saturating_sub(config.message_timestamp_before_max_ms),
-            timestamp_max: wall_ms.saturating_add(config.message_timestamp_after_max_ms),
-            needs_keys: config.compaction.is_some(),
-            is_log_append_time: config.is_log_append_time,
-            is_transactional: false,
-        };
-        Some((limits, config.compression_type))
+        self.destinations.take();
     }
 
     /// Returns what `find` finds in the metadata. If it finds nothing, waits for newer metadata, at most until `until`:
     /// the client may have learned of a new topic from a broker whose metadata is newer.
     pub async fn await_metadata<T>(&self, until: Monotonic, find: impl Fn(&Image) -> Option<T>) -> Option<T> {
         loop {
-            let found = find(&self.image());
+            let found = find(&self.borrow_image());
             if found.is_some() || self.rt.now() >= until {
                 return found;
             }

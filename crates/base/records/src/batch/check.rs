@@ -49,14 +49,14 @@ impl<'a> RecordCheck<'a> {
         Ok(RecordCheck {
             stream: Stream::new(decoder, batch.compression(), &batch.bytes[HEADER_BYTES..], decompressed_bytes_max)?,
             skim: Skim::new(batch.header.record_count),
-            findings: Findings { batch, newest: i64::MIN, refused: Vec::new(), first_refused_timestamp: None },
+            findings: Findings::new(batch),
         })
     }
 
     /// Checks the next piece of the records. `None`: more steps are needed.
     pub fn step(&mut self) -> Result<Option<Checked>, ProducedError> {
         if let Some(piece) = self.stream.next_piece()? {
-            self.skim.feed(piece, |record| self.findings.add(record)).map_err(ProducedError::Records)?;
+            self.findings.feed(&mut self.skim, piece)?;
             return Ok(None);
         }
         self.skim.finish().map_err(ProducedError::Records)?;
@@ -75,7 +75,26 @@ impl<'a> RecordCheck<'a> {
     }
 }
 
-impl Findings<'_> {
+impl Produced<'_> {
+    /// The whole check of a batch that [is quick to check](Produced::is_quick_to_check).
+    pub fn check_quickly(self) -> Result<Checked, ProducedError> {
+        assert!(self.is_quick_to_check());
+        let (mut skim, mut findings) = (Skim::new(self.header.record_count), Findings::new(self));
+        findings.feed(&mut skim, &self.bytes[HEADER_BYTES..])?;
+        skim.finish().map_err(ProducedError::Records)?;
+        Ok(Checked { header: findings.verdict()?, must_be_recompressed: false })
+    }
+}
+
+impl<'a> Findings<'a> {
+    fn new(batch: Produced<'a>) -> Self {
+        Findings { batch, newest: i64::MIN, refused: Vec::new(), first_refused_timestamp: None }
+    }
+
+    fn feed(&mut self, skim: &mut Skim, piece: &[u8]) -> Result<(), ProducedError> {
+        skim.feed(piece, |record| self.add(record)).map_err(ProducedError::Records)
+    }
+
     #[inline(always)]
     fn add(&mut self, record: Outline) {
         let timestamp = self.batch.header.base_timestamp.wrapping_add(record.timestamp_delta);

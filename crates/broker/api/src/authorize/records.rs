@@ -22,11 +22,12 @@ whole! {
 
 /// Its handler asks [`Access::topic`] or [`Access::import`], and admits a transactional batch only in a request
 /// with a transactional id.
-impl Authorize for ProduceRequest {
+impl Authorize for produce::Request {
     type Answer = Result<Pending, Close>;
 
     async fn guard(self, access: Access<'_>, serve: impl AsyncFnOnce(Self) -> Self::Answer) -> Self::Answer {
-        if produce::transactional_id(&self)
+        if self
+            .transactional_id()
             .is_none_or(|id| access.permits(Operation::Write, (ResourceType::TransactionalId, id)))
         {
             return serve(self).await;
@@ -40,7 +41,7 @@ impl Authorize for ProduceRequest {
                 .with_base_offset(-1)
                 .with_error_code(TRANSACTIONAL_ID_DENIED)
         };
-        let topics = self.topic_data.into_iter().map(|topic| {
+        let topics = self.by_library(access.0.header)?.topic_data.into_iter().map(|topic| {
             let partitions = topic.partition_data.iter().map(|it| refuse(it.index)).collect();
             TopicProduceResponse::default()
                 .with_name(topic.name)

@@ -10,10 +10,15 @@ use std::cell::Cell;
 
 use bytes::Bytes;
 use model::Monotonic;
-use records::batch::{self, BatchHeader, Checked, Compression, Produced, ProducedError, ProducedLimits, RecordCheck};
+use records::batch::{
+    self, BatchHeader, Checked, Compression, HEADER_BYTES, Produced, ProducedError, ProducedLimits, RecordCheck,
+};
 use records::compression::{Codec, Decoder};
 use runtime::Rt;
 use runtime::local::Budget;
+
+/// Checking this much takes a part of a time slice, even in the smallest batches.
+const UNWATCHED_BYTES_MAX: usize = 16 << 10;
 
 pub(crate) struct BatchChecks {
     /// `record.validation.enable`.
@@ -29,11 +34,20 @@ pub(crate) struct BatchChecks {
 pub(crate) struct TimeSlice<'a> {
     rt: &'a Rt,
     end: Monotonic,
+    /// The size of the batches since [`TimeSlice::is_worth_a_look`] last said so.
+    unwatched_bytes: usize,
 }
 
 impl<'a> TimeSlice<'a> {
     pub(crate) fn new(rt: &'a Rt, begun: Monotonic) -> Self {
-        TimeSlice { rt, end: begun.after(limits::BATCH_CHECK_SLICE) }
+        TimeSlice { rt, end: begun.after(limits::BATCH_CHECK_SLICE), unwatched_bytes: 0 }
+    }
+
+    /// Whether to read the clock before a batch of this size.
+    fn is_worth_a_look(&mut self, bytes: usize) -> bool {
+        let is_worth = self.unwatched_bytes >= UNWATCHED_BYTES_MAX;
+        self.unwatched_bytes = bytes.max(HEADER_BYTES) + if is_worth { 0 } else { self.unwatched_bytes };
+        is_worth
     }
 
     pub(crate) async fn pause_if_used_up(&mut self) {
@@ -60,32 +74,38 @@ impl BatchChecks {
         BatchChecks { checks_all, usual: Budget::new(1), decoder: Cell::default(), large: Budget::new(1) }
     }
 
-    /// Returns the batch to store and its header. `codec` is the topic's, if it has one.
+    /// Makes `sent` the batch to store, and returns its header. `codec` is the topic's, if it has one.
     pub(crate) async fn admit(
         &self,
         slice: &mut TimeSlice<'_>,
-        sent: &Bytes,
-        allowed: ProducedLimits,
+        sent: &mut Bytes,
+        allowed: &ProducedLimits,
         codec: Option<Codec>,
-    ) -> Result<(Bytes, BatchHeader), ProducedError> {
-        slice.pause_if_used_up().await;
-        let batch = Produced::new(sent, &allowed)?;
+    ) -> Result<BatchHeader, ProducedError> {
+        if slice.is_worth_a_look(sent.len()) {
+            slice.pause_if_used_up().await;
+        }
+        let batch = Produced::new(sent, allowed)?;
         let other_codec = codec.filter(|codec| codec.compression != batch.compression());
         let Checked { header, must_be_recompressed } = if batch.is_quick_to_check() {
-            RecordCheck::new(batch, &mut Decoder::default(), sent.len())?.finish()?
+            batch.check_quickly()?
         } else if self.checks_all || batch.must_be_read() || other_codec.is_some() {
             // Boxed, because the future of every request would otherwise have the size of this one.
             Box::pin(self.check_in_slices(slice, batch)).await?
         } else {
-            return Ok((sent.clone(), batch.trusted()?));
+            return batch.trusted();
         };
         if other_codec.is_none() && !must_be_recompressed {
-            return Ok((sent.clone(), header));
+            return Ok(header);
         }
-        let _permit = self.large.acquire(1).await;
-        let (sent, codec) = (sent.clone(), codec.unwrap_or(Compression::Gzip.into()));
-        let (batch, header) = slice.rt.unblock(move || batch::recompress(&sent, &header, codec, &allowed)).await?;
-        Ok((batch.into(), header))
+        let (original, codec, allowed) = (sent.clone(), codec.unwrap_or(Compression::Gzip.into()), *allowed);
+        let recompressed = async move {
+            let _permit = self.large.acquire(1).await;
+            slice.rt.unblock(move || batch::recompress(&original, &header, codec, &allowed)).await
+        };
+        let (batch, header) = Box::pin(recompressed).await?;
+        *sent = batch.into();
+        Ok(header)
     }
 
     async fn check_in_slices(&self, slice: &mut TimeSlice<'_>, batch: Produced<'_>) -> Result<Checked, ProducedError> {

@@ -6,46 +6,39 @@
 //! *Versions*: 3 to 13. 13 names topics by id (KIP-516).
 //! *Not here*: imports (`import`), acks and offsets (`shard::replicas`), the order of responses (`connection`).
 
+mod check;
 mod draft;
 mod import;
+mod request;
 
 use std::future::Future;
 use std::pin::Pin;
 use std::rc::Rc;
-use std::sync::Arc;
 use std::task::{Context, Poll, ready};
-use std::time::Duration;
 
-use auth::acl::Operation;
-use config::topic::is_importing;
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::ProduceRequest;
-use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::produce_response::{
     BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse,
 };
 use kafka_protocol::protocol::StrBytes;
 use mesh::ReplyFuture;
-use mesh::message::{InTransaction, ProduceError, ProducePart, ShardProduce};
-use metadata::controller::is_internal_topic;
-use metadata::image::{Image, Topic};
-use model::{PartitionId, ProducerId, ShardId};
-use records::batch::{BatchHeader, ProducedError, ProducedLimits};
+use mesh::message::{ProduceError, ProducePart, ShardProduce};
+use model::{PartitionId, ShardId};
 use replication::Acks;
 use smallvec::SmallVec;
 
-use crate::broker::{Broker, TimeSlice};
+use crate::broker::{Broker, timeout};
 use crate::records::leader_hint::LeaderHints;
 use crate::tags;
 use crate::wire::error::{Code, KafkaCode};
 use crate::wire::response::{CloseAfter, EncodedResponse};
 use crate::{Close, Header, RequestContext};
+use check::Check;
 use draft::{Blank, Draft};
+pub(crate) use request::Request;
 
 /// First version whose responses name the leader if it is another broker.
 const LEADER_HINTS_SINCE: i16 = 10;
-/// First version in which a transactional batch adds its partition to the transaction (KIP-890).
-const ADDS_PARTITIONS_SINCE: i16 = 12;
 
 /// A produce request that has handed its batches to their shards and is waiting for the acknowledgements.
 pub(crate) struct Pending {
@@ -73,19 +66,22 @@ type Slot = (Blank, PartitionId);
 type Slots = SmallVec<[Slot; 1]>;
 
 /// The parts for each shard, in the order of the shards.
-#[derive(Default)]
-struct PartsByShard(SmallVec<[(ShardId, Slots, Vec<ProducePart>); 1]>);
+struct PartsByShard {
+    shards: SmallVec<[(ShardId, Slots, Vec<ProducePart>); 1]>,
+    /// How many parts a shard probably gets.
+    share: usize,
+}
 
 impl PartsByShard {
-    fn add(&mut self, shard: ShardId, slot: Slot, part: ProducePart) {
-        match self.0.binary_search_by_key(&shard, |(known, ..)| *known) {
-            Ok(index) => {
-                let (_, slots, parts) = &mut self.0[index];
-                slots.push(slot);
-                parts.push(part);
-            }
-            Err(index) => self.0.insert(index, (shard, [slot].into(), vec![part])),
-        }
+    #[inline]
+    fn add(&mut self, shard: ShardId, blank: Blank, part: ProducePart) {
+        let index = self.shards.binary_search_by_key(&shard, |(known, ..)| *known).unwrap_or_else(|index| {
+            self.shards.insert(index, (shard, Slots::with_capacity(self.share), Vec::with_capacity(self.share)));
+            index
+        });
+        let (_, slots, parts) = &mut self.shards[index];
+        slots.push((blank, part.partition));
+        parts.push(part);
     }
 }
 
@@ -98,6 +94,7 @@ struct Refusal {
 }
 
 impl Refusal {
+    #[cold]
     fn new(error: ResponseError, message: impl Into<String>) -> Refusal {
         Refusal { code: error.code(), message: message.into(), records: Vec::new() }
     }
@@ -106,6 +103,7 @@ impl Refusal {
         Refusal { code: error.code(), message: error.to_string(), records: Vec::new() }
     }
 
+    #[cold]
     fn entry(self, index: i32) -> PartitionProduceResponse {
         let message = StrBytes::from_string(self.message);
         let describe = |index: i32| {
@@ -123,76 +121,58 @@ impl Refusal {
 }
 
 /// Checks the batches and hands them to their shards.
-pub(crate) async fn start(context: &RequestContext, request: ProduceRequest) -> Result<crate::Pending, Close> {
-    if tags::IMPORT.is_in(&request.unknown_tagged_fields) {
+pub(crate) async fn start(context: &RequestContext, request: Request) -> Result<crate::Pending, Close> {
+    let (broker, session, header) = (&context.broker, &context.session, context.header);
+    if request.has_tags()
+        && let request = request.by_library(header)?
+        && tags::IMPORT.is_in(&request.unknown_tagged_fields)
+    {
         // Boxed, so that the futures of other requests have no room for it.
         return Box::pin(import::start(context, request)).await;
     }
-    let (broker, session, header) = (&context.broker, &context.session, context.header);
     let received = broker.rt.now();
-    let acks = match request.acks {
-        0 => Some(Acks::None),
-        1 => Some(Acks::Leader),
-        -1 => Some(Acks::All),
-        _ => None,
-    };
-    let mut by_shard = PartsByShard::default();
-    let mut draft = Draft::new(header, &request.topic_data);
-    let is_v2 = header.version >= ADDS_PARTITIONS_SINCE;
-    let transaction = transactional_id(&request).map(|id| InTransaction { id: id.into(), is_v2 });
-    let follows_refusal = session.follows_refusal(received);
-    let (mut refused, mut producer) = (false, None);
-    let mut slice = TimeSlice::new(&broker.rt, received);
+    let (mut check, follows_refusal) = (Check::new(context, &request, received), session.follows_refusal(received));
     // The metadata of a new topic may arrive a moment later, so the request waits for it. If this batch were refused
     // and the next one accepted, their order would be wrong.
     let metadata_deadline = session.awaits_topics_until(received);
-    for topic_data in &request.topic_data {
-        draft.begin_topic(topic_data);
-        let find = |image: &Image| {
-            let found = context.access().topic(image, Operation::Write, &topic_data.name, topic_data.topic_id);
-            found.map(Option::<&Arc<Topic>>::cloned).transpose()
-        };
-        let topic = broker.shard.cx.view.await_metadata(metadata_deadline, find).await;
+    let mut parts = PartsByShard { shards: SmallVec::new(), share: request.counts.partitions.div_ceil(broker.shards) };
+    let (mut draft, mut entries) = (Draft::new(header, request.counts), request.entries());
+    for _ in 0..request.counts.topics {
+        let (key, partitions) = entries.begin_topic();
+        draft.begin_topic(key, partitions);
+        let topic = broker.shard.cx.view.await_metadata(metadata_deadline, |image| check.topic(image, key)).await;
         if topic.is_none() {
             session.on_topic_missed(broker.rt.now());
         }
-        for partition_data in topic_data.partition_data.iter() {
-            let blank = draft.blank(partition_data.index);
-            let located = acks
-                .ok_or_else(|| Refusal::new(ResponseError::InvalidRequiredAcks, "acks must be -1, 0 or 1"))
-                .and_then(|_| locate(&topic, topic_data, partition_data, header.version));
-            let checked = match located {
-                Ok((topic, id)) => check(broker, &mut slice, topic, id, partition_data, &transaction).await,
-                Err(refusal) => Err(refusal),
-            };
-            match checked.and_then(|part| of_one_producer(part, &mut producer)) {
-                Ok(part) => by_shard.add(broker.shard_of(part.partition), (blank, part.partition), part),
-                Err(mut refusal) => {
-                    // The entry of a record is twenty times its least size, so only one batch gets many.
-                    refusal.records.truncate(if refused { 1 } else { usize::MAX });
-                    refused = true;
-                    session.on_batch_refused(received);
-                    draft.fail(blank, refusal.entry(partition_data.index));
-                }
+        for _ in 0..partitions {
+            let (index, batch) = entries.partition();
+            let blank = draft.blank(index);
+            let accept = |shard, part| parts.add(shard, blank, part);
+            if let Err(mut refusal) = check.batch(&topic, key, index, batch, accept).await {
+                // The entry of a record is twenty times its least size, so only one batch gets many.
+                refusal.records.truncate(if draft.has_failures() { 1 } else { usize::MAX });
+                session.on_batch_refused(received);
+                draft.fail(blank, refusal.entry(index));
             }
         }
+        entries.end_topic();
         draft.end_topic();
     }
-    let acks = acks.unwrap_or(Acks::Leader);
-    let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
-    let mut calls = SmallVec::with_capacity(by_shard.0.len());
-    for (shard, slots, parts) in by_shard.0 {
+    let acks = check.acks().unwrap_or(Acks::Leader);
+    let deadline = received.after(timeout(request.timeout_ms));
+    let mut calls = SmallVec::with_capacity(parts.shards.len());
+    for (shard, slots, parts) in parts.shards {
         session.affinity.on_call(shard);
         if shard != broker.shard.cx.id {
             session.on_remote_produce();
         }
-        let call = ShardProduce { acks, deadline: received.after(timeout), received, follows_refusal, parts };
+        let call = ShardProduce { acks, deadline, received, follows_refusal, parts };
         calls.push(ShardCall { slots, call: broker.ask(shard, call) });
     }
-    if acks == Acks::None && refused {
+    if acks == Acks::None && draft.has_failures() {
         return Err(Close::RefusedWithoutAcks);
     }
-    Ok(crate::Pending::Produce(Pending {
+    Ok(crate::Pending::Produce(Box::new(Pending {
         broker: broker.clone(),
         listener: session.listener,
         header,
@@ -201,82 +181,7 @@ pub(crate) async fn start(context: &RequestContext, request: ProduceRequest) -> 
         draft: Some(draft),
         errors: Vec::new(),
         calls,
-    }))
-}
-
-/// The id counts only if a batch is transactional: Erlang's clients send an empty one with ordinary batches.
-pub(crate) fn transactional_id(request: &ProduceRequest) -> Option<&str> {
-    let id = request.transactional_id.as_ref()?;
-    let mut batches = request.topic_data.iter().flat_map(|topic| &topic.partition_data).flat_map(|it| &it.records);
-    batches.any(|batch| BatchHeader::parse(batch).is_ok_and(|header| header.is_transactional())).then_some(id.as_str())
-}
-
-fn locate<'a>(
-    topic: &'a Option<Result<Arc<Topic>, ResponseError>>,
-    topic_data: &TopicProduceData,
-    partition_data: &PartitionProduceData,
-    version: i16,
-) -> Result<(&'a Topic, PartitionId), Refusal> {
-    let topic = topic.as_ref().ok_or_else(|| {
-        if version >= 13 {
-            Refusal::new(ResponseError::UnknownTopicId, format!("there is no topic with id {}", topic_data.topic_id))
-        } else {
-            let name = topic_data.name.as_str();
-            Refusal::new(ResponseError::UnknownTopicOrPartition, format!("there is no topic {name}"))
-        }
-    })?;
-    let topic = topic.as_ref().map_err(|denial| Refusal::new(*denial, "no ACL allows writing to this topic"))?;
-    if is_internal_topic(&topic.name) {
-        let message = format!("only coordinators write to {}", topic.name);
-        return Err(Refusal::new(ResponseError::InvalidTopicException, message));
-    }
-    let index = partition_data.index;
-    if topic.partition(index).is_none() {
-        let message = format!("topic {} has no partition {index}", topic.name);
-        return Err(Refusal::new(ResponseError::UnknownTopicOrPartition, message));
-    }
-    Ok((topic, PartitionId { topic_id: topic.id, partition: index }))
-}
-
-/// Validates a partition's batch, and recompresses it if the topic is configured with a different codec.
-async fn check(
-    broker: &Broker,
-    slice: &mut TimeSlice<'_>,
-    topic: &Topic,
-    partition: PartitionId,
-    data: &PartitionProduceData,
-    transaction: &Option<InTransaction>,
-) -> Result<ProducePart, Refusal> {
-    if broker.config.injected.check_import_in_handler && is_importing(&topic.configs) {
-        return Err(Refusal::of(ProduceError::Importing));
-    }
-    let batch = data.records.clone().unwrap_or_default();
-    let gone = || Refusal::new(ResponseError::UnknownTopicOrPartition, "the topic is being deleted");
-    let (allowed, codec) = broker.shard.cx.view.batch_limits(topic.id, broker.rt.wall_ms()).ok_or_else(gone)?;
-    let allowed = ProducedLimits { is_transactional: transaction.is_some(), ..allowed };
-    let refuse = |error: ProducedError| {
-        if let ProducedError::Timestamp { .. } = error {
-            broker.shard.housekeeping.on_timestamps_refused(&topic.name, &batch);
-        }
-        Refusal { code: error.code(), message: error.to_string(), records: error.records().to_vec() }
-    };
-    let (batch, header) = broker.batch_checks.admit(slice, &batch, allowed, codec).await.map_err(refuse)?;
-    Ok(ProducePart { partition, batch, header, transaction: transaction.clone() })
-}
-
-/// A request in a transaction has a valid id and one producer, so it costs at most one question to the coordinator for
-/// each shard. `first` is the producer of its first batch.
-fn of_one_producer(part: ProducePart, first: &mut Option<(ProducerId, i16)>) -> Result<ProducePart, Refusal> {
-    let Some(transaction) = &part.transaction else { return Ok(part) };
-    if !transaction.has_valid_id() {
-        let message = format!("a transactional id has 1 to {} bytes", transactions::ID_BYTES);
-        return Err(Refusal::new(ResponseError::InvalidRequest, message));
-    }
-    let producer = (part.header.producer_id, part.header.producer_epoch);
-    if *first.get_or_insert(producer) != producer {
-        return Err(Refusal::new(ResponseError::InvalidRecord, "a transaction's batches have different producers"));
-    }
-    Ok(part)
+    })))
 }
 
 impl Pending {

@@ -50,16 +50,20 @@ impl FrameWriter {
         if self.is_flexible { self.varint(length + 1) } else { self.out.put_i32(length as i32) }
     }
 
-    pub(crate) fn text(&mut self, text: Option<&str>) {
+    pub(crate) fn text(&mut self, text: Option<&[u8]>) {
         match self.is_flexible {
             true => self.varint(text.map_or(0, |text| text.len() + 1)),
             false => self.out.put_i16(text.map_or(-1, |text| text.len() as i16)),
         }
-        self.out.put_slice(text.unwrap_or_default().as_bytes());
+        self.out.put_slice(text.unwrap_or_default());
     }
 
     pub(crate) fn topic(&mut self, name: &str, id: Uuid) {
-        if self.version >= TOPIC_IDS_SINCE { self.out.put_slice(id.as_bytes()) } else { self.text(Some(name)) }
+        if self.version >= TOPIC_IDS_SINCE {
+            self.out.put_slice(id.as_bytes())
+        } else {
+            self.text(Some(name.as_bytes()))
+        }
     }
 
     pub(crate) fn piece(&mut self, piece: &Bytes) {

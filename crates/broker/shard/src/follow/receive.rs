@@ -217,7 +217,8 @@ impl Followers {
         let DataEntry { leader_epoch, session, high_watermark, log_start_offset, .. } = *entry;
         let data = Data { leader_epoch, session, high_watermark, log_start_offset, batches: &batches };
         let has_batches = following.follower.on_data(&data)?;
-        following.on_leader_offsets(self.cx.rt.now());
+        let now = self.cx.rt.now();
+        following.on_leader_offsets(now);
         if has_batches {
             following.refused = Refused::default();
             let mut latest = replica.log.epochs().latest();
@@ -227,7 +228,7 @@ impl Followers {
             }
             let appended = match replica.dir.is_at_limit() && self.replicas.may_pause(id) && !batches.is_empty() {
                 true => Err(FollowError::Append(AppendError::NoSpace)),
-                false => replica.log.append_as_follower(&entry.records, self.cx.rt.wall_ms()),
+                false => replica.log.append_as_follower(&entry.records, self.cx.rt.wall_ms_since(now)),
             };
             following.follower.on_appended(LogEndOffset(replica.log.offsets().log_end_offset));
             if self.cx.config.injected.acknowledge_unflushed {

@@ -1,5 +1,7 @@
 //! Executes the effects that the pure logic of replication returns.
 
+use std::cell::LazyCell;
+
 use mesh::message::ProduceError;
 use replication::{Effect, Effects};
 
@@ -17,9 +19,12 @@ impl Replicas {
 
     /// Executes and clears `effects`, in order.
     fn run_effects(&self, effects: &mut Effects) {
+        let now = LazyCell::new(|| self.cx.rt.now());
         for effect in effects.drain(..) {
             match effect {
-                Effect::Answer { ticket, outcome } => self.finish_part(ticket, outcome.map_err(ProduceError::from)),
+                Effect::Answer { ticket, outcome } => {
+                    self.finish_part_at(*now, ticket, outcome.map_err(ProduceError::from))
+                }
                 Effect::Wake(ticket) => {
                     if let Some(watch) = self.watches.borrow().get(ticket.0 as usize) {
                         watch.wake();

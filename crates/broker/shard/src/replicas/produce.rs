@@ -122,7 +122,7 @@ impl Replicas {
             received: call.received,
             deadline: call.deadline,
             now: begun,
-            now_ms: self.cx.rt.wall_ms(),
+            now_ms: self.cx.rt.wall_ms_since(begun),
         };
         let (key, mut dir) = (self.produces.borrow_mut().insert(pending), None);
         self.update(|table, effects| {
@@ -145,11 +145,14 @@ impl Replicas {
     fn place(
         &self,
         table: &mut Table,
-        (part, ticket, options): (ProducePart, ProduceTicket, AppendOptions),
+        (mut part, ticket, options): (ProducePart, ProduceTicket, AppendOptions),
         confirmed: Option<&Newcomer>,
         effects: &mut Effects,
     ) {
-        let Some(part) = self.hold_back(table, (part, ticket, options), confirmed) else { return };
+        if part.transaction.is_some() {
+            let Some(free) = self.hold_back(table, (part, ticket, options), confirmed) else { return };
+            part = free;
+        }
         match self.append_batch(table, &part, ticket, options, effects) {
             Ok(()) => {}
             Err(ProduceError::NotLeader) if self.is_about_to_lead(table, part.partition) => {
@@ -274,6 +277,10 @@ impl Replicas {
 
     /// Sets the outcome of one part. After the last one, the client is answered.
     pub(super) fn finish_part(&self, ticket: ProduceTicket, outcome: ProduceOutcome) {
+        self.finish_part_at(self.cx.rt.now(), ticket, outcome);
+    }
+
+    pub(super) fn finish_part_at(&self, now: Monotonic, ticket: ProduceTicket, outcome: ProduceOutcome) {
         let key = (ticket.0 >> PART_BITS) as usize;
         let index = (ticket.0 & ((1 << PART_BITS) - 1)) as usize;
         let Produces { pending: all, others, .. } = &mut *self.produces.borrow_mut();
@@ -282,7 +289,6 @@ impl Replicas {
         pending.open -= 1;
         if pending.open == 0 {
             let PendingProduce { outcomes, caller, received, begun, is_produce, is_followed, .. } = all.remove(key);
-            let now = self.cx.rt.now();
             if is_produce {
                 self.cx.metrics.stage_total(now.since(received));
             }
@@ -290,7 +296,7 @@ impl Replicas {
             if is_produce && outcomes.iter().flatten().any(Result::is_ok) {
                 self.cx.metrics.stage_acks(now.since(begun));
             }
-            caller.reply::<ShardProduce>(outcomes.into_iter().flatten().collect());
+            caller.reply::<ShardProduce>(outcomes.into_iter().map(|it| it.expect("no part is open")).collect());
         }
     }
 }

@@ -4,9 +4,10 @@
 //! read while it is still in the processor's cache.
 
 use bytes::BufMut;
-use kafka_protocol::messages::produce_request::TopicProduceData;
 use kafka_protocol::messages::produce_response::{NodeEndpoint, PartitionProduceResponse};
+use shard::TopicKey;
 
+use super::request::Counts;
 use crate::wire::error;
 use crate::wire::frame::{Frame, FrameWriter};
 use crate::{Close, Header};
@@ -27,16 +28,19 @@ pub(super) struct Blank {
 }
 
 impl Draft {
-    pub(super) fn new(header: Header, topics: &[TopicProduceData]) -> Draft {
-        let each = topics.iter().map(|topic| topic.name.len() + BLANK_BYTES_MAX * topic.partition_data.len() + 24);
-        let mut writer = FrameWriter::new(header, each.sum());
-        writer.length(topics.len());
+    pub(super) fn new(header: Header, counts: Counts) -> Draft {
+        let bytes = counts.name_bytes + 24 * counts.topics + BLANK_BYTES_MAX * counts.partitions;
+        let mut writer = FrameWriter::new(header, bytes);
+        writer.length(counts.topics);
         Draft { writer, failures: Vec::new() }
     }
 
-    pub(super) fn begin_topic(&mut self, topic: &TopicProduceData) {
-        self.writer.topic(&topic.name, topic.topic_id);
-        self.writer.length(topic.partition_data.len());
+    pub(super) fn begin_topic(&mut self, key: TopicKey<'_>, partitions: usize) {
+        match key {
+            TopicKey::Name(name) => self.writer.text(Some(name)),
+            TopicKey::PublicId(id) => self.writer.out.put_slice(id.0.as_bytes()),
+        }
+        self.writer.length(partitions);
     }
 
     pub(super) fn end_topic(&mut self) {
@@ -70,6 +74,10 @@ impl Draft {
 
     pub(super) fn fail(&mut self, blank: Blank, entry: PartitionProduceResponse) {
         self.failures.push((blank, entry));
+    }
+
+    pub(super) fn has_failures(&self) -> bool {
+        !self.failures.is_empty()
     }
 
     pub(super) fn error_codes(&self) -> impl Iterator<Item = i16> {
@@ -112,12 +120,12 @@ mod tests {
             leaders in 0..30_usize,
         ) {
             let header = Header { key: ApiKey::Produce, version, correlation_id: 77 };
-            let mut draft = Draft::new(header, &vec![TopicProduceData::default(); topics.len()]);
+            let mut draft = Draft::new(header, Counts { topics: topics.len(), ..Counts::default() });
             let (mut expected, mut blanks) = (ProduceResponse::default().with_throttle_time_ms(3), Vec::new());
             for (name, partitions) in topics {
                 let (id, name) = (uuid::Uuid::from_u128(name.len() as u128), TopicName(name.into()));
-                let asked = TopicProduceData::default().with_name(name.clone()).with_topic_id(id);
-                draft.begin_topic(&asked.with_partition_data(vec![Default::default(); partitions.len()]));
+                let key = if version < 13 { TopicKey::Name(name.as_bytes()) } else { TopicKey::PublicId(model::TopicId(id)) };
+                draft.begin_topic(key, partitions.len());
                 let entries = Vec::from_iter(partitions.into_iter().map(|(index, offsets)| {
                     let entry = PartitionProduceResponse::default().with_index(index);
                     match offsets {

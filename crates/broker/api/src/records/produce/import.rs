@@ -6,22 +6,22 @@
 //! *Not here*: whether the log ends where the span begins (`shard::replicas`).
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 use config::topic::is_importing;
 use extensions::import::Span;
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use kafka_protocol::messages::produce_request::PartitionProduceData;
 use kafka_protocol::messages::produce_response::{PartitionProduceResponse, TopicProduceResponse};
 use kafka_protocol::messages::{ProduceRequest, ProduceResponse};
 use limits::{IMPORT_BATCHES_MAX, IMPORT_END_MAX, IMPORT_OFFSETS_MAX};
 use mesh::message::{ImportError, ImportOutcome, ImportPart, ShardImport};
-use metadata::image::Topic;
-use model::ShardId;
+use model::{ShardId, TopicId};
 use records::batch::check_imported;
+use shard::TopicKey;
 
-use super::{Refusal, locate};
+use super::Refusal;
+use super::check::{Found, locate};
 use crate::broker::TimeSlice;
 use crate::wire::error::{KafkaCode, NONE};
 use crate::wire::response::EncodedResponse;
@@ -54,12 +54,13 @@ pub(super) async fn start(context: &RequestContext, request: ProduceRequest) -> 
     let mut by_shard = BTreeMap::<ShardId, (Vec<Slot>, Vec<ImportPart>)>::new();
     let mut response = ProduceResponse::default();
     for topic_data in &request.topic_data {
-        let topic = header.topic(&broker.image(), &topic_data.name, topic_data.topic_id).cloned();
-        let topic = topic.map(|topic| context.access().import(&topic.name, Some(topic.id)).map(|()| topic));
+        let key = TopicKey::PublicId(TopicId(topic_data.topic_id));
+        let topic = broker.shard.cx.destination(key);
+        let topic = topic.map(|it| context.access().import(&it.topic.name, Some(it.topic.id)).map(|()| it));
         let mut entries = Vec::with_capacity(topic_data.partition_data.len());
         for data in &topic_data.partition_data {
             let checked = match request.acks == -1 && header.version >= VERSION_MIN {
-                true => check.part(&topic, topic_data, data).await,
+                true => check.part(&topic, key, data).await,
                 false => Err(Refusal::new(ResponseError::InvalidRequest, "an import needs version 13 and acks=-1")),
             };
             entries.push(match checked {
@@ -97,15 +98,15 @@ pub(super) async fn start(context: &RequestContext, request: ProduceRequest) -> 
 impl Check<'_> {
     async fn part(
         &mut self,
-        topic: &Option<Result<Arc<Topic>, ResponseError>>,
-        topic_data: &TopicProduceData,
+        topic: &Found,
+        key: TopicKey<'_>,
         data: &PartitionProduceData,
     ) -> Result<ImportPart, Refusal> {
         if let Some(Err(denial)) = topic {
             return Err(Refusal::new(*denial, "an import needs Alter on the cluster and Write on the topic"));
         }
-        let (topic, partition) = locate(topic, topic_data, data, self.context.header.version)?;
-        if !is_importing(&topic.configs) {
+        let (destination, partition, _) = locate(topic, key, data.index)?;
+        if !is_importing(&destination.topic.configs) {
             return Err(Refusal::of(ImportError::NotImporting));
         }
         let invalid = |why: String| Refusal::new(ResponseError::InvalidRequest, why);
