@@ -14,7 +14,9 @@
 use std::ops::Range;
 
 use bytes::BufMut;
+use crc32c::{crc32c, crc32c_append};
 use model::{PartitionId, TopicId};
+use records::checksum;
 use uuid::Uuid;
 
 use super::{ENTRY_BYTES_MAX, Lease};
@@ -33,6 +35,9 @@ pub struct Entry {
     lease: Lease,
     buffer: IoBuffer,
     length: usize,
+    /// The checksum of the shares up to the index `summed`.
+    crc: u32,
+    summed: usize,
 }
 
 /// The part of an entry that belongs to one segment.
@@ -57,7 +62,7 @@ pub(super) struct EntryHeader {
 impl Entry {
     /// An empty entry, with memory for `likely_bytes`.
     pub(super) fn new(number: u64, lease: Lease, likely_bytes: usize) -> Entry {
-        Entry { number, lease, buffer: buffer_for(likely_bytes), length: HEADER_BYTES }
+        Entry { number, lease, buffer: buffer_for(likely_bytes), length: HEADER_BYTES, crc: 0, summed: HEADER_BYTES }
     }
     pub fn number(&self) -> u64 {
         self.number
@@ -93,23 +98,34 @@ impl Entry {
         share.put_i64(segment);
         share.put_u64(position);
         share.put_u32(bytes as u32);
-        pieces.into_iter().for_each(|piece| share.put_slice(piece));
-        assert!(share.is_empty(), "the pieces have another size");
-        self.length = end;
+        self.length += SHARE_HEADER_BYTES;
+        pieces.into_iter().for_each(|piece| self.append(piece));
+        assert_eq!(self.length, end, "the pieces have another size");
         true
+    }
+    /// Small pieces are summed later, many at a time.
+    fn append(&mut self, piece: &[u8]) {
+        let (before, place) = self.buffer[..self.length + piece.len()].split_at_mut(self.length);
+        self.length += piece.len();
+        if piece.len() < checksum::ONE_PASS_BYTES_MIN {
+            return place.copy_from_slice(piece);
+        }
+        self.crc = checksum::copy(crc32c_append(self.crc, &before[self.summed..]), place, piece);
+        self.summed = self.length;
     }
     /// The space that the entry takes in its file. Only the blocks with its bytes are written.
     pub(super) fn padded_bytes(&self) -> usize {
         padded(self.length)
     }
     pub(super) fn into_buffer(self, secret: u64) -> IoBuffer {
-        let Entry { number, mut buffer, length, .. } = self;
+        let Entry { number, mut buffer, length, crc, summed, .. } = self;
         let mut header = &mut buffer[..];
         header.put_slice(MAGIC);
         header.put_u64(secret);
         header.put_u64(number);
         header.put_u32(length as u32);
-        let crc = crc(&buffer[..length]);
+        let crc = checksum::joined(crc32c(&buffer[..28]), crc, summed - HEADER_BYTES);
+        let crc = crc32c_append(crc, &buffer[summed..length]);
         buffer[28..HEADER_BYTES].copy_from_slice(&crc.to_be_bytes());
         buffer.trim(length.next_multiple_of(BLOCK_BYTES));
         buffer[length..].fill(0);
@@ -132,7 +148,7 @@ fn padded(length: usize) -> usize {
 }
 
 fn crc(entry: &[u8]) -> u32 {
-    crc32c::crc32c_append(crc32c::crc32c(&entry[..28]), &entry[HEADER_BYTES..])
+    crc32c_append(crc32c(&entry[..28]), &entry[HEADER_BYTES..])
 }
 
 fn array<const N: usize>(bytes: &[u8], at: usize) -> Option<[u8; N]> {

@@ -2,7 +2,7 @@
 //!
 //! *Which core*: the log's.
 //! *Invariants*: offsets are dense; leader epochs never decrease; each append also updates the producer table and
-//! the aborted transactions, on followers too.
+//! the aborted transactions, on followers too. A batch with a wrong CRC changes nothing.
 //! *Not here*: checking a producer's batch (`records::batch::produced`) and its sequence numbers (`producers`): the
 //! caller does that first.
 
@@ -27,6 +27,8 @@ pub enum AppendError {
     /// A write failed before: the log accepts no more batches.
     #[error("the log is offline")]
     Offline,
+    #[error(transparent)]
+    Corrupt(#[from] BatchError),
 }
 
 /// Why a follower did not append all of a leader's batches. The batches before the rejected one stay appended.
@@ -64,11 +66,11 @@ impl Log {
         let placed = BatchHeader { base_offset: self.log_end_offset, leader_epoch, ..*header };
         assert!(self.epochs.latest().is_none_or(|latest| latest <= leader_epoch), "leader epochs never fall");
         let (base_offset, last_offset) = (placed.base_offset, placed.last_offset());
-        self.push(batch, &placed, now_ms);
+        self.push(batch, &placed, now_ms)?;
         Ok(Appended { base_offset, last_offset })
     }
 
-    /// Appends a leader's batches unchanged. The caller must have checked their CRCs. Returns the new log end offset.
+    /// Appends a leader's batches unchanged. Returns the new log end offset.
     /// After an error, the batches before the rejected one stay appended.
     pub fn append_as_follower(&mut self, batches: &[u8], now_ms: i64) -> Result<i64, FollowError> {
         let mut rest = batches;
@@ -89,7 +91,7 @@ impl Log {
                 return Err(FollowError::EpochFell { latest, found: header.leader_epoch });
             }
             let (batch, after) = rest.split_at(header.batch_bytes);
-            self.push(batch, &header, now_ms);
+            self.push(batch, &header, now_ms)?;
             rest = after;
         }
         Ok(self.log_end_offset)
@@ -114,14 +116,16 @@ impl Log {
     }
 
     /// Puts a batch at the end of the log. `header` is the header to be stored.
-    fn push(&mut self, bytes: &[u8], header: &BatchHeader, now_ms: i64) {
+    fn push(&mut self, bytes: &[u8], header: &BatchHeader, now_ms: i64) -> Result<(), BatchError> {
         assert_eq!(bytes.len(), header.batch_bytes, "one whole batch");
         assert!(self.segments.truncating_to().is_none(), "an append while the log is being cut");
         if self.is_full_for(header, now_ms) {
+            // A corrupt batch must not leave an empty segment behind.
+            batch::validate(bytes)?;
             self.roll_for_batch(now_ms);
         }
         let active = self.segments.active_mut();
-        let slot = self.tail.push(&active.file, active.bytes, header, bytes);
+        let slot = self.tail.push(&active.file, active.bytes, header, bytes)?;
         batch::assign(slot, header.base_offset, header.leader_epoch);
         batch::correct(slot, header);
         if active.bytes == 0 {
@@ -144,6 +148,7 @@ impl Log {
             self.settle_budgets();
         }
         self.assert_offsets();
+        Ok(())
     }
 
     /// Must the active segment be rolled before this batch? That depends on its size, on the time that its records span

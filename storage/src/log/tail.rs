@@ -16,7 +16,7 @@ use std::ops::Range;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use records::batch::{self, BatchHeader, HEADER_BYTES, SharedBatches};
+use records::batch::{self, BatchError, BatchHeader, HEADER_BYTES, SharedBatches};
 use smallvec::{SmallVec, smallvec};
 
 use super::file::SegmentFile;
@@ -178,20 +178,24 @@ impl Tail {
         self.chunks.front().map_or(log_end_offset, |chunk| chunk.base_offset)
     }
     /// Copies a batch to the end of the log, which is at `end_position` of `file`. Returns the copy, in which the
-    /// caller sets the offset.
+    /// caller sets the offset. If the CRC is wrong, the tail stays as it is.
     pub(super) fn push(
         &mut self,
         file: &Rc<SegmentFile>,
         end_position: u64,
         header: &BatchHeader,
         batch: &[u8],
-    ) -> &mut [u8] {
-        let fits = self
-            .chunks
-            .back()
-            .is_some_and(|last| last.is_open() && Rc::ptr_eq(&last.file, file) && last.holds_room_for(batch.len()));
-        if !fits {
-            self.begin_chunk(file, end_position, header.base_offset, batch.len());
+    ) -> Result<&mut [u8], BatchError> {
+        match self.chunks.back_mut().filter(|last| Rc::ptr_eq(&last.file, file) && last.holds_room_for(batch.len())) {
+            Some(Chunk { memory: Memory::Open(buffer), used, .. }) => {
+                batch::copy_checked(&mut buffer[*used..][..batch.len()], batch)?;
+            }
+            Some(_) | None => {
+                let partial = (end_position % BLOCK_BYTES as u64) as usize;
+                let mut buffer = IoBuffer::for_new_records(capacity_for(partial + batch.len(), self.unwritten_bytes));
+                batch::copy_checked(&mut buffer[partial..][..batch.len()], batch)?;
+                self.begin_chunk(file, end_position, header.base_offset, buffer);
+            }
         }
         let last = self.chunks.back_mut().expect("there is an open chunk");
         assert_eq!(last.end_position(), end_position, "the tail ends elsewhere than its segment");
@@ -199,20 +203,18 @@ impl Tail {
         let Memory::Open(buffer) = &mut last.memory else { unreachable!("the last chunk is open") };
         self.unwritten_bytes += batch.len();
         self.unread_bytes.update(|bytes| bytes + batch.len());
-        buffer[at..end].copy_from_slice(batch);
         last.used = end;
         last.end_offset = header.end_offset();
         if last.sparse_index.last().is_none_or(|(_, indexed)| at - indexed >= INDEX_INTERVAL_BYTES) {
             last.sparse_index.push((header.base_offset, at));
         }
-        &mut buffer[at..end]
+        Ok(&mut buffer[at..end])
     }
     /// Begins an open chunk at the end of the log. It takes over the batches of the last chunk if they all lie in the
     /// partial last block.
-    fn begin_chunk(&mut self, file: &Rc<SegmentFile>, end_position: u64, end_offset: i64, room_bytes: usize) {
+    fn begin_chunk(&mut self, file: &Rc<SegmentFile>, end_position: u64, end_offset: i64, mut buffer: IoBuffer) {
         let partial = (end_position % BLOCK_BYTES as u64) as usize;
         let start = end_position - partial as u64;
-        let mut buffer = IoBuffer::for_new_records(capacity_for(partial + room_bytes, self.unwritten_bytes));
         let (mut first, mut base_offset, mut sparse_index) = (partial, end_offset, SmallVec::new());
         if partial > 0 {
             let last = self.chunks.back_mut().expect("the partial last block is in memory");

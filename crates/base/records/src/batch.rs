@@ -26,7 +26,7 @@ mod recompress;
 mod shared;
 
 pub use build::{BatchBuilder, NewRecord};
-pub use check::{Checked, RecordCheck};
+pub use check::{Checked, RecordCheck, accept_but_crc};
 pub use empty::{ForConsumers, GAP_OFFSETS_MAX, gaps};
 pub use empty::{begin_gap_at, write_gap_within};
 pub use imported::{ImportedError, check_imported};
@@ -227,15 +227,35 @@ pub fn stated_bytes(batches: &[u8]) -> Option<usize> {
 
 /// Checks the whole batch at the start of `bytes`: size, counts, codec, CRC-32C. Ignores the bytes after it.
 pub fn validate(bytes: &[u8]) -> Result<BatchHeader, BatchError> {
+    validate_with(bytes, |batch| expect_crc(batch, crc32c::crc32c(&batch[CRC_START..])))
+}
+
+/// As [`validate`], for a caller that leaves the CRC to [`copy_checked`].
+pub fn validate_but_crc(bytes: &[u8]) -> Result<BatchHeader, BatchError> {
+    validate_with(bytes, |_| Ok(()))
+}
+
+/// Copies one whole batch, and checks its CRC in the same pass.
+pub fn copy_checked(to: &mut [u8], batch: &[u8]) -> Result<(), BatchError> {
+    to[..CRC_START].copy_from_slice(&batch[..CRC_START]);
+    expect_crc(batch, crate::checksum::copy(0, &mut to[CRC_START..], &batch[CRC_START..]))
+}
+
+fn expect_crc(batch: &[u8], found: u32) -> Result<(), BatchError> {
+    let expected = u32::from_be_bytes(array(batch, CRC_START - size_of::<u32>()));
+    if found == expected { Ok(()) } else { Err(BatchError::Crc { expected, found }) }
+}
+
+fn validate_with(
+    bytes: &[u8],
+    check_crc: impl FnOnce(&[u8]) -> Result<(), BatchError>,
+) -> Result<BatchHeader, BatchError> {
     let header = BatchHeader::parse(bytes)?;
     if bytes.len() < header.batch_bytes {
         return Err(BatchError::Truncated { have: bytes.len(), need: header.batch_bytes });
     }
     // Check the CRC before the other fields, so that corruption is not reported as a producer's mistake.
-    let found = crc32c::crc32c(&bytes[CRC_START..header.batch_bytes]);
-    if found != header.crc {
-        return Err(BatchError::Crc { expected: header.crc, found });
-    }
+    check_crc(&bytes[..header.batch_bytes])?;
     header.compression()?;
     let (record_count, last_offset_delta) = (header.record_count, header.last_offset_delta);
     // Compaction may leave fewer records than offsets, never more; a producer's batch has exactly as many.

@@ -18,6 +18,7 @@
 #![cfg_attr(not(test), warn(clippy::disallowed_methods))]
 
 pub mod batch;
+pub mod checksum;
 pub mod compression;
 mod skim;
 mod varint;

@@ -1,6 +1,7 @@
 //! Tests of a single shard on a simulated disk. Those of several brokers are scripts in `tools/sim/src/tests/`.
 
 mod bulk;
+mod corrupt;
 mod deletion;
 mod early;
 mod failures;

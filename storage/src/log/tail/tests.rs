@@ -26,7 +26,7 @@ impl Rig {
         let header = BatchHeader::parse(&bytes).expect("valid");
         let header = BatchHeader { base_offset: self.end_offset, ..header };
         records::batch::assign(&mut bytes, self.end_offset, header.leader_epoch);
-        self.tail.push(&self.file, self.end_position, &header, &bytes);
+        self.tail.push(&self.file, self.end_position, &header, &bytes).expect("it is intact");
         (self.end_position, self.end_offset) = (self.end_position + bytes.len() as u64, self.end_offset + 1);
         assert_eq!(self.tail.bytes(), self.tail.counted_bytes());
     }

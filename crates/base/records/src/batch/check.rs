@@ -5,7 +5,9 @@
 //! *Invariants*: every Kafka client can read a batch that passes, unless [`Checked::must_be_recompressed`] is set or
 //! the batch exceeds a size limit of that client.
 
-use super::{BatchHeader, DECOMPRESSED_BYTES_MAX, HEADER_BYTES, Produced, ProducedError};
+use super::{
+    BatchHeader, DECOMPRESSED_BYTES_MAX, HEADER_BYTES, Produced, ProducedError, ProducedLimits, validate_but_crc,
+};
 use crate::compression::{Decoder, Stream};
 use crate::{Outline, Skim};
 
@@ -73,6 +75,13 @@ impl<'a> RecordCheck<'a> {
             }
         }
     }
+}
+
+/// Returns the header to store if a batch is quick to check, and passes all checks but that of its CRC, which a log makes
+/// while it copies the batch. Any other batch needs the whole check, so that damage is not reported as a producer's mistake.
+pub fn accept_but_crc(bytes: &[u8], limits: &ProducedLimits) -> Option<BatchHeader> {
+    let batch = Produced::validated_by(validate_but_crc, bytes, limits).ok().filter(Produced::is_quick_to_check)?;
+    batch.check_quickly().ok().map(|checked| checked.header)
 }
 
 impl Produced<'_> {

@@ -109,6 +109,14 @@ pub struct Produced<'a> {
 impl<'a> Produced<'a> {
     /// Checks the size, the checksum and the header of `bytes`.
     pub fn new(bytes: &'a [u8], limits: &'a ProducedLimits) -> Result<Self, ProducedError> {
+        Produced::validated_by(validate, bytes, limits)
+    }
+
+    pub(super) fn validated_by(
+        validate: impl FnOnce(&[u8]) -> Result<BatchHeader, BatchError>,
+        bytes: &'a [u8],
+        limits: &'a ProducedLimits,
+    ) -> Result<Self, ProducedError> {
         let header = BatchHeader::parse(bytes)?;
         if bytes.len() > header.batch_bytes {
             return Err(ProducedError::Several(bytes.len() - header.batch_bytes));

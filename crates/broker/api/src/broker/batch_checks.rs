@@ -74,16 +74,24 @@ impl BatchChecks {
         BatchChecks { checks_all, usual: Budget::new(1), decoder: Cell::default(), large: Budget::new(1) }
     }
 
-    /// Makes `sent` the batch to store, and returns its header. `codec` is the topic's, if it has one.
+    /// Makes `sent` the batch to store, and returns its header. `codec` is the topic's, if it has one. With
+    /// `may_leave_crc`, the log may be the first to check the CRC.
     pub(crate) async fn admit(
         &self,
         slice: &mut TimeSlice<'_>,
         sent: &mut Bytes,
         allowed: &ProducedLimits,
         codec: Option<Codec>,
+        may_leave_crc: bool,
     ) -> Result<BatchHeader, ProducedError> {
         if slice.is_worth_a_look(sent.len()) {
             slice.pause_if_used_up().await;
+        }
+        if may_leave_crc
+            && codec.is_none_or(|codec| codec.compression == Compression::None)
+            && let Some(header) = batch::accept_but_crc(sent, allowed)
+        {
+            return Ok(header);
         }
         let batch = Produced::new(sent, allowed)?;
         let other_codec = codec.filter(|codec| codec.compression != batch.compression());

@@ -117,6 +117,7 @@ impl KafkaCode for ProduceError {
             ProduceError::UnknownPartition => ResponseError::UnknownTopicOrPartition,
             ProduceError::NotLeader => ResponseError::NotLeaderOrFollower,
             // Producers retry this code, so they can move here just before the promotion.
+            ProduceError::Corrupt => ResponseError::CorruptMessage,
             ProduceError::NotEnoughReplicas | ProduceError::Importing => ResponseError::NotEnoughReplicas,
             ProduceError::NotEnoughReplicasAfterAppend => ResponseError::NotEnoughReplicasAfterAppend,
             ProduceError::TimedOut => ResponseError::RequestTimedOut,

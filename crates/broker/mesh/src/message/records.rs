@@ -26,7 +26,7 @@ pub struct ShardProduce {
 /// One validated batch for one partition.
 pub struct ProducePart {
     pub partition: PartitionId,
-    /// The batch, already validated, as its producer sent it or recompressed.
+    /// The batch as its producer sent it, or recompressed. Outside a transaction, its CRC may be unchecked.
     pub batch: Bytes,
     /// The header with which the batch is stored.
     pub header: BatchHeader,
@@ -63,6 +63,8 @@ pub enum ProduceError {
     /// A batch outside its producer's open transaction, or an operator's marker without an open transaction.
     #[error("invalid transaction state")]
     InvalidTransactionState,
+    #[error("the batch's CRC does not match its bytes")]
+    Corrupt,
     /// The disk is full, or the log is offline.
     #[error("storage error")]
     Storage,
@@ -351,6 +353,7 @@ impl From<AppendError> for ProduceError {
     fn from(error: AppendError) -> ProduceError {
         match error {
             AppendError::NoSpace | AppendError::Offline => ProduceError::Storage,
+            AppendError::Corrupt(_) => ProduceError::Corrupt,
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Receives what leaders send on a stream: answers to session requests, batches, offsets.
 //!
-//! *Invariants*: every batch's CRC is checked before the batch is appended: the frame's CRC does not cover the records of
+//! *Invariants*: the log checks every batch's CRC, because the frame's CRC does not cover the records of
 //! large batches, nor damage in the leader's memory. A leader epoch that came with a batch is queued for the
 //! journal before the batch is in the log.
 
@@ -12,7 +12,7 @@ use metadata::image::Image;
 use model::replication::{BatchSpan, Data, SessionAnswer};
 use model::{BrokerId, PartitionId};
 use net::peer_frame::{PeerFrameError, PeerFrameReader};
-use records::batch::{self, BatchError};
+use records::batch::{self, BatchError, BatchHeader};
 use replication::follower::{Effect, LeaderFault, Objection};
 use replication::offsets::LogEndOffset;
 use replication::trust::Elections;
@@ -213,14 +213,17 @@ impl Followers {
     ) -> Result<(), PartitionFault> {
         let Some(replica) = table.get_mut(id) else { return Ok(()) };
         let Some(following) = follower_on(&mut replica.role, stream) else { return Ok(()) };
-        let batches = spans(&entry.records)?;
+        let batches = spans(&entry.records, batch::validate_but_crc)?;
+        // A new leader epoch goes to the journal before the log has checked the batches.
+        if batches.last().is_some_and(|last| Some(last.leader_epoch) != replica.log.epochs().latest()) {
+            spans(&entry.records, batch::validate)?;
+        }
         let DataEntry { leader_epoch, session, high_watermark, log_start_offset, .. } = *entry;
         let data = Data { leader_epoch, session, high_watermark, log_start_offset, batches: &batches };
         let has_batches = following.follower.on_data(&data)?;
         let now = self.cx.rt.now();
         following.on_leader_offsets(now);
         if has_batches {
-            following.refused = Refused::default();
             let mut latest = replica.log.epochs().latest();
             for span in batches.iter().filter(|span| Some(span.leader_epoch) > latest.replace(span.leader_epoch)) {
                 let begin = EpochChange::Begin { epoch: span.leader_epoch, start_offset: span.base_offset };
@@ -237,7 +240,10 @@ impl Followers {
             replica.mark_dirty();
             let following = follower_on(&mut replica.role, stream).expect("it followed just now");
             match appended {
-                Ok(_) => self.cx.metrics.replicated_in(entry.records.len()),
+                Ok(_) => {
+                    following.refused = Refused::default();
+                    self.cx.metrics.replicated_in(entry.records.len());
+                }
                 Err(FollowError::Append(AppendError::Offline)) => following.leave(id),
                 Err(FollowError::Append(AppendError::NoSpace)) => {
                     following.end_session();
@@ -274,10 +280,10 @@ fn on_producers(
 }
 
 /// Checks the batches, and returns where each begins and ends.
-fn spans(records: &[u8]) -> Result<Spans, BatchError> {
+fn spans(records: &[u8], validate: fn(&[u8]) -> Result<BatchHeader, BatchError>) -> Result<Spans, BatchError> {
     let (mut spans, mut rest) = (Spans::new(), records);
     while !rest.is_empty() {
-        let header = batch::validate(rest)?;
+        let header = validate(rest)?;
         spans.push(BatchSpan {
             base_offset: header.base_offset,
             end_offset: header.end_offset(),

@@ -17,7 +17,7 @@ use std::time::Duration;
 use mesh::Caller;
 use mesh::message::{ProduceError, ProduceOutcome, ProducePart, ShardProduce};
 use model::{Monotonic, PartitionId};
-use records::batch::BatchHeader;
+use records::batch::{self, BatchHeader};
 use replication::offsets::LogEndOffset;
 use replication::produce_waiters::Waiter;
 use replication::{Acks, Effects, ProduceTicket};
@@ -208,12 +208,16 @@ impl Replicas {
         let (AppendOptions { now, now_ms, .. }, skipped) = (options, &mut self.produces.borrow_mut().skipped);
         let of_append = |time_ms: i64| part.header.is_log_append_time().then_some(time_ms);
         let verdict = self.check_sequence(replica, &part.header);
+        // The log checks the CRC of what it appends. No other answer may rest on a damaged header either.
+        if !matches!(verdict, Ok(ProducerVerdict::Append | ProducerVerdict::NotIdempotent)) {
+            batch::validate(&part.batch).map_err(|_| ProduceError::Corrupt)?;
+        }
         let is_uncertain = matches!(verdict, Ok(ProducerVerdict::First) | Err(SequenceError::Uncertain { .. }));
         if (is_uncertain || matches!(verdict, Err(SequenceError::OutOfOrderSequence { .. })))
             && !self.cx.config.injected.append_overtaking_batches
         {
             let is_new = matches!(&replica.role, Role::Leader(it) if it.has_taken_over_within(FORMER_LEADER_WAIT, now));
-            let may_overtake = is_new || (options.follows_refusal && is_uncertain);
+            let may_overtake = is_new || (is_uncertain && (options.follows_refusal || skipped.follows_corrupt(now)));
             let refusal = match skipped.error_of_skipped(part.partition, &part.header, now) {
                 None if may_overtake => skipped.ask_for_retry(part.partition, &part.header, now),
                 refusal => refusal,

@@ -148,8 +148,15 @@ impl Rig {
         batch: BatchBuilder,
         transaction: Option<InTransaction>,
     ) -> ReplyFuture<ShardProduce> {
-        let bytes = batch.build();
-        let header = batch::validate(&bytes).expect("a valid batch");
+        self.begin_append_bytes(partition, batch.build(), transaction)
+    }
+    pub(super) fn begin_append_bytes(
+        &self,
+        partition: i32,
+        bytes: Vec<u8>,
+        transaction: Option<InTransaction>,
+    ) -> ReplyFuture<ShardProduce> {
+        let header = batch::validate_but_crc(&bytes).expect("a valid header");
         let part = ProducePart { partition: id(partition), batch: Bytes::from(bytes), header, transaction };
         let (received, deadline) = (self.rt.now(), self.rt.now().after(Duration::from_secs(60)));
         let (caller, reply) = Caller::here();

@@ -84,7 +84,10 @@ impl<'a> Check<'a> {
             Refusal { code: error.code(), message: error.to_string(), records: error.records().to_vec() }
         };
         let mut batch = self.request.body.slice_ref(sent);
-        let header = broker.batch_checks.admit(&mut self.slice, &mut batch, &allowed, codec).await.map_err(refuse)?;
+        // A coordinator acts on a transaction's header before the append, and acks=0 has no answer for a log's refusal.
+        let may_leave_crc = self.transaction.is_none() && self.request.acks != 0;
+        let admitted = broker.batch_checks.admit(&mut self.slice, &mut batch, &allowed, codec, may_leave_crc);
+        let header = admitted.await.map_err(refuse)?;
         self.of_one_producer(&header)?;
         accept(shard, ProducePart { partition, batch, header, transaction: self.transaction.clone() });
         Ok(())

@@ -16,8 +16,12 @@ fn numbers(group: Vec<PartitionId>) -> Vec<i32> {
 }
 
 fn cycle(sizes: &[usize], has_entry: bool) -> String {
-    let log =
-        |(kib, number): (&usize, i32)| Dirty { id: id(1, number), journal_bytes: Some(kib << 10), has_directory: true };
+    let log = |(kib, number): (&usize, i32)| Dirty {
+        id: id(1, number),
+        journal_bytes: Some(kib << 10),
+        overwrites: false,
+        has_directory: true,
+    };
     let routes =
         Planner::new(JournalBounds::default()).cycle(NOW, &Vec::from_iter(sizes.iter().zip(0..).map(log)), has_entry);
     Vec::from_iter(routes.chunk_by(PartialEq::eq).map(|run| format!("{} {:?}", run.len(), run[0]))).join(", ")
@@ -33,6 +37,16 @@ fn small_cycles_and_small_writes_use_the_journal() {
 }
 
 #[test]
+fn a_busy_shard_writes_the_usual_batches_of_clients_to_reused_segments_only_once() {
+    let route = |logs, kib: usize, overwrites| {
+        let log = |number| Dirty { id: id(1, number), journal_bytes: Some(kib << 10), overwrites, has_directory: true };
+        Planner::new(JournalBounds::default()).cycle(NOW, &Vec::from_iter((0..logs).map(log)), true)[0]
+    };
+    assert_eq!(route(32, 16, true), Route::File);
+    assert_eq!([route(32, 16, false), route(32, 8, true), route(4, 16, true)], [Route::Journal; 3]);
+}
+
+#[test]
 fn the_work_of_a_cycle_is_bounded() {
     assert_eq!(cycle(&[1; 1_000], true), "985 Journal, 15 NextCycle");
     assert_eq!(cycle(&[1; 1_000], false), "128 File, 872 Deferred");
@@ -42,7 +56,8 @@ fn the_work_of_a_cycle_is_bounded() {
 fn new_logs_are_written_in_small_groups_in_which_topics_take_turns() {
     let mut planner = Planner::new(JournalBounds::default());
     let ids = (0..9).map(|number| id(1, number)).chain([id(2, 77)]);
-    let dirty = Vec::from_iter(ids.map(|id| Dirty { id, journal_bytes: None, has_directory: false }));
+    let dirty =
+        Vec::from_iter(ids.map(|id| Dirty { id, journal_bytes: None, overwrites: false, has_directory: false }));
     assert_eq!(planner.cycle(NOW, &dirty, true), [Route::Deferred; 10]);
     assert_eq!(numbers(planner.deferred_group(NOW, |_| true)), [0, 77, 1, 2, 3, 4, 5, 6]);
     assert_eq!((planner.deferred_group(NOW, |_| true), planner.groups_since()), (Vec::new(), Some(NOW)));
@@ -68,12 +83,12 @@ fn write_back(state: &mut WriteBacks, sizes: &[usize], awaited: Option<i32>) -> 
 #[test]
 fn logs_that_are_due_together_write_back_as_the_journal_grows() {
     let mut state = WriteBacks::default();
-    state.on_entry(100 << 10);
-    assert_eq!(write_back(&mut state, &[300, 8, 300, 300], None), [0, 2]);
-    state.on_entry(40 << 10);
-    assert_eq!(write_back(&mut state, &[8, 8, 8, 300], None), [0; 0]);
-    state.on_entry(40 << 10);
-    assert_eq!(write_back(&mut state, &[8, 8, 8, 300], Some(3)), [3]);
+    state.on_entry(400 << 10);
+    assert_eq!(write_back(&mut state, &[1200, 8, 1200, 1200], None), [0, 2]);
+    state.on_entry(160 << 10);
+    assert_eq!(write_back(&mut state, &[8, 8, 8, 1200], None), [0; 0]);
+    state.on_entry(160 << 10);
+    assert_eq!(write_back(&mut state, &[8, 8, 8, 1200], Some(3)), [3]);
 }
 
 #[test]

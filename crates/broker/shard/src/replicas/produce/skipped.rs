@@ -11,7 +11,8 @@
 //! The first request may also have gone to a former leader. Java's client does not wait for its answer before it sends
 //! the second to the new leader. librdkafka does, but one of its threads may send the second while another has yet to
 //! queue the first again. So a new leader asks for a retry before it believes a gap, or a first batch in mid-sequence.
-//! Every leader does so for such a first batch if its connection has refused an earlier one, for example as too large.
+//! Every leader does so for such a first batch if its connection has refused an earlier one, for example as too large,
+//! or if its shard has refused a corrupt one.
 //!
 //! *Invariants*: a batch with the sequence number that the log expects next is never refused here. Refusals are
 //! forgotten after some seconds, so that a producer that has really lost a batch gets the error for a gap.
@@ -52,11 +53,16 @@ pub(super) struct Skipped {
     refused: HashMap<(PartitionId, i64), Refused, foldhash::fast::FixedState>,
     /// The earliest time for the next purge of expired refusals.
     next_check: Option<Monotonic>,
+    /// When a batch was last corrupt. It may be any producer's, because its header proves nothing.
+    corrupt_at: Option<Monotonic>,
 }
 
 impl Skipped {
     /// A batch was refused; nothing of it was written.
     pub(super) fn on_refused(&mut self, id: PartitionId, batch: &BatchHeader, error: ProduceError, now: Monotonic) {
+        if error == ProduceError::Corrupt {
+            self.corrupt_at = Some(now);
+        }
         let passes = match error {
             ProduceError::NotLeader
             | ProduceError::UnknownPartition
@@ -66,6 +72,7 @@ impl Skipped {
             | ProduceError::Storage => true,
             ProduceError::NotEnoughReplicasAfterAppend
             | ProduceError::TimedOut
+            | ProduceError::Corrupt
             | ProduceError::NotEnlisted(_)
             | ProduceError::TooManyTransactions
             | ProduceError::CoordinatorFenced
@@ -89,6 +96,10 @@ impl Skipped {
         let since = self.recent(id, batch, now).map_or(now, |earlier| earlier.since);
         let refused = Refused { epoch, base_sequence, error, since, until: now.after(REMEMBERED) };
         self.refused.insert((id, batch.producer_id.0), refused);
+    }
+
+    pub(super) fn follows_corrupt(&self, now: Monotonic) -> bool {
+        self.corrupt_at.is_some_and(|at| now.since(at) < REMEMBERED)
     }
 
     /// Refuses a batch whose predecessor may be sent again, for [`GAP_WAIT`].
