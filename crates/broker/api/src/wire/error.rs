@@ -117,9 +117,9 @@ impl KafkaCode for ProduceError {
             ProduceError::UnknownPartition => ResponseError::UnknownTopicOrPartition,
             ProduceError::NotLeader => ResponseError::NotLeaderOrFollower,
             // Producers retry this code, so they can move here just before the promotion.
-            ProduceError::Corrupt => ResponseError::CorruptMessage,
             ProduceError::NotEnoughReplicas | ProduceError::Importing => ResponseError::NotEnoughReplicas,
             ProduceError::NotEnoughReplicasAfterAppend => ResponseError::NotEnoughReplicasAfterAppend,
+            ProduceError::Corrupt => ResponseError::CorruptMessage,
             ProduceError::TimedOut => ResponseError::RequestTimedOut,
             ProduceError::OutOfOrderSequence => ResponseError::OutOfOrderSequenceNumber,
             ProduceError::InvalidProducerEpoch => ResponseError::InvalidProducerEpoch,

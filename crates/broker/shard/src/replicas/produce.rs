@@ -217,7 +217,8 @@ impl Replicas {
             && !self.cx.config.injected.append_overtaking_batches
         {
             let is_new = matches!(&replica.role, Role::Leader(it) if it.has_taken_over_within(FORMER_LEADER_WAIT, now));
-            let may_overtake = is_new || (is_uncertain && (options.follows_refusal || skipped.follows_corrupt(now)));
+            let may_overtake =
+                is_new || (is_uncertain && (options.follows_refusal || skipped.follows_corrupt(part.partition, now)));
             let refusal = match skipped.error_of_skipped(part.partition, &part.header, now) {
                 None if may_overtake => skipped.ask_for_retry(part.partition, &part.header, now),
                 refusal => refusal,
@@ -275,6 +276,8 @@ impl Replicas {
 
     /// Finishes a part with an error; nothing of it was written.
     fn refuse_part(&self, part: &ProducePart, ticket: ProduceTicket, error: ProduceError) {
+        // Otherwise the refusal might be remembered for the wrong producer.
+        let error = batch::validate(&part.batch).map_or(ProduceError::Corrupt, |_| error);
         self.produces.borrow_mut().skipped.on_refused(part.partition, &part.header, error, self.cx.rt.now());
         self.finish_part(ticket, Err(error));
     }

@@ -12,7 +12,7 @@
 //! the second to the new leader. librdkafka does, but one of its threads may send the second while another has yet to
 //! queue the first again. So a new leader asks for a retry before it believes a gap, or a first batch in mid-sequence.
 //! Every leader does so for such a first batch if its connection has refused an earlier one, for example as too large,
-//! or if its shard has refused a corrupt one.
+//! or if its partition has refused a corrupt one.
 //!
 //! *Invariants*: a batch with the sequence number that the log expects next is never refused here. Refusals are
 //! forgotten after some seconds, so that a producer that has really lost a batch gets the error for a gap.
@@ -53,15 +53,21 @@ pub(super) struct Skipped {
     refused: HashMap<(PartitionId, i64), Refused, foldhash::fast::FixedState>,
     /// The earliest time for the next purge of expired refusals.
     next_check: Option<Monotonic>,
-    /// When a batch was last corrupt. It may be any producer's, because its header proves nothing.
-    corrupt_at: Option<Monotonic>,
+    /// When a partition last got a corrupt batch. It may be any producer's, because its header proves nothing.
+    corrupt_at: crate::Map<PartitionId, Monotonic>,
 }
 
 impl Skipped {
     /// A batch was refused; nothing of it was written.
     pub(super) fn on_refused(&mut self, id: PartitionId, batch: &BatchHeader, error: ProduceError, now: Monotonic) {
+        if self.next_check.is_none_or(|next| now >= next) {
+            self.refused.retain(|_, refused| now < refused.until);
+            self.refused.shrink_to_fit();
+            self.corrupt_at.retain(|_, at| now.since(*at) < REMEMBERED);
+            self.next_check = Some(now.after(CHECK_INTERVAL));
+        }
         if error == ProduceError::Corrupt {
-            self.corrupt_at = Some(now);
+            self.corrupt_at.insert(id, now);
         }
         let passes = match error {
             ProduceError::NotLeader
@@ -84,11 +90,6 @@ impl Skipped {
         if batch.producer_id.0 < 0 || !passes || self.error_of_skipped(id, batch, now).is_some() {
             return;
         }
-        if self.next_check.is_none_or(|next| now >= next) {
-            self.refused.retain(|_, refused| now < refused.until);
-            self.refused.shrink_to_fit();
-            self.next_check = Some(now.after(CHECK_INTERVAL));
-        }
         if self.refused.len() >= REFUSED_MAX {
             return;
         }
@@ -98,8 +99,8 @@ impl Skipped {
         self.refused.insert((id, batch.producer_id.0), refused);
     }
 
-    pub(super) fn follows_corrupt(&self, now: Monotonic) -> bool {
-        self.corrupt_at.is_some_and(|at| now.since(at) < REMEMBERED)
+    pub(super) fn follows_corrupt(&self, id: PartitionId, now: Monotonic) -> bool {
+        self.corrupt_at.get(&id).is_some_and(|at| now.since(*at) < REMEMBERED)
     }
 
     /// Refuses a batch whose predecessor may be sent again, for [`GAP_WAIT`].
