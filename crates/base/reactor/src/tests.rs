@@ -183,24 +183,23 @@ fn a_drop_that_may_block_happens_on_another_thread() {
 
 #[test]
 fn no_timeout_overtakes_sockets_that_were_ready_before_it() {
-    use std::io::Write;
-    crate::block_on(async {
-        let (mut sender, receiver) = std::os::unix::net::UnixStream::pair().unwrap();
-        let (receiver, has_sent) = (std::rc::Rc::new(receiver), std::rc::Rc::new(std::cell::Cell::new(false)));
+    block_on(async {
+        let (mut sender, receiver) = UnixStream::pair().unwrap();
+        let (receiver, has_sent) = (Rc::new(receiver), Rc::new(Cell::new(false)));
         let waits = Vec::from_iter((0..200).map(|_| {
             let (receiver, has_sent) = (receiver.clone(), has_sent.clone());
             let timeout = async move {
                 while !has_sent.get() {
-                    crate::sleep(Duration::from_millis(20)).await;
+                    sleep(Duration::from_millis(20)).await;
                 }
                 false
             };
-            crate::spawn(futures_lite::future::or(async move { crate::readable(&*receiver).await.is_ok() }, timeout))
+            spawn(futures_lite::future::or(async move { readable(&*receiver).await.is_ok() }, timeout))
         }));
-        crate::poll_io().await;
+        poll_io().await;
         sender.write_all(b"x").unwrap();
         has_sent.set(true);
-        std::thread::sleep(Duration::from_millis(20));
+        thread::sleep(Duration::from_millis(20));
         for wait in waits {
             assert_eq!(wait.await, Some(true));
         }

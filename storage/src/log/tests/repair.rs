@@ -247,12 +247,15 @@ fn a_batch_within_a_damaged_record_is_not_taken_for_the_next_one() {
     batch::assign(&mut inner, 1, LeaderEpoch(0));
     let mut outer = batch(2, 300, 1_000, 9);
     outer[100..100 + HEADER_BYTES].copy_from_slice(&inner);
+    let crc = crc32c::crc32c(&outer[batch::CRC_START..]);
+    outer[17..batch::CRC_START].copy_from_slice(&crc.to_be_bytes());
     let mut rig = Rig::new(1, LogConfig::default());
     for bytes in [outer, batch(2, BATCH_BYTES, 1_000, 9)] {
         rig.append(&bytes).expect("appended");
     }
     rig.flush_all();
     rig.damage(0, 11);
+    rig.damage(0, 200);
     assert_eq!(rig.repair(0, &[], &[]), lost(&[(0, 2)]));
 }
 
