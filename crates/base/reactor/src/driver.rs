@@ -26,10 +26,6 @@ pub(crate) async fn drive(listener: Listener, spin: Duration) {
             if ring.wake_completed() | listener.on_awake() {
                 last_event = *turn_begun;
             }
-            // A timeout must not overtake an answer that has arrived, as it would after a pause of the process.
-            if timers.next(*turn_begun) == Some(Duration::ZERO) {
-                ring.wake_held_back();
-            }
             timers.wake_due(*turn_begun);
         });
     }

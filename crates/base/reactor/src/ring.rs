@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use hashbrown::HashMap;
 use io_uring::types::{SubmitArgs, Timespec};
-use io_uring::{EnterFlags, IoUring, opcode, squeue};
+use io_uring::{IoUring, opcode, squeue};
 
 /// Sizes of the kernel's queues. Further submissions wait in [`Ring::queued`], and further completions in the kernel.
 const SUBMISSIONS: u32 = 128;
@@ -26,8 +26,6 @@ pub(crate) struct Ring {
     queued: VecDeque<squeue::Entry>,
     operations: HashMap<u64, State>,
     last_id: u64,
-    /// The kernel may post only some of its completions at a time, and does not always say that it has more.
-    may_have_more: bool,
 }
 
 enum State {
@@ -39,20 +37,13 @@ enum State {
 
 impl Ring {
     pub(crate) fn new() -> io::Result<Ring> {
-        // With these flags, a completion does not interrupt the core: it is posted when the thread enters the ring.
+        // With these flags, a completion does not interrupt the core: it is posted at the thread's next system call.
         let mut builder = IoUring::builder();
-        builder.setup_single_issuer().setup_defer_taskrun().setup_taskrun_flag();
-        builder.setup_submit_all().setup_cqsize(COMPLETIONS);
+        builder.setup_coop_taskrun().setup_taskrun_flag().setup_submit_all().setup_cqsize(COMPLETIONS);
         let uring = builder.build(SUBMISSIONS)?;
         // The flushes of a cycle share one commit only if each has a worker at once. The default is four for each core.
         uring.submitter().register_iowq_max_workers(&mut [WORKERS_MAX, 0])?;
-        Ok(Ring {
-            uring,
-            queued: VecDeque::new(),
-            operations: HashMap::new(),
-            last_id: CANCELLATION,
-            may_have_more: false,
-        })
+        Ok(Ring { uring, queued: VecDeque::new(), operations: HashMap::new(), last_id: CANCELLATION })
     }
 
     /// Unlike [`Ring::submit`], this returns an error if the process may not enter the ring.
@@ -129,10 +120,8 @@ impl Ring {
         drop(submission);
         let entered = if !timeout.is_zero() && self.queued.is_empty() {
             self.uring.submitter().submit_with_args(1, &SubmitArgs::new().timespec(&Timespec::from(timeout)))
-        } else if needs_kernel || self.may_have_more {
-            let count = self.uring.submission().len() as u32;
-            // SAFETY: the call has no argument in memory.
-            unsafe { self.uring.submitter().enter::<()>(count, 0, EnterFlags::GETEVENTS.bits(), None) }
+        } else if needs_kernel {
+            self.uring.submit()
         } else {
             Ok(0)
         };
@@ -142,26 +131,15 @@ impl Ring {
         }
     }
 
-    /// Wakes the tasks whose completions the kernel has held back. This ends, because no operation begins meanwhile.
-    pub(crate) fn wake_held_back(&mut self) {
-        while self.may_have_more {
-            self.submit(Duration::ZERO);
-            self.wake_completed();
-        }
-    }
-
     /// Wakes the tasks whose operations are complete. Returns whether there were any.
     pub(crate) fn wake_completed(&mut self) -> bool {
         let mut has_woken = false;
-        self.may_have_more = !self.uring.completion().is_empty();
         for completion in self.uring.completion() {
             let id = completion.user_data();
-            let Some(state) = self.operations.get_mut(&id) else { continue };
-            if let State::Waiting(waker) = std::mem::replace(state, State::Complete(completion.result())) {
+            if let Some(State::Waiting(waker)) = self.operations.remove(&id) {
+                self.operations.insert(id, State::Complete(completion.result()));
                 waker.wake();
                 has_woken = true;
-            } else {
-                self.operations.remove(&id);
             }
         }
         has_woken
