@@ -134,15 +134,20 @@ impl Ring {
     /// Wakes the tasks whose operations are complete. Returns whether there were any.
     pub(crate) fn wake_completed(&mut self) -> bool {
         let mut has_woken = false;
-        for completion in self.uring.completion() {
-            let id = completion.user_data();
-            if let Some(State::Waiting(waker)) = self.operations.remove(&id) {
-                self.operations.insert(id, State::Complete(completion.result()));
-                waker.wake();
-                has_woken = true;
+        loop {
+            for completion in self.uring.completion() {
+                let id = completion.user_data();
+                if let Some(State::Waiting(waker)) = self.operations.remove(&id) {
+                    self.operations.insert(id, State::Complete(completion.result()));
+                    waker.wake();
+                    has_woken = true;
+                }
+            }
+            // The kernel keeps what did not fit into the queue. Timeouts must not overtake that either.
+            if !self.uring.submission().cq_overflow() || self.uring.submit().is_err() {
+                return has_woken;
             }
         }
-        has_woken
     }
 }
 

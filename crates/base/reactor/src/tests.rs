@@ -186,7 +186,7 @@ fn no_timeout_overtakes_sockets_that_were_ready_before_it() {
     block_on(async {
         let (mut sender, receiver) = UnixStream::pair().unwrap();
         let (receiver, has_sent) = (Rc::new(receiver), Rc::new(Cell::new(false)));
-        let waits = Vec::from_iter((0..200).map(|_| {
+        let waits = Vec::from_iter((0..3_000).map(|_| {
             let (receiver, has_sent) = (receiver.clone(), has_sent.clone());
             let timeout = async move {
                 while !has_sent.get() {
