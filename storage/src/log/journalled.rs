@@ -74,9 +74,10 @@ impl Log {
         let has_space = self.flushed_end_offset >= active.base_offset && active.bytes <= file.allocated_end.get();
         (self.needs_flush() && has_place && has_space).then(|| (active.bytes - self.next_share_position()) as usize)
     }
-    /// Does the log write over a deleted segment? Its own file then takes a write nearly as cheaply as the journal.
+    /// Does the log write over a deleted segment? Its own file then takes a write nearly as cheaply as the journal,
+    /// unless it must be opened and flushed first.
     pub fn overwrites(&self) -> bool {
-        self.active().file.is_reused()
+        self.active().file.is_reused() && self.active().file.is_open()
     }
     fn next_share_position(&self) -> u64 {
         let planned = self.journalled.planned;

@@ -46,6 +46,14 @@ fn rig(seed: u64, batch_bytes: usize) -> Rig {
     rig
 }
 
+#[test]
+fn a_write_to_a_reused_file_is_cheap_only_while_the_file_is_open() {
+    let mut rig = rig(1, BLOCK_BYTES);
+    assert!(rig.log().overwrites());
+    rig.log().active().file.close();
+    assert!(!rig.log().overwrites());
+}
+
 /// The old bytes are valid batches, each with the very offset, leader epoch and size of the new one in its place.
 #[test]
 fn old_bytes_that_imitate_the_next_batches_are_never_taken() {
