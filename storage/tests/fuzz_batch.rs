@@ -16,7 +16,7 @@ use rand::{Rng, SeedableRng};
 use records::Records;
 use records::batch::{
     BatchBuilder, BatchHeader, CRC_START, Compression, HEADER_BYTES, NewRecord, Produced, ProducedError,
-    ProducedLimits, RecordCheck, batches, check_imported, recompress, validate,
+    ProducedLimits, RecordCheck, accept_but_crc, batches, check_imported, copy_checked, recompress, validate,
 };
 use records::compression::{Decoder, compress, decompress};
 use storage::index::{IndexBuilder, OffsetIndex, TimeIndex};
@@ -133,7 +133,11 @@ fn a_produced_batch(random: &mut SmallRng) {
     let mut input = batch(random);
     spoil(&mut input, random);
     mend(&mut input, random);
-    if let Ok(mut header) = validate_produced(&input, &LIMITS) {
+    let checked = validate_produced(&input, &LIMITS);
+    let is_quick = Produced::new(&input, &LIMITS).is_ok_and(|batch| batch.is_quick_to_check());
+    let in_one_pass = accept_but_crc(&input, &LIMITS).filter(|_| copy_checked(&mut input.clone(), &input).is_ok());
+    assert_eq!(in_one_pass.as_ref(), checked.as_ref().ok().filter(|_| is_quick));
+    if let Ok(mut header) = checked {
         assert_eq!(header.batch_bytes, input.len());
         let records = Records::of(&input, DECOMPRESSED_MAX).expect("what is accepted can be decompressed");
         assert_eq!(records.iter().filter(Result::is_ok).count(), header.record_count as usize);

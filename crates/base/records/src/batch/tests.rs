@@ -16,7 +16,13 @@ const CODECS: [Compression; 5] =
     [Compression::None, Compression::Gzip, Compression::Snappy, Compression::Lz4, Compression::Zstd];
 
 fn check(batch: &[u8], limits: &ProducedLimits) -> Result<Checked, ProducedError> {
-    RecordCheck::new(Produced::new(batch, limits)?, &mut Decoder::default(), 100 << 20)?.finish()
+    let produced = Produced::new(batch, limits)?;
+    let checked = RecordCheck::new(produced, &mut Decoder::default(), 100 << 20)?.finish();
+    if produced.is_quick_to_check() {
+        assert_eq!(produced.check_quickly(), checked);
+        assert_eq!(accept_but_crc(batch, limits), checked.as_ref().ok().map(|checked| checked.header));
+    }
+    checked
 }
 
 fn validate_produced(batch: &[u8], limits: &ProducedLimits) -> Result<BatchHeader, ProducedError> {
