@@ -120,6 +120,8 @@ pub struct InjectedFaults {
     pub ignore_require_stable: bool,
     /// A leader appends the batch of a producer that it does not know, although the batch before it was refused.
     pub append_overtaking_batches: bool,
+    /// The same, but only if the earlier batch had a wrong CRC that its connection has not noticed.
+    pub overtake_corrupt_batches: bool,
     /// A leader appends an import at its log end, whichever end the sender expects.
     pub import_anywhere: bool,
     /// Only the handler of a produce request checks whether the topic is importing; the leader does not.

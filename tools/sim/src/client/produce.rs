@@ -4,6 +4,7 @@
 //! *Not here*: how a producer finds the leader (`client`).
 
 use std::collections::VecDeque;
+use std::ops::Range;
 
 use anyhow::{Result, bail, ensure};
 use bytes::Bytes;
@@ -25,6 +26,8 @@ const IN_FLIGHT_MAX: usize = 5;
 const BUSY_KEYS: u64 = 4;
 /// A batch with one value of this size fills exactly one block of the disk.
 const BLOCK_VALUE_BYTES: usize = 4096 - 61 - 9;
+/// Where a batch has its producer's id, epoch and sequence number.
+const PRODUCER_FIELDS: Range<usize> = 43..57;
 
 struct Batch {
     records: Vec<Record>,
@@ -103,8 +106,7 @@ impl Producer {
         loop {
             let in_flight_max = 1 + self.client.rt.random_u64() as usize % IN_FLIGHT_MAX;
             while self.sent < in_flight_max && (self.sent < self.pending.len() || self.makes_more()) {
-                // A leader that knows nothing of the producer must not let the next batches overtake a refused one.
-                let is_garbled = self.is_idempotent && self.batches_made == 0 && self.client.random(2) == 0;
+                let is_garbled = self.garbles_next();
                 if self.sent == self.pending.len() {
                     self.make_batch();
                 }
@@ -123,6 +125,11 @@ impl Producer {
             }
             self.client.pause(self.client.topic.mix.pause_ms_max).await;
         }
+    }
+
+    /// Most often the first batch: a leader that knows nothing of the producer must not let the next ones overtake it.
+    fn garbles_next(&self) -> bool {
+        self.is_idempotent && self.client.random(if self.batches_made == 0 { 2 } else { 100 }) == 0
     }
 
     fn makes_more(&mut self) -> bool {
@@ -203,7 +210,12 @@ impl Producer {
             builder.push(NewRecord { timestamp_delta: timestamp_ms - base_ms, key, value, ..NewRecord::default() });
         }
         let mut bytes = builder.build();
-        *bytes.last_mut().expect("a batch has a header") ^= u8::from(is_garbled);
+        if is_garbled {
+            // Only the CRC shows damage to a value or to the producer's fields. The last byte is a count of headers.
+            let of_producer = PRODUCER_FIELDS.start + self.client.random(PRODUCER_FIELDS.len() as u64) as usize;
+            let at = [of_producer, bytes.len() - 2, bytes.len() - 1][self.client.random(3) as usize];
+            bytes[at] ^= 1;
+        }
         let acks = if self.is_idempotent { -1 } else { 1 };
         requests::produce(self.client.topic.mix.name, self.partition, bytes, acks)
     }

@@ -77,6 +77,9 @@ bugs! {
     "append-overtaking-batches": broker.append_overtaking_batches,
         Aim { features: &[], strikes: &[Reset], tune: quickly },
         [Sequence];
+    "overtake-corrupt-batches": broker.overtake_corrupt_batches,
+        Aim { features: &[], strikes: &[Reset], tune: quickly },
+        [Sequence];
     "release-journal-early": broker.log.release_journal_early,
         Aim { features: &[SlowFlushes], strikes: &[Power], tune: on_one_busy_shard },
         [InSync, OneValue, Sequence, NoFatalError, Offsets];

@@ -217,8 +217,9 @@ impl Replicas {
             && !self.cx.config.injected.append_overtaking_batches
         {
             let is_new = matches!(&replica.role, Role::Leader(it) if it.has_taken_over_within(FORMER_LEADER_WAIT, now));
-            let may_overtake =
-                is_new || (is_uncertain && (options.follows_refusal || skipped.follows_corrupt(part.partition, now)));
+            let follows_corrupt =
+                skipped.follows_corrupt(part.partition, now) && !self.cx.config.injected.overtake_corrupt_batches;
+            let may_overtake = is_new || (is_uncertain && (options.follows_refusal || follows_corrupt));
             let refusal = match skipped.error_of_skipped(part.partition, &part.header, now) {
                 None if may_overtake => skipped.ask_for_retry(part.partition, &part.header, now),
                 refusal => refusal,
