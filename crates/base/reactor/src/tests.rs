@@ -185,23 +185,21 @@ fn a_drop_that_may_block_happens_on_another_thread() {
 fn no_timeout_overtakes_sockets_that_were_ready_before_it() {
     block_on(async {
         let (mut sender, receiver) = UnixStream::pair().unwrap();
-        let (receiver, has_sent) = (Rc::new(receiver), Rc::new(Cell::new(false)));
-        let waits = Vec::from_iter((0..3_000).map(|_| {
-            let (receiver, has_sent) = (receiver.clone(), has_sent.clone());
-            let timeout = async move {
-                while !has_sent.get() {
-                    sleep(Duration::from_millis(20)).await;
-                }
-                false
-            };
-            spawn(futures_lite::future::or(async move { readable(&*receiver).await.is_ok() }, timeout))
-        }));
-        poll_io().await;
-        sender.write_all(b"x").unwrap();
-        has_sent.set(true);
-        thread::sleep(Duration::from_millis(20));
-        for wait in waits {
-            assert_eq!(wait.await, Some(true));
+        // More than the completion queue holds.
+        let (receiver, waiting) = (Rc::new(receiver), Rc::new(Cell::new(3_000)));
+        for _ in 0..waiting.get() {
+            let (receiver, waiting) = (receiver.clone(), waiting.clone());
+            drop(spawn(async move {
+                readable(&*receiver).await.unwrap();
+                waiting.update(|count| count - 1);
+            }));
         }
+        poll_io().await;
+        let pause = async {
+            sender.write_all(b"x").unwrap();
+            thread::sleep(200 * MS);
+        };
+        futures_lite::future::zip(sleep(200 * MS), pause).await;
+        assert_eq!(waiting.get(), 0);
     });
 }
