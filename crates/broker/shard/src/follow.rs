@@ -16,7 +16,7 @@ mod suspects;
 mod tail;
 mod truncate;
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
@@ -45,14 +45,16 @@ pub struct Followers {
     /// Replication streams from leaders on other brokers to followers on this shard.
     streams: RefCell<Vec<Rc<StreamToLeader>>>,
     truncations: truncate::Truncations,
+    /// The highest number of any session that this shard has requested.
+    highest_session: Cell<u32>,
     /// Added replicas that have not asked for a session yet, and when they may.
     pub(super) arrived: RefCell<BTreeMap<PartitionId, Monotonic>>,
 }
 
 impl Followers {
     pub(super) fn new(cx: Rc<Context>, dialer: Dialer, replicas: Rc<Replicas>, logs: Rc<Logs>) -> Followers {
-        let (streams, truncations, arrived) = Default::default();
-        Followers { cx, dialer, replicas, logs, streams, truncations, arrived }
+        let (streams, truncations, highest_session, arrived) = Default::default();
+        Followers { cx, dialer, replicas, logs, streams, truncations, highest_session, arrived }
     }
 
     /// The stream on which `leader` replicates a partition; `None`: the address of its broker is not known.

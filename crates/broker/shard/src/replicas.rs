@@ -79,8 +79,6 @@ pub(crate) struct Replicas {
     full_follower_lines: LogLimit,
     is_list_outdated: Cell<bool>,
     timer: Notify,
-    /// The highest session number of any follower that was closed. Its partition may return within one leader epoch.
-    last_session: Cell<u32>,
     /// ISR changes for the controller.
     pub(super) proposals: Outbox<IsrProposal>,
     /// Partitions for the coordinators of transactions to confirm.
@@ -110,7 +108,6 @@ impl Replicas {
             full_follower_lines: LogLimit::new(1, space::LOGGED_EVERY),
             is_list_outdated: Cell::new(false),
             timer: Notify::default(),
-            last_session: Cell::new(0),
             proposals: Outbox::default(),
             newcomers: Outbox::default(),
             leaderships_changed: Notify::default(),
@@ -128,9 +125,6 @@ impl Replicas {
     }
 
     pub(super) fn insert(&self, mut replica: LocalReplica) {
-        if let Role::Follower(following) = &mut replica.role {
-            following.follower.skip_sessions(self.last_session.get());
-        }
         replica.tier = self.cx.view.borrow_image().tier(replica.id).cloned();
         self.table_mut().insert(replica);
         self.limit_indexes(&mut self.table_mut());
@@ -141,9 +135,6 @@ impl Replicas {
     pub(super) fn remove(&self, id: PartitionId) -> Option<LocalReplica> {
         let replica = self.table_mut().remove(id)?;
         self.tails.borrow_mut().forget(&replica);
-        if let Role::Follower(following) = &replica.role {
-            self.last_session.update(|last| last.max(following.follower.session()));
-        }
         self.on_list_changed();
         Some(replica)
     }

@@ -135,18 +135,13 @@ impl Follower {
         self.session
     }
 
-    /// Gives later sessions numbers above `session`, which an earlier replica of the partition may have used. A
-    /// session that is open keeps its number.
-    pub fn skip_sessions(&mut self, session: u32) {
-        if self.stage == Stage::Idle {
-            self.session = self.session.max(session);
-        }
-    }
-
     /// Opens a session: when the stream to the leader is connected, after a truncation, and to retry. `epochs` are the
     /// leader epochs of the local log. An epoch in which this replica led but wrote nothing is removed first: the
     /// leader's records may be older, and would be attributed to that epoch.
-    pub fn open(&mut self, epochs: &EpochCache, reassigned_epoch: PartitionEpoch) -> Effect {
+    ///
+    /// Only its number ties an answer to a request. So the first number lies above `highest_used`, which covers the
+    /// partition's earlier followers, also those of other leader epochs.
+    pub fn open(&mut self, epochs: &EpochCache, reassigned_epoch: PartitionEpoch, highest_used: u32) -> Effect {
         assert_ne!(self.stage, Stage::Truncating, "a session was opened during a truncation");
         let end_offset = self.offsets.log_end().0;
         let is_empty = end_offset == self.offsets.log_start().0;
@@ -161,7 +156,7 @@ impl Follower {
             self.stage = Stage::Truncating;
             return Effect::Truncate(LogEndOffset(high_watermark));
         }
-        self.session += 1;
+        self.session = 1 + if self.session == 0 { highest_used } else { self.session };
         self.stage = Stage::Asked;
         let Follower { leader_epoch, session, last_epoch, objects, .. } = *self;
         Effect::Ask(SessionRequest { leader_epoch, session, end_offset, last_epoch, objects, reassigned_epoch })

@@ -300,3 +300,34 @@ fn new_records_do_not_queue_behind_those_of_a_follower_that_catches_up() {
     assert!(overtaken_by.len() > 20 && overtaken_by[overtaken_by.len() / 2] <= 1, "{overtaken_by:?}");
     cluster.until_equal(0);
 }
+
+/// A leader agrees to a session, and answers "not yet" to the request of a later leader epoch. Both answers come late.
+#[test]
+fn a_follower_ignores_an_answer_from_an_earlier_leader_epoch() {
+    let mut cluster = Cluster::ready(1, &[1, 1, 1]);
+    let [controller, leader, follower] = cluster.controller_and_others();
+    // The second partition keeps the stream open.
+    cluster.create_topic(2, &[leader, controller, follower], &[]);
+    (0..2).for_each(|partition| cluster.produce_batch(leader, partition, 1));
+    cluster.elect(0, controller);
+    let elect = |cluster: &mut Cluster, next| {
+        let election = cluster.begin_election(0..1, next);
+        cluster.finish(election);
+        cluster.pass(50 * MS);
+    };
+    cluster.cut_one_way(controller, follower);
+    elect(&mut cluster, leader);
+    cluster.heal();
+    cluster.cut_one_way(leader, follower);
+    cluster.until("the follower knows", |it| it.leader_told_by(follower) == leader);
+    elect(&mut cluster, controller);
+    cluster.cut_one_way(controller, leader);
+    elect(&mut cluster, leader);
+    cluster.heal();
+    cluster.until_led(leader, 0);
+    cluster.produce_batch(leader, 0, 1);
+    cluster.until_equal(0);
+    let page = metrics::Renderer::new(cluster.metrics(follower).unwrap(), false, 1 << 20).render();
+    let errors = page.lines().find(|line| line.starts_with("chronik_replication_errors_total"));
+    assert_eq!(errors, Some("chronik_replication_errors_total 0"));
+}

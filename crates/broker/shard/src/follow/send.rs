@@ -78,8 +78,12 @@ impl Followers {
                     self.arrived.borrow_mut().remove(&id);
                     let reassigned_epoch = self.cx.image().partition(id).map(|partition| partition.reassigned_epoch);
                     following.end_session();
-                    match following.follower.open(replica.log.epochs(), reassigned_epoch.unwrap_or_default()) {
-                        Effect::Ask(request) => frame.open(id, &request),
+                    let highest = self.highest_session.get();
+                    match following.follower.open(replica.log.epochs(), reassigned_epoch.unwrap_or_default(), highest) {
+                        Effect::Ask(request) => {
+                            self.highest_session.set(highest.max(request.session));
+                            frame.open(id, &request);
+                        }
                         Effect::Truncate(to) => to_truncate.push((id, Truncation::To(to))),
                         effect => unreachable!("opening a session asks or truncates, but gave {effect:?}"),
                     }

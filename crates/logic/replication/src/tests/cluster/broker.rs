@@ -208,7 +208,7 @@ impl Broker {
     pub(super) fn open(&mut self) -> Option<Frame> {
         match &mut self.role {
             Role::Follower(follower) if self.cut.is_none() => {
-                match follower.open(&self.epochs, model::PartitionEpoch(0)) {
+                match follower.open(&self.epochs, model::PartitionEpoch(0), 0) {
                     follower::Effect::Ask(request) => Some(Frame::Ask(self.incarnation, request)),
                     follower::Effect::Truncate(to) => {
                         self.cut = Some(to.0 as usize);

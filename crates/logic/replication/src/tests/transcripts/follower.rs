@@ -57,7 +57,7 @@ impl Stage {
         }
         let follower = self.follower.as_mut().unwrap();
         match input.verb {
-            "open" => return Ok(Some(follower.open(&self.epochs, model::PartitionEpoch(0)))),
+            "open" => return Ok(Some(follower.open(&self.epochs, model::PartitionEpoch(0), 0))),
             "answer" => {
                 let clean_since = input.value("clean_since").map(|epoch| LeaderEpoch(epoch as i32));
                 return follower.on_answer(input.number(0) as u32, answer(input), &self.epochs, clean_since);
