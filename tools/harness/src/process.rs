@@ -50,7 +50,7 @@ impl Process {
     /// Waits until `is_ready`. If the process ends first, or takes too long, the error has the end of its log.
     pub fn await_until(&mut self, is_ready: impl Fn() -> bool) -> Result<()> {
         let ready = poll(READY_LIMIT, PAUSE, "it is ready", || {
-            ensure!(self.is_running(), "it ended with {:?}", self.status);
+            ensure!(self.is_running(), "it ended with {}", self.status.unwrap_or_default());
             Ok(is_ready().then_some(()))
         });
         ready.with_context(|| format!("{} did not start:\n{}\n", self.name(), self.log_tail()))

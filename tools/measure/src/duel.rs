@@ -48,7 +48,7 @@ pub(crate) struct Options {
     #[arg(value_parser = shapes::parser(|shape| !matches!(shape.client, Client::Java(_))))]
     #[arg(default_value = "bulk,many-producers,steady,one-window,wide,tiny")]
     only: Vec<&'static Shape>,
-    /// Rounds of each load. Four times as many halve the error.
+    /// Rounds of each load, at least two. Four times as many halve the error.
     #[arg(long, default_value_t = 6, value_parser = clap::value_parser!(u32).range(2..))]
     rounds: u32,
     /// Measured seconds of a round, for both sides together; fewer if its data would not fit on the disk.
@@ -70,6 +70,10 @@ pub(crate) struct Options {
 pub(crate) fn run(options: &Options) -> Result<()> {
     for bound in &options.bounds {
         ensure!(options.only.iter().any(|shape| bound.applies_to(shape.name)), "{bound} names no load of --only");
+    }
+    for shape in options.only.iter().filter(|_| options.setup.consumer) {
+        let is_raw = matches!(shape.client, Client::Raw(_));
+        ensure!(!is_raw, "--consumer needs loads by librdkafka, unlike {}: try --only unbatched", shape.name);
     }
     build::binaries(&[BENCH])?;
     let folder = options.place.prepare("duel")?;

@@ -44,7 +44,7 @@ impl Folder {
     fn create(dir: &Path, name: &str, _mounted: Option<Mounted>) -> Result<Self> {
         interrupt::catch();
         let path = std::path::absolute(dir.join(format!("{name}-{}", std::process::id())))?;
-        fs::create_dir(&path).with_context(|| path.display().to_string())?;
+        fs::create_dir(&path).with_context(|| format!("cannot make a folder in {}", dir.display()))?;
         Ok(Self { path, _mounted })
     }
 }

@@ -40,7 +40,7 @@ const LINES: [(&str, Figure); 8] = [
     ("CPU, s/GB", |it| it.cpu_s_per_gb),
     ("rate, MB/s", |it| it.mb_per_s),
     ("bytes written per byte", |it| it.written),
-    ("share consumed", |it| it.consumed),
+    ("read over written", |it| it.consumed),
     ("system calls per request", |it| it.per_request(|counts| counts.system_calls)),
     ("wake-ups per request", |it| it.per_request(|counts| counts.wake_ups)),
     ("messages per request", |it| it.per_request(|counts| counts.messages)),

@@ -33,7 +33,7 @@ pub(super) fn idle(rig: &Rig) -> Result<Value> {
     let kib_each = (side.cluster.sum(Process::resident_mib)? - before_mib) * 1024.0 / f64::from(count);
     // A connection that the broker had closed would have cost nothing.
     idle.iter_mut().try_for_each(ask)?;
-    println!("\nan idle connection with TLS: {kib_each:.1} KiB, of {count}");
+    println!("\nan idle connection with TLS: {kib_each:.1} KiB, as the mean of {count} connections");
     Ok(json!({ "connections": count, "kib_each": kib_each }))
 }
 
