@@ -43,7 +43,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     let cluster = Cluster::chronik(&build.server, &data, PORTS[0], 1, |_| build.options(1))?;
     let load = format!("{} --warm-up 200ms --duration {seconds}s", shape.arguments(1));
     let rounds = Rounds { unmeasured: 1, measured: *rounds };
-    let [compared] = rounds.compare(["the floor, the broker, and the broker over the floor"], |_, side| {
+    let [compared] = rounds.compare(["the broker over the floor"], |_, side| {
         interrupt::check()?;
         Ok([match side {
             0 => floor.turn(shape, f64::from(*seconds))?,
