@@ -21,6 +21,7 @@ use crate::check::one_history::{Electable, OneHistory};
 use crate::check::replicas::{check_complete, check_copies, check_epochs, check_equal};
 use crate::check::{Breach, Checker, balance, compaction, deleted, keys, nothing_lost, placed, sequence, tier};
 use crate::mix::{Feature, Mix};
+use crate::operator::Slip;
 use crate::process::Running;
 use crate::replicas::{self, Journals, ReplicaLog};
 use crate::world::{DATA_DIRS, MS, MachineId, World};
@@ -174,8 +175,10 @@ impl Audit {
         if !self.mix.has(Feature::Balance) {
             return Ok(());
         }
-        let check =
-            |image| balance::check_settled(image, self.mix.has(Feature::Reassignment) || self.mix.has(Feature::Sites));
+        let is_assigned_by_hand = self.mix.has(Feature::Reassignment)
+            || self.mix.has(Feature::Sites)
+            || self.mix.slips.iter().any(|slip| matches!(slip, Slip::FullDisks | Slip::StaleLeader));
+        let check = |image| balance::check_settled(image, is_assigned_by_hand);
         Checker::Balanced.of("the cluster", images.iter().try_for_each(check))
     }
 
