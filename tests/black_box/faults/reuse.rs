@@ -7,7 +7,7 @@ use crate::support::{eventually, reused};
 
 /// Deletes all but the newest records until the broker overwrites them.
 fn trim_until_reused(broker: &Broker, pump: &Pump) {
-    eventually(LIMIT, "segments are reused", || {
+    eventually(LIMIT, "segments are reused, which a nearly full disk prevents", || {
         assert_eq!(broker.connect().delete_records("t", &pump.acknowledged_each()), 0);
         (broker.scrape()["chronik_flush_reused_bytes_total"] > 0.0).then_some(())
     });
