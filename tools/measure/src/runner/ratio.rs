@@ -75,7 +75,7 @@ impl Comparison {
     pub(super) fn print(&self, title: &str) {
         println!("\n{title}, median of {} paired rounds (min to max)", self.rounds[0].len());
         for Ratio { what, first, second, ratio, min, max } in &self.ratios {
-            println!("  {what:<20} {second:>12.3} / {first:<12.3} = {ratio:.3}  ({min:.3} to {max:.3})");
+            println!("  {what:<20} {second:>12.3} {first:>12.3}   x {ratio:.3}  ({min:.3} to {max:.3})");
         }
     }
 }
