@@ -6,6 +6,7 @@
 //! each request, so an empty mount point is never taken for an empty store.
 //! *Why* not the library's directory store: it never flushes.
 
+use std::collections::BinaryHeap;
 use std::fs::{self, File};
 use std::io::{self, BufWriter, ErrorKind, Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
@@ -15,7 +16,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use uuid::Uuid;
 
-use crate::{Change, NAMES_MAX, Part, StoreError, sizes, span};
+use crate::{Change, NAMES_MAX, Page, Part, StoreError, sizes, span};
 
 /// The file by which the operator declares a directory to be a store.
 pub const MARKER: &str = "chronik-store";
@@ -25,6 +26,8 @@ const PARTIAL: &str = ".chronik-partial-";
 const PARTIAL_AGE_MAX: Duration = Duration::from_secs(3600);
 /// How many times a put tries to create its folders: a concurrent delete removes them while they are empty.
 const RENAMES_MAX: usize = 16;
+/// More than in S3, because each page scans the whole folder.
+const PAGE_NAMES_MAX: usize = 16_000;
 
 pub(crate) struct Directory {
     root: PathBuf,
@@ -41,10 +44,8 @@ impl Directory {
         let path = self.root.join(key);
         let failed = |error| failure("read", &path, &error);
         self.while_marked(|| {
-            let not_found = || StoreError::NotFound(key.to_owned());
-            let mut file = if_present(File::open(&path)).map_err(failed)?.ok_or_else(not_found)?;
-            let facts = Some(file.metadata().map_err(failed)?).filter(fs::Metadata::is_file).ok_or_else(not_found)?;
-            let positions = part.within(key, facts.len())?;
+            let (mut file, size) = self.open(key)?;
+            let positions = part.within(key, size)?;
             file.seek(SeekFrom::Start(span(&positions).start)).map_err(failed)?;
             let read_piece = |size| {
                 let mut piece = Vec::with_capacity(size);
@@ -55,13 +56,36 @@ impl Directory {
         })
     }
 
-    pub(crate) fn list(&self, folder: &str) -> Result<Vec<String>, StoreError> {
-        let path = self.root.join(folder);
-        let names = || -> io::Result<Vec<String>> {
-            let entries = if_present(fs::read_dir(&path))?.into_iter().flatten().take(NAMES_MAX + 1);
-            entries.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect()
+    pub(crate) fn size(&self, key: &str) -> Result<u64, StoreError> {
+        self.while_marked(|| Ok(self.open(key)?.1))
+    }
+
+    /// Returns the object's file and its size.
+    fn open(&self, key: &str) -> Result<(File, u64), StoreError> {
+        let path = self.root.join(key);
+        let failed = |error| failure("read", &path, &error);
+        let not_found = || StoreError::NotFound(key.to_owned());
+        let file = if_present(File::open(&path)).map_err(failed)?.ok_or_else(not_found)?;
+        let facts = Some(file.metadata().map_err(failed)?).filter(fs::Metadata::is_file).ok_or_else(not_found)?;
+        Ok((file, facts.len()))
+    }
+
+    pub(crate) fn list(&self, folder: &str, prefix: &str, after: Option<String>) -> Result<Page, StoreError> {
+        let (path, after) = (self.root.join(folder), after.unwrap_or_default());
+        let page = || -> io::Result<Page> {
+            let mut lowest = BinaryHeap::new();
+            for entry in if_present(fs::read_dir(&path))?.into_iter().flatten() {
+                let name = entry?.file_name().to_string_lossy().into_owned();
+                if name.starts_with(prefix) && name > after {
+                    lowest.push(name);
+                }
+                if lowest.len() > PAGE_NAMES_MAX {
+                    lowest.pop();
+                }
+            }
+            Ok(Page::of_sorted(lowest.into_sorted_vec(), PAGE_NAMES_MAX))
         };
-        self.while_marked(|| names().map_err(|error| failure("list", &path, &error)))
+        self.while_marked(|| page().map_err(|error| failure("list", &path, &error)))
     }
 
     pub(crate) fn change(&self, key: &str, change: Change) -> Result<(), StoreError> {

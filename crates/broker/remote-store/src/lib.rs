@@ -31,6 +31,19 @@ pub enum Store {
     Sim(sim::Attached),
 }
 
+/// A part of a listing.
+#[derive(Debug)]
+pub struct Page {
+    /// Sorted within the page only. A page may be empty although more follow.
+    pub names: Vec<String>,
+    /// `None` on the last page.
+    pub next: Option<Cursor>,
+}
+
+/// Where the listing of one folder and prefix continues. It stays valid while listed names are deleted.
+#[derive(Clone, Debug)]
+pub struct Cursor(String);
+
 enum Part {
     Whole {
         bytes_max: u64,
@@ -66,27 +79,54 @@ impl Store {
         self.read(key, Part::Pieces(positions)).await
     }
 
+    /// The number of bytes in an object, with one request and without reading them.
+    #[boxed(?Send)]
+    pub async fn size(&self, key: &str) -> Result<u64, StoreError> {
+        check_key(key)?;
+        match self {
+            Store::Real(store) => store.size(key.to_owned()).await,
+            Store::Sim(store) => store.size(key).await,
+        }
+    }
+
     /// The sorted names of the objects and folders directly in a folder. `""` is the root. A missing folder is empty.
     /// SeaweedFS may still list a folder whose objects are all deleted.
-    #[boxed(?Send)]
     pub async fn list(&self, folder: &str) -> Result<Vec<String>, StoreError> {
-        if !folder.is_empty() {
-            check_key(folder)?;
+        let Page { mut names, mut next } = self.list_page(folder, "", None).await?;
+        while next.is_some() {
+            if names.len() > NAMES_MAX {
+                return Err(StoreError::failed(
+                    format!("the store's folder `{folder}` has more than {NAMES_MAX} entries"),
+                    "move other programs' data out of it",
+                ));
+            }
+            let page = self.list_page(folder, "", next).await?;
+            names.extend(page.names);
+            next = page.next;
         }
-        let mut names = match self {
-            Store::Real(store) => store.list(folder.to_owned()).await?,
-            Store::Sim(store) => store.list(folder).await?,
-        };
-        if names.len() > NAMES_MAX {
-            return Err(StoreError::failed(
-                format!("the store's folder `{folder}` has more than {NAMES_MAX} entries"),
-                "move other programs' data out of it",
-            ));
-        }
-        names.retain(|name| is_name(name));
         names.sort_unstable();
         names.dedup();
         Ok(names)
+    }
+
+    /// Like [`Store::list`], for the names that begin with `prefix`, with one request and bounded memory.
+    #[boxed(?Send)]
+    pub async fn list_page(&self, folder: &str, prefix: &str, from: Option<Cursor>) -> Result<Page, StoreError> {
+        if !folder.is_empty() {
+            check_key(folder)?;
+        }
+        if prefix.contains('/') {
+            return Err(StoreError::InvalidKey(prefix.to_owned()));
+        }
+        let from = from.map(|cursor| cursor.0);
+        let mut page = match self {
+            Store::Real(store) => store.list(folder.to_owned(), prefix.to_owned(), from).await?,
+            Store::Sim(store) => store.list(folder, prefix, from).await?,
+        };
+        page.names.retain(|name| is_name(name));
+        page.names.sort_unstable();
+        page.names.dedup();
+        Ok(page)
     }
 
     /// Succeeds also if the object is missing.
@@ -115,6 +155,13 @@ impl Store {
             Store::Real(store) => store.change(key.to_owned(), change).await,
             Store::Sim(store) => store.change(key, change).await,
         }
+    }
+}
+
+impl Page {
+    /// Makes a page of the lowest names, of which more may follow if there are `names_max`.
+    fn of_sorted(names: Vec<String>, names_max: usize) -> Page {
+        Page { next: names.get(names_max - 1).cloned().map(Cursor), names }
     }
 }
 

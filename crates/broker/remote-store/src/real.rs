@@ -16,7 +16,7 @@ use url::Url;
 use crate::directory::Directory;
 use crate::location::Location;
 use crate::s3::S3;
-use crate::{Change, Part, StoreError};
+use crate::{Change, Page, Part, StoreError};
 
 /// Maximum number of requests in progress; further ones wait. Each takes a connection.
 const S3_REQUESTS_MAX: usize = 128;
@@ -115,10 +115,17 @@ impl RealStore {
         }
     }
 
-    pub(crate) async fn list(&self, folder: String) -> Result<Vec<String>, StoreError> {
+    pub(crate) async fn size(&self, key: String) -> Result<u64, StoreError> {
         match self.backend.clone() {
-            Backend::S3(s3) => self.send(async move { s3.list(&folder).await }).await,
-            Backend::Directory(directory) => self.unblock(move || directory.list(&folder)).await,
+            Backend::S3(s3) => self.send(async move { s3.size(&key).await }).await,
+            Backend::Directory(directory) => self.unblock(move || directory.size(&key)).await,
+        }
+    }
+
+    pub(crate) async fn list(&self, folder: String, prefix: String, from: Option<String>) -> Result<Page, StoreError> {
+        match self.backend.clone() {
+            Backend::S3(s3) => self.send(async move { s3.list(&folder, &prefix, from).await }).await,
+            Backend::Directory(directory) => self.unblock(move || directory.list(&folder, &prefix, from)).await,
         }
     }
 

@@ -16,7 +16,7 @@ use object_store::path::Path;
 use object_store::{BackoffConfig, ClientConfigKey, GetOptions, ObjectStore, ObjectStoreExt, PutPayload, RetryConfig};
 use url::Url;
 
-use crate::{Change, NAMES_MAX, Options, Part, StoreError, sizes, span};
+use crate::{Change, Cursor, Options, Page, Part, StoreError, sizes, span};
 use explain::Account;
 
 pub(crate) struct S3 {
@@ -73,23 +73,31 @@ impl S3 {
         body.try_next().await.map(|_| pieces).map_err(failed)
     }
 
-    pub(crate) async fn list(&self, folder: &str) -> Result<Vec<String>, StoreError> {
-        let path = self.path(folder)?;
-        let prefix = (!path.as_ref().is_empty()).then(|| format!("{path}/"));
-        let (mut names, mut page_token) = (Vec::new(), None);
-        loop {
-            let options = PaginatedListOptions { delimiter: Some("/".into()), page_token, ..Default::default() };
-            let page = self.client.list_paginated(prefix.as_deref(), options).await;
-            let page = page.map_err(|error| self.account.explain(folder, &error))?;
-            let children =
-                page.result.objects.iter().map(|object| &object.location).chain(&page.result.common_prefixes);
-            // Skip the folder itself, for which web consoles create an empty object.
-            names.extend(children.filter(|child| **child != path).filter_map(Path::filename).map(str::to_owned));
-            page_token = page.page_token.filter(|token| !token.is_empty());
-            if page_token.is_none() || names.len() > NAMES_MAX {
-                return Ok(names);
-            }
+    /// Asks for the first byte: the answer to a HEAD has no error code, so a missing bucket would look like a missing key.
+    pub(crate) async fn size(&self, key: &str) -> Result<u64, StoreError> {
+        let options = GetOptions { range: Some((0..1).into()), ..GetOptions::default() };
+        let path = self.path(key)?;
+        let size = async {
+            let found = self.client.get_opts(&path, options).await?;
+            let size = found.meta.size;
+            found.bytes().await.map(|_| size)
+        };
+        match size.await.map_err(|error| self.account.explain(key, &error)) {
+            Err(StoreError::TooShort(_)) => Ok(0),
+            size => size,
         }
+    }
+
+    pub(crate) async fn list(&self, folder: &str, prefix: &str, from: Option<String>) -> Result<Page, StoreError> {
+        let path = self.path(folder)?;
+        let prefix = if path.as_ref().is_empty() { prefix.to_owned() } else { format!("{path}/{prefix}") };
+        let options = PaginatedListOptions { delimiter: Some("/".into()), page_token: from, ..Default::default() };
+        let page = self.client.list_paginated(Some(prefix.as_str()).filter(|prefix| !prefix.is_empty()), options).await;
+        let page = page.map_err(|error| self.account.explain(folder, &error))?;
+        let children = page.result.objects.iter().map(|object| &object.location).chain(&page.result.common_prefixes);
+        // Skip the folder itself, for which web consoles create an empty object.
+        let names = children.filter(|child| **child != path).filter_map(Path::filename).map(str::to_owned).collect();
+        Ok(Page { names, next: page.page_token.filter(|token| !token.is_empty()).map(Cursor) })
     }
 
     pub(crate) async fn change(&self, key: &str, change: Change) -> Result<(), StoreError> {

@@ -5,6 +5,7 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::ops::Bound;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -12,12 +13,14 @@ use bytes::Bytes;
 use model::Monotonic;
 use runtime::Rt;
 
-use crate::{Change, Part, Store, StoreError};
+use crate::{Change, Page, Part, Store, StoreError};
 
 /// After this time, a request to a frozen store fails.
 pub const TIME_LIMIT: Duration = Duration::from_secs(5);
 /// A healthy store's longest delay in each direction.
 const DELAY_MAX: Duration = Duration::from_millis(2);
+/// As in S3.
+const PAGE_NAMES_MAX: usize = 1000;
 
 /// The default is a healthy store.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -101,6 +104,25 @@ impl SimStore {
         }
     }
 
+    /// Lists in S3's order, in which a folder's name ends with its slash. So does `folder`, unless it is the root.
+    fn page(&self, folder: &str, prefix: &str, after: Option<String>) -> Page {
+        let (state, first) = (self.0.borrow(), format!("{folder}{prefix}"));
+        let next = |after: Option<&String>| {
+            let start = match after {
+                Some(name) if name.ends_with('/') => Bound::Excluded(format!("{folder}{name}{}", char::MAX)),
+                Some(name) => Bound::Excluded(format!("{folder}{name}")),
+                None => Bound::Included(first.clone()),
+            };
+            let (key, _) = state.objects.range((start, Bound::Unbounded)).next()?;
+            let below = key.strip_prefix(folder).filter(|below| below.starts_with(prefix))?;
+            below.split_inclusive('/').next().map(str::to_owned)
+        };
+        let names = std::iter::successors(next(after.as_ref()), |name| next(Some(name)));
+        let mut page = Page::of_sorted(names.take(PAGE_NAMES_MAX).collect(), PAGE_NAMES_MAX);
+        page.names.iter_mut().for_each(|name| name.retain(|letter| letter != '/'));
+        page
+    }
+
     fn keys_with(&self, prefix: &str) -> Vec<String> {
         let state = self.0.borrow();
         let keys = state.objects.range(prefix.to_owned()..).map(|(key, _)| key);
@@ -117,10 +139,7 @@ pub struct Attached {
 
 impl Attached {
     pub(crate) async fn read(&self, key: &str, part: Part) -> Result<Vec<Bytes>, StoreError> {
-        let faults = self.send().await?;
-        let object = self.store.object(key);
-        self.travel(&faults, self.happens(faults.failed_percent)).await?;
-        let object = object.ok_or_else(|| StoreError::NotFound(key.to_owned()))?;
+        let (object, faults) = self.find(key).await?;
         let read_piece = |pair: &[u64]| {
             let piece = object.slice(pair[0] as usize..pair[1] as usize);
             if self.happens(faults.damaged_read_percent) { flipped(&piece, self.rt.random_u64()) } else { piece }
@@ -128,12 +147,23 @@ impl Attached {
         Ok(part.within(key, object.len() as u64)?.windows(2).map(read_piece).collect())
     }
 
-    pub(crate) async fn list(&self, folder: &str) -> Result<Vec<String>, StoreError> {
+    pub(crate) async fn size(&self, key: &str) -> Result<u64, StoreError> {
+        Ok(self.find(key).await?.0.len() as u64)
+    }
+
+    async fn find(&self, key: &str) -> Result<(Bytes, Faults), StoreError> {
         let faults = self.send().await?;
-        let prefix = if folder.is_empty() { String::new() } else { format!("{folder}/") };
-        let keys = self.store.keys_with(&prefix);
+        let object = self.store.object(key);
         self.travel(&faults, self.happens(faults.failed_percent)).await?;
-        Ok(keys.iter().filter_map(|key| key[prefix.len()..].split('/').next()).map(str::to_owned).collect())
+        Ok((object.ok_or_else(|| StoreError::NotFound(key.to_owned()))?, faults))
+    }
+
+    pub(crate) async fn list(&self, folder: &str, prefix: &str, after: Option<String>) -> Result<Page, StoreError> {
+        let faults = self.send().await?;
+        let folder = if folder.is_empty() { String::new() } else { format!("{folder}/") };
+        let page = self.store.page(&folder, prefix, after);
+        self.travel(&faults, self.happens(faults.failed_percent)).await?;
+        Ok(page)
     }
 
     pub(crate) async fn change(&self, key: &str, change: Change) -> Result<(), StoreError> {
