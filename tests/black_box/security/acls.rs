@@ -63,10 +63,12 @@ fn a_deny_beats_an_allow_and_patterns_match_as_in_kafka() {
     assert_eq!([admin.write_code("shop.orders"), alice.write_code("shop.orders")], [0, TOPIC_DENIED]);
     admin.set_acls("*", &[]);
 
-    admin.set_acls("bob", &[allow("bob", Describe, Topic, "shopping").with_host(text("127.0.0.2"))]);
-    let mut elsewhere = Link::from_host(2, &broker.bootstrap()).logged_in("bob");
-    let described = elsewhere.try_ask(&requests::metadata("shopping", false), 12).expect("a response");
-    assert_eq!([described.topics[0].error_code, bob.describe_code("shopping")], [0, TOPIC_DENIED]);
+    for host in ["127.0.0.2", "127.0.0.2/31"] {
+        admin.set_acls("bob", &[allow("bob", Describe, Topic, "shopping").with_host(text(host))]);
+        let mut elsewhere = Link::from_host(2, &broker.bootstrap()).logged_in("bob");
+        let described = elsewhere.try_ask(&requests::metadata("shopping", false), 12).expect("a response");
+        assert_eq!([described.topics[0].error_code, bob.describe_code("shopping")], [0, TOPIC_DENIED]);
+    }
 
     // ACLs outlive their topic.
     assert_eq!(alice.ask(&requests::delete_topic("shop.orders"), 5).responses[0].error_code, 0);

@@ -8,8 +8,10 @@ use std::net::IpAddr;
 use serde::{Deserialize, Serialize};
 
 mod filter;
+mod host;
 
 pub use filter::{AclFilter, PatternFilter};
+pub use host::Host;
 
 /// The name of the only resource of the type [`ResourceType::Cluster`].
 pub const CLUSTER: &str = "kafka-cluster";
@@ -93,7 +95,7 @@ pub struct Acl {
     pub pattern: Pattern,
     pub name: String,
     pub principal: String,
-    /// An address as the operator wrote it, or [`WILDCARD`]. A host name matches no client, as in Kafka.
+    /// A [`Host`] as the operator wrote it. Earlier releases have also stored other texts, which match no client.
     pub host: String,
     pub operation: Operation,
     pub permission: Permission,
@@ -120,10 +122,29 @@ impl Acl {
 
     /// Whether the ACL allows or denies the operation to the client, on the resources that it covers.
     pub fn concerns(&self, client: Client<'_>, operation: Operation) -> bool {
-        let is_address = |address: IpAddr| address.to_canonical() == client.host.to_canonical();
         self.includes(operation)
             && (self.principal == client.principal || self.principal == EVERY_PRINCIPAL)
-            && (self.host == WILDCARD || self.host.parse().is_ok_and(is_address))
+            && Host::parse(&self.host).is_some_and(|host| host.contains(client.host))
+    }
+
+    /// Clients have no other type of principal.
+    pub fn is_of_user(&self) -> bool {
+        self.principal.starts_with("User:")
+    }
+
+    pub fn has_subnet(&self) -> bool {
+        matches!(Host::parse(&self.host), Some(Host::Subnet { .. }))
+    }
+
+    /// Whether no client can match the ACL.
+    pub fn is_void(&self) -> bool {
+        !self.is_of_user() || Host::parse(&self.host).is_none_or(|host| host == Host::Void)
+    }
+
+    /// The same ACL for no client. Dropping it instead could open its resource under `allow.everyone.if.no.acl.found`.
+    #[must_use]
+    pub fn voided(&self) -> Acl {
+        Acl { host: format!("void({})", self.host), ..self.clone() }
     }
 
     pub fn includes(&self, operation: Operation) -> bool {

@@ -28,6 +28,24 @@ impl Rate {
         }
     }
 
+    /// Reads a quota of Kafka's protocol, and encodes its value. `None` removes the quota.
+    pub fn read(key: &str, value: Option<f64>) -> Result<(Rate, Option<u64>), String> {
+        let Some(rate) = Rate::ALL.into_iter().find(|rate| rate.key() == key) else {
+            let supported = Rate::ALL.map(Rate::key).join(", ");
+            return Err(format!("Invalid configuration key {key:.100}: only {supported} are supported."));
+        };
+        match value {
+            Some(value) if rate.is_of_bytes() && value > i64::MAX as f64 => {
+                Err(format!("Proposed value for {key} is too large for a LONG."))
+            }
+            Some(value) if value <= 0.0 || !value.is_finite() => Err(format!("Quota {key} must be greater than 0")),
+            Some(value) if rate.is_of_bytes() && value.fract() != 0.0 => {
+                Err(format!("{key} cannot be a fractional value."))
+            }
+            _ => Ok((rate, value.map(|value| rate.encode(value)))),
+        }
+    }
+
     /// Such rates are whole numbers. The others may have fractions.
     pub fn is_of_bytes(self) -> bool {
         matches!(self, Rate::Produce | Rate::Consume)

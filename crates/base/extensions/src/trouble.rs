@@ -96,6 +96,7 @@ kinds! {
     CertificateExpiring = "certificate-expiring", Warning, ADVISES;
     ReloadFailed = "reload-failed", Warning, ADVISES;
     NoTokenKeys = "no-token-keys", Critical, FAILS;
+    AclsVoid = "acls-void", Warning, ADVISES;
 }
 
 impl Kind {

@@ -17,7 +17,7 @@
 //! | 7 | users' SCRAM credentials, ACLs and client quotas |
 //! | 8 | transactions and `__transaction_state`; groups of KIP-848, and configs of groups |
 //! | 9 | brokers' settings that delete are recorded; a deleted topic is hidden before it is purged; quotas of request time and of mutations; segments are reused; more limits on connections are dynamic; topics can be tiered; topics can import records |
-//! | 10 | leader epochs go on from one topic of a name to the next; a topic that is undeleted under another name gets a new id; groups keep the offsets of hidden topics; `replica.lag.slow.ms` is dynamic |
+//! | 10 | ACLs can have subnets; leader epochs go on from one topic of a name to the next; a topic that is undeleted under another name gets a new id; groups keep the offsets of hidden topics; `replica.lag.slow.ms` is dynamic |
 
 pub const FEATURE: &str = "chronik.version";
 /// The level of a cluster whose image has no level.
@@ -84,6 +84,8 @@ pub const CONNECTION_LIMITS: u32 = 9;
 pub const TIERING: u32 = 9;
 /// From this level on, topics can import records. Earlier builds would append an import at other offsets.
 pub const IMPORTS: u32 = 9;
+/// From this level on, ACLs can have subnets. Earlier builds store them, but match no client with them.
+pub const SUBNETS: u32 = 10;
 /// From this level on, a topic begins above the leader epochs of earlier topics with its name, and a new name gives it a
 /// new id. Earlier builds would drop both from their snapshots, and remove the offsets of hidden topics.
 pub const SUCCESSORS: u32 = 10;

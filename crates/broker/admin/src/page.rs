@@ -9,6 +9,7 @@
 //! image -> rows (what to show) -> question -> a report from each broker -> troubles, charts, tables
 //! ```
 
+mod acls;
 mod cells;
 mod charts;
 mod group;

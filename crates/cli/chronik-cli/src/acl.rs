@@ -6,12 +6,13 @@
 use std::collections::BTreeSet;
 use std::fmt::Debug;
 
-use auth::acl::{Acl, CLUSTER, EVERY_PRINCIPAL, Operation, Pattern, Permission, ResourceType, WILDCARD};
+use auth::acl::{Acl, CLUSTER, EVERY_PRINCIPAL, Host, Operation, Pattern, Permission, ResourceType, WILDCARD};
 use kafka_client::cluster::Cluster;
 use kafka_client::{Client, check, text};
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
-use kafka_protocol::messages::{CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest};
+use kafka_protocol::messages::{ApiVersionsRequest, CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest};
+use model::level;
 use operator::table::count;
 use operator::{Common, Consent, Outcome, note};
 use serde_json::json;
@@ -66,7 +67,7 @@ pub(crate) struct Flags {
     /// Denials, which win over permissions
     #[arg(long)]
     deny: bool,
-    /// Only for clients at this address
+    /// Only for clients at this address, or in a subnet such as 10.0.0.0/8
     #[arg(long, value_name = "IP")]
     host: Option<String>,
     #[command(flatten)]
@@ -79,6 +80,9 @@ impl Task {
             Task::List(flags) => {
                 let mut acls = list(&mut flags.common.client())?;
                 acls.retain(|acl| flags.concern(acl));
+                for acl in acls.iter().filter(|acl| acl.is_void()) {
+                    note(format_args!("the ACL ({acl}) matches no client"));
+                }
                 flags.show("", &acls)
             }
             Task::Add(flags) => {
@@ -87,6 +91,11 @@ impl Task {
                     note("without --group, these ACLs let the user join no consumer group");
                 }
                 let cluster = &mut flags.common.cluster()?;
+                if acls.iter().any(Acl::has_subnet) && !knows_subnets(&mut cluster.any)? {
+                    return Err("this cluster would ignore a subnet: upgrade all its brokers, and finish the upgrade"
+                        .to_owned()
+                        .into());
+                }
                 add(cluster, &acls)?;
                 cluster.await_spread(|broker| Ok(list(broker)?.is_superset(&acls)));
                 flags.show(&format!("added {}\n", count(acls.len(), "ACL")), &acls)
@@ -153,8 +162,8 @@ impl Flags {
     fn spell_out(&self) -> Result<BTreeSet<Acl>, String> {
         let principal = self.user.as_ref().ok_or("say whom it is for: give --user")?;
         let host = self.host.as_deref().unwrap_or(WILDCARD);
-        if host != WILDCARD && host.parse::<std::net::IpAddr>().is_err() {
-            return Err("--host must be one IP address".to_owned());
+        if Host::parse(host).is_none_or(|host| host == Host::Void) {
+            return Err("--host must be one IP address, or a subnet in the form 10.0.0.0/8 or 2001:db8::/32".to_owned());
         }
         let mut acls = BTreeSet::new();
         for (resource_type, pattern, name) in self.resources() {
@@ -183,9 +192,10 @@ impl Flags {
 
     fn concern(&self, acl: &Acl) -> bool {
         let resources = self.resources();
+        let overlaps = |host| Host::parse(host).zip(Host::parse(&acl.host)).is_some_and(|(one, it)| one.overlaps(it));
         (resources.is_empty() || resources.iter().any(|(kind, _, name)| *kind == acl.resource_type && acl.covers(name)))
             && self.user.as_deref().is_none_or(|user| [user, EVERY_PRINCIPAL].contains(&&*acl.principal))
-            && self.host.as_deref().is_none_or(|host| [host, WILDCARD].contains(&&*acl.host))
+            && self.host.as_deref().is_none_or(|host| host == acl.host || overlaps(host))
             && self.operations(acl.resource_type).is_none_or(|all| all.iter().any(|it| acl.includes(*it)))
             && (!self.prefixed || acl.pattern == Pattern::Prefixed)
             && (!self.deny || acl.permission == Permission::Deny)
@@ -206,6 +216,17 @@ impl Flags {
     fn show(&self, head: &str, acls: &BTreeSet<Acl>) -> Outcome {
         show(&self.common, json!({"acls": acls}), format!("{head}{}", listing(acls)))
     }
+}
+
+/// Earlier releases of Chronik and of Kafka store an ACL with a subnet, but match no client with it.
+pub(crate) fn knows_subnets(broker: &mut Client) -> Result<bool> {
+    const KAFKA_4_4_IV1: i64 = 32;
+    let request = ApiVersionsRequest::default().with_client_software_name(text("chronik"));
+    let found = broker.call(&request.with_client_software_version(text(env!("CARGO_PKG_VERSION"))))?;
+    Ok(found.finalized_features.iter().any(|it| match (it.name.as_str(), i64::from(it.max_version_level)) {
+        (level::FEATURE, version) => version >= level::SUBNETS.into(),
+        (name, version) => name == "metadata.version" && version >= KAFKA_4_4_IV1,
+    }))
 }
 
 fn list(broker: &mut Client) -> Result<BTreeSet<Acl>> {

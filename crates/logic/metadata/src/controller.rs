@@ -54,7 +54,7 @@ mod upgrade;
 mod voters;
 
 pub use access::{AccessError, CredentialAlteration, QuotaAlteration};
-pub use access::{alter_credentials, alter_quotas, create_acls, delete_acls};
+pub use access::{alter_credentials, alter_quotas, check_acl, create_acls, delete_acls};
 pub use adopt::{AdoptedLog, adopt_log, is_kept_as_adopted};
 pub(crate) use brokers::{AllocateProducerIdsError, RegisterBrokerError};
 pub use brokers::{

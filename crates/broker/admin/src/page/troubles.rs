@@ -48,6 +48,7 @@ pub(super) fn find(view: &View<'_>) -> Vec<Trouble> {
         found.extend((number > 0).then(|| kind.trouble(format!("{} {what}", count(number, "partition")), remedy)));
     }
     found.extend(of_deleted_topics(view.image));
+    found.extend(super::acls::troubles(view.image.acls()));
     found.extend(view.answers().flat_map(|(_, report)| report.troubles.iter().cloned()));
     let builds: BTreeSet<&str> = view.answers().map(|(_, report)| &*report.build).collect();
     if builds.len() > 1 || view.reports.values().any(|report| matches!(report, Err(Unanswered::EarlierBuild))) {

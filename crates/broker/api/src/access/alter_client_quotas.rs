@@ -57,18 +57,5 @@ fn entity(parts: &[EntityData]) -> Result<Entity, String> {
 }
 
 fn rate(operation: &OpData) -> Result<(Rate, Option<u64>), String> {
-    let key = operation.key.as_str();
-    let Some(rate) = Rate::ALL.into_iter().find(|rate| rate.key() == key) else {
-        let supported = Rate::ALL.map(Rate::key).join(", ");
-        return Err(format!("Invalid configuration key {key:.100}: only {supported} are supported."));
-    };
-    match operation.value {
-        _ if operation.remove => Ok((rate, None)),
-        value if value <= 0.0 => Err(format!("Quota {key} must be greater than 0")),
-        value if rate.is_of_bytes() && value > i64::MAX as f64 => {
-            Err(format!("Proposed value for {key} is too large for a LONG."))
-        }
-        value if rate.is_of_bytes() && value.fract() != 0.0 => Err(format!("{key} cannot be a fractional value.")),
-        value => Ok((rate, Some(rate.encode(value)))),
-    }
+    Rate::read(&operation.key, (!operation.remove).then_some(operation.value))
 }

@@ -71,7 +71,7 @@ pub(super) fn report(before: &Image, after: &Image, change: &Change) {
         }
         Action::SetFeature(feature) => {
             tracing::info!("feature {} is at level {} from now on", feature.name, feature.level);
-            return;
+            return report_acls_after_upgrade(before, after);
         }
         Action::CreateTopics(create) => {
             return report_topics(create.topics.iter().filter_map(|topic| grown(topic.id, "is created")));
@@ -120,6 +120,16 @@ pub(super) fn report(before: &Image, after: &Image, change: &Change) {
     partitions.iter().take(LINES_MAX).for_each(|change| report_partition(before, after, change, why));
     if partitions.len() > LINES_MAX {
         tracing::info!("{} more partitions have changed: {why}", partitions.len() - LINES_MAX);
+    }
+}
+
+fn report_acls_after_upgrade(before: &Image, after: &Image) {
+    let (earlier, acls) = (before.acls(), after.acls());
+    for acl in acls.iter().filter(|acl| earlier.ignores(acl) && !acls.ignores(acl)).take(LINES_MAX) {
+        tracing::warn!("the ACL ({acl}) applies from now on: earlier releases have ignored its subnet");
+    }
+    for acl in acls.iter().filter(|acl| acl.is_void()).take(LINES_MAX) {
+        tracing::warn!("the ACL ({acl}) matches no client: `chronik health` says what to do");
     }
 }
 

@@ -19,7 +19,8 @@ mod acls;
 mod credentials;
 mod quotas;
 
-pub use acls::{create_acls, delete_acls};
+pub(super) use acls::void_ignored_permissions;
+pub use acls::{check_acl, create_acls, delete_acls};
 pub use credentials::{CredentialAlteration, alter_credentials};
 pub use quotas::{QuotaAlteration, alter_quotas};
 

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use model::{BrokerId, level};
 
 use super::Decision;
+use super::access::void_ignored_permissions;
 use crate::change::{Action, Change, SetFeature};
 use crate::image::{Broker, Image};
 
@@ -22,7 +23,7 @@ pub struct Build {
     pub holds_upgrade: bool,
 }
 
-/// Raises the level once every broker runs, supports a higher level, and does not hold the upgrade.
+/// The next step towards a higher level, once every broker runs, supports that level, and does not hold the upgrade.
 pub fn raise_level_if_due(image: &Image, builds: &BTreeMap<BrokerId, Build>) -> Option<Change> {
     let allowed = |broker: &Arc<Broker>| {
         let runs = !broker.fenced || image.members().count() <= 1;
@@ -30,7 +31,8 @@ pub fn raise_level_if_due(image: &Image, builds: &BTreeMap<BrokerId, Build>) -> 
     };
     let newest = image.brokers().values().map(allowed).min()?;
     let are_all_there = image.members().all(|member| image.brokers().contains_key(&member.node_id));
-    (newest > image.level() && are_all_there && !must_wait(image, newest, |_| true)).then(|| set_level(newest))
+    (newest > image.level() && are_all_there && !must_wait(image, newest, |_| true))
+        .then(|| steps_to(image, newest).remove(0))
 }
 
 /// Raises the level at an operator's request. Brokers that are down do not count: they must be upgraded before they
@@ -49,7 +51,7 @@ pub fn raise_level(image: &Image, wanted: u32, builds: &BTreeMap<BrokerId, Build
     } else if must_wait(image, wanted, |broker| image.lives(broker)) {
         "some replicas of running brokers are not in sync: try again when they are".to_owned()
     } else {
-        return Decision { outcome: Ok(()), changes: vec![set_level(wanted)] };
+        return Decision { outcome: Ok(()), changes: steps_to(image, wanted) };
     };
     Decision::nothing(Err(refusal))
 }
@@ -64,6 +66,8 @@ fn must_wait(image: &Image, wanted: u32, counts: impl Fn(BrokerId) -> bool) -> b
         })
 }
 
-fn set_level(level: u32) -> Change {
-    Change::new(Action::SetFeature(SetFeature { name: level::FEATURE.to_owned(), level }))
+fn steps_to(image: &Image, level: u32) -> Vec<Change> {
+    let mut steps = if level >= level::SUBNETS { void_ignored_permissions(image) } else { Vec::new() };
+    steps.push(Change::new(Action::SetFeature(SetFeature { name: level::FEATURE.to_owned(), level })));
+    steps
 }

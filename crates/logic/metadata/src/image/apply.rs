@@ -324,6 +324,7 @@ impl Image {
         } else {
             features.insert(feature.name.clone(), level);
         }
+        self.access.on_level(self.level());
         if !had_floors {
             self.raise_floors_of_hidden_topics();
         }

@@ -262,6 +262,7 @@ impl ImageRecord {
             features.insert(name, i16::try_from(level).map_err(|_| format!("feature level {level}"))?);
         }
         self.defaults.iter().try_for_each(|declare| image.declare_defaults(declare))?;
+        image.access.on_level(image.level());
         self.access.iter().try_for_each(|access| image.access.change(access))?;
         image.version = self.version;
         image.tier_entries = self.tier_entries.min(self.version);

@@ -2,13 +2,15 @@
 //!
 //! *Which core*: metadata. Pure.
 //! *Invariants*: creating an ACL that exists succeeds. ACLs do not depend on topics or users, and outlive them.
+//! No ACL is accepted that a broker would ignore, unless its host says so.
 
 use std::collections::BTreeSet;
 
-use auth::acl::{Acl, AclFilter, CLUSTER, ResourceType};
+use auth::acl::{Acl, AclFilter, CLUSTER, Host, Permission, ResourceType};
+use model::level;
 
-use super::{AccessError, Count, check_length, decide_each};
-use crate::change::{AclRecord, ChangeAccess};
+use super::{AccessError, Count, RECORDS_PER_CHANGE_MAX, check_length, decide_each};
+use crate::change::{AclRecord, Action, Change, ChangeAccess};
 use crate::controller::Decision;
 use crate::image::Image;
 use crate::limits::{ACCESS_ITEMS_PER_REQUEST_MAX, ACLS_MAX, ACLS_READ_PER_REQUEST_MAX};
@@ -17,7 +19,7 @@ pub fn create_acls(image: &Image, acls: &[Acl]) -> Decision<Vec<Result<(), Acces
     let mut count = Count { what: "ACLs", now: image.acls().len(), max: ACLS_MAX };
     let mut created = BTreeSet::new();
     let create = |acl: &Acl, records: &mut Vec<AclRecord>| {
-        check(acl).map_err(AccessError::InvalidRequest)?;
+        check_acl(acl, image.level()).map_err(AccessError::InvalidRequest)?;
         if !image.acls().contains(acl) && !created.contains(acl) {
             count.change(1, 0)?;
             created.insert(acl.clone());
@@ -28,7 +30,8 @@ pub fn create_acls(image: &Image, acls: &[Acl]) -> Decision<Vec<Result<(), Acces
     decide_each(image, acls, create, |acls_created| ChangeAccess { acls_created, ..ChangeAccess::default() })
 }
 
-fn check(acl: &Acl) -> Result<(), String> {
+/// Says why a cluster at this metadata level refuses the ACL.
+pub fn check_acl(acl: &Acl, level: u32) -> Result<(), String> {
     check_length("resource name", &acl.name)?;
     check_length("principal", &acl.principal)?;
     check_length("host", &acl.host)?;
@@ -43,8 +46,36 @@ fn check(acl: &Acl) -> Result<(), String> {
             acl.principal.escape_debug()
         ))
     } else {
-        Ok(())
+        check_clients(acl, level)
     }
+}
+
+fn check_clients(acl: &Acl, level: u32) -> Result<(), String> {
+    match Host::parse(&acl.host) {
+        Some(Host::Void) => Ok(()),
+        _ if !acl.is_of_user() => Err(format!("The principal {:?} must begin with `User:`.", acl.principal)),
+        None => Err(format!(
+            "The host {:?} must be `*`, an IP address, or a subnet in the form 10.0.0.0/8 or 2001:db8::/32.",
+            acl.host
+        )),
+        Some(Host::Subnet { .. }) if level < level::SUBNETS => Err(format!(
+            "A subnet needs the metadata level {}: upgrade every broker, see docs/operate/upgrade.md.",
+            level::SUBNETS
+        )),
+        Some(_) => Ok(()),
+    }
+}
+
+/// The changes that must precede [`level::SUBNETS`], so that an upgrade gives no client a new right.
+pub(crate) fn void_ignored_permissions(image: &Image) -> Vec<Change> {
+    let acls = image.acls();
+    let ignored = Vec::from_iter(acls.iter().filter(|acl| acl.permission == Permission::Allow && acls.ignores(acl)));
+    let change = |acls: &[&Acl]| {
+        let (acls_created, acls_deleted) =
+            acls.iter().map(|it| (AclRecord::of(&it.voided()), AclRecord::of(it))).unzip();
+        Change::new(Action::ChangeAccess(ChangeAccess { acls_created, acls_deleted, ..ChangeAccess::default() }))
+    };
+    ignored.chunks(RECORDS_PER_CHANGE_MAX / 2).map(change).collect()
 }
 
 /// Returns the ACLs that each filter deletes. An ACL that several filters match is listed for each of them.

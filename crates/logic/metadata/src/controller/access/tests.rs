@@ -2,14 +2,15 @@
 
 use std::collections::BTreeSet;
 
-use auth::acl::{Acl, AclFilter, Operation, Pattern, PatternFilter, Permission, ResourceType};
+use auth::acl::{Acl, AclFilter, Client, Operation, Pattern, PatternFilter, Permission, ResourceType, Verdict};
 use auth::credential::{Credential, ScramHash};
 use auth::quota::{Entity, Name, Quota, Rate};
 use model::BrokerId;
 
 use super::*;
-use crate::change::SetFeature;
+use crate::change::{AclRecord, SetFeature};
 use crate::controller::tests::image_of;
+use crate::controller::{Build, raise_level, raise_level_if_due};
 
 fn at_level(level: u32) -> Image {
     let raise = Change::new(Action::SetFeature(SetFeature { name: level::FEATURE.to_owned(), level }));
@@ -95,6 +96,41 @@ fn an_invalid_acl_does_not_affect_the_others_and_a_repeated_one_succeeds() {
     assert_eq!(image.acls().len(), 1);
     let confirmed_by_a_majority = Action::ChangeAccess(ChangeAccess::default());
     assert_eq!(create_acls(&image, &acls[..1]), Decision::propose(vec![Ok(())], confirmed_by_a_majority));
+}
+
+#[test]
+fn an_acl_that_a_broker_would_ignore_is_refused() {
+    let denial = |host: &str| Acl { host: host.to_owned(), permission: Permission::Deny, ..acl(Pattern::Literal, "t") };
+    let of_group = Acl { principal: "Group:guests".to_owned(), ..denial("*") };
+    let acls = [denial("10.0.0.0/8"), denial("10.0.0.0/33"), denial("localhost"), of_group.voided(), of_group];
+    for (level, of_subnet) in [(level::SUBNETS - 1, "metadata level 10"), (level::SUBNETS, "")] {
+        assert_errors(create_acls(&at_level(level), &acls).outcome, &[of_subnet, "The host", "The host", "", "User:"]);
+    }
+}
+
+#[test]
+fn an_upgrade_enforces_the_stored_denials_of_subnets_and_none_of_their_permissions() {
+    let apply = |image: Image, change: Change| image.apply(image.version() + 1, &change).unwrap().0;
+    let permission = Acl { host: "10.0.0.0/8".to_owned(), ..acl(Pattern::Literal, "allowed") };
+    let denial = Acl { permission: Permission::Deny, name: "denied".to_owned(), ..permission.clone() };
+    let check = |image: &Image, expected: [Verdict<'_>; 2]| {
+        assert_eq!(Image::from_bytes(&image.to_bytes()).unwrap().acls(), image.acls());
+        let client = Client { principal: "User:alice", host: [10, 0, 0, 1].into() };
+        let decide = |name| image.acls().decide(client, Operation::Read, ResourceType::Topic, name);
+        assert_eq!(["allowed", "denied"].map(decide), expected);
+    };
+    let stored = ChangeAccess { acls_created: [&permission, &denial].map(AclRecord::of).into(), ..Default::default() };
+    let old = apply(at_level(level::SUBNETS - 1), Change::new(Action::ChangeAccess(stored)));
+    check(&old, [Verdict::NoMatch; 2]);
+
+    let builds = [1, 2, 3].map(|id| (BrokerId(id), Build { level: level::SUBNETS, holds_upgrade: false })).into();
+    let by_hand = raise_level(&old, level::SUBNETS, &builds).changes.into_iter().fold(old.clone(), apply);
+    let steps = std::iter::successors(Some(old), |it| Some(apply(it.clone(), raise_level_if_due(it, &builds)?)));
+    for mut image in [by_hand, steps.last().unwrap()] {
+        check(&image, [Verdict::NoMatch, Verdict::Denied(&denial)]);
+        run(&mut image, create_acls, std::slice::from_ref(&permission));
+        check(&image, [Verdict::Allowed(&permission), Verdict::Denied(&denial)]);
+    }
 }
 
 #[test]
