@@ -2,6 +2,7 @@
 //!
 //! Not here: load, kills and real applications (`cargo xtask take-over`), and the broker's side (`import`).
 
+mod access;
 mod apache_kafka;
 mod mistakes;
 

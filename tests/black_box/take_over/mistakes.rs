@@ -174,6 +174,7 @@ fn a_permission_for_an_address_that_kafka_never_matches_lets_nobody_in() {
     it.from.run("acl add --user * --operation read --topic t --host ::ffff:127.0.0.1");
     it.ends(COPY, 0, "added 5 ACLs");
     it.ends("status", 0, "spells that address 127.0.0.1, and it has no effect here either");
+    assert!(it.here.run("health").contains("1 ACL that no client can match"));
     let mut read = Command::new(cli());
     let refusal = clients::run(read.args(["consume", "t", "-n1", "-b", &here.bootstrap()]), b"", LIMIT).stderr;
     assert!(refusal.contains("lacks an ACL"), "{refusal}");

@@ -11,6 +11,7 @@ use kafka_client::cluster::Cluster;
 use kafka_client::{Client, check, text};
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
+use kafka_protocol::messages::describe_acls_response::{AclDescription, DescribeAclsResource};
 use kafka_protocol::messages::{ApiVersionsRequest, CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest};
 use model::level;
 use operator::table::count;
@@ -231,11 +232,54 @@ pub(crate) fn knows_subnets(broker: &mut Client) -> Result<bool> {
 
 fn list(broker: &mut Client) -> Result<BTreeSet<Acl>> {
     let why = "cannot list the ACLs: the brokers have no authorizer. Set authorizer.class.name";
-    list_if_enabled(broker)?.ok_or_else(|| why.to_owned().into())
+    let Listed { known, unknown } = list_if_enabled(broker)?.ok_or_else(|| why.to_owned())?;
+    unknown.first().map_or(Ok(known), |it| Err(format!("this program does not know the ACL ({})", it.text).into()))
+}
+
+#[derive(Default)]
+pub(crate) struct Listed {
+    pub known: BTreeSet<Acl>,
+    pub unknown: Vec<Unknown>,
+}
+
+/// An ACL with a code that this program does not know.
+pub(crate) struct Unknown {
+    pub text: String,
+    /// The most that it may cover and deny. `None` if Chronik has no resources of its type.
+    pub widest: Option<Acl>,
+}
+
+impl Listed {
+    fn add(&mut self, resource: &DescribeAclsResource, it: &AclDescription) {
+        let (pattern, operation) = (Pattern::from_code(resource.pattern_type), Operation::from_code(it.operation));
+        let (name, permission) = (resource.resource_name.as_str(), Permission::from_code(it.permission_type));
+        let widest = ResourceType::from_code(resource.resource_type).map(|resource_type| Acl {
+            resource_type,
+            pattern: pattern.unwrap_or(Pattern::Literal),
+            name: pattern.map_or(WILDCARD, |_| name).to_owned(),
+            principal: it.principal.to_string(),
+            host: it.host.to_string(),
+            operation: operation.unwrap_or(Operation::All),
+            permission: permission.unwrap_or(Permission::Deny),
+        });
+        if widest.is_some() && pattern.is_some() && operation.is_some() && permission.is_some() {
+            self.known.extend(widest);
+        } else {
+            let text = format!(
+                "permission {} for {:?}, operation {}, pattern {}, resource type {}, name {name:?}",
+                it.permission_type,
+                it.principal.as_str(),
+                it.operation,
+                resource.pattern_type,
+                resource.resource_type
+            );
+            self.unknown.push(Unknown { text, widest });
+        }
+    }
 }
 
 /// `None` if the cluster has no authorizer.
-pub(crate) fn list_if_enabled(broker: &mut Client) -> Result<Option<BTreeSet<Acl>>> {
+pub(crate) fn list_if_enabled(broker: &mut Client) -> Result<Option<Listed>> {
     const ANY: i8 = 1;
     let request = DescribeAclsRequest::default()
         .with_resource_type_filter(ANY)
@@ -248,22 +292,11 @@ pub(crate) fn list_if_enabled(broker: &mut Client) -> Result<Option<BTreeSet<Acl
         return Ok(None);
     }
     check("cannot list the ACLs", listed.error_code, listed.error_message.as_ref())?;
-    let acls = listed.resources.iter().flat_map(|resource| {
-        resource.acls.iter().map(|it| {
-            Some(Acl {
-                resource_type: ResourceType::from_code(resource.resource_type)?,
-                pattern: Pattern::from_code(resource.pattern_type)?,
-                name: resource.resource_name.to_string(),
-                principal: it.principal.to_string(),
-                host: it.host.to_string(),
-                operation: Operation::from_code(it.operation)?,
-                permission: Permission::from_code(it.permission_type)?,
-            })
-        })
-    });
-    acls.collect::<Option<_>>()
-        .map(Some)
-        .ok_or_else(|| "the cluster has a kind of ACL that this program does not know".to_owned().into())
+    let mut all = Listed::default();
+    for resource in &listed.resources {
+        resource.acls.iter().for_each(|acl| all.add(resource, acl));
+    }
+    Ok(Some(all))
 }
 
 pub(crate) fn add<'a>(cluster: &mut Cluster, acls: impl IntoIterator<Item = &'a Acl>) -> Result<()> {
@@ -330,5 +363,24 @@ fn principal(user: &str) -> Result<String, &'static str> {
     match user.strip_prefix("User:").unwrap_or(user) {
         "" => Err("the name is empty"),
         name => Ok(format!("User:{name}")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unknown_code_is_read_in_its_widest_sense_and_hides_no_other_acl() {
+        let mut listed = Listed::default();
+        for [kind, pattern, operation, permission] in [[2, 3, 3, 3], [99, 3, 3, 2], [2, 99, 99, 99]] {
+            let resource = DescribeAclsResource::default().with_resource_type(kind).with_pattern_type(pattern);
+            listed
+                .add(&resource, &AclDescription::default().with_operation(operation).with_permission_type(permission));
+        }
+        let widest =
+            listed.unknown.iter().map(|it| it.widest.as_ref().map(|it| (&*it.name, it.operation, it.permission)));
+        assert_eq!(Vec::from_iter(widest), [None, Some(("*", Operation::All, Permission::Deny))]);
+        assert_eq!(listed.known.len(), 1);
     }
 }

@@ -14,7 +14,7 @@ use crate::Result;
 use crate::terminal::{done, pair, show, table};
 
 /// Names by their types, such as `user`. `None` is the default of that type.
-type Entity = BTreeMap<String, Option<String>>;
+pub(crate) type Entity = BTreeMap<String, Option<String>>;
 
 #[derive(clap::Subcommand)]
 pub(crate) enum Task {

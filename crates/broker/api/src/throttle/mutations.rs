@@ -2,6 +2,7 @@
 //!
 //! *Invariants*: a topic is admitted while the quota is not in debt, however large the topic is. It is charged before the
 //! controller is asked, so that concurrent requests see each other, and refunded if nothing was changed.
+//! *Why* the partitions of a take-over are free: the copier brings Kafka's default quota along, and would throttle itself.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -3,6 +3,7 @@
 //! *Behaviour*: raises a topic's number of partitions to the given count; never lowers it.
 //! *Versions*: 0 to 3.
 
+use config::topic::is_importing;
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
 use kafka_protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse, TopicName};
@@ -21,7 +22,10 @@ pub(crate) async fn run(context: &RequestContext, request: CreatePartitionsReque
     let mut topics: Vec<PartitionIncrease> = request.topics.into_iter().map(change).collect();
     let mut quota = Mutations::of(context, request.validate_only);
     let excess = quota.take_excess(context, &mut topics, |asked| {
-        let present = broker.image().topic_by_name(&asked.name).map_or(usize::MAX, |topic| topic.partitions.len());
+        let image = broker.image();
+        let topic = image.topic_by_name(&asked.name);
+        let charged = topic.filter(|topic| !(is_importing(&topic.configs) && context.access().may_import()));
+        let present = charged.map_or(usize::MAX, |topic| topic.partitions.len());
         (asked.name.clone(), usize::try_from(asked.count).unwrap_or(0).saturating_sub(present))
     });
     let names: Vec<String> = topics.iter().map(|topic| topic.name.clone()).collect();

@@ -78,6 +78,8 @@ fn cost(broker: &Broker, topic: &NewTopic) -> (String, usize) {
     let asked = if topic.partitions == -1 { broker.config.broker.num_partitions } else { topic.partitions };
     let partitions = match topic.assignments.len() {
         _ if broker.image().topic_by_name(&topic.name).is_some() => 0,
+        // Only a client that may import gets here with this config.
+        _ if topic.configs.iter().any(|(name, _)| name == extensions::import::SOURCE) => 0,
         0 => usize::try_from(asked).unwrap_or(0),
         assigned => assigned,
     };

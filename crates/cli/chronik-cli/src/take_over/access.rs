@@ -5,14 +5,15 @@
 //! revoked the others in Chronik, or have added them in Kafka to keep clients away from there.
 
 mod hosts;
+mod quotas;
+mod refusals;
 
 use std::collections::BTreeSet;
 
 use auth::acl::{Acl, Pattern, Permission, ResourceType};
-use auth::quota::Rate;
 use kafka_client::cluster::Cluster;
-use kafka_client::text;
-use kafka_protocol::messages::alter_client_quotas_request::OpData;
+use metadata::limits::ACLS_MAX;
+use model::level;
 use operator::Failure;
 use operator::table::count;
 use serde::Serialize;
@@ -20,6 +21,7 @@ use serde::Serialize;
 use super::plan::some_of;
 use super::topics::{self, Pair, Stages};
 use super::{Both, Clusters, in_kafka};
+use crate::acl::Listed;
 use crate::quota::Quotas;
 use crate::{Result, acl, quota, user};
 
@@ -39,6 +41,9 @@ pub(super) struct Access {
     pub remarks: Vec<String>,
     /// Why records would be less protected than in Kafka, even after `add`.
     pub exposure: Option<String>,
+    /// The denials that Chronik cannot enforce. See [`Access::obstacle`].
+    #[serde(skip)]
+    pub refused_denials: Vec<Acl>,
     /// Whether both clusters enforce ACLs, and Chronik has some.
     #[serde(skip)]
     pub is_enforced: bool,
@@ -61,9 +66,11 @@ impl Access {
             let hint = |failure: Failure| {
                 failure.reworded(|text| format!("{text}; with --no-access, ACLs and quotas are left out"))
             };
-            present = access.compare_acls(clusters).map_err(hint)?;
+            present = access.compare_acls(clusters, pairs).map_err(hint)?;
             access.is_enforced = !present.is_empty();
-            access.compare_quotas(clusters).map_err(hint)?;
+            let ours = clusters.here.persist(|it| quota::list(&mut it.any)).map_err(hint)?;
+            let theirs = clusters.kafka.persist(|it| quota::list(&mut it.any)).map_err(in_kafka).map_err(hint)?;
+            access.compare_quotas(theirs, &ours);
         }
         promoted.extend(pairs.iter().filter(|pair| pair.is_promoted()).map(|pair| pair.name.clone()));
         if access.missing().is_some() {
@@ -71,49 +78,45 @@ impl Access {
             promoted.extend(stages.promoted);
             access.spare_promoted(&Stages { promoted: promoted.iter().cloned().collect(), ..stages }, &present);
         }
+        if present.len() + access.acls.len() > ACLS_MAX {
+            access.exposure = Some(format!("Chronik would have more than {ACLS_MAX} ACLs; delete some in Kafka"));
+            access.acls.clear();
+        }
         Ok(access)
     }
 
     /// Returns the ACLs that Chronik has.
-    fn compare_acls(&mut self, Clusters { kafka, here }: &mut Clusters) -> Result<BTreeSet<Acl>> {
-        let Some(theirs) = kafka.persist(|kafka| acl::list_if_enabled(&mut kafka.any)).map_err(in_kafka)? else {
+    fn compare_acls(&mut self, Clusters { kafka, here }: &mut Clusters, pairs: &[Pair]) -> Result<BTreeSet<Acl>> {
+        let Some(Listed { known: theirs, unknown }) =
+            kafka.persist(|kafka| acl::list_if_enabled(&mut kafka.any)).map_err(in_kafka)?
+        else {
             return Ok(BTreeSet::new());
         };
-        let Some(ours) = here.persist(|here| acl::list_if_enabled(&mut here.any))? else {
+        let Some(Listed { known: ours, .. }) = here.persist(|here| acl::list_if_enabled(&mut here.any))? else {
             let why = "Kafka has ACLs, but Chronik has no authorizer.class.name; set it, or give --no-access";
-            self.exposure = (!theirs.is_empty()).then(|| why.to_owned());
+            self.exposure = (theirs.len() + unknown.len() > 0).then(|| why.to_owned());
             return Ok(BTreeSet::new());
         };
-        self.remarks.extend(theirs.iter().filter_map(|acl| hosts::remark(acl, ours.contains(acl))));
-        let copy = |acl: Acl| if ours.contains(&acl) { acl } else { hosts::copy(acl) };
-        let theirs = BTreeSet::from_iter(theirs.into_iter().map(copy));
-        self.acls = &theirs - &ours;
-        let mut extra = &ours - &theirs;
+        let has_subnets = theirs.iter().any(Acl::has_subnet);
+        let knows_subnets = |it: &mut Cluster| it.persist(|it| Ok(has_subnets && acl::knows_subnets(&mut it.any)?));
+        let kafka_knows_subnets = knows_subnets(kafka).map_err(in_kafka)?;
+        let level = if knows_subnets(here)? { level::SUBNETS } else { level::IMPORTS };
+        let theirs = BTreeSet::from_iter(theirs.into_iter().map(|acl| {
+            let is_here = ours.contains(&acl);
+            let (copy, remark) = hosts::copy(acl, kafka_knows_subnets, is_here);
+            self.remarks.extend(remark);
+            copy
+        }));
+        let waiting = Vec::from_iter(pairs.iter().filter(|pair| !pair.is_promoted()).map(|pair| &*pair.name));
+        let admitted = self.admit(Listed { known: theirs.clone(), unknown }, &ours, level, &waiting);
+        self.acls = &admitted - &ours;
+        let mut extra = Vec::from_iter(ours.difference(&theirs).filter(|acl| !acl.is_void()).cloned());
         extra.retain(|it| !theirs.iter().any(|acl| narrowed(acl, &it.name).as_ref() == Some(it)));
         self.remarks.extend((!extra.is_empty()).then(|| {
             let named = some_of(&Vec::from_iter(extra.iter().map(|acl| format!("({acl})"))), "ACL");
             format!("Kafka lacks or has revoked the {named}; to find all, compare `chronik acl list` of both clusters")
         }));
         Ok(ours)
-    }
-
-    fn compare_quotas(&mut self, Clusters { kafka, here }: &mut Clusters) -> Result<()> {
-        let ours = here.persist(|here| quota::list(&mut here.any))?;
-        for mut theirs in kafka.persist(|kafka| quota::list(&mut kafka.any)).map_err(in_kafka)? {
-            let (whose, ours) = (quota::title(&theirs.entity), ours.iter().find(|it| it.entity == theirs.entity));
-            theirs.rates.retain(|name, rate| {
-                let is_known = Rate::ALL.iter().any(|it| it.key() == name);
-                match ours.and_then(|ours| ours.rates.get(name)) {
-                    None if is_known => return true,
-                    None => self.left.push(format!("quota {name} of {whose}: Chronik has no such quota")),
-                    Some(ours) if ours == rate => {}
-                    Some(ours) => self.remarks.push(format!("{name} of {whose} is {ours}, but {rate} in Kafka")),
-                }
-                false
-            });
-            self.quotas.extend(Some(theirs).filter(|it| !it.rates.is_empty()));
-        }
-        Ok(())
     }
 
     /// Withholds what would change a promoted topic, or no waiting one. The waiting topics get those rules under
@@ -133,16 +136,21 @@ impl Access {
         withheld.extend(self.acls.extract_if(.., lacks_denial));
 
         let all = withheld.iter().flat_map(|acl| waiting.iter().filter_map(|topic| narrowed(acl, topic)));
-        let all = Vec::from_iter(all.take(NARROWED_MAX + 1));
-        if all.len() > NARROWED_MAX {
-            self.exposure = Some("Chronik lacks too many of Kafka's ACLs; add those that `status` lists".to_owned());
-        } else {
-            self.acls.extend(all.into_iter().filter(|acl| !present.contains(acl)));
-        }
-        withheld.retain(|acl| !self.acls.contains(acl) && !hosts::is_void(acl));
+        let all = self.unless_too_many(all);
+        self.acls.extend(all.into_iter().filter(|acl| !present.contains(acl)));
+        withheld.retain(|acl| !self.acls.contains(acl) && !acl.is_void());
         withheld.sort_by_key(|acl| acl.permission);
         self.left.extend(withheld.iter().map(|acl| format!("ACL ({acl}): {WHY}")));
         self.left.extend(self.quotas.drain(..).map(|it| format!("quotas of {}: {WHY}", quota::title(&it.entity))));
+    }
+
+    fn unless_too_many(&mut self, narrowed: impl Iterator<Item = Acl>) -> Vec<Acl> {
+        let mut all = Vec::from_iter(narrowed.take(NARROWED_MAX + 1));
+        if all.len() > NARROWED_MAX {
+            self.exposure = Some("Chronik lacks too many of Kafka's ACLs; add those that `status` lists".to_owned());
+            all.clear();
+        }
+        all
     }
 
     /// Such as `3 ACLs and 1 quota`; `None` if there is nothing to add.
@@ -157,16 +165,20 @@ impl Access {
         self.left.iter().map(|left| format!("not taken: {left}")).chain(self.remarks.iter().cloned()).collect()
     }
 
-    pub(super) fn add(&mut self, here: &mut Cluster) -> Result<()> {
+    /// Returns why some quotas were refused. [`Access::missing`] then counts what was added.
+    pub(super) fn add(&mut self, here: &mut Cluster) -> Result<Vec<String>> {
         const ACLS_PER_REQUEST: usize = 1000;
-        for Quotas { entity, rates } in std::mem::take(&mut self.quotas) {
-            let changes = rates.iter().map(|(name, rate)| OpData::default().with_key(text(name)).with_value(*rate));
-            quota::alter(here, &entity, changes.collect())?;
+        let refusals = self.add_quotas(here)?;
+        // Neither an interruption nor a refusal may leave a permission without its denial. The cluster's own ACLs come
+        // last and together, because they may lock this user out.
+        let is_on_cluster = |acl: &Acl| acl.resource_type == ResourceType::Cluster;
+        let mut acls = Vec::from_iter(&self.acls);
+        acls.sort_by_key(|acl| (is_on_cluster(acl), acl.permission));
+        let (denials, others) = acls.split_at(acls.partition_point(|acl| is_denial(acl) && !is_on_cluster(acl)));
+        for acls in denials.chunks(ACLS_PER_REQUEST).chain(others.chunks(ACLS_PER_REQUEST)) {
+            acl::add(here, acls.iter().copied())?;
         }
-        // An interruption must not leave a permission without its denial. The cluster's own ACLs may lock this user out.
-        let mut acls = Vec::from_iter(std::mem::take(&mut self.acls));
-        acls.sort_by_key(|acl| (acl.resource_type == ResourceType::Cluster, acl.permission));
-        acls.chunks(ACLS_PER_REQUEST).try_for_each(|acls| acl::add(here, acls))
+        Ok(refusals)
     }
 }
 

@@ -184,6 +184,11 @@ impl Copier<'_> {
         for pair in self.pairs.iter_mut().filter(|pair| pair.state == TopicState::Importing) {
             pair.state = hold.clone().map_or(TopicState::Importing, TopicState::Held);
         }
+        for pair in self.pairs.iter_mut().filter(|pair| matches!(pair.state, TopicState::New | TopicState::Importing)) {
+            if let Some(why) = access.as_ref().ok().and_then(|access| access.obstacle(&pair.name)) {
+                pair.state = TopicState::Held(why);
+            }
+        }
         self.workers.assign(&self.pairs);
         let (created, followed) = (access.and_then(|access| self.create_topics(&access)), self.follow_topics());
         noted?;
@@ -192,14 +197,13 @@ impl Copier<'_> {
 
     fn follow_access(&mut self) -> Result<Access> {
         let mut access = Access::compare_again(&self.args.both, self.clusters, &self.pairs, &mut self.spared)?;
-        let missing = access.missing();
-        if access.is_enforced && missing.is_none() && self.spared.is_empty() {
+        if access.is_enforced && access.missing().is_none() && self.spared.is_empty() {
             // A promoted topic may be deleted before the next rule comes. No rule waits for this answer, so a topic that
             // this user may not describe must not stop the copy.
             self.spared.extend(topics::stages(self.clusters, &self.pairs).into_iter().flat_map(|it| it.promoted));
         }
-        access.add(&mut self.clusters.here)?;
-        missing.inspect(|missing| note(format_args!("added {missing} from Kafka")));
+        access.add(&mut self.clusters.here)?.into_iter().for_each(|refusal| self.say(refusal));
+        access.missing().inspect(|missing| note(format_args!("added {missing} from Kafka")));
         Ok(access)
     }
 

@@ -74,7 +74,7 @@ impl Plan {
                 bytes: theirs.get(name).copied(),
                 configs: Configs::new(),
             };
-            if let Some(why) = obstacle {
+            if let Some(why) = obstacle.or(plan.access.obstacle(name).filter(|_| !pair.is_promoted())) {
                 plan.obstacles += 1;
                 plan.not_taken.push(format!("topic {name}: {why}"));
             } else if !pair.is_promoted() {
@@ -103,9 +103,9 @@ impl Plan {
         self.needed_bytes.zip(self.free_bytes).is_some_and(|(needed, free)| needed > free)
     }
 
-    /// Whether every selected topic can be copied.
+    /// Whether every selected topic, and every denial, can be copied.
     pub(super) fn is_whole(&self) -> bool {
-        self.obstacles == 0 && !self.lacks_room()
+        self.obstacles == 0 && !self.lacks_room() && self.access.refused_denials.is_empty()
     }
 
     /// What needs the operator's consent. A copy that only goes on needs none.

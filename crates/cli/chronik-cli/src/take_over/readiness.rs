@@ -99,7 +99,7 @@ fn flushed_ends(here: &mut Cluster, broker: i32) -> Result<Each<i64>> {
 pub(super) fn blockers(both: &Both, pairs: &[Pair], access: &Access, look: &Look) -> Blockers {
     let mut blockers = Blockers::new();
     for pair in pairs.iter().filter(|pair| !pair.is_promoted()) {
-        let mut all = Vec::from_iter(pair.state.obstacle());
+        let mut all = Vec::from_iter(pair.state.obstacle().into_iter().chain(access.obstacle(&pair.name)));
         all.extend((pair.state == TopicState::New).then(|| "it has no copy; run `chronik take-over copy`".to_owned()));
         if let Some((kafka, here)) = pair.importing() {
             all.extend(access.exposure.clone());

@@ -9,28 +9,22 @@ use auth::acl::Acl;
 
 use super::is_denial;
 
-pub(super) fn copy(acl: Acl) -> Acl {
-    let host = match (is_denial(&acl), acl.host.split_once('%')) {
-        // Java adds the interface to a link-local address.
-        (true, Some((address, _))) => address.to_owned(),
-        // It cannot be dropped, because it closes its resource under `allow.everyone.if.no.acl.found`.
-        (false, _) if spelling_in_java(&acl.host).is_some() => format!("void({})", acl.host),
-        _ => return acl,
+/// Returns the copy, and a remark if the ACL matches no client in Kafka. `is_here`: Chronik has it unchanged.
+pub(super) fn copy(acl: Acl, kafka_knows_subnets: bool, is_here: bool) -> (Acl, Option<String>) {
+    // Java adds the interface to a link-local address.
+    if let Some((address, _)) = acl.host.split_once('%').filter(|_| is_denial(&acl) && !acl.host.contains('/')) {
+        return (Acl { host: address.to_owned(), ..acl.clone() }, None);
+    }
+    let why = match spelling_in_java(&acl.host) {
+        Some(spelling) => format!("which spells that address {spelling}"),
+        None if acl.has_subnet() && !kafka_knows_subnets => "whose metadata.version has no subnets".to_owned(),
+        None => return (acl, None),
     };
-    Acl { host, ..acl }
-}
-
-pub(super) fn is_void(copy: &Acl) -> bool {
-    copy.host.starts_with("void(")
-}
-
-/// For an ACL that matches no client in Kafka. `is_here`: Chronik has it unchanged.
-pub(super) fn remark(acl: &Acl, is_here: bool) -> Option<String> {
-    let here = if is_here || is_denial(acl) { "but it takes effect here" } else { "and it has no effect here either" };
-    Some(format!(
-        "ACL ({acl}) matches no client in Kafka, which spells that address {}, {here}",
-        spelling_in_java(&acl.host)?
-    ))
+    let (copy, here) = match is_here || is_denial(&acl) {
+        true => (acl.clone(), "but it takes effect here"),
+        false => (acl.voided(), "and it has no effect here either"),
+    };
+    (copy, Some(format!("ACL ({acl}) matches no client in Kafka, {why}, {here}")))
 }
 
 /// `None`: Java spells it the same way, or it is no address.
@@ -56,14 +50,16 @@ mod tests {
     #[test]
     fn a_copy_allows_no_more_and_denies_no_less() {
         let copied = |host: &str| {
-            [Allow, Deny].map(|it| copy(Acl { host: host.to_owned(), ..rule(it, Pattern::Literal, "t") }).host)
+            [Allow, Deny]
+                .map(|it| copy(Acl { host: host.to_owned(), ..rule(it, Pattern::Literal, "t") }, false, false).0.host)
         };
-        for host in ["*", "10.0.0.1", "0:0:0:0:0:0:0:1", "2001:db8:0:0:0:0:0:a", "localhost"] {
+        for host in ["*", "10.0.0.1", "0:0:0:0:0:0:0:1", "2001:db8:0:0:0:0:0:a", "fe80::%2/10"] {
             assert_eq!(copied(host), [host, host]);
         }
         for host in ["::1", "::ffff:10.0.0.1", "0:0:0:0:0:ffff:a00:1", "2001:DB8:0:0:0:0:0:A", "fe80:0:0:0:0:0:0:1"] {
             assert_eq!(copied(host), [&format!("void({host})"), host]);
         }
+        assert_eq!(copied("10.0.0.0/8"), ["void(10.0.0.0/8)", "10.0.0.0/8"]);
         assert_eq!(copied("fe80:0:0:0:0:0:0:1%2"), ["fe80:0:0:0:0:0:0:1%2", "fe80:0:0:0:0:0:0:1"]);
     }
 }

@@ -42,6 +42,9 @@ pub(super) fn run(both: &Both, consent: &Consent) -> Outcome {
         }
         Ok((Access { exposure: Some(why), .. }, ..)) => return Err(why.into()),
         Ok((lacking, look, pairs)) => {
+            for pair in pairs.iter().filter(|pair| !pair.is_promoted()) {
+                lacking.obstacle(&pair.name).map_or(Ok(()), |why| Err(format!("topic {}: {why}", pair.name)))?;
+            }
             let blockers = readiness::blockers(both, &pairs, &Access::default(), &look);
             lacking.differences().into_iter().chain(readiness::lines(&blockers)).for_each(note);
             note("Kafka answers. The records that are not copied yet stay there, and so do all later ones");
@@ -59,7 +62,7 @@ pub(super) fn run(both: &Both, consent: &Consent) -> Outcome {
     preview.extend(open_transactions(&mut here, &partitions)?.iter().map(|open| format!("{open} would be aborted")));
     preview.extend(access.missing().map(|missing| format!("{missing} of Kafka would be added")));
     consent.ask(&here.any, &preview.join("\n"), "end these copies for good, and discard their open transactions")?;
-    access.add(&mut here)?;
+    access.add(&mut here)?.iter().for_each(note);
     let mut offsets = BTreeMap::<String, i128>::new();
     for (partition, end) in here.ask_leaders(&partitions, high_watermarks)? {
         // The offsets that Kafka has lost would hide as many late records.
