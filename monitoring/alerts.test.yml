@@ -604,6 +604,21 @@ tests:
         exp_samples:
           - {labels: '{alertname="ChronikUploadBacklogGrows", cluster="bad"}', value: 1}
 
+  - name: a copier is dead while the leader changes, and another one only restarts
+    interval: 1m
+    input_series:
+      - *scraped
+      - {series: 'chronik_topic_import_silence_seconds{cluster="bad", instance="1", topic="t"}', values: 0+60x4 stale}
+      - {series: 'chronik_topic_import_silence_seconds{cluster="bad", instance="2", topic="t"}', values: _x5 0+60x5}
+      - {series: 'chronik_troubles{cluster="bad", instance="1", kind="copy-stalled", severity="warning"}', values: 1x10}
+      - {series: 'chronik_topic_import_silence_seconds{cluster="good", instance="1", topic="t"}', values: 0+60x3 4x6}
+      - {series: 'chronik_troubles{cluster="good", instance="1", kind="copy-running", severity="notice"}', values: 1x10}
+    promql_expr_test:
+      - expr: *fired
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{alertname="ChronikCopyStalled", cluster="bad"}', value: 1}
+
   - name: an upgrade is left half done
     interval: 1m
     input_series:

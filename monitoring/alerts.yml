@@ -378,6 +378,15 @@ groups:
           summary: "Group {{ $labels.group }} is {{ $value | humanize }} records behind in {{ $labels.topic }}, and falls further behind"
           runbook: docs/operate/troubleshooting.md#chronikgrouplaggrows
 
+      # A new leader counts the silence from 0. The range keeps the alert up meanwhile.
+      - alert: ChronikCopyStalled
+        expr: count by (cluster) (max by (cluster, topic) (max_over_time(chronik_topic_import_silence_seconds[3m])) > 60)
+        for: 6m
+        labels: {severity: warning}
+        annotations:
+          summary: "No copier works on {{ $value }} of the topics that are being taken over from Kafka"
+          runbook: docs/operate/troubleshooting.md#chronikcopystalled
+
       - alert: ChronikMixedBuilds
         expr: count by (cluster) (count by (cluster, version, commit) (chronik_build_info)) > 1
         for: 6h
@@ -397,6 +406,7 @@ groups:
             kind!~"disk-failed|disk-unusable|disk-refusing|disk-filling|disk-slow",
             kind!~"store-unreadable|store-failing|store-behind",
             kind!~"connections-refused|shard-saturated|memory-budget|transaction-open|group-stuck",
+            kind!~"copy-running|copy-stalled",
             kind!~"certificate-expired|certificate-expiring|reload-failed"
           }) > 0
         for: 5m

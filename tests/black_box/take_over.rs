@@ -5,6 +5,7 @@
 mod access;
 mod apache_kafka;
 mod mistakes;
+mod monitoring;
 
 use std::process::Command;
 

@@ -8,6 +8,8 @@
 //! | Produce, version 13, acks=-1 | empty in the request; a [`Span`] in each partition | appends any number of batches at their base offsets. The response's base offset is the log end. If the log does not end where the span begins, the error is OFFSET_OUT_OF_RANGE and nothing is appended |
 //! | DeleteRecords, version 2 | the 16 bytes of the topic's id, in each topic | follows the source's log start, also in a compacted topic |
 //!
+//! Every import tells the leader that a copier works, even if its span is empty or begins elsewhere.
+//!
 //! If a DescribeLogDirs request has the tag, each partition of the response has the [`Span`] that its replica has flushed.
 
 use std::collections::BTreeMap;

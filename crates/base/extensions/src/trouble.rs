@@ -92,6 +92,9 @@ kinds! {
     TransactionOpen = "transaction-open", Warning, ADVISES;
     GroupStuck = "group-stuck", Warning, ADVISES;
 
+    CopyRunning = "copy-running", Notice, ADVISES;
+    CopyStalled = "copy-stalled", Warning, ADVISES;
+
     CertificateExpired = "certificate-expired", Critical, FAILS;
     CertificateExpiring = "certificate-expiring", Warning, ADVISES;
     ReloadFailed = "reload-failed", Warning, ADVISES;

@@ -4,6 +4,7 @@
 //! *Which core*: the admin thread. *Invariants*: a report's size depends on the rows that the page shows, not on the
 //! number of topics or groups. Fields may come and go between builds, so each has a default.
 
+mod copies;
 pub(super) mod group;
 mod groups;
 mod rates;
@@ -94,6 +95,7 @@ pub(super) struct Topic {
     pub(super) size: i64,
     /// Bytes produced and consumed per second. An earlier build has none at the first question.
     pub(super) rates: Option<[f64; 2]>,
+    pub(super) is_copy_stalled: bool,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -162,14 +164,15 @@ impl Reporter {
     }
 
     fn topics(&self, question: &Question, lists: &Lists) -> BTreeMap<String, Topic> {
-        let mut sizes: HashMap<&str, i64> = question.topics.iter().map(|name| (&**name, 0)).collect();
+        let blank = |name: &str| Topic { rates: Some(self.rates.of(name)), ..Topic::default() };
+        let mut topics: HashMap<&str, Topic> = question.topics.iter().map(|name| (&**name, blank(name))).collect();
         for partition in lists.partitions().filter(|it| it.leader.leads()) {
-            if let Some(size) = sizes.get_mut(&*partition.topic) {
-                *size += partition.counters.size.get();
+            if let Some(topic) = topics.get_mut(&*partition.topic) {
+                topic.size += partition.counters.size.get();
+                topic.is_copy_stalled |= copies::is_stalled(partition);
             }
         }
-        let topic = |(name, size): (&str, i64)| (name.to_owned(), Topic { size, rates: Some(self.rates.of(name)) });
-        sizes.into_iter().map(topic).collect()
+        topics.into_iter().map(|(name, topic)| (name.to_owned(), topic)).collect()
     }
 }
 

@@ -9,6 +9,7 @@
 mod directory;
 mod followers;
 mod groups;
+mod import;
 pub mod instrument;
 pub mod latest;
 mod limits;
@@ -27,6 +28,7 @@ mod tier;
 use std::sync::{Arc, OnceLock};
 
 pub use directory::DirectoryMetrics;
+pub use import::ImportMetrics;
 pub use lists::{Lists, Readable};
 pub use metadata::MetadataMetrics;
 pub use partition::PartitionMetrics;
@@ -102,7 +104,7 @@ const OF_PAGE: [Metric; 3] = [
 ];
 
 /// Every metric that is rendered, in groups. Each group has a title, sentences about its labels, and its metrics.
-pub fn tables() -> [(&'static str, &'static str, &'static [Metric]); 15] {
+pub fn tables() -> [(&'static str, &'static str, &'static [Metric]); 16] {
     [
         ("Requests, produce, flush, memory", "The gauges have the label `shard`.", ShardMetrics::TABLE),
         (
@@ -125,6 +127,11 @@ pub fn tables() -> [(&'static str, &'static str, &'static [Metric]); 15] {
             &OF_GROUPS,
         ),
         ("Tiered storage", "These metrics have the label `topic`. Only tiered topics have them.", TierMetrics::TABLE),
+        (
+            "Take-over",
+            "These metrics have the label `topic`. Only topics that are being copied have them.",
+            ImportMetrics::TABLE,
+        ),
         ("Data directories", "These metrics have the label `dir`.", DirectoryMetrics::TABLE),
         ("Metadata", "", MetadataMetrics::TABLE),
         ("Connections", "", ProcessMetrics::TABLE),

@@ -183,6 +183,7 @@ pub struct PartitionMetrics {
     /// The leader's metrics. They are shown only while this broker leads the partition.
     pub leader: LeaderMetrics,
     pub tier: crate::TierMetrics,
+    pub import: crate::ImportMetrics,
 }
 
 impl PartitionMetrics {
@@ -193,6 +194,7 @@ impl PartitionMetrics {
             counters: PartitionCounters::default(),
             leader: LeaderMetrics::default(),
             tier: Default::default(),
+            import: Default::default(),
         }
     }
 }

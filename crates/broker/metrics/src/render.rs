@@ -6,6 +6,7 @@
 //! each shard.
 
 mod groups;
+mod imports;
 mod partitions;
 mod tiers;
 
@@ -91,6 +92,7 @@ impl Renderer {
         self.lists.refresh(metrics);
         // Partitions leave a quarter of the page to the groups.
         page.bytes_max = Some(self.page_bytes_max / 4 * 3);
+        imports::render(&mut page, &self.lists);
         tiers::render(&mut page, &self.lists);
         partitions::render(&mut page, self.lists.partitions(), self.with_partitions);
         page.bytes_max = Some(self.page_bytes_max);

@@ -38,9 +38,15 @@ pub(crate) struct Config {
 
 impl Resource<'_> {
     pub(crate) fn describe(self, cluster: &mut Cluster) -> Result<Vec<Config>> {
+        self.describe_some(cluster, None)
+    }
+
+    /// A broker describes the configs of a take-over only if `names` has them.
+    pub(crate) fn describe_some(self, cluster: &mut Cluster, names: Option<&[&str]>) -> Result<Vec<Config>> {
+        let keys = names.map(|names| names.iter().map(|name| text(name)).collect());
         let (code, name) = self.address();
         let resource = DescribeConfigsResource::default().with_resource_type(code).with_resource_name(text(&name));
-        let request = DescribeConfigsRequest::default().with_resources(vec![resource.with_configuration_keys(None)]);
+        let request = DescribeConfigsRequest::default().with_resources(vec![resource.with_configuration_keys(keys)]);
         let found = cluster.persist(|cluster| {
             let found = only(self.owner(cluster)?.call(&request)?.results)?;
             check("cannot read the configs", found.error_code, found.error_message.as_ref()).map(|()| found.configs)

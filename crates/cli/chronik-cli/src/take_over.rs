@@ -8,6 +8,7 @@
 mod access;
 mod copy;
 mod group;
+mod heartbeat;
 mod plan;
 mod promote;
 mod readiness;

@@ -3,6 +3,7 @@
 //! *Invariants*: a figure that a silent broker would have to supply is a dash, never a zero.
 
 use cluster::quorum::Unanswered;
+use config::topic::is_importing;
 use maud::{Markup, html};
 use metadata::image::{Broker, DRAINING, Topic, is_tiered};
 use model::{BrokerId, PartitionId};
@@ -226,7 +227,12 @@ pub(super) fn topics(view: &View<'_>) -> Markup {
         let (class, text) = state(*worst);
         html! {
             (topic_link(&topic.name, &topic.name))
-            td { @if *worst == State::Ok { (badge(class, text)) } @else { (badge(class, &format!("{text}: {}", number(affected)))) } }
+            td {
+                @if *worst != State::Ok { (badge(class, &format!("{text}: {}", number(affected)))) }
+                @else if !is_importing(&topic.configs) { (badge(class, text)) }
+                @else if parts().any(|it| it.is_copy_stalled) { (badge("warning", "copy stalled")) }
+                @else { (badge("notice", "copying")) }
+            }
             (figure(Some(number(topic.partitions.len()))))
             (figure(topic.partition(0).map(|it| number(it.holders().len()))))
             (figure(sum(0).map(rate)))

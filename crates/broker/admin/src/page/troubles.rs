@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use cluster::quorum::Unanswered;
 use config::deleting::Disagreement;
+use config::topic::is_importing;
 use extensions::trouble::{Kind, Severity, Trouble};
 use maud::{Markup, html};
 use metadata::image::{Broker, Image};
@@ -48,6 +49,7 @@ pub(super) fn find(view: &View<'_>) -> Vec<Trouble> {
         found.extend((number > 0).then(|| kind.trouble(format!("{} {what}", count(number, "partition")), remedy)));
     }
     found.extend(of_deleted_topics(view.image));
+    found.extend(of_copies(view.image));
     found.extend(super::acls::troubles(view.image.acls()));
     found.extend(view.answers().flat_map(|(_, report)| report.troubles.iter().cloned()));
     let builds: BTreeSet<&str> = view.answers().map(|(_, report)| &*report.build).collect();
@@ -64,6 +66,13 @@ fn of_deleted_topics(image: &Image) -> Option<Trouble> {
     let what = format!("The deleted topic {} has a partition without a leader", offline.name);
     let remedy = "Transactions that wrote to it cannot end. Start its broker, or run `chronik topic purge`.";
     Some(Kind::DeletedOffline.trouble(what, remedy))
+}
+
+fn of_copies(image: &Image) -> Option<Trouble> {
+    let mut copies = image.listed_topics().filter(|topic| is_importing(&topic.configs));
+    let (first, topics) = (&copies.next()?.name, count(1 + copies.count(), "topic"));
+    let remedy = "A copy refuses producers until it is promoted. `chronik take-over status` shows its lag.";
+    Some(Kind::CopyRunning.trouble(format!("The cluster is taking over {topics} from Kafka, such as {first}"), remedy))
 }
 
 fn of_disagreement(Disagreement { name, in_force, overruled }: &Disagreement) -> Trouble {

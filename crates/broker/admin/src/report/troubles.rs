@@ -6,7 +6,7 @@ use metrics::{Lists, Metrics, ShardMetrics, StoreMetrics};
 use model::BrokerId;
 use runtime::Rt;
 
-use super::{Group, Report, tiers};
+use super::{Group, Report, copies, tiers};
 use crate::history::Sample;
 use crate::page::units::{self, count};
 
@@ -167,6 +167,7 @@ pub(super) fn find(
         );
     }
     found.extend(of_late_transactions(me, lists));
+    found.extend(copies::trouble(me, lists.partitions()));
     found.extend(metrics.security.stores.get().into_iter().flatten().flat_map(|store| of_store(me, store)));
     found
 }

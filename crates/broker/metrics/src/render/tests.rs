@@ -81,6 +81,7 @@ fn busy() -> Arc<Metrics> {
         partition.counters.records_in.add(10);
         partition.counters.log_end_offset.set(7);
         partition.counters.high_watermark.set(7);
+        partition.import.update(true, 0);
         partition.tier.is_tiered.set(1);
         partition.tier.backlog.set(30);
         partition.leader.set_isr(2 - number, 3, true, number == 1);

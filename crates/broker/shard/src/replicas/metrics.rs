@@ -114,6 +114,7 @@ impl Replicas {
         for replica in table.iter().skip(skipped).take(SIZES_PER_ROUND) {
             replica.metrics.counters.set_size(replica.stored_bytes());
             replica.metrics.tier.is_tiered.set(replica.log.config().is_tiered.into());
+            replica.metrics.import.update(replica.log.config().is_importing && replica.role.leader().is_some(), now_ms);
             // An imported transaction stays open for as long as the copy stands still, and nothing here may end it.
             if replica.log.config().is_importing {
                 continue;

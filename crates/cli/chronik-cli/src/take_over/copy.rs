@@ -76,6 +76,7 @@ pub(super) fn run(args: &Args) -> Outcome {
 
     let (stop, workers) = (Stop::on_signals(), &Workers::new(args.rate));
     thread::scope(|scope| {
+        let _heartbeats = super::heartbeat::start(scope, clusters.here.twin(), workers);
         for twin in (0..args.workers).map(|_| clusters.twin()) {
             scope.spawn(move || workers.work(twin));
         }

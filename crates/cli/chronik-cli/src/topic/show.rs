@@ -1,17 +1,18 @@
 //! `chronik topic list` and `describe`.
 
-use kafka_client::cluster::{Partition, keys, only, partitions_of};
+use extensions::import::{SOURCE, STOPPED};
+use kafka_client::cluster::{Cluster, Partition, keys, only, partitions_of};
 use kafka_protocol::messages::BrokerId;
 use model::kafka_id;
-use operator::table::{count, ids, or_dash, size};
+use operator::table::{count, ids, or_dash, printable, size};
 use operator::{Common, Outcome, note};
 use serde::Serialize;
 use serde_json::json;
 
 use crate::configs::{self, Resource};
 use crate::position::known_ranges;
-use crate::sizes;
 use crate::terminal::{show, table};
+use crate::{Result, sizes};
 
 #[derive(clap::Args)]
 pub(crate) struct List {
@@ -67,6 +68,31 @@ struct Described {
     remote_bytes: Option<u64>,
 }
 
+/// The state of a topic that is a copy, until its promotion.
+#[derive(Serialize)]
+struct TakeOver {
+    /// As `CLUSTER_ID/TOPIC_ID`.
+    source: String,
+    /// Why the copy has stopped for good.
+    stopped: Option<String>,
+}
+
+impl TakeOver {
+    fn of(cluster: &mut Cluster, topic: &str) -> Result<Option<TakeOver>> {
+        let configs = Resource::Topic(topic).describe_some(cluster, Some(&[SOURCE, STOPPED]))?;
+        let value = |name: &str| configs.iter().find(|it| it.name == name)?.value.clone().filter(|it| !it.is_empty());
+        Ok(value(SOURCE).map(|source| TakeOver { source, stopped: value(STOPPED) }))
+    }
+
+    fn lines(&self) -> String {
+        let state = match &self.stopped {
+            Some(why) => format!("the copy has stopped: {}", printable(why)),
+            None => "`chronik take-over status` shows its lag, and `chronik health` tells if it has stalled".to_owned(),
+        };
+        format!("it is a copy of {}, and refuses producers until it is promoted\n{state}\n", printable(&self.source))
+    }
+}
+
 impl Describe {
     pub(super) fn run(&self) -> Outcome {
         /// Everybody wants to know how long records stay.
@@ -94,6 +120,8 @@ impl Describe {
         if let Some(configs) = &mut configs {
             configs.retain(|it| self.all_configs || it.source != "default" || ALWAYS.contains(&&*it.name));
         }
+        let take_over = if configs.is_some() { TakeOver::of(cluster, name)? } else { None };
+        let of_copy = take_over.as_ref().map(TakeOver::lines).unwrap_or_default();
         let id = kafka_id::to_text(topic.topic_id);
         let rows = partitions.iter().map(|it| {
             let [start, end] = [it.start_offset, it.end_offset].map(or_dash);
@@ -110,13 +138,13 @@ impl Describe {
             ]
         });
         let text = [
-            format!("topic {name} (id {id}) has {}\n", count(partitions.len(), "partition")),
+            format!("topic {name} (id {id}) has {}\n{of_copy}", count(partitions.len(), "partition")),
             table(["PARTITION", "LEADER", "REPLICAS", "IN SYNC", "START", "END", "LOCAL", "REMOTE"], rows),
             configs.as_deref().map(configs::listing).unwrap_or_default(),
         ];
         show(
             &self.common,
-            json!({"name": name, "id": id, "partitions": partitions, "configs": configs}),
+            json!({"name": name, "id": id, "partitions": partitions, "configs": configs, "take_over": take_over}),
             text.join("\n"),
         )
     }

@@ -38,6 +38,7 @@ impl Replicas {
         if !replica.log.config().is_importing && !injected.check_import_in_handler {
             return Err(ImportError::NotImporting);
         }
+        replica.metrics.import.on_copier_heard(self.cx.monotonic_ms());
         self.admit(replica, Acks::All, now)?;
         if replica.client_offsets().end != part.span.start && !injected.import_anywhere {
             return Err(ImportError::EndsElsewhere(replica.client_offsets()));
