@@ -147,7 +147,7 @@ impl Access {
     fn unless_too_many(&mut self, narrowed: impl Iterator<Item = Acl>) -> Vec<Acl> {
         let mut all = Vec::from_iter(narrowed.take(NARROWED_MAX + 1));
         if all.len() > NARROWED_MAX {
-            self.exposure = Some("Chronik lacks too many of Kafka's ACLs; add those that `status` lists".to_owned());
+            self.exposure = Some("Chronik lacks too many of Kafka's ACLs; `status` says which, and why".to_owned());
             all.clear();
         }
         all

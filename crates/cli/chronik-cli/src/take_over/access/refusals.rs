@@ -50,7 +50,7 @@ impl Access {
     /// Why this topic may be neither copied nor promoted, while others may.
     pub(in crate::take_over) fn obstacle(&self, topic: &str) -> Option<String> {
         let denial = self.refused_denials.iter().find(|acl| is_on_topics(acl) && acl.covers(topic))?;
-        Some(format!("Chronik refuses its ACL ({denial}). `status` says why; rewrite or delete that ACL in Kafka"))
+        Some(format!("it waits, because Chronik refuses its ACL ({denial}) for the reason that the plan gives"))
     }
 }
 

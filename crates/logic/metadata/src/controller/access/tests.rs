@@ -9,7 +9,7 @@ use model::BrokerId;
 
 use super::*;
 use crate::change::{AclRecord, SetFeature};
-use crate::controller::tests::image_of;
+use crate::controller::tests::{image_of, register_and_unfence};
 use crate::controller::{Build, raise_level, raise_level_if_due};
 
 fn at_level(level: u32) -> Image {
@@ -120,7 +120,7 @@ fn an_upgrade_enforces_the_stored_denials_of_subnets_and_none_of_their_permissio
         assert_eq!(["allowed", "denied"].map(decide), expected);
     };
     let stored = ChangeAccess { acls_created: [&permission, &denial].map(AclRecord::of).into(), ..Default::default() };
-    let old = apply(at_level(level::SUBNETS - 1), Change::new(Action::ChangeAccess(stored)));
+    let old = apply(register_and_unfence(at_level(level::SUBNETS - 1), 3), Change::new(Action::ChangeAccess(stored)));
     check(&old, [Verdict::NoMatch; 2]);
 
     let builds = [1, 2, 3].map(|id| (BrokerId(id), Build { level: level::SUBNETS, holds_upgrade: false })).into();
@@ -150,7 +150,7 @@ fn large_requests_are_split_into_changes_and_larger_ones_refused() {
     let mut image = at_level(level::SECURITY);
     let largest = |number: usize| {
         let text = format!("User:{number:0width$}", width = ACCESS_NAME_BYTES_MAX - 5);
-        Acl { principal: text.clone(), host: text.clone(), ..acl(Pattern::Literal, &text) }
+        Acl { principal: text.clone(), host: format!("void({})", &text[6..]), ..acl(Pattern::Literal, &text) }
     };
     let acls: Vec<Acl> = (0..=ACCESS_ITEMS_PER_REQUEST_MAX).map(largest).collect();
     assert!(run(&mut image, create_acls, &acls).iter().all(|it| matches!(it, Err(AccessError::OverLimit(_)))));
