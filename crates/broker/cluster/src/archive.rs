@@ -22,15 +22,18 @@ use url::Url;
 use super::raft_log::snapshot;
 use super::raft_log::tail::SnapshotImage;
 
-/// Time limit for storing a snapshot. It is long because nothing waits for it.
-const PUT_LIMIT: Duration = Duration::from_secs(120);
-/// Time limit for fetching a snapshot. It is short because a starting broker waits for it, and can get the metadata
-/// from the other brokers instead.
-const GET_LIMIT: Duration = Duration::from_secs(5);
-const RETRIES_MAX: usize = 10;
+/// Storing a snapshot may take any time, because nothing waits for it.
+const PUT_LIMITS: Limits = Limits { without_progress: Duration::from_secs(60), total: Duration::MAX };
+/// A starting broker waits for the fetch of a snapshot, and can get the metadata from the other brokers instead.
+const GET_LIMITS: Limits = Limits { without_progress: Duration::from_secs(3), total: Duration::from_secs(5) };
 /// Number of snapshots that stay in the archive. With two, a broker that has just listed the newest one can still read
 /// it after another one was stored.
 const KEPT: usize = 2;
+
+struct Limits {
+    without_progress: Duration,
+    total: Duration,
+}
 
 /// The snapshots of one history of a cluster.
 #[derive(Clone)]
@@ -53,8 +56,7 @@ pub enum ArchiveError {
 impl Archive {
     /// Creates a handle to a cluster's archive, without connecting to the storage.
     pub fn new(url: Url, cluster_id: &str) -> Archive {
-        let options =
-            Options { retries_max: RETRIES_MAX, threads: 1, needs_marker: false, ..Options::from_environment() };
+        let options = Options { threads: 1, needs_marker: false, ..Options::from_environment() };
         Archive { url, cluster_id: cluster_id.to_owned(), lineage: 0, options }
     }
 
@@ -70,7 +72,7 @@ impl Archive {
     /// # Errors
     /// See [`ArchiveError`]; the snapshot may have been stored nevertheless.
     pub fn put(&self, held: &SnapshotImage) -> Result<(), ArchiveError> {
-        self.run(PUT_LIMIT, async |store| {
+        self.run(PUT_LIMITS, async |store| {
             let mut before = list(store).await?;
             // A recovery below the metadata level of histories stays in the same folder.
             before.retain(|(index, _)| index.abs_diff(held.index) <= History::REACH);
@@ -94,7 +96,7 @@ impl Archive {
     /// # Errors
     /// See [`ArchiveError`].
     pub fn newest_in(&self, indexes: RangeInclusive<u64>) -> Result<Option<SnapshotImage>, ArchiveError> {
-        self.run(GET_LIMIT, async |store| {
+        self.run(GET_LIMITS, async |store| {
             let newer = list(store).await?.into_iter().rev().filter(|(index, _)| indexes.contains(index));
             let mut unreadable = None;
             for (index, object) in newer {
@@ -134,12 +136,12 @@ impl Archive {
 
     fn run<T>(
         &self,
-        limit: Duration,
+        limits: Limits,
         work: impl AsyncFnOnce(&Store) -> Result<T, ArchiveError>,
     ) -> Result<T, ArchiveError> {
-        let options = Options { limit, retry_pause: limit / 50, ..self.options.clone() };
+        let options = Options { limit: limits.without_progress, ..self.options.clone() };
         let store = RealStore::open(&self.folder(), &options)?;
-        store.block_on(work(&Store::Real(store.clone())))?
+        store.block_on(limits.total, work(&Store::Real(store.clone())))?
     }
 
     fn folder(&self) -> Url {
@@ -269,7 +271,7 @@ mod tests {
     #[test]
     fn a_storage_failure_is_reported_with_its_cause_before_the_timeout() {
         let report = |answer| in_storage_at(server(answer)).newest_in(1..=999).unwrap_err().to_string();
-        // The library retries after both kinds of failure.
+        // The client retries after both kinds of failure.
         let refusal =
             report("HTTP/1.1 503 Slow Down\r\nContent-Length: 15\r\nConnection: close\r\n\r\nout of capacity");
         assert!(refusal.contains("out of capacity"), "{refusal}");

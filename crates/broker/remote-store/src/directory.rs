@@ -16,6 +16,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use uuid::Uuid;
 
+use crate::progress::Progress;
 use crate::{Change, NAMES_MAX, Page, Part, StoreError, sizes, span};
 
 /// The file by which the operator declares a directory to be a store.
@@ -28,6 +29,8 @@ const PARTIAL_AGE_MAX: Duration = Duration::from_secs(3600);
 const RENAMES_MAX: usize = 16;
 /// More than in S3, because each page scans the whole folder.
 const PAGE_NAMES_MAX: usize = 16_000;
+/// How much is read, or at first written, between two signs of progress.
+const STEP_BYTES: usize = 128 << 10;
 
 pub(crate) struct Directory {
     root: PathBuf,
@@ -40,7 +43,7 @@ impl Directory {
         Directory { root, needs_marker, last_sweep: Mutex::new(None) }
     }
 
-    pub(crate) fn read(&self, key: &str, part: Part) -> Result<Vec<Bytes>, StoreError> {
+    pub(crate) fn read(&self, key: &str, part: Part, progress: &Progress) -> Result<Vec<Bytes>, StoreError> {
         let path = self.root.join(key);
         let failed = |error| failure("read", &path, &error);
         self.while_marked(|| {
@@ -49,8 +52,14 @@ impl Directory {
             file.seek(SeekFrom::Start(span(&positions).start)).map_err(failed)?;
             let read_piece = |size| {
                 let mut piece = Vec::with_capacity(size);
-                let read = (&file).take(size as u64).read_to_end(&mut piece).map_err(failed)?;
-                if read == size { Ok(piece.into()) } else { Err(StoreError::TooShort(key.to_owned())) }
+                while piece.len() < size {
+                    let step = STEP_BYTES.min(size - piece.len());
+                    if (&file).take(step as u64).read_to_end(&mut piece).map_err(failed)? < step {
+                        return Err(StoreError::TooShort(key.to_owned()));
+                    }
+                    progress.note();
+                }
+                Ok(piece.into())
             };
             sizes(&positions).map(read_piece).collect()
         })
@@ -70,12 +79,19 @@ impl Directory {
         Ok((file, facts.len()))
     }
 
-    pub(crate) fn list(&self, folder: &str, prefix: &str, after: Option<String>) -> Result<Page, StoreError> {
+    pub(crate) fn list(
+        &self,
+        folder: &str,
+        prefix: &str,
+        after: Option<String>,
+        progress: &Progress,
+    ) -> Result<Page, StoreError> {
         let (path, after) = (self.root.join(folder), after.unwrap_or_default());
         let page = || -> io::Result<Page> {
             let mut lowest = BinaryHeap::new();
             for entry in if_present(fs::read_dir(&path))?.into_iter().flatten() {
                 let name = entry?.file_name().to_string_lossy().into_owned();
+                progress.note();
                 if name.starts_with(prefix) && name > after {
                     lowest.push(name);
                 }
@@ -88,31 +104,31 @@ impl Directory {
         self.while_marked(|| page().map_err(|error| failure("list", &path, &error)))
     }
 
-    pub(crate) fn change(&self, key: &str, change: Change) -> Result<(), StoreError> {
+    pub(crate) fn change(&self, key: &str, change: Change, progress: &Progress) -> Result<(), StoreError> {
         let path = self.root.join(key);
         let pruned = |removed| if_present(removed).and_then(|_| self.prune(&path));
         self.while_marked(|| {
-            self.sweep();
+            self.sweep(progress);
             let (verb, done) = match change {
-                Change::Put(pieces) => ("write", self.put(&path, &pieces)),
+                Change::Put(pieces) => ("write", self.put(&path, &pieces, progress)),
                 Change::Delete => ("delete", pruned(fs::remove_file(&path))),
-                Change::DeleteFolder => ("delete", pruned(fs::remove_dir_all(&path))),
+                Change::DeleteFolder => ("delete", pruned(remove_folder(&path, progress))),
             };
             done.map_err(|error| failure(verb, &path, &error))
         })
     }
 
-    fn put(&self, path: &Path, pieces: &[Bytes]) -> io::Result<()> {
+    fn put(&self, path: &Path, pieces: &[Bytes], progress: &Progress) -> io::Result<()> {
         if !self.needs_marker {
             self.create_root()?;
         }
         let partial = self.root.join(format!("{PARTIAL}{}", Uuid::new_v4().simple()));
-        if let Err(error) = write(&partial, pieces).and_then(|()| self.rename(&partial, path)) {
+        if let Err(error) = write(&partial, pieces, progress).and_then(|()| self.rename(&partial, path)) {
             _ = (fs::remove_file(&partial), self.prune(path));
             return Err(error);
         }
         // Flush the folders that existed too: the put that created them may not have flushed them yet.
-        self.folders_above(path).chain([self.root.as_path()]).try_for_each(flush)
+        self.folders_above(path).chain([self.root.as_path()]).inspect(|_| progress.note()).try_for_each(flush)
     }
 
     fn create_root(&self) -> io::Result<()> {
@@ -148,7 +164,7 @@ impl Directory {
     }
 
     /// Now and then removes what crashed puts have left. After a failure, the next sweep tries again.
-    fn sweep(&self) {
+    fn sweep(&self, progress: &Progress) {
         {
             let mut last = self.last_sweep.lock().unwrap_or_else(PoisonError::into_inner);
             if last.is_some_and(|last| last.elapsed() < PARTIAL_AGE_MAX) {
@@ -157,6 +173,7 @@ impl Directory {
             *last = Some(Instant::now());
         }
         for entry in fs::read_dir(&self.root).into_iter().flatten().map_while(Result::ok).take(NAMES_MAX) {
+            progress.note();
             let age = || entry.metadata().ok()?.modified().ok()?.elapsed().ok();
             if entry.file_name().to_string_lossy().starts_with(PARTIAL) && age() > Some(PARTIAL_AGE_MAX) {
                 _ = fs::remove_file(entry.path());
@@ -182,11 +199,40 @@ impl Directory {
     }
 }
 
-fn write(path: &Path, pieces: &[Bytes]) -> io::Result<()> {
-    // Large pieces bypass the buffer.
+/// Flushes in steps, because the page cache takes everything at once, and one long flush would show no progress. On a
+/// fast file system the steps grow quickly.
+fn write(path: &Path, pieces: &[Bytes], progress: &Progress) -> io::Result<()> {
+    // Large chunks bypass the buffer.
     let mut file = BufWriter::with_capacity(64 << 10, File::create_new(path)?);
-    pieces.iter().try_for_each(|piece| file.write_all(piece))?;
+    let (mut step, mut unflushed, mut began) = (STEP_BYTES, 0, Instant::now());
+    for chunk in pieces.iter().flat_map(|piece| piece.chunks(STEP_BYTES)) {
+        if unflushed >= step {
+            file.flush()?;
+            file.get_ref().sync_data()?;
+            progress.note();
+            step = if began.elapsed() < progress.limit() / 200 { step * 16 } else { STEP_BYTES.max(step / 2) };
+            (unflushed, began) = (0, Instant::now());
+        }
+        file.write_all(chunk)?;
+        unflushed += chunk.len();
+    }
     file.into_inner()?.sync_all()
+}
+
+/// As [`fs::remove_dir_all`], which shows no progress. It follows no symbolic link either.
+fn remove_folder(path: &Path, progress: &Progress) -> io::Result<()> {
+    if path.is_symlink() {
+        return fs::remove_file(path);
+    }
+    for entry in fs::read_dir(path)? {
+        let entry = entry?;
+        let remove = |kind: fs::FileType| {
+            if kind.is_dir() { remove_folder(&entry.path(), progress) } else { fs::remove_file(entry.path()) }
+        };
+        if_present(entry.file_type().and_then(remove))?;
+        progress.note();
+    }
+    fs::remove_dir(path)
 }
 
 fn flush(folder: &Path) -> io::Result<()> {

@@ -1,13 +1,15 @@
 //! The client of the object store for tiered records and archived metadata: S3, a directory, or a simulated store.
 //!
 //! *Which core*: any executor asks; the real stores work on threads of their own.
-//! *Invariants*: every request ends within a time limit. A put or delete that failed or was dropped may still take
-//! effect, even much later. Keys are relative paths, and none of their names is empty or begins with a dot.
+//! *Invariants*: a request may take any time, but fails soon after it stops making progress. A put or delete that failed
+//! or was dropped may still take effect, even much later.
+//! Keys are relative paths, and none of their names is empty or begins with a dot.
 //! *Not here*: what the objects hold (`tier`, `cluster::archive`), and budgets for their memory.
 
 mod directory;
 mod error;
 mod location;
+mod progress;
 mod real;
 mod s3;
 pub mod sim;
@@ -44,6 +46,7 @@ pub struct Page {
 #[derive(Clone, Debug)]
 pub struct Cursor(String);
 
+#[derive(Clone)]
 enum Part {
     Whole {
         bytes_max: u64,

@@ -9,29 +9,24 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::runtime::{Builder, Handle, Runtime};
-use tokio::sync::Semaphore;
 use tokio::task::{JoinError, JoinSet};
 use url::Url;
 
 use crate::directory::Directory;
 use crate::location::Location;
+use crate::progress::{Progress, Queue};
 use crate::s3::S3;
 use crate::{Change, Page, Part, StoreError};
 
-/// Maximum number of requests in progress; further ones wait. Each takes a connection.
-const S3_REQUESTS_MAX: usize = 128;
-/// The same for a directory, where each takes a thread.
+/// Maximum number of requests in progress in a directory; further ones wait. Each takes a thread.
 const DIRECTORY_REQUESTS_MAX: usize = 16;
 /// The store's threads have a lower priority than the executors, whose processors they share, but do not starve.
 const NICENESS: i32 = 5;
 
 #[derive(Clone)]
 pub struct Options {
-    /// Time limit for a request, with its retries.
+    /// A request fails once it has made no progress for this long. The pauses between retries are fractions of it.
     pub limit: Duration,
-    pub retries_max: usize,
-    /// The pause before the first retry. Later pauses are up to five times as long.
-    pub retry_pause: Duration,
     /// Number of threads for HTTP, TLS and signatures.
     pub threads: usize,
     /// Whether a directory must have the file [`crate::MARKER`]. Otherwise a put creates the directory.
@@ -50,8 +45,6 @@ impl Options {
             .filter_map(|(name, value)| Some((name.into_string().ok().filter(ours)?, value.into_string().ok()?)));
         Options {
             limit: Duration::from_secs(60),
-            retries_max: 3,
-            retry_pause: Duration::from_millis(100),
             threads: runtime::usable_processors().div_ceil(4).clamp(2, 8),
             needs_marker: true,
             variables: variables.collect(),
@@ -64,14 +57,12 @@ impl Options {
 pub struct RealStore {
     backend: Backend,
     threads: Arc<Threads>,
-    places: Arc<Semaphore>,
-    limit: Duration,
 }
 
 #[derive(Clone)]
 enum Backend {
     S3(Arc<S3>),
-    Directory(Arc<Directory>),
+    Directory(Arc<Directory>, Arc<Queue>),
 }
 
 impl RealStore {
@@ -80,12 +71,11 @@ impl RealStore {
     /// # Errors
     /// The URL or a variable is invalid, or the threads cannot be started.
     pub fn open(url: &Url, options: &Options) -> Result<RealStore, StoreError> {
-        let (backend, threads, places) = match Location::of(url) {
-            Some(Location::S3(root)) => {
-                (Backend::S3(Arc::new(S3::new(url, root, options)?)), options.threads, S3_REQUESTS_MAX)
-            }
+        let (backend, threads) = match Location::of(url) {
+            Some(Location::S3(root)) => (Backend::S3(Arc::new(S3::new(url, root, options)?)), options.threads),
             Some(Location::Directory(root)) => {
-                (Backend::Directory(Arc::new(Directory::new(root, options.needs_marker))), 1, DIRECTORY_REQUESTS_MAX)
+                let queue = Queue::new(DIRECTORY_REQUESTS_MAX, options.limit);
+                (Backend::Directory(Arc::new(Directory::new(root, options.needs_marker)), queue), 1)
             }
             None => {
                 return Err(StoreError::failed("the store's URL is invalid", "give s3://BUCKET/PATH or file:///PATH"));
@@ -94,74 +84,73 @@ impl RealStore {
         let threads = Threads::start(threads).map_err(|error| {
             StoreError::failed(format!("cannot start the store's threads: {error}"), "raise the limit on open files")
         })?;
-        Ok(RealStore {
-            backend,
-            threads: Arc::new(threads),
-            places: Arc::new(Semaphore::new(places)),
-            limit: options.limit,
-        })
+        Ok(RealStore { backend, threads: Arc::new(threads) })
     }
 
-    /// Blocks a thread that is not an executor until `work` ends. The time limit applies to all of it.
-    pub fn block_on<T>(&self, work: impl Future<Output = T>) -> Result<T, StoreError> {
-        let done = self.threads.handle.block_on(async { tokio::time::timeout(self.limit, work).await });
-        done.map_err(|_| StoreError::Late(self.limit))
+    /// Blocks a thread that is not an executor until `work` ends, but at most for `time_max`.
+    pub fn block_on<T>(&self, time_max: Duration, work: impl Future<Output = T>) -> Result<T, StoreError> {
+        let done = self.threads.handle.block_on(async { tokio::time::timeout(time_max, work).await });
+        done.map_err(|_| StoreError::Late(time_max))
+    }
+
+    /// Whether the store would keep this object after its deletion. The object must not be empty. Unlike the bucket's
+    /// setting, this needs no further permission.
+    pub async fn is_versioned(&self, key: &str) -> Result<bool, StoreError> {
+        let (Backend::S3(s3), key) = (self.backend.clone(), key.to_owned()) else { return Ok(false) };
+        self.run(async move { s3.is_versioned(&key).await }).await
     }
 
     pub(crate) async fn read(&self, key: String, part: Part) -> Result<Vec<Bytes>, StoreError> {
         match self.backend.clone() {
-            Backend::S3(s3) => self.send(async move { s3.read(&key, part).await }).await,
-            Backend::Directory(directory) => self.unblock(move || directory.read(&key, part)).await,
+            Backend::S3(s3) => self.run(async move { s3.read(&key, part).await }).await,
+            Backend::Directory(directory, queue) => {
+                self.unblock(&queue, move |progress| directory.read(&key, part, progress)).await
+            }
         }
     }
 
     pub(crate) async fn size(&self, key: String) -> Result<u64, StoreError> {
         match self.backend.clone() {
-            Backend::S3(s3) => self.send(async move { s3.size(&key).await }).await,
-            Backend::Directory(directory) => self.unblock(move || directory.size(&key)).await,
+            Backend::S3(s3) => self.run(async move { s3.size(&key).await }).await,
+            Backend::Directory(directory, queue) => self.unblock(&queue, move |_| directory.size(&key)).await,
         }
     }
 
     pub(crate) async fn list(&self, folder: String, prefix: String, from: Option<String>) -> Result<Page, StoreError> {
         match self.backend.clone() {
-            Backend::S3(s3) => self.send(async move { s3.list(&folder, &prefix, from).await }).await,
-            Backend::Directory(directory) => self.unblock(move || directory.list(&folder, &prefix, from)).await,
+            Backend::S3(s3) => self.run(async move { s3.list(&folder, &prefix, from).await }).await,
+            Backend::Directory(directory, queue) => {
+                self.unblock(&queue, move |progress| directory.list(&folder, &prefix, from, progress)).await
+            }
         }
     }
 
     pub(crate) async fn change(&self, key: String, change: Change) -> Result<(), StoreError> {
         match self.backend.clone() {
-            Backend::S3(s3) => self.send(async move { s3.change(&key, change).await }).await,
-            Backend::Directory(directory) => self.unblock(move || directory.change(&key, change)).await,
+            Backend::S3(s3) => self.run(async move { s3.change(&key, change).await }).await,
+            Backend::Directory(directory, queue) => {
+                self.unblock(&queue, move |progress| directory.change(&key, change, progress)).await
+            }
         }
-    }
-
-    async fn send<T: Send + 'static>(
-        &self,
-        request: impl Future<Output = Result<T, StoreError>> + Send + 'static,
-    ) -> Result<T, StoreError> {
-        let places = self.places.clone();
-        self.run(async move {
-            let _place = places.acquire().await;
-            request.await
-        })
-        .await
     }
 
     async fn unblock<T: Send + 'static>(
         &self,
-        work: impl FnOnce() -> Result<T, StoreError> + Send + 'static,
+        queue: &Arc<Queue>,
+        work: impl FnOnce(&Progress) -> Result<T, StoreError> + Send + 'static,
     ) -> Result<T, StoreError> {
-        let places = self.places.clone();
-        self.run(async move {
-            let place = places.acquire_owned().await;
-            let working = tokio::task::spawn_blocking(move || {
-                let _place = place;
-                work()
-            });
-            working.await.map_err(panicked)?
-        })
-        .await
+        let progress = queue.join();
+        let watcher = progress.clone();
+        let working = async move {
+            let place = progress.place().await;
+            let in_place = move || {
+                let (_place, done) = (place, work(&progress));
+                progress.note();
+                done
+            };
+            tokio::task::spawn_blocking(in_place).await.map_err(panicked)?
+        };
+        self.run(async move { watcher.watch(working).await? }).await
     }
 
     async fn run<T: Send + 'static>(
@@ -169,9 +158,8 @@ impl RealStore {
         request: impl Future<Output = Result<T, StoreError>> + Send + 'static,
     ) -> Result<T, StoreError> {
         // Unlike a task's own handle, a set cancels the task when it is dropped.
-        let (mut task, limit) = (JoinSet::new(), self.limit);
-        let limited = async move { tokio::time::timeout(limit, request).await.unwrap_or(Err(StoreError::Late(limit))) };
-        task.spawn_on(limited, &self.threads.handle);
+        let mut task = JoinSet::new();
+        task.spawn_on(request, &self.threads.handle);
         task.join_next().await.expect("the set has a task").map_err(panicked)?
     }
 }

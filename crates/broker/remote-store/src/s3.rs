@@ -1,122 +1,181 @@
 //! An object store in S3 or a compatible service, through the crate `object_store`.
 //!
 //! *Which core*: the store's own threads.
-//! *Invariants*: the library's retries end before a request's time limit, so that the caller gets the library's last
-//! error and not just a timeout. A put sends its pieces as they are, and a read joins what arrives with one copy.
+//! *Invariants*: the library signs requests and parses answers, but neither retries nor limits them. A put sends its
+//! pieces as they are.
 
+mod download;
 mod explain;
+mod pace;
+mod retry;
+mod transport;
 
-use std::time::Duration;
+use std::sync::Arc;
 
-use bytes::Bytes;
-use futures_util::{StreamExt, TryStreamExt};
+use futures_util::{StreamExt, TryFutureExt, stream};
 use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey as Key};
-use object_store::list::{PaginatedListOptions, PaginatedListStore};
+use object_store::list::{PaginatedListOptions, PaginatedListResult, PaginatedListStore};
 use object_store::path::Path;
-use object_store::{BackoffConfig, ClientConfigKey, GetOptions, ObjectStore, ObjectStoreExt, PutPayload, RetryConfig};
+use object_store::{ClientConfigKey, GetOptions, ObjectMeta, ObjectStore, ObjectStoreExt, PutPayload, RetryConfig};
 use url::Url;
 
-use crate::{Change, Cursor, Options, Page, Part, StoreError, sizes, span};
+use crate::progress::Progress;
+use crate::{Change, Cursor, Options, Page, StoreError};
 use explain::Account;
+use retry::Lane;
+use transport::{Connector, Exchange};
+
+/// With the default time limit, a store that answers reads but lets a put hang is reported after about ten minutes.
+const PROBES_MAX: usize = 24;
+/// Buffers are expected to drain by this much between two probes.
+const BYTES_PER_PROBE: usize = 64 << 10;
 
 pub(crate) struct S3 {
     client: AmazonS3,
     root: Path,
     account: Account,
+    reads: Lane,
+    writes: Lane,
 }
 
 impl S3 {
     pub(crate) fn new(url: &Url, root: Path, options: &Options) -> Result<S3, StoreError> {
-        let Options { limit, retries_max, retry_pause, .. } = *options;
+        let limit = options.limit;
         let known = options.variables.iter().filter_map(|(name, value)| {
             let key: Key = name.to_ascii_lowercase().parse().ok()?;
             Some((key, value))
         });
-        // No retry begins after a fifth of the limit, and an attempt takes at most three fifths.
-        let backoff = BackoffConfig { init_backoff: retry_pause, max_backoff: retry_pause * 5, base: 2.0 };
-        let millis = |time: Duration| format!("{}ms", time.as_millis());
         let builder = known
             .fold(AmazonS3Builder::new(), |builder, (key, value)| builder.with_config(key, value))
-            .with_url(url.as_str())
-            .with_retry(RetryConfig { backoff, max_retries: retries_max, retry_timeout: limit / 5 })
-            .with_config(Key::Client(ClientConfigKey::ConnectTimeout), millis(limit / 5))
-            .with_config(Key::Client(ClientConfigKey::Timeout), millis(limit * 3 / 5));
+            .with_url(url.as_str());
         let account = Account::check(url, &builder)?;
-        let client = builder.build().map_err(|error| account.explain_setup(&error))?;
-        Ok(S3 { client, root, account })
+        let build = |builder: AmazonS3Builder, max_retries| {
+            let retry = RetryConfig { max_retries, retry_timeout: limit / 5, ..RetryConfig::default() };
+            builder.with_retry(retry).build().map_err(|error| account.explain_setup(&error))
+        };
+        // A role's credentials are small and come from another server, so the library's own client fetches them.
+        let timeout = format!("{}ms", limit.as_millis() / 2);
+        let plain = build(builder.clone().with_config(Key::Client(ClientConfigKey::Timeout), timeout), 3)?;
+        let builder = builder.with_credentials(plain.credentials().clone());
+        let client = build(builder.with_http_connector(Connector { connect_limit: limit / 2 }), 0)?;
+        Ok(S3 { client, root, account, reads: Lane::new(limit), writes: Lane::new(limit) })
     }
 
-    pub(crate) async fn read(&self, key: &str, part: Part) -> Result<Vec<Bytes>, StoreError> {
-        let failed = |error| self.account.explain(key, &error);
-        let range = match &part {
-            Part::Whole { .. } => None,
-            Part::Pieces(positions) => Some(span(positions).into()),
-        };
-        let options = GetOptions { range, ..GetOptions::default() };
-        let found = self.client.get_opts(&self.path(key)?, options).await.map_err(failed)?;
-        let positions = part.within(key, found.meta.size)?;
-        let (mut pieces, mut body, mut arrived) = (Vec::new(), found.into_stream(), Bytes::new());
-        for size in sizes(&positions) {
-            let mut piece = Vec::with_capacity(size);
-            while piece.len() < size {
-                if arrived.is_empty() {
-                    // Drop the chunk now: the HTTP client reuses its buffer only if nothing refers to it.
-                    drop(arrived);
-                    arrived =
-                        body.try_next().await.map_err(failed)?.ok_or_else(|| StoreError::TooShort(key.to_owned()))?;
-                }
-                piece.extend_from_slice(&arrived.split_to(arrived.len().min(size - piece.len())));
-            }
-            pieces.push(piece.into());
+    pub(crate) async fn size(&self, key: &str) -> Result<u64, StoreError> {
+        match self.reads.request(0).send(|_| self.describe(key)).await {
+            Err(StoreError::TooShort(_)) => Ok(0),
+            object => Ok(object?.size),
         }
-        // Read to the end of the body, so that the connection can be reused.
-        body.try_next().await.map(|_| pieces).map_err(failed)
+    }
+
+    pub(crate) async fn is_versioned(&self, key: &str) -> Result<bool, StoreError> {
+        let object = self.reads.request(0).send(|_| self.describe(key)).await?;
+        // That is the version of new objects while versioning is suspended.
+        Ok(object.version.is_some_and(|version| version != "null"))
     }
 
     /// Asks for the first byte: the answer to a HEAD has no error code, so a missing bucket would look like a missing key.
-    pub(crate) async fn size(&self, key: &str) -> Result<u64, StoreError> {
+    async fn describe(&self, key: &str) -> Result<ObjectMeta, StoreError> {
+        let failed = |error| self.account.explain(key, &error);
         let options = GetOptions { range: Some((0..1).into()), ..GetOptions::default() };
-        let path = self.path(key)?;
-        let size = async {
-            let found = self.client.get_opts(&path, options).await?;
-            let size = found.meta.size;
-            found.bytes().await.map(|_| size)
-        };
-        match size.await.map_err(|error| self.account.explain(key, &error)) {
-            Err(StoreError::TooShort(_)) => Ok(0),
-            size => size,
-        }
+        let found = self.client.get_opts(&self.path(key)?, options).await.map_err(failed)?;
+        let object = found.meta.clone();
+        found.bytes().await.map(|_| object).map_err(failed)
     }
 
     pub(crate) async fn list(&self, folder: &str, prefix: &str, from: Option<String>) -> Result<Page, StoreError> {
-        let path = self.path(folder)?;
-        let prefix = if path.as_ref().is_empty() { prefix.to_owned() } else { format!("{path}/{prefix}") };
         let options = PaginatedListOptions { delimiter: Some("/".into()), page_token: from, ..Default::default() };
-        let page = self.client.list_paginated(Some(prefix.as_str()).filter(|prefix| !prefix.is_empty()), options).await;
-        let page = page.map_err(|error| self.account.explain(folder, &error))?;
+        let (path, page) = (self.path(folder)?, self.page(folder, prefix, options).await?);
         let children = page.result.objects.iter().map(|object| &object.location).chain(&page.result.common_prefixes);
         // Skip the folder itself, for which web consoles create an empty object.
         let names = children.filter(|child| **child != path).filter_map(Path::filename).map(str::to_owned).collect();
-        Ok(Page { names, next: page.page_token.filter(|token| !token.is_empty()).map(Cursor) })
+        Ok(Page { names, next: page.page_token.map(Cursor) })
+    }
+
+    async fn page(
+        &self,
+        folder: &str,
+        prefix: &str,
+        options: PaginatedListOptions,
+    ) -> Result<PaginatedListResult, StoreError> {
+        let path = self.path(folder)?;
+        let prefix = if path.as_ref().is_empty() { prefix.to_owned() } else { format!("{path}/{prefix}") };
+        let prefix = Some(prefix.as_str()).filter(|prefix| !prefix.is_empty());
+        let failed = |error| self.account.explain(folder, &error);
+        let list = |_| self.client.list_paginated(prefix, options.clone()).map_err(failed);
+        let mut page = self.reads.request(0).send(list).await?;
+        page.page_token.take_if(|token| token.is_empty());
+        if page.page_token.is_some() && page.page_token == options.page_token {
+            return Err(StoreError::failed("the store repeats a page of a listing", "put no cache in front of it"));
+        }
+        Ok(page)
     }
 
     pub(crate) async fn change(&self, key: &str, change: Change) -> Result<(), StoreError> {
-        let path = self.path(key)?;
-        let failed = |error| self.account.explain(key, &error);
-        let mut deleted = self.client.delete_stream(match change {
-            Change::Put(pieces) => {
-                return self.client.put(&path, PutPayload::from_iter(pieces)).await.map(drop).map_err(failed);
+        match change {
+            Change::Put(pieces) => self.put(key, &PutPayload::from_iter(pieces)).await,
+            Change::Delete => self.delete(key, &[self.path(key)?]).await,
+            Change::DeleteFolder => self.delete_folder(key).await,
+        }
+    }
+
+    async fn put(&self, key: &str, payload: &PutPayload) -> Result<(), StoreError> {
+        let (path, request) = (&self.path(key)?, self.writes.request(payload.content_length()));
+        let progress = &request.progress.clone();
+        let put = |exchange: Arc<Exchange>| async move {
+            tokio::select! {
+                done = self.client.put(path, payload.clone()) => {
+                    done.map(drop).map_err(|error| self.account.explain(key, &error))
+                }
+                never = self.probe(key, &exchange, progress) => match never {},
             }
-            Change::Delete => futures_util::stream::iter([Ok(path)]).boxed(),
-            Change::DeleteFolder => self.client.list(Some(&path)).map_ok(|object| object.location).boxed(),
-        });
-        while let Some(outcome) = deleted.next().await {
-            match outcome.map_err(failed) {
-                Err(error) if !error.is_not_found() => return Err(error),
-                _ => {}
+        };
+        request.send(put).await
+    }
+
+    /// Sockets and proxies buffer megabytes, and while a slow link drains those, a put looks frozen. So the answer to a
+    /// small read then counts as the put's progress, for a time that follows the bytes that may be in the buffers.
+    async fn probe(&self, key: &str, put: &Exchange, progress: &Arc<Progress>) -> std::convert::Infallible {
+        let (mut sent_bytes, mut probes) = (0, 0);
+        loop {
+            tokio::time::sleep(progress.limit() / 3).await;
+            if put.sent_bytes() > sent_bytes {
+                (sent_bytes, probes) = (put.sent_bytes(), 0);
+            }
+            if probes < (sent_bytes / BYTES_PER_PROBE).min(PROBES_MAX) {
+                probes += 1;
+                _ = Exchange::new(progress, None).observe(self.describe(key)).await;
             }
         }
-        Ok(())
+    }
+
+    async fn delete_folder(&self, folder: &str) -> Result<(), StoreError> {
+        let mut page_token = None;
+        loop {
+            let page = self.page(folder, "", PaginatedListOptions { page_token, ..Default::default() }).await?;
+            let paths = Vec::from_iter(page.result.objects.into_iter().map(|object| object.location));
+            if !paths.is_empty() {
+                self.delete(folder, &paths).await?;
+            }
+            page_token = page.page_token;
+            if page_token.is_none() {
+                return Ok(());
+            }
+        }
+    }
+
+    async fn delete(&self, key: &str, paths: &[Path]) -> Result<(), StoreError> {
+        let delete = |_| async move {
+            let mut deleted = self.client.delete_stream(stream::iter(Vec::from(paths)).map(Ok).boxed());
+            while let Some(outcome) = deleted.next().await {
+                match outcome.map_err(|error| self.account.explain(key, &error)) {
+                    Err(error) if !error.is_not_found() => return Err(error),
+                    _ => {}
+                }
+            }
+            Ok(())
+        };
+        self.writes.request(0).send(delete).await
     }
 
     fn path(&self, key: &str) -> Result<Path, StoreError> {

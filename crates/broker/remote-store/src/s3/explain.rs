@@ -38,8 +38,7 @@ impl Account {
             let endpoint = Url::parse(&text).ok().filter(is_valid);
             let endpoint =
                 endpoint.ok_or_else(|| StoreError::failed("AWS_ENDPOINT is not a URL", "give https://HOST:PORT"))?;
-            let allows_http = value(Key::Client(ClientConfigKey::AllowHttp)).unwrap_or_default().to_ascii_lowercase();
-            if endpoint.scheme() == "http" && !["true", "1", "on", "yes", "y"].contains(&allows_http.as_str()) {
+            if endpoint.scheme() == "http" && !is_true(value(Key::Client(ClientConfigKey::AllowHttp))) {
                 return Err(StoreError::failed("AWS_ENDPOINT has no TLS", "use https://, or set AWS_ALLOW_HTTP=true"));
             }
             name = format!("{name} at {}", endpoint.origin().ascii_serialization());
@@ -75,7 +74,8 @@ impl Account {
             Some("InvalidAccessKeyId" | "SignatureDoesNotMatch") => {
                 "correct AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"
             }
-            Some("ExpiredToken" | "InvalidToken") => "renew AWS_SESSION_TOKEN, or use a role",
+            Some("ExpiredToken" | "InvalidToken") => "restart with a new AWS_SESSION_TOKEN, or use a role",
+            Some("SlowDown") => "raise the store's limit on requests, or lower its other load",
             Some("AccessDenied") => {
                 "check that the bucket exists, and that AWS_ACCESS_KEY_ID may get, put, list and delete its objects"
             }
@@ -95,6 +95,11 @@ impl Account {
         let text = secrets.fold(text.to_owned(), |text, secret| text.replace(secret, "***"));
         text.replace(char::is_control, " ").trim_end_matches([' ', ':']).chars().take(QUOTED_MAX).collect()
     }
+}
+
+/// Reads a boolean variable as the library does.
+pub(super) fn is_true(value: Option<String>) -> bool {
+    ["true", "1", "on", "yes", "y"].contains(&value.unwrap_or_default().to_ascii_lowercase().as_str())
 }
 
 fn causes<'a>(error: &'a (dyn Error + 'static)) -> impl Iterator<Item = &'a (dyn Error + 'static)> {

@@ -63,3 +63,16 @@ fn requests_end_while_the_file_system_hangs() {
     assert!(std::process::Command::new("mkfifo").arg(root.path().join("pipe")).status().unwrap().success());
     assert_eq!(block_on(join_all((0..40).map(|_| store.get("pipe", 1)))), vec![Err(StoreError::Late(limit)); 40]);
 }
+
+#[test]
+fn a_large_object_and_a_long_listing_come_back_whole() {
+    let (root, store) = open(&Options::from_environment());
+    let content = bytes::Bytes::from_iter((0..300_000).map(|position| (position % 251) as u8));
+    block_on(store.put("t/first", vec![content.slice(..7), content.slice(7..)])).unwrap();
+    assert!(block_on(store.get("t/first", u64::MAX)).unwrap() == content);
+    for number in 0..16_000 {
+        fs::hard_link(root.path().join("t/first"), root.path().join(format!("t/{number}"))).unwrap();
+    }
+    let next = block_on(store.list_page("t", "", None)).unwrap().next;
+    assert_eq!(block_on(store.list_page("t", "", next)).unwrap().names, ["first"]);
+}

@@ -3,6 +3,8 @@
 #![allow(clippy::unwrap_used)]
 
 mod directory;
+mod link;
+mod mock;
 mod s3;
 mod sim;
 

@@ -1,23 +1,17 @@
-//! The S3 client, against servers that fail.
+//! The S3 client's errors and credentials.
 
 use std::io::{Read, Write};
 use std::net::TcpListener;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
 use futures_lite::future::{block_on, poll_once};
-use remote_store::{Options, RealStore, Store, StoreError};
+use remote_store::{Store, StoreError};
+
+use crate::mock::{self, KEYS, MINUTE, listen, serve};
 
 fn open(listener: &TcpListener, changed: &[(&str, &str)]) -> Result<Store, StoreError> {
-    let endpoint = format!("http://{}", listener.local_addr().unwrap());
-    let usual = [
-        ("AWS_ENDPOINT", endpoint.as_str()),
-        ("AWS_ALLOW_HTTP", "true"),
-        ("AWS_ACCESS_KEY_ID", "hush-id"),
-        ("AWS_SECRET_ACCESS_KEY", "hush-secret"),
-    ];
-    let variables = usual.iter().chain(changed).map(|&(name, value)| (name.into(), value.into())).collect();
-    let options = Options { variables, retries_max: 0, ..Options::from_environment() };
-    RealStore::open(&"s3://bucket/path".parse().unwrap(), &options).map(Store::Real)
+    mock::open(listener.local_addr().unwrap(), MINUTE, &[&KEYS, changed].concat()).map(Store::Real)
 }
 
 #[test]
@@ -61,4 +55,39 @@ fn a_dropped_request_closes_its_connection() {
     // Shorter than the store's own time limit.
     stream.set_read_timeout(Some(Duration::from_secs(25))).unwrap();
     stream.read_to_end(&mut Vec::new()).unwrap();
+}
+
+#[test]
+fn the_first_byte_tells_size_and_versioning() {
+    for (version, is_versioned) in
+        [("", false), ("x-amz-version-id: null\r\n", false), ("x-amz-version-id: 7\r\n", true)]
+    {
+        let address = listen(move |mut call| {
+            call.begin(206, &format!("{version}Content-Range: bytes 0-0/42\r\n"), 1);
+            call.write("x");
+        });
+        let store = mock::open(address, MINUTE, &KEYS).unwrap();
+        assert_eq!(block_on(store.is_versioned("a")), Ok(is_versioned));
+        assert_eq!(block_on(Store::Real(store).size("a")), Ok(42));
+    }
+    let size = |status, body| block_on(serve(MINUTE, move |mut call| call.answer(status, body)).size("a"));
+    assert_eq!(size(416, "<Code>InvalidRange</Code>"), Ok(0));
+    assert!(!size(404, "<Code>NoSuchBucket</Code>").unwrap_err().is_not_found());
+}
+
+#[test]
+fn the_token_of_a_role_is_renewed_when_it_expires() {
+    let issued = AtomicUsize::new(0);
+    let address = listen(move |mut call| {
+        let answer = if call.head.contains("security-credentials/role") {
+            let year = [2001, 2101, 2102][issued.fetch_add(1, Relaxed)];
+            let expiry = format!("{year}-01-01T00:00:00Z");
+            format!(r#"{{"AccessKeyId":"a","SecretAccessKey":"b","Token":"{year}","Expiration":"{expiry}"}}"#)
+        } else {
+            call.header("x-amz-security-token").unwrap_or("role").to_owned()
+        };
+        call.answer(200, &answer);
+    });
+    let store = Store::Real(mock::open(address, MINUTE, &[]).unwrap());
+    assert_eq!([(); 3].map(|()| block_on(store.get("a", 4)).unwrap()), ["2001", "2101", "2101"]);
 }

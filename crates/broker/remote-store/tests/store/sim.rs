@@ -44,3 +44,21 @@ fn a_failed_put_takes_effect_never_at_once_or_after_its_sender_died() {
     run(&runtime, &shared, async |store| assert_eq!(store.list("").await.unwrap(), ["late", "lost"]));
     assert_eq!(shared.requests(), 5);
 }
+
+#[test]
+fn a_listing_goes_on_after_its_names_are_deleted() {
+    let shared = SimStore::default();
+    for key in (0..1500).flat_map(|number| [format!("t/a{number}/0"), format!("t/a{number}/1"), format!("t/b{number}")])
+    {
+        shared.set_object(&key, Some("".into()));
+    }
+    run(&SimRuntime::new(1), &shared, async |store| {
+        assert_eq!(store.list("t").await.unwrap().len(), 3000);
+        let first = store.list_page("t", "a", None).await.unwrap();
+        for name in &first.names {
+            store.delete_folder(&format!("t/{name}")).await.unwrap();
+        }
+        let second = store.list_page("t", "a", first.next).await.unwrap();
+        assert_eq!((first.names.len(), second.names.len(), second.next.is_none()), (1000, 500, true));
+    });
+}
