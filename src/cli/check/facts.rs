@@ -11,8 +11,8 @@ pub(super) struct Facts {
     pub(super) directories: Vec<Directory>,
     pub(super) network: Network,
     pub(super) keys: Keys,
-    /// How long a trial of `--remote-storage` took.
-    pub(super) remote: Option<Result<Duration, remote_store::StoreError>>,
+    /// The trial of `--remote-storage`.
+    pub(super) remote: Option<Result<StoreTrial, remote_store::StoreError>>,
 }
 
 #[derive(Default)]
@@ -201,4 +201,10 @@ pub(super) enum Reach {
     NoAnswer,
     /// The system's error, such as a missing route.
     Other(String),
+}
+
+pub(super) struct StoreTrial {
+    /// How long the requests took together.
+    pub(super) time: Duration,
+    pub(super) is_versioned: bool,
 }

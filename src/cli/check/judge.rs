@@ -11,7 +11,7 @@ use config::Config;
 use operator::table::count;
 use remote_store::StoreError;
 
-use super::facts::Facts;
+use super::facts::{Facts, StoreTrial};
 use super::report::{Finding, Report, Section};
 
 pub(super) fn all(config: &Config, facts: &Facts) -> Report {
@@ -43,9 +43,14 @@ fn settings(config: &Config, facts: &Facts) -> Vec<Finding> {
     findings
 }
 
-fn remote(trial: &Result<Duration, StoreError>) -> Finding {
+fn remote(trial: &Result<StoreTrial, StoreError>) -> Finding {
     match trial {
-        Ok(time) => {
+        Ok(StoreTrial { is_versioned: true, .. }) => Finding::warning(
+            "store",
+            "it works, but the bucket is versioned, so it keeps all deleted and purged records",
+            "add a lifecycle rule that expires only noncurrent versions, or use a bucket without versioning",
+        ),
+        Ok(StoreTrial { time, .. }) => {
             Finding::ok("store", format!("wrote, read, listed and deleted an object in {}", milliseconds(*time)))
         }
         Err(StoreError::Failed { cause, remedy }) => Finding::failure("store", cause, remedy),

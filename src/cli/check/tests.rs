@@ -204,3 +204,12 @@ fn a_path_cannot_steer_the_terminal() {
     let text = judge::all(&config(""), &facts).to_string();
     assert!(text.contains(r"/data/\u{1b}[2J\n") && !text.contains('\x1b'), "{text}");
 }
+
+#[test]
+fn a_versioned_bucket_gets_a_warning() {
+    for (is_versioned, level, says) in [(true, Warning, "noncurrent versions"), (false, Fine, "deleted an object")] {
+        finds_with("remote-storage = 's3://history/chronik'", ("store", level, says), |it| {
+            it.remote = Some(Ok(StoreTrial { time: Duration::ZERO, is_versioned }));
+        });
+    }
+}
