@@ -107,10 +107,10 @@ impl Log {
 
     /// Rolls an active segment that is too old, or whose records have all expired. If nothing was appended since the
     /// process started, the next append checks the segment's age instead: otherwise each start would roll and seal
-    /// thousands of idle logs.
+    /// thousands of idle logs. A tiered log cannot wait for that, because only closed segments are uploaded.
     fn roll_if_due(&mut self, now_ms: i64) {
         let active = self.active();
-        let age_ms = active.begun.filter(|_| active.in_use).map_or(0, |begun| begun.age_ms(now_ms));
+        let age_ms = if active.in_use || self.config.is_tiered { active.age_ms(now_ms) } else { 0 };
         let is_due = age_ms > self.config.segment_ms || self.is_full_of_aborts();
         let is_over = active.newest_ms().is_some_and(|newest| self.is_expired(newest));
         let may_go = is_over && self.retention.limit_offset >= self.log_end_offset;

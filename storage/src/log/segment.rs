@@ -92,4 +92,9 @@ impl Segment {
         self.max_timestamp = self.max_timestamp.map(|max| max.max(header.max_timestamp));
         self.bytes += header.batch_bytes as u64;
     }
+
+    /// The time since its first batch, or if that is not known, since the segment was first seen.
+    pub(super) fn age_ms(&self, now_ms: i64) -> i64 {
+        self.begun.map_or(now_ms.saturating_sub(self.seen_ms), |begun| begun.age_ms(now_ms))
+    }
 }

@@ -12,7 +12,9 @@ use crate::support::store::{Store, await_reported};
 fn original_and_copy(store: &Store) -> (Broker, Broker) {
     let options = store.attach(prompt(&["remote.log.delete.delay.ms=200"]));
     let (mut original, copy) = (Broker::start_with(options.clone()), Broker::new(options));
-    load::create_topic(&original.bootstrap(), "t", 1, &TIERED);
+    // The records have old timestamps, so a restart would otherwise close and upload the last segment.
+    let quiet = [&TIERED[..], &[("segment.ms", "9000000000000")]].concat();
+    load::create_topic(&original.bootstrap(), "t", 1, &quiet);
     fill(&original, "t", 15);
     await_local_start(&original, "t", 10);
     original.stop(LIMIT);

@@ -30,7 +30,7 @@ impl Log {
     /// never compacted. Returns whether it did: maintenance must then seal the segment. `now_ms` is wall-clock time.
     pub fn roll_for_compaction(&mut self, now_ms: i64) -> bool {
         let (Some(config), active) = (self.config.compaction, self.active()) else { return false };
-        let age_ms = active.begun.map_or(now_ms.saturating_sub(active.seen_ms), |begun| begun.age_ms(now_ms));
+        let age_ms = active.age_ms(now_ms);
         let is_due = age_ms > config.lag_max_ms && self.may_roll_by_time() && !self.is_sealing_late();
         if is_due {
             self.roll(now_ms);

@@ -156,6 +156,20 @@ fn an_idle_log_is_neither_rolled_nor_sealed_again_after_each_start() {
 }
 
 #[test]
+fn an_idle_tiered_log_is_rolled_by_time_after_a_restart() {
+    for timestamp in [BEGIN_MS, -1, BEGIN_MS + 1000 * HOUR_MS] {
+        let mut rig = rig(LogConfig { segment_ms: 10 * HOUR_MS, is_tiered: true, ..config() });
+        append_dated(&mut rig, timestamp);
+        rig.kill(1);
+        for expected in [1, 2, 2] {
+            look(&mut rig);
+            assert_eq!(rig.log().segments.len(), expected, "timestamp {timestamp}");
+            rig.now_ms += 11 * HOUR_MS;
+        }
+    }
+}
+
+#[test]
 fn records_without_timestamps_expire_by_the_time_at_which_they_were_first_seen() {
     let mut rig = rig(LogConfig { retention_ms: Some(10 * HOUR_MS), ..config() });
     for _ in 0..35 {
