@@ -115,6 +115,11 @@ impl Block {
         overlapping.collect()
     }
 
+    /// Each batch's leader epoch and base offset.
+    pub fn leader_epochs(&self) -> impl Iterator<Item = (LeaderEpoch, i64)> {
+        self.headers().map(|(_, header)| (header.leader_epoch, header.base_offset))
+    }
+
     /// The first record from `start_offset` on that is at or after `timestamp`.
     pub async fn first_since(&self, timestamp: i64, start_offset: i64) -> Option<FoundOffset> {
         TimePlan::in_memory(Query::AtOrAfter(timestamp), start_offset, self.batches.clone()).await

@@ -63,8 +63,8 @@ use hashbrown::HashMap;
 use limits::MemoryLeft;
 use mesh::Caller;
 use mesh::message::{
-    Call, CheckDirectories, DescribeDamage, DescribeLogs, DescribeProducers, EpochEnds, ListMembers, MetadataHealth,
-    ShardImport, ShardLoad, ShardRequest, ShardStart, Subscribe, Unsubscribe,
+    Call, CheckDirectories, DescribeDamage, DescribeLogs, DescribeProducers, ListMembers, MetadataHealth, ShardImport,
+    ShardLoad, ShardRequest, ShardStart, Subscribe, Unsubscribe,
 };
 use mesh::meter;
 use model::BrokerId;
@@ -216,7 +216,9 @@ impl Shard {
             ShardRequest::ListOffsets(call) => {
                 self.serve_in_task(caller, call, async |shard, call| shard.reads.list_offsets(call.0).await);
             }
-            ShardRequest::EpochEnds(call) => caller.reply::<EpochEnds>(self.reads.epoch_ends(&call.0)),
+            ShardRequest::EpochEnds(call) => {
+                self.serve_in_task(caller, call, async |shard, call| shard.reads.epoch_ends(call.0).await);
+            }
             ShardRequest::DescribeLogs(DescribeLogs) => caller.reply::<DescribeLogs>(self.replicas.log_sizes()),
             ShardRequest::DescribeLoad(call) => self.serve_in_task(caller, call, async |shard, _| {
                 let space = if shard.cx.id.0 == 0 { shard.dirs.space().await } else { None };

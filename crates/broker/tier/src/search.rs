@@ -1,8 +1,9 @@
-//! Finds the block in the store that holds an offset or a timestamp.
+//! Finds the block in the store that holds an offset, a timestamp or the end of a leader epoch.
 
 use std::ops::Range;
 use std::rc::Rc;
 
+use model::LeaderEpoch;
 use storage::log::{Block, FoundOffset};
 
 use crate::{Entry, Folder, List, Location, TierError};
@@ -90,6 +91,38 @@ impl Folder {
             }
         }
         Ok(None)
+    }
+
+    /// The largest leader epoch up to `epoch`, and the first of `offsets` with a later one, or else their end. If all
+    /// leader epochs are later, `epoch` itself ends at the start.
+    pub async fn epoch_end(
+        &self,
+        manifest: &str,
+        offsets: Range<i64>,
+        epoch: LeaderEpoch,
+        load: &impl AsyncFn(&Place) -> Result<Rc<Block>, TierError>,
+    ) -> Result<(LeaderEpoch, i64), TierError> {
+        let (mut name, mut found) = (manifest.to_owned(), epoch);
+        let place = loop {
+            let list = self.read_list(&name).await?;
+            let entries = list.from(offsets.start);
+            let earlier = entries.iter().take_while(|entry| entry.last_epoch <= epoch.0);
+            found = earlier.clone().last().map_or(found, |entry| LeaderEpoch(entry.last_epoch));
+            match entries.get(earlier.count()).filter(|entry| entry.start_offset < offsets.end) {
+                Some(entry) if entry.block.is_some() => {
+                    break Place { upload: name, entry: entry.clone(), later_timestamp: -1 };
+                }
+                Some(entry) => name.clone_from(&entry.name),
+                None => return Ok((found, offsets.end)),
+            }
+        };
+        for (of_batch, base_offset) in load(&place).await?.leader_epochs() {
+            if of_batch > epoch {
+                return Ok((found, base_offset.max(place.entry.start_offset).clamp(offsets.start, offsets.end)));
+            }
+            found = of_batch;
+        }
+        Ok((found, place.entry.end_offset.min(offsets.end)))
     }
 
     /// The largest timestamp from `offset` on; -1 if there is none.

@@ -1,6 +1,7 @@
 //! Tests of tiered topics. Many repeat a fault that another broker has had, and name its ticket.
 
 mod deletion;
+mod epochs;
 mod leaders;
 mod reads;
 

@@ -8,7 +8,7 @@ use mesh::message::{
     EpochEndOutcome, EpochEndPart, FetchError, FoundOffset, ListOffsetsError, ListOffsetsOutcome, ListOffsetsPart,
     OffsetQuery,
 };
-use model::LeaderEpoch;
+use model::{LeaderEpoch, Monotonic};
 use replication::Leader;
 use storage::log::ReadError;
 
@@ -39,11 +39,7 @@ impl Reads {
                 OffsetQuery::AtOrAfter(timestamp) => history.search(timestamp, false),
                 _ => history.search(local.map_or(0, |newest| newest.timestamp), true),
             };
-            let late = async {
-                self.cx.rt.sleep_until(deadline).await;
-                None
-            };
-            Ok(or(search, late).await.ok_or(FetchError::Storage)?.map(record).or(local))
+            Ok(self.ask_store(deadline, search).await?.map(record).or(local))
         });
         outcomes.buffered(STORE_SEARCHES_AT_ONCE).collect().await
     }
@@ -88,18 +84,41 @@ impl Reads {
         }
     }
 
-    pub(crate) fn epoch_ends(&self, parts: &[EpochEndPart]) -> Vec<EpochEndOutcome> {
-        let end = |part: &EpochEndPart| {
+    pub(crate) async fn epoch_ends(&self, parts: Vec<EpochEndPart>) -> Vec<EpochEndOutcome> {
+        let deadline = self.cx.rt.now().after(STORE_WAIT_MAX);
+        stream::iter(parts).map(|part| self.epoch_end(part, deadline)).buffered(STORE_SEARCHES_AT_ONCE).collect().await
+    }
+
+    /// A log knows the leader epochs only from its local start on, so an earlier one is looked up in the store.
+    async fn epoch_end(&self, part: EpochEndPart, deadline: Monotonic) -> EpochEndOutcome {
+        let epoch = part.leader_epoch;
+        let history = {
             let replica = self.replicas.led(part.partition, part.current_leader_epoch)?;
-            if self.cx.image().topic(replica.id.topic_id).is_some_and(|topic| topic.has_skipped(part.leader_epoch)) {
+            if self.cx.image().topic(replica.id.topic_id).is_some_and(|topic| topic.has_skipped(epoch)) {
                 // The consumer's position is from another log, so it has read nothing that is known to be in this one.
                 let start = end_of(&replica, replica.start_offset());
                 return Ok(Some((start.leader_epoch.unwrap_or(LeaderEpoch(0)), start.offset)));
             }
-            let log_end = replica.role.offsets().log_end().0;
-            Ok(replica.log.epochs().end_offset_for(part.leader_epoch, log_end))
+            let local = replica.log.epochs().end_offset_for(epoch, replica.role.offsets().log_end().0);
+            let stored = replica.tier.as_ref().and_then(|tier| tier.stored.as_ref());
+            let may_end_earlier = local.is_some_and(|(_, end)| end <= replica.local_start_offset())
+                && stored.is_some_and(|stored| stored.last_epoch > epoch.0);
+            let Some(history) = self.history(&replica).filter(|_| may_end_earlier) else { return Ok(local) };
+            history
         };
-        parts.iter().map(end).collect()
+        self.ask_store(deadline, history.epoch_end(epoch)).await.map(Some)
+    }
+
+    async fn ask_store<T>(
+        &self,
+        deadline: Monotonic,
+        search: impl Future<Output = Option<T>>,
+    ) -> Result<T, FetchError> {
+        let late = async {
+            self.cx.rt.sleep_until(deadline).await;
+            None
+        };
+        or(search, late).await.ok_or(FetchError::Storage)
     }
 }
 

@@ -12,7 +12,7 @@ use futures_lite::future::{or, pending};
 use futures_util::future::join_all;
 use mesh::message::{FetchPart, Fetched, Isolation, Unread};
 use metrics::PartitionMetrics;
-use model::PartitionId;
+use model::{LeaderEpoch, PartitionId};
 use storage::log::{Block, FoundOffset, ReadError};
 use tier::{Place, TierError};
 
@@ -196,10 +196,7 @@ impl History {
         }
         let remote = &self.reads.replicas.remote;
         let _slot = remote.searches.acquire(1).await;
-        let load = async |place: &Place| {
-            let key = (self.id, place.entry.end_offset);
-            self.load(place).await.inspect(|_| _ = remote.blocks.on_read(key, key.1))
-        };
+        let load = async |place: &Place| self.load_once(place).await;
         let search = async {
             let folder = remote.folder(self.id)?;
             if is_newest {
@@ -208,6 +205,22 @@ impl History {
             folder.first_since(&self.manifest, self.offsets.clone(), timestamp, &load).await
         };
         self.reported(Box::pin(search).await)
+    }
+
+    /// See [`tier::Folder::epoch_end`]. Returns `None` if the store has failed.
+    pub(super) async fn epoch_end(&self, epoch: LeaderEpoch) -> Option<(LeaderEpoch, i64)> {
+        let remote = &self.reads.replicas.remote;
+        let _slot = remote.searches.acquire(1).await;
+        let load = async |place: &Place| self.load_once(place).await;
+        let search =
+            async { remote.folder(self.id)?.epoch_end(&self.manifest, self.offsets.clone(), epoch, &load).await };
+        self.reported(Box::pin(search).await)
+    }
+
+    /// Loads a block that the cache need not keep for a consumer.
+    async fn load_once(&self, place: &Place) -> Result<Rc<Block>, TierError> {
+        let key = (self.id, place.entry.end_offset);
+        self.load(place).await.inspect(|_| _ = self.reads.replicas.remote.blocks.on_read(key, key.1))
     }
 
     fn reported<T>(&self, outcome: Result<T, TierError>) -> Option<T> {
