@@ -36,6 +36,16 @@ impl Log {
 }
 
 impl NewBlock {
+    /// A block without records, which leads consumers past as many of `offsets` as one batch can cover.
+    pub fn gap(offsets: Range<i64>, last_epoch: LeaderEpoch) -> NewBlock {
+        let offsets = offsets.start..offsets.end.min(offsets.start.saturating_add(batch::GAP_OFFSETS_MAX));
+        let mut bytes = Vec::new();
+        BatchHeader::gap(offsets.clone(), last_epoch).write(&[], &mut bytes);
+        let batch_bytes = bytes.len();
+        bytes.put_u32(0);
+        NewBlock { pieces: vec![bytes.into()], offsets, batch_bytes, max_timestamp: -1, last_epoch }
+    }
+
     /// The block for a read from `start_offset`; `None` if that has returned nothing.
     pub async fn of(start_offset: i64, read: &ReadDone, aborts: &[AbortEntry]) -> Option<NewBlock> {
         let (records, offsets) = (&read.records, start_offset..read.next_offset);
@@ -68,6 +78,12 @@ impl Block {
         let block = Block { batches: bytes.slice(..batch_bytes), aborts: bytes.slice(batch_bytes..rest.len()) };
         let is_whole = block.headers().last()?.0.end == batch_bytes;
         is_whole.then_some(block)
+    }
+
+    /// The bytes from which the block was made.
+    pub fn into_pieces(self) -> Vec<Bytes> {
+        let count = (self.aborts.len() / ABORT_BYTES) as u32;
+        vec![self.batches, self.aborts, Bytes::copy_from_slice(&count.to_be_bytes())]
     }
 
     /// Each batch's positions and header.

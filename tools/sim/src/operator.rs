@@ -9,6 +9,7 @@
 mod disks;
 pub(crate) mod failover;
 mod full_disks;
+mod rehearsal;
 mod stale_leader;
 mod topics;
 mod voters;
@@ -53,6 +54,14 @@ pub(crate) enum Slip {
     HiddenRestore,
     /// Disks stay full, across restarts, until a topic is deleted.
     FullDisks,
+    /// A copy of the cluster runs beside it on the same store, and then a third cluster restores a topic from there.
+    Rehearsal,
+}
+
+impl Slip {
+    pub(crate) fn needs_tiering(self) -> bool {
+        matches!(self, Slip::StaleLeader | Slip::Rehearsal)
+    }
 }
 
 impl fmt::Display for Slip {
@@ -110,6 +119,7 @@ pub(crate) fn make_slips(run: &mut Run) -> Step {
             Slip::DeletedTopic => operator.delete_topic()?,
             Slip::StaleLeader => operator.elect_stale_leader()?,
             Slip::HiddenRestore => operator.hide_restore()?,
+            Slip::Rehearsal => operator.rehearse()?,
             Slip::FullDisks => operator.let_disks_fill()?,
         }
         if operator.run.audit.is_forked() {

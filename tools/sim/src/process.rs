@@ -20,7 +20,7 @@ use crate::world::{Boot, Process};
 pub(crate) const KAFKA_PORT: u16 = 9092;
 pub(crate) const SASL_PORT: u16 = 9093;
 pub(crate) const PEER_PORT: u16 = 9192;
-/// The setting that gives a broker the world's store. The URL is never opened.
+/// The setting that gives a broker the world's store. A URL that begins otherwise gives it an empty one.
 pub(crate) const WITH_STORE: (&str, &str) = ("remote-storage", "file:///simulated");
 
 /// What a machine's current or most recent process shows to its admin thread.
@@ -88,7 +88,8 @@ pub(crate) struct Broker {
     pub is_secure: bool,
     /// Settings in addition to those of every simulated broker, or in their place.
     pub settings: Vec<(&'static str, &'static str)>,
-    /// Settings that it gets in addition, at every start after the operator has edited its configuration.
+    /// Settings that it gets in addition, at every start after the operator has edited its configuration. An empty
+    /// value removes a setting.
     pub edited_settings: Rc<Cell<&'static [(&'static str, &'static str)]>>,
     pub injected: InjectedFaults,
     pub first_producer_epoch: i16,
@@ -105,7 +106,7 @@ impl Broker {
     pub(crate) fn boot(self) -> Boot {
         Rc::new(move |process: Process| {
             let Process { executors, ip, net, disk, store } = process;
-            let shards = executors.len() - 1;
+            let (shards, empty) = (executors.len() - 1, remote_store::sim::SimStore::default());
             let metrics = Arc::new(Metrics::new(shards));
             self.started_ns.set(executors[0].now().0);
             let ((signal, stop), has_stopped) = (stop_pair(), Rc::new(Cell::new(false)));
@@ -118,7 +119,9 @@ impl Broker {
             let shown = Shown { setup: setup.clone(), signal, has_stopped: has_stopped.clone(), image: None, earlier };
             self.running.0.replace(Some(shown));
             for (executor, (rt, ends)) in executors.into_iter().zip(mesh::full_mesh(shards)).enumerate() {
-                let store = setup.config.process.remote_storage.as_ref().map(|_| store.attach(&rt));
+                let url = setup.config.process.remote_storage.as_ref();
+                let store =
+                    url.map(|url| if url.as_str().starts_with(WITH_STORE.1) { &store } else { &empty }.attach(&rt));
                 let world = server::World { rt: rt.clone(), disk: disk.clone(), net: net.clone(), store };
                 match executor.checked_sub(1) {
                     None => {
@@ -175,7 +178,9 @@ impl Broker {
         }
         flags.extend(self.rack.iter().map(|rack| given("broker.rack", rack)));
         flags.extend(self.uses_dns.then(|| given("initial-voters", &self.founders().to_string())));
-        let own = || self.settings.iter().chain(self.edited_settings.get());
+        let edited = self.edited_settings.get();
+        let unedited = || self.settings.iter().filter(|(name, _)| edited.iter().all(|(other, _)| other != name));
+        let own = || unedited().chain(edited).filter(|(_, value)| !value.is_empty());
         flags.retain(|flag| own().all(|(name, _)| flag.name != *name));
         flags.extend(own().map(|(name, value)| given(name, value)));
         let machine = Machine::with_processors(1);

@@ -20,7 +20,8 @@ mod tiering;
 
 pub(crate) use client::{ALL, LEADER};
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -49,6 +50,7 @@ struct Node {
     machine: MachineId,
     shards: usize,
     running: Running,
+    edited_settings: Rc<Cell<&'static [(&'static str, &'static str)]>>,
     /// The replicas that each shard has listed last. It publishes each list only once.
     listed: RefCell<Vec<Vec<Arc<PartitionMetrics>>>>,
 }
@@ -85,9 +87,9 @@ impl Cluster {
             let settings = vec![("balance.mode", "off"), ("replica.lag.time.max.ms", "10000")];
             let mut broker = Broker { number, count, settings, ..Broker::default() };
             adjust(&mut broker);
-            let running = broker.running.clone();
+            let (running, edited_settings) = (broker.running.clone(), broker.edited_settings.clone());
             let machine = world.add_machine(&format!("broker {number}"), broker.boot());
-            Node { machine, shards: *shards, running, listed: RefCell::default() }
+            Node { machine, shards: *shards, running, edited_settings, listed: RefCell::default() }
         });
         let nodes = nodes.collect();
         let console = Console::new(&mut world, Duration::from_nanos(WAIT_NS_MAX));
@@ -117,6 +119,14 @@ impl Cluster {
         self.node(broker).listed.take();
         self.console.forget(broker);
         self.world.start(self.machine(broker), 1 + self.node(broker).shards);
+    }
+
+    /// Restarts a broker with these changes to its first settings, and waits until it is ready.
+    pub(crate) fn restart_with(&mut self, broker: i32, settings: &'static [(&'static str, &'static str)]) {
+        self.crash(broker, Crash::Kill);
+        self.node(broker).edited_settings.set(settings);
+        self.start(broker);
+        self.until_ready(&[broker]);
     }
 
     pub(crate) fn crash(&mut self, broker: i32, crash: Crash) {

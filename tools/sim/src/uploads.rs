@@ -6,8 +6,8 @@ use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use metadata::image::{Image, Tier};
 use model::PartitionId;
-use remote_store::sim::SimStore;
-use tier::{Kind, List, Location, Name};
+use remote_store::sim::{SimStore, Spoilt};
+use tier::{Kind, List, Location, Name, Offsets};
 
 use crate::replicas::ReplicaLog;
 
@@ -19,6 +19,10 @@ pub(crate) struct Uploads {
     pub log: ReplicaLog,
     /// The objects that the tier refers to.
     pub keys: BTreeSet<String>,
+    /// The uploads that the store has spoilt for good. `log` has what was written.
+    pub spoilt: Offsets,
+    /// The uploads that a leader has listed in place of lost ones, and has yet to write.
+    pub unwritten: Offsets,
 }
 
 impl Uploads {
@@ -43,11 +47,23 @@ impl Uploads {
         let list = List::from_bytes(name, &bytes).with_context(|| format!("{name} is damaged"))?;
         // An upload stays whole, but a page may name uploads that are gone.
         for entry in list.entries.iter().filter(|entry| is_upload || entry.end_offset > start_offset) {
+            if entry.bytes == 0 && entry.name.ends_with(".upload") {
+                self.unwritten.insert(entry.offsets());
+                records::batch::gaps(entry.offsets()).try_for_each(|(_, gap)| self.log.add_batch(gap.into()))?;
+                continue;
+            }
             let Some(Location { part, position, .. }) = entry.block else {
                 self.add_list(store, folder, &entry.name, start_offset)?;
                 continue;
             };
-            let mut block = self.object(store, format!("{folder}/{name}/{part}"))?.split_off(position as usize);
+            let key = format!("{folder}/{name}/{part}");
+            let mut block = self.object(store, key.clone())?.split_off(position as usize);
+            let positions = position as usize..position as usize + entry.bytes as usize;
+            let is_intact =
+                || store.object(&key).is_some_and(|it| it.get(positions).is_some_and(|it| block.starts_with(it)));
+            if matches!(store.spoilt(&key), Some((Spoilt::ForGood, _))) && !is_intact() {
+                self.spoilt.insert(entry.offsets());
+            }
             block.truncate(entry.bytes as usize);
             if self.log.batches.is_empty() {
                 self.log.begin_at(records::batch::BatchHeader::parse(&block)?.base_offset);
@@ -59,7 +75,11 @@ impl Uploads {
     }
 
     fn object(&mut self, store: &SimStore, key: String) -> Result<Bytes> {
-        let object = store.object(&key).with_context(|| format!("{key} is missing"))?;
+        let object = store
+            .spoilt(&key)
+            .map(|(_, written)| written)
+            .or_else(|| store.object(&key))
+            .with_context(|| format!("{key} is missing"))?;
         self.keys.insert(key);
         Ok(object)
     }

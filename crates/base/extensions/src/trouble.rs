@@ -83,8 +83,10 @@ kinds! {
     DiskSlow = "disk-slow", Warning, ADVISES;
 
     StoreUnreadable = "store-unreadable", Warning, FAILS;
+    StoreDiffers = "store-differs", Warning, FAILS;
     StoreFailing = "store-failing", Warning, ADVISES;
     StoreBehind = "store-behind", Warning, ADVISES;
+    StoreInherited = "store-inherited", Notice, ADVISES;
 
     ConnectionsRefused = "connections-refused", Critical, FAILS;
     ShardSaturated = "shard-saturated", Warning, ADVISES;

@@ -9,6 +9,12 @@ pub struct InjectedFaults {
     pub log: LogFaults,
     /// A leader deletes segments that it has uploaded before the upload is committed.
     pub evict_before_commit: bool,
+    /// Local retention trusts the uploads without reading them.
+    pub evict_unchecked: bool,
+    /// A copy of a cluster keeps `remote.log.delete.inherited`.
+    pub inherit_adoption: bool,
+    /// A restore takes each partition from the cluster that has written to it last.
+    pub restore_any_writer: bool,
     /// A sweep removes objects that the tier refers to.
     pub sweep_referenced: bool,
     /// A leader keeps a log that does not continue the tier.

@@ -17,7 +17,7 @@
 //! | 7 | users' SCRAM credentials, ACLs and client quotas |
 //! | 8 | transactions and `__transaction_state`; groups of KIP-848, and configs of groups |
 //! | 9 | brokers' settings that delete are recorded; a deleted topic is hidden before it is purged; quotas of request time and of mutations; segments are reused; more limits on connections are dynamic; topics can be tiered; topics can import records |
-//! | 10 | ACLs can have subnets; leader epochs go on from one topic of a name to the next; a topic that is undeleted under another name gets a new id; groups keep the offsets of hidden topics; `replica.lag.slow.ms` is dynamic |
+//! | 10 | ACLs can have subnets; leader epochs go on from one topic of a name to the next; a topic that is undeleted under another name gets a new id; groups keep the offsets of hidden topics; the store and the flaws of tiers are recorded; `replica.lag.slow.ms` is dynamic |
 
 pub const FEATURE: &str = "chronik.version";
 /// The level of a cluster whose image has no level.
@@ -91,6 +91,9 @@ pub const SUBNETS: u32 = 10;
 pub const SUCCESSORS: u32 = 10;
 /// From this level on, a topic that becomes tiered gets new leader epochs. Earlier builds would keep the old ones.
 pub const TIERING_EPOCHS: u32 = 10;
+/// From this level on, the metadata knows its store and the flaws of tiers, and manifests have heads and volumes. Earlier
+/// builds would drop the first two, leave outdated heads, and take a volume for damage.
+pub const KNOWN_STORE: u32 = 10;
 /// From this level on, `replica.lag.slow.ms` is dynamic. Earlier builds would ignore changes.
 pub const SLOW_FOLLOWERS: u32 = 10;
 /// The newest level that this build supports.

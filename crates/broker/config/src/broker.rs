@@ -244,19 +244,26 @@ settings! {
         /// Checks the records inside compressed and very large batches. Turning it off saves processor time, but a
         /// faulty producer can then store a batch that stops consumers. Kafka always checks them.
         record_validation_enable: bool = "record.validation.enable", Kind::Bool, Some("true");
+        /// Whether checks of uploads download the records. With `false`, they only look whether the objects exist,
+        /// which saves traffic but finds no damage. Kafka has no such setting.
+        remote_log_check_records: bool = "remote.log.check.records", Kind::Bool, Some("true");
         /// The shortest time that an object stays in the store after its last use, in milliseconds. A longer
         /// `delete.topic.undo.ms` overrides it. Kafka has no such setting.
         remote_log_delete_delay_ms: i64 = "remote.log.delete.delay.ms", Kind::Long(at_least(0)), Some("86400000");
         /// Bytes per second that this broker uploads to the store.
         remote_log_manager_copy_max_bytes_per_second: u64 =
             "remote.log.manager.copy.max.bytes.per.second", Kind::Long(at_least(1)), Some(NO_LIMIT);
-        /// Bytes per second that this broker downloads from the store.
+        /// Bytes per second that this broker downloads from the store for consumers.
         remote_log_manager_fetch_max_bytes_per_second: u64 =
             "remote.log.manager.fetch.max.bytes.per.second", Kind::Long(at_least(1)), Some(NO_LIMIT);
         /// The time between two checks of tiered partitions for segments to upload or delete, in milliseconds. A value
         /// below 10 counts as 10. Kafka's default is 30000.
         remote_log_manager_task_interval_ms: u64 =
             "remote.log.manager.task.interval.ms", Kind::Long(at_least(1)), Some("5000");
+        /// Bytes per second that this broker's scrubber reads from the store. Looking whether an upload exists counts
+        /// as 512 KiB. With 0, it reads nothing. Kafka has no such setting.
+        remote_log_scrub_bytes_per_second: u64 =
+            "remote.log.scrub.bytes.per.second", Kind::Long(at_least(0)), Some("1048576");
         /// You need not set this, because `remote-storage` enables tiered storage. If the two contradict each other,
         /// the broker does not start.
         remote_log_storage_system_enable: Option<bool> = "remote.log.storage.system.enable", Kind::Bool, None;

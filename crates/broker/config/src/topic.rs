@@ -131,7 +131,7 @@ pub const TABLE: &[TopicSetting] = &[
     row(COPY_DISABLE, Kind::Bool, Some("false"), &[],
         Status::Acts, "Stops the uploads of a tiered topic. Its records in the store stay readable. Local retention must then equal total retention."),
     row(DELETE_INHERITED, Kind::Bool, Some("false"), &[],
-        Status::Acts, "Lets a restored topic, or a recovered or copied cluster, remove objects that its original wrote. Set it only if the original is gone. Kafka has no such config."),
+        Status::Acts, "Lets a restored topic, or a recovered or copied cluster, remove the objects of the clusters that wrote the topic before it. Set it only if those are gone. A copy does not inherit it. Kafka has no such config."),
     row(DELETE_ON_DISABLE, Kind::Bool, Some("false"), &[],
         Status::Acts, "Allows `remote.storage.enable` to be switched off, which deletes the records that are only in the store."),
     row(TIERED, Kind::Bool, Some("false"), &[],

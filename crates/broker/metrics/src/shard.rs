@@ -253,6 +253,8 @@ metric_set! {
         remote_offsets: Latest<Vec<RemoteOffsets>>;
         /// Why the shard's work with the store for the whole cluster has recently failed.
         store_error: LastError;
+        /// Why this broker's store is not that of its cluster. Only shard 0 sets it.
+        wrong_store: LastError;
         /// The processor time of the shard's thread.
         cpu: ThreadClock;
     }

@@ -18,14 +18,18 @@ metric_set! {
         backlog: Gauge = "chronik_topic_remote_backlog_bytes";
         /// Bytes of a topic that this broker has uploaded.
         uploaded: Counter = "chronik_topic_remote_uploaded_bytes_total";
-        /// Bytes of a topic that this broker has downloaded.
+        /// Bytes of a topic that this broker has downloaded for consumers.
         downloaded: Counter = "chronik_topic_remote_downloaded_bytes_total";
         /// Failed uploads, downloads and removals of a topic's objects.
         errors: Counter = "chronik_topic_remote_errors_total";
+        /// Uploads and lists of a topic that this broker has replaced, because the store had lost or damaged them.
+        mended: Counter = "chronik_topic_remote_mended_total";
     }
     also {
         /// 1 while the topic is tiered.
         is_tiered: Gauge;
+        /// 1 while unused objects stay because an earlier cluster has written them.
+        keeps_inherited: Gauge;
         /// Why the leader's uploads or removals fail.
         write_error: LastError;
         /// Why a recent download has failed.

@@ -65,10 +65,6 @@ impl Directory {
         })
     }
 
-    pub(crate) fn size(&self, key: &str) -> Result<u64, StoreError> {
-        self.while_marked(|| Ok(self.open(key)?.1))
-    }
-
     /// Returns the object's file and its size.
     fn open(&self, key: &str) -> Result<(File, u64), StoreError> {
         let path = self.root.join(key);

@@ -82,16 +82,6 @@ impl Store {
         self.read(key, Part::Pieces(positions)).await
     }
 
-    /// The number of bytes in an object, with one request and without reading them.
-    #[boxed(?Send)]
-    pub async fn size(&self, key: &str) -> Result<u64, StoreError> {
-        check_key(key)?;
-        match self {
-            Store::Real(store) => store.size(key.to_owned()).await,
-            Store::Sim(store) => store.size(key).await,
-        }
-    }
-
     /// The sorted names of the objects and folders directly in a folder. `""` is the root. A missing folder is empty.
     /// SeaweedFS may still list a folder whose objects are all deleted.
     pub async fn list(&self, folder: &str) -> Result<Vec<String>, StoreError> {

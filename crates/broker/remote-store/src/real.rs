@@ -109,13 +109,6 @@ impl RealStore {
         }
     }
 
-    pub(crate) async fn size(&self, key: String) -> Result<u64, StoreError> {
-        match self.backend.clone() {
-            Backend::S3(s3) => self.run(async move { s3.size(&key).await }).await,
-            Backend::Directory(directory, queue) => self.unblock(&queue, move |_| directory.size(&key)).await,
-        }
-    }
-
     pub(crate) async fn list(&self, folder: String, prefix: String, from: Option<String>) -> Result<Page, StoreError> {
         match self.backend.clone() {
             Backend::S3(s3) => self.run(async move { s3.list(&folder, &prefix, from).await }).await,

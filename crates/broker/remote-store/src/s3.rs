@@ -61,13 +61,6 @@ impl S3 {
         Ok(S3 { client, root, account, reads: Lane::new(limit), writes: Lane::new(limit) })
     }
 
-    pub(crate) async fn size(&self, key: &str) -> Result<u64, StoreError> {
-        match self.reads.request(0).send(|_| self.describe(key)).await {
-            Err(StoreError::TooShort(_)) => Ok(0),
-            object => Ok(object?.size),
-        }
-    }
-
     pub(crate) async fn is_versioned(&self, key: &str) -> Result<bool, StoreError> {
         let object = self.reads.request(0).send(|_| self.describe(key)).await?;
         // That is the version of new objects while versioning is suspended.

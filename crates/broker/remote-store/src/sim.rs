@@ -42,6 +42,17 @@ pub struct Faults {
     pub refused_suffix: Option<&'static str>,
     /// Reads that return one wrong bit. The object stays intact.
     pub damaged_read_percent: u64,
+    /// Puts of a first part that succeed, but whose object is then missing or damaged for good.
+    pub spoilt_percent: u64,
+}
+
+/// How long an object is missing or damaged.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Spoilt {
+    ForGood,
+    /// Until [`SimStore::put_back`].
+    ForNow,
+    NoLonger,
 }
 
 #[derive(Clone, Default)]
@@ -52,6 +63,8 @@ struct State {
     objects: BTreeMap<String, Bytes>,
     /// Keys and their new contents, by the time at which they take effect. `None` deletes the object.
     in_flight: BTreeMap<Monotonic, Vec<(String, Option<Bytes>)>>,
+    /// With the content that was written.
+    spoilt: BTreeMap<String, (Spoilt, Bytes)>,
     faults: Faults,
     requests: u64,
 }
@@ -97,9 +110,30 @@ impl SimStore {
         self.set_object(key, Some(flipped(&self.object(key)?, random)))
     }
 
+    /// Removes an object, flips one of its bits, or cuts its end off.
+    pub fn spoil(&self, key: &str, time: Spoilt, random: u64) {
+        let Some(bytes) = self.object(key).filter(|_| self.spoilt(key).is_none()) else { return };
+        let left = [None, Some(flipped(&bytes, random)), Some(bytes.slice(..bytes.len() / 3))];
+        self.set_object(key, left[(random % 3) as usize].clone());
+        self.0.borrow_mut().spoilt.insert(key.to_owned(), (time, bytes));
+    }
+
+    pub fn spoilt(&self, key: &str) -> Option<(Spoilt, Bytes)> {
+        self.0.borrow().spoilt.get(key).cloned()
+    }
+
+    pub fn put_back(&self) {
+        let State { spoilt, objects, .. } = &mut *self.0.borrow_mut();
+        for (key, (time, bytes)) in spoilt.iter_mut().filter(|(_, (time, _))| *time == Spoilt::ForNow) {
+            objects.insert(key.clone(), bytes.clone());
+            *time = Spoilt::NoLonger;
+        }
+    }
+
     fn apply_due(&self, now: Monotonic) {
         let due = Vec::from_iter(self.0.borrow_mut().in_flight.extract_if(..=now, |_, _| true));
         for (key, content) in due.into_iter().flat_map(|(_, changes)| changes) {
+            self.0.borrow_mut().spoilt.remove(&key);
             self.set_object(&key, content);
         }
     }
@@ -147,10 +181,6 @@ impl Attached {
         Ok(part.within(key, object.len() as u64)?.windows(2).map(read_piece).collect())
     }
 
-    pub(crate) async fn size(&self, key: &str) -> Result<u64, StoreError> {
-        Ok(self.find(key).await?.0.len() as u64)
-    }
-
     async fn find(&self, key: &str) -> Result<(Bytes, Faults), StoreError> {
         let faults = self.send().await?;
         let object = self.store.object(key);
@@ -187,6 +217,9 @@ impl Attached {
         if !is_late {
             self.rt.sleep_until(due).await;
             self.store.apply_due(due);
+            if key.ends_with(".upload/0") && self.happens(faults.spoilt_percent) {
+                self.store.spoil(key, Spoilt::ForGood, self.rt.random_u64());
+            }
         }
         self.travel(&faults, fails || is_late || self.happens(faults.lost_answer_percent)).await
     }

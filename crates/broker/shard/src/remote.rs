@@ -3,16 +3,18 @@
 //! *Not here*: reads for clients (`reads::tiered`), uploads and removals (`tiering`).
 
 mod blocks;
+mod confirm;
 mod throttle;
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::rc::Rc;
 use std::time::Duration;
 
-use metadata::controller::STORE;
-use model::PartitionId;
+use metrics::PartitionMetrics;
+use model::{Monotonic, PartitionId, TopicId};
+use remote_store::Store;
 use runtime::LogLimit;
 use runtime::local::{Budget, Notify};
 use tier::{Folder, ListCache, TierError};
@@ -24,7 +26,8 @@ use throttle::Throttle;
 
 /// The size of a block. Starting a request to the store takes about as long as sending this many bytes.
 const BLOCK_BYTES_MAX: usize = 1 << 20;
-const PAGE_ENTRIES_MAX: usize = 256;
+const PAGE_ENTRIES_MAX: usize = 128;
+const BLOCKS_PER_PART: usize = 8;
 /// Maximum number of entries in `Remote::wanted`. Beyond it, fetches of further offsets return nothing.
 pub(super) const WANTED_MAX: usize = 1024;
 /// Minimum time between two warnings, because a store that is down fails for all partitions at once.
@@ -38,6 +41,7 @@ pub(crate) struct Remote {
     pub(super) wanted: RefCell<BTreeMap<(PartitionId, i64), Wanted>>,
     /// Limits the searches through lists, each of which holds a list that the cache may not have room for.
     pub(super) searches: Budget,
+    /// Also for the checks of uploads.
     pub(super) upload_memory: Budget,
     /// Held by an upload while it reads or pauses, so that all uploads together keep to the pacer's share.
     pub(super) upload_turn: Budget,
@@ -47,6 +51,8 @@ pub(crate) struct Remote {
     pub(super) has_empty_tier: Notify,
     /// Notified when a disk needs the space of uploaded records.
     pub(super) needs_space: Notify,
+    /// The id that the store was last seen to have, and when.
+    confirmed: Cell<Option<(u64, Monotonic)>>,
     bytes_max: usize,
     warnings: LogLimit,
 }
@@ -70,6 +76,7 @@ impl Remote {
             download_rate: Throttle::new(|config| config.remote_log_manager_fetch_max_bytes_per_second),
             has_empty_tier: Notify::default(),
             needs_space: Notify::default(),
+            confirmed: Cell::new(None),
             warnings: LogLimit::new(1, LOGGED_EVERY),
             bytes_max,
             cx,
@@ -79,6 +86,10 @@ impl Remote {
     /// A shard with little memory writes smaller blocks and pages, so that many fit into its caches.
     pub(super) fn block_bytes(&self) -> usize {
         (self.bytes_max / 32).min(BLOCK_BYTES_MAX)
+    }
+
+    pub(super) fn part_bytes(&self) -> usize {
+        (BLOCKS_PER_PART * self.block_bytes()).min(self.upload_memory.total() / 2)
     }
 
     /// How many blocks may be downloaded ahead for one consumer. All consumers get the same share.
@@ -102,23 +113,27 @@ impl Remote {
         (self.lists.bytes() + self.blocks.bytes() + self.upload_memory.used(), self.bytes_max)
     }
 
-    pub(super) fn folder(&self, id: PartitionId) -> Result<Folder, TierError> {
-        let topic = self.cx.view.borrow_image().topic(id.topic_id).map_or(id.topic_id, |topic| topic.tier_folder());
-        Ok(Folder::new(self.cx.store.clone().ok_or(TierError::NoStore)?, self.lists.clone(), topic, id.partition))
+    pub(super) fn store(&self) -> Result<&Store, TierError> {
+        self.cx.store.as_ref().ok_or(TierError::NoStore)
     }
 
-    /// Fails if another broker names a different store. Nothing is written or removed then: one store may be a copy,
-    /// and the other brokers would never see what is written to it.
-    pub(super) fn check_store(&self) -> Result<(), TierError> {
-        let (image, ours) = (self.cx.image(), self.cx.config.declared().remove(STORE).ok_or(TierError::NoStore)?);
-        image.brokers().keys().try_for_each(|broker| {
-            match image.declared_settings(*broker).and_then(|it| it.get(STORE)) {
-                Some(theirs) if *theirs != ours && *broker != self.cx.me => {
-                    Err(TierError::OtherStore { broker: broker.0, theirs: theirs.clone(), ours: ours.clone() })
-                }
-                Some(_) | None => Ok(()),
-            }
-        })
+    pub(super) fn folder(&self, id: PartitionId) -> Result<Folder, TierError> {
+        Ok(Folder::new(self.store()?.clone(), self.lists.clone(), self.topic_folder(id), id.partition))
+    }
+
+    /// As [`Remote::folder`], for a check: the cache would hide that a list is lost.
+    pub(super) fn fresh_folder(&self, id: PartitionId) -> Result<Folder, TierError> {
+        Ok(Folder::new(self.store()?.clone(), self.lists.fresh(), self.topic_folder(id), id.partition))
+    }
+
+    pub(super) fn topic_folder(&self, id: PartitionId) -> TopicId {
+        self.cx.view.borrow_image().topic(id.topic_id).map_or(id.topic_id, |topic| topic.tier_folder())
+    }
+
+    /// Counts and logs a failure.
+    pub(super) fn report(&self, partition: &PartitionMetrics, text: impl Display) {
+        partition.tier.errors.add(1);
+        self.warn(format_args!("{}-{}: {text}", partition.topic, partition.partition));
     }
 
     pub(super) fn warn(&self, line: impl Display) {

@@ -1,44 +1,51 @@
-//! Runs tiered storage for the partitions that this shard leads: applies retention, uploads segments, and sweeps unused
-//! objects from the store (`docs/internals/tiering.md`).
+//! Runs tiered storage for the partitions that this shard leads: applies retention, uploads segments, checks and mends
+//! the uploads, and sweeps unused objects from the store (`docs/internals/tiering.md`).
 //!
-//! *Invariants*: the check of all partitions never waits for the store, so disks are freed during an outage too. It
-//! queues the work that needs the store, and a partition has one such job at a time. Nothing waits for a job.
+//! *Invariants*: the check of all partitions never waits for the store, so full disks are freed during an outage too.
+//! It queues the steps that need the store (`lanes`). Nothing waits for a step.
 //! *Not here*: committing a tier (`replicas::tiers`), reads (`reads::tiered`).
 
+mod evict;
+mod gap;
+mod identity;
 mod job;
+mod lanes;
 mod mend;
 mod presence;
+mod publish;
 mod purge;
+mod scrub;
 mod signs;
+mod sweep;
 mod upload;
+mod verify;
 
-use std::cell::RefCell;
-use std::collections::{BTreeSet, VecDeque};
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
+use config::topic::loss;
 use futures_lite::future::or;
 use futures_util::stream::{self, StreamExt};
-use metadata::image::Tier;
 use model::{BrokerId, Monotonic, PartitionId};
 use runtime::Backoff;
-use runtime::local::Pulse;
-use tier::{TierError, retain};
+use tier::TierError;
 
 use super::age_clock::AgeClock;
 use super::context::Context;
 use super::logs::Logs;
-use super::replicas::{Leading, LocalReplica, Replicas};
-use job::{Failure, Job};
+use super::replicas::{LocalReplica, Replicas};
+use job::Job;
+use lanes::Lanes;
 
-const JOBS_AT_ONCE: usize = 4;
 /// Partitions that are checked together. Their commits share one request to the controller.
 const CHECKS_AT_ONCE: usize = 256;
 const LOGS_MAINTAINED_AT_ONCE: usize = 4;
 /// How long a failed read is shown as a trouble if no consumer tries again.
 const READ_ERROR_SHOWN: Duration = Duration::from_secs(120);
-const PAUSE_AFTER_FAILURE_MAX: Duration = Duration::from_secs(1);
-const PAUSE_INTERVALS_MAX: u64 = 64;
+/// Task intervals after which a lost upload is looked for again, at the latest.
+const INTERVALS_UNTIL_RETRY_MAX: u64 = 720;
 
 pub(super) struct Tiering {
     cx: Rc<Context>,
@@ -46,36 +53,55 @@ pub(super) struct Tiering {
     logs: Rc<Logs>,
     started_at: Monotonic,
     clock: RefCell<AgeClock>,
-    queue: RefCell<VecDeque<PartitionId>>,
-    /// The partitions whose jobs wait or run.
-    busy: RefCell<BTreeSet<PartitionId>>,
-    queued: Pulse,
+    lanes: Lanes,
     /// The brokers that are known to use this broker's store.
     present: RefCell<BTreeSet<BrokerId>>,
+    /// When the store failed to answer a check before an eviction, unless one has succeeded since.
+    unreadable_at: Cell<Option<Monotonic>>,
+    /// When a disk last waited for an eviction.
+    short_of_space_at: Cell<Option<Monotonic>>,
 }
 
 impl Tiering {
     /// Starts tasks that run for as long as the shard lives.
     pub(super) fn start(cx: Rc<Context>, replicas: Rc<Replicas>, logs: Rc<Logs>) {
-        let (clock, queue, busy, queued, present) = Default::default();
-        let (rt, tiering) = (
-            cx.rt.clone(),
-            Rc::new(Tiering { started_at: cx.rt.now(), cx, replicas, logs, clock, queue, busy, queued, present }),
-        );
+        let (clock, lanes, present, unreadable_at, short_of_space_at) = Default::default();
+        let (rt, started_at) = (cx.rt.clone(), cx.rt.now());
+        let tiering = Rc::new(Tiering {
+            cx,
+            replicas,
+            logs,
+            started_at,
+            clock,
+            lanes,
+            present,
+            unreadable_at,
+            short_of_space_at,
+        });
         rt.spawn(tiering.replicas.clone().commit_tiers());
         rt.spawn(tiering.clone().announce());
-        (0..JOBS_AT_ONCE).for_each(|_| rt.spawn(tiering.clone().run_jobs()));
+        tiering.start_lanes();
+        tiering.start_scrubbers();
         if tiering.cx.id.0 == 0 {
-            let mut signed_at = rt.now();
+            let (mut signed_at, mut seen) = (started_at, None);
+            let identify = async move |it: &Tiering| it.identify_store(&mut seen).await;
+            rt.spawn(tiering.clone().repeat("use the store", identify));
             let sign = async move |it: &Tiering| it.keep_signed(&mut signed_at).await;
-            rt.spawn(tiering.clone().as_controller("write to the store", sign));
-            rt.spawn(tiering.clone().as_controller("remove the objects of a deleted topic", Tiering::purge_all));
+            rt.spawn(tiering.clone().repeat("write to the store", sign));
+            rt.spawn(tiering.clone().repeat("remove the objects of a deleted topic", Tiering::purge_all));
         }
         rt.spawn(tiering.check_regularly());
     }
 
-    fn interval(&self) -> Duration {
-        Duration::from_millis(self.cx.config.broker.remote_log_manager_task_interval_ms)
+    /// Most pauses are multiples of the task interval, so that one setting speeds up all of them.
+    fn intervals(&self, count: u32) -> Duration {
+        self.replicas.remote.interval().saturating_mul(count)
+    }
+
+    /// Pauses that double, from one task interval up to so many.
+    fn backoff(&self, intervals_max: u64) -> Backoff {
+        let interval_ms = self.cx.config.broker.remote_log_manager_task_interval_ms;
+        Backoff::from_millis(interval_ms, interval_ms.saturating_mul(intervals_max))
     }
 
     fn now_ms(&self) -> i64 {
@@ -91,13 +117,12 @@ impl Tiering {
         self.cx.running(&self.cx.image()).broker().remote_delete_delay_ms()
     }
 
-    /// Repeats a duty for the whole cluster while this broker is the controller.
-    async fn as_controller(self: Rc<Self>, what: &str, mut duty: impl AsyncFnMut(&Tiering) -> Result<(), TierError>) {
+    /// Repeats a duty that belongs to no partition.
+    async fn repeat(self: Rc<Self>, what: &str, mut duty: impl AsyncFnMut(&Tiering) -> Result<(), TierError>) {
         let (cx, mut failed_at) = (&self.cx, None);
         while !cx.is_stopping() {
-            cx.rt.sleep(self.interval()).await;
-            let is_controller = cx.image().controller() == Some(cx.me);
-            if is_controller && let Err(error) = duty(&self).await {
+            cx.rt.sleep(self.intervals(1)).await;
+            if let Err(error) = duty(&self).await {
                 let text = format!("cannot {what}: {error}");
                 self.replicas.remote.warn(&text);
                 cx.metrics.store_error.set(text.into(), *failed_at.insert(cx.rt.now()));
@@ -108,8 +133,9 @@ impl Tiering {
     }
 
     async fn check_regularly(self: Rc<Self>) {
+        let mut lost = Vec::new();
         while !self.cx.is_stopping() {
-            or(self.replicas.remote.needs_space.notified(), self.cx.rt.sleep(self.interval())).await;
+            or(self.replicas.remote.needs_space.notified(), self.cx.rt.sleep(self.intervals(1))).await;
             self.replicas.remote.blocks.forget_idle();
             let concerned = |it: &&LocalReplica| it.tier.is_some() || it.log.config().is_tiered;
             let ids = Vec::from_iter(self.replicas.table().iter().filter(concerned).map(|replica| replica.id));
@@ -118,6 +144,11 @@ impl Tiering {
                 stream::iter(some).for_each_concurrent(None, |id| self.check(*id, delayed_ms)).await;
                 stream::iter(some).for_each_concurrent(LOGS_MAINTAINED_AT_ONCE, |id| self.maintain(*id)).await;
                 self.cx.rt.yield_now().await;
+            }
+            // The task of the repairs publishes all lost offsets.
+            let now_lost = if ids.is_empty() { Vec::new() } else { self.replicas.lost_uploads() };
+            if std::mem::replace(&mut lost, now_lost) != lost {
+                self.replicas.damage.found.notify();
             }
         }
     }
@@ -132,80 +163,39 @@ impl Tiering {
 
     async fn check(&self, id: PartitionId, delayed_ms: i64) {
         self.replicas.trim_to_tier(id);
+        self.refresh_flaws(id);
         let job = Job::of(self, id, delayed_ms);
-        let is_due = job.as_ref().is_some_and(Job::is_due);
-        if let Some(replica) = self.replicas.table().get(id) {
-            let (metrics, now) = (&replica.metrics.tier, self.cx.rt.now());
-            metrics
-                .size
-                .set(job.as_ref().and_then(|job| job.tier.stored.as_ref()).map_or(0, |it| it.bytes.cast_signed()));
-            metrics.backlog.set(job.iter().flat_map(Job::backlog).map(|segment| segment.bytes.cast_signed()).sum());
-            metrics.read_error.clear_if(|at| now.since(at) >= READ_ERROR_SHOWN);
-            metrics.write_error.clear_if(|_| !is_due);
-        }
+        self.update_metrics(id, job.as_ref());
         let Some(job) = job else { return };
         if job.log.lacks_ages {
             self.replicas.table_mut().get_mut(id).into_iter().for_each(|replica| replica.log.date_segments());
         }
-        self.apply_retention(&job).await;
-        if is_due && self.busy.borrow_mut().insert(id) {
-            self.queue.borrow_mut().push_back(id);
-            self.queued.beat();
-        }
+        job.update_without_store().await;
+        self.lanes.queue(&job);
     }
 
-    /// Raises the start and the local start, as far as that needs no store.
-    async fn apply_retention(&self, job: &Job<'_>) {
-        let Some((total, local)) = job.limits.filter(|_| !job.has_gap() || job.tier.stored.is_some()) else { return };
-        let start_offset = retain::start_offset(&job.tier, &job.log, total);
-        let local_start = retain::local_start_offset(&job.tier, &job.log, local).max(job.unwanted_end_offset);
-        let change = |tier: &Tier| {
-            let mut next = tier.trimmed(start_offset);
-            next.local_start_offset = local_start.clamp(next.local_start_offset, next.end_offset);
-            (next != *tier).then_some(next)
-        };
-        if change(&job.tier).is_some() && Box::pin(job.commit(|tier, _| change(tier))).await.is_ok() {
-            job.log_deleted(start_offset);
-        }
-    }
-
-    /// Runs the partition's next step. Each step in a row that uploads and then fails doubles the pause before the
-    /// next, because its objects stay in the store for the deletion delay.
-    async fn step(&self, id: PartitionId) -> Result<bool, Failure> {
-        let job = Job::of(self, id, self.delayed_ms()).filter(|job| job.is_due() && job.may_begin);
-        let Some(job) = job else { return Ok(false) };
-        let outcome = job.run().await;
-        if job.has_uploaded.get()
-            && let Some(Leading { tiering, .. }) = self.replicas.table_mut().leading(id)
+    fn refresh_flaws(&self, id: PartitionId) {
+        let (image, table) = (self.cx.view.borrow_image(), &mut *self.replicas.table_mut());
+        if let (Some(topic), Some(tier), Some(leading)) = (image.topic(id.topic_id), image.tier(id), table.leading(id))
         {
-            tiering.wasted_uploads = if outcome.is_ok() { 0 } else { tiering.wasted_uploads + 1 };
-            let interval_ms = self.cx.config.broker.remote_log_manager_task_interval_ms;
-            let backoff = Backoff::from_millis(interval_ms, interval_ms.saturating_mul(PAUSE_INTERVALS_MAX));
-            // The first failure is free.
-            let pause = tiering.wasted_uploads.checked_sub(2).map_or(Duration::ZERO, |pauses| backoff.after(pauses));
-            tiering.paused_until = Some(self.cx.rt.now().after(pause));
+            let accepted = loss::accepted(&topic.configs, id.partition).into_iter().collect();
+            leading.tiering.flaws.refresh(tier, accepted, self.cx.rt.now(), self.backoff(INTERVALS_UNTIL_RETRY_MAX));
         }
-        outcome
     }
 
-    async fn run_jobs(self: Rc<Self>) {
-        while !self.cx.is_stopping() {
-            let Some(id) = self.queue.borrow_mut().pop_front() else {
-                self.queued.next().await;
-                continue;
-            };
-            let outcome = Box::pin(self.step(id)).await;
-            self.cx.rt.yield_now().await;
-            // One step at a time, so that a long backlog does not hold up the other partitions.
-            if let Ok(true) = outcome {
-                self.queue.borrow_mut().push_back(id);
-            } else {
-                self.busy.borrow_mut().remove(&id);
-            }
-            // Pause after an error of the store: the other partitions would fail in the same way.
-            if let Err(Failure::Tier(TierError::Store(_))) = outcome {
-                self.cx.rt.sleep(self.interval().min(PAUSE_AFTER_FAILURE_MAX)).await;
-            }
+    fn update_metrics(&self, id: PartitionId, job: Option<&Job<'_>>) {
+        let (error, table) = (job.and_then(Job::error), self.replicas.table());
+        let Some(replica) = table.get(id) else { return };
+        let (metrics, now) = (&replica.metrics.tier, self.cx.rt.now());
+        metrics.size.set(job.and_then(|job| job.tier.stored.as_ref()).map_or(0, |it| it.bytes.cast_signed()));
+        metrics.backlog.set(job.into_iter().flat_map(Job::backlog).map(|segment| segment.bytes.cast_signed()).sum());
+        metrics.read_error.clear_if(|at| now.since(at) >= READ_ERROR_SHOWN);
+        if job.is_none_or(|job| job.deletes_inherited) {
+            metrics.keeps_inherited.set(0);
+        }
+        match error {
+            Some(text) => metrics.write_error.set(text, now),
+            None => metrics.write_error.clear_if(|_| true),
         }
     }
 }

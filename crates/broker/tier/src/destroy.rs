@@ -3,28 +3,61 @@
 //! *Invariants*: the committed metadata proves that nothing will refer to the object again. A cluster removes only
 //! what it has written itself, unless an operator says otherwise.
 
+use std::cell::Cell;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use metadata::image::{GcHorizon, Image, Tier};
-use model::TopicId;
 use remote_store::Store;
 use storage::destroy::DeleteReason;
 
-use crate::folder::MISSING;
-use crate::name::owner;
-use crate::{Folder, Kind, Name, Signs, TierError};
+use crate::{Folder, Kind, Name, Offsets, Owners, Signs, TierError, heads, intact};
 
 const REMOVALS_AT_ONCE: usize = 8;
 
-/// The cluster and the topic for which objects are removed.
+/// The cluster for which objects are removed.
 pub struct Remover<'a> {
-    /// Must be at least as new as the objects' names, so that it knows the raft terms in which they were written.
-    pub image: &'a Image,
-    pub topic: TopicId,
+    /// The current metadata. It must know the raft terms in which the listed objects were written.
+    pub image: &'a dyn Fn() -> Arc<Image>,
+    pub owners: &'a Owners,
     pub signs: &'a Signs,
     /// `remote.log.delete.inherited`.
     pub deletes_inherited: bool,
+    /// Set when an unused object stays only for want of that config.
+    pub has_kept_inherited: Cell<bool>,
+}
+
+/// Removes the objects of a partition that were unused at a GC horizon.
+pub struct Sweep<'a> {
+    pub folder: &'a Folder,
+    pub by: &'a Remover<'a>,
+    /// A tier whose GC horizon is older than the deletion delay.
+    pub ripe: &'a Tier,
+    /// The tier as it is now. `None` ends the removals.
+    pub current: &'a dyn Fn() -> Option<Tier>,
+}
+
+impl Remover<'_> {
+    fn may_remove(&self, owner: u64) -> bool {
+        owner == self.owners.own || self.deletes_inherited && self.owners.is_earlier(owner)
+    }
+
+    fn check_for_twin(&self, folder: &Folder, names: &[Name]) -> Result<(), TierError> {
+        let image = (self.image)();
+        let foreign = names.iter().find(|name| !self.deletes_inherited && self.owners.is_of_twin(&image, name));
+        foreign.map_or(Ok(()), |name| Err(TierError::Shared(format!("{}/{name}", folder.path))))
+    }
+
+    /// Removes what a purged topic has outside the folders of its partitions.
+    pub async fn forget_owners(&self, store: &Store, topic: model::TopicId) -> Result<(), TierError> {
+        self.signs.check(&(self.image)())?;
+        for &(rank, owner) in self.owners.ranked.iter().filter(|(_, owner)| self.may_remove(*owner)) {
+            store.delete_folder(&heads::folder_of(topic, owner)).await?;
+            store.delete(&self.owners.key((rank, owner))).await?;
+        }
+        Ok(())
+    }
 }
 
 /// The GC horizon for the tier that follows `tier`. It also covers what failed attempts to change `tier` have written.
@@ -42,85 +75,148 @@ fn listed_start(tier: &Tier) -> i64 {
 }
 
 fn manifest_number(tier: &Tier) -> u64 {
-    tier.stored.as_ref().and_then(|stored| Name::parse(&stored.manifest)).map_or(0, |name| name.writer.number)
+    Name::of(tier).map_or(0, |name| name.attempt.number)
 }
 
 /// Whether an object that the tier does not refer to was already unused at its GC horizon.
 fn was_unused(name: &Name, tier: &Tier) -> bool {
-    let (gc_horizon, number) = (tier.gc_horizon, name.writer.number);
+    let (gc_horizon, number) = (tier.gc_horizon, name.attempt.number);
     let may_have_been_used = match name.kind {
         Kind::Manifest => number == gc_horizon.manifest_number && number != manifest_number(tier),
-        Kind::Page | Kind::Upload => gc_horizon.start_offset < name.end_offset && name.end_offset <= listed_start(tier),
+        Kind::Volume | Kind::Page | Kind::Upload => {
+            gc_horizon.start_offset < name.end_offset && name.end_offset <= listed_start(tier)
+        }
     };
     number <= gc_horizon.number && !may_have_been_used
 }
 
+impl Sweep<'_> {
+    /// Removes the old manifests, and what they have named below the partition's start. The cost follows their number,
+    /// and not the length of the history. Only [`Sweep::among`] finds other objects, such as those of failed uploads.
+    pub async fn outdated(&self) -> Result<(), TierError> {
+        for (_, owner) in self.by.owners.ranked.iter().filter(|(_, owner)| self.by.may_remove(*owner)) {
+            self.outdated_of(*owner).await?;
+        }
+        Ok(())
+    }
+
+    async fn outdated_of(&self, owner: u64) -> Result<(), TierError> {
+        let (mut oldest, mut from) = (None, None);
+        loop {
+            let (mut manifests, next) = self.folder.heads(owner, from).await?;
+            self.by.check_for_twin(self.folder, &manifests)?;
+            manifests.retain(|name| was_unused(name, self.ripe) && Some(*name) != Name::of(self.ripe));
+            // The oldest goes last, so that a sweep that has failed can be repeated.
+            if let Some(last) = manifests.pop() {
+                manifests.extend(oldest.replace(last));
+            }
+            self.among(manifests).await?;
+            from = next;
+            if from.is_none() {
+                break;
+            }
+        }
+        match oldest {
+            Some(manifest) => self.below_start(manifest, 0).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Removes a list with the entries that end above `offset`, as far as they were deleted at the GC horizon.
+    async fn below_start(&self, name: Name, offset: i64) -> Result<(), TierError> {
+        let (start_offset, mut names) = (self.ripe.gc_horizon.start_offset, Vec::new());
+        if let Some(list) = intact(self.folder.read_list(&name.to_string()).await)? {
+            let offset = offset.max(list.start_offset);
+            let deleted = list.from(offset).iter().take_while(|entry| entry.start_offset.max(offset) < start_offset);
+            for lower in deleted.filter_map(|entry| Name::parse(&entry.name)) {
+                match lower.kind {
+                    Kind::Upload => names.push(lower),
+                    _ => Box::pin(self.below_start(lower, offset)).await?,
+                }
+            }
+        }
+        self.among(names).await?;
+        self.among(vec![name]).await.map(drop)
+    }
+
+    /// Removes those of `names` that are unused, and returns their number.
+    pub async fn among(&self, mut names: Vec<Name>) -> Result<usize, TierError> {
+        self.by.check_for_twin(self.folder, &names)?;
+        names.retain(|name| was_unused(name, self.ripe));
+        let names = self.folder.unreferenced(names, self.ripe).await?;
+        // A leader that mends a tier may take an object back into it.
+        let Some(current) = (self.current)() else { return Ok(0) };
+        let names = self.folder.unreferenced(names, &current).await?;
+        self.folder.remove(names, self.by, DeleteReason::Unreferenced).await
+    }
+}
+
 impl Folder {
-    /// The names that a tier refers to.
-    pub async fn referenced(&self, tier: &Tier) -> Result<BTreeSet<Name>, TierError> {
-        let Some(stored) = &tier.stored else { return Ok(BTreeSet::new()) };
-        let mut names = BTreeSet::from_iter(Name::parse(&stored.manifest));
-        for entry in &self.read_list(&stored.manifest).await?.entries {
-            let uploads = self.uploads_in(entry, stored.start_offset).await?;
-            names.extend(uploads.iter().chain([entry]).filter_map(|entry| Name::parse(&entry.name)));
-        }
-        Ok(names)
-    }
-
-    /// Removes those of the folder's `names` that were unused at the tier's GC horizon. The deletion delay must have
-    /// passed since then.
-    pub async fn sweep(&self, names: Vec<Name>, tier: &Tier, by: &Remover<'_>) -> Result<(), TierError> {
-        let referenced = self.referenced(tier).await?;
-        // Report a missing object now, before a consumer needs it. Newer objects may have come after the listing.
-        let is_missing =
-            |name: &&Name| name.writer.number <= tier.gc_horizon.number && names.binary_search(name).is_err();
-        if let Some(name) = referenced.iter().rfind(is_missing) {
-            return Err(self.flawed(*name, MISSING));
-        }
-        let is_due = |name: &Name| !referenced.contains(name) && was_unused(name, tier);
-        self.remove(names, is_due, by, DeleteReason::Unreferenced).await
-    }
-
-    /// Removes the folder's `names`, because the metadata lists its topic as purged.
-    pub async fn purge(&self, names: Vec<Name>, by: &Remover<'_>) -> Result<(), TierError> {
-        self.remove(names, |_| true, by, DeleteReason::TopicDeleted).await
-    }
-
-    async fn remove(
-        &self,
-        mut names: Vec<Name>,
-        is_due: impl Fn(&Name) -> bool,
-        by: &Remover<'_>,
-        reason: DeleteReason,
-    ) -> Result<(), TierError> {
-        if !by.deletes_inherited {
-            let owner = owner(by.image, by.topic);
-            let inherited = names.extract_if(.., |name| name.writer.owner != owner).filter(&is_due).count();
-            if inherited > 0 {
-                tracing::info!(
-                    "{}: {inherited} unused objects stay in the store, because another cluster may need them \
-                     (remote.log.delete.inherited)",
-                    self.path
-                );
+    /// Those of `names` that a tier certainly does not need. Reads only the lists that could name them.
+    pub(crate) async fn unreferenced(&self, names: Vec<Name>, tier: &Tier) -> Result<Vec<Name>, TierError> {
+        let Some(manifest) = Name::of(tier) else { return Ok(names) };
+        let (mut open, mut unknown) = (vec![(manifest, 0)], Offsets::from_bounds(&tier.flaws));
+        let listable = names.iter().filter(|it| it.kind != Kind::Manifest && it.end_offset > listed_start(tier));
+        let ends = BTreeSet::from_iter(listable.map(|name| name.end_offset));
+        let mut names = BTreeSet::from_iter(names);
+        while let Some((name, start_offset)) = open.pop() {
+            names.remove(&name);
+            if name.kind == Kind::Upload || ends.range(start_offset + 1..=name.end_offset).next().is_none() {
+                continue;
             }
-            if let Some(name) = names.iter().find(|name| !by.image.history().has(name.writer.change_id)) {
-                return Err(TierError::Shared(format!("{}/{name}", self.path)));
+            match intact(self.read_list(&name.to_string()).await)? {
+                Some(list) => open.extend(
+                    list.from(listed_start(tier))
+                        .iter()
+                        .filter_map(|it| Some((Name::parse(&it.name)?, it.start_offset))),
+                ),
+                None => unknown.insert(start_offset.max(listed_start(tier))..name.end_offset),
             }
         }
-        names.retain(is_due);
+        // Any object may help to mend a flaw.
+        Ok(names.into_iter().filter(|name| !unknown.contains(name.end_offset - 1)).collect())
+    }
+
+    /// Empties the folder of a purged topic, for as long as `is_purged` holds. Returns whether it has held to the end.
+    pub async fn purge(&self, by: &Remover<'_>, is_purged: &impl AsyncFn() -> bool) -> Result<bool, TierError> {
+        // The manifests go first, so that no restore finds the partition half removed.
+        for by_heads in [true, false] {
+            let mut more = Some(None);
+            while let Some(from) = more {
+                let (names, next) =
+                    if by_heads { self.heads(by.owners.own, from).await? } else { self.names(from).await? };
+                if !is_purged().await {
+                    return Ok(false);
+                }
+                by.check_for_twin(self, &names)?;
+                self.remove(names, by, DeleteReason::TopicDeleted).await?;
+                more = next.map(Some);
+            }
+        }
+        Ok(true)
+    }
+
+    async fn remove(&self, mut names: Vec<Name>, by: &Remover<'_>, reason: DeleteReason) -> Result<usize, TierError> {
+        for kept in names.extract_if(.., |name| !by.may_remove(name.attempt.owner)) {
+            by.has_kept_inherited.update(|has| has || by.owners.is_earlier(kept.attempt.owner));
+        }
         // No topic config overrides this check, because a clone of the cluster inherits the configs too.
         if !names.is_empty() {
-            by.signs.check(by.image)?;
+            by.signs.check(&(by.image)())?;
         }
         let remove = async |name: &Name| {
             let key = format!("{}/{name}", self.path);
             tracing::debug!("destroying records in {key}: {reason}");
+            if name.kind == Kind::Manifest {
+                self.store.delete(&self.head_key(*name)).await?;
+            }
             if name.kind == Kind::Upload { self.store.delete_folder(&key).await } else { self.store.delete(&key).await }
         };
+        names.sort_unstable();
         for of_one_kind in names.chunk_by(|one, next| one.kind == next.kind) {
             stream::iter(of_one_kind).map(Ok).try_for_each_concurrent(REMOVALS_AT_ONCE, &remove).await?;
         }
-        Ok(())
+        Ok(names.len())
     }
 }
 

@@ -1,10 +1,11 @@
 //! Reads and writes the objects of one tiered partition, which share a folder in the store.
 
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use bytes::Bytes;
 use model::{TopicId, boxed};
-use remote_store::Store;
+use remote_store::{Cursor, Store, StoreError};
 use storage::log::{Block, NewBlock};
 
 use crate::list::Location;
@@ -13,12 +14,14 @@ use crate::{Entry, Kind, List, ListCache, Name, Place, TierError};
 /// Maximum size of a list that is read. A broker writes far less: a list has a few thousand entries.
 const LIST_BYTES_MAX: u64 = 16 << 20;
 
-pub(crate) const MISSING: &str = "missing from this broker's store";
+const MISSING: &str = "missing from this broker's store";
 const DAMAGED: &str = "damaged";
 
 #[derive(Clone)]
 pub struct Folder {
     pub(crate) store: Store,
+    pub(crate) topic: TopicId,
+    pub(crate) partition: i32,
     pub(crate) path: Rc<str>,
     lists: ListCache,
 }
@@ -61,39 +64,67 @@ impl Part {
 
 impl Folder {
     pub fn new(store: Store, lists: ListCache, topic: TopicId, partition: i32) -> Folder {
-        Folder { store, lists, path: format!("{}/{partition}", topic.0).into() }
+        Folder { store, lists, topic, partition, path: format!("{}/{partition}", topic.0).into() }
     }
 
-    /// The names of the folder's objects, in ascending order. Names that no broker would write are ignored.
-    pub async fn names(&self) -> Result<Vec<Name>, TierError> {
-        let mut names = Vec::from_iter(self.store.list(&self.path).await?.iter().filter_map(|name| Name::parse(name)));
-        names.sort_unstable();
-        Ok(names)
+    /// One page of the folder's names, and where the next begins. Names that no broker would write are left out.
+    pub async fn names(&self, from: Option<Cursor>) -> Result<(Vec<Name>, Option<Cursor>), TierError> {
+        let page = self.store.list_page(&self.path, "", from).await?;
+        Ok((page.names.iter().filter_map(|name| Name::parse(name)).collect(), page.next))
+    }
+
+    /// Visits the names that begin with `prefix`. Without one, that takes a request for each thousand uploads.
+    pub async fn scan(&self, prefix: &str, mut visit: impl FnMut(Name)) -> Result<(), TierError> {
+        let mut from = None;
+        loop {
+            let page = self.store.list_page(&self.path, prefix, from).await?;
+            page.names.iter().filter_map(|name| Name::parse(name)).for_each(&mut visit);
+            from = page.next;
+            if from.is_none() {
+                return Ok(());
+            }
+        }
+    }
+
+    pub(crate) async fn names_ending_at(&self, offset: i64) -> Result<Vec<Name>, TierError> {
+        let mut names = Vec::new();
+        self.scan(&format!("{offset}-"), |name| names.push(name)).await.map(|()| names)
+    }
+
+    /// Checks that an upload has its index and all its parts, without downloading records.
+    pub async fn check_parts(&self, upload: &str) -> Result<(), TierError> {
+        let (index, folder) = (self.read_list(upload).await?, format!("{}/{upload}", self.path));
+        let parts = BTreeSet::<u32>::from_iter(self.store.list(&folder).await?.iter().filter_map(|it| it.parse().ok()));
+        let mut needed = index.entries.iter().filter_map(|entry| Some((entry.block?.part, entry.end_offset)));
+        needed.rfind(|(part, _)| !parts.contains(part)).map_or(Ok(()), |(part, end_offset)| {
+            Err(TierError::Damaged { key: format!("{folder}/{part}"), flaw: MISSING, end_offset })
+        })
     }
 
     fn list_key(&self, name: Name) -> String {
         format!("{}/{name}{}", self.path, if name.kind == Kind::Upload { "/index" } else { "" })
     }
 
-    pub(crate) fn flawed(&self, name: Name, flaw: &'static str) -> TierError {
+    fn flawed(&self, name: Name, flaw: &'static str) -> TierError {
         match (name.kind, self.list_key(name)) {
             (Kind::Upload, key) => TierError::Damaged { key, flaw, end_offset: name.end_offset },
-            (Kind::Manifest | Kind::Page, key) => TierError::Unlisted { key, flaw },
+            (Kind::Manifest | Kind::Volume | Kind::Page, key) => {
+                TierError::Unlisted { key, flaw, end_offset: name.end_offset }
+            }
         }
     }
 
-    /// Reads a manifest, a page, or the index of an upload.
+    /// Reads a manifest, a volume, a page, or the index of an upload.
     #[boxed(?Send)]
     pub async fn read_list(&self, name: &str) -> Result<Rc<List>, TierError> {
-        let name = Name::parse(name).ok_or_else(|| TierError::Unlisted { key: name.to_owned(), flaw: DAMAGED })?;
+        let name = Name::parse(name).ok_or_else(|| StoreError::InvalidKey(name.to_owned()))?;
         let key = self.list_key(name);
         if let Some(list) = self.lists.get(&key) {
             return Ok(list);
         }
-        let list = match self.store.get(&key, LIST_BYTES_MAX).await {
-            Err(error) if error.is_not_found() => return Err(self.flawed(name, MISSING)),
-            bytes => Rc::new(List::from_bytes(name, &bytes?).ok_or_else(|| self.flawed(name, DAMAGED))?),
-        };
+        let read = self.store.get(&key, LIST_BYTES_MAX).await;
+        let bytes = read.map_err(|error| flaw_of(&error).map_or(error.into(), |flaw| self.flawed(name, flaw)))?;
+        let list = Rc::new(List::from_bytes(name, &bytes).ok_or_else(|| self.flawed(name, DAMAGED))?);
         self.lists.insert(key.into(), list.clone());
         Ok(list)
     }
@@ -123,7 +154,7 @@ impl Folder {
             flaw,
             end_offset: place.entry.end_offset,
         };
-        let pieces = read.map_err(|error| if error.is_not_found() { flawed(first, MISSING) } else { error.into() })?;
+        let pieces = read.map_err(|error| flaw_of(&error).map_or(error.into(), |flaw| flawed(first, flaw)))?;
         Ok(places.iter().zip(pieces).map(move |(place, piece)| {
             let intact = Some(piece).filter(|piece| crc32c::crc32c(piece) == place.location().crc);
             intact.and_then(Block::from_bytes).ok_or_else(|| flawed(place, DAMAGED))
@@ -131,8 +162,17 @@ impl Folder {
     }
 
     /// Returns the part's entries for the index of `upload`.
-    pub async fn write_part(&self, upload: Name, part: Part) -> Result<Vec<Entry>, TierError> {
-        self.store.put(&format!("{}/{upload}/{}", self.path, part.number), part.pieces).await?;
-        Ok(part.entries)
+    pub async fn write_part(&self, upload: Name, part: &Part) -> Result<Vec<Entry>, TierError> {
+        self.store.put(&format!("{}/{upload}/{}", self.path, part.number), part.pieces.clone()).await?;
+        Ok(part.entries.clone())
+    }
+}
+
+/// What an error proves about its object. Most prove nothing.
+fn flaw_of(error: &StoreError) -> Option<&'static str> {
+    match error {
+        StoreError::NotFound(_) => Some(MISSING),
+        StoreError::TooLarge { .. } | StoreError::TooShort(_) => Some(DAMAGED),
+        _ => None,
     }
 }

@@ -9,9 +9,14 @@ mod cache;
 pub mod destroy;
 pub mod find;
 mod folder;
+mod heads;
+pub mod identity;
 mod list;
 mod manifest;
 mod name;
+mod offsets;
+mod owners;
+mod relist;
 pub mod retain;
 mod search;
 mod signs;
@@ -22,8 +27,12 @@ use std::ops::Range;
 
 pub use cache::ListCache;
 pub use folder::{Folder, Part};
-pub use list::{Entry, List, Location, Origin};
-pub use name::{Kind, Name, Writer};
+pub use list::{Ancestor, Entry, List, Location, Origin};
+pub use manifest::Layout;
+pub use name::{Attempt, Kind, Name, owner};
+pub use offsets::Offsets;
+pub use owners::Owners;
+pub use relist::{Relister, Unfolded};
 use remote_store::StoreError;
 pub use search::Place;
 pub use signs::Signs;
@@ -35,16 +44,20 @@ pub enum TierError {
     #[error("this broker has no store: start it with the same --remote-storage as the others")]
     NoStore,
     #[error(
-        "the object {key} is {flaw}: put it back, or give up the records below offset {end_offset} with \
-         `chronik topic trim`"
+        "{url} is not this cluster's store{}: correct --remote-storage, or mount the store. If it is the right store \
+         and has lost objects, create the empty object {consent_key} in it",
+        .known_url.as_ref().map(|url| format!(", which is {url}")).unwrap_or_default()
     )]
+    WrongStore { url: String, known_url: Option<String>, consent_key: String },
+    /// A part or an index.
+    #[error("the object {key} is {flaw}")]
     Damaged { key: String, flaw: &'static str, end_offset: i64 },
-    /// See [`Folder::rebuild_manifest`].
+    /// A manifest, a volume or a page. The records may still be there.
     #[error("the list of uploads {key} is {flaw}")]
-    Unlisted { key: String, flaw: &'static str },
+    Unlisted { key: String, flaw: &'static str, end_offset: i64 },
     #[error("broker {broker} uses {theirs}, but this one uses {ours}: start all with the same --remote-storage")]
     OtherStore { broker: i32, theirs: String, ours: String },
-    #[error("neither the log nor the store has the offsets {}-{}: consumers must seek past them", .0.start, .0.end - 1)]
+    #[error("neither the log nor the store has the offsets {}-{}", .0.start, .0.end - 1)]
     Lost(Range<i64>),
     #[error(
         "a copy of this cluster, or its original, has written {0}, so nothing is removed from that folder: once the \
@@ -56,4 +69,23 @@ pub enum TierError {
          is gone for good, delete that object"
     )]
     Twin(String),
+}
+
+impl TierError {
+    /// An offset that cannot be read, if the store has answered that an object is missing, or has sent a damaged one.
+    pub fn flawed_offset(&self) -> Option<i64> {
+        match self {
+            TierError::Damaged { end_offset, .. } | TierError::Unlisted { end_offset, .. } => Some(end_offset - 1),
+            TierError::Lost(offsets) => Some(offsets.start),
+            _ => None,
+        }
+    }
+}
+
+/// Turns a flaw into `None`. Other errors prove nothing about the object.
+pub fn intact<T>(read: Result<T, TierError>) -> Result<Option<T>, TierError> {
+    match read {
+        Err(error) if error.flawed_offset().is_some() => Ok(None),
+        read => read.map(Some),
+    }
 }

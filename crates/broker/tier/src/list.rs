@@ -1,20 +1,21 @@
-//! The lists that locate a partition's records in the store. A *manifest* lists pages and the newest uploads, a *page*
-//! lists older uploads, and an upload's *index* lists its blocks. All have rising offsets, and together form a tree.
+//! The lists that locate a partition's records in the store. A *manifest* lists volumes, then pages, then the newest
+//! uploads. A *volume* lists pages, a *page* lists uploads, and an upload's *index* lists its blocks. All have rising
+//! offsets, and together form a tree.
 //!
 //! ```text
-//! manifest -> page -> index of an upload -> block
-//!          ---------^
+//! manifest -> volume -> page -> index of an upload -> block
 //! object:  List (protobuf) | its CRC-32C, big-endian | the same two again
 //! ```
 //!
 //! *Why* twice: one wrong bit in a manifest would otherwise hide a partition's whole history.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use bytes::Bytes;
 use prost::Message;
 
-use crate::Name;
+use crate::{Kind, Name};
 
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct List {
@@ -44,9 +45,28 @@ pub struct Origin {
     pub configs: BTreeMap<String, String>,
     #[prost(int64, tag = "5")]
     pub written_ms: i64,
+    /// The owners from which the writer has inherited records of the topic.
+    #[prost(message, repeated, tag = "6")]
+    pub ancestors: Vec<Ancestor>,
+    /// Whether an operator has said that the ancestors are gone.
+    #[prost(bool, tag = "7")]
+    pub has_adopted: bool,
 }
 
-/// A page, an upload or a block.
+/// The texts are empty if only other partitions have inherited from this owner.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct Ancestor {
+    #[prost(fixed64, tag = "1")]
+    pub owner: u64,
+    #[prost(string, tag = "2")]
+    pub cluster_id: String,
+    #[prost(string, tag = "3")]
+    pub topic: String,
+    #[prost(int64, tag = "4")]
+    pub written_ms: i64,
+}
+
+/// A volume, a page, an upload or a block.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct Entry {
     /// Empty for a block.
@@ -85,6 +105,15 @@ pub struct Location {
 }
 
 impl Entry {
+    pub fn offsets(&self) -> Range<i64> {
+        self.start_offset..self.end_offset
+    }
+
+    /// Not for a block.
+    pub(crate) fn kind(&self) -> Kind {
+        self.name.rsplit('.').next().and_then(Kind::of).unwrap_or(Kind::Upload)
+    }
+
     /// Summarizes `entries` as one entry, which a higher list uses to refer to them.
     pub(crate) fn over(name: String, entries: &[Entry]) -> Entry {
         let max = |field: fn(&Entry) -> i64| entries.iter().map(field).max().unwrap_or(-1);
@@ -121,7 +150,7 @@ impl List {
     fn fits(&self, name: Name) -> bool {
         let is_valid = |entry: &Entry| {
             let is_lower = match entry.block {
-                Some(_) => name.kind == crate::Kind::Upload,
+                Some(_) => name.kind == Kind::Upload,
                 None => {
                     Name::parse(&entry.name).is_some_and(|it| it.kind > name.kind && it.end_offset == entry.end_offset)
                 }

@@ -6,7 +6,7 @@
 
 use std::fmt;
 
-use metadata::image::Image;
+use metadata::image::{Image, Tier};
 use model::TopicId;
 use ring::digest;
 
@@ -14,14 +14,20 @@ use ring::digest;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
     Manifest,
+    Volume,
     Page,
     Upload,
 }
 
 impl Kind {
+    pub(crate) fn of(extension: &str) -> Option<Kind> {
+        [Kind::Manifest, Kind::Volume, Kind::Page, Kind::Upload].into_iter().find(|it| it.extension() == extension)
+    }
+
     fn extension(self) -> &'static str {
         match self {
             Kind::Manifest => "manifest",
+            Kind::Volume => "volume",
             Kind::Page => "page",
             Kind::Upload => "upload",
         }
@@ -30,7 +36,7 @@ impl Kind {
 
 /// Identifies one attempt to change a tier. It is part of the name of each object that the attempt writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Writer {
+pub struct Attempt {
     /// Higher than the number of the tier with which the attempt began.
     pub number: u64,
     pub owner: u64,
@@ -39,9 +45,9 @@ pub struct Writer {
     pub(crate) random: u32,
 }
 
-impl Writer {
-    pub fn new(image: &Image, topic: TopicId, number: u64, random: u64) -> Writer {
-        Writer {
+impl Attempt {
+    pub fn new(image: &Image, topic: TopicId, number: u64, random: u64) -> Attempt {
+        Attempt {
             number,
             owner: owner(image, topic),
             change_id: image.history().last_change_id(),
@@ -50,12 +56,17 @@ impl Writer {
     }
 
     pub fn name(self, kind: Kind, end_offset: i64) -> Name {
-        Name { kind, writer: self, end_offset }
+        Name { kind, attempt: self, end_offset }
     }
 }
 
-pub(crate) fn owner(image: &Image, topic: TopicId) -> u64 {
-    let identity = format!("{} {} {}", image.cluster_id(), image.history().lineage(), topic.0);
+/// Tells the clusters apart that write to one topic's folder. A copy of a cluster is another owner.
+pub fn owner(image: &Image, topic: TopicId) -> u64 {
+    owner_of(image.cluster_id(), image.history().lineage(), topic)
+}
+
+pub(crate) fn owner_of(cluster_id: &str, lineage: u64, topic: TopicId) -> u64 {
+    let identity = format!("{cluster_id} {lineage} {}", topic.0);
     let hash = digest::digest(&digest::SHA256, identity.as_bytes());
     u64::from_be_bytes(*hash.as_ref().first_chunk().expect("a digest has 32 bytes"))
 }
@@ -63,26 +74,31 @@ pub(crate) fn owner(image: &Image, topic: TopicId) -> u64 {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Name {
     pub kind: Kind,
-    pub writer: Writer,
+    pub attempt: Attempt,
     pub end_offset: i64,
 }
 
 impl Name {
+    /// The name of a tier's manifest.
+    pub fn of(tier: &Tier) -> Option<Name> {
+        Name::parse(&tier.stored.as_ref()?.manifest)
+    }
+
     /// Returns `None` for any text that a broker would not have written.
     pub fn parse(text: &str) -> Option<Name> {
         let (stem, extension) = text.split_once('.')?;
-        let kind = [Kind::Manifest, Kind::Page, Kind::Upload].into_iter().find(|it| it.extension() == extension)?;
+        let kind = Kind::of(extension)?;
         let mut fields = stem.split('-');
         let (end_offset, number) = (fields.next()?.parse().ok()?, fields.next()?.parse().ok()?);
         let mut hex = || u64::from_str_radix(fields.next()?, 16).ok();
-        let writer = Writer { number, owner: hex()?, change_id: (hex()? as u32, hex()?), random: hex()? as u32 };
-        Some(writer.name(kind, end_offset)).filter(|name| name.to_string() == text)
+        let attempt = Attempt { number, owner: hex()?, change_id: (hex()? as u32, hex()?), random: hex()? as u32 };
+        Some(attempt.name(kind, end_offset)).filter(|name| name.to_string() == text)
     }
 }
 
 impl fmt::Display for Name {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Writer { number, owner, change_id: (term, index), random } = self.writer;
+        let Attempt { number, owner, change_id: (term, index), random } = self.attempt;
         write!(f, "{}-{number}-{owner:x}-{term:x}-{index:x}-{random:x}.{}", self.end_offset, self.kind.extension())
     }
 }

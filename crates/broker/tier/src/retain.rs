@@ -48,3 +48,12 @@ pub fn local_start_offset(tier: &Tier, log: &Outline, limits: Limits) -> i64 {
     let dropped = uploaded.take_while(|it| limits.drops(it.newest_ms.min(it.seen_ms), it.later_bytes));
     dropped.map(|segment| segment.offsets.end).fold(tier.local_start_offset, i64::max)
 }
+
+/// No record below `offset` has a later timestamp.
+pub fn evicted_ms(tier: &Tier, log: &Outline, offset: i64) -> i64 {
+    let has_all =
+        offset <= log.rest.0 && log.closed.first().is_some_and(|it| it.offsets.start <= tier.local_start_offset);
+    let evicted = log.closed.iter().take_while(|segment| segment.offsets.start < offset);
+    let earlier_ms = tier.newest_ms_below(if has_all { tier.local_start_offset } else { offset });
+    evicted.map(|segment| segment.newest_ms).fold(earlier_ms, i64::max)
+}

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use model::LeaderEpoch;
 use storage::log::{Block, FoundOffset};
 
-use crate::{Entry, Folder, List, Location, TierError};
+use crate::{Entry, Folder, Kind, List, Location, TierError};
 
 /// A block in an upload.
 pub struct Place {
@@ -17,6 +17,10 @@ pub struct Place {
 }
 
 impl Place {
+    pub fn new(upload: &str, block: &Entry) -> Place {
+        Place { upload: upload.to_owned(), entry: block.clone(), later_timestamp: -1 }
+    }
+
     /// The size of the block, with its aborted transactions.
     pub fn bytes(&self) -> usize {
         self.location().bytes as usize
@@ -39,6 +43,25 @@ impl Place {
 }
 
 impl Folder {
+    /// The upload that holds `offset`, or else the next one.
+    pub async fn upload_at(&self, manifest: &str, offset: i64) -> Result<Entry, TierError> {
+        let mut name = manifest.to_owned();
+        loop {
+            let list = self.read_list(&name).await?;
+            match list.from(offset).first().ok_or(TierError::Lost(offset..offset + 1))? {
+                entry if entry.kind() == Kind::Upload => return Ok(entry.clone()),
+                entry => name.clone_from(&entry.name),
+            }
+        }
+    }
+
+    /// The blocks of an upload that have any of `offsets`.
+    pub async fn blocks(&self, upload: &str, offsets: Range<i64>) -> Result<Vec<Place>, TierError> {
+        let index = self.read_list(upload).await?;
+        let entries = index.from(offsets.start).iter().take_while(|entry| entry.start_offset < offsets.end);
+        Ok(entries.map(|entry| Place::new(upload, entry)).collect())
+    }
+
     /// The block that holds `offset`, which is below `end_offset`.
     pub async fn locate(&self, manifest: &str, offset: i64, end_offset: i64) -> Result<Place, TierError> {
         match self.next_block(manifest, offset..i64::MAX, i64::MIN).await? {

@@ -1,7 +1,13 @@
 //! The objects of one partition, in a simulated store.
 
+mod history;
+mod losses;
+mod restores;
+
+use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::rc::Rc;
+use std::sync::Arc;
 
 use metadata::image::{Image, Tier};
 use model::{LeaderEpoch, ProducerId, TopicId};
@@ -11,7 +17,8 @@ use runtime::sim::SimRuntime;
 use storage::index::AbortEntry;
 use storage::log::{Block, ClosedSegment, NewBlock, Outline, ReadDone};
 
-use super::destroy::{self, Remover};
+use super::destroy::{self, Remover, Sweep};
+use super::find::{Found, Scope, Survey};
 use super::retain::{self, Limits};
 use super::*;
 
@@ -22,6 +29,7 @@ struct Rig {
     image: Image,
     tier: Tier,
     attempts: u64,
+    layout: Layout,
 }
 
 const FOR_EVER: Limits = Limits { ms: None, bytes: None, now_ms: 0 };
@@ -34,7 +42,8 @@ fn with_rig(test: impl AsyncFnOnce(&mut Rig) + 'static) {
     let (runtime, store) = (SimRuntime::new(1), SimStore::default());
     let (executor, rt) = runtime.new_executor("shard");
     let folder = Folder::new(store.attach(&rt), ListCache::default(), topic(), 0);
-    let mut rig = Rig { store, folder, image: Image::empty("ours", []), tier: Tier::default(), attempts: 0 };
+    let layout = Layout { page_entries: 3, is_current: true, packs_all: false };
+    let mut rig = Rig { layout, store, folder, image: Image::empty("ours", []), tier: Tier::default(), attempts: 0 };
     rt.spawn(async move { test(&mut rig).await });
     runtime.run_ready();
     while let Some(due) = runtime.next_due() {
@@ -61,25 +70,28 @@ impl Rig {
     /// Writes the next tier, without committing it.
     async fn attempt(&mut self, uploads: usize) -> Tier {
         self.attempts += 1;
+        if self.layout.is_current {
+            self.owners().await;
+        }
         let (number, mut end_offset) = (self.tier.number + 1, self.tier.end_offset);
-        let writer = Writer::new(&self.image, topic(), number, self.attempts);
+        let attempt = Attempt::new(&self.image, topic(), number, self.attempts);
         let mut manifest = self.folder.manifest_of(&self.tier).await.unwrap();
         let (cluster_id, written_ms) = (self.image.cluster_id().to_owned(), self.attempts as i64);
         manifest.origin = Some(Origin { cluster_id, written_ms, ..Origin::default() });
         for _ in 0..uploads {
             end_offset += 4;
-            let (name, mut part) = (writer.name(Kind::Upload, end_offset), Part::new(0));
+            let (name, mut part) = (attempt.name(Kind::Upload, end_offset), Part::new(0));
             for start in [end_offset - 4, end_offset - 2] {
                 part.push(block(start..start + 2, &[]).await, 100 * end_offset);
             }
-            let entries = self.folder.write_part(name, part).await.unwrap();
-            let preceding = self.folder.preceding(&manifest).await.unwrap();
+            let entries = self.folder.write_part(name, &part).await.unwrap();
+            let preceding = self.folder.preceding(&manifest.entries).await.unwrap();
             manifest
                 .entries
                 .push(self.folder.write_list(name, &List { entries, preceding, ..List::default() }).await.unwrap());
         }
-        let stored = self.folder.write_manifest(writer, manifest, 3).await.unwrap();
-        Tier { number, end_offset, stored, ..self.tier }
+        let stored = self.folder.write_manifest(attempt, manifest, self.layout).await.unwrap();
+        Tier { number, end_offset, stored, ..self.tier.clone() }
     }
 
     async fn upload(&mut self, count: usize) {
@@ -93,24 +105,55 @@ impl Rig {
         self.tier = self.attempt(0).await;
     }
 
+    async fn owners(&self) -> Owners {
+        Owners::enter(&self.folder.store, topic(), owner(&self.image, topic())).await.unwrap()
+    }
+
+    async fn restore(&self, cluster: &str, allows_missing: bool) -> Result<Found, TierError> {
+        let survey = Survey::take(&self.folder.store, topic(), Scope::Partitions, allows_missing).await?;
+        let line = survey.line(name::owner_of(cluster, 0, topic()));
+        survey.restore(&line, true).await.map(Option::unwrap)
+    }
+
+    /// Removes the objects whose keys `matches` accepts.
+    fn lose(&self, matches: impl Fn(&str) -> bool) {
+        let keys = self.store.objects().into_keys().filter(|key| matches(key));
+        assert!(keys.filter_map(|key| self.store.set_object(&key, None)).count() > 0);
+    }
+
     async fn sweep(&mut self, deletes_inherited: bool) -> Result<(), TierError> {
+        self.sweep_with(self.names().await, deletes_inherited).await
+    }
+
+    async fn sweep_with(&mut self, listed: BTreeSet<Name>, deletes_inherited: bool) -> Result<(), TierError> {
         let by = Remover {
             signs: &Signs::read(&self.folder.store, &self.image).await?,
-            image: &self.image,
-            topic: topic(),
+            image: &|| Arc::new(self.image.clone()),
+            owners: &self.owners().await,
             deletes_inherited,
+            has_kept_inherited: Cell::new(false),
         };
-        self.folder.sweep(self.folder.names().await?, &self.tier, &by).await?;
+        let sweep = Sweep { folder: &self.folder, by: &by, ripe: &self.tier, current: &|| Some(self.tier.clone()) };
+        sweep.among(listed.into_iter().collect()).await?;
+        sweep.outdated().await?;
         (self.tier.gc_horizon, self.tier.number) = (destroy::gc_horizon(&self.tier, 0), self.tier.number + 1);
         Ok(())
     }
 
     async fn names(&self) -> BTreeSet<Name> {
-        self.folder.names().await.unwrap().into_iter().collect()
+        let mut names = BTreeSet::new();
+        self.folder.scan("", |name| _ = names.insert(name)).await.unwrap();
+        names
     }
 
     async fn referenced(&self) -> BTreeSet<Name> {
-        self.folder.referenced(&self.tier).await.unwrap()
+        let (mut open, mut names) = (Vec::from_iter(Name::of(&self.tier)), BTreeSet::new());
+        while let Some(name) = open.pop() {
+            let list = self.folder.read_list(&name.to_string()).await.unwrap();
+            open.extend(list.from(self.tier.start_offset).iter().filter_map(|entry| Name::parse(&entry.name)));
+            names.insert(name);
+        }
+        names
     }
 
     fn manifest(&self) -> &str {
@@ -140,7 +183,7 @@ fn a_trim_into_an_old_page_outlasts_uploads_and_a_restore() {
         rig.upload(7).await;
         rig.trim(5).await;
         rig.upload(3).await;
-        let (_, found) = find::topic(&rig.folder.store, topic(), None).await.unwrap().unwrap().tiers.remove(0);
+        let found = rig.restore("ours", false).await.unwrap().tiers.remove(&0).unwrap();
         assert_eq!((found.start_offset, found.end_offset, &found.stored), (5, 40, &rig.tier.stored));
         let stored = found.stored.unwrap();
         assert_eq!((stored.bytes, stored.first_ms), (9 * stored.first_bytes, 800));
@@ -198,12 +241,28 @@ fn another_cluster_removes_the_originals_objects_only_on_an_operators_word() {
 }
 
 #[test]
+fn an_operators_word_does_not_cover_the_objects_of_a_later_copy() {
+    with_rig(async |rig| {
+        rig.upload(1).await;
+        let (original, before) = ((rig.image.clone(), rig.tier.clone()), rig.names().await);
+        rig.image = Image::empty("copy", []);
+        rig.upload(1).await;
+        let of_copy = &rig.names().await - &before;
+        (rig.image, rig.tier) = original;
+        for _ in 0..3 {
+            rig.sweep(true).await.unwrap();
+        }
+        assert!(rig.names().await.is_superset(&of_copy));
+    });
+}
+
+#[test]
 fn an_object_from_a_term_of_another_history_stops_all_removals() {
     with_rig(async |rig| {
         rig.upload(2).await;
         rig.sweep(false).await.unwrap();
         let mut twin = Name::parse(rig.manifest()).unwrap();
-        twin.writer.change_id = (7, 7);
+        twin.attempt.change_id = (7, 7);
         rig.folder.write_list(twin, &List::default()).await.unwrap();
         let before = rig.names().await;
         assert!(matches!(rig.sweep(false).await, Err(TierError::Shared(_))));
@@ -306,71 +365,4 @@ fn only_names_that_a_broker_writes_are_parsed() {
     {
         assert_eq!(Name::parse(other), None, "{other}");
     }
-}
-
-#[test]
-fn a_lost_manifest_is_rebuilt_only_from_all_its_uploads() {
-    with_rig(async |rig| {
-        rig.upload(8).await;
-        rig.trim(5).await;
-        let backup = rig.tier.clone();
-        rig.upload(2).await;
-        let rebuilt = rig.folder.rebuild_manifest(&backup, FOR_EVER, 0).await.unwrap();
-        assert!(rebuilt.entries.iter().map(|entry| entry.end_offset).eq((8..=32).step_by(4)));
-        let index = format!("{}/{}/index", rig.folder.path, rebuilt.entries[2].name);
-        let stored = rig.folder.write_manifest(Writer::new(&rig.image, topic(), 99, 0), rebuilt, 3).await.unwrap();
-        assert_eq!(stored.map(|it| it.bytes), backup.stored.as_ref().map(|it| it.bytes));
-        rig.store.set_object(&index, None);
-        assert!(matches!(
-            rig.folder.rebuild_manifest(&backup, FOR_EVER, 0).await,
-            Err(TierError::Damaged { end_offset: 16, .. })
-        ));
-        for (now_ms, start_offset) in [(1600, None), (1601, Some(16))] {
-            let rebuilt = rig.folder.rebuild_manifest(&backup, Limits { ms: Some(0), now_ms, ..FOR_EVER }, 0).await;
-            assert_eq!(rebuilt.ok().map(|it| it.start_offset), start_offset);
-        }
-    });
-}
-
-#[test]
-fn a_rebuilt_manifest_has_no_upload_that_was_not_committed() {
-    with_rig(async |rig| {
-        for _ in 0..5 {
-            rig.attempt(1).await;
-            let committed = rig.attempt(1).await;
-            rig.attempt(2).await;
-            rig.tier = committed;
-        }
-        let rebuilt = rig.folder.rebuild_manifest(&rig.tier, FOR_EVER, 0).await.unwrap();
-        let uploads = rig.referenced().await.into_iter().filter(|name| name.kind == Kind::Upload);
-        assert!(rebuilt.entries.into_iter().map(|entry| entry.name).eq(uploads.map(|name| name.to_string())));
-    });
-}
-
-#[test]
-fn a_restore_takes_the_branch_of_the_named_cluster_or_the_one_written_last() {
-    with_rig(async |rig| {
-        rig.upload(1).await;
-        let original = (rig.image.clone(), rig.tier.clone());
-        rig.image = Image::empty("rehearsal", []);
-        rig.upload(3).await;
-        (rig.image, rig.tier) = original;
-        rig.upload(1).await;
-        for (cluster, end_offset) in [(None, 8), (Some("ours"), 8), (Some("rehearsal"), 16)] {
-            let found = find::topic(&rig.folder.store, topic(), cluster).await.unwrap().unwrap();
-            assert_eq!((found.tiers[0].1.end_offset, found.clusters.len()), (end_offset, 2));
-        }
-    });
-}
-
-#[test]
-fn a_sweep_reports_an_upload_that_has_vanished() {
-    with_rig(async |rig| {
-        rig.upload(2).await;
-        rig.sweep(false).await.unwrap();
-        for key in rig.store.objects().keys().filter(|key| key.contains("/4-")) {
-            rig.store.set_object(key, None);
-        }
-        assert!(matches!(rig.sweep(false).await, Err(TierError::Damaged { end_offset: 4, .. })));
-    });
 }

@@ -47,7 +47,7 @@ pub struct Change {
     /// Always present in what [`Change::from_bytes`] returns.
     #[prost(
         oneof = "Action",
-        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 20, 21, 22, 23, 35, 40, 50, 51, 52, 55, 56, 57, 60, 80, 81"
+        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 20, 21, 22, 23, 35, 40, 50, 51, 52, 55, 56, 57, 60, 80, 81, 82"
     )]
     pub action: Option<Action>,
 }
@@ -125,6 +125,8 @@ pub enum Action {
     /// The objects of this purged topic have been removed from the store.
     #[prost(message, tag = "81")]
     ForgetTier(Id),
+    #[prost(message, tag = "82")]
+    SetStore(crate::image::KnownStore),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

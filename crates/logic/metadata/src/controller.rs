@@ -44,6 +44,7 @@ mod reassign;
 mod refusals;
 mod restore;
 mod seats;
+mod store;
 mod succession;
 mod tier_configs;
 mod tiers;
@@ -85,6 +86,7 @@ pub use reassign::{ReassignError, Reassignment, advance_reassignments, reassign_
 pub use refusals::Refusals;
 pub use restore::Restored;
 pub use seats::{VoterGap, approach_voter_goal, voter_gaps};
+pub use store::{end_adoptions, relieve_storeless, set_store};
 pub use tier_configs::{COPY_DISABLE, DELETE_ON_DISABLE, STORE};
 pub use tiers::{TierCommit, commit_tiers, date_purges, forget_tier};
 pub use topics::{CreateTopicError, CreatedTopic, ManualAssignment};

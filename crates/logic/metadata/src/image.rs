@@ -35,6 +35,7 @@ mod quotas;
 mod recover;
 mod sites;
 mod snapshot;
+mod store;
 mod tier;
 mod tiers;
 
@@ -51,6 +52,7 @@ pub(crate) use ordered_map::OrderedMap;
 pub use quotas::Quotas;
 pub use sites::{ACTIVE_SITE, PLACEMENT, Placement, SiteReplicas, site_of};
 pub use snapshot::ImageError;
+pub use store::KnownStore;
 pub use tier::{GcHorizon, Stored, Tier};
 pub use tiers::{DELETE_INHERITED, PurgedTier, TIERED, deletes_inherited, is_tiered};
 
@@ -222,6 +224,7 @@ pub struct Image {
     tiers: OrderedMap<PartitionId, Arc<Tier>>,
     /// By the id of the purged topic.
     purged_tiers: OrderedMap<TopicId, PurgedTier>,
+    store: Option<Arc<KnownStore>>,
     broker_configs: Arc<BTreeMap<Option<BrokerId>, Arc<Configs>>>,
     group_configs: OrderedMap<Arc<str>, Arc<Configs>>,
     defaults: Arc<BTreeMap<BrokerId, ReplicationDefaults>>,
@@ -260,6 +263,7 @@ impl Image {
             aliases: OrderedMap::default(),
             tiers: OrderedMap::default(),
             purged_tiers: OrderedMap::default(),
+            store: None,
             broker_configs: Arc::default(),
             group_configs: OrderedMap::default(),
             defaults: Arc::default(),

@@ -18,9 +18,11 @@ pub const MEMBERS_MAX: usize = 500;
 /// Number of deleted topics whose ids the metadata remembers, for brokers that were down.
 pub const DELETIONS_KEPT: usize = 10_000;
 
-/// Maximum number of tiers and purged tiers together. They fill less than a third of the largest snapshot.
+/// Maximum number of tiers and purged tiers together. They fill less than half of the largest snapshot.
 pub const TIERS_MAX: usize = 1_000_000;
 pub const MANIFEST_NAME_BYTES_MAX: usize = 128;
+/// Maximum number of ranges in the flaws of a tier.
+pub const FLAWS_MAX: usize = 4;
 
 /// Maximum number of groups with configs of their own, which every broker keeps in memory.
 pub const CONFIGURED_GROUPS_MAX: usize = 20_000;

@@ -207,6 +207,8 @@ requests! {
         -> Result<Vec<bool>, IncarnationError>;
     /// The objects of a purged topic have been removed from the store.
     since 8: ForgetTier { topic_id: model::TopicId } -> ();
+    /// Replaces what the metadata knows of its store, if that is still `previous`.
+    since 9: SetStore { previous: Option<crate::image::KnownStore>, store: crate::image::KnownStore } -> ();
 }
 
 /// Whether a broker's request was accepted; the metadata shows what has changed.

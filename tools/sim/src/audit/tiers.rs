@@ -40,6 +40,7 @@ impl Audit {
             true => history.deleted.on_trimmed(uploads.tier.start_offset),
             false => Checker::TierWhole.of(&name, tier::check_start(history, &uploads.tier))?,
         }
+        Checker::TierWhole.of(&name, tier::check_mended(&uploads, uploads.tier.local_start_offset))?;
         Checker::TierEqual.of(&name, tier::check_equal(history, &uploads))?;
         Ok(uploads)
     }
@@ -49,6 +50,11 @@ impl Audit {
         // Ages and the deletion delay go by the wall clock, and brokers rightly wait if that was set back.
         let now_ms = (!world.was_wall_clock_set()).then(|| world.latest_wall_ms());
         for stored in all {
+            let (name, uploads) = (stored.topic.name_of(stored.index), Uploads::read(&world.store, &image, stored.id));
+            Checker::TierEnds.of(&name, uploads.and_then(|uploads| tier::check_mended(&uploads, i64::MAX)))?;
+            if !stored.tier.flaws.is_empty() {
+                return Err(Checker::TierEnds.breach(format_args!("{name} keeps the flaws {:?}", stored.tier.flaws)));
+            }
             let leader = image.partition(stored.id).and_then(|it| Some(self.brokers[it.leader?.0 as usize - 1]));
             for ((broker, _), log) in stored.brokers.iter().zip(&stored.logs) {
                 let replica = format!("{} on {}", stored.topic.name_of(stored.index), world.name(*broker));

@@ -1,9 +1,11 @@
 //! The checkers of tiered partitions.
 //!
 //! `tier-whole`: the store has every offset of the committed tier, and no replica that may lead begins above the local
-//! start. The tier's start rises only by retention, DeleteRecords or switching off.
+//! start. The tier's start rises only by retention, DeleteRecords or switching off. No record leaves the disks
+//! while the store lacks it.
 //! `tier-equal`: the uploads have the records that clients were told of, and no object changes.
-//! `tier-ends`: in the idle cluster, closed segments are uploaded, local retention holds, and unused objects go.
+//! `tier-ends`: in the idle cluster, closed segments are uploaded, lost uploads are mended, local retention holds,
+//! and unused objects go.
 //! *Not here*: reading the objects, which finds those that are missing or overlap (`uploads`).
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,8 +13,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::{Result, bail, ensure};
 use bytes::Bytes;
 use metadata::controller::COPY_DISABLE;
-use metadata::image::{Configs, Image, Tier, is_tiered};
+use metadata::image::{Configs, Image, Tier, deletes_inherited, is_tiered};
 use remote_store::sim::SimStore;
+use tier::Offsets;
 
 use super::history::History;
 use crate::replicas::ReplicaLog;
@@ -33,12 +36,24 @@ pub(crate) fn check_seam(history: &History, tier: &Tier, log: &ReplicaLog) -> Re
     Ok(())
 }
 
+/// Checks that the store lacks no record below `end_offset`.
+pub(crate) fn check_mended(uploads: &Uploads, end_offset: i64) -> Result<()> {
+    let mut lacking = Offsets::from_iter(uploads.spoilt.iter().chain(uploads.unwritten.iter()));
+    lacking.keep_within(uploads.tier.start_offset..end_offset);
+    ensure!(
+        lacking.is_empty(),
+        "the store lacks {lacking:?}, with the local start at {}",
+        uploads.tier.local_start_offset
+    );
+    Ok(())
+}
+
 /// A record with a key may have been compacted before its upload: the checker `newest-value` looks at those.
 pub(crate) fn check_equal(history: &History, uploads: &Uploads) -> Result<()> {
     for (offset, told) in history.told().range(uploads.tier.start_offset..uploads.tier.end_offset) {
         let stored = uploads.log.records.get(offset);
         ensure!(
-            stored.map_or(told.key.is_some(), |stored| stored == told),
+            stored.map_or(told.key.is_some() || uploads.unwritten.contains(*offset), |stored| stored == told),
             "clients were told of {told} at offset {offset}, but the store has {:?}",
             stored.map(ToString::to_string)
         );
@@ -82,7 +97,7 @@ impl Objects {
     pub(crate) fn note(&mut self, store: &SimStore, image: &Image) -> Result<()> {
         let folders = Vec::from_iter(image.topics().map(|topic| topic.tier_folder().0.to_string()));
         for (key, bytes) in store.objects() {
-            if folders.iter().any(|folder| key.starts_with(folder)) {
+            if folders.iter().any(|folder| key.starts_with(folder)) && store.spoilt(&key).is_none() {
                 ensure!(*self.0.entry(key.clone()).or_insert_with(|| bytes.clone()) == bytes, "{key} has changed");
             }
         }
@@ -95,7 +110,16 @@ impl Objects {
         for (id, _) in image.listed_topics().flat_map(|topic| image.tiers_of(topic.id)) {
             used.extend(Uploads::read(store, image, id)?.keys);
         }
-        let mut left = self.0.keys().filter(|key| !used.contains(*key) && store.object(key).is_some());
+        let manifests = image.tiers().filter_map(|(_, tier)| Some(format!(".{}.head", tier.stored.as_ref()?.manifest)));
+        let heads = Vec::from_iter(manifests);
+        let is_used = |key: &String| used.contains(key) || heads.iter().any(|head| key.ends_with(head));
+        let is_adopted = |key: &String| {
+            let mut adopting = image.listed_topics().filter(|topic| deletes_inherited(&topic.configs));
+            image.history().lineage() == 0 || adopting.any(|topic| key.starts_with(&topic.tier_folder().0.to_string()))
+        };
+        // An object may have been put back after its topic was purged.
+        let is_there = |key: &String| store.object(key).is_some() && store.spoilt(key).is_none();
+        let mut left = self.0.keys().filter(|key| is_there(key) && !is_used(key) && is_adopted(key));
         let Some(first) = left.next() else { return Ok(()) };
         bail!("nothing refers to {first}, and to {} more objects", left.count())
     }

@@ -257,6 +257,15 @@ bugs! {
     "lead-beside-tier": broker.lead_beside_tier,
         Aim { features: &[Cluster, Tiering, CarelessOperator], strikes: &[Reset], tune: electing_a_stale_leader },
         [TierEqual];
+    "evict-unchecked": broker.evict_unchecked,
+        Aim { features: &[Tiering, TinySegments], strikes: &[Store(StoreFault::SpoiltUploads)], tune: tiering_eagerly },
+        [TierWhole];
+    "inherit-adoption": broker.inherit_adoption,
+        Aim { features: &[Cluster, Tiering, CarelessOperator], strikes: &[Reset], tune: rehearsing },
+        [TierWhole];
+    "restore-any-writer": broker.restore_any_writer,
+        Aim { features: &[Cluster, Tiering, CarelessOperator], strikes: &[Reset], tune: rehearsing },
+        [TierEqual];
     "forget-purged-tier": broker.forget_purged_tier,
         Aim { features: &[Tiering, TopicDeletion], strikes: &[Reset], tune: tiering_eagerly },
         [TierEnds];

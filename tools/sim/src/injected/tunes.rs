@@ -319,6 +319,11 @@ pub(super) fn electing_a_stale_leader(mix: &mut Mix) {
     (mix.slips, mix.faults_ms, mix.records.consumers) = (vec![Slip::StaleLeader], 3_000, 0);
 }
 
+pub(super) fn rehearsing(mix: &mut Mix) {
+    electing_a_stale_leader(mix);
+    (mix.slips, mix.records.pause_ms_max) = (vec![Slip::Rehearsal], 400);
+}
+
 /// No consumer has brought the blocks into memory when the store fails.
 pub(super) fn with_cold_uploads(mix: &mut Mix) {
     tiering_eagerly(mix);

@@ -29,13 +29,17 @@ impl Mix {
         self.set("remote.log.delete.delay.ms", pick(dice, &["2000", "4000"]));
         // Objects stay for at least this time, and the run waits until they are gone.
         self.set("delete.topic.undo.ms", if self.slips.contains(&Slip::DeletedTopic) { "20000" } else { "2000" });
-        let inherited = self.deletes_inherited();
+        // A copy removes nothing in its first task intervals.
+        let has_copy = self.slips.contains(&Slip::Rehearsal);
+        if has_copy {
+            self.set("remote.log.manager.task.interval.ms", "200");
+        }
         for topic in [&mut self.records, &mut self.table, &mut self.payments] {
-            topic.set(DELETE_INHERITED, &[inherited]);
+            topic.set(DELETE_INHERITED, &[has_copy]);
             topic.draw_tiering(dice);
             *topic = topic.clone().settle(&self.features);
         }
-        self.imported.set(DELETE_INHERITED, &[inherited]);
+        self.imported.set(DELETE_INHERITED, &[has_copy]);
         self.imported.draw_tiering(import_dice);
         self.imported = self.imported.clone().settle(&self.features);
         if self.switches_tiering_off() {
@@ -45,6 +49,7 @@ impl Mix {
         if !self.has(Feature::LoneFault) {
             let count = dice.random_range(1..=3);
             self.strikes.extend(StoreFault::ALL.choose_multiple(dice, count).copied().map(Strike::Store));
+            self.allow_for_spoilt_objects();
         } else if dice.random() {
             self.strikes = vec![Strike::Store(pick(dice, &[StoreFault::Down, StoreFault::Frozen]))];
             // By then some records are only in the store.
@@ -52,14 +57,20 @@ impl Mix {
         }
     }
 
-    /// Recovered metadata would otherwise leave all earlier objects in the store.
-    fn deletes_inherited(&self) -> &'static str {
-        if self.slips.contains(&Slip::Failover) { "true" } else { "false" }
+    fn allow_for_spoilt_objects(&mut self) {
+        let spoils = |it: &Strike| matches!(it, Strike::Store(StoreFault::SpoiltUploads | StoreFault::SpoiltObjects));
+        if self.strikes.iter().any(spoils) {
+            self.set("remote.log.scrub.bytes.per.second", "30000000");
+            // A full disk drops uploaded records unchecked while the store fails.
+            if self.strikes.iter().any(|strike| matches!(strike, Strike::FillDisk | Strike::LongFillDisk)) {
+                self.strikes.retain(|strike| spoils(strike) || !matches!(strike, Strike::Store(_)));
+            }
+        }
     }
 
     /// The configs with which a short-lived topic uploads its few records.
-    pub(crate) fn eager_tiering(&self) -> [(&'static str, &'static str); 3] {
-        [(TIERED, "true"), ("segment.ms", "100"), (DELETE_INHERITED, self.deletes_inherited())]
+    pub(crate) fn eager_tiering(&self) -> [(&'static str, &'static str); 2] {
+        [(TIERED, "true"), ("segment.ms", "100")]
     }
 
     pub(crate) fn switches_tiering_off(&self) -> bool {

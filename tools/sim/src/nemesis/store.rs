@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use rand::Rng;
+use remote_store::sim::Spoilt;
 
 use super::{Mend, Nemesis};
 use crate::mix::Feature;
@@ -22,11 +23,24 @@ pub(crate) enum StoreFault {
     LateWrites,
     /// Some reads return a wrong bit.
     DamagedReads,
+    /// Some uploads are missing or damaged as soon as they are written, and for good.
+    SpoiltUploads,
+    /// Some objects of any kind and age are missing or damaged, until they are put back.
+    SpoiltObjects,
 }
 
 impl StoreFault {
-    pub(crate) const ALL: [StoreFault; 7] =
-        [Self::Slow, Self::Down, Self::Frozen, Self::Flaky, Self::LostAnswers, Self::LateWrites, Self::DamagedReads];
+    pub(crate) const ALL: [StoreFault; 9] = [
+        Self::Slow,
+        Self::Down,
+        Self::Frozen,
+        Self::Flaky,
+        Self::LostAnswers,
+        Self::LateWrites,
+        Self::DamagedReads,
+        Self::SpoiltUploads,
+        Self::SpoiltObjects,
+    ];
 
     pub(super) fn end(self, world: &World) {
         world.log("nemesis", format_args!("heals the store: {self:?}"));
@@ -43,6 +57,8 @@ impl StoreFault {
             Self::LostAnswers => faults.lost_answer_percent = percent,
             Self::LateWrites => (faults.late_percent, faults.late_by) = (percent, Duration::from_secs(8)),
             Self::DamagedReads => faults.damaged_read_percent = percent,
+            Self::SpoiltUploads => faults.spoilt_percent = percent,
+            Self::SpoiltObjects => world.store.put_back(),
         }
         world.store.set_faults(faults);
     }
@@ -56,6 +72,13 @@ impl Nemesis {
         let percent = world.dice.random_range(5..=60);
         world.log("nemesis", format_args!("breaks the store: {fault:?}, {percent} %"));
         fault.set(world, percent);
+        if fault == StoreFault::SpoiltObjects {
+            for key in world.store.objects().into_keys().filter(|key| !key.starts_with("brokers/")) {
+                if world.dice.random_ratio(percent as u32, 100) {
+                    world.store.spoil(&key, Spoilt::ForNow, world.dice.random());
+                }
+            }
+        }
         self.mends.push((world.now_ns() + time_ns, Mend::HealStore(fault)));
     }
 }

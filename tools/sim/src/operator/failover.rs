@@ -9,13 +9,13 @@ use std::path::Path;
 use anyhow::{Context, Result};
 use cluster::raft_log::recovery::Survivor;
 use kafka_protocol::messages::ElectLeadersRequest;
-use metadata::image::ACTIVE_SITE;
+use metadata::image::{ACTIVE_SITE, DELETE_INHERITED};
 use model::{BrokerId, PartitionId};
 use storage::disk::Disk;
 
 use super::{Operator, PATIENCE_NS, Step, partitions};
 use crate::check::one_history::Electable;
-use crate::client::reconfigure::{self, ALL_BROKERS};
+use crate::client::reconfigure::{self, ALL_BROKERS, TOPIC_RESOURCE};
 use crate::mix::{EAST_BROKERS, Feature};
 use crate::replicas::{self, Journals, METADATA_DIR, ReplicaLog};
 use crate::world::{Crash, MS, SECOND};
@@ -161,6 +161,14 @@ impl Operator<'_> {
             it.ask(survivors[0], unclean, 2)?;
             Ok(partitions(&it.image()).all(|partition| partition.leader.is_some()))
         })?;
+        let mix = self.run.mix.clone();
+        for topic in mix.topics().filter(|_| mix.has(Feature::Tiering)) {
+            self.ask(
+                survivors[0],
+                reconfigure::request((TOPIC_RESOURCE, topic.name), &[(DELETE_INHERITED, "true")]),
+                1,
+            )?;
+        }
         self.audit()
     }
 }

@@ -3,7 +3,9 @@
 mod deletion;
 mod epochs;
 mod leaders;
+mod losses;
 mod reads;
+mod stores;
 
 use remote_store::sim::Faults;
 

@@ -1,9 +1,9 @@
-//! The troubles of tiered partitions: a store that fails, and uploads that fall behind.
+//! The troubles of tiered partitions: a store that fails or is the wrong one, and uploads that fall behind.
 
 use std::sync::Arc;
 
 use extensions::trouble::{Kind, Trouble};
-use metrics::{LastError, PartitionMetrics, TierMetrics};
+use metrics::{LastError, Metrics, PartitionMetrics, TierMetrics};
 
 use crate::page::units::{bytes, count};
 
@@ -43,7 +43,24 @@ pub(super) fn troubles<'a>(
                       `remote.log.manager.copy.max.bytes.per.second`, and open transactions.";
         Kind::StoreBehind.trouble(what, remedy)
     });
-    unreadable.into_iter().chain(failing.or(behind)).collect()
+    let inherited = all.iter().filter(|it| it.tier.keeps_inherited.get() > 0).map(|it| &it.topic).min().map(|topic| {
+        let what = format!("Unused objects of {topic} stay in the store, because an earlier cluster has written them");
+        let remedy = "A restore, a recovery, and a move of a standalone broker's files each begin a new cluster. If \
+                      the earlier one is gone for good, set `remote.log.delete.inherited=true` on the topic.";
+        Kind::StoreInherited.trouble(what, remedy)
+    });
+    unreadable.into_iter().chain(failing.or(behind)).chain(inherited).collect()
+}
+
+/// The trouble with the store that belongs to no partition.
+pub(super) fn of_broker(me: i32, metrics: &Metrics) -> Option<Trouble> {
+    let shard = metrics.shards.first()?;
+    if let Some(error) = shard.wrong_store.get() {
+        let what = format!("Broker {me} does not use the cluster's store");
+        return Some(Kind::StoreDiffers.trouble(what, &format!("It uploads nothing, because {error}.")));
+    }
+    let remedy = format!("It {}.", shard.store_error.get()?);
+    Some(Kind::StoreFailing.trouble(format!("Broker {me} cannot maintain the store"), &remedy))
 }
 
 #[cfg(test)]

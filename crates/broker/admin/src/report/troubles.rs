@@ -161,11 +161,7 @@ pub(super) fn find(
         );
     }
     found.extend(tiers::troubles(me, lists.partitions(), report.disks.iter().map(|disk| disk.size).sum()));
-    if let Some(error) = metrics.shards.iter().find_map(|shard| shard.store_error.get()) {
-        found.push(
-            Kind::StoreFailing.trouble(format!("Broker {me} cannot maintain the store"), &format!("It {error}.")),
-        );
-    }
+    found.extend(tiers::of_broker(me, metrics));
     found.extend(of_late_transactions(me, lists));
     found.extend(copies::trouble(me, lists.partitions()));
     found.extend(metrics.security.stores.get().into_iter().flatten().flat_map(|store| of_store(me, store)));

@@ -14,7 +14,7 @@ use metadata::controller::{
     step_down, unregister_broker,
 };
 use metadata::controller::{
-    commit_tiers, declare_settings, forget_tier, hide_topics, make_room, purge_topics, undelete_topic,
+    commit_tiers, declare_settings, forget_tier, hide_topics, make_room, purge_topics, set_store, undelete_topic,
     without_hidden_replicas,
 };
 use metadata::image::Image;
@@ -25,7 +25,7 @@ use metadata::request::{
     ReassignPartitions, RegisterBroker, ReleaseReplica, Reply, ReportFailedLogs, ReportLostReplicas, ReportMissingLogs,
     ReportRepairedLogs, Request, SetVote, StepDown, UnregisterBroker,
 };
-use metadata::request::{CommitTiers, DeclareSettings, ForgetTier, HideTopics, PurgeTopics, UndeleteTopic};
+use metadata::request::{CommitTiers, DeclareSettings, ForgetTier, HideTopics, PurgeTopics, SetStore, UndeleteTopic};
 use model::{BrokerEpoch, BrokerId, Monotonic, TopicId};
 
 /// What a decision depends on besides the request.
@@ -99,6 +99,9 @@ pub(super) fn decide(request: &Request, inputs: &DecisionInputs<'_>) -> Decision
         }
         Request::CommitTiers(CommitTiers { broker, epoch, commits }) => {
             commit_tiers(image, *broker, *epoch, commits).map(Reply::CommitTiers)
+        }
+        Request::SetStore(SetStore { previous, store }) => {
+            set_store(image, previous.as_ref(), store).map(Reply::SetStore)
         }
         Request::ForgetTier(ForgetTier { topic_id }) => forget_tier(image, *topic_id).map(Reply::ForgetTier),
         Request::ReportFailedLogs(ReportFailedLogs { broker, epoch, logs }) => {

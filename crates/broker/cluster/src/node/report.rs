@@ -88,7 +88,7 @@ pub(super) fn report(before: &Image, after: &Image, change: &Change) {
             return report_topics(hidden.map(|topic| line(&topic.name)));
         }
         Action::UndeleteTopic(undelete) => return report_topics(grown(undelete.id, "is undeleted").into_iter()),
-        Action::DeclareSettings(_) | Action::SetTiers(_) | Action::ForgetTier(_) => return,
+        Action::DeclareSettings(_) | Action::SetStore(_) | Action::SetTiers(_) | Action::ForgetTier(_) => return,
         Action::CreatePartitions(create) => {
             return report_topics(create.topics.iter().filter_map(|topic| grown(topic.topic_id, "grows")));
         }
@@ -245,6 +245,7 @@ fn because(reason: Reason) -> &'static str {
         Reason::Reassigned => "it is reassigned",
         Reason::Planned => "the balancer moves it",
         Reason::Draining => "its leader's broker is being drained",
+        Reason::WithoutStore => "its leader does not use the cluster's store",
         Reason::Damaged => "a leader's log is damaged",
         Reason::Repaired => "a log is repaired",
         Reason::LongestLog => "unclean elections are enabled, and no live replica has a longer log",

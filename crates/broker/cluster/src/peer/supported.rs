@@ -14,6 +14,7 @@
 //! | 6 | brokers can request the topic of transactions |
 //! | 7 | members tell each other their statuses; leaders pass on the producers of deleted batches; the requests and fields of metadata level 9 |
 //! | 8 | a leader's frame leaves large batches to their own CRCs; the requests and fields of tiered storage |
+//! | 9 | the requests and fields of metadata level 10 |
 
 use model::level;
 
@@ -34,7 +35,7 @@ pub const TELLS_PRODUCERS: u32 = 7;
 /// The first protocol version in which the CRC of a leader's frame leaves out the records of large batches.
 pub(crate) const TRUSTS_BATCH_CRCS: u32 = 8;
 
-const NEWEST_VERSION: u32 = 8;
+const NEWEST_VERSION: u32 = 9;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Supported {

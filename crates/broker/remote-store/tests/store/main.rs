@@ -22,7 +22,6 @@ async fn keeps_the_contract(store: &Store) {
     assert_eq!(store.list("").await.unwrap(), ["t"]);
     assert_eq!(store.list("t/1").await.unwrap(), ["a", "a.b"]);
     assert_eq!(store.list_page("t/1", "a.", None).await.unwrap().names, ["a.b"]);
-    assert_eq!(store.size("t/10/c").await, Ok(10));
     assert_eq!(store.get("t/10/c", 10).await.unwrap(), "0123456789");
     assert_eq!(store.get_pieces("t/10/c", vec![3, 7, 7, 9]).await.unwrap(), ["3456", "", "78"]);
     assert!(matches!(store.get("t/10/c", 9).await, Err(StoreError::TooLarge { .. })));
@@ -31,7 +30,6 @@ async fn keeps_the_contract(store: &Store) {
     }
     for key in ["none", "t/10/c/none"] {
         assert!(store.get(key, 10).await.unwrap_err().is_not_found());
-        assert!(store.size(key).await.unwrap_err().is_not_found());
         assert_eq!(store.list(key).await, Ok(Vec::new()));
         assert_eq!((store.delete(key).await, store.delete_folder(key).await), (Ok(()), Ok(())));
     }

@@ -58,7 +58,7 @@ fn a_dropped_request_closes_its_connection() {
 }
 
 #[test]
-fn the_first_byte_tells_size_and_versioning() {
+fn the_first_byte_tells_whether_a_bucket_is_versioned() {
     for (version, is_versioned) in
         [("", false), ("x-amz-version-id: null\r\n", false), ("x-amz-version-id: 7\r\n", true)]
     {
@@ -68,11 +68,7 @@ fn the_first_byte_tells_size_and_versioning() {
         });
         let store = mock::open(address, MINUTE, &KEYS).unwrap();
         assert_eq!(block_on(store.is_versioned("a")), Ok(is_versioned));
-        assert_eq!(block_on(Store::Real(store).size("a")), Ok(42));
     }
-    let size = |status, body| block_on(serve(MINUTE, move |mut call| call.answer(status, body)).size("a"));
-    assert_eq!(size(416, "<Code>InvalidRange</Code>"), Ok(0));
-    assert!(!size(404, "<Code>NoSuchBucket</Code>").unwrap_err().is_not_found());
 }
 
 #[test]

@@ -46,7 +46,8 @@ impl Reads {
         let stored = replica.tier.as_ref()?.stored.as_ref()?;
         let offsets = Some(replica.start_offset()..replica.local_start_offset()).filter(|it| !it.is_empty())?;
         let (manifest, metrics) = (stored.manifest.clone(), replica.metrics.clone());
-        Some(History { reads: self.clone(), id: replica.id, manifest, offsets, newest_ms: stored.newest_ms, metrics })
+        let newest_ms = replica.tier.as_ref()?.newest_ms_below(offsets.end);
+        Some(History { reads: self.clone(), id: replica.id, manifest, offsets, newest_ms, metrics })
     }
 
     /// Adds records to `empty` if their block has arrived, and otherwise has it downloaded.
@@ -224,10 +225,13 @@ impl History {
     }
 
     fn reported<T>(&self, outcome: Result<T, TierError>) -> Option<T> {
-        let (replicas, last) = (&self.reads.replicas, &self.metrics.tier.read_error);
-        let outcome = outcome.inspect_err(|error| replicas.on_tier_error(self.id, &self.manifest, error));
-        let report =
-            |error| replicas.report_tier_failure(self.id, &self.metrics, last, format_args!("cannot read: {error}"));
+        let Reads { cx, replicas } = &self.reads;
+        let report = |error| {
+            replicas.on_tier_error(self.id, &error);
+            let text = format!("cannot read: {error}");
+            replicas.remote.report(&self.metrics, &text);
+            self.metrics.tier.read_error.set(text.into(), cx.rt.now());
+        };
         outcome.map_err(report).ok()
     }
 }

@@ -112,6 +112,11 @@ impl Blocks {
         bytes: usize,
         download: impl Future<Output = Result<Block, TierError>>,
     ) -> Result<Rc<Block>, TierError> {
+        // A mended upload may divide its records differently, and its old blocks would hide the new one.
+        self.slots.borrow_mut().retain(|&(of, end_offset), slot| {
+            let overlaps = of == id && slot.start_offset < offsets.end && offsets.start < end_offset;
+            !overlaps || slot.block.is_none() || (slot.start_offset..end_offset) == offsets
+        });
         let mut turn = None;
         loop {
             match self.find(id, offsets.end - 1) {

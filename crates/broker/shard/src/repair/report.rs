@@ -67,9 +67,13 @@ impl Repairs {
         }
     }
 
+    fn missing(&self) -> Vec<(PartitionId, Missing)> {
+        [self.replicas.damage.missing(), self.replicas.lost_uploads()].concat()
+    }
+
     pub(crate) fn describe(&self) -> Vec<DamagedOffsets> {
         let (image, mut described) = (self.cx.image(), Vec::new());
-        for (id, Missing { offsets, obstacle, risks_outcomes }) in self.replicas.damage.missing() {
+        for (id, Missing { offsets, obstacle, risks_outcomes }) in self.missing() {
             // A newer topic may have the name of a deleted one.
             let Some(topic) = image.listed_topic(id.topic_id) else { continue };
             described.extend(offsets.iter().take(RANGES_SHOWN_MAX).map(|offsets| DamagedOffsets {
@@ -86,7 +90,7 @@ impl Repairs {
     }
 
     pub(super) fn publish(&self) {
-        let (metrics, missing) = (&self.cx.metrics, self.replicas.damage.missing());
+        let (metrics, missing) = (&self.cx.metrics, self.missing());
         let image = self.cx.image();
         let is_listed = |id: &PartitionId| image.listed_topic(id.topic_id).is_some();
         let lost = missing.iter().filter(|(id, it)| is_listed(id) && !matches!(it.obstacle, Obstacle::NoAnswer(_)));

@@ -59,7 +59,6 @@ impl Replicas {
     pub(crate) fn on_topic_changed(&self, replica: &mut LocalReplica, topic: &Topic) {
         if replica.metrics.topic != topic.name {
             replica.metrics = Arc::new(PartitionMetrics::new(topic.name.clone(), replica.id.partition));
-            replica.has_tier_failed = false;
         }
         self.is_list_outdated.set(true);
     }

@@ -24,7 +24,7 @@ use storage::checkpoints::Checkpoint;
 use storage::log::{Log, ReadDone, ReadError, ReadPlan};
 
 use super::readers::Readers;
-use super::tiers::LeaderTiering;
+use super::steps::LeaderTiering;
 use super::tombstones::LeaderTombstones;
 use super::transactions::Markers;
 use crate::log_dir::LogDir;
@@ -39,8 +39,6 @@ pub(crate) struct LocalReplica {
     pub(crate) log: Log,
     /// As in the shard's metadata.
     pub(crate) tier: Option<Arc<Tier>>,
-    /// Whether work with the store has failed since the replica was opened, or its topic was renamed.
-    pub(crate) has_tier_failed: bool,
     pub(crate) metrics: Arc<PartitionMetrics>,
     pub(crate) is_dirty: bool,
     /// Size in bytes of the log's tail when it was last counted.
@@ -150,7 +148,6 @@ impl LocalReplica {
             role,
             log,
             tier: None,
-            has_tier_failed: false,
             metrics,
             is_dirty: false,
             tail_bytes: 0,

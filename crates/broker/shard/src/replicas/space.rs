@@ -68,7 +68,8 @@ impl Replicas {
         let Some(replica) = table.get_mut(id).filter(reaches_leader) else { return Some(Vec::new()) };
         let high_watermark = replica.role.offsets().high_watermark().0;
         if let Some(tier) = replica.tier.as_ref().filter(|_| replica.log.config().is_tiered) {
-            let uploaded = replica.log.oldest_segments(high_watermark.min(tier.end_offset), bytes)?;
+            let end_offset = if tier.holds_local_records() { tier.local_start_offset } else { tier.end_offset };
+            let uploaded = replica.log.oldest_segments(high_watermark.min(end_offset), bytes)?;
             return Some(uploaded.into_iter().map(|segment| OldSegment { newest_ms: None, ..segment }).collect());
         }
         match self.may_delete(id) && self.is_needed(id, self.cx.me) {

@@ -4,41 +4,26 @@
 //! *Invariants*: a leader trims its log only to a local start that is committed.
 //! *Not here*: the store (`remote`), and what a leader wants to change (`tiering`).
 
-use std::fmt::Display;
 use std::rc::Rc;
 use std::time::Duration;
 
 use metadata::controller::TierCommit;
 use metadata::image::{GcHorizon, Tier};
 use metadata::request::CommitTiers;
-use metrics::{LastError, PartitionMetrics};
 use model::epochs::EpochCache;
-use model::{LeaderEpoch, Monotonic, PartitionId};
+use model::{LeaderEpoch, PartitionId};
 use replication::Effects;
 use replication::offsets::LogStartOffset;
 use runtime::local;
-use storage::log::Log;
+use storage::log::{Log, Obstacle};
 use tier::TierError;
 
-use super::{LocalReplica, Replicas, Role};
+use super::{LocalReplica, Missing, Replicas, Role};
 
 const COMMITS_PER_REQUEST: usize = 500;
 /// A commit is refused if another one of the same leader has come first.
-const ATTEMPTS: usize = 3;
+const ATTEMPTS: usize = 5;
 const METADATA_WAIT: Duration = Duration::from_millis(500);
-
-/// What a leader remembers between the steps of its work with the store.
-#[derive(Default)]
-pub(crate) struct LeaderTiering {
-    /// A replica's disk needs the space of the uploaded records below this offset.
-    pub(crate) evict_below: i64,
-    /// How many uploads in a row were not committed.
-    pub(crate) wasted_uploads: u32,
-    pub(crate) paused_until: Option<Monotonic>,
-    pub(crate) sweep_paused_until: Option<Monotonic>,
-    /// A manifest that is missing or damaged, or has such a page.
-    pub(crate) lost_manifest: Option<String>,
-}
 
 /// Whether a log has, or has deleted, the last record of the tier.
 pub(crate) fn continues(log: &Log, tier: &Tier) -> bool {
@@ -121,25 +106,21 @@ impl Replicas {
         self.wake_fetches(id);
     }
 
-    /// Has the leader rebuild the manifest, if the error asks for that.
-    pub(crate) fn on_tier_error(&self, id: PartitionId, manifest: &str, error: &TierError) {
-        if let (TierError::Unlisted { .. }, Some(leading)) = (error, self.table_mut().leading(id)) {
-            leading.tiering.lost_manifest = Some(manifest.to_owned());
-        }
+    /// Has the leader examine an object that an error has shown to be missing or damaged. Returns whether that is news.
+    pub(crate) fn on_tier_error(&self, id: PartitionId, error: &TierError) -> bool {
+        let table = &mut *self.table_mut();
+        error.flawed_offset().zip(table.leading(id)).is_some_and(|(offset, it)| it.tiering.flaws.suspect(offset))
     }
 
-    /// Tells the operator of a failure. `last` is one of the errors of `partition`.
-    pub(crate) fn report_tier_failure(
-        &self,
-        id: PartitionId,
-        partition: &PartitionMetrics,
-        last: &LastError,
-        error: impl Display,
-    ) {
-        self.table_mut().get_mut(id).into_iter().for_each(|replica| replica.has_tier_failed = true);
-        partition.tier.errors.add(1);
-        last.set(error.to_string().into(), self.cx.rt.now());
-        self.remote.warn(format_args!("{}-{}: {error}", partition.topic, partition.partition));
+    /// The offsets of the led partitions that are in neither the store nor the log.
+    pub(crate) fn lost_uploads(&self) -> Vec<(PartitionId, Missing)> {
+        let of = |replica: &LocalReplica| {
+            let Role::Leader(leading) = &replica.role else { return None };
+            let offsets = Some(Vec::from_iter(leading.tiering.flaws.lost().iter())).filter(|it| !it.is_empty())?;
+            // Each block has its own list of aborted transactions, so no outcome depends on a marker.
+            Some((replica.id, Missing { offsets, obstacle: Obstacle::Lost, risks_outcomes: false }))
+        };
+        self.table().iter().filter_map(of).collect()
     }
 
     pub(crate) fn trim_to_tier(&self, id: PartitionId) {

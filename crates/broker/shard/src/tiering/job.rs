@@ -1,47 +1,51 @@
-//! Runs the next step of tiered storage for one partition, such as an upload or a sweep. Each step ends by committing
-//! the partition's new tier to the metadata.
+//! A view of one led partition, from which follows which steps of tiered storage are due. It runs one of them.
 //!
-//! *Invariants*: a manifest is committed only on top of the one that it was made from, or on a tier that deletions have
-//! emptied since. The GC horizon must not have moved: a sweep may remove what is older than the horizon.
+//! *Invariants*: no step uses a store that is not confirmed to be the cluster's.
 
 use std::cell::Cell;
 use std::sync::Arc;
+use std::time::Duration;
 
 use mesh::message::Isolation;
 use metadata::image::Tier;
 use metrics::PartitionMetrics;
-use model::{BrokerId, LeaderEpoch, PartitionId};
+use model::{BrokerId, LeaderEpoch, PartitionId, level};
 use storage::log::{ClosedSegment, Outline, ReadError};
-use tier::destroy::{self, Remover};
 use tier::retain::{self, Limits};
-use tier::{Folder, List, Origin, TierError, Writer};
+use tier::{Folder, Owners, TierError};
 
 use super::Tiering;
-use crate::replicas::{Leading, LocalReplica, Role};
+use crate::remote::Remote;
+use crate::replicas::{LeaderTiering, Leading, LocalReplica, Role, TierStep};
 
 const INTERVALS_AFTER_REFUSED_SWEEP: u32 = 24;
+const INTERVALS_AFTER_WASTED_UPLOADS_MAX: u64 = 64;
 
 /// The state of a partition that this shard leads, as of the beginning of a step.
 pub(super) struct Job<'a> {
     pub(super) tiering: &'a Tiering,
+    pub(super) remote: &'a Remote,
     pub(super) id: PartitionId,
     pub(super) leader_epoch: LeaderEpoch,
     /// The partition's tier. Its number is 0 if the partition has none yet.
     pub(super) tier: Arc<Tier>,
     pub(super) log: Outline,
     pub(super) log_start_offset: i64,
-    /// The end of the records that the leader lacks, or that a disk has no room for.
-    pub(super) unwanted_end_offset: i64,
-    /// Segments up to here may be uploaded.
-    copy_end_offset: i64,
+    pub(super) last_stable_offset: i64,
     /// Total and local retention; `None` after tiering was switched off.
     pub(super) limits: Option<(Limits, Limits)>,
-    is_sweep_due: bool,
-    is_sweep_paused: bool,
-    pub(super) has_lost_manifest: bool,
-    /// False during a pause, and without a controller that could commit the step.
-    pub(super) may_begin: bool,
-    pub(super) has_tier_failed: bool,
+    copies: bool,
+    pub(super) deletes_inherited: bool,
+    /// See [`LeaderTiering`] for these.
+    pub(super) evict_below: i64,
+    pub(super) swept: Option<Arc<Tier>>,
+    is_listing: bool,
+    has_failed_at_gap: bool,
+    /// An offset whose objects are to be examined.
+    pub(super) suspect: Option<i64>,
+    /// Whether a flaw keeps the uploaded records on the disks.
+    pub(super) is_held: bool,
+    delayed_ms: i64,
     /// Whether this step has written records to the store.
     pub(super) has_uploaded: Cell<bool>,
     pub(super) metrics: Arc<PartitionMetrics>,
@@ -60,6 +64,12 @@ pub(super) enum Failure {
     Outdated,
 }
 
+/// Whether the store may lack records that the replicas still have. The leader knows that before its tier does.
+pub(super) fn is_held(tier: &Tier, replica: &LocalReplica) -> bool {
+    tier.holds_local_records()
+        || matches!(&replica.role, Role::Leader(it) if it.tiering.flaws.reach_beyond(tier.local_start_offset))
+}
+
 impl<'a> Job<'a> {
     pub(super) fn of(tiering: &'a Tiering, id: PartitionId, delayed_ms: i64) -> Option<Job<'a>> {
         let (table, now_ms) = (tiering.replicas.table(), tiering.now_ms());
@@ -70,32 +80,46 @@ impl<'a> Job<'a> {
             (total, Limits { ms: it.local_retention_ms, bytes: it.local_retention_bytes, now_ms })
         });
         let Role::Leader(Leading { tiering: state, .. }) = &replica.role else { return None };
-        let (cx, stored) = (&tiering.cx, replica.tier.as_ref().and_then(|tier| tier.stored.as_ref()));
-        let copies = config.tiering.is_some_and(|it| it.copies);
+        let tier = replica.tier.clone().unwrap_or_default();
         Some(Job {
             tiering,
+            remote: &tiering.replicas.remote,
             id,
             leader_epoch: replica.role.leader_epoch(),
-            tier: replica.tier.clone().unwrap_or_default(),
             log: limits.map(|_| replica.log.outline(offsets.high_watermark().0, now_ms)).unwrap_or_default(),
             log_start_offset: offsets.log_start().0,
-            unwanted_end_offset: offsets.log_start().0.max(state.evict_below),
-            copy_end_offset: if copies { tiering.replicas.readable_end(replica, Isolation::ReadCommitted) } else { 0 },
+            last_stable_offset: tiering.replicas.readable_end(replica, Isolation::ReadCommitted),
             limits,
-            has_lost_manifest: stored.is_some_and(|it| state.lost_manifest.as_ref() == Some(&it.manifest)),
-            may_begin: state.paused_until <= Some(cx.rt.now()) && cx.view.borrow_image().controller().is_some(),
-            is_sweep_due: cx.store.is_some()
-                && replica.tier.as_ref().is_some_and(|tier| tier.gc_horizon.at_ms <= delayed_ms),
-            is_sweep_paused: state.sweep_paused_until > Some(cx.rt.now()),
-            has_tier_failed: replica.has_tier_failed,
+            copies: config.tiering.is_some_and(|it| it.copies),
+            deletes_inherited: config.deletes_inherited,
+            evict_below: state.evict_below,
+            swept: state.swept.clone(),
+            is_listing: state.listing.is_some(),
+            has_failed_at_gap: state.errors.contains_key(&TierStep::CloseGap),
+            suspect: state.flaws.next().filter(|offset| (tier.start_offset..tier.end_offset).contains(offset)),
+            is_held: is_held(&tier, replica),
+            delayed_ms,
             has_uploaded: Cell::new(false),
             metrics: replica.metrics.clone(),
+            tier,
         })
     }
 
+    /// Fails once the leader epoch has ended.
+    pub(super) fn state<T>(&self, with: impl FnOnce(&mut LeaderTiering) -> T) -> Result<T, Failure> {
+        let table = &mut *self.tiering.replicas.table_mut();
+        let leading = table.leading(self.id).filter(|it| it.leader.leader_epoch() == self.leader_epoch);
+        leading.map(|leading| with(&mut leading.tiering)).ok_or(Failure::Outdated)
+    }
+
+    /// The closed segments that are yet to be uploaded.
     pub(super) fn backlog(&self) -> impl Iterator<Item = &ClosedSegment> {
-        let later = self.log.closed.iter().skip_while(|segment| segment.offsets.end <= self.tier.end_offset);
-        later.take_while(|segment| segment.offsets.end <= self.copy_end_offset)
+        self.log.closed.iter().filter(|segment| self.copies && segment.offsets.end > self.tier.end_offset)
+    }
+
+    /// The backlog below all open transactions.
+    pub(super) fn ready(&self) -> impl Iterator<Item = &ClosedSegment> {
+        self.backlog().take_while(|segment| segment.offsets.end <= self.last_stable_offset)
     }
 
     /// Whether the log begins beyond the tier's end.
@@ -103,62 +127,120 @@ impl<'a> Job<'a> {
         self.limits.is_some() && self.log_start_offset > self.tier.end_offset
     }
 
-    /// The limits of total retention, if applying them needs a new manifest.
-    fn expiry(&self) -> Option<Limits> {
-        self.limits.map(|(total, _)| total).filter(|total| retain::needs_manifest(&self.tier, &self.log, *total))
+    /// The first offset that the replicas are sure to have.
+    pub(super) fn local_start_offset(&self) -> i64 {
+        self.log_start_offset.max(self.tier.local_start_offset)
     }
 
-    pub(super) fn is_due(&self) -> bool {
-        self.has_gap()
-            || self.has_lost_manifest
-            || self.is_sweep_due
-            || self.expiry().is_some()
-            || self.backlog().next().is_some()
+    /// Whether all brokers know what [`level::KNOWN_STORE`] adds.
+    pub(super) fn is_current(&self) -> bool {
+        self.tiering.cx.view.borrow_image().level() >= level::KNOWN_STORE
     }
 
-    /// Returns whether the next step may follow at once.
-    pub(super) async fn run(&self) -> Result<bool, Failure> {
-        let (remote, last) = (&self.tiering.replicas.remote, &self.metrics.tier.write_error);
-        let report = |step: &str, failure: &Failure| {
-            if let (Failure::Tier(error), Some(stored)) = (failure, &self.tier.stored) {
-                self.tiering.replicas.on_tier_error(self.id, &stored.manifest, error);
+    fn is_due(&self, step: TierStep) -> bool {
+        let is_ripe = |tier: &Tier| tier.number > 0 && tier.gc_horizon.at_ms <= self.delayed_ms;
+        let is_swept = self.swept.as_ref().is_some_and(|swept| swept.gc_horizon == self.tier.gc_horizon);
+        match step {
+            TierStep::CloseGap => self.has_gap(),
+            // The manifest that closes a gap replaces this one anyway.
+            TierStep::Mend => self.suspect.is_some() && (!self.has_gap() || self.has_failed_at_gap),
+            _ if self.has_gap() => false,
+            TierStep::Expire => {
+                self.limits.is_some_and(|(total, _)| retain::needs_manifest(&self.tier, &self.log, total))
             }
-            if !matches!(failure, Failure::Outdated) {
-                // Report lost records as a failed read, even if no consumer has asked for them.
-                let is_loss = matches!(failure, Failure::Tier(TierError::Damaged { .. }));
-                let last = if is_loss { &self.metrics.tier.read_error } else { last };
-                self.tiering.replicas.report_tier_failure(
-                    self.id,
-                    &self.metrics,
-                    last,
-                    format_args!("cannot {step}: {failure}"),
-                );
+            TierStep::Upload => self.ready().next().is_some(),
+            TierStep::MoveHorizon => is_swept,
+            TierStep::Evict => !self.evictable().is_empty(),
+            TierStep::Sweep => self.tiering.cx.store.is_some() && is_ripe(&self.tier) && !is_swept,
+            TierStep::FindLeftovers => self.is_listing && self.swept.as_deref().is_some_and(is_ripe),
+        }
+    }
+
+    /// False also during a pause, and without a controller that could commit the step.
+    pub(super) fn may_begin(&self, step: TierStep) -> bool {
+        let cx = &self.tiering.cx;
+        self.is_due(step)
+            && cx.view.borrow_image().controller().is_some()
+            && self.state(|it| it.paused_until.get(&step) <= Some(&cx.rt.now())).unwrap_or(false)
+    }
+
+    pub(super) fn pause(&self, step: TierStep, time: Duration) {
+        _ = self.state(|it| it.paused_until.insert(step, self.tiering.cx.rt.now().after(time)));
+    }
+
+    /// Why a step that is still due has failed.
+    pub(super) fn error(&self) -> Option<Arc<str>> {
+        let first = self.state(|LeaderTiering { errors, .. }| {
+            errors.retain(|step, _| self.is_due(*step));
+            errors.values().next().cloned()
+        });
+        first.ok()?
+    }
+
+    pub(super) async fn run(&self, step: TierStep) -> Result<(), Failure> {
+        let outcome = self.execute(step).await;
+        match &outcome {
+            Ok(()) => _ = self.state(|it| it.errors.remove(&step)),
+            Err(Failure::Outdated) => {}
+            Err(failure) => self.report(step, failure),
+        }
+        if step == TierStep::Evict {
+            let is_unreadable = matches!(outcome, Err(Failure::Tier(TierError::Store(_))));
+            self.tiering.unreadable_at.set(is_unreadable.then(|| self.tiering.cx.rt.now()));
+        }
+        // These errors last until an operator acts, and a store bills each listing.
+        if let Err(Failure::Tier(TierError::Shared(_) | TierError::Twin(_))) = outcome {
+            self.pause(step, self.tiering.intervals(INTERVALS_AFTER_REFUSED_SWEEP));
+        }
+        // The objects of a failed step stay for the deletion delay. So each but the first doubles a pause.
+        if self.has_uploaded.get() {
+            let wasted = self.state(|it| {
+                it.wasted_uploads = if outcome.is_ok() { 0 } else { it.wasted_uploads + 1 };
+                it.wasted_uploads
+            })?;
+            if let Some(pauses) = wasted.checked_sub(2) {
+                self.pause(step, self.tiering.backoff(INTERVALS_AFTER_WASTED_UPLOADS_MAX).after(pauses));
             }
-        };
-        remote.check_store().map_err(Failure::from).inspect_err(|failure| report("use the store", failure))?;
-        let (step, outcome) = match self.expiry() {
-            _ if self.has_gap() => ("continue the uploaded records", Some(self.close_gap().await)),
-            _ if self.has_lost_manifest => ("list the uploads again", Some(self.rebuild().await)),
-            Some(limits) => ("apply retention", Some(self.expire(limits).await)),
-            None if self.backlog().next().is_some() => ("upload", Some(self.upload().await)),
-            None => ("", None),
-        };
-        // Sweep even if uploads are due or fail: a busy partition always has a backlog, and a full store needs the
-        // room.
-        let swept = if self.is_sweep_due && !self.has_gap() { self.sweep().await } else { Ok(()) };
-        let swept = swept.inspect_err(|failure| report("remove unused objects", failure));
-        let has_stepped = outcome.transpose().inspect_err(|failure| report(step, failure))?.is_some();
-        last.clear_if(|_| swept.is_ok());
-        if has_stepped { Ok(true) } else { swept.map(|()| false) }
+        }
+        outcome
+    }
+
+    async fn execute(&self, step: TierStep) -> Result<(), Failure> {
+        if !self.remote.confirm_store().await? {
+            return Err(Failure::Outdated);
+        }
+        match step {
+            TierStep::CloseGap => Box::pin(self.close_gap()).await,
+            TierStep::Mend => Box::pin(self.mend()).await,
+            TierStep::Expire => Box::pin(self.expire()).await,
+            TierStep::Upload => Box::pin(self.upload()).await,
+            TierStep::MoveHorizon => self.move_horizon().await,
+            TierStep::Evict => Box::pin(self.evict()).await,
+            TierStep::Sweep => Box::pin(self.sweep()).await,
+            TierStep::FindLeftovers => Box::pin(self.find_leftovers()).await,
+        }
+    }
+
+    pub(super) fn report(&self, step: TierStep, failure: &Failure) {
+        if let Failure::Tier(error) = failure {
+            self.tiering.replicas.on_tier_error(self.id, error);
+        }
+        let text = format!("cannot {}: {failure}", step.deed());
+        self.remote.report(&self.metrics, &text);
+        _ = self.state(|it| it.errors.insert(step, text.into()));
     }
 
     pub(super) fn folder(&self) -> Result<Folder, TierError> {
-        self.tiering.replicas.remote.folder(self.id)
+        self.remote.folder(self.id)
     }
 
-    pub(super) fn writer(&self) -> Writer {
-        let cx = &self.tiering.cx;
-        Writer::new(&cx.image(), self.id.topic_id, self.tier.number + 1, cx.rt.random_u64())
+    pub(super) fn owner(&self) -> u64 {
+        tier::owner(&self.tiering.cx.image(), self.id.topic_id)
+    }
+
+    pub(super) async fn owners(&self) -> Result<Owners, Failure> {
+        let owners = Owners::enter(self.remote.store()?, self.remote.topic_folder(self.id), self.owner()).await?;
+        self.state(|it| it.is_owner = true).map(|()| owners)
     }
 
     pub(super) async fn commit(&self, change: impl Fn(&Tier, &LocalReplica) -> Option<Tier>) -> Result<(), Failure> {
@@ -171,67 +253,5 @@ impl<'a> Job<'a> {
         if let Some(replica) = self.tiering.replicas.table_mut().get_mut(self.id) {
             replica.log.count_expired(start_offset - self.tier.start_offset);
         }
-    }
-
-    async fn expire(&self, limits: Limits) -> Result<(), Failure> {
-        let folder = self.folder()?;
-        let mut manifest = folder.manifest_of(&self.tier).await?;
-        folder.expire(&mut manifest, limits, self.log.bytes_from(self.tier.end_offset)).await?;
-        self.publish(self.writer(), manifest).await
-    }
-
-    /// Stores a manifest, and commits it.
-    pub(super) async fn publish(&self, writer: Writer, mut manifest: List) -> Result<(), Failure> {
-        let (Tiering { cx, replicas, .. }, base) = (self.tiering, &*self.tier);
-        manifest.origin = cx.image().topic(self.id.topic_id).map(|topic| Origin {
-            cluster_id: cx.image().cluster_id().to_owned(),
-            topic: topic.name.to_string(),
-            partitions: topic.partition_count(),
-            configs: (*topic.configs).clone(),
-            written_ms: cx.rt.wall_ms(),
-        });
-        let start_offset = manifest.start_offset;
-        let end_offset = manifest.entries.last().map_or(base.end_offset, |last| last.end_offset);
-        let stored = self.folder()?.write_manifest(writer, manifest, replicas.remote.page_entries()).await?;
-        self.commit(|tier, replica| {
-            // Commit even if retention has emptied the tier meanwhile. Otherwise the uploads of a log that is at its
-            // retention limit would never catch up.
-            let is_emptied = (base.end_offset..end_offset).contains(&tier.start_offset) && tier.stored.is_none();
-            let is_same = (tier.end_offset, &tier.stored) == (base.end_offset, &base.stored);
-            // Tiering may have been off for a moment, in which the log has deleted records by itself.
-            let is_kept = replica.role.offsets().log_start().0 <= self.log_start_offset.max(tier.local_start_offset);
-            ((is_same || is_emptied) && tier.gc_horizon == base.gc_horizon && is_kept)
-                .then(|| Tier { end_offset, stored: stored.clone(), ..*tier }.trimmed(start_offset))
-        })
-        .await
-        .map(|()| self.log_deleted(start_offset))
-    }
-
-    async fn sweep(&self) -> Result<(), Failure> {
-        let (cx, folder, topic) = (&self.tiering.cx, self.folder()?, self.id.topic_id);
-        if self.is_sweep_paused {
-            return Err(Failure::Outdated);
-        }
-        let names = folder.names().await?;
-        let signs = self.tiering.signs().await?;
-        let image = cx.image();
-        let tier =
-            image.tier(self.id).filter(|tier| tier.gc_horizon == self.tier.gc_horizon).ok_or(Failure::Outdated)?;
-        let deletes_inherited = cx.view.topic_config(topic).is_some_and(|config| config.deletes_inherited);
-        let tier = if cx.config.injected.sweep_referenced { &Tier { stored: None, ..**tier } } else { &**tier };
-        let swept =
-            folder.sweep(names, tier, &Remover { image: &image, topic, signs: &signs, deletes_inherited }).await;
-        // Pause the sweeps: these errors last until an operator acts, and a store bills each listing.
-        if let Err(TierError::Shared(_) | TierError::Twin(_)) = swept
-            && let Some(leading) = self.tiering.replicas.table_mut().leading(self.id)
-        {
-            leading.tiering.sweep_paused_until =
-                Some(cx.rt.now().after(self.tiering.interval() * INTERVALS_AFTER_REFUSED_SWEEP));
-        }
-        swept?;
-        self.commit(|tier, _| {
-            Some(Tier { gc_horizon: destroy::gc_horizon(tier, self.tiering.now_ms()), ..tier.clone() })
-        })
-        .await
     }
 }

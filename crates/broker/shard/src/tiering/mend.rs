@@ -1,72 +1,159 @@
-//! Repairs a partition's tier metadata if it does not match the log or the store. That mostly happens after the
-//! metadata was recovered or restored.
+//! Examines an upload that is suspected to be missing or damaged, and replaces it.
 //!
-//! *Invariants*: records that only the store has are never given up here.
+//! *Invariants*: a replacement has every record that the log or the store still has. It leaves out others only if the
+//! operator has accepted their loss; until then the tier stays as it is, so the objects can be put back.
+//! *Why* only the leader's log: all replicas keep the same offsets, and `repair` mends that log from the others.
 
-use metadata::image::Tier;
-use tier::{Name, TierError};
+use std::ops::Range;
+
+use config::topic::loss::show_offsets;
+use model::LeaderEpoch;
+use storage::log::NewBlock;
+use tier::{Attempt, Entry, Kind, List, Offsets, Place, Relister, Unfolded};
 
 use super::job::{Failure, Job};
-use crate::replicas::continues;
+use super::verify::read_patiently;
+use crate::replicas::TierStep;
 
 impl Job<'_> {
-    /// Handles a log that begins beyond the tier's end. Either the log has deleted records while it was not tiered, or
-    /// the metadata is older than the log.
-    pub(super) async fn close_gap(&self) -> Result<(), Failure> {
-        let (tier, offset) = (&*self.tier, self.log_start_offset);
-        let is_original = self.tiering.cx.image().history().lineage() == 0;
-        let has_history = tier.start_offset < tier.local_start_offset;
-        let next = match is_original && !has_history {
-            true => tier.trimmed(offset),
-            false => match self.find_newer().await? {
-                Some(newer) => newer,
-                None if tier.stored.is_none() => tier.trimmed(offset),
-                None if self.has_lost_manifest => return self.rebuild().await,
-                // The older records stay, and uploads go on after the gap.
-                None if self.backlog().next().is_some() => return self.upload().await,
-                None => return Err(TierError::Lost(tier.end_offset..offset).into()),
-            },
-        };
-        self.commit(|current, _| {
-            (current.number == tier.number).then(|| Tier { gc_horizon: current.gc_horizon, ..next.clone() })
-        })
-        .await
-    }
-
-    /// Returns the tier of the oldest manifest that reaches the log. A newer manifest may belong to another cluster
-    /// that has run beside this one.
-    async fn find_newer(&self) -> Result<Option<Tier>, Failure> {
-        let (folder, offset) = (self.folder()?, self.log_start_offset);
-        // Skip earlier manifests if the tier is empty: tiering may have been switched off, which deletes their uploads.
-        let known = if self.tier.stored.is_some() { 0 } else { self.tier.number };
-        let mut names = folder.manifests().await?;
-        // Prefer manifests of the tier's owner: the rehearsal of a restore writes to the same folder, as another owner.
-        let owner = self.tier.stored.as_ref().and_then(|it| Name::parse(&it.manifest)).map(|name| name.writer.owner);
-        names.sort_by_key(|name| Some(name.writer.owner) != owner);
-        for name in names.into_iter().filter(|it| it.writer.number > known && it.end_offset >= offset) {
-            let stored = folder.summarize(name).await?;
-            let (number, start_offset, end_offset) = (name.writer.number, stored.start_offset, name.end_offset);
-            let tier = Tier { number, local_start_offset: offset, end_offset, stored: Some(stored), ..*self.tier };
-            let replica = self.tiering.replicas.led(self.id, Some(self.leader_epoch)).map_err(|_| Failure::Outdated)?;
-            if continues(&replica.log, &tier) && start_offset <= offset {
-                let is_committed = end_offset <= replica.role.offsets().high_watermark().0;
-                return is_committed.then(|| Some(tier.trimmed(start_offset))).ok_or(Failure::Outdated);
-            }
+    pub(super) async fn mend(&self) -> Result<(), Failure> {
+        let (offset, (limits, _)) = self.suspect.zip(self.limits).ok_or(Failure::Outdated)?;
+        let (folder, owners) = (&self.remote.fresh_folder(self.id)?, &self.owners().await?);
+        let (image, later_bytes) = (&self.tiering.cx.image(), self.log.bytes_from(self.tier.end_offset));
+        let relister = Relister { folder, tier: &self.tier, image, owners, limits, later_bytes };
+        let Unfolded { manifest, relisted } = relister.unfold(offset).await?;
+        match manifest.entries.iter().position(|entry| entry.offsets().contains(&offset)) {
+            Some(index) if relisted.is_empty() => self.mend_upload(&relister, manifest, index).await,
+            _ => self.mend_lists(manifest, &relisted, offset).await,
         }
-        Ok(None)
     }
 
-    /// Replaces a manifest that is missing or damaged. A backup that is older than the deletion delay names such a one.
-    pub(super) async fn rebuild(&self) -> Result<(), Failure> {
-        let (folder, (limits, _)) = (self.folder()?, self.limits.ok_or(Failure::Outdated)?);
-        let manifest = match folder.referenced(&self.tier).await {
-            Err(TierError::Unlisted { .. }) => {
-                folder.rebuild_manifest(&self.tier, limits, self.log.bytes_from(self.tier.end_offset)).await?
+    /// Commits lists that were made again. Each hole becomes a missing upload, which a later step replaces.
+    async fn mend_lists(&self, mut manifest: List, relisted: &Offsets, offset: i64) -> Result<(), Failure> {
+        let mut holes = Offsets::from_bounds(&[manifest.start_offset, self.tier.end_offset]);
+        manifest.entries.iter().for_each(|entry| holes.remove(entry.offsets()));
+        let holes = Offsets::from_iter(holes.iter().filter(|it| it.contains(&offset) || relisted.contains(it.end - 1)));
+        let lost = self.lost_among(&holes)?;
+        if lost.is_empty() {
+            let attempt = self.attempt().await?;
+            for hole in holes.iter() {
+                let at = manifest.entries.partition_point(|entry| entry.end_offset <= hole.start);
+                let placeholders = self.placeholders(attempt, hole, manifest.entries.split_at(at));
+                manifest.entries.splice(at..at, placeholders);
             }
-            Err(error) => return Err(error.into()),
-            // An operator has put the manifest back.
-            Ok(_) => folder.manifest_of(&self.tier).await?,
+            self.publish(TierStep::Mend, attempt, manifest).await?;
+            self.report_mended("the list of uploads is written again");
+        }
+        self.state(|it| match holes.range_at(offset).filter(|_| relisted.is_empty() && !lost.is_empty()) {
+            Some(gap) => it.flaws.on_examined(gap, &holes, &lost),
+            None => it.flaws.on_relisted(relisted, &holes, &lost),
+        })
+    }
+
+    /// One entry for each local segment in a hole, and one for the offsets before them.
+    fn placeholders(&self, attempt: Attempt, hole: Range<i64>, (earlier, later): (&[Entry], &[Entry])) -> Vec<Entry> {
+        let earlier_epoch = earlier.last().map_or(0, |entry| entry.last_epoch);
+        let (stored, local_start) = (self.tier.stored.clone().unwrap_or_default(), self.local_start_offset());
+        let ends = [local_start].into_iter().chain(self.log.closed.iter().map(|segment| segment.offsets.end));
+        let mut bounds = Vec::from_iter(ends.filter(|end| hole.contains(end)).chain([hole.start, hole.end]));
+        bounds.sort_unstable();
+        bounds.dedup();
+        let entry = |(start_offset, end_offset): (i64, i64)| {
+            // Lost offsets age with the records after them. If they expired first, a consumer that waits there would
+            // be out of range, and might skip to the end.
+            let next = later.first().filter(|next| next.start_offset < local_start).map(|next| next.newest_ms);
+            let segment = self.log.closed.iter().find(|segment| segment.offsets.end > start_offset);
+            let newest_ms = next.or(segment.map(|segment| segment.newest_ms)).unwrap_or(stored.newest_ms);
+            let last_epoch = match end_offset == self.tier.end_offset {
+                true => stored.last_epoch,
+                false => self.epoch_at(end_offset - 1).map_or(earlier_epoch, |epoch| epoch.0),
+            };
+            let name = attempt.name(Kind::Upload, end_offset).to_string();
+            Entry {
+                name,
+                start_offset,
+                end_offset,
+                max_timestamp: newest_ms,
+                newest_ms,
+                last_epoch,
+                ..Entry::default()
+            }
         };
-        self.publish(self.writer(), manifest).await
+        bounds.windows(2).map(|pair| entry((pair[0], pair[1]))).collect()
+    }
+
+    async fn mend_upload(&self, relister: &Relister<'_>, mut manifest: List, index: usize) -> Result<(), Failure> {
+        let (folder, upload) = (relister.folder, manifest.entries[index].clone());
+        let offsets = upload.start_offset.max(self.tier.start_offset)..upload.end_offset;
+        let source = relister.source_for(&upload).await?;
+        let places = match &source {
+            Some(name) => folder.blocks(name, offsets.clone()).await?,
+            None => Vec::new(),
+        };
+        let mut flawed = Offsets::from_bounds(&[offsets.start, offsets.end]);
+        places.iter().for_each(|place| flawed.remove(place.entry.offsets()));
+        flawed.extend(self.tiering.flawed_blocks(folder, &places).await?.into_iter().map(|(offsets, _)| offsets));
+        flawed.keep_within(offsets.clone());
+        let lost = self.lost_among(&flawed)?;
+        if lost.is_empty() && (!flawed.is_empty() || source.as_ref() != Some(&upload.name)) {
+            // A new leader may not know yet how the transactions among these records have ended.
+            if offsets.end > self.last_stable_offset {
+                return Err(Failure::Outdated);
+            }
+            let (attempt, earlier) = (self.attempt().await?, &manifest.entries[..index]);
+            let block_at = async |offset| self.best_block(&upload, (&places, &flawed), offset).await;
+            let written =
+                self.write_upload((TierStep::Mend, attempt), earlier, (offsets.clone(), upload.newest_ms), &block_at);
+            manifest.entries[index] = written.await?;
+            self.publish(TierStep::Mend, attempt, manifest).await?;
+            self.report_mended(&format!("the upload of the offsets {} is replaced", show_offsets(&offsets)));
+        }
+        if lost.is_empty() {
+            self.metrics.tier.read_error.clear_if(|_| true);
+        }
+        self.state(|it| it.flaws.on_examined(offsets, &flawed, &lost))
+    }
+
+    /// The replacement's block at `offset`: from the log, from the store, or without records.
+    async fn best_block(&self, upload: &Entry, old: (&[Place], &Offsets), offset: i64) -> Result<NewBlock, Failure> {
+        let ((places, flawed), local_start) = (old, self.local_start_offset());
+        if offset >= local_start {
+            return self.read_block(offset..upload.end_offset).await;
+        }
+        let place = places.get(places.partition_point(|place| place.entry.end_offset <= offset));
+        let entry = place.map_or(upload, |place| &place.entry);
+        let last_epoch = LeaderEpoch(entry.last_epoch);
+        if let Some(lost) = flawed.range_at(offset) {
+            let end = lost.end.min(entry.end_offset).min(local_start);
+            return Ok(NewBlock::gap(offset..end, self.epoch_at(end).map_or(last_epoch, |next| next.min(last_epoch))));
+        }
+        let pieces = read_patiently(&self.folder()?, place.ok_or(Failure::Outdated)?).await?.into_pieces();
+        let (batch_bytes, max_timestamp) = (entry.bytes as usize, entry.max_timestamp);
+        Ok(NewBlock { pieces, offsets: entry.offsets(), batch_bytes, max_timestamp, last_epoch })
+    }
+
+    fn epoch_at(&self, offset: i64) -> Option<LeaderEpoch> {
+        self.tiering.replicas.table().get(self.id)?.log.epochs().epoch_at(offset)
+    }
+
+    /// Those of `flawed` that cannot be mended. Tells the operator of new ones.
+    fn lost_among(&self, flawed: &Offsets) -> Result<Offsets, Failure> {
+        let lost = self.state(|it| it.flaws.beyond_repair(flawed, self.local_start_offset()))?;
+        if self.state(|it| lost.iter().any(|range| !it.flaws.lost().contains(range.start)))? {
+            let (name, folder) = (self.tiering.cx.name_of(self.id), self.remote.topic_folder(self.id).0);
+            let offsets = Vec::from_iter(lost.iter().take(100).map(|range| show_offsets(&range))).join(",");
+            tracing::error!(
+                "{name}: the offsets {offsets} are lost: their objects in {folder}/{} are missing or damaged, and no \
+                 replica has them. Consumers stop there. Put the objects back, or go on without the records: \
+                 chronik accept-loss {name} {offsets}",
+                self.id.partition
+            );
+        }
+        Ok(lost)
+    }
+
+    fn report_mended(&self, what: &str) {
+        self.metrics.tier.mended.add(1);
+        tracing::warn!("{}: the store has lost or damaged an object, so {what}", self.tiering.cx.name_of(self.id));
     }
 }

@@ -32,11 +32,11 @@ impl Tiering {
             replica.log.config().is_tiered && empty.any(|tier| tier.end_offset < replica.role.offsets().log_end().0)
         };
         loop {
-            or(self.replicas.remote.has_empty_tier.notified(), self.cx.rt.sleep(self.interval())).await;
+            or(self.replicas.remote.has_empty_tier.notified(), self.cx.rt.sleep(self.intervals(1))).await;
             if self.replicas.table().iter().any(is_awaited) {
                 match store.put(&format!("{}/{}", self.brokers_folder(), self.cx.me.0), Vec::new()).await {
                     // Write the object again later, because an operator may mount another directory meanwhile.
-                    Ok(()) => self.cx.rt.sleep(12 * self.interval()).await,
+                    Ok(()) => self.cx.rt.sleep(self.intervals(12)).await,
                     Err(error) => self.replicas.remote.warn(format_args!("cannot write to the store: {error}")),
                 }
             }

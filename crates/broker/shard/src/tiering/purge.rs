@@ -1,12 +1,14 @@
-//! Removes the objects of purged topics. One shard of the controller's broker does so for the cluster.
+//! Removes the objects of purged topics. One shard of one broker does so for the cluster.
 //!
 //! *Invariants*: the metadata remembers a folder until it is empty. A restore takes the folder off that list, so the
 //! list must be current before each removal.
 
+use std::cell::Cell;
+
 use metadata::image::PurgedTier;
 use metadata::request::ForgetTier;
 use tier::destroy::Remover;
-use tier::{Folder, ListCache, TierError};
+use tier::{Folder, ListCache, Owners, TierError};
 
 use super::Tiering;
 
@@ -15,35 +17,50 @@ impl Tiering {
     pub(super) async fn purge_all(&self) -> Result<(), TierError> {
         let due = Vec::from_iter(self.cx.image().purged_tiers().filter(|it| it.at_ms <= self.delayed_ms()).cloned());
         let mut outcome = Ok(());
-        for purged in due {
+        for purged in due.into_iter().filter(|_| self.is_keeper()) {
             outcome = outcome.and(Box::pin(self.purge(&purged)).await);
         }
         outcome
     }
 
     async fn purge(&self, purged: &PurgedTier) -> Result<(), TierError> {
-        let (store, topic) = (self.cx.store.as_ref().ok_or(TierError::NoStore)?, purged.topic_id);
-        self.replicas.remote.check_store()?;
-        for partition in (0..purged.partitions).filter(|_| !self.cx.config.injected.forget_purged_tier) {
-            let folder = Folder::new(store.clone(), ListCache::default(), purged.folder, partition);
-            let (names, signs) = (folder.names().await?, self.signs().await?);
-            let (is_current, image) = (self.cx.await_current().await, self.cx.image());
-            if !is_current || image.purged_tiers().all(|listed| listed.topic_id != topic) {
-                return Ok(());
+        let topic_id = purged.topic_id;
+        match self.remove_objects(purged).await {
+            Ok(true) => {}
+            Err(TierError::Shared(key)) => {
+                tracing::warn!("the objects of a deleted topic stay, because a copy of this cluster has written {key}");
             }
-            let by = Remover { image: &image, topic, signs: &signs, deletes_inherited: purged.deletes_inherited };
-            match folder.purge(names, &by).await {
-                Err(TierError::Shared(key)) => {
-                    tracing::warn!(
-                        "the objects of a deleted topic stay, because a copy of this cluster has written {key}"
-                    );
-                    break;
-                }
-                purged => purged?,
+            unfinished => return unfinished.map(drop),
+        }
+        tracing::info!("the deleted topic {topic_id:?} has no more objects in the store that this cluster may remove");
+        self.cx.ask_controller(ForgetTier { topic_id }).await;
+        Ok(())
+    }
+
+    /// Returns false if the topic may have been restored meanwhile, or the store is not confirmed.
+    async fn remove_objects(&self, purged: &PurgedTier) -> Result<bool, TierError> {
+        let (cx, store) = (&self.cx, self.replicas.remote.store()?);
+        let is_purged = async || cx.await_current().await && cx.image().purged_tier(purged.topic_id).is_some();
+        if !self.replicas.remote.confirm_store().await? {
+            return Ok(false);
+        }
+        let owners = &Owners::enter(store, purged.folder, tier::owner(&cx.image(), purged.topic_id)).await?;
+        let (signs, deletes_inherited) = (&self.signs().await?, purged.deletes_inherited);
+        let by =
+            Remover { image: &|| cx.image(), owners, signs, deletes_inherited, has_kept_inherited: Cell::new(false) };
+        for partition in (0..purged.partitions).filter(|_| !cx.config.injected.forget_purged_tier) {
+            let folder = Folder::new(store.clone(), ListCache::default(), purged.folder, partition);
+            if !folder.purge(&by, &is_purged).await? {
+                return Ok(false);
             }
         }
-        tracing::info!("the deleted topic {topic:?} has no more objects in the store that this cluster may remove");
-        self.cx.ask_controller(ForgetTier { topic_id: topic }).await;
-        Ok(())
+        if by.has_kept_inherited.get() {
+            tracing::warn!(
+                "objects of a deleted topic stay in the store, because an earlier cluster has written them. If no \
+                 cluster needs them, delete the folder {}",
+                purged.folder.0
+            );
+        }
+        by.forget_owners(store, purged.folder).await.map(|()| true)
     }
 }

@@ -1,5 +1,5 @@
-//! Writes [`Signs`] to the store, by which a cluster and its clone detect each other. One shard of the controller's
-//! broker does so.
+//! Writes [`Signs`] to the store, by which a cluster and its clone detect each other. One shard of one broker
+//! does so.
 //!
 //! *Invariants*: signs come more often than deletion delays end, so one precedes the first removal by a copy.
 
@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use metadata::request::CommitTiers;
 use model::Monotonic;
-use tier::{Signs, TierError};
+use tier::{Signs, TierError, identity};
 
 use super::Tiering;
 
@@ -20,14 +20,17 @@ const INTERVALS_BEFORE_REMOVALS: u32 = 15;
 impl Tiering {
     /// Whether this broker has run long enough to see a sign of an original cluster that started at the same time.
     pub(super) fn has_awaited_signs(&self) -> bool {
-        self.cx.rt.now().since(self.started_at) >= self.interval().saturating_mul(INTERVALS_BEFORE_REMOVALS)
+        self.cx.rt.now().since(self.started_at) >= self.intervals(INTERVALS_BEFORE_REMOVALS)
     }
 
     /// Leaves a sign if one is due, and notes its time.
     pub(super) async fn keep_signed(&self, signed_at: &mut Monotonic) -> Result<(), TierError> {
         let between = Duration::from_millis(self.delay_ms().unsigned_abs() / 2).min(BETWEEN_SIGNS_MAX);
         let now = self.cx.rt.now();
-        if now.since(*signed_at) >= between && self.cx.image().tiers().any(|(_, tier)| tier.stored.is_some()) {
+        if now.since(*signed_at) >= between
+            && self.is_keeper()
+            && self.cx.image().tiers().any(|(_, tier)| tier.stored.is_some())
+        {
             Box::pin(self.sign()).await?;
             *signed_at = now;
         }
@@ -38,6 +41,10 @@ impl Tiering {
         let cx = &self.cx;
         let store = cx.store.as_ref().ok_or(TierError::NoStore)?;
         let Some(epoch) = cx.broker_epoch() else { return Ok(()) };
+        // A copy must notice this cluster also while its brokers name different stores.
+        if cx.image().store().is_some() && !identity::is_marked(store, &cx.image()).await? {
+            return Ok(());
+        }
         let signs = self.signs().await?;
         cx.ask_controller(CommitTiers { broker: cx.me, epoch, commits: Vec::new() }).await;
         if !cx.await_current().await {

@@ -6,17 +6,20 @@
 use std::ops::Range;
 
 use futures_util::stream::{self, TryStreamExt};
-use storage::log::{ClosedSegment, NewBlock, ReadError};
-use tier::{Entry, Kind, List, Part, Writer};
+use storage::log::{NewBlock, ReadError};
+use tier::{Attempt, Entry, Kind, List, Part, Place, TierError};
 
 use super::job::{Failure, Job};
 use crate::log_dir::{Class, Step};
+use crate::replicas::TierStep;
 
-const BLOCKS_PER_PART: usize = 8;
-const PARTS_AT_ONCE: usize = 4;
-/// Small segments share a manifest and a commit, up to this number and size.
-const STEP_SEGMENTS_MAX: usize = 16;
-const STEP_BYTES: u64 = 256 << 20;
+pub(super) const PARTS_AT_ONCE: usize = 4;
+/// Small uploads share a step and its commit, up to this number and size.
+pub(super) const STEP_UPLOADS_MAX: usize = 16;
+pub(super) const STEP_BYTES: u64 = 256 << 20;
+/// How often a write is repeated, and the longest pause before that in task intervals.
+const REPEATS_MAX: u32 = 12;
+const INTERVALS_BETWEEN_REPEATS_MAX: u64 = 6;
 
 impl Job<'_> {
     pub(super) async fn upload(&self) -> Result<(), Failure> {
@@ -25,11 +28,22 @@ impl Job<'_> {
             return self.commit(|tier, _| Some(tier.clone())).await;
         }
         if self.tier.stored.is_none() {
-            self.tiering.await_presence(self.id, !self.has_tier_failed).await?;
+            self.tiering.await_presence(self.id, self.error().is_none()).await?;
         }
-        let (mut manifest, writer, mut bytes) = (self.folder()?.manifest_of(&self.tier).await?, self.writer(), 0);
-        for segment in self.backlog().take(STEP_SEGMENTS_MAX) {
-            match self.upload_segment(writer, segment, &manifest).await {
+        let (mut manifest, attempt, mut bytes) =
+            (self.folder()?.manifest_of(&self.tier).await?, self.attempt().await?, 0);
+        for segment in self.ready().take(STEP_UPLOADS_MAX) {
+            // Replicas roll at different offsets, so an earlier leader may have uploaded the segment's beginning.
+            let offsets =
+                segment.offsets.start.max(self.tier.end_offset).max(self.log_start_offset)..segment.offsets.end;
+            let block_at = async |offset| self.read_block(offset..segment.offsets.end).await;
+            let written = self.write_upload(
+                (TierStep::Upload, attempt),
+                &manifest.entries,
+                (offsets, segment.newest_ms),
+                &block_at,
+            );
+            match written.await {
                 Ok(entry) => manifest.entries.push(entry),
                 Err(failure) if bytes == 0 => return Err(failure),
                 // Commit what is uploaded. The next step reports the failure.
@@ -44,42 +58,73 @@ impl Job<'_> {
                 break;
             }
         }
-        self.publish(writer, manifest).await
+        self.publish(TierStep::Upload, attempt, manifest).await
     }
 
-    /// Uploads the part of a segment that the store lacks. Replicas roll at different offsets, so an earlier leader may
-    /// have uploaded its beginning.
-    async fn upload_segment(&self, writer: Writer, segment: &ClosedSegment, manifest: &List) -> Result<Entry, Failure> {
-        let (cx, remote, folder) = (&self.tiering.cx, &self.tiering.replicas.remote, &self.folder()?);
-        let start_offset = segment.offsets.start.max(self.tier.end_offset).max(self.log_start_offset);
-        let (end_offset, block_bytes) = (segment.offsets.end, remote.block_bytes());
-        let (name, preceding) = (writer.name(Kind::Upload, end_offset), folder.preceding(manifest).await?);
-        let part_bytes = (BLOCKS_PER_PART * block_bytes).min(remote.upload_memory.total() / 2);
-        let parts = stream::try_unfold((0, start_offset), |(number, mut offset)| async move {
+    /// Writes the upload that follows the entries `earlier`. Its age counts from `newest_ms`.
+    pub(super) async fn write_upload(
+        &self,
+        (step, attempt): (TierStep, Attempt),
+        earlier: &[Entry],
+        (offsets, newest_ms): (Range<i64>, i64),
+        block_at: &impl AsyncFn(i64) -> Result<NewBlock, Failure>,
+    ) -> Result<Entry, Failure> {
+        let (cx, remote, folder) = (&self.tiering.cx, self.remote, &self.folder()?);
+        let (end_offset, block_bytes, part_bytes) = (offsets.end, remote.block_bytes(), remote.part_bytes());
+        let (name, preceding) = (attempt.name(Kind::Upload, end_offset), folder.preceding(earlier).await?);
+        let parts = stream::try_unfold((0, offsets.start), |(number, mut offset)| async move {
             if offset >= end_offset {
                 return Ok(None);
             }
             let (mut part, mut memory) = (Part::new(number), remote.upload_memory.acquire(part_bytes).await);
             while offset < end_offset && part.bytes() + block_bytes <= part_bytes {
-                let block = self.read_block(offset..end_offset, block_bytes).await?;
+                let block = block_at(offset).await?;
                 offset = block.offsets.end;
-                part.push(block, segment.newest_ms);
+                part.push(block, newest_ms);
             }
             memory.resize(part.bytes());
             Ok::<_, Failure>(Some(((part, memory), (number + 1, offset))))
         });
         let written = parts.map_ok(|(part, memory)| async move {
             remote.upload_rate.admit(cx, part.bytes()).await;
-            let entries = folder.write_part(name, part).await?;
+            let entries = self.persist(step, || folder.write_part(name, &part)).await?;
             self.has_uploaded.set(true);
             self.metrics.tier.uploaded.add(memory.bytes() as u64);
             Ok(entries)
         });
-        let entries = written.try_buffered(PARTS_AT_ONCE).try_concat().await?;
-        Ok(folder.write_list(name, &List { entries, preceding, ..List::default() }).await?)
+        let entries: Vec<Entry> = written.try_buffered(PARTS_AT_ONCE).try_concat().await?;
+        // A replacement may have records that no disk has. Without an index, it is never used.
+        if step == TierStep::Mend {
+            let places = Vec::from_iter(entries.iter().map(|block| Place::new(&name.to_string(), block)));
+            self.persist(step, || self.tiering.check_blocks(folder, &places)).await?;
+        }
+        let index = List { entries, preceding, ..List::default() };
+        self.persist(step, || folder.write_list(name, &index)).await
     }
 
-    async fn read_block(&self, offsets: Range<i64>, bytes_max: usize) -> Result<NewBlock, Failure> {
+    /// Repeats a failed write if the step has uploaded records, which would otherwise be sent again.
+    pub(super) async fn persist<T, F>(&self, step: TierStep, write: impl Fn() -> F) -> Result<T, Failure>
+    where
+        F: Future<Output = Result<T, TierError>>,
+    {
+        let (tiering, begun) = (self.tiering, self.tiering.cx.rt.now());
+        for repeats in 0..REPEATS_MAX {
+            match write().await {
+                // An eviction may be waiting for this step's memory.
+                Err(error @ TierError::Store(_))
+                    if self.has_uploaded.get() && tiering.short_of_space_at.get() < Some(begun) =>
+                {
+                    self.report(step, &error.into());
+                }
+                written => return Ok(written?),
+            }
+            tiering.cx.rt.sleep(tiering.backoff(INTERVALS_BETWEEN_REPEATS_MAX).after(repeats)).await;
+            self.state(|_| ())?;
+        }
+        Ok(write().await?)
+    }
+
+    pub(super) async fn read_block(&self, offsets: Range<i64>) -> Result<NewBlock, Failure> {
         let (cx, replicas, start) = (&self.tiering.cx, &self.tiering.replicas, offsets.start);
         let failed = |error: ReadError| {
             replicas.on_read_failed(self.id, &error);
@@ -88,7 +133,7 @@ impl Job<'_> {
         let led = || replicas.led(self.id, Some(self.leader_epoch)).map_err(|_| Failure::Outdated);
         let dir = led()?.dir.clone();
         // A second segment in the backlog shows that the pacer's share does not keep up with the producers.
-        let is_urgent = self.backlog().nth(1).is_some() || !dir.has_producers();
+        let is_urgent = self.ready().nth(1).is_some() || !dir.has_producers();
         let _turn = if is_urgent { None } else { Some(replicas.remote.upload_turn.acquire(1).await) };
         let begun = cx.rt.now();
         replicas.load_aborts(self.id, start).await.map_err(|_| Failure::Log(ReadError::Offline))?;
@@ -97,7 +142,7 @@ impl Job<'_> {
             let end = replica.log.end_within_aborts(offsets, limits::ABORTS_PER_READ);
             let aborts =
                 replica.log.abort_entries(start..if cx.config.injected.upload_without_aborts { start } else { end });
-            replica.plan_read(start..end, bytes_max, true).map(|read| (read, aborts))
+            replica.plan_read(start..end, self.remote.block_bytes(), true).map(|read| (read, aborts))
         };
         let (read, aborts) = planned.map_err(failed)?;
         let mut done = read.execute_paced().await.map_err(failed)?;

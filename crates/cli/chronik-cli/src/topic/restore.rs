@@ -4,7 +4,7 @@
 //! *Invariants*: a name that several topics in the store have had is never guessed at: the operator gives the id.
 
 use extensions::RESTORE_TAG;
-use extensions::restore::{Page, Plan, Question, SEARCH_TIME_MAX, StoredTopic};
+use extensions::restore::{Page, Plan, Question, SEARCH_TIME_MAX, Source, StoredTopic};
 use kafka_client::cluster::{Cluster, only};
 use kafka_client::{check, text};
 use kafka_protocol::ResponseError;
@@ -29,9 +29,12 @@ pub(crate) struct Restore {
     /// Its id in that list, if several topics have had the name
     #[arg(long, requires = "topic", allow_hyphen_values = true)]
     id: Option<String>,
-    /// The id of the cluster whose records count, if the topic was restored and written to before
+    /// The cluster or the writer whose records count, if the list shows several
     #[arg(long, value_name = "ID", requires = "topic", allow_hyphen_values = true)]
     from_cluster: Option<String>,
+    /// Restores what the store has, although objects of the newest uploads are missing
+    #[arg(long, requires = "topic")]
+    allow_missing: bool,
     /// Another name for it
     #[arg(long = "as", value_name = "NAME", requires = "topic")]
     name: Option<String>,
@@ -54,7 +57,7 @@ impl Restore {
             return show(&self.common, json, listing(&stored.topics));
         };
         let (id, name) = (self.choose(stored, wanted)?, self.name.as_ref().unwrap_or(wanted));
-        let id = self.from_cluster.as_ref().map(|writer| format!("{id}@{writer}")).unwrap_or(id);
+        let id = Source { id: &id, writer: self.from_cluster.as_deref(), allows_missing: self.allow_missing }.to_text();
         self.create(cluster, name, &id, true)?;
         let plan: Plan = ask(cluster, &Question::Plan { id: id.clone() })?;
         self.consent.ask(&cluster.any, &preview(&plan), &format!("create the topic {name} with these records"))?;
@@ -64,9 +67,11 @@ impl Restore {
     }
 
     fn choose(&self, Page { mut topics, unreadable, .. }: Page, wanted: &str) -> Result<String> {
-        topics.retain(|topic| topic.name == wanted && self.id.as_ref().is_none_or(|id| *id == topic.id));
+        let has_name = |topic: &StoredTopic| topic.name == wanted || topic.writers.iter().any(|it| it.topic == wanted);
+        topics.retain(|topic| has_name(topic) && self.id.as_ref().is_none_or(|id| *id == topic.id));
         let why = match &topics[..] {
             [topic] if unreadable.is_empty() || self.id.is_some() => return Ok(topic.id.clone()),
+            [] if !unreadable.is_empty() => format!("{wanted} may be among the topics that cannot be read"),
             [] => {
                 let with_id = self.id.as_ref().map(|id| format!(" with the id {id}")).unwrap_or_default();
                 format!("no topic {wanted}{with_id} was found in the store; `chronik topic restore` lists its topics")
@@ -124,7 +129,18 @@ fn listing(topics: &[StoredTopic]) -> String {
         let (written, used_by) = (time_text(it.written_ms), or_dash(it.used_by.as_ref()));
         [it.name.clone(), it.id.clone(), it.partitions.to_string(), written, it.cluster_id.clone(), used_by]
     });
-    table(["TOPIC", "ID", "PARTITIONS", "WRITTEN", "BY CLUSTER", "HERE AS"], rows)
+    let list = table(["TOPIC", "ID", "PARTITIONS", "WRITTEN", "BY CLUSTER", "HERE AS"], rows);
+    let shared = topics.iter().filter(|topic| topic.writers.len() > 1);
+    let writers = shared.flat_map(|topic| topic.writers.iter().cloned().map(|writer| (topic.id.clone(), writer)));
+    let rows =
+        writers.map(|(id, it)| [it.topic, id, it.id, time_text(it.written_ms), it.cluster_id, or_dash(it.copy_of)]);
+    match Vec::from_iter(rows) {
+        rows if rows.is_empty() => list,
+        rows => {
+            let writers = table(["TOPIC", "ID", "WRITER", "WRITTEN", "BY CLUSTER", "COPY OF"], rows.into_iter());
+            format!("{list}\nSeveral clusters have written to these topics:\n{writers}")
+        }
+    }
 }
 
 fn preview(plan: &Plan) -> String {
@@ -137,7 +153,7 @@ fn preview(plan: &Plan) -> String {
         table(["PARTITION", "START", "END", "SIZE", "NEWEST RECORD"], rows),
         plan.partitions.len(),
         count(plan.topic.partitions as usize, "partition"),
-        config_notes(plan),
+        notes(plan),
     )
 }
 
@@ -147,15 +163,18 @@ fn report(name: &str, plan: &Plan) -> String {
          Its groups have no committed offsets: set them before you start the consumers.",
         count(plan.topic.partitions as usize, "partition"),
         size(plan.partitions.iter().map(|it| it.bytes).sum()),
-        config_notes(plan),
+        notes(plan),
     )
 }
 
-fn config_notes(plan: &Plan) -> String {
+fn notes(plan: &Plan) -> String {
     let old = |name| plan.old_configs.get(name).map_or("its cluster's default".to_owned(), |value| printable(value));
     let retention =
         RETENTION.map(|name| format!("{name} is -1, so that nothing expires; the old topic had {}.", old(name)));
     let dropped = plan.old_configs.iter().filter(|(name, _)| !plan.configs.contains_key(*name));
     let dropped = dropped.map(|(name, value)| printable(&format!("{name}={value} is not taken over.")));
-    Vec::from_iter(retention.into_iter().chain(dropped)).join("\n")
+    let lacking = plan.partitions.iter().filter(|it| it.lacks_objects).map(|it| {
+        format!("Partition {} lacks objects. Consumers stop there until you run `chronik accept-loss`.", it.partition)
+    });
+    Vec::from_iter(lacking.chain(retention).chain(dropped)).join("\n")
 }

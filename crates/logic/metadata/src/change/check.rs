@@ -20,6 +20,7 @@ pub(super) fn change(change: &Change) -> Result<(), ChangeError> {
         Action::CreateTopics(create) => create.topics.iter().try_for_each(topic),
         Action::DeleteTopics(delete) => delete.ids.iter().try_for_each(id),
         Action::SetTiers(set) => set.tiers.iter().try_for_each(|change| tier(&change.tier)),
+        Action::SetStore(_) => Ok(()),
         Action::ForgetTier(topic) => id(topic),
         Action::HideTopics(hide) => hide.ids.iter().try_for_each(id),
         Action::DeclareSettings(declare) => broker_ids("brokers", &[declare.broker]),

@@ -82,6 +82,7 @@ fn samples() -> Vec<Action> {
         Action::ChangeAccess(access()),
         Action::SetTiers(SetTiers { tiers: vec![TierChange { topic_id: id(7), partition: 1, tier: tier() }] }),
         Action::ForgetTier(id(7)),
+        Action::SetStore(crate::image::KnownStore { url: "s3://b/p".into(), id: 7, strangers: vec![2] }),
         Action::DeleteTopics(DeleteTopics { ids: vec![id(7)], at_ms: 9 }),
         Action::CreateTopics(CreateTopics { topics: vec![restored] }),
     ]

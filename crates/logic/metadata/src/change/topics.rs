@@ -223,4 +223,6 @@ pub enum Reason {
     Repaired = 41,
     /// `unclean.leader.election.enable` lets the replicas with the longest logs lead.
     LongestLog = 65,
+    /// Leaders of tiered partitions leave brokers that have no store, or another one.
+    WithoutStore = 80,
 }

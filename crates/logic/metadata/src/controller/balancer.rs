@@ -146,6 +146,7 @@ impl Balancer {
         let settings = rules.balancer.under(image);
         let state = |id: BrokerId| match self.absent_since.get(&id).zip(settings.absence) {
             _ if image.is_draining(id) => BrokerState::Draining,
+            _ if image.lives(id) && image.lacks_store(id) && image.has_tiered_topics() => BrokerState::Absent,
             _ if image.lives(id) && liveness.has_disk(id, now) && self.loads.has_reported(id) => BrokerState::Steady,
             Some((since, absence)) if !image.lives(id) && now.since(*since) >= absence => BrokerState::Lost,
             _ => BrokerState::Absent,

@@ -6,6 +6,7 @@
 //! no leader.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use model::{BrokerId, PartitionId};
 use serde::{Deserialize, Serialize};
@@ -123,7 +124,8 @@ fn elect(image: &Image, before: &Partition, election: Election, policy: Policy) 
 pub(super) fn prefer(image: &Image, before: &Partition, policy: Policy) -> Option<Partition> {
     let preferred = before.replicas[0];
     let lives = image.lives(preferred) && !before.offline.contains(&preferred);
-    let may_lead = before.leader != Some(preferred) && before.isr.contains(&preferred) && lives;
+    let may_lead =
+        before.leader != Some(preferred) && before.isr.contains(&preferred) && lives && policy.suits(image, preferred);
     may_lead.then(|| succession::successor(before, before.isr.clone(), Some(preferred), policy))
 }
 
@@ -150,19 +152,33 @@ pub fn balance(image: &Image, rules: &Rules) -> Vec<Change> {
     succession::changes(moved, Reason::Balanced)
 }
 
-/// Moves leadership from draining brokers to the first other replica that is in sync, as far as one round allows.
 pub(super) fn relieve_draining(image: &Image, rules: &Rules) -> Vec<Change> {
-    let draining: Vec<BrokerId> = image.leader_counts().keys().copied().filter(|id| image.is_draining(*id)).collect();
-    let elected = image.topics().filter(|_| !draining.is_empty()).flat_map(|topic| {
-        let led = topic.partitions.iter().filter(|(_, it)| it.leader.is_some_and(|leader| draining.contains(&leader)));
+    relieve(image, rules, image.topics(), |broker| image.is_draining(broker), Reason::Draining)
+}
+
+/// Moves leadership from unfit brokers to the first other replica that is in sync, as far as one round allows.
+pub(super) fn relieve<'a>(
+    image: &Image,
+    rules: &Rules,
+    topics: impl Iterator<Item = &'a Arc<Topic>>,
+    is_unfit: impl Fn(BrokerId) -> bool,
+    reason: Reason,
+) -> Vec<Change> {
+    let unfit: Vec<BrokerId> = image.leader_counts().keys().copied().filter(|id| is_unfit(*id)).collect();
+    if unfit.is_empty() {
+        return Vec::new();
+    }
+    let elected = topics.flat_map(|topic| {
+        let led = topic.partitions.iter().filter(|(_, it)| it.leader.is_some_and(|leader| unfit.contains(&leader)));
         led.filter_map(|(partition, before)| {
-            let new_leader = before.target().iter().find(|id| before.isr.contains(id) && !image.is_draining(**id))?;
-            let after =
-                succession::successor(before, before.isr.clone(), Some(*new_leader), Policy::of(&topic.configs, rules));
+            let policy = Policy::of(&topic.configs, rules);
+            let may_lead = |id: &&BrokerId| before.isr.contains(id) && !is_unfit(**id) && policy.suits(image, **id);
+            let new_leader = before.target().iter().find(may_lead)?;
+            let after = succession::successor(before, before.isr.clone(), Some(*new_leader), policy);
             Some(succession::change(topic.id, *partition, &after))
         })
     });
-    succession::changes(elected.take(BALANCED_AT_ONCE_MAX).collect(), Reason::Draining)
+    succession::changes(elected.take(BALANCED_AT_ONCE_MAX).collect(), reason)
 }
 
 /// Returns the brokers that balancing skips for now: those with a live replica that is out of sync, and the leaders of

@@ -23,7 +23,7 @@ use prost::Message as _;
 
 use super::{ElectionConfigs, Rules};
 use crate::change::{Action, CHANGE_BYTES_MAX, Change, ChangePartitions, PartitionChange, PartitionRecord, Reason};
-use crate::image::{BrokerList, Configs, Image, Partition, Topic};
+use crate::image::{BrokerList, Configs, Image, Partition, Topic, is_tiered};
 
 /// Maximum size of the partition updates in one `Change`, in bytes. It leaves room for the other fields.
 const PARTITION_BYTES_MAX: usize = CHANGE_BYTES_MAX - (64 << 10);
@@ -34,6 +34,7 @@ pub(super) struct Policy {
     min_insync_replicas: usize,
     unclean: Unclean,
     asks_replicas: bool,
+    is_tiered: bool,
     pub(super) injected: InjectedFaults,
 }
 
@@ -58,6 +59,7 @@ impl Policy {
             min_insync_replicas: min.unwrap_or(rules.min_insync_replicas_default),
             unclean: if unclean { Unclean::Established } else { Unclean::None },
             asks_replicas: rules.asks_replicas && !rules.injected.unclean_election,
+            is_tiered: is_tiered(configs),
             injected: rules.injected,
         }
     }
@@ -70,6 +72,11 @@ impl Policy {
     /// The same configs, with at most one replica that may be elected uncleanly.
     pub(super) fn choosing(self, chosen: Option<BrokerId>) -> Policy {
         Policy { unclean: chosen.map_or(Unclean::None, Unclean::Chosen), ..self }
+    }
+
+    /// Whether the broker could serve all records as the leader.
+    pub(super) fn suits(self, image: &Image, broker: BrokerId) -> bool {
+        !(self.is_tiered && image.lacks_store(broker))
     }
 
     /// How many replicas must be in sync for acks=-1 if the partition has this many.

@@ -61,6 +61,10 @@ impl Image {
                 delete.ids.iter().try_for_each(|id| self.delete_topic((*id).into(), delete.at_ms, delta))
             }
             Action::SetTiers(set) => set.tiers.iter().try_for_each(|it| self.set_tier(it.id(), &it.tier, delta)),
+            Action::SetStore(store) => {
+                self.store = Some(Arc::new(store.clone()));
+                Ok(())
+            }
             Action::ForgetTier(id) => {
                 self.purged_tiers.remove(&(*id).into()).map(drop).ok_or_else(|| format!("no purged tier {id:?}"))
             }

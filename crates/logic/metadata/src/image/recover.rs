@@ -72,13 +72,17 @@ impl Image {
         };
         let level = i16::try_from(self.level_after_recovery()).map_err(|error| error.to_string())?;
         Arc::make_mut(&mut image.features).insert(level::FEATURE.to_owned(), level);
-        Ok(image)
+        image.end_adoptions_of_purged();
+        Ok(image.with_configs(&image.adoptions_ended())?.0)
     }
 
     /// Skips the leader epochs and producer ids that the cluster may have used after its backup was made. The jump
     /// depends on the random `id`, because the same backup may be restored again.
     pub(super) fn go_on_from_backup(&mut self, id: u64, delta: &mut Delta) -> Result<(), String> {
         self.begin_lineage(id);
+        if self.level() >= level::KNOWN_STORE {
+            self.end_adoptions_of_purged();
+        }
         self.next_producer_id = self.next_producer_id.saturating_add(PRODUCER_ID_STEP);
         let jump = LEADER_EPOCH_STEP + i32::from(id as u16);
         let topic_ids = Vec::from_iter(self.topics().map(|topic| topic.id));

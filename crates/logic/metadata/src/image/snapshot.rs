@@ -12,7 +12,7 @@ use std::sync::Arc;
 use model::{BrokerEpoch, BrokerId, Id};
 use prost::Message;
 
-use super::{Broker, Configs, Delta, History, Image, Member, PurgedTier, Tier, Topic, apply};
+use super::{Broker, Configs, Delta, History, Image, KnownStore, Member, PurgedTier, Tier, Topic, apply};
 use crate::change::{
     self, ChangeAccess, ConfigChange, ConfigOwner, ConfigRecord, DeclareDefaults, DeclareSettings, RegisterBroker,
     TopicRecord,
@@ -23,9 +23,9 @@ use crate::limits::{MANIFEST_NAME_BYTES_MAX, TIERS_MAX};
 const IMAGE_FORMAT: u32 = 1;
 /// Maximum size of a decompressed image, in bytes: enough for some ten million partitions.
 pub(crate) const IMAGE_BYTES_MAX: usize = 1 << 30;
-/// A tier's 14 numbers take at most 11 bytes each; its key and the headers take the rest.
-const TIER_BYTES_MAX: usize = 180 + MANIFEST_NAME_BYTES_MAX;
-const _: () = assert!(TIERS_MAX * TIER_BYTES_MAX < IMAGE_BYTES_MAX / 3);
+/// A tier's 23 numbers take at most 11 bytes each; its key and the headers take the rest.
+const TIER_BYTES_MAX: usize = 290 + MANIFEST_NAME_BYTES_MAX;
+const _: () = assert!(TIERS_MAX * TIER_BYTES_MAX < IMAGE_BYTES_MAX / 2);
 const ZSTD_LEVEL: i32 = 3;
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -74,6 +74,8 @@ struct ImageRecord {
     purged_tiers: Vec<PurgedRecord>,
     #[prost(uint64, tag = "81")]
     tier_entries: u64,
+    #[prost(message, optional, tag = "82")]
+    store: Option<KnownStore>,
     #[prost(btree_map = "int32, int32", tag = "90")]
     epoch_floors: BTreeMap<i32, i32>,
 }
@@ -167,6 +169,7 @@ impl Image {
             format: IMAGE_FORMAT,
             version: self.version,
             tier_entries: self.tier_entries,
+            store: self.store().cloned(),
             cluster_id: self.cluster_id.to_string(),
             history: (*self.history != History::default()).then(|| History::clone(&self.history)),
             voters: self.voters().values().map(MemberRecord::of).collect(),
@@ -265,6 +268,7 @@ impl ImageRecord {
         image.access.on_level(image.level());
         self.access.iter().try_for_each(|access| image.access.change(access))?;
         image.version = self.version;
+        image.store = self.store.clone().map(Arc::new);
         image.tier_entries = self.tier_entries.min(self.version);
         image.history = Arc::new(self.history.unwrap_or_default());
         image.next_producer_id = self.next_producer_id;

@@ -5,7 +5,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::limits::MANIFEST_NAME_BYTES_MAX;
+use crate::limits::{FLAWS_MAX, MANIFEST_NAME_BYTES_MAX};
+use crate::request::wire::Since;
 
 /// A partition's tier. Only its leader proposes a new one.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, prost::Message)]
@@ -26,6 +27,15 @@ pub struct Tier {
     pub stored: Option<Stored>,
     #[prost(message, required, tag = "6")]
     pub gc_horizon: GcHorizon,
+    /// Ranges of offsets whose objects may be missing or damaged, as their starts and ends in turns. A new leader
+    /// examines them.
+    #[prost(int64, repeated, tag = "7")]
+    #[serde(with = "Since::<9>")]
+    pub flaws: Vec<i64>,
+    /// No record below the local start has a later timestamp. `None`: not known.
+    #[prost(int64, optional, tag = "8")]
+    #[serde(with = "Since::<9>")]
+    pub evicted_ms: Option<i64>,
 }
 
 /// The name of a manifest, and enough of its content to apply retention without reading it.
@@ -76,6 +86,18 @@ impl Tier {
             && [0, self.start_offset, self.local_start_offset, self.end_offset].is_sorted()
             && self.stored.is_some() == (self.start_offset < self.end_offset)
             && self.stored.iter().all(|stored| (1..=MANIFEST_NAME_BYTES_MAX).contains(&stored.manifest.len()))
+            && self.flaws.len() <= 2 * FLAWS_MAX
+    }
+
+    /// Whether the replicas must keep their uploaded records, because the store may lack some of them.
+    pub fn holds_local_records(&self) -> bool {
+        self.flaws.last().is_some_and(|end| *end > self.local_start_offset)
+    }
+
+    /// No record below `offset` that is in the store has a later timestamp.
+    pub fn newest_ms_below(&self, offset: i64) -> i64 {
+        let of_all = self.stored.as_ref().filter(|_| self.start_offset < offset).map_or(-1, |stored| stored.newest_ms);
+        self.evicted_ms.filter(|_| offset <= self.local_start_offset).map_or(of_all, |ms| ms.min(of_all))
     }
 
     /// Whether a leader may replace `before` with this tier.
@@ -94,6 +116,7 @@ impl Tier {
             local_start_offset: self.local_start_offset.max(offset),
             end_offset: self.end_offset.max(offset),
             stored: self.stored.clone().filter(|_| offset < self.end_offset),
+            flaws: self.flaws.clone(),
             ..*self
         }
     }
@@ -102,6 +125,13 @@ impl Tier {
     #[must_use]
     pub fn switched_off(&self) -> Tier {
         let offset = self.local_start_offset;
-        Tier { number: self.number.saturating_add(1), start_offset: offset, end_offset: offset, stored: None, ..*self }
+        Tier {
+            number: self.number.saturating_add(1),
+            start_offset: offset,
+            end_offset: offset,
+            stored: None,
+            flaws: Vec::new(),
+            ..*self
+        }
     }
 }

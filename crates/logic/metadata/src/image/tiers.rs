@@ -11,7 +11,7 @@ use std::sync::Arc;
 use model::{PartitionId, TopicId};
 
 use super::{Configs, Delta, Image, Tier, Topic, is_true};
-use crate::change::TopicRecord;
+use crate::change::{ConfigChange, ConfigOwner, ConfigRecord, TopicRecord};
 
 pub const TIERED: &str = "remote.storage.enable";
 pub const DELETE_INHERITED: &str = "remote.log.delete.inherited";
@@ -68,6 +68,23 @@ impl Image {
 
     pub fn purged_tier(&self, topic_id: TopicId) -> Option<&PurgedTier> {
         self.purged_tiers.get(&topic_id)
+    }
+
+    /// Removes [`DELETE_INHERITED`] from all topics, for a copy of this cluster. The config says that this cluster's
+    /// predecessors are gone, and not that this cluster is.
+    pub(crate) fn adoptions_ended(&self) -> Vec<ConfigChange> {
+        let adopting = self.topics().filter(|topic| deletes_inherited(&topic.configs));
+        let changes = adopting.map(|topic| ConfigChange {
+            owner: Some(ConfigOwner::Topic(topic.id.into())),
+            configs: vec![ConfigRecord { name: DELETE_INHERITED.to_owned(), value: None }],
+        });
+        changes.collect()
+    }
+
+    /// The same for purged topics, which the original may have restored since.
+    pub(super) fn end_adoptions_of_purged(&mut self) {
+        let purged = self.purged_tiers().map(|it| (it.topic_id, PurgedTier { deletes_inherited: false, ..*it }));
+        self.purged_tiers = purged.collect();
     }
 
     /// How many more tiers the image may hold.

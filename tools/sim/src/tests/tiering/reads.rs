@@ -31,6 +31,7 @@ fn an_aborted_record_stays_hidden_whichever_tier_has_its_marker() {
     cluster.fill(1, 1..5);
     cluster.pass(SECOND);
     assert_eq!(cluster.tier().end_offset, 0, "an open transaction is not uploaded");
+    assert!(cluster.partition_metrics(1, 0).expect("it is open").tier.backlog.get() > 3000);
     let abort = EndTxnRequest::default().with_transactional_id(text(ID).into()).with_producer_id(producer.id.0.into());
     assert_eq!(cluster.ask(1, abort.with_producer_epoch(producer.epoch), 5).error_code, 0);
     cluster.until_evicted(4);
@@ -86,7 +87,8 @@ fn a_fetch_with_a_remote_and_a_local_partition_neither_waits_nor_keeps_memory() 
         cluster.pass(8 * SECOND);
         cluster.metrics(1).expect("it runs").shards[0].tier_memory.get()
     };
-    let [_, first, _, second] = [true, false, true, false].map(&mut fetch_often);
+    // The downloads of the first round are still failing in the second.
+    let [.., first, _, second] = [true, false, false, false, true, false].map(&mut fetch_often);
     assert!(0 < first && second <= first, "{first} bytes, and then {second}");
     cluster.assert_has(1, 0..10);
 }
@@ -174,4 +176,18 @@ fn a_follower_that_has_not_learnt_of_the_uploads_calls_no_record_deleted() {
     let request = FetchRequest::default().with_rack_id(text(&format!("rack-{follower}"))).with_topics(vec![topic]);
     let part = cluster.ask(follower, request, 11).responses.remove(0).partitions.remove(0);
     assert_eq!((part.error_code, part.log_start_offset), (0, 0));
+}
+
+#[test]
+fn a_search_by_time_for_an_uploaded_local_record_needs_no_store() {
+    let mut cluster = Cluster::tiered(1, 1, &[1], &[("local.retention.bytes", "6000")]);
+    cluster.fill(1, 0..7);
+    cluster.pass(SECOND);
+    let wanted_ms = cluster.world.latest_wall_ms() - 500;
+    cluster.fill(1, 7..10);
+    cluster.until("all is uploaded", |it| (it.tier().local_start_offset, it.tier().end_offset) == (3, 9));
+    super::set_store_down(&cluster, true);
+    restart(&mut cluster, 1);
+    assert_eq!(cluster.list_offset(1, wanted_ms), Ok(7));
+    assert!(cluster.list_offset(1, 1).is_err());
 }

@@ -12,8 +12,8 @@ use std::time::Duration;
 use metadata::change::{Action, Change};
 use metadata::controller::balancer::Balancer;
 use metadata::controller::{
-    Liveness, MembersError, advance_reassignments, approach_voter_goal, balance, compact_offsets_topic, fence_brokers,
-    raise_level_if_due, recompute_leaders,
+    Liveness, MembersError, advance_reassignments, approach_voter_goal, balance, compact_offsets_topic, end_adoptions,
+    fence_brokers, raise_level_if_due, recompute_leaders, relieve_storeless,
 };
 use metadata::image::{Image, Member};
 use metadata::request::{HandOver, Heartbeat, Quorum, QuorumVoter, RegisterBroker, Request};
@@ -103,8 +103,9 @@ impl Machine {
         {
             // If raft does not accept the proposal now, it is repeated before the next one.
             let restored = self.restore_action(id);
-            let _ =
-                self.propose_all(&Vec::from_iter([Action::BeginTerm(id)].into_iter().chain(restored).map(Change::new)));
+            let mut changes = if restored.is_some() { end_adoptions(&self.proposed) } else { Vec::new() };
+            changes.extend([Action::BeginTerm(id)].into_iter().chain(restored).map(Change::new));
+            let _ = self.propose_all(&changes);
         }
     }
 
@@ -144,6 +145,7 @@ impl Machine {
         }
         let _ = self.propose_all(compact_offsets_topic(&self.proposed).as_slice());
         let _ = self.propose_all(&advance_reassignments(&self.proposed, &self.rules()));
+        let _ = self.propose_all(&relieve_storeless(&self.proposed, &self.rules()));
         self.begin_planned_moves(now);
         let is_due = |interval: &Duration| now.since(self.controller_state.balanced) >= *interval;
         if self.rules.balance_interval.as_ref().is_some_and(is_due) {

@@ -1,0 +1,83 @@
+//! Stores a partition's next manifest, and commits it to the metadata.
+//!
+//! *Invariants*: a manifest is committed only on top of the one that it was made from, or on a tier that deletions have
+//! emptied since. The GC horizon must not have moved: a sweep may remove what is older than the horizon.
+
+use std::collections::BTreeMap;
+
+use metadata::image::Tier;
+use tier::{Ancestor, Attempt, Layout, List, Name, Origin, destroy};
+
+use super::job::{Failure, Job};
+use crate::replicas::TierStep;
+
+impl Job<'_> {
+    /// Must precede the step's first write.
+    pub(super) async fn attempt(&self) -> Result<Attempt, Failure> {
+        if !self.state(|it| it.is_owner)? {
+            self.owners().await?;
+        }
+        let cx = &self.tiering.cx;
+        Ok(Attempt::new(&cx.image(), self.id.topic_id, self.tier.number + 1, cx.rt.random_u64()))
+    }
+
+    pub(super) async fn expire(&self) -> Result<(), Failure> {
+        let (folder, (limits, _)) = (self.folder()?, self.limits.ok_or(Failure::Outdated)?);
+        let mut manifest = folder.manifest_of(&self.tier).await?;
+        folder.expire(&mut manifest, limits, self.log.bytes_from(self.tier.end_offset)).await?;
+        self.publish(TierStep::Expire, self.attempt().await?, manifest).await
+    }
+
+    pub(super) async fn publish(&self, step: TierStep, attempt: Attempt, mut manifest: List) -> Result<(), Failure> {
+        let (folder, base, is_mended) = (self.folder()?, &*self.tier, step == TierStep::Mend);
+        manifest.origin = self.origin(manifest.origin.take());
+        let start_offset = manifest.start_offset;
+        let end_offset = manifest.entries.last().map_or(base.end_offset, |last| last.end_offset);
+        let layout =
+            Layout { page_entries: self.remote.page_entries(), is_current: self.is_current(), packs_all: is_mended };
+        let stored = self.persist(step, || folder.write_manifest(attempt, manifest.clone(), layout)).await?;
+        self.commit(|tier, replica| {
+            // Commit even if retention has emptied the tier meanwhile. Otherwise the uploads of a log that is at its
+            // retention limit would never catch up.
+            let is_emptied = (base.end_offset..end_offset).contains(&tier.start_offset) && tier.stored.is_none();
+            let is_same = (tier.end_offset, &tier.stored) == (base.end_offset, &base.stored);
+            // Tiering may have been off for a moment, in which the log has deleted records by itself.
+            let is_kept = replica.role.offsets().log_start().0 <= self.log_start_offset.max(tier.local_start_offset);
+            let mut next = Tier { end_offset, stored: stored.clone(), ..tier.clone() }.trimmed(start_offset);
+            // The old horizon cannot tell that the replaced objects were in use, and would let them go too early.
+            if is_mended {
+                next.gc_horizon = destroy::gc_horizon(&next, self.tiering.now_ms());
+            }
+            ((is_same || is_emptied) && tier.gc_horizon == base.gc_horizon && is_kept).then_some(next)
+        })
+        .await
+        .map(|()| self.log_deleted(start_offset))
+    }
+
+    /// What a restore needs, given what the previous manifest has said.
+    fn origin(&self, previous: Option<Origin>) -> Option<Origin> {
+        let (cx, image) = (&self.tiering.cx, self.tiering.cx.image());
+        let topic = image.topic(self.id.topic_id)?;
+        let has_inherited = topic.restored_from.is_some() || image.history().lineage() != 0;
+        let manifests = image.tiers_of(topic.id).take_while(|_| has_inherited).filter_map(|(_, tier)| Name::of(tier));
+        let mut ancestors =
+            Vec::from_iter(manifests.map(|it| Ancestor { owner: it.attempt.owner, ..Ancestor::default() }));
+        if let Some((Origin { cluster_id, topic, written_ms, ancestors: earlier, .. }, name)) =
+            previous.zip(Name::of(&self.tier))
+        {
+            ancestors.extend(earlier);
+            ancestors.push(Ancestor { owner: name.attempt.owner, cluster_id, topic, written_ms });
+        }
+        let mut ancestors = BTreeMap::from_iter(ancestors.into_iter().map(|ancestor| (ancestor.owner, ancestor)));
+        ancestors.remove(&self.owner());
+        Some(Origin {
+            cluster_id: image.cluster_id().to_owned(),
+            topic: topic.name.to_string(),
+            partitions: topic.partition_count(),
+            configs: (*topic.configs).clone(),
+            written_ms: cx.rt.wall_ms(),
+            ancestors: ancestors.into_values().collect(),
+            has_adopted: self.deletes_inherited,
+        })
+    }
+}

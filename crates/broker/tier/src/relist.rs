@@ -1,0 +1,150 @@
+//! Unfolds a manifest down to single uploads, so that these can be replaced. A list that is lost on the way is made
+//! again from what it named: each upload's index names the upload before it.
+//!
+//! *Invariants*: no upload of another cluster's history is taken in. Offsets for which nothing is found stay a hole.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use metadata::image::{Image, Tier};
+
+use crate::retain::Limits;
+use crate::{Attempt, Entry, Folder, Kind, List, Name, Offsets, Owners, TierError, intact};
+
+pub struct Relister<'a> {
+    pub folder: &'a Folder,
+    pub tier: &'a Tier,
+    pub image: &'a Image,
+    pub owners: &'a Owners,
+    /// Total retention. The original of an old backup has removed the uploads that it drops.
+    pub limits: Limits,
+    /// The size of the records after the tier's end.
+    pub later_bytes: u64,
+}
+
+#[derive(Default)]
+pub struct Unfolded {
+    pub manifest: List,
+    /// The offsets of the lists that were lost.
+    pub relisted: Offsets,
+}
+
+impl Relister<'_> {
+    /// In the result, the first upload, the last one, and those at and before `offset` are entries of the manifest.
+    pub async fn unfold(&self, offset: i64) -> Result<Unfolded, TierError> {
+        let Tier { start_offset, end_offset, .. } = *self.tier;
+        let Some(name) = Name::of(self.tier) else { return Ok(Unfolded::default()) };
+        let mut open = vec![Entry { name: name.to_string(), start_offset, end_offset, ..Entry::default() }];
+        // The entries are collected from the last to the first.
+        let (mut manifest, mut relisted) = (List { start_offset, ..List::default() }, Offsets::default());
+        while let Some(entry) = open.pop().filter(|entry| entry.end_offset > manifest.start_offset) {
+            let is_first = open.last().is_none_or(|earlier| earlier.end_offset <= manifest.start_offset);
+            let is_wanted = |it: &Entry| it.offsets().contains(&offset);
+            let is_needed = is_first || is_wanted(&entry) || manifest.entries.last().is_none_or(is_wanted);
+            if entry.kind() == Kind::Upload || !is_needed {
+                manifest.entries.push(entry);
+            } else if let Some(list) = intact(self.folder.read_list(&entry.name).await)? {
+                open.extend_from_slice(&list.entries);
+                manifest.origin = manifest.origin.or_else(|| list.origin.clone());
+            } else {
+                relisted.insert(entry.offsets());
+                open.extend(self.relist(&entry, &mut manifest).await?.into_iter().rev());
+            }
+        }
+        manifest.entries.reverse();
+        Ok(Unfolded { manifest, relisted })
+    }
+
+    /// Finds the entries of a lost list, from the last to the first. `later` has all entries after it, in that order.
+    async fn relist(&self, lost: &Entry, later: &mut List) -> Result<Vec<Entry>, TierError> {
+        let start_offset = lost.start_offset.max(later.start_offset);
+        // Only deleted records may be listed twice.
+        let floor = if lost.start_offset > later.start_offset { lost.start_offset } else { 0 };
+        let (mut found, Some(mut wanted)) = (Vec::<Entry>::new(), Name::parse(&lost.name)) else {
+            return Ok(Vec::new());
+        };
+        if let Some(stored) = self.tier.stored.as_ref().filter(|_| later.entries.is_empty()) {
+            wanted.attempt.random = stored.last_upload;
+        }
+        while wanted.end_offset > start_offset {
+            let link = self.link(found.last().or(later.entries.last())).await?;
+            let link = link.filter(|link| link.end_offset == wanted.end_offset);
+            wanted = link.as_ref().and_then(|link| Name::parse(&link.name)).unwrap_or(wanted);
+            let later_bytes = self.later_bytes + found.iter().chain(&later.entries).map(|it| it.bytes).sum::<u64>();
+            if link.is_some_and(|link| self.limits.drops(link.newest_ms, later_bytes)) {
+                later.start_offset = wanted.end_offset;
+            } else if let Some(entry) = self.widest(wanted, lost.kind(), floor).await? {
+                wanted.end_offset = entry.start_offset;
+                found.push(entry);
+                continue;
+            } else if let Some(earlier) = self.last_before(wanted, start_offset).await? {
+                wanted = earlier;
+                continue;
+            }
+            break;
+        }
+        Ok(found)
+    }
+
+    /// What the first upload of an entry says of the uploads before it.
+    async fn link(&self, entry: Option<&Entry>) -> Result<Option<Box<Entry>>, TierError> {
+        let Some(entry) = entry else { return Ok(None) };
+        let index = async { self.folder.read_list(&self.folder.upload_within(entry, 0).await?.name).await };
+        Ok(intact(index.await)?.and_then(|index| index.preceding.clone()))
+    }
+
+    /// The highest list below the kind `lost` that ends as the `wanted` upload does, and begins at `floor` or later.
+    async fn widest(&self, wanted: Name, lost: Kind, floor: i64) -> Result<Option<Entry>, TierError> {
+        for name in self.equivalents(wanted).await?.into_iter().filter(|name| name.kind > lost) {
+            let list = intact(self.folder.read_list(&name.to_string()).await)?;
+            if let Some(list) = list.filter(|list| list.entries[0].start_offset >= floor) {
+                return Ok(Some(Entry::over(name.to_string(), &list.entries)));
+            }
+        }
+        Ok(None)
+    }
+
+    /// The name of an upload if its index is intact, or else of another one with the same records: an old backup does
+    /// not know that its original has replaced an upload.
+    pub async fn source_for(&self, upload: &Entry) -> Result<Option<String>, TierError> {
+        let (None, Some(wanted)) = (intact(self.folder.read_list(&upload.name).await)?, Name::parse(&upload.name))
+        else {
+            return Ok(Some(upload.name.clone()));
+        };
+        let floor = if upload.start_offset > self.tier.start_offset { upload.start_offset } else { 0 };
+        Ok(self.widest(wanted, Kind::Page, floor).await?.map(|other| other.name))
+    }
+
+    /// The objects that end with the same records as `wanted`, best first. An owner uploads only committed records, so
+    /// all its attempts agree. A later one may have mended an earlier one.
+    async fn equivalents(&self, wanted: Name) -> Result<Vec<Name>, TierError> {
+        let mut names = self.folder.names_ending_at(wanted.end_offset).await?;
+        let is_exact = |name: &Name| name.attempt.random == wanted.attempt.random;
+        let is_own = |name: &Name| name.attempt.owner == self.owners.own;
+        let Attempt { owner, number, .. } = names.iter().find(|name| is_exact(name)).unwrap_or(&wanted).attempt;
+        // The page of a failed attempt names uploads that no leader has checked.
+        names.retain(|name| name.kind == Kind::Upload || is_exact(name) || name.attempt.number > number);
+        names.retain(|it| (is_own(it) || it.attempt.owner == owner) && !self.owners.is_of_twin(self.image, it));
+        names.sort_by_key(|name| (name.kind, Reverse((is_own(name), name.attempt.number, is_exact(name)))));
+        Ok(names)
+    }
+
+    /// Finds where the chain goes on below a missing upload: with the same owner, or else with the only earlier one.
+    async fn last_before(&self, missing: Name, start_offset: i64) -> Result<Option<Name>, TierError> {
+        let mut by_owner = BTreeMap::new();
+        let visit = |name: Name| {
+            let is_earlier = self.owners.is_earlier(name.attempt.owner) && name.attempt.number < missing.attempt.number;
+            if name.kind != Kind::Manifest
+                && (start_offset + 1..missing.end_offset).contains(&name.end_offset)
+                && (name.attempt.owner == missing.attempt.owner || is_earlier)
+            {
+                let last: &mut Name = by_owner.entry(name.attempt.owner).or_insert(name);
+                *last = std::cmp::max_by_key(*last, name, |it| it.end_offset);
+            }
+        };
+        self.folder.scan("", visit).await?;
+        let is_original = missing.attempt.owner == crate::name::owner_of(self.image.cluster_id(), 0, self.folder.topic);
+        let only = by_owner.values().next().filter(|_| by_owner.len() == 1 && !is_original);
+        Ok(by_owner.get(&missing.attempt.owner).or(only).copied())
+    }
+}

@@ -1,0 +1,41 @@
+//! What a restore finds.
+
+use super::*;
+
+#[test]
+fn a_restore_takes_only_what_its_writer_has_written_or_inherited() {
+    for is_current in [false, true] {
+        with_rig(async move |rig| {
+            rig.layout.is_current = is_current;
+            for (partition, originals, rehearsals) in [(0, 0, 1), (1, 1, 2), (2, 2, 0)] {
+                rig.folder = Folder::new(rig.folder.store.clone(), ListCache::default(), topic(), partition);
+                (rig.image, rig.tier) = (Image::empty("ours", []), Tier::default());
+                rig.upload(originals).await;
+                rig.image = Image::empty("rehearsal", []);
+                rig.upload(rehearsals).await;
+            }
+            let survey = Survey::take(&rig.folder.store, topic(), Scope::Partitions, false).await.unwrap();
+            assert_eq!(survey.writers.len(), 2);
+            let [ours, rehearsal] = ["ours", "rehearsal"].map(|cluster| name::owner_of(cluster, 0, topic()));
+            for (line, ends) in [(&[ours][..], &[(1, 4), (2, 8)][..]), (&[rehearsal, ours], &[(0, 4), (1, 12), (2, 8)])]
+            {
+                let survey = Survey::take(&rig.folder.store, topic(), Scope::Partitions, false).await.unwrap();
+                let tiers = survey.restore(line, true).await.unwrap().unwrap().tiers;
+                assert_eq!(Vec::from_iter(tiers.iter().map(|(index, tier)| (*index, tier.end_offset))), ends);
+            }
+        });
+    }
+}
+
+#[test]
+fn a_store_that_lacks_its_newest_objects_is_restored_only_on_request() {
+    for (suffix, end_offset, flaws) in [("/0", 8, &[4, 8][..]), ("/index", 8, &[4, 8]), (".manifest", 4, &[])] {
+        with_rig(async move |rig| {
+            rig.upload(2).await;
+            rig.lose(|key| key.contains("/8-") && key.ends_with(suffix));
+            assert!(rig.restore("ours", false).await.is_err_and(|error| error.to_string().contains(suffix)));
+            let tier = &rig.restore("ours", true).await.unwrap().tiers[&0];
+            assert_eq!((tier.end_offset, &tier.flaws[..]), (end_offset, flaws));
+        });
+    }
+}
