@@ -130,6 +130,8 @@ impl Log {
         batch::correct(slot, header);
         if active.bytes == 0 {
             active.begun = Some(Begun::now(header.max_timestamp, now_ms));
+        } else if let Some(begun) = &mut active.begun {
+            begun.on_later_batch(header.max_timestamp);
         }
         (active.seen_ms, active.in_use) = (now_ms, true);
         let index_bytes = active.index_bytes();

@@ -56,6 +56,12 @@ impl Begun {
     pub(super) fn age_ms(self, now_ms: i64) -> i64 {
         now_ms.saturating_sub(self.at_ms)
     }
+    /// The first timestamp counts, because a segment may begin with a gap batch, which has none.
+    pub(super) fn on_later_batch(&mut self, max_timestamp: i64) {
+        if self.max_timestamp < 0 {
+            self.max_timestamp = max_timestamp;
+        }
+    }
     /// The time that the segment would span with one more batch: by timestamps, as in Kafka, or by the clock if a
     /// timestamp is missing.
     pub(super) fn span_ms(self, max_timestamp: i64, now_ms: i64) -> i64 {

@@ -104,6 +104,15 @@ fn a_restart_does_not_reset_the_age_of_a_segment() {
 }
 
 #[test]
+fn a_segment_that_begins_without_a_timestamp_spans_from_its_first_one() {
+    let mut rig = rig(LogConfig { segment_ms: 10 * HOUR_MS, ..config() });
+    for (timestamp, count) in [(-1, 1), (HOUR_MS, 1), (11 * HOUR_MS, 1), (12 * HOUR_MS, 2)] {
+        append_dated(&mut rig, timestamp);
+        assert_eq!(segments(&rig), count, "timestamp {timestamp}");
+    }
+}
+
+#[test]
 fn a_partly_scanned_segment_keeps_its_age_after_a_restart() {
     let mut rig = rig(LogConfig { segment_bytes: 64 << 20, segment_ms: 10 * HOUR_MS, ..config() });
     for number in 0..40 {
