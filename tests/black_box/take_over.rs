@@ -6,6 +6,7 @@ mod access;
 mod apache_kafka;
 mod mistakes;
 mod monitoring;
+mod oddities;
 
 use std::process::Command;
 

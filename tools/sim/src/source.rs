@@ -46,8 +46,20 @@ pub(crate) struct Batch {
     bytes: Vec<u8>,
 }
 
+/// A way in which Kafka answers for a while without an error, and without what it has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Evasion {
+    /// A replica selector names a follower, unless the fetch insists on the leader.
+    Redirects,
+    /// A read from the remote store takes too long.
+    AnswersEmpty,
+    /// The broker has just started.
+    ListsNoTopics,
+}
+
 #[derive(Default)]
 pub(crate) struct Source {
+    pub evasion: Option<Evasion>,
     /// Also those below the log start.
     pub batches: Vec<Batch>,
     /// From the log start to the log end.
@@ -90,6 +102,22 @@ impl Source {
     pub(crate) fn last_stable_offset(&self) -> i64 {
         let open = self.batches.iter().find(|it| it.kind == Kind::Open);
         open.map_or(i64::MAX, |it| it.header.base_offset).clamp(self.offsets.start, self.high_watermark())
+    }
+
+    /// Whether no fetch can show where the log ends.
+    pub(crate) fn ends_with_gap(&self) -> bool {
+        !self.offsets.is_empty() && self.batch_at(self.offsets.end - 1).is_none_or(|it| it.bytes.is_empty())
+    }
+
+    /// Begins or ends an evasion now and then.
+    pub(crate) fn draw_evasion(&mut self, dice: &mut SmallRng) {
+        self.evasion = match dice.random_range(0..16) {
+            0 => Some(Evasion::Redirects),
+            1 => Some(Evasion::AnswersEmpty),
+            2 => Some(Evasion::ListsNoTopics),
+            3..8 => self.evasion,
+            _ => None,
+        };
     }
 
     /// As in Kafka, the response may end in the middle of a batch, and has a whole first batch only if it `has_room`.

@@ -15,6 +15,7 @@ mod readiness;
 mod requests;
 mod status;
 mod steps;
+mod survey;
 mod topics;
 mod users;
 mod verify;
@@ -29,9 +30,15 @@ use regex::Regex;
 
 use crate::Result;
 
+/// Each cluster has its own.
+const TOPICS_OF_BROKERS: [&str; 4] =
+    ["__consumer_offsets", "__transaction_state", "__share_group_state", "__remote_log_metadata"];
+
 #[derive(clap::Subcommand)]
 pub(crate) enum Task {
     /// Shows a plan, and then copies topics, records, ACLs and quotas until they are promoted
+    ///
+    /// It also exits with 0 when it is interrupted, so a script must ask `status` whether the topics are promoted.
     Copy(copy::Args),
     /// Shows the lag of each topic, and what blocks its promotion
     Status(Both),
@@ -55,12 +62,13 @@ pub(crate) struct Both {
     /// A client's properties file with the settings for Kafka's TLS and SASL
     #[arg(long, value_name = "FILE", value_parser = |path: &str| kafka_client::Settings::read(path.as_ref()))]
     from_config: Option<kafka_client::Settings>,
-    /// Only the topics whose whole names match one of these regular expressions [default: all]
+    /// Only the topics whose whole names match one of these regular expressions. A name that begins with `__` needs an
+    /// expression with `__` [default: all others]
     #[arg(long, value_name = "REGEX,..", alias = "topic", value_parser = Names::parse)]
     topics: Option<Names>,
     /// Leaves these topics out
-    #[arg(long, value_name = "REGEX,..", default_value = "__.*", value_parser = Names::parse)]
-    exclude_topics: Names,
+    #[arg(long, value_name = "REGEX,..", value_parser = Names::parse)]
+    exclude_topics: Option<Names>,
     /// Topic configs that do not follow Kafka's
     #[arg(long, value_name = "REGEX,..", value_parser = Names::parse)]
     exclude_configs: Option<Names>,
@@ -110,10 +118,15 @@ impl Both {
     }
 
     fn selects(&self, topic: &str) -> bool {
-        const OF_COORDINATORS: [&str; 3] = ["__consumer_offsets", "__transaction_state", "__share_group_state"];
-        self.topics.as_ref().is_none_or(|topics| topics.contains(topic))
-            && !self.exclude_topics.contains(topic)
-            && !OF_COORDINATORS.contains(&topic)
+        self.topics.as_ref().is_none_or(|topics| topics.contains(topic)) && !self.excludes(topic)
+    }
+
+    /// Whether the topic stays in Kafka. Any other topic that is not selected may belong to another stage.
+    fn excludes(&self, topic: &str) -> bool {
+        let mut patterns = self.topics.iter().flat_map(|topics| &topics.0);
+        (topic.starts_with("__") && !patterns.any(|it| it.as_str().contains("__") && it.is_match(topic)))
+            || self.exclude_topics.as_ref().is_some_and(|excluded| excluded.contains(topic))
+            || TOPICS_OF_BROKERS.contains(&topic)
     }
 
     fn follows_config(&self, name: &str) -> bool {
@@ -206,6 +219,19 @@ fn in_kafka(failure: Failure) -> Failure {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_topic_with_two_underscores_is_taken_only_on_request() {
+        let selected = |flags: &str| {
+            let command = <Both as clap::Args>::augment_args(clap::Command::new("status"));
+            let matches = command.get_matches_from(format!("status --from a:1 {flags}").split(' '));
+            let both = <Both as clap::FromArgMatches>::from_arg_matches(&matches).unwrap();
+            ["a", "b", "__own", "__consumer_offsets"].map(|topic| both.selects(topic))
+        };
+        assert_eq!(selected("--exclude-topics b"), [true, false, false, false]);
+        assert_eq!(selected("--topics .*"), [true, true, false, false]);
+        assert_eq!(selected("--topics a,__.*"), [true, false, true, false]);
+    }
 
     #[test]
     fn a_list_of_patterns_matches_whole_names() {

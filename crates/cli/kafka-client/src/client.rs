@@ -56,7 +56,11 @@ impl Client {
         let api = ApiKey::try_from(R::KEY).map_or_else(|_| format!("API {}", R::KEY), |key| format!("{key:?}"));
         let Ok(version) = wire::agreed_version(connection.versions(), R::KEY, *versions.start(), *versions.end())
         else {
-            return Err(Failure::Final(format!("the broker at {address} does not support {api}: upgrade it first")));
+            let has = |key: ApiKey| connection.versions().contains_key(&(key as i16));
+            return Err(Failure::Final(match has(ApiKey::Vote) && !has(ApiKey::Produce) {
+                true => format!("{address} is the port of a controller: give the address of a broker"),
+                false => format!("the broker at {address} does not support {api}: upgrade it first"),
+            }));
         };
         let limited = wire::set_limits(connection.stream().socket(), self.timeout).map_err(Error::from);
         match limited.and_then(|()| Ok(connection.ask(request, version)?)) {

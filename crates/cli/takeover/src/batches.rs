@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 
 use model::ProducerId;
+use records::Records;
 use records::batch::{self, BatchError, BatchHeader, HEADER_BYTES};
 
 /// The producer ids of each earlier take-over are higher by this amount.
@@ -66,6 +67,15 @@ pub(crate) fn write_as(producer_id: ProducerId, header: &BatchHeader, bytes: &[u
         moved.crc = moved.write(&bytes[HEADER_BYTES..], out);
     }
     moved
+}
+
+/// Whether this is a control batch that ends no transaction, as Redpanda writes them. No consumer gets its records.
+pub(crate) fn is_foreign_control(header: &BatchHeader, bytes: &[u8]) -> bool {
+    let is_foreign = |records: Records<'_>| {
+        // A key has a version and a type. The types 0 and 1 are the markers.
+        records.iter().all(|record| record.is_ok_and(|it| !matches!(it.key, Some([_, _, 0, 0 | 1, ..]))))
+    };
+    header.is_control() && Records::of(bytes, bytes.len()).is_ok_and(is_foreign)
 }
 
 /// Whether compaction has removed records from the batch.

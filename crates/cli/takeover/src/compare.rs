@@ -1,5 +1,6 @@
 //! Compares a partition with its copy, record by record: offset, timestamp, key, value, headers, and the outcome of the
-//! record's transaction. It shares no decision with the copier.
+//! record's transaction. It shares no decision with the copier, and splits the responses itself. An offset counts as
+//! read only when a batch at or after it has come, so nothing can tell a comparison to skip.
 //!
 //! Each cluster compacts on its own. So in a compacted topic one side may lack a tombstone, a marker, an aborted record,
 //! or a value whose key has a later record. It must not lack a tombstone and keep the value that this deletes.
@@ -10,8 +11,9 @@ use std::ops::Range;
 
 use foldhash::quality::FixedState;
 use records::Records;
+use records::batch::{self, BatchError, BatchHeader, HEADER_BYTES};
 
-use crate::batches::{Aborts, whole};
+use crate::batches::Aborts;
 
 const DECOMPRESSED_BYTES_MAX: usize = 256 << 20;
 /// Maximum number of keys that a comparison tracks. Each takes up to 100 bytes.
@@ -46,7 +48,8 @@ pub struct Report {
     pub equal: u64,
     pub differences: u64,
     pub first_difference: Option<(i64, Difference)>,
-    /// Values that one side lacks, and that were not checked because there was no room to track their keys.
+    /// Values that one side lacks, and that were not checked because there was no room to track their keys. Also
+    /// the offsets that could not be read.
     pub unchecked: u64,
 }
 
@@ -57,6 +60,39 @@ struct Entry {
     /// `None` for a record that supersedes no other: it has no key, is aborted, or is a marker.
     key: Option<u64>,
     is_tombstone: bool,
+    /// It stands for a whole batch whose records cannot be decoded.
+    is_opaque: bool,
+}
+
+impl Entry {
+    /// `None` if the records cannot be decoded.
+    fn all_of(header: &BatchHeader, bytes: &[u8]) -> Option<Vec<Entry>> {
+        let (hasher, mut entries) = (FixedState::default(), Vec::new());
+        for record in Records::of(bytes, DECOMPRESSED_BYTES_MAX).ok()?.iter() {
+            let record = record.ok()?;
+            // Among control records, only aborts and commits mean something to a consumer.
+            if header.is_control() && !matches!(record.key.and_then(|key| key.get(2..4)), Some([0, 0 | 1])) {
+                continue;
+            }
+            let digest = hasher.hash_one((record.timestamp, record.key, record.value));
+            entries.push(Entry {
+                offset: record.offset,
+                digest: record.headers().fold(digest, |digest, header| hasher.hash_one((digest, header))),
+                key: record.key.map(|key| hasher.hash_one(key)),
+                is_tombstone: record.value.is_none(),
+                is_opaque: false,
+            });
+        }
+        Some(entries)
+    }
+
+    /// Equal bytes are equal records, whatever a consumer makes of them.
+    fn opaque(header: &BatchHeader, bytes: &[u8]) -> Entry {
+        let BatchHeader { base_offset, attributes, base_timestamp, max_timestamp, record_count, .. } = *header;
+        let all = (base_offset, attributes, base_timestamp, max_timestamp, record_count, &bytes[HEADER_BYTES..]);
+        let digest = FixedState::default().hash_one(all);
+        Entry { offset: header.last_offset(), digest, key: None, is_tombstone: false, is_opaque: true }
+    }
 }
 
 struct Reader {
@@ -102,34 +138,30 @@ impl Comparison {
             // The records that have superseded what this response lacks lie below this offset.
             reader.unread.end = reader.unread.end.max(fetched.last_stable_offset);
         }
-        for batch in whole(fetched.batches) {
-            let (header, bytes) = batch.map_err(|(offset, error)| format!("offset {offset}: {error}"))?;
-            let unreadable = |error| format!("offset {}: {error}", header.base_offset);
-            let is_aborted = aborts.is_aborted(&header);
-            for record in Records::of(bytes, DECOMPRESSED_BYTES_MAX).map_err(unreadable)?.iter() {
-                let record = record.map_err(unreadable)?;
-                let kind = (is_aborted, header.is_control(), header.is_log_append_time());
-                let digest = hasher.hash_one((kind, record.timestamp, record.key, record.value));
-                let entry = Entry {
-                    offset: record.offset,
-                    digest: record.headers().fold(digest, |digest, header| hasher.hash_one((digest, header))),
-                    key: record.key.filter(|_| !is_aborted && !header.is_control()).map(|key| hasher.hash_one(key)),
-                    is_tombstone: record.value.is_none(),
-                };
-                reader.entries.extend((entry.offset >= before).then_some(entry));
-            }
+        let mut rest = fetched.batches;
+        loop {
+            let header = match batch::validate(rest) {
+                Ok(header) => header,
+                Err(BatchError::Truncated { .. }) => break,
+                // The next fetch begins with this batch.
+                Err(_) if reader.unread.start > before => break,
+                Err(error) => return Err(error.to_string()),
+            };
+            let bytes = rest.split_off(..header.batch_bytes).expect("the batch is whole");
+            let entries = Entry::all_of(&header, bytes).unwrap_or_else(|| vec![Entry::opaque(&header, bytes)]);
+            // A control record that is no marker ends no transaction.
+            let is_aborted = (header.record_count == 0 || !entries.is_empty()) && aborts.is_aborted(&header);
+            let kind = (is_aborted, header.is_control(), header.is_log_append_time());
+            reader.entries.extend(entries.into_iter().filter(|entry| entry.offset >= before).map(|entry| Entry {
+                digest: hasher.hash_one((kind, entry.digest)),
+                key: entry.key.filter(|_| !is_aborted && !header.is_control()),
+                ..entry
+            }));
             reader.unread.start = reader.unread.start.max(header.end_offset());
         }
         let has_moved = reader.unread.start > before;
         self.merge();
         Ok(has_moved)
-    }
-
-    /// The side has no more batches below its last stable offset.
-    pub fn on_exhausted(&mut self, side: Side) {
-        let unread = &mut self.readers[side as usize].unread;
-        unread.start = unread.end;
-        self.merge();
     }
 
     /// A side has deleted its records before this offset meanwhile.
@@ -142,8 +174,12 @@ impl Comparison {
         }
     }
 
+    /// May be called early, if a side cannot be read.
     pub fn finish(mut self) -> Report {
         self.merge();
+        if let Some((_, offset)) = self.wanted() {
+            self.report.unchecked += (self.end - offset).max(0) as u64 + self.unexplained.drain().count() as u64;
+        }
         std::mem::take(&mut self.unexplained).into_values().for_each(|(offset, what)| self.differ(offset, what));
         self.report
     }
@@ -178,7 +214,7 @@ impl Comparison {
     fn on_one_sided(&mut self, entry: Entry, what: Difference) {
         let has_value = |key: &u64| self.values.get(key).is_some_and(|sides| sides.contains(&true));
         match entry.key.filter(|key| !entry.is_tombstone || has_value(key)) {
-            _ if !self.is_compacted => self.differ(entry.offset, what),
+            _ if !self.is_compacted || entry.is_opaque => self.differ(entry.offset, what),
             Some(_) if self.unexplained.len() >= KEYS_MAX => self.report.unchecked += 1,
             Some(key) => _ = self.unexplained.insert(key, (entry.offset, what)),
             None => {}
@@ -199,6 +235,8 @@ mod tests {
 
     use super::*;
 
+    const CONTROL: i16 = 0x20;
+
     /// Each word is an offset: `KEY=VALUE`, `KEY=` for a tombstone, `-` for a gap. `!` in front means aborted.
     fn compare(logs: [&str; 2], is_compacted: bool) -> (u64, Option<(i64, Difference)>) {
         let logs = logs.map(|log| Vec::from_iter(log.split(' ')));
@@ -206,7 +244,8 @@ mod tests {
         while let Some((side, offset)) = comparison.wanted() {
             let log = &logs[side as usize];
             let Some((offset, word)) = (0..).zip(log).skip(offset as usize).find(|(_, word)| **word != "-") else {
-                comparison.on_exhausted(side);
+                let (_, gap) = batch::gaps(offset..log.len() as i64).next().unwrap();
+                assert_eq!(feed(&mut comparison, side, &gap), Ok(true));
                 continue;
             };
             let (key, value) = word.trim_start_matches('!').split_once('=').unwrap();
@@ -221,6 +260,51 @@ mod tests {
         }
         let report = comparison.finish();
         (report.equal, report.first_difference)
+    }
+
+    fn feed(comparison: &mut Comparison, side: Side, batches: &[u8]) -> Result<bool, String> {
+        comparison.on_fetched(side, Fetched { batches, aborts: Aborts::new([]), last_stable_offset: 0 })
+    }
+
+    /// Compares two logs of one offset, and returns how many are equal, different and unchecked.
+    fn compare_batches(source: &[u8], copy: &[u8], is_compacted: bool) -> [u64; 3] {
+        let mut comparison = Comparison::new(0..1, 0..1, is_compacted);
+        feed(&mut comparison, Side::Source, source).unwrap();
+        feed(&mut comparison, Side::Copy, copy).unwrap();
+        let report = comparison.finish();
+        [report.equal, report.differences, report.unchecked]
+    }
+
+    fn gap() -> Vec<u8> {
+        batch::gaps(0..1).next().unwrap().1
+    }
+
+    #[test]
+    fn an_answer_without_a_whole_batch_compares_nothing() {
+        let batch = BatchBuilder::new(0).with(NewRecord::value(b"a")).build();
+        (0..batch.len()).for_each(|cut| assert_eq!(compare_batches(&batch[..cut], &gap(), true), [0, 0, 1]));
+    }
+
+    #[test]
+    fn a_batch_that_cannot_be_decoded_is_compared_by_its_bytes() {
+        let header = batch::validate(&BatchBuilder::new(0).with(NewRecord::value(b"a")).build()).unwrap();
+        let [one, other] = [0xfe, 0xff].map(|byte| {
+            let mut bytes = Vec::new();
+            header.write(&vec![byte; header.batch_bytes - HEADER_BYTES], &mut bytes);
+            bytes
+        });
+        assert_eq!(compare_batches(&one, &one, true), [1, 0, 0]);
+        assert_eq!(compare_batches(&one, &other, true), [0, 1, 0]);
+        assert_eq!(compare_batches(&one, &gap(), true), [0, 1, 0]);
+    }
+
+    #[test]
+    fn the_copy_may_lack_a_control_record_unless_it_is_a_marker() {
+        for (kind, differences) in [(1, 1), (99, 0)] {
+            let record = NewRecord { key: Some(&[0, 0, 0, kind]), ..NewRecord::default() };
+            let control = BatchBuilder::new(0).attributes(CONTROL).with(record).build();
+            assert_eq!(compare_batches(&control, &gap(), false), [0, differences, 0]);
+        }
     }
 
     #[test]

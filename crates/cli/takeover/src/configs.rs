@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use crate::topic::Configs;
 
-/// Kafka before 3.6 has one limit for both directions.
+/// Kafka before 3.6 has one limit for both directions. Up to 3.9, that limit applies wherever a new one is unlimited.
 const OLD_LIMIT: &str = "message.timestamp.difference.max.ms";
 const NEW_LIMITS: [&str; 2] = ["message.timestamp.after.max.ms", "message.timestamp.before.max.ms"];
 
@@ -44,10 +44,15 @@ pub fn take(
     is_new: bool,
     check: impl Fn(&str, &str) -> Result<(), String>,
 ) -> Taken {
-    let has_new_limits = source.contains_key(NEW_LIMITS[0]);
+    let is_replaced = |name: &str| {
+        NEW_LIMITS.contains(&name)
+            && source.get(OLD_LIMIT).is_some_and(|old| {
+                source.get(name).is_none_or(|new| new.text.parse() == Ok(i64::MAX) && new.text != old.text)
+            })
+    };
     let renamed = source.iter().flat_map(|(name, value)| match name.as_str() {
-        OLD_LIMIT if has_new_limits => Vec::new(),
-        OLD_LIMIT => NEW_LIMITS.map(|name| (name, value)).into(),
+        OLD_LIMIT => NEW_LIMITS.into_iter().filter(|name| is_replaced(name)).map(|name| (name, value)).collect(),
+        name if is_replaced(name) => Vec::new(),
         name => vec![(name, value)],
     });
     let mut taken = Taken::default();
@@ -76,11 +81,13 @@ fn own_matter(name: &str, value: &str, ours: Option<&String>) -> Option<&'static
         "min.insync.replicas" if is_lower() => Some("Chronik's higher value stays"),
         "replica.placement" => Some("it names Kafka's sites"),
         _ if name.ends_with(".throttled.replicas") => Some("it names Kafka's brokers"),
-        _ if name.starts_with("remote.") || name.starts_with("local.retention.") => {
-            Some("tiering depends on Chronik's store; give it with --set")
-        }
+        _ if is_of_tiering(name) => Some("tiering depends on Chronik's store; give it with --set"),
         _ => None,
     }
+}
+
+pub fn is_of_tiering(name: &str) -> bool {
+    name.starts_with("remote.") || name.starts_with("local.retention.")
 }
 
 /// The source's `delete.retention.ms`, if it compacts the topic.
@@ -92,6 +99,14 @@ pub fn delete_retention_ms(source: &SourceConfigs) -> Option<i64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_old_limit_of_timestamps_applies_where_a_new_one_is_unlimited() {
+        let source = [(OLD_LIMIT, 99), (NEW_LIMITS[0], 5), (NEW_LIMITS[1], i64::MAX)]
+            .map(|(name, ms)| (name.to_owned(), Value { text: ms.to_string(), origin: Origin::Topic }));
+        let taken = take(&source.into(), &Configs::new(), true, |_, _| Ok(()));
+        assert_eq!(NEW_LIMITS.map(|name| taken.set[name].as_str()), ["5", "99"]);
+    }
 
     #[test]
     fn a_copy_gets_the_effective_values_but_keeps_its_own_replication() {

@@ -6,17 +6,20 @@
 //! *Invariants*: the copy's log end is the only progress, so any number of copiers may run or be killed. Nothing is
 //! imported until the source is known to have the copy's last batch. The copy never has a hole: if the source has
 //! deleted records that the copy lacks, the copy is emptied before it skips them.
+//! Only two answers prove that the source lacks an offset: a later log start, and a later batch. An empty one never does.
 
 use std::ops::Range;
 
 use model::injected::CopierFaults;
-use records::batch::{BatchError, BatchHeader};
+use records::batch::{BatchError, BatchHeader, ImportedError, check_imported};
 
-use crate::batches::{imported_id, is_same_append, is_thinned, whole, write_as};
+use crate::batches::{imported_id, is_foreign_control, is_same_append, is_thinned, whole, write_as};
 use crate::topic::CaughtUp;
 
 /// The most offsets that one import skips. A broker writes a batch for each 2^31 of them.
 const SKIP_MAX: i64 = 1 << 35;
+/// After empty answers for so long, the operator is told.
+const SILENCE_MS_MAX: i64 = 20_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
@@ -40,6 +43,8 @@ pub struct Fetched<'a> {
     pub batches: &'a [u8],
     /// Neither a quota nor other partitions' records have taken room in the response.
     pub had_room: bool,
+    /// The leader has named a follower to read from, instead of sending records (KIP-392).
+    pub is_redirected: bool,
     /// When the request was sent, and when the response came.
     pub during_ms: Range<i64>,
 }
@@ -57,16 +62,24 @@ pub enum Stop {
     Diverged(i64),
     #[error(
         "Kafka has compacted offset {0} while the copy was behind for longer than delete.retention.ms, so the copy \
-         may lack deletions of keys or ends of transactions"
+         may lack deletions of keys or ends of transactions; raise that config in Kafka"
     )]
     Stale(i64),
     #[error(
-        "offset {0} has the message format of Kafka 0.10 or earlier; the copy can go on when Kafka has deleted all \
-         such records"
+        "offset {0} has the message format of Kafka 0.10 or earlier. Wait until Kafka has deleted all such records, \
+         which compaction may never do, or move the topic with MirrorMaker"
     )]
     OldFormat(i64),
     #[error("Kafka's batch at offset {0} is damaged ({1}); the copy can go on with a leader that has it intact")]
     Damaged(i64, BatchError),
+    #[error("Chronik cannot store Kafka's batch at offset {0} ({1}); the copy can go on when Kafka has deleted it")]
+    Unfit(i64, ImportedError),
+    #[error(
+        "Kafka sends nothing from offset {0} on, although its log ends later. If the topic is tiered, check Kafka's \
+         store, or raise --timeout. If compaction has removed the last records, write one more to this partition in \
+         Kafka, such as a tombstone for an unused key"
+    )]
+    Silent(i64),
 }
 
 impl Stop {
@@ -75,12 +88,31 @@ impl Stop {
         matches!(self, Stop::Diverged(_) | Stop::Stale(_))
     }
 
+    /// What would stop a copy within these batches of the source.
+    pub fn within(batches: &[u8]) -> Option<Stop> {
+        to_copy(batches).find_map(Result::err)
+    }
+
     fn at((offset, error): (i64, BatchError)) -> Stop {
         match error {
             BatchError::Magic(0 | 1) => Stop::OldFormat(offset),
             error => Stop::Damaged(offset, error),
         }
     }
+}
+
+/// The batches of a response, with the bytes of those that the copy gets. A batch that has neither records for
+/// consumers nor a marker becomes a gap: its producer will never write to the copy.
+fn to_copy(batches: &[u8]) -> impl Iterator<Item = Result<(BatchHeader, Option<&[u8]>), Stop>> {
+    whole(batches).map(|batch| {
+        let (header, bytes) = batch.map_err(Stop::at)?;
+        let is_wanted = header.record_count > 0 && !is_foreign_control(&header, bytes);
+        // The broker has further rules only for these batches, and the check costs a second checksum.
+        if is_wanted && (header.is_transactional() || header.is_control()) {
+            check_imported(bytes, 0..i64::MAX, true).map_err(|error| Stop::Unfit(header.base_offset, error))?;
+        }
+        Ok((header, is_wanted.then_some(bytes)))
+    })
 }
 
 /// The copy's last batch with records.
@@ -105,8 +137,9 @@ pub struct PartitionCopy {
     is_anchored: bool,
     /// The source has been seen to end before the copy.
     was_shorter: bool,
-    /// A fetch below the source's high watermark has returned nothing, although the response had room.
-    has_met_gap: bool,
+    /// From the first to the last of the latest fetches, if they were below the high watermark and have brought nothing.
+    silence_ms: Option<Range<i64>>,
+    is_redirected: bool,
     /// The source's `delete.retention.ms`, if it compacts the topic.
     delete_retention_ms: Option<i64>,
     caught_up: CaughtUp,
@@ -127,7 +160,8 @@ impl PartitionCopy {
             source_leader_epoch: -1,
             is_anchored: false,
             was_shorter: false,
-            has_met_gap: false,
+            silence_ms: None,
+            is_redirected: false,
             delete_retention_ms,
             caught_up: caught_up.at_most(delete_retention_ms),
             goal: None,
@@ -180,6 +214,16 @@ impl PartitionCopy {
         self.source.as_ref().map(|source| source.end).filter(|end| self.is_located && *end < self.here.end)
     }
 
+    /// Whether a fetch must have a version that the leader cannot redirect.
+    pub fn insists_on_leader(&self) -> bool {
+        self.is_redirected
+    }
+
+    /// For how long the source has sent nothing although it has further offsets.
+    pub fn silent_ms(&self) -> Option<i64> {
+        self.silence_ms.as_ref().map(|it| it.end - it.start)
+    }
+
     pub fn caught_up(&self) -> CaughtUp {
         self.caught_up
     }
@@ -203,7 +247,7 @@ impl PartitionCopy {
 
     /// After any failure of a request to the source, and after OFFSET_OUT_OF_RANGE.
     pub fn doubt_source(&mut self) {
-        (self.source, self.is_anchored, self.has_met_gap) = (None, false, false);
+        (self.source, self.is_anchored, self.silence_ms, self.is_redirected) = (None, false, None, false);
     }
 
     /// After any failure of a request to the copy. Also now and then: an unclean election can shorten an idle copy.
@@ -217,7 +261,7 @@ impl PartitionCopy {
             self.caught_up.at_ms = 0;
         }
         if here.end != self.here.end {
-            (self.last, self.is_anchored, self.has_met_gap) = (Last::Unknown, false, false);
+            (self.last, self.is_anchored, self.silence_ms) = (Last::Unknown, false, None);
         }
         (self.here, self.is_located) = (here, true);
     }
@@ -247,14 +291,17 @@ impl PartitionCopy {
     pub fn on_fetched(&mut self, fetched: &Fetched<'_>) -> Result<Option<Import>, Stop> {
         let (Some(known), Step::Fetch(offset)) = (self.source.clone(), self.step()) else { return Ok(None) };
         let is_empty = whole(fetched.batches).next().is_none();
-        // The source's last offsets can be a gap. But a tiered topic may also bring nothing while its store is slow.
-        let may_be_gap = is_empty && fetched.had_room && self.delete_retention_ms.is_some();
-        let is_gap = std::mem::replace(&mut self.has_met_gap, may_be_gap && offset < known.end) && may_be_gap;
+        let since_ms = self.silence_ms.as_ref().unwrap_or(&fetched.during_ms).start;
+        self.silence_ms = (is_empty && offset < fetched.offsets.end).then_some(since_ms..fetched.during_ms.end);
+        self.is_redirected |= fetched.is_redirected;
         // A new leader's high watermark may be lower for a while.
         self.source = Some(fetched.offsets.start..fetched.offsets.end.max(known.end));
+        if fetched.had_room && self.silent_ms() >= Some(SILENCE_MS_MAX) {
+            return Err(Stop::Silent(offset));
+        }
         if !self.is_anchored {
             let anchor = self.anchor(&known);
-            if anchor.is_some() && is_empty && !is_gap {
+            if anchor.is_some() && is_empty {
                 return Ok(None);
             }
             self.check_anchor(anchor, fetched)?;
@@ -271,7 +318,6 @@ impl PartitionCopy {
             false => self.take_batches(fetched)?,
             // The source's first batch may begin before its log start, so only an empty source is skipped to its start.
             true if start == fetched.offsets.end => self.skip_to(start),
-            true if is_gap => self.check_fresh(fetched).map(|()| self.skip_to(known.end.min(fetched.offsets.end)))?,
             true => self.skip_to(self.here.end),
         };
         self.check_goal();
@@ -279,7 +325,7 @@ impl PartitionCopy {
     }
 
     pub fn on_imported(&mut self, end_offset: i64) {
-        (self.here.end, self.last, self.has_met_gap) = (end_offset, self.last_sent, false);
+        (self.here.end, self.last) = (end_offset, self.last_sent);
         self.check_goal();
     }
 
@@ -308,14 +354,13 @@ impl PartitionCopy {
         Ok(())
     }
 
-    /// Batches without records are left out: their producers will never write to the copy.
     fn take_batches(&mut self, fetched: &Fetched<'_>) -> Result<Import, Stop> {
         let mut import = self.skip_to(self.here.end);
         import.batches.reserve(fetched.batches.len());
-        for batch in whole(fetched.batches) {
+        for batch in to_copy(fetched.batches) {
             let (header, bytes) = match batch {
                 Ok(batch) => batch,
-                Err(error) if import.offsets.is_empty() => return Err(Stop::at(error)),
+                Err(stop) if import.offsets.is_empty() => return Err(stop),
                 Err(_) => break,
             };
             let end = import.offsets.end;
@@ -328,7 +373,7 @@ impl PartitionCopy {
             if header.base_offset - self.here.end > SKIP_MAX {
                 return Ok(if import.offsets.is_empty() { self.skip_to(header.base_offset) } else { import });
             }
-            if header.record_count > 0 && !(header.is_control() && self.faults.drop_markers) {
+            if let Some(bytes) = bytes.filter(|_| !(header.is_control() && self.faults.drop_markers)) {
                 if header.base_offset < end {
                     return Err(Stop::Diverged(end - 1));
                 }

@@ -64,7 +64,9 @@ pub enum TopicState {
     Importing,
     /// The copy is wrong, for this reason.
     Stopped(String),
-    /// The source has deleted the topic, and may have a new one of that name.
+    /// The source does not list the topic. That proves no deletion: a broker that has just started lists none.
+    Unlisted,
+    /// The source has a new topic of that name.
     Orphaned,
     /// `offsets` is the sum of the copy's end offsets at that time.
     Promoted {
@@ -94,7 +96,13 @@ pub fn promotion(source: &str, offsets: i128) -> Vec<(String, Option<String>)> {
 
 /// The source that a topic with these configs is, or was, a copy of.
 pub fn source_of(configs: &Configs) -> Option<&str> {
-    given(configs, SOURCE).or_else(|| given(configs, PROMOTED)?.split(' ').next())
+    given(configs, SOURCE).or_else(|| Some(promoted(configs)?.0))
+}
+
+/// The two parts of [`PROMOTED`]. A cluster id may contain spaces.
+fn promoted(configs: &Configs) -> Option<(&str, i128)> {
+    let note = given(configs, PROMOTED)?;
+    Some(note.rsplit_once(' ').and_then(|(source, sum)| Some((source, sum.parse().ok()?))).unwrap_or((note, 0)))
 }
 
 fn given<'a>(configs: &'a Configs, name: &str) -> Option<&'a str> {
@@ -114,21 +122,24 @@ impl TopicState {
         let is_same = topic_id == Some(copied_id);
         Some(match (given(here, SOURCE), given(here, STOPPED)) {
             (None, _) if topic_id.is_some() && !is_same => TopicState::Recreated,
-            (None, _) => {
-                let offsets = given(here, PROMOTED).and_then(|it| it.split_once(' ')?.1.parse().ok());
-                TopicState::Promoted { offsets: offsets.unwrap_or(0) }
-            }
+            (None, _) => TopicState::Promoted { offsets: promoted(here).map_or(0, |(_, offsets)| offsets) },
             (Some(_), Some(why)) => TopicState::Stopped(why.to_owned()),
             (Some(_), None) if is_same => TopicState::Importing,
+            (Some(_), None) if topic_id.is_none() => TopicState::Unlisted,
             (Some(_), None) => TopicState::Orphaned,
         })
+    }
+
+    /// Whether a copier must keep running for this topic.
+    pub fn is_awaited(&self) -> bool {
+        matches!(self, TopicState::New | TopicState::Importing | TopicState::Unlisted | TopicState::Held(_))
     }
 
     pub fn word(&self) -> &'static str {
         match self {
             TopicState::New => "new",
             TopicState::Importing => "copying",
-            TopicState::Stopped(_) | TopicState::Orphaned | TopicState::Held(_) => "stopped",
+            TopicState::Stopped(_) | TopicState::Unlisted | TopicState::Orphaned | TopicState::Held(_) => "stopped",
             TopicState::Promoted { .. } | TopicState::Recreated => "promoted",
             TopicState::NameTaken | TopicState::OfOtherSource(_) => "refused",
         }
@@ -146,8 +157,14 @@ impl TopicState {
                 "{why}. Either {KEEP}, or delete it in Chronik to copy it anew. That destroys the records that only the \
                  copy has, and the offsets of moved groups in it"
             ),
+            TopicState::Unlisted => format!(
+                "Kafka does not list it, and the copy goes on when it does. A broker may be starting, or this user may \
+                 lack Describe. If you have deleted the topic in Kafka, delete the copy too, or {EXCLUDE}"
+            ),
             TopicState::Orphaned => {
-                format!("Kafka has deleted the topic, or hides it from this user. You can {KEEP}, or {EXCLUDE}")
+                format!(
+                    "Kafka has deleted the topic, and has a new one of that name. Delete the copy to get the new one, {KEEP}, or {EXCLUDE}"
+                )
             }
             TopicState::Held(why) => why.clone(),
             TopicState::OfOtherSource(id) => format!("it is a copy from cluster {id}. Check --from, or {EXCLUDE}"),
@@ -171,7 +188,9 @@ mod tests {
         assert_eq!(state(Some("t"), &[(SOURCE, "c/t"), (STOPPED, "")]), Some(TopicState::Importing));
         assert_eq!(state(Some("t"), &[(SOURCE, "c/t"), (STOPPED, "why")]), Some(TopicState::Stopped("why".into())));
         assert_eq!(state(Some("new"), &[(SOURCE, "c/t")]), Some(TopicState::Orphaned));
-        assert_eq!(state(None, &[(SOURCE, "c/t")]), Some(TopicState::Orphaned));
+        assert_eq!(state(None, &[(SOURCE, "c/t")]).filter(TopicState::is_awaited), Some(TopicState::Unlisted));
+        let spaced = configs(&[(PROMOTED, "my c/t 7")]);
+        assert_eq!(TopicState::of("my c", Some("t"), Some(&spaced)), Some(TopicState::Promoted { offsets: 7 }));
         assert_eq!(state(Some("t"), &[(SOURCE, "other/t")]), Some(TopicState::OfOtherSource("other".into())));
         assert_eq!(state(Some("t"), &[]), Some(TopicState::NameTaken));
         assert_eq!(state(None, &[(SOURCE, "other/t")]), None);

@@ -1,7 +1,7 @@
 //! How far a take-over has come, and the checkers that compare a copy with its source.
 //!
 //! `same-offsets`: each offset holds the source's record or a gap. The copy never starts after the source, has its
-//! start and end at the promotion, and stops only for a cause.
+//! start and end at the promotion, and stops only for a cause. No import skips a record that the source still has.
 //! `one-writer`: every other record lies above the source's end, and no import is considered after such a record.
 //! `aborted-reads`, `deleted-keys`: the copy agrees with all markers and tombstones that the source has ever had.
 //! *Not here*: missing records. Those of the source count as acknowledged once they are copied, so the checkers of
@@ -10,7 +10,8 @@
 use std::cell::{Cell, RefCell};
 
 use anyhow::{Result, bail, ensure};
-use takeover::partition::Stop;
+use records::batch;
+use takeover::partition::{Import, Stop};
 
 use super::history::History;
 use super::{Breach, Checker};
@@ -83,12 +84,25 @@ impl TakeOver {
         Ok(())
     }
 
+    /// A copier is about to send this import.
+    pub(crate) fn check_skipped(&self, partition: i32, import: &Import) -> Result<()> {
+        let source = &*self.source(partition).borrow();
+        let sent = Vec::from_iter(batch::batches(&import.batches).flatten().map(|(header, _)| header.base_offset));
+        let others =
+            source.batches.iter().filter(|it| it.kind != Kind::Marker && !sent.contains(&it.header.base_offset));
+        let mut skipped = others.flat_map(|it| it.kept.range(import.offsets.clone()));
+        match skipped.find(|offset| **offset >= source.offsets.start && !self.is_in_doubt(source, **offset)) {
+            Some(offset) => bail!("the import of {:?} skips the source's record at offset {offset}", import.offsets),
+            None => Ok(()),
+        }
+    }
+
     /// `behind_ms`: how long ago the copier last had nothing to fetch.
     pub(crate) fn check_stop(&self, partition: i32, stop: &Stop, behind_ms: i64) -> Result<()> {
         let has_cause = match stop {
             Stop::Diverged(_) => !self.source(partition).borrow().lost.is_empty(),
             Stop::Stale(_) => self.mix.delete_retention_ms.is_some_and(|retention_ms| behind_ms >= retention_ms),
-            Stop::OldFormat(_) | Stop::Damaged(..) => false,
+            Stop::OldFormat(_) | Stop::Damaged(..) | Stop::Unfit(..) | Stop::Silent(_) => false,
         };
         ensure!(has_cause, "the copy stops without a cause, {behind_ms} ms behind: {stop}");
         Ok(())

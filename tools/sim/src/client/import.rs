@@ -28,6 +28,8 @@ const STRAGGLERS: usize = 3;
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct ImportFaults {
     pub copier: CopierFaults,
+    /// An empty answer is taken for a gap up to the source's high watermark.
+    pub skip_on_silence: bool,
     /// The operator takes the copy's log end for its high watermark.
     pub promote_at_log_end: bool,
     /// A group's offsets are committed before the copy has reached them.
@@ -41,7 +43,7 @@ pub(super) fn spawn(client: impl Fn(String) -> Client, faults: ImportFaults) {
         let note = Rc::new(copier::Note::new(&kafka).into());
         for number in 0..kafka.take_over().mix.copiers {
             client(format!("copier {partition}.{number}"))
-                .spawn(Phase::Calm, |it| copier::run(it, partition, Rc::clone(&note), faults.copier));
+                .spawn(Phase::Calm, |it| copier::run(it, partition, Rc::clone(&note), faults));
         }
         for number in 0..STRAGGLERS {
             client(format!("straggler {partition}.{number}")).spawn(Phase::Calm, |it| promote::straggle(it, partition));
@@ -79,6 +81,7 @@ async fn run_source(client: Client) {
                     _ => {}
                 }
             }
+            source.draw_evasion(dice);
             if is_last {
                 source.finish(dice, now_ms);
             }

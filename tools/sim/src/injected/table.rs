@@ -309,6 +309,9 @@ bugs! {
     "trust-source": import.copier.trust_source,
         Aim { features: &[Import], strikes: &[Reset], tune: with_a_lost_tail },
         [SameOffsets, AbortedReads];
+    "skip-on-silence": import.skip_on_silence,
+        Aim { features: &[Import], strikes: &[Reset], tune: importing },
+        [SameOffsets];
     "promote-at-log-end": import.promote_at_log_end,
         Aim { features: &[Cluster, Import], strikes: &[Reset], tune: promoting_before_slow_flushes },
         [SameOffsets];

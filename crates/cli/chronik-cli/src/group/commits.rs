@@ -49,7 +49,28 @@ pub(crate) fn write(cluster: &mut Cluster, member: &Member, offsets: &Each<i64>)
     write_whole(cluster, member, &offsets.iter().map(|(it, offset)| (it.clone(), commit(*offset))).collect())
 }
 
+/// A large group takes several commits, because a broker stores each commit as one batch.
 pub(crate) fn write_whole(cluster: &mut Cluster, member: &Member, offsets: &Each<Commit>) -> Result<bool> {
+    const COMMIT_BYTES_MAX: usize = 512 << 10;
+    const RECORD_BYTES: usize = 100;
+    let (mut part, mut bytes) = (Vec::new(), 0);
+    for (partition, commit) in offsets {
+        if bytes > COMMIT_BYTES_MAX {
+            if !write_part(cluster, member, &part)? {
+                return Ok(false);
+            }
+            (part, bytes) = (Vec::new(), 0);
+        }
+        bytes += RECORD_BYTES
+            + member.group().len()
+            + partition.topic.len()
+            + commit.metadata.as_deref().map_or(0, str::len);
+        part.push((partition, commit));
+    }
+    write_part(cluster, member, &part)
+}
+
+fn write_part(cluster: &mut Cluster, member: &Member, offsets: &[(&Partition, &Commit)]) -> Result<bool> {
     let commits = offsets.iter().map(|(it, commit)| (&*it.topic, it.index, commit.offset, commit.metadata.clone()));
     let (group, request) = (member.group().as_str(), member.commit_request(commits));
     cluster.ask_coordinator(Of::Group, group, |coordinator| {

@@ -65,7 +65,7 @@ pub(super) fn run(args: &Args) -> Outcome {
     let (both, clusters) = (&args.both, &mut args.both.connect()?);
     let template = Template::new(clusters, args.replicas, args.set.iter().cloned().collect())?;
     let pairs = topics::some_pairs(both, clusters)?;
-    let plan = Plan::new(both, clusters, &template, &pairs)?;
+    let plan = Plan::new(both, clusters, &template, &pairs, args.dry_run)?;
     show(&both.common, serde_json::json!(plan), &plan)?;
     if args.dry_run {
         return Ok(Verdict::fine_if(plan.is_whole()));
@@ -110,6 +110,9 @@ impl Copier<'_> {
         let (mut look_at, mut reported, mut is_current) = (started, (started, 0), false);
         // A look that has waited for a broker says nothing about the cost of the next.
         let mut last_look = Duration::ZERO;
+        // With --until-end, a refusal of some partitions fails the command only when the others are copied.
+        let mut refusal = None;
+        let mut unlisted_since = None::<Instant>;
         while !stop.is_asked() {
             if Instant::now() >= look_at {
                 let began = Instant::now();
@@ -125,7 +128,9 @@ impl Copier<'_> {
                 (std::mem::take(&mut state.notices), std::mem::take(&mut state.failures), Summary::of(state))
             };
             notices.into_iter().for_each(|notice| self.say(notice));
-            failures.into_iter().try_for_each(|failure| self.on_failure(failure))?;
+            for failure in failures {
+                refusal = self.on_failure(failure).err().or(refusal);
+            }
             let line = summary.line(reported);
             terminal.show(&line);
             if reported.0.elapsed() > REPORT_INTERVAL {
@@ -134,12 +139,19 @@ impl Copier<'_> {
                     note(line);
                 }
             }
-            let is_left =
-                |pair: &Pair| matches!(pair.state, TopicState::New | TopicState::Importing | TopicState::Held(_));
-            let is_over = !self.pairs.iter().any(is_left) || (self.args.until_end && summary.is_at_end);
-            if is_current && is_over {
+            let is_over =
+                !self.pairs.iter().any(|pair| pair.state.is_awaited()) || (self.args.until_end && summary.is_at_end);
+            // A broker that has just started lists no topics, so the copy does not end at once on such a list.
+            let is_listed = self.pairs.iter().any(|pair| pair.kafka.is_some())
+                && self.pairs.iter().all(|pair| pair.state != TopicState::Unlisted);
+            unlisted_since = (!is_listed).then(|| unlisted_since.unwrap_or_else(Instant::now));
+            let is_in_doubt = unlisted_since.is_some_and(|since| since.elapsed() < self.clusters.kafka.any.timeout());
+            if is_current && is_over && !is_in_doubt {
                 drop(terminal);
-                return self.conclude(&summary, started);
+                return match refusal.filter(|_| summary.has_refusals) {
+                    Some(refusal) => self.write_notes().and(Err(refusal)),
+                    None => self.conclude(&summary, started),
+                };
             }
             thread::sleep(TICK);
         }
@@ -159,6 +171,9 @@ impl Copier<'_> {
             return Ok(Verdict::Trouble);
         }
         match self.pairs.len() - self.pairs.iter().filter(is_fine).count() + summary.stopped_topics {
+            0 if self.pairs.is_empty() && self.promoted.is_empty() => {
+                return Err("Kafka no longer lists any of the topics".to_owned().into());
+            }
             0 if self.pairs.iter().all(Pair::is_promoted) => note("all topics are promoted"),
             0 => note("all records are copied"),
             topics => {
@@ -212,7 +227,7 @@ impl Copier<'_> {
     fn create_topics(&mut self, access: &Access) -> Result<bool> {
         let refused = self.template.create(&self.args.both, &mut self.clusters.here, &self.pairs, access, false)?;
         refused.iter().for_each(|(name, why)| self.say(format_args!("topic {name}: {why}")));
-        if self.args.until_end && !refused.is_empty() {
+        if self.args.until_end && !refused.is_empty() && refused.len() == self.pairs.len() {
             return Err(format!("{} cannot be created", count(refused.len(), "topic")).into());
         }
         Ok(self.pairs.iter().all(|pair| pair.state != TopicState::New || refused.contains_key(&pair.name)))
@@ -306,6 +321,7 @@ struct Summary {
     /// The partitions whose lag is not known.
     unknown: usize,
     stopped_topics: usize,
+    has_refusals: bool,
     is_at_end: bool,
 }
 
@@ -319,7 +335,8 @@ impl Summary {
             lag: all().filter_map(|it| it.lag).fold(0, i64::saturating_add),
             unknown: all().filter(|it| it.lag.is_none()).count(),
             stopped_topics: state.topics.values().filter(is_stopped).count(),
-            is_at_end: all().all(|it| it.is_complete || it.is_stopped()),
+            has_refusals: all().any(|it| it.is_refused),
+            is_at_end: all().all(|it| it.is_complete || it.is_refused || it.is_stopped()),
         }
     }
 

@@ -1,6 +1,6 @@
 //! `chronik take-over group`: moves the committed offsets of consumer groups.
 //!
-//! *Invariants*: a group moves in one commit, and only when the copies have reached its offsets.
+//! *Invariants*: a group moves only when the copies have reached its offsets. A second run completes an interrupted move.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,6 +15,7 @@ use serde_json::json;
 use takeover::group::{self, Group};
 use takeover::topic::TopicState;
 
+use super::plan::some_of;
 use super::readiness::{self, Blockers};
 use super::topics::{self, Pair};
 use super::{Both, Clusters, in_kafka};
@@ -24,6 +25,9 @@ use crate::group::description::membership;
 use crate::group::listed;
 use crate::position::{Isolation, high_watermarks};
 use crate::terminal::{show, table};
+
+/// The protocol type of a share group.
+const SHARE: &str = "share";
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
@@ -50,8 +54,16 @@ pub(super) fn run(args: &Args) -> Outcome {
     let late = readiness::look(clusters, &pairs).late(&pairs);
     let pairs = BTreeMap::from_iter(pairs.iter().map(|pair| (pair.name.as_str(), pair)));
     let names = if args.all { unmoved(clusters, &pairs.keys().copied().collect())? } else { args.groups.clone() };
+    // Such a group has never had a member.
+    let unwatched =
+        if args.all { list(&mut clusters.kafka, str::is_empty).map_err(in_kafka)? } else { BTreeSet::new() };
     let groups = Vec::from_iter(names.into_iter().map(|name| {
-        let outcome = move_group(clusters, &pairs, &late, &name);
+        let outcome = move_group(args, clusters, &pairs, &late, &name).map(|done| match unwatched.contains(&name) {
+            true => format!(
+                "{done}; Kafka cannot tell whether its consumers still run. If so, stop them, and move it again by name"
+            ),
+            false => done,
+        });
         Row { name, is_moved: outcome.is_ok(), result: outcome.unwrap_or_else(|why| format!("not moved: {why}")) }
     }));
     let text = match &groups[..] {
@@ -67,9 +79,16 @@ pub(super) fn run(args: &Args) -> Outcome {
 
 /// The groups whose offsets in these topics are missing or lower here.
 pub(super) fn unmoved(Clusters { kafka, here }: &mut Clusters, topics: &BTreeSet<&str>) -> Result<Vec<String>> {
-    let (ours, mut unmoved) = (list(here)?, Vec::new());
-    for name in list(kafka).map_err(in_kafka)? {
-        let mut offsets = commits::read(kafka, &name, Isolation::Uncommitted).map_err(in_kafka)?;
+    let (ours, mut unmoved) = (list(here, |_| true)?, Vec::new());
+    for name in list(kafka, |protocol| protocol != SHARE).map_err(in_kafka)? {
+        let mut offsets = match commits::read(kafka, &name, Isolation::Uncommitted) {
+            // The attempt to move it tells why, and the other groups go on.
+            Err(Failure::Final(_)) => {
+                unmoved.push(name);
+                continue;
+            }
+            read => read.map_err(in_kafka)?,
+        };
         offsets.retain(|it, _| topics.contains(&*it.topic));
         let moved =
             if ours.contains(&name) { commits::read(here, &name, Isolation::Uncommitted)? } else { Each::new() };
@@ -80,28 +99,41 @@ pub(super) fn unmoved(Clusters { kafka, here }: &mut Clusters, topics: &BTreeSet
     Ok(unmoved)
 }
 
-fn list(cluster: &mut Cluster) -> Result<BTreeSet<String>> {
+pub(super) fn share_groups(kafka: &mut Cluster) -> Result<Vec<String>> {
+    list(kafka, |protocol| protocol == SHARE).map(Vec::from_iter)
+}
+
+/// The groups whose protocol type is wanted.
+fn list(cluster: &mut Cluster, is_wanted: fn(&str) -> bool) -> Result<BTreeSet<String>> {
     let groups = cluster.ask_brokers(|_, broker| listed(broker))?;
-    Ok(groups.iter().filter(|it| &*it.protocol_type != "share").map(|it| it.group_id.to_string()).collect())
+    Ok(groups.iter().filter(|it| is_wanted(&it.protocol_type)).map(|it| it.group_id.to_string()).collect())
 }
 
 /// Returns what it has done.
-fn move_group(clusters: &mut Clusters, pairs: &BTreeMap<&str, &Pair>, late: &Blockers, name: &str) -> Result<String> {
+fn move_group(
+    args: &Args,
+    clusters: &mut Clusters,
+    pairs: &BTreeMap<&str, &Pair>,
+    late: &Blockers,
+    name: &str,
+) -> Result<String> {
     [&mut clusters.kafka, &mut clusters.here].into_iter().for_each(Cluster::forget_coordinators);
-    let Some(commits) = due_commits(clusters, pairs, name)? else { return Ok("moved already".to_owned()) };
+    let Some(Due { commits, left }) = due_commits(args, clusters, pairs, name)? else {
+        return Ok("moved already".to_owned());
+    };
     for partition in commits.keys() {
         let (topic, state) = (&partition.topic, pairs.get(&*partition.topic).map(|pair| &pair.state));
         match state {
             Some(_) if late.contains_key(topic) => {
                 let why = "has late records in Kafka, whose offsets belong to other records in Chronik";
-                return Err(format!("topic {topic} {why}; set the offsets with `chronik group seek`").into());
+                return Err(format!("topic {topic} {why}; set Kafka's offsets with `chronik group seek`, but at most those that `verify` names").into());
             }
             Some(TopicState::Importing | TopicState::Promoted { .. }) => {}
             Some(_) => return Err(format!("it reads topic {topic}, which is not being copied").into()),
             // Its members would begin that topic anywhere.
             None => {
                 return Err(
-                    format!("it also reads topic {topic}, which --topics or --exclude-topics leaves out").into()
+                    format!("it also reads topic {topic}, which --topics leaves out; if it no longer needs that topic, name the topic in --exclude-topics").into()
                 );
             }
         }
@@ -122,36 +154,50 @@ fn move_group(clusters: &mut Clusters, pairs: &BTreeMap<&str, &Pair>, late: &Blo
         note(format_args!("group {name}: its offset {} in {partition} lies beyond Kafka's end", commit.offset));
     }
     // The wait may have been long.
-    let is_unchanged = |now: Option<Each<Commit>>| now.is_none_or(|now| now == commits);
-    if !is_unchanged(due_commits(clusters, pairs, name)?)
+    let is_unchanged = |now: Option<Due>| now.is_none_or(|now| now.commits == commits);
+    if !is_unchanged(due_commits(args, clusters, pairs, name)?)
         || !commits::write_whole(&mut clusters.here, &Member::new(name), &commits)?
     {
         return Err("it has been used meanwhile; stop it, and try again".to_owned().into());
     }
     let kept = commits::read(&mut clusters.here, name, Isolation::Uncommitted)?.len().saturating_sub(commits.len());
     let kept = (kept > 0).then(|| format!("; it has kept {} that it had in Chronik", count(kept, "other")));
-    Ok(format!("moved with {}{}", count(commits.len(), "offset"), kept.unwrap_or_default()))
+    let left = (!left.is_empty()).then(|| format!("; its offsets in {} stay in Kafka", some_of(&left, "topic")));
+    Ok(format!("moved with {}{}{}", count(commits.len(), "offset"), kept.unwrap_or_default(), left.unwrap_or_default()))
 }
 
-/// Kafka's commits that the group lacks here, if it may move. `None`: it has moved.
-fn due_commits(clusters: &mut Clusters, pairs: &BTreeMap<&str, &Pair>, name: &str) -> Result<Option<Each<Commit>>> {
+struct Due {
+    /// Those of Kafka that the group lacks here.
+    commits: Each<Commit>,
+    /// The topics whose offsets do not move.
+    left: Vec<String>,
+}
+
+/// Fails unless the group may move. `None`: it has moved.
+fn due_commits(args: &Args, clusters: &mut Clusters, pairs: &BTreeMap<&str, &Pair>, name: &str) -> Result<Option<Due>> {
     let (mut theirs, mut commits) = describe(&mut clusters.kafka, name).map_err(in_kafka)?;
-    // Kafka may keep the offsets of a deleted topic for a while.
-    let deleted = Vec::from_iter(commits.keys().map(|it| it.topic.clone()).filter(|it| !pairs.contains_key(&**it)));
-    if !deleted.is_empty() {
-        let found = clusters.kafka.metadata(Some(&deleted)).map_err(in_kafka)?;
+    let mut left = Vec::from_iter(commits.keys().map(|it| it.topic.clone()).filter(|it| !pairs.contains_key(&**it)));
+    left.dedup();
+    if !left.is_empty() {
+        // Kafka may keep the offsets of a deleted topic for a while.
+        let found = clusters.kafka.metadata(Some(&left)).map_err(in_kafka)?;
         let unknown = kafka_protocol::ResponseError::UnknownTopicOrPartition.code();
-        commits.retain(|it, _| found.get(&it.topic).is_none_or(|topic| topic.error_code != unknown));
+        left.retain(|it| args.both.excludes(it) || found.get(it).is_some_and(|topic| topic.error_code == unknown));
+        commits.retain(|it, _| left.binary_search(&it.topic).is_err());
         theirs.offsets.retain(|it, _| commits.contains_key(it));
     }
     let (ours, _) = describe(&mut clusters.here, name)?;
     let why = match group::judge(&theirs, &ours) {
         group::Verdict::MembersInSource => "it still has members in Kafka; stop them".to_owned(),
-        _ if commits.is_empty() => "it has no committed offsets in Kafka".to_owned(),
+        _ if commits.is_empty() => "it has no committed offsets in Kafka for these topics".to_owned(),
         group::Verdict::Commit => {
             commits.retain(|partition, _| !ours.offsets.contains_key(partition));
-            return Ok(Some(commits));
+            return Ok(Some(Due { commits, left }));
         }
+        group::Verdict::Raise if args.all => {
+            "it has lower offsets in Chronik. Unless you have rewound it there, move it by name to raise them".to_owned()
+        }
+        group::Verdict::Raise => return Ok(Some(Due { commits, left })),
         group::Verdict::Moved => return Ok(None),
         group::Verdict::MembersHere => "it has members in Chronik; stop them".to_owned(),
         group::Verdict::HasOffsets => {

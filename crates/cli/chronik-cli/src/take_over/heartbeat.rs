@@ -31,7 +31,8 @@ pub(super) fn start<'a>(scope: &'a Scope<'a, '_>, mut here: Cluster, workers: &'
 fn send(here: &mut Cluster, workers: &Workers) {
     let (mut imports, mut ids) = (Each::new(), TopicIds::new());
     for (id, topic) in &workers.state().topics {
-        let working = (0..).zip(&topic.partitions).filter(|(_, it)| it.lag.is_some() && !it.is_stopped());
+        let working =
+            (0..).zip(&topic.partitions).filter(|(_, it)| it.lag.is_some() && !it.is_stopped() && !it.is_refused);
         imports.extend(working.map(|(index, _)| (Partition::new(&topic.name, index), (Span(0..0), Bytes::new()))));
         ids.insert(topic.name.clone(), *id);
     }

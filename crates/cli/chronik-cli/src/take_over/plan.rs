@@ -11,7 +11,7 @@ use takeover::topic::{Configs, TopicState};
 
 use super::access::{self, Access};
 use super::topics::{Pair, Template};
-use super::{Both, Clusters};
+use super::{Both, Clusters, survey};
 use crate::{Result, sizes};
 
 /// A lower `delete.retention.ms` gets a warning: a restart or a large topic may take that long.
@@ -47,7 +47,14 @@ struct Planned {
 }
 
 impl Plan {
-    pub(super) fn new(both: &Both, clusters: &mut Clusters, template: &Template, pairs: &[Pair]) -> Result<Plan> {
+    /// Only a thorough plan reads records of the topics that have a copy, so that a restarted copier goes on soon.
+    pub(super) fn new(
+        both: &Both,
+        clusters: &mut Clusters,
+        template: &Template,
+        pairs: &[Pair],
+        is_thorough: bool,
+    ) -> Result<Plan> {
         let mut access = Access::compare(both, clusters, pairs)?;
         let refused = template.create(both, &mut clusters.here, pairs, &access, true)?;
         let theirs = bytes_by_topic(&mut clusters.kafka, pairs.iter());
@@ -80,9 +87,10 @@ impl Plan {
             } else if !pair.is_promoted() {
                 let taken = template.configs_for(both, pair);
                 let left = taken.left.iter().map(|(config, why)| (true, format!("{config} of TOPICS: {why}")));
-                let warnings = warnings(pair, planned.replicas).into_iter().map(|warning| (false, warning));
+                let warnings = warnings(pair, template, planned.replicas).into_iter().map(|warning| (false, warning));
                 left.chain(warnings).for_each(|remark| remarks.entry(remark).or_default().push(name));
                 let rest = planned.bytes.map(|bytes| bytes.saturating_sub(ours.get(name).copied().unwrap_or(0)));
+                let rest = if template.offloads(pair) { Some(0) } else { rest };
                 plan.needed_bytes = plan.needed_bytes.zip(rest).map(|(sum, rest)| sum + rest * planned.replicas as u64);
                 planned.configs = taken.set;
                 plan.new_topics += usize::from(pair.state == TopicState::New);
@@ -94,9 +102,23 @@ impl Plan {
             list.push(remark.replacen("TOPICS", &some_of(&topics, "topic"), 1));
         }
         if plan.lacks_room() {
-            plan.warnings.push("the copies do not fit: add disks, or tier them with --set".to_owned());
+            let flags = "--set remote.storage.enable=true --set local.retention.ms=3600000";
+            plan.warnings.push(format!("the copies do not fit: add disks, or tier them with {flags}"));
         }
+        plan.survey(both, &mut clusters.kafka, pairs, is_thorough);
         Ok(plan)
+    }
+
+    fn survey(&mut self, both: &Both, kafka: &mut Cluster, pairs: &[Pair], is_thorough: bool) {
+        let is_read = |pair: &&Pair| pair.state == TopicState::New || (is_thorough && pair.importing().is_some());
+        let survey::FirstRecords { obstacles, unseen } = survey::first_records(kafka, pairs.iter().filter(is_read));
+        self.obstacles += obstacles.len();
+        self.not_taken.extend(obstacles.iter().map(|(name, why)| format!("topic {name}: {why}")));
+        self.not_taken.extend(survey::left_behind(both, kafka));
+        self.warnings.extend((!unseen.is_empty()).then(|| {
+            format!("{}: Kafka has sent no records, so their format is not checked", some_of(&unseen, "partition"))
+        }));
+        self.warnings.extend(survey::hanging_transactions(kafka, pairs));
     }
 
     fn lacks_room(&self) -> bool {
@@ -117,7 +139,7 @@ impl Plan {
 }
 
 /// `TOPICS` stands for the topics that a warning applies to.
-fn warnings(pair: &Pair, replicas: usize) -> Vec<String> {
+fn warnings(pair: &Pair, template: &Template, replicas: usize) -> Vec<String> {
     let Some(kafka) = &pair.kafka else { return Vec::new() };
     let value = |name: &str| kafka.configs.get(name).map_or("", |it| it.text.as_str());
     let mut warnings = Vec::new();
@@ -137,6 +159,12 @@ fn warnings(pair: &Pair, replicas: usize) -> Vec<String> {
     }
     if value("remote.storage.enable") == "true" {
         warnings.push("TOPICS: the records in Kafka's remote store are copied too, and need more room".to_owned());
+    }
+    if template.stays_local(pair) {
+        warnings.push("TOPICS: not tiered, because a compacted topic cannot be".to_owned());
+    }
+    if template.offloads(pair) {
+        warnings.push("TOPICS: tiered, so the room for the local records is not counted".to_owned());
     }
     if kafka.id.is_nil() {
         warnings.push("TOPICS: Kafka has no topic id, so do not delete and create it during the copy".to_owned());
@@ -180,6 +208,7 @@ impl fmt::Display for Plan {
         let needed = self.needed_bytes.map_or("room that Kafka does not tell this user".to_owned(), size);
         let free = self.free_bytes.map(|free| format!("; the brokers have {} free", size(free)));
         writeln!(f, "\nWith their replicas, the copies still need {needed}{}.", free.unwrap_or_default())?;
+        writeln!(f, "Configs of brokers and groups, and delegation tokens, are never copied.")?;
         if let Some(missing) = self.access.missing() {
             writeln!(f, "Chronik gets {missing} from Kafka.")?;
         }

@@ -67,7 +67,7 @@ pub(super) fn run(args: &Args) -> Outcome {
         note(format_args!("producers can write here now; watching Kafka for {} s", args.watch));
     }
     let late = watch(args, clusters, &mut pairs);
-    status::remarks(clusters, &pairs).iter().for_each(note);
+    status::remarks(both, clusters, &pairs).iter().for_each(note);
     readiness::lines(&late).iter().for_each(note);
     let sentence = match names.len() {
         0 => "all topics are promoted already".to_owned(),

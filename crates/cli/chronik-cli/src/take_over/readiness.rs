@@ -9,6 +9,7 @@ use kafka_client::cluster::{Answers, Cluster, Each, Partition};
 use kafka_client::{Client, RETRY_PAUSE};
 use kafka_protocol::messages::DescribeLogDirsRequest;
 use operator::Failure;
+use takeover::partition::{Step, Stop};
 use takeover::promotion::{Facts, Offsets, Replica};
 use takeover::topic::TopicState;
 
@@ -51,7 +52,7 @@ pub(super) fn look(Clusters { kafka, here }: &mut Clusters, pairs: &[Pair]) -> L
 }
 
 /// The lower offsets come first, because all of them only rise.
-fn offsets(leader: &mut Client, partitions: &[Partition]) -> Answers<Offsets> {
+pub(super) fn offsets(leader: &mut Client, partitions: &[Partition]) -> Answers<Offsets> {
     let stable = both_ends(Isolation::Committed)(leader, partitions)?;
     let (mut high, mut ends) = (high_watermarks(leader, partitions)?, log_ends(leader, partitions)?);
     let all = stable.into_iter().filter_map(|(partition, stable)| {
@@ -165,7 +166,12 @@ pub(super) fn probe(
                 thread::sleep(RETRY_PAUSE);
             }
         }
-        all.each.keys().for_each(|partition| block(partition, &"its last records could not be compared with Kafka's"));
+        for (partition, copy) in &all.each {
+            match (copy.step(), copy.silent_ms()) {
+                (Step::Fetch(offset), Some(_)) => block(partition, &Stop::Silent(offset)),
+                _ => block(partition, &"its last records could not be compared with Kafka's"),
+            }
+        }
     }
 }
 

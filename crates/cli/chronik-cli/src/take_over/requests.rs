@@ -2,8 +2,9 @@
 //!
 //! *Invariants*: whatever changes a copy names its topic by id. A partition that has failed is missing from the answers.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
+use std::time::Duration;
 
 use bytes::Bytes;
 use extensions::IMPORT_TAG;
@@ -14,13 +15,14 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::fetch_response::PartitionData;
+use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use kafka_protocol::messages::{DeleteRecordsRequest, FetchRequest, ProduceRequest};
+use kafka_protocol::messages::{DeleteRecordsRequest, FetchRequest, MetadataRequest, ProduceRequest};
 use kafka_protocol::protocol::Message;
 use operator::Failure;
 use uuid::Uuid;
 
-use crate::position::{Isolation, now_ms};
+use crate::position::now_ms;
 use crate::terminal::obey_quota;
 
 /// Only a single larger batch exceeds this. A worker holds up to four times as much.
@@ -29,6 +31,8 @@ pub(super) const FETCH_BYTES_MAX: i32 = 4 << 20;
 pub(super) const FETCH_BYTES_MIN: i32 = 64 << 10;
 /// The last version of Fetch that names topics. Kafka before 3.1 has no later one.
 const FETCH_BY_NAME: i16 = 12;
+/// The last version of Fetch that the leader must answer itself.
+pub(super) const FETCH_FROM_LEADER: i16 = 10;
 
 /// The ids of some topics in one cluster. A topic of Kafka 2.8 may have none.
 pub(super) type TopicIds = BTreeMap<String, Uuid>;
@@ -40,6 +44,7 @@ pub(super) struct Place {
     pub leader_epoch: i32,
     /// Kafka sends a larger batch only to the first partition of a response.
     pub bytes_max: i32,
+    pub insists_on_leader: bool,
 }
 
 pub(super) struct Fetched {
@@ -57,11 +62,10 @@ impl Fetched {
     }
 }
 
-/// Does not wait for new records.
+/// Fetches with read_uncommitted, and does not wait for new records.
 pub(super) fn fetch(
     places: &Each<Place>,
     ids: &TopicIds,
-    isolation: Isolation,
     bytes_max: i32,
 ) -> impl Fn(&mut Client, &[Partition]) -> Answers<Fetched> {
     move |leader, partitions| {
@@ -76,10 +80,15 @@ pub(super) fn fetch(
             FetchTopic::default().with_topic_id(ids[name.as_str()]).with_topic(name).with_partitions(partitions)
         });
         let names = BTreeMap::from_iter(topics.iter().map(|topic| (topic.topic_id, topic.topic.clone())));
-        let version_max = if names.contains_key(&Uuid::nil()) { FETCH_BY_NAME } else { FetchRequest::VERSIONS.max };
-        let request = FetchRequest::default().with_isolation_level(isolation as i8).with_max_bytes(bytes_max);
+        let insists = partitions.iter().any(|it| places[it].insists_on_leader);
+        let version_max = match insists {
+            true => FETCH_FROM_LEADER,
+            false if names.contains_key(&Uuid::nil()) => FETCH_BY_NAME,
+            false => FetchRequest::VERSIONS.max,
+        };
+        let request = prompt_fetch(leader.timeout()).with_max_bytes(bytes_max).with_topics(topics);
         let sent_ms = now_ms();
-        let response = leader.call_in(4..=version_max, &request.with_topics(topics))?;
+        let response = leader.call_in(4..=version_max, &request)?;
         check("cannot fetch", response.error_code, None)?;
         let mut records = response.responses.iter().flat_map(|topic| &topic.partitions).flat_map(|it| &it.records);
         let is_throttled = response.throttle_time_ms > 0;
@@ -98,8 +107,26 @@ pub(super) fn fetch(
                 }
             }));
         }
+        if insists {
+            let unchanged = unchanged_topics(leader, &request.topics, ids)?;
+            answers.retain(|partition, answer| answer.is_err() || unchanged.contains(&partition.topic));
+        }
         Ok(answers)
     }
+}
+
+/// The answer comes at once, because the request asks for no minimum of bytes. But Kafka 3.6 and 3.7 take the longest
+/// wait for the deadline of a read from their remote store (KAFKA-15776).
+fn prompt_fetch(timeout: Duration) -> FetchRequest {
+    FetchRequest::default().with_min_bytes(0).with_max_wait_ms((timeout / 3).as_millis() as i32)
+}
+
+/// The topics that still have their ids after a fetch by name. The records of any other may be those of a new topic.
+fn unchanged_topics(leader: &mut Client, topics: &[FetchTopic], ids: &TopicIds) -> Result<BTreeSet<String>, Failure> {
+    let named = topics.iter().map(|it| MetadataRequestTopic::default().with_name(Some(it.topic.clone())));
+    let request = MetadataRequest::default().with_topics(Some(named.collect())).with_allow_auto_topic_creation(false);
+    let found = leader.call(&request)?.topics.into_iter().filter_map(|it| Some((it.name?.to_string(), it.topic_id)));
+    Ok(found.filter(|(name, id)| ids.get(name) == Some(id)).map(|(name, _)| name).collect())
 }
 
 /// `false`: the copy does not end where the import begins, or the request has had no room for it.
@@ -163,4 +190,15 @@ pub(super) fn trim(
 
 fn is(code: i16, error: ResponseError) -> bool {
     code == error.code()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_fetch_gives_a_remote_store_time_but_waits_for_no_records() {
+        let request = prompt_fetch(Duration::from_secs(30));
+        assert_eq!((request.min_bytes, request.max_wait_ms), (0, 10_000));
+    }
 }

@@ -12,7 +12,7 @@ use takeover::topic::TopicState;
 use super::access::{self, Access};
 use super::plan::some_of;
 use super::topics::{self, Pair};
-use super::{Both, Clusters, group, readiness};
+use super::{Both, Clusters, group, readiness, survey};
 
 use crate::terminal::{show, table};
 
@@ -49,7 +49,8 @@ pub(super) fn run(both: &Both) -> Outcome {
     });
     let mut text = table(["TOPIC", "STATE", "PARTITIONS", "LAG"], rows);
     let exposure = access.exposure.clone().filter(|_| pairs.iter().all(Pair::is_promoted));
-    let remarks = Vec::from_iter(exposure.into_iter().chain(access.differences()).chain(remarks(clusters, &pairs)));
+    let remarks =
+        Vec::from_iter(exposure.into_iter().chain(access.differences()).chain(remarks(both, clusters, &pairs)));
     let waiting = pairs.iter().filter(|pair| !pair.is_promoted()).count();
     let verdict = match (waiting, blockers.is_empty()) {
         (0, true) => "All topics are promoted.".to_owned(),
@@ -67,13 +68,20 @@ pub(super) fn run(both: &Both) -> Outcome {
 }
 
 /// What applications may miss here, although it endangers no record.
-pub(super) fn remarks(clusters: &mut Clusters, pairs: &[Pair]) -> Vec<String> {
+pub(super) fn remarks(both: &Both, clusters: &mut Clusters, pairs: &[Pair]) -> Vec<String> {
     let promoted = pairs.iter().filter(|pair| matches!(pair.state, TopicState::Promoted { .. }));
     let mut remarks = Vec::from_iter(promoted.filter_map(|pair| {
         let (name, theirs, ours) = (&pair.name, pair.kafka.as_ref()?.partitions, pair.here.as_ref()?.partitions);
         (theirs > ours).then(|| format!("topic {name} has {theirs} partitions in Kafka, but only {ours} here"))
     }));
     remarks.extend(access::missing_users(clusters));
+    let unlisted = Vec::from_iter(pairs.iter().filter(|it| it.is_promoted() && it.kafka.is_none()).map(|it| &it.name));
+    remarks.extend(
+        (!unlisted.is_empty())
+            .then(|| format!("Kafka does not list {}, so no late records can be found", some_of(&unlisted, "topic"))),
+    );
+    remarks.extend(survey::hanging_transactions(&mut clusters.kafka, pairs));
+    remarks.extend(survey::left_behind(both, &mut clusters.kafka).iter().map(|left| format!("not taken: {left}")));
     match group::unmoved(clusters, &BTreeSet::from_iter(pairs.iter().map(|pair| pair.name.as_str()))) {
         Ok(groups) if groups.is_empty() => {}
         Ok(groups) => remarks.push(format!(

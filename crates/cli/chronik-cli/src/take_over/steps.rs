@@ -33,6 +33,8 @@ pub(super) struct Round {
     /// The offsets that Kafka has deleted before they were copied.
     pub missed: Each<Range<i64>>,
     pub stops: Each<Stop>,
+    /// The partitions whose step has failed in a way that no retry cures, such as a missing ACL.
+    pub refused: Each<()>,
     pub failures: Vec<Failure>,
     /// A quota in Kafka has held records back.
     pub is_throttled: bool,
@@ -70,11 +72,15 @@ impl Copies {
                 Step::Bound => bound.push(partition),
                 Step::Trim(offset) => _ = trim.insert(partition, offset),
                 Step::Recall(offset) => {
-                    _ = recall.insert(partition, Place { offset, leader_epoch: -1, bytes_max: FETCH_BYTES_MAX })
+                    _ = recall.insert(
+                        partition,
+                        Place { offset, leader_epoch: -1, bytes_max: FETCH_BYTES_MAX, insists_on_leader: false },
+                    )
                 }
                 Step::Fetch(offset) => {
                     let bytes_max = if !writes && copy.lag() != Some(0) { FETCH_BYTES_MIN } else { bytes_max };
-                    fetch.insert(partition, Place { offset, leader_epoch: copy.source_leader_epoch(), bytes_max });
+                    let (leader_epoch, insists_on_leader) = (copy.source_leader_epoch(), copy.insists_on_leader());
+                    fetch.insert(partition, Place { offset, leader_epoch, bytes_max, insists_on_leader });
                 }
             }
         }
@@ -97,7 +103,7 @@ impl Copies {
                 true
             },
         );
-        let request = requests::fetch(&recall, &self.our_ids, Isolation::Uncommitted, FETCH_BYTES_MAX);
+        let request = requests::fetch(&recall, &self.our_ids, FETCH_BYTES_MAX);
         asking.ask(Side::Here(here), &keys(&recall), request, |copy, _, fetched| {
             let before = copy.step();
             if fetched.data.is_some() {
@@ -108,7 +114,7 @@ impl Copies {
             copy.step() != before
         });
         let (mut imports, mut stops, mut is_throttled) = (Each::new(), Each::new(), false);
-        let request = requests::fetch(&fetch, &self.kafka_ids, Isolation::Uncommitted, bytes_max);
+        let request = requests::fetch(&fetch, &self.kafka_ids, bytes_max);
         asking.ask(Side::Kafka(kafka), &keys(&fetch), request, |copy, partition, fetched| {
             let before = copy.step();
             is_throttled |= fetched.is_throttled;
@@ -139,16 +145,16 @@ impl Copies {
 }
 
 fn on_fetched(copy: &mut PartitionCopy, fetched: &requests::Fetched) -> Result<Option<(Span, bytes::Bytes)>, Stop> {
-    let offsets = match &fetched.data {
+    let (offsets, is_redirected) = match &fetched.data {
         Some(data) if data.high_watermark < 0 => return Ok(None),
-        Some(data) => data.log_start_offset..data.high_watermark,
+        Some(data) => (data.log_start_offset..data.high_watermark, *data.preferred_read_replica >= 0),
         None => {
             copy.doubt_source();
             return Ok(None);
         }
     };
     let (batches, had_room, during_ms) = (fetched.batches(), fetched.had_room, fetched.during_ms.clone());
-    let import = copy.on_fetched(&Fetched { offsets, batches, had_room, during_ms })?;
+    let import = copy.on_fetched(&Fetched { offsets, batches, had_room, is_redirected, during_ms })?;
     Ok(import.map(|import| (Span(import.offsets), import.batches.into())))
 }
 
@@ -177,6 +183,9 @@ impl Asking<'_> {
         if let Err(failure) = cluster.ask_leaders_once(partitions, &mut answers, &request) {
             // This broker may be the one that is cut off.
             cluster.any.move_on();
+            let refused =
+                partitions.iter().filter(|it| matches!(failure, Failure::Final(_)) && !answers.contains_key(it));
+            self.round.refused.extend(refused.map(|it| (it.clone(), ())));
             self.round.failures.push(if is_kafka { in_kafka(failure) } else { failure });
         }
         for partition in partitions {

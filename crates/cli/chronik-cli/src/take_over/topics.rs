@@ -125,6 +125,12 @@ fn describe(
     cluster.persist(|cluster| {
         cluster.forget_topic_ids();
         let mut listed = cluster.metadata(None)?;
+        if cluster.broker_ids().is_empty() {
+            return Err(Failure::Transient(format!(
+                "the broker at {} does not know its cluster yet",
+                cluster.any.address()
+            )));
+        }
         listed.retain(|name, _| selects(name));
         let mut topics = BTreeMap::new();
         for names in Vec::from_iter(listed.keys()).chunks(TOPICS_PER_REQUEST) {
@@ -189,10 +195,14 @@ impl Pair {
     pub(super) fn configs_to_take(&self, both: &Both, here: &Configs) -> Taken {
         let mut source = self.kafka.as_ref().map(|it| it.configs.clone()).unwrap_or_default();
         source.retain(|name, _| both.follows_config(name));
-        configs::take(&source, here, self.here.is_none(), |name, value| match config::topic::setting(name) {
-            Some(_) => config::topic::validate(name, value),
-            None => Err("Chronik has no such config".to_owned()),
-        })
+        let mut taken =
+            configs::take(&source, here, self.here.is_none(), |name, value| match config::topic::setting(name) {
+                Some(_) => config::topic::validate(name, value),
+                None => Err("Chronik has no such config".to_owned()),
+            });
+        // A config may have another name here.
+        taken.set.retain(|name, _| both.follows_config(name));
+        taken
     }
 }
 
@@ -207,7 +217,7 @@ impl Template {
     pub(super) fn new(clusters: &mut Clusters, replicas: Option<i16>, set: Configs) -> Result<Template> {
         let cluster_id = clusters.kafka.id().to_owned();
         let template = Template { replicas: replicas.unwrap_or(-1), defaults: Configs::new(), set, cluster_id };
-        let probe = template.creatable(&format!("take-over-{}", Uuid::new_v4()), Uuid::nil(), 1, Configs::new());
+        let probe = template.creatable(&format!("take-over-{}", Uuid::new_v4()), Uuid::nil(), 1, template.set.clone());
         let result = only(send(&mut clusters.here, vec![probe], true)?)?;
         let what = format!("the cluster at {} cannot create a copy", clusters.here.any.address());
 
@@ -225,6 +235,25 @@ impl Template {
         taken
     }
 
+    /// Whether the operator has asked to tier a topic that cannot be tiered, because it is compacted.
+    pub(super) fn stays_local(&self, pair: &Pair) -> bool {
+        pair.delete_retention_ms().is_some() && !self.set.contains_key("cleanup.policy") && is_tiered(&self.set)
+    }
+
+    /// Whether the copy keeps only its newest records on the brokers' disks.
+    pub(super) fn offloads(&self, pair: &Pair) -> bool {
+        let configs = pair.here.as_ref().map_or(&self.defaults, |it| &it.configs);
+        let is_limit =
+            |(name, value): (&String, &String)| name.starts_with("local.retention.") && !value.starts_with('-');
+        is_tiered(configs) && configs.iter().any(is_limit) && !self.stays_local(pair)
+    }
+
+    fn set_for(&self, pair: &Pair) -> Configs {
+        let mut set = self.set.clone();
+        set.retain(|name, _| !(configs::is_of_tiering(name) && self.stays_local(pair)));
+        set
+    }
+
     /// Creates the copies of the new topics, or only tries to. Returns why some are refused, by their names.
     pub(super) fn create(
         &self,
@@ -240,6 +269,7 @@ impl Template {
         }
         let new = new.filter_map(|pair| {
             let (kafka, mut configs) = (pair.kafka.as_ref()?, self.configs_for(both, pair).set);
+            configs.extend(self.set_for(pair));
             configs.insert(CAUGHT_UP.to_owned(), CaughtUp::new(now_ms(), pair.delete_retention_ms()).to_string());
             Some(self.creatable(&pair.name, kafka.id, kafka.partitions, configs))
         });
@@ -253,7 +283,6 @@ impl Template {
     }
 
     fn creatable(&self, name: &str, source_id: Uuid, partitions: i32, mut configs: Configs) -> CreatableTopic {
-        configs.extend(self.set.clone());
         configs.insert(SOURCE.to_owned(), source_name(&self.cluster_id, &id_text(source_id)));
         let config = |(name, value): (String, String)| {
             CreatableTopicConfig::default().with_name(name.into()).with_value(Some(value.into()))
@@ -264,6 +293,10 @@ impl Template {
             .with_replication_factor(self.replicas)
             .with_configs(configs.into_iter().map(config).collect())
     }
+}
+
+fn is_tiered(configs: &Configs) -> bool {
+    configs.get("remote.storage.enable").is_some_and(|it| it.eq_ignore_ascii_case("true"))
 }
 
 fn send(here: &mut Cluster, topics: Vec<CreatableTopic>, validate_only: bool) -> Result<Vec<CreatableTopicResult>> {

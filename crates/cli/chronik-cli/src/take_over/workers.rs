@@ -2,7 +2,7 @@
 //!
 //! A worker takes partitions that are due at the same time and have the same leaders. So a turn is one fetch and one
 //! import, and a slow broker holds up only its own partitions. A partition has its turns alone if it has a backlog,
-//! or if its imports are refused.
+//! if Kafka sends nothing for it, or if its imports are refused.
 //! *Invariants*: a partition is in the queue or with one worker. The memory for records depends only on the workers.
 
 use std::collections::BTreeMap;
@@ -30,6 +30,8 @@ const IDLE_AFTER: Duration = Duration::from_secs(30);
 const DOUBLINGS_MAX: u32 = 7;
 /// So many refusals in a row are more than a change of leader causes, and may be due to the size of the import.
 const REFUSALS_SUSPECT: u32 = 3;
+/// Kafka reads only one partition of a fetch from its remote store, and the others wait for that read.
+const SILENCE_MS_SUSPECT: i64 = 2_000;
 /// Every broker takes such a batch, unless its settings say otherwise.
 const BATCH_BYTES_USUAL: usize = 1 << 20;
 /// The pause after a [`Stop`] that may pass.
@@ -73,6 +75,8 @@ pub(super) struct Topic {
 pub(super) struct Progress {
     pub lag: Option<i64>,
     pub is_complete: bool,
+    /// A cluster has refused a request, and the copy has not gone on since.
+    pub is_refused: bool,
     pub caught_up: CaughtUp,
     pub stop: Option<Stop>,
     pub shorter_source: Option<i64>,
@@ -186,7 +190,10 @@ impl Workers {
             let Some(topic) = waiting.topic(&mut state.topics) else { continue };
             waiting.copy = copies.each.remove(partition).expect("it has had its turn");
             let (stop, bytes) = (round.stops.get(partition), round.imported.get(partition));
-            let progress = Progress::of(&waiting.copy, stop.cloned());
+            let mut progress = Progress::of(&waiting.copy, stop.cloned());
+            let was_refused = topic.partitions[partition.index as usize].is_refused;
+            progress.is_refused =
+                round.refused.contains_key(partition) || (was_refused && bytes.is_none() && !progress.is_complete);
             let refused_bytes = round.dropped.get(partition).filter(|_| !round.failures.is_empty());
             if bytes.is_some() {
                 waiting.on_imported(now);
@@ -197,6 +204,7 @@ impl Workers {
             let has_work = !progress.is_complete && !round.advanced.is_empty();
             let due = match stop {
                 Some(stop) if stop.is_final() => Duration::MAX,
+                Some(Stop::Silent(_)) => now + IDLE_POLL.max(now - began),
                 Some(_) => now + STOPPED_POLL,
                 None if refused_bytes.is_some() => next_multiple(now, POLL * (1 << waiting.refusals)),
                 None if has_work => now,
@@ -207,7 +215,9 @@ impl Workers {
                 waiting.copy.doubt_copy();
             }
             let has_backlog = has_work && bytes.is_some_and(|bytes| *bytes >= waiting.fetch_bytes as usize / 4);
-            let is_alone = has_backlog || waiting.refusals >= REFUSALS_SUSPECT;
+            let is_alone = has_backlog
+                || waiting.copy.silent_ms() >= Some(SILENCE_MS_SUSPECT)
+                || waiting.refusals >= REFUSALS_SUSPECT;
             let leaders = [&clusters.kafka, &clusters.here].map(|cluster| cluster.leader(partition));
             let turn = Turn { due, leaders, alone: is_alone.then_some((waiting.our_id, partition.index)) };
             topic.partitions[partition.index as usize] = progress;
@@ -272,7 +282,14 @@ impl Waiting {
 impl Progress {
     fn of(copy: &PartitionCopy, stop: Option<Stop>) -> Progress {
         let (lag, shorter_source) = (copy.lag(), copy.shorter_source());
-        Progress { lag, is_complete: copy.is_complete(), caught_up: copy.caught_up(), stop, shorter_source }
+        Progress {
+            lag,
+            is_complete: copy.is_complete(),
+            is_refused: false,
+            caught_up: copy.caught_up(),
+            stop,
+            shorter_source,
+        }
     }
 
     pub(super) fn is_stopped(&self) -> bool {

@@ -6,6 +6,8 @@ use records::batch::{self, BatchBuilder, NewRecord};
 
 use super::*;
 
+const CONTROL: i16 = 0x20;
+
 #[derive(Default)]
 struct Log {
     offsets: Range<i64>,
@@ -51,6 +53,7 @@ struct Rig {
     here: Log,
     retention_ms: Option<i64>,
     now_ms: i64,
+    redirects: bool,
     missed: Vec<Range<i64>>,
 }
 
@@ -84,7 +87,9 @@ impl Rig {
             Step::Fetch(offset) if !(offsets.start..=offsets.end).contains(&offset) => copy.doubt_source(),
             Step::Fetch(offset) => {
                 let (batches, during_ms) = (&self.source.read(offset), self.now_ms..self.now_ms);
-                let fetched = Fetched { offsets: offsets.clone(), batches, had_room: true, during_ms };
+                let is_redirected = self.redirects && !copy.insists_on_leader();
+                let batches = if is_redirected { &[][..] } else { batches };
+                let fetched = Fetched { offsets: offsets.clone(), batches, had_room: true, is_redirected, during_ms };
                 let Some(import) = copy.on_fetched(&fetched)? else { return Ok(()) };
                 if import.offsets.start != self.here.offsets.end {
                     copy.doubt_copy();
@@ -249,13 +254,37 @@ fn a_copy_that_keeps_up_never_gets_late() {
 }
 
 #[test]
-fn only_a_compacted_source_may_end_with_a_gap() {
-    for (retention_ms, end) in [(None, 1), (Some(100), 9)] {
-        let mut rig = Rig { retention_ms, ..rig(&[(0, "a")]) };
-        rig.source.offsets.end = 9;
-        rig.run_anew().unwrap();
-        assert_eq!(rig.here.offsets, 0..end);
-    }
+fn offsets_are_skipped_only_when_a_later_batch_proves_them_absent() {
+    let mut rig = Rig { retention_ms: Some(i64::MAX), ..rig(&[(0, "a")]) };
+    rig.source.offsets.end = 9;
+    let mut copy = rig.copier();
+    rig.run(&mut copy).unwrap();
+    rig.now_ms += SILENCE_MS_MAX;
+    assert_eq!((rig.run(&mut copy), rig.here.offsets.end, copy.is_complete()), (Err(Stop::Silent(1)), 1, false));
+    rig.source.add(9, "b");
+    rig.run(&mut copy).unwrap();
+    assert_eq!((rig.here.bases(), copy.is_complete()), (vec![0, 9], true));
+}
+
+#[test]
+fn a_redirected_copy_insists_on_the_leader() {
+    let mut rig = Rig { retention_ms: Some(100), redirects: true, ..rig(&[(0, "a"), (1, "b")]) };
+    rig.run_anew().unwrap();
+    assert_eq!(rig.here.bases(), [0, 1]);
+}
+
+#[test]
+fn an_unknown_control_batch_becomes_a_gap_but_an_unreadable_marker_stops_the_copy() {
+    let control = |kind: u8| {
+        let record = NewRecord { key: Some(&[0, 0, 0, kind]), ..NewRecord::default() };
+        BatchBuilder::new(0).producer(ProducerId(0), 0, 0).attributes(CONTROL).with(record).build()
+    };
+    let mut rig = rig(&[(0, "a")]);
+    rig.source.push(1, control(99));
+    rig.source.add(2, "b");
+    rig.source.push(3, control(1));
+    assert_eq!(rig.run_anew(), Err(Stop::Unfit(3, ImportedError::NoMarker)));
+    assert_eq!(rig.here.bases(), [0, 2]);
 }
 
 #[test]
@@ -266,5 +295,6 @@ fn old_and_damaged_batches_stop_the_copy_at_their_offsets() {
         let stop = rig.run_anew().unwrap_err();
         assert!(matches!((&stop, byte), (Stop::OldFormat(1), 1) | (Stop::Damaged(1, _), 0xff)), "{stop}");
         assert_eq!((rig.here.bases(), stop.is_final()), (vec![0], false));
+        assert_eq!(Stop::within(&rig.source.read(0)), Some(stop));
     }
 }

@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
+use rand::SeedableRng;
+use rand::rngs::SmallRng;
 use takeover::partition::Stop;
 use takeover::promotion::{Blocker, Facts, Offsets};
 use takeover::topic::promotion;
@@ -63,13 +65,14 @@ async fn await_finishing(client: &Client) {
 async fn decide(client: &Client, faults: ImportFaults, open_looks: &mut u32) -> Result<()> {
     let take_over = client.take_over();
     for partition in 0..client.topic.mix.partitions {
+        close_last_gap(client, partition);
         let (source, copy) = (offsets_of_source(client, partition), offsets_of_copy(client, partition, faults).await?);
         // No simulated failover loses records, so the asynchronous replicas need not be waited for.
         let blocker = Facts { source: Some(source), copy: Some(copy), asynchronous: Vec::new() }.blocker();
         match blocker {
             Some(Blocker::Ahead { source_end, .. }) => client.stop(partition, &Stop::Diverged(source_end), 0),
             Some(open @ Blocker::OpenInCopy(_)) if copy.start == source.start => {
-                Copier::compare(client, partition, faults.copier).await?;
+                Copier::compare(client, partition, faults).await?;
                 *open_looks += 1;
                 if *open_looks > OPEN_LOOKS_MAX && !take_over.is_over() {
                     client.check(Checker::TransactionsEnd, partition, Err(anyhow!(open)));
@@ -85,12 +88,23 @@ async fn decide(client: &Client, faults: ImportFaults, open_looks: &mut u32) -> 
         }
         client.topic.history(partition).borrow_mut().deleted.on_told(client.leader_epoch(partition), copy.start);
         if !faults.promote_at_log_end {
-            Copier::compare(client, partition, faults.copier).await?;
+            Copier::compare(client, partition, faults).await?;
         }
     }
     ensure!(!take_over.is_over(), "a copier has stopped the copy");
     take_over.stage.set(Stage::Promoting);
     Ok(())
+}
+
+/// Follows the advice of [`Stop::Silent`], and writes once more to a source that ends with a gap.
+fn close_last_gap(client: &Client, partition: i32) {
+    let source = &mut *client.take_over().source(partition).borrow_mut();
+    if source.ends_with_gap() {
+        let (dice, now_ms) = (&mut SmallRng::seed_from_u64(client.rt.random_u64()), client.source_ms());
+        let keys = &mut client.topic.history(partition).borrow_mut().keys;
+        source.produce(dice, client.topic.mix.is_compacted, now_ms).iter().for_each(|record| keys.on_sent(record));
+        source.finish(dice, now_ms);
+    }
 }
 
 fn offsets_of_source(client: &Client, partition: i32) -> Offsets {

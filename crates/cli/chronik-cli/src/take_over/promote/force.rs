@@ -50,7 +50,9 @@ pub(super) fn run(both: &Both, consent: &Consent) -> Outcome {
             note("Kafka answers. The records that are not copied yet stay there, and so do all later ones");
             (access, facts) = (lacking, look.facts);
         }
-        Err(Failure::Transient(why)) => note(format_args!("{why}. The records that are not copied yet are given up")),
+        Err(Failure::Transient(why)) => note(format_args!(
+            "{why}. The records that are not copied yet are given up. Groups that have not moved will need `chronik group seek`"
+        )),
         Err(failure) => return Err(failure),
     }
     if copies.is_empty() {

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use kafka_client::cluster::Each;
 use operator::{Failure, note};
 use takeover::promotion::Blocker;
+use takeover::topic::TopicState;
 
 use crate::Result;
 use crate::take_over::access::Access;
@@ -41,7 +42,8 @@ pub(super) fn until_ready(
     loop {
         let (asked_at, look) = (Instant::now(), readiness::look(clusters, &pairs));
         let mut blockers = readiness::blockers(both, &pairs, &access, &look);
-        let is_hopeless = pairs.iter().any(|pair| pair.state.obstacle().is_some());
+        let is_hopeless =
+            pairs.iter().any(|pair| pair.state != TopicState::Unlisted && pair.state.obstacle().is_some());
         let is_last = is_hopeless || started.elapsed() > patience;
         let (mut unprobed, mut growing) = (Each::new(), BTreeSet::new());
         for partition in pairs.iter().filter(|pair| pair.importing().is_some()).flat_map(Pair::partitions) {
