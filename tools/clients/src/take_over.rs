@@ -1,6 +1,6 @@
 //! `cargo xtask take-over`: takes over real Kafka clusters with `chronik take-over`.
 //!
-//! Owns: the list of parts. Each has a module; `clusters`, `load`, `readers` and `topics` are what they share.
+//! Owns: the list of parts. Each has a module; `clusters`, `load`, `readers`, `release` and `topics` are what they share.
 //! Invariants: no part trusts `take-over verify` alone. Other clients read both clusters.
 
 mod applications;
@@ -11,6 +11,7 @@ mod kills;
 mod load;
 mod old;
 mod readers;
+mod release;
 mod secure;
 mod topics;
 
@@ -23,12 +24,15 @@ use clap::Args;
 use clap::builder::PossibleValuesParser;
 use project::build::{COMMAND, SERVER};
 use project::command::command;
+use project::install::kafka;
 use project::results::{self, Store, Storing};
 use project::workspace;
 
+use self::release::Release;
 use crate::{java, kafka_tools, logs, network, python};
 
 const NAME: &str = "take-over";
+const OLD: &str = "old";
 const FIGURES: &str = "figures";
 
 #[derive(Args)]
@@ -40,6 +44,10 @@ pub(crate) struct Options {
     /// Run only this part (may be repeated).
     #[arg(long, value_name = "NAME", value_parser = PossibleValuesParser::new(PARTS.map(|part| part.name)))]
     only: Vec<String>,
+    /// Copy from this release of Kafka, such as 3.7.2. One before 4.0 runs with ZooKeeper. The parts `old` and `figures`
+    /// have fixed releases, and then run only if --only names them.
+    #[arg(long, value_name = "VERSION")]
+    kafka: Option<String>,
     /// Number of kills. They hit a broker of Kafka, the copier and a broker of Chronik in turns, and a group moves after
     /// each.
     #[arg(long, default_value_t = 6)]
@@ -52,29 +60,38 @@ struct Part {
     name: &'static str,
     /// Installs what only this part needs.
     install: fn() -> Result<()>,
-    run: fn(&Options, &Store) -> Result<()>,
+    run: fn(&Options, Release<'_>, &Store) -> Result<()>,
 }
 
 const PARTS: [Part; 5] = [
-    Part { name: "kills", install: readers::install, run: |options, _| kills::run(options.kills) },
-    Part { name: "applications", install: || install_jars(&applications::SUITES), run: |_, _| applications::run() },
-    Part { name: "secure", install: || Ok(()), run: |_, _| secure::run() },
-    Part { name: "old", install: || install_jars(&[old::SUITE]), run: |_, _| old::run() },
+    Part { name: "kills", install: readers::install, run: |options, release, _| kills::run(release, options.kills) },
+    Part {
+        name: "applications",
+        install: || install_jars(&applications::SUITES),
+        run: |_, release, _| applications::run(release),
+    },
+    Part { name: "secure", install: || Ok(()), run: |_, release, _| secure::run(release) },
+    Part { name: OLD, install: || old::RELEASE.install(), run: |_, _, _| old::run() },
     Part {
         name: FIGURES,
         install: || install_jars(&[figures::SUITE]),
-        run: |options, store| figures::run(&options.figures, store),
+        run: |options, _, store| figures::run(&options.figures, store),
     },
 ];
 
 pub(crate) fn run(options: &Options) -> Result<()> {
-    let is_chosen = |part: &&Part| options.only.is_empty() || options.only.iter().any(|name| name == part.name);
+    let is_chosen = |part: &&Part| match &options.only[..] {
+        [] => options.kafka.is_none() || ![OLD, FIGURES].contains(&part.name),
+        only => only.iter().any(|name| name == part.name),
+    };
     let parts: Vec<&Part> = PARTS.iter().filter(is_chosen).collect();
     let stores = !options.figures.no_store && parts.iter().any(|part| part.name == FIGURES);
     let storing = if parts.len() == 1 { Storing::Required } else { Storing::IfPossible };
     let store = results::prepare(storing.unless(!stores), &[SERVER, COMMAND])?;
     crate::begin(&format!("{NAME}-{}", parts[0].name), false)?;
     kafka_tools::install(NAME)?;
+    let version = options.kafka.clone().map_or_else(kafka::version, Ok)?;
+    Release(&version).install().with_context(|| format!("installing Kafka {version}"))?;
     python::install("confluent-kafka")?;
     parts.iter().try_for_each(|part| (part.install)().with_context(|| format!("installing for {}", part.name)))?;
     network::leave()?;
@@ -82,7 +99,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     for part in parts {
         println!("\n== {}", part.name);
         let (started, logs) = (Instant::now(), workspace::empty_folder(logs(&format!("{NAME}/{}", part.name))?)?);
-        match (part.run)(options, &store) {
+        match (part.run)(options, Release(&version), &store) {
             Ok(()) => println!("== {}: passed in {} s", part.name, started.elapsed().as_secs()),
             Err(error) => {
                 println!("== {}: FAILED, the logs are in {}: {error:#}", part.name, logs.display());

@@ -13,9 +13,6 @@ use anyhow::{Context, Result, ensure};
 use crate::broker::Broker;
 use crate::cluster::{Cluster, ports};
 
-/// Returns the command for a JVM with these flags, and Kafka's jars on its class path.
-pub type Java = fn(&[&str]) -> Result<Command>;
-
 /// The JVM flags of `kafka-server-start.sh` and `kafka-run-class.sh`.
 const SERVER_FLAGS: [&str; 9] = [
     "-Xms1G",
@@ -30,7 +27,14 @@ const SERVER_FLAGS: [&str; 9] = [
 ];
 
 /// Formats the storage of `nodes` brokers, and starts them. `settings` are further lines of `name=value`.
-pub fn start(java: Java, home: &Path, first: u16, nodes: u16, settings: &[&str]) -> Result<Cluster> {
+/// `java` returns the command for a JVM with the given flags, and Kafka's jars on its class path.
+pub fn start(
+    java: impl Fn(&[&str]) -> Result<Command> + Copy,
+    home: &Path,
+    first: u16,
+    nodes: u16,
+    settings: &[&str],
+) -> Result<Cluster> {
     let id = storage_tool(java, &["random-uuid"])?;
     let broker = |(node, port)| {
         let file = home.join(format!("server-{node}.properties"));
@@ -45,7 +49,7 @@ pub fn start(java: Java, home: &Path, first: u16, nodes: u16, settings: &[&str])
     Cluster::start(home, ports(first, nodes).map(broker).collect::<Result<_>>()?)
 }
 
-fn storage_tool(java: Java, arguments: &[&str]) -> Result<String> {
+fn storage_tool(java: impl Fn(&[&str]) -> Result<Command>, arguments: &[&str]) -> Result<String> {
     let output = java(&["-Xmx256m"])?.arg("kafka.tools.StorageTool").args(arguments).output().context("java")?;
     let [printed, errors] = [output.stdout, output.stderr].map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
     ensure!(output.status.success(), "kafka-storage {arguments:?} ended with {}:\n{printed}{errors}", output.status);

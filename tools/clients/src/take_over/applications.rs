@@ -12,8 +12,9 @@ use anyhow::{Context, Result, ensure};
 use harness::process::Process;
 use project::workspace;
 
-use super::clusters::{Clusters, LIMIT, QUICK, finish, small_kafka, while_running};
+use super::clusters::{Clusters, LIMIT, QUICK, finish, while_running};
 use super::guide::{self, Guide};
+use super::release::Release;
 use super::topics;
 use crate::exactly_once::application::counts;
 use crate::exactly_once::open;
@@ -49,8 +50,9 @@ struct Application {
     lines: usize,
 }
 
-pub(super) fn run() -> Result<()> {
-    let clusters = Clusters::new("applications", small_kafka(1, &[])?, brokers(3, &QUICK)?)?;
+pub(super) fn run(release: Release<'_>) -> Result<()> {
+    let (_zookeeper, kafka) = release.start(1, &[])?;
+    let clusters = Clusters::new("applications", kafka, brokers(3, &QUICK)?)?;
     let applications = KINDS.into_iter().map(|(name, kind)| Application::run_in_kafka(&clusters, name, kind));
     let applications: Vec<Application> = applications.collect::<Result<_>>()?;
     let guide = Guide::new(&clusters)?;

@@ -12,10 +12,9 @@ use harness::cluster::Cluster;
 use harness::process::Process;
 use project::build::COMMAND;
 use project::command::command;
-use project::install::kafka;
 
 use super::NAME;
-use crate::{java, logs, run_folder};
+use crate::logs;
 
 pub(super) const KAFKA_PORT: u16 = 19_092;
 /// How long a program or a condition may take on a busy machine.
@@ -25,12 +24,6 @@ pub(super) const PAUSE: Duration = Duration::from_millis(200);
 /// Both kinds of brokers get these. The defaults only make a test wait.
 pub(super) const QUICK: [&str; 3] =
     ["offsets.topic.num.partitions=3", "transaction.state.log.num.partitions=3", "group.initial.rebalance.delay.ms=0"];
-
-/// Starts Kafka in JVMs that are small and start quickly.
-pub(super) fn small_kafka(nodes: u16, settings: &[&str]) -> Result<Cluster> {
-    let settings = [&QUICK, settings].concat();
-    harness::kafka::start(|_| kafka::java(&java::FLAGS, ""), &run_folder("kafka")?, KAFKA_PORT, nodes, &settings)
-}
 
 pub(super) struct Clusters {
     pub kafka: Cluster,

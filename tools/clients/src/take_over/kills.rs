@@ -9,9 +9,10 @@ use anyhow::{Result, ensure};
 use harness::broker::Broker;
 use harness::process::Process;
 
-use super::clusters::{Clusters, QUICK, small_kafka};
+use super::clusters::{Clusters, QUICK};
 use super::load::{self, EAGER, Load, TRANSACTIONS};
 use super::readers::{self, COMMITTING, Group, OTHERS};
+use super::release::Release;
 use crate::brokers;
 use crate::exactly_once::open;
 use crate::lines::eventually;
@@ -20,8 +21,8 @@ const BROKERS: u16 = 3;
 const REPLICATION: [&str; 2] = ["default.replication.factor=3", "min.insync.replicas=2"];
 const COPY: &str = "copy --yes";
 
-pub(super) fn run(kills: usize) -> Result<()> {
-    let kafka = small_kafka(BROKERS, &[&REPLICATION[..], &EAGER].concat())?;
+pub(super) fn run(release: Release<'_>, kills: usize) -> Result<()> {
+    let (_zookeeper, kafka) = release.start(BROKERS, &[&REPLICATION[..], &EAGER].concat())?;
     let mut clusters = Clusters::new("kills", kafka, brokers(BROKERS, &[&REPLICATION[..], &QUICK].concat())?)?;
     let mut load = Load::in_kafka(&clusters)?;
     let mut copiers = vec![clusters.start_subcommand(COPY)?];

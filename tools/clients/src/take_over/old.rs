@@ -1,34 +1,31 @@
 //! Takes over Kafka 2.8 with ZooKeeper. One topic has the old message format, and must stop without the others.
 
-use std::fs;
 use std::io::Write;
-use std::process::Command;
 
 use anyhow::{Result, ensure};
-use harness::broker::Broker;
-use harness::cluster::Cluster;
-use project::command::command;
 
-use super::clusters::{Clusters, KAFKA_PORT, QUICK, while_running};
+use super::clusters::{Clusters, QUICK, while_running};
 use super::load::{self, EAGER, Load};
 use super::readers::Group;
+use super::release::Release;
 use super::topics;
-use crate::{brokers, java, kcat, run_folder};
+use crate::{brokers, kcat};
 
-pub(super) const SUITE: &str = "old-kafka";
-const ZOOKEEPER_PORT: u16 = 2181;
+pub(super) const RELEASE: Release<'_> = Release("2.8.2");
 const LEGACY: &str = "legacy";
 const LEGACY_START: i64 = 417;
 
 pub(super) fn run() -> Result<()> {
-    let _zookeeper = start_zookeeper()?;
-    let mut clusters = Clusters::new("old", start_kafka()?, brokers(1, &QUICK)?)?;
+    let (_zookeeper, kafka) = RELEASE.start(1, &EAGER)?;
+    let mut clusters = Clusters::new("old", kafka, brokers(1, &QUICK)?)?;
     let [kafka, chronik] = &clusters.addresses();
     topics::create(kafka, LEGACY, 1, &[("message.format.version", "0.10.2")])?;
     let mut producer = kcat::Producer::start_with(kafka, LEGACY, &[])?;
     producer.write_all("record\n".repeat(1000).as_bytes())?;
     producer.finish()?;
     topics::trim(kafka, LEGACY, Some(LEGACY_START))?;
+    let (status, plan) = clusters.attempt("copy --dry-run")?;
+    ensure!(status.code() == Some(3) && plan.contains("MirrorMaker"), "the plan ended with {status}:\n{plan}");
 
     let mut load = Load::in_kafka(&clusters)?;
     let mut copier = clusters.start_subcommand("copy --yes")?;
@@ -49,39 +46,7 @@ pub(super) fn run() -> Result<()> {
     ensure!(topics::ends(chronik, LEGACY)?[0] <= LEGACY_START, "the copy has skipped records of {LEGACY}");
 
     copier.shut_down();
-    clusters.arguments = vec!["--exclude-topics".to_owned(), format!("__.*|{LEGACY}")];
+    clusters.arguments = vec!["--exclude-topics".to_owned(), LEGACY.to_owned()];
     load::promote_and_compare(&clusters, clusters.start_subcommand("copy --yes")?)?;
     group.finish(&clusters)
-}
-
-fn start_zookeeper() -> Result<Cluster> {
-    let folder = run_folder("zookeeper")?;
-    let mut server = old_java();
-    server.args(["-Dzookeeper.admin.enableServer=false", "org.apache.zookeeper.server.ZooKeeperServerMain"]);
-    server.arg(ZOOKEEPER_PORT.to_string()).arg(folder.join("data"));
-    Cluster::start(&folder, vec![Broker::foreign(server, ZOOKEEPER_PORT, folder.join("log"))?])
-}
-
-fn start_kafka() -> Result<Cluster> {
-    let folder = run_folder("kafka")?;
-    let own = format!(
-        "zookeeper.connect=127.0.0.1:{ZOOKEEPER_PORT}
-listeners=PLAINTEXT://127.0.0.1:{KAFKA_PORT}
-log.dirs={}/data
-offsets.topic.replication.factor=1
-transaction.state.log.replication.factor=1
-transaction.state.log.min.isr=1",
-        folder.display()
-    );
-    fs::write(folder.join("server.properties"), [&[own.as_str()][..], &QUICK, &EAGER].concat().join("\n"))?;
-    let mut server = old_java();
-    server.arg("kafka.Kafka").arg(folder.join("server.properties"));
-    Cluster::start(&folder, vec![Broker::foreign(server, KAFKA_PORT, folder.join("log"))?])
-}
-
-/// A JVM that has none of the current release's jars.
-fn old_java() -> Command {
-    let mut java = command("java", java::FLAGS);
-    java.args(["-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp"]).arg(java::home(SUITE).join("*"));
-    java
 }

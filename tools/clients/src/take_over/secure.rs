@@ -1,6 +1,7 @@
 //! Takes over a Kafka on SASL_SSL, with its ACLs, quotas and SCRAM users.
 //!
-//! Invariants: in Kafka, the copier has only [`COPIER_RIGHTS`]. No password of Kafka's users is given to Chronik.
+//! Invariants: in Kafka, the copier has only [`COPIER_RIGHTS`]. No password of Kafka's users is given to Chronik,
+//!   unless ZooKeeper has the credentials.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +13,8 @@ use project::build::{COMMAND, SERVER};
 use project::command::{capture, command};
 use project::install::kafka;
 
-use super::clusters::{Clusters, KAFKA_PORT, QUICK, finish, small_kafka};
+use super::clusters::{Clusters, KAFKA_PORT, QUICK, finish};
+use super::release::Release;
 use super::{NAME, python_script, topics};
 use crate::security::secrets;
 use crate::{PORT, java, run_folder};
@@ -45,8 +47,9 @@ const FORBIDDEN: [(&str, &str); 4] = [
 ];
 const USERS: [(&str, &str); 3] = [("copier", MECHANISM), ("shop", MECHANISM), ("billing", OTHER_MECHANISM)];
 
-pub(super) fn run() -> Result<()> {
-    let mut clusters = Clusters::new("secure", start_kafka()?, start_chronik()?)?;
+pub(super) fn run(release: Release<'_>) -> Result<()> {
+    let (_zookeeper, kafka) = start_kafka(release)?;
+    let mut clusters = Clusters::new("secure", kafka, start_chronik()?)?;
     let [kafka, chronik] = &clusters.addresses();
     let admin_file = secrets().write("admin.properties", &secrets().for_java(SASL_SSL))?;
     let copier_file = secrets().write("copier.properties", &as_user("copier", &secrets().for_java(SASL_SSL)))?;
@@ -59,8 +62,13 @@ pub(super) fn run() -> Result<()> {
     clusters.arguments = ["--from-config", &copier_file, "--command-config", &admin_file].map(str::to_owned).to_vec();
     clusters.take_over("copy --yes --until-end")?;
     ensure_refused(log_in(&clusters, chronik, "shop", "orders write early"), "_AUTHENTICATION")?;
-    let mut users = command(COMMAND.path(), [NAME, "users", "--yes", "-b", chronik, "--command-config", &admin_file]);
-    capture(users.arg(clusters.kafka.folder().join("data-1/__cluster_metadata-0")))?;
+    if release.has_zookeeper() {
+        set_passwords(&in_chronik)?;
+    } else {
+        let mut users =
+            command(COMMAND.path(), [NAME, "users", "--yes", "-b", chronik, "--command-config", &admin_file]);
+        capture(users.arg(clusters.kafka.folder().join("data-1/__cluster_metadata-0")))?;
+    }
     clusters.take_over("group --all")?;
     clusters.take_over("status")?;
     clusters.promote(clusters.start_subcommand("copy --yes")?)?;
@@ -86,10 +94,8 @@ pub(super) fn run() -> Result<()> {
 
 fn prepare(in_kafka: &str) -> Result<()> {
     ["orders", "salaries"].into_iter().try_for_each(|topic| topics::create(&plain_listener(), topic, 1, &[]))?;
-    let users = USERS.map(|(user, mechanism)| {
-        format!("{mechanism}=[password={}] --entity-type users --entity-name {user}", password(user))
-    });
-    for config in users.iter().map(String::as_str).chain(QUOTAS) {
+    set_passwords(in_kafka)?;
+    for config in QUOTAS {
         tool(CONFIGS, &format!("{in_kafka} --alter --add-config {config}"))?;
     }
     let copier = COPIER_RIGHTS.map(|rights| format!("--allow-principal User:copier {rights}"));
@@ -99,26 +105,36 @@ fn prepare(in_kafka: &str) -> Result<()> {
     Ok(())
 }
 
+fn set_passwords(cluster: &str) -> Result<()> {
+    USERS.into_iter().try_for_each(|(user, mechanism)| {
+        let config = format!("{mechanism}=[password={}] --entity-type users --entity-name {user}", password(user));
+        tool(CONFIGS, &format!("{cluster} --alter --add-config {config}")).map(drop)
+    })
+}
+
 /// Kafka's listener for itself and for this test, whose anonymous user is a super user.
 fn plain_listener() -> String {
     format!("127.0.0.1:{}", KAFKA_PORT + 2)
 }
 
-fn start_kafka() -> Result<Cluster> {
+fn start_kafka(release: Release<'_>) -> Result<(Option<Cluster>, Cluster)> {
+    let (authorizer, controller) = match release.has_zookeeper() {
+        true => ("authorizer.class.name=kafka.security.authorizer.AclAuthorizer", String::new()),
+        false => (AUTHORIZER, format!(",CONTROLLER://127.0.0.1:{}", KAFKA_PORT + 1)),
+    };
     let listeners = format!("{SASL_SSL}://127.0.0.1:{KAFKA_PORT},PLAINTEXT://{}", plain_listener());
     let own = format!(
-        "listeners={listeners},CONTROLLER://127.0.0.1:{}
+        "listeners={listeners}{controller}
 advertised.listeners={listeners}
 listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,{SASL_SSL}:{SASL_SSL}
 sasl.enabled.mechanisms={MECHANISM},{OTHER_MECHANISM}
-super.users=User:ANONYMOUS",
-        KAFKA_PORT + 1
+super.users=User:ANONYMOUS"
     );
     let modules = [MECHANISM, OTHER_MECHANISM].map(|mechanism| {
         let module = "org.apache.kafka.common.security.scram.ScramLoginModule";
         format!("listener.name.sasl_ssl.{}.sasl.jaas.config={module} required;", mechanism.to_lowercase())
     });
-    small_kafka(1, &[&own, AUTHORIZER, &modules.join("\n"), &secrets().tls_settings().join("\n")])
+    release.start(1, &[&own, authorizer, &modules.join("\n"), &secrets().tls_settings().join("\n")])
 }
 
 fn start_chronik() -> Result<Cluster> {
