@@ -6,7 +6,7 @@ use super::*;
 
 /// Settings that are not in Kafka's configuration file: it lacks them, or takes them only at run time or in
 /// its authorizer.
-const OURS: [&str; 31] = [
+const OURS: [&str; 33] = [
     "active.site",
     "admin.authentication",
     "allow.everyone.if.no.acl.found",
@@ -29,7 +29,9 @@ const OURS: [&str; 31] = [
     "peer.ssl.allowed.names",
     "peer.tls",
     "record.validation.enable",
+    "remote.log.check.records",
     "remote.log.delete.delay.ms",
+    "remote.log.scrub.bytes.per.second",
     "replica.alter.log.dirs.io.max.bytes.per.second",
     "replica.catch.up.bytes.per.second.max",
     "replica.lag.max.messages",

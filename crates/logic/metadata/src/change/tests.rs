@@ -100,7 +100,15 @@ fn tier() -> Tier {
         last_upload: 0,
     };
     let gc_horizon = GcHorizon { at_ms: 1, number: 2, start_offset: 3, manifest_number: 4 };
-    Tier { number: 5, start_offset: 6, local_start_offset: 7, end_offset: 8, stored: Some(stored), gc_horizon }
+    Tier {
+        number: 5,
+        start_offset: 6,
+        local_start_offset: 7,
+        end_offset: 8,
+        stored: Some(stored),
+        gc_horizon,
+        ..Tier::default()
+    }
 }
 
 fn access() -> ChangeAccess {
