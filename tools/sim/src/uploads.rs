@@ -21,8 +21,6 @@ pub(crate) struct Uploads {
     pub keys: BTreeSet<String>,
     /// The uploads that the store has spoilt for good. `log` has what was written.
     pub spoilt: Offsets,
-    /// The uploads that a leader has listed in place of lost ones, and has yet to write.
-    pub unwritten: Offsets,
 }
 
 impl Uploads {
@@ -47,11 +45,6 @@ impl Uploads {
         let list = List::from_bytes(name, &bytes).with_context(|| format!("{name} is damaged"))?;
         // An upload stays whole, but a page may name uploads that are gone.
         for entry in list.entries.iter().filter(|entry| is_upload || entry.end_offset > start_offset) {
-            if entry.bytes == 0 && entry.name.ends_with(".upload") {
-                self.unwritten.insert(entry.offsets());
-                records::batch::gaps(entry.offsets()).try_for_each(|(_, gap)| self.log.add_batch(gap.into()))?;
-                continue;
-            }
             let Some(Location { part, position, .. }) = entry.block else {
                 self.add_list(store, folder, &entry.name, start_offset)?;
                 continue;

@@ -40,6 +40,8 @@ pub struct Faults {
     pub late_by: Duration,
     /// Puts of keys with this ending fail without effect.
     pub refused_suffix: Option<&'static str>,
+    /// Reads of keys that contain this text fail.
+    pub unreadable: Option<&'static str>,
     /// Reads that return one wrong bit. The object stays intact.
     pub damaged_read_percent: u64,
     /// Puts of a first part that succeed, but whose object is then missing or damaged for good.
@@ -65,6 +67,7 @@ struct State {
     in_flight: BTreeMap<Monotonic, Vec<(String, Option<Bytes>)>>,
     /// With the content that was written.
     spoilt: BTreeMap<String, (Spoilt, Bytes)>,
+    changes: BTreeMap<String, u32>,
     faults: Faults,
     requests: u64,
 }
@@ -122,6 +125,11 @@ impl SimStore {
         self.0.borrow().spoilt.get(key).cloned()
     }
 
+    /// How often a key was written or deleted.
+    pub fn changes(&self, key: &str) -> u32 {
+        self.0.borrow().changes.get(key).copied().unwrap_or(0)
+    }
+
     pub fn put_back(&self) {
         let State { spoilt, objects, .. } = &mut *self.0.borrow_mut();
         for (key, (time, bytes)) in spoilt.iter_mut().filter(|(_, (time, _))| *time == Spoilt::ForNow) {
@@ -134,6 +142,7 @@ impl SimStore {
         let due = Vec::from_iter(self.0.borrow_mut().in_flight.extract_if(..=now, |_, _| true));
         for (key, content) in due.into_iter().flat_map(|(_, changes)| changes) {
             self.0.borrow_mut().spoilt.remove(&key);
+            *self.0.borrow_mut().changes.entry(key.clone()).or_default() += 1;
             self.set_object(&key, content);
         }
     }
@@ -183,8 +192,8 @@ impl Attached {
 
     async fn find(&self, key: &str) -> Result<(Bytes, Faults), StoreError> {
         let faults = self.send().await?;
-        let object = self.store.object(key);
-        self.travel(&faults, self.happens(faults.failed_percent)).await?;
+        let (object, is_unreadable) = (self.store.object(key), faults.unreadable.is_some_and(|it| key.contains(it)));
+        self.travel(&faults, is_unreadable || self.happens(faults.failed_percent)).await?;
         Ok((object.ok_or_else(|| StoreError::NotFound(key.to_owned()))?, faults))
     }
 

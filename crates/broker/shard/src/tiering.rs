@@ -8,6 +8,7 @@
 mod evict;
 mod gap;
 mod identity;
+mod inherit;
 mod job;
 mod lanes;
 mod mend;
@@ -21,14 +22,14 @@ mod upload;
 mod verify;
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
 use config::topic::loss;
 use futures_lite::future::or;
 use futures_util::stream::{self, StreamExt};
-use model::{BrokerId, Monotonic, PartitionId};
+use model::{BrokerId, Monotonic, PartitionId, TopicId};
 use runtime::Backoff;
 use tier::TierError;
 
@@ -56,6 +57,8 @@ pub(super) struct Tiering {
     lanes: Lanes,
     /// The brokers that are known to use this broker's store.
     present: RefCell<BTreeSet<BrokerId>>,
+    /// Whether inherited topics have a manifest of this cluster. Each check of all partitions finds that out anew.
+    written_topics: RefCell<BTreeMap<TopicId, bool>>,
     /// When the store failed to answer a check before an eviction, unless one has succeeded since.
     unreadable_at: Cell<Option<Monotonic>>,
     /// When a disk last waited for an eviction.
@@ -65,7 +68,7 @@ pub(super) struct Tiering {
 impl Tiering {
     /// Starts tasks that run for as long as the shard lives.
     pub(super) fn start(cx: Rc<Context>, replicas: Rc<Replicas>, logs: Rc<Logs>) {
-        let (clock, lanes, present, unreadable_at, short_of_space_at) = Default::default();
+        let (clock, lanes, present, written_topics, unreadable_at, short_of_space_at) = Default::default();
         let (rt, started_at) = (cx.rt.clone(), cx.rt.now());
         let tiering = Rc::new(Tiering {
             cx,
@@ -75,6 +78,7 @@ impl Tiering {
             clock,
             lanes,
             present,
+            written_topics,
             unreadable_at,
             short_of_space_at,
         });
@@ -137,6 +141,7 @@ impl Tiering {
         while !self.cx.is_stopping() {
             or(self.replicas.remote.needs_space.notified(), self.cx.rt.sleep(self.intervals(1))).await;
             self.replicas.remote.blocks.forget_idle();
+            self.written_topics.take();
             let concerned = |it: &&LocalReplica| it.tier.is_some() || it.log.config().is_tiered;
             let ids = Vec::from_iter(self.replicas.table().iter().filter(concerned).map(|replica| replica.id));
             let delayed_ms = self.delayed_ms();

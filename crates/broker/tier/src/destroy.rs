@@ -40,7 +40,7 @@ pub struct Sweep<'a> {
 
 impl Remover<'_> {
     fn may_remove(&self, owner: u64) -> bool {
-        owner == self.owners.own || self.deletes_inherited && self.owners.is_earlier(owner)
+        owner == self.owners.own || self.deletes_inherited && self.owners.is_ancestor(owner)
     }
 
     fn check_for_twin(&self, folder: &Folder, names: &[Name]) -> Result<(), TierError> {
@@ -52,9 +52,11 @@ impl Remover<'_> {
     /// Removes what a purged topic has outside the folders of its partitions.
     pub async fn forget_owners(&self, store: &Store, topic: model::TopicId) -> Result<(), TierError> {
         self.signs.check(&(self.image)())?;
-        for &(rank, owner) in self.owners.ranked.iter().filter(|(_, owner)| self.may_remove(*owner)) {
+        for owner in self.owners.line().filter(|owner| self.may_remove(*owner)) {
             store.delete_folder(&heads::folder_of(topic, owner)).await?;
-            store.delete(&self.owners.key((rank, owner))).await?;
+        }
+        for entry in self.owners.entries.iter().filter(|(owner, _)| self.may_remove(*owner)) {
+            store.delete(&self.owners.key(*entry)).await?;
         }
         Ok(())
     }
@@ -94,8 +96,8 @@ impl Sweep<'_> {
     /// Removes the old manifests, and what they have named below the partition's start. The cost follows their number,
     /// and not the length of the history. Only [`Sweep::among`] finds other objects, such as those of failed uploads.
     pub async fn outdated(&self) -> Result<(), TierError> {
-        for (_, owner) in self.by.owners.ranked.iter().filter(|(_, owner)| self.by.may_remove(*owner)) {
-            self.outdated_of(*owner).await?;
+        for owner in self.by.owners.line().filter(|owner| self.by.may_remove(*owner)) {
+            self.outdated_of(owner).await?;
         }
         Ok(())
     }
@@ -165,11 +167,11 @@ impl Folder {
                 continue;
             }
             match intact(self.read_list(&name.to_string()).await)? {
-                Some(list) => open.extend(
-                    list.from(listed_start(tier))
-                        .iter()
-                        .filter_map(|it| Some((Name::parse(&it.name)?, it.start_offset))),
-                ),
+                Some(list) => {
+                    let entries = list.from(listed_start(tier)).iter();
+                    unknown.extend(entries.clone().filter(|entry| entry.is_placeholder()).map(|entry| entry.offsets()));
+                    open.extend(entries.filter_map(|entry| Some((Name::parse(&entry.name)?, entry.start_offset))));
+                }
                 None => unknown.insert(start_offset.max(listed_start(tier))..name.end_offset),
             }
         }
@@ -198,7 +200,7 @@ impl Folder {
 
     async fn remove(&self, mut names: Vec<Name>, by: &Remover<'_>, reason: DeleteReason) -> Result<usize, TierError> {
         for kept in names.extract_if(.., |name| !by.may_remove(name.attempt.owner)) {
-            by.has_kept_inherited.update(|has| has || by.owners.is_earlier(kept.attempt.owner));
+            by.has_kept_inherited.update(|has| has || by.owners.is_ancestor(kept.attempt.owner));
         }
         // No topic config overrides this check, because a clone of the cluster inherits the configs too.
         if !names.is_empty() {

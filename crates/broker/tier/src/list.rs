@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use bytes::Bytes;
+use metadata::image::Fork;
 use prost::Message;
 
 use crate::{Kind, Name};
@@ -51,9 +52,23 @@ pub struct Origin {
     /// Whether an operator has said that the ancestors are gone.
     #[prost(bool, tag = "7")]
     pub has_adopted: bool,
+    /// The other partitions that still had the manifest of an ancestor.
+    #[prost(int32, repeated, tag = "8")]
+    pub inherited_partitions: Vec<i32>,
 }
 
-/// The texts are empty if only other partitions have inherited from this owner.
+impl Origin {
+    /// The value for [`metadata::image::Tier::forks`].
+    pub fn forks(&self) -> Vec<Fork> {
+        let forks = self.ancestors.iter().map(|it| Fork { owner: it.owner, end_offset: it.end_offset });
+        let mut forks = Vec::from_iter(forks.filter(|fork| fork.end_offset > 0));
+        forks.sort_by_key(|fork| -fork.end_offset);
+        forks.truncate(metadata::limits::FORKS_MAX);
+        forks
+    }
+}
+
+/// Has only its owner if only other partitions have inherited from it.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct Ancestor {
     #[prost(fixed64, tag = "1")]
@@ -64,6 +79,9 @@ pub struct Ancestor {
     pub topic: String,
     #[prost(int64, tag = "4")]
     pub written_ms: i64,
+    /// See [`Fork`].
+    #[prost(int64, tag = "5")]
+    pub end_offset: i64,
 }
 
 /// A volume, a page, an upload or a block.
@@ -107,6 +125,11 @@ pub struct Location {
 impl Entry {
     pub fn offsets(&self) -> Range<i64> {
         self.start_offset..self.end_offset
+    }
+
+    /// Whether this upload was never written, but stands for lost ones whose names are not known.
+    pub(crate) fn is_placeholder(&self) -> bool {
+        self.bytes == 0 && self.kind() == Kind::Upload
     }
 
     /// Not for a block.

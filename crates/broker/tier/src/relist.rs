@@ -4,7 +4,6 @@
 //! *Invariants*: no upload of another cluster's history is taken in. Offsets for which nothing is found stay a hole.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
 
 use metadata::image::{Image, Tier};
 
@@ -41,7 +40,16 @@ impl Relister<'_> {
             let is_first = open.last().is_none_or(|earlier| earlier.end_offset <= manifest.start_offset);
             let is_wanted = |it: &Entry| it.offsets().contains(&offset);
             let is_needed = is_first || is_wanted(&entry) || manifest.entries.last().is_none_or(is_wanted);
-            if entry.kind() == Kind::Upload || !is_needed {
+            if is_wanted(&entry) && entry.is_placeholder() && offset < self.tier.local_start_offset {
+                // The lost uploads may have been put back.
+                let found = self.relist(&entry, &mut manifest).await?;
+                if found.is_empty() && entry.end_offset > manifest.start_offset {
+                    manifest.entries.push(entry);
+                } else {
+                    relisted.insert(entry.offsets());
+                    open.extend(found.into_iter().rev());
+                }
+            } else if entry.kind() == Kind::Upload || !is_needed {
                 manifest.entries.push(entry);
             } else if let Some(list) = intact(self.folder.read_list(&entry.name).await)? {
                 open.extend_from_slice(&list.entries);
@@ -73,7 +81,7 @@ impl Relister<'_> {
             let later_bytes = self.later_bytes + found.iter().chain(&later.entries).map(|it| it.bytes).sum::<u64>();
             if link.is_some_and(|link| self.limits.drops(link.newest_ms, later_bytes)) {
                 later.start_offset = wanted.end_offset;
-            } else if let Some(entry) = self.widest(wanted, lost.kind(), floor).await? {
+            } else if let Some(entry) = self.widest(wanted, lost.kind().min(Kind::Page), floor).await? {
                 wanted.end_offset = entry.start_offset;
                 found.push(entry);
                 continue;
@@ -124,27 +132,28 @@ impl Relister<'_> {
         let Attempt { owner, number, .. } = names.iter().find(|name| is_exact(name)).unwrap_or(&wanted).attempt;
         // The page of a failed attempt names uploads that no leader has checked.
         names.retain(|name| name.kind == Kind::Upload || is_exact(name) || name.attempt.number > number);
-        names.retain(|it| (is_own(it) || it.attempt.owner == owner) && !self.owners.is_of_twin(self.image, it));
+        names.retain(|it| self.is_of_this_history(it, owner));
         names.sort_by_key(|name| (name.kind, Reverse((is_own(name), name.attempt.number, is_exact(name)))));
         Ok(names)
     }
 
-    /// Finds where the chain goes on below a missing upload: with the same owner, or else with the only earlier one.
+    /// Finds where the chain goes on below a missing upload.
     async fn last_before(&self, missing: Name, start_offset: i64) -> Result<Option<Name>, TierError> {
-        let mut by_owner = BTreeMap::new();
+        let mut last = None::<Name>;
         let visit = |name: Name| {
-            let is_earlier = self.owners.is_earlier(name.attempt.owner) && name.attempt.number < missing.attempt.number;
-            if name.kind != Kind::Manifest
-                && (start_offset + 1..missing.end_offset).contains(&name.end_offset)
-                && (name.attempt.owner == missing.attempt.owner || is_earlier)
-            {
-                let last: &mut Name = by_owner.entry(name.attempt.owner).or_insert(name);
-                *last = std::cmp::max_by_key(*last, name, |it| it.end_offset);
+            let is_nearer =
+                (last.map_or(start_offset, |it| it.end_offset) + 1..missing.end_offset).contains(&name.end_offset);
+            if is_nearer && name.kind != Kind::Manifest && self.is_of_this_history(&name, missing.attempt.owner) {
+                last = Some(name);
             }
         };
-        self.folder.scan("", visit).await?;
-        let is_original = missing.attempt.owner == crate::name::owner_of(self.image.cluster_id(), 0, self.folder.topic);
-        let only = by_owner.values().next().filter(|_| by_owner.len() == 1 && !is_original);
-        Ok(by_owner.get(&missing.attempt.owner).or(only).copied())
+        self.folder.scan("", visit).await.map(|()| last)
+    }
+
+    /// `later_owner` has written an object of this history that ends no earlier.
+    fn is_of_this_history(&self, name: &Name, later_owner: u64) -> bool {
+        let owner = name.attempt.owner;
+        let is_inherited = self.tier.forks.iter().any(|fork| fork.owner == owner && name.end_offset <= fork.end_offset);
+        (is_inherited || [self.owners.own, later_owner].contains(&owner)) && !self.owners.is_of_twin(self.image, name)
     }
 }

@@ -106,13 +106,14 @@ impl Rig {
     }
 
     async fn owners(&self) -> Owners {
-        Owners::enter(&self.folder.store, topic(), owner(&self.image, topic())).await.unwrap()
+        let parents = Name::of(&self.tier).map(|name| name.attempt.owner).into_iter().collect();
+        Owners::enter_as(&self.folder.store, topic(), owner(&self.image, topic()), parents).await.unwrap()
     }
 
     async fn restore(&self, cluster: &str, allows_missing: bool) -> Result<Found, TierError> {
-        let survey = Survey::take(&self.folder.store, topic(), Scope::Partitions, allows_missing).await?;
+        let survey = Survey::take(&self.folder.store, topic(), Scope::Partitions).await?;
         let line = survey.line(name::owner_of(cluster, 0, topic()));
-        survey.restore(&line, true).await.map(Option::unwrap)
+        survey.restore(&line, allows_missing, true).await.map(Option::unwrap)
     }
 
     /// Removes the objects whose keys `matches` accepts.
@@ -241,7 +242,7 @@ fn another_cluster_removes_the_originals_objects_only_on_an_operators_word() {
 }
 
 #[test]
-fn an_operators_word_does_not_cover_the_objects_of_a_later_copy() {
+fn an_operators_word_does_not_cover_the_objects_of_a_copy_or_a_sibling() {
     with_rig(async |rig| {
         rig.upload(1).await;
         let (original, before) = ((rig.image.clone(), rig.tier.clone()), rig.names().await);
@@ -249,7 +250,8 @@ fn an_operators_word_does_not_cover_the_objects_of_a_later_copy() {
         rig.upload(1).await;
         let of_copy = &rig.names().await - &before;
         (rig.image, rig.tier) = original;
-        for _ in 0..3 {
+        for cluster in ["ours", "ours", "sibling", "sibling"] {
+            rig.image = Image::empty(cluster, []);
             rig.sweep(true).await.unwrap();
         }
         assert!(rig.names().await.is_superset(&of_copy));

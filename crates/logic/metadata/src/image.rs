@@ -53,7 +53,7 @@ pub use quotas::Quotas;
 pub use sites::{ACTIVE_SITE, PLACEMENT, Placement, SiteReplicas, site_of};
 pub use snapshot::ImageError;
 pub use store::KnownStore;
-pub use tier::{GcHorizon, Stored, Tier};
+pub use tier::{Fork, GcHorizon, Stored, Tier};
 pub use tiers::{DELETE_INHERITED, PurgedTier, TIERED, deletes_inherited, is_tiered};
 
 pub type BrokerList = SmallVec<[BrokerId; 4]>;

@@ -23,6 +23,8 @@ pub const TIERS_MAX: usize = 1_000_000;
 pub const MANIFEST_NAME_BYTES_MAX: usize = 128;
 /// Maximum number of ranges in the flaws of a tier.
 pub const FLAWS_MAX: usize = 4;
+/// Maximum number of forks that a tier remembers.
+pub const FORKS_MAX: usize = 4;
 
 /// Maximum number of groups with configs of their own, which every broker keeps in memory.
 pub const CONFIGURED_GROUPS_MAX: usize = 20_000;

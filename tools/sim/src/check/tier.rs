@@ -15,7 +15,6 @@ use bytes::Bytes;
 use metadata::controller::COPY_DISABLE;
 use metadata::image::{Configs, Image, Tier, deletes_inherited, is_tiered};
 use remote_store::sim::SimStore;
-use tier::Offsets;
 
 use super::history::History;
 use crate::replicas::ReplicaLog;
@@ -38,7 +37,7 @@ pub(crate) fn check_seam(history: &History, tier: &Tier, log: &ReplicaLog) -> Re
 
 /// Checks that the store lacks no record below `end_offset`.
 pub(crate) fn check_mended(uploads: &Uploads, end_offset: i64) -> Result<()> {
-    let mut lacking = Offsets::from_iter(uploads.spoilt.iter().chain(uploads.unwritten.iter()));
+    let mut lacking = uploads.spoilt.clone();
     lacking.keep_within(uploads.tier.start_offset..end_offset);
     ensure!(
         lacking.is_empty(),
@@ -53,7 +52,7 @@ pub(crate) fn check_equal(history: &History, uploads: &Uploads) -> Result<()> {
     for (offset, told) in history.told().range(uploads.tier.start_offset..uploads.tier.end_offset) {
         let stored = uploads.log.records.get(offset);
         ensure!(
-            stored.map_or(told.key.is_some() || uploads.unwritten.contains(*offset), |stored| stored == told),
+            stored.map_or(told.key.is_some(), |stored| stored == told),
             "clients were told of {told} at offset {offset}, but the store has {:?}",
             stored.map(ToString::to_string)
         );
@@ -88,9 +87,9 @@ pub(crate) fn check_evicted(tier: &Tier, log: &ReplicaLog) -> Result<()> {
 }
 
 /// The objects that were in the store before their topics were purged. Later ones do not count: the simulated deletion
-/// delay is so short that a late write or an isolated broker can outlast it.
+/// delay is so short that a late write or an isolated broker can outlast it. Each has the number of its changes.
 #[derive(Default)]
-pub(crate) struct Objects(BTreeMap<String, Bytes>);
+pub(crate) struct Objects(BTreeMap<String, (Bytes, u32)>);
 
 impl Objects {
     /// Fails if an object has changed.
@@ -98,7 +97,8 @@ impl Objects {
         let folders = Vec::from_iter(image.topics().map(|topic| topic.tier_folder().0.to_string()));
         for (key, bytes) in store.objects() {
             if folders.iter().any(|folder| key.starts_with(folder)) && store.spoilt(&key).is_none() {
-                ensure!(*self.0.entry(key.clone()).or_insert_with(|| bytes.clone()) == bytes, "{key} has changed");
+                let before = self.0.insert(key.clone(), (bytes.clone(), store.changes(&key)));
+                ensure!(before.is_none_or(|(before, _)| before == bytes), "{key} has changed");
             }
         }
         Ok(())
@@ -117,8 +117,10 @@ impl Objects {
             let mut adopting = image.listed_topics().filter(|topic| deletes_inherited(&topic.configs));
             image.history().lineage() == 0 || adopting.any(|topic| key.starts_with(&topic.tier_folder().0.to_string()))
         };
-        // An object may have been put back after its topic was purged.
-        let is_there = |key: &String| store.object(key).is_some() && store.spoilt(key).is_none();
+        // An object may have been put back, or written once more, after its topic was purged.
+        let is_there = |key: &String| {
+            store.object(key).is_some() && store.spoilt(key).is_none() && store.changes(key) == self.0[key].1
+        };
         let mut left = self.0.keys().filter(|key| is_there(key) && !is_used(key) && is_adopted(key));
         let Some(first) = left.next() else { return Ok(()) };
         bail!("nothing refers to {first}, and to {} more objects", left.count())

@@ -58,7 +58,12 @@ impl Mix {
     }
 
     fn allow_for_spoilt_objects(&mut self) {
-        let spoils = |it: &Strike| matches!(it, Strike::Store(StoreFault::SpoiltUploads | StoreFault::SpoiltObjects));
+        use StoreFault::{SpoiltIndexes, SpoiltLists, SpoiltUploads};
+        // The audit cannot tell which uploads a placeholder stands for.
+        if self.strikes.contains(&Strike::Store(SpoiltLists)) {
+            self.strikes.retain(|strike| *strike != Strike::Store(SpoiltIndexes));
+        }
+        let spoils = |it: &Strike| matches!(it, Strike::Store(SpoiltUploads | SpoiltIndexes | SpoiltLists));
         if self.strikes.iter().any(spoils) {
             self.set("remote.log.scrub.bytes.per.second", "30000000");
             // A full disk drops uploaded records unchecked while the store fails.

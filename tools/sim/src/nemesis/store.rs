@@ -25,12 +25,14 @@ pub(crate) enum StoreFault {
     DamagedReads,
     /// Some uploads are missing or damaged as soon as they are written, and for good.
     SpoiltUploads,
-    /// Some objects of any kind and age are missing or damaged, until they are put back.
-    SpoiltObjects,
+    /// Some parts and indexes of any age are missing or damaged, until they are put back.
+    SpoiltIndexes,
+    /// The same for all objects but the indexes.
+    SpoiltLists,
 }
 
 impl StoreFault {
-    pub(crate) const ALL: [StoreFault; 9] = [
+    pub(crate) const ALL: [StoreFault; 10] = [
         Self::Slow,
         Self::Down,
         Self::Frozen,
@@ -39,7 +41,8 @@ impl StoreFault {
         Self::LateWrites,
         Self::DamagedReads,
         Self::SpoiltUploads,
-        Self::SpoiltObjects,
+        Self::SpoiltIndexes,
+        Self::SpoiltLists,
     ];
 
     pub(super) fn end(self, world: &World) {
@@ -58,7 +61,7 @@ impl StoreFault {
             Self::LateWrites => (faults.late_percent, faults.late_by) = (percent, Duration::from_secs(8)),
             Self::DamagedReads => faults.damaged_read_percent = percent,
             Self::SpoiltUploads => faults.spoilt_percent = percent,
-            Self::SpoiltObjects => world.store.put_back(),
+            Self::SpoiltIndexes | Self::SpoiltLists => world.store.put_back(),
         }
         world.store.set_faults(faults);
     }
@@ -72,11 +75,14 @@ impl Nemesis {
         let percent = world.dice.random_range(5..=60);
         world.log("nemesis", format_args!("breaks the store: {fault:?}, {percent} %"));
         fault.set(world, percent);
-        if fault == StoreFault::SpoiltObjects {
-            for key in world.store.objects().into_keys().filter(|key| !key.starts_with("brokers/")) {
-                if world.dice.random_ratio(percent as u32, 100) {
-                    world.store.spoil(&key, Spoilt::ForNow, world.dice.random());
-                }
+        let is_at_risk = |key: &String| match fault {
+            StoreFault::SpoiltIndexes => key.contains(".upload/"),
+            StoreFault::SpoiltLists => !key.starts_with("brokers/") && !key.ends_with("/index"),
+            _ => false,
+        };
+        for key in world.store.objects().into_keys().filter(is_at_risk) {
+            if world.dice.random_ratio(percent as u32, 100) {
+                world.store.spoil(&key, Spoilt::ForNow, world.dice.random());
             }
         }
         self.mends.push((world.now_ns() + time_ns, Mend::HealStore(fault)));

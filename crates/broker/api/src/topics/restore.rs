@@ -99,7 +99,7 @@ pub(crate) async fn fill(
     let ([topic], Ok(id)) = (topics, str::from_utf8(id)) else { return Err(RestoreError::Malformed) };
     let (folder, Found { origin, mut tiers }, _) = find_topic(broker, Source::parse(id), !validate_only).await?;
     if broker.image().level() < model::level::KNOWN_STORE {
-        tiers.values_mut().for_each(|tier| tier.flaws.clear());
+        tiers.values_mut().for_each(|tier| (tier.flaws, tier.forks) = Default::default());
     }
     topic.partitions = origin.partitions;
     topic.configs = configs::inherited(&origin.configs).into_iter().map(|(name, value)| (name, Some(value))).collect();
@@ -115,12 +115,15 @@ async fn page(broker: &Broker, store: &Store, after: Option<TopicId>) -> Result<
     folders.truncate(TOPICS_PER_PAGE);
     let next = folders.get(TOPICS_PER_PAGE - 1).map(|last| kafka_id::to_text(last.0));
     let mut page = Page { next, ..Page::default() };
-    let read = async |folder| (folder, Survey::take(store, folder, Scope::Writers, true).await);
+    let read = async |folder| (folder, Survey::take(store, folder, Scope::Writers).await);
     let mut surveys = stream::iter(folders).map(&read).buffered(TOPICS_AT_ONCE);
     while let Some((folder, survey)) = surveys.next().await {
-        match survey {
+        let is_nameless = |survey: &Survey| survey.writers.values().all(|origin| origin.topic.is_empty());
+        match survey.and_then(|it| it.flaw.clone().filter(|_| is_nameless(&it)).map_or(Ok(it), Err)) {
             Ok(survey) => {
-                let first = by_descent(&survey).into_iter().find(|owner| !survey.is_superseded(*owner));
+                let first = by_descent(&survey)
+                    .into_iter()
+                    .find(|it| !survey.is_superseded(*it) && !survey.writers[it].topic.is_empty());
                 page.topics
                     .extend(first.map(|owner| describe(broker, folder, &survey.writers[&owner], writers(&survey))));
             }
@@ -157,9 +160,14 @@ async fn find_topic(
 ) -> Result<(TopicId, Found, Vec<Writer>), RestoreError> {
     let folder = parse_id(source.id.as_bytes())?;
     let (found, writers) = search(broker, async |store| {
-        let mut survey = Survey::take(store, folder, Scope::Partitions, source.allows_missing).await?;
+        let scope = match checks_uploads {
+            _ if source.allows_missing => Scope::Objects,
+            true => Scope::Partitions,
+            false => Scope::Heads,
+        };
+        let mut survey = Survey::take(store, folder, scope).await?;
         if candidates(&survey, source.writer).is_empty() {
-            survey = Survey::take(store, folder, Scope::Objects, source.allows_missing).await?;
+            survey = Survey::take(store, folder, Scope::Objects).await?;
         }
         let writers = writers(&survey);
         // A rehearsal leaves its own records in the folder, so the writer is never guessed at.
@@ -169,7 +177,7 @@ async fn find_topic(
             [owner] => survey.line(owner),
             _ => return Err(RestoreError::WhichCluster(Vec::from_iter(writers.iter().map(introduce)).join(", "))),
         };
-        Ok((survey.restore(&line, checks_uploads).await?.ok_or(RestoreError::Unknown)?, writers))
+        Ok((survey.restore(&line, source.allows_missing, checks_uploads).await?.ok_or(RestoreError::Unknown)?, writers))
     })
     .await?;
     match found.origin.partitions {

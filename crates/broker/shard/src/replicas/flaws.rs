@@ -32,7 +32,7 @@ impl Flaws {
     pub(crate) fn suspect(&mut self, offset: i64) -> bool {
         let is_new = !self.known.contains(offset);
         if is_new {
-            self.suspect_all([offset..offset + 1].into_iter());
+            self.suspect_all(std::iter::once(offset..offset + 1));
         }
         is_new
     }
@@ -99,7 +99,10 @@ impl Flaws {
             offsets.remove(examined.clone());
         }
         if !lost.is_empty() {
-            self.add_loss(flawed, lost);
+            self.known.extend(flawed.iter());
+            self.known.widen_to(RANGES_MAX);
+            self.lost.extend(lost.iter());
+            self.lost = self.lost.iter().take(RANGES_MAX).collect();
         }
         // Objects seldom go alone.
         for (edge, neighbour) in [(examined.start, examined.start - 1), (examined.end - 1, examined.end)] {
@@ -109,21 +112,9 @@ impl Flaws {
         }
     }
 
-    /// Notes the `holes` in lists that were made again. While some are `lost`, no other flaw can be mended.
-    pub(crate) fn on_relisted(&mut self, relisted: &Offsets, holes: &Offsets, lost: &Offsets) {
-        relisted.iter().chain(holes.iter()).for_each(|range| self.lost.remove(range));
-        if lost.is_empty() {
-            self.suspect_all(holes.iter());
-        } else {
-            self.add_loss(holes, lost);
-            self.pending = Offsets::default();
-        }
-    }
-
-    fn add_loss(&mut self, flawed: &Offsets, lost: &Offsets) {
-        self.known.extend(flawed.iter());
-        self.known.widen_to(RANGES_MAX);
-        self.lost.extend(lost.iter());
-        self.lost = self.lost.iter().take(RANGES_MAX).collect();
+    /// Notes the `holes` that are left in lists that were made again.
+    pub(crate) fn on_relisted(&mut self, relisted: &Offsets, holes: &Offsets) {
+        relisted.iter().for_each(|range| self.lost.remove(range));
+        self.suspect_all(holes.iter());
     }
 }

@@ -15,6 +15,7 @@ pub(crate) enum TierStep {
     Mend,
     Expire,
     Upload,
+    Inherit,
     MoveHorizon,
     Evict,
     Sweep,
@@ -25,7 +26,7 @@ impl TierStep {
     /// Completes "cannot ...".
     pub(crate) fn deed(self) -> &'static str {
         match self {
-            TierStep::CloseGap => "continue the uploaded records",
+            TierStep::CloseGap | TierStep::Inherit => "continue the uploaded records",
             TierStep::Mend => "mend an upload",
             TierStep::Expire => "apply retention",
             TierStep::Upload => "upload",

@@ -6,10 +6,11 @@
 use std::ops::Range;
 
 use metadata::image::Tier;
-use tier::retain;
+use tier::{TierError, retain};
 
 use super::job::{Failure, Job, is_held};
 use super::upload::{STEP_BYTES, STEP_UPLOADS_MAX};
+use crate::replicas::TierStep;
 
 /// For so many task intervals after a failed check, the store counts as down. A frozen one takes long to fail again.
 const INTERVALS_UNREADABLE: u32 = 24;
@@ -43,6 +44,16 @@ impl Job<'_> {
         }
         self.commit(|tier, replica| (!is_held(tier, replica)).then(|| self.evicted(tier.clone(), unchecked.start)))
             .await
+    }
+
+    /// Tells a store that is down from one that fails only for this upload, which is then replaced.
+    pub(super) async fn on_checked(&self, outcome: &Result<(), Failure>) {
+        let has_failed = matches!(outcome, Err(Failure::Tier(TierError::Store(_))));
+        let is_down = has_failed && matches!(self.owners().await, Err(Failure::Tier(_)));
+        self.tiering.unreadable_at.set(is_down.then(|| self.tiering.cx.rt.now()));
+        if has_failed && !is_down && self.has_failed(TierStep::Evict) {
+            _ = self.state(|it| it.flaws.suspect(self.local_start_offset()));
+        }
     }
 
     /// Commits what needs no store: retention that drops all uploads, the flaws, and an eviction that cannot wait.

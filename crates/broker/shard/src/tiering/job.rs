@@ -40,6 +40,7 @@ pub(super) struct Job<'a> {
     pub(super) evict_below: i64,
     pub(super) swept: Option<Arc<Tier>>,
     is_listing: bool,
+    is_owner: bool,
     has_failed_at_gap: bool,
     /// An offset whose objects are to be examined.
     pub(super) suspect: Option<i64>,
@@ -95,6 +96,7 @@ impl<'a> Job<'a> {
             evict_below: state.evict_below,
             swept: state.swept.clone(),
             is_listing: state.listing.is_some(),
+            is_owner: state.is_owner,
             has_failed_at_gap: state.errors.contains_key(&TierStep::CloseGap),
             suspect: state.flaws.next().filter(|offset| (tier.start_offset..tier.end_offset).contains(offset)),
             is_held: is_held(&tier, replica),
@@ -149,6 +151,7 @@ impl<'a> Job<'a> {
                 self.limits.is_some_and(|(total, _)| retain::needs_manifest(&self.tier, &self.log, total))
             }
             TierStep::Upload => self.ready().next().is_some(),
+            TierStep::Inherit => self.has_foreign_manifest() && (!self.is_owner || self.has_written_topic()),
             TierStep::MoveHorizon => is_swept,
             TierStep::Evict => !self.evictable().is_empty(),
             TierStep::Sweep => self.tiering.cx.store.is_some() && is_ripe(&self.tier) && !is_swept,
@@ -168,6 +171,11 @@ impl<'a> Job<'a> {
         _ = self.state(|it| it.paused_until.insert(step, self.tiering.cx.rt.now().after(time)));
     }
 
+    /// Whether the last run of a step has failed.
+    pub(super) fn has_failed(&self, step: TierStep) -> bool {
+        self.state(|it| it.errors.contains_key(&step)).unwrap_or(false)
+    }
+
     /// Why a step that is still due has failed.
     pub(super) fn error(&self) -> Option<Arc<str>> {
         let first = self.state(|LeaderTiering { errors, .. }| {
@@ -179,14 +187,13 @@ impl<'a> Job<'a> {
 
     pub(super) async fn run(&self, step: TierStep) -> Result<(), Failure> {
         let outcome = self.execute(step).await;
+        if step == TierStep::Evict {
+            self.on_checked(&outcome).await;
+        }
         match &outcome {
             Ok(()) => _ = self.state(|it| it.errors.remove(&step)),
             Err(Failure::Outdated) => {}
             Err(failure) => self.report(step, failure),
-        }
-        if step == TierStep::Evict {
-            let is_unreadable = matches!(outcome, Err(Failure::Tier(TierError::Store(_))));
-            self.tiering.unreadable_at.set(is_unreadable.then(|| self.tiering.cx.rt.now()));
         }
         // These errors last until an operator acts, and a store bills each listing.
         if let Err(Failure::Tier(TierError::Shared(_) | TierError::Twin(_))) = outcome {
@@ -214,6 +221,7 @@ impl<'a> Job<'a> {
             TierStep::Mend => Box::pin(self.mend()).await,
             TierStep::Expire => Box::pin(self.expire()).await,
             TierStep::Upload => Box::pin(self.upload()).await,
+            TierStep::Inherit => Box::pin(self.inherit()).await,
             TierStep::MoveHorizon => self.move_horizon().await,
             TierStep::Evict => Box::pin(self.evict()).await,
             TierStep::Sweep => Box::pin(self.sweep()).await,
@@ -239,7 +247,8 @@ impl<'a> Job<'a> {
     }
 
     pub(super) async fn owners(&self) -> Result<Owners, Failure> {
-        let owners = Owners::enter(self.remote.store()?, self.remote.topic_folder(self.id), self.owner()).await?;
+        let (image, folder) = (self.tiering.cx.image(), self.remote.topic_folder(self.id));
+        let owners = Owners::enter(self.remote.store()?, &image, self.id.topic_id, folder).await?;
         self.state(|it| it.is_owner = true).map(|()| owners)
     }
 

@@ -18,7 +18,8 @@ use super::job::{Failure, Job};
 use crate::replicas::TierStep::{self, *};
 
 /// The first lane has all steps that replace the manifest or the GC horizon, since each would outdate the others.
-const LANES: [&[TierStep]; 3] = [&[CloseGap, Mend, Expire, Upload, MoveHorizon], &[Evict], &[Sweep, FindLeftovers]];
+const LANES: [&[TierStep]; 3] =
+    [&[CloseGap, Mend, Expire, Upload, Inherit, MoveHorizon], &[Evict], &[Sweep, FindLeftovers]];
 const STEPS_PER_LANE: usize = 4;
 const PAUSE_AFTER_FAILURE_MAX: Duration = Duration::from_secs(1);
 

@@ -1,7 +1,7 @@
 //! Examines an upload that is suspected to be missing or damaged, and replaces it.
 //!
 //! *Invariants*: a replacement has every record that the log or the store still has. It leaves out others only if the
-//! operator has accepted their loss; until then the tier stays as it is, so the objects can be put back.
+//! operator has accepted their loss; until then the objects can be put back.
 //! *Why* only the leader's log: all replicas keep the same offsets, and `repair` mends that log from the others.
 
 use std::ops::Range;
@@ -9,7 +9,7 @@ use std::ops::Range;
 use config::topic::loss::show_offsets;
 use model::LeaderEpoch;
 use storage::log::NewBlock;
-use tier::{Attempt, Entry, Kind, List, Offsets, Place, Relister, Unfolded};
+use tier::{Attempt, Entry, Kind, List, Offsets, Place, Relister, TierError, Unfolded};
 
 use super::job::{Failure, Job};
 use super::verify::read_patiently;
@@ -24,30 +24,23 @@ impl Job<'_> {
         let Unfolded { manifest, relisted } = relister.unfold(offset).await?;
         match manifest.entries.iter().position(|entry| entry.offsets().contains(&offset)) {
             Some(index) if relisted.is_empty() => self.mend_upload(&relister, manifest, index).await,
-            _ => self.mend_lists(manifest, &relisted, offset).await,
+            _ => self.mend_lists(manifest, &relisted).await,
         }
     }
 
-    /// Commits lists that were made again. Each hole becomes a missing upload, which a later step replaces.
-    async fn mend_lists(&self, mut manifest: List, relisted: &Offsets, offset: i64) -> Result<(), Failure> {
+    /// Commits lists that were made again. Each hole becomes a placeholder, which a later step replaces.
+    async fn mend_lists(&self, mut manifest: List, relisted: &Offsets) -> Result<(), Failure> {
         let mut holes = Offsets::from_bounds(&[manifest.start_offset, self.tier.end_offset]);
         manifest.entries.iter().for_each(|entry| holes.remove(entry.offsets()));
-        let holes = Offsets::from_iter(holes.iter().filter(|it| it.contains(&offset) || relisted.contains(it.end - 1)));
-        let lost = self.lost_among(&holes)?;
-        if lost.is_empty() {
-            let attempt = self.attempt().await?;
-            for hole in holes.iter() {
-                let at = manifest.entries.partition_point(|entry| entry.end_offset <= hole.start);
-                let placeholders = self.placeholders(attempt, hole, manifest.entries.split_at(at));
-                manifest.entries.splice(at..at, placeholders);
-            }
-            self.publish(TierStep::Mend, attempt, manifest).await?;
-            self.report_mended("the list of uploads is written again");
+        let attempt = self.attempt().await?;
+        for hole in holes.iter() {
+            let at = manifest.entries.partition_point(|entry| entry.end_offset <= hole.start);
+            let placeholders = self.placeholders(attempt, hole, manifest.entries.split_at(at));
+            manifest.entries.splice(at..at, placeholders);
         }
-        self.state(|it| match holes.range_at(offset).filter(|_| relisted.is_empty() && !lost.is_empty()) {
-            Some(gap) => it.flaws.on_examined(gap, &holes, &lost),
-            None => it.flaws.on_relisted(relisted, &holes, &lost),
-        })
+        self.publish(TierStep::Mend, attempt, manifest).await?;
+        self.report_mended("the list of uploads is written again");
+        self.state(|it| it.flaws.on_relisted(relisted, &holes))
     }
 
     /// One entry for each local segment in a hole, and one for the offsets before them.
@@ -83,19 +76,19 @@ impl Job<'_> {
     }
 
     async fn mend_upload(&self, relister: &Relister<'_>, mut manifest: List, index: usize) -> Result<(), Failure> {
-        let (folder, upload) = (relister.folder, manifest.entries[index].clone());
+        let upload = manifest.entries[index].clone();
         let offsets = upload.start_offset.max(self.tier.start_offset)..upload.end_offset;
-        let source = relister.source_for(&upload).await?;
-        let places = match &source {
-            Some(name) => folder.blocks(name, offsets.clone()).await?,
-            None => Vec::new(),
+        let (places, flawed) = match self.examine(relister, &upload, offsets.clone()).await {
+            // That proves no flaw, but to upload local records again can do no harm.
+            Err(TierError::Store(_))
+                if self.has_failed(TierStep::Mend) && offsets.start >= self.local_start_offset() =>
+            {
+                (Vec::new(), Offsets::from_bounds(&[offsets.start, offsets.end]))
+            }
+            examined => examined?,
         };
-        let mut flawed = Offsets::from_bounds(&[offsets.start, offsets.end]);
-        places.iter().for_each(|place| flawed.remove(place.entry.offsets()));
-        flawed.extend(self.tiering.flawed_blocks(folder, &places).await?.into_iter().map(|(offsets, _)| offsets));
-        flawed.keep_within(offsets.clone());
         let lost = self.lost_among(&flawed)?;
-        if lost.is_empty() && (!flawed.is_empty() || source.as_ref() != Some(&upload.name)) {
+        if lost.is_empty() && (!flawed.is_empty() || places.iter().any(|place| place.upload != upload.name)) {
             // A new leader may not know yet how the transactions among these records have ended.
             if offsets.end > self.last_stable_offset {
                 return Err(Failure::Outdated);
@@ -112,6 +105,26 @@ impl Job<'_> {
             self.metrics.tier.read_error.clear_if(|_| true);
         }
         self.state(|it| it.flaws.on_examined(offsets, &flawed, &lost))
+    }
+
+    /// Returns the blocks that have an upload's `offsets`, and the offsets that no intact block has.
+    async fn examine(
+        &self,
+        relister: &Relister<'_>,
+        upload: &Entry,
+        offsets: Range<i64>,
+    ) -> Result<(Vec<Place>, Offsets), TierError> {
+        let places = match relister.source_for(upload).await? {
+            Some(name) => relister.folder.blocks(&name, offsets.clone()).await?,
+            None => Vec::new(),
+        };
+        let mut flawed = Offsets::from_bounds(&[offsets.start, offsets.end]);
+        places.iter().for_each(|place| flawed.remove(place.entry.offsets()));
+        flawed.extend(
+            self.tiering.flawed_blocks(relister.folder, &places).await?.into_iter().map(|(offsets, _)| offsets),
+        );
+        flawed.keep_within(offsets);
+        Ok((places, flawed))
     }
 
     /// The replacement's block at `offset`: from the log, from the store, or without records.

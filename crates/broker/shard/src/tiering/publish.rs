@@ -3,10 +3,8 @@
 //! *Invariants*: a manifest is committed only on top of the one that it was made from, or on a tier that deletions have
 //! emptied since. The GC horizon must not have moved: a sweep may remove what is older than the horizon.
 
-use std::collections::BTreeMap;
-
 use metadata::image::Tier;
-use tier::{Ancestor, Attempt, Layout, List, Name, Origin, destroy};
+use tier::{Attempt, Layout, List, Origin, destroy};
 
 use super::job::{Failure, Job};
 use crate::replicas::TierStep;
@@ -31,6 +29,7 @@ impl Job<'_> {
     pub(super) async fn publish(&self, step: TierStep, attempt: Attempt, mut manifest: List) -> Result<(), Failure> {
         let (folder, base, is_mended) = (self.folder()?, &*self.tier, step == TierStep::Mend);
         manifest.origin = self.origin(manifest.origin.take());
+        let forks = manifest.origin.as_ref().filter(|_| self.is_current()).map(Origin::forks).unwrap_or_default();
         let start_offset = manifest.start_offset;
         let end_offset = manifest.entries.last().map_or(base.end_offset, |last| last.end_offset);
         let layout =
@@ -43,7 +42,8 @@ impl Job<'_> {
             let is_same = (tier.end_offset, &tier.stored) == (base.end_offset, &base.stored);
             // Tiering may have been off for a moment, in which the log has deleted records by itself.
             let is_kept = replica.role.offsets().log_start().0 <= self.log_start_offset.max(tier.local_start_offset);
-            let mut next = Tier { end_offset, stored: stored.clone(), ..tier.clone() }.trimmed(start_offset);
+            let mut next =
+                Tier { end_offset, stored: stored.clone(), forks: forks.clone(), ..tier.clone() }.trimmed(start_offset);
             // The old horizon cannot tell that the replaced objects were in use, and would let them go too early.
             if is_mended {
                 next.gc_horizon = destroy::gc_horizon(&next, self.tiering.now_ms());
@@ -52,32 +52,5 @@ impl Job<'_> {
         })
         .await
         .map(|()| self.log_deleted(start_offset))
-    }
-
-    /// What a restore needs, given what the previous manifest has said.
-    fn origin(&self, previous: Option<Origin>) -> Option<Origin> {
-        let (cx, image) = (&self.tiering.cx, self.tiering.cx.image());
-        let topic = image.topic(self.id.topic_id)?;
-        let has_inherited = topic.restored_from.is_some() || image.history().lineage() != 0;
-        let manifests = image.tiers_of(topic.id).take_while(|_| has_inherited).filter_map(|(_, tier)| Name::of(tier));
-        let mut ancestors =
-            Vec::from_iter(manifests.map(|it| Ancestor { owner: it.attempt.owner, ..Ancestor::default() }));
-        if let Some((Origin { cluster_id, topic, written_ms, ancestors: earlier, .. }, name)) =
-            previous.zip(Name::of(&self.tier))
-        {
-            ancestors.extend(earlier);
-            ancestors.push(Ancestor { owner: name.attempt.owner, cluster_id, topic, written_ms });
-        }
-        let mut ancestors = BTreeMap::from_iter(ancestors.into_iter().map(|ancestor| (ancestor.owner, ancestor)));
-        ancestors.remove(&self.owner());
-        Some(Origin {
-            cluster_id: image.cluster_id().to_owned(),
-            topic: topic.name.to_string(),
-            partitions: topic.partition_count(),
-            configs: (*topic.configs).clone(),
-            written_ms: cx.rt.wall_ms(),
-            ancestors: ancestors.into_values().collect(),
-            has_adopted: self.deletes_inherited,
-        })
     }
 }

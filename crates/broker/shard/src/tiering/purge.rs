@@ -44,7 +44,7 @@ impl Tiering {
         if !self.replicas.remote.confirm_store().await? {
             return Ok(false);
         }
-        let owners = &Owners::enter(store, purged.folder, tier::owner(&cx.image(), purged.topic_id)).await?;
+        let owners = &Owners::enter(store, &cx.image(), purged.topic_id, purged.folder).await?;
         let (signs, deletes_inherited) = (&self.signs().await?, purged.deletes_inherited);
         let by =
             Remover { image: &|| cx.image(), owners, signs, deletes_inherited, has_kept_inherited: Cell::new(false) };

@@ -33,6 +33,7 @@ struct Pass {
     /// When the last pass began, or else the leadership.
     since: Monotonic,
     is_first: bool,
+    has_failed: bool,
 }
 
 impl Tiering {
@@ -73,12 +74,12 @@ impl Tiering {
                 let is_inherited =
                     Name::of(tier).is_some_and(|it| it.attempt.owner != tier::owner(&image, id.topic_id));
                 let left = Vec::from_iter((is_inherited && depth == Depth::Objects).then_some(start..end));
-                Pass { left, since: now, is_first: true }
+                Pass { left, since: now, is_first: true, has_failed: false }
             });
             let wait = if pass.is_first { period.min(FIRST_PASS_AFTER) } else { period };
             if pass.left.is_empty() && now.since(pass.since) >= wait {
                 let middle = end - (self.cx.rt.random_u64() % end.abs_diff(start)).cast_signed();
-                *pass = Pass { left: vec![middle..end, start..middle], since: now, is_first: false };
+                *pass = Pass { left: vec![middle..end, start..middle], since: now, is_first: false, has_failed: false };
             }
         }
     }
@@ -115,9 +116,12 @@ impl Tiering {
             if self.replicas.on_tier_error(id, &error) || error.flawed_offset().is_none() {
                 remote.report(&metrics, format_args!("a check has failed: {error}"));
             }
-            error.flawed_offset()?;
+            // One object that always fails must not hide the others.
+            if error.flawed_offset().is_none() && !std::mem::replace(&mut pass.has_failed, true) {
+                return None;
+            }
         }
-        left.end = checked_from;
+        (left.end, pass.has_failed) = (checked_from, false);
         pass.left.retain(|left| !left.is_empty());
         Some(bytes)
     }

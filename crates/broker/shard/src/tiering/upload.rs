@@ -28,7 +28,7 @@ impl Job<'_> {
             return self.commit(|tier, _| Some(tier.clone())).await;
         }
         if self.tier.stored.is_none() {
-            self.tiering.await_presence(self.id, self.error().is_none()).await?;
+            self.tiering.await_presence(self.id, !self.has_failed(TierStep::Upload)).await?;
         }
         let (mut manifest, attempt, mut bytes) =
             (self.folder()?.manifest_of(&self.tier).await?, self.attempt().await?, 0);

@@ -14,7 +14,7 @@ fn requests_and_the_manifest_do_not_grow_with_the_history() {
 
         let before = rig.store.requests();
         assert_eq!(rig.restore("ours", false).await.unwrap().tiers[&0].end_offset, 641 * 4);
-        assert!(rig.store.requests() - before <= 16, "{} requests", rig.store.requests() - before);
+        assert!(rig.store.requests() - before <= 18, "{} requests", rig.store.requests() - before);
 
         rig.folder = Folder::new(rig.folder.store.clone(), ListCache::new(1 << 20), topic(), 0);
         let (before, names) = (rig.store.requests(), rig.names().await);

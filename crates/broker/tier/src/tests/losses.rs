@@ -88,3 +88,18 @@ fn a_sweep_goes_on_beside_lost_objects_and_spares_what_a_lost_page_may_name() {
         assert!(left.is_superset(&needed) && left.iter().all(|name| name.end_offset > 4), "{left:?}");
     });
 }
+
+#[test]
+fn an_ancestors_uploads_count_only_up_to_the_fork() {
+    with_rig(async |rig| {
+        rig.upload(2).await;
+        let forks = vec![metadata::image::Fork { owner: owner(&rig.image, topic()), end_offset: 8 }];
+        let inherited = Tier { forks, ..rig.tier.clone() };
+        rig.upload(1).await;
+        (rig.image, rig.tier) = (Image::empty("restored", []), inherited);
+        rig.upload(3).await;
+        let ours = format!("{:x}", owner(&rig.image, topic()));
+        rig.lose(|key| key.contains(&ours) && (is_list(key) || !key.contains("/20-")));
+        assert_eq!(covered(&rig.unfold(&rig.tier, 0, FOR_EVER).await), [0, 8, 16, 20]);
+    });
+}

@@ -14,13 +14,13 @@ fn a_restore_takes_only_what_its_writer_has_written_or_inherited() {
                 rig.image = Image::empty("rehearsal", []);
                 rig.upload(rehearsals).await;
             }
-            let survey = Survey::take(&rig.folder.store, topic(), Scope::Partitions, false).await.unwrap();
+            let survey = Survey::take(&rig.folder.store, topic(), Scope::Partitions).await.unwrap();
             assert_eq!(survey.writers.len(), 2);
             let [ours, rehearsal] = ["ours", "rehearsal"].map(|cluster| name::owner_of(cluster, 0, topic()));
             for (line, ends) in [(&[ours][..], &[(1, 4), (2, 8)][..]), (&[rehearsal, ours], &[(0, 4), (1, 12), (2, 8)])]
             {
-                let survey = Survey::take(&rig.folder.store, topic(), Scope::Partitions, false).await.unwrap();
-                let tiers = survey.restore(line, true).await.unwrap().unwrap().tiers;
+                let survey = Survey::take(&rig.folder.store, topic(), Scope::Partitions).await.unwrap();
+                let tiers = survey.restore(line, false, true).await.unwrap().unwrap().tiers;
                 assert_eq!(Vec::from_iter(tiers.iter().map(|(index, tier)| (*index, tier.end_offset))), ends);
             }
         });
@@ -29,7 +29,7 @@ fn a_restore_takes_only_what_its_writer_has_written_or_inherited() {
 
 #[test]
 fn a_store_that_lacks_its_newest_objects_is_restored_only_on_request() {
-    for (suffix, end_offset, flaws) in [("/0", 8, &[4, 8][..]), ("/index", 8, &[4, 8]), (".manifest", 4, &[])] {
+    for (suffix, end_offset, flaws) in [("/0", 8, &[4, 8][..]), ("/index", 8, &[4, 8]), (".manifest", 8, &[4, 8])] {
         with_rig(async move |rig| {
             rig.upload(2).await;
             rig.lose(|key| key.contains("/8-") && key.ends_with(suffix));
@@ -38,4 +38,15 @@ fn a_store_that_lacks_its_newest_objects_is_restored_only_on_request() {
             assert_eq!((tier.end_offset, &tier.flaws[..]), (end_offset, flaws));
         });
     }
+}
+
+#[test]
+fn neither_missing_heads_nor_a_missing_folder_shorten_a_restore_silently() {
+    with_rig(async |rig| {
+        rig.upload(2).await;
+        rig.lose(|key| key.contains(".8-"));
+        assert_eq!(rig.restore("ours", false).await.unwrap().tiers[&0].end_offset, 8);
+        rig.lose(|key| key.starts_with(&*rig.folder.path));
+        assert!(rig.restore("ours", false).await.is_err());
+    });
 }

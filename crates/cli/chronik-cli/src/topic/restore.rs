@@ -67,11 +67,16 @@ impl Restore {
     }
 
     fn choose(&self, Page { mut topics, unreadable, .. }: Page, wanted: &str) -> Result<String> {
+        if let Some(id) = self.id.as_ref().filter(|id| unreadable.contains_key(*id)) {
+            return Ok(id.clone());
+        }
         let has_name = |topic: &StoredTopic| topic.name == wanted || topic.writers.iter().any(|it| it.topic == wanted);
         topics.retain(|topic| has_name(topic) && self.id.as_ref().is_none_or(|id| *id == topic.id));
         let why = match &topics[..] {
             [topic] if unreadable.is_empty() || self.id.is_some() => return Ok(topic.id.clone()),
-            [] if !unreadable.is_empty() => format!("{wanted} may be among the topics that cannot be read"),
+            [] if !unreadable.is_empty() => {
+                format!("{wanted} may be among the topics that cannot be read; name one with --id")
+            }
             [] => {
                 let with_id = self.id.as_ref().map(|id| format!(" with the id {id}")).unwrap_or_default();
                 format!("no topic {wanted}{with_id} was found in the store; `chronik topic restore` lists its topics")

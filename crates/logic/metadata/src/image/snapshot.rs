@@ -23,8 +23,8 @@ use crate::limits::{MANIFEST_NAME_BYTES_MAX, TIERS_MAX};
 const IMAGE_FORMAT: u32 = 1;
 /// Maximum size of a decompressed image, in bytes: enough for some ten million partitions.
 pub(crate) const IMAGE_BYTES_MAX: usize = 1 << 30;
-/// A tier's 23 numbers take at most 11 bytes each; its key and the headers take the rest.
-const TIER_BYTES_MAX: usize = 290 + MANIFEST_NAME_BYTES_MAX;
+/// A tier's 31 numbers take at most 11 bytes each; its key and the headers take the rest.
+const TIER_BYTES_MAX: usize = 390 + MANIFEST_NAME_BYTES_MAX;
 const _: () = assert!(TIERS_MAX * TIER_BYTES_MAX < IMAGE_BYTES_MAX / 2);
 const ZSTD_LEVEL: i32 = 3;
 

@@ -5,7 +5,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::limits::{FLAWS_MAX, MANIFEST_NAME_BYTES_MAX};
+use crate::limits::{FLAWS_MAX, FORKS_MAX, MANIFEST_NAME_BYTES_MAX};
 use crate::request::wire::Since;
 
 /// A partition's tier. Only its leader proposes a new one.
@@ -36,6 +36,19 @@ pub struct Tier {
     #[prost(int64, optional, tag = "8")]
     #[serde(with = "Since::<9>")]
     pub evicted_ms: Option<i64>,
+    /// The last clusters from which this one has inherited uploads. The manifest has them too, but may be lost.
+    #[prost(message, repeated, tag = "9")]
+    #[serde(with = "Since::<9>")]
+    pub forks: Vec<Fork>,
+}
+
+/// The uploads of `owner` belong to a partition up to `end_offset`. Its later ones are another history.
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize, prost::Message)]
+pub struct Fork {
+    #[prost(fixed64, tag = "1")]
+    pub owner: u64,
+    #[prost(int64, tag = "2")]
+    pub end_offset: i64,
 }
 
 /// The name of a manifest, and enough of its content to apply retention without reading it.
@@ -87,6 +100,7 @@ impl Tier {
             && self.stored.is_some() == (self.start_offset < self.end_offset)
             && self.stored.iter().all(|stored| (1..=MANIFEST_NAME_BYTES_MAX).contains(&stored.manifest.len()))
             && self.flaws.len() <= 2 * FLAWS_MAX
+            && self.forks.len() <= FORKS_MAX
     }
 
     /// Whether the replicas must keep their uploaded records, because the store may lack some of them.
@@ -117,6 +131,7 @@ impl Tier {
             end_offset: self.end_offset.max(offset),
             stored: self.stored.clone().filter(|_| offset < self.end_offset),
             flaws: self.flaws.clone(),
+            forks: self.forks.clone(),
             ..*self
         }
     }
@@ -131,6 +146,7 @@ impl Tier {
             end_offset: offset,
             stored: None,
             flaws: Vec::new(),
+            forks: Vec::new(),
             ..*self
         }
     }

@@ -50,6 +50,11 @@ impl Image {
             || self.purged_tiers().next().is_some()
     }
 
+    /// Whether another cluster may have written to the topic's folder before this one.
+    pub fn may_have_inherited(&self, topic: TopicId) -> bool {
+        self.history().lineage() != 0 || self.topic(topic).is_some_and(|topic| topic.restored_from.is_some())
+    }
+
     pub fn tier(&self, id: PartitionId) -> Option<&Arc<Tier>> {
         self.tiers.get(&id)
     }

@@ -91,8 +91,7 @@ fn an_emptied_folder_costs_only_the_records_that_no_disk_has() {
     spoil(&cluster, &["/"], MISSING);
     cluster.configure(&[("local.retention.bytes", "1")]);
     until_lost(&mut cluster, 3);
-    cluster.pass(SECOND);
-    assert_eq!(cluster.tier().local_start_offset, 3);
+    cluster.until("the other records are safe", |it| it.tier().local_start_offset == 9);
     cluster.configure(&[("accepted.loss", "0:0-2")]);
     cluster.until("the flaws are mended", |it| it.tier().flaws.is_empty());
     cluster.until_evicted(9);
@@ -120,4 +119,32 @@ fn a_failed_part_does_not_restart_its_upload() {
     set_store_down(&cluster, false);
     cluster.until_evicted(12);
     assert_eq!(cluster.objects().iter().filter(|key| key.ends_with(".upload/0")).count(), 1);
+}
+
+#[test]
+fn uploads_go_on_beside_a_hole_and_the_hole_closes_when_its_objects_are_put_back() {
+    let mut cluster = with_uploads(1, &[1], &[]);
+    cluster.shorten_deletion_delay();
+    cluster.until_swept();
+    ["/6-", "/9-"].into_iter().for_each(|end| spoil(&cluster, &[end], MISSING));
+    restart(&mut cluster, 1);
+    until_lost(&mut cluster, 6);
+    cluster.fill(1, 10..13);
+    cluster.until("a new segment is uploaded", |it| it.tier().local_start_offset == 12);
+    assert_eq!(cluster.fetch(1, &[0])[0].error_code, 0);
+    cluster.pass(10 * SECOND);
+    cluster.world.store.put_back();
+    until_lost(&mut cluster, 0);
+    cluster.pass(3 * SECOND);
+    cluster.assert_has(1, 0..13);
+}
+
+#[test]
+fn an_upload_whose_reads_always_fail_is_replaced() {
+    let mut cluster = with_local_uploads(&[1], "-2", 0);
+    let part = cluster.objects().into_iter().find(|key| key.ends_with(".upload/0")).expect("it is uploaded");
+    cluster.world.store.set_faults(Faults { unreadable: Some(part.leak()), ..Faults::default() });
+    cluster.configure(&[("local.retention.bytes", "1")]);
+    cluster.until_evicted(9);
+    cluster.assert_has(1, 0..10);
 }
