@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use auth::acl::{Acl, EVERY_PRINCIPAL, Operation, WILDCARD};
+use auth::acl::{Acl, EVERY_PRINCIPAL, Host, Operation, WILDCARD};
 use metadata::controller::check_acl;
 
 use super::{Access, is_denial, is_on_topics, narrowed};
@@ -27,6 +27,8 @@ impl Access {
         refused.extend(acls.extract_if(.., |acl| {
             check_acl(acl, level).map_err(|why| self.left.push(format!("ACL ({acl}): {why}"))).is_err()
         }));
+        let unmatched = acls.iter().filter(|acl| acl.is_void() && Host::parse(&acl.host) != Some(Host::Void));
+        self.remarks.extend(unmatched.map(|acl| format!("ACL ({acl}) matches no client in Chronik")));
         let denials = Vec::from_iter(refused.iter().filter(|acl| is_denial(acl)).cloned());
         let lacks_denial = |acl: &Acl| denials.iter().any(|denial| may_limit(denial, acl));
         let withheld = Vec::from_iter(acls.extract_if(.., |acl| lacks_denial(acl) && !ours.contains(acl)));
@@ -100,6 +102,15 @@ mod tests {
             let (access, _) = admit(&[&denial, &read], &[&denial, &read], level);
             assert!(access.obstacle("secret").is_some() && access.remarks[0].contains("allows more"));
         }
+    }
+
+    #[test]
+    fn a_permission_for_no_client_is_copied_and_named() {
+        let plain = rule(Allow, Literal, "shop");
+        let of_name = Acl { host: "till.example".to_owned(), ..plain.clone() };
+        let of_group = Acl { principal: "Group:staff".to_owned(), ..plain };
+        let (access, acls) = admit(&[&of_name, &of_group], &[], SUBNETS);
+        assert_eq!((acls, access.remarks.len()), ([of_name, of_group].into(), 2));
     }
 
     #[test]

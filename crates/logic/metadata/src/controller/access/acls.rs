@@ -2,7 +2,7 @@
 //!
 //! *Which core*: metadata. Pure.
 //! *Invariants*: creating an ACL that exists succeeds. ACLs do not depend on topics or users, and outlive them.
-//! No ACL is accepted that a broker would ignore, unless its host says so.
+//! No denial and no subnet is accepted that a broker would ignore, unless its host says so.
 
 use std::collections::BTreeSet;
 
@@ -51,9 +51,14 @@ pub fn check_acl(acl: &Acl, level: u32) -> Result<(), String> {
 }
 
 fn check_clients(acl: &Acl, level: u32) -> Result<(), String> {
+    // A permission for no client exposes nothing, and Kafka stores it too.
+    let is_denial = acl.permission == Permission::Deny;
     match Host::parse(&acl.host) {
         Some(Host::Void) => Ok(()),
-        _ if !acl.is_of_user() => Err(format!("The principal {:?} must begin with `User:`.", acl.principal)),
+        _ if is_denial && !acl.is_of_user() => {
+            Err(format!("The principal {:?} must begin with `User:`.", acl.principal))
+        }
+        None if !is_denial && !acl.host.contains('/') => Ok(()),
         None => Err(format!(
             "The host {:?} must be `*`, an IP address, or a subnet in the form 10.0.0.0/8 or 2001:db8::/32.",
             acl.host

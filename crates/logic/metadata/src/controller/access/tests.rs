@@ -99,12 +99,14 @@ fn an_invalid_acl_does_not_affect_the_others_and_a_repeated_one_succeeds() {
 }
 
 #[test]
-fn an_acl_that_a_broker_would_ignore_is_refused() {
+fn a_denial_or_subnet_that_a_broker_would_ignore_is_refused() {
     let denial = |host: &str| Acl { host: host.to_owned(), permission: Permission::Deny, ..acl(Pattern::Literal, "t") };
     let of_group = Acl { principal: "Group:guests".to_owned(), ..denial("*") };
     let acls = [denial("10.0.0.0/8"), denial("10.0.0.0/33"), denial("localhost"), of_group.voided(), of_group];
     for (level, of_subnet) in [(level::SUBNETS - 1, "metadata level 10"), (level::SUBNETS, "")] {
         assert_errors(create_acls(&at_level(level), &acls).outcome, &[of_subnet, "The host", "The host", "", "User:"]);
+        let permissions = acls.clone().map(|acl| Acl { permission: Permission::Allow, ..acl });
+        assert_errors(create_acls(&at_level(level), &permissions).outcome, &[of_subnet, "The host", "", "", ""]);
     }
 }
 
