@@ -65,6 +65,32 @@ fn a_large_group_moves_without_its_excluded_topic_and_again_if_it_has_gone_on() 
 }
 
 #[test]
+fn a_second_move_undoes_no_rewind() {
+    let (source, here) = (broker(), broker());
+    let it = TakeOver::new(source.bootstrap(), here.bootstrap());
+    it.from.run("topic create t");
+    it.from.feed("produce t", "a");
+    it.from.run("consume t -g g -e");
+    it.ends(COPY, 0, "all records are copied");
+    it.ends("group g", 0, "moved with 1 offset");
+    assert_eq!(Wire::to_coordinator(&it.here.0, "g").commit(&commit("g", "t", 0..1, 0, "")), 0);
+    it.ends("group g", 1, "it has lower offsets in Chronik, which stay");
+}
+
+#[test]
+fn a_copy_with_two_underscores_is_not_forgotten() {
+    let (source, here) = (broker(), broker());
+    let it = TakeOver::new(source.bootstrap(), here.bootstrap());
+    it.from.run("topic create t __own __other");
+    it.ends(&format!("{COPY} --topics t,__own"), 0, "all records are copied");
+    it.from.feed("produce __own", "a");
+    it.ends("status", 3, "topic __own: partition 0: the copy ends at offset 0");
+    it.ends("status --exclude-topics __own", 0, "1 topic can be promoted");
+    it.ends(COPY, 0, "topic __other: left out");
+    assert_eq!(it.here.offsets("__own"), (0, 1));
+}
+
+#[test]
 fn the_plan_names_an_idle_transaction_and_a_topic_that_cannot_be_tiered() {
     let store = Store::directory();
     let (source, here) = (broker(), Broker::start_with(store.attach(Options::with(&SETTINGS))));

@@ -118,14 +118,23 @@ impl Both {
     }
 
     fn selects(&self, topic: &str) -> bool {
-        self.topics.as_ref().is_none_or(|topics| topics.contains(topic)) && !self.excludes(topic)
+        self.selects_copy(topic) && !self.excludes(topic)
+    }
+
+    /// A topic that has a copy was asked for once, so its underscores no longer hide it.
+    fn selects_copy(&self, topic: &str) -> bool {
+        self.topics.as_ref().is_none_or(|topics| topics.contains(topic)) && !self.bars(topic)
     }
 
     /// Whether the topic stays in Kafka. Any other topic that is not selected may belong to another stage.
     fn excludes(&self, topic: &str) -> bool {
         let mut patterns = self.topics.iter().flat_map(|topics| &topics.0);
         (topic.starts_with("__") && !patterns.any(|it| it.as_str().contains("__") && it.is_match(topic)))
-            || self.exclude_topics.as_ref().is_some_and(|excluded| excluded.contains(topic))
+            || self.bars(topic)
+    }
+
+    fn bars(&self, topic: &str) -> bool {
+        self.exclude_topics.as_ref().is_some_and(|excluded| excluded.contains(topic))
             || TOPICS_OF_BROKERS.contains(&topic)
     }
 

@@ -165,6 +165,9 @@ impl Copier<'_> {
         let is_fine = |pair: &&Pair| pair.is_promoted() || pair.state == TopicState::Importing;
         note(summary.line((started, 0)));
         let look = readiness::look(self.clusters, &self.pairs);
+        for pair in &self.pairs {
+            look.doubt(pair).inspect(|doubt| note(format_args!("topic {}: {doubt}", pair.name)));
+        }
         let late = readiness::lines(&look.late(&self.pairs));
         if !late.is_empty() {
             late.iter().for_each(note);

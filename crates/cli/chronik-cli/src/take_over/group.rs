@@ -16,9 +16,8 @@ use takeover::group::{self, Group};
 use takeover::topic::TopicState;
 
 use super::plan::some_of;
-use super::readiness::{self, Blockers};
 use super::topics::{self, Pair};
-use super::{Both, Clusters, in_kafka};
+use super::{Both, Clusters, in_kafka, readiness};
 use crate::Result;
 use crate::group::commits::{self, Commit};
 use crate::group::description::membership;
@@ -51,14 +50,14 @@ struct Row {
 pub(super) fn run(args: &Args) -> Outcome {
     let (both, clusters) = (&args.both, &mut args.both.connect()?);
     let pairs = topics::some_pairs(both, clusters)?;
-    let late = readiness::look(clusters, &pairs).late(&pairs);
+    let unsafe_topics = unsafe_topics(clusters, &pairs);
     let pairs = BTreeMap::from_iter(pairs.iter().map(|pair| (pair.name.as_str(), pair)));
     let names = if args.all { unmoved(clusters, &pairs.keys().copied().collect())? } else { args.groups.clone() };
     // Such a group has never had a member.
     let unwatched =
         if args.all { list(&mut clusters.kafka, str::is_empty).map_err(in_kafka)? } else { BTreeSet::new() };
     let groups = Vec::from_iter(names.into_iter().map(|name| {
-        let outcome = move_group(args, clusters, &pairs, &late, &name).map(|done| match unwatched.contains(&name) {
+        let outcome = move_group(args, clusters, &pairs, &unsafe_topics, &name).map(|done| match unwatched.contains(&name) {
             true => format!(
                 "{done}; Kafka cannot tell whether its consumers still run. If so, stop them, and move it again by name"
             ),
@@ -75,6 +74,15 @@ pub(super) fn run(args: &Args) -> Outcome {
         0 => Ok(Verdict::Fine),
         left => Err(format!("{} did not move", count(left, "group")).into()),
     }
+}
+
+/// Why Kafka's offsets in some topics may belong to other records here.
+fn unsafe_topics(clusters: &mut Clusters, pairs: &[Pair]) -> BTreeMap<String, String> {
+    const LATE: &str = "it has late records in Kafka, whose offsets belong to other records in Chronik; set Kafka's offsets \
+                        with `chronik group seek`, but at most those that `verify` names";
+    let look = readiness::look(clusters, pairs);
+    let why = |pair| look.late_records(pair).map(|_| LATE.to_owned()).or(look.doubt(pair));
+    pairs.iter().filter_map(|pair| Some((pair.name.clone(), why(pair)?))).collect()
 }
 
 /// The groups whose offsets in these topics are missing or lower here.
@@ -114,7 +122,7 @@ fn move_group(
     args: &Args,
     clusters: &mut Clusters,
     pairs: &BTreeMap<&str, &Pair>,
-    late: &Blockers,
+    unsafe_topics: &BTreeMap<String, String>,
     name: &str,
 ) -> Result<String> {
     [&mut clusters.kafka, &mut clusters.here].into_iter().for_each(Cluster::forget_coordinators);
@@ -124,9 +132,8 @@ fn move_group(
     for partition in commits.keys() {
         let (topic, state) = (&partition.topic, pairs.get(&*partition.topic).map(|pair| &pair.state));
         match state {
-            Some(_) if late.contains_key(topic) => {
-                let why = "has late records in Kafka, whose offsets belong to other records in Chronik";
-                return Err(format!("topic {topic} {why}; set Kafka's offsets with `chronik group seek`, but at most those that `verify` names").into());
+            Some(_) if unsafe_topics.contains_key(topic) => {
+                return Err(format!("topic {topic}: {}", unsafe_topics[topic]).into());
             }
             Some(TopicState::Importing | TopicState::Promoted { .. }) => {}
             Some(_) => return Err(format!("it reads topic {topic}, which is not being copied").into()),
@@ -194,6 +201,12 @@ fn due_commits(args: &Args, clusters: &mut Clusters, pairs: &BTreeMap<&str, &Pai
             commits.retain(|partition, _| !ours.offsets.contains_key(partition));
             return Ok(Some(Due { commits, left }));
         }
+        // Its members had stopped when it moved, so it has most likely been rewound here.
+        group::Verdict::Raise if has_had_members(&mut clusters.kafka, name).map_err(in_kafka)? => {
+            "it has lower offsets in Chronik, which stay. That is right if you have rewound it there. To get Kafka's, run \
+             `chronik group delete` first"
+                .to_owned()
+        }
         group::Verdict::Raise if args.all => {
             "it has lower offsets in Chronik. Unless you have rewound it there, move it by name to raise them".to_owned()
         }
@@ -207,6 +220,12 @@ fn due_commits(args: &Args, clusters: &mut Clusters, pairs: &BTreeMap<&str, &Pai
         }
     };
     Err(why.into())
+}
+
+fn has_had_members(cluster: &mut Cluster, name: &str) -> Result<bool> {
+    cluster.ask_coordinator(Of::Group, name, |coordinator| {
+        Ok(!listed(coordinator)?.iter().any(|it| it.group_id.as_str() == name && it.protocol_type.is_empty()))
+    })
 }
 
 fn describe(cluster: &mut Cluster, name: &str) -> Result<(Group<Partition>, Each<Commit>)> {

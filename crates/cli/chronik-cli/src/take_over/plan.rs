@@ -114,7 +114,7 @@ impl Plan {
         let survey::FirstRecords { obstacles, unseen } = survey::first_records(kafka, pairs.iter().filter(is_read));
         self.obstacles += obstacles.len();
         self.not_taken.extend(obstacles.iter().map(|(name, why)| format!("topic {name}: {why}")));
-        self.not_taken.extend(survey::left_behind(both, kafka));
+        self.not_taken.extend(survey::left_behind(both, kafka, pairs));
         self.warnings.extend((!unseen.is_empty()).then(|| {
             format!("{}: Kafka has sent no records, so their format is not checked", some_of(&unseen, "partition"))
         }));

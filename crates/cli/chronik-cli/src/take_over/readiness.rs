@@ -200,6 +200,12 @@ impl Look {
         pairs.iter().filter_map(|pair| Some((pair.name.clone(), vec![self.late_records(pair)?]))).collect()
     }
 
+    /// Says so if a promoted topic may have late records that this look has not seen.
+    pub(super) fn doubt(&self, pair: &Pair) -> Option<String> {
+        (pair.is_promoted() && self.offsets_of(pair).is_none())
+            .then(|| "Kafka does not tell the offsets of all its partitions, so it may have late records".to_owned())
+    }
+
     /// Says how many records Kafka has beyond those that the copy had at its promotion.
     pub(super) fn late_records(&self, pair: &Pair) -> Option<String> {
         let copied = match pair.state {
@@ -212,5 +218,26 @@ impl Look {
             "Kafka has {} that came too late for the promotion; see \"Late records\" in docs/start/migration.md",
             operator::table::count(late as usize, "record")
         ))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use uuid::Uuid;
+
+    use super::super::topics::Topic;
+    use super::*;
+
+    #[test]
+    fn a_silent_partition_rules_out_no_late_records() {
+        let kafka = Some(Topic { id: Uuid::nil(), partitions: 2, replicas: 1, configs: [].into(), refusal: None });
+        let pair = Pair { name: "t".to_owned(), state: TopicState::Promoted { offsets: 10 }, kafka, here: None };
+        let known = Some(Offsets { start: 0, last_stable: 5, high_watermark: 5, log_end: 5 });
+        let is_in_doubt = |second| {
+            let facts = [known, second].map(|source| Facts { source, ..Facts::default() });
+            let look = Look { facts: pair.partitions().into_iter().zip(facts).collect(), failures: Vec::new() };
+            look.doubt(&pair).is_some()
+        };
+        assert_eq!([known, None].map(is_in_doubt), [false, true]);
     }
 }

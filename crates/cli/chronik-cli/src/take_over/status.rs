@@ -35,6 +35,7 @@ pub(super) fn run(both: &Both) -> Outcome {
     let mut blockers = readiness::blockers(both, &pairs, &access, &look);
     readiness::probe(clusters, &pairs, look.known(), &mut blockers);
     blockers.extend(look.late(&pairs));
+    blockers.extend(pairs.iter().filter_map(|pair| Some((pair.name.clone(), vec![look.doubt(pair)?]))));
     let topics = Vec::from_iter(pairs.iter().map(|pair| Row {
         name: &pair.name,
         state: pair.state.word(),
@@ -81,7 +82,8 @@ pub(super) fn remarks(both: &Both, clusters: &mut Clusters, pairs: &[Pair]) -> V
             .then(|| format!("Kafka does not list {}, so no late records can be found", some_of(&unlisted, "topic"))),
     );
     remarks.extend(survey::hanging_transactions(&mut clusters.kafka, pairs));
-    remarks.extend(survey::left_behind(both, &mut clusters.kafka).iter().map(|left| format!("not taken: {left}")));
+    remarks
+        .extend(survey::left_behind(both, &mut clusters.kafka, pairs).iter().map(|left| format!("not taken: {left}")));
     match group::unmoved(clusters, &BTreeSet::from_iter(pairs.iter().map(|pair| pair.name.as_str()))) {
         Ok(groups) if groups.is_empty() => {}
         Ok(groups) => remarks.push(format!(

@@ -104,8 +104,9 @@ fn idle_transactions(kafka: &mut Cluster, partitions: &[Partition]) -> Result<Ve
 }
 
 /// The topics and groups that no stage takes, with the reason.
-pub(super) fn left_behind(both: &Both, kafka: &mut Cluster) -> Vec<String> {
-    let topics = kafka.metadata(None).map(|all| {
+pub(super) fn left_behind(both: &Both, kafka: &mut Cluster, pairs: &[Pair]) -> Vec<String> {
+    let topics = kafka.metadata(None).map(|mut all| {
+        pairs.iter().for_each(|pair| _ = all.remove(&pair.name));
         Vec::from_iter(all.into_keys().filter(|it| both.excludes(it) && !TOPICS_OF_BROKERS.contains(&it.as_str())))
     });
     let kinds = [

@@ -33,7 +33,7 @@ pub(super) struct Topic<C> {
     /// The effective ones.
     pub configs: C,
     /// Why the cluster does not describe them.
-    refusal: Option<Failure>,
+    pub refusal: Option<Failure>,
 }
 
 pub(super) struct Pair {
@@ -62,8 +62,12 @@ pub(super) struct Template {
 /// The selected topics that Kafka has, or that were copied from it, by name.
 pub(super) fn pairs(both: &Both, clusters: &mut Clusters) -> Result<Vec<Pair>> {
     // Ours come first: a copy that is created in between must not seem to have lost its source.
-    let mut here = ours(&mut clusters.here, &|name| both.selects(name))?;
-    let mut kafka = describe(&mut clusters.kafka, &|name| both.selects(name), None).map_err(in_kafka)?;
+    let mut here = ours(&mut clusters.here, &|name| both.selects_copy(name))?;
+    here.retain(|name, it| {
+        both.selects(name) || TopicState::of(clusters.kafka.id(), None, Some(&it.configs)).is_some()
+    });
+    let selects = |name: &str| both.selects(name) || here.contains_key(name);
+    let mut kafka = describe(&mut clusters.kafka, &selects, None).map_err(in_kafka)?;
     let names = BTreeSet::from_iter(kafka.keys().chain(here.keys()).cloned());
     let pairs = names.into_iter().filter_map(|name| {
         let (mut kafka, here) = (kafka.remove(&name), here.remove(&name));

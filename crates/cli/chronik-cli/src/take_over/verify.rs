@@ -48,7 +48,7 @@ pub(super) fn run(both: &Both) -> Outcome {
     let look = readiness::look(clusters, &pairs);
     let (mut rows, mut partitions) = (BTreeMap::new(), Vec::new());
     for pair in &pairs {
-        let mut findings = Vec::from_iter(pair.state.obstacle().or(look.late_records(pair)));
+        let mut findings = Vec::from_iter(pair.state.obstacle().or(look.late_records(pair)).or(look.doubt(pair)));
         findings.extend((pair.state == TopicState::New).then(|| "it has no copy".to_owned()));
         let is_compared = pair.kafka.is_some()
             && matches!(pair.state, TopicState::Importing | TopicState::Stopped(_) | TopicState::Promoted { .. });

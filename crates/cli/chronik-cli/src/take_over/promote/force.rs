@@ -25,7 +25,7 @@ use crate::terminal::done;
 use crate::transaction::active_producers;
 
 pub(super) fn run(both: &Both, consent: &Consent) -> Outcome {
-    let (mut here, selects) = (both.connect_to_chronik()?, |name: &str| both.selects(name));
+    let (mut here, selects) = (both.connect_to_chronik()?, |name: &str| both.selects_copy(name));
     let mut copies = topics::ours(&mut here, &selects)?;
     copies.retain(|_, it| topic::source_of(&it.configs).is_some());
     let compared = both.connect_to_kafka(&here).and_then(|kafka| {
