@@ -3,7 +3,9 @@
 mod campaign;
 mod copies;
 mod figures;
+pub(crate) mod flow;
 mod history;
+mod losses;
 mod mistakes;
 mod operators;
 
@@ -13,9 +15,10 @@ use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListO
 use rdkafka::Message;
 
 use crate::support::broker::{Broker, Options};
-use crate::support::cluster::LIMIT;
+use crate::support::cluster::{Cluster, LIMIT, NODES};
 use crate::support::wire::{batch, encode, frame};
 use crate::support::{eventually, load};
+use crate::transactions::PARTITIONS;
 
 /// The special timestamps of ListOffsets.
 const LATEST: i64 = -1;
@@ -60,6 +63,14 @@ fn fill(leader: &Broker, topic: &str, records: i64) {
 
 fn offset(leader: &Broker, topic: &str, timestamp: i64) -> i64 {
     eventually(LIMIT, "the leader lists the offset", || try_offsets(leader, topic, 1, timestamp)[0])
+}
+
+/// An offset of each partition, from its leader.
+fn offsets(cluster: &Cluster, topic: &str, timestamp: i64) -> Vec<i64> {
+    eventually(LIMIT, "each partition has a leader", || {
+        let answers = NODES.map(|node| try_offsets(&cluster[node], topic, PARTITIONS, timestamp));
+        (0..PARTITIONS as usize).map(|index| answers.iter().find_map(|answer| answer[index])).collect()
+    })
 }
 
 /// Asks for an offset of each of the first partitions. `None` stands for an error.

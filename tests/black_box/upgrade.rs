@@ -1,6 +1,7 @@
 //! A loaded cluster is upgraded from an earlier build, one broker at a time: no record and no committed offset is lost,
 //! and no client gets an error. The upgrade is first held and rolled back, and then done again. Transactions
-//! go on meanwhile; after a build without them, they begin to work when it is finished.
+//! go on meanwhile; after a build without them, they begin to work when it is finished. If the earlier build has tiered
+//! storage, uploads go on at each step, and the whole history is read back at the end.
 //!
 //! Invariants: the next broker is stopped only when the upgraded one is ready, which implies that its replicas are in
 //! sync. Operators upgrade in the same way.
@@ -8,6 +9,7 @@
 //! `CHRONIK_UPGRADE_FROM` is the earlier server, and `CHRONIK_UPGRADE_SECONDS` the least duration of the load.
 //! `CHRONIK_UPGRADE_WITHOUT_GROUPS` is for a build that has none.
 
+use std::process::Command;
 use std::time::Duration;
 
 use harness::requests::text;
@@ -15,12 +17,15 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::FindCoordinatorRequest;
 
 use crate::support::broker::{Broker, Options};
+use crate::support::clients::succeed;
 use crate::support::cluster::{Cluster, LIMIT, NODES};
 use crate::support::load::create_topic;
 use crate::support::manual::Manual;
 use crate::support::members::{Group, Member};
 use crate::support::pump::Pump;
+use crate::support::store::Store;
 use crate::support::{eventually, number_from_environment};
+use crate::tiering::flow::Flow;
 use crate::transactions::commit_and_abort;
 use crate::transactions::steady::Steady;
 
@@ -36,7 +41,9 @@ const PHASES: u32 = 11;
 fn a_rolling_upgrade_loses_nothing_and_no_client_gets_an_error() {
     let old = std::env::var_os("CHRONIK_UPGRADE_FROM").expect("`cargo xtask upgrade` names the earlier server");
     let phase = Duration::from_secs(number_from_environment("CHRONIK_UPGRADE_SECONDS").unwrap_or(0).into()) / PHASES;
-    let options = Options { server: Some(old.clone().into()), ..Options::default() };
+    let store =
+        succeed(Command::new(&old).env_clear().arg("--help")).contains("--remote-storage").then(Store::directory);
+    let options = Options { server: Some(old.clone().into()), ..store.as_ref().map(Flow::options).unwrap_or_default() };
     let mut cluster = Cluster::build(&[SHARDS; 3], |_| options.clone()).started();
     let bootstrap = cluster.bootstrap();
     let pump = load(&bootstrap, "upgraded");
@@ -45,10 +52,12 @@ fn a_rolling_upgrade_loses_nothing_and_no_client_gets_an_error() {
     let old_level = level(&cluster[1]);
     let has_transactions = old_level >= f64::from(model::level::TRANSACTIONS);
     let (mut steady, mut errors) = (has_transactions.then(|| Steady::start(&cluster)), Vec::new());
-    let mut go_on = |step: &str, groups: &mut [(Group, Vec<Member>)]| {
+    let mut tiered = (old_level >= f64::from(model::level::TIERING)).then(|| Flow::start(&cluster));
+    let mut go_on = |step: &str, cluster: &Cluster, groups: &mut [(Group, Vec<Member>)]| {
         std::thread::sleep(phase);
         pump.advance_each(500);
         steady.iter_mut().for_each(Steady::advance);
+        tiered.iter_mut().for_each(|tiered| tiered.advance(cluster));
         for (group, members) in groups {
             if !members.is_empty() {
                 group.advance_each(1000);
@@ -57,7 +66,7 @@ fn a_rolling_upgrade_loses_nothing_and_no_client_gets_an_error() {
             errors.extend(group.take_errors().into_iter().map(|error| format!("{step}, {}: {error}", group.name())));
         }
     };
-    go_on("before the upgrade", &mut groups);
+    go_on("before the upgrade", &cluster, &mut groups);
     for (round, server) in [("held", None), ("rolled-back", Some(old.into())), ("upgraded", None)] {
         for node in NODES {
             assert!(cluster[node].stop(LIMIT).success(), "{}", cluster[node].log_tail());
@@ -69,7 +78,7 @@ fn a_rolling_upgrade_loses_nothing_and_no_client_gets_an_error() {
             println!("broker {node} is {round}");
             // A cluster with mixed builds must also accept new topics.
             load(&bootstrap, &format!("{round}-{node}")).finish();
-            go_on(&format!("when broker {node} is {round}"), &mut groups);
+            go_on(&format!("when broker {node} is {round}"), &cluster, &mut groups);
         }
         assert_eq!(NODES.map(|node| level(&cluster[node])), [old_level; 3]);
     }
@@ -87,7 +96,7 @@ fn a_rolling_upgrade_loses_nothing_and_no_client_gets_an_error() {
     // Coordinators load their groups from what both builds have written.
     cluster.restart_each();
     check_transactions(&cluster);
-    go_on("at the new level", &mut groups);
+    go_on("at the new level", &cluster, &mut groups);
     let ends = pump.finish();
     for (group, members) in &mut groups {
         if !members.is_empty() {
@@ -97,7 +106,11 @@ fn a_rolling_upgrade_loses_nothing_and_no_client_gets_an_error() {
         group.check_committed();
     }
     let (records, transactions) = (ends.iter().sum::<i64>(), steady.map_or(0, |it| it.finish(&cluster)));
-    println!("{records} records, {transactions} transactions and {} groups: nothing is lost", groups.len());
+    let tiered = tiered.map_or(0, Flow::finish);
+    println!(
+        "{records} local and {tiered} tiered records, {transactions} transactions and {} groups: nothing is lost",
+        groups.len()
+    );
     assert!(errors.is_empty(), "consumers got errors:\n{}", errors.join("\n"));
 }
 

@@ -2,6 +2,8 @@
 //!
 //! The tests look into a server with curl, so that they do not depend on the broker's own client.
 
+pub(crate) mod mock;
+
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -43,13 +45,19 @@ impl Store {
     }
 
     pub(crate) fn directory() -> Store {
-        Store::directory_in(temporary_folder("store-"))
-    }
-
-    pub(crate) fn directory_in(folder: tempfile::TempDir) -> Store {
-        let store = Store { server: None, folder };
+        let store = Store { server: None, folder: temporary_folder("store-") };
         fs::create_dir(store.root()).and_then(|()| fs::write(store.root().join(MARKER), "")).expect("a directory");
         store
+    }
+
+    /// A copy of a directory. It lacks what brokers remove meanwhile.
+    pub(crate) fn copy(&self) -> Store {
+        let copy = Store::directory();
+        for (bytes, key) in files(&self.root(), "").keys().filter_map(|key| Some((self.get(key)?, key))) {
+            let file = copy.root().join(key);
+            fs::create_dir_all(file.with_file_name("")).and_then(|()| fs::write(file, bytes)).expect("it is written");
+        }
+        copy
     }
 
     pub(crate) fn seaweedfs() -> Store {
@@ -149,6 +157,12 @@ impl Store {
         keys.map(|key| self.root().join(key)).collect()
     }
 
+    /// The file of the first part of the upload that ends at this offset, in a directory with one partition.
+    pub(crate) fn part_file(&self, end_offset: i64) -> PathBuf {
+        let is_it = |key: &String| key.contains(&format!("/{end_offset}-")) && key.ends_with(".upload/0");
+        self.root().join(self.objects().into_keys().find(is_it).expect("it is uploaded"))
+    }
+
     pub(crate) fn get(&self, key: &str) -> Option<Vec<u8>> {
         let Some(server) = &self.server else { return fs::read(self.root().join(key)).ok() };
         let output = server.curl().arg(server.url(&format!("/{PATH}/{key}"))).output().expect("curl runs");
@@ -219,7 +233,7 @@ pub(crate) fn await_reported(broker: &Broker) {
 }
 
 /// Gives a broker the environment for an S3 server on this port of loopback.
-pub(crate) fn with_endpoint(options: Options, port: u16, secret: &str) -> Options {
+fn with_endpoint(options: Options, port: u16, secret: &str) -> Options {
     let (endpoint, secret) =
         (format!("AWS_ENDPOINT=http://127.0.0.1:{port}"), format!("AWS_SECRET_ACCESS_KEY={secret}"));
     options.launcher(&[

@@ -15,13 +15,11 @@ use rand::{Rng, rngs::SmallRng};
 
 use super::*;
 use crate::support::clients::{build_go, kafka_tool, run};
-use crate::support::cluster::{Cluster, NODES};
 use crate::support::pump::Pump;
 use crate::support::reader::Reader;
 use crate::support::store::{Store, await_reported};
 use crate::support::trimmer::Trimmer;
 use crate::support::{number_from_environment, random_from_environment, temporary_folder};
-use crate::transactions::PARTITIONS;
 use crate::transactions::steady::{self, Steady};
 
 const KEPT: &str = "kept";
@@ -177,14 +175,6 @@ impl Campaign {
 
 fn reader(cluster: &Cluster, topic: &str) -> Reader {
     Reader::start(&cluster.bootstrap(), topic, PARTITIONS as usize)
-}
-
-/// An offset of each partition, from its leader.
-fn offsets(cluster: &Cluster, topic: &str, timestamp: i64) -> Vec<i64> {
-    eventually(LIMIT, "each partition has a leader", || {
-        let answers = NODES.map(|node| try_offsets(&cluster[node], topic, PARTITIONS, timestamp));
-        (0..PARTITIONS as usize).map(|index| answers.iter().find_map(|answer| answer[index])).collect()
-    })
 }
 
 /// Waits until only the store has the records that were written so far.

@@ -3,7 +3,6 @@
 use std::process::Command;
 
 use super::*;
-use crate::support::cluster::Cluster;
 use crate::support::manual::Manual;
 use crate::support::pump::audit;
 use crate::support::store::{Store, await_reported};
@@ -67,23 +66,54 @@ fn a_snapshot_of_the_device_cannot_remove_the_objects_of_a_quiet_topic() {
     eventually(LIMIT, "the trouble ends", || (!health().contains("/signs-")).then_some(()));
 }
 
+fn restart_with(broker: &mut Broker, from: &Store, to: &Store) {
+    broker.stop(LIMIT);
+    broker.options.arguments.iter_mut().filter(|it| **it == from.url()).for_each(|it| *it = to.url());
+    broker.launch();
+}
+
 #[test]
-fn nothing_is_uploaded_while_the_brokers_name_different_stores() {
+fn a_broker_with_another_store_uploads_nothing_and_a_copy_of_the_store_pauses_all_uploads() {
+    let (store, other) = (Store::directory(), Store::directory());
+    let mut cluster = Cluster::new(3, &store.attach(prompt(&["balance.mode=off"]))).started();
+    await_reported(&cluster[1]);
+    cluster[1].connect().create_topic_on("t", &NODES, &TIERED);
+    fill(&cluster[1], "t", 15);
+    await_local_start(&cluster[1], "t", 10);
+
+    let copy = store.copy();
+    restart_with(&mut cluster[2], &store, &copy);
+    fill(&cluster[1], "t", 10);
+    cluster[1].await_logged(&format!("broker 2 uses {}", copy.url()));
+    assert_eq!(offset(&cluster[1], "t", LATEST_TIERED), 9);
+
+    restart_with(&mut cluster[2], &copy, &other);
+    await_local_start(&cluster[1], "t", 20);
+    let health = || Manual::open(&cluster.bootstrap()).shell("chronik health -b $BROKERS").stdout;
+    eventually(LIMIT, "the health names the broker", || health().find("Broker 2 does not use the cluster's store"));
+    cluster.await_in_sync(&NODES);
+    cluster[1].stop(LIMIT);
+    assert_eq!(eventually(LIMIT, "another broker leads", || cluster.leader(3, "t", 0).filter(|it| *it != 1)), 3);
+    fill(&cluster[3], "t", 10);
+    await_local_start(&cluster[3], "t", 30);
+    audit(&cluster[3].bootstrap(), "t", 0, 0, 35);
+    assert!(other.objects().is_empty());
+}
+
+#[test]
+fn a_first_upload_waits_while_a_replica_names_another_store() {
     let (store, other) = (Store::directory(), Store::directory());
     let mut cluster = Cluster::new(3, &store.attach(prompt(&[]))).started();
     await_reported(&cluster[1]);
     load::create_topic(&cluster.bootstrap(), "t", 1, &TIERED);
     let leader = cluster.await_leader("t", 0);
     let follower = leader % 3 + 1;
-    let restart_with = |cluster: &mut Cluster, from: &Store, to: &Store| {
-        cluster[follower].stop(LIMIT);
-        cluster[follower].options.arguments.iter_mut().filter(|it| **it == from.url()).for_each(|it| *it = to.url());
-        cluster.launch(&[follower]);
-    };
-    restart_with(&mut cluster, &store, &other);
+    restart_with(&mut cluster[follower], &store, &other);
     fill(&cluster[leader], "t", 15);
-    cluster[leader].await_logged(&format!("broker {follower} uses {}", other.url()));
+    cluster[leader].await_logged(&format!("cannot upload: broker {follower} "));
+    let health = || Manual::open(&cluster.bootstrap()).shell("chronik health -b $BROKERS").stdout;
+    eventually(LIMIT, "the health names the store", || health().find(&other.url()));
     assert_eq!(offset(&cluster[leader], "t", LATEST_TIERED), -1);
-    restart_with(&mut cluster, &other, &store);
+    restart_with(&mut cluster[follower], &other, &store);
     await_local_start(&cluster[leader], "t", 10);
 }

@@ -3,8 +3,9 @@
 //! Each ratio compares runs that follow each other on the same machine. `cargo xtask tiering --figures` stores them, and
 //! sets `CHRONIK_TIERING_PERCENT`, which scales all sizes and durations.
 
-use std::io::{BufRead, BufReader, Write};
-use std::net::TcpListener;
+mod long_history;
+mod past;
+
 use std::process::Command;
 use std::time::{Duration, Instant};
 
@@ -13,9 +14,9 @@ use serde_json::{Value, json};
 
 use super::*;
 use crate::support::clients::run;
-use crate::support::cluster::{Cluster, NODES};
 use crate::support::number_from_environment;
-use crate::support::store::{SECRET, Store, with_endpoint};
+use crate::support::store::Store;
+use crate::support::store::mock::Mock;
 use crate::support::wire::{FETCH_VERSION, SET, TOPIC, fetch_request};
 
 const PAIRS: usize = 3;
@@ -29,14 +30,18 @@ fn tiering_is_measured() {
     let rows = [
         ("frozen_store", frozen_store as fn() -> Value),
         ("uploads", uploads),
+        ("discarded_uploads", discarded_uploads),
         ("cold_consumer", cold_consumer),
         ("wiped_replica", wiped_replica),
         ("start", start),
+        ("long_history", long_history::measure),
     ];
     // A comma-separated list of names repeats only those rows.
-    let wanted = std::env::var("CHRONIK_TIERING_ROWS").ok();
+    let wanted = std::env::var("CHRONIK_TIERING_ROWS").unwrap_or_default();
     let mut result = json!({});
-    for (name, measure) in rows.into_iter().filter(|(name, _)| wanted.as_ref().is_none_or(|it| it.contains(name))) {
+    for (name, measure) in
+        rows.into_iter().filter(|(name, _)| wanted.is_empty() || wanted.split(',').any(|it| it == *name))
+    {
         let begun = Instant::now();
         result[name] = measure();
         println!("{name}, measured in {:.0?}: {}", begun.elapsed(), result[name]);
@@ -58,35 +63,61 @@ fn frozen_store() -> Value {
     let pairs = store.frozen_during(|| [(); PAIRS].map(|()| brokers.each_ref().map(p99)));
     let thawed = Instant::now();
     await_remote(&brokers[0], offset(&brokers[0], "t", LATEST) - 17_000);
-    json!({"p99_ratio": ratio(pairs), "p99_ms_with_and_without": pairs, "drained_in_s": thawed.elapsed().as_secs_f64()})
+    json!({"p99_ratio": ratio(&pairs), "p99_ms_with_and_without": pairs, "drained_in_s": thawed.elapsed().as_secs_f64()})
 }
 
 fn uploads() -> Value {
-    let mut uploaded_mb_per_s = Vec::new();
-    // Each run has a new broker and store, so that no backlog disturbs the next.
-    let mut run = |is_tiered: bool, load: &str, name| {
-        let store = is_tiered.then(Store::chosen);
-        let broker = Broker::start_with(store.iter().fold(prompt(&[]), |options, store| store.attach(options)));
+    during_uploads(scaled(8_000), &|pairs| pairs < PAIRS, &|turn| {
+        let store = Store::chosen();
+        turn(store.attach(prompt(&[])));
+        megabytes(&store)
+    })
+}
+
+/// This store takes no disk and little processor time from the broker, much like one on other machines.
+fn discarded_uploads() -> Value {
+    let until = Instant::now() + Duration::from_millis(scaled(70_000));
+    during_uploads(4_000, &|pairs| pairs == 0 || Instant::now() < until, &|turn| {
+        let store = Mock::start();
+        store.bucket().discards_parts = true;
+        store.requests_during(|| turn(store.attach(prompt(&[])))).iter().map(|it| it.body_bytes as f64 / 1e6).sum()
+    })
+}
+
+/// Runs a turn with the options for a new store, and returns the megabytes that the store has got.
+type WithStore = dyn Fn(&mut dyn FnMut(Options)) -> f64;
+
+/// The p99 at half of the highest rate. Each turn has a new broker, so that no backlog disturbs the next.
+fn during_uploads(turn_ms: u64, goes_on: &dyn Fn(usize) -> bool, with_store: &WithStore) -> Value {
+    let turn = |tiered: Option<Options>, segment_bytes: u64, load: &str, figure| {
         // Both topics keep all their records on the disk, so that they differ only in the uploads.
-        let configs = [("remote.storage.enable", &*is_tiered.to_string()), ("segment.bytes", "33554432")];
+        let configs =
+            [("remote.storage.enable", &*tiered.is_some().to_string()), ("segment.bytes", &*segment_bytes.to_string())];
+        let broker = Broker::start_with(tiered.unwrap_or_else(|| prompt(&[])));
         load::create_topic(&broker.bootstrap(), "t", 4, &configs);
         assert!(Command::new("sync").status().expect("it runs").success());
-        let begun = Instant::now();
-        let figure = bench(
+        bench(
             &broker,
-            &format!("{PRODUCER} {load} --warm-up {}ms --duration {}ms", scaled(2_000), scaled(6_000)),
-            name,
-        );
-        uploaded_mb_per_s.extend(store.as_ref().map(|store| megabytes(store) / begun.elapsed().as_secs_f64()));
-        figure
+            &format!("{PRODUCER} {load} --warm-up {}ms --duration {}ms", turn_ms / 4, turn_ms / 4 * 3),
+            figure,
+        )
     };
-    let highest = run(false, "--in-flight 8", "mb_per_s");
-    let half = format!("--rate {:.0}", highest * 500.0);
-    let pairs = [(); PAIRS].map(|()| [true, false].map(|is_tiered| run(is_tiered, &half, "p99_ms")));
+    let highest = turn(None, 32 << 20, "--in-flight 8", "mb_per_s");
+    // On a slow machine too, the four partitions close their first segments during the warm-up.
+    let segment_bytes = (highest as u64 * 500 * (turn_ms / 4) / 4).clamp(1 << 20, 32 << 20);
+    let (half, mut pairs, mut uploaded) = (format!("--rate {:.0}", highest * 500.0), Vec::new(), Vec::new());
+    while goes_on(pairs.len()) {
+        let mut with = 0.0;
+        let megabytes = with_store(&mut |options| with = turn(Some(options), segment_bytes, &half, "p99_ms"));
+        uploaded.push(megabytes * 1e3 / turn_ms as f64);
+        pairs.push([with, turn(None, segment_bytes, &half, "p99_ms")]);
+    }
+    assert!(median(uploaded.iter().copied()) > 1.0, "at half of {highest:.0} MB/s, a turn is too short for an upload");
     json!({
-        "p99_ratio": ratio(pairs),
+        "p99_ratio": ratio(&pairs),
         "p99_ms_with_and_without": pairs,
-        "mb_per_s": {"highest": highest, "uploaded": uploaded_mb_per_s},
+        "segment_bytes": segment_bytes,
+        "mb_per_s": {"highest": highest, "uploaded": uploaded},
     })
 }
 
@@ -112,8 +143,8 @@ fn cold_consumer() -> Value {
     let pairs = [(); PAIRS].map(|()| cold(&|broker| bench(broker, consume, "mb_per_s")));
     let bare = [(); PAIRS].map(|()| cold(&fetch_history));
     json!({
-        "rate_ratio": ratio(pairs),
-        "bare_rate_ratio": ratio(bare),
+        "rate_ratio": ratio(&pairs),
+        "bare_rate_ratio": ratio(&bare),
         "mb_per_s": {"librdkafka_and_download": pairs, "bare_and_download": bare, "librdkafka_without_tiering": local},
     })
 }
@@ -174,13 +205,13 @@ fn wiped_replica() -> Value {
     json!({"time_ratio": with / without, "seconds": seconds, "megabytes": size, "tiered_share": share})
 }
 
-/// Each partition uploads a record to a directory. The broker then starts with a server that only notes its requests.
+/// Each partition uploads a record to a store that notes its requests. The broker then starts again.
 fn start() -> Value {
     // Only requests are counted, so the many small files need not wait for a disk.
-    let [folder, data] = [(); 2].map(|()| tempfile::tempdir_in("/dev/shm").expect("a folder"));
+    let data = tempfile::tempdir_in("/dev/shm").expect("a folder");
     let options = prompt(&[]).data_dir(data.path().join("data"));
-    let (store, partitions) = (Store::directory_in(folder), i32::try_from(scaled(10_000)).expect("few"));
-    let mut broker = Broker::start_with(store.attach(options.clone()));
+    let (store, partitions) = (Mock::start(), i32::try_from(scaled(10_000)).expect("few"));
+    let mut broker = Broker::start_with(store.attach(options));
     load::create_topic(&broker.bootstrap(), "t", partitions, &[&TIERED[..], &[("segment.ms", "1")]].concat());
     let await_all = |broker: &Broker, timestamp, at_least| {
         let look =
@@ -193,27 +224,19 @@ fn start() -> Value {
         let batch = batch(&vec![b"a record".as_slice(); records]);
         assert_eq!(broker.connect().produce_to_all("t", partitions, &batch), Some(partitions));
     }
-    set(&broker, "segment.ms", "604800000");
+    // The records have old timestamps, so the restart would otherwise close and upload the last segments.
+    set(&broker, "segment.ms", "9000000000000");
     await_all(&broker, EARLIEST_LOCAL, 1);
     assert!(broker.stop(4 * LIMIT).success());
 
-    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-    let (port, (sender, requests)) = (listener.local_addr().expect("it is bound").port(), std::sync::mpsc::channel());
-    std::thread::spawn(move || {
-        for mut stream in listener.incoming().flatten() {
-            let line = BufReader::new(&stream).lines().next().and_then(Result::ok);
-            let _ended = sender.send(line);
-            let _closed =
-                stream.write_all(b"HTTP/1.1 200 OK\r\nETag: \"0\"\r\nContent-Length: 0\r\nConnection: close\r\n\r\n");
-        }
+    let requests = store.requests_during(|| {
+        broker.launch();
+        await_all(&broker, EARLIEST, 0);
+        // Many rounds of uploads and of retention pass meanwhile.
+        std::thread::sleep(Duration::from_secs(10));
     });
-    broker.options = with_endpoint(options, port, SECRET).arguments(&["--remote-storage", "s3://counted/path"]);
-    broker.launch();
-    await_all(&broker, EARLIEST, 0);
-    // Many rounds of uploads and of retention pass meanwhile.
-    std::thread::sleep(Duration::from_secs(10));
-    let requests = Vec::from_iter(requests.try_iter());
-    json!({"partitions": partitions, "requests": requests.len(), "first_request": requests.first()})
+    let of_partitions = requests.iter().filter(|it| !it.key.starts_with("brokers/")).count();
+    json!({"partitions": partitions, "requests": requests.len(), "of_partitions": of_partitions})
 }
 
 fn scaled(full: u64) -> u64 {
@@ -221,10 +244,14 @@ fn scaled(full: u64) -> u64 {
 }
 
 /// The median of the pairs' ratios.
-fn ratio(pairs: [[f64; 2]; PAIRS]) -> f64 {
-    let mut ratios = pairs.map(|[one, other]| one / other);
-    ratios.sort_by(f64::total_cmp);
-    ratios[PAIRS / 2]
+fn ratio(pairs: &[[f64; 2]]) -> f64 {
+    median(pairs.iter().map(|[one, other]| one / other))
+}
+
+fn median(values: impl Iterator<Item = f64>) -> f64 {
+    let mut values = Vec::from_iter(values);
+    values.sort_by(f64::total_cmp);
+    values[values.len() / 2]
 }
 
 fn create(broker: &Broker, is_tiered: bool, segment_mib: u32) {

@@ -5,7 +5,6 @@ use rdkafka::consumer::Consumer;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 
 use super::*;
-use crate::support::cluster::{Cluster, NODES};
 use crate::support::load::Record;
 use crate::support::pump::audit;
 use crate::support::store::{Store, await_reported};

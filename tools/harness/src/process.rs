@@ -153,6 +153,11 @@ impl Process {
         Ok(self.number("status", "VmRSS:")? / 1024.0)
     }
 
+    /// The resident memory without the program's code and other files.
+    pub fn anonymous_mib(&self) -> Result<f64> {
+        Ok(self.number("status", "RssAnon:")? / 1024.0)
+    }
+
     pub fn peak_resident_mib(&self) -> Result<f64> {
         Ok(self.number("status", "VmHWM:")? / 1024.0)
     }

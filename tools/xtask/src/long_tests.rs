@@ -120,13 +120,20 @@ pub(crate) struct Tiering {
     /// Seconds of faults. Each kind of fault happens at least once.
     #[arg(long, default_value_t = 1200, conflicts_with = "figures")]
     seconds: u32,
-    /// Measures latency, cold reads, the return of a wiped replica and a start instead. Needs 25 GB of disk space.
+    /// Measures latency, cold reads, the return of a wiped replica, a start and a long history instead. Needs 25 GB of
+    /// disk space.
     #[arg(long)]
     figures: bool,
     /// Scales the sizes and durations of the measurements.
     #[arg(long, default_value_t = 100, requires = "figures")]
     percent: u32,
+    /// Makes only these measurements.
+    #[arg(long, requires = "figures", value_delimiter = ',', value_parser = [ROWS_WITH_STORE, ROWS_WITH_MOCK].concat())]
+    only: Vec<String>,
 }
+
+const ROWS_WITH_STORE: &[&str] = &["frozen_store", "uploads", "cold_consumer", "wiped_replica"];
+const ROWS_WITH_MOCK: &[&str] = &["discarded_uploads", "start", "long_history"];
 
 impl LongTest {
     pub(crate) fn run(self) -> Result<()> {
@@ -175,13 +182,17 @@ impl Tiering {
             !self.figures || self.store != "directory",
             "--figures needs a server, because a directory cannot be frozen"
         );
-        install::all()?;
         let tests = if self.figures {
             let tests = Tests { binaries: &[SERVER, BENCH], ..Tests::of(&["tiering::figures::"]) };
-            tests.set("CHRONIK_TIERING_PERCENT", self.percent).with_clients().serial().figures(no_goal)
+            let tests = tests.env("CHRONIK_TIERING_ROWS", self.only.join(","));
+            tests.set("CHRONIK_TIERING_PERCENT", self.percent).serial().figures(no_goal)
         } else {
             Tests::of(&["tiering::campaign::"]).set("CHRONIK_TIERING_SECONDS", self.seconds)
         };
+        if !self.only.is_empty() && self.only.iter().all(|row| ROWS_WITH_MOCK.contains(&row.as_str())) {
+            return Ok(tests);
+        }
+        install::all()?;
         let tests = match &*self.store {
             "seaweedfs" => tests.env("PATH", seaweedfs::path_with_weed()?),
             "minio" => tests.env("PATH", conda::path_with("minio", "minio-server")?),

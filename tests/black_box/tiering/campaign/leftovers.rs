@@ -21,6 +21,12 @@ pub(super) fn await_none(store: &Store, cluster: &Cluster) {
             let names = keys.iter().filter_map(|key| name_in(folder, key)).collect();
             let used = referenced(store, folder, &names, *start_offset);
             keys.retain(|key| name_in(folder, key).is_none_or(|name| !used.contains(name)));
+            for head in used.iter().filter_map(|name| head_of(folder, name)) {
+                match keys.iter().position(|key| *key == head) {
+                    Some(index) => _ = keys.remove(index),
+                    None => keys.push(format!("the manifest of the missing {head}")),
+                }
+            }
         }
         keys
     });
@@ -47,7 +53,14 @@ fn name_in<'a>(folder: &str, key: &'a str) -> Option<&'a str> {
     key.strip_prefix(folder)?.split('/').next()
 }
 
-/// The newest manifest, and the pages and uploads that it names, unless all their records are trimmed.
+/// The key of a manifest's head; `None` for other names.
+fn head_of(folder: &str, name: &str) -> Option<String> {
+    let ((topic, partition), mut fields) = (folder.split_once('/')?, name.strip_suffix(".manifest")?.split('-'));
+    let (number, owner) = (fields.nth(1)?.parse::<u64>().ok()?, fields.next()?);
+    Some(format!("{topic}/heads/{owner}/{partition}{:016x}.{name}.head", !number))
+}
+
+/// The newest manifest, and the lists and uploads that it names, unless all their records are trimmed.
 fn referenced(store: &Store, folder: &str, names: &BTreeSet<&str>, start_offset: i64) -> BTreeSet<String> {
     // A name begins with its end offset and the number of its tier.
     let field = |name: &str, index| name.split('-').nth(index).and_then(|field| field.parse::<i64>().ok());
