@@ -107,3 +107,18 @@ fn the_plan_names_an_idle_transaction_and_a_topic_that_cannot_be_tiered() {
     it.ends("status", 3, hanging);
     assert!(it.here.run("topic describe t").contains("remote.storage.enable"));
 }
+
+#[test]
+fn groups_whose_coordinator_is_down_do_not_pass_for_moved() {
+    let (mut source, here) = (crate::support::cluster::Cluster::with(&SETTINGS), broker());
+    let it = TakeOver::new(source[1].bootstrap(), here.bootstrap());
+    it.from.run("topic create t");
+    it.from.feed("produce t", "a");
+    it.from.run("consume t -g g -e");
+    it.ends(COPY, 0, "all records are copied");
+    source.reassign(1, "__consumer_offsets", 0, &[3]);
+    source.await_reassigned(1);
+    source.kill(&[3]);
+    eventually(LIMIT, "the broker is fenced", || (source.metadata(1).brokers.len() == 2).then_some(()));
+    it.ends("group --all", 1, "not all groups can be listed");
+}

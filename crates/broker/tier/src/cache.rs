@@ -1,4 +1,4 @@
-//! A shard's LRU cache of the lists that it has read from the store.
+//! A shard's LRU cache of the manifests, pages and indexes that it has read from the store.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -8,25 +8,16 @@ use crate::List;
 
 /// Cheap to clone; every clone is the same cache. The default one keeps nothing.
 #[derive(Clone, Default)]
-pub struct ListCache {
-    state: Rc<RefCell<State>>,
-    /// This handle ignores the lists that had arrived by the use with this number.
-    ignores_until: u64,
-}
+pub struct ListCache(Rc<RefCell<State>>);
 
 #[derive(Default)]
 struct State {
-    slots: BTreeMap<Rc<str>, Slot>,
+    /// By key, each with the number of its last use.
+    lists: BTreeMap<Rc<str>, (Rc<List>, u64)>,
     by_use: BTreeMap<u64, Rc<str>>,
     uses: u64,
     bytes: usize,
     bytes_max: usize,
-}
-
-struct Slot {
-    list: Rc<List>,
-    first_use: u64,
-    last_use: u64,
 }
 
 /// The memory that a list is charged for its key, and for its entries in both maps.
@@ -34,48 +25,35 @@ const SLOT_BYTES: usize = 256;
 
 impl ListCache {
     pub fn new(bytes_max: usize) -> ListCache {
-        ListCache { state: Rc::new(RefCell::new(State { bytes_max, ..State::default() })), ignores_until: 0 }
-    }
-
-    /// The same cache, but it returns only lists that are read from now on.
-    #[must_use]
-    pub fn fresh(&self) -> ListCache {
-        ListCache { state: self.state.clone(), ignores_until: self.state.borrow().uses }
+        ListCache(Rc::new(RefCell::new(State { bytes_max, ..State::default() })))
     }
 
     pub fn bytes(&self) -> usize {
-        self.state.borrow().bytes
+        self.0.borrow().bytes
     }
 
     pub(crate) fn get(&self, key: &str) -> Option<Rc<List>> {
-        let State { slots, by_use, uses, .. } = &mut *self.state.borrow_mut();
-        let slot = slots.get_mut(key).filter(|slot| slot.first_use > self.ignores_until)?;
+        let State { lists, by_use, uses, .. } = &mut *self.0.borrow_mut();
+        let (list, last_use) = lists.get_mut(key)?;
         *uses += 1;
-        let key = by_use.remove(&std::mem::replace(&mut slot.last_use, *uses))?;
+        let key = by_use.remove(&std::mem::replace(last_use, *uses))?;
         by_use.insert(*uses, key);
-        Some(slot.list.clone())
+        Some(list.clone())
     }
 
     pub(crate) fn insert(&self, key: Rc<str>, list: Rc<List>) {
-        let state = &mut *self.state.borrow_mut();
-        state.remove(&key);
+        let state = &mut *self.0.borrow_mut();
+        if state.lists.contains_key(&key) {
+            return;
+        }
         state.uses += 1;
         state.bytes += SLOT_BYTES + list.memory_bytes();
         state.by_use.insert(state.uses, key.clone());
-        state.slots.insert(key, Slot { list, first_use: state.uses, last_use: state.uses });
+        state.lists.insert(key, (list, state.uses));
         while state.bytes > state.bytes_max
-            && let Some((_, oldest)) = state.by_use.pop_first()
+            && let Some((list, _)) = state.by_use.pop_first().and_then(|(_, oldest)| state.lists.remove(&oldest))
         {
-            state.remove(&oldest);
-        }
-    }
-}
-
-impl State {
-    fn remove(&mut self, key: &str) {
-        if let Some(slot) = self.slots.remove(key) {
-            self.by_use.remove(&slot.last_use);
-            self.bytes -= SLOT_BYTES + slot.list.memory_bytes();
+            state.bytes -= SLOT_BYTES + list.memory_bytes();
         }
     }
 }

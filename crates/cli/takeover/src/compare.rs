@@ -166,7 +166,9 @@ impl Comparison {
 
     /// A side has deleted its records before this offset meanwhile.
     pub fn on_deleted(&mut self, start_offset: i64) {
-        self.unexplained.retain(|_, (offset, _)| *offset >= start_offset);
+        let unread = self.wanted().map_or(0, |(_, offset)| (start_offset.min(self.end) - offset).max(0));
+        let undecided = self.unexplained.extract_if(|_, (offset, _)| *offset < start_offset).count();
+        self.report.unchecked += unread as u64 + undecided as u64;
         self.values.clear();
         for reader in &mut self.readers {
             reader.entries.retain(|entry| entry.offset >= start_offset);
@@ -277,6 +279,13 @@ mod tests {
 
     fn gap() -> Vec<u8> {
         batch::gaps(0..1).next().unwrap().1
+    }
+
+    #[test]
+    fn offsets_that_are_deleted_before_their_turn_count_as_unchecked() {
+        let mut comparison = Comparison::new(2..9, 0..9, false);
+        comparison.on_deleted(20);
+        assert_eq!(comparison.finish().unchecked, 7);
     }
 
     #[test]

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use kafka_client::cluster::{Cluster, Each, Of, Partition, keys};
 use kafka_client::group::Member;
 use kafka_protocol::messages::list_groups_response::ListedGroup;
-
+use metadata::controller::CONSUMER_OFFSETS;
 use operator::table::count;
 use operator::{Failure, Outcome, Verdict, note};
 use serde::Serialize;
@@ -87,6 +87,7 @@ fn unsafe_topics(clusters: &mut Clusters, pairs: &[Pair]) -> BTreeMap<String, St
 
 /// The groups whose offsets in these topics are missing or lower here.
 pub(super) fn unmoved(Clusters { kafka, here }: &mut Clusters, topics: &BTreeSet<&str>) -> Result<Vec<String>> {
+    check_coordinators(kafka).map_err(in_kafka)?;
     let (ours, mut unmoved) = (list(here, |_| true)?, Vec::new());
     for name in list(kafka, |protocol| protocol != SHARE).map_err(in_kafka)? {
         let mut offsets = match commits::read(kafka, &name, Isolation::Uncommitted) {
@@ -105,6 +106,18 @@ pub(super) fn unmoved(Clusters { kafka, here }: &mut Clusters, topics: &BTreeSet
         unmoved.extend(group::is_unmoved(&offsets, &moved).then_some(name));
     }
     Ok(unmoved)
+}
+
+/// No broker lists the groups of a partition without a leader, so they would pass for moved.
+fn check_coordinators(cluster: &mut Cluster) -> Result<()> {
+    let topics = cluster.metadata(Some(&[CONSUMER_OFFSETS.to_owned()]))?;
+    match topics.values().flat_map(|topic| &topic.partitions).find(|partition| *partition.leader_id < 0) {
+        Some(partition) => Err(Failure::Transient(format!(
+            "{CONSUMER_OFFSETS}-{} has no leader, so not all groups can be listed; start its broker, or move groups by name",
+            partition.partition_index
+        ))),
+        None => Ok(()),
+    }
 }
 
 pub(super) fn share_groups(kafka: &mut Cluster) -> Result<Vec<String>> {
