@@ -27,6 +27,8 @@ use throttle::Throttle;
 /// The size of a block. Starting a request to the store takes about as long as sending this many bytes.
 const BLOCK_BYTES_MAX: usize = 1 << 20;
 const PAGE_ENTRIES_MAX: usize = 128;
+/// Enough for all steps and scrubbers that run at once.
+const STEP_CACHES: usize = 16;
 const BLOCKS_PER_PART: usize = 8;
 /// Maximum number of entries in `Remote::wanted`. Beyond it, fetches of further offsets return nothing.
 pub(super) const WANTED_MAX: usize = 1024;
@@ -66,7 +68,7 @@ pub(super) enum Wanted {
 impl Remote {
     pub(super) fn new(cx: Rc<Context>, bytes_max: usize) -> Remote {
         Remote {
-            lists: ListCache::new(bytes_max / 8),
+            lists: ListCache::new(bytes_max / 8 - STEP_CACHES * step_cache_bytes(bytes_max)),
             blocks: Blocks::new(cx.rt.clone(), bytes_max / 8 * 5),
             upload_memory: Budget::new(bytes_max / 4),
             upload_turn: Budget::new(1),
@@ -121,9 +123,15 @@ impl Remote {
         Ok(Folder::new(self.store()?.clone(), self.lists.clone(), self.topic_folder(id), id.partition))
     }
 
-    /// As [`Remote::folder`], for a check: the cache would hide that a list is lost.
+    /// As [`Remote::folder`], with a small cache of its own, for a check or a sweep. The shared cache would hide that a
+    /// list is lost, and would fill with the lists of a long history.
     pub(super) fn fresh_folder(&self, id: PartitionId) -> Result<Folder, TierError> {
-        Ok(Folder::new(self.store()?.clone(), self.lists.fresh(), self.topic_folder(id), id.partition))
+        Ok(Folder::new(
+            self.store()?.clone(),
+            ListCache::new(step_cache_bytes(self.bytes_max)),
+            self.topic_folder(id),
+            id.partition,
+        ))
     }
 
     pub(super) fn topic_folder(&self, id: PartitionId) -> TopicId {
@@ -141,4 +149,8 @@ impl Remote {
             tracing::warn!("tiered storage: {line}");
         }
     }
+}
+
+fn step_cache_bytes(bytes_max: usize) -> usize {
+    (bytes_max / 16 / STEP_CACHES).min(1 << 20)
 }

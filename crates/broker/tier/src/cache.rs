@@ -1,4 +1,4 @@
-//! A shard's LRU cache of the manifests, pages and indexes that it has read from the store.
+//! An LRU cache of the lists that were read from the store.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;

@@ -98,7 +98,7 @@ impl Tiering {
         // Without its list, nothing says where an upload begins. The next pass begins elsewhere.
         let (manifest, mut checked_from) = (&tier.stored.as_ref()?.manifest, left.start);
         let check = async {
-            let folder = if depth == Depth::Objects { remote.fresh_folder(id)? } else { remote.folder(id)? };
+            let folder = remote.fresh_folder(id)?;
             let upload = folder.upload_at(manifest, left.end - 1).await?;
             if upload.start_offset >= left.end {
                 return Err(TierError::Lost(left.end - 1..upload.start_offset));

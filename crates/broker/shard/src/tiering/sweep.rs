@@ -13,7 +13,7 @@ use super::job::{Failure, Job};
 use crate::replicas::TierStep;
 
 /// The pause after a page of the listing that had nothing to remove, in task intervals.
-const INTERVALS_BETWEEN_PAGES: u32 = 12;
+const INTERVALS_BETWEEN_PAGES: u32 = 60;
 
 impl Job<'_> {
     pub(super) async fn sweep(&self) -> Result<(), Failure> {
@@ -80,7 +80,9 @@ impl Job<'_> {
             (self.deletes_inherited || cx.config.injected.inherit_adoption, Cell::new(false));
         let by =
             Remover { image: &|| cx.image(), owners: &owners, signs: &signs, deletes_inherited, has_kept_inherited };
-        let outcome = work(&Sweep { folder: &self.folder()?, by: &by, ripe: &seen(ripe), current: &current }).await;
+        let outcome =
+            work(&Sweep { folder: &self.remote.fresh_folder(self.id)?, by: &by, ripe: &seen(ripe), current: &current })
+                .await;
         if by.has_kept_inherited.get() {
             self.metrics.tier.keeps_inherited.set(1);
         }
