@@ -46,6 +46,26 @@ impl NewBlock {
         NewBlock { pieces: vec![bytes.into()], offsets, batch_bytes, max_timestamp: -1, last_epoch }
     }
 
+    /// Takes the first of several stored blocks, for when the list of their positions is lost. `None` if it is damaged.
+    pub async fn split_from(blocks: &mut Bytes) -> Option<NewBlock> {
+        let header_at = |position: usize| Some(batch::batches(blocks.get(position..)?).next()?.ok()?.0);
+        let start_offset = header_at(0)?.base_offset;
+        let (mut batch_bytes, mut next_offset) = (0, start_offset);
+        while let Some(header) = header_at(batch_bytes).filter(|header| header.base_offset == next_offset) {
+            (batch_bytes, next_offset) = (batch_bytes + header.batch_bytes, header.end_offset());
+        }
+        // The trailer ends with its own length, and the next block goes on at the next offset.
+        let (_, end) = (0_u32..).zip((batch_bytes + 4..=blocks.len()).step_by(ABORT_BYTES)).find(|&(count, end)| {
+            blocks[end - 4..end] == count.to_be_bytes()
+                && (end == blocks.len() || header_at(end).is_some_and(|next| next.base_offset == next_offset))
+        })?;
+        let (block, mut records) = (blocks.split_to(end), SharedBatches::default());
+        records.push_part(&block, 0..batch_bytes);
+        let summary =
+            NewBlock::of(start_offset, &ReadDone { records, next_offset, ..ReadDone::default() }, &[]).await?;
+        Some(NewBlock { pieces: vec![block], ..summary })
+    }
+
     /// The block for a read from `start_offset`; `None` if that has returned nothing.
     pub async fn of(start_offset: i64, read: &ReadDone, aborts: &[AbortEntry]) -> Option<NewBlock> {
         let (records, offsets) = (&read.records, start_offset..read.next_offset);

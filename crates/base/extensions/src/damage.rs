@@ -25,6 +25,9 @@ pub struct DamagedOffsets {
     /// Whether accepting their loss may change the outcome of a transaction.
     #[serde(default)]
     pub risks_outcomes: bool,
+    /// The URL of the partition's folder, if it is the store that lacks them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub store_folder: Option<String>,
 }
 
 impl DamagedOffsets {

@@ -151,6 +151,7 @@ impl Remote {
     }
 }
 
+/// A shard with very little memory has none: it would not hold one list.
 fn step_cache_bytes(bytes_max: usize) -> usize {
-    (bytes_max / 16 / STEP_CACHES).min(1 << 20)
+    if bytes_max < 1 << 20 { 0 } else { (bytes_max / 16 / STEP_CACHES).min(1 << 20) }
 }

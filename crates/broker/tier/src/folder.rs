@@ -13,6 +13,8 @@ use crate::{Entry, Kind, List, ListCache, Name, Place, TierError};
 
 /// Maximum size of a list that is read. A broker writes far less: a list has a few thousand entries.
 const LIST_BYTES_MAX: u64 = 16 << 20;
+/// The same for a part, which one large batch can make much larger than usual.
+const PART_BYTES_MAX: u64 = 128 << 20;
 
 const MISSING: &str = "missing from this broker's store";
 const DAMAGED: &str = "damaged";
@@ -94,11 +96,30 @@ impl Folder {
     /// Checks that an upload has its index and all its parts, without downloading records.
     pub async fn check_parts(&self, upload: &str) -> Result<(), TierError> {
         let (index, folder) = (self.read_list(upload).await?, format!("{}/{upload}", self.path));
-        let parts = BTreeSet::<u32>::from_iter(self.store.list(&folder).await?.iter().filter_map(|it| it.parse().ok()));
+        let parts = self.parts(upload).await?;
         let mut needed = index.entries.iter().filter_map(|entry| Some((entry.block?.part, entry.end_offset)));
         needed.rfind(|(part, _)| !parts.contains(part)).map_or(Ok(()), |(part, end_offset)| {
             Err(TierError::Damaged { key: format!("{folder}/{part}"), flaw: MISSING, end_offset })
         })
+    }
+
+    /// The numbers of the parts that an upload has in the store.
+    pub async fn parts(&self, upload: &str) -> Result<BTreeSet<u32>, TierError> {
+        Ok(self.store.list(&format!("{}/{upload}", self.path)).await?.iter().filter_map(|it| it.parse().ok()).collect())
+    }
+
+    /// Finds the blocks of a part without the upload's index, up to the first damaged one.
+    pub async fn blocks_in_part(&self, upload: &Entry, number: u32) -> Result<Vec<Place>, TierError> {
+        let (key, mut part) = (format!("{}/{}/{number}", self.path, upload.name), Part::new(number));
+        let mut bytes = match self.store.get(&key, PART_BYTES_MAX).await {
+            Err(error) if flaw_of(&error).is_some() => return Ok(Vec::new()),
+            bytes => bytes?,
+        };
+        while let Some(mut block) = NewBlock::split_from(&mut bytes).await {
+            block.offsets.start = block.offsets.start.max(upload.start_offset);
+            part.push(block, upload.newest_ms);
+        }
+        Ok(part.entries.iter().map(|block| Place::new(&upload.name, block)).collect())
     }
 
     fn list_key(&self, name: Name) -> String {

@@ -44,8 +44,8 @@ pub enum TierError {
     #[error("this broker has no store: start it with the same --remote-storage as the others")]
     NoStore,
     #[error(
-        "{url} is not this cluster's store{}: correct --remote-storage, or mount the store. If it is the right store \
-         and has lost objects, create the empty object {consent_key} in it",
+        "{url} is not this cluster's store{}: correct --remote-storage, or mount the store. If you are moving the \
+         store, copy its newest objects. If it has lost them for good, create the empty object {consent_key} in it",
         .known_url.as_ref().map(|url| format!(", which is {url}")).unwrap_or_default()
     )]
     WrongStore { url: String, known_url: Option<String>, consent_key: String },

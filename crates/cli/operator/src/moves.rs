@@ -70,7 +70,8 @@ pub(crate) fn waits_for(partition: &Partition, stored: &BTreeMap<i32, Stored>) -
     } else if copying().next().is_none() {
         lacking().next().map(|broker| format!("broker {broker} to be in sync"))
     } else {
-        let damaged = damaged.iter().find(|damaged| Some(damaged.broker) == *leader)?;
+        let damaged =
+            damaged.iter().find(|damaged| Some(damaged.broker) == *leader && damaged.store_folder.is_none())?;
         Some(format!("the repair of the offsets {}", show_offsets(&damaged.offsets())))
     }
 }
@@ -103,6 +104,7 @@ mod tests {
         assert_eq!(waits_for(&moving, &[(4, full)].into()).as_deref(), Some("space on broker 4"));
         let (topic, waiting) = (String::new(), |partition| waits_for(&partition, &BTreeMap::new()));
         let lost = DamagedOffsets {
+            store_folder: None,
             broker: 1,
             topic,
             partition: 0,

@@ -128,6 +128,13 @@ impl fmt::Display for Listing {
 
 pub(crate) fn describe(damaged: &DamagedOffsets) -> String {
     let DamagedOffsets { broker, topic, partition, waits_for, .. } = damaged;
+    if let Some(folder) = &damaged.store_folder {
+        let offsets = show_offsets(&damaged.offsets());
+        return format!(
+            "{topic}-{partition}: offsets {offsets} are damaged or missing in {folder}; no replica has a usable copy. \
+             Put the objects back, or give the records up with `chronik accept-loss {topic}-{partition} {offsets}`"
+        );
+    }
     let state = waits_for.as_ref().map_or("no replica has a usable copy".to_owned(), |it| format!("waiting for {it}"));
     let risk = if damaged.risks_outcomes { format!(". Without them, {OUTCOME_WARNING}") } else { String::new() };
     format!(

@@ -76,7 +76,7 @@ pub(super) fn find(
         add(
             Kind::LostOffsets,
             what,
-            "Consumers cannot read past them. `chronik partitions` lists them; see `chronik accept-loss`.",
+            "Consumers cannot read past them. `chronik partitions` says where they are; see `chronik accept-loss`.",
         );
     } else if let damaged @ 1.. = sum(|shard| &shard.logs_damaged) {
         let remedy = "It repairs them from other replicas. If this lasts, `chronik partitions` says what it waits for.";

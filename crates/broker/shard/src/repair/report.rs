@@ -67,13 +67,14 @@ impl Repairs {
         }
     }
 
-    fn missing(&self) -> Vec<(PartitionId, Missing)> {
-        [self.replicas.damage.missing(), self.replicas.lost_uploads()].concat()
-    }
-
     pub(crate) fn describe(&self) -> Vec<DamagedOffsets> {
         let (image, mut described) = (self.cx.image(), Vec::new());
-        for (id, Missing { offsets, obstacle, risks_outcomes }) in self.missing() {
+        let remote = &self.replicas.remote;
+        let folder =
+            |id: PartitionId| Some(format!("{}/{}/{}", remote.url().ok()?, remote.topic_folder(id).0, id.partition));
+        let in_logs = self.replicas.damage.missing().into_iter().map(|(id, missing)| (id, missing, None));
+        let in_store = self.replicas.lost_uploads().into_iter().map(|(id, missing)| (id, missing, folder(id)));
+        for (id, Missing { offsets, obstacle, risks_outcomes }, store_folder) in in_logs.chain(in_store) {
             // A newer topic may have the name of a deleted one.
             let Some(topic) = image.listed_topic(id.topic_id) else { continue };
             described.extend(offsets.iter().take(RANGES_SHOWN_MAX).map(|offsets| DamagedOffsets {
@@ -84,13 +85,15 @@ impl Repairs {
                 last_offset: offsets.end - 1,
                 waits_for: if let Obstacle::NoAnswer(reason) = &obstacle { Some(reason.clone()) } else { None },
                 risks_outcomes,
+                store_folder: store_folder.clone(),
             }));
         }
         described
     }
 
     pub(super) fn publish(&self) {
-        let (metrics, missing) = (&self.cx.metrics, self.missing());
+        let (metrics, missing) =
+            (&self.cx.metrics, [self.replicas.damage.missing(), self.replicas.lost_uploads()].concat());
         let image = self.cx.image();
         let is_listed = |id: &PartitionId| image.listed_topic(id.topic_id).is_some();
         let lost = missing.iter().filter(|(id, it)| is_listed(id) && !matches!(it.obstacle, Obstacle::NoAnswer(_)));

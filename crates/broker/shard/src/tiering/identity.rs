@@ -49,6 +49,7 @@ impl Tiering {
             if self.cx.await_current().await && self.cx.image().store() == image.store() {
                 let id = self.cx.rt.random_u64();
                 identity::mark(store, image, id).await?;
+                tracing::info!("tiered storage: {url} becomes the cluster's store");
                 propose(KnownStore { url, id, strangers: Vec::new() }).await;
             }
             return Ok(false);

@@ -15,6 +15,14 @@ use super::job::{Failure, Job};
 use super::verify::read_patiently;
 use crate::replicas::TierStep;
 
+/// What the store has of an upload.
+struct Remains {
+    places: Vec<Place>,
+    /// The offsets that no intact block has.
+    flawed: Offsets,
+    is_whole: bool,
+}
+
 impl Job<'_> {
     pub(super) async fn mend(&self) -> Result<(), Failure> {
         let (offset, (limits, _)) = self.suspect.zip(self.limits).ok_or(Failure::Outdated)?;
@@ -78,17 +86,21 @@ impl Job<'_> {
     async fn mend_upload(&self, relister: &Relister<'_>, mut manifest: List, index: usize) -> Result<(), Failure> {
         let upload = manifest.entries[index].clone();
         let offsets = upload.start_offset.max(self.tier.start_offset)..upload.end_offset;
-        let (places, flawed) = match self.examine(relister, &upload, offsets.clone()).await {
+        let Remains { places, flawed, is_whole } = match self.examine(relister, &upload, offsets.clone()).await {
             // That proves no flaw, but to upload local records again can do no harm.
             Err(TierError::Store(_))
                 if self.has_failed(TierStep::Mend) && offsets.start >= self.local_start_offset() =>
             {
-                (Vec::new(), Offsets::from_bounds(&[offsets.start, offsets.end]))
+                Remains {
+                    places: Vec::new(),
+                    flawed: Offsets::from_bounds(&[offsets.start, offsets.end]),
+                    is_whole: false,
+                }
             }
             examined => examined?,
         };
         let lost = self.lost_among(&flawed)?;
-        if lost.is_empty() && (!flawed.is_empty() || places.iter().any(|place| place.upload != upload.name)) {
+        if lost.is_empty() && !is_whole {
             // A new leader may not know yet how the transactions among these records have ended.
             if offsets.end > self.last_stable_offset {
                 return Err(Failure::Outdated);
@@ -107,24 +119,33 @@ impl Job<'_> {
         self.state(|it| it.flaws.on_examined(offsets, &flawed, &lost))
     }
 
-    /// Returns the blocks that have an upload's `offsets`, and the offsets that no intact block has.
     async fn examine(
         &self,
         relister: &Relister<'_>,
         upload: &Entry,
         offsets: Range<i64>,
-    ) -> Result<(Vec<Place>, Offsets), TierError> {
-        let places = match relister.source_for(upload).await? {
-            Some(name) => relister.folder.blocks(&name, offsets.clone()).await?,
-            None => Vec::new(),
-        };
+    ) -> Result<Remains, TierError> {
+        let (folder, source, mut places) = (relister.folder, relister.source_for(upload).await?, Vec::new());
+        if let Some(name) = &source {
+            places = folder.blocks(name, offsets.clone()).await?;
+        } else if offsets.start < self.local_start_offset() {
+            for part in folder.parts(&upload.name).await? {
+                let _memory = self.remote.upload_memory.acquire(self.remote.part_bytes()).await;
+                places.extend(folder.blocks_in_part(upload, part).await?);
+            }
+            // No checksum covers the offsets of a batch.
+            let mut end_offset = upload.start_offset;
+            places.retain(|Place { entry, .. }| {
+                let fits = [end_offset, entry.start_offset, entry.end_offset - 1, offsets.end - 1].is_sorted();
+                end_offset = if fits { entry.end_offset } else { end_offset };
+                fits
+            });
+        }
         let mut flawed = Offsets::from_bounds(&[offsets.start, offsets.end]);
         places.iter().for_each(|place| flawed.remove(place.entry.offsets()));
-        flawed.extend(
-            self.tiering.flawed_blocks(relister.folder, &places).await?.into_iter().map(|(offsets, _)| offsets),
-        );
+        flawed.extend(self.tiering.flawed_blocks(folder, &places).await?.into_iter().map(|(offsets, _)| offsets));
         flawed.keep_within(offsets);
-        Ok((places, flawed))
+        Ok(Remains { is_whole: flawed.is_empty() && source.as_ref() == Some(&upload.name), places, flawed })
     }
 
     /// The replacement's block at `offset`: from the log, from the store, or without records.

@@ -103,3 +103,20 @@ fn an_ancestors_uploads_count_only_up_to_the_fork() {
         assert_eq!(covered(&rig.unfold(&rig.tier, 0, FOR_EVER).await), [0, 8, 16, 20]);
     });
 }
+
+#[test]
+fn blocks_are_found_without_their_positions_unless_they_are_damaged() {
+    with_rig(async |_| {
+        let abort =
+            |id| AbortEntry { producer_id: ProducerId(id), first_offset: 0, marker_offset: 9, stable_offset: 0 };
+        let blocks = [block(0..2, &[abort(2), abort(0)]).await, block(2..3, &[]).await, block(3..6, &[abort(6)]).await];
+        let mut part = Vec::from_iter(blocks.iter().flat_map(|block| block.pieces.concat()));
+        let mut rest = part.clone().into();
+        for block in &blocks {
+            let found = NewBlock::split_from(&mut rest).await.unwrap();
+            assert_eq!((&found.offsets, found.pieces.concat()), (&block.offsets, block.pieces.concat()));
+        }
+        part[blocks[0].batch_bytes - 2] ^= 1;
+        assert!(rest.is_empty() && NewBlock::split_from(&mut part.into()).await.is_none());
+    });
+}

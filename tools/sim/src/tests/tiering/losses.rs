@@ -148,3 +148,13 @@ fn an_upload_whose_reads_always_fail_is_replaced() {
     cluster.until_evicted(9);
     cluster.assert_has(1, 0..10);
 }
+
+#[test]
+fn a_lost_index_costs_no_record() {
+    let mut cluster = with_uploads(1, &[1], &[]);
+    spoil(&cluster, &["/index"], MISSING);
+    cluster.shorten_deletion_delay();
+    cluster.until("all are replaced", |it| it.partition_metrics(1, 0).is_some_and(|it| it.tier.mended.get() == 3));
+    cluster.until_swept();
+    cluster.assert_has(1, 0..10);
+}
