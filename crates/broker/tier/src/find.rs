@@ -159,11 +159,15 @@ impl Survey {
         let read = async |mut partition: Partition| {
             // An ancestor may have begun to write to a partition after the fork.
             let is_inherited =
-                writer.ancestors.is_empty() || writer.inherited_partitions.contains(&partition.folder.partition);
+                !writer.tells_descent || writer.inherited_partitions.contains(&partition.folder.partition);
             let line = if is_inherited { line } else { &line[..1] };
             let mut lacking = line.iter().take_while(|owner| !partition.manifests.contains_key(owner));
             if lacking.any(|owner| partition.named.contains(owner) || !with_heads.contains(owner)) {
                 partition.scan().await?;
+            }
+            let is_listed = line.iter().any(|owner| partition.manifests.contains_key(owner));
+            for owner in line.iter().filter(|_| allows_missing || !is_listed) {
+                partition.infer_manifest(*owner).await?;
             }
             let Some(&owner) = line.iter().find(|owner| partition.manifests.contains_key(owner)) else {
                 return Ok(None);

@@ -55,6 +55,9 @@ pub struct Origin {
     /// The other partitions that still had the manifest of an ancestor.
     #[prost(int32, repeated, tag = "8")]
     pub inherited_partitions: Vec<i32>,
+    /// False for a build of metadata level 9, which leaves the three fields above empty.
+    #[prost(bool, tag = "9")]
+    pub tells_descent: bool,
 }
 
 impl Origin {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures_lite::future::{block_on, poll_once};
 use remote_store::{Store, StoreError};
 
-use crate::mock::{self, KEYS, MINUTE, listen, serve};
+use crate::mock::{self, KEYS, MINUTE, listen};
 
 fn open(listener: &TcpListener, changed: &[(&str, &str)]) -> Result<Store, StoreError> {
     mock::open(listener.local_addr().unwrap(), MINUTE, &[&KEYS, changed].concat()).map(Store::Real)

@@ -70,6 +70,11 @@ impl Flaws {
         self.pending.iter().next_back().map(|range| range.end - 1)
     }
 
+    /// Leaves offsets to the next retry, so that one object that cannot be read holds up no other.
+    pub(crate) fn defer(&mut self, offsets: Range<i64>) {
+        self.pending.remove(offsets);
+    }
+
     pub(crate) fn lost(&self) -> &Offsets {
         &self.lost
     }

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use tier::{Ancestor, Name, Origin};
+use tier::{Ancestor, List, Name, Origin};
 
 use super::job::{Failure, Job};
 use crate::replicas::TierStep;
@@ -32,18 +32,21 @@ impl Job<'_> {
         self.publish(TierStep::Inherit, attempt, self.folder()?.manifest_of(&self.tier).await?).await
     }
 
-    /// What a restore needs, given what the previous manifest has said.
-    pub(super) fn origin(&self, previous: Option<Origin>) -> Option<Origin> {
+    /// What a restore needs. The manifest still has the origin of the previous one.
+    pub(super) fn origin(&self, manifest: &List) -> Option<Origin> {
         let (image, own, topic_id) = (self.tiering.cx.image(), self.owner(), self.id.topic_id);
         let tiers = image.tiers_of(topic_id).take_while(|_| image.may_have_inherited(topic_id));
         let owners = tiers.filter_map(|(id, tier)| Some((id.partition, Name::of(tier)?.attempt.owner)));
         let inherited =
             BTreeMap::from_iter(owners.filter(|(index, owner)| *owner != own && *index != self.id.partition));
+        // A build of metadata level 9 has left no other trace of its ancestors.
+        let entries = manifest.entries.iter().take_while(|_| image.may_have_inherited(topic_id));
+        let listed = entries.filter_map(|entry| Some((Name::parse(&entry.name)?.attempt.owner, entry.end_offset)));
         // Later entries say more, and replace earlier ones.
         let forks = self.tier.forks.iter().map(|fork| (fork.owner, fork.end_offset));
-        let nameless = inherited.values().map(|owner| (*owner, 0)).chain(forks);
+        let nameless = inherited.values().map(|owner| (*owner, 0)).chain(listed).chain(forks);
         let nameless = nameless.map(|(owner, end_offset)| Ancestor { owner, end_offset, ..Ancestor::default() });
-        let Origin { cluster_id, topic, written_ms, ancestors, .. } = previous.unwrap_or_default();
+        let Origin { cluster_id, topic, written_ms, ancestors, .. } = manifest.origin.clone().unwrap_or_default();
         let parent = Name::of(&self.tier).map(|name| Ancestor {
             owner: name.attempt.owner,
             cluster_id,
@@ -60,6 +63,7 @@ impl Job<'_> {
             configs: (*topic.configs).clone(),
             written_ms: self.tiering.cx.rt.wall_ms(),
             ancestors: BTreeMap::from_iter(all.map(|ancestor| (ancestor.owner, ancestor))).into_values().collect(),
+            tells_descent: true,
             has_adopted: self.deletes_inherited,
             inherited_partitions: inherited.into_keys().collect(),
         })

@@ -97,6 +97,10 @@ impl Job<'_> {
                     is_whole: false,
                 }
             }
+            Err(error) if offsets.start < self.local_start_offset() => {
+                self.state(|it| it.flaws.defer(offsets))?;
+                return Err(error.into());
+            }
             examined => examined?,
         };
         let lost = self.lost_among(&flawed)?;

@@ -28,7 +28,7 @@ impl Job<'_> {
 
     pub(super) async fn publish(&self, step: TierStep, attempt: Attempt, mut manifest: List) -> Result<(), Failure> {
         let (folder, base, is_mended) = (self.folder()?, &*self.tier, step == TierStep::Mend);
-        manifest.origin = self.origin(manifest.origin.take());
+        manifest.origin = self.origin(&manifest);
         let forks = manifest.origin.as_ref().filter(|_| self.is_current()).map(Origin::forks).unwrap_or_default();
         let start_offset = manifest.start_offset;
         let end_offset = manifest.entries.last().map_or(base.end_offset, |last| last.end_offset);

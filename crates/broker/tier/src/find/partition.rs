@@ -9,13 +9,14 @@ use crate::{Entry, Folder, Kind, Name, Offsets, Origin, TierError, intact};
 
 /// A replicated bucket that lags lacks its newest objects. The scrubber checks the older ones after the restore.
 const UPLOADS_CHECKED: usize = 4;
-/// How many of a writer's manifests are kept for a restore that does without the newest ones.
-const MANIFESTS_KEPT: usize = 8;
+/// How many of a writer's manifests and uploads are kept for a restore that does without the newest ones.
+const NAMES_KEPT: usize = 8;
 
 pub(super) struct Partition {
     pub(super) folder: Folder,
     /// By owner, newest first.
     pub(super) manifests: BTreeMap<u64, Vec<Name>>,
+    uploads: BTreeMap<u64, Vec<Name>>,
     /// Owners of whom a manifest says that they have written to this partition.
     pub(super) named: BTreeSet<u64>,
     is_scanned: bool,
@@ -23,7 +24,13 @@ pub(super) struct Partition {
 
 impl Partition {
     pub(super) async fn by_heads(folder: Folder, owners: &[u64]) -> Result<Partition, TierError> {
-        let mut partition = Partition { folder, manifests: BTreeMap::new(), named: BTreeSet::new(), is_scanned: false };
+        let mut partition = Partition {
+            folder,
+            manifests: BTreeMap::new(),
+            uploads: BTreeMap::new(),
+            named: BTreeSet::new(),
+            is_scanned: false,
+        };
         for owner in owners {
             partition.folder.heads(*owner, None).await?.0.into_iter().for_each(|name| partition.add(name));
         }
@@ -31,20 +38,38 @@ impl Partition {
     }
 
     fn add(&mut self, name: Name) {
-        if name.kind == Kind::Manifest {
-            let names = self.manifests.entry(name.attempt.owner).or_default();
-            names.push(name);
-            names.sort_by_key(|name| Reverse((name.attempt.number, name.end_offset, *name)));
-            names.dedup();
-            names.truncate(MANIFESTS_KEPT);
+        let by_owner = match name.kind {
+            Kind::Manifest => &mut self.manifests,
+            Kind::Upload => &mut self.uploads,
+            Kind::Volume | Kind::Page => return,
+        };
+        let names = by_owner.entry(name.attempt.owner).or_default();
+        names.push(name);
+        // A mended upload has a high number, however old its records are.
+        names.sort_by_key(|it| Reverse(((it.kind == Kind::Manifest).then_some(it.attempt.number), it.end_offset, *it)));
+        names.dedup();
+        names.truncate(NAMES_KEPT);
+    }
+
+    /// Adds the manifest that followed an owner's last whole upload, as its last resort. So a partition whose
+    /// manifests are all missing does not pass for empty.
+    pub(super) async fn infer_manifest(&mut self, owner: u64) -> Result<(), TierError> {
+        for upload in self.uploads.remove(&owner).unwrap_or_default() {
+            if intact(self.folder.read_list(&upload.to_string()).await)?.is_some() {
+                self.manifests.entry(owner).or_default().push(Name { kind: Kind::Manifest, ..upload });
+                break;
+            }
         }
+        Ok(())
     }
 
     /// Lists the first page of the folder. Unless the history is long, that finds the manifests that lack their heads.
     pub(super) async fn glance(&mut self) -> Result<(), TierError> {
-        let (names, more) = self.folder.names(None).await?;
+        let (mut names, more) = self.folder.names(None).await?;
         self.is_scanned = more.is_none();
-        names.into_iter().filter(|_| more.is_none()).for_each(|name| self.add(name));
+        // A part of the listing may have only the older manifests of an owner without heads.
+        names.retain(|name| self.is_scanned || self.manifests.contains_key(&name.attempt.owner));
+        names.into_iter().for_each(|name| self.add(name));
         Ok(())
     }
 

@@ -50,3 +50,19 @@ fn neither_missing_heads_nor_a_missing_folder_shorten_a_restore_silently() {
         assert!(rig.restore("ours", false).await.is_err());
     });
 }
+
+#[test]
+fn a_partition_without_manifests_does_not_pass_for_empty() {
+    with_rig(async |rig| {
+        rig.upload(1).await;
+        (rig.folder, rig.tier) =
+            (Folder::new(rig.folder.store.clone(), ListCache::default(), topic(), 1), Tier::default());
+        rig.tier = rig.attempt(3).await;
+        for lost in ["/1/12-", ".12-"] {
+            rig.lose(|key| key.contains(lost));
+            assert!(rig.restore("ours", false).await.is_err());
+            let tier = &rig.restore("ours", true).await.unwrap().tiers[&1];
+            assert_eq!((tier.start_offset, tier.end_offset), (0, 8));
+        }
+    });
+}

@@ -142,7 +142,7 @@ fn listing(topics: &[StoredTopic]) -> String {
     match Vec::from_iter(rows) {
         rows if rows.is_empty() => list,
         rows => {
-            let writers = table(["TOPIC", "ID", "WRITER", "WRITTEN", "BY CLUSTER", "COPY OF"], rows.into_iter());
+            let writers = table(["TOPIC", "ID", "WRITER", "WRITTEN", "BY CLUSTER", "COPY OF"], rows);
             format!("{list}\nSeveral clusters have written to these topics:\n{writers}")
         }
     }
@@ -179,7 +179,12 @@ fn notes(plan: &Plan) -> String {
     let dropped = plan.old_configs.iter().filter(|(name, _)| !plan.configs.contains_key(*name));
     let dropped = dropped.map(|(name, value)| printable(&format!("{name}={value} is not taken over.")));
     let lacking = plan.partitions.iter().filter(|it| it.lacks_objects).map(|it| {
-        format!("Partition {} lacks objects. Consumers stop there until you run `chronik accept-loss`.", it.partition)
+        format!("Partition {} lacks objects. `chronik partitions` will list any lost offsets.", it.partition)
     });
-    Vec::from_iter(lacking.chain(retention).chain(dropped)).join("\n")
+    let has_records = |index: &i32| plan.partitions.binary_search_by_key(index, |it| it.partition).is_ok();
+    let empty = Vec::from_iter((0..plan.topic.partitions).filter(|index| !has_records(index)).map(|it| it.to_string()));
+    let empty = (!empty.is_empty()).then(|| {
+        format!("These partitions begin empty, which is wrong if the store is not complete yet: {}.", empty.join(", "))
+    });
+    Vec::from_iter(lacking.chain(empty).chain(retention).chain(dropped)).join("\n")
 }

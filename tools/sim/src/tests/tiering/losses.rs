@@ -158,3 +158,14 @@ fn a_lost_index_costs_no_record() {
     cluster.until_swept();
     cluster.assert_has(1, 0..10);
 }
+
+#[test]
+fn an_unreadable_upload_holds_up_no_accepted_loss() {
+    let mut cluster = with_uploads(1, &[1], &[]);
+    cluster.world.store.set_faults(Faults { unreadable: Some("/6-"), ..Faults::default() });
+    spoil(&cluster, &["/3-", ".upload/"], MISSING);
+    assert_ne!(cluster.fetch(1, &[0])[0].error_code, 0);
+    until_lost(&mut cluster, 3);
+    cluster.configure(&[("accepted.loss", "0:0-2")]);
+    until_lost(&mut cluster, 0);
+}
