@@ -100,7 +100,7 @@ impl History {
         self.broker.launch();
     }
 
-    /// The search for leftovers reads every page. With the default interval, that takes seven hours.
+    /// The search for leftovers reads every page. With the default interval, that takes more than a day.
     fn await_pages_read(&self, pages: usize) {
         let mut read = BTreeSet::new();
         eventually(LONG, "all pages are read", || {
