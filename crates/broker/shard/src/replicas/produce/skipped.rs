@@ -110,7 +110,10 @@ impl Skipped {
         batch: &BatchHeader,
         now: Monotonic,
     ) -> Option<ProduceError> {
-        if batch.base_sequence == 0 || self.recent(id, batch, now).is_some_and(|it| now.since(it.since) >= GAP_WAIT) {
+        // The awaited batch may just have come, corrupt again. Other producers must not prolong the wait for ever.
+        let may_have_come = self.corrupt_at.get(&id).is_some_and(|at| now.since(*at) < GAP_WAIT);
+        let wait = if may_have_come { REMEMBERED } else { GAP_WAIT };
+        if batch.base_sequence == 0 || self.recent(id, batch, now).is_some_and(|it| now.since(it.since) >= wait) {
             return None;
         }
         self.on_refused(id, batch, ProduceError::NotLeader, now);
@@ -138,5 +141,29 @@ impl Skipped {
 
     fn recent(&self, id: PartitionId, batch: &BatchHeader, now: Monotonic) -> Option<&Refused> {
         self.refused.get(&(id, batch.producer_id.0)).filter(|it| it.epoch == batch.producer_epoch && now < it.until)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use model::{LeaderEpoch, ProducerId, TopicId};
+
+    use super::*;
+
+    #[test]
+    fn a_batch_that_is_corrupt_again_prolongs_the_wait_for_it_but_not_for_ever() {
+        let (mut skipped, id) =
+            (Skipped::default(), PartitionId { topic_id: TopicId(Default::default()), partition: 0 });
+        let batch = |base_sequence| BatchHeader {
+            producer_id: ProducerId(1),
+            base_sequence,
+            ..BatchHeader::gap(0..1, LeaderEpoch(0))
+        };
+        let is_refused = [0, 3, 9, 11].map(|seconds| {
+            let now = Monotonic(0).after(Duration::from_secs(seconds));
+            skipped.on_refused(id, &batch(0), ProduceError::Corrupt, now);
+            skipped.ask_for_retry(id, &batch(1), now).is_some()
+        });
+        assert_eq!(is_refused, [true, true, true, false]);
     }
 }
