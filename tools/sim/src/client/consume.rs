@@ -33,7 +33,8 @@ struct Read<'a> {
     due: i64,
     /// The highest high watermark that a leader has returned.
     high_watermark: i64,
-    /// The leader's high watermark, if a transaction that is open since the log start hides all its records. Otherwise 0.
+    /// The leader's high watermark, if a transaction that is open since its log's start hides all local records.
+    /// Otherwise 0.
     hidden_end: i64,
     table: Table,
 }
@@ -158,7 +159,8 @@ impl Read<'_> {
         client.check(Checker::Offsets, partition, offsets.on_fetched(part.log_start_offset, end));
         client.on_log_start(partition, part.log_start_offset, deleted_end);
         self.high_watermark = self.high_watermark.max(end);
-        self.hidden_end = if end == part.log_start_offset { part.high_watermark } else { 0 };
+        let is_local_start = client.is_remote(partition, end - 1) && !client.is_remote(partition, end);
+        self.hidden_end = if end == part.log_start_offset || is_local_start { part.high_watermark } else { 0 };
         let taken = self.take(&part, offsets);
         client.check(Checker::OneValue, partition, taken);
         client.log(format_args!("{partition}: {before} to {} of {end}", self.due));
