@@ -100,10 +100,10 @@ impl Session {
         self.refused_batch_at.set(Some(now));
     }
 
-    /// Whether the client may have sent its present request before it learned that a batch was refused.
-    pub(super) fn follows_refusal(&self, now: Monotonic) -> bool {
+    /// When a batch was refused, if the client may have sent its present request before it learned of that.
+    pub(super) fn refused_at(&self, now: Monotonic) -> Option<Monotonic> {
         const IN_FLIGHT_MAX: std::time::Duration = std::time::Duration::from_secs(10);
-        self.refused_batch_at.get().is_some_and(|at| now.since(at) < IN_FLIGHT_MAX)
+        self.refused_batch_at.get().filter(|at| now.since(*at) < IN_FLIGHT_MAX)
     }
 
     pub(super) fn principal(&self) -> &str {

@@ -131,7 +131,7 @@ pub(crate) async fn start(context: &RequestContext, request: Request) -> Result<
         return Box::pin(import::start(context, request)).await;
     }
     let received = broker.rt.now();
-    let (mut check, follows_refusal) = (Check::new(context, &request, received), session.follows_refusal(received));
+    let (mut check, refused_at) = (Check::new(context, &request, received), session.refused_at(received));
     // The metadata of a new topic may arrive a moment later, so the request waits for it. If this batch were refused
     // and the next one accepted, their order would be wrong.
     let metadata_deadline = session.awaits_topics_until(received);
@@ -166,7 +166,7 @@ pub(crate) async fn start(context: &RequestContext, request: Request) -> Result<
         if shard != broker.shard.cx.id {
             session.on_remote_produce();
         }
-        let call = ShardProduce { acks, deadline, received, follows_refusal, parts };
+        let call = ShardProduce { acks, deadline, received, refused_at, parts };
         calls.push(ShardCall { slots, call: broker.ask(shard, call) });
     }
     if acks == Acks::None && draft.has_failures() {

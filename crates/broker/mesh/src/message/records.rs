@@ -18,8 +18,8 @@ pub struct ShardProduce {
     pub deadline: Monotonic,
     /// When the request's last byte was read, for the stage histograms.
     pub received: Monotonic,
-    /// The connection has lately refused a batch that no shard has seen, and that its client may send again.
-    pub follows_refusal: bool,
+    /// When the connection has lately refused a batch that no shard has seen, and that its client may send again.
+    pub refused_at: Option<Monotonic>,
     pub parts: Vec<ProducePart>,
 }
 

@@ -45,7 +45,7 @@ const FLUSH_WAIT: Duration = Duration::from_secs(30);
 #[derive(Clone, Copy)]
 struct AppendOptions {
     acks: Acks,
-    follows_refusal: bool,
+    refused_at: Option<Monotonic>,
     received: Monotonic,
     deadline: Monotonic,
     now: Monotonic,
@@ -118,7 +118,7 @@ impl Replicas {
         };
         let options = AppendOptions {
             acks: call.acks,
-            follows_refusal: call.follows_refusal,
+            refused_at: call.refused_at,
             received: call.received,
             deadline: call.deadline,
             now: begun,
@@ -219,9 +219,9 @@ impl Replicas {
             let is_new = matches!(&replica.role, Role::Leader(it) if it.has_taken_over_within(FORMER_LEADER_WAIT, now));
             let follows_corrupt =
                 skipped.follows_corrupt(part.partition, now) && !self.cx.config.injected.overtake_corrupt_batches;
-            let may_overtake = is_new || (is_uncertain && (options.follows_refusal || follows_corrupt));
+            let may_overtake = is_new || (is_uncertain && (options.refused_at.is_some() || follows_corrupt));
             let refusal = match skipped.error_of_skipped(part.partition, &part.header, now) {
-                None if may_overtake => skipped.ask_for_retry(part.partition, &part.header, now),
+                None if may_overtake => skipped.ask_for_retry(part.partition, &part.header, options.refused_at, now),
                 refusal => refusal,
             };
             refusal.map_or(Ok(()), Err)?;

@@ -108,10 +108,12 @@ impl Skipped {
         &mut self,
         id: PartitionId,
         batch: &BatchHeader,
+        connection_refused_at: Option<Monotonic>,
         now: Monotonic,
     ) -> Option<ProduceError> {
-        // The awaited batch may just have come, corrupt again. Other producers must not prolong the wait for ever.
-        let may_have_come = self.corrupt_at.get(&id).is_some_and(|at| now.since(*at) < GAP_WAIT);
+        // The awaited batch may just have been refused again. Other producers must not prolong the wait for ever.
+        let refused_at = self.corrupt_at.get(&id).copied().max(connection_refused_at);
+        let may_have_come = refused_at.is_some_and(|at| now.since(at) < GAP_WAIT);
         let wait = if may_have_come { REMEMBERED } else { GAP_WAIT };
         if batch.base_sequence == 0 || self.recent(id, batch, now).is_some_and(|it| now.since(it.since) >= wait) {
             return None;
@@ -159,10 +161,12 @@ mod tests {
             base_sequence,
             ..BatchHeader::gap(0..1, LeaderEpoch(0))
         };
-        let is_refused = [0, 3, 9, 11].map(|seconds| {
+        let is_refused = [(0, true), (3, true), (9, false), (11, true)].map(|(seconds, by_shard)| {
             let now = Monotonic(0).after(Duration::from_secs(seconds));
-            skipped.on_refused(id, &batch(0), ProduceError::Corrupt, now);
-            skipped.ask_for_retry(id, &batch(1), now).is_some()
+            if by_shard {
+                skipped.on_refused(id, &batch(0), ProduceError::Corrupt, now);
+            }
+            skipped.ask_for_retry(id, &batch(1), (!by_shard).then_some(now), now).is_some()
         });
         assert_eq!(is_refused, [true, true, true, false]);
     }
