@@ -72,7 +72,9 @@ impl Job<'_> {
             return;
         };
         let change = |tier: &Tier| {
-            let next = Tier { flaws: flaws.clone(), ..tier.trimmed(start_offset) };
+            // Tiering may have been switched off meanwhile, and nothing would clear the flaws then.
+            let flaws = if tier.stored.is_some() { flaws.clone() } else { Vec::new() };
+            let next = Tier { flaws, ..tier.trimmed(start_offset) };
             Some(self.evicted(next, local_start.max(self.log_start_offset))).filter(|next| next != tier)
         };
         if change(&self.tier).is_some() && Box::pin(self.commit(|tier, _| change(tier))).await.is_ok() {
