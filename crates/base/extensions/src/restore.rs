@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 /// How long the command waits for a search. The broker ends one as soon as the store stops making progress.
 pub const SEARCH_TIME_MAX: Duration = Duration::from_secs(24 * 3600);
 
-/// What is to be restored. As text, it is `ID`, then `@WRITER` if there is one, then `?` if objects may be missing.
+/// Names the records that a restore takes. Its text is `ID[@WRITER][?]`, where `?` allows missing objects.
 #[derive(Clone, Copy)]
 pub struct Source<'a> {
     pub id: &'a str,

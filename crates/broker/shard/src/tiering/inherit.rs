@@ -1,4 +1,4 @@
-//! Records in the store what a restored topic, or a copy of a cluster, has inherited and from whom.
+//! Writes the ancestors and forks of a restored topic, or of a copied cluster, to the store.
 //!
 //! *Why* each inherited partition gets a manifest of its own: the ancestor may go on writing, and its newest manifest
 //! is then another history. That waits for the topic's first own manifest, so a cluster that only reads is no writer

@@ -42,7 +42,7 @@ pub(super) struct Job<'a> {
     is_listing: bool,
     is_owner: bool,
     has_failed_at_gap: bool,
-    /// An offset whose objects are to be examined.
+    /// The next mend examines the objects of this offset.
     pub(super) suspect: Option<i64>,
     /// Whether a flaw keeps the uploaded records on the disks.
     pub(super) is_held: bool,

@@ -17,7 +17,7 @@ pub(super) struct Partition {
     /// By owner, newest first.
     pub(super) manifests: BTreeMap<u64, Vec<Name>>,
     uploads: BTreeMap<u64, Vec<Name>>,
-    /// Owners of whom a manifest says that they have written to this partition.
+    /// The ancestors that this partition's manifests name as its earlier writers.
     pub(super) named: BTreeSet<u64>,
     is_scanned: bool,
 }
