@@ -8,7 +8,8 @@ use kafka_client::Client;
 use kafka_client::cluster::{Answers, Cluster, Each, Partition, Topics, by_topic, partitions_of};
 use kafka_protocol::messages::DescribeLogDirsRequest;
 use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
-use operator::table::{count, size};
+use operator::table::count;
+use operator::units::size;
 
 pub(crate) struct Size {
     pub local_bytes: u64,

@@ -8,7 +8,8 @@ use kafka_protocol::messages::describe_producers_response::ProducerState;
 use kafka_protocol::messages::{
     DescribeProducersRequest, DescribeTransactionsRequest, InitProducerIdRequest, ListTransactionsRequest,
 };
-use operator::table::{or_dash, time};
+use operator::table::or_dash;
+use operator::units::time;
 use operator::{Common, Consent, Failure, Outcome};
 use serde::Serialize;
 use serde_json::json;

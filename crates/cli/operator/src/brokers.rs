@@ -5,7 +5,8 @@ use std::fmt;
 use serde::Serialize;
 
 use crate::survey::{self, Broker, Survey};
-use crate::table::{or_dash, size, table};
+use crate::table::{or_dash, table};
+use crate::units::size;
 use crate::{Common, Outcome, Verdict};
 
 #[derive(Debug, clap::Args)]

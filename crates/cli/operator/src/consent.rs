@@ -16,6 +16,15 @@ pub struct Consent {
 }
 
 impl Consent {
+    /// For a change that a released build made without a question. Scripts rely on that, so they get only a warning.
+    pub fn ask_on_terminal(&self, client: &Client, preview: &str, deed: &str) -> Result<(), Failure> {
+        if self.yes || (io::stdin().is_terminal() && io::stderr().is_terminal()) {
+            return self.ask(client, preview, deed);
+        }
+        note(format_args!("warning: this will {deed}"));
+        Ok(())
+    }
+
     /// `deed` completes "this would ...". The question names the cluster, which a profile may have chosen unseen.
     pub fn ask(&self, client: &Client, preview: &str, deed: &str) -> Result<(), Failure> {
         if self.yes {

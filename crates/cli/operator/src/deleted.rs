@@ -17,7 +17,8 @@ use serde::Serialize;
 use uuid::Uuid;
 
 use crate::survey;
-use crate::table::{count, printable, table, time};
+use crate::table::{count, printable, table};
+use crate::units::time;
 use crate::{Common, Consent, Failure, Outcome, Verdict};
 
 const TIMEOUT_MS: i32 = 20_000;

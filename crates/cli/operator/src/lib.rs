@@ -27,6 +27,7 @@ mod sites;
 mod survey;
 mod switch_site;
 pub mod table;
+pub mod units;
 mod voters;
 
 pub use common::{Common, address};

@@ -9,7 +9,8 @@ use config::topic::loss::show_offsets;
 use serde::Serialize;
 
 use crate::survey::{Partition, Stored, Survey};
-use crate::table::{ids, or_dash, size, table};
+use crate::table::{ids, or_dash, table};
+use crate::units::size;
 use crate::{Common, Outcome, Verdict};
 
 #[derive(Debug, clap::Args)]

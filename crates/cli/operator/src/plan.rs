@@ -8,7 +8,8 @@ use model::BrokerId;
 use serde::Serialize;
 
 use crate::survey;
-use crate::table::{count, ids, printable, size, table};
+use crate::table::{count, ids, printable, table};
+use crate::units::size;
 use crate::{Common, Outcome, Verdict};
 
 /// A change of brokers or settings voids the plan. The next one is waited for, but not for long.

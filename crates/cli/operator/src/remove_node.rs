@@ -13,7 +13,8 @@ use serde::Serialize;
 
 use crate::moves::waits_for;
 use crate::survey::{self, Survey};
-use crate::table::{count, size};
+use crate::table::count;
+use crate::units::size;
 use crate::{Common, Consent, Failure, Outcome, Verdict, note};
 
 /// The pause between two looks at the drain. Each reads all partitions, so it grows with their number.

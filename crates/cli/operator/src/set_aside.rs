@@ -16,7 +16,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::survey::Survey;
-use crate::table::{or_dash, printable, size, table};
+use crate::table::{or_dash, printable, table};
+use crate::units::size;
 use crate::{Common, Consent, Failure, Outcome, Verdict, note};
 
 #[derive(Debug, clap::Args)]

@@ -1,4 +1,4 @@
-//! Text for a terminal: tables, lists of brokers, and sizes.
+//! Text for a terminal: tables, lists of brokers, and counts.
 //!
 //! *Invariants*: text from the cluster cannot break a line or steer the terminal.
 
@@ -35,22 +35,6 @@ pub fn ids(brokers: &[i32]) -> String {
     or_dash((!brokers.is_empty()).then(|| brokers.iter().map(i32::to_string).collect::<Vec<_>>().join(",")))
 }
 
-pub fn size(bytes: u64) -> String {
-    let units = [("TiB", 40), ("GiB", 30), ("MiB", 20), ("KiB", 10)];
-    match units.into_iter().find(|(_, shift)| bytes >> shift > 0) {
-        Some((unit, shift)) => format!("{:.1} {unit}", bytes as f64 / (1_u64 << shift) as f64),
-        None => format!("{bytes} B"),
-    }
-}
-
-pub fn time(ms: u64) -> String {
-    match ms / 1000 {
-        seconds @ ..120 => format!("{seconds} s"),
-        seconds @ ..7200 => format!("{} min", seconds / 60),
-        seconds => format!("{} h", seconds / 3600),
-    }
-}
-
 /// `1 partition`, `2 partitions`.
 pub fn count(number: usize, noun: &str) -> String {
     format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
@@ -59,6 +43,7 @@ pub fn count(number: usize, noun: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::units::size;
 
     #[test]
     fn columns_are_aligned_and_control_characters_escaped() {

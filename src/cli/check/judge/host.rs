@@ -2,7 +2,8 @@
 
 use config::Config;
 use limits::ShardMemory;
-use operator::table::{count, size};
+use operator::table::count;
+use operator::units::size;
 
 use crate::cli::check::facts::{Host, IoUring};
 use crate::cli::check::report::Finding;

@@ -31,7 +31,7 @@ pub(super) fn short(value: f64) -> String {
 
 /// As the commands print sizes.
 pub(crate) fn bytes(bytes: f64) -> String {
-    operator::table::size(bytes.round() as u64)
+    operator::units::size(bytes.round() as u64)
 }
 
 pub(super) fn rate(per_second: f64) -> String {

@@ -10,7 +10,7 @@ use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProdu
 use kafka_protocol::messages::{InitProducerIdRequest, ProduceRequest};
 use model::ProducerId;
 use operator::Failure;
-use operator::table::size;
+use operator::units::size;
 use records::batch::{BatchBuilder, Compression, NewRecord};
 
 use crate::Result;

@@ -7,7 +7,8 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use extensions::import::{CAUGHT_UP, STOPPED};
-use operator::table::{count, size};
+use operator::table::count;
+use operator::units::size;
 use operator::{Consent, Failure, Outcome, Verdict, note};
 use takeover::topic::{CaughtUp, TopicState};
 use uuid::Uuid;

@@ -5,7 +5,8 @@ use std::fmt;
 
 use kafka_client::cluster::{Cluster, Partition};
 use kafka_protocol::messages::DescribeLogDirsRequest;
-use operator::table::{count, or_dash, printable, size, table, time};
+use operator::table::{count, or_dash, printable, table};
+use operator::units::{size, time};
 use serde::Serialize;
 use takeover::topic::{Configs, TopicState};
 

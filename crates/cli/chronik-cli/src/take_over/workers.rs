@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use kafka_client::cluster::Partition;
 use operator::Failure;
-use operator::table::size;
+use operator::units::size;
 use takeover::partition::{PartitionCopy, Stop};
 use takeover::topic::CaughtUp;
 use uuid::Uuid;

@@ -8,7 +8,8 @@ use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, D
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::{DeleteRecordsRequest, DeleteTopicsRequest};
 use model::kafka_id;
-use operator::table::{count, or_dash, time};
+use operator::table::{count, or_dash};
+use operator::units::time;
 use operator::{Common, Consent, Outcome, deleted};
 use serde_json::json;
 

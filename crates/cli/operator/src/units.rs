@@ -1,0 +1,197 @@
+//! Reads and writes durations, sizes and rates as people write them.
+//!
+//! *Invariants*: a doubtful unit is refused, because a misread retention deletes records. The value of a setting is
+//! shown exactly, in a form that is read back as the same number. Only [`size`] and [`time`] round.
+
+use std::time::Duration;
+
+/// Each unit with its spellings. The first spelling is the one that is written.
+type Units = &'static [(u64, &'static [&'static str])];
+
+const DAY_MS: u64 = 86_400_000;
+const TIMES: Units = &[
+    (DAY_MS, &["d", "day", "days"]),
+    (3_600_000, &["h", "hr", "hrs", "hour", "hours"]),
+    (60_000, &["min", "m", "mins", "minute", "minutes"]),
+    (1000, &["s", "sec", "secs", "second", "seconds"]),
+    (1, &["ms", "millisecond", "milliseconds"]),
+    // These stand after the unit that divides every number, so they are only read.
+    (7 * DAY_MS, &["w", "week", "weeks"]),
+    (365 * DAY_MS, &["y", "year", "years"]),
+];
+const SIZES: Units = &[
+    (1 << 40, &["TiB", "Ti", "T"]),
+    (1_000_000_000_000, &["TB"]),
+    (1 << 30, &["GiB", "Gi", "G"]),
+    (1_000_000_000, &["GB"]),
+    (1 << 20, &["MiB", "Mi", "M"]),
+    (1_000_000, &["MB"]),
+    (1 << 10, &["KiB", "Ki", "K"]),
+    (1000, &["kB"]),
+    (1, &["B", "byte", "bytes"]),
+];
+
+/// What a plain number counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Unit {
+    /// So many milliseconds.
+    Time(u64),
+    Bytes,
+    BytesPerSecond,
+}
+
+impl Unit {
+    /// Kafka's names say their unit, and ours follow them.
+    fn of_setting(name: &str) -> Option<Unit> {
+        match &Vec::from_iter(name.split(['.', '_', '-']))[..] {
+            [.., "bytes", "per", "second"] | [.., "byte" | "throttled", "rate"] => Some(Unit::BytesPerSecond),
+            [.., "ms"] => Some(Unit::Time(1)),
+            [.., "seconds"] => Some(Unit::Time(1000)),
+            [.., "minutes"] => Some(Unit::Time(60_000)),
+            [.., "hours"] => Some(Unit::Time(3_600_000)),
+            [.., "bytes"] | [.., "buffer", "size"] => Some(Unit::Bytes),
+            _ => None,
+        }
+    }
+
+    fn read(self, text: &str) -> Result<u64, String> {
+        let text = text.trim();
+        let (amount, forms) = match self {
+            // `6M` may mean months.
+            Unit::Time(_) if text.contains('M') => (None, "a duration in lower case, such as 15min or 180d"),
+            Unit::Time(ms) => match sum(text, TIMES) {
+                Some(sum) if sum % ms != 0 => return Err(format!("give a multiple of {}", exact(ms, TIMES))),
+                sum => (sum.map(|sum| sum / ms), "a duration such as 500ms, 30s, 15min, 12h or 7d"),
+            },
+            Unit::Bytes => (sum(text, SIZES), "a size such as 512KiB, 100MB or 10GiB"),
+            Unit::BytesPerSecond => (sum(text.trim_end_matches("/s"), SIZES), "a rate such as 10MB/s or 1GiB/s"),
+        };
+        let amount = text.parse().ok().or(amount).ok_or_else(|| format!("give {forms}"))?;
+        if i64::try_from(amount).is_ok() { Ok(amount) } else { Err("that is too much".to_owned()) }
+    }
+}
+
+/// Adds up terms such as `1h 30min` or `1.5GiB`.
+fn sum(mut text: &str, units: Units) -> Option<u64> {
+    let mut total = None;
+    while !text.is_empty() {
+        let (number, rest) = text.split_at(text.find(char::is_alphabetic)?);
+        let (name, rest) = rest.split_at(rest.find(|it: char| !it.is_alphabetic()).unwrap_or(rest.len()));
+        let (unit, _) = units.iter().find(|(_, names)| names.iter().any(|it| it.eq_ignore_ascii_case(name)))?;
+        let (whole, fraction) = number.trim().split_once('.').unwrap_or((number.trim(), ""));
+        let digits: u64 = format!("{whole}{fraction}").parse().ok()?;
+        let scale = 10_u128.checked_pow(fraction.len().try_into().ok()?)?;
+        let term = u64::try_from((u128::from(digits) * u128::from(*unit)).div_ceil(scale)).unwrap_or(u64::MAX);
+        (total, text) = (Some(term.saturating_add(total.unwrap_or(0))), rest);
+    }
+    total
+}
+
+fn exact(amount: u64, units: Units) -> String {
+    let (unit, names) = units.iter().find(|(unit, _)| amount.is_multiple_of(*unit)).expect("1 is a unit");
+    format!("{} {}", amount / unit, names[0])
+}
+
+/// Parses the value of a flag. A plain number counts seconds.
+pub fn parse_duration(text: &str) -> Result<Duration, String> {
+    let unit = if text.trim().parse::<f64>().is_ok() { "s" } else { "" };
+    Unit::Time(1).read(&format!("{text}{unit}")).map(Duration::from_millis)
+}
+
+pub fn parse_size(text: &str) -> Result<u64, String> {
+    Unit::Bytes.read(text)
+}
+
+/// In bytes per second. The `/s` may be left out.
+pub fn parse_rate(text: &str) -> Result<u64, String> {
+    Unit::BytesPerSecond.read(text)
+}
+
+/// The value of a setting, config or quota as Kafka's APIs take it.
+pub fn plain_value(name: &str, value: &str) -> Result<String, String> {
+    match Unit::of_setting(name) {
+        Some(_) if value.trim() == UNLIMITED && name.contains("retention") && !name.contains("delete") => {
+            Ok("-1".to_owned())
+        }
+        Some(_) if value.trim() == UNLIMITED => Ok(i64::MAX.to_string()),
+        Some(unit) if !value.is_empty() && value.trim().parse::<f64>().is_err() => {
+            unit.read(value).map(|amount| amount.to_string())
+        }
+        _ => Ok(value.to_owned()),
+    }
+}
+
+const UNLIMITED: &str = "unlimited";
+
+/// The value of a setting, config or quota as tables show it.
+pub fn shown_value(name: &str, value: &str) -> String {
+    let shown = Unit::of_setting(name).and_then(|unit| match (unit, value.parse::<u64>()) {
+        _ if plain_value(name, UNLIMITED).is_ok_and(|it| it == value) => Some(UNLIMITED.to_owned()),
+        (_, Ok(0) | Err(_)) => None,
+        (Unit::Time(ms), Ok(amount)) => Some(exact(amount.checked_mul(ms)?, TIMES)),
+        (Unit::Bytes, Ok(amount)) => Some(exact(amount, SIZES)),
+        (Unit::BytesPerSecond, Ok(amount)) => Some(exact(amount, SIZES) + "/s"),
+    });
+    shown.unwrap_or_else(|| value.to_owned())
+}
+
+pub fn size(bytes: u64) -> String {
+    let units = [("TiB", 40), ("GiB", 30), ("MiB", 20), ("KiB", 10)];
+    match units.into_iter().find(|(_, shift)| bytes >> shift > 0) {
+        Some((unit, shift)) => format!("{:.1} {unit}", bytes as f64 / (1_u64 << shift) as f64),
+        None => format!("{bytes} B"),
+    }
+}
+
+pub fn time(ms: u64) -> String {
+    match ms / 1000 {
+        seconds @ ..120 => format!("{seconds} s"),
+        seconds @ ..7200 => format!("{} min", seconds / 60),
+        seconds @ ..172_800 => format!("{} h", seconds / 3600),
+        seconds => format!("{} days", seconds / 86_400),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn values_are_read_as_people_write_them() {
+        for (name, written, plain) in [
+            ("retention.ms", "7d", "604800000"),
+            ("retention.ms", " 1 week ", "604800000"),
+            ("retention.ms", "1h 30m", "5400000"),
+            ("retention.ms", "-1", "-1"),
+            ("retention.ms", "unlimited", "-1"),
+            ("log.retention.hours", "2d", "48"),
+            ("retention.bytes", "1.5GiB", "1610612736"),
+            ("retention.bytes", "10\u{a0}gb", "10000000000"),
+            ("producer_byte_rate", "10MB/s", "10000000"),
+            ("cleanup.policy", "7d", "7d"),
+        ] {
+            assert_eq!(plain_value(name, written).as_deref(), Ok(plain), "{name}={written}");
+        }
+        assert_eq!(["90", "1.5min"].map(parse_duration), [90, 90].map(|it| Ok(Duration::from_secs(it))));
+    }
+
+    #[test]
+    fn a_doubtful_value_is_refused() {
+        for written in ["6M", "1month", "1,5h", "1h30", "-1d", "d", "1GiB", "1 000s", "9999999999y"] {
+            assert!(plain_value("retention.ms", written).is_err(), "{written}");
+        }
+        assert_eq!(plain_value("log.retention.hours", "90min"), Err("give a multiple of 1 h".to_owned()));
+        assert!(parse_rate("100Mbit/s").is_err() && parse_size("7d").is_err() && parse_duration("").is_err());
+    }
+
+    #[test]
+    fn a_shown_value_is_read_back_as_the_same_number() {
+        for name in ["retention.ms", "flush.ms", "log.roll.hours", "segment.bytes", "consumer_byte_rate"] {
+            for value in [-2, -1, 0, 1, 90_000, 1_048_588, 604_800_000, 1 << 30, i64::MAX].map(|it| it.to_string()) {
+                assert_eq!(plain_value(name, &shown_value(name, &value)), Ok(value), "{name}");
+            }
+        }
+        assert_eq!(shown_value("retention.ms", "604800000"), "7 d");
+        assert_eq!(shown_value("flush.ms", "9223372036854775807"), "unlimited");
+    }
+}
