@@ -66,10 +66,6 @@ impl Mix {
         let spoils = |it: &Strike| matches!(it, Strike::Store(SpoiltUploads | SpoiltIndexes | SpoiltLists));
         if self.strikes.iter().any(spoils) {
             self.set("remote.log.scrub.bytes.per.second", "30000000");
-            // A full disk drops uploaded records unchecked while the store fails.
-            if self.strikes.iter().any(|strike| matches!(strike, Strike::FillDisk | Strike::LongFillDisk)) {
-                self.strikes.retain(|strike| spoils(strike) || !matches!(strike, Strike::Store(_)));
-            }
         }
     }
 

@@ -1,7 +1,8 @@
 //! Raises a partition's start and its local start, which takes records off the disks.
 //!
 //! *Invariants*: a record leaves the disks only just after the store has been seen to have it. The one exception is a
-//! disk at its limit while the store does not answer. A known flaw has no exception.
+//! disk at its limit under `delete-oldest` while the store does not answer: other topics would lose records for certain.
+//! A known flaw has no exception.
 
 use std::ops::Range;
 
@@ -64,7 +65,9 @@ impl Job<'_> {
         let mut local_start = if tiering.cx.config.injected.evict_unchecked { evictable.end } else { 0 };
         if !evictable.is_empty() && self.evict_below > evictable.start {
             tiering.short_of_space_at.set(Some(now));
-            if tiering.unreadable_at.get().is_some_and(|at| now.since(at) < tiering.intervals(INTERVALS_UNREADABLE)) {
+            let is_down =
+                tiering.unreadable_at.get().is_some_and(|at| now.since(at) < tiering.intervals(INTERVALS_UNREADABLE));
+            if is_down && tiering.cx.running(&tiering.cx.image()).broker().log_dir_usage_policy == "delete-oldest" {
                 local_start = self.evict_below.min(evictable.end);
             }
         }

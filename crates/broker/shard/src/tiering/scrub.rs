@@ -1,6 +1,6 @@
 //! Looks for missing and damaged objects in the background, so that they are found before a consumer needs them.
 //!
-//! *Why* two scrubbers: reading a long history takes months at a gentle rate, while looking for its objects takes days.
+//! *Why* two scrubbers: at a gentle rate, reading a long history takes far longer than looking for its objects.
 //! *Why* a pass begins at a random offset: no leader hands its position on, and the same part would always be left.
 
 use std::collections::BTreeMap;

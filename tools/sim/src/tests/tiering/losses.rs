@@ -169,3 +169,16 @@ fn an_unreadable_upload_holds_up_no_accepted_loss() {
     cluster.configure(&[("accepted.loss", "0:0-2")]);
     until_lost(&mut cluster, 0);
 }
+
+#[test]
+fn a_full_disk_drops_unchecked_uploads_only_if_the_operator_allows_it_to_delete() {
+    use crate::client::reconfigure::ALL_BROKERS;
+    let mut cluster = with_local_uploads(&[1], "-2", 0);
+    set_store_down(&cluster, true);
+    cluster.disk(1).set_capacity_bytes(Some(cluster.disk(1).used_bytes() * 4));
+    cluster.alter(ALL_BROKERS, &[("log.dir.usage.max.percent", "10")]);
+    cluster.pass(30 * SECOND);
+    assert_eq!(cluster.tier().local_start_offset, 0);
+    cluster.alter(ALL_BROKERS, &[("log.dir.usage.policy", "delete-oldest")]);
+    cluster.until("the uploads leave the disk", |it| it.tier().local_start_offset > 0);
+}
