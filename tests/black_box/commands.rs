@@ -1,4 +1,5 @@
 //! The program `chronik`: the first steps of the manual, and the same commands against Chronik and Apache Kafka.
 
+mod consent;
 mod daily;
 mod first_steps;

@@ -69,7 +69,7 @@ fn a_topic_returns_from_the_store_alone_and_goes_on() {
     assert_refused(&broker, "orders --yes", &other_manifest);
     assert_refused(&broker, &format!("orders --id {id}"), "records of 1 of 3 partitions");
     let said = restore(&broker, &format!("orders --id {id} --as back --yes")).expect("it is restored");
-    assert!(said.contains("the old topic had 9000000000000"), "{said}");
+    assert!(said.contains("the old topic had 2500000 h"), "{said}");
     assert_refused(&broker, &format!("orders --id {id} --yes"), "belong to the topic 'back'");
     let listed: Value = serde_json::from_str(&restore(&broker, "--json").expect("a list")).expect("JSON");
     assert_eq!(listed["topics"][0]["used_by"], "back");

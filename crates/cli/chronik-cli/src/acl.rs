@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::fmt::Debug;
 
 use auth::acl::{Acl, CLUSTER, EVERY_PRINCIPAL, Host, Operation, Pattern, Permission, ResourceType, WILDCARD};
-use kafka_client::cluster::Cluster;
+use kafka_client::cluster::{Cluster, only};
 use kafka_client::{Client, check, text};
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
@@ -19,6 +19,7 @@ use operator::{Common, Consent, Outcome, note};
 use serde_json::json;
 
 use crate::Result;
+use crate::configs::Resource;
 use crate::terminal::{show, table};
 
 #[derive(clap::Subcommand)]
@@ -26,7 +27,12 @@ pub(crate) enum Task {
     /// Lists the ACLs that apply to what the flags name, also through a prefix or `*`
     List(Flags),
     /// Allows or denies operations to a user
-    Add(Flags),
+    Add {
+        #[command(flatten)]
+        flags: Flags,
+        #[command(flatten)]
+        consent: Consent,
+    },
     /// Deletes the ACLs that have exactly the names of the flags; denials only with --deny
     Delete {
         #[command(flatten)]
@@ -86,7 +92,7 @@ impl Task {
                 }
                 flags.show("", &acls)
             }
-            Task::Add(flags) => {
+            Task::Add { flags, consent } => {
                 let acls = flags.spell_out()?;
                 if flags.consumer && flags.group.is_empty() && !flags.deny {
                     note("without --group, these ACLs let the user join no consumer group");
@@ -96,6 +102,16 @@ impl Task {
                     return Err("this cluster would ignore a subnet: upgrade all its brokers, and finish the upgrade"
                         .to_owned()
                         .into());
+                }
+                if closes_open_resource(cluster, &acls) {
+                    let deed = "lock all other users out of resources that have no ACL yet";
+                    consent.ask_on_terminal(&cluster.any, &listing(&acls), deed)?;
+                } else if flags.deny {
+                    consent.ask_on_terminal(
+                        &cluster.any,
+                        &listing(&acls),
+                        "refuse these operations to running clients too",
+                    )?;
                 }
                 add(cluster, &acls)?;
                 cluster.await_spread(|broker| Ok(list(broker)?.is_superset(&acls)));
@@ -217,6 +233,17 @@ impl Flags {
     fn show(&self, head: &str, acls: &BTreeSet<Acl>) -> Outcome {
         show(&self.common, json!({"acls": acls}), format!("{head}{}", listing(acls)))
     }
+}
+
+/// Under `allow.everyone.if.no.acl.found`, the first ACL of a resource takes everybody else's access away.
+fn closes_open_resource(cluster: &mut Cluster, new: &BTreeSet<Acl>) -> bool {
+    const OPEN: &str = "allow.everyone.if.no.acl.found";
+    let old = list(&mut cluster.any).unwrap_or_default();
+    let is_first = |acl: &Acl| !old.iter().any(|it| it.resource_type == acl.resource_type && it.covers(&acl.name));
+    new.iter().any(is_first)
+        && only(cluster.broker_ids())
+            .and_then(|id| Resource::Broker(id).describe_some(cluster, Some(&[OPEN])))
+            .is_ok_and(|configs| configs.iter().any(|it| it.name == OPEN && it.value.as_deref() == Some("true")))
 }
 
 /// Earlier releases of Chronik and of Kafka store an ACL with a subnet, but match no client with it.

@@ -7,7 +7,7 @@ use serde_json::json;
 
 use crate::Result;
 use crate::configs::{self, Change, Config, Resource};
-use crate::terminal::{pair, show};
+use crate::terminal::show;
 
 #[derive(clap::Subcommand)]
 pub(crate) enum Task {
@@ -28,8 +28,8 @@ pub(crate) enum Task {
     },
     /// Changes settings; the change outlasts restarts
     Set {
-        /// The settings and their new values
-        #[arg(required = true, value_name = "NAME=VALUE", value_parser = pair)]
+        /// The settings and their new values, which may have units, as in log.retention.ms=7d
+        #[arg(required = true, value_name = "NAME=VALUE", value_parser = configs::assignment)]
         values: Vec<(String, String)>,
         #[command(flatten)]
         consent: Consent,
@@ -87,12 +87,14 @@ impl Scope {
         let (cluster, resource) =
             (&mut self.common.cluster()?, self.broker.map_or(Resource::Cluster, Resource::Broker));
         resource.review(cluster, changes, consent)?;
-        let mut before = self.read().map(|(_, configs)| configs).unwrap_or_default();
-        before.retain(|it| changes.iter().any(|(name, _)| *name == it.name));
-        resource.alter(cluster, changes)?;
+        let changed = resource.alter_and_compare(cluster, changes)?;
         let names = Vec::from_iter(changes.iter().map(|(name, _)| name.as_str()));
         let scope = self.broker.map_or_else(|| "all brokers".to_owned(), |id| format!("broker {id}"));
-        let text = format!("changed {} for {scope}. Until now:\n{}", names.join(", "), configs::listing(&before));
-        show(&self.common, json!({"broker": self.broker, "changed": names, "before": before}), text)
+        let text = format!("changed {} for {scope}\n{}", names.join(", "), changed.listing());
+        show(
+            &self.common,
+            json!({"broker": self.broker, "changed": names, "before": changed.before, "after": changed.after}),
+            text,
+        )
     }
 }

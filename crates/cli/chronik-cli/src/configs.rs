@@ -1,21 +1,29 @@
 //! Reads and changes the configs of a topic, of brokers, or of a broker's loggers.
 
+mod risk;
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
 use kafka_client::cluster::{Cluster, only};
-use kafka_client::{Client, check, text};
+use kafka_client::{Client, RETRY_PAUSE, check, text};
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use kafka_protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};
 use operator::Consent;
 use operator::table::or_dash;
+use operator::units::{plain_value, shown_value};
 use serde::Serialize;
 
+pub(crate) use self::risk::can_delete;
 use crate::Result;
 use crate::sizes::remote_note;
-use crate::terminal::table;
+use crate::terminal::{pair, table};
 
 pub(crate) const TOPIC_RESOURCE: i8 = 2;
 pub(crate) const TOPICS_PER_REQUEST: usize = 200;
-const TIERING: &str = "remote.storage.enable";
+/// How long a broker may take to show a change.
+const SPREAD_TIME_MAX: Duration = Duration::from_secs(1);
 
 /// A name and its new value. `None` brings the default back.
 pub(crate) type Change = (String, Option<String>);
@@ -28,12 +36,34 @@ pub(crate) enum Resource<'a> {
     Loggers(i32),
 }
 
-#[derive(Serialize)]
+#[derive(PartialEq, Serialize)]
 pub(crate) struct Config {
     pub name: String,
     /// `None` also for a secret.
     pub value: Option<String>,
     pub source: &'static str,
+}
+
+/// The changed configs, as far as the user may read them.
+pub(crate) struct Changed {
+    pub before: Vec<Config>,
+    pub after: Vec<Config>,
+}
+
+impl Config {
+    fn shown(&self) -> String {
+        or_dash(self.value.as_ref().map(|value| shown_value(&self.name, value)))
+    }
+}
+
+impl Changed {
+    pub(crate) fn listing(&self) -> String {
+        let rows = self.after.iter().map(|now| {
+            let before = self.before.iter().find(|it| it.name == now.name).map(Config::shown);
+            [now.name.clone(), or_dash(before), now.shown(), now.source.to_owned()]
+        });
+        if self.after.is_empty() { String::new() } else { table(["CONFIG", "BEFORE", "NOW", "SOURCE"], rows) }
+    }
 }
 
 impl Resource<'_> {
@@ -66,7 +96,7 @@ impl Resource<'_> {
         Ok(configs)
     }
 
-    /// Has the broker check the changes, and asks the user about those that can delete records.
+    /// Has the broker check the changes, and asks the user about the risky ones.
     pub(crate) fn review(self, cluster: &mut Cluster, changes: &[Change], consent: &Consent) -> Result<()> {
         if changes.iter().any(|(name, _)| name == extensions::import::SOURCE) {
             return Err("to end a copy, use `chronik take-over promote`, which checks that it is whole"
@@ -74,13 +104,8 @@ impl Resource<'_> {
                 .into());
         }
         self.send(cluster, changes, true)?;
-        // The cluster's own resource lacks the values that brokers have started with.
-        let holders = match self {
-            Resource::Cluster => cluster.broker_ids().into_iter().map(Resource::Broker).collect(),
-            other => vec![other],
-        };
-        let mut rows = std::collections::BTreeSet::new();
-        for holder in holders {
+        let (mut rows, mut risks) = (BTreeSet::new(), BTreeSet::new());
+        for holder in self.holders(cluster) {
             // A user who may not read the configs is asked about every such change.
             let current = holder.describe(cluster).unwrap_or_default();
             for (name, new) in changes {
@@ -89,24 +114,57 @@ impl Resource<'_> {
                 if new.is_none() && config.is_some_and(|it| ["default", "startup"].contains(&it.source)) {
                     continue;
                 }
-                if can_delete(name, old, new.as_deref()) {
-                    rows.insert([name.clone(), or_dash(old), new.as_deref().unwrap_or("the default").to_owned()]);
+                if let Some(risk) = risk::of(name, old, new.as_deref()) {
+                    let new = new.as_ref().map_or_else(|| "the default".to_owned(), |value| shown_value(name, value));
+                    rows.insert([name.clone(), or_dash(config.map(Config::shown)), new]);
+                    risks.insert(risk);
                 }
             }
         }
-        if rows.is_empty() {
+        if risks.is_empty() {
             return Ok(());
         }
-        let deed = match rows.iter().any(|[name, ..]| name == TIERING) {
-            true => "switch tiering off, and destroy all records that only the remote store has",
-            false => "allow brokers to delete data that they keep now",
-        };
+        let deed = Vec::from_iter(risks.iter().map(|it| it.deed)).join(", and ");
+        let concerns_own_uploads = rows.iter().any(|[name, ..]| !name.ends_with("inherited"));
         let mut preview = table(["CONFIG", "NOW", "THEN"], rows);
-        if let Resource::Topic(name) = self {
+        if !risks.iter().any(|it| it.stops_scripts) {
+            return consent.ask_on_terminal(&cluster.any, &preview, &deed);
+        }
+        if let Resource::Topic(name) = self
+            && concerns_own_uploads
+        {
             let partitions = cluster.partitions(&[name.to_owned()], &[])?;
             preview += &remote_note(cluster, &partitions);
         }
-        consent.ask(&cluster.any, &preview, deed)
+        consent.ask(&cluster.any, &preview, &deed)
+    }
+
+    /// Where the values in force can be read. The cluster's own resource lacks those that brokers have started with.
+    fn holders(self, cluster: &Cluster) -> Vec<Self> {
+        match self {
+            Resource::Cluster => cluster.broker_ids().into_iter().map(Resource::Broker).collect(),
+            other => vec![other],
+        }
+    }
+
+    /// Reads the new values back, because a default or a broker's own value may apply instead of the given one.
+    pub(crate) fn alter_and_compare(self, cluster: &mut Cluster, changes: &[Change]) -> Result<Changed> {
+        let holder = only(self.holders(cluster))?;
+        let read = |cluster: &mut Cluster| {
+            let all = holder.describe(cluster).into_iter().flatten();
+            Vec::from_iter(all.filter(|it| changes.iter().any(|(name, _)| *name == it.name)))
+        };
+        let before = read(cluster);
+        self.alter(cluster, changes)?;
+        let changed_at = Instant::now();
+        loop {
+            let after = read(cluster);
+            let is_as_given = after.iter().all(|it| changes.contains(&(it.name.clone(), it.value.clone())));
+            if after != before || is_as_given || changed_at.elapsed() > SPREAD_TIME_MAX {
+                return Ok(Changed { before, after });
+            }
+            std::thread::sleep(RETRY_PAUSE);
+        }
     }
 
     pub(crate) fn alter(self, cluster: &mut Cluster, changes: &[Change]) -> Result<()> {
@@ -169,67 +227,17 @@ pub(crate) fn alter_topics(cluster: &mut Cluster, changes: &[(String, Vec<Change
     Vec::from_iter(outcomes).into_iter().collect()
 }
 
+/// Parses `NAME=VALUE`, and takes the unit off the value.
+pub(crate) fn assignment(text: &str) -> Result<(String, String), String> {
+    let (name, value) = pair(text)?;
+    plain_value(&name, &value).map(|value| (name, value))
+}
+
 pub(crate) fn changes(set: &[(String, String)], unset: &[String]) -> Vec<Change> {
     let set = set.iter().map(|(name, value)| (name.clone(), Some(value.clone())));
     set.chain(unset.iter().map(|name| (name.clone(), None))).collect()
 }
 
 pub(crate) fn listing(configs: &[Config]) -> String {
-    table(
-        ["CONFIG", "SOURCE", "VALUE"],
-        configs.iter().map(|it| [it.name.clone(), it.source.to_owned(), or_dash(it.value.as_ref())]),
-    )
-}
-
-/// Whether brokers may keep less after this change. An unknown value counts as the worst one.
-pub(crate) fn can_delete(name: &str, old: Option<&str>, new: Option<&str>) -> bool {
-    const LIMITS: [&str; 7] = [
-        "retention.ms",
-        "retention.minutes",
-        "retention.hours",
-        "retention.bytes",
-        "min.compaction.lag.ms",
-        "undo.ms",
-        "remote.log.delete.delay.ms",
-    ];
-    // A negative limit is none.
-    let limit = |value: Option<&str>| Some(u64::try_from(value?.trim().parse::<i64>().ok()?).unwrap_or(u64::MAX));
-    match name {
-        // The store has the records that these remove.
-        _ if name.contains("local.retention.") => false,
-        TIERING => new != Some("true") && old != Some("false"),
-        _ if LIMITS.iter().any(|it| name.ends_with(it)) => limit(new).unwrap_or(0) < limit(old).unwrap_or(u64::MAX),
-        "cleanup.policy" | "log.cleanup.policy" => new.is_none() || new != old,
-        "unclean.leader.election.enable" | "remote.log.delete.inherited" => new != Some("false") && new != old,
-        "log.dir.usage.policy" => new != Some("refuse") && new != old,
-        _ => false,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_a_change_that_can_delete_is_questioned() {
-        for (name, old, new, expected) in [
-            ("retention.ms", Some("10"), Some("9"), true),
-            ("retention.ms", Some("10"), Some("11"), false),
-            ("retention.ms", Some("10"), None, true),
-            ("log.retention.bytes", Some("-1"), Some("99"), true),
-            ("log.retention.ms", None, Some("99"), true),
-            ("log.retention.ms", None, Some("-1"), false),
-            ("cleanup.policy", Some("compact"), Some("delete"), true),
-            ("cleanup.policy", Some("compact"), Some("compact"), false),
-            ("unclean.leader.election.enable", Some("false"), Some("TRUE"), true),
-            ("local.retention.ms", Some("-2"), Some("9"), false),
-            (TIERING, Some("true"), Some("false"), true),
-            (TIERING, None, None, true),
-            (TIERING, Some("false"), Some("true"), false),
-            ("remote.log.delete.inherited", Some("false"), Some("true"), true),
-            ("segment.ms", Some("10"), Some("9"), false),
-        ] {
-            assert_eq!(can_delete(name, old, new), expected, "{name}: {old:?} to {new:?}");
-        }
-    }
+    table(["CONFIG", "SOURCE", "VALUE"], configs.iter().map(|it| [it.name.clone(), it.source.to_owned(), it.shown()]))
 }

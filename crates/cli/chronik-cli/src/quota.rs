@@ -6,12 +6,14 @@ use kafka_client::cluster::{Cluster, only};
 use kafka_client::{Client, check, text};
 use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use kafka_protocol::messages::{AlterClientQuotasRequest, DescribeClientQuotasRequest};
+use operator::units::shown_value;
 use operator::{Common, Outcome};
 use serde::Serialize;
 use serde_json::json;
 
 use crate::Result;
-use crate::terminal::{done, pair, show, table};
+use crate::configs::assignment;
+use crate::terminal::{done, show, table};
 
 /// Names by their types, such as `user`. `None` is the default of that type.
 pub(crate) type Entity = BTreeMap<String, Option<String>>;
@@ -22,7 +24,7 @@ pub(crate) enum Task {
     List(Whose),
     /// Sets quotas; each broker grants the whole rate
     Set {
-        /// producer_byte_rate, consumer_byte_rate, request_percentage or controller_mutation_rate, and a number
+        /// producer_byte_rate, consumer_byte_rate, request_percentage or controller_mutation_rate, and a value such as 10MB
         #[arg(required = true, value_name = "NAME=VALUE", value_parser = rate)]
         rates: Vec<(String, f64)>,
         #[command(flatten)]
@@ -91,9 +93,9 @@ impl Whose {
         let mut all = list(&mut self.common.client())?;
         all.retain(|it| self.entity().iter().all(|(kind, name)| it.entity.get(kind) == Some(name)));
         all.sort_by(|one, other| one.entity.cmp(&other.entity));
-        let rows = all
-            .iter()
-            .flat_map(|it| it.rates.iter().map(|(name, rate)| [title(&it.entity), name.clone(), rate.to_string()]));
+        let rows = all.iter().flat_map(|it| {
+            it.rates.iter().map(|(name, rate)| [title(&it.entity), name.clone(), shown_value(name, &rate.to_string())])
+        });
         show(&self.common, json!({"quotas": all}), table(["FOR", "QUOTA", "VALUE"], rows))
     }
 
@@ -145,10 +147,7 @@ pub(crate) fn title(entity: &Entity) -> String {
     Vec::from_iter(parts).join(", ")
 }
 
-fn rate(text: &str) -> Result<(String, f64), &'static str> {
-    let (name, value) = pair(text)?;
-    Ok((
-        name,
-        value.parse().ok().filter(|rate: &f64| rate.is_finite()).ok_or("the value must be a number without a unit")?,
-    ))
+fn rate(text: &str) -> Result<(String, f64), String> {
+    let (name, value) = assignment(text)?;
+    Ok((name, value.parse().ok().filter(|rate: &f64| rate.is_finite()).ok_or("give a number")?))
 }

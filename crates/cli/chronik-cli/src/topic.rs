@@ -4,6 +4,7 @@ mod change;
 mod destroy;
 mod restore;
 mod show;
+mod usage;
 
 use operator::{Outcome, deleted};
 
@@ -24,6 +25,7 @@ pub(crate) enum Task {
     /// Deletes topics
     Delete(destroy::Delete),
     /// Lists the deleted topics that can still be brought back
+    #[command(hide = true)]
     Deleted(deleted::ListArgs),
     /// Brings a deleted topic back, with its records and configs
     Undelete(deleted::UndeleteArgs),

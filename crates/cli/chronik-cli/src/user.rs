@@ -45,6 +45,8 @@ pub(crate) enum Task {
         /// The user
         name: String,
         #[command(flatten)]
+        consent: Consent,
+        #[command(flatten)]
         common: Common,
     },
     /// Deletes a user's passwords, but not the user's ACLs and quotas
@@ -80,9 +82,14 @@ impl Task {
                 cluster.await_spread(|broker| Ok(list(broker)?.get(&name) == Some(&credentials)));
                 done(&common, json!({"created": name}), format!("created user {name}"))
             }
-            Task::Password { name, common } => {
+            Task::Password { name, consent, common } => {
                 let cluster = &mut common.cluster()?;
                 let credentials = find(cluster, &name)?;
+                consent.ask_on_terminal(
+                    &cluster.any,
+                    "",
+                    &format!("lock out clients that log in as {name} with the old password"),
+                )?;
                 set_password(cluster, &name, credentials)?;
                 done(&common, json!({"changed": name}), format!("changed the password of {name}"))
             }

@@ -43,6 +43,15 @@ impl Client {
         Client::new(vec![address.to_owned()], self.timeout, self.settings.clone())
     }
 
+    /// Names the profile only if the address is one of its own: `-b` can lead to another cluster.
+    pub fn cluster_name(&self) -> String {
+        let is_own = self.addresses.iter().any(|it| self.settings.bootstrap_servers().contains(it));
+        match self.settings.profile.as_ref().filter(|_| is_own) {
+            Some(profile) => format!("the cluster of the profile {profile} ({})", self.address()),
+            None => format!("the cluster at {}", self.address()),
+        }
+    }
+
     /// Sends a request in the highest version that both sides know, and waits for the response.
     pub fn call<R: Request>(&mut self, request: &R) -> Result<R::Response, Failure> {
         self.call_in(R::VERSIONS.min..=R::VERSIONS.max, request)

@@ -27,6 +27,7 @@ pub struct Settings {
     bootstrap_servers: Vec<String>,
     /// All that was given, with absolute paths.
     given: BTreeMap<String, Secret>,
+    pub(crate) profile: Option<String>,
 }
 
 #[derive(Clone)]
@@ -60,6 +61,11 @@ impl Settings {
     pub fn from_pairs(pairs: impl IntoIterator<Item = (impl AsRef<str>, impl AsRef<str>)>) -> Result<Settings, Error> {
         let owned = pairs.into_iter().map(|(name, value)| (name.as_ref().to_owned(), value.as_ref().to_owned()));
         Given::new(owned, None).settings().map_err(Error::Settings)
+    }
+
+    #[must_use]
+    pub fn of_profile(self, name: &str) -> Settings {
+        Settings { profile: Some(name.to_owned()), ..self }
     }
 
     /// The value of `security.protocol`.
@@ -115,6 +121,7 @@ impl<'a> Given<'a> {
             credentials,
             bootstrap_servers: self.servers(),
             given: self.with_absolute_paths(),
+            profile: None,
         })
     }
 

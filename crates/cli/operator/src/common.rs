@@ -7,7 +7,7 @@ use kafka_client::cluster::Cluster;
 use kafka_client::{Client, Settings};
 use serde::Serialize;
 
-use crate::{Failure, note, print, profiles};
+use crate::{Failure, note, print, profiles, units};
 
 // The flags of every subcommand that talks to a cluster. (A doc comment would replace the subcommand's help.)
 #[derive(Debug, clap::Args)]
@@ -17,8 +17,8 @@ pub struct Common {
     #[arg(value_delimiter = ',', value_parser = address)]
     bootstrap_server: Vec<String>,
     /// How long to wait for each response
-    #[arg(long, value_name = "SECONDS", default_value_t = 30, value_parser = clap::value_parser!(u64).range(1..=86_400))]
-    timeout: u64,
+    #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = units::duration_within(1..=86_400))]
+    timeout: Duration,
     /// A client's properties file with the settings for TLS and SASL, in Java's or librdkafka's form
     #[arg(long, value_name = "FILE", value_parser = |path: &str| Settings::read(path.as_ref()))]
     command_config: Option<Settings>,
@@ -32,7 +32,7 @@ pub struct Common {
 
 impl Common {
     pub fn client(&self) -> Client {
-        Client::new(self.addresses(), Duration::from_secs(self.timeout), self.settings())
+        Client::new(self.addresses(), self.timeout, self.settings())
     }
 
     pub fn cluster(&self) -> Result<Cluster, Failure> {

@@ -1,5 +1,6 @@
-//! Shows what a command is about to destroy, and asks.
+//! Shows what a command is about to do, and asks.
 //!
+//! One rule decides what asks: a change that can delete something in the cluster, or make something unavailable.
 //! *Invariants*: only a terminal can answer, so no text in a pipe is ever taken for a yes.
 
 use std::io::{self, IsTerminal, Write};
@@ -10,12 +11,17 @@ use crate::{Failure, note};
 
 #[derive(Debug, clap::Args)]
 pub struct Consent {
-    /// Does not ask before it destroys something; needed without a terminal
+    /// Does not ask before it deletes something or makes it unavailable
     #[arg(short, long)]
     yes: bool,
 }
 
 impl Consent {
+    /// If so, nobody will see a preview.
+    pub fn is_given(&self) -> bool {
+        self.yes
+    }
+
     /// For a change that a released build made without a question. Scripts rely on that, so they get only a warning.
     pub fn ask_on_terminal(&self, client: &Client, preview: &str, deed: &str) -> Result<(), Failure> {
         if self.yes || (io::stdin().is_terminal() && io::stderr().is_terminal()) {
@@ -31,7 +37,7 @@ impl Consent {
             return Ok(());
         }
         preview.lines().for_each(note);
-        note(format_args!("In the cluster at {}, this would {deed}.", client.address()));
+        note(format_args!("In {}, this would {deed}.", client.cluster_name()));
         if !io::stdin().is_terminal() {
             return Err(Failure::Final("nothing was changed: add --yes to go ahead".to_owned()));
         }

@@ -26,7 +26,7 @@ const TIMEOUT_MS: i32 = 20_000;
 #[derive(Debug, clap::Args)]
 pub struct ListArgs {
     #[command(flatten)]
-    common: Common,
+    pub common: Common,
 }
 
 #[derive(Debug, clap::Args)]

@@ -27,6 +27,6 @@ pub fn read(name: &str) -> Result<kafka_client::Settings, String> {
         settings if settings.bootstrap_servers().is_empty() => {
             Err(format!("{} has no bootstrap.servers", path.display()))
         }
-        settings => Ok(settings),
+        settings => Ok(settings.of_profile(name)),
     }
 }

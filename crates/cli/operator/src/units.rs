@@ -3,6 +3,7 @@
 //! *Invariants*: a doubtful unit is refused, because a misread retention deletes records. The value of a setting is
 //! shown exactly, in a form that is read back as the same number. Only [`size`] and [`time`] round.
 
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 /// Each unit with its spellings. The first spelling is the one that is written.
@@ -44,12 +45,14 @@ impl Unit {
     /// Kafka's names say their unit, and ours follow them.
     fn of_setting(name: &str) -> Option<Unit> {
         match &Vec::from_iter(name.split(['.', '_', '-']))[..] {
-            [.., "bytes", "per", "second"] | [.., "byte" | "throttled", "rate"] => Some(Unit::BytesPerSecond),
+            [.., "bytes", "per", "second"]
+            | [.., "bytes", "per", "second", "max"]
+            | [.., "byte" | "throttled", "rate"] => Some(Unit::BytesPerSecond),
             [.., "ms"] => Some(Unit::Time(1)),
             [.., "seconds"] => Some(Unit::Time(1000)),
             [.., "minutes"] => Some(Unit::Time(60_000)),
             [.., "hours"] => Some(Unit::Time(3_600_000)),
-            [.., "bytes"] | [.., "buffer", "size"] => Some(Unit::Bytes),
+            [.., "bytes"] | [.., "buffer" | "receive", "size"] | [.., "bytes", "between", _] => Some(Unit::Bytes),
             _ => None,
         }
     }
@@ -96,6 +99,14 @@ fn exact(amount: u64, units: Units) -> String {
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
     let unit = if text.trim().parse::<f64>().is_ok() { "s" } else { "" };
     Unit::Time(1).read(&format!("{text}{unit}")).map(Duration::from_millis)
+}
+
+/// A parser for a flag whose duration has bounds.
+pub fn duration_within(seconds: RangeInclusive<u64>) -> impl Fn(&str) -> Result<Duration, String> + Clone {
+    move |text| match parse_duration(text)? {
+        duration if seconds.contains(&duration.as_secs()) => Ok(duration),
+        _ => Err(format!("give {} to {}", time(seconds.start() * 1000), time(seconds.end() * 1000))),
+    }
 }
 
 pub fn parse_size(text: &str) -> Result<u64, String> {

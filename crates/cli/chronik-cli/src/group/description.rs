@@ -39,7 +39,7 @@ pub(crate) struct Member {
     id: String,
     client_id: String,
     host: String,
-    partitions: Vec<Partition>,
+    pub partitions: Vec<Partition>,
 }
 
 #[derive(Serialize)]

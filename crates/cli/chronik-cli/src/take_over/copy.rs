@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use extensions::import::{CAUGHT_UP, STOPPED};
 use operator::table::count;
-use operator::units::size;
+use operator::units::{parse_rate, size};
 use operator::{Consent, Failure, Outcome, Verdict, note};
 use takeover::topic::{CaughtUp, TopicState};
 use uuid::Uuid;
@@ -21,7 +21,7 @@ use super::{Both, Clusters, readiness};
 use crate::Result;
 use crate::configs::{Change, alter_topics};
 use crate::stop::Stop;
-use crate::terminal::{self, pair, show};
+use crate::terminal::{self, show};
 
 const TICK: Duration = Duration::from_millis(50);
 /// How often topics, partitions and configs are looked up. In a large cluster, that takes at most a tenth of the time.
@@ -47,11 +47,11 @@ pub(crate) struct Args {
     #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(i16).range(1..))]
     replicas: Option<i16>,
     /// Gives new copies this config instead of Kafka's, such as remote.storage.enable=true; may be repeated
-    #[arg(long, value_name = "NAME=VALUE", value_parser = pair)]
+    #[arg(long, value_name = "NAME=VALUE", value_parser = crate::configs::assignment)]
     set: Vec<(String, String)>,
 
-    /// The most bytes that are copied in a second
-    #[arg(long, value_name = "BYTES", value_parser = clap::value_parser!(u64).range(1024..))]
+    /// The most bytes that are copied in a second, such as 100MB
+    #[arg(long, value_name = "BYTES", value_parser = rate)]
     rate: Option<u64>,
     /// How many fetches and imports run at the same time; each takes about 16 MiB, or four times a batch above 4 MiB
     #[arg(long, value_name = "N", default_value_t = 4, value_parser = clap::value_parser!(u16).range(1..=256))]
@@ -60,6 +60,10 @@ pub(crate) struct Args {
     consent: Consent,
     #[command(flatten)]
     both: Both,
+}
+
+fn rate(text: &str) -> Result<u64, String> {
+    Some(parse_rate(text)?).filter(|rate| *rate >= 1024).ok_or_else(|| "give at least 1KiB".to_owned())
 }
 
 pub(super) fn run(args: &Args) -> Outcome {

@@ -10,6 +10,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use operator::table::count;
+use operator::units::duration_within;
 use operator::{Consent, Outcome, Verdict, note};
 use serde_json::json;
 use takeover::topic::{self, TopicState};
@@ -26,11 +27,11 @@ const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 #[derive(clap::Args)]
 pub(crate) struct Args {
     /// How long Kafka must have got no record. The command waits for that, and for the copy, up to --timeout
-    #[arg(long, value_name = "SECONDS", default_value_t = 2, value_parser = clap::value_parser!(u64).range(1..=3600))]
-    quiet: u64,
+    #[arg(long, value_name = "DURATION", default_value = "2s", value_parser = duration_within(1..=3600))]
+    quiet: Duration,
     /// How long to watch Kafka afterwards for late records
-    #[arg(long, value_name = "SECONDS", default_value_t = 5, value_parser = clap::value_parser!(u64).range(..=86_400))]
-    watch: u64,
+    #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = duration_within(0..=86_400))]
+    watch: Duration,
     /// Promotes the copies as they are, and aborts their open transactions; for a Kafka that is gone, or a copy that has stopped
     #[arg(long)]
     force: bool,
@@ -55,7 +56,7 @@ pub(super) fn run(args: &Args) -> Outcome {
             &format!("open {} to producers, and end their copy for good", count(names.len(), "topic")),
         )?;
         let look;
-        (pairs, look) = wait::until_ready(both, clusters, &names, Duration::from_secs(args.quiet))?;
+        (pairs, look) = wait::until_ready(both, clusters, &names, args.quiet)?;
         let mut changes = Vec::new();
         for pair in &mut pairs {
             let Some(source) = pair.importing().and_then(|(_, here)| topic::source_of(&here.configs)) else { continue };
@@ -64,7 +65,7 @@ pub(super) fn run(args: &Args) -> Outcome {
             pair.state = TopicState::Promoted { offsets };
         }
         alter_topics(&mut clusters.here, &changes)?;
-        note(format_args!("producers can write here now; watching Kafka for {} s", args.watch));
+        note(format_args!("producers can write here now; watching Kafka for {} s", args.watch.as_secs()));
     }
     let late = watch(args, clusters, &mut pairs);
     status::remarks(both, clusters, &pairs).iter().for_each(note);
@@ -78,7 +79,7 @@ pub(super) fn run(args: &Args) -> Outcome {
 }
 
 fn watch(args: &Args, clusters: &mut Clusters, pairs: &mut [Pair]) -> Blockers {
-    let until = Instant::now() + Duration::from_secs(args.watch);
+    let until = Instant::now() + args.watch;
     loop {
         let is_last = Instant::now() >= until;
         let renewed = topics::pairs(&args.both, clusters).map(|now| renew(pairs, now));

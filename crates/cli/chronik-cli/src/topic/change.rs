@@ -16,7 +16,7 @@ use serde_json::json;
 use crate::Result;
 use crate::configs::{self, Resource};
 use crate::position::{self, Isolation};
-use crate::terminal::{pair, show};
+use crate::terminal::show;
 
 #[derive(clap::Args)]
 pub(crate) struct Create {
@@ -29,8 +29,8 @@ pub(crate) struct Create {
     /// The number of replicas of each partition [default: the cluster's]
     #[arg(short, long, alias = "replication-factor", value_name = "N", value_parser = clap::value_parser!(i16).range(1..))]
     replicas: Option<i16>,
-    /// Sets a topic config; may be repeated
-    #[arg(long, alias = "config", short_alias = 'c', value_name = "NAME=VALUE", value_parser = pair)]
+    /// Sets a topic config, such as retention.ms=7d; may be repeated
+    #[arg(long, alias = "config", short_alias = 'c', value_name = "NAME=VALUE", value_parser = configs::assignment)]
     set: Vec<(String, String)>,
     /// Leaves a topic that exists as it is, instead of failing
     #[arg(long)]
@@ -91,8 +91,8 @@ pub(crate) struct Alter {
     /// The new number of partitions; it can only grow, and keys then go to other partitions
     #[arg(short, long, value_name = "N", group = "change")]
     partitions: Option<i32>,
-    /// Sets a topic config; may be repeated
-    #[arg(long, alias = "config", short_alias = 'c', value_name = "NAME=VALUE", value_parser = pair, group = "change")]
+    /// Sets a topic config, such as retention.ms=7d; may be repeated
+    #[arg(long, alias = "config", short_alias = 'c', value_name = "NAME=VALUE", value_parser = configs::assignment, group = "change")]
     set: Vec<(String, String)>,
     /// Gives a topic config the cluster's default again; may be repeated
     #[arg(long, value_name = "NAME", group = "change")]
@@ -111,11 +111,12 @@ impl Alter {
         if after != before {
             cluster.persist(|cluster| self.grow(cluster, after, true))?;
         }
+        let mut values = String::new();
         if !changes.is_empty() {
             Resource::Topic(topic).review(cluster, &changes, &self.consent)?;
             // Fails if the name is another topic's by now.
             cluster.topics(std::slice::from_ref(topic))?;
-            Resource::Topic(topic).alter(cluster, &changes)?;
+            values = Resource::Topic(topic).alter_and_compare(cluster, &changes)?.listing();
         }
         if after != before {
             self.grow(cluster, after, false)?;
@@ -124,6 +125,7 @@ impl Alter {
         let names = Vec::from_iter(changes.iter().map(|(name, _)| name));
         let mut lines = Vec::from_iter(names.iter().map(|name| format!("changed {name} of topic {topic}")));
         lines.extend(self.partitions.map(|_| format!("topic {topic} has {}", count(after as usize, "partition"))));
+        lines.push(values);
         show(&self.common, json!({"name": topic, "partitions": after, "changed": names}), lines.join("\n"))
     }
 

@@ -13,6 +13,7 @@ use operator::units::time;
 use operator::{Common, Consent, Outcome, deleted};
 use serde_json::json;
 
+use super::usage;
 use crate::position::{self, FORMS, Isolation, Position};
 use crate::sizes::{purged_at_once, remote_note};
 use crate::terminal::{show, table};
@@ -42,7 +43,11 @@ impl Delete {
             [name.clone(), topic.partitions.len().to_string(), or_dash(records)]
         });
         let deed = format!("delete {}, with all records and committed offsets", count(topics.len(), "topic"));
-        let preview = table(["TOPIC", "PARTITIONS", "RECORDS (AT MOST)"], rows) + &remote_note(cluster, &keys(&ranges));
+        let mut preview =
+            table(["TOPIC", "PARTITIONS", "RECORDS (AT MOST)"], rows) + &remote_note(cluster, &keys(&ranges));
+        if !self.consent.is_given() {
+            preview += &usage::lines(cluster, &topics, &ranges);
+        }
         let purged = purged_at_once(cluster, &topics);
         let warnings =
             purged.iter().map(|name| format!("A disk needs the space of {name}: its deletion cannot be undone.\n"));

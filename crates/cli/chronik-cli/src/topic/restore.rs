@@ -11,7 +11,7 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::{CreateTopicsRequest, DescribeClusterRequest};
 use operator::table::{count, or_dash, printable};
-use operator::units::size;
+use operator::units::{shown_value, size};
 use operator::{Common, Consent, Outcome, note};
 use serde::de::DeserializeOwned;
 use serde_json::json;
@@ -174,9 +174,14 @@ fn report(name: &str, plan: &Plan) -> String {
 }
 
 fn notes(plan: &Plan) -> String {
-    let old = |name| plan.old_configs.get(name).map_or("its cluster's default".to_owned(), |value| printable(value));
-    let retention =
-        RETENTION.map(|name| format!("{name} is -1, so that nothing expires; the old topic had {}.", old(name)));
+    let retention = RETENTION.into_iter().filter_map(|name| {
+        let old = match plan.old_configs.get(name) {
+            Some(value) if value == "-1" => return None,
+            Some(value) => printable(&shown_value(name, value)),
+            None => "its cluster's default".to_owned(),
+        };
+        Some(format!("{name} is unlimited, so that nothing expires; the old topic had {old}."))
+    });
     let dropped = plan.old_configs.iter().filter(|(name, _)| !plan.configs.contains_key(*name));
     let dropped = dropped.map(|(name, value)| printable(&format!("{name}={value} is not taken over.")));
     let lacking = plan.partitions.iter().filter(|it| it.lacks_objects).map(|it| {

@@ -6,7 +6,7 @@ use kafka_protocol::messages::BrokerId;
 use model::kafka_id;
 use operator::table::{count, ids, or_dash, printable};
 use operator::units::size;
-use operator::{Common, Outcome, note};
+use operator::{Common, Outcome, deleted, note};
 use serde::Serialize;
 use serde_json::json;
 
@@ -20,6 +20,9 @@ pub(crate) struct List {
     /// Also lists the cluster's own topics
     #[arg(long)]
     internal: bool,
+    /// Lists the deleted topics that can still be brought back instead
+    #[arg(long, conflicts_with = "internal")]
+    deleted: bool,
     #[command(flatten)]
     common: Common,
 }
@@ -32,7 +35,10 @@ struct Listed {
 }
 
 impl List {
-    pub(super) fn run(&self) -> Outcome {
+    pub(super) fn run(self) -> Outcome {
+        if self.deleted {
+            return deleted::list(&deleted::ListArgs { common: self.common });
+        }
         let mut topics = self.common.cluster()?.persist(|cluster| cluster.metadata(None))?;
         topics.retain(|_, topic| self.internal || !topic.is_internal);
         let topics = Vec::from_iter(topics.into_iter().map(|(name, topic)| Listed {
@@ -90,7 +96,8 @@ impl TakeOver {
             Some(why) => format!("the copy has stopped: {}", printable(why)),
             None => "`chronik take-over status` shows its lag, and `chronik health` tells if it has stalled".to_owned(),
         };
-        format!("it is a copy of {}, and refuses producers until it is promoted\n{state}\n", printable(&self.source))
+        let cluster_id = printable(self.source.rsplit_once('/').map_or(&self.source, |(cluster_id, _)| cluster_id));
+        format!("it is a copy from the cluster {cluster_id}, and refuses producers until it is promoted\n{state}\n")
     }
 }
 

@@ -1,0 +1,94 @@
+//! What asks first, on a terminal and in a script.
+
+use std::process::Command;
+
+use harness::process::Process;
+
+use crate::support::broker::{Broker, Options, cli};
+use crate::support::clients::{self, Output};
+use crate::support::load::LIMIT;
+use crate::support::{eventually, temporary_folder};
+
+/// A user whose current profile is `prod`.
+struct User {
+    home: tempfile::TempDir,
+    _broker: Broker,
+}
+
+impl User {
+    fn new() -> User {
+        let broker = Broker::start_with(Options::with(&[
+            "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+            "allow.everyone.if.no.acl.found=true",
+        ]));
+        let save = format!("profile save prod -b {}", broker.bootstrap());
+        let user = User { home: temporary_folder("home-"), _broker: broker };
+        for line in [&save, "profile use prod", "topic create t --set retention.ms=7d"] {
+            user.runs(line, "");
+        }
+        user
+    }
+
+    fn command(&self, line: &str) -> Command {
+        let mut command = Command::new(cli());
+        command.args(line.split(' ')).env("XDG_CONFIG_HOME", self.home.path());
+        command
+    }
+
+    #[track_caller]
+    fn runs(&self, line: &str, input: &str) -> String {
+        let Output { status, stdout, stderr, .. } = clients::run(&mut self.command(line), input.as_bytes(), LIMIT);
+        assert!(status.success(), "{line}: {stderr}");
+        Vec::from_iter((stderr + &stdout).split_whitespace()).join(" ")
+    }
+
+    /// Runs the command on a terminal, and answers no.
+    #[track_caller]
+    fn declines(&self, line: &str) -> String {
+        let mut terminal = Command::new("script");
+        terminal.args(["-qec", &format!("\"$PROGRAM\" {line}"), "/dev/null"]).env("PROGRAM", cli());
+        let Output { status, stdout, .. } =
+            clients::run(terminal.env("XDG_CONFIG_HOME", self.home.path()), b"n\n", LIMIT);
+        assert!(!status.success() && stdout.contains("profile prod") && stdout.contains("[y/N]"), "{line}: {stdout}");
+        stdout
+    }
+}
+
+#[test]
+fn a_change_that_did_not_ask_before_asks_on_a_terminal_and_warns_a_script() {
+    let user = User::new();
+    user.runs("user create u", "one");
+    for line in [
+        "config set log.dir.usage.max.percent=99",
+        "config set min.insync.replicas=4",
+        "topic alter t --set max.message.bytes=1KiB",
+        "user password u",
+        "acl add --user u --topic open --consumer",
+        "acl add --user v --topic open --consumer --deny",
+    ] {
+        user.declines(line);
+        assert!(user.runs(line, "two").contains("warning: this will"), "{line}");
+    }
+    assert!(!user.runs("acl add --user w --topic open --consumer", "").contains("warning"));
+}
+
+#[test]
+fn a_change_shows_both_values_with_units_and_scripts_get_plain_numbers() {
+    let user = User::new();
+    let said = user.runs("topic alter t --set retention.ms=2w", "");
+    assert_eq!(said, "changed retention.ms of topic t CONFIG BEFORE NOW SOURCE retention.ms 7 d 14 d topic");
+    assert!(user.runs("config set log.retention.bytes=10GiB --yes", "").ends_with("unlimited 10 GiB cluster"));
+    assert_eq!(user.runs("config get log.retention.bytes", ""), "10737418240");
+    assert!(user.runs("config unset log.retention.bytes --yes", "").ends_with("10 GiB unlimited default"));
+}
+
+#[test]
+fn the_preview_of_a_deletion_names_who_uses_the_topic() {
+    let user = User::new();
+    user.runs("produce t", "first\nsecond");
+    let mut member = Process::new(user.command("consume t -g billing"), user.home.path().join("log")).unwrap();
+    member.start().unwrap();
+    eventually(LIMIT, "the member reads", || member.log().contains("second").then_some(()));
+    let said = user.declines("topic delete t");
+    assert!(said.contains("wrote 2 records to t") && said.contains("group billing is reading t"), "{said}");
+}
