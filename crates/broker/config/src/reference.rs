@@ -2,6 +2,7 @@
 //! code uses.
 //!
 //! *Which core*: the main thread. *Invariants*: everything that a table contains is taken from it, not repeated here.
+//! *Why* only `--print-reference` has a column of variables: scripts read it, while a reader needs only the rule.
 
 use std::fmt::Write;
 
@@ -20,7 +21,8 @@ This page lists every flag and setting of `chronik-server`, and every topic conf
 `chronik-server --print-reference` prints it, followed by [Metrics](metrics.md).
 
 You can give a setting as a flag, as an environment variable, or in a TOML file. A flag overrides a variable, and a
-variable overrides the file. These three commands do the same:
+variable overrides the file. A variable's name is `CHRONIK_` and the setting's name in capitals, with `_` for each dot
+or dash. These three commands do the same:
 
 ```sh
 chronik-server run --set num.partitions=3
@@ -31,6 +33,9 @@ echo 'num.partitions = 3' > chronik.toml && chronik-server run --config chronik.
 A broker does not start with an unknown setting, or with an unknown variable that begins with `CHRONIK_`. It ignores
 `CHRONIK_PROFILE`, `CHRONIK_TEST_*`, and the variables that Kubernetes makes for a Service, such as
 `CHRONIK_SERVICE_HOST` and `CHRONIK_KAFKA_PORT=tcp://10.0.0.1:9092`.
+
+The default \"maximum\" is the highest number that a setting takes. `chronik-server --print-config` shows the defaults
+that depend on the machine or the cluster.
 ";
 
 const OF_BROKER: &str = "
@@ -38,7 +43,8 @@ const OF_BROKER: &str = "
 
 Most of these settings have the same name and meaning as in Apache Kafka. Some can change while the brokers run. Such a
 change overrides the file and outlasts restarts. If the column \"Changes while it runs\" is empty, a change needs a
-[restart](../operate/brokers.md).
+[restart](../operate/brokers.md). \"Cluster-wide\" means that a change applies to all brokers together, and \"only then\"
+that you cannot give the setting at the start.
 
 ```sh
 chronik config set message.max.bytes=2000000          # for all brokers
@@ -52,7 +58,7 @@ const OF_TOPICS: &str = "
 ## Configs of topics
 
 Chronik validates and stores these configs as Kafka does. A config with \"no\" in the column \"Acts here\" is accepted, but
-has no effect. If the default is the name of a broker setting, the topic inherits that setting.
+has no effect. If the default names broker settings, the topic inherits the first of them that has a value.
 [Topics](../operate/topics.md) explains retention and compaction.
 
 ```sh
@@ -67,24 +73,38 @@ const METRICS_HEAD: &str = "# Metrics
 This page lists every metric. It is generated: `chronik-server --print-reference` prints it after
 [Settings](settings.md). [Monitoring](../operate/monitoring.md) says which metrics to watch.
 
-Each broker serves its metrics on its admin port, in the text format of Prometheus. A histogram consists of series
-whose names end in `_bucket`, `_sum` and `_count`.
+Each broker serves its metrics on its admin port, in the text format of Prometheus. Unless its row names another
+type, a metric is a counter if its name ends in `_total`, and otherwise a gauge. A histogram consists of series whose
+names end in `_bucket`, `_sum` and `_count`.
 
 ```sh
 curl http://localhost:13092/metrics
 ```
 ";
 
-/// The two pages, one after the other.
-pub fn markdown() -> String {
-    format!("{}\n{}", settings_page(), metrics_page())
+/// The columns of the tables of settings.
+#[derive(Clone, Copy)]
+struct Columns {
+    has_variables: bool,
 }
 
-fn settings_page() -> String {
+impl Columns {
+    /// The cells of a row whose second cell is the variable.
+    fn select<'a>(self, cells: &[&'a str]) -> Vec<&'a str> {
+        if self.has_variables { cells.to_vec() } else { [&cells[..1], &cells[2..]].concat() }
+    }
+}
+
+/// The two pages, one after the other.
+pub fn markdown() -> String {
+    format!("{}\n{}", settings_page(Columns { has_variables: true }), metrics_page())
+}
+
+fn settings_page(columns: Columns) -> String {
     let mut text = HEAD.to_owned();
-    own_settings(&mut text);
-    kafkas_settings(&mut text);
-    security_settings(&mut text);
+    own_settings(&mut text, columns);
+    kafkas_settings(&mut text, columns);
+    security_settings(&mut text, columns);
     settings_without_effect(&mut text);
     topic_configs(&mut text);
     text
@@ -96,34 +116,58 @@ fn metrics_page() -> String {
     text
 }
 
-fn own_settings(text: &mut String) {
+fn own_settings(text: &mut String, columns: Columns) {
     text.push_str("\n## Settings of the process\n\nIn the file, write a flag without its leading dashes, as in `node-id = 2`.\n\n");
-    table(text, &["Flag", "Variable", "Takes", "Default", "What it does"]);
+    table(text, &columns.select(&["Flag", "Variable", "Takes", "Default", "What it does"]));
     for setting in ProcessSettings::TABLE {
         let flag = match setting.kind {
             Kind::Bool => format!("`--{0}`, `--no-{0}`", setting.name),
             _ => format!("`--{}`", setting.name),
         };
-        row(text, &[&flag, &code(&setting.variable()), &takes(setting), &default(setting.default), setting.doc]);
+        row(
+            text,
+            &columns.select(&[
+                &flag,
+                &code(&setting.variable()),
+                &takes(setting.kind),
+                &default_of(setting),
+                setting.doc,
+            ]),
+        );
     }
-    row(text, &["`--config`", &code(CONFIG_VARIABLE), "path", "", "Reads settings from this TOML file."]);
-    row(text, &["`--set NAME=VALUE`", "", "", "", "Sets a setting of the broker. You can repeat this flag."]);
-    row(text, &["`--print-config`", "", "", "", "Prints every setting, its value and its origin, and exits."]);
+    row(
+        text,
+        &columns.select(&["`--config`", &code(CONFIG_VARIABLE), "path", "", "Reads settings from this TOML file."]),
+    );
+    row(
+        text,
+        &columns.select(&["`--set NAME=VALUE`", "", "", "", "Sets a setting of the broker. You can repeat this flag."]),
+    );
+    row(
+        text,
+        &columns.select(&[
+            "`--print-config`",
+            "",
+            "",
+            "",
+            "Prints every setting, its value and its origin, and exits.",
+        ]),
+    );
 }
 
-fn kafkas_settings(text: &mut String) {
+fn kafkas_settings(text: &mut String, columns: Columns) {
     text.push_str(OF_BROKER);
-    table(text, &["Name", "Variable", "Takes", "Default", "Changes while it runs", "What it does"]);
+    table(text, &columns.select(&["Name", "Variable", "Takes", "Default", "Changes while it runs", "What it does"]));
     for setting in BrokerConfig::TABLE {
-        let (name, variable, default) = (code(setting.name), code(&setting.variable()), default(setting.default));
+        let (name, variable, default) = (code(setting.name), code(&setting.variable()), default_of(setting));
         let changes = match (RUN_TIME_ONLY.contains(&setting.name), CLUSTER_WIDE.contains(&setting.name)) {
-            (true, true) => "Yes, for all brokers together. It cannot be set at the start.",
-            (true, false) => "Yes. It cannot be set at the start.",
-            (false, true) => "Yes, for all brokers together.",
-            (false, false) if running::is_changeable(setting.name) => "Yes.",
+            (true, true) => "only then, cluster-wide",
+            (true, false) => "only then",
+            (false, true) => "cluster-wide",
+            (false, false) if running::is_changeable(setting.name) => "yes",
             (false, false) => "",
         };
-        row(text, &[&name, &variable, &takes(setting), &default, changes, setting.doc]);
+        row(text, &columns.select(&[&name, &variable, &takes(setting.kind), &default, changes, &meaning(setting)]));
     }
 }
 
@@ -156,7 +200,7 @@ fn reasons(text: &mut String, groups: &[(&str, &[&str])]) {
     }
 }
 
-fn security_settings(text: &mut String) {
+fn security_settings(text: &mut String, columns: Columns) {
     let tables = [
         (
             "Listeners and security",
@@ -174,17 +218,17 @@ fn security_settings(text: &mut String) {
     ];
     for (title, introduction, settings) in tables {
         let _ = write!(text, "\n### {title}\n\n{introduction}\n\n");
-        table(text, &["Name", "Variable", "Takes", "Default", "What it does"]);
+        table(text, &columns.select(&["Name", "Variable", "Takes", "Default", "What it does"]));
         for setting in settings {
             row(
                 text,
-                &[
+                &columns.select(&[
                     &code(setting.name),
                     &code(&setting.variable()),
-                    &takes(setting),
-                    &default(setting.default),
+                    &takes(setting.kind),
+                    &default_of(setting),
                     setting.doc,
-                ],
+                ]),
             );
         }
     }
@@ -198,7 +242,7 @@ fn topic_configs(text: &mut String) {
             Status::Acts | Status::Internal => "yes",
             Status::Stored => "no",
         };
-        let takes = setting.kind.to_string();
+        let takes = takes(setting.kind);
         let broker: Vec<String> =
             setting.synonyms.iter().filter(|s| broker::setting(s).is_some()).map(|s| code(s)).collect();
         let default = if broker.is_empty() { default(setting.default) } else { broker.join(", ") };
@@ -210,20 +254,46 @@ fn metric_tables(text: &mut String) {
     for (title, labels, rows) in metrics::tables() {
         let labels = if labels.is_empty() { String::new() } else { format!("{labels}\n\n") };
         let _ = write!(text, "\n## {title}\n\n{labels}");
-        table(text, &["Name", "Type", "What it counts"]);
+        table(text, &["Name", "What it counts"]);
         for metric in rows {
             let kind = format!("{:?}", metric.kind).to_lowercase();
-            row(text, &[&code(metric.name), &kind, metric.help]);
+            let is_total = metric.name.split('{').next().is_some_and(|name| name.ends_with("_total"));
+            let usual = if is_total { "counter" } else { "gauge" };
+            let name = if kind == usual { code(metric.name) } else { format!("`{}` ({kind})", metric.name) };
+            row(text, &[&name, metric.help]);
         }
     }
 }
 
-fn takes(setting: &Setting) -> String {
-    setting.kind.to_string()
+fn takes(kind: Kind) -> String {
+    let text = kind.to_string();
+    text.replace("number from ", if text.contains(" to ") { "" } else { "from " })
+}
+
+/// What a setting does. One that only gives topics their default refers to their config, which explains both.
+fn meaning(setting: &Setting) -> String {
+    match topic::TABLE.iter().find(|config| config.synonyms.first() == Some(&setting.name)) {
+        Some(config) if !describes_default(setting) => format!("The default for topics' `{}`.", config.name),
+        _ => setting.doc.to_owned(),
+    }
+}
+
+/// Whether the setting's text says how its default is derived. The value in its table is then only a starting point.
+fn describes_default(setting: &Setting) -> bool {
+    ["The default is", "the default is", "By default"].iter().any(|words| setting.doc.contains(words))
+}
+
+fn default_of(setting: &Setting) -> String {
+    if describes_default(setting) { "see text".to_owned() } else { default(setting.default) }
 }
 
 fn default(value: Option<&str>) -> String {
-    value.map_or_else(String::new, |value| if value.is_empty() { "empty".into() } else { code(value) })
+    match value {
+        None => String::new(),
+        Some("") => "empty".to_owned(),
+        Some("2147483647" | "9223372036854775807") => "maximum".to_owned(),
+        Some(value) => code(value),
+    }
 }
 
 fn code(text: &str) -> String {
@@ -260,8 +330,18 @@ mod tests {
     }
 
     #[test]
+    fn a_default_that_depends_on_the_cluster_is_not_shown_as_a_number() {
+        let shown = |name| default_of(broker::setting(name).unwrap());
+        for name in ["default.replication.factor", "min.insync.replicas", "offsets.topic.replication.factor"] {
+            assert_eq!(shown(name), "see text", "{name}");
+        }
+        assert_eq!(shown("broker.session.timeout.ms"), "`2000`");
+    }
+
+    #[test]
     fn the_pages_in_the_docs_are_this_reference() {
-        for (name, text) in [("settings", settings_page()), ("metrics", metrics_page())] {
+        for (name, text) in [("settings", settings_page(Columns { has_variables: false })), ("metrics", metrics_page())]
+        {
             let path = format!("{}/../../../docs/reference/{name}.md", env!("CARGO_MANIFEST_DIR"));
             if std::env::var_os("CHRONIK_TEST_WRITE_DOCS").is_some() {
                 std::fs::write(&path, &text).unwrap();

@@ -24,7 +24,10 @@ pub(crate) const GROUPS: &[(&str, &[&str])] = &[
             "security.inter.broker.protocol",
         ],
     ),
-    ("files of deleted segments are removed at once", &["log.segment.delete.delay.ms"]),
+    (
+        "files of deleted segments are removed without a delay, unless they are kept for reuse (log.segment.reuse.ms)",
+        &["log.segment.delete.delay.ms"],
+    ),
     ("every process is broker and controller at once", &["process.roles"]),
     ("every directory in log.dirs gets new replicas", &["cordoned.log.dirs"]),
     (
