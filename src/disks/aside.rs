@@ -5,6 +5,10 @@
 //! command, or by `expiry`. A broker that has nothing set aside does not look for it again until a shard has counted
 //! something.
 //! *Not here*: setting aside (the shards, `identify`).
+//!
+//! A `moving` directory goes within half a minute after the new copy is in sync. A follower without room to set a
+//! tail aside stays out of sync until there is room. The broker deletes no other records for that, so a disk may stay
+//! above its limit until an operator acts.
 
 mod expiry;
 mod redundancy;

@@ -4,6 +4,8 @@
 //! *Invariants*: without a limit, nothing is refused or deleted.
 //! *Why* the policy applies until the usage is some percent below the limit: it would otherwise begin and end with every
 //! segment.
+//!
+//! A replica that is catching up may use the room between the limit and the point at which writes are refused.
 
 use config::broker::BrokerConfig;
 use metadata::controller::balancer::DiskSpace;

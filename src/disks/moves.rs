@@ -9,6 +9,19 @@
 //! in which it has never followed, or if the replica has never followed at all. So nothing that it has acknowledged counts any more. Otherwise the replica follows
 //! again, and the move is tried later.
 //! *Why* requests are not stored: after a restart the replica is whole in one directory, and the operator can ask again.
+//!
+//! A replica that a reassignment adds to a broker goes straight to the named directory, whatever the replication
+//! factor. Kafka's tool names the directory only after it has begun the reassignment. A broker with several
+//! directories therefore waits 3 seconds before it copies an added replica. If the directory is named later, but
+//! before the replica is in sync, the copy begins again.
+//!
+//! | Error | Meaning |
+//! |---|---|
+//! | NOT_ENOUGH_REPLICAS | The partition has no more replicas than `min.insync.replicas`. Add a replica first. |
+//! | LOG_DIR_NOT_FOUND | The path is not one that DescribeLogDirs shows. |
+//! | KAFKA_STORAGE_ERROR | The directory has failed or is at its limit, or the replica is offline. |
+//! | REPLICA_NOT_AVAILABLE | The broker has no replica of the partition yet. It remembers the directory for later. |
+//! | UNSUPPORTED_VERSION | The cluster has not finished an upgrade. |
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -5,6 +5,8 @@
 //! that comes back get a new one.
 //! The work for a new replica does not grow with the number of the others, except when all records are saved.
 //! *Not here*: which directory is best (`spread`).
+//!
+//! If no directory of `log.dirs` works, a new replica goes to the directory with the metadata.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

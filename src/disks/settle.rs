@@ -6,6 +6,13 @@
 //! | has failed, or another has failed at its path | is offline until a start finds the directory |
 //! | was replaced, or is no longer in `log.dirs` | is lost. Once it has left ISR and ELR, it has no record any more |
 //! | there is no record | is where the start has found traces of it, or else is new |
+//!
+//! If only the directory with the metadata is replaced by an empty one, the broker joins its cluster again. Its
+//! replicas in the other directories count as out of sync, and copy only what they lack. A standalone broker refuses
+//! to start.
+//!
+//! If a broker started without its disk, mounting the disk hides what the broker has stored since. Only the partitions'
+//! other replicas can then supply those records.
 
 use std::sync::Arc;
 

@@ -1,6 +1,9 @@
 //! The findings of a check, as text for a terminal and as JSON.
 //!
 //! *Invariants*: every warning and every failure has a remedy. Paths and names cannot steer the terminal.
+//!
+//! With `--json`, the check prints the fields `failures`, `warnings` and `sections`. Each section has a `title` and a
+//! list of `findings`. Each finding has the fields `level`, `subject`, `found` and `remedy`.
 
 use std::fmt;
 

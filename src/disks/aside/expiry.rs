@@ -3,6 +3,9 @@
 //! *Which core*: any; pure.
 //! *Invariants*: neither a full disk nor a wall clock that jumps shortens the stay. A clock that is ahead from the start
 //! must stay so for [`CONFIRMATION`].
+//!
+//! A directory stays for eight days: seven by the wall clock, and one more for that confirmation, which a restart
+//! begins anew.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

@@ -2,7 +2,7 @@
 //!
 //! *Which core*: any.
 //! *Invariants*: an error names the operation and the path; a temporary resource shortage is distinguished from damage.
-//! *Not here*: what to do about it: a failed write takes its log offline, a failed flush ends the process.
+//! *Not here*: what to do about it (`docs/reference/guarantees.md#when-something-fails`).
 
 use std::path::{Path, PathBuf};
 

@@ -5,6 +5,8 @@
 //! to such a device anyway, so leaving the call out only saves the trip through a kernel thread.
 //! *Why* the kernel is asked again and again: an operator may turn a drive's cache on while the broker runs. *Why* not
 //! for each flush: all shards would take the same lock of the kernel.
+//!
+//! The broker notices within 10 ms if a cache is turned on.
 
 use std::cell::Cell;
 use std::fs::File;

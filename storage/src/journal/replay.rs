@@ -5,6 +5,9 @@
 //! *Invariants*: replayed data is durable before a journal is removed. A replay that was interrupted begins again.
 //! Regardless of an entry's contents, replay writes only to a log's last segment, and only if that segment exists.
 //! *Not here*: which of the replayed bytes are valid batches (log recovery, which comes after).
+//!
+//! A starting broker frees the journals' reserve before the replay. If the disk is still too full, the start fails
+//! and asks for space, but no record is lost.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};

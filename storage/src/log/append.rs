@@ -5,6 +5,10 @@
 //! the aborted transactions, on followers too. A batch with a wrong CRC changes nothing.
 //! *Not here*: checking a producer's batch (`records::batch::produced`) and its sequence numbers (`producers`): the
 //! caller does that first.
+//!
+//! Leaders and followers check a batch's CRC while they copy it into the tail. The caller checks the CRC beforehand
+//! if anything but a plain append would rest on the batch's contents: a decompression, a transaction, a duplicate, or
+//! a refusal.
 
 use model::LeaderEpoch;
 use records::batch::{self, BatchError, BatchHeader};

@@ -3,7 +3,7 @@
 //! *Which core*: the log's.
 //! *Invariants*: an offline log stays offline until the process restarts; a shortage of space, descriptors or memory
 //! does not take it offline.
-//! *Not here*: a failed flush, which ends the process (flush_cycle).
+//! *Not here*: a failed flush, which fails the whole directory (the shard).
 
 use super::Log;
 use crate::disk::DiskError;

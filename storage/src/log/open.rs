@@ -4,6 +4,10 @@
 //! *Invariants*: below the recovery point, only what is needed to find that point is read; an open log has only zeros
 //! after its last batch, and `flushed_end_offset == log_end_offset`.
 //! *Not here*: the rules of the scan (recover), which partitions there should be (data_dir).
+//!
+//! For a saved log, the broker reads the small files, including an index of up to 80 KiB and each segment's
+//! `.txnindex`. It also reads three blocks of the last segment, or the whole segment if that is below 96 KiB. It
+//! checks the allocated space after the last batch too, but the file system serves that space without the device.
 
 use std::collections::VecDeque;
 use std::ops::Range;

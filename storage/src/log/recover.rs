@@ -6,6 +6,11 @@
 //! if a valid batch lies further than one write after the first bad one. Recovery ends with a flush, because batches
 //! that can be read may not be durable.
 //! *Not here*: searching the bytes after the log's end (remains).
+//!
+//! Recovery at startup notices missing segments at either end of a log. It also notices truncation or damage in the
+//! parts of the newest segments that it reads. After a crash, damage in the last seconds of records looks like a torn
+//! write. The broker truncates the log there, and copies the rest from the leader. In a partition with one replica,
+//! the broker treats missing oldest segments as deleted, and logs a warning.
 
 use std::collections::VecDeque;
 use std::rc::Rc;

@@ -9,6 +9,8 @@
 //!
 //! If the replicas are compacted to different offsets, their records may not be mixed (`splice`). The repair then first
 //! takes more from the other replica, one segment at a time, until they may.
+//!
+//! A repair covers up to 2 GiB of consecutive missing segments.
 
 mod commits;
 mod fill;

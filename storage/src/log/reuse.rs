@@ -12,6 +12,11 @@
 //! 10.log ─────────► 10.spare ──────────► prepared.log.<id>.reused ──────────► 90.log.<id>.reused ──────────► 90.log
 //!                       └──────── Discard ────────┘
 //! ```
+//!
+//! A log keeps no more files than it fills within `log.segment.reuse.ms`, and at most 64. A shard overwrites at most
+//! 128 files in a data directory at once. A file must have at least 256 KiB, and at least half of `segment.bytes`.
+//! The broker never overwrites a file that has a second name, shares blocks with a copy, or is open in another
+//! program. `chronik-log` can read a reused file only inside its data directory.
 
 pub(super) mod cut;
 mod ends;

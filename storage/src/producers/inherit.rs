@@ -6,6 +6,10 @@
 //! *Invariants*: the follower gets only batches below its own log end, and all of those that the leader remembers of a
 //! producer. So it knows the same as if it had copied them.
 //! *Not here*: markers and open transactions, which the follower takes from the log alone.
+//!
+//! The leader does this for up to 1,000 producers of a partition that have written in the last 15 minutes. For other
+//! producers, a retry is stored twice, and so are the retries that follow it. The same can happen if a new replica
+//! crashes before it saves this information, and later becomes the leader.
 
 use std::cmp::Reverse;
 use std::ops::Range;

@@ -5,6 +5,9 @@
 //! its leader has appended. The one exception is an imported transaction whose batches are all deleted: it ends without a
 //! marker.
 //! *Not here*: which markers and batches a leader accepts (the shard), the list of aborted transactions (`log::aborts`).
+//!
+//! *Why* that exception: if the source deletes records before they are copied, a marker may be among them. Every
+//! replica applies the rule when its log start moves, and after a recovery or a truncation.
 
 use std::collections::{BTreeMap, VecDeque};
 

@@ -5,6 +5,17 @@
 //!   `load` when to send and reports answers to `figures` -> `audit` -> `report`, `plot`, `page`. Modes for consumer
 //!   groups use `group` instead of `client`.
 //! Not here: anything specific to our own broker. This tool knows only Kafka's protocol.
+//!
+//! The exit code is 1 if records failed, the audit found a fault, or nothing was measured, and 2 if the run could not
+//! be made. Failed records include those of the warm-up.
+//!
+//! A sweep measures up to eight clusters one at a time, and reverses their order for every second value.
+//!
+//! * A cross in a chart marks a run with failed records, an audit fault or a missed rate. A run misses its rate if it
+//!   reaches less than 98 % of `--rate`, or leaves records unsent. A missed rate alone does not change the exit code.
+//! * The report hides passwords and keys in `--property`. From `--command-config`, it shows only the protocol and the
+//!   mechanism.
+//! * If one run cannot be made, the sweep ends, and the files show the earlier runs.
 
 mod audit;
 mod client;

@@ -53,8 +53,8 @@ const SARAMA: Module = Module {
 
 /// This test stops reading after any two topics, and then misses one of its own if `__consumer_offsets` came first. So
 /// it runs alone, and gets several attempts.
-pub(crate) const RACY: &str = "Test848RegexBrokerResolves";
-pub(crate) const RACY_ATTEMPTS: usize = 30;
+const RACY: &str = "Test848RegexBrokerResolves";
+const RACY_ATTEMPTS: usize = 30;
 
 /// The proxy whose API sarama's tests use to break connections.
 const PROXY: &str = "github.com/Shopify/toxiproxy/v2/cmd/server@v2.11.0";

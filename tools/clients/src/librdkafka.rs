@@ -29,7 +29,7 @@ const SETTINGS: [&str; 2] = ["num.partitions=4", "group.initial.rebalance.delay.
 /// Tests that depend on timing. They fail now and then on a busy machine, so they get a second attempt. In 0045, the
 /// client never subscribes again if it unsubscribes while a revocation is pending, also against Kafka. In 0097, it
 /// reports another error code if the broker refuses its certificate before the first `SSL_connect` returns.
-pub(crate) const TRIED_TWICE: [&str; 13] =
+const TRIED_TWICE: [&str; 13] =
     ["0026", "0030", "0041", "0045", "0055", "0084", "0086", "0091", "0093", "0097", "0102", "0103", "0125"];
 
 /// Tests of consumer groups, which run a second time with the protocol of KIP-848.

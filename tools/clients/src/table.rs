@@ -9,8 +9,6 @@ use anyhow::{Context, Result};
 use project::workspace;
 
 use super::Skip;
-use super::go::{RACY, RACY_ATTEMPTS};
-use super::librdkafka::TRIED_TWICE;
 
 const PAGE: &str = "docs/reference/compatibility.md";
 const BEGIN: &str = "<!-- written by cargo xtask clients -->\n";
@@ -46,20 +44,7 @@ fn with_row(page: &str, row: &Row) -> Option<String> {
         .collect();
     rows.push(format!("{own} {} | {} | {} | {} |", row.version, row.about, row.passed, left_out(row.skips)));
     rows.sort_by_key(|row| row.to_lowercase());
-    Some(format!("{before}{BEGIN}{HEAD}{}\n\n{}{END}{after}", rows.join("\n"), attempts()))
-}
-
-/// The note below the table.
-fn attempts() -> String {
-    format!(
-        "Some tests get several attempts, and count as passed if one succeeds. The table does not say \
-         which of them needed more than one.\n\n\
-         * librdkafka: {} tests that depend on timing get 2 attempts, for each part and group protocol: {}.\n\
-         * franz-go: `{RACY}` gets {RACY_ATTEMPTS} attempts. It stops reading after any two topics, and fails \
-         if `__consumer_offsets` is one of them.\n",
-        TRIED_TWICE.len(),
-        TRIED_TWICE.join(", ")
-    )
+    Some(format!("{before}{BEGIN}{HEAD}{}\n\n{END}{after}", rows.join("\n")))
 }
 
 /// Summarizes the reasons, such as `compaction (2), transactions (1)`.
@@ -75,19 +60,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_page_names_the_tests_that_get_several_attempts() {
-        assert!(workspace::read(PAGE).unwrap().contains(&attempts()), "{PAGE} must say:\n{}", attempts());
-    }
-
-    #[test]
     fn a_row_replaces_the_one_before_and_leaves_the_rest() {
         let page = format!("above\n{BEGIN}{HEAD}| b | 1 | x | 7 |  |\n| c | 1 | x | 2 |  |\n\nnote\n{END}below\n");
         let skip = |reason: &str| Skip { client: "b".into(), test: "t".into(), reason: reason.into() };
         let skips = [skip("TLS"), skip("ACLs"), skip("TLS")];
         let row = Row { client: "b", about: "its tests", version: "2", passed: 8, skips: &skips };
         let expected = format!(
-            "above\n{BEGIN}{HEAD}| b | 2 | its tests | 8 | ACLs (1), TLS (2) |\n| c | 1 | x | 2 |  |\n\n{}{END}below\n",
-            attempts()
+            "above\n{BEGIN}{HEAD}| b | 2 | its tests | 8 | ACLs (1), TLS (2) |\n| c | 1 | x | 2 |  |\n\n{END}below\n"
         );
         assert_eq!(with_row(&page, &row), Some(expected));
         assert_eq!(with_row("no table", &row), None);

@@ -4,6 +4,10 @@
 //! Invariants: both sides run throughout a round, and their clients take turns. The side that starts first alternates.
 //! Why short turns: both sides then meet the same noise.
 //! Why new processes in each round: where a process's memory lies changes its speed, and the error must include that.
+//!
+//! * A load with retention first writes four segments of each partition, and is then measured for at least one more.
+//!   Both sides of `wide-steady` keep about 9 GB together, and a nearly full disk stops the reuse of segments.
+//! * A side's CPU time and counts include its idle work during the other side's turns. `--counts` adds to the CPU time.
 
 mod bound;
 mod table;

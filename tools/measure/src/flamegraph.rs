@@ -2,6 +2,17 @@
 //!
 //! Owns: the command line, the build, and the load.
 //! Not here: perf (`perf`), the picture (`stacks`).
+//!
+//! * **Permissions.** Run the command as root, or as the broker's user with `kernel.perf_event_paranoid=1`. With the
+//!   value 2, the kernel's frames are missing. The samples come from a timer, so a virtual machine needs no hardware
+//!   counters.
+//! * **Whole stacks.** The command prints the share of stacks that do not reach the start of their thread. Its own
+//!   build has frame pointers. For `--pid` and `CHRONIK_TEST_SERVER`, `perf` copies the stack instead, which writes
+//!   13 MB a second for each busy core. Copying also cuts off stacks above 64 KiB, which a Fetch can reach.
+//!   `--call-graph fp` avoids both problems if the build has frame pointers. The program must not be stripped of its
+//!   symbols.
+//! * **Inlined functions** count as their caller. The Cargo profile `profiling` has line tables, so `perf` can name
+//!   the lines of samples. To make that build for another machine, also set `RUSTFLAGS=-Cforce-frame-pointers=yes`.
 
 mod perf;
 mod stacks;

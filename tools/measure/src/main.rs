@@ -36,7 +36,7 @@ use clap::Parser;
 #[derive(Parser)]
 #[command(name = "cargo xtask", bin_name = "cargo xtask")]
 enum Task {
-    /// Measures everyday loads on this broker, a warm Apache Kafka and the floor; writes docs/internals/benchmarks.md.
+    /// Measures everyday loads on this broker, a warm Apache Kafka and the floor; writes docs/reference/performance.md.
     Matrix(matrix::Options),
     /// Compares the CPU time and the rate of two builds in turns of 50 ms, and prints the standard error.
     Duel(duel::Options),

@@ -4,6 +4,12 @@
 //! Invariants: a turn of transactions counts only if a `read_committed` consumer then finds every committed record.
 //! Not here: the clients (`java`, `librdkafka`).
 //! Why the clients only note the times of their steps: one piece of code then makes the figures of all loads.
+//!
+//! Each side has replication factor 3 and `min.insync.replicas` 2, also for the internal topics. Kafka is warmed with
+//! transactions for 120 s. A transaction has 10 records of 100 bytes, in 2 of the topic's 6 partitions. The producer
+//! flushes them, commits, and begins the next one at once. So the time of a commit is that of EndTxn, and the whole
+//! transaction includes the wait for the previous one's markers. Java speaks version 2 of the protocol, and
+//! librdkafka speaks version 1.
 
 mod java;
 mod librdkafka;

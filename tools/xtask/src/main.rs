@@ -68,7 +68,7 @@ enum Task {
     Fuzz(search::FuzzOptions),
     #[command(flatten)]
     Long(long_tests::LongTest),
-    /// Measures everyday loads on this broker, a warm Apache Kafka and the floor; writes docs/internals/benchmarks.md.
+    /// Measures everyday loads on this broker, a warm Apache Kafka and the floor; writes docs/reference/performance.md.
     Matrix(Forwarded),
     /// Compares the CPU time and the rate of two builds in turns of 50 ms, and prints the standard error.
     Duel(Forwarded),

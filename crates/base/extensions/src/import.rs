@@ -11,6 +11,22 @@
 //! Every import tells the leader that a copier works, even if its span is empty or begins elsewhere.
 //!
 //! If a DescribeLogDirs request has the tag, each partition of the response has the [`Span`] that its replica has flushed.
+//!
+//! Imports need metadata level 9. The configs `import.caught.up`, `import.stopped` and `import.promoted` are notes of
+//! the copier, which the broker only stores. DescribeConfigs returns the configs of an import only if the request
+//! names them, so other tools do not copy them. A topic that is restored from the store does not get them.
+//!
+//! | request or task | while the topic is importing |
+//! |---|---|
+//! | WriteTxnMarkers | POLICY_VIOLATION |
+//! | a coordinator's marker | The leader confirms it without writing it, once it has proved that its metadata is current. The transaction cannot have records in the partition. |
+//! | retention by time or size, and `delete-oldest` | They delete nothing, because the log start follows the source's. |
+//! | compaction, uploads and local retention of a tiered topic | They run as usual. |
+//! | the warning about a transaction that is open for too long | It is off, and its time begins with the promotion. |
+//! | Fetch, ListOffsets and commits of offsets | They work as usual. |
+//!
+//! The log end in a refusal may not be replicated yet. A successful response comes when the in-sync replicas have
+//! flushed the whole span, so an empty span waits for everything before it. Both responses also have the log start.
 
 use std::collections::BTreeMap;
 use std::ops::Range;

@@ -5,6 +5,13 @@
 //! of its own, on node 0.
 //! *Why* the metadata executor gets a whole core: raft's heartbeats must not wait behind a busy shard, and the core's
 //! spare time serves the kernel's workers.
+//!
+//! The shards take processors in this order:
+//!
+//! 1. Shards take one thread of each remaining core, fast cores first, alternating between the NUMA nodes.
+//! 2. Further shards take the second threads of those cores.
+//! 3. Further shards take the other threads of the metadata executor's core.
+//! 4. Any remaining shards share processors with other shards.
 
 #[cfg(test)]
 mod tests;

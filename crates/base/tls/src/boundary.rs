@@ -2,6 +2,13 @@
 //!
 //! *Invariants*: each handshake with a peer asks the trust stores that the listeners for clients use at that moment.
 //! *Why at the handshake*: two trust stores do not show that one's CA is below the other's; only a whole chain does.
+//!
+//! * The broker refuses trust stores for clients and for peers that share a CA. It also refuses the stores if one
+//!   holds the issuer of a certificate in the other.
+//! * At each handshake, the broker refuses a peer that a client listener would accept. It also refuses a peer whose
+//!   chain includes a key that a client listener trusts.
+//! * If the broker's own peer certificate fails the handshake rule, the broker logs an error. It then accepts such
+//!   certificates only for its own host and the hosts in `peers`.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

@@ -1,5 +1,14 @@
 //! The flaws that a readable key store or trust store can have, such as an expired certificate, and which of them keep
 //! a broker from starting.
+//!
+//! | Fault | Start | Reload | `check` |
+//! |---|---|---|---|
+//! | A file is unusable, or the trust stores for clients and peers share a CA. | refused | refused | failure |
+//! | The certificate has expired or is not valid yet, or its issuer has expired. | logs an error | refused | failure |
+//! | The peer certificate lacks the advertised host, is refused by the peer trust store, or is also trusted by a client listener. | logs an error | refused, unless the files in use have the same fault | failure |
+//! | A listener's certificate lacks its advertised host. | warns | warns | warning |
+//! | A certificate above the issuer, such as an old cross-certificate, has expired. | warns | warns | warning |
+//! | A trusted certificate has an unsupported key, or does not say whether it is a CA. | warns | warns | warning |
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Flaw {

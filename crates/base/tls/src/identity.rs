@@ -1,4 +1,7 @@
 //! Builds a private key with its certificate chain from the entries of a key store, which may come in any order.
+//!
+//! A PEM key may be PKCS#8 (plain or encrypted), PKCS#1 or SEC1. A PKCS#12 or JKS file needs `ssl.keystore.password`,
+//! and also `ssl.key.password` if the key has a different password.
 
 use std::sync::Arc;
 

@@ -1,4 +1,6 @@
 //! A small certificate authority with P-256 keys, for `chronik-server init-secure` and for tests.
+//!
+//! The CAs of `init-secure` have `pathlen:0`, so the certificates that they issue cannot sign further certificates.
 
 use auth::settings::Secret;
 use rcgen::{

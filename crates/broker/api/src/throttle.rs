@@ -4,6 +4,11 @@
 //! *Invariants*: a request waits before its body is read, so it holds no memory that others need. A new connection
 //! escapes no quota. A connection that has sat out its pause is served, so others that share the quota cannot starve it.
 //! *Not here*: noticing that a waiting client has left (`connection::quota`).
+//!
+//! A pause lasts until the quota has covered everything that its clients have used so far, or until the quota
+//! changes. Heartbeats, logins and ApiVersions cause a pause of at most one second. A consumer that fetches without
+//! having paused gets no records. The first produce request of a new connection waits if other new connections have
+//! used up the rate, and its records are stored even if the client has disconnected meanwhile.
 
 mod mutations;
 

@@ -4,6 +4,15 @@
 //! *Invariants*: a combination is refused only if it cannot work. One that works in some setup, or in part, is a
 //! [`Doubt`], because a broker that runs with it today must still start after an upgrade.
 //! *Not here*: conflicts that keep defaults from being derived (`process`, `cluster`); changes at run time (`running`).
+//!
+//! The broker, `check` and `--print-config` all refuse the settings in these cases:
+//!
+//! * Two listeners have the same port.
+//! * `num.partitions` is above 10,000.
+//! * `group.min.session.timeout.ms` is above `group.max.session.timeout.ms`.
+//! * In a cluster, `broker.session.timeout.ms` is below `broker.heartbeat.interval.ms`.
+//! * The broker serves clients only on loopback, while a broker on another host has the same peer port. Set
+//!   `advertised-addr` to fix this.
 
 use std::fmt;
 use std::net::SocketAddr;

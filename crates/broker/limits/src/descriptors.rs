@@ -1,6 +1,9 @@
 //! Divides the file descriptors between the broker's own needs and the connections of clients.
 //!
 //! *Which core*: any; pure.
+//!
+//! Open segment files may use half of the descriptors that the broker reserves, divided among the shards, but at most
+//! 8,192 per GiB of memory.
 
 /// For the files of logs, however many those are: at least this many, and this part of a high limit.
 const FOR_LOGS: u64 = 16 << 10;

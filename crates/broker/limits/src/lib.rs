@@ -4,6 +4,26 @@
 //!
 //! *Which core*: any. *Not here*: what the operator can set (`config`), and bounds of Kafka's protocol. The memory
 //! budgets in this file are upper limits. [`ShardMemory`] derives the actual ones from the available memory.
+//!
+//! `docs/reference/limits.md` has the limits that an operator may meet. Clients cope with the following ones by
+//! themselves, or reach them only by misbehaving.
+//!
+//! | what | limit | beyond the limit |
+//! |---|---|---|
+//! | changes queued at the controller | 4,096, for 5 s each | NOT_CONTROLLER, which clients retry |
+//! | wait for a controller | the request's timeout, at most 60 s | NOT_CONTROLLER |
+//! | partitions in a DescribeTopicPartitions response | 2,000 | The client gets a cursor for the rest. |
+//! | invalid records named in a response | 1,000 for the first refused batch, one for each further batch | The response omits the rest. |
+//! | one request that imports records | 262,144 batches of any size, and 2^40 offsets that end at or below 2^60 | INVALID_REQUEST if one partition exceeds this. Otherwise the remaining partitions get THROTTLING_QUOTA_EXCEEDED, and can be sent again. |
+//! | wait of a fetch | 5 min, or at most 1 s while memory is short | The response is empty. |
+//! | fetch sessions | one per connection, and about 65,000 partitions per GiB of a share, up to 2 GiB | The consumer continues with full fetches. |
+//! | transactional producers in one Produce request | one | INVALID_RECORD |
+//! | requests in flight on a connection | 1,024, or 16 MiB | The broker pauses reading. |
+//! | a DescribeConfigs response | three quarters of `decoded_requests` | The remaining resources get POLICY_VIOLATION. |
+//! | connections that have not logged in | 1,024 per shard | The broker closes the oldest. |
+//! | incomplete requests above 4 KiB before the login | 4 MiB per shard | The broker closes the connection with the largest. |
+//! | renewals of a login | one per second | ILLEGAL_SASL_STATE, and the broker closes the connection. |
+//! | events queued for the audit log | 8 MiB, of which a principal may use only as much as remains free | The broker drops and counts that principal's events. |
 
 #![cfg_attr(not(test), warn(clippy::disallowed_methods))]
 

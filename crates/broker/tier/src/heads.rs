@@ -6,6 +6,9 @@
 //! ```
 //!
 //! *Why* not one object that is overwritten: a late write of an earlier leader would set it back.
+//!
+//! Volumes, heads and the store's id begin with metadata level 10. A restore lists all uploads of a partition without
+//! heads, and with `--allow-missing`. Otherwise it reads one page of the listing, and trusts the heads for the rest.
 
 use model::TopicId;
 use remote_store::{Cursor, Store};

@@ -2,6 +2,10 @@
 //! again from what it named: each upload's index names the upload before it.
 //!
 //! *Invariants*: no upload of another cluster's history is taken in. Offsets for which nothing is found stay a hole.
+//!
+//! An ancestor's uploads count only up to its *fork*, which the tier records. Where the chain has a hole, the list
+//! gets a *placeholder*. No object within a flaw or a placeholder is removed, so a store that is only half copied
+//! loses nothing.
 
 use std::cmp::Reverse;
 

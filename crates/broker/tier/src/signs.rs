@@ -3,6 +3,11 @@
 //! *Why*: a cluster that starts from snapshots of the devices takes itself for the original, and would remove objects
 //! that the original needs. The original may not write to a quiet topic's folder for months. So each cluster regularly
 //! leaves an empty object that is named after its newest change of the metadata, which the other has never made.
+//!
+//! The names of objects contain controllers' terms too, and a broker that finds a term from another history removes
+//! nothing in that folder. With a deletion delay below two minutes, there are two signs in each delay. The metadata
+//! remembers 64 terms, and an older sign counts as another cluster's. A broker removes nothing in its first 15 task
+//! intervals, so that it sees the sign of an original that starts at the same time.
 
 use metadata::image::Image;
 use remote_store::Store;

@@ -10,6 +10,10 @@
 //! *Invariants*: a request only plans records; the durable fields change when those are replayed. A partition is given to
 //! a member only while no other member holds it.
 //! *Not here*: offsets.
+//!
+//! While partitions move, the coordinator asks for more frequent heartbeats, every 200 ms in a small group. A member
+//! with a `group.instance.id` keeps its partitions for one session timeout after it closes, and its successor gets
+//! them without a rebalance.
 
 mod advance;
 mod assign;

@@ -6,6 +6,9 @@
 //! offsets of other groups fill their budget.
 //! *Why* fixed charges: they include the copies for the metrics, and leave room for small changes, so that a commit or
 //! a rejoin of ordinary size costs nothing.
+//!
+//! An offset in an open transaction takes 512 bytes more, and such offsets may exceed the budget by a quarter. The
+//! responses to group requests have no field for a message, so only the broker's log explains a refusal.
 
 use std::ops::{Add, Sub};
 

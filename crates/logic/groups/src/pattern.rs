@@ -3,6 +3,8 @@
 //! An expression becomes a lazy DFA: a transition is computed when a name first needs it, and costs one step from then
 //! on. A full DFA would be too large for ordinary expressions such as `.*-.{16}`. Topic names are ASCII, so the DFA
 //! knows no Unicode, whose classes are large and slow to fold.
+//!
+//! Internal topics can match too. With the classic protocol, librdkafka matches anywhere in a name instead.
 
 use regex_automata::hybrid::dfa::{Cache, DFA};
 use regex_automata::nfa::thompson::{self, WhichCaptures};

@@ -9,6 +9,13 @@
 //! them all, and removing one would gain nothing.
 //! *Why* this is off by default: producers no longer wait for a follower that is left out, so it can fall behind without
 //! bound. If another replica then fails, writes stop until the follower has caught up.
+//!
+//! * A slow follower stays in the ISR, or returns once it has caught up, if the ISR would otherwise fall below
+//!   `min.insync.replicas` or below two members. It also stays if a move is waiting for it.
+//! * A slow follower returns after 3 seconds within half the allowed delay, or after 5 seconds without new records.
+//!   It also returns when its broker restarts, or when the leader or the setting changes.
+//! * A synchronous replica that a placement puts in another site never counts as slow.
+//! * A slow leader keeps leading. A follower that stops completely leaves the ISR after `replica.lag.time.max.ms`.
 
 use std::time::Duration;
 

@@ -10,6 +10,15 @@
 //! and yet lack committed ones (Raft, figure 8). Such a replica takes over only if it objects, which it does if its log
 //! contains the leader's, or if it knows that records which the leader lacks were committed.
 //! *Why* the wait is bounded: after a power loss of all brokers, one of them may never return.
+//!
+//! The leader waits up to `broker.session.timeout.ms` for brokers that are down, and up to `replica.lag.time.max.ms`
+//! for running brokers. It may also step down after its probation. If it has accepted new records by then, it does so
+//! only if none of them is committed, and the other replica knows that its own records are. The new records are then
+//! lost, even if they were acknowledged with acks=1.
+//!
+//! These rules have two costs. After a leader steps down, only its successor can lead until the other replicas have
+//! caught up. And if a restored broker has every record and keeps leading, records that DeleteRecords removed after
+//! the backup come back.
 
 use std::time::Duration;
 

@@ -8,6 +8,12 @@
 //!
 //! The value is [flexible](model::fields). Kafka's tags are 0 (the previous producer id), 1 (the next one) and
 //! 2 (i16 version of the protocol). Ours, which Kafka skips, are the predecessor (i64 id, i16 epoch) and a topic's id.
+//!
+//! | state | meaning |
+//! |---|---|
+//! | `Ongoing` | The transaction is open. |
+//! | `PrepareCommit`, `PrepareAbort` | The outcome is decided. A timeout or a fenced producer also leads to `PrepareAbort`. |
+//! | `CompleteCommit`, `CompleteAbort` | All markers are written. The coordinator omits this record if the id's next state follows at once. |
 
 pub use model::fields::Malformed;
 use model::fields::flexible::{put_list, put_null, put_tags, put_text};

@@ -3,6 +3,10 @@
 //!
 //! *Invariants*: the file has no name, so the kernel frees it however this process ends. It takes at most a quarter of
 //! the room on the disk.
+//!
+//! For the rate, the test repeats eight parallel writes of 1 MiB and a flush, for 256 MiB or 2 seconds. Beside a
+//! running broker, its file takes at most 16 MiB. For the latency, it makes durable overwrites of 4 KiB for at most 1
+//! second.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};

@@ -1,4 +1,6 @@
 //! Tries each kind of request that a broker sends to its store.
+//!
+//! The check warns if its object gets a version, because a versioned bucket keeps deleted records.
 
 use std::time::{Duration, Instant};
 

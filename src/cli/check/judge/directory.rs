@@ -1,4 +1,12 @@
 //! Judges a data directory, its file system and its drive.
+//!
+//! | Subject | Warning | Failure |
+//! |---|---|---|
+//! | Data directory | The directory contains files that belong to root. | The directory is not writable, belongs to another broker or cluster, or lies inside another data directory. |
+//! | File system | The file system may lose records, or is neither ext4 nor XFS. | The file system does not support direct I/O. |
+//! | Free space, counted up to a disk limit that refuses producers | Less than 1 GiB or a tenth of the disk is free. | Less than 64 MiB is free. |
+//! | Drive, with its write cache and FUA support | The drive is rotational and was not measured. | |
+//! | Disk test | The rate is below 100 MB/s, the median flush is above 5 ms, or the p99 is above 50 ms. | A write or flush fails. |
 
 use std::path::Path;
 use std::time::Duration;

@@ -1,4 +1,15 @@
 //! Judges the kernel, the limits, the memory, the processors and the clock.
+//!
+//! | Subject | Warning | Failure |
+//! |---|---|---|
+//! | Kernel | The kernel is older than 6.1. | The kernel is older than 6.1, and io_uring does not work. |
+//! | io_uring | | `kernel.io_uring_disabled` or seccomp forbids io_uring, or the kernel lacks an operation. |
+//! | User | The check runs as root, so it cannot test permissions. | |
+//! | Open files | The limit is below twice the broker's reserve. | The limit is too low even for the shards alone. |
+//! | Locked memory | The limit is below what the io_uring rings need. | The kernel refuses to create the rings. |
+//! | Memory | The memory is too small for `socket.request.max.bytes`. | |
+//! | CPU governor | The governor is not `performance`. | |
+//! | Clock | The clock is not synchronised, or has a slow source such as `hpet`. | |
 
 use config::Config;
 use limits::ShardMemory;

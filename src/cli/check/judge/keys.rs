@@ -1,4 +1,15 @@
 //! Judges keys, certificates and users.
+//!
+//! | Subject | Warning | Failure |
+//! |---|---|---|
+//! | Certificates of all listeners | A certificate or its issuer expires within 30 days. | A certificate has expired or is not valid yet, or a store is unusable. |
+//! | Names in a certificate | A client listener's certificate lacks its advertised host. | The peer certificate lacks the broker's advertised host. |
+//! | Peer certificate | | The broker's own `peer.ssl.truststore.location` does not trust the certificate. |
+//! | Other certificates in the stores | A certificate above the issuer has expired. A trusted certificate has an unsupported key, or does not say whether it is a CA. | |
+//! | Each `--client-certificate FILE` | | No listener accepts the certificate. |
+//! | The peers' CA | | A client listener trusts this CA or the peer certificate, and `peer.ssl.allowed.names` is not set. |
+//! | Users | | `sasl.users.file` is unreadable or has a malformed line. |
+//! | Secrets | Every user can read a key file, the users file, or a settings file that contains a secret. | |
 
 use operator::table::count;
 use tls::{Flaw, FlawKind};

@@ -1,4 +1,10 @@
 //! Judges the broker's ports, its advertised host and its peers.
+//!
+//! | Subject | Warning | Failure |
+//! |---|---|---|
+//! | Listener ports | | A process other than this directory's broker holds the port, or the address is not local. |
+//! | Advertised hosts | The name does not resolve, or resolves to another machine. | |
+//! | Other brokers | The connection is refused, as it is before that broker starts. | The name does not resolve, or the host does not answer within 2 seconds. |
 
 use config::Config;
 use config::address::Advertised;

@@ -5,6 +5,12 @@
 //! are in memory whenever it is read for `read_committed`, compacted, repaired or truncated, or its file is written.
 //! Only a repair goes on without entries that are lost.
 //! *Why* not refuse all transactions: one application could stop all others until retention has removed its markers.
+//!
+//! A log rolls its segment after about 16,000 aborted transactions. An aborted transaction that spans two segments
+//! stays in memory until retention or compaction removes its marker. Such transactions may take about half of
+//! `aborts`. Beyond that, the leader of a partition with more than its share allows only 64 open transactions, so
+//! that each further segment adds at most 2 KiB. Followers and imports take what they are sent. All aborted
+//! transactions of a log stay in memory while a starting broker rebuilds its lost `.txnindex` files.
 
 use std::ops::Range;
 use std::rc::Rc;

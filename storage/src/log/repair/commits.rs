@@ -3,6 +3,14 @@
 //!
 //! *Invariants*: a marker is never written into a transaction that is aborted or open. So one too many does no harm.
 //! *Why* only in an open log: the files alone do not tell an open transaction from one whose marker is lost.
+//!
+//! A lost marker is not reliably written again in these cases. The broker does not guess the outcome, because the
+//! lost batch may not have been a marker at all.
+//!
+//! * A commit marker is lost, and the log is not open.
+//! * A commit marker is lost, and its transaction has no intact batch in the same segment or in the 1 GiB before it.
+//! * An abort marker is lost, the log is not open, and the segment's `.txnindex` is unusable too.
+//! * Several separate ranges with markers are lost.
 
 use std::collections::BTreeSet;
 use std::ops::Range;

@@ -3,6 +3,13 @@
 //! *Invariants*: a batch is taken only if it has the offsets that are due, and the leader epoch that this log has
 //! recorded for them. It then has the same records, whether or not its replica is in sync. Offsets are left out as
 //! deleted only as far as the donor's [`Standing`] allows.
+//!
+//! * A deletion may have reached only one replica, and then have failed. So offsets count as deleted at once only if
+//!   the leader or the store has deleted them. The deletion of another in-sync or eligible replica counts when all
+//!   replicas have answered, and none has supplied the offsets. The deletion of any other replica never counts.
+//! * Offsets that count as deleted become a gap, in which the broker writes the transaction markers again. If a log
+//!   with transactions has failed to open, the broker does not know those markers, so it also drops the deleted
+//!   records before the gap.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;

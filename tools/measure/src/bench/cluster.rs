@@ -4,6 +4,9 @@
 //! Invariants: figures that come from broker metrics are the difference between the values before and after the load.
 //!   All replicas are in sync before any load starts.
 //! Not here: the outage that producers see when a leader dies (`failover`).
+//!
+//! Brokers that share a disk wait for each other's flushes. To measure replication lag without that wait, put their
+//! data on tmpfs.
 
 use std::thread;
 use std::time::{Duration, Instant};

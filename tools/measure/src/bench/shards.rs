@@ -1,4 +1,14 @@
 //! Counts how the cost of a produce request, of a fetch, and of an idle broker, grows with the number of shards.
+//!
+//! It needs `perf` with access to tracepoints.
+//!
+//! * One broker is first idle. Then 16 connections produce to 64 partitions, each with 5 requests of 4 KiB in flight.
+//!   With more shards, each flush cycle has fewer requests, so a request costs more system calls. Flushes grow much
+//!   less than the cycles, because the shards share them.
+//! * The command then fetches the newest batch of all partitions. A fetch sends two rounds of messages to all other
+//!   shards. The first round asks how many bytes each shard has, and the second asks for the records. A consumer that
+//!   reads old records with a limit of a few KB for each partition costs more, because its partitions are read one
+//!   after another.
 
 use std::time::Duration;
 

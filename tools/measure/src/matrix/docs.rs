@@ -1,4 +1,4 @@
-//! Shows the stored results: the tables of docs/internals/benchmarks.md, and the README's headline.
+//! Shows the stored results: the tables of docs/reference/performance.md, and the README's headline.
 //!
 //! Invariants: only text between the markers changes, and it depends on nothing but the shapes and the stored results.
 //!   No row is left out, and losses are marked.
@@ -47,7 +47,7 @@ fn files() -> Result<Vec<(&'static str, String)>> {
     let file = |(path, text): (&'static str, String)| {
         Ok((path, between_markers(&workspace::read(path)?, &text).with_context(|| format!("{path} has no markers"))?))
     };
-    [("README.md", headline(&all)), ("docs/internals/benchmarks.md", page(&all))].into_iter().map(file).collect()
+    [("README.md", headline(&all)), ("docs/reference/performance.md", page(&all))].into_iter().map(file).collect()
 }
 
 fn between_markers(page: &str, text: &str) -> Option<String> {

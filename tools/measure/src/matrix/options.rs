@@ -1,6 +1,12 @@
 //! The command line of `cargo xtask matrix`.
 //!
 //! Invariants: only the published tables are stored, so a stored command names no address.
+//!
+//! With `--chronik-at`, the command measures running clusters on other machines. `--nodes` is their size, and
+//! `--kafka-at` is optional. The command creates and deletes topics named `matrix-*`, and leaves out CPU time and
+//! written bytes. Start both clusters with `log.retention.check.interval.ms=500`, and Kafka with
+//! `log.segment.delete.delay.ms=100`. The command cannot sync remote disks between turns, so give each cluster its
+//! own disks.
 
 use anyhow::{Result, ensure};
 use clap::{Args, ValueEnum};

@@ -1,6 +1,9 @@
 //! The loads: the programs that run against a broker, and how their figures are read.
 //!
 //! Not here: figures of the broker's processes.
+//!
+//! Under the load `commit`, Kafka needs a minute to reach its speed on one core, and the load generator's own core
+//! limits the rate.
 
 use anyhow::{Context, Result};
 use clap::ValueEnum;

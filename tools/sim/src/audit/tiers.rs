@@ -1,4 +1,8 @@
 //! Applies the checkers to the store. The tiers are those of the newest metadata that any broker has used.
+//!
+//! The checkers read the objects directly. They put the uploads below the committed local start in front of each
+//! replica's log, so all rules for records also hold across both tiers. Only `reader-ends` is relaxed: a fetch below
+//! the local start may return nothing.
 
 use metadata::image::Image;
 use model::PartitionId;

@@ -6,6 +6,10 @@
 //! `aborted-reads`, `deleted-keys`: the copy agrees with all markers and tombstones that the source has ever had.
 //! *Not here*: missing records. Those of the source count as acknowledged once they are copied, so the checkers of
 //! ordinary records guard them.
+//!
+//! A copy that has rightly stopped is never promoted. Its transactions may stay open, so its compaction and its
+//! uploads need not end. If such a transaction hides the whole log from consumers, only the high watermark and the
+//! disks are checked.
 
 use std::cell::{Cell, RefCell};
 

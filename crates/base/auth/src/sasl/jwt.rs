@@ -2,6 +2,9 @@
 //!
 //! *Why* not the crate `jsonwebtoken`: its back ends are aws-lc and RustCrypto's RSA, each a second stack beside ring. It
 //! also lacks ES512, and reads the machine's clock. With our own signatures and times, it would only split the token.
+//!
+//! A token may be signed with RS, PS or ES in the sizes 256, 384 and 512, or with EdDSA on Ed25519. The claims `nbf`
+//! and `iat` are checked if a token has them.
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use serde::Deserialize;

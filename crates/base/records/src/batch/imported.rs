@@ -1,6 +1,9 @@
 //! Checks a batch that another cluster has stored, and that is imported as it is.
 //!
 //! *Not here*: its records, which are never decompressed. The source has checked them, and the CRC covers them.
+//!
+//! The broker checks each batch's CRC, format and offsets, and that a control batch is a marker or empty. A producer
+//! id must be -1 or have bit 62 set. Sequences and the topic's limits on size, timestamps and codec are ignored.
 
 use std::ops::Range;
 

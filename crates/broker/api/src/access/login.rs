@@ -7,6 +7,8 @@
 //! Idle --SaslHandshake--> Exchanging --SaslAuthenticate, or bare tokens after version 0--> Idle, with a grant
 //!                                    `--> (Refused, with OAUTHBEARER) --> Failed: the connection closes after the response
 //! ```
+//!
+//! When a login expires, aiokafka and versions of librdkafka before 2.2 reconnect instead of logging in again.
 
 use std::cell::{Cell, RefCell};
 use std::time::Duration;

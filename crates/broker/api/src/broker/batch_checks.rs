@@ -5,6 +5,9 @@
 //! memory, and usual batches never wait for a large one.
 //! *Why* slices and no other thread: a usual batch takes less time than waking a thread, and the disk needs the threads
 //! of the blocking pool.
+//!
+//! A slice takes 0.25 ms, and a batch is large above 8 MiB after decompression. A check usually needs 64 KiB plus the
+//! zstd window. In the worst case, the usual batch needs 16 MiB and the large one 68 MiB.
 
 use std::cell::Cell;
 

@@ -3,6 +3,21 @@
 //! *Invariants*: a request takes `decoded` first, and then either `records` or `responses`. It never waits for a budget
 //! of which it holds a part, so requests cannot deadlock.
 //! *Not here*: what a request is charged (`crate::memory`), the bytes of requests as they arrive (`connection::body`).
+//!
+//! **Small requests keep flowing.** A request of about 15 entries with a response of 4 KiB needs only its
+//! connection's memory, so heartbeats and small commits never wait. `decoded_requests`, `fetched_records` and
+//! `responses` each keep a quarter for amounts of up to 64 KiB.
+//!
+//! **Fetches shrink.** A fetch takes at most an eighth of what is left of `fetched_records`. A fetch that gets no
+//! memory within its waiting time returns no records, and the consumer asks again. Consumers share the buffers of the
+//! logs and of the read cache, but each consumer is charged for every buffer that it keeps alive. Slow consumers must
+//! leave a part of the budget to the others.
+//!
+//! **Large responses take turns.** A batch or response that exceeds its whole budget is sent while no other large one
+//! is being sent. The size of a list of groups or ACLs is known only once the list is built. A shard builds eight
+//! such lists at a time. If `responses` has no room for a finished list, the shard drops the list, waits for that
+//! much memory, and builds it again. A DescribeConfigs response may use three quarters of `decoded_requests`, at a
+//! few KiB per topic.
 
 use limits::ShardMemory;
 use metrics::ShardMetrics;

@@ -5,6 +5,11 @@
 //! budgets, so neither kind waits for the other.
 //! *Why* two budgets for produce requests that are still arriving: a request of 1 MiB takes minutes on a slow link.
 //! After half a second it moves to the second budget, where only other slow requests wait for it.
+//!
+//! **Producers keep going.** One connection may use at most half of a shard's memory for produce requests. An eighth
+//! of that memory is reserved for requests of up to about 30 partitions that are alone on their connections. A
+//! producer can therefore send one request at a time while stalled clients hold the rest. A request above 64 KiB may
+//! still wait to be received.
 
 use futures_lite::future::or;
 use limits::ShardMemory;

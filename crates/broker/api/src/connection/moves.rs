@@ -8,6 +8,9 @@
 //! quotas, TLS state and received bytes go along, so the client notices nothing.
 //! *Why* the other shard must have room: the producers of one busy partition would otherwise decrypt and check all their
 //! batches on one core.
+//!
+//! A connection moves once it has sent three quarters of its calls to one other shard for a second. It stays if that
+//! shard is much busier or has a quarter more connections, or if the client uses fetch sessions.
 
 use std::cell::Cell;
 use std::rc::Rc;

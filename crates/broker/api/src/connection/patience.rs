@@ -3,6 +3,12 @@
 //! *Invariants*: a slow client is closed only while another waits for a budget of which it holds a part.
 //! *Why* patience runs out: of a thousand clients that do not read, a budget admits a few at a time. If each got the
 //! full time, the clients behind them would wait for many minutes.
+//!
+//! **Stalled clients lose their connections.** While clients wait for a budget, the broker closes connections that
+//! hold a part of it and have made no progress for 10 s. Such a connection does not read its response, does not
+//! finish its request, or has requests that are waiting. For the next 10 s, the broker closes stalled readers and
+//! senders after only 1 s. Progress means transferring 32 KiB, and a whole response may take 60 s. The log names each
+//! closed client.
 
 use std::cell::Cell;
 

@@ -19,10 +19,9 @@ fn the_compatibility_page_lists_every_served_api_and_its_versions() {
     let page = include_str!("../../../../../docs/reference/compatibility.md");
     let (before, rest) = page.split_once(BEGIN).expect("the list begins");
     let (listed, after) = rest.split_once(END).expect("the list ends");
-    let mut served = String::from("| API | Key | Versions |\n|---|---|---|\n");
+    let mut served = String::from("| API | Versions |\n|---|---|\n");
     for api in TABLE {
-        writeln!(served, "| {:?} | {} | {} to {} |", api.key, api.key as i16, api.min, api.max)
-            .expect("a string takes all");
+        writeln!(served, "| {:?} | {}–{} |", api.key, api.min, api.max).expect("a string takes all");
     }
     if env::var_os("UPDATE_TRANSCRIPTS").is_some() {
         fs::write(&path, format!("{before}{BEGIN}{served}{END}{after}")).expect("it can be written");

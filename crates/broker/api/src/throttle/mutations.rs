@@ -3,6 +3,9 @@
 //! *Invariants*: a topic is admitted while the quota is not in debt, however large the topic is. It is charged before the
 //! controller is asked, so that concurrent requests see each other, and refunded if nothing was changed.
 //! *Why* the partitions of a take-over are free: the copier brings Kafka's default quota along, and would throttle itself.
+//!
+//! While the quota is in debt, further topics get THROTTLING_QUOTA_EXCEEDED, and automatic creations are postponed.
+//! If a client uses an older version of the request, the broker serves the request and then pauses the client.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

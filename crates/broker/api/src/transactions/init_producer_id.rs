@@ -7,6 +7,8 @@
 //! (KAFKA-14417).
 //! With a transactional id, its coordinator aborts the open transaction, fences earlier producers, and raises the epoch.
 //! *Versions*: 0 to 5.
+//!
+//! `kafka-transactions.sh forceTerminateTransaction` uses this API, so it creates a mistyped id in the state Empty.
 
 use std::rc::Rc;
 

@@ -3,6 +3,10 @@
 //! *Which core*: metadata.
 //! *Invariants*: a process is refused as a duplicate only before it has registered, and so before it has served a client.
 //! *Not here*: the rules for elections and histories (`machine::restore`), finding a duplicate (`quorum::transport`).
+//!
+//! A refused clone writes `metadata/duplicate`, so that it cannot take over when the original restarts. The brokers
+//! recognise a clone only while the original answers. They make the clone exit only while they have a controller. If
+//! the original is unreachable, they treat the clone as a restored broker.
 
 use std::time::Duration;
 

@@ -4,6 +4,15 @@
 //! *Invariants*: both ends bound the calls of a connection, in number and in bytes. Every call has a time limit, and
 //! leaves nothing behind when its caller stops waiting. No question is sent twice.
 //! *Not here*: addresses and hellos; trying again, because only the caller knows whether that is safe.
+//!
+//! When a connection reaches one of its bounds, new calls fail at once, and the server stops reading.
+//!
+//! | calls | in flight | bytes of requests | time limit |
+//! |---|---|---|---|
+//! | clients' requests to the controller, and separately the broker's own | 1,024 | 8 MiB | 10 s |
+//! | queries to another broker | 1,024 | 8 MiB | 2 s |
+//! | between leaders and the coordinators of transactions | 4,096 | 8 MiB | 10 s |
+//! | excerpts for a repair | 1 | 256 | 20 s |
 
 mod client;
 mod server;

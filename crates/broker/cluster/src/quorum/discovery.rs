@@ -4,6 +4,10 @@
 //! *Invariants*: DNS only says where brokers are: it never adds or removes a member. While lookups fail, the last answer
 //! stays. A cluster is created only from an answer whose targets have all replied.
 //! *Not here*: the lookups (`net::dns`), which address is dialed (`peers`), creating the cluster (`bootstrap`).
+//!
+//! `--peers` may combine one `srv:NAME` with fixed entries. A broker looks up the name every 30 seconds, and every
+//! second while it misses a peer. It ignores the records' priorities, weights and times to live. All addresses and
+//! ports may change at once.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};

@@ -2,6 +2,8 @@
 //!
 //! *Invariants*: each error is logged once at each level, although there are several attempts a second. A planned
 //! restart causes no warning, unless the member returns and TLS with it fails.
+//!
+//! A broker warns 5 seconds after it has lost a peer, or 10 minutes after that peer's clean stop.
 
 use std::time::Duration;
 

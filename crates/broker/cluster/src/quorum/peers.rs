@@ -5,6 +5,10 @@
 //! led to the broker, that address is tried first, and so is the address that `--peers` has for an initial voter.
 //! Until a member has been reached in this way, its address in `--peers` is tried too: the stored ones are all wrong
 //! after a whole cluster has moved. A restored copy prefers `--peers` to the addresses that it was copied with.
+//!
+//! Two stored addresses are left out if `--peers` names the member, because in a copy of a cluster they lead to the
+//! original: an address from before a restore, and that of a fenced initial voter. Such a member is found when it
+//! connects and tells its address. Every address of a host name is tried.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};

@@ -6,6 +6,9 @@
 //! *Not here*: what a copy may do (`node::machine::restore`). An image of the whole device keeps the births, and so
 //! passes for the original.
 //! *Why* each start makes a new file: `rsync` over the old directory would leave an unchanged one in place.
+//!
+//! The operator's file `original-voters-lost` ends a copy's wait for the voters. The broker's replicas still count as
+//! restored.
 
 use std::path::{Path, PathBuf};
 

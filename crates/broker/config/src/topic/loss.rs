@@ -2,6 +2,8 @@
 //!
 //! *Why* a config: Kafka's admin API can set it, and it reaches replicas that are down at the time. It removes no
 //! intact record.
+//!
+//! DescribeConfigs hides it, so that no tool copies it to another topic.
 
 use std::fmt;
 use std::ops::Range;

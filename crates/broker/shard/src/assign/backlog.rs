@@ -5,6 +5,9 @@
 //! opened as the newest metadata says, as if the publications since had been joined. The metadata never changes during
 //! a step.
 //! *Not here*: asking for the next step (`server::metadata_core::shards`).
+//!
+//! A step handles 256 logs, with one flush for the renames. Requests for later changes are answered only after the
+//! last step.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;

@@ -3,6 +3,9 @@
 //! *Invariants*: before a partition's files are given up, clients that wait for it are answered, and all work on its
 //! log has ended. The files are destroyed only if the metadata shows a deletion or a finished move; otherwise they are
 //! set aside.
+//!
+//! A replica that is moved away before it has compared its log with a leader's is set aside as `stray`. If it knows
+//! that the leader lacks committed records, it is set aside as `overruled`.
 
 use std::sync::Arc;
 

@@ -5,6 +5,10 @@
 //! are skipped: in earlier releases, `__consumer_offsets` could be an ordinary topic.
 //! *Why* a failed load begins again at the log's start: compaction may meanwhile remove the tombstone of a record that
 //! the failed attempt has applied.
+//!
+//! After a second of waiting, clients get COORDINATOR_LOAD_IN_PROGRESS. A failed load is tried again at least every
+//! 30 seconds. A new coordinator whose log ends with an unreplicated commit serves no group until enough replicas are
+//! in sync.
 
 use std::future::pending;
 use std::rc::Rc;

@@ -5,6 +5,10 @@
 //! a round, each log that is due is compacted once, the most urgent first, so a busy log starves no other.
 //! *Not here*: what a compaction does (`storage::log`), how far the replicas have a log's tombstones
 //! (`replicas::tombstones`).
+//!
+//! A compaction that fails, for example on a full disk, loses no records. The broker tries again after 1 second, and
+//! the pause doubles with each failure, up to 10 minutes. `max.compaction.lag.ms` makes a compaction due even after a
+//! restart. A compaction has at most 66 files open, and loses its turn after 10 seconds without progress.
 
 mod turn;
 

@@ -4,6 +4,11 @@
 //! sent. So even a follower that is a day behind takes little memory. No limit of bytes per second applies to a
 //! follower that producers wait for.
 //! *Not here*: sending (`send`), how many chunks may be in flight (`log_dir::pacer`), the broker's limits (`throttle`).
+//!
+//! Each stream copies two added replicas at a time, and existing replicas that have fallen out of sync come first.
+//! The throttle is lifted for a replica that is within `replica.lag.time.max.ms` of the leader but cannot close the
+//! gap. Producers with acks=-1 then wait for that replica. The leader keeps as much data in flight as the measured
+//! round trip needs.
 
 use std::collections::VecDeque;
 use std::rc::Rc;

@@ -3,6 +3,10 @@
 //! *Invariants*: no entry is begun while the journal is being emptied. Before a log is truncated, its batches are
 //! removed from the journal. If there is no journal, or no room in it, every log writes to its own file.
 //! *Not here*: its files (`storage::journal`), the flush cycle (`logs::flush`), which writes use it (`planner`).
+//!
+//! A shard creates its journal after 64 small writes. It divides its journal memory among its directories, with at
+//! least 4 MiB for each journal. If that is not enough for all, the first directories that receive small writes get
+//! the journals. Small writes are slower without a journal, or without `fallocate`.
 
 use std::cell::Cell;
 use std::rc::Rc;

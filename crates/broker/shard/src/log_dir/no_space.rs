@@ -3,6 +3,15 @@
 //! *Invariants*: no task waits for space while metadata, a flush cycle or a stop waits for that task, because the space
 //! may come only with the next metadata. Such a task leaves its write owed. What relies on the write is refused until
 //! the write is done: the next open of a log, or a follower's acknowledgement.
+//!
+//! | what lacks space | what the broker does |
+//! |---|---|
+//! | a follower's truncation | It waits until new metadata concerns the partition, and for at most 10 seconds if the log's own files lack space. It then closes the log, and opens it as after a crash once there is space. |
+//! | a follower's new leader epoch | Flush cycles go on. The shard's followers in that directory acknowledge nothing until the epoch is durable. |
+//! | the write-backs that empty the journal | It waits for two seconds. The log that needed the empty journal then stays closed until the journal is empty. |
+//! | the files of a start | It removes destroyed directories, cuts the unused space off the old epoch journals, and makes smaller new ones. |
+//! | the new name of a deleted topic's directory | It removes the directory under its old name. |
+//! | the metadata log | It uses the space that it has reserved: 128 KiB, and 1 KiB for each partition, up to 16 MiB. After that, or if the broker needs the controller's snapshot, the operator must act. |
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;

@@ -11,6 +11,25 @@
 //! the producer sends as many new ones at once. Without the wait, its requests would split into groups, each with the
 //! cost of a flush. (Databases call this commit siblings.) With large writes two groups are better: the shard reads the
 //! requests of one while the disk writes the other.
+//!
+//! Flush cycles have no fixed interval:
+//!
+//! * If a cycle's own flush completes N produce requests, the next cycle waits for N new ones, but at most for a
+//!   third of the last cycle's time, and at most 1 ms. A transaction's first batch in a partition does not count,
+//!   because a commit usually follows it.
+//! * Cycles that take longer than 1 ms overlap, up to four at a time, and end in order.
+//! * While no cycle may begin, the shard does not watch the sockets of waiting producers and of leaders: their next
+//!   records could not be flushed any sooner.
+//! * These three rules do not apply after a cycle that writes to segments. The shard reads the next records
+//!   meanwhile, and the next cycle begins when the current one ends.
+//!
+//! | class | share of the time | how |
+//! |---|---|---|
+//! | `backlog`: reads of records that are not in memory | half, while there are producers | works in slices of 100 us to 1 ms, waits for the flush cycle in between, and reads ahead one page at a time. The other classes wait for these slices too |
+//! | `catch_up`: copying to a follower that is far behind | two thirds, while there are producers and one chunk in flight is enough | keeps only as many chunks in flight as the follower needs, because new records of other partitions wait behind them |
+//! | `compaction` | half | pauses after each step. The metadata core lets a few shards compact at a time (`src/server/metadata_core/compactions.rs`) |
+//! | `upload` | a third of the time, while the partition's backlog is one segment | waits for a slice after each block |
+//! | `scrub`, `repair` | none of their own | wait for a slice before each step |
 
 use std::collections::VecDeque;
 use std::time::Duration;

@@ -10,6 +10,11 @@
 //! *Not here*: when a cycle begins (`pacer`), the writing (`logs::flush`).
 //! *Why* only small writes use the journal: they are written twice. The busier the disk, the larger the writes of a cycle,
 //! so a busy disk gets each byte once.
+//!
+//! A write of up to 32 KiB is always small. Each cycle also allows a total of 128 KiB for the bytes by which its
+//! writes exceed 32 KiB. For a reused segment, a third of 32 KiB applies instead. The rate of
+//! `chronik_flush_journalled_logs_total`, divided by that of `chronik_flush_turn_logs_sum`, is the share of small
+//! writes.
 
 mod deferred;
 #[cfg(test)]

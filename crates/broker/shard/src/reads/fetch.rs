@@ -4,6 +4,8 @@
 //! last stable offset; a batch read from disk is checked before it is served.
 //! *Why* read ahead: a consumer requests the next records only after it has processed the last ones, and the disk would
 //! be idle until then. Checking the next response ahead, too, would gain at most 2 %.
+//!
+//! A shard reads up to 16 partitions of a fetch from the disk at once.
 
 use std::cell::Cell;
 

@@ -5,6 +5,17 @@
 //! follower names only its leader. Only a leader says that an offset is out of range.
 //! *Why* a follower names its leader, where Kafka returns an error: franz-go stays with the follower after an error, and
 //! sarama passes OFFSET_NOT_AVAILABLE on to the application. All clients follow a preferred replica.
+//!
+//! | Why a follower sends a consumer back | What the leader does |
+//! |---|---|
+//! | The follower is disconnected from the leader, has fallen behind, or has no working replica any more. | The leader serves the consumer, or names another follower. |
+//! | The follower's log lacks the requested offset, or the consumer's last record. | The leader decides whether the offset is out of range or the logs have diverged. |
+//! | The follower cannot read the records from its disk. | The leader sends that follower no consumers of the partition for 10 seconds. |
+//! | With `safe`, the follower has waited more than 2 seconds for the leader's answer or records. | The leader makes its own check. |
+//!
+//! Clients also return to the leader when the follower's broker is down, and at intervals (`metadata.max.age.ms` in
+//! Java). The leader redirects a consumer again as soon as a nearer follower has caught up. In a fetch session, the
+//! redirection happens when the partition gets its next record.
 
 use mesh::message::{FetchError, FetchPart, Location};
 use metadata::image::{Image, site_of};

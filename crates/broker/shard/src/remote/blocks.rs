@@ -3,6 +3,9 @@
 //! *Invariants*: a block has its memory before its download begins, and is downloaded once for all its readers. It
 //! stays for a while until it is read: otherwise consumers could evict each other's blocks for ever. Read-aheads never
 //! wait, and never evict a block that a consumer is still reading.
+//!
+//! Up to 32 following blocks are downloaded ahead, with one request for the neighbours in a part. The readers share
+//! half of the cache for that.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;

@@ -3,6 +3,8 @@
 //! *Invariants*: a follower serves consumers only while it has a session, and is in sync or an asynchronous replica
 //! within the lag limit. [`Readers`] belong to one session.
 //! *Not here*: which replica a consumer should read from, and the read itself (`reads`).
+//!
+//! A follower tells its leader that it has readers, and then gets each new high watermark at once.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;

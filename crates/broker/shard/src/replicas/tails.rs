@@ -10,6 +10,9 @@
 //! cycle, and steady traffic never uses up the budget.
 //! *Why* a smaller budget at times: while the machine is short of memory, data that can be read from the disk again is
 //! dropped first.
+//!
+//! A tail has up to 4 MiB. It shrinks to 256 KiB once its log has grown by 8 MiB without a read by a consumer or a
+//! follower.
 
 use super::{LocalReplica, Table};
 

@@ -2,6 +2,10 @@
 //! each broker does so.
 //!
 //! *Invariants*: each move gives the store a new id, so the copy that is left behind is not taken for it later.
+//!
+//! A broker whose store answers that it lacks the id's object reports that, and the controller moves its tiered
+//! partitions to other leaders. A store that does not answer changes nothing. Another URL becomes the cluster's once
+//! all brokers name it, if it has the newest uploads.
 
 use metadata::image::{Image, KnownStore};
 use metadata::request::SetStore;

@@ -3,6 +3,10 @@
 //! *Invariants*: a replacement has every record that the log or the store still has. It leaves out others only if the
 //! operator has accepted their loss; until then the objects can be put back.
 //! *Why* only the leader's log: all replicas keep the same offsets, and `repair` mends that log from the others.
+//!
+//! If the index is lost, the leader finds the blocks by their batches. An accepted loss becomes a batch without
+//! records. The leader reads a replacement back before it commits it, and looks for lost objects again at least once
+//! an hour.
 
 use std::ops::Range;
 

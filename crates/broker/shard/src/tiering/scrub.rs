@@ -2,6 +2,8 @@
 //!
 //! *Why* two scrubbers: at a gentle rate, reading a long history takes far longer than looking for its objects.
 //! *Why* a pass begins at a random offset: no leader hands its position on, and the same part would always be left.
+//!
+//! Each scrubber begins a pass at most once in a deletion delay.
 
 use std::collections::BTreeMap;
 use std::ops::Range;

@@ -2,6 +2,9 @@
 //!
 //! *Why* leftovers are a step of their own: only a listing of the whole folder finds them, which takes hundreds of
 //! requests for a long history. That goes on slowly, from one sweep into the next.
+//!
+//! A sweep finds the old manifests through their heads, and the deleted uploads in the oldest of them, so its cost
+//! follows the change. A long folder is listed at one page in five minutes.
 
 use std::cell::Cell;
 

@@ -2,6 +2,9 @@
 //!
 //! *Invariants*: every batch is checked as for a consumer. The log's files are held only during a read, never while the
 //! store is awaited.
+//!
+//! While a disk has producers, a shard's uploads read one block at a time, and then pause twice as long. A partition
+//! with a second closed segment in its backlog does not pause, so the pauses never make a backlog grow beyond that.
 
 use std::ops::Range;
 

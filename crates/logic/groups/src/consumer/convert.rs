@@ -1,6 +1,10 @@
 //! Turns a classic group into a KIP-848 group and back, in one batch each, while its members consume.
 //!
 //! *Invariants*: in both directions a member holds afterwards every partition that it may still be consuming.
+//!
+//! The coordinator writes the conversion as one batch, with about 1 KiB for each member that reads five topics. If that
+//! batch exceeds `max.message.bytes`, the group stays classic. If the conversion back would take about 1 MiB, the group
+//! keeps the type `consumer`. Classic members still work in such a group, but the broker assigns their partitions.
 
 use std::sync::Arc;
 

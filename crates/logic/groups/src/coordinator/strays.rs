@@ -9,6 +9,18 @@
 //! A parked offset is older than one of the same topic under a name.
 //! Reads show the outcome of all moves at once, so no client depends on when they are written.
 //! *Why* every move goes through parking: that place is always free, even if two topics have swapped their names.
+//!
+//! Clients find no offsets for a deleted topic, with one exception. A member may learn of an undeletion before its
+//! coordinator does, and must not skip its backlog then. So a group with members still gets a parked offset that it
+//! asks for by name, if no topic has that name and the offset has a leader epoch.
+//!
+//! An open transaction's offset moves after its marker, and other commits for that partition are retried until then.
+//! If one transaction commits for both a topic and its successor, the first topic keeps its earlier offset.
+//! OffsetDelete is retried until all offsets of its group have moved.
+//!
+//! Some stored offsets have no topic id, such as those committed with their own retention time (OffsetCommit versions
+//! 2 to 4). If their topic is deleted while the group has no working coordinator, they go to the topic that has the
+//! name by then, or are deleted.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;

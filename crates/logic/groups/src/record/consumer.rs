@@ -11,6 +11,14 @@
 //! held                      topic id, [partition i32], tag 0: [member epoch i32 in which each was assigned]
 //! key 16   group, regex     [topic], version of the metadata i64, timestamp i64
 //! ```
+//!
+//! * A member's *target* assignment lists the partitions that it will get, and its *current* assignment lists those
+//!   that it has.
+//! * A member is `unrevoked` while it must give up partitions, and `unreleased` while it waits for other members'
+//!   partitions.
+//! * Member epoch -2 marks a static member that is expected to return.
+//! * Assignments of the consumer protocol name topics by id. You find a topic's id in the file `partition.metadata`
+//!   of each partition.
 
 mod values;
 

@@ -6,6 +6,8 @@
 //! *Why* a success without effect still proposes a change: a controller that was replaced without knowing it could
 //! otherwise confirm that no ACL matches a filter, while its successor has created one.
 //! *Not here*: whether the client may ask. The broker that received the request has checked that.
+//!
+//! A new cluster can store users and ACLs once all its brokers have started.
 
 use model::level;
 use serde::{Deserialize, Serialize};

@@ -3,6 +3,9 @@
 //! *Which core*: metadata. Pure.
 //! *Invariants*: every broker has the limit of the one with the least memory, because placement spreads replicas
 //! evenly. Listed partitions are never affected; hidden ones give way (`deletion::make_room`).
+//!
+//! Only brokers that have connected to the controller count. `__consumer_offsets` and `__transaction_state` are
+//! created even beyond the limit.
 
 use std::collections::BTreeMap;
 

@@ -7,6 +7,16 @@
 //! *Why* there may be an ordinary topic of this name: the first release had no consumer groups, and created any topic
 //! that a client named. That topic is renamed, not deleted, because it may hold users' records. The directories of its
 //! partitions keep their names, so that no broker has to move files; the directories of the new topic get other names.
+//!
+//! After such a renaming, the new topic's directories are `partitions/__consumer_offsets+groups-N`.
+//!
+//! | Request | Result for `__consumer_offsets` |
+//! |---|---|
+//! | Produce, DeleteRecords | The broker answers INVALID_TOPIC_EXCEPTION. |
+//! | CreateTopics, or creation by a Metadata request | The broker refuses, because the first group creates the topic. |
+//! | CreatePartitions | The broker answers INVALID_REQUEST, because groups would move to partitions that lack their offsets. |
+//! | AlterConfigs, IncrementalAlterConfigs | A `cleanup.policy` with `delete` gets INVALID_CONFIG, and any other policy is ignored. All other configs can be changed. |
+//! | DeleteTopics | The topic is deleted, and **every group loses its offsets**. The next group creates the topic again. |
 
 use std::sync::Arc;
 

@@ -7,6 +7,9 @@
 //! *Why* brokers that are not live also get replicas, if there are too few live ones: topics can be created while a
 //! broker restarts.
 //! *Why* the topics of users and of coordinators are counted apart: the balancer does so, and would move a new leader.
+//!
+//! The balancer may still move new partitions if a broker was down at the time, if the cluster is uneven (as after a
+//! deletion), or if the broker that must lead next already has the most replicas.
 
 mod ring;
 

@@ -17,6 +17,14 @@
 //! leader moves    4,2,3,1    4       1         4,2,3,1   4       the controller's next tick
 //! complete        4,2,3                        4,2,3     4       the tick after that
 //! ```
+//!
+//! * A cancellation restores the original replicas in their original order. If an added replica is already in sync,
+//!   the cancellation waits for enough in-sync replicas, as a move does. The controller refuses a cancellation while
+//!   only added replicas are in sync.
+//! * After a restart, a copy continues where it stopped. The copy of a compacted topic may begin again.
+//! * `unclean.leader.election.enable` never elects an added replica that is out of sync. An operator's unclean election
+//!   does elect such a replica if it has the longest log.
+//! * When `__consumer_offsets` moves, groups find their new coordinator without a rebalance.
 
 use model::{BrokerId, PartitionEpoch, level};
 use serde::{Deserialize, Serialize};

@@ -4,6 +4,9 @@
 //! *Invariants*: it keeps its [`FIXED`] configs, and is never deleted: the leader epochs of its partitions fence earlier
 //! coordinators, and a new topic would begin them again. Those configs distinguish it from an ordinary topic of the same
 //! name, which is renamed as in `offsets_topic`.
+//!
+//! The first transactional producer causes it to be created, which needs as many live brokers as it has replicas. It
+//! never has automatic unclean elections, and `max.message.bytes` does not apply to it.
 
 use std::sync::Arc;
 

@@ -5,6 +5,9 @@
 //! votes again (KIP-853). The voters change only if a majority of the new ones has just answered the controller. The
 //! controller never demotes itself.
 //! *Not here*: how brokers join and leave (`members`).
+//!
+//! After a crash, a newly added voter counts only if another broker had already flushed the fact that the addition
+//! was committed.
 
 use std::collections::BTreeSet;
 

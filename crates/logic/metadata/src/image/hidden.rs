@@ -6,6 +6,9 @@
 //! *Not here*: when a topic is hidden, undeleted or purged (`controller::deletion`).
 //! *Why* its replicas go on: all that keeps them correct then still applies. Markers end its transactions, and the ISR
 //! says which replicas are complete, whatever has happened to the brokers meanwhile.
+//!
+//! If a hidden partition has no leader, its transaction waits until the topic is purged, and `chronik health` reports
+//! the partition. When a broker is removed, a hidden topic that has other replicas continues with one replica fewer.
 
 use std::sync::Arc;
 

@@ -7,6 +7,10 @@
 //! *Why* each survivor jumps by another number of steps: if an operator recovers two by mistake, their histories then
 //! differ at any metadata level. Raft would take equal terms and indexes for equal states.
 //! *Why* the lost members are removed: one that returns after all is then told so, and exits.
+//!
+//! A recovered observer takes the vote of the lost voter with the highest id. A lost broker that rejoins with
+//! `--replace` may have records that the leader lacks. Its replica stays out of sync until the operator chooses one
+//! of the two logs. If the partition has had an unclean election, the broker sets the extra records aside instead.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

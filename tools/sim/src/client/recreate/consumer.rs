@@ -1,6 +1,9 @@
 //! A consumer that keeps its position, and has it checked whenever the leader epoch changes (KIP-320).
 //!
 //! It reports to the checkers `no-skip` and `deleted-topics`.
+//!
+//! `no-skip` excuses a position from before a recovery of the metadata, and one that an outdated broker checks
+//! against an earlier topic.
 
 use std::collections::BTreeMap;
 

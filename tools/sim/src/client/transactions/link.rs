@@ -1,5 +1,8 @@
 //! A transactional producer's connections. Requests are retried for a while, and copies of some arrive again later, as
 //! they would from a connection that the client has abandoned.
+//!
+//! In runs in which brokers forget producers, no late copy of AddPartitionsToTxn is delivered. A late batch that
+//! followed such a copy would be stored a second time.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;

@@ -11,6 +11,10 @@
 //! reports its next change. So the work of a fetch is in proportion to the partitions that have changed.
 //! *Why* a connection owns its session: no core shares it, nothing has to be evicted, and no client can use another's.
 //! A client that reconnects gets FETCH_SESSION_ID_NOT_FOUND, and sends a full fetch.
+//!
+//! The Java client and franz-go use sessions, but librdkafka and sarama do not. If the budget is full, the broker
+//! declines new sessions and closes sessions that grow. It reads all partitions of a session once after each metadata
+//! change, and under the policy `safe` in every fetch of a consumer that has a rack.
 
 mod partitions;
 mod subscriptions;

@@ -3,6 +3,10 @@
 //!
 //! *Which core*: metadata.
 //! *Invariants*: these questions have their own connections, so that a broker that does not answer delays no heartbeat.
+//!
+//! A scrape of `/metrics` asks no other broker. In `chronik_troubles`, each broker therefore counts its own troubles,
+//! and the controller adds those that the metadata shows. `broker-silent` and `mixed-builds` stay 0 there, so the
+//! alert rules use `up` and `chronik_build_info` instead.
 
 use std::cell::OnceCell;
 use std::ops::Range;

@@ -5,6 +5,9 @@
 //! bounded, so their age shows whether the disk stalls, however many logs wait.
 //! *Not here*: the writing (`logs::flush`).
 //! *Why* topics take turns: the first record of a small topic must not wait for the thousands of logs of a large one.
+//!
+//! A group has 8 first writes, or 128 other ones, which is also the most that a cycle takes. Once a topic's logs have
+//! waited for 30 s, those that are still waiting refuse records with an error that clients retry.
 
 use std::collections::{BTreeMap, VecDeque};
 

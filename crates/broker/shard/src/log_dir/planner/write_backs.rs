@@ -4,6 +4,9 @@
 //! *Not here*: the writing (`logs::flush`).
 //! *Why* a credit: logs that grow alike are due at the same time. With the credit they write back one after the other,
 //! between flush cycles, and still faster than the journal fills.
+//!
+//! A log writes back when its file lacks 1 MiB, when it has been idle for 2 to 4 s, or when the journal or retention
+//! waits for it. Logs write back at up to four times the rate at which the journal fills.
 
 use std::collections::{BTreeSet, VecDeque};
 

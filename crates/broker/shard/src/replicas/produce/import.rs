@@ -3,6 +3,9 @@
 //! *Invariants*: an import is appended only where its sender expects the log to end, so a retry or a second sender changes
 //! nothing. A stored batch differs from the source's only in its leader epoch.
 //! *Not here*: checking the batches (`api::records::produce::import`).
+//!
+//! A segment holds at most 2^31 offsets, so a long gap takes several small segments. Such a segment has no
+//! timestamps, so retention counts its age from the import.
 
 use std::ops::Range;
 

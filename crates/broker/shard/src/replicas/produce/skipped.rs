@@ -16,6 +16,10 @@
 //!
 //! *Invariants*: a batch with the sequence number that the log expects next is never refused here. Refusals are
 //! forgotten after some seconds, so that a producer that has really lost a batch gets the error for a gap.
+//!
+//! A leader counts as new for a minute, and a connection's refusal counts for 10 seconds, because Java's client
+//! splits an oversized batch and sends the parts again. A leader asks for retries for 2 seconds. If the missing batch
+//! of an unknown producer comes later than that, it is stored after the batch that overtook it.
 
 use std::time::Duration;
 

@@ -2,6 +2,8 @@
 //!
 //! *Why* the first sweeps are choosy: a move from above the mean to below it never has to be made up for, and a new
 //! broker should get a part of every topic, not all of the first ones.
+//!
+//! Leaders are also evened out within each topic. The two internal topics are balanced separately from the others.
 
 use std::ops::Range;
 

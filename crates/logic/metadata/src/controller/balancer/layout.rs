@@ -2,6 +2,11 @@
 //!
 //! *Invariants*: brokers are named by their index here. A broker without a rack counts as a rack of its own. In a topic
 //! with a placement, replicas and leaders move only within their sites.
+//!
+//! A move normally leaves the target disk at most 75 % full. If the source disk is fuller than that, the target may
+//! become about as full as the source. A rebuild or a drain may fill the target until only 1 GiB is free. If a disk
+//! limit is set, the balancer treats a disk as full at 5 % below that limit. The balancer counts all disks of a
+//! broker as one.
 
 use std::ops::Range;
 

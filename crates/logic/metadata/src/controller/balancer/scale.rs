@@ -6,6 +6,8 @@
 //!
 //! *Why* one sum: goals that are pursued in turn undo each other, whereas moves that all lower one number must end.
 //! *Why* friction: sizes and rates keep changing, and without it there would always be something to gain.
+//!
+//! Differences below 100 MiB and 400 KiB/s are ignored, and rates are averaged over about three minutes.
 
 use std::ops::Range;
 
