@@ -42,8 +42,9 @@ pub struct Options {
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     #[error(
-        "io_uring is not available ({0}). It needs Linux 6.1 or later, `sysctl kernel.io_uring_disabled` = 0, and a \
-         container runtime whose seccomp profile allows io_uring_setup"
+        "io_uring is not available ({0}). It needs Linux 6.1 or later, and `sysctl kernel.io_uring_disabled` = 0. \
+         A container also needs a seccomp profile that allows io_uring_setup, io_uring_enter and io_uring_register, \
+         such as Chronik's seccomp.json"
     )]
     IoUring(io::Error),
     /// The process may not lock enough memory for the rings.
@@ -200,7 +201,9 @@ fn warm_up() -> Result<(), StartError> {
     static DONE: std::sync::Mutex<bool> = std::sync::Mutex::new(false);
     let mut done = DONE.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
     if !*done {
-        let thread = thread::Builder::new().spawn(|| Executor::new().map(drop)).map_err(StartError::Thread)?;
+        // The probe has the plain error. glommio's text blames the kernel for the ENOSYS of a seccomp filter.
+        let create = || Executor::new().map(drop).or_else(|error| reactor::probe_io_uring().and(Err(error)));
+        let thread = thread::Builder::new().spawn(create).map_err(StartError::Thread)?;
         thread.join().unwrap_or_else(|_| Err(io::Error::other("its thread panicked"))).map_err(StartError::IoUring)?;
         *done = true;
     }
