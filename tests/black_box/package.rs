@@ -7,6 +7,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use crate::support::broker::cli;
 use crate::support::clients::{program, succeed};
 use crate::support::temporary_folder;
 
@@ -22,6 +23,25 @@ fn read(name: &str) -> String {
 
 fn server(arguments: &[&str]) -> String {
     succeed(Command::new(SERVER).env_clear().args(arguments))
+}
+
+#[test]
+fn the_second_number_of_the_version_is_the_metadata_level() {
+    for program in [SERVER.into(), cli()] {
+        let version = succeed(Command::new(program).arg("--version"));
+        let level = version.split('.').nth(1).and_then(|number| number.parse().ok());
+        assert_eq!(level, Some(model::level::NEWEST), "a new level needs a new version in Cargo.toml: {version}");
+    }
+}
+
+#[test]
+fn the_installed_files_name_only_pages_that_exist() {
+    for file in ["chronik.service", "chronik.toml", "debian/postinst"] {
+        for rest in read(file).split("/usr/share/doc/chronik/").skip(1) {
+            let page = rest.split_inclusive(".md").next().unwrap();
+            assert!(packaging("..").join(page).is_file(), "{file} names {page}");
+        }
+    }
 }
 
 #[test]
@@ -93,8 +113,8 @@ fn the_seccomp_profile_allows_io_uring_and_refuses_by_default() {
     let allowed: BTreeSet<&str> =
         rules.flat_map(|rule| rule["names"].as_array().unwrap()).map(|name| name.as_str().unwrap()).collect();
     assert!(allowed.is_superset(&["io_uring_setup", "io_uring_enter", "io_uring_register"].into()));
-    // Nothing would fail without it, but other users could read the records.
-    assert!(allowed.contains("umask"));
+    // The broker would run without these, but other users could read its files, and rsync could skip changed ones.
+    assert!(allowed.is_superset(&["umask", "chmod", "utimensat"].into()));
     // Container runtimes ignore a misspelt name.
     let known = succeed(program("systemd-analyze").args(["syscall-filter", "@known"]));
     assert_eq!(allowed.difference(&known.split_whitespace().collect()).collect::<Vec<_>>(), [&""; 0]);

@@ -2,8 +2,9 @@
 //!
 //! Owns: `target/packages`, `target/cargo-deb`, and the packages' version.
 //! Not here: which file goes where (`tree`), the .deb's control fields (Cargo.toml) and scripts (packaging/debian), and
-//!   the test of the installed packages (`trial`).
+//!   the tests of the installed packages (`trial`) and of the image (`container`).
 
+mod container;
 mod guided;
 mod machine;
 mod tree;
@@ -19,6 +20,8 @@ use project::install::{self, Need, ensure_packages};
 use project::workspace;
 
 const PROGRAMS: [&str; 4] = ["chronik", "chronik-server", "chronik-bench", "chronik-log"];
+/// Its second number is the metadata level.
+const RELEASE: &str = env!("CARGO_PKG_VERSION");
 const CARGO_DEB: &str = "cargo-deb@3.8.0";
 
 /// Arguments of `cargo xtask package`.
@@ -36,6 +39,9 @@ pub(crate) struct Options {
     /// Then boots a fresh Debian system, and installs, runs, upgrades and removes the packages there. Needs root.
     #[arg(long)]
     test: bool,
+    /// Then builds the Dockerfile's last stage around the programs, and runs it with podman. Needs root.
+    #[arg(long)]
+    test_image: bool,
 }
 
 pub(crate) fn run(options: &Options) -> Result<()> {
@@ -46,16 +52,21 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     };
     for program in PROGRAMS {
         ensure!(binaries.join(program).is_file(), "{} has no {program}: build it first", binaries.display());
+        let built = capture(&mut command(binaries.join(program), ["--version"]))?;
+        ensure!(built.split(' ').nth(1) == Some(RELEASE), "{} is not release {RELEASE}: build it again", built.trim());
     }
     ensure_packages(Need::Packages)?;
     // Cargo.toml names this folder, so it does not follow CARGO_TARGET_DIR.
     let folder = workspace::empty_folder(workspace::root().join("target/packages"))?;
     let (deb, tarball) = (deb(&binaries, &folder, &version)?, tarball(&binaries, &folder, &version)?);
     println!("{}\n{}", deb.display(), tarball.display());
-    if options.test { trial::run(&deb, &tarball) } else { Ok(()) }
+    if options.test {
+        trial::run(&deb, &tarball)?;
+    }
+    if options.test_image { container::run(&binaries) } else { Ok(()) }
 }
 
-/// Such as `0.1.0+r812.9c1b7903`. The number of commits makes it rise, so that apt takes a later build as an upgrade.
+/// Such as `0.10.0+r812.9c1b7903`. The number of commits makes it rise, so that apt takes a later build as an upgrade.
 fn version() -> Result<String> {
     let git = |line: &str| {
         let output = capture(&mut command("git", line.split(' ')));
@@ -65,7 +76,7 @@ fn version() -> Result<String> {
         git("rev-parse --is-shallow-repository")? == "false",
         "the version counts the commits, but this clone is shallow: run `git fetch --unshallow`"
     );
-    Ok(format!("{}+r{}.{}", env!("CARGO_PKG_VERSION"), git("rev-list --count HEAD")?, git("rev-parse --short=8 HEAD")?))
+    Ok(format!("{RELEASE}+r{}.{}", git("rev-list --count HEAD")?, git("rev-parse --short=8 HEAD")?))
 }
 
 /// Returns the folder of the programs.

@@ -22,6 +22,8 @@ pub enum Need {
     FileSystems,
     /// To install the packages into a fresh system.
     Packages,
+    /// To build and run the container image.
+    Containers,
     Profiles,
 }
 
@@ -67,6 +69,8 @@ const PACKAGES: &[(Need, &str, Probe)] = &[
     (Need::Packages, "systemd-container", Probe::Program("systemd-nspawn")),
     (Need::Packages, "dpkg-dev", Probe::Program("dpkg-shlibdeps")),
     (Need::Packages, "xz-utils", Probe::Program("xz")),
+    (Need::Containers, "podman", Probe::Program("podman")),
+    (Need::Containers, "runc", Probe::Package("runc")),
     (Need::Profiles, "linux-perf", Probe::Program("perf")),
     (Need::Suites, "rapidjson-dev", Probe::File("/usr/include/rapidjson/rapidjson.h")),
     (Need::Clients, "default-jdk-headless", Probe::Program("javac")),

@@ -17,6 +17,14 @@ const BOOTSTRAP: [&str; 3] = ["--variant=minbase", "--include=systemd,dbus,kcat,
 const WAIT_MAX: Duration = Duration::from_secs(120);
 const PAUSE: Duration = Duration::from_millis(200);
 
+/// Returns the folder of the untouched system.
+pub(super) fn base() -> Result<PathBuf> {
+    ensure!(geteuid().is_root(), "this test needs root, for debootstrap");
+    let base = workspace::target().join("debian-base");
+    install::once(&base, &BOOTSTRAP.join(" "), || quietly(command("/usr/sbin/debootstrap", BOOTSTRAP).arg(&base)))?;
+    Ok(base)
+}
+
 pub(super) struct Machine {
     pub root: PathBuf,
     /// systemd-nspawn, once the machine is booted.
@@ -25,9 +33,7 @@ pub(super) struct Machine {
 
 impl Machine {
     pub(super) fn fresh() -> Result<Self> {
-        ensure!(geteuid().is_root(), "--test needs root, for debootstrap and systemd-nspawn");
-        let base = workspace::target().join("debian-base");
-        install::once(&base, &BOOTSTRAP.join(" "), || quietly(command("/usr/sbin/debootstrap", BOOTSTRAP).arg(&base)))?;
+        let base = base()?;
         let root = workspace::empty_folder(workspace::target().join("debian-trial"))?;
         quietly(command("cp", ["--archive", "--no-target-directory"]).arg(base).arg(&root))?;
         // Debian's installer writes this file, but debootstrap does not.

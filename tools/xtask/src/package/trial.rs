@@ -8,6 +8,7 @@ use std::path::Path;
 use anyhow::{Context, Result};
 use project::workspace;
 
+use super::RELEASE;
 use super::machine::Machine;
 
 const READY: &str = "curl -sf localhost:13092/ready";
@@ -19,7 +20,7 @@ type Step = fn(&Machine) -> Result<()>;
 const STEPS: [(&str, Step); 7] = [
     ("the unit runs a broker as its own user, which takes a record", start),
     ("systemd restarts a killed broker", crash),
-    ("an upgrade keeps the settings and restarts nothing", upgrade),
+    ("apt upgrades release 0.1.0, keeps the settings and restarts nothing", upgrade),
     ("invalid settings are not retried", invalid_settings),
     ("a broker of a cluster runs with only the system calls of seccomp.json, on a further drive", confined),
     ("removing and purging stop the broker and keep its data", remove),
@@ -48,6 +49,7 @@ fn start(machine: &Machine) -> Result<()> {
     machine.wait_for(READY)?;
     machine.expect(&format!("stat -c %U /proc/$({PID})"), "chronik")?;
     machine.shell("echo hello | kcat -b localhost:9092 -P -t kept -X acks=-1")?;
+    machine.expect("chronik consume kept --until-end", "hello")?;
     machine.expect(READ, "hello")
 }
 
@@ -59,7 +61,17 @@ fn crash(machine: &Machine) -> Result<()> {
 
 fn upgrade(machine: &Machine) -> Result<()> {
     let pid = machine.shell(PID)?;
-    machine.shell("echo '# mine' >> /etc/chronik/chronik.toml; dpkg --install /opt/chronik.deb")?;
+    // With only `--yes`, apt refuses a downgrade.
+    machine.shell(
+        "dpkg-deb --raw-extract /opt/chronik.deb /opt/earlier
+         sed -i 's/^Version: .*/Version: 0.1.0+r99999.ffffffff/' /opt/earlier/DEBIAN/control
+         dpkg-deb -Znone --build /opt/earlier
+         dpkg --install /opt/earlier.deb
+         rm -r /opt/earlier /opt/earlier.deb
+         echo '# mine' >> /etc/chronik/chronik.toml
+         apt-get install --yes /opt/chronik.deb",
+    )?;
+    machine.expect("dpkg-query --show --showformat '${Version}' chronik | cut -d + -f 1", RELEASE)?;
     machine.expect("tail -n 1 /etc/chronik/chronik.toml", "# mine")?;
     machine.expect(PID, &pid)
 }

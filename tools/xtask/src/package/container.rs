@@ -1,0 +1,106 @@
+//! Builds the Dockerfile's last stage with podman, and runs it with and without packaging/seccomp.json.
+//!
+//! Owns: `target/container`, which has podman's storage, so that the user's own images and containers stay untouched.
+//! Invariants: nothing is pulled. The given programs stand in for the first stage, and debootstrap's system for the base
+//!   image. Only the build has a network, for apt.
+
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use project::command::{capture, command, quietly};
+use project::install::{Need, ensure_packages};
+use project::workspace;
+
+use super::{PROGRAMS, machine};
+
+/// By default podman raises the two limits, which not every machine permits.
+const RUN: &str =
+    "run --pull=never --network=none --cap-drop=ALL --timeout=120 --ulimit=nofile=4096 --ulimit=nproc=4096";
+const PROFILE: &str = "--security-opt=seccomp=packaging/seccomp.json";
+
+pub(super) fn run(binaries: &Path) -> Result<()> {
+    ensure_packages(Need::Containers)?;
+    let podman = Podman { folder: workspace::empty_folder(workspace::target().join("container"))? };
+    podman.build(binaries)?;
+    for program in PROGRAMS {
+        podman.call(&format!("{RUN} {PROFILE} --rm --entrypoint={program} chronik --version"))?;
+    }
+    println!("ok: the image's last stage builds, and its programs start");
+
+    let refusal = podman.call(&format!("{RUN} --rm chronik")).err().context("the broker has not failed")?;
+    let says = |text| refusal.to_string().contains(text);
+    ensure!(
+        says("needs a seccomp profile") && !says("kernel does not implement"),
+        "under the default profile: {refusal}"
+    );
+    println!("ok: under the default seccomp profile, the broker says what it needs");
+
+    podman.with_broker(|| {
+        podman.call("exec broker chronik topic create kept")?;
+        let input = podman.folder.join("input");
+        fs::write(&input, "hello\n")?;
+        quietly(podman.command("exec --interactive broker chronik produce kept").stdin(File::open(input)?))
+    })?;
+    podman.with_broker(|| {
+        let read = podman.call("exec broker chronik consume kept --group readers --until-end")?;
+        ensure!(read == "hello\n", "the second container has read {read:?}");
+        Ok(())
+    })?;
+    println!("ok: with seccomp.json, a container takes a record and stops cleanly, and the next one reads it");
+    Ok(())
+}
+
+struct Podman {
+    folder: PathBuf,
+}
+
+impl Podman {
+    fn command(&self, line: &str) -> Command {
+        // runc is Docker's runtime too.
+        let mut podman = command("podman", ["--runtime=runc"]);
+        for place in ["root", "runroot", "tmpdir"] {
+            podman.arg(format!("--{place}")).arg(self.folder.join(place));
+        }
+        podman.args(line.split(' '));
+        podman
+    }
+
+    fn call(&self, line: &str) -> Result<String> {
+        capture(&mut self.command(line))
+    }
+
+    fn build(&self, binaries: &Path) -> Result<()> {
+        let (base, stage) = (self.folder.join("base.tar"), self.folder.join("stage"));
+        quietly(command("tar", ["-cf"]).arg(&base).arg(".").current_dir(machine::base()?))?;
+        quietly(self.command("import").arg(base).arg("debian:bookworm-slim"))?;
+        let programs = workspace::empty_folder(stage.join("source/target/dist"))?;
+        quietly(command("cp", PROGRAMS.map(|program| binaries.join(program))).arg(programs))?;
+        let mut build = self.command("build --pull-never --network=host --layers=false --tag=chronik");
+        quietly(build.arg(format!("--build-context=build={}", stage.display())).arg("."))
+    }
+
+    /// Does some work while a new container runs on the volume `data`.
+    fn with_broker(&self, work: impl FnOnce() -> Result<()>) -> Result<()> {
+        let flags = "--detach --name=broker --replace --volume=data:/var/lib/chronik";
+        self.call(&format!("{RUN} {PROFILE} {flags} chronik"))?;
+        let worked = self.await_health().and_then(|()| work());
+        self.call("stop broker")?;
+        let log = String::from_utf8(self.command("logs broker").output()?.stderr)?;
+        worked.with_context(|| log.clone())?;
+        ensure!(self.call("wait broker")?.trim() == "0", "the broker has not stopped cleanly:\n{log}");
+        ensure!(!log.contains("Function not implemented"), "seccomp.json lacks a system call:\n{log}");
+        Ok(())
+    }
+
+    /// The container's timeout ends the wait.
+    fn await_health(&self) -> Result<()> {
+        while let Err(error) = self.call("exec broker chronik health") {
+            ensure!(!self.call("ps --quiet")?.is_empty(), error);
+            std::thread::sleep(Duration::from_millis(200));
+        }
+        Ok(())
+    }
+}
