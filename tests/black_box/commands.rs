@@ -1,5 +1,6 @@
 //! The program `chronik`: the first steps of the manual, and the same commands against Chronik and Apache Kafka.
 
+mod applications;
 mod consent;
 mod daily;
 mod first_steps;

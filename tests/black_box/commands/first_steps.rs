@@ -12,7 +12,7 @@ use crate::support::{eventually, reserve};
 
 /// Runs the `chronik dev` of the first block under a heading, on ports that no other test takes.
 fn dev(manual: &Manual, heading: &str) -> (Process, u16) {
-    let port = (11_200..11_290).step_by(3).find(|port| reserve(port) && are_free(*port)).expect("some ports are free");
+    let port = free_port();
     let words = manual.arguments(heading).into_iter().skip_while(|it| it != "dev").take_while(|it| it != "#");
     let mut command = Command::new(cli());
     command.args(words).args(["--port", &port.to_string()]).env_clear().env("CHRONIK_KAFKA_PORT", "not for dev");
@@ -24,6 +24,11 @@ fn dev(manual: &Manual, heading: &str) -> (Process, u16) {
         process.log().contains("The cluster is ready").then_some(())
     });
     (process, port)
+}
+
+/// A value for `chronik dev --port`.
+pub(super) fn free_port() -> u16 {
+    (11_200..11_290).step_by(3).find(|port| reserve(port) && are_free(*port)).expect("some ports are free")
 }
 
 fn are_free(first: u16) -> bool {

@@ -55,8 +55,9 @@ pub(crate) fn python(script: &str, arguments: &[&str]) -> String {
     succeed(&mut command)
 }
 
-/// Checks the Go program in this folder of tests/black_box, builds it into `folder`, and returns its path.
-pub(crate) fn build_go(sources: &str, folder: &Path) -> PathBuf {
+/// Checks the Go program in `sources`, builds it into `folder`, and returns its path. Relative `sources` lie in
+/// tests/black_box.
+pub(crate) fn build_go(sources: impl AsRef<Path>, folder: &Path) -> PathBuf {
     // On a new machine Go first compiles its standard library, which takes far longer than the program runs.
     const QUICKLY: [(&str, &str); 3] =
         [("GOFLAGS", "-buildvcs=false '-gcflags=all=-N -l -dwarf=false'"), ("CGO_ENABLED", "0"), ("GOGC", "800")];
@@ -132,7 +133,7 @@ fn read_aside(mut stream: impl Read + Send + 'static) -> std::thread::JoinHandle
 }
 
 /// The folder in which `cargo xtask tools` has installed some clients. Panics if they are missing.
-fn installed(name: &str) -> PathBuf {
+pub(crate) fn installed(name: &str) -> PathBuf {
     require_the_tools(name);
     let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).with_file_name(name);
     assert!(folder.join(".installed").exists(), "{} {MISSING}", folder.display());
