@@ -82,7 +82,8 @@ struct PendingProduce {
     outcomes: SmallVec<[Option<ProduceOutcome>; 1]>,
     caller: Caller,
     received: Monotonic,
-    begun: Monotonic,
+    /// Where the stage `acks` begins. `None` during the append, which may already finish the call.
+    appended: Option<Monotonic>,
     /// False for most waits of this broker itself; see [`Awaited`].
     is_produce: bool,
     /// Whether the client will send another batch when it has the answer. Flush cycles count on that.
@@ -112,7 +113,7 @@ impl Replicas {
             outcomes: smallvec![None; parts],
             caller,
             received: call.received,
-            begun,
+            appended: None,
             is_produce: true,
             is_followed: true,
         };
@@ -132,7 +133,11 @@ impl Replicas {
                 self.place(table, (part, ticket, options), None, effects);
             }
         });
-        self.cx.metrics.stage_append(self.cx.rt.now().since(begun));
+        let appended = self.cx.rt.now();
+        self.cx.metrics.stage_append(appended.since(begun));
+        if let Some(pending) = self.produces.borrow_mut().pending.get_mut(key) {
+            pending.appended = Some(appended);
+        }
         if let Some(dir) = dir {
             dir.cycles.on_produce();
         }
@@ -296,13 +301,13 @@ impl Replicas {
         assert!(pending.outcomes[index].replace(outcome).is_none(), "part {index} was finished twice");
         pending.open -= 1;
         if pending.open == 0 {
-            let PendingProduce { outcomes, caller, received, begun, is_produce, is_followed, .. } = all.remove(key);
+            let PendingProduce { outcomes, caller, received, appended, is_produce, is_followed, .. } = all.remove(key);
             if is_produce {
                 self.cx.metrics.stage_total(now.since(received));
             }
             *others -= usize::from(!is_followed);
             if is_produce && outcomes.iter().flatten().any(Result::is_ok) {
-                self.cx.metrics.stage_acks(now.since(begun));
+                self.cx.metrics.stage_acks(now.since(appended.unwrap_or(now)));
             }
             caller.reply::<ShardProduce>(outcomes.into_iter().map(|it| it.expect("no part is open")).collect());
         }

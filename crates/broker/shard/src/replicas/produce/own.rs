@@ -68,7 +68,7 @@ impl Replicas {
             outcomes: smallvec![None],
             caller,
             received: now,
-            begun: now,
+            appended: Some(now),
             is_produce,
             is_followed: is_produce,
         };
