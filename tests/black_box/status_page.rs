@@ -1,7 +1,9 @@
 //! The status page, in a browser that keeps it open while things happen to the cluster.
 
 mod browser;
+mod charts;
 mod groups;
+mod tabs;
 
 use harness::broker::ADMIN_OFFSET;
 use kafka_protocol::messages::FindCoordinatorRequest;
@@ -20,12 +22,8 @@ fn url(broker: &Broker) -> String {
     format!("http://127.0.0.1:{}/", broker.port() + ADMIN_OFFSET)
 }
 
-/// The disk on which the tests run may be nearly full. The page then shows that in place of `summary`.
-fn await_no_trouble(browser: &Browser, summary: &str) {
-    eventually(2 * LIMIT, summary, || {
-        let lines = browser.texts("body:has(#silence[hidden]) #troubles p");
-        (!lines.is_empty() && lines.iter().all(|line| line.contains(summary) || line.contains("% full"))).then_some(())
-    });
+fn await_healthy(browser: &Browser, summary: &str) {
+    browser.await_text("body:has(#silence[hidden]) #troubles summary", &["Healthy", summary]);
 }
 
 /// Commits an offset for partition 0, and returns the group's coordinator.
@@ -43,12 +41,14 @@ fn an_open_page_follows_the_whole_cluster_into_trouble() {
     let mut cluster = Cluster::with(&["offsets.topic.num.partitions=3", "log.retention.ms=-1"]);
     let (browser, bootstrap) = (Browser::start(), cluster.bootstrap());
     browser.open(&url(&cluster[1]));
-    await_no_trouble(&browser, "3 brokers, 0 topics");
+    await_healthy(&browser, "3 brokers, 0 topics");
+    browser.act_on("#tabs [href$=brokers]", "click", "");
     for broker in ["1\t", "2\t", "3\t"] {
         browser.await_text("#brokers tr", &[broker, "live", &format!("{} (", program::version::NUMBER)]);
     }
     assert_eq!(browser.texts("#disks tbody tr").len(), 3);
     assert_eq!(browser.texts("#brokers td b").iter().filter(|role| *role == "controller").count(), 1);
+    browser.act_on("#tabs a", "click", "");
 
     assert_eq!(cluster.create_topic(1, "quiet"), 0);
     (0..7).for_each(|_| cluster.produce(1, "quiet", 0, -1, b"value"));
@@ -63,7 +63,7 @@ fn an_open_page_follows_the_whole_cluster_into_trouble() {
         (values[0] != "0 B/s" && values[4] != "0 ms").then_some(())
     });
     eventually(LIMIT, "the topic shows it", || {
-        let produced = browser.texts("#topics tbody tr:first-child td:nth-child(5)");
+        let produced = browser.texts("#topics tbody tr:first-child td:nth-child(6)");
         (!["–", "0 B/s"].contains(&produced[0].as_str())).then_some(())
     });
     pump.finish();
@@ -71,19 +71,19 @@ fn an_open_page_follows_the_whole_cluster_into_trouble() {
     cluster.kill(&[3]);
     browser
         .await_text("#troubles", &["Broker 3 (localhost) is down", "9 partitions with a replica that is not in sync"]);
-    browser.await_text("#brokers tr", &["3\tfenced"]);
-    browser.await_text("#disks tr", &["iB\t"]);
+    browser.await_text("#brokers tr", &["3\tdown since ", " UTC"]);
+    browser.await_text("figcaption", &["broker 3 missing"]);
     browser.await_text("#partitions tr", &["quiet-0", "under-replicated", "\t7\t"]);
     let count = |name: &str| [1, 2].iter().map(|node| cluster[*node].metric(name).expect("a metric")).sum::<f64>();
     assert_eq!((count("chronik_isr_shrinks_total"), count("chronik_unclean_elections_total")), (9.0, 0.0));
     assert_eq!(browser.complaints(), serde_json::json!([]));
 
     cluster.kill(&[2]);
-    browser.await_text("#troubles p:first-child", &["Broker 1 knows no controller"]);
+    browser.await_text("#troubles p:first-of-type", &["Broker 1 knows no controller"]);
     cluster.kill(&[1]);
     browser.await_text("#silence:not([hidden])", &["has not answered"]);
     cluster.launch(&[1, 2, 3]);
-    await_no_trouble(&browser, "Healthy");
+    await_healthy(&browser, "3 brokers");
 }
 
 #[test]
@@ -115,12 +115,16 @@ fn ten_thousand_partitions_make_a_small_page_that_can_be_searched() {
     assert_eq!(broker.connect().create_topic("wide", 9_900, 1).error_code, 0);
     (0..100).for_each(|number| assert_eq!(broker.connect().create_topic(&format!("t{number:02}"), 1, 1).error_code, 0));
     assert_eq!(broker.connect().produce("wide", 50, -1, batch(&[b"a", b"b", b"c"])).error_code, 0);
-    for path in ["/", "/?topic=wide", "/?topic=%3Cb%3E&page=99999999999&filter=%22%3E%3Cb%3E"] {
+    for path in
+        ["/", "/?view=topics", "/?broker=1", "/?topic=wide", "/?topic=%3Cb%3E&page=99999999999&filter=%22%3E%3Cb%3E"]
+    {
         let page = broker.admin_get(path).expect("an answer");
         assert!(page.starts_with("HTTP/1.1 200") && page.len() < 50_000 && !page.contains("\"><b>"), "{path}: {page}");
     }
     let browser = Browser::start();
     browser.open(&url(&broker));
+    browser.await_text("#topics h2", &["1 to 10 of 101"]);
+    browser.act_on("#topics h2 a", "click", "");
     browser.await_text("#topics h2", &["1 to 50 of 101"]);
     browser.act_on("input", "value", "WID");
     eventually(LIMIT, "one topic is left", || (browser.texts("#topics .name") == ["wide"]).then_some(()));

@@ -14,8 +14,18 @@ use crate::security::rig::{ACLS, SASL, Secured, password};
 use crate::support::cluster::LIMIT;
 use crate::support::eventually;
 
-const PROTECTED_PATHS: [&str; 9] =
-    ["/", "/?topic=t", "/?group=g", "/metrics", "/stoppable", "/page.css", "/page.js", "/live/", "/nothing"];
+const PROTECTED_PATHS: [&str; 10] = [
+    "/",
+    "/?topic=t",
+    "/?group=g",
+    "/?view=acls",
+    "/metrics",
+    "/stoppable",
+    "/page.css",
+    "/page.js",
+    "/live/",
+    "/nothing",
+];
 
 /// A broker whose admin port shows `admin.pem`, which `ca.pem` has signed and which expires in two days.
 fn protected() -> Secured {

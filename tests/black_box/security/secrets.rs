@@ -97,7 +97,7 @@ fn no_secret_appears_in_logs_pages_or_responses() {
     let secret = configs.iter().find(|config| config.name.as_str() == "ssl.keystore.password");
     assert_eq!(secret.map(|config| (config.is_sensitive, config.value.clone())), Some((true, None)));
     assert_no_secret(&broker, "a described user", &format!("{:?}", admin.ask(&describe_user("carol"), 0)));
-    for page in ["/", "/metrics", "/ready", "/stoppable"] {
+    for page in ["/", "/?broker=1", "/metrics", "/ready", "/stoppable"] {
         assert_no_secret(&broker, page, &broker.admin_get(page).expect("the admin port answers"));
     }
     let printed = run(broker.next_command().arg("--print-config"), b"", LIMIT);

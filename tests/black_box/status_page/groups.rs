@@ -24,7 +24,8 @@ fn any_broker_leads_from_a_topic_to_groups_of_any_name_and_to_their_members() {
 
     let (browser, url) = (Browser::start(), url(&cluster[2]));
     browser.open(&format!("{url}?topic=orders"));
-    browser.await_text("#configs tbody tr:first-child", &["retention.ms\t-1\tthis topic"]);
+    browser.await_text("#configs tbody tr:first-child", &["retention.ms\tunlimited\tthis topic"]);
+    browser.act_on("#defaults summary", "click", "");
     browser.await_text("#configs tr", &["cleanup.policy\tdelete\tdefault"]);
     for (name, offset) in names.iter().zip(1..) {
         browser.await_text("#groups", &["\t9\t", "\t8\t", "\t7\t", "\t6\t", "\t5\t", "\t4\t", "\t3\t"]);

@@ -1,19 +1,17 @@
 //! The last five minutes of this broker's throughput and latency, for the status page.
 //!
-//! *Which core*: the admin thread. *Why* the broker keeps them: the charts are full when the page is opened, which is
-//! usually just after something has happened.
+//! *Which core*: the admin thread. *Not here*: the longer past of the whole cluster (`timeline`).
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::ops::{AddAssign, Sub};
 use std::time::{Duration, Instant};
 
 use metrics::instrument::LatencyMs;
 use metrics::{Metrics, ShardMetrics};
-use model::BrokerId;
 use serde::{Deserialize, Serialize};
 
 pub(super) const INTERVAL: Duration = Duration::from_secs(2);
-pub(super) const SAMPLES_MAX: usize = 150;
+const SAMPLES_MAX: usize = 150;
 
 /// A number of durations, and their sum in ns.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
@@ -107,6 +105,14 @@ impl Sample {
             sum
         })
     }
+
+    /// Joins samples that follow each other into one of a longer interval.
+    pub(super) fn mean(samples: &[Sample]) -> Sample {
+        let sum = Sample::sum(samples);
+        let [produced, consumed, records, busy] =
+            [sum.produced, sum.consumed, sum.records, sum.busy].map(|rate| rate / samples.len().max(1) as f64);
+        Sample { produced, consumed, records, busy, ..sum }
+    }
 }
 
 pub(super) struct History {
@@ -126,7 +132,7 @@ impl History {
         History { taken: now, totals: empty.clone(), refused: 0, shards: empty, samples: VecDeque::new() }
     }
 
-    pub(super) fn sample(&mut self, metrics: &Metrics, now: Instant) {
+    pub(super) fn sample(&mut self, metrics: &Metrics, now: Instant) -> Sample {
         let time = now - std::mem::replace(&mut self.taken, now);
         for ((shard, before), last) in metrics.shards.iter().zip(&mut self.totals).zip(&mut self.shards) {
             let totals = Sample::totals(shard);
@@ -136,55 +142,6 @@ impl History {
         let refused = refused - std::mem::replace(&mut self.refused, refused);
         self.samples.truncate(SAMPLES_MAX - 1);
         self.samples.push_front(Sample { refused, ..Sample::sum(&self.shards) });
-    }
-}
-
-/// The histories that the brokers have reported, each with the time of its newest sample. Without them, the charts would
-/// lose a broker's past when it fails.
-#[derive(Default)]
-pub(super) struct Reported(BTreeMap<BrokerId, (Instant, Vec<Sample>)>);
-
-impl Reported {
-    /// Takes new histories, and returns that of the whole cluster. Samples are matched by their age, because the brokers'
-    /// clocks may differ.
-    pub(super) fn merge<'a>(
-        &mut self,
-        new: impl Iterator<Item = (BrokerId, &'a [Sample])>,
-        now: Instant,
-    ) -> Vec<Sample> {
-        let aged = |(time, samples): &(Instant, Vec<Sample>)| -> Vec<Sample> {
-            let silent = std::iter::repeat_n(Sample::default(), (now - *time).div_duration_f64(INTERVAL) as usize);
-            silent.chain(samples.iter().copied()).take(SAMPLES_MAX).collect()
-        };
-        self.0.retain(|_, (time, _)| now - *time < INTERVAL * SAMPLES_MAX as u32);
-        for (broker, samples) in new {
-            // A broker that has restarted knows only its time since then.
-            let earlier = self.0.get(&broker).map(aged).unwrap_or_default().into_iter().skip(samples.len());
-            self.0.insert(broker, (now, samples.iter().copied().chain(earlier).collect()));
-        }
-        let all: Vec<Vec<Sample>> = self.0.values().map(aged).collect();
-        let length = all.iter().map(Vec::len).max().unwrap_or(0);
-        (0..length).map(|age| Sample::sum(all.iter().filter_map(|samples| samples.get(age)))).collect()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_past_of_a_broker_stays_in_the_sum_when_it_fails_and_restarts() {
-        let (mut reported, start) = (Reported::default(), Instant::now());
-        let mut merge = |age: u32, new: &[(i32, &[f64])]| -> Vec<f64> {
-            let samples =
-                |rates: &[f64]| Vec::from_iter(rates.iter().map(|it| Sample { produced: *it, ..Sample::default() }));
-            let new: Vec<_> = new.iter().map(|(broker, rates)| (BrokerId(*broker), samples(rates))).collect();
-            let sum =
-                reported.merge(new.iter().map(|(broker, samples)| (*broker, &samples[..])), start + INTERVAL * age);
-            sum.iter().map(|sample| sample.produced).collect()
-        };
-        assert_eq!(merge(0, &[(1, &[1.0, 2.0]), (2, &[10.0, 20.0])]), [11.0, 22.0]);
-        assert_eq!(merge(1, &[(1, &[3.0, 1.0, 2.0])]), [3.0, 11.0, 22.0]);
-        assert_eq!(merge(2, &[(1, &[4.0, 3.0, 1.0, 2.0]), (2, &[40.0])]), [44.0, 3.0, 11.0, 22.0]);
+        self.samples[0]
     }
 }

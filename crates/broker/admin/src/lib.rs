@@ -18,6 +18,7 @@ mod members;
 mod page;
 mod report;
 mod stoppable;
+mod timeline;
 
 use std::io;
 use std::net::{SocketAddr, TcpListener};
@@ -31,18 +32,26 @@ use axum::response::{Html, IntoResponse};
 use axum::routing::get;
 use axum::{Router, middleware};
 use bytes::Bytes;
+use cluster::quorum::Unanswered;
 use config::Config;
 use config::running::Running;
 use extensions::trouble::{KINDS, Kind};
+use futures_util::future::join;
 use metadata::image::Image;
 use metrics::{Metrics, Renderer};
+use model::BrokerId;
 use runtime::Rt;
 use security::Security;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
 use bounded::{Bounded, Client};
-use mesh::admin_link::Link;
+use mesh::admin_link::{Link, ToPeer};
 use report::{Question, Report, Reporter};
+use timeline::Timeline;
+use timeline::collect::Collector;
+
+/// How long another broker may take to report.
+const ANSWER_MAX: Duration = Duration::from_millis(1500);
 
 /// How long requests in flight may take once the listener is told to stop.
 const STOP_TIME_MAX: Duration = Duration::from_millis(500);
@@ -68,7 +77,7 @@ struct Shared {
     metrics: Arc<Metrics>,
     renderer: Mutex<Renderer>,
     reporter: Mutex<Reporter>,
-    histories: Mutex<history::Reported>,
+    timeline: Mutex<Timeline>,
     config: Config,
     link: Arc<Link>,
     security: Arc<Security>,
@@ -110,9 +119,21 @@ impl Shared {
         report
     }
 
-    /// The report, with the group that the question opens.
+    async fn ask(&self, broker: BrokerId, question: &Question, limit: Duration) -> Result<Report, Unanswered> {
+        let question = serde_json::to_string(question).expect("plain data can be written");
+        let answer = tokio::time::timeout(limit, self.link.to_peers.ask(ToPeer { broker, question })).await;
+        serde_json::from_str(&answer.ok().flatten().ok_or(Unanswered::Silent)??).map_err(|_| Unanswered::EarlierBuild)
+    }
+
+    /// The report, with the details that the question opens.
     async fn answer(&self, question: &Question) -> Report {
+        if let Some(asked) = &question.track {
+            let track = Some(lock(&self.timeline).answer(asked, now()));
+            return Report { track, up_seconds: lock(&self.reporter).up_seconds(), ..Report::default() };
+        }
         let mut report = self.report(question);
+        report.broker = question.broker.as_ref().and_then(|asked| report::broker::open(self, asked));
+        report.transactions = question.transactions.then(|| report::transactions::list(self));
         if let Some(asked) = &question.group {
             report.group = Some(report::group::open(self, asked).await);
         }
@@ -167,10 +188,10 @@ pub fn start(
     let page_bytes = limits::metrics_page_bytes(Rt::Ring.memory_bytes());
     let renderer = Mutex::new(Renderer::new(metrics.clone(), config.process.partition_metrics, page_bytes));
     let reporter = Mutex::new(Reporter::new(metrics.clone(), config.process.node_id));
-    let (histories, image) = Default::default();
+    let (timeline, image) = (Mutex::new(Timeline::new(config.process.node_id, now())), Mutex::default());
     let (config, unsent_bytes) = (config.clone(), Arc::new(Semaphore::new(UNSENT_PAGES_MAX * page_bytes)));
     let shared =
-        Arc::new(Shared { metrics, renderer, reporter, histories, config, link, security, image, unsent_bytes });
+        Arc::new(Shared { metrics, renderer, reporter, timeline, config, link, security, image, unsent_bytes });
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(AdminError::Thread)?;
     let (stop, stopped) = oneshot::channel();
     let thread = thread::Builder::new()
@@ -217,9 +238,11 @@ async fn serve(listener: TcpListener, shared: Arc<Shared>, stopped: oneshot::Rec
 }
 
 async fn keep_history(shared: Arc<Shared>) {
+    let mut collector = Collector::default();
     loop {
-        tokio::time::sleep(history::INTERVAL).await;
-        lock(&shared.reporter).sample(lock(&shared.renderer).lists());
+        join(tokio::time::sleep(history::INTERVAL), collector.round(&shared)).await;
+        let sample = lock(&shared.reporter).sample(lock(&shared.renderer).lists());
+        lock(&shared.timeline).advance(sample, now());
         allocator::return_freed_memory();
     }
 }

@@ -1,4 +1,5 @@
-//! The status page: the whole cluster as this broker sees it, trouble first. `?topic=` and `?group=` go one level deeper.
+//! The status page: the whole cluster as this broker sees it, trouble first. The URL's query chooses a tab, or
+//! one broker, topic or group.
 //!
 //! *Which core*: the admin thread.
 //! *Invariants*: it changes nothing, and loads nothing from elsewhere. Every table has a bounded number of rows. All
@@ -10,18 +11,24 @@
 //! ```
 
 mod acls;
+mod brokers;
 mod cells;
 mod charts;
+mod configs;
+mod deleted;
+mod frame;
 mod group;
+mod query;
 mod rows;
 mod tables;
 mod topic;
+mod traffic;
+mod transactions;
 mod troubles;
 pub(super) mod units;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use cluster::quorum::Unanswered;
 use config::Config;
@@ -29,18 +36,17 @@ use config::deleting::Disagreement;
 use config::running::Running;
 use extensions::trouble::Trouble;
 use futures_util::future::join_all;
-use maud::{DOCTYPE, Markup, html};
-use mesh::admin_link::ToPeer;
+use maud::{Markup, html};
 use metadata::image::Image;
 use model::BrokerId;
+use runtime::Rt;
 
-use super::history::Sample;
 use super::report::{Question, Report};
-use super::{Shared, lock, now};
-use rows::{PageQuery, Rows};
-
-/// How long the page waits for the reports of other brokers.
-const ANSWER_MAX: Duration = Duration::from_millis(1500);
+use super::timeline::Timeline;
+use super::timeline::collect::EARLIER_BUILD_INTERVALS;
+use super::{ANSWER_MAX, Shared, lock};
+use query::{PageQuery, Tab};
+use rows::Rows;
 
 struct View<'a> {
     me: BrokerId,
@@ -51,6 +57,9 @@ struct View<'a> {
     disagreements: Vec<Disagreement>,
     /// Of this broker, and of the others that are not known to be down.
     reports: BTreeMap<BrokerId, Result<Report, Unanswered>>,
+    wall_ms: i64,
+    /// When each broker was last known to be up.
+    up_at_ms: BTreeMap<BrokerId, i64>,
 }
 
 impl<'a> View<'a> {
@@ -59,7 +68,8 @@ impl<'a> View<'a> {
         let me = shared.config.process.node_id;
         let running = Running::of(&shared.config, image, me);
         let (rows, disagreements) = (Rows::choose(image, &running.broker(), query), running.disagreements().collect());
-        View { me, config: &shared.config, image, query, rows, disagreements, reports: BTreeMap::new() }
+        let (config, wall_ms, up_at_ms) = (&shared.config, Rt::Ring.wall_ms(), lock(&shared.timeline).up_at_ms());
+        View { me, config, image, query, rows, disagreements, reports: BTreeMap::new(), wall_ms, up_at_ms }
     }
 
     /// Gets the reports that are missing.
@@ -78,6 +88,11 @@ impl<'a> View<'a> {
         self.reports.get(&broker)?.as_ref().ok()
     }
 
+    /// How long ago a wall time was.
+    fn time_since(&self, at_ms: i64) -> String {
+        operator::units::time(self.wall_ms.saturating_sub(at_ms).try_into().unwrap_or(0))
+    }
+
     fn answers(&self) -> impl Iterator<Item = (BrokerId, &Report)> {
         self.reports.iter().filter_map(|(broker, report)| Some((*broker, report.as_ref().ok()?)))
     }
@@ -88,8 +103,12 @@ pub(super) async fn status(shared: &Shared, query: &str) -> String {
     let mut view = View::new(shared, &image, &query);
     let question = view.rows.question(&query);
     view.ask(shared, &question).await;
-    let history = lock(&shared.histories).merge(view.answers().map(|(id, report)| (id, &report.history[..])), now());
-    page(&view, &history).into_string()
+    let mut timeline = lock(&shared.timeline);
+    // The newest samples may not have been collected yet.
+    for (broker, Report { history, .. }) in view.answers() {
+        timeline.fill(broker, history[..history.len().min(EARLIER_BUILD_INTERVALS)].into());
+    }
+    frame::around(&view, &content(&view, &timeline)).into_string()
 }
 
 /// The troubles that the page would show, for `chronik health`.
@@ -122,60 +141,28 @@ fn known_image(shared: &Shared) -> Arc<Image> {
 
 /// A fenced broker may be starting, and can then say so. But it is usually down, and the page does not wait long for it.
 async fn ask(shared: &Shared, broker: BrokerId, is_fenced: bool, question: &Question) -> Result<Report, Unanswered> {
-    let question = serde_json::to_string(question).expect("plain data can be written");
-    let limit = if is_fenced { ANSWER_MAX / 6 } else { ANSWER_MAX };
-    let answer = tokio::time::timeout(limit, shared.link.to_peers.ask(ToPeer { broker, question })).await;
-    serde_json::from_str(&answer.ok().flatten().ok_or(Unanswered::Silent)??).map_err(|_| Unanswered::EarlierBuild)
+    shared.ask(broker, question, if is_fenced { ANSWER_MAX / 6 } else { ANSWER_MAX }).await
 }
 
-fn page(view: &View<'_>, history: &[Sample]) -> Markup {
-    let troubles = troubles::find(view);
-    let silent = view.image.live_brokers().filter(|broker| view.report(broker.id).is_none());
-    let silent: Vec<String> = silent.map(|broker| broker.id.0.to_string()).collect();
-    html! {
-        (DOCTYPE)
-        html lang="en" {
-            head {
-                meta charset="utf-8";
-                meta name="viewport" content="width=device-width, initial-scale=1";
-                title { (troubles::headline(&troubles)) @if let Some(name) = view.query.subject() { " · " (name) } " · Chronik" }
-                link rel="icon" href="data:,";
-                link rel="stylesheet" href="page.css";
-                script src="page.js" defer {}
-            }
-            body {
-                header {
-                    a href="." { h1 { "Chronik" } }
-                    form { input type="search" name="filter" value=(view.query.filter) placeholder="Find topics and groups" aria-label="Find topics and groups"; }
-                }
-                p #silence .trouble.critical role="alert" hidden {}
-                main {
-                    p .about {
-                        "Cluster " code { (view.image.cluster_id()) } ", as broker " (view.me.0) " sees it · version " (program::version::text())
-                    }
-                    (troubles::section(view, &troubles))
-                    @if !silent.is_empty() { p .note { "Rates, disks and groups lack the figures of broker " (silent.join(", ")) "." } }
-                    @if let Some(name) = view.query.subject() { nav { a href="." { "Cluster" } " › " bdi { (name) } } }
-                    @if view.query.topic.is_some() {
-                        (topic::sections(view))
-                    } @else if let Some(label) = &view.query.group {
-                        (group::sections(view, label))
-                    } @else {
-                        @if view.query.filter.is_empty() {
-                            (charts::section(history))
-                            (tables::brokers(view))
-                            (tables::disks(view))
-                        }
-                        (tables::partitions_in_trouble(view))
-                        (tables::moves(view))
-                        (tables::groups(view))
-                        (tables::topics(view))
-                    }
-                }
-                footer {
-                    @for route in ["metrics", "live", "ready", "stoppable"] { a href=(route) { "/" (route) } " " }
-                }
-            }
+fn content(view: &View<'_>, timeline: &Timeline) -> Markup {
+    match view.query {
+        PageQuery { topic: Some(_), .. } => topic::sections(view),
+        PageQuery { group: Some(label), .. } => group::sections(view, label),
+        PageQuery { broker: Some(id), .. } => brokers::one(view, *id, timeline),
+        PageQuery { tab: Tab::Overview, filter, .. } => html! {
+            @if filter.is_empty() { (traffic::section(view, timeline)) (brokers::list(view)) }
+            (tables::partitions_in_trouble(view))
+            (tables::moves(view))
+            (tables::groups(view))
+            (tables::topics(view))
+        },
+        PageQuery { tab: Tab::Brokers, .. } => {
+            html! { (brokers::list(view)) (brokers::disks(view)) (tables::moves(view)) }
         }
+        PageQuery { tab: Tab::Topics, .. } => tables::topics(view),
+        PageQuery { tab: Tab::Groups, .. } => tables::groups(view),
+        PageQuery { tab: Tab::Transactions, .. } => transactions::sections(view),
+        PageQuery { tab: Tab::Deleted, .. } => deleted::section(view),
+        PageQuery { tab: Tab::Acls, .. } => acls::section(view),
     }
 }

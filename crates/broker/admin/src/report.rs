@@ -4,11 +4,13 @@
 //! *Which core*: the admin thread. *Invariants*: a report's size depends on the rows that the page shows, not on the
 //! number of topics or groups. Fields may come and go between builds, so each has a default.
 
+pub(super) mod broker;
 mod copies;
 pub(super) mod group;
 mod groups;
 mod rates;
 mod tiers;
+pub(super) mod transactions;
 mod troubles;
 
 use std::collections::{BTreeMap, HashMap};
@@ -21,7 +23,7 @@ use model::BrokerId;
 use serde::{Deserialize, Serialize};
 
 use super::history::{History, Sample};
-use super::now;
+use super::{now, timeline};
 pub(super) use groups::{GROUPS_MAX, Group};
 pub(super) use troubles::FULL_SHARE;
 
@@ -36,6 +38,10 @@ pub(super) struct Question {
     /// Only groups with offsets in this topic, and only their lag there.
     pub(super) groups_of: Option<String>,
     pub(super) group: Option<group::Asked>,
+    pub(super) broker: Option<broker::Asked>,
+    pub(super) transactions: bool,
+    /// Asks for a part of the timeline instead of all the rest.
+    pub(super) track: Option<timeline::Asked>,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -59,8 +65,11 @@ pub(super) struct Report {
     pub(super) group_count: usize,
     /// Repeats [`Question::groups_of`]. An earlier build ignores that, and lists the groups of all topics.
     pub(super) groups_of: Option<String>,
-    /// The answer to [`Question::group`]. An earlier build gives none.
+    /// This and the following answer the question's fields of the same names. An earlier build gives none.
     pub(super) group: Option<group::Opened>,
+    pub(super) broker: Option<broker::Detail>,
+    pub(super) transactions: Option<transactions::Listed>,
+    pub(super) track: Option<timeline::Track>,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -123,9 +132,13 @@ impl Reporter {
         Reporter { me, history: History::new(metrics.shards.len(), started), metrics, started, rates, progress }
     }
 
-    pub(super) fn sample(&mut self, lists: &Lists) {
+    pub(super) fn sample(&mut self, lists: &Lists) -> Sample {
         self.rates.sample(lists, now());
-        self.history.sample(&self.metrics, now());
+        self.history.sample(&self.metrics, now())
+    }
+
+    pub(super) fn up_seconds(&self) -> u64 {
+        (now() - self.started).as_secs()
     }
 
     pub(super) fn report(&mut self, question: &Question, lists: &Lists) -> Report {
@@ -146,7 +159,7 @@ impl Reporter {
         let mut report = Report {
             build: program::version::text().to_owned(),
             state: state(metrics).to_owned(),
-            up_seconds: (now() - self.started).as_secs(),
+            up_seconds: self.up_seconds(),
             connections: metrics.shards.iter().map(|shard| shard.connections_open.get()).sum(),
             troubles: Vec::new(),
             shards: shards.collect(),
@@ -157,7 +170,7 @@ impl Reporter {
             groups: groups.shown,
             group_count: groups.matching,
             groups_of: question.groups_of.clone(),
-            group: None,
+            ..Report::default()
         };
         report.troubles = troubles::find(self.me, &report, &groups.stuck, metrics, lists);
         report

@@ -5,6 +5,7 @@ use std::net::{Ipv4Addr, TcpStream};
 use std::time::Instant;
 
 use metadata::change::{Action, Change, CreateTopics, EndpointRecord, PartitionRecord, RegisterBroker, TopicRecord};
+use metadata::image::Member;
 use model::{BrokerId, Id};
 
 use super::*;
@@ -116,7 +117,8 @@ pub(super) fn image_of(isr: &[i32]) -> Arc<Image> {
     };
     let create = Action::CreateTopics(CreateTopics { topics: vec![topic] });
     let actions = [broker(1), broker(2), broker(3), create];
-    let image = actions.into_iter().zip(1..).fold(Image::empty("cluster", []), |image, (action, index)| {
+    let voters = [1, 2, 3].map(|id| Member::initial(BrokerId(id), None));
+    let image = actions.into_iter().zip(1..).fold(Image::empty("cluster", voters), |image, (action, index)| {
         image.apply(index, &Change::new(action)).expect("it fits").0
     });
     Arc::new(image.with_controller(Some(BrokerId(1))))
@@ -182,6 +184,34 @@ fn clients_and_the_metric_get_the_troubles_of_the_page_and_only_some_fail_health
 }
 
 #[test]
+fn advice_leaves_the_page_healthy_and_what_an_earlier_build_lacks_is_named() {
+    let (link, metrics, mut config) = (Arc::<Link>::default(), Arc::new(Metrics::new(1)), config());
+    config.process.node_id = BrokerId(1);
+    link.images.put(image_of(&[1, 2, 3]));
+    metrics.process.set_state(metrics::State::Ready);
+    let partition = Arc::new(metrics::PartitionMetrics::new("orders".into(), 0));
+    partition.leader.set_isr(3, 3, false, false);
+    partition.leader.set_late_transaction(Some(4321));
+    metrics.shard(0).partitions.put(vec![partition]);
+    let admin = start(&config, metrics.clone(), link.clone()).expect("a free port");
+    thread::spawn(move || {
+        loop {
+            futures_lite::future::block_on(link.to_peers.next()).1(Ok(r#"{"state": "ready"}"#.to_owned()));
+        }
+    });
+    let shows = |path, parts: &[&str]| {
+        let page = ask(admin.local_addr(), path).1;
+        assert!(parts.iter().all(|part| page.contains(part)), "{page}");
+    };
+    shows("/", &["<title>Healthy", "<strong>Healthy", "open beyond every timeout"]);
+    shows("/?view=transactions", &["4,321", "lacks the transactions of broker 2, 3"]);
+    shows("/?broker=2", &["runs an earlier build"]);
+    metrics.shard(0).logs_offline.set(1);
+    shows("/", &["<title>⚠ 1 problem", "<strong>In trouble"]);
+    admin.stop();
+}
+
+#[test]
 fn the_first_report_has_the_rates_of_a_topic() {
     let metrics = Arc::new(Metrics::new(1));
     let mut reporter = report::Reporter::new(metrics.clone(), BrokerId(1));
@@ -215,8 +245,8 @@ fn pages_say_why_a_coordinator_shows_no_group() {
     let page = |path: &'static str, report: Option<&str>| {
         let address = admin.local_addr();
         let page = thread::spawn(move || ask(address, path).1);
-        for _ in 0..2 {
-            let (_, reply) = futures_lite::future::block_on(link.to_peers.next());
+        let asked = std::iter::repeat_with(|| futures_lite::future::block_on(link.to_peers.next()));
+        for (_, reply) in asked.filter(|(to, _)| to.question.contains(r#""track":null"#)).take(2) {
             reply(report.map(str::to_owned).ok_or(cluster::quorum::Unanswered::Silent));
         }
         page.join().expect("a page")

@@ -24,6 +24,7 @@ mod shard;
 mod system;
 pub mod table;
 mod tier;
+mod transaction;
 
 use std::sync::{Arc, OnceLock};
 
@@ -39,6 +40,7 @@ pub use render::Renderer;
 pub use security::{SecurityMetrics, StoreMetrics};
 pub use shard::ShardMetrics;
 pub use tier::{LastError, TierMetrics};
+pub use transaction::OpenTransaction;
 
 use groups::OF_GROUPS;
 use instrument::Type;

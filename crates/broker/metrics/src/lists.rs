@@ -11,12 +11,14 @@ use model::group::GroupStatus;
 use crate::Metrics;
 use crate::partition::PartitionMetrics;
 use crate::shard::RemoteOffsets;
+use crate::transaction::OpenTransaction;
 
 /// The lists of each shard.
 pub struct Lists(Vec<OfShard>);
 
 #[derive(Default)]
 struct OfShard {
+    transactions: Vec<OpenTransaction>,
     partitions: Vec<Arc<PartitionMetrics>>,
     groups: Vec<Arc<Vec<GroupStatus>>>,
     remote_offsets: Vec<RemoteOffsets>,
@@ -29,6 +31,7 @@ impl Lists {
 
     pub(crate) fn refresh(&mut self, metrics: &Metrics) {
         for (kept, shard) in self.0.iter_mut().zip(&metrics.shards) {
+            shard.transactions.take().into_iter().for_each(|changed| kept.transactions = changed);
             shard.partitions.take().into_iter().for_each(|changed| kept.partitions = changed);
             shard.groups.take().into_iter().for_each(|changed| kept.groups = changed);
             shard.remote_offsets.take().into_iter().for_each(|changed| kept.remote_offsets = changed);
@@ -38,6 +41,11 @@ impl Lists {
     /// The replicas on this broker.
     pub fn partitions(&self) -> impl Iterator<Item = &Arc<PartitionMetrics>> {
         self.0.iter().flat_map(|shard| &shard.partitions)
+    }
+
+    /// The oldest open transactions of each shard.
+    pub fn transactions(&self) -> impl Iterator<Item = &OpenTransaction> {
+        self.0.iter().flat_map(|shard| &shard.transactions)
     }
 
     /// The groups that this broker coordinates.

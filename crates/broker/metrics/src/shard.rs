@@ -13,6 +13,7 @@ use super::partition::PartitionMetrics;
 use super::system::ThreadClock;
 use super::table::metric_set;
 use super::tier::LastError;
+use super::transaction::OpenTransaction;
 
 /// Topic, partition, and the offsets that consumers can read there, as its leader has last said.
 pub(super) type RemoteOffsets = (Arc<str>, i32, std::ops::Range<i64>);
@@ -244,6 +245,8 @@ metric_set! {
         recovery_torn_tails: Counter = "chronik_recovery_torn_tails_total";
     }
     also {
+        /// The oldest open transactions that this shard coordinates.
+        transactions: Latest<Vec<OpenTransaction>>;
         /// The partitions of this shard. Published after changes, at a limited rate, because thousands of partitions
         /// may change at once.
         partitions: Latest<Vec<Arc<PartitionMetrics>>>;

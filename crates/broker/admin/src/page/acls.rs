@@ -1,9 +1,54 @@
-//! The trouble of ACLs that look like rules, but match no client.
+//! The table of ACLs, and the trouble of those that look like rules, but match no client.
 
+use auth::acl::{Acl, Pattern, Permission, ResourceType};
 use extensions::trouble::{Kind, Trouble};
+use maud::{Markup, html};
 use metadata::image::Acls;
 
+use super::View;
+use super::cells::{badge, extent, pages, table};
 use super::units::count;
+use crate::excerpt::{Excerpt, PAGE_ROWS, label};
+
+pub(super) fn section(view: &View<'_>) -> Markup {
+    let (query, security) = (view.query, &view.config.security);
+    let found = view.image.acls().iter().filter(|acl| query.finds(&acl.principal) || query.finds(&acl.name));
+    let acls = Excerpt::page(found.collect(), query.page, PAGE_ROWS);
+    html! {
+        (list(view, &acls.rows, &pages(&acls, |page| query.link(page))))
+        p .note {
+            @if security.has_authorizer {
+                "A denial wins over a permission, and super users need no ACL. A resource without any ACL is "
+                @if security.allows_without_acl { "open to every client." } @else { "closed to all other users." }
+            } @else {
+                "Every client may do everything, because " code { "authorizer.class.name" } " is not set on this broker."
+            }
+        }
+    }
+}
+
+pub(super) fn of_topic(view: &View<'_>, name: &str) -> Markup {
+    let found = view.image.acls().iter().filter(|acl| acl.resource_type == ResourceType::Topic && acl.covers(name));
+    let acls = Excerpt::page(found.collect(), 0, PAGE_ROWS);
+    html! { @if view.config.security.has_authorizer { (list(view, &acls.rows, &extent(&acls))) } }
+}
+
+fn list(view: &View<'_>, acls: &[&Acl], note: &Markup) -> Markup {
+    let rows = acls.iter().map(|acl| {
+        html! {
+            td { (format!("{:?}", acl.resource_type)) }
+            td .name { bdi { (label(&acl.name)) } @if acl.pattern == Pattern::Prefixed { " " (badge("notice", "prefix")) } }
+            td .name { bdi { (label(&acl.principal)) } }
+            td {
+                @if acl.permission == Permission::Allow { (badge("healthy", "allow")) } @else { (badge("critical", "deny")) }
+                @if acl.is_void() || view.image.acls().ignores(acl) { " " (badge("warning", "matches no client")) }
+            }
+            td { (format!("{:?}", acl.operation)) }
+            td .name { bdi { (label(&acl.host)) } }
+        }
+    });
+    table("acls", "ACLs", note, &["Resource", "Name", "Principal", "Permission", "Operation", "Host"], rows)
+}
 
 pub(super) fn troubles(acls: &Acls) -> impl Iterator<Item = Trouble> + use<> {
     let ignored = (

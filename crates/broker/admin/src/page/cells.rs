@@ -1,15 +1,33 @@
-//! The building blocks of the status page: the frame, figures, badges, and links to topics, groups and more rows.
+//! The building blocks of the status page: tables, tiles, figures, badges, and links.
 
 use maud::{Markup, html};
 use model::BrokerId;
 
-use super::rows::PageQuery;
+use super::query::{PageQuery, Tab};
 use super::units::{self, number};
 use crate::excerpt::{Excerpt, PAGE_ROWS};
 
 pub(super) const DASH: &str = "–";
 
+pub(super) fn card(id: &str, title: &str, note: &Markup, content: &Markup) -> Markup {
+    html! { section .card id=(id) { h2 { (title) small { (note) } } (content) } }
+}
+
 /// A column whose name begins with `>` holds numbers.
+pub(super) fn grid(columns: &[&str], rows: impl IntoIterator<Item = Markup>) -> Markup {
+    let mut rows = rows.into_iter().peekable();
+    if rows.peek().is_none() {
+        return html! { p .note { "None." } };
+    }
+    html! {
+        div .scrolls { table {
+            thead { tr { @for name in columns { th .number[name.starts_with('>')] { (name.trim_start_matches('>')) } } } }
+            tbody { @for row in rows { tr { (row) } } }
+        } }
+    }
+}
+
+/// A [`grid`] on a card of its own.
 pub(super) fn table(
     id: &str,
     title: &str,
@@ -17,15 +35,12 @@ pub(super) fn table(
     columns: &[&str],
     rows: impl IntoIterator<Item = Markup>,
 ) -> Markup {
-    html! {
-        section id=(id) {
-            h2 { (title) small { (note) } }
-            div { table {
-                thead { tr { @for name in columns { th .number[name.starts_with('>')] { (name.trim_start_matches('>')) } } } }
-                tbody { @for row in rows { tr { (row) } } }
-            } }
-        }
-    }
+    card(id, title, note, &grid(columns, rows))
+}
+
+/// A row of large figures with their names.
+pub(super) fn tiles(figures: &[(&str, String)]) -> Markup {
+    html! { dl #tiles { @for (name, value) in figures { div .card { dt { (name) } dd { (value) } } } } }
 }
 
 pub(super) fn figure(text: Option<String>) -> Markup {
@@ -69,8 +84,24 @@ pub(super) fn pages<T>(excerpt: &Excerpt<T>, link: impl Fn(usize) -> String) -> 
     }
 }
 
+/// Says which rows the overview shows, and links to the tab that has the rest.
+pub(super) fn first_of<T>(excerpt: &Excerpt<T>, query: &PageQuery, tab: Tab) -> Markup {
+    html! {
+        (extent(excerpt))
+        @if excerpt.rows.len() < excerpt.total { a href=(PageQuery { tab, ..query.clone() }.link(0)) { "all" } }
+    }
+}
+
+pub(super) fn broker_link(broker: BrokerId) -> Markup {
+    html! { td { a href=(PageQuery { broker: Some(broker), ..PageQuery::default() }.link(0)) { "Broker " (broker.0) } } }
+}
+
+pub(super) fn topic_url(name: &str) -> String {
+    PageQuery { topic: Some(name.to_owned()), ..PageQuery::default() }.link(0)
+}
+
 pub(super) fn topic_link(name: &str, text: &str) -> Markup {
-    html! { td .name { a href=(PageQuery { topic: Some(name.to_owned()), ..PageQuery::default() }.link(0)) { (text) } } }
+    html! { td .name { a href=(topic_url(name)) { (text) } } }
 }
 
 pub(super) fn group_link(label: &str) -> Markup {

@@ -1,90 +1,116 @@
-//! The charts of the last five minutes, over all brokers: throughput, and where a produce's time goes.
+//! Draws values over time as SVG. Pure.
+//!
+//! *Why* positions are percentages: the plot then stretches to any width, while its labels keep their size.
 
-use maud::{Markup, html};
+use std::time::Duration;
+
+use maud::{Markup, Render, html};
 
 use super::units;
-use crate::history::{INTERVAL, Sample};
 
-/// The plot's place in the picture.
-const LEFT: f64 = 80.0;
-const RIGHT: f64 = 592.0;
-const TOP: f64 = 8.0;
-const BOTTOM: f64 = 128.0;
-/// The time axis is shorter while a broker has just started, but has at least this many samples.
-const SAMPLES_MIN: usize = 30;
+/// The time axis grows by this many points at a time. It has as many columns that show their values under the pointer.
+const COLUMNS: usize = 30;
 
-struct Series {
-    name: &'static str,
-    /// The newest first.
-    values: Vec<f64>,
-}
+/// How values are shown, and how the top of their axis is rounded.
+#[derive(Clone, Copy)]
+pub(super) struct Scale(fn(f64) -> String, fn(f64) -> f64);
 
-/// `samples` has the newest first.
-pub(super) fn section(samples: &[Sample]) -> Markup {
-    let series = |name, value: &dyn Fn(&Sample) -> f64| Series { name, values: samples.iter().map(value).collect() };
-    let throughput = [series("produced", &|it| it.produced), series("consumed", &|it| it.consumed)];
-    let names = ["queue", "append", "disk", "followers and waiting"];
-    let stages = [0, 1, 2, 3].map(|stage| series(names[stage], &|it| stages_ms(it)[stage]));
-    let now = samples.first().copied().unwrap_or_default();
-    html! {
-        section #charts {
-            figure {
-                h2 { "Throughput" small { (units::count(now.records.round() as u64, "record")) " a second" } }
-                (chart(&throughput, false, units::rate, round_up_bytes))
-            }
-            figure {
-                h2 { "Where a produce's time goes" small { (units::millis(stages_ms(&now).iter().sum())) " on average" } }
-                (chart(&stages, true, units::millis, round_up))
-            }
-        }
+pub(super) const BYTES_PER_SECOND: Scale = Scale(units::rate, round_up_bytes);
+pub(super) const MILLISECONDS: Scale = Scale(units::millis, round_up);
+pub(super) const COUNT: Scale = Scale(|value| units::number(value.round()), |value| round_up(value.max(4.0)));
+
+impl Default for Scale {
+    fn default() -> Scale {
+        COUNT
     }
 }
 
-fn stages_ms(sample: &Sample) -> [f64; 4] {
-    let [queue, append, acks, flush] =
-        [sample.queue, sample.append, sample.acks, sample.flush].map(|times| times.mean_ms().unwrap_or(0.0));
-    // Requests with acks=1 do not wait for a flush.
-    let disk = flush.min(acks);
-    [queue, append, disk, acks - disk]
+pub(super) struct Series {
+    pub(super) name: &'static str,
+    /// The newest first. All series of a chart have the same length.
+    pub(super) values: Vec<f64>,
 }
 
-fn chart(series: &[Series], is_stacked: bool, show: fn(f64) -> String, round: fn(f64) -> f64) -> Markup {
-    let length = series[0].values.len();
-    let height = |index: usize, age: usize| -> f64 {
-        series[if is_stacked { 0 } else { index }..=index].iter().map(|it| it.values[age]).sum()
-    };
-    let highest =
-        (0..series.len()).flat_map(|index| (0..length).map(move |age| height(index, age))).fold(0.0, f64::max);
-    let (top, span) = (round(highest), length.next_multiple_of(SAMPLES_MIN).max(SAMPLES_MIN));
-    let x = |age: usize| RIGHT - (RIGHT - LEFT) * age as f64 / span as f64;
-    let y = |value: f64| BOTTOM - (BOTTOM - TOP) * value / top;
-    let line =
-        |index| (0..length).map(|age| format!("{:.1},{:.1} ", x(age), y(height(index, age)))).collect::<String>();
-    let ago =
-        |age: usize| if age == 0 { "now".to_owned() } else { format!("−{} s", INTERVAL.as_secs() * age as u64) };
-    html! {
-        svg viewBox="0 0 600 148" role="img" aria-label="Chart; its latest values follow" {
-            @for value in [0.0, top / 2.0, top] {
-                line x1=(LEFT) x2=(RIGHT) y1=(y(value)) y2=(y(value)) {}
-                @if highest > 0.0 || value == 0.0 { text x=(LEFT - 6.0) y=(y(value) + 4.0) text-anchor="end" { (show(value)) } }
-            }
-            @for (age, anchor) in [(span, "start"), (span / 2, "middle"), (0, "end")] {
-                text x=(x(age)) y=(BOTTOM + 16.0) text-anchor=(anchor) { (ago(age)) }
-            }
-            // Each area reaches down to the axis, so the highest is drawn first.
-            @for index in (0..series.len()).rev() {
-                @if is_stacked {
-                    polygon .{ "series" (index) } points={ (line(index)) (x(length.saturating_sub(1))) "," (BOTTOM) " " (RIGHT) "," (BOTTOM) } {}
-                } @else {
-                    polyline .{ "series" (index) } points=(line(index)) {}
+#[derive(Default)]
+pub(super) struct Chart {
+    pub(super) title: &'static str,
+    pub(super) note: Markup,
+    /// The time between two values.
+    pub(super) step: Duration,
+    pub(super) scale: Scale,
+    pub(super) series: Vec<Series>,
+    pub(super) is_stacked: bool,
+    /// The ages of the values that are incomplete, in order.
+    pub(super) shaded: Vec<usize>,
+    pub(super) shade_name: Option<String>,
+}
+
+impl Chart {
+    fn height(&self, index: usize, age: usize) -> f64 {
+        self.series[if self.is_stacked { 0 } else { index }..=index].iter().map(|it| it.values[age]).sum()
+    }
+
+    fn ago(&self, age: usize) -> String {
+        match self.step.as_secs() * age as u64 {
+            0 => "now".to_owned(),
+            seconds @ ..120 => format!("{seconds} s ago"),
+            seconds => format!("{} min ago", (seconds as f64 / 6.0).round() / 10.0),
+        }
+    }
+
+    /// The values at the highest point of some ages, because a reader points at peaks.
+    fn tooltip(&self, ages: impl Iterator<Item = usize>) -> String {
+        let sum = |age: &usize| self.series.iter().map(|it| it.values[*age]).sum::<f64>();
+        let age = ages.max_by(|one, other| sum(one).total_cmp(&sum(other))).unwrap_or(0);
+        let lines = self.series.iter().map(|it| format!("{} {}", it.name, self.scale.0(it.values[age])));
+        format!("{}\n{}", self.ago(age), Vec::from_iter(lines).join("\n"))
+    }
+}
+
+impl Render for Chart {
+    fn render(&self) -> Markup {
+        let (Scale(show, round), count) = (self.scale, self.series.len());
+        let length = self.series.first().map_or(0, |it| it.values.len());
+        let highest =
+            (0..count).flat_map(|index| (0..length).map(move |age| self.height(index, age))).fold(0.0, f64::max);
+        let (top, span) = (round(highest), length.next_multiple_of(COLUMNS).max(COLUMNS));
+        let point = |index, age| format!("{},{:.1} ", span - age, 100.0 - 100.0 * self.height(index, age) / top);
+        let line = |index| (0..length).map(|age| point(index, age)).collect::<String>();
+        let width = span / COLUMNS;
+        html! { figure .card {
+            h2 { (self.title) small { (self.note) } }
+            svg role="img" aria-label="Chart; its latest values follow" {
+                @for (value, y) in [(0.0, "100%"), (top / 2.0, "50%"), (top, "0")] {
+                    line x2="100%" y1=(y) y2=(y) {}
+                    text x="-6" y=(y) dy="4" text-anchor="end" { @if highest > 0.0 || value == 0.0 { (show(value).replace(".0 ", " ")) } }
+                }
+                @for (age, x, anchor) in [(span, "0", "start"), (span / 2, "50%", "middle"), (0, "100%", "end")] {
+                    text x=(x) y="100%" dy="16" text-anchor=(anchor) { (self.ago(age)) }
+                }
+                svg viewBox={ "0 0 " (span) " 100" } preserveAspectRatio="none" {
+                    g .shade { @for run in self.shaded.chunk_by(|age, next| age + 1 == *next) {
+                        rect x=(span.saturating_sub(run[0] + run.len())) width=(run.len()) height="100" {}
+                    } }
+                    // Each area reaches down to the axis, so the highest is drawn first.
+                    @for index in (0..count).rev() {
+                        @if self.is_stacked {
+                            polygon .{ "series" (index) } points={ (line(index)) (span + 1 - length.max(1)) ",100 " (span) ",100" } {}
+                        } @else {
+                            polyline .{ "series" (index) } points=(line(index)) {}
+                        }
+                    }
+                    g .tooltips { @for age in (0..length).step_by(width) {
+                        rect x=(span - age - width) width=(width) height="100" { title { (self.tooltip((age..length).take(width))) } }
+                    } }
                 }
             }
-        }
-        figcaption {
-            @for (index, Series { name, values }) in series.iter().enumerate() {
-                span { i .{ "series" (index) } {} (name) " " b { (show(values.first().copied().unwrap_or(0.0))) } }
+            figcaption {
+                @for (index, Series { name, values }) in self.series.iter().enumerate() {
+                    span { i .{ "series" (index) } {} (name) " " b { (show(values.first().copied().unwrap_or(0.0))) } }
+                }
+                @if let Some(name) = &self.shade_name { span { i .shade {} (name) } }
             }
-        }
+        } }
     }
 }
 

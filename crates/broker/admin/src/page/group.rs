@@ -7,7 +7,7 @@ use maud::{Markup, html};
 use model::BrokerId;
 
 use super::cells::{DASH, figure, pages, table, topic_link};
-use super::rows::PageQuery;
+use super::query::PageQuery;
 use super::units::number;
 use super::{View, tables};
 use crate::excerpt::{Excerpt, PAGE_ROWS, is_shortened};

@@ -1,4 +1,4 @@
-// Keeps the status page current: fetches it again, and swaps in its main part.
+// Keeps the status page current: fetches it again, and changes what differs.
 "use strict";
 
 const PAUSE_MS = 2000;
@@ -21,10 +21,12 @@ async function refresh() {
     const response = await fetch(url, { signal: AbortSignal.timeout(ANSWER_MAX_MS) });
     if (!response.ok) throw new Error(response.statusText);
     const page = new DOMParser().parseFromString(await response.text(), "text/html");
-    const main = page.querySelector("main");
     answered = new Date();
     document.title = page.title;
-    if (main && asked === location.href && !isInUse()) document.querySelector("main")?.replaceWith(main);
+    for (const part of ["#tabs", "main", "footer"]) {
+      const [shown, fresh] = [document.querySelector(part), page.querySelector(part)];
+      if (shown && fresh && asked === location.href && !isInUse()) update(shown, fresh);
+    }
   } catch {
     const time = answered.toLocaleTimeString();
     silence = `This broker has not answered since ${time}. The page shows that moment; open another broker's page.`;
@@ -36,7 +38,36 @@ async function refresh() {
 }
 
 /**
- * Whether the reader is pressing a link, or has selected text a moment ago. A swap would undo either.
+ * Makes a node like another. Elements stay in place, so they keep their focus, scroll position and unfolded lists.
+ * @param {ChildNode} shown
+ * @param {ChildNode} fresh
+ */
+function update(shown, fresh) {
+  if (shown.isEqualNode(fresh)) return;
+  if (!(shown instanceof Element && fresh instanceof Element) || shown.tagName !== fresh.tagName || shown.id !== fresh.id) {
+    shown.replaceWith(fresh);
+    return;
+  }
+  fresh.toggleAttribute("open", shown.hasAttribute("open"));
+  for (const name of new Set([...shown.getAttributeNames(), ...fresh.getAttributeNames()])) {
+    const value = fresh.getAttribute(name);
+    if (value === null) shown.removeAttribute(name);
+    else if (value !== shown.getAttribute(name)) shown.setAttribute(name, value);
+  }
+  // Sections come and go, and those after them must still meet their counterparts.
+  const [before, after] = [shown, fresh].map((parent) => new Set(Array.from(parent.children, (child) => child.id)));
+  Array.from(shown.children).forEach((child) => after.has(child.id) || child.remove());
+  const children = Array.from(fresh.childNodes);
+  children.forEach((child, index) => {
+    const kept = shown.childNodes.item(index);
+    if (!kept || (child instanceof Element && !before.has(child.id))) shown.insertBefore(child, kept);
+    else update(kept, child);
+  });
+  while (shown.childNodes.length > children.length) shown.lastChild?.remove();
+}
+
+/**
+ * Whether the reader is pressing a link, or has selected text a moment ago. An update could undo either.
  * @returns {boolean}
  */
 function isInUse() {
@@ -51,9 +82,10 @@ async function keepCurrent() {
 }
 
 document.addEventListener("selectionchange", () => (selected = Date.now()));
-const filter = document.querySelector("input");
-filter?.addEventListener("input", () => {
-  history.replaceState(null, "", filter.value ? `?${new URLSearchParams({ filter: filter.value })}` : ".");
+const [filter, view] = Array.from(document.querySelectorAll("input"));
+const unfiltered = filter.value ? `?view=${view.value}` : location.search || ".";
+filter.addEventListener("input", () => {
+  history.replaceState(null, "", filter.value ? `?${new URLSearchParams({ view: view.value, filter: filter.value })}` : unfiltered);
   void refresh();
 });
 setTimeout(keepCurrent, PAUSE_MS);

@@ -2,53 +2,13 @@
 
 use config::broker::BrokerConfig;
 use metadata::image::{Image, Partition, Topic};
-use url::form_urlencoded;
 
-use crate::excerpt::{Excerpt, PAGE_ROWS, label};
-use crate::report::{Question, group};
+use super::query::{PageQuery, Tab};
+use crate::excerpt::{Excerpt, PAGE_ROWS};
+use crate::report::{Question, broker, group};
 
 /// Number of rows of the tables that show only the worst or the first.
 const SHORT_ROWS: usize = 10;
-/// Longer texts in a query are cut; no topic has a longer name.
-const QUERY_CHARS_MAX: usize = 250;
-
-/// What the query of the URL asks for. Names are never part of the path, where a browser would resolve `..`.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub(super) struct PageQuery {
-    /// In lower case.
-    pub(super) filter: String,
-    pub(super) topic: Option<String>,
-    /// The [`label`] of a group's id. A query that has a topic has no group.
-    pub(super) group: Option<String>,
-    /// Of topics or partitions, from 0.
-    pub(super) page: usize,
-    pub(super) member_page: usize,
-}
-
-impl PageQuery {
-    pub(super) fn parse(query: &str) -> PageQuery {
-        let exact = |name: &str| form_urlencoded::parse(query.as_bytes()).find(|(key, _)| key == name).map(|it| it.1);
-        let value = |name: &str| Some(exact(name)?.trim().chars().take(QUERY_CHARS_MAX).collect::<String>());
-        let page = |name| value(name).and_then(|page| page.parse::<u32>().ok()).unwrap_or(1).saturating_sub(1) as usize;
-        let (filter, topic) = (value("filter").unwrap_or_default().to_lowercase(), value("topic"));
-        let group = exact("group").filter(|_| topic.is_none()).map(|id| label(&id).into_owned());
-        PageQuery { filter, topic, group, page: page("page"), member_page: page("members") }
-    }
-
-    pub(super) fn link(&self, page: usize) -> String {
-        let mut query = form_urlencoded::Serializer::for_suffix(String::from("?"), 1);
-        query.extend_pairs(self.topic.iter().map(|topic| ("topic", topic)));
-        query.extend_pairs(self.group.iter().map(|group| ("group", group)));
-        query.extend_pairs((!self.filter.is_empty()).then_some(("filter", &self.filter)));
-        let pages = [("page", page), ("members", self.member_page)].into_iter().filter(|(_, page)| *page > 0);
-        query.extend_pairs(pages.map(|(name, page)| (name, (page + 1).to_string()))).finish()
-    }
-
-    /// The name of the topic or group that the page is about.
-    pub(super) fn subject(&self) -> Option<&str> {
-        self.topic.as_deref().or(self.group.as_deref())
-    }
-}
 
 /// The worst comes first. The names are those of `chronik partitions`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -111,8 +71,7 @@ impl<'a> Rows<'a> {
         let (mut in_trouble, mut moves, mut of_topic) = (Vec::new(), Vec::new(), Vec::new());
         for topic in image.listed_topics() {
             let is_opened = query.topic.as_deref() == Some(&topic.name);
-            let is_shown =
-                is_opened || (query.subject().is_none() && topic.name.to_lowercase().contains(&query.filter));
+            let is_shown = is_opened || (query.topic.is_none() && query.group.is_none() && query.finds(&topic.name));
             let minimum =
                 std::cell::LazyCell::new(|| config::topic::effective(&topic.configs, config).min_insync_replicas);
             let mut row = TopicRow { topic, worst: State::Ok, affected: 0 };
@@ -124,6 +83,7 @@ impl<'a> Rows<'a> {
                 }
                 row.affected += usize::from(state == row.worst);
                 let row = PartitionRow { topic, index: *index, partition, state };
+                let is_shown = is_shown && query.broker.is_none_or(|broker| partition.replicas.contains(&broker));
                 in_trouble.extend((is_shown && state != State::Ok).then_some(row));
                 moves.extend((is_shown && partition.is_moving()).then_some(row));
                 of_topic.extend(is_opened.then_some(row));
@@ -137,7 +97,10 @@ impl<'a> Rows<'a> {
             counts,
             in_trouble: Excerpt::page(in_trouble, 0, SHORT_ROWS),
             moves: Excerpt::page(moves, 0, SHORT_ROWS),
-            topics: Excerpt::page(topics, query.page, PAGE_ROWS),
+            topics: match query.tab {
+                Tab::Topics => Excerpt::page(topics, query.page, PAGE_ROWS),
+                _ => Excerpt::page(topics, 0, SHORT_ROWS),
+            },
             of_topic: Excerpt::page(of_topic, query.page, PAGE_ROWS),
         }
     }
@@ -155,6 +118,9 @@ impl<'a> Rows<'a> {
                 member_page: query.member_page,
                 partition_page: query.page,
             }),
+            broker: query.broker.map(|id| broker::Asked { id: id.0, page: query.page }),
+            transactions: query.tab == Tab::Transactions,
+            track: None,
         }
     }
 }
@@ -175,13 +141,5 @@ mod tests {
         assert_eq!(rows(&[1, 2, 3], ""), ([0, 0, 0, 1], 0, 1));
         assert_eq!(rows(&[1, 2], "filter=+ORD"), ([0, 0, 1, 0], 1, 1));
         assert_eq!(rows(&[1], "filter=other"), ([0, 1, 0, 0], 0, 0));
-    }
-
-    #[test]
-    fn links_keep_the_query_and_absurd_pages_are_the_last() {
-        let query = PageQuery { filter: "a&b=\"c".into(), topic: Some("t".into()), page: 2, ..PageQuery::default() };
-        assert_eq!(PageQuery::parse(&query.link(2)[1..]), query);
-        assert_eq!(["page=0", "page=-1", "page=x", "%"].map(|query| PageQuery::parse(query).page), [0; 4]);
-        assert_eq!(Excerpt::page(Vec::from_iter(0..7), PageQuery::parse("page=4000000000").page, 3).rows, [6]);
     }
 }

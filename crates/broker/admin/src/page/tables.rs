@@ -1,126 +1,21 @@
-//! The page's tables: brokers, disks, partitions, moves, groups and topics.
+//! The page's tables of partitions, moves, groups and topics.
 //!
 //! *Invariants*: a figure that a silent broker would have to supply is a dash, never a zero.
 
-use cluster::quorum::Unanswered;
+use config::running::Running;
 use config::topic::is_importing;
 use maud::{Markup, html};
-use metadata::image::{Broker, DRAINING, Topic, is_tiered};
+use metadata::image::{Topic, is_tiered};
 use model::{BrokerId, PartitionId};
 
 use super::View;
-use super::cells::{DASH, badge, bar, extent, figure, group_link, ids, pages, table, topic_link};
+use super::cells::{DASH, badge, bar, extent, figure, first_of, group_link, ids, pages, table, topic_link};
+use super::configs::retention;
+use super::query::Tab;
 use super::rows::{PartitionRow, State, TopicRow};
-use super::units::{self, bytes, number, rate};
+use super::units::{bytes, number, rate};
 use crate::excerpt::Excerpt;
-use crate::history::Sample;
-use crate::report::{FULL_SHARE, GROUPS_MAX, Group, READY, Replica, Shard};
-
-pub(super) fn brokers(view: &View<'_>) -> Markup {
-    let (image, columns) = (
-        view.image,
-        [
-            "Broker",
-            "State",
-            "Address",
-            "Role",
-            ">Leaders",
-            ">Produced",
-            ">Consumed",
-            ">Flush",
-            ">Clients",
-            ">Up",
-            "Load of each shard",
-            "Version",
-        ],
-    );
-    let row = |broker: &Broker| {
-        let report = view.report(broker.id);
-        let last = report.map(|report| report.history.first().copied().unwrap_or_default());
-        let is_voter = image.voters().values().any(|voter| voter.node_id == broker.id);
-        let is_draining =
-            image.broker_configs(Some(broker.id)).and_then(|it| it.get(DRAINING)).is_some_and(|it| it == "true");
-        html! {
-            td { b { (broker.id.0) } }
-            td { (broker_state(view, broker)) @if is_draining { " " (badge("notice", "draining")) } }
-            td {
-                @if let Some(endpoint) = broker.endpoints.first() { (endpoint.host) ":" (endpoint.port) }
-                @if let Some(rack) = &broker.rack { small { (rack) } }
-            }
-            td { @if image.controller() == Some(broker.id) { b { "controller" } } @else if is_voter { "voter" } @else { "observer" } }
-            (figure(Some(number(image.leader_counts().get(&broker.id).unwrap_or(&0)))))
-            (figure(last.map(|it| rate(it.produced))))
-            (figure(last.map(|it| rate(it.consumed))))
-            (figure(last.and_then(|it: Sample| it.flush.mean_ms()).map(units::millis)))
-            (figure(report.map(|it| number(it.connections))))
-            (figure(report.map(|it| units::duration(it.up_seconds))))
-            td { @if let Some(report) = report { (shards(&report.shards)) } @else { (DASH) } }
-            td { (report.map_or(DASH, |it| &it.build)) }
-        }
-    };
-    table(
-        "brokers",
-        "Brokers",
-        &html! { "metadata level " (image.level()) },
-        &columns,
-        image.brokers().values().map(|it| row(it)),
-    )
-}
-
-/// The state that `chronik brokers` prints, and beside it what else the page knows.
-fn broker_state(view: &View<'_>, broker: &Broker) -> Markup {
-    let detail = match view.report(broker.id) {
-        Some(report) => Some(&*report.state).filter(|state| *state != READY),
-        None => broker.leaving.is_some().then_some("stopped"),
-    };
-    let (class, state) = match &view.reports[&broker.id] {
-        _ if broker.fenced => ("critical", "fenced"),
-        Err(Unanswered::Silent) => ("critical", "silent"),
-        Ok(_) | Err(Unanswered::EarlierBuild) => ("healthy", "live"),
-    };
-    html! { @if let Some(detail) = detail { (badge("warning", state)) small { (detail) } } @else { (badge(class, state)) } }
-}
-
-/// One column for each shard, as high as its share of a processor.
-fn shards(shards: &[Shard]) -> Markup {
-    let width = (192 / shards.len().max(1)).clamp(2, 10);
-    let busiest = shards.iter().map(|shard| shard.busy).fold(0.0, f64::max);
-    html! {
-        svg .shards width=(width * shards.len()) height="20" {
-            @for (index, shard) in shards.iter().enumerate() {
-                @let height = (shard.busy.min(1.0) * 20.0).ceil();
-                g {
-                    title { "shard " (index) ": " (units::percent(shard.busy)) " busy, " (units::count(shard.replicas, "replica")) ", " (rate(shard.produced)) " produced" }
-                    rect x=(index * width) width=(width - 1) height="20" {}
-                    rect .filled.alarming[shard.busy >= FULL_SHARE] x=(index * width) y=(20.0 - height) width=(width - 1) height=(height) {}
-                }
-            }
-        }
-        @if shards.len() > 1 { "up to " } (units::percent(busiest))
-    }
-}
-
-pub(super) fn disks(view: &View<'_>) -> Markup {
-    let all = view.answers().flat_map(|(broker, report)| report.disks.iter().map(move |disk| (broker, disk)));
-    let rows = all.map(|(broker, disk)| {
-        let known = |amount: i64| (!disk.has_failed).then(|| bytes(amount as f64));
-        let is_full = disk.used_share() >= FULL_SHARE;
-        html! {
-            td { b { (broker.0) } }
-            td {
-                @if disk.has_failed { (badge("critical", "failed")) }
-                @else if disk.refuses { (badge("critical", "refuses producers")) }
-                @else if is_full { (badge("warning", "nearly full")) }
-                @else { (badge("healthy", "ok")) }
-            }
-            td .name { (disk.path) }
-            td { @if disk.has_failed { (DASH) } @else { (bar(disk.used_share(), is_full || disk.refuses)) } }
-            (figure(known(disk.free)))
-            (figure(known(disk.size)))
-        }
-    });
-    table("disks", "Disks", &html! {}, &["Broker", "State", "Directory", "Used", ">Free", ">Size"], rows)
-}
+use crate::report::{GROUPS_MAX, Group, Replica};
 
 fn state(state: State) -> (&'static str, &'static str) {
     match state {
@@ -219,6 +114,7 @@ pub(super) fn some_groups(view: &View<'_>, title: &str, note: &Markup, groups: &
 
 pub(super) fn topics(view: &View<'_>) -> Markup {
     let has_tiers = view.rows.topics.rows.iter().any(|row| is_tiered(&row.topic.configs));
+    let running = Running::of(view.config, view.image, view.me);
     let row = |TopicRow { topic, worst, affected }: &TopicRow<'_>| {
         let is_known =
             topic.partitions.values().all(|it| it.leader.is_some_and(|leader| view.report(leader).is_some()));
@@ -235,6 +131,7 @@ pub(super) fn topics(view: &View<'_>) -> Markup {
             }
             (figure(Some(number(topic.partitions.len()))))
             (figure(topic.partition(0).map(|it| number(it.holders().len()))))
+            (figure(Some(retention(topic, &running))))
             (figure(sum(0).map(rate)))
             (figure(sum(1).map(rate)))
             (figure(is_known.then(|| bytes(parts().map(|it| it.size as f64).sum()))))
@@ -242,10 +139,11 @@ pub(super) fn topics(view: &View<'_>) -> Markup {
         }
     };
     let (topics, columns) =
-        (&view.rows.topics, ["Topic", "State", ">Partitions", ">Replicas", ">Produced", ">Consumed"]);
+        (&view.rows.topics, ["Topic", "State", ">Partitions", ">Replicas", ">Retention", ">Produced", ">Consumed"]);
     let sizes: &[&str] = if has_tiers { &[">Local size", ">Remote size"] } else { &[">Size"] };
     let (title, note) = match view.query.topic {
-        Some(_) => ("Topic", html! {}),
+        Some(_) => ("Summary", html! {}),
+        None if view.query.tab == Tab::Overview => ("Topics", first_of(topics, view.query, Tab::Topics)),
         None => ("Topics", pages(topics, |page| view.query.link(page))),
     };
     table("topics", title, &note, &[&columns, sizes].concat(), topics.rows.iter().map(row))

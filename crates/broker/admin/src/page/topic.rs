@@ -1,23 +1,22 @@
-//! The page of one topic: its consumer groups, partitions and configs.
+//! The page of one topic: its consumer groups, partitions, configs and ACLs.
 //!
 //! *Invariants*: it shows no record, and no config that DescribeConfigs withholds.
 
 use config::running::Running;
-use config::topic::describe::{self, Described, Source};
+use config::topic::describe;
 use maud::{Markup, html};
-use metadata::image::Topic;
 
-use super::cells::{DASH, badge, ids, pages, table};
-use super::{View, tables};
-
-/// Longer values, such as lists of throttled replicas, are cut.
-const VALUE_CHARS_MAX: usize = 500;
+use super::cells::{ids, pages};
+use super::query::{PageQuery, Tab};
+use super::{View, acls, configs, tables};
+use crate::report::broker::Setting;
 
 pub(super) fn sections(view: &View<'_>) -> Markup {
     let Some(row) = view.rows.topics.rows.first() else {
-        return html! { p .note { "There is no such topic." } };
+        return missing(view);
     };
     let earlier = Vec::from_iter(view.answers().filter(|(_, report)| report.groups_of.is_none()).map(|(id, _)| id));
+    let described = describe::topic(&row.topic.configs, &Running::of(view.config, view.image, view.me));
     let partitions = &view.rows.of_topic;
     html! {
         (tables::topics(view))
@@ -27,28 +26,15 @@ pub(super) fn sections(view: &View<'_>) -> Markup {
         }
         (tables::moves(view))
         (tables::partitions(view, "Partitions", partitions, &pages(partitions, |page| view.query.link(page))))
-        (configs(view, row.topic))
+        (configs::section("Configs", "", &Setting::list(described)))
+        (acls::of_topic(view, &row.topic.name))
     }
 }
 
-/// The topic's own configs come first, and the defaults last.
-fn configs(view: &View<'_>, topic: &Topic) -> Markup {
-    let mut configs = describe::topic(&topic.configs, &Running::of(view.config, view.image, view.me));
-    configs.retain(|config| !config.is_sensitive());
-    configs.sort_by_key(|config| config.source as i8);
-    let row = |config: &Described| {
-        let mut value = config.value.as_deref().filter(|value| !value.is_empty()).unwrap_or(DASH).chars();
-        let shown = String::from_iter(value.by_ref().take(VALUE_CHARS_MAX));
-        html! {
-            td title=(config.documentation) { (config.name) }
-            td .name { (shown) @if value.next().is_some() { "…" } }
-            td { @match config.source {
-                Source::DynamicTopic => { (badge("notice", "this topic")) }
-                Source::DynamicDefaultBroker => { "cluster config" }
-                Source::DynamicBroker | Source::StaticBroker => { "broker setting" }
-                _ => { span .note { "default" } }
-            } }
-        }
+fn missing(view: &View<'_>) -> Markup {
+    let Some(deleted) = view.image.hidden_topics().find(|it| view.query.topic.as_deref() == Some(&it.name)) else {
+        return html! { p #missing .note { "There is no such topic." } };
     };
-    table("configs", "Configs", &html! {}, &["Name", "Value", "Source"], configs.iter().map(row))
+    let query = PageQuery { tab: Tab::Deleted, filter: deleted.name.to_lowercase(), ..PageQuery::default() };
+    html! { p #missing .note { "This topic is deleted, but it " a href=(query.link(0)) { "can be brought back" } "." } }
 }

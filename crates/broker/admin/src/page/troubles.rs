@@ -11,6 +11,7 @@ use maud::{Markup, html};
 use metadata::image::{Broker, Image};
 
 use super::View;
+use super::query::Tab;
 use super::rows::State;
 use super::units::count;
 use crate::members;
@@ -130,35 +131,47 @@ fn of_broker(view: &View<'_>, broker: &Broker) -> Option<Trouble> {
             "It has just failed, or this broker cannot reach its peer port.",
         ),
     };
-    Some(kind.trouble(format!("Broker {}{host} {what}", broker.id.0), remedy))
+    let up_at_ms = view.up_at_ms.get(&broker.id).filter(|_| !broker.is_live() && view.report(broker.id).is_none());
+    let since = up_at_ms.map_or(String::new(), |at_ms| format!("; it was last up {} ago", view.time_since(*at_ms)));
+    Some(kind.trouble(format!("Broker {}{host} {what}{since}", broker.id.0), remedy))
 }
 
 /// For the title, which the browser's tab shows.
 pub(super) fn headline(troubles: &[Trouble]) -> String {
-    match troubles.iter().filter(|trouble| trouble.severity != Severity::Notice).count() {
+    match troubles.iter().filter(|trouble| trouble.fails_health()).count() {
         0 => "Healthy".to_owned(),
         number => format!("⚠ {}", count(number, "problem")),
     }
 }
 
+/// The verdict is that of `chronik health`. The list under it is unfolded only on the overview.
 pub(super) fn section(view: &View<'_>, troubles: &[Trouble]) -> Markup {
-    let image = view.image;
+    let (image, problems) = (view.image, troubles.iter().filter(|it| it.fails_health()).count());
+    let worst = troubles.first().filter(|it| it.fails_health());
+    let counts = [(problems, "problem"), (troubles.len() - problems, "note")];
+    let counts = Vec::from_iter(counts.iter().filter(|it| it.0 > 0).map(|(number, noun)| count(number, noun)));
+    let tone = |trouble: &Trouble| if trouble.severity == Severity::Critical { "critical" } else { "warning" };
     html! {
-        section #troubles {
-            @if troubles.is_empty() {
-                p .trouble.healthy {
+        details #troubles open[view.query.tab == Tab::Overview] {
+            summary .trouble.(worst.map_or("healthy", tone)) {
+                @if let Some(worst) = worst {
+                    strong { "In trouble" }
+                    span .preview { (worst.what) }
+                } @else {
                     strong { "Healthy" }
                     span { (count(image.brokers().len(), "broker")) ", " (count(image.topic_count(), "topic")) ", " (count(image.partition_count(), "partition")) }
                 }
+                @if !counts.is_empty() { span .more { (counts.join(", ")) } }
             }
             @for trouble in troubles.iter().take(TROUBLES_MAX) {
-                p .trouble.(trouble.severity.name()) {
-                    em { (trouble.severity.name()) }
+                @let (class, rank) = if trouble.fails_health() { (tone(trouble), tone(trouble)) } else { ("notice", "note") };
+                p .(class) {
+                    em { (rank) }
                     strong { (trouble.what) }
                     span { @for (place, part) in trouble.remedy.split('`').enumerate() { @if place % 2 == 1 { code { (part) } } @else { (part) } } }
                 }
             }
-            @if troubles.len() > TROUBLES_MAX { p .note { "and " (troubles.len() - TROUBLES_MAX) " more" } }
+            @if troubles.len() > TROUBLES_MAX { p { span { "and " (troubles.len() - TROUBLES_MAX) " more" } } }
         }
     }
 }

@@ -47,12 +47,13 @@ pub(crate) fn percent(share: f64) -> String {
 }
 
 pub(crate) fn duration(seconds: u64) -> String {
-    match seconds {
-        ..120 => format!("{seconds} s"),
-        120..7200 => format!("{} min", seconds / 60),
-        7200..172_800 => format!("{} h", seconds / 3600),
-        172_800.. => format!("{} days", seconds / 86_400),
-    }
+    operator::units::time(seconds.saturating_mul(1000))
+}
+
+/// A wall time in UTC, as the brokers' logs have it. Today's date is left out.
+pub(super) fn moment(at_ms: i64, now_ms: i64) -> String {
+    let [at, now] = [at_ms, now_ms].map(|ms| chrono::DateTime::from_timestamp_millis(ms).unwrap_or_default());
+    at.format(if at.date_naive() == now.date_naive() { "%T UTC" } else { "%F %T UTC" }).to_string()
 }
 
 #[cfg(test)]
@@ -67,6 +68,7 @@ mod tests {
             ["0 B", "999 B", "1.5 KiB", "976.6 KiB", "19.1 MiB", "114.9 GiB"]
         );
         assert_eq!([0.004, 0.25, 100.0, 2500.0].map(millis), ["0.004 ms", "0.25 ms", "100 ms", "2.5 s"]);
+        assert_eq!([70_000, 90_000_000].map(|now| moment(61_000, now)), ["00:01:01 UTC", "1970-01-01 00:01:01 UTC"]);
         assert_eq!((percent(0.999), count(1, "log")), ("99 %".to_owned(), "1 log".to_owned()));
     }
 }

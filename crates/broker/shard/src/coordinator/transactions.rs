@@ -8,6 +8,7 @@ use futures_util::future::join_all;
 use mesh::message::CoordinateTransaction;
 use metadata::controller::transactions_topic;
 use metadata::image::{Image, Topic};
+use metrics::OpenTransaction;
 use model::transaction::Marker;
 use model::{LeaderEpoch, PartitionId, ProducerId};
 use transactions::{Action, Effects, Ended, Error, Now, Response, Settings, Transactions, WriteId};
@@ -142,6 +143,24 @@ impl TransactionCoordinators {
         let fullest = all.iter().map(|it| it.state.borrow().machine.memory()).max().unwrap_or(0);
         metrics.transaction_memory.set_size(fullest * self.local_partitions());
         metrics.transaction_memory_max.set_size(self.cx.budgets.memory.transactions);
+        metrics.transactions.put(self.oldest_open(wall_ms));
+    }
+
+    fn oldest_open(&self, wall_ms: i64) -> Vec<OpenTransaction> {
+        let all = self.all();
+        let states = Vec::from_iter(all.iter().map(|it| it.state.borrow()));
+        let mut open = Vec::from_iter(states.iter().flat_map(|it| it.machine.open().take(OpenTransaction::LISTED_MAX)));
+        open.sort_unstable_by_key(|(_, state, _)| state.started_ms);
+        let oldest = open.into_iter().take(OpenTransaction::LISTED_MAX).map(|(id, state, status)| OpenTransaction {
+            id: id.clone(),
+            status: status.name(),
+            producer_id: state.producer.id.0,
+            age_ms: wall_ms - state.started_ms,
+            timeout_ms: state.timeout_ms,
+            topics: state.partitions.0.values().take(OpenTransaction::TOPICS_MAX).map(|it| it.name.clone()).collect(),
+            topic_count: state.partitions.0.len(),
+        });
+        oldest.collect()
     }
 }
 

@@ -87,6 +87,12 @@ impl Transactions {
         self.table.iter().map(|(id, entry)| (id, &entry.state))
     }
 
+    /// The transactions that [`Summary::open`] counts, the oldest first, each with the status that may be shown.
+    pub fn open(&self) -> impl Iterator<Item = (&Arc<str>, &State, Status)> {
+        let entries = self.table.unfinished().iter().filter_map(|(_, id)| Some((id, self.table.get(id)?)));
+        entries.map(|(id, entry)| (id, &entry.state, self.shown_status(entry)))
+    }
+
     pub fn summary(&self) -> Summary {
         let unfinished = self.table.unfinished();
         let oldest_started_ms = unfinished.first().map(|(started_ms, _)| *started_ms);

@@ -1,0 +1,81 @@
+//! Fills the timeline: asks each running broker for its newest samples. After a start, it also asks one of them for the
+//! past of the rest, which includes this broker.
+//!
+//! *Which core*: the admin thread. *Invariants*: a round ends within an interval, so it never delays the next sample.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Instant;
+
+use futures_util::future::join_all;
+use model::BrokerId;
+use runtime::Rt;
+
+use super::{Asked, LENGTH, Track};
+use crate::history::INTERVAL;
+use crate::report::{Question, Report};
+use crate::{ANSWER_MAX, Shared, lock, now};
+
+/// An earlier build answers with its whole report, so it is asked only once in so many intervals.
+pub(crate) const EARLIER_BUILD_INTERVALS: usize = 5;
+
+#[derive(Default)]
+pub(crate) struct Collector {
+    heard: BTreeMap<BrokerId, Heard>,
+    /// The brokers whose past another broker has told.
+    recalled: BTreeSet<BrokerId>,
+}
+
+struct Heard {
+    at: Instant,
+    /// `None` for an earlier build, which keeps no timeline.
+    up_seconds: Option<u64>,
+}
+
+impl Collector {
+    pub(crate) async fn round(&mut self, shared: &Shared) {
+        let Some(image) = shared.image() else { return };
+        lock(&shared.timeline).on_image(&image, Rt::Ring.wall_ms());
+        self.heard.retain(|broker, _| image.brokers().contains_key(broker));
+        let (me, begun) = (shared.config.process.node_id, now());
+        let others = image.brokers().values().filter(|broker| broker.id != me && !broker.fenced);
+        let mut questions = Vec::from_iter(others.filter_map(|it| Some((it.id, it.id, self.due(it.id, begun)?))));
+        if let Some(witness) = self.longest_running(begun) {
+            let unknown =
+                image.brokers().keys().filter(|it| !self.heard.contains_key(it) && !self.recalled.contains(it));
+            questions.extend(unknown.map(|of| (witness, *of, LENGTH)));
+        }
+        let answers =
+            join_all(questions.iter().map(|&(broker, of, length)| fetch(shared, broker, of, length, begun))).await;
+        for ((broker, of, _), heard) in questions.into_iter().zip(answers) {
+            match heard {
+                Some(heard) if broker == of => _ = self.heard.insert(broker, heard),
+                Some(_) => _ = self.recalled.insert(of),
+                None => {}
+            }
+        }
+    }
+
+    /// How many samples to ask the broker for, if it is its turn.
+    fn due(&self, broker: BrokerId, now: Instant) -> Option<usize> {
+        let Some(heard) = self.heard.get(&broker) else { return Some(LENGTH) };
+        let missed = (now - heard.at).div_duration_f64(INTERVAL).round() as usize;
+        (heard.up_seconds.is_some() || missed >= EARLIER_BUILD_INTERVALS).then_some(missed + 1)
+    }
+
+    fn longest_running(&self, now: Instant) -> Option<BrokerId> {
+        let answering = self.heard.iter().filter(|(_, heard)| now - heard.at < 2 * INTERVAL);
+        Some(answering.filter_map(|(broker, heard)| Some((heard.up_seconds?, *broker))).max()?.1)
+    }
+}
+
+async fn fetch(shared: &Shared, broker: BrokerId, of: BrokerId, length: usize, at: Instant) -> Option<Heard> {
+    let question = Question { track: Some(Asked { broker: of.0, length }), ..Question::default() };
+    let Report { track, history, up_seconds, .. } = shared.ask(broker, &question, ANSWER_MAX).await.ok()?;
+    let up_seconds = track.is_some().then_some(up_seconds);
+    let track = match broker == of {
+        true => Track { up_at_ms: Some(Rt::Ring.wall_ms()), ..track.unwrap_or_else(|| history[..].into()) },
+        false => track?,
+    };
+    lock(&shared.timeline).fill(of, track);
+    Some(Heard { at, up_seconds })
+}
