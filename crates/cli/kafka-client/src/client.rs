@@ -13,6 +13,8 @@ use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsRe
 use kafka_protocol::messages::{ApiKey, IncrementalAlterConfigsRequest};
 use kafka_protocol::protocol::Request;
 
+use crate::retry::Caller;
+use crate::watchdog::Watchdog;
 use crate::wire::{self, Wire, text};
 use crate::{Error, Failure, Settings, check};
 
@@ -20,7 +22,6 @@ use crate::{Error, Failure, Settings, check};
 /// broker costs no more.
 const GREETING_TIME_MAX: Duration = Duration::from_secs(3);
 const CLIENT_ID: &str = "chronik";
-pub const RETRY_PAUSE: Duration = Duration::from_millis(200);
 const BROKER_RESOURCE: i8 = 4;
 const SET: i8 = 0;
 const DELETE: i8 = 1;
@@ -30,17 +31,24 @@ pub struct Client {
     timeout: Duration,
     settings: Settings,
     connection: Option<Wire>,
+    /// What is left of the timeout, during an attempt that may be repeated.
+    pub(crate) time_left: Option<Duration>,
+    /// Since when the last response was due.
+    pub(crate) asked_at: Instant,
 }
 
 impl Client {
     /// Connects at the first call. `timeout` applies to each response.
     pub fn new(addresses: Vec<String>, timeout: Duration, settings: Settings) -> Client {
-        Client { addresses, timeout, settings, connection: None }
+        Client { addresses, timeout, settings, connection: None, time_left: None, asked_at: Instant::now() }
     }
 
     /// A client for one broker, with the same timeout and login.
     pub fn to(&self, address: &str) -> Client {
-        Client::new(vec![address.to_owned()], self.timeout, self.settings.clone())
+        Client {
+            time_left: self.time_left,
+            ..Client::new(vec![address.to_owned()], self.timeout, self.settings.clone())
+        }
     }
 
     /// Names the profile only if the address is one of its own: `-b` can lead to another cluster.
@@ -59,8 +67,28 @@ impl Client {
 
     /// As [`Client::call`], for a request whose fields only these versions have.
     pub fn call_in<R: Request>(&mut self, versions: RangeInclusive<i16>, request: &R) -> Result<R::Response, Failure> {
+        self.exchange(versions, Duration::ZERO, request)
+    }
+
+    /// Connects ahead of a call, for a caller that must know whether its request may have been sent.
+    pub fn open(&mut self) -> Result<(), Failure> {
+        self.connection = Some(self.take_connection()?);
+        Ok(())
+    }
+
+    fn take_connection(&mut self) -> Result<Wire, Failure> {
+        self.asked_at = Instant::now();
         self.connection.take_if(|it| it.stream().is_expiring() || it.stream().is_closed());
-        let mut connection = self.connection.take().map_or_else(|| self.connect(), Ok)?;
+        self.connection.take().map_or_else(|| self.connect(), Ok)
+    }
+
+    fn exchange<R: Request>(
+        &mut self,
+        versions: RangeInclusive<i16>,
+        held: Duration,
+        request: &R,
+    ) -> Result<R::Response, Failure> {
+        let mut connection = self.take_connection()?;
         let address = self.address();
         let api = ApiKey::try_from(R::KEY).map_or_else(|_| format!("API {}", R::KEY), |key| format!("{key:?}"));
         let Ok(version) = wire::agreed_version(connection.versions(), R::KEY, *versions.start(), *versions.end())
@@ -71,15 +99,20 @@ impl Client {
                 false => format!("the broker at {address} does not support {api}: upgrade it first"),
             }));
         };
-        let limited = wire::set_limits(connection.stream().socket(), self.timeout).map_err(Error::from);
+        let socket = connection.stream().socket();
+        let watchdog = self.time_left.and_then(|_| Watchdog::start(socket, self.probe()));
+        let limited = wire::set_limits(socket, self.limit() + held).map_err(Error::from);
         match limited.and_then(|()| Ok(connection.ask(request, version)?)) {
             Ok(response) => {
                 self.connection = Some(connection);
                 Ok(response)
             }
+            Err(_) if watchdog.as_ref().is_some_and(Watchdog::has_fired) => {
+                Err(Failure::Transient(format!("the broker at {address} has stopped answering")))
+            }
             Err(error) => Err(match self.find_missing_login(&error).unwrap_or(error) {
                 refusal if refusal.is_final() => Failure::Final(format!("{address}: {refusal}")),
-                error => Failure::Transient(format!("{api} to {address}: {}", describe(&error, self.timeout))),
+                error => Failure::Transient(format!("the broker at {address}: {}", describe(&error))),
             }),
         }
     }
@@ -95,7 +128,27 @@ impl Client {
     }
 
     fn greet(&self) -> Result<Wire, Error> {
-        Ok(Wire::greet_within(self.address(), self.timeout.min(GREETING_TIME_MAX), CLIENT_ID, &self.settings)?)
+        Ok(Wire::greet_within(self.address(), self.greeting_time(), CLIENT_ID, &self.settings)?)
+    }
+
+    /// Leaves time for a second address.
+    fn greeting_time(&self) -> Duration {
+        (self.limit() / self.addresses.len().clamp(1, 2) as u32).min(GREETING_TIME_MAX)
+    }
+
+    /// Returns a test of whether the broker is frozen. One that refuses a connection may still finish its requests.
+    fn probe(&self) -> impl Fn() -> bool + Send + use<> {
+        let (address, settings) = (self.address().to_owned(), self.settings.without_login());
+        move || {
+            let began = Instant::now();
+            Wire::greet_within(&address, GREETING_TIME_MAX, CLIENT_ID, &settings).is_err()
+                && began.elapsed() > GREETING_TIME_MAX / 2
+        }
+    }
+
+    /// How long the next response may take.
+    pub(crate) fn limit(&self) -> Duration {
+        self.time_left.unwrap_or(self.timeout)
     }
 
     /// The address that has answered last, or that is tried next.
@@ -105,7 +158,12 @@ impl Client {
 
     /// Whether the broker that has answered the last call has this API.
     pub fn supports<R: Request>(&self) -> bool {
-        self.connection.as_ref().is_some_and(|it| it.versions().contains_key(&R::KEY))
+        self.supports_version::<R>(0)
+    }
+
+    /// As [`Client::supports`], in this version or a later one.
+    pub fn supports_version<R: Request>(&self, version: i16) -> bool {
+        self.connection.as_ref().and_then(|it| it.versions().get(&R::KEY)).is_some_and(|(_, max)| *max >= version)
     }
 
     pub fn timeout(&self) -> Duration {
@@ -114,9 +172,8 @@ impl Client {
 
     /// As [`Client::call`], for a request that the broker may hold for this long.
     pub fn call_held<R: Request>(&mut self, held: Duration, request: &R) -> Result<R::Response, Failure> {
-        self.timeout += held;
-        let outcome = self.call(request);
-        self.timeout -= held;
+        let outcome = self.exchange(R::VERSIONS.min..=R::VERSIONS.max, held, request);
+        self.asked_at = Instant::now().min(self.asked_at + held);
         outcome
     }
 
@@ -128,7 +185,7 @@ impl Client {
 
     /// Repeats `attempt` while it fails for a passing reason, until the timeout is over.
     pub fn persist<T>(&mut self, attempt: impl Fn(&mut Client) -> Result<T, Failure>) -> Result<T, Failure> {
-        retry(self.timeout, self, attempt, |client, _, _| client.move_on())
+        self.retry(self.timeout, attempt, |client, _, _| client.move_on())
     }
 
     /// Adds addresses to fall back on, unless they are known.
@@ -153,42 +210,27 @@ impl Client {
 
     /// Leaves the address that has answered at the front.
     fn connect(&mut self) -> Result<Wire, Failure> {
-        let (mut errors, mut refusal, timeout) = (Vec::new(), None, self.timeout.min(GREETING_TIME_MAX));
+        let (mut errors, mut refusal) = (Vec::new(), None);
         for _ in 0..self.addresses.len() {
             let address = &self.addresses[0];
             match self.greet() {
                 Ok(connection) => return Ok(connection),
                 Err(error) if error.is_final() => refusal = Some(Failure::Final(format!("{address}: {error}"))),
-                Err(error) => errors.push(format!("{address}: {}", describe(&error, timeout))),
+                Err(error) => errors.push(format!("{address}: {}", describe(&error))),
             }
             self.addresses.rotate_left(1);
+            if self.asked_at.elapsed() >= self.limit() {
+                break;
+            }
         }
         Err(refusal.unwrap_or_else(|| Failure::Transient(format!("no broker answers at {}", errors.join("; ")))))
     }
 }
 
-/// Repeats `attempt` while its failure is transient, until `timeout` has passed since the first failure.
-/// `before_retry` gets the reason, and the time since the first failure.
-pub(crate) fn retry<C, T>(
-    timeout: Duration,
-    client: &mut C,
-    mut attempt: impl FnMut(&mut C) -> Result<T, Failure>,
-    mut before_retry: impl FnMut(&mut C, &str, Duration),
-) -> Result<T, Failure> {
-    let mut failing_since = None;
-    loop {
-        let outcome = attempt(client);
-        let waited = failing_since.get_or_insert_with(Instant::now).elapsed();
-        let (Err(Failure::Transient(why)), true) = (&outcome, waited < timeout) else { return outcome };
-        before_retry(client, why, waited);
-        std::thread::sleep(RETRY_PAUSE);
-    }
-}
-
-fn describe(error: &Error, timeout: Duration) -> String {
+fn describe(error: &Error) -> String {
     let Error::Io(error) = error else { return error.to_string() };
     match error.kind() {
-        ErrorKind::WouldBlock | ErrorKind::TimedOut => format!("no response within {} s", timeout.as_secs()),
+        ErrorKind::WouldBlock | ErrorKind::TimedOut => "no response in time".to_owned(),
         ErrorKind::UnexpectedEof => "the connection was closed".to_owned(),
         _ => error.to_string(),
     }

@@ -15,7 +15,7 @@ use kafka_protocol::messages::{FindCoordinatorRequest, MetadataRequest, TopicNam
 use serde::Serialize;
 use uuid::Uuid;
 
-use crate::client::retry;
+use crate::retry::Caller;
 use crate::wire::{address, text};
 use crate::{Client, Failure, check};
 
@@ -68,6 +68,7 @@ impl Cluster {
     /// The same cluster, for another thread.
     pub fn twin(&self) -> Cluster {
         let mut any = self.any.to(self.any.address());
+        any.time_left = None;
         any.also(self.brokers.values().map(|it| it.address().to_owned()));
         Cluster { id: self.id.clone(), ..Cluster::over(any, self.note) }
     }
@@ -79,19 +80,27 @@ impl Cluster {
 
     /// For a request's own timeout. It ends before the client's, so that the broker can still say what went wrong.
     pub fn timeout_ms(&self) -> i32 {
-        (self.any.timeout().as_millis() * 3 / 4) as i32
+        (self.any.limit().as_millis() * 3 / 4) as i32
     }
 
     /// Repeats `attempt` while it fails for a passing reason, until the timeout is over.
     pub fn persist<T>(&mut self, attempt: impl FnMut(&mut Cluster) -> Result<T>) -> Result<T> {
         let (timeout, mut has_explained) = (self.any.timeout(), false);
-        retry(timeout, self, attempt, |cluster, why, waited| {
+        self.retry(timeout, attempt, |cluster, why, waited| {
             if waited > SILENT_WAIT_MAX && !std::mem::replace(&mut has_explained, true) {
-                (cluster.note)(format!("{why}; trying again for up to {} s", timeout.as_secs()));
+                (cluster.note)(format!(
+                    "{why}; trying again for up to {} s",
+                    timeout.saturating_sub(waited).as_secs() + 1
+                ));
             }
             cluster.coordinators.clear();
             cluster.any.move_on();
         })
+    }
+
+    /// One attempt of a caller that has its own loop, and has used up `waited` of the timeout.
+    pub fn try_once<T>(&mut self, waited: Duration, attempt: impl FnOnce(&mut Cluster) -> T) -> T {
+        self.attempt(waited, attempt)
     }
 
     /// `None` asks for all topics. Each topic has an error code of its own.
@@ -145,6 +154,11 @@ impl Cluster {
 
     pub fn leader(&self, partition: &Partition) -> Option<i32> {
         self.leaders.get(partition).map(|(leader, _)| *leader)
+    }
+
+    /// Whether a live broker led the partition at the last look.
+    pub fn has_leader(&self, partition: &Partition) -> bool {
+        self.leader(partition).is_some_and(|id| self.brokers.contains_key(&id))
     }
 
     /// -1 if it is unknown.
@@ -299,6 +313,12 @@ impl Cluster {
             failures.push(Failure::Transient(format!("partition {partition} {why}")));
         }
         failures.into_iter().min_by_key(|failure| matches!(failure, Failure::Transient(_))).map_or(Ok(()), Err)
+    }
+}
+
+impl Caller for Cluster {
+    fn clients(&mut self) -> impl Iterator<Item = &mut Client> {
+        self.brokers.values_mut().chain(self.coordinators.values_mut()).chain([&mut self.any])
     }
 }
 

@@ -1,7 +1,9 @@
-//! Tells failures that a retry may cure from final ones, and words Kafka's error codes for the user.
+//! Tells failures that a retry may cure from final ones.
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::protocol::StrBytes;
+
+use crate::reason::reason;
 
 /// The error message of a broker that reaches no controller.
 const NOT_CONTROLLER: &str = "not the controller";
@@ -63,13 +65,12 @@ pub fn check_allowed(what: &str, code: i16) -> Result<(), Failure> {
 pub fn check(what: &str, code: i16, message: Option<&StrBytes>) -> Result<(), Failure> {
     check_allowed(what, code)?;
     let Some(error) = ResponseError::try_from_code(code) else { return Ok(()) };
-    let text = match message.filter(|message| !message.is_empty()) {
+    let text = match message.map(StrBytes::as_str) {
         // Every broker passes requests on, so this is no reason to ask another one.
-        Some(message) if message.as_str() == NOT_CONTROLLER => {
+        Some(NOT_CONTROLLER) => {
             format!("{what}: {NO_CONTROLLER}")
         }
-        Some(message) => format!("{what}: {}", message.as_str()),
-        None => format!("{what}: {error}"),
+        message => format!("{what}: {}", reason(error, message)),
     };
     Err(if error.is_retriable() { Failure::Transient(text) } else { Failure::Final(text) })
 }

@@ -9,6 +9,7 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
 use kafka_protocol::protocol::{Request, StrBytes};
 
+use crate::reason::reason;
 use crate::{Conversation, Credentials, Error, Stream, wire};
 
 /// Of both requests: the first version in which a session can expire. Kafka has it since 2.2.
@@ -50,7 +51,7 @@ impl Stream {
         for _ in 0..MESSAGES_MAX {
             let response = self.ask(&SaslAuthenticateRequest::default().with_auth_bytes(message.into()), client_id)?;
             if let Some(error) = ResponseError::try_from_code(response.error_code) {
-                let why = response.error_message.map_or_else(|| error.to_string(), |text| text.to_string());
+                let why = reason(error, response.error_message.as_deref());
                 return Err(Error::Refused(format!("the broker refuses the login with {name}: {why}")));
             }
             let Some(next) = conversation.answer(&response.auth_bytes)? else {

@@ -17,7 +17,7 @@ use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, RequestHeader, Respon
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes};
 
 use crate::error::explain_length;
-use crate::{Error, Settings, Stream};
+use crate::{Error, Settings, Stream, check};
 
 const FRAME_BYTES_MAX: usize = 128 << 20;
 /// How long a client that has other addresses to try waits for a connection.
@@ -78,7 +78,7 @@ impl Wire {
     fn greet_over(stream: Stream, client_id: &'static str) -> Result<Self> {
         let mut wire = Self::over(stream, client_id);
         let response = wire.ask(&ApiVersionsRequest::default(), 0)?;
-        ensure!(response.error_code == 0, "ApiVersions: {}", error_name(response.error_code));
+        check("cannot ask for the broker's APIs", response.error_code, None)?;
         wire.versions.extend(response.api_keys.iter().map(|api| (api.api_key, (api.min_version, api.max_version))));
         Ok(wire)
     }
@@ -263,6 +263,7 @@ pub fn address(host: &str, port: i32) -> String {
     if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
 
+/// For tests and measurements. A user gets the sentence of [`check`].
 pub fn error_name(code: i16) -> String {
     match kafka_protocol::ResponseError::try_from_code(code) {
         None => "None".to_owned(),

@@ -6,11 +6,21 @@ use auth::credential::ScramHash;
 use auth::settings::{Mechanism, Secret};
 
 use super::{Given, Settings};
-use crate::{Credentials, properties};
+use crate::{Credentials, Error, properties};
 
 impl Settings {
     /// The text of the file. `login` is a user and a password that replace those of these settings.
     pub fn to_properties(&self, servers: &[String], login: Option<(&str, &Secret)>) -> Secret {
+        let pairs = self.pairs(servers, login);
+        Secret::new(String::from_iter(pairs.iter().map(|(name, value)| properties::line(name, value.expose()))))
+    }
+
+    /// The settings that the file of [`Settings::to_properties`] holds.
+    pub fn as_saved(&self, servers: &[String], login: Option<(&str, &Secret)>) -> Result<Settings, Error> {
+        Settings::from_pairs(self.pairs(servers, login).iter().map(|(name, value)| (name, value.expose())))
+    }
+
+    fn pairs(&self, servers: &[String], login: Option<(&str, &Secret)>) -> BTreeMap<String, Secret> {
         let mut pairs = self.given.clone();
         pairs.insert("bootstrap.servers".to_owned(), Secret::new(servers.join(",")));
         if let Some((user, password)) = login {
@@ -28,7 +38,7 @@ impl Settings {
             pairs.retain(|name, _| !name.starts_with("sasl."));
             pairs.extend(new.map(|(name, value)| (name.to_owned(), Secret::new(value))));
         }
-        Secret::new(String::from_iter(pairs.iter().map(|(name, value)| properties::line(name, value.expose()))))
+        pairs
     }
 }
 
