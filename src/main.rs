@@ -4,7 +4,6 @@
 //! threads inherit the signal mask.
 //! *Not here*: anything that runs while the broker runs (`server`).
 
-use std::io::Write;
 use std::process::ExitCode;
 
 use chronik::cli::{self, Action, CliError};
@@ -23,14 +22,10 @@ fn main() -> ExitCode {
     program::print_docs_if_asked(cli::command);
     match cli::parse(std::env::args_os(), std::env::vars_os(), &cli::machine()) {
         Ok(Action::Run(config)) => run(*config),
-        Ok(Action::Print(text)) => {
-            // An error is ignored: the reader of a pipe may have closed it early.
-            let _ = std::io::stdout().write_all(text.as_bytes());
-            ExitCode::SUCCESS
-        }
+        Ok(Action::Print(text)) => program::print_and_exit(&text),
         Ok(Action::Operate(operation)) => operation.run(),
         // clap prints help to standard output with exit code 0, and errors to standard error.
-        Err(CliError::Usage(error)) => error.exit(),
+        Err(CliError::Usage(error)) => program::exit_with(&error),
         Err(error) => {
             eprintln!("chronik-server: {error}");
             ExitCode::from(USAGE_EXIT_CODE)

@@ -66,6 +66,6 @@ impl Check {
         let mut report = judge::all(&self.config, &facts);
         report.is_coloured = std::io::stdout().is_terminal() && std::env::var_os("NO_COLOR").is_none();
         operator::print(&report, self.as_json);
-        if report.failures == 0 { ExitCode::SUCCESS } else { ExitCode::from(operator::TROUBLE_EXIT_CODE) }
+        operator::exit_code("chronik-server", Ok(operator::Verdict::fine_if(report.failures == 0)))
     }
 }

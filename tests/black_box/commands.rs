@@ -4,3 +4,4 @@ mod applications;
 mod consent;
 mod daily;
 mod first_steps;
+mod pipes;

@@ -12,6 +12,13 @@ fn copied() -> (TakeOver, Broker, Broker) {
     (it, source, here)
 }
 
+#[test]
+fn a_producer_learns_that_a_copy_has_stored_nothing() {
+    let (it, _source, _here) = copied();
+    let Output { stderr, .. } = clients::run(&mut it.here.command("produce t --timeout 1"), b"early", LIMIT);
+    assert!(stderr.contains("take-over promote") && stderr.ends_with("produced 0 records to t\n"), "{stderr}");
+}
+
 /// The copy has the records `a` and `lost`, and the source has lost the second one.
 fn ahead_of_the_source() -> (TakeOver, Broker, Broker) {
     let (it, mut source, here) = copied();

@@ -7,7 +7,7 @@ mod secrets;
 pub mod version;
 
 use std::ffi::OsString;
-use std::io::Write;
+use std::io::{self, ErrorKind, Write};
 
 use clap::{Arg, ArgAction, Command, value_parser};
 pub use clap_complete::Shell;
@@ -22,10 +22,7 @@ const COMPLETIONS: &str = "print-completions";
 /// These flags are not part of `command`, so its required arguments and its checks do not apply to them.
 pub fn print_docs_if_asked(command: fn() -> Command) {
     if let Some(docs) = docs(command, &std::env::args_os().collect::<Vec<_>>()) {
-        let text = docs.unwrap_or_else(|error| error.exit());
-        // An error is ignored: the reader of a pipe may have closed it early.
-        let _ = std::io::stdout().write_all(text.as_bytes());
-        std::process::exit(0);
+        print_and_exit(&docs.unwrap_or_else(|error| exit_with(&error)));
     }
 }
 
@@ -33,8 +30,27 @@ pub fn print_docs_if_asked(command: fn() -> Command) {
 /// `-h` and `--help`.
 pub fn print_overview_if_asked(overview: &str) {
     if std::env::args_os().skip(1).eq(["-h"]) {
-        let _ = std::io::stdout().write_all(overview.as_bytes());
-        std::process::exit(0);
+        print_and_exit(overview);
+    }
+}
+
+pub fn print_and_exit(text: &str) -> ! {
+    exit_after(io::stdout().write_all(text.as_bytes()))
+}
+
+/// As [`clap::Error::exit`], which reports success even if the help cannot be written.
+pub fn exit_with(error: &clap::Error) -> ! {
+    if error.use_stderr() { error.exit() } else { exit_after(error.print()) }
+}
+
+/// It is no failure if the reader of a pipe has seen enough.
+fn exit_after(written: io::Result<()>) -> ! {
+    match written.and_then(|()| io::stdout().flush()) {
+        Err(error) if error.kind() != ErrorKind::BrokenPipe => {
+            let _ = writeln!(io::stderr(), "cannot write the output: {error}");
+            std::process::exit(1)
+        }
+        _ => std::process::exit(0),
     }
 }
 

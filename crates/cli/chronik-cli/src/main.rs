@@ -125,7 +125,7 @@ fn run() -> Outcome {
     if words.len() < 2 {
         return terminal::say(help::OVERVIEW);
     }
-    let mut matches = help::command().get_matches_from(&words);
+    let mut matches = help::command().try_get_matches_from(&words).unwrap_or_else(|error| program::exit_with(&error));
     if let Some(name) = profile::implied_by(&matches)? {
         matches = help::with_default_profile(help::command(), name.leak()).get_matches_from(words);
     }

@@ -1,4 +1,8 @@
 //! Parses a position in a partition as users write it, and resolves it to an offset.
+//!
+//! *Invariants*: if a partition lacks the position, the user is told which offset takes its place.
+
+mod time;
 
 use std::ops::Range;
 use std::str::FromStr;
@@ -11,18 +15,22 @@ use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListO
 use operator::note;
 
 use crate::Result;
+use crate::terminal::note_first;
+use time::Time;
 
 pub(crate) const FORMS: &str = "`start`, `end`, an offset, `-N` for N offsets before the end (the end of a transaction takes one too), \
-    a time such as 2026-01-31T12:00:00Z, or an age such as 15m";
+    an age such as 15min, a time such as 2026-01-31 or 2026-01-31T12:00+01:00 (UTC if it has no zone), \
+    or `@` and a timestamp of --json";
 const EARLIEST: i64 = -2;
 const LATEST: i64 = -1;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Position {
+    Start,
     Offset(i64),
     BeforeEnd(i64),
     /// The first record with this timestamp or a later one.
-    TimeMs(i64),
+    Time(Time),
 }
 
 /// Where a partition ends, with Kafka's codes.
@@ -38,16 +46,14 @@ impl FromStr for Position {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Position, String> {
-        let time = || DateTime::parse_from_rfc3339(text).ok().map(|time| time.timestamp_millis());
-        let age = || Some(now_ms() - i64::try_from(humantime::parse_duration(text).ok()?.as_millis()).ok()?);
+        let text = text.trim();
         match (text, text.parse::<i64>()) {
-            ("start" | "earliest" | "beginning", _) => Ok(Position::Offset(0)),
+            ("start" | "earliest" | "beginning", _) => Ok(Position::Start),
             ("end" | "latest", _) => Ok(Position::BeforeEnd(0)),
             (_, Ok(number)) if text.starts_with('-') => Ok(Position::BeforeEnd(number.saturating_neg())),
             // Kafka's tools would shift by that much.
             (_, Ok(offset)) if !text.starts_with('+') => Ok(Position::Offset(offset)),
-            // Negative timestamps have meanings of their own.
-            _ => time().or_else(age).map(|ms| Position::TimeMs(ms.max(0))).ok_or(format!("give {FORMS}")),
+            _ => Time::parse(text, now_ms()).map(Position::Time).ok_or(format!("give {FORMS}")),
         }
     }
 }
@@ -55,29 +61,63 @@ impl FromStr for Position {
 impl Position {
     /// The nearest offset within each range, whose end is included.
     pub(crate) fn within(self, cluster: &mut Cluster, ranges: &Each<Range<i64>>) -> Result<Each<i64>> {
-        let at_time = match self {
-            Position::TimeMs(ms) => cluster.ask_leaders(&keys(ranges), list(ms, Isolation::Uncommitted))?,
-            Position::Offset(_) | Position::BeforeEnd(_) => Each::new(),
-        };
-        let offsets = ranges.iter().map(|(partition, range)| {
+        self.check_no_timestamp(ranges)?;
+        let mut at_time = Each::new();
+        if let Position::Time(Time { ms, is_ambiguous }) = self {
+            if is_ambiguous {
+                note(format_args!("the position is read as {} (UTC)", time_text(ms)));
+            }
+            at_time = cluster.ask_leaders(&keys(ranges), list(ms, Isolation::Uncommitted))?;
+        }
+        let offsets = Each::from_iter(ranges.iter().map(|(partition, range)| {
             let offset = match self {
+                Position::Start => range.start,
                 Position::Offset(offset) => offset,
                 Position::BeforeEnd(count) => range.end - count,
-                Position::TimeMs(_) if at_time[partition] < 0 => range.end,
-                Position::TimeMs(_) => at_time[partition],
+                Position::Time(_) if at_time[partition] < 0 => range.end,
+                Position::Time(_) => at_time[partition],
             };
             (partition.clone(), offset.clamp(range.start, range.end))
-        });
-        Ok(offsets.collect())
+        }));
+        note_first(offsets.iter().filter_map(|(partition, offset)| {
+            let why = self.why_missed(*offset, &ranges[partition])?;
+            Some(format!("using offset {offset} of {partition}: {why}"))
+        }));
+        Ok(offsets)
+    }
+
+    /// Why `offset` may not be what the user has asked for.
+    fn why_missed(self, offset: i64, range: &Range<i64>) -> Option<String> {
+        let follows_deleted = offset == range.start && offset > 0;
+        match self {
+            Position::Offset(wanted) if wanted > offset => Some(format!("it ends there, before {wanted}")),
+            Position::Offset(wanted) if wanted == offset => None,
+            Position::BeforeEnd(count) if range.end - count == offset => None,
+            Position::Time(Time { ms, .. }) if ms > now_ms() => Some(format!("{} is in the future", time_text(ms))),
+            Position::Start => None,
+            _ => follows_deleted.then(|| "the records before it are deleted".to_owned()),
+        }
+    }
+
+    fn check_no_timestamp(self, ranges: &Each<Range<i64>>) -> Result<()> {
+        match (self, ranges.values().map(|range| range.end).max()) {
+            (Position::Offset(number), Some(end))
+                if number / 2 > end && time::looks_like_timestamp(number, now_ms()) =>
+            {
+                Err(format!("no partition has offset {number}; write @{number} if it is a timestamp").into())
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Refuses an offset or a time that has not come yet. It is most likely mistyped, and would mean "all records".
     pub(crate) fn check_reached(self, ranges: &Each<Range<i64>>) -> Result<()> {
+        self.check_no_timestamp(ranges)?;
         let why = match (self, ranges.iter().min_by_key(|(_, range)| range.end)) {
             (Position::Offset(offset), Some((partition, range))) if offset > range.end => {
                 format!("partition {partition} ends at offset {}, before {offset}", range.end)
             }
-            (Position::TimeMs(ms), _) if ms > now_ms() => format!("{} is in the future", time_text(ms)),
+            (Position::Time(Time { ms, .. }), _) if ms > now_ms() => format!("{} is in the future", time_text(ms)),
             _ => return Ok(()),
         };
         Err(format!("{why}; write `end` if you mean the end").into())
@@ -170,19 +210,15 @@ mod tests {
     #[test]
     fn every_form_is_read_and_a_doubtful_one_refused() {
         for (text, position) in [
-            ("start", Position::Offset(0)),
+            ("start", Position::Start),
             ("15", Position::Offset(15)),
             ("-0", Position::BeforeEnd(0)),
             ("-3", Position::BeforeEnd(3)),
-            ("1970-01-01T01:00:02+01:00", Position::TimeMs(2000)),
-            ("1969-12-31T23:59:59.999Z", Position::TimeMs(0)),
-            (&time_text(1234), Position::TimeMs(1234)),
+            (&time_text(1234), Position::Time(Time { ms: 1234, is_ambiguous: false })),
         ] {
             assert_eq!(text.parse(), Ok(position));
         }
-        let (before, Ok(Position::TimeMs(ms))) = (now_ms(), "15m".parse()) else { panic!("an age is a time") };
-        assert!((before..=now_ms()).contains(&(ms + 900_000)));
-        for text in ["", "+5", "2026-01-31T12:00:00", "1,000"] {
+        for text in ["", "+5", "31-12-26", "01/02/2026", "2026-02-30", "2026-01-31 12:00 CET", "@-1", "1.5", "1,000"] {
             assert!(text.parse::<Position>().is_err(), "{text}");
         }
     }

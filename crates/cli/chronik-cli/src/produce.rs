@@ -37,8 +37,11 @@ pub(crate) struct Args {
     /// The partition of every record
     #[arg(short, long, value_name = "N")]
     partition: Option<i32>,
+    /// Ignores the "partition" of JSON lines, so that their keys choose it: for a topic with other partitions
+    #[arg(long, conflicts_with = "partition")]
+    by_key: bool,
     /// With text, a line is the value. With json, a line is an object as `consume --json` prints it: it has "value", and
-    /// may have "key", "headers", "timestamp" and "partition"
+    /// may have "key", "headers", "timestamp" and "partition". A key or value may be any JSON, and the headers a map
     #[arg(short, long, value_parser = ["text", "json"], default_value = "text")]
     format: String,
     /// Compresses the batches with none, gzip, snappy, lz4 or zstd
@@ -57,20 +60,14 @@ pub(crate) fn run(args: &Args) -> Outcome {
     let summary = format!("produced {} to {}", count(producer.stored(), "record"), args.topic);
     match outcome {
         Ok(()) => done(&args.common, json!({"topic": args.topic, "records": producer.stored()}), summary),
-        Err(failure) => {
-            let which = match producer.first_open_line() {
-                Some(line) => format!("all lines before line {line}, and perhaps later ones of other partitions"),
-                None => "all lines before that one".to_owned(),
-            };
-            Err(format!("{failure}\n{summary}: {which}").into())
-        }
+        Err(failure) => Err(format!("{failure}\n{summary}{}", producer.stored_lines()).into()),
     }
 }
 
 fn send_lines(args: &Args, producer: &mut Producer) -> Result<()> {
     let (mut input, mut progress) =
         (BufReader::with_capacity(ROUND_BYTES, io::stdin()), Progress::beside(&io::stdin()));
-    let mut line = Vec::new();
+    let (mut line, mut may_warn) = (Vec::new(), args.partition.is_none());
     for number in 1_u64.. {
         line.clear();
         let record = match input.by_ref().take(BYTES_MAX as u64).read_until(b'\n', &mut line) {
@@ -79,6 +76,18 @@ fn send_lines(args: &Args, producer: &mut Producer) -> Result<()> {
             Ok(_) => args.parse(line.strip_prefix("\u{feff}".as_bytes()).filter(|_| number == 1).unwrap_or(&line)),
             Err(error) => Err(error.to_string()),
         };
+        if may_warn
+            && let Ok(Some(Record { key: Some(key), partition: Some(named), .. })) = &record
+            && let home = producer.partition_of(key)
+            && home != *named
+        {
+            may_warn = false;
+            note(format_args!(
+                "warning: line {number} names partition {named}, but its key belongs in partition {home} of {}. All \
+                 lines go to the partitions that they name; with --by-key, their keys choose",
+                args.topic
+            ));
+        }
         let added = record.and_then(|record| record.map_or(Ok(()), |record| producer.add(number, record)));
         if added.is_err() || !input.buffer().contains(&b'\n') {
             producer.flush()?;
@@ -90,25 +99,28 @@ fn send_lines(args: &Args, producer: &mut Producer) -> Result<()> {
 }
 
 impl Args {
-    /// `None` is an empty line between objects.
+    /// `None` is a blank line, in a format in which that cannot be a record.
     fn parse(&self, line: &[u8]) -> Result<Option<Record>, String> {
         let line = line.strip_suffix(b"\r\n").or(line.strip_suffix(b"\n")).unwrap_or(line);
         let mut record = match (&*self.format, &self.key_separator) {
             ("json", _) if line.trim_ascii().is_empty() => return Ok(None),
-            ("json", _) => {
-                serde_json::from_slice(line).map_err(|error| error.to_string().replace("at line 1 ", "at "))?
-            }
+            ("json", _) => Record::parse(line)?,
             (_, None) => Record { value: Some(Data::of(line)), ..Record::default() },
             (_, Some(separator)) => {
                 let separator = if separator == r"\t" { b"\t" } else { separator.as_bytes() };
-                let at =
-                    line.windows(separator.len()).position(|it| it == separator).ok_or("it has no key separator")?;
+                let Some(at) = line.windows(separator.len()).position(|it| it == separator) else {
+                    return if line.trim_ascii().is_empty() {
+                        Ok(None)
+                    } else {
+                        Err("it has no key separator".to_owned())
+                    };
+                };
                 let [key, value] = [&line[..at], &line[at + separator.len()..]].map(|it| Some(Data::of(it)));
                 Record { key, value, ..Record::default() }
             }
         };
         record.key = self.key.as_ref().map(Data::of).or(record.key);
-        record.partition = self.partition.or(record.partition);
+        record.partition = self.partition.or(record.partition.filter(|_| !self.by_key));
         record
             .headers
             .extend(self.header.iter().map(|(key, value)| Header { key: key.clone(), value: Some(Data::of(value)) }));

@@ -4,13 +4,13 @@
 //! reason to talk to another cluster.
 
 use std::fs::{self, DirBuilder, File};
-use std::io::{self, ErrorKind, Write};
+use std::io::{self, ErrorKind, IsTerminal, Write};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
-use kafka_client::Credentials;
+use kafka_client::{Client, Credentials, Failure};
 use operator::table::or_dash;
-use operator::{Common, Outcome, profiles};
+use operator::{Common, Outcome, note, profiles};
 use serde_json::json;
 
 use crate::Result;
@@ -33,6 +33,9 @@ pub(crate) enum Task {
         /// Replaces a profile of this name
         #[arg(long)]
         replace: bool,
+        /// Saves a login without trying it
+        #[arg(long)]
+        no_check: bool,
         #[command(flatten)]
         common: Common,
     },
@@ -57,7 +60,7 @@ pub(crate) enum Task {
 impl Task {
     pub(crate) fn run(self) -> Outcome {
         match self {
-            Task::Save { name, user, replace, common } => {
+            Task::Save { name, user, replace, no_check, common } => {
                 let path = profiles::path(&name)?;
                 if name == DEV {
                     return Err("`chronik dev` uses this name: choose another".to_owned().into());
@@ -66,13 +69,12 @@ impl Task {
                     return Err(format!("profile {name} exists already: add --replace").into());
                 }
                 let password = user.as_deref().map(|user| terminal::password(user, false)).transpose()?;
-                write(
-                    &path,
-                    common
-                        .settings()
-                        .to_properties(&common.addresses(), user.as_deref().zip(password.as_ref()))
-                        .expose(),
-                )?;
+                let (addresses, login) = (common.addresses(), user.as_deref().zip(password.as_ref()));
+                let saved = common.settings().as_saved(&addresses, login).map_err(|error| error.to_string())?;
+                if !no_check && saved.credentials().is_some() {
+                    try_login(Client::new(addresses.clone(), common.client().timeout(), saved))?;
+                }
+                write(&path, common.settings().to_properties(&addresses, login).expose())?;
                 if current()?.is_none() {
                     choose(Some(&name))?;
                 }
@@ -105,6 +107,19 @@ impl Task {
             }
         }
     }
+}
+
+/// A script only gets a warning, because it may create the user afterwards. The cluster may not run yet either.
+fn try_login(mut client: Client) -> Result<()> {
+    match client.open() {
+        Ok(()) => {}
+        Err(Failure::Final(why)) if io::stdin().is_terminal() => {
+            return Err(format!("{why}\nnothing was saved; --no-check saves the profile as it is").into());
+        }
+        Err(Failure::Final(why)) => note(format_args!("warning: this profile does not work: {why}")),
+        Err(Failure::Transient(why)) => note(format_args!("the login could not be tried: {why}")),
+    }
+    Ok(())
 }
 
 /// The current profile, unless the command line names another cluster: a password never goes there unasked.
@@ -157,7 +172,7 @@ fn list(as_json: bool) -> Outcome {
     for name in
         std::collections::BTreeSet::from_iter(files.iter().filter_map(|it| it.to_str()?.strip_suffix(profiles::SUFFIX)))
     {
-        let Ok(settings) = profiles::read(name).map_err(operator::note) else { continue };
+        let Ok(settings) = profiles::read(name).map_err(note) else { continue };
         let (brokers, protocol, is_current) =
             (settings.bootstrap_servers(), settings.protocol(), current.as_deref() == Some(name));
         let user = match settings.credentials() {

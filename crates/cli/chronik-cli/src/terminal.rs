@@ -2,9 +2,11 @@
 
 use std::fmt::Display;
 use std::io::{self, BufRead, IsTerminal, Read, Write};
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use auth::settings::Secret;
+use kafka_client::Client;
 use kafka_client::cluster::SILENT_WAIT_MAX;
 use operator::table::printable;
 use operator::{Common, Outcome, Verdict, note};
@@ -114,8 +116,51 @@ impl Drop for Progress {
 /// Waits out a throttle time. The broker reads no request meanwhile, so an earlier one would time out.
 pub(crate) fn obey_quota(throttle_time_ms: i32) {
     let pause = Duration::from_millis(throttle_time_ms.max(0) as u64);
-    if pause > SILENT_WAIT_MAX {
-        note(format_args!("a quota makes this client wait for {} s", pause.as_secs()));
-    }
+    explain_quota(pause);
     std::thread::sleep(pause);
+}
+
+fn explain_quota(pause: Duration) {
+    if pause > SILENT_WAIT_MAX {
+        note(format_args!("a quota makes this client wait for {}", operator::units::time(pause.as_millis() as u64)));
+    }
+}
+
+/// As [`obey_quota`], but it delays the next request instead of the response that has arrived.
+#[derive(Default)]
+pub(crate) struct Throttle {
+    until: Mutex<Option<Instant>>,
+    explained: Option<Instant>,
+}
+
+impl Throttle {
+    pub(crate) fn on_response(&self, broker: &mut Client, throttle_time_ms: i32) {
+        let pause = Duration::from_millis(throttle_time_ms.max(0) as u64);
+        let mut until = self.until.lock().expect("no holder panics");
+        *until = until.max(Some(Instant::now() + pause));
+        if pause > SILENT_WAIT_MAX {
+            // Requests of other kinds would time out on the muted connection.
+            broker.move_on();
+        }
+    }
+
+    /// Waits for at most `limit`. `true`: the next request may go.
+    pub(crate) fn wait(&mut self, limit: Duration) -> bool {
+        let Some(until) = *self.until.get_mut().expect("no holder panics") else { return true };
+        let pause = until.saturating_duration_since(Instant::now());
+        if self.explained.replace(until) != Some(until) {
+            explain_quota(pause);
+        }
+        std::thread::sleep(pause.min(limit));
+        pause <= limit
+    }
+}
+
+/// Prints the first of some remarks about partitions, and counts the rest.
+pub(crate) fn note_first(mut remarks: impl Iterator<Item = String>) {
+    let Some(first) = remarks.next() else { return };
+    match remarks.count() {
+        0 => note(first),
+        more => note(format_args!("{first} (likewise in {})", operator::table::count(more, "other partition"))),
+    }
 }

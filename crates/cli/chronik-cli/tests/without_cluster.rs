@@ -27,11 +27,16 @@ fn a_profile_is_private_and_its_login_goes_to_no_other_address() {
         (|line| chronik(folder.path(), line), |name| folder.path().join(format!("chronik/{name}.properties")));
     let login = "\u{feff}bootstrap.servers=a.invalid:1\r\nsecurity.protocol=SASL_PLAINTEXT\r\nsasl.mechanism=PLAIN\r\n";
     fs::write(folder.path().join("file"), format!("{login}sasl.username=ann\r\nsasl.password=hush")).unwrap();
-    assert!(run("profile save a --command-config file").1.contains("the current one"));
+    assert!(run("profile save a --command-config file --no-check").1.contains("the current one"));
     assert_eq!(saved("a").metadata().unwrap().permissions().mode() & 0o777, 0o600);
     assert_eq!(
-        ["profile save copy -b a.invalid:1", "-b b.invalid:1 profile save b", "profile save a", "profile save ../a"]
-            .map(|it| run(it).0),
+        [
+            "profile save copy -b a.invalid:1 --no-check",
+            "-b b.invalid:1 profile save b",
+            "profile save a",
+            "profile save ../a"
+        ]
+        .map(|it| run(it).0),
         [0, 0, 1, 1]
     );
     assert_eq!(["copy", "b"].map(|name| fs::read_to_string(saved(name)).unwrap().contains("hush")), [true, false]);

@@ -10,7 +10,6 @@ mod layout;
 mod tests;
 mod texts;
 
-use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use auth::settings::Secret;
@@ -44,8 +43,7 @@ pub struct Args {
 
 pub(crate) fn run(args: &Args) -> Outcome {
     let instructions = write(args).map_err(Failure::Final)?;
-    // An error is ignored: the reader of a pipe may have closed it early.
-    let _ = std::io::stdout().write_all(instructions.as_bytes());
+    crate::print(&instructions, false);
     Ok(Verdict::Fine)
 }
 

@@ -1,10 +1,12 @@
 //! How a command ends, and what it prints.
 //!
-//! *Invariants*: results go to standard output, progress and errors to standard error.
+//! *Invariants*: results go to standard output, progress and errors to standard error. A command whose result
+//! cannot be written finishes its work, and then fails.
 
 use std::fmt::Display;
-use std::io::Write;
+use std::io::{ErrorKind, Write};
 use std::process::ExitCode;
+use std::sync::OnceLock;
 
 use kafka_client::Failure;
 use serde::Serialize;
@@ -13,6 +15,9 @@ use crate::table::printable;
 
 /// The exit code of a subcommand that has worked, and has found trouble. 1 is a failure, 2 an invalid command line.
 pub const TROUBLE_EXIT_CODE: u8 = 3;
+
+/// Why a result could not be written.
+static UNWRITTEN: OnceLock<String> = OnceLock::new();
 
 pub type Outcome = Result<Verdict, Failure>;
 
@@ -30,7 +35,7 @@ impl Verdict {
 
 /// Prints a failure under the program's name.
 pub fn exit_code(program: &str, outcome: Outcome) -> ExitCode {
-    match outcome {
+    match outcome.and_then(|verdict| UNWRITTEN.get().map_or(Ok(verdict), |why| Err(why.clone().into()))) {
         Ok(Verdict::Fine) => ExitCode::SUCCESS,
         Ok(Verdict::Trouble) => ExitCode::from(TROUBLE_EXIT_CODE),
         Err(failure) => {
@@ -46,8 +51,13 @@ pub fn print(result: &(impl Serialize + Display), as_json: bool) {
         true => serde_json::to_string_pretty(result).expect("plain data can be written") + "\n",
         false => result.to_string(),
     };
-    // An error is ignored: the reader of a pipe may have closed it early.
-    let _ = std::io::stdout().write_all(text.as_bytes());
+    let mut output = std::io::stdout();
+    // It is no failure if the reader of a pipe has seen enough.
+    if let Err(error) = output.write_all(text.as_bytes()).and_then(|()| output.flush())
+        && error.kind() != ErrorKind::BrokenPipe
+    {
+        UNWRITTEN.get_or_init(|| format!("cannot write the output: {error}"));
+    }
 }
 
 /// Prints one line to standard error.

@@ -1,7 +1,6 @@
 //! Fetches from the leaders, and finds the records that a consumer may see.
 
 use std::error::Error;
-use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use kafka_client::cluster::{Cluster, Each, Partition, by_topic};
@@ -14,10 +13,11 @@ use operator::{Failure, note};
 use records::{Record, Records};
 use takeover::batches::{Aborts, whole};
 
+use super::cursor::Cursor;
 use crate::Result;
 use crate::position::Isolation;
 use crate::record::BYTES_MAX;
-use crate::terminal::obey_quota;
+use crate::terminal::Throttle;
 
 /// A round ends when its slowest leader answers, so a new record can be this late.
 const WAIT: Duration = Duration::from_millis(200);
@@ -33,19 +33,30 @@ pub(super) struct Fetcher {
     failing_since: Option<Instant>,
     failed_at: Instant,
     rounds: usize,
+    throttle: Throttle,
 }
 
 impl Fetcher {
     pub(super) fn new(isolation: Isolation) -> Fetcher {
-        Fetcher { isolation, is_idle: false, failing_since: None, failed_at: Instant::now(), rounds: 0 }
+        Fetcher {
+            isolation,
+            is_idle: false,
+            failing_since: None,
+            failed_at: Instant::now(),
+            rounds: 0,
+            throttle: Throttle::default(),
+        }
     }
 
     /// `None`: the offset is out of range. A partition without a leader holds up no other, until the timeout is over.
     pub(super) fn fetch(
         &mut self,
         cluster: &mut Cluster,
-        wanted: &Each<Range<i64>>,
+        cursors: &Each<Cursor>,
     ) -> Result<Each<Option<PartitionData>>> {
+        if !self.throttle.wait(WAIT) {
+            return Ok(Each::new());
+        }
         let request = FetchRequest::default()
             .with_isolation_level(self.isolation as i8)
             .with_min_bytes(1)
@@ -57,10 +68,18 @@ impl Fetcher {
             let mut partitions = partitions.to_vec();
             let first = self.rounds % partitions.len();
             partitions.rotate_left(first);
+            leader.open()?;
+            let has_epochs = leader.supports_version::<FetchRequest>(12);
             let entry = FetchPartition::default().with_partition_max_bytes(PARTITION_BYTES_MAX);
             let topics = by_topic(
                 &partitions,
-                |it| entry.clone().with_partition(it.index).with_fetch_offset(wanted[it].start),
+                |it| {
+                    entry
+                        .clone()
+                        .with_partition(it.index)
+                        .with_fetch_offset(cursors[it].wanted.start)
+                        .with_last_fetched_epoch(if has_epochs { cursors[it].last_leader_epoch() } else { -1 })
+                },
                 |name, partitions| {
                     FetchTopic::default()
                         .with_topic_id(ids.get(name.as_str()).copied().unwrap_or_default())
@@ -73,7 +92,7 @@ impl Fetcher {
                 Each::from_iter(partitions.into_iter().map(|it| (it, Ok(Some(PartitionData::default())))));
             let response = leader.call(&request.clone().with_topics(topics))?;
             check("cannot fetch", response.error_code, None)?;
-            obey_quota(response.throttle_time_ms);
+            self.throttle.on_response(leader, response.throttle_time_ms);
             for topic in response.responses {
                 // It has the id or the name, depending on the version.
                 let name =
@@ -87,9 +106,10 @@ impl Fetcher {
             }
             Ok(answers)
         };
-        let open = Vec::from_iter(wanted.iter().filter(|(_, range)| !range.is_empty()).map(|(it, _)| it.clone()));
+        let open = Vec::from_iter(cursors.iter().filter(|(_, it)| !it.wanted.is_empty()).map(|(it, _)| it.clone()));
         let mut fetched = Each::new();
-        let outcome = cluster.ask_leaders_once(&open, &mut fetched, &ask);
+        let since = self.failing_since.unwrap_or_else(Instant::now);
+        let outcome = cluster.try_once(since.elapsed(), |it| it.ask_leaders_once(&open, &mut fetched, &ask));
         if outcome.is_err() {
             self.failed_at = Instant::now();
         }
@@ -98,7 +118,8 @@ impl Fetcher {
             (Ok(()), _) => self.failing_since = None,
             (Err(Failure::Transient(why)), None) => {
                 note(format_args!("{why}; trying again"));
-                self.failing_since = Some(Instant::now());
+                self.failing_since = Some(since);
+                cluster.any.move_on();
             }
             (Err(Failure::Transient(_)), Some(since)) if since.elapsed() < cluster.any.timeout() => {
                 cluster.any.move_on()
@@ -118,10 +139,10 @@ pub(crate) fn aborts_of(fetched: &PartitionData) -> Aborts {
     Aborts::new(fetched.aborted_transactions.iter().flatten().map(|it| (it.first_offset, *it.producer_id)))
 }
 
-/// Offers the wanted records to `take` until it refuses one, and moves the start of `wanted` past all before that one.
+/// Offers the wanted records to `take` until it refuses one, and moves the cursor past all before that one.
 pub(super) fn read(
     fetched: &PartitionData,
-    wanted: &mut Range<i64>,
+    cursor: &mut Cursor,
     mut take: impl FnMut(&Record<'_>) -> bool,
 ) -> Result<(), Box<dyn Error>> {
     let mut aborts = aborts_of(fetched);
@@ -130,13 +151,13 @@ pub(super) fn read(
         if !aborts.is_aborted(&header) && !header.is_control() {
             for record in Records::of(bytes, BYTES_MAX)?.iter() {
                 let record = record?;
-                if wanted.contains(&record.offset) && !take(&record) {
-                    wanted.start = record.offset;
+                if cursor.wanted.contains(&record.offset) && !take(&record) {
+                    cursor.advance(record.offset, header.leader_epoch.0);
                     return Ok(());
                 }
             }
         }
-        wanted.start = header.end_offset().min(wanted.end).max(wanted.start);
+        cursor.advance(header.end_offset(), header.leader_epoch.0);
     }
     Ok(())
 }

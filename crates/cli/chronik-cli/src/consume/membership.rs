@@ -5,9 +5,9 @@ use std::sync::mpsc::{self, Receiver, TrySendError};
 use std::time::Duration;
 
 use groups::subscription;
-use kafka_client::check_allowed;
 use kafka_client::cluster::{Cluster, Each, Of, Partition};
 use kafka_client::group::{Assignment, Member};
+use kafka_client::{Failure, check, check_allowed};
 use kafka_protocol::messages::SyncGroupRequest;
 use kafka_protocol::messages::join_group_response::JoinGroupResponseMember;
 use operator::note;
@@ -82,7 +82,7 @@ impl Membership {
     /// Commits offsets that have changed. `false`: it must join again.
     pub(super) fn report(&mut self, cluster: &mut Cluster, offsets: Each<i64>) -> Result<bool> {
         if offsets != self.committed {
-            if !commits::write(cluster, &self.member, &offsets)? {
+            if !self.commit(cluster, &offsets)? {
                 note("the group has gone on without this member, so the last records may be read again");
                 return Ok(false);
             }
@@ -90,6 +90,25 @@ impl Membership {
         }
         let is_member = self.heartbeats.as_ref().and_then(|it| it.try_recv().ok()).unwrap_or(Ok(true))?;
         Ok(is_member && (!cluster.is_look_due() || sizes(cluster, self.sizes.keys().cloned().collect())? == self.sizes))
+    }
+
+    /// A commit names its topics without their ids. So each attempt first checks that they are still the same topics,
+    /// and a second check covers the moment in between.
+    fn commit(&self, cluster: &mut Cluster, offsets: &Each<i64>) -> Result<bool> {
+        let is_member = cluster.persist(|cluster| {
+            for (name, topic) in cluster.metadata(Some(&self.topics))? {
+                check(&format!("cannot commit the offsets of topic {name}"), topic.error_code, None)?;
+            }
+            commits::write(cluster, &self.member, offsets)
+        });
+        let is_member =
+            is_member.map_err(|why| format!("{why}\nthe last records that were printed are not committed"))?;
+        match cluster.persist(|cluster| cluster.metadata(Some(&self.topics))) {
+            Err(Failure::Final(why)) => {
+                Err(format!("{why}\nthe group may have the old topic's offsets: see `chronik group describe`").into())
+            }
+            outcome => outcome.map(|_| is_member),
+        }
     }
 
     /// Sends heartbeats until the receiver is dropped. A thread does that, because the output may block for any time.

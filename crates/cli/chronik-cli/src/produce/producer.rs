@@ -1,6 +1,10 @@
 //! An idempotent producer for one topic, with one batch in flight for each partition.
 //!
-//! *Invariants*: a retry sends the same bytes with the same sequence number, so the broker can drop a duplicate.
+//! *Invariants*: a retry sends the same bytes with the same sequence number, so the broker can drop a duplicate. A
+//! record changes its partition only if it has no key, names no partition, and cannot have been stored.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use bytes::Bytes;
 use kafka_client::cluster::{Answers, Cluster, Each, Partition, by_topic, keys};
@@ -9,14 +13,15 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{InitProducerIdRequest, ProduceRequest};
 use model::ProducerId;
-use operator::Failure;
+use operator::note;
 use operator::units::size;
 use records::batch::{BatchBuilder, Compression, NewRecord};
+use uuid::Uuid;
 
 use crate::Result;
 use crate::position::now_ms;
 use crate::record::Record;
-use crate::terminal::obey_quota;
+use crate::terminal::Throttle;
 
 pub(super) struct Producer {
     cluster: Cluster,
@@ -28,6 +33,10 @@ pub(super) struct Producer {
     queues: Vec<Queue>,
     /// Where records without a key go until the next flush.
     sticky: usize,
+    throttle: Throttle,
+    last_stored_line: u64,
+    /// A batch that has failed may have been stored.
+    is_in_doubt: bool,
     /// Shrinks if the broker finds a batch too large. A producer may lack the right to read the topic's limit.
     batch_bytes_max: usize,
 }
@@ -43,6 +52,10 @@ struct Queue {
 struct Batch {
     bytes: Bytes,
     records: usize,
+    /// Any partition may take the records of its queue.
+    is_movable: bool,
+    /// It was sent, and not clearly refused.
+    may_be_stored: AtomicBool,
 }
 
 impl Producer {
@@ -58,60 +71,127 @@ impl Producer {
             check("cannot produce", code, None).map(|()| (ProducerId(*given.producer_id), given.producer_epoch))
         })?;
         let (topic, sticky) = (topic.to_owned(), now_ms() as usize);
-        Ok(Producer { cluster, topic, compression, id, producer_epoch, queues, sticky, batch_bytes_max: 1_000_000 })
+        let mut producer = Producer {
+            cluster,
+            topic,
+            compression,
+            id,
+            producer_epoch,
+            queues,
+            sticky,
+            throttle: Throttle::default(),
+            last_stored_line: 0,
+            is_in_doubt: false,
+            batch_bytes_max: 1_000_000,
+        };
+        producer.move_sticky();
+        Ok(producer)
     }
 
     pub(super) fn stored(&self) -> usize {
         self.queues.iter().map(|queue| queue.stored).sum()
     }
 
-    /// The first line that was added and is not acknowledged.
-    pub(super) fn first_open_line(&self) -> Option<u64> {
-        self.queues.iter().filter_map(|queue| Some(queue.records.first()?.0)).min()
+    /// After a failure: the end of a sentence that says which lines are stored.
+    pub(super) fn stored_lines(&self) -> String {
+        let Some(line) = self.queues.iter().flat_map(|queue| &queue.records).map(|(line, _)| *line).min() else {
+            return if self.stored() > 0 { ": all lines before that one" } else { "" }.to_owned();
+        };
+        match (self.stored(), self.is_in_doubt) {
+            (0, false) => String::new(),
+            (0, true) => " for certain; the cluster may have stored some without confirming them".to_owned(),
+            (_, true) => format!(" for certain: all lines before line {line}; the others may or may not be stored"),
+            _ if self.last_stored_line < line => format!(": all lines before line {line}, and no others"),
+            _ => format!(": all lines before line {line}, and some up to line {}", self.last_stored_line),
+        }
+    }
+
+    pub(super) fn partition_of(&self, key: &[u8]) -> i32 {
+        ((murmur2(key) & 0x7fff_ffff) as usize % self.queues.len().max(1)) as i32
+    }
+
+    /// Chooses the next partition that has a leader, or else the next one.
+    fn move_sticky(&mut self) {
+        let count = self.queues.len().max(1);
+        let has_leader = |index: &usize| self.cluster.has_leader(&Partition::new(&self.topic, *index as i32));
+        let next = (1..=count).map(|step| (self.sticky + step) % count).find(has_leader);
+        self.sticky = next.unwrap_or((self.sticky + 1) % count);
     }
 
     pub(super) fn add(&mut self, line: u64, record: Record) -> Result<(), String> {
+        let topic = &self.topic;
         if self.cluster.is_look_due() {
-            let all = self.cluster.partitions(std::slice::from_ref(&self.topic), &[]).map_err(|it| it.to_string())?;
-            self.queues.resize_with(all.len().max(self.queues.len()), Queue::default);
+            let count = self.cluster.partitions(std::slice::from_ref(topic), &[]).map_err(|it| it.to_string())?.len();
+            if count > self.queues.len() {
+                note(format_args!(
+                    "topic {topic} has grown: from line {line} on, keys choose among {count} partitions"
+                ));
+                self.queues.resize_with(count, Queue::default);
+            }
         }
-        let hash = record.key.as_deref().map_or(self.sticky, |key| (murmur2(key) & 0x7fff_ffff) as usize);
-        let index = record.partition.unwrap_or((hash % self.queues.len().max(1)) as i32);
-        let queue = self
-            .queues
-            .get_mut(index as usize)
-            .ok_or_else(|| format!("topic {} has no partition {index}", self.topic))?;
-        queue.records.push((line, record));
+        let chosen = || record.key.as_deref().map_or(self.sticky as i32, |key| self.partition_of(key));
+        let index = record.partition.unwrap_or_else(chosen);
+        let missing = || format!("topic {topic} has no partition {index}; name another, or use --by-key");
+        self.queues.get_mut(index as usize).ok_or_else(missing)?.records.push((line, record));
         Ok(())
     }
 
     /// Returns when all records are acknowledged.
     pub(super) fn flush(&mut self) -> Result<()> {
-        self.sticky += 1;
-        let request = ProduceRequest::default().with_acks(-1).with_timeout_ms(self.cluster.timeout_ms());
         loop {
             let waiting = (0..).zip(&self.queues).filter(|(_, queue)| !queue.records.is_empty());
             let batches =
                 Each::from_iter(waiting.map(|(index, queue)| (Partition::new(&self.topic, index), self.batch(queue))));
             if batches.is_empty() {
+                self.move_sticky();
                 return Ok(());
             }
-            let (partitions, mut fitted) = (keys(&batches), Each::new());
-            let send =
-                |leader: &mut Client, partitions: &[Partition]| send(leader, request.clone(), partitions, &batches);
-            let outcome = self.cluster.persist(|cluster| cluster.ask_leaders_once(&partitions, &mut fitted, &send));
-            for (partition, batch) in batches.iter().filter(|(it, _)| fitted.get(it) == Some(&true)) {
-                let queue = &mut self.queues[partition.index as usize];
-                queue.stored += queue.records.drain(..batch.records).len();
+            let mut fitted = Each::new();
+            let outcome = self.deliver(&batches, &mut fitted);
+            for (partition, batch) in &batches {
+                let index = partition.index as usize;
+                let queue = &mut self.queues[index];
+                match fitted.get(partition) {
+                    Some(true) => {
+                        let lines = queue.records.drain(..batch.records).map(|(line, _)| line);
+                        self.last_stored_line = lines.fold(self.last_stored_line, u64::max);
+                        queue.stored += batch.records;
+                    }
+                    None if outcome.is_ok() => self.move_records(index),
+                    Some(false) | None => self.is_in_doubt |= batch.may_be_stored.load(Ordering::Relaxed),
+                }
             }
             if fitted.values().any(|fits| !fits) {
                 self.batch_bytes_max /= 2;
             }
-            outcome.map_err(|failure| match failure {
-                Failure::Transient(why) => format!("{why}; the last batches may or may not be stored"),
-                Failure::Final(why) => why,
-            })?;
+            outcome?;
         }
+    }
+
+    /// Gets an answer for each batch, except those that should move to a partition with a leader.
+    fn deliver(&mut self, batches: &Each<Batch>, fitted: &mut Each<bool>) -> Result<()> {
+        self.throttle.wait(Duration::MAX);
+        let topic_id = self.cluster.topic_ids().get(&self.topic).copied().unwrap_or_default();
+        self.cluster.persist(|cluster| {
+            let mut partitions = keys(batches);
+            if !partitions.iter().all(|it| cluster.has_leader(it)) {
+                cluster.metadata(Some(std::slice::from_ref(&self.topic)))?;
+                if (0..self.queues.len() as i32).any(|index| cluster.has_leader(&Partition::new(&self.topic, index))) {
+                    let must_stay = |batch: &Batch| !batch.is_movable || batch.may_be_stored.load(Ordering::Relaxed);
+                    partitions.retain(|it| cluster.has_leader(it) || must_stay(&batches[it]));
+                }
+            }
+            let request = ProduceRequest::default().with_acks(-1).with_timeout_ms(cluster.timeout_ms());
+            cluster.ask_leaders_once(&partitions, fitted, &|leader: &mut Client, partitions: &[Partition]| {
+                send(leader, request.clone(), topic_id, &self.throttle, partitions, batches)
+            })
+        })
+    }
+
+    fn move_records(&mut self, from: usize) {
+        let records = std::mem::take(&mut self.queues[from].records);
+        self.move_sticky();
+        self.queues[self.sticky].records.extend(records);
     }
 
     fn batch(&self, queue: &Queue) -> Batch {
@@ -134,7 +214,8 @@ impl Producer {
             builder.push(NewRecord { timestamp_delta: timestamp(record) - base_ms, key, value, headers: &headers });
             records += 1;
         }
-        Batch { bytes: builder.build().into(), records }
+        let is_movable = queue.records.iter().all(|(_, it)| it.key.is_none() && it.partition.is_none());
+        Batch { bytes: builder.build().into(), records, is_movable, may_be_stored: AtomicBool::new(false) }
     }
 }
 
@@ -142,19 +223,29 @@ impl Producer {
 fn send(
     leader: &mut Client,
     request: ProduceRequest,
+    topic_id: Uuid,
+    throttle: &Throttle,
     partitions: &[Partition],
     batches: &Each<Batch>,
 ) -> Answers<bool> {
     let topics = by_topic(
         partitions,
         |it| PartitionProduceData::default().with_index(it.index).with_records(Some(batches[it].bytes.clone())),
-        |name, partitions| TopicProduceData::default().with_name(name).with_partition_data(partitions),
+        |name, partitions| {
+            TopicProduceData::default().with_name(name).with_topic_id(topic_id).with_partition_data(partitions)
+        },
     );
-    // Later versions have a topic's id in place of its name.
-    let response = leader.call_in(3..=12, &request.with_topic_data(topics))?;
-    obey_quota(response.throttle_time_ms);
+    leader.open()?;
+    let before = Each::from_iter(
+        partitions.iter().map(|it| (it.clone(), batches[it].may_be_stored.swap(true, Ordering::Relaxed))),
+    );
+    let response = leader.call(&request.with_topic_data(topics))?;
+    throttle.on_response(leader, response.throttle_time_ms);
     let answers = response.responses.into_iter().flat_map(|it| it.partition_responses).filter_map(|it| {
         let (partition, batch) = batches.get_key_value(&Partition::new(&partitions[0].topic, it.index))?;
+        if is_refusal(it.error_code) {
+            batch.may_be_stored.store(before.get(partition) != Some(&false), Ordering::Relaxed);
+        }
         let answer = match ResponseError::try_from_code(it.error_code) {
             Some(ResponseError::DuplicateSequenceNumber) => Ok(true),
             Some(ResponseError::MessageTooLarge | ResponseError::RecordListTooLarge) if batch.records > 1 => Ok(false),
@@ -168,6 +259,16 @@ fn send(
         Some((partition.clone(), answer))
     });
     Ok(answers.collect())
+}
+
+/// Whether a broker gives this code only before it appends a batch.
+fn is_refusal(code: i16) -> bool {
+    use ResponseError::{CorruptMessage, NotEnoughReplicas, Unknown, UnknownServerError, UnknownTopicId};
+    match ResponseError::try_from_code(code) {
+        None | Some(UnknownServerError | Unknown(_)) => false,
+        Some(CorruptMessage | NotEnoughReplicas | UnknownTopicId) => true,
+        Some(error) => !error.is_retriable(),
+    }
 }
 
 /// MurmurHash2 with the seed of Kafka's Java client.
