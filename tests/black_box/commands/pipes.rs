@@ -1,6 +1,6 @@
 //! `produce` and `consume` lose, skip and misplace no record without saying so.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::process::{Child, Command, Stdio};
 
@@ -94,21 +94,18 @@ fn a_member_reads_an_added_partition_from_its_start() {
 
 #[test]
 fn a_consumer_notices_a_log_that_has_lost_records_and_grown_again() {
-    let (mut broker, backup) = (broker(), temporary_folder("backup-"));
-    run(&broker, "produce t", "kept");
-    broker.stop(LIMIT);
-    clients::copy_folder(&broker.data_dir(), &backup.path().join("data"), "always");
-    broker.launch();
-    run(&broker, "produce t", &long_line());
-    let consumer = start_blocked(&broker, "consume t --from 1 -n 2");
-    broker.stop(LIMIT);
-    fs::remove_dir_all(broker.data_dir()).unwrap();
-    clients::copy_folder(&backup.path().join("data"), &broker.data_dir(), "always");
-    // The first start repeats the leader epoch of the lost record.
-    broker.launch();
-    broker.stop(LIMIT);
-    broker.launch();
-    run(&broker, "produce t", "a\nb");
+    let mut cluster = Cluster::start();
+    let configs = "--set min.insync.replicas=1 --set unclean.leader.election.enable=true";
+    run(&cluster[1], &format!("topic create t -p 1 -r 2 {configs}"), "");
+    run(&cluster[1], "produce t", "kept");
+    let leader = cluster.await_leader("t", 0);
+    let follower = cluster.replicas(1, "t", 0).into_iter().find(|it| *it != leader).unwrap();
+    cluster.kill(&[follower]);
+    run(&cluster[leader], "produce t", &long_line());
+    let consumer = start_blocked(&cluster[leader], "consume t --from 1 -n 2");
+    cluster.kill(&[leader]);
+    cluster.launch(&[follower]);
+    run(&cluster[follower], "produce t", "a\nb");
     ends(consumer, 1, "read again from offset 1");
 }
 

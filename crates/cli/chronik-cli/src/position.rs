@@ -62,20 +62,19 @@ impl Position {
     /// The nearest offset within each range, whose end is included.
     pub(crate) fn within(self, cluster: &mut Cluster, ranges: &Each<Range<i64>>) -> Result<Each<i64>> {
         self.check_no_timestamp(ranges)?;
-        let mut at_time = Each::new();
+        let mut found = Each::new();
         if let Position::Time(Time { ms, is_ambiguous }) = self {
             if is_ambiguous {
                 note(format_args!("the position is read as {} (UTC)", time_text(ms)));
             }
-            at_time = cluster.ask_leaders(&keys(ranges), list(ms, Isolation::Uncommitted))?;
+            found = at_time(cluster, ranges, ms)?;
         }
         let offsets = Each::from_iter(ranges.iter().map(|(partition, range)| {
             let offset = match self {
                 Position::Start => range.start,
                 Position::Offset(offset) => offset,
                 Position::BeforeEnd(count) => range.end - count,
-                Position::Time(_) if at_time[partition] < 0 => range.end,
-                Position::Time(_) => at_time[partition],
+                Position::Time(_) => found[partition],
             };
             (partition.clone(), offset.clamp(range.start, range.end))
         }));
@@ -122,6 +121,16 @@ impl Position {
         };
         Err(format!("{why}; write `end` if you mean the end").into())
     }
+}
+
+/// The first offset of each range with this timestamp or a later one, or else its end.
+pub(crate) fn at_time(cluster: &mut Cluster, ranges: &Each<Range<i64>>, ms: i64) -> Result<Each<i64>> {
+    let found = cluster.ask_leaders(&keys(ranges), list(ms, Isolation::Uncommitted))?;
+    let offsets = ranges.iter().map(|(partition, range)| match found[partition] {
+        ..0 => (partition.clone(), range.end),
+        offset => (partition.clone(), offset.clamp(range.start, range.end)),
+    });
+    Ok(offsets.collect())
 }
 
 /// The offsets that each partition has.

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use crate::{Client, Failure};
 
 pub const RETRY_PAUSE: Duration = Duration::from_millis(200);
-/// With less time, the last attempt would report its own haste instead of the cause.
+/// With less time, the last attempt could hardly succeed.
 const ATTEMPT_TIME_MIN: Duration = Duration::from_millis(500);
 
 /// The owner of the clients that an attempt uses.
@@ -41,7 +41,11 @@ pub(crate) trait Caller: Sized {
         {
             before_retry(self, why, failing_since.elapsed());
             std::thread::sleep(RETRY_PAUSE);
-            outcome = self.attempt(failing_since.elapsed(), &mut attempt);
+            match self.attempt(failing_since.elapsed(), &mut attempt) {
+                // This attempt was cut short, so the one before says more about the cause.
+                Err(Failure::Transient(_)) if failing_since.elapsed() >= timeout => break,
+                next => outcome = next,
+            }
         }
         outcome
     }

@@ -16,7 +16,7 @@ pub struct Common {
     #[arg(short, long, value_name = "HOST:PORT,..", alias = "bootstrap-servers")]
     #[arg(value_delimiter = ',', value_parser = address)]
     bootstrap_server: Vec<String>,
-    /// How long to wait for each response
+    /// How long to go on without progress, retries included
     #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = units::duration_within(1..=86_400))]
     timeout: Duration,
     /// A client's properties file with the settings for TLS and SASL, in Java's or librdkafka's form

@@ -30,7 +30,8 @@ pub(super) struct Fetcher {
     pub isolation: Isolation,
     /// The last round has brought nothing.
     is_idle: bool,
-    failing_since: Option<Instant>,
+    /// Without the time between rounds, which a slow reader or a quota takes.
+    failing_for: Option<Duration>,
     failed_at: Instant,
     rounds: usize,
     throttle: Throttle,
@@ -41,7 +42,7 @@ impl Fetcher {
         Fetcher {
             isolation,
             is_idle: false,
-            failing_since: None,
+            failing_for: None,
             failed_at: Instant::now(),
             rounds: 0,
             throttle: Throttle::default(),
@@ -108,29 +109,30 @@ impl Fetcher {
         };
         let open = Vec::from_iter(cursors.iter().filter(|(_, it)| !it.wanted.is_empty()).map(|(it, _)| it.clone()));
         let mut fetched = Each::new();
-        let since = self.failing_since.unwrap_or_else(Instant::now);
-        let outcome = cluster.try_once(since.elapsed(), |it| it.ask_leaders_once(&open, &mut fetched, &ask));
+        let (waited, began) = (self.failing_for.unwrap_or_default(), Instant::now());
+        let outcome = cluster.try_once(waited, |it| it.ask_leaders_once(&open, &mut fetched, &ask));
         if outcome.is_err() {
             self.failed_at = Instant::now();
         }
-        match (outcome, self.failing_since) {
+        match (outcome, self.failing_for) {
             (Ok(()), _) if self.failed_at.elapsed() < CALM_MIN && self.is_idle => {}
-            (Ok(()), _) => self.failing_since = None,
+            (Ok(()), _) => self.failing_for = None,
             (Err(Failure::Transient(why)), None) => {
                 note(format_args!("{why}; trying again"));
-                self.failing_since = Some(since);
+                self.failing_for = Some(waited);
                 cluster.any.move_on();
             }
-            (Err(Failure::Transient(_)), Some(since)) if since.elapsed() < cluster.any.timeout() => {
+            (Err(Failure::Transient(_)), Some(_)) if waited + began.elapsed() < cluster.any.timeout() => {
                 cluster.any.move_on()
             }
             (Err(failure), _) => return Err(failure),
         }
         self.rounds += 1;
         self.is_idle = fetched.values().flatten().all(|it| it.records.as_ref().is_none_or(|bytes| bytes.is_empty()));
-        if self.is_idle && (open.is_empty() || self.failing_since.is_some()) {
+        if self.is_idle && (open.is_empty() || self.failing_for.is_some()) {
             std::thread::sleep(WAIT);
         }
+        self.failing_for = self.failing_for.map(|it| it + began.elapsed());
         Ok(fetched)
     }
 }

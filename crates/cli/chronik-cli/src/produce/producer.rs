@@ -66,6 +66,8 @@ impl Producer {
             // The right to write to any topic is enough, but the error names the cluster.
             let code = match ResponseError::try_from_code(given.error_code) {
                 Some(ResponseError::ClusterAuthorizationFailed) => ResponseError::TopicAuthorizationFailed.code(),
+                // The broker waits for the controller to give it producer ids.
+                Some(ResponseError::CoordinatorLoadInProgress) => ResponseError::NotController.code(),
                 _ => given.error_code,
             };
             check("cannot produce", code, None).map(|()| (ProducerId(*given.producer_id), given.producer_epoch))

@@ -4,6 +4,7 @@
 
 use kafka_client::check;
 use kafka_client::cluster::{Partition, by_topic, keys, only, partitions_of};
+use kafka_protocol::ResponseError;
 use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::{DeleteRecordsRequest, DeleteTopicsRequest};
@@ -17,6 +18,9 @@ use super::usage;
 use crate::position::{self, FORMS, Isolation, Position};
 use crate::sizes::{purged_at_once, remote_note};
 use crate::terminal::{show, table};
+
+const UNTRIMMABLE: &str =
+    "a topic cannot be trimmed if its cleanup.policy lacks `delete`, or while a take-over copies it";
 
 #[derive(clap::Args)]
 pub(crate) struct Delete {
@@ -135,7 +139,12 @@ impl Trim {
             let results =
                 leader.call(&request.clone().with_topics(topics))?.topics.into_iter().flat_map(|it| it.partitions);
             Ok(results
-                .map(|it| Partition::new(&self.topic, it.partition_index).answer(it.error_code, it.low_watermark))
+                .map(|it| match (Partition::new(&self.topic, it.partition_index), it.error_code) {
+                    (partition, code) if code == ResponseError::PolicyViolation.code() => {
+                        (partition, Err(UNTRIMMABLE.to_owned().into()))
+                    }
+                    (partition, code) => partition.answer(code, it.low_watermark),
+                })
                 .collect())
         })?;
         let json =

@@ -12,7 +12,7 @@ use operator::units::time;
 use crate::Result;
 use crate::group::description::membership;
 use crate::group::listed;
-use crate::position::{Position, now_ms};
+use crate::position::{at_time, now_ms};
 
 const RECENT_MS: u32 = 5 * 60_000;
 
@@ -26,7 +26,7 @@ pub(super) fn lines(cluster: &mut Cluster, topics: &Topics, ranges: &Each<Range<
 /// Counts records, because brokers know only the idempotent producers.
 fn writes(cluster: &mut Cluster, ranges: &Each<Range<i64>>) -> Result<Vec<String>> {
     let mut recent = BTreeMap::<String, usize>::new();
-    for (partition, offset) in Position::TimeMs(now_ms() - i64::from(RECENT_MS)).within(cluster, ranges)? {
+    for (partition, offset) in at_time(cluster, ranges, now_ms() - i64::from(RECENT_MS))? {
         *recent.entry(partition.topic.clone()).or_default() += (ranges[&partition].end - offset) as usize;
     }
     let lines = recent.into_iter().filter(|(_, records)| *records > 0).map(|(topic, records)| {
