@@ -26,7 +26,12 @@ pub struct Identity {
 pub enum Mismatch {
     #[error("it belongs to cluster {found}, this broker is of cluster {wanted}")]
     Cluster { found: String, wanted: String },
-    #[error("it belongs to broker {found}, this is broker {wanted}")]
+    #[error(
+        "it belongs to broker {found}, this is broker {wanted}: set node-id to {found}, or mount the disk of broker \
+         {wanted}. A directory keeps the id of its first start. If that id was a mistake, start with an empty \
+         directory, and keep this one while it may have the only copy of any records. If the cluster then lists a \
+         broker {found} that should not exist, run `chronik broker remove {found}`"
+    )]
     Node { found: i32, wanted: i32 },
     /// A newer release wrote the directory.
     #[error("it is of format {found}, this release knows formats up to {FORMAT_VERSION}: use a newer release")]
@@ -111,7 +116,8 @@ mod tests {
         let text = identity().to_properties();
         let refused = |wanted: Identity, text: &str| wanted.check(text.as_bytes()).expect_err("refused").to_string();
         let other_node = Identity { node_id: 4, ..identity() };
-        assert_eq!(refused(other_node, &text), "it belongs to broker 3, this is broker 4");
+        let why = refused(other_node, &text);
+        assert!(why.starts_with("it belongs to broker 3, this is broker 4") && why.contains("an empty directory"));
         let other_cluster = Identity { cluster_id: Some("c2".to_owned()), ..identity() };
         assert_eq!(refused(other_cluster, &text), "it belongs to cluster c1, this broker is of cluster c2");
         assert!(refused(identity(), "version=1\nnode.id=3\n").contains("Apache Kafka's"));

@@ -50,7 +50,10 @@ fn a_directory_keeps_its_id_and_refuses_others() {
         drop(again);
         let other = Identity { node_id: 2, ..identity() };
         let text = refusal(DataDir::open(&disk, path, &other).await);
-        assert_eq!(text, format!("{DIR}/meta.properties: it belongs to broker 1, this is broker 2"));
+        assert!(
+            text.starts_with(&format!("{DIR}/meta.properties: it belongs to broker 1, this is broker 2")),
+            "{text}"
+        );
         let text = refusal(DataDir::open(&disk, Path::new("data"), &identity()).await);
         assert!(text.contains("absolute"), "{text}");
     });
