@@ -11,6 +11,7 @@ mod recover_metadata;
 
 use std::ffi::OsString;
 use std::fs;
+use std::io::IsTerminal;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
@@ -46,6 +47,7 @@ impl Tool {
             Tool::Other(operation) => {
                 let outcome = match *operation {
                     Operation::Shared(task) => task.run(),
+                    Operation::Broker(task) => task.run(),
                     Operation::RecoverMetadata(args) => recover_metadata::run(&args),
                 };
                 operator::exit_code("chronik-server", outcome)
@@ -58,6 +60,8 @@ impl Tool {
 pub enum Operation {
     #[command(flatten)]
     Shared(operator::Task),
+    #[command(subcommand)]
+    Broker(operator::broker::Task),
     /// Makes a stopped broker the only voter, after the majority of the voters is lost for good
     RecoverMetadata(recover_metadata::Args),
 }
@@ -112,6 +116,10 @@ Example: chronik-server run --config /etc/chronik/chronik.toml
 const RUN: &str = "run";
 const STANDALONE: &str = "standalone";
 const RAFT_CLUSTER: &str = "raft-cluster";
+/// The operations that concern this machine. The others are left to `chronik`, and stay here only for released scripts.
+const LOCAL: [&str; 3] = ["convert", "init-secure", "recover-metadata"];
+/// The verbs that released scripts call here without --yes, although `chronik` needs it.
+const UNASKED: [&str; 3] = ["purge", "remove", "set-aside"];
 
 /// Builds the clap command, which is used for parsing and for the help text.
 pub fn command() -> Command {
@@ -120,7 +128,8 @@ pub fn command() -> Command {
         .about("A Kafka-protocol broker whose acknowledged records are on the disk.")
         .after_help(
             "Every setting may also stand in a TOML file (--config) and in the environment (CHRONIK_ and its name in \
-             capitals, _ for - and .); flags win over the environment, the environment over the file.",
+             capitals, _ for - and .); flags win over the environment, the environment over the file. The program \
+             `chronik` manages topics, users and brokers.",
         )
         .subcommand_value_name("COMMAND")
         .subcommand_help_heading("Commands");
@@ -129,9 +138,18 @@ pub fn command() -> Command {
     let raft_cluster =
         Command::new(RAFT_CLUSTER).about("Runs a broker of a cluster (--raft-addr, --peers, --bootstrap)");
     let root = with_arguments(root).subcommands([run, standalone, raft_cluster, check::command()].map(with_arguments));
-    // Only `chronik` asks questions: scripts call this program's subcommands without --yes.
-    let unasked = |flag: Arg| if flag.get_id() == "yes" { flag.default_value("true").hide(true) } else { flag };
-    Operation::augment_subcommands(root).mut_subcommands(|command| command.mut_args(unasked))
+    Operation::augment_subcommands(root).mut_subcommands(|command| {
+        let is_hidden = Operation::has_subcommand(command.get_name()) && !LOCAL.contains(&command.get_name());
+        unasked_in_scripts(command).hide(is_hidden)
+    })
+}
+
+fn unasked_in_scripts(command: Command) -> Command {
+    match UNASKED.contains(&command.get_name()) && !(std::io::stdin().is_terminal() && std::io::stderr().is_terminal())
+    {
+        true => command.mut_arg("yes", |flag| flag.default_value("true")),
+        false => command.mut_subcommands(unasked_in_scripts),
+    }
 }
 
 /// Adds every flag: the root and the subcommands that run or check a broker accept all of them.

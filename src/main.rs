@@ -17,10 +17,11 @@ const USAGE_EXIT_CODE: u8 = 2;
 
 fn main() -> ExitCode {
     program::record_commit!();
-    program::refuse_misplaced_secrets(cli::command);
+    let words = operator::spelling::current(std::env::args_os().collect(), cli::command);
+    program::refuse_secrets_among(&words, cli::command);
     program::print_overview_if_asked(cli::OVERVIEW);
     program::print_docs_if_asked(cli::command);
-    match cli::parse(std::env::args_os(), std::env::vars_os(), &cli::machine()) {
+    match cli::parse(words, std::env::vars_os(), &cli::machine()) {
         Ok(Action::Run(config)) => run(*config),
         Ok(Action::Print(text)) => program::print_and_exit(&text),
         Ok(Action::Operate(operation)) => operation.run(),

@@ -27,8 +27,9 @@ use url::Url;
 
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = "Stop all surviving brokers. Run this on each without --lost, and then with --lost and \
-    --cluster-id on ONE of them: the one with the highest last term, and among those the highest last index. Changes \
+    --yes on ONE of them: the one with the highest last term, and among those the highest last index. Changes \
     of the metadata that only the lost brokers had are gone. See docs/operate/recovery.md.")]
+#[command(group = clap::ArgGroup::new("consent").multiple(true).args(["yes", "cluster_id"]))]
 pub struct Args {
     /// The id of the surviving broker
     #[arg(long, value_name = "N")]
@@ -37,10 +38,13 @@ pub struct Args {
     #[arg(long, value_name = "DIR")]
     data_dir: PathBuf,
     /// The brokers that are lost for good
-    #[arg(long, value_name = "N,..", value_delimiter = ',', requires = "cluster_id")]
+    #[arg(long, value_name = "N,..", value_delimiter = ',', requires = "consent")]
     lost: Vec<i32>,
-    /// The cluster's id, as a confirmation
-    #[arg(long, value_name = "ID", allow_hyphen_values = true, requires = "lost")]
+    /// Confirms that those brokers are lost
+    #[arg(short, long, requires = "lost")]
+    yes: bool,
+    /// The released way to confirm
+    #[arg(long, value_name = "ID", allow_hyphen_values = true, hide = true, requires = "lost")]
     cluster_id: Option<String>,
     /// The archive of snapshots; it is used if it is newer than this broker's metadata
     #[arg(long, value_name = "URL", value_parser = config::cluster::parse_archive)]
@@ -88,9 +92,7 @@ pub(super) fn run(args: &Args) -> Outcome {
         ));
     }
     if !report.recovered {
-        return Err(Failure::Final(
-            "nothing was changed: a recovery needs --lost and --cluster-id (see --help)".into(),
-        ));
+        return Err(Failure::Final("nothing was changed: a recovery needs --lost and --yes (see --help)".into()));
     }
     note(format_args!(
         "broker {} is the only voter now. Start it and the other survivors. If a whole site is lost, go on with \

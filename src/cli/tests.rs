@@ -188,6 +188,6 @@ fn an_operators_subcommand_takes_none_of_a_brokers_settings() {
     assert!(matches!(with_broken_variable, Ok(Action::Operate(_))), "{with_broken_variable:?}");
     assert!(refused("--kafka-port 1 health").contains("--kafka-port is for running a broker"));
     assert!(refused("health --kafka-port 1").contains("unexpected argument"));
-    assert!(refused("brokers --bootstrap-server kafka1").contains("a host and a port"));
-    assert!(refused("partitions --timeout 0").contains("--timeout"));
+    assert!(refused("broker list --bootstrap-server kafka1").contains("a host and a port"));
+    assert!(refused("partition list --timeout 0").contains("--timeout"));
 }

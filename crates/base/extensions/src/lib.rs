@@ -9,6 +9,7 @@ pub mod import;
 pub mod remote;
 pub mod restore;
 pub mod set_aside;
+pub mod stoppable;
 pub mod stored_keys;
 pub mod trouble;
 

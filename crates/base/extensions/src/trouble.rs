@@ -59,7 +59,7 @@ kinds! {
 
     VotersMissing = "voters-missing", Warning, FAILS;
     VotersDisplaced = "voters-displaced", Warning, ADVISES;
-    VotersFew = "voters-few", Warning, ADVISES;
+    VotersFew = "voters-few", Warning, FAILS;
     VotersEven = "voters-even", Notice, ADVISES;
     VotersInStandby = "voters-in-standby", Warning, ADVISES;
     PeersOutdated = "peers-outdated", Warning, ADVISES;
@@ -69,6 +69,7 @@ kinds! {
     UnderReplicated = "under-replicated", Warning, FAILS;
     DeletedOffline = "deleted-offline", Warning, ADVISES;
     ReplicasStuck = "replicas-stuck", Warning, ADVISES;
+    ThrottleIdle = "throttle-idle", Notice, ADVISES;
     SiteBehind = "site-behind", Warning, ADVISES;
 
     LostOffsets = "lost-offsets", Critical, FAILS;

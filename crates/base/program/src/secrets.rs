@@ -36,8 +36,10 @@ fn refusal(command: fn() -> Command, words: &[String]) -> Option<String> {
     // Without quotes, the shell makes several arguments of one secret.
     let error = mentions_secret.then(|| command().try_get_matches_from(words).err())??;
     let argument = error.get(ContextKind::InvalidArg).map(ToString::to_string).unwrap_or_default();
+    let lacks_value = error.get(ContextKind::InvalidValue).is_some_and(|value| value.to_string().is_empty());
     let what = match error.kind() {
         ErrorKind::UnknownArgument if is_flag(&argument) => return None,
+        ErrorKind::InvalidValue if lacks_value => return None,
         ErrorKind::UnknownArgument | ErrorKind::InvalidSubcommand => "an argument is unexpected".to_owned(),
         ErrorKind::InvalidValue | ErrorKind::ValueValidation | ErrorKind::TooManyValues => {
             format!("the value of {argument} is invalid")
@@ -70,7 +72,13 @@ mod tests {
         ] {
             assert!(refused(line).is_some_and(|why| !why.contains("hush")), "{line}");
         }
-        for line in ["p|--set=a.password=b", "p|--set|a=-----BEGIN PRIVATE KEY-----", "p|--password|a", "p|stray"] {
+        for line in [
+            "p|--set=a.password=b",
+            "p|--set|a=-----BEGIN PRIVATE KEY-----",
+            "p|--password|a",
+            "p|stray",
+            "p|--config|password|--set",
+        ] {
             assert_eq!(refused(line), None, "{line}");
         }
     }

@@ -10,28 +10,28 @@ use crate::Task;
 pub(crate) const OVERVIEW: &str = "\
 Usage: chronik COMMAND [-b HOST:PORT,.. | --profile NAME] [--json]
 
-Start     dev                runs a local cluster until Ctrl-C
-          profile            save, use, list, delete: addresses and logins
+Start     dev            runs a local cluster until Ctrl-C
+          profile        save, use, list, delete: addresses and logins
+Records   topic          create, list, describe, alter, trim, delete,
+                         undelete, purge, restore
+          produce, consume
+          group          list, describe, seek, delete, delete-offsets, config
+          transaction    list, describe, producers, abort
+Access    user           list, create, password, delete
+          acl            list, add, delete
+          quota          list, set, unset
+Cluster   health         says what is wrong, and what to do
+          config         list, get, set, unset
+          broker         list, dirs, wait, remove, voters, add-voter,
+                         remove-voter, finish-upgrade, log-level
+          partition      list, move, moves, cancel, throttle, replicate,
+                         elect, accept-loss, set-aside
+          balance        plan, mode
+          site           switch, fail-over
+Set up    take-over      copy, status, group, promote, verify, users
+          init-secure, convert, completions
 
-Records   topic              create, list, describe, alter, trim, delete,
-                             deleted, undelete, purge, restore
-          produce, consume   write and read records
-          group              list, describe (with lag), seek, delete
-          transaction        list, describe, producers, abort
-
-Access    user               list, create, password, delete
-          acl                list, add, delete
-          quota              list, set, unset
-Settings  config             list, get, set, unset
-          log-level          shows or changes what the brokers log
-
-Inspect   health, brokers, partitions, moves, plan
-Brokers   balance, remove-node, add-voter, remove-voter, finish-upgrade
-Recover   switch-site, fail-over, accept-loss, set-aside
-Set up    init-secure, convert, completions
-Migrate   take-over          copy, status, group, promote, verify, users
-
-`chronik COMMAND --help` explains a command, with examples.
+`chronik COMMAND --help` has flags and examples; `--version` names the build.
 ";
 
 /// A command's help shows the lines that call it.
@@ -39,7 +39,7 @@ const EXAMPLES: &str = include_str!("examples.txt");
 
 pub(crate) fn command() -> Command {
     let shared = shared_flags();
-    let command = Task::command().mut_subcommands(|command| match command.get_name() {
+    let command = Task::command().override_help(OVERVIEW).mut_subcommands(|command| match command.get_name() {
         // The help has these under `topic`.
         "deleted" | "undelete" | "purge" => command.hide(true),
         _ => with_examples(command, "chronik"),
@@ -107,6 +107,26 @@ mod tests {
         let examples = EXAMPLES.replace("client.properties", "/dev/null").replace('\'', "");
         for line in examples.split(['\n', '|', '<', '>', '#']).filter(|part| part.trim().starts_with("chronik ")) {
             command().try_get_matches_from(line.split_whitespace()).unwrap_or_else(|error| panic!("{line}: {error}"));
+        }
+    }
+
+    #[test]
+    fn released_spellings_lead_to_todays_commands() {
+        for (line, today) in [
+            ("c -b a:1 brokers", "broker list"),
+            ("c brokers dirs", "broker dirs"),
+            ("c remove-node 4 --yes", "broker remove"),
+            ("c log-level debug", "broker log-level"),
+            ("c partitions --all", "partition list"),
+            ("c balance --json on", "balance mode"),
+            ("c balance plan", "balance plan"),
+            ("c switch-site switch", "site switch"),
+            ("c fail-over --from a --to b --confirm", "site fail-over"),
+        ] {
+            let words = with_flags_last(line.split(' ').map(OsString::from).collect());
+            let matches = command().try_get_matches_from(operator::spelling::current(words, command)).unwrap();
+            let (noun, rest) = matches.subcommand().unwrap();
+            assert_eq!(format!("{noun} {}", rest.subcommand_name().unwrap()), today);
         }
     }
 

@@ -6,6 +6,7 @@
 //! destroys is what its preview has shown.
 
 mod acl;
+mod broker;
 mod config;
 mod configs;
 mod consume;
@@ -76,11 +77,12 @@ enum Task {
     /// Shows the brokers' settings, and changes them while the brokers run
     #[command(subcommand, alias = "configs")]
     Config(config::Task),
-    /// Shows what the brokers log, or changes it until they restart
-    LogLevel(log_level::Args),
     /// Copies a running Kafka cluster with the same offsets, and takes its place
     #[command(subcommand, alias = "takeover")]
     TakeOver(take_over::Task),
+    /// Shows brokers, waits for them, removes them, and chooses the voters
+    #[command(subcommand)]
+    Broker(broker::Task),
     #[command(flatten)]
     Operator(operator::Task),
     /// Prints the script with which a shell completes commands and flags
@@ -104,7 +106,7 @@ impl Task {
             Task::Acl(task) => task.run(),
             Task::Quota(task) => task.run(),
             Task::Config(task) => task.run(),
-            Task::LogLevel(args) => log_level::run(&args),
+            Task::Broker(task) => task.run(),
             Task::TakeOver(task) => task.run(),
             Task::Operator(task) => task.run(),
             Task::Completions { shell } => terminal::say(program::completions(help::command(), shell)),
@@ -114,13 +116,12 @@ impl Task {
 
 fn main() -> ExitCode {
     program::record_commit!();
-    program::print_overview_if_asked(help::OVERVIEW);
     program::print_docs_if_asked(help::command);
     operator::exit_code("chronik", run())
 }
 
 fn run() -> Outcome {
-    let words = help::with_flags_last(std::env::args_os().collect());
+    let words = operator::spelling::current(help::with_flags_last(std::env::args_os().collect()), help::command);
     program::refuse_secrets_among(&words, help::command);
     if words.len() < 2 {
         return terminal::say(help::OVERVIEW);

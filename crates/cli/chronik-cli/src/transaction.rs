@@ -1,5 +1,7 @@
 //! `chronik transaction`: finds the transaction that holds consumers back, and ends it.
 
+mod hanging;
+
 use kafka_client::cluster::{Cluster, Each, Of, Partition, by_topic, only};
 use kafka_client::{check, text};
 use kafka_protocol::ResponseError;
@@ -17,11 +19,17 @@ use serde_json::json;
 use crate::Result;
 use crate::position::time_text;
 use crate::terminal::{done, show, table};
+use hanging::Search;
 
 #[derive(clap::Subcommand)]
 pub(crate) enum Task {
-    /// Lists the transactional ids with their states
-    List(Common),
+    /// Lists the transactional ids with their states, or the hanging transactions (exit code 3 if there are any)
+    List {
+        #[command(flatten)]
+        search: Search,
+        #[command(flatten)]
+        common: Common,
+    },
     /// Shows the state and the partitions of a transaction
     Describe {
         /// The transactional id
@@ -36,10 +44,13 @@ pub(crate) enum Task {
         #[command(flatten)]
         common: Common,
     },
-    /// Aborts an open transaction, and fences its producer
+    /// Aborts an open transaction, and fences its producer; or aborts hanging transactions
     Abort {
         /// The transactional id
-        id: String,
+        #[arg(required_unless_present = "hanging", conflicts_with = "Search")]
+        id: Option<String>,
+        #[command(flatten)]
+        search: Search,
         #[command(flatten)]
         consent: Consent,
         #[command(flatten)]
@@ -50,13 +61,15 @@ pub(crate) enum Task {
 impl Task {
     pub(crate) fn run(self) -> Outcome {
         match self {
-            Task::List(common) => list(&common),
+            Task::List { search, common } if search.hanging => search.list(&common),
+            Task::List { common, .. } => list(&common),
             Task::Describe { id, common } => {
                 let transaction = Transaction::of(&mut common.cluster()?, &id)?;
                 show(&common, json!(transaction), transaction.text())
             }
             Task::Producers { topic, common } => producers(&topic, &common),
-            Task::Abort { id, consent, common } => abort(&id, &consent, &common),
+            Task::Abort { id: Some(id), consent, common, .. } => abort(&id, &consent, &common),
+            Task::Abort { id: None, search, consent, common } => search.abort(&consent, &common),
         }
     }
 }
@@ -69,9 +82,9 @@ struct Listed {
     coordinator: i32,
 }
 
-fn list(common: &Common) -> Outcome {
-    let mut all = common.cluster()?.ask_brokers(|coordinator, broker| {
-        let listed = broker.call(&ListTransactionsRequest::default())?;
+fn listed(cluster: &mut Cluster, request: &ListTransactionsRequest) -> Result<Vec<Listed>> {
+    cluster.ask_brokers(|coordinator, broker| {
+        let listed = broker.call(request)?;
         check("cannot list the transactions", listed.error_code, None)?;
         let all = listed.transaction_states.iter().map(|it| Listed {
             id: it.transactional_id.to_string(),
@@ -80,7 +93,11 @@ fn list(common: &Common) -> Outcome {
             coordinator,
         });
         Ok(all.collect())
-    })?;
+    })
+}
+
+fn list(common: &Common) -> Outcome {
+    let mut all = listed(&mut common.cluster()?, &ListTransactionsRequest::default())?;
     all.sort();
     let rows =
         all.iter().map(|it| [it.id.clone(), it.state.clone(), it.producer_id.to_string(), it.coordinator.to_string()]);

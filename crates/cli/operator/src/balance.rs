@@ -1,35 +1,23 @@
-//! `chronik balance`: sets the balancer's mode for the whole cluster.
+//! `chronik balance`: the controller's balancer.
 
-use std::fmt;
+mod mode;
+mod plan;
 
-use clap::builder::PossibleValuesParser;
-use metadata::controller::balancer::{MODE, Mode};
-use serde::Serialize;
+use crate::Outcome;
 
-use crate::{Common, Outcome, Verdict};
-
-#[derive(Debug, clap::Args)]
-pub struct Args {
-    /// off: only drains; advise: also plans other moves, and begins none; on: begins them
-    #[arg(value_parser = PossibleValuesParser::new(Mode::NAMES))]
-    mode: String,
-    #[command(flatten)]
-    common: Common,
+#[derive(Debug, clap::Subcommand)]
+pub enum Task {
+    /// Shows what the balancer will move or advises to move, and what is stuck
+    Plan(plan::Args),
+    /// Sets the balancer's mode, and ends its pause after a move by hand
+    Mode(mode::Args),
 }
 
-#[derive(Serialize)]
-struct Set<'a> {
-    mode: &'a str,
-}
-
-pub(crate) fn run(args: &Args) -> Outcome {
-    args.common.client().set_broker_config(None, MODE, Some(&args.mode))?;
-    args.common.print(&Set { mode: &args.mode });
-    Ok(Verdict::Fine)
-}
-
-impl fmt::Display for Set<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(f, "mode: {}", self.mode)
+impl Task {
+    pub fn run(self) -> Outcome {
+        match self {
+            Task::Plan(args) => plan::run(&args),
+            Task::Mode(args) => mode::run(&args),
+        }
     }
 }

@@ -9,7 +9,7 @@ use extensions::trouble::{Kind, Trouble};
 use kafka_client::NO_CONTROLLER;
 use serde::Serialize;
 
-use crate::partitions::{self, State};
+use crate::partition::list::{self, State};
 use crate::survey::{self, Survey};
 use crate::table::{count, ids, or_dash, printable};
 use crate::{Common, Outcome, Verdict, note};
@@ -58,7 +58,7 @@ pub(crate) fn run(args: &Args) -> Outcome {
     let client = &mut args.common.client();
     let mut survey = Survey::take(client)?;
     survey.find_damage(client);
-    let states = partitions::states(client, &survey)?;
+    let states = list::states(client, &survey)?;
     let [lost_offsets, no_leader, under_min_isr, under_replicated, damaged] =
         [State::LostOffsets, State::NoLeader, State::UnderMinIsr, State::UnderReplicated, State::Damaged]
             .map(|wanted| states.iter().filter(|states| states.contains(&wanted)).count());
@@ -91,7 +91,7 @@ pub(crate) fn run(args: &Args) -> Outcome {
         }
     }
     for (broker, stored) in &stored {
-        for path in &stored.failed_directories {
+        for path in stored.failed_directories() {
             add(Kind::DiskFailed, format!("{path} has failed on broker {broker}"));
         }
     }

@@ -9,11 +9,12 @@ use bytes::Bytes;
 use extensions::damage::DamagedOffsets;
 use extensions::trouble::Trouble;
 use extensions::{ASYNCHRONOUS_TAG, AT_LIMIT_TAG, BALANCE_TAG, TROUBLES_TAG, UNCLEAN_EPOCH_TAG};
+use kafka_client::cluster::only;
 use kafka_client::wire::address;
 use kafka_client::{Client, check, check_allowed, text};
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
-use kafka_protocol::messages::describe_topic_partitions_request::Cursor;
+use kafka_protocol::messages::describe_topic_partitions_request::{Cursor, TopicRequest};
 use kafka_protocol::messages::{
     BrokerId, DescribeClusterRequest, DescribeConfigsRequest, DescribeLogDirsRequest, DescribeQuorumRequest,
     DescribeTopicPartitionsRequest, ListConfigResourcesRequest, ListPartitionReassignmentsRequest, TopicName,
@@ -28,6 +29,10 @@ use serde::de::DeserializeOwned;
 use crate::{Failure, note};
 
 pub(crate) const TOPIC_RESOURCE: i8 = 2;
+const BROKER_RESOURCE: i8 = 4;
+/// The sources of a config that a client has set for one broker, and for all.
+const SET_FOR_ONE: i8 = 2;
+const SET_FOR_ALL: i8 = 3;
 const TOPICS_PER_REQUEST: usize = 500;
 /// A directory with less free space than this counts as full: segments grow in steps.
 const FULL_BELOW_BYTES: i64 = 16 << 20;
@@ -77,6 +82,20 @@ impl Partition {
         format!("{}-{}", self.topic, self.partition)
     }
 
+    /// The replicas that it has once its move is complete.
+    pub(crate) fn target(&self) -> Vec<i32> {
+        self.replicas.iter().copied().filter(|broker| !self.removing.contains(broker)).collect()
+    }
+
+    /// The synchronous replicas that no move is adding.
+    pub(crate) fn established(&self) -> Vec<i32> {
+        self.replicas
+            .iter()
+            .copied()
+            .filter(|it| !self.adding.contains(it) && !self.asynchronous.contains(it))
+            .collect()
+    }
+
     /// The synchronous replicas that are not in sync.
     pub(crate) fn behind(&self) -> impl Iterator<Item = &i32> {
         self.replicas.iter().filter(|broker| !self.isr.contains(broker) && !self.asynchronous.contains(broker))
@@ -91,7 +110,34 @@ pub(crate) struct Stored {
     /// The names of the partitions whose directories are full, or at their limits.
     pub(crate) without_space: BTreeSet<String>,
     pub(crate) free_bytes: Option<u64>,
-    pub(crate) failed_directories: Vec<String>,
+    pub(crate) directories: Vec<Directory>,
+}
+
+#[derive(Clone, Default, Serialize)]
+pub(crate) struct Directory {
+    pub(crate) path: String,
+    pub(crate) failed: bool,
+    pub(crate) full: bool,
+    pub(crate) total_bytes: Option<u64>,
+    pub(crate) free_bytes: Option<u64>,
+    /// The size of each replica, by the name of its partition.
+    pub(crate) replicas: BTreeMap<String, u64>,
+    /// The same for the replicas that are moving here from another directory.
+    pub(crate) arriving: BTreeMap<String, u64>,
+}
+
+impl Stored {
+    pub(crate) fn failed_directories(&self) -> Vec<String> {
+        self.directories.iter().filter(|it| it.failed).map(|it| it.path.clone()).collect()
+    }
+
+    pub(crate) fn home_of(&self, partition: &str) -> Option<&Directory> {
+        self.directories.iter().find(|it| it.replicas.contains_key(partition))
+    }
+
+    pub(crate) fn next_home_of(&self, partition: &str) -> Option<&Directory> {
+        self.directories.iter().find(|it| it.arriving.contains_key(partition))
+    }
 }
 
 impl Survey {
@@ -121,13 +167,26 @@ impl Survey {
         })
     }
 
+    /// A survey that is at least as new as an answer of the controller, which a broker that is cut off cannot give.
+    /// The client learns the other brokers, so that it outlasts the one that has answered.
+    pub(crate) fn take_current(client: &mut Client) -> Result<Survey, Failure> {
+        quorum(client)?;
+        let survey = Survey::take(client)?;
+        client.also(survey.brokers.iter().filter(|it| !it.fenced).map(|it| it.address.clone()));
+        Ok(survey)
+    }
+
     /// Fails if ACLs have hidden topics from this user.
     pub(crate) fn check_whole(&self, client: &mut Client) -> Result<(), Failure> {
         let all = client.call(&ListConfigResourcesRequest::default().with_resource_types(vec![TOPIC_RESOURCE]))?;
         check("cannot list the topics", all.error_code, None)?;
         let seen: BTreeSet<&str> = self.partitions.iter().map(|it| it.topic.as_str()).collect();
-        if all.config_resources.iter().all(|topic| seen.contains(topic.resource_name.as_str())) {
-            return Ok(());
+        let mut names = all.config_resources.into_iter().map(|topic| topic.resource_name);
+        let Some(missing) = names.find(|name| !seen.contains(name.as_str())) else { return Ok(()) };
+        let topics = vec![TopicRequest::default().with_name(missing.into())];
+        let described = client.call(&DescribeTopicPartitionsRequest::default().with_topics(topics))?;
+        if described.topics.iter().all(|topic| check_allowed("", topic.error_code).is_ok()) {
+            return Err(Failure::Transient("a topic has just been created: try again".into()));
         }
         Err(Failure::Final("this user may not describe all topics: log in as a super user".into()))
     }
@@ -136,18 +195,28 @@ impl Survey {
         self.brokers.iter().find(|broker| broker.id == id)
     }
 
+    pub(crate) fn member(&self, id: i32) -> Result<&Broker, Failure> {
+        self.broker(id).ok_or_else(|| format!("there is no broker {id}; see `chronik broker list`").into())
+    }
+
+    pub(crate) fn partition(&self, topic: &str, index: i32) -> Option<&Partition> {
+        let place = self.partitions.binary_search_by_key(&(topic, index), |it| (&it.topic, it.partition));
+        place.ok().map(|place| &self.partitions[place])
+    }
+
     pub(crate) fn site(&self, broker: i32) -> Option<&str> {
         self.broker(broker)?.rack.as_deref().map(site_of)
     }
 
     /// What the live brokers among `wanted` store.
     pub(crate) fn stored(&self, client: &Client, wanted: impl Fn(i32) -> bool) -> BTreeMap<i32, Stored> {
-        self.ask_each(client, wanted, stored)
+        self.ask_each(client, wanted, |_, broker| stored(broker))
     }
 
     /// Adds the damage that the live brokers have not been able to repair.
     pub(crate) fn find_damage(&mut self, client: &Client) {
-        for damaged in self.ask_each(client, |_| true, damage).into_values().flatten() {
+        self.partitions.iter_mut().for_each(|it| it.damaged.clear());
+        for damaged in self.ask_each(client, |_| true, |_, broker| damage(broker)).into_values().flatten() {
             let place = self
                 .partitions
                 .binary_search_by_key(&(&damaged.topic, damaged.partition), |it| (&it.topic, it.partition));
@@ -158,15 +227,16 @@ impl Survey {
     }
 
     /// Asks the live brokers among `wanted`, all at once. One that does not answer is left out.
-    fn ask_each<T: Send>(
+    pub(crate) fn ask_each<T: Send>(
         &self,
         client: &Client,
         wanted: impl Fn(i32) -> bool,
-        ask: fn(&mut Client) -> Result<T, Failure>,
+        ask: fn(i32, &mut Client) -> Result<T, Failure>,
     ) -> BTreeMap<i32, T> {
         std::thread::scope(|scope| {
             let asked = self.brokers.iter().filter(|broker| !broker.fenced && wanted(broker.id));
-            let asked: Vec<_> = asked.map(|it| (it.id, scope.spawn(|| ask(&mut client.to(&it.address))))).collect();
+            let asked: Vec<_> =
+                asked.map(|it| (it.id, scope.spawn(|| ask(it.id, &mut client.to(&it.address))))).collect();
             let answers = asked.into_iter().filter_map(|(id, thread)| {
                 let answer = thread.join().ok()?.inspect_err(|failure| note(format_args!("broker {id}: {failure}")));
                 Some((id, answer.ok()?))
@@ -269,22 +339,29 @@ fn stored(client: &mut Client) -> Result<Stored, Failure> {
     let mut stored = Stored::default();
     let response = client.call(&DescribeLogDirsRequest::default().with_topics(None))?;
     check_allowed("cannot describe the data directories", response.error_code)?;
-    for directory in response.results {
-        if directory.error_code != 0 {
-            stored.failed_directories.push(directory.log_dir.to_string());
-        }
-        if let Ok(free_bytes) = u64::try_from(directory.usable_bytes) {
-            *stored.free_bytes.get_or_insert(0) += free_bytes;
-        }
-        let is_full = directory.unknown_tagged_fields.contains_key(&AT_LIMIT_TAG)
-            || (0..FULL_BELOW_BYTES).contains(&directory.usable_bytes);
-        for topic in &directory.topics {
-            for it in topic.partitions.iter().filter(|it| !it.is_future_key) {
+    for described in response.results {
+        let mut directory = Directory {
+            path: described.log_dir.to_string(),
+            failed: described.error_code != 0,
+            full: described.unknown_tagged_fields.contains_key(&AT_LIMIT_TAG)
+                || (0..FULL_BELOW_BYTES).contains(&described.usable_bytes),
+            total_bytes: described.total_bytes.try_into().ok(),
+            free_bytes: described.usable_bytes.try_into().ok(),
+            ..Directory::default()
+        };
+        for topic in &described.topics {
+            for it in &topic.partitions {
                 let name = format!("{}-{}", topic.name.as_str(), it.partition_index);
-                stored.without_space.extend(is_full.then(|| name.clone()));
-                stored.replicas.insert(name, u64::try_from(it.partition_size).unwrap_or(0));
+                let sizes = if it.is_future_key { &mut directory.arriving } else { &mut directory.replicas };
+                sizes.insert(name, u64::try_from(it.partition_size).unwrap_or(0));
             }
         }
+        if let Some(free_bytes) = directory.free_bytes {
+            *stored.free_bytes.get_or_insert(0) += free_bytes;
+        }
+        stored.without_space.extend(directory.replicas.keys().filter(|_| directory.full).cloned());
+        stored.replicas.extend(directory.replicas.clone());
+        stored.directories.push(directory);
     }
     Ok(stored)
 }
@@ -318,4 +395,26 @@ pub(crate) fn configs<T>(
         }
     }
     Ok(values)
+}
+
+/// `min.insync.replicas` of the topics of these partitions.
+pub(crate) fn minimums<'a>(
+    client: &mut Client,
+    partitions: impl IntoIterator<Item = &'a Partition>,
+) -> Result<BTreeMap<String, usize>, Failure> {
+    let topics = partitions.into_iter().map(|it| it.topic.as_str()).collect();
+    configs(client, topics, "min.insync.replicas", |value| value.parse().ok())
+}
+
+/// The settings that clients have changed for all brokers, or for the one that `client` calls.
+pub(crate) fn changed_settings(client: &mut Client, broker: Option<i32>) -> Result<BTreeMap<String, String>, Failure> {
+    let (name, source) = broker.map_or((String::new(), SET_FOR_ALL), |id| (id.to_string(), SET_FOR_ONE));
+    let resource = DescribeConfigsResource::default()
+        .with_resource_type(BROKER_RESOURCE)
+        .with_resource_name(text(&name))
+        .with_configuration_keys(None);
+    let result = only(client.call(&DescribeConfigsRequest::default().with_resources(vec![resource]))?.results)?;
+    check("cannot read the settings", result.error_code, result.error_message.as_ref())?;
+    let changed = result.configs.into_iter().filter(|it| it.config_source == source);
+    Ok(changed.filter_map(|it| Some((it.name.to_string(), it.value?.to_string()))).collect())
 }

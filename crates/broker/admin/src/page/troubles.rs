@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use cluster::quorum::Unanswered;
 use config::deleting::Disagreement;
+use config::running::Throttles;
 use config::topic::is_importing;
 use extensions::trouble::{Kind, Severity, Trouble};
 use maud::{Markup, html};
@@ -51,6 +52,7 @@ pub(super) fn find(view: &View<'_>) -> Vec<Trouble> {
     }
     found.extend(of_deleted_topics(view.image));
     found.extend(of_copies(view.image));
+    found.extend(of_throttles(view.image));
     found.extend(super::acls::troubles(view.image.acls()));
     found.extend(view.answers().flat_map(|(_, report)| report.troubles.iter().cloned()));
     let builds: BTreeSet<&str> = view.answers().map(|(_, report)| &*report.build).collect();
@@ -74,6 +76,16 @@ fn of_copies(image: &Image) -> Option<Trouble> {
     let (first, topics) = (&copies.next()?.name, count(1 + copies.count(), "topic"));
     let remedy = "A copy refuses producers until it is promoted. `chronik take-over status` shows its lag.";
     Some(Kind::CopyRunning.trouble(format!("The cluster is taking over {topics} from Kafka, such as {first}"), remedy))
+}
+
+/// Asynchronous replicas are throttled all the time, so they are a reason to keep a throttle.
+fn of_throttles(image: &Image) -> Option<Trouble> {
+    let rate = image.brokers().keys().filter_map(|id| Throttles::between(image, *id, *id).lowest()).min()?;
+    let mut partitions = image.listed_topics().flat_map(|topic| topic.partitions.values());
+    let what = format!("Moves are throttled to {}/s, but nothing is moving", super::units::bytes(rate as f64));
+    let remedy =
+        "It will slow the next move, and the rebuild after a lost broker. `chronik partition throttle off` removes it.";
+    partitions.all(|it| !it.is_moving() && it.asynchronous.is_empty()).then(|| Kind::ThrottleIdle.trouble(what, remedy))
 }
 
 fn of_disagreement(Disagreement { name, in_force, overruled }: &Disagreement) -> Trouble {

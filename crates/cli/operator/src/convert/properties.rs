@@ -69,7 +69,8 @@ pub(super) struct Properties(BTreeMap<String, Property>);
 
 impl Properties {
     pub(super) fn read(bytes: &[u8], draft: &mut Draft) -> Result<Properties, String> {
-        let text = decode(bytes)?.replace("\r\n", "\n").replace('\r', "\n");
+        let text = crate::encoding::decode(bytes).map_err(|why| format!("{why}; name a broker's server.properties"))?;
+        let text = text.replace("\r\n", "\n").replace('\r', "\n");
         let lines: Vec<&str> = text.lines().collect();
         // The parser reads UTF-8 only after a byte order mark, and loses a last line that ends with a backslash.
         let input = format!("\u{feff}{}\n\n", mend_continuations(&lines).join("\n"));
@@ -128,26 +129,6 @@ impl Properties {
 /// Splits a list of Kafka's.
 pub(super) fn items(list: &str) -> impl Iterator<Item = &str> {
     list.split(',').map(str::trim).filter(|item| !item.is_empty())
-}
-
-/// Reads UTF-16, UTF-8 or else Latin-1, and removes the invisible characters that come with copying from web pages.
-fn decode(bytes: &[u8]) -> Result<String, String> {
-    let utf16 = |unit: fn([u8; 2]) -> u16| {
-        String::from_utf16_lossy(&bytes.as_chunks().0.iter().copied().map(unit).collect::<Vec<_>>())
-    };
-    let text = match bytes {
-        [0xff, 0xfe, ..] | [1..=0xff, 0, ..] => utf16(u16::from_le_bytes),
-        [0xfe, 0xff, ..] | [0, 1..=0xff, ..] => utf16(u16::from_be_bytes),
-        _ => {
-            let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes);
-            str::from_utf8(bytes).map_or_else(|_| bytes.iter().copied().map(char::from).collect(), str::to_owned)
-        }
-    };
-    let text = text.trim_end_matches(['\0', '\u{1a}']);
-    if text.contains('\0') {
-        return Err("it is not text in UTF-8, UTF-16 or Latin-1; name a broker's server.properties".into());
-    }
-    Ok(text.replace(['\u{feff}', '\u{200b}'], "").replace('\u{a0}', " "))
 }
 
 /// Removes blanks after a backslash if the next line is indented: they would cut a list short.

@@ -116,9 +116,5 @@ fn carry_over(property: &Property, name: &str, draft: &mut Draft) {
 }
 
 fn command(name: &str, value: &Value) -> String {
-    let value = if matches!(value, Value::List(_)) { format!("[{value}]") } else { value.to_string() };
-    format!(
-        "kafka-configs.sh --bootstrap-server \"$CHRONIK\" --alter --entity-type brokers --entity-default \
-         --add-config '{name}={value}'"
-    )
+    format!("chronik config set '{name}={value}' -b \"$CHRONIK\"")
 }

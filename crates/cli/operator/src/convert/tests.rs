@@ -168,7 +168,7 @@ fn values_mean_what_they_mean_in_kafka() {
     assert_eq!(retention("log.retention.minutes=-7\nlog.retention.hours=1"), -1);
     Converted::with("log.message.timestamp.after.max.ms=1\nlog.message.timestamp.difference.max.ms=2")
         .has(&[r#""log.message.timestamp.after.max.ms" = 1"#, r#""log.message.timestamp.before.max.ms" = 2"#]);
-    Converted::with("log.cleanup.policy=compact, delete").says("--add-config 'log.cleanup.policy=[compact,delete]'");
+    Converted::with("log.cleanup.policy=compact, delete").says("config set 'log.cleanup.policy=compact,delete'");
     Converted::with("unclean.leader.election.enable=TRUE").says("'unclean.leader.election.enable=true'");
     for lines in ["num.partitions=0", "num.partitions=3 # three", "num.partitions=${N}", "num.partitions='3'"] {
         assert_eq!(Converted::with(lines).gaps, ["num.partitions"], "{lines}");

@@ -23,10 +23,10 @@ impl Writes {
     pub(super) fn foresee(client: &mut Client, survey: &Survey, from: &str, to: &str) -> Result<Writes, Failure> {
         let is_lost = |broker: &i32| survey.site(*broker) == Some(from);
         let affected = || survey.partitions.iter().filter(|it| it.replicas.iter().any(is_lost));
-        let topics = || affected().map(|it| it.topic.as_str()).collect();
-        let minimums = survey::configs(client, topics(), "min.insync.replicas", |text| text.parse().ok())?;
+        let topics = affected().map(|it| it.topic.as_str()).collect();
+        let minimums = survey::minimums(client, affected())?;
         let placements =
-            survey::configs(client, topics(), PLACEMENT, |text| Some(Placement::parse(text).ok()??.led_by(to)))?;
+            survey::configs(client, topics, PLACEMENT, |text| Some(Placement::parse(text).ok()??.led_by(to)))?;
         let mut writes = Writes::default();
         for it in affected() {
             let sites = placements.get(&it.topic).map_or(&[][..], Placement::sites);

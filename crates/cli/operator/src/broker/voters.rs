@@ -8,8 +8,9 @@ use kafka_protocol::messages::{AddRaftVoterRequest, RemoveRaftVoterRequest};
 use serde::Serialize;
 use uuid::Uuid;
 
-use crate::survey::quorum;
-use crate::{Common, Failure, Outcome, Verdict};
+use crate::survey::{Survey, quorum};
+use crate::table::{count, ids};
+use crate::{Common, Consent, Failure, Outcome, Verdict};
 
 /// The broker answers within half of this time, which is well within the default of `--timeout`.
 const TIMEOUT_MS: i32 = 20_000;
@@ -17,9 +18,18 @@ const TIMEOUT_MS: i32 = 20_000;
 #[derive(Debug, clap::Args)]
 pub struct Args {
     /// The broker's id
+    #[arg(value_name = "ID")]
     node: i32,
     #[command(flatten)]
     common: Common,
+}
+
+#[derive(Debug, clap::Args)]
+pub struct Removal {
+    #[command(flatten)]
+    consent: Consent,
+    #[command(flatten)]
+    voter: Args,
 }
 
 #[derive(Serialize)]
@@ -27,14 +37,32 @@ struct Voters {
     voters: Vec<i32>,
 }
 
-pub(crate) fn run(args: &Args, votes: bool) -> Outcome {
+pub(crate) fn add(args: &Args) -> Outcome {
     let client = &mut args.common.client();
-    if votes && current(client)?.contains(&args.node) {
+    if current(client)?.contains(&args.node) {
         accept_voters(client, args.node)?;
     } else {
-        set_vote(client, args.node, votes)?;
+        set_vote(client, args.node, true)?;
     }
     args.common.print(&Voters { voters: current(client)? });
+    Ok(Verdict::Fine)
+}
+
+pub(crate) fn remove(Removal { consent, voter: Args { node, common } }: &Removal) -> Outcome {
+    let client = &mut common.client();
+    let (before, survey) = (current(client)?, Survey::take(client)?);
+    let after = Vec::from_iter(before.iter().copied().filter(|voter| voter != node));
+    let spare = |voters: &[i32]| {
+        let live = voters.iter().filter(|id| survey.broker(**id).is_some_and(|it| !it.fenced));
+        live.count().saturating_sub(voters.len() / 2 + 1)
+    };
+    if after != before && !after.is_empty() && (after.len() < 3 || spare(&after) < spare(&before)) {
+        let (voters, failures) = (count(after.len(), "voter"), count(spare(&after) + 1, "failure"));
+        let deed = format!("leave {voters}, so that the cluster has no controller after {failures}");
+        consent.ask_on_terminal(client, &format!("the voters are {}", ids(&before)), &deed)?;
+    }
+    set_vote(client, *node, false)?;
+    common.print(&Voters { voters: client.persist(current)? });
     Ok(Verdict::Fine)
 }
 

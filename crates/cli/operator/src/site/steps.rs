@@ -2,13 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kafka_client::{Client, check, text};
-use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
-use kafka_protocol::messages::{ElectLeadersRequest, TopicName};
-use metadata::controller::Election;
+use kafka_client::Client;
 
-use crate::survey::{Partition, Survey};
-use crate::voters;
+use crate::broker::voters;
+use crate::survey::Survey;
 use crate::{Failure, note};
 
 /// What is said after the name of a partition that neither command can help.
@@ -24,21 +21,6 @@ pub(crate) fn check_exists(survey: &Survey, site: &str) -> Result<(), Failure> {
         }
         sites => Err(Failure::Final(format!("no broker is in the site {site}; the sites are {}", sites.join(", ")))),
     }
-}
-
-/// Asks for elections. The metadata shows which of them have taken place.
-pub(crate) fn elect<'a>(
-    client: &mut Client,
-    partitions: impl IntoIterator<Item = &'a Partition>,
-    election: Election,
-) -> Result<(), Failure> {
-    let mut by_topic = BTreeMap::<&str, Vec<i32>>::new();
-    partitions.into_iter().for_each(|it| by_topic.entry(&it.topic).or_default().push(it.partition));
-    let topic = |(name, indexes)| TopicPartitions::default().with_topic(TopicName(text(name))).with_partitions(indexes);
-    let request = ElectLeadersRequest::default()
-        .with_election_type((election == Election::Unclean).into())
-        .with_topic_partitions(Some(by_topic.into_iter().map(topic).collect()));
-    check("cannot elect leaders", client.call(&request)?.error_code, None)
 }
 
 /// Makes brokers of `site` the only voters, and returns the voters. Voters in three or more sites stay: they survive

@@ -2,14 +2,16 @@
 //!
 //! *Invariants*: a replica that a move is still copying is no trouble, and neither is an asynchronous one.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use config::topic::loss::show_offsets;
 use extensions::damage::{DamagedOffsets, OUTCOME_WARNING};
 use kafka_client::{Client, NO_CONTROLLER};
+use metadata::controller::is_internal_topic;
 use serde::Serialize;
 
-use crate::survey::{self, Partition, Survey};
+use crate::survey::{self, Partition, Stored, Survey};
 use crate::table::{ids, or_dash, printable, table};
 use crate::{Common, Failure, Outcome, Verdict};
 
@@ -31,6 +33,8 @@ pub(crate) enum State {
     NoLeader,
     /// Too few replicas are in sync for acks=-1.
     UnderMinIsr,
+    /// The disk of an in-sync replica is full or at its limit, so writes are refused.
+    NoSpace,
     UnderReplicated,
     /// A repair waits for a replica that does not answer.
     Damaged,
@@ -39,14 +43,12 @@ pub(crate) enum State {
 
 impl State {
     fn of(partition: &Partition, min_insync_replicas: usize) -> State {
-        let is_settled =
-            |replica: &&i32| !partition.adding.contains(replica) && !partition.asynchronous.contains(replica);
-        let settled = || partition.replicas.iter().filter(is_settled);
+        let established = partition.established();
         if partition.leader.is_none() {
             State::NoLeader
-        } else if partition.isr.len() < min_insync_replicas.min(settled().count()) {
+        } else if partition.isr.len() < min_insync_replicas.min(established.len()) {
             State::UnderMinIsr
-        } else if settled().any(|replica| !partition.isr.contains(replica)) {
+        } else if established.iter().any(|replica| !partition.isr.contains(replica)) {
             State::UnderReplicated
         } else {
             State::Ok
@@ -66,6 +68,7 @@ impl State {
             State::NoLeader => "no-leader",
             State::UnderMinIsr => "under-min-isr",
             State::UnderReplicated => "under-replicated",
+            State::NoSpace => "no-space",
             State::Ok => "ok",
         }
     }
@@ -74,8 +77,7 @@ impl State {
 /// The states of each partition of the survey, in its order: by its replicas, and by its damage.
 pub(crate) fn states(client: &mut Client, survey: &Survey) -> Result<Vec<[State; 2]>, Failure> {
     let short = survey.partitions.iter().filter(|partition| State::of(partition, 1) == State::UnderReplicated);
-    let topics = short.map(|partition| partition.topic.as_str()).collect();
-    let minimums = survey::configs(client, topics, "min.insync.replicas", |value| value.parse().ok())?;
+    let minimums = survey::minimums(client, short)?;
     let both = |it: &Partition| [State::of(it, minimums.get(&it.topic).copied().unwrap_or(1)), State::by_damage(it)];
     Ok(survey.partitions.iter().map(both).collect())
 }
@@ -89,17 +91,30 @@ struct Listing {
 #[derive(Serialize)]
 struct Row {
     state: State,
+    /// The in-sync replicas on full disks.
+    without_space: Vec<i32>,
     #[serde(flatten)]
     partition: Partition,
+}
+
+impl Row {
+    fn new(state: State, partition: Partition, stored: &BTreeMap<i32, Stored>) -> Row {
+        let is_full = |broker: &i32| stored.get(broker).is_some_and(|it| it.without_space.contains(&partition.name()));
+        let without_space = Vec::from_iter(partition.isr.iter().copied().filter(is_full));
+        // Coordinators may write beyond a disk's limit.
+        let refuses = !without_space.is_empty() && !is_internal_topic(&partition.topic);
+        let state = if refuses { state.min(State::NoSpace) } else { state };
+        Row { state, without_space, partition }
+    }
 }
 
 pub(crate) fn run(args: &Args) -> Outcome {
     let client = &mut args.common.client();
     let mut survey = Survey::take(client)?;
     survey.find_damage(client);
-    let is_outdated = survey.controller.is_none();
+    let (is_outdated, stored) = (survey.controller.is_none(), survey.stored(client, |_| true));
     let rows = states(client, &survey)?.into_iter().zip(survey.partitions);
-    let rows = rows.map(|([one, other], partition)| Row { state: one.min(other), partition });
+    let rows = rows.map(|([one, other], partition)| Row::new(one.min(other), partition, &stored));
     let mut partitions: Vec<Row> = rows.filter(|row| args.all || row.state != State::Ok).collect();
     partitions.sort_by_key(|row| row.state);
     let verdict = Verdict::fine_if(!is_outdated && partitions.iter().all(|row| row.state == State::Ok));
@@ -115,12 +130,15 @@ impl fmt::Display for Listing {
         if self.partitions.is_empty() {
             return writeln!(f, "no partition {} in trouble", if self.is_outdated { "was" } else { "is" });
         }
-        let rows = self.partitions.iter().map(|Row { state, partition: it }| {
+        let rows = self.partitions.iter().map(|Row { state, partition: it, .. }| {
             let [replicas, isr, eligible, offline, asynchronous] =
                 [&it.replicas, &it.isr, &it.eligible, &it.offline, &it.asynchronous].map(|brokers| ids(brokers));
             [it.name(), state.name().to_owned(), or_dash(it.leader), replicas, isr, eligible, offline, asynchronous]
         });
         table(f, ["PARTITION", "STATE", "LEADER", "REPLICAS", "IN-SYNC", "ELIGIBLE", "OFFLINE", "ASYNC"], rows)?;
+        for broker in BTreeSet::from_iter(self.partitions.iter().flat_map(|row| &row.without_space)) {
+            writeln!(f, "a full disk of broker {broker} refuses writes: see `chronik broker dirs {broker}`")?;
+        }
         let mut damaged = self.partitions.iter().flat_map(|row| &row.partition.damaged);
         damaged.try_for_each(|damaged| writeln!(f, "{}", printable(&describe(damaged))))
     }
@@ -146,6 +164,14 @@ pub(crate) fn describe(damaged: &DamagedOffsets) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_full_disk_is_trouble_for_the_partitions_that_are_in_sync_on_it() {
+        let partition = Partition { isr: vec![1, 2], ..Partition::default() };
+        let full = || Stored { without_space: [partition.name()].into(), ..Stored::default() };
+        let state = |broker| Row::new(State::Ok, partition.clone(), &[(broker, full())].into()).state;
+        assert_eq!([2, 3].map(state), [State::NoSpace, State::Ok]);
+    }
 
     #[test]
     fn replicas_that_are_being_added_do_not_count_as_missing() {

@@ -16,10 +16,10 @@ use kafka_protocol::messages::IncrementalAlterConfigsRequest;
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use serde::Serialize;
 
-use crate::partitions::describe;
+use super::list::describe;
 use crate::survey::{Partition, Survey, TOPIC_RESOURCE};
 use crate::table::printable;
-use crate::{Common, Failure, Outcome, Verdict, note};
+use crate::{Common, Consent, Failure, Outcome, Verdict, note};
 
 const APPEND: i8 = 2;
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -34,6 +34,8 @@ pub struct Args {
     /// The lost offsets, as `partitions` lists them
     #[arg(value_name = "FIRST-LAST,..", required = true, value_delimiter = ',', value_parser = parse_offsets)]
     offsets: Vec<Range<i64>>,
+    #[command(flatten)]
+    consent: Consent,
     #[command(flatten)]
     common: Common,
 }
@@ -59,6 +61,10 @@ pub(crate) fn run(args: &Args) -> Outcome {
     if risks_outcomes {
         note(format_args!("without these offsets, {OUTCOME_WARNING}; see docs/operate/recovery.md"));
     }
+    let offsets = Vec::from_iter(args.offsets.iter().map(show_offsets));
+    let preview = Vec::from_iter(partition.damaged.iter().filter(|it| is_named(it)).map(describe)).join("\n");
+    let deed = format!("give up the offsets {} of {} for good", offsets.join(","), partition.name());
+    args.consent.ask_on_terminal(client, &preview, &deed)?;
     accept(client, &partition, &args.offsets)?;
     let until = Instant::now() + REPAIR_TIME_MAX;
     let still_damaged = loop {
@@ -72,7 +78,6 @@ pub(crate) fn run(args: &Args) -> Outcome {
         std::thread::sleep(POLL_INTERVAL);
     };
     let verdict = Verdict::fine_if(still_damaged.is_empty());
-    let offsets = args.offsets.iter().map(show_offsets).collect();
     args.common.print(&Accepted { partition: partition.name(), offsets, risks_outcomes, still_damaged });
     Ok(verdict)
 }

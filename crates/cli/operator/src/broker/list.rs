@@ -60,7 +60,7 @@ pub(crate) fn run(args: &Args) -> Outcome {
             out_of_sync: held().filter(|partition| partition.behind().any(|broker| *broker == id)).count(),
             stored_bytes: stored.map(|stored| stored.replicas.values().sum()),
             free_bytes: stored.and_then(|stored| stored.free_bytes),
-            failed_directories: stored.map(|stored| stored.failed_directories.clone()).unwrap_or_default(),
+            failed_directories: stored.map(|stored| stored.failed_directories()).unwrap_or_default(),
         }
     };
     args.common.print(&Listing { brokers: survey.brokers.iter().map(row).collect() });

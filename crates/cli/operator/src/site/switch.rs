@@ -5,22 +5,20 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::time::Duration;
 
 use kafka_client::Client;
 use metadata::controller::Election;
 use metadata::image::{ACTIVE_SITE, PLACEMENT, Placement};
 use serde::Serialize;
 
-use crate::moves::waits_for;
+use super::steps;
+use crate::broker::voters;
+use crate::partition::elect;
+use crate::partition::moves::{Look, waits_for};
+use crate::progress::{Left, Patience};
 use crate::survey::{self, Partition, Survey};
 use crate::table::{count, ids};
-use crate::{Common, Failure, Outcome, Verdict, note};
-use crate::{sites, voters};
-
-const PAUSE: Duration = Duration::from_millis(500);
-/// Maximum number of waiting partitions that are named at a time.
-const NAMED_MAX: usize = 5;
+use crate::{Common, Failure, Outcome, Verdict};
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
@@ -33,6 +31,8 @@ pub struct Args {
     /// Leaves the voters where they are
     #[arg(long)]
     keep_voters: bool,
+    #[command(flatten)]
+    patience: Patience,
     #[command(flatten)]
     common: Common,
 }
@@ -50,9 +50,11 @@ struct Done<'a> {
 pub(crate) fn run(args: &Args) -> Outcome {
     let (client, site) = (&mut args.common.client(), args.site.as_deref());
     let survey = Survey::take(client)?;
-    site.map_or(Ok(()), |site| sites::check_exists(&survey, site))?;
+    site.map_or(Ok(()), |site| steps::check_exists(&survey, site))?;
     if survey.controller.is_none() {
-        return Err(Failure::Final("there is no controller. If a site is lost, see fail-over --help".to_owned()));
+        return Err(Failure::Final(
+            "there is no controller. If a site is lost, see `chronik site fail-over --help`".to_owned(),
+        ));
     } else if let Some(site) = site
         && client.persist(|client| homes(client, &survey, Some(site)))?.is_empty()
     {
@@ -60,20 +62,9 @@ pub(crate) fn run(args: &Args) -> Outcome {
     }
     client.also(survey.brokers.into_iter().map(|broker| broker.address));
     client.persist(|client| client.set_broker_config(None, ACTIVE_SITE, site))?;
-    let mut shown = Vec::new();
-    loop {
-        match client.persist(|client| advance(client, site))? {
-            lines if lines.is_empty() => break,
-            lines if lines == shown => {}
-            lines => {
-                lines.iter().for_each(note);
-                shown = lines;
-            }
-        }
-        std::thread::sleep(PAUSE);
-    }
+    args.patience.watch(client, "run the command again to finish the switch", |client| advance(client, site))?;
     let voters = match site.filter(|_| !args.keep_voters) {
-        Some(site) => sites::move_voters(client, site)?,
+        Some(site) => steps::move_voters(client, site)?,
         None => client.persist(voters::current)?,
     };
     let survey = client.persist(Survey::take)?;
@@ -98,27 +89,28 @@ fn homes(client: &mut Client, survey: &Survey, site: Option<&str>) -> Result<BTr
     survey::configs(client, topics, PLACEMENT, leading_site)
 }
 
-/// Elects the leaders that are ready. Returns lines about the partitions that are left; none at the end. A partition
-/// without a leader cannot move, and is not waited for.
-fn advance(client: &mut Client, site: Option<&str>) -> Result<Vec<String>, Failure> {
-    // The controller's answer comes first: the survey is then at least as new.
-    let (report, survey) = (survey::balance(client)?, Survey::take(client)?);
-    let homes = homes(client, &survey, site)?;
+/// Elects the leaders that are ready. A partition without a leader cannot move, and is not waited for.
+fn advance(client: &mut Client, site: Option<&str>) -> Result<Option<Left>, Failure> {
+    let (report, look) = (survey::balance(client)?, Look::take(client)?);
+    let (survey, homes) = (&look.survey, homes(client, &look.survey, site)?);
     let concerned = survey.partitions.iter().filter(|it| it.leader.is_some() && homes.contains_key(&it.topic));
     let is_home = |it: &Partition, broker: i32| survey.site(broker) == homes.get(&it.topic).map(String::as_str);
     let is_placed = |it: &&Partition| !it.is_moving && is_home(it, it.replicas[0]);
     let is_done = |it: &&Partition| is_placed(it) && it.leader.is_some_and(|leader| is_home(it, leader));
     let left: Vec<&Partition> = concerned.filter(|it| !is_done(it)).collect();
     if left.is_empty() {
-        return Ok(Vec::new());
+        return Ok(None);
     }
-    sites::elect(client, left.iter().copied().filter(is_placed), Election::Preferred)?;
-    let stuck = report.stuck.iter().map(|it| format!("  {}-{} is stuck: {}", it.topic, it.partition, it.why));
+    elect::hold(client, left.iter().copied().filter(is_placed), Election::Preferred)?;
+    let stuck = report.stuck.iter().map(|it| format!("{}-{} is stuck: {}", it.topic, it.partition, it.why));
     let waiting = left.iter().filter(|it| it.behind().any(|broker| it.offline.contains(broker)));
-    let waiting =
-        waiting.filter_map(|it| Some(format!("  {} waits for {}", it.name(), waits_for(it, &BTreeMap::new())?)));
+    let waiting = waiting.filter_map(|it| Some(format!("{} waits for {}", it.name(), waits_for(it, &look.stored)?)));
+    let copies = left.iter().filter_map(|it| {
+        let behind = it.target().into_iter().filter(|broker| is_home(it, *broker) && !it.isr.contains(broker));
+        look.copying(it, &Vec::from_iter(behind))
+    });
     let summary = format!("{} left", count(left.len(), "partition"));
-    Ok([summary].into_iter().chain(stuck.chain(waiting).take(NAMED_MAX)).collect())
+    Ok(Some(Left { summary, steps: left.len(), reasons: stuck.chain(waiting).collect(), copies: copies.collect() }))
 }
 
 impl fmt::Display for Done<'_> {
@@ -128,7 +120,7 @@ impl fmt::Display for Done<'_> {
         for topic in &self.left_behind {
             writeln!(f, "{topic} is not led in {site}: its {PLACEMENT} does not name that site")?;
         }
-        self.leaderless.iter().try_for_each(|name| writeln!(f, "{name} {}", sites::LEADERLESS))?;
+        self.leaderless.iter().try_for_each(|name| writeln!(f, "{name} {}", steps::LEADERLESS))?;
         writeln!(f, "{partitions} led in {site}; the voters are {}", ids(&self.voters))
     }
 }

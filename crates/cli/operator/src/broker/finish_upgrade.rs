@@ -2,13 +2,14 @@
 
 use std::fmt;
 
-use kafka_client::{check, text};
+use kafka_client::{Client, check, text};
 use kafka_protocol::messages::UpdateFeaturesRequest;
 use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
 use model::level;
 use serde::Serialize;
 
-use crate::{Common, Outcome, Verdict};
+use super::quorum::levels;
+use crate::{Common, Consent, Outcome, Verdict};
 
 const TIMEOUT_MS: i32 = 20_000;
 
@@ -17,6 +18,8 @@ pub struct Args {
     /// Only checks whether the level can be raised
     #[arg(long)]
     dry_run: bool,
+    #[command(flatten)]
+    consent: Consent,
     #[command(flatten)]
     common: Common,
 }
@@ -30,9 +33,21 @@ struct Level {
 pub(crate) fn run(args: &Args) -> Outcome {
     let newest = i16::try_from(level::NEWEST).unwrap_or(i16::MAX);
     let update = FeatureUpdateKey::default().with_feature(text(level::FEATURE)).with_max_version_level(newest);
-    let request = UpdateFeaturesRequest::default().with_timeout_ms(TIMEOUT_MS).with_validate_only(args.dry_run);
-    let response = args.common.client().call(&request.with_feature_updates(vec![update]))?;
-    check("cannot raise the metadata level", response.error_code, response.error_message.as_ref())?;
+    let request = UpdateFeaturesRequest::default().with_timeout_ms(TIMEOUT_MS).with_feature_updates(vec![update]);
+    let raise = |client: &mut Client, only_check| {
+        let response = client.call(&request.clone().with_validate_only(only_check))?;
+        check("cannot raise the metadata level", response.error_code, response.error_message.as_ref())
+    };
+    let client = &mut args.common.client();
+    raise(client, true)?;
+    if !args.dry_run {
+        if let Some(now) = levels(client)?.in_force.filter(|now| *now < newest) {
+            let deed =
+                format!("raise the metadata level to {newest}, so that no broker can run an earlier release again");
+            args.consent.ask_on_terminal(client, &format!("the metadata is at level {now}"), &deed)?;
+        }
+        raise(client, false)?;
+    }
     args.common.print(&Level { level: level::NEWEST, dry_run: args.dry_run });
     Ok(Verdict::Fine)
 }

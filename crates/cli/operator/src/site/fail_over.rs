@@ -1,6 +1,6 @@
 //! `chronik fail-over`: lets a site take over the partitions of a site that is lost.
 //!
-//! *Invariants*: nothing changes without `--confirm`, or while a broker of the lost site answers. A partition gets an
+//! *Invariants*: nothing changes without consent, or while a broker of the lost site answers. A partition gets an
 //! unclean election only if all replicas that may lead it are in the lost site.
 //! *Not here*: which replica leads. The controller elects the one with the longest log.
 
@@ -17,16 +17,16 @@ use metadata::controller::{Election, PartitionName};
 use metadata::image::ACTIVE_SITE;
 use serde::Serialize;
 
-use crate::sites;
+use super::steps;
+use crate::partition::elect;
 use crate::survey::{Partition, Survey};
 use crate::table::{count, ids, printable, table};
-use crate::{Common, Failure, Outcome, Verdict, note};
+use crate::{Common, Consent, Failure, Outcome, Verdict};
 use offsets::{Lowered, Offsets};
 use writes::Writes;
 
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Make sure that no client can reach the lost site, and stop all clients. If the lost site had \
-    the majority of the voters, run recover-metadata first. See docs/operate/sites.md.")]
+#[command(mut_arg("yes", |flag| flag.alias("confirm")))]
 pub struct Args {
     /// The site that is lost
     #[arg(long, value_name = "SITE")]
@@ -34,12 +34,11 @@ pub struct Args {
     /// The site that takes over
     #[arg(long, value_name = "SITE")]
     to: String,
-    /// Confirms that no client can reach the lost site; without this, nothing is changed
-    #[arg(long)]
-    confirm: bool,
     /// Also takes over while a replica in the new site is down; records that only it has there are lost
     #[arg(long)]
     force: bool,
+    #[command(flatten)]
+    consent: Consent,
     #[command(flatten)]
     common: Common,
 }
@@ -84,33 +83,35 @@ pub(crate) fn run(args: &Args) -> Outcome {
              start them, or add --force",
             ids(&down)
         )));
-    } else if !args.confirm {
-        stranded.iter().for_each(|it| note(format_args!("{} would stay without a leader", it.name())));
-        writes.advice().for_each(|line| note(format_args!("{line}")));
-        return Err(Failure::Final(format!(
-            "{to} would take over {}, without the records that only {from} has; {} would stay without a leader\n\
-             nothing was changed: a failover needs --confirm (see --help)",
-            count(orphans.len(), "partition"),
-            stranded.len()
-        )));
+    }
+    let mut preview = Vec::from_iter(stranded.iter().map(|it| format!("{} would stay without a leader", it.name())));
+    preview.extend(writes.advice());
+    preview.push(format!("No client may be able to reach {from}."));
+    let taken = count(orphans.len(), "partition");
+    let deed = format!("let {to} take over {taken}, without the records that only {from} has");
+    args.consent.ask(client, &preview.join("\n"), &deed)?;
+    // The site may have come back while the question was open.
+    let now = Survey::take(client)?;
+    if now.brokers.iter().any(|it| is_lost(&it.id) && !it.fenced) {
+        return Err(format!("nothing was changed: {from} is back").into());
     }
     client.persist(|client| client.set_broker_config(None, ACTIVE_SITE, Some(to)))?;
     let lost_epochs: BTreeMap<PartitionName, i32> = orphans.iter().map(|it| (it.key(), it.leader_epoch)).collect();
     let ends = client.persist(|client| {
-        sites::elect(client, orphans.iter().copied(), Election::Unclean)?;
+        elect::hold(client, orphans.iter().copied(), Election::Unclean)?;
         let survey = Survey::take(client)?;
         epoch_ends(client, &survey, |it| lost_epochs.get(&it.key()).copied())
     })?;
     let offsets = offsets::lower(client, &lost_epochs)?;
     let elected = ends.into_iter().map(|((topic, partition), end_offset)| Elected { topic, partition, end_offset });
-    let (stranded, voters) = (stranded.iter().map(|it| it.name()).collect(), sites::move_voters(client, to)?);
+    let (stranded, voters) = (stranded.iter().map(|it| it.name()).collect(), steps::move_voters(client, to)?);
     let report = Report { elected: elected.collect(), offsets, writes, stranded, voters };
     args.common.print(&report);
     Ok(Verdict::fine_if(report.stranded.is_empty()))
 }
 
 fn check_lost(client: &Client, survey: &Survey, Args { from, to, .. }: &Args) -> Result<(), Failure> {
-    [from, to].into_iter().try_for_each(|site| sites::check_exists(survey, site))?;
+    [from, to].into_iter().try_for_each(|site| steps::check_exists(survey, site))?;
     for broker in survey.brokers.iter().filter(|broker| survey.site(broker.id) == Some(from)) {
         let is_heard = survey.controller.is_some() && !broker.fenced;
         // A broker that refuses this client's login or certificate is alive too.
@@ -119,7 +120,7 @@ fn check_lost(client: &Client, survey: &Survey, Args { from, to, .. }: &Args) ->
         if is_heard || !is_silent() {
             let id = broker.id;
             return Err(Failure::Final(format!(
-                "{from} is not lost: broker {id} answers. Stop it, or use switch-site"
+                "{from} is not lost: broker {id} answers. Stop it, or use `chronik site switch`"
             )));
         }
     }
@@ -188,7 +189,7 @@ impl fmt::Display for Report {
                 printable(group)
             )?;
         }
-        self.stranded.iter().try_for_each(|name| writeln!(f, "{name} {}", sites::LEADERLESS))?;
+        self.stranded.iter().try_for_each(|name| writeln!(f, "{name} {}", steps::LEADERLESS))?;
         self.writes.advice().try_for_each(|line| writeln!(f, "{line}"))?;
         writeln!(f, "{} taken over; the voters are {}", count(self.elected.len(), "partition"), ids(&self.voters))
     }
