@@ -96,7 +96,8 @@ pub(super) fn run(args: &Args) -> Outcome {
     }
     note(format_args!(
         "broker {} is the only voter now. Start it and the other survivors. If a whole site is lost, go on with \
-         `fail-over`. Otherwise start each lost broker with an empty directory; `remove-node` removes one if enough \
+         `chronik site fail-over`. Otherwise start each lost broker with an empty directory; \
+         `chronik broker remove` removes one if enough \
          brokers are left for all replicas",
         report.broker
     ));

@@ -92,14 +92,14 @@ fn offsets_that_no_replica_has_are_reported_and_dropped_only_by_an_operator() {
     cluster.launch(&[3]);
     for node in NODES {
         await_metric(&cluster[node], "chronik_unrepairable_offsets", (lost.end - lost.start) as f64);
-        cluster[node].await_logged(&format!("chronik accept-loss orders-0 {}", shown(&lost)));
+        cluster[node].await_logged(&format!("chronik partition accept-loss orders-0 {}", shown(&lost)));
     }
     let listed = page.try_run("Lost offsets", 0);
     assert_eq!(listed.status.code(), TROUBLE);
     assert_eq!(listed.stdout.matches(&format!("offsets {} are damaged", shown(&lost))).count(), 3, "{}", listed.stdout);
     assert_eq!(page.json("health")["lost_offsets"], json!(1));
     let too_many = shown(&(lost.start..lost.end + 1));
-    assert!(!page.shell(&format!("chronik accept-loss orders-0 {too_many} -b $BROKERS")).status.success());
+    assert!(!page.shell(&format!("chronik partition accept-loss orders-0 {too_many} -b $BROKERS")).status.success());
 
     page.run("Going on without them");
     assert_read_without(&cluster.bootstrap(), &[lost]);

@@ -189,7 +189,7 @@ pub(crate) fn warn_of(path: &Path, cause: Cause) {
         return tracing::info!("{} is set aside: {cause}", path.display());
     }
     tracing::warn!(
-        "{} is set aside: {cause}. `chronik set-aside` lists it; see docs/operate/recovery.md",
+        "{} is set aside: {cause}. `chronik partition set-aside` lists it; see docs/operate/recovery.md",
         path.display()
     );
 }

@@ -13,24 +13,24 @@ pub(super) fn of_voters(image: &Image) -> impl Iterator<Item = Trouble> {
     voter_gaps(image).into_iter().map(|gap| match gap {
         VoterGap::Missing { voting, wanted } => Kind::VotersMissing.trouble(
             format!("The metadata has {voting} of its {}", count(wanted, "voter")),
-            "The others vote once they run and have caught up. Start them, or take lost ones out with `chronik remove-node`.",
+            "The others vote once they run and have caught up. Start them, or take lost ones out with `chronik broker remove`.",
         ),
         VoterGap::Displaced { site } => Kind::VotersDisplaced.trouble(
             format!("A broker of another site stands in for a voter of “{site}”"),
-            "Add a broker there, and the vote returns. Or choose the voters with `chronik add-voter` and `chronik remove-voter`.",
+            "Add a broker there, and the vote returns. Or choose the voters with `chronik broker add-voter` and `chronik broker remove-voter`.",
         ),
         VoterGap::Few { voters } => Kind::VotersFew.trouble(
             format!("The metadata has only {}, and survives no failure", count(voters, "voter")),
-            "Give three brokers a vote with `chronik add-voter`.",
+            "Give three brokers a vote with `chronik broker add-voter`.",
         ),
         VoterGap::Even { voters } => Kind::VotersEven.trouble(
             format!("{voters} voters survive no more failures than {}", voters - 1),
-            "Use `chronik add-voter` or `chronik remove-voter`.",
+            "Use `chronik broker add-voter` or `chronik broker remove-voter`.",
         ),
         VoterGap::Standby { site, votes, voters } => Kind::VotersInStandby.trouble(
             format!("“{site}” leads no topic, but has {votes} of {}", count(voters, "voter")),
-            "Without that site there is no controller. Move the votes with `chronik switch-site`, or \
-             `chronik add-voter` and `chronik remove-voter`.",
+            "Without that site there is no controller. Move the votes with `chronik site switch`, or \
+             `chronik broker add-voter` and `chronik broker remove-voter`.",
         ),
     })
 }

@@ -42,7 +42,7 @@ settings! {
     /// Settings that have an effect here. Fields have the names of their settings, with `_` for `.`. Values are as in
     /// Kafka, also -1 for "no limit".
     pub struct BrokerConfig {
-        /// This site leads all topics whose `replica.placement` names it. `chronik switch-site` sets it.
+        /// This site leads all topics whose `replica.placement` names it. `chronik site switch` sets it.
         active_site: String = "active.site", Kind::Text(|_| Ok(())), Some("");
         /// Creates a missing topic with the defaults when a client asks for it.
         auto_create_topics_enable: bool = "auto.create.topics.enable", Kind::Bool, Some("true");
@@ -59,7 +59,7 @@ settings! {
         /// With `on`, the balancer moves replicas and leaders. With `advise`, it only plans moves. With `off`, it only
         /// drains brokers. A new cluster begins with `on`.
         balance_mode: Option<String> = "balance.mode", Kind::OneOf(Mode::NAMES), None;
-        /// Moves all replicas off the broker. `chronik remove-node` sets it.
+        /// Moves all replicas off the broker. `chronik broker remove` sets it.
         broker_draining: bool = "broker.draining", Kind::Bool, Some("false");
         /// The time between two heartbeats to the controller, in milliseconds. Kafka's default is 2000.
         broker_heartbeat_interval_ms: u64 = "broker.heartbeat.interval.ms", Kind::Int(at_least(1)), Some("250");

@@ -77,7 +77,7 @@ settings! {
         /// records in its data directory.
         replace: bool = "replace", Kind::Bool, Some("false");
         /// Keeps the metadata level after an upgrade, so that the brokers can go back to the earlier build, until
-        /// `chronik finish-upgrade` raises it.
+        /// `chronik broker finish-upgrade` raises it.
         hold_upgrade: bool = "hold-upgrade", Kind::Bool, Some("false");
         /// Object storage for snapshots of the metadata, `s3://BUCKET/PATH` or `file:///PATH`. The controller stores
         /// the newest snapshot there, and a broker that was offline loads it. Set `AWS_ACCESS_KEY_ID`,
@@ -101,7 +101,7 @@ settings! {
         spin_us: u64 = "spin-us", Kind::Long(between(0, 1_000_000)), Some("0");
         /// The level of the log on standard error: off, error, warn, info, debug or trace. You can add levels for the
         /// targets that log lines show, as in `info,chronik::shard=debug`. If you name only targets, nothing else is
-        /// logged. `chronik log-level` changes levels while the broker runs.
+        /// logged. `chronik broker log-level` changes levels while the broker runs.
         log_level: String = "log-level", Kind::Text(check_log_level), Some("info");
         /// Shows metrics for each partition, on the broker that leads it. Metrics for each topic are always shown.
         partition_metrics: bool = "partition-metrics", Kind::Bool, Some("true");

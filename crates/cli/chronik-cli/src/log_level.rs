@@ -1,4 +1,4 @@
-//! `chronik log-level`: shows and changes the brokers' log levels. Each broker keeps its own, so each is asked.
+//! `chronik broker log-level`: shows and changes the brokers' log levels. Each broker keeps its own, so each is asked.
 
 use clap::builder::{StringValueParser, TypedValueParser};
 use kafka_client::cluster::Cluster;

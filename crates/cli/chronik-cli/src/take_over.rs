@@ -206,7 +206,7 @@ fn check_target(broker: &mut Client) -> Result<()> {
     let finalized = found.finalized_features.iter().find(|it| it.name.as_str() == level::FEATURE);
     if finalized.is_none_or(|it| i64::from(it.max_version_level) < level::IMPORTS.into()) {
         return Err(format!(
-            "the cluster at {address} cannot import yet: upgrade all its brokers, and see `chronik finish-upgrade`"
+            "the cluster at {address} cannot import yet: upgrade all its brokers, and see `chronik broker finish-upgrade`"
         )
         .into());
     }

@@ -120,7 +120,7 @@ fn find(client: &mut Client, wanted: &str) -> Result<(Uuid, DeletedTopic), Failu
             Some(id) => return Ok((id, topic.clone())),
             None => format!("the broker names a topic with the malformed id {}", topic.id),
         },
-        [] => format!("no deleted topic {wanted} is kept; `chronik topic deleted` lists those that are"),
+        [] => format!("no deleted topic {wanted} is kept; `chronik topic list --deleted` shows those that are"),
         _ => {
             format!("{} deleted topics had the name {wanted}; give the id of one:\n{}", topics.len(), Listed { topics })
         }

@@ -24,7 +24,7 @@ impl Cluster {
         self.await_healthy();
     }
 
-    /// Runs `remove-node` for a broker that may be down, and forgets it.
+    /// Runs `chronik broker remove` for a broker that may be down, and forgets it.
     pub(crate) fn remove_node(&mut self, node: i32) {
         let page = Manual::open(&self.bootstrap());
         let output = page.shell(&format!("chronik-server remove-node {node} -b $BROKERS"));

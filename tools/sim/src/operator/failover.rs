@@ -1,4 +1,4 @@
-//! The loss of a site or of most brokers, and the steps of `recover-metadata` and `fail-over`.
+//! The loss of a site or of most brokers, and the steps of `recover-metadata` and `chronik site fail-over`.
 //!
 //! *Invariants*: the brokers are lost at a moment when, for the metadata and for each partition, some survivor has all
 //! that any broker has. Other survivors may be far behind, so whatever chooses among them must choose well.

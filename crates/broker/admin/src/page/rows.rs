@@ -10,7 +10,7 @@ use crate::report::{Question, broker, group};
 /// Number of rows of the tables that show only the worst or the first.
 const SHORT_ROWS: usize = 10;
 
-/// The worst comes first. The names are those of `chronik partitions`.
+/// The worst comes first. The names are those of `chronik partition list`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum State {
     NoLeader,

@@ -30,7 +30,7 @@ pub(super) fn find(view: &View<'_>) -> Vec<Trouble> {
             State::NoLeader,
             Kind::NoLeader,
             "without a leader",
-            "Clients can neither write nor read them. Start a broker that `chronik partitions` lists as in sync or \
+            "Clients can neither write nor read them. Start a broker that `chronik partition list` shows as in sync or \
              eligible. If there is none, or those are lost for good, see “Unclean elections” in docs/reference/guarantees.md.",
         ),
         (
@@ -109,6 +109,7 @@ pub(super) fn of_controller(view: &View<'_>) -> Option<Trouble> {
         .then(|| Kind::NoController.trouble(format!("Broker {} knows no controller", view.me.0), remedy))
 }
 
+/// `chronik broker wait` recognises these sentences by their first two words.
 fn of_broker(view: &View<'_>, broker: &Broker) -> Option<Trouble> {
     let host = broker.endpoints.first().map_or(String::new(), |endpoint| format!(" ({})", endpoint.host));
     let (kind, what, remedy) = match view.reports.get(&broker.id)? {

@@ -76,10 +76,11 @@ pub(super) fn find(
         add(
             Kind::LostOffsets,
             what,
-            "Consumers cannot read past them. `chronik partitions` says where they are; see `chronik accept-loss`.",
+            "Consumers cannot read past them. `chronik partition list` says where they are; see `chronik partition accept-loss`.",
         );
     } else if let damaged @ 1.. = sum(|shard| &shard.logs_damaged) {
-        let remedy = "It repairs them from other replicas. If this lasts, `chronik partitions` says what it waits for.";
+        let remedy =
+            "It repairs them from other replicas. If this lasts, `chronik partition list` says what it waits for.";
         add(Kind::LogsDamaged, format!("Broker {me} has {}", count(damaged, "damaged log")), remedy);
     }
     if let offline @ 1.. = sum(|shard| &shard.logs_offline) {
@@ -88,7 +89,7 @@ pub(super) fn find(
     }
     if let aside @ 1.. = metrics.directories.get().into_iter().flatten().map(|it| it.only_copies.get()).sum::<i64>() {
         let what = format!("Broker {me} has set aside {} whose records may exist nowhere else", count(aside, "log"));
-        let remedy = "`chronik set-aside` lists them, brings them back, or discards them. Those named `divergent` \
+        let remedy = "`chronik partition set-aside` lists them, brings them back, or discards them. Those named `divergent` \
                       go after a week, and matter only if a disk was rolled back or producers use acks=1.";
         add(Kind::SetAside, what, remedy);
     }
@@ -142,7 +143,7 @@ pub(super) fn find(
     }
     if let stuck @ 1.. = metrics.metadata.balancer_stuck_replicas.get() {
         let what = format!("{} cannot leave a draining or lost broker", count(stuck, "replica"));
-        add(Kind::ReplicasStuck, what, "`chronik plan` says why.");
+        add(Kind::ReplicasStuck, what, "`chronik balance plan` says why.");
     }
     for (group, seconds) in stuck.iter().filter_map(|it| Some((it, it.stuck_seconds?))) {
         let (time, lag) = (units::duration(seconds), count(group.lag, "record"));
@@ -180,8 +181,8 @@ fn of_late_transactions(me: i32, lists: &Lists) -> Option<Trouble> {
         count(late.len(), "partition")
     );
     let remedy = format!(
-        "If `kafka-transactions.sh find-hanging --broker-id {me}` lists it, no coordinator will end it: run \
-         `kafka-transactions.sh abort --topic {topic} --partition {partition} --start-offset {offset}`."
+        "If `chronik transaction list --hanging` lists it, no coordinator will end it: run \
+         `chronik transaction abort --hanging --topic {topic} --partition {partition}`."
     );
     Some(Kind::TransactionOpen.trouble(what, &remedy))
 }

@@ -1,4 +1,4 @@
-//! WriteTxnMarkers (API 27), with which `kafka-transactions.sh abort` ends a transaction that hangs.
+//! WriteTxnMarkers (API 27), with which `chronik transaction abort --hanging` ends a transaction that hangs.
 //!
 //! *Behaviour*: it only aborts, and only a transaction that is open. For one that has ended, it succeeds and writes
 //! nothing. An importing topic is refused. Coordinators do not use this API.

@@ -41,12 +41,12 @@ impl Node {
 
 fn report(before: [usize; 3], [moves, advised, stuck]: [usize; 3]) {
     if before[0] == 0 && moves > 0 {
-        tracing::info!("the balancer moves {moves} partition(s): see `chronik plan`");
+        tracing::info!("the balancer moves {moves} partition(s): see `chronik balance plan`");
     }
     if before[1] == 0 && advised > 0 {
-        tracing::info!("the balancer advises moving {advised} partition(s): see `chronik plan`");
+        tracing::info!("the balancer advises moving {advised} partition(s): see `chronik balance plan`");
     }
     if before[2] == 0 && stuck > 0 {
-        tracing::warn!("{stuck} replica(s) must move, and cannot: `chronik plan` says why");
+        tracing::warn!("{stuck} replica(s) must move, and cannot: `chronik balance plan` says why");
     }
 }

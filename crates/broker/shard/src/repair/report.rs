@@ -47,7 +47,7 @@ impl Repairs {
         for Missing { offsets, obstacle, risks_outcomes } in missing.iter().filter(|missing| !before.contains(missing))
         {
             let offsets = show(offsets);
-            let command = format!("chronik accept-loss {name} {offsets}");
+            let command = format!("chronik partition accept-loss {name} {offsets}");
             match obstacle {
                 Obstacle::Lost => tracing::error!(
                     "{name}: the offsets {offsets} are lost: no replica has them intact. Consumers stop there. To go on \

@@ -187,7 +187,7 @@ impl Job<'_> {
             tracing::error!(
                 "{name}: the offsets {offsets} are lost: their objects in {folder}/{} are missing or damaged, and no \
                  replica has them. Consumers stop there. Put the objects back, or go on without the records: \
-                 chronik accept-loss {name} {offsets}",
+                 chronik partition accept-loss {name} {offsets}",
                 self.id.partition
             );
         }

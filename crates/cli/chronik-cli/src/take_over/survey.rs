@@ -83,7 +83,7 @@ pub(super) fn hanging_transactions(kafka: &mut Cluster, pairs: &[Pair]) -> Optio
     offsets.retain(|_, it| it.last_stable < it.high_watermark);
     match (idle_transactions(kafka, &keys(&offsets)), listed) {
         (Ok(idle), _) if !idle.is_empty() => Some(format!(
-            "a transaction may hang in {}, and would block the promotion; run `kafka-transactions.sh find-hanging`",
+            "a transaction may hang in {}, and would block the promotion; run `chronik transaction list --hanging` against Kafka",
             some_of(&idle, "partition")
         )),
         (Err(failure), _) | (_, Err(failure)) => {

@@ -185,7 +185,7 @@ fn notes(plan: &Plan) -> String {
     let dropped = plan.old_configs.iter().filter(|(name, _)| !plan.configs.contains_key(*name));
     let dropped = dropped.map(|(name, value)| printable(&format!("{name}={value} is not taken over.")));
     let lacking = plan.partitions.iter().filter(|it| it.lacks_objects).map(|it| {
-        format!("Partition {} lacks objects. `chronik partitions` will list any lost offsets.", it.partition)
+        format!("Partition {} lacks objects. `chronik partition list` will show any lost offsets.", it.partition)
     });
     let has_records = |index: &i32| plan.partitions.binary_search_by_key(index, |it| it.partition).is_ok();
     let empty = Vec::from_iter((0..plan.topic.partitions).filter(|index| !has_records(index)).map(|it| it.to_string()));

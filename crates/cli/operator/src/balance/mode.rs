@@ -1,4 +1,4 @@
-//! `chronik balance`: sets the balancer's mode for the whole cluster.
+//! `chronik balance mode`: sets the balancer's mode for the whole cluster.
 
 use std::fmt;
 

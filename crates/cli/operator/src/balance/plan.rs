@@ -1,4 +1,4 @@
-//! `chronik plan`: what the balancer will move, what it advises, and what is stuck.
+//! `chronik balance plan`: what the balancer will move, what it advises, and what is stuck.
 
 use std::fmt;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! `chronik finish-upgrade`: raises the metadata level to the newest that this build supports.
+//! `chronik broker finish-upgrade`: raises the metadata level to the newest that this build supports.
 
 use std::fmt;
 

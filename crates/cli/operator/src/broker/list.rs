@@ -1,4 +1,4 @@
-//! `chronik brokers`: each broker's state, partitions and disk space.
+//! `chronik broker list`: each broker's state, partitions and disk space.
 
 use std::fmt;
 

@@ -1,4 +1,4 @@
-//! `chronik remove-node`: drains a broker, and then takes it out of the cluster.
+//! `chronik broker remove`: drains a broker, and then takes it out of the cluster.
 //!
 //! *Invariants*: the controller does the draining, so this command may be interrupted and run again. It outlasts
 //! elections and restarts.

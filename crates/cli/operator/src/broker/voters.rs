@@ -1,4 +1,4 @@
-//! `chronik add-voter` and `remove-voter`. Unlike Kafka's tool, they look the broker's directory id up.
+//! `chronik broker add-voter` and `remove-voter`. Unlike Kafka's tool, they look the broker's directory id up.
 
 use std::fmt;
 

@@ -1,4 +1,4 @@
-//! `chronik accept-loss`: lets a partition go on without offsets that no replica has any more.
+//! `chronik partition accept-loss`: lets a partition go on without offsets that no replica has any more.
 //!
 //! *Invariants*: only offsets that a broker reports as lost are accepted, so that a typing error is an error. The
 //! command ends when no replica lacks them any longer.
@@ -31,7 +31,7 @@ pub struct Args {
     /// The partition
     #[arg(value_name = "TOPIC-N")]
     partition: String,
-    /// The lost offsets, as `partitions` lists them
+    /// The lost offsets, as `chronik partition list` shows them
     #[arg(value_name = "FIRST-LAST,..", required = true, value_delimiter = ',', value_parser = parse_offsets)]
     offsets: Vec<Range<i64>>,
     #[command(flatten)]
@@ -87,7 +87,7 @@ fn find(client: &mut Client, name: &str) -> Result<Partition, Failure> {
     survey.find_damage(client);
     let found = survey.partitions.into_iter().find(|partition| partition.name() == name);
     found.ok_or_else(|| {
-        Failure::Final(format!("there is no partition {name}: `partitions` lists those with lost offsets"))
+        Failure::Final(format!("there is no partition {name}: `chronik partition list` shows those with lost offsets"))
     })
 }
 

@@ -1,4 +1,4 @@
-//! `chronik partitions`: the partitions that are in trouble, the worst first.
+//! `chronik partition list`: the partitions that are in trouble, the worst first.
 //!
 //! *Invariants*: a replica that a move is still copying is no trouble, and neither is an asynchronous one.
 
@@ -150,7 +150,7 @@ pub(crate) fn describe(damaged: &DamagedOffsets) -> String {
         let offsets = show_offsets(&damaged.offsets());
         return format!(
             "{topic}-{partition}: offsets {offsets} are damaged or missing in {folder}; no replica has a usable copy. \
-             Put the objects back, or give the records up with `chronik accept-loss {topic}-{partition} {offsets}`"
+             Put the objects back, or give the records up with `chronik partition accept-loss {topic}-{partition} {offsets}`"
         );
     }
     let state = waits_for.as_ref().map_or("no replica has a usable copy".to_owned(), |it| format!("waiting for {it}"));

@@ -1,4 +1,4 @@
-//! `chronik moves`: the reassignments in progress, the balancer's and the operators'.
+//! `chronik partition moves`: the reassignments in progress, the balancer's and the operators'.
 //!
 //! *Why* progress is approximate: it compares the sizes of two logs, which roll and compact on their own.
 

@@ -1,4 +1,4 @@
-//! `chronik set-aside`: lists the directories that brokers have set aside, brings one back as a new topic, or
+//! `chronik partition set-aside`: lists the directories that brokers have set aside, brings one back as a new topic, or
 //! discards some.
 //!
 //! *Invariants*: nothing is changed unless every name is found.

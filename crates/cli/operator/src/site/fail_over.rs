@@ -1,4 +1,4 @@
-//! `chronik fail-over`: lets a site take over the partitions of a site that is lost.
+//! `chronik site fail-over`: lets a site take over the partitions of a site that is lost.
 //!
 //! *Invariants*: nothing changes without consent, or while a broker of the lost site answers. A partition gets an
 //! unclean election only if all replicas that may lead it are in the lost site.

@@ -1,4 +1,4 @@
-//! The steps that `switch-site` and `fail-over` share.
+//! The steps that `chronik site switch` and `chronik site fail-over` share.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -36,7 +36,9 @@ pub(crate) fn move_voters(client: &mut Client, site: &str) -> Result<Vec<i32>, F
     if by_site.len() > 2 {
         return Ok(before);
     } else if wanted.len() < 3 {
-        note(format_args!("the voters stay as they are: {site} has fewer than 3 live brokers (see add-voter)"));
+        note(format_args!(
+            "the voters stay as they are: {site} has fewer than 3 live brokers (see `chronik broker add-voter`)"
+        ));
         return Ok(before);
     }
     let leaving = before.iter().filter(|voter| survey.site(**voter) != Some(site));

@@ -1,4 +1,4 @@
-//! `chronik switch-site`: moves the leaders, and then the voters, to another site.
+//! `chronik site switch`: moves the leaders, and then the voters, to another site.
 //!
 //! *Invariants*: the controller moves the partitions, towards a goal that the metadata holds. So this command may be
 //! interrupted and run again.

@@ -178,7 +178,7 @@ fn try_unregister(
     let replicas = partitions.filter(|partition| partition.replicas.contains(&node)).count();
     if replicas > 0 {
         return Err(MembersError::Refused(format!(
-            "broker {0} still has {replicas} replicas: `chronik remove-node {0}` moves them first",
+            "broker {0} still has {replicas} replicas: `chronik broker remove {0}` moves them first",
             node.0
         )));
     }
