@@ -578,6 +578,27 @@ tests:
         exp_samples:
           - {labels: '{alertname="ChronikGroupLagGrows", cluster="bad"}', value: 1}
 
+  - name: a stalled partition is a trouble; a group that is idle or never commits is none
+    interval: 1m
+    input_series:
+      - *scraped
+      - {series: 'chronik_group_lag{cluster="good", instance="1", group="idle", topic="t"}', values: 2000+100x30}
+      - {series: 'chronik_group_members{cluster="good", instance="1", group="idle"}', values: 0x30}
+      - {series: 'chronik_group_commit_age_seconds{cluster="good", instance="1", group="idle"}', values: 900+60x30}
+      - {series: 'chronik_group_lag{cluster="good", instance="1", group="never", topic="t"}', values: 2000+100x30}
+      - {series: 'chronik_group_members{cluster="good", instance="1", group="never"}', values: 1x30}
+      - {series: 'chronik_group_commit_age_seconds{cluster="good", instance="1", group="never"}', values: +Inf+0x30}
+      - {series: 'chronik_group_lag{cluster="bad", instance="1", group="memberless", topic="t"}', values: 2000+100x30}
+      - {series: 'chronik_group_members{cluster="bad", instance="1", group="memberless"}', values: 0x30}
+      - {series: 'chronik_group_commit_age_seconds{cluster="bad", instance="1", group="memberless"}', values: 30x30}
+      - {series: 'chronik_troubles{cluster="bad", instance="1", kind="group-stuck", severity="warning"}', values: 1x30}
+    promql_expr_test:
+      - expr: *fired
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{alertname="ChronikGroupLagGrows", cluster="bad"}', value: 1}
+          - {labels: '{alertname="ChronikTrouble", cluster="bad"}', value: 1}
+
   - name: the store fails, which explains the backlog; a short outage is no trouble
     interval: 1m
     input_series:

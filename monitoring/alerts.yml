@@ -368,10 +368,14 @@ groups:
           runbook: docs/operate/troubleshooting.md#chronikloginsfailing
 
       # The series of a group moves with its coordinator, so the broker's labels are dropped before the comparison.
+      # The ranges bridge an election. A group is left out if it is idle, or never commits. One that commits without
+      # members, as Flink's does, is not idle.
       - alert: ChronikGroupLagGrows
         expr: |
-          max by (cluster, group, topic) (chronik_group_lag) > 1000
-          > max by (cluster, group, topic) (chronik_group_lag offset 10m)
+          max by (cluster, group, topic) (last_over_time(chronik_group_lag[2m])) > 1000
+          > max by (cluster, group, topic) (last_over_time(chronik_group_lag[2m] offset 10m))
+          unless on (cluster, group) (chronik_group_members == 0 unless chronik_group_commit_age_seconds < 600)
+          unless on (cluster, group) chronik_group_commit_age_seconds == +Inf
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -405,7 +409,7 @@ groups:
             kind!~"lost-offsets|logs-damaged|logs-failed",
             kind!~"disk-failed|disk-unusable|disk-refusing|disk-filling|disk-slow",
             kind!~"store-unreadable|store-failing|store-behind",
-            kind!~"connections-refused|shard-saturated|memory-budget|transaction-open|group-stuck",
+            kind!~"connections-refused|shard-saturated|memory-budget|transaction-open",
             kind!~"copy-running|copy-stalled",
             kind!~"certificate-expired|certificate-expiring|reload-failed"
           }) > 0

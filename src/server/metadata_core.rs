@@ -31,8 +31,7 @@ use extensions::set_aside::AsideCommand;
 use futures_lite::future::or;
 use futures_util::future::{LocalBoxFuture, join_all};
 use mesh::message::{
-    AskLeader, AwaitCurrent, Copied, Core, EndCompaction, ListAside, ListMoves, MetadataRequest, MoveReplicas, Request,
-    Stop,
+    AwaitCurrent, Copied, Core, EndCompaction, ListAside, ListMoves, MetadataRequest, MoveReplicas, Request, Stop,
 };
 use mesh::{Caller, Mesh, MeshEnds};
 use metadata::controller::BrokerRegistration;
@@ -250,13 +249,6 @@ fn serve(
         MetadataRequest::EndCompaction(EndCompaction(shard)) => {
             compactions.on_end(shard);
             caller.reply::<EndCompaction>(());
-        }
-        MetadataRequest::AskLeader(AskLeader { leader, partitions }) => {
-            let control = control.clone();
-            rt.spawn(async move {
-                let offsets = control.ask_broker(leader, metadata_request::ListReadable { partitions }).await;
-                caller.reply::<AskLeader>(offsets.unwrap_or_default());
-            });
         }
         MetadataRequest::Copied(copied) => caller.reply::<Copied>(buckets.borrow_mut().on_copied(copied, rt.now())),
     }

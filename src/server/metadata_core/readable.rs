@@ -1,6 +1,6 @@
 //! Tells other brokers which offsets consumers can read in the partitions that this broker leads.
 //!
-//! *Which core*: metadata. *Not here*: who asks, and why (`shard::coordinator::groups::lag`).
+//! *Which core*: metadata. *Why*: builds up to metadata level 9 ask this for the lag of their groups.
 
 use std::collections::BTreeMap;
 use std::ops::Range;

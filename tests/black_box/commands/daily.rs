@@ -58,6 +58,29 @@ fn a_consumer_finds_new_partitions_and_takes_no_other_topic_for_its_own() {
 }
 
 #[test]
+fn the_command_and_the_metrics_count_assigned_partitions_but_no_aborted_records() {
+    let broker = Broker::start_with(Options::with(&SETTINGS));
+    let cli = Cli(broker.bootstrap());
+    cli.run("topic create t -p 2");
+    cli.feed("produce t -p 1", &numbers(0..7));
+    let producer: BaseProducer = load::config(&cli.0).set("transactional.id", "p").create().unwrap();
+    producer.init_transactions(LIMIT).unwrap();
+    producer.begin_transaction().unwrap();
+    producer.send(BaseRecord::<str, str>::to("t").partition(0).payload("aborted")).unwrap();
+    producer.flush(LIMIT).unwrap();
+    producer.abort_transaction(LIMIT).unwrap();
+    cli.run("group seek a -t t -p 0 --to start --yes");
+    let mut wire = crate::support::wire::Wire::to_coordinator(&cli.0, "a");
+    assert_eq!(wire.ask(&crate::support::heartbeats::join("a", "m", &["t"]), 1).error_code, 0);
+    cli.shows("group describe a", "/lag", 7);
+    let lag = || broker.scrape().get("chronik_group_lag{group=\"a\",topic=\"t\"}").copied();
+    eventually(LIMIT, "the metrics agree", || (lag() == Some(7.0)).then_some(()));
+    cli.shows("group describe a", "/stalled_partitions", 0);
+    cli.shows("group list", "/groups/0/stalled_partitions", 0);
+    cli.shows("group list", "/groups/0/lag", 7);
+}
+
+#[test]
 fn a_member_whose_output_blocks_still_sends_heartbeats() {
     let broker = Broker::start_with(Options::with(&SETTINGS));
     let cli = Cli(broker.bootstrap());
@@ -169,11 +192,31 @@ impl Cli {
         assert_eq!(self.run("consume j -e --from 1h"), "new\n");
     }
 
+    /// Group a is at offset 4 of g-0, before and after.
+    fn edit_offsets(&self) {
+        let saved = self.run("group seek a --export");
+        self.run("group seek a --to end --dry-run");
+        self.destroys("group seek a -p 0 --by -1");
+        assert_eq!(self.run("group seek a -p 0 --export"), "g,0,3\n");
+        self.destroys("group delete-offsets a --topic g");
+        self.refuses("group seek a --export", "", "no committed offsets");
+        let restore = "group seek a --from-file /dev/stdin --yes";
+        for (line, why) in [("g,0,99", "ends at offset 10"), ("g,7,0", "no such partition"), ("g,0", "line 1")] {
+            self.refuses(restore, line, why);
+        }
+        self.feed(restore, &saved);
+        assert_eq!(self.run("group seek a --export"), saved);
+        self.run("group config a --set consumer.session.timeout.ms=50s");
+        eventually(LIMIT, "it is set", || self.run("group config a --json").contains("\"50000\"").then_some(()));
+    }
+
     fn groups(&self) {
         self.run("topic create g -p 2");
         self.feed("produce g -p 0", &numbers(0..10));
         assert_eq!([self.run("consume g -g a -n 3"), self.run("consume g -g a -n 1")], [numbers(0..3), numbers(3..4)]);
         self.shows("group describe a", "/lag", 6);
+        self.shows("group list", "/groups/0/lag", 6);
+        self.edit_offsets();
         self.destroys("group seek a --to -8");
         let theirs = run_tool("consumer.group.ConsumerGroupCommand", &self.0, "--describe --group a");
         assert!(Vec::from_iter(theirs.split_whitespace()).join(" ").contains("a g 0 2 10 8"), "{theirs}");

@@ -31,7 +31,7 @@ fn any_broker_leads_from_a_topic_to_groups_of_any_name_and_to_their_members() {
         browser.await_text("#groups", &["\t9\t", "\t8\t", "\t7\t", "\t6\t", "\t5\t", "\t4\t", "\t3\t"]);
         assert_eq!(browser.texts("#groups tbody tr").len(), names.len());
         browser.act_on(&format!("#groups tr:nth-child({offset}) a"), "click", "");
-        browser.await_text("#lag tr", &[&format!("orders-0\t{offset}\t10\t{}\t–", 10 - offset)]);
+        browser.await_text("#lag tr", &[&format!("orders-0\t{offset}\t10\t{}\t", 10 - offset)]);
         browser.await_text("nav bdi", &[&String::from_iter(name.chars().take(100))]);
         assert!(browser.texts("main img, main script").is_empty());
         browser.act_on("#lag td a", "click", "");
@@ -41,6 +41,7 @@ fn any_broker_leads_from_a_topic_to_groups_of_any_name_and_to_their_members() {
 
     for (_, group) in &groups {
         browser.open(&format!("{url}?group={}", group.name()));
+        browser.await_text("#charts", &["Lag", "Behind"]);
         browser.await_text("#members tr", &[MARKUP, "\t3\t", "other: 0–2"]);
         browser.await_text("#lag tr", &["other-2", &browser.texts("#members td")[0]]);
         assert!(browser.texts("main img, main script").is_empty());

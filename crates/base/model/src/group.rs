@@ -1,7 +1,5 @@
 //! What monitoring shows of a consumer group.
 
-use std::sync::Arc;
-
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum GroupState {
     /// The group has no members, but may have committed offsets.
@@ -29,13 +27,4 @@ impl GroupState {
             GroupState::Stable => "Stable",
         }
     }
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct GroupStatus {
-    pub group_id: Arc<str>,
-    pub state: GroupState,
-    pub members: usize,
-    /// Topic, partition and committed offset, in this order.
-    pub offsets: Vec<(Arc<str>, i32, i64)>,
 }

@@ -14,6 +14,7 @@ mod bounded;
 mod excerpt;
 mod guard;
 mod history;
+mod lag;
 mod members;
 mod page;
 mod report;
@@ -106,6 +107,11 @@ impl Shared {
         image.clone()
     }
 
+    /// No shard may be asked before: shard 0 would pass the question to one that has not begun.
+    fn has_started(&self) -> bool {
+        self.metrics.process.health.state() != metrics::State::Starting
+    }
+
     fn report(&self, question: &Question) -> Report {
         let mut report = lock(&self.reporter).report(question, lock(&self.renderer).lists());
         if let (Some(image), Some(cluster)) = (self.image(), &self.config.process.cluster) {
@@ -130,6 +136,9 @@ impl Shared {
         if let Some(asked) = &question.track {
             let track = Some(lock(&self.timeline).answer(asked, now()));
             return Report { track, up_seconds: lock(&self.reporter).up_seconds(), ..Report::default() };
+        }
+        if let Some(asked) = &question.logs {
+            return lag::leaders::answer(self, asked).await;
         }
         let mut report = self.report(question);
         report.broker = question.broker.as_ref().and_then(|asked| report::broker::open(self, asked));
@@ -223,6 +232,8 @@ async fn serve(listener: TcpListener, shared: Arc<Shared>, stopped: oneshot::Rec
         Err(error) => return tracing::error!(%error, "the admin listener does not work"),
     };
     tokio::spawn(keep_history(shared.clone()));
+    tokio::spawn(lag::measure(shared.clone()));
+    tokio::spawn(lag::answer_clients(shared.clone()));
     tokio::spawn(answer_peers(shared.clone()));
     tokio::spawn(answer_clients(shared.clone()));
     let (drain, draining) = oneshot::channel::<()>();
@@ -293,7 +304,9 @@ async fn metrics(State(shared): State<Arc<Shared>>) -> impl IntoResponse {
     let counts = KINDS.iter().map(|(kind, severity, _)| {
         (*kind, severity.name(), troubles.iter().filter(|trouble| trouble.kind == *kind).count())
     });
+    let groups = lag::show::figures(&lock(&shared.reporter).watch);
     let mut renderer = lock(&shared.renderer);
+    renderer.groups = groups;
     renderer.troubles = counts.collect();
     let text = renderer.render();
     let bytes = u32::try_from(text.len()).unwrap_or(u32::MAX);

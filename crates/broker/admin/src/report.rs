@@ -23,6 +23,7 @@ use model::BrokerId;
 use serde::{Deserialize, Serialize};
 
 use super::history::{History, Sample};
+use super::lag::{self, watch::Watch};
 use super::{now, timeline};
 pub(super) use groups::{GROUPS_MAX, Group};
 pub(super) use troubles::FULL_SHARE;
@@ -42,6 +43,8 @@ pub(super) struct Question {
     pub(super) transactions: bool,
     /// Asks for a part of the timeline instead of all the rest.
     pub(super) track: Option<timeline::Asked>,
+    /// A coordinator asks only this, and gets an otherwise empty report.
+    pub(super) logs: Option<lag::leaders::Asked>,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -70,6 +73,7 @@ pub(super) struct Report {
     pub(super) broker: Option<broker::Detail>,
     pub(super) transactions: Option<transactions::Listed>,
     pub(super) track: Option<timeline::Track>,
+    pub(super) logs: Option<lag::leaders::Told>,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -123,13 +127,13 @@ pub(super) struct Reporter {
     started: Instant,
     history: History,
     rates: rates::Rates,
-    progress: groups::Progress,
+    pub(super) watch: Watch,
 }
 
 impl Reporter {
     pub(super) fn new(metrics: Arc<Metrics>, me: BrokerId) -> Reporter {
-        let (started, rates, progress) = (now(), rates::Rates::new(now()), groups::Progress::default());
-        Reporter { me, history: History::new(metrics.shards.len(), started), metrics, started, rates, progress }
+        let (started, rates, watch) = (now(), rates::Rates::new(now()), Watch::default());
+        Reporter { me, history: History::new(metrics.shards.len(), started), metrics, started, rates, watch }
     }
 
     pub(super) fn sample(&mut self, lists: &Lists) -> Sample {
@@ -141,8 +145,8 @@ impl Reporter {
         (now() - self.started).as_secs()
     }
 
-    pub(super) fn report(&mut self, question: &Question, lists: &Lists) -> Report {
-        let groups = self.progress.look(lists, question, now());
+    pub(super) fn report(&self, question: &Question, lists: &Lists) -> Report {
+        let (groups, group_count) = groups::worst(&self.watch, question);
         let (topics, metrics) = (self.topics(question, lists), &self.metrics);
         let shards = metrics.shards.iter().zip(&self.history.shards).map(|(shard, last)| Shard {
             busy: last.busy,
@@ -167,12 +171,13 @@ impl Reporter {
             history: self.history.samples.iter().copied().collect(),
             topics,
             replicas: replicas(question, lists),
-            groups: groups.shown,
-            group_count: groups.matching,
+            groups,
+            group_count,
             groups_of: question.groups_of.clone(),
             ..Report::default()
         };
-        report.troubles = troubles::find(self.me, &report, &groups.stuck, metrics, lists);
+        report.troubles = troubles::find(self.me, &report, metrics, lists);
+        report.troubles.extend(lag::show::troubles(&self.watch));
         report
     }
 

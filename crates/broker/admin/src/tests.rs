@@ -146,7 +146,7 @@ fn a_broker_is_stoppable_while_enough_others_are_in_sync() {
 #[test]
 fn the_page_warns_of_a_transaction_that_stays_open() {
     let metrics = Arc::new(Metrics::new(2));
-    let mut reporter = report::Reporter::new(metrics.clone(), BrokerId(1));
+    let reporter = report::Reporter::new(metrics.clone(), BrokerId(1));
     let mut renderer = Renderer::new(metrics.clone(), false, usize::MAX);
     let mut warnings = |age_seconds| {
         metrics.shard(1).transaction_age.set(age_seconds);
@@ -257,5 +257,20 @@ fn pages_say_why_a_coordinator_shows_no_group() {
     assert!(topic.contains("lacks the groups of broker 2, 3") && !topic.contains("1,234"));
     assert!(page("/?group=g", None).contains("this group, but does not answer"));
     assert!(page("/?group=g", Some(r#"{"group": "Pending"}"#)).contains("still loading"));
+    admin.stop();
+}
+
+#[test]
+fn no_shard_is_asked_for_lag_while_the_broker_starts() {
+    use futures_lite::future::{block_on, or, poll_once};
+    let link = Arc::<Link>::default();
+    let admin = start(&config(), Arc::new(Metrics::new(2)), link.clone()).expect("a free port");
+    let is_answered = async { link.from_peers.ask(r#"{"logs": {"Ends": []}}"#.into()).await.is_some() };
+    let is_passed_on = async {
+        drop(link.ends.next().await);
+        false
+    };
+    assert!(block_on(or(is_answered, is_passed_on)));
+    assert!(block_on(poll_once(link.groups.next())).is_none());
     admin.stop();
 }

@@ -54,7 +54,7 @@ impl Clients {
         });
         broker.rt.spawn(sweep(broker.clone(), connections.clone()));
         if id.0 == 0 {
-            broker.rt.spawn(list_members(broker.clone()));
+            crate::groups::monitoring::serve(&broker);
         }
         broker.rt.spawn(redirect_clients(broker.clone(), connections.clone(), stop));
         Clients { broker, connections }
@@ -88,16 +88,6 @@ impl Clients {
             }
             self.connections.end_all();
         })
-    }
-}
-
-/// Passes the status page's questions to the coordinators of groups. It passes one at a time and pauses after each, so
-/// that no number of open pages keeps a shard busy.
-async fn list_members(broker: Rc<Broker>) {
-    loop {
-        let (call, reply) = broker.admin.members.next().await;
-        reply(broker.ask(broker.shard_of(call.partition), call).await.unwrap_or(Err(groups::Error::NotCoordinator)));
-        broker.rt.sleep(limits::MEMBERS_SHOWN_PAUSE).await;
     }
 }
 

@@ -7,7 +7,9 @@ use std::collections::BTreeMap;
 
 use auth::acl::Operation::{self, Alter, AlterConfigs, Describe};
 use bytes::Bytes;
-use extensions::{BALANCE_TAG, DELETED_TAG, IMPORT_TAG, RESTORE_TAG, SET_ASIDE_TAG, STORED_KEYS_TAG, TROUBLES_TAG};
+use extensions::{
+    BALANCE_TAG, DELETED_TAG, IMPORT_TAG, LAG_TAG, RESTORE_TAG, SET_ASIDE_TAG, STORED_KEYS_TAG, TROUBLES_TAG,
+};
 use kafka_protocol::messages::ApiKey;
 use serde::Serialize;
 
@@ -54,6 +56,7 @@ tags! {
         // The answers name topics, groups and paths, which not every client may know.
         DescribeCluster BALANCE_TAG, Some(Describe) => describe_cluster::balance;
         DescribeCluster TROUBLES_TAG, Some(Describe) => describe_cluster::troubles;
+        DescribeCluster LAG_TAG, Some(Describe) => describe_cluster::lags;
         DescribeCluster DELETED_TAG, Some(Describe) => deleted_topics::list;
         // The store has the names and configs of all topics, even of other clusters.
         DescribeCluster RESTORE_TAG, Some(Alter) => restore::answer;

@@ -4,12 +4,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use cluster::quorum::Unanswered;
+use extensions::lag;
 use metadata::image::Image;
 use metrics::latest::Latest;
-use model::BrokerId;
+use model::{BrokerId, PartitionId};
 use tokio::sync::oneshot;
 
-use crate::message::ListMembers;
+use crate::message::{GroupStatuses, ListMembers};
 
 /// Maximum number of questions that wait in each direction. Further ones get no answer.
 const QUESTIONS_MAX: usize = 1024;
@@ -26,6 +27,12 @@ pub struct Link {
     pub troubles: Calls<(), Bytes>,
     /// The page of a group asks the shards for its members.
     pub members: Calls<ListMembers, Result<Vec<groups::MemberStatus>, groups::Error>>,
+    /// The admin thread asks the shards for the facts from which the lag of groups follows.
+    pub groups: Calls<(), GroupStatuses>,
+    pub ends: Calls<Vec<PartitionId>, Vec<Option<lag::Ends>>>,
+    pub searches: Calls<Vec<(PartitionId, i64)>, Vec<Option<lag::Next>>>,
+    /// A shard asks for that lag, in JSON, on behalf of a client.
+    pub lags: Calls<lag::Question, Bytes>,
 }
 
 pub struct ToPeer {

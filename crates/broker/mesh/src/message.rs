@@ -124,6 +124,12 @@ calls! {
         CoordinateGroup(CoordinateGroup) -> Result<groups::Response, groups::Error>,
         /// List the members of a consumer group, for the status page.
         ListMembers(ListMembers) -> Result<Vec<groups::MemberStatus>, groups::Error>,
+        /// List the consumer groups that this shard coordinates, for their lag.
+        ListGroups(ListGroups) -> GroupStatuses,
+        /// Report the offsets of partitions; `None` for one that this shard does not lead.
+        ListEnds(ListEnds) -> Vec<Option<extensions::lag::Ends>>,
+        /// Find the first record that a consumer would get from each offset on.
+        FindNext(FindNext) -> Vec<Option<extensions::lag::Next>>,
         /// Pass a commit of offsets to the coordinator of a group, once its partition belongs to the open transaction.
         CommitInTransaction(CommitInTransaction) -> Result<Result<groups::Response, groups::Error>, ProduceError>,
         /// Pass a request to the coordinator of a transactional id.
@@ -203,8 +209,6 @@ calls! {
         /// List the directories that are set aside.
         ListAside(ListAside) -> Result<Vec<SetAside>, String>,
         AsideCommand(AsideCommand) -> Result<(), String>,
-        /// Ask another broker which offsets consumers can read. One range for each partition, or none at all.
-        AskLeader(AskLeader) -> Vec<Option<std::ops::Range<i64>>>,
     }
 }
 
@@ -266,12 +270,6 @@ pub struct CompactionTurn {
 /// See [`MetadataRequest::EndCompaction`].
 pub struct EndCompaction(pub ShardId);
 
-/// See [`MetadataRequest::AskLeader`].
-pub struct AskLeader {
-    pub leader: BrokerId,
-    pub partitions: Vec<PartitionId>,
-}
-
 /// See [`MetadataRequest::Copied`].
 #[derive(Clone, Copy, Debug)]
 pub struct Copied {
@@ -302,6 +300,18 @@ pub struct CoordinateGroup {
 /// The image is that of the coordinator's shard.
 pub type GroupRequest =
     Box<dyn FnOnce(&mut groups::Groups, &Image, groups::Now, groups::Ticket, &mut groups::Effects) + Send + Sync>;
+
+/// See [`ShardRequest::ListGroups`].
+pub struct ListGroups;
+
+/// One list for each partition of `__consumer_offsets`.
+pub type GroupStatuses = Vec<Arc<Vec<groups::GroupStatus>>>;
+
+/// See [`ShardRequest::ListEnds`].
+pub struct ListEnds(pub Vec<PartitionId>);
+
+/// See [`ShardRequest::FindNext`].
+pub struct FindNext(pub Vec<(PartitionId, i64)>);
 
 /// See [`ShardRequest::ListMembers`].
 pub struct ListMembers {

@@ -1,24 +1,60 @@
 //! Metrics of the consumer groups that this broker coordinates.
 //!
-//! *Which core*: shards publish the groups that they coordinate, the admin thread computes the metrics. *Why the admin
-//! thread computes the lag*: only the shard that holds a partition's replica knows its end offset, and no shard may
-//! wait for another.
+//! *Which core*: the admin thread. *Not here*: measuring the lag (`admin::lag`).
+
+use std::sync::Arc;
+
+use model::group::GroupState;
 
 use super::instrument::Type;
 use super::table::Metric;
+
+#[derive(Default)]
+pub struct GroupFigures {
+    pub id: Arc<str>,
+    pub state: GroupState,
+    pub members: usize,
+    pub stalled: usize,
+    pub commit_age_seconds: Option<u64>,
+    pub topics: Vec<(Arc<str>, LagFigures)>,
+    pub offsets: Vec<OffsetFigures>,
+}
+
+pub struct OffsetFigures {
+    pub topic: Arc<str>,
+    pub partition: i32,
+    pub committed: Option<i64>,
+    pub lag: LagFigures,
+}
+
+/// Records and seconds; `None` if they are unknown.
+pub type LagFigures = Option<(i64, i64)>;
 
 const fn gauge(name: &'static str, help: &'static str) -> Metric {
     Metric { name, kind: Type::Gauge, help }
 }
 
 /// Computed from all groups at each scrape.
-pub(super) const OF_GROUPS: [Metric; 5] = [
+pub(super) const OF_GROUPS: [Metric; 9] = [
     gauge("chronik_groups", "Consumer groups that this broker coordinates, by state."),
     gauge("chronik_group_members", "Members of a group."),
     gauge(
         "chronik_group_lag",
-        "Records of a topic that a group has still to commit, over the partitions for which it has committed an offset.",
+        "Records of a topic that a group has still to commit, over the partitions that are assigned or have a committed offset. It is absent while one of them has no leader.",
+    ),
+    gauge(
+        "chronik_group_lag_seconds",
+        "For how long the oldest record of a topic has waited for a group. It is a lower bound if only the remote store has that record.",
+    ),
+    gauge(
+        "chronik_group_stalled_partitions",
+        "Partitions in which records wait, and whose member has not moved the committed offset for 150 seconds.",
+    ),
+    gauge(
+        "chronik_group_commit_age_seconds",
+        "The time since a group's last commit. It is +Inf if the group has no committed offset.",
     ),
     gauge("chronik_group_committed_offset", "The offset that a group has committed for a partition."),
     gauge("chronik_group_partition_lag", "Records of a partition that a group has still to commit."),
+    gauge("chronik_group_partition_lag_seconds", "As chronik_group_lag_seconds, for one partition."),
 ];

@@ -29,8 +29,9 @@ mod transaction;
 use std::sync::{Arc, OnceLock};
 
 pub use directory::DirectoryMetrics;
+pub use groups::{GroupFigures, LagFigures, OffsetFigures};
 pub use import::ImportMetrics;
-pub use lists::{Lists, Readable};
+pub use lists::Lists;
 pub use metadata::MetadataMetrics;
 pub use partition::PartitionMetrics;
 pub(crate) use partition::{LeaderMetrics, PartitionCounters};

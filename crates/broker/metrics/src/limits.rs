@@ -9,5 +9,5 @@ pub(crate) const PARTITIONS_SHOWN_MAX: usize = 10_000;
 /// Maximum number of consumer groups on the metrics page. The groups with the largest lag are shown.
 pub(crate) const GROUPS_SHOWN_MAX: usize = 1_000;
 
-/// Maximum number of committed offsets of consumer groups on one metrics page; each takes about 200 bytes.
+/// Maximum number of committed offsets of consumer groups on one metrics page; each takes about 300 bytes.
 pub(crate) const GROUP_OFFSETS_SHOWN_MAX: usize = 5_000;

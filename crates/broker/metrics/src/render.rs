@@ -23,7 +23,7 @@ use super::{
     Metrics, OF_PAGE, OF_PROCESS, metadata::MetadataMetrics, process::ProcessMetrics, shard::ShardMetrics, system,
 };
 
-/// Collects and renders the metrics. Keeps the lists of partitions and groups between scrapes.
+/// Collects and renders the metrics. Keeps the lists of partitions between scrapes.
 pub struct Renderer {
     metrics: Arc<Metrics>,
     with_partitions: bool,
@@ -33,16 +33,26 @@ pub struct Renderer {
     lists: Lists,
     /// Kind, severity and number. The caller finds them before each page.
     pub troubles: Vec<(&'static str, &'static str, usize)>,
+    /// The caller sets them before each page, which uses them up.
+    pub groups: Vec<crate::GroupFigures>,
 }
 
 impl Renderer {
     /// If `with_partitions` is set, per-partition metrics are rendered too.
     pub fn new(metrics: Arc<Metrics>, with_partitions: bool, page_bytes_max: usize) -> Renderer {
         let lists = Lists::new(metrics.shards.len());
-        Renderer { metrics, with_partitions, page_bytes_max, was_full: false, lists, troubles: Vec::new() }
+        Renderer {
+            metrics,
+            with_partitions,
+            page_bytes_max,
+            was_full: false,
+            lists,
+            troubles: Vec::new(),
+            groups: Vec::new(),
+        }
     }
 
-    /// The present partitions and groups.
+    /// The present partitions.
     pub fn lists(&mut self) -> &Lists {
         self.lists.refresh(&self.metrics);
         &self.lists
@@ -96,7 +106,7 @@ impl Renderer {
         tiers::render(&mut page, &self.lists);
         partitions::render(&mut page, self.lists.partitions(), self.with_partitions);
         page.bytes_max = Some(self.page_bytes_max);
-        groups::render(&mut page, &self.lists, self.with_partitions);
+        groups::render(&mut page, std::mem::take(&mut self.groups), self.with_partitions);
         page.bytes_max = None;
         for (metric, value) in OF_PAGE.iter().zip([page.bytes, self.page_bytes_max, page.omitted]) {
             page.sample(metric, "", value);

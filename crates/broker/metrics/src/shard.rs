@@ -5,8 +5,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use model::group::GroupStatus;
-
 use super::instrument::{Amount, ByApi, ByError, Counter, Gauge, LatencyMs, SecondsByApi, SizeBytes};
 use super::latest::Latest;
 use super::partition::PartitionMetrics;
@@ -14,9 +12,6 @@ use super::system::ThreadClock;
 use super::table::metric_set;
 use super::tier::LastError;
 use super::transaction::OpenTransaction;
-
-/// Topic, partition, and the offsets that consumers can read there, as its leader has last said.
-pub(super) type RemoteOffsets = (Arc<str>, i32, std::ops::Range<i64>);
 
 metric_set! {
     /// Counters of one shard. Only its executor writes them.
@@ -250,10 +245,6 @@ metric_set! {
         /// The partitions of this shard. Published after changes, at a limited rate, because thousands of partitions
         /// may change at once.
         partitions: Latest<Vec<Arc<PartitionMetrics>>>;
-        /// The groups that this shard coordinates. Published after changes.
-        groups: Latest<Vec<Arc<Vec<GroupStatus>>>>;
-        /// Of the partitions that those groups read, the ones without an in-sync replica on this broker.
-        remote_offsets: Latest<Vec<RemoteOffsets>>;
         /// Why the shard's work with the store for the whole cluster has recently failed.
         store_error: LastError;
         /// Why this broker's store is not that of its cluster. Only shard 0 sets it.

@@ -63,8 +63,8 @@ use hashbrown::HashMap;
 use limits::MemoryLeft;
 use mesh::Caller;
 use mesh::message::{
-    Call, CheckDirectories, DescribeDamage, DescribeLogs, DescribeProducers, ListMembers, MetadataHealth, ShardImport,
-    ShardLoad, ShardRequest, ShardStart, Subscribe, Unsubscribe,
+    Call, CheckDirectories, DescribeDamage, DescribeLogs, DescribeProducers, ListEnds, ListGroups, ListMembers,
+    MetadataHealth, ShardImport, ShardLoad, ShardRequest, ShardStart, Subscribe, Unsubscribe,
 };
 use mesh::meter;
 use model::BrokerId;
@@ -163,7 +163,6 @@ impl Shard {
         cx.rt.spawn(transactions.clone().keep_time());
         cx.rt.spawn(calls.clone().enlist_newcomers(replicas.clone()));
         cx.rt.spawn(coordinators.clone().keep_time());
-        cx.rt.spawn(coordinators.clone().track_remote_offsets());
         Tiering::start(cx.clone(), replicas.clone(), logs.clone());
         let waiting_is_over = Flag::default();
         Rc::new(Shard {
@@ -227,6 +226,11 @@ impl Shard {
             ShardRequest::DescribeDamage(_) => caller.reply::<DescribeDamage>(self.repairs.describe()),
             ShardRequest::CoordinateGroup(call) => self.coordinators.coordinate(call.partition, call.ask, caller),
             ShardRequest::ListMembers(call) => caller.reply::<ListMembers>(self.coordinators.members(&call)),
+            ShardRequest::ListGroups(_) => caller.reply::<ListGroups>(self.coordinators.statuses()),
+            ShardRequest::ListEnds(call) => caller.reply::<ListEnds>(self.reads.ends(&call.0)),
+            ShardRequest::FindNext(call) => {
+                self.serve_in_task(caller, call, async |shard, call| shard.reads.find_next(call.0).await);
+            }
             ShardRequest::CommitInTransaction(call) => self.serve_in_task(caller, call, async |shard, call| {
                 shard.coordinators.commit_in_transaction(call, &shard.calls).await
             }),

@@ -4,6 +4,7 @@
 
 mod confirm;
 mod fetch;
+mod lag;
 mod nearest;
 mod offsets;
 mod tiered;

@@ -1,4 +1,4 @@
-//! Reads and changes the configs of a topic, of brokers, or of a broker's loggers.
+//! Reads and changes the configs of a topic, of a group, of brokers, or of a broker's loggers.
 
 mod risk;
 
@@ -34,6 +34,7 @@ pub(crate) enum Resource<'a> {
     Cluster,
     Broker(i32),
     Loggers(i32),
+    Group(&'a str),
 }
 
 #[derive(PartialEq, Serialize)]
@@ -89,6 +90,7 @@ impl Resource<'_> {
                 2 | 6 => "broker",
                 3 => "cluster",
                 4 => "startup",
+                8 => "group",
                 _ => "default",
             },
         }));
@@ -200,12 +202,13 @@ impl Resource<'_> {
             Resource::Cluster => (4, String::new()),
             Resource::Broker(id) => (4, id.to_string()),
             Resource::Loggers(id) => (8, id.to_string()),
+            Resource::Group(name) => (32, name.to_owned()),
         }
     }
 
     fn owner(self, cluster: &mut Cluster) -> Result<&mut Client> {
         match self {
-            Resource::Topic(_) | Resource::Cluster => Ok(&mut cluster.any),
+            Resource::Topic(_) | Resource::Group(_) | Resource::Cluster => Ok(&mut cluster.any),
             Resource::Broker(id) | Resource::Loggers(id) => cluster.broker(id),
         }
     }

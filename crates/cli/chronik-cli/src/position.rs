@@ -155,6 +155,12 @@ pub(crate) fn high_watermarks(leader: &mut Client, partitions: &[Partition]) -> 
     list(LATEST, Isolation::Uncommitted)(leader, partitions)
 }
 
+/// Earlier records are only in the remote store.
+pub(crate) fn local_starts(leader: &mut Client, partitions: &[Partition]) -> Answers<i64> {
+    const EARLIEST_LOCAL: i64 = -4;
+    list(EARLIEST_LOCAL, Isolation::Uncommitted)(leader, partitions)
+}
+
 /// With the records that are not replicated yet. Chronik answers with the high watermark.
 pub(crate) fn log_ends(leader: &mut Client, partitions: &[Partition]) -> Answers<i64> {
     const DEBUGGER: i32 = -2;

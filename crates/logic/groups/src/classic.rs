@@ -127,10 +127,6 @@ impl Group {
         matches!(self.phase, Phase::Preparing { .. } | Phase::Completing { .. })
     }
 
-    pub(crate) fn member_count(&self) -> usize {
-        self.members.len()
-    }
-
     /// Whether the group has neither members nor clients that are about to join.
     pub(crate) fn is_unused(&self) -> bool {
         self.is_empty() && self.pending.is_empty()

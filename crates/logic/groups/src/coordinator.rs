@@ -21,7 +21,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
-pub use observe::{Assigned, MemberStatus, Rebalances};
+pub use observe::{Assigned, GroupStatus, MemberStatus, OffsetStatus, Rebalances};
 
 use cleanup::Cleanup;
 use deadlines::Deadlines;

@@ -44,10 +44,6 @@ impl Group {
         self.consumer().map_or(self.classic.state(), consumer::Group::state)
     }
 
-    pub(crate) fn member_count(&self) -> usize {
-        self.consumer().map_or(self.classic.member_count(), consumer::Group::member_count)
-    }
-
     pub(crate) fn is_empty(&self) -> bool {
         self.state() == GroupState::Empty
     }

@@ -44,12 +44,12 @@ pub mod subscription;
 mod topics;
 
 pub use catalog::{Catalog, GroupConfig};
-pub use coordinator::{Assigned, Groups, MemberStatus, Rebalances};
+pub use coordinator::{Assigned, GroupStatus, Groups, MemberStatus, OffsetStatus, Rebalances};
 pub use effects::{Effect, Effects, Missed, Notice, Removal};
 pub use error::{Error, Refusal};
 pub use memory::{Allowance, Budget, Memory};
 pub use model::coordinator::{Now, Record, Ticket, WriteError, WriteId};
-pub use model::group::{GroupState, GroupStatus};
+pub use model::group::GroupState;
 pub use request::{
     CommitOffsets, ConsumerHeartbeat, DeleteOffsets, FetchOffsets, Heartbeat, Join, Leave, LeavingMember, ListGroups,
     MemberAssignment, OffsetToCommit, Protocol, Sync, TopicOffsets, TopicPartitions,

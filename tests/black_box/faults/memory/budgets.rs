@@ -175,7 +175,7 @@ fn the_metrics_of_groups_with_long_ids_fit_into_memory() {
     }
     let metrics = eventually(LIMIT * 2, "every group has a lag", || {
         let metrics = broker.scrape();
-        (metrics.keys().filter(|series| series.starts_with("chronik_group_lag")).count() == 100).then_some(metrics)
+        (metrics.keys().filter(|series| series.starts_with("chronik_group_lag{")).count() == 100).then_some(metrics)
     });
     assert_eq!(metrics["chronik_metrics_page_limit_bytes"], f64::from(4 << 20));
     assert!(metrics["chronik_metrics_omitted_series"] > 0.0);

@@ -17,6 +17,7 @@ pub(super) struct Scale(fn(f64) -> String, fn(f64) -> f64);
 
 pub(super) const BYTES_PER_SECOND: Scale = Scale(units::rate, round_up_bytes);
 pub(super) const MILLISECONDS: Scale = Scale(units::millis, round_up);
+pub(super) const SECONDS: Scale = Scale(|value| units::duration(value as u64), round_up_seconds);
 pub(super) const COUNT: Scale = Scale(|value| units::number(value.round()), |value| round_up(value.max(4.0)));
 
 impl Default for Scale {
@@ -118,6 +119,12 @@ impl Render for Chart {
 fn round_up_bytes(value: f64) -> f64 {
     let unit = 1024_f64.powf(value.max(1.0).log(1024.0).floor());
     round_up(value / unit).min(1024.0) * unit
+}
+
+/// As [`round_up`], to an even number of the unit in which the time is shown.
+fn round_up_seconds(value: f64) -> f64 {
+    let unit = [86_400.0, 3600.0, 60.0].into_iter().find(|unit| value > *unit).unwrap_or(1.0);
+    2.0 * unit * round_up((value / unit / 2.0).max(1.0))
 }
 
 /// The next round number whose half is round, too.

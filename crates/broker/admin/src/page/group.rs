@@ -1,17 +1,20 @@
-//! The page of one consumer group: its members, and its lag by partition.
+//! The page of one consumer group: its members, and its lag over time and by partition.
 //!
 //! *Invariants*: a coordinator that is silent, or runs an earlier build, is never taken for a missing group.
 
 use cluster::quorum::Unanswered;
+use extensions::lag::Note;
 use maud::{Markup, html};
 use model::BrokerId;
 
-use super::cells::{DASH, figure, pages, table, topic_link};
+use super::cells::{DASH, badge, figure, pages, table, topic_link};
+use super::charts::{self, Chart, Series};
 use super::query::PageQuery;
-use super::units::number;
+use super::units::{duration, number};
 use super::{View, tables};
 use crate::excerpt::{Excerpt, PAGE_ROWS, is_shortened};
-use crate::report::group::{Member, Opened, Partition, coordinator};
+use crate::history::INTERVAL;
+use crate::report::group::{Detail, Member, Opened, Partition, coordinator};
 
 pub(super) fn sections(view: &View<'_>, label: &str) -> Markup {
     let summary = view.answers().find_map(|(id, report)| Some((id, report.groups.iter().find(|it| it.id == label)?)));
@@ -22,6 +25,7 @@ pub(super) fn sections(view: &View<'_>, label: &str) -> Markup {
     html! {
         @if let Some(summary) = summary { (tables::some_groups(view, "Consumer group", &html! {}, &[summary])) }
         @if let Some(detail) = detail {
+            @if !detail.history.is_empty() { (history(detail)) }
             (members(view.query, &detail.members))
             (partitions(view.query, &detail.partitions))
         } @else {
@@ -55,6 +59,33 @@ fn of_broker(view: &View<'_>, broker: BrokerId, role: &str) -> Option<String> {
     Some(format!("Broker {} {role} this group, but {why}.", broker.0))
 }
 
+/// Where the lag was unknown, the line stays level and is shaded.
+fn history(Detail { history, trend, .. }: &Detail) -> Markup {
+    let Some(mut last) = history.iter().rev().find_map(|it| *it) else { return html! {} };
+    let level = Vec::from_iter(history.iter().rev().map(|sample| {
+        last = sample.unwrap_or(last);
+        last
+    }));
+    let chart = |title, name, value: fn(&(i64, i64)) -> i64| Chart {
+        title,
+        step: INTERVAL,
+        series: vec![Series { name, values: level.iter().rev().map(|it| value(it) as f64).collect() }],
+        shaded: (0..history.len()).filter(|age| history[*age].is_none()).collect(),
+        shade_name: history.contains(&None).then(|| "unknown".to_owned()),
+        ..Chart::default()
+    };
+    let note = match trend {
+        None => html! {},
+        Some(0) => html! { "steady" },
+        Some(growth) => {
+            html! { (if *growth > 0 { "grows" } else { "shrinks" }) " by " (number(growth.unsigned_abs())) " a minute" }
+        }
+    };
+    let records = Chart { note, ..chart("Lag", "records", |it| it.0) };
+    let seconds = Chart { scale: charts::SECONDS, ..chart("Behind", "oldest unread record", |it| it.1) };
+    html! { section #charts .columns { (records) (seconds) } }
+}
+
 fn members(query: &PageQuery, members: &Excerpt<Member>) -> Markup {
     let row = |member: &Member| {
         html! {
@@ -75,11 +106,20 @@ fn partitions(query: &PageQuery, partitions: &Excerpt<Partition>) -> Markup {
         html! {
             (topic_link(&partition.topic, &format!("{}-{}", partition.topic, partition.index)))
             @for value in [partition.committed, partition.end_offset, partition.lag] { (figure(value.map(number))) }
+            (figure(partition.seconds.text(duration)))
+            (figure(partition.commit_age_seconds.map(|seconds| duration(seconds) + " ago")))
+            td {
+                @match partition.note {
+                    Some(note @ Note::Stalled) => (badge("warning", note.text())),
+                    note => (note.map_or("", Note::text)),
+                }
+            }
             td .name { bdi { (partition.member_id.as_deref().unwrap_or(DASH)) } }
         }
     };
     let note =
-        html! { @if partitions.total > PAGE_ROWS { "largest first, " } (pages(partitions, |page| query.link(page))) };
-    let columns = ["Partition", ">Committed offset", ">End offset", ">Lag", "Member"];
+        html! { @if partitions.total > PAGE_ROWS { "worst first, " } (pages(partitions, |page| query.link(page))) };
+    let columns =
+        ["Partition", ">Committed offset", ">End offset", ">Lag", ">Behind", ">Last commit", "Note", "Member"];
     table("lag", "Lag by partition", &note, &columns, partitions.rows.iter().map(row))
 }

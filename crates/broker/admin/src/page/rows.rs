@@ -108,6 +108,7 @@ impl<'a> Rows<'a> {
     pub(super) fn question(&self, query: &PageQuery) -> Question {
         let partitions = [&self.in_trouble, &self.moves, &self.of_topic].into_iter().flat_map(|some| &some.rows);
         Question {
+            logs: None,
             topics: self.topics.rows.iter().map(|row| row.topic.name.to_string()).collect(),
             partitions: partitions.map(|row| (row.topic.name.to_string(), row.index)).collect(),
             // An earlier build cannot open a group, but this filter finds its summary.

@@ -13,7 +13,7 @@ use super::cells::{DASH, badge, bar, extent, figure, first_of, group_link, ids, 
 use super::configs::retention;
 use super::query::Tab;
 use super::rows::{PartitionRow, State, TopicRow};
-use super::units::{bytes, number, rate};
+use super::units::{bytes, duration, number, rate};
 use crate::excerpt::Excerpt;
 use crate::report::{GROUPS_MAX, Group, Replica};
 
@@ -101,15 +101,16 @@ pub(super) fn some_groups(view: &View<'_>, title: &str, note: &Markup, groups: &
     let rows = groups.iter().map(|(broker, group)| {
         html! {
             (group_link(&group.id))
-            td { (group.state) @if group.stuck_seconds.is_some() { " " (badge("warning", "stuck")) } }
+            td { (group.state) @if group.is_stalled() { " " (badge("warning", "stalled")) } }
             td .name { (group.topics) }
             (figure(Some(number(group.members))))
-            (figure(Some(format!("{}{}", if group.may_lag_more { "at least " } else { "" }, number(group.lag)))))
+            (figure(group.records().text(number)))
+            (figure(group.seconds.text(duration)))
             (figure(Some(broker.0.to_string())))
         }
     });
     let lag = if view.query.topic.is_some() { ">Lag in this topic" } else { ">Lag" };
-    table("groups", title, note, &["Group", "State", "Topics", ">Members", lag, ">Coordinator"], rows)
+    table("groups", title, note, &["Group", "State", "Topics", ">Members", lag, ">Behind", ">Coordinator"], rows)
 }
 
 pub(super) fn topics(view: &View<'_>) -> Markup {

@@ -1,28 +1,26 @@
 //! One consumer group in a report: its members with their assignments, and its lag by partition.
 //!
 //! *Which core*: the admin thread. A shard only hands over references to the members; they are decoded and sorted here.
-//! The offsets are those that the shards publish for the metrics.
 //! *Invariants*: the answer has one page of members and one of partitions, and every text in it is bounded.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
 use std::time::Duration;
 
-use groups::{Error, GroupStatus, MemberStatus};
+use extensions::lag::{Amount, Note};
+use groups::{Error, MemberStatus};
 use mesh::message::ListMembers;
 use metadata::controller::offsets_topic;
 use metadata::image::Image;
-use metrics::Readable;
 use model::{BrokerId, PartitionId};
 use serde::{Deserialize, Serialize};
 
 use crate::excerpt::{Excerpt, PAGE_ROWS, label};
+use crate::lag::gather::{ASSIGNMENT_BYTES_MAX, assigned};
+use crate::lag::watch::{Row, Sample};
 use crate::{Shared, lock};
 
 /// How long a report waits for the coordinator's shard. The page waits longer for the report.
 const SHARD_WAIT_MAX: Duration = Duration::from_millis(750);
-/// How much of a group's assignments is decoded. This thread also serves the metrics and the health routes.
-const ASSIGNMENT_BYTES_MAX: usize = 256 << 10;
 /// Maximum number of topics that are named for a member.
 const TOPICS_MAX: usize = 5;
 /// Maximum number of ranges of partitions that are named for each of those.
@@ -50,8 +48,12 @@ pub(crate) enum Opened {
 #[serde(default)]
 pub(crate) struct Detail {
     pub(crate) members: Excerpt<Member>,
-    /// Those that are assigned or have a committed offset. If they need several pages, the largest lag comes first.
+    /// Those that are assigned or have a committed offset. If they need several pages, the worst come first.
     pub(crate) partitions: Excerpt<Partition>,
+    /// The newest first.
+    pub(crate) history: Vec<Sample>,
+    /// In records a minute.
+    pub(crate) trend: Option<i64>,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -75,6 +77,9 @@ pub(crate) struct Partition {
     pub(crate) committed: Option<i64>,
     pub(crate) end_offset: Option<i64>,
     pub(crate) lag: Option<i64>,
+    pub(crate) seconds: Amount,
+    pub(crate) commit_age_seconds: Option<u64>,
+    pub(crate) note: Option<Note>,
     pub(crate) member_id: Option<String>,
 }
 
@@ -85,13 +90,12 @@ pub(crate) fn coordinator(image: &Image, group_id: &str) -> Option<(PartitionId,
 }
 
 pub(crate) async fn open(shared: &Shared, asked: &Asked) -> Opened {
-    let Some(image) = shared.image() else { return Opened::Pending };
-    let is_asked = |group: &&GroupStatus| label(&group.group_id) == asked.label;
-    let listed = lock(&shared.renderer).lists().groups().find(is_asked).map(|group| group.group_id.clone());
+    let Some(image) = shared.image().filter(|_| shared.has_started()) else { return Opened::Pending };
+    let listed = lock(&shared.reporter).watch.groups.keys().find(|id| label(id) == asked.label).cloned();
     let group_id = listed.unwrap_or_else(|| asked.label.as_str().into());
     let led = coordinator(&image, &group_id).filter(|(_, leader)| *leader == Some(shared.config.process.node_id));
     let Some((partition, _)) = led else { return Opened::Absent };
-    let call = shared.link.members.ask(ListMembers { partition, group_id });
+    let call = shared.link.members.ask(ListMembers { partition, group_id: group_id.clone() });
     let mut members = match tokio::time::timeout(SHARD_WAIT_MAX, call).await.ok().flatten() {
         Some(Ok(members)) => members,
         Some(Err(Error::GroupIdNotFound)) => return Opened::Absent,
@@ -99,52 +103,31 @@ pub(crate) async fn open(shared: &Shared, asked: &Asked) -> Opened {
     };
     let mut budget_bytes = ASSIGNMENT_BYTES_MAX;
     members.iter_mut().for_each(|member| member.assigned.charge(&mut budget_bytes));
-    let mut renderer = lock(&shared.renderer);
-    let lists = renderer.lists();
-    let Some(group) = lists.groups().find(is_asked) else { return Opened::Pending };
-    let partitions = partitions(&image, group, &members, &lists.readable(), asked.partition_page);
-    let members = Excerpt::page(members, asked.member_page, PAGE_ROWS).map(|it| member(&image, &it));
-    Opened::Found(Detail { members, partitions })
+    let reporter = lock(&shared.reporter);
+    let Some(group) = reporter.watch.groups.get(&group_id) else { return Opened::Pending };
+    Opened::Found(Detail {
+        members: Excerpt::page(members, asked.member_page, PAGE_ROWS).map(|it| member(&image, &it)),
+        partitions: partitions(&group.rows, asked.partition_page),
+        history: group.history.iter().copied().collect(),
+        trend: group.trend(),
+    })
 }
 
-/// A member's partitions, sorted. A classic group's leader can assign anything, so only existing ones count.
-fn assigned<'a>(image: &'a Image, member: &'a MemberStatus) -> Option<Vec<(&'a str, i32)>> {
-    let mut all = Vec::new();
-    for (name, indexes) in member.assigned.partitions(|id| image.topic_by_public_id(id).map(|topic| &*topic.name))? {
-        let existing = 0..image.topic_by_name(name).map_or(0, |topic| topic.partition_count());
-        all.extend(indexes.into_iter().filter(|index| existing.contains(index)).map(|index| (name, index)));
-    }
-    all.sort_unstable();
-    all.dedup();
-    Some(all)
-}
-
-fn partitions(
-    image: &Image,
-    group: &GroupStatus,
-    members: &[MemberStatus],
-    readable: &Readable<'_>,
-    page: usize,
-) -> Excerpt<Partition> {
-    let committed = group.offsets.iter().map(|(topic, index, offset)| ((&**topic, *index), (Some(*offset), None)));
-    let mut all = BTreeMap::from_iter(committed);
-    for member in members {
-        for partition in assigned(image, member).unwrap_or_default() {
-            all.entry(partition).or_default().1 = Some(&*member.member_id);
-        }
-    }
-    let lag = |topic: &str, index, committed: Option<i64>| readable.lag(topic, index, committed?);
-    let mut all = Vec::from_iter(all);
+fn partitions(rows: &[Row], page: usize) -> Excerpt<Partition> {
+    let mut all = Vec::from_iter(rows.iter().map(|row| (row, row.lag())));
     if all.len() > PAGE_ROWS {
-        all.sort_by_cached_key(|&((topic, index), (committed, _))| Reverse(lag(topic, index, committed)));
+        all.sort_by_key(|(_, lag)| Reverse((lag.note == Some(Note::Stalled), lag.records)));
     }
-    Excerpt::page(all, page, PAGE_ROWS).map(|((topic, index), (committed, member_id))| Partition {
-        topic: label(topic).into_owned(),
-        index,
-        committed,
-        end_offset: readable.end_offset(topic, index),
-        lag: lag(topic, index, committed),
-        member_id: member_id.map(|id| label(id).into_owned()),
+    Excerpt::page(all, page, PAGE_ROWS).map(|(row, lag)| Partition {
+        topic: row.topic.to_string(),
+        index: row.id.partition,
+        committed: row.facts.committed,
+        end_offset: row.facts.ends.map(|it| it.end),
+        lag: lag.records,
+        seconds: lag.seconds.unwrap_or_default(),
+        commit_age_seconds: row.commit_age_seconds(),
+        note: lag.note,
+        member_id: row.member.as_deref().map(|id| label(id).into_owned()),
     })
 }
 

@@ -6,7 +6,7 @@ use metrics::{Lists, Metrics, ShardMetrics, StoreMetrics};
 use model::BrokerId;
 use runtime::Rt;
 
-use super::{Group, Report, copies, tiers};
+use super::{Report, copies, tiers};
 use crate::history::Sample;
 use crate::page::units::{self, count};
 
@@ -25,13 +25,7 @@ const TRANSACTION_AGE_SECONDS: i64 = 900;
 const EXPIRY_WARNING_SECONDS: i64 = 14 * 86_400;
 const EXPIRY_CRITICAL_SECONDS: i64 = 86_400;
 
-pub(super) fn find(
-    BrokerId(me): BrokerId,
-    report: &Report,
-    stuck: &[Group],
-    metrics: &Metrics,
-    lists: &Lists,
-) -> Vec<Trouble> {
+pub(super) fn find(BrokerId(me): BrokerId, report: &Report, metrics: &Metrics, lists: &Lists) -> Vec<Trouble> {
     let mut found = Vec::new();
     let mut add = |kind: Kind, what: String, remedy: &str| found.push(kind.trouble(what, remedy));
     let sum = |gauge: fn(&ShardMetrics) -> &Gauge| metrics.shards.iter().map(|it| gauge(it).get()).sum::<i64>();
@@ -144,22 +138,6 @@ pub(super) fn find(
     if let stuck @ 1.. = metrics.metadata.balancer_stuck_replicas.get() {
         let what = format!("{} cannot leave a draining or lost broker", count(stuck, "replica"));
         add(Kind::ReplicasStuck, what, "`chronik balance plan` says why.");
-    }
-    for (group, seconds) in stuck.iter().filter_map(|it| Some((it, it.stuck_seconds?))) {
-        let (time, lag) = (units::duration(seconds), count(group.lag, "record"));
-        let remedy = if group.members == 0 {
-            "It has no members: start its consumers."
-        } else {
-            "See the logs of its consumers. If they show nothing, look for an open transaction."
-        };
-        add(
-            Kind::GroupStuck,
-            format!(
-                "Group “{}” has committed nothing for {time} or more, and is {lag} behind in {}",
-                group.id, group.topics
-            ),
-            remedy,
-        );
     }
     found.extend(tiers::troubles(me, lists.partitions(), report.disks.iter().map(|disk| disk.size).sum()));
     found.extend(tiers::of_broker(me, metrics));

@@ -22,7 +22,7 @@ use crate::broker::UNTIMED_WAIT;
 use crate::tags::{self, Refusal};
 
 /// The admin thread may first finish a round of questions for other clients, and each round takes up to 3 s.
-const TROUBLES_WAIT: Duration = Duration::from_secs(15);
+const ADMIN_WAIT: Duration = Duration::from_secs(15);
 
 pub(crate) async fn run(context: &RequestContext, request: DescribeClusterRequest) -> DescribeClusterResponse {
     const BROKERS: i8 = 1;
@@ -73,10 +73,25 @@ pub(crate) async fn balance(context: &RequestContext, _: &[u8]) -> Result<Bytes,
 
 /// The troubles of the status page. They need no controller.
 pub(crate) async fn troubles(context: &RequestContext, _: &[u8]) -> Result<Bytes, Refusal> {
+    of_admin_thread(context, context.broker.admin.troubles.ask(())).await
+}
+
+/// The lag of the groups that this broker coordinates.
+pub(crate) async fn lags(context: &RequestContext, question: &[u8]) -> Result<Bytes, Refusal> {
+    let invalid = |_| Refusal { code: ResponseError::InvalidRequest.code(), message: None };
+    let question = serde_json::from_slice(question).map_err(invalid)?;
+    context.reserve_listing().await;
+    of_admin_thread(context, context.broker.admin.lags.ask(question)).await
+}
+
+async fn of_admin_thread(
+    context: &RequestContext,
+    answer: impl Future<Output = Option<Bytes>>,
+) -> Result<Bytes, Refusal> {
     let late = async {
-        context.broker.rt.sleep(TROUBLES_WAIT).await;
+        context.broker.rt.sleep(ADMIN_WAIT).await;
         None
     };
     let timed_out = Refusal { code: ResponseError::RequestTimedOut.code(), message: None };
-    or(context.broker.admin.troubles.ask(()), late).await.ok_or(timed_out)
+    or(answer, late).await.ok_or(timed_out)
 }

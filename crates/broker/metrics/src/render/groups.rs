@@ -3,16 +3,15 @@
 //! *Which core*: the admin thread. *Invariants*: a lag is shown only if the ends of all partitions that it covers are
 //! known. The number of groups on a page is bounded; those with the smallest lag are left out.
 
-use std::collections::BTreeMap;
+use std::cmp::Reverse;
 use std::hash::BuildHasher;
 
-use model::group::{GroupState, GroupStatus};
+use model::group::GroupState;
 
 use super::Page;
 use super::partitions::{escaped, topic_label};
-use crate::groups::OF_GROUPS;
+use crate::groups::{GroupFigures, OF_GROUPS};
 use crate::limits;
-use crate::lists::{Lists, Readable};
 
 const STATES: [GroupState; 6] = [
     GroupState::Empty,
@@ -24,33 +23,38 @@ const STATES: [GroupState; 6] = [
 ];
 
 /// If `singly` is set, the offset and lag of each partition are rendered too.
-pub(super) fn render(page: &mut Page, lists: &Lists, singly: bool) {
-    let [of_state, members, topic_lag, committed, partition_lag] = &OF_GROUPS;
-    let groups: Vec<&GroupStatus> = lists.groups().collect();
+pub(super) fn render(page: &mut Page, groups: Vec<GroupFigures>, singly: bool) {
+    let [of_state, members, topic_lag, topic_seconds, stalled, commit_age, committed, partition_lag, partition_seconds] =
+        &OF_GROUPS;
     for state in STATES {
         let count = groups.iter().filter(|group| group.state == state).count();
         page.sample(of_state, &format!("state=\"{}\"", state.name()), count);
     }
-    let readable = lists.readable();
-    let mut offsets_left = if singly { limits::GROUP_OFFSETS_SHOWN_MAX } else { 0 };
-    let shown: Vec<_> =
-        most_behind(groups, &readable).into_iter().map(|group| (group, label(&group.group_id))).collect();
+    let shown = Vec::from_iter(most_behind(groups).into_iter().map(|group| (label(&group.id), group)));
     // The lags of topics come first, in case the page has no room for everything.
-    for (group, label) in &shown {
+    for (label, group) in &shown {
         page.sample(members, label, group.members);
-        for (topic, lag) in lag_by_topic(group, &readable) {
-            page.sample(topic_lag, &format!("{label},{}", topic_label(topic)), lag);
+        if !group.offsets.is_empty() {
+            page.sample(stalled, label, group.stalled);
+            page.sample(commit_age, label, group.commit_age_seconds.map_or("+Inf".to_owned(), |it| it.to_string()));
+        }
+        for (topic, lag) in &group.topics {
+            let Some((records, seconds)) = lag else { continue };
+            let labels = format!("{label},{}", topic_label(topic));
+            page.sample(topic_lag, &labels, records);
+            page.sample(topic_seconds, &labels, seconds);
         }
     }
-    for (group, label) in &shown {
-        for (topic, partition, offset) in group.offsets.iter().take(offsets_left) {
-            let labels = format!("{label},{},partition=\"{partition}\"", topic_label(topic));
+    let offsets = shown.iter().flat_map(|(label, group)| group.offsets.iter().map(move |it| (label, it)));
+    for (label, it) in offsets.take(if singly { limits::GROUP_OFFSETS_SHOWN_MAX } else { 0 }) {
+        let labels = format!("{label},{},partition=\"{}\"", topic_label(&it.topic), it.partition);
+        if let Some(offset) = it.committed {
             page.sample(committed, &labels, offset);
-            if let Some(lag) = readable.lag(topic, *partition, *offset) {
-                page.sample(partition_lag, &labels, lag);
-            }
         }
-        offsets_left = offsets_left.saturating_sub(group.offsets.len());
+        if let Some((records, seconds)) = it.lag {
+            page.sample(partition_lag, &labels, records);
+            page.sample(partition_seconds, &labels, seconds);
+        }
     }
 }
 
@@ -64,23 +68,15 @@ fn label(group_id: &str) -> String {
     format!("group=\"{}...{hash:016x}\"", escaped(beginning))
 }
 
-/// The groups to show. If there are too many for a page, only those with the largest lag.
-fn most_behind<'a>(mut groups: Vec<&'a GroupStatus>, readable: &Readable<'_>) -> Vec<&'a GroupStatus> {
+/// The groups to show. If there are too many for a page, those with members come first, and then the largest lag.
+fn most_behind(mut groups: Vec<GroupFigures>) -> Vec<GroupFigures> {
     if groups.len() > limits::GROUPS_SHOWN_MAX {
-        groups.sort_by_cached_key(|group| (std::cmp::Reverse(readable.total_lag(group).0), group.group_id.clone()));
+        groups.sort_by_cached_key(|group| {
+            let lag = group.offsets.iter().filter_map(|it| Some(it.lag?.0)).fold(0, i64::saturating_add);
+            (group.stalled == 0, group.members == 0, Reverse(lag), group.id.clone())
+        });
         groups.truncate(limits::GROUPS_SHOWN_MAX);
     }
-    groups.sort_unstable_by(|one, other| one.group_id.cmp(&other.group_id));
+    groups.sort_unstable_by(|one, other| one.id.cmp(&other.id));
     groups
-}
-
-/// The group's lag for each topic. A topic is omitted if the group has committed an offset for a partition whose end
-/// is not known.
-fn lag_by_topic<'a>(group: &'a GroupStatus, readable: &Readable<'_>) -> impl Iterator<Item = (&'a str, i64)> + use<'a> {
-    let mut lags: BTreeMap<&str, Option<i64>> = BTreeMap::new();
-    for (topic, partition, offset) in &group.offsets {
-        let sum = lags.entry(topic).or_insert(Some(0));
-        *sum = sum.zip(readable.lag(topic, *partition, *offset)).map(|(sum, lag)| sum + lag);
-    }
-    lags.into_iter().filter_map(|(topic, lag)| Some((topic, lag?)))
 }

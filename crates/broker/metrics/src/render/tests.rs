@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use model::BrokerId;
-use model::group::{GroupState, GroupStatus};
 use runtime::Rt;
 
 use super::*;
@@ -89,13 +88,6 @@ fn busy() -> Arc<Metrics> {
         partition.leader.set_follower(0, BrokerId(2), 5, None);
         partition.leader.set_follower(1, BrokerId(3), 40, Some(Rt::Ring.now()));
         shard.partitions.put(vec![Arc::new(partition)]);
-        // The group has committed offset 3 in a partition with 7 records, and an offset in a partition on another
-        // broker.
-        let topic: Arc<str> = "odd\"topic\\".into();
-        let offsets = vec![(topic, i32::try_from(number).expect("small"), 3), ("far".into(), 0, 5)];
-        let group_id = format!("g{number}").into();
-        let group = GroupStatus { group_id, state: GroupState::Stable, members: 2, offsets };
-        shard.groups.put(vec![Arc::new(vec![group])]);
     }
     metrics.metadata.raft_leader_count.set([(1, 2)]);
     metrics.metadata.raft_commit_latency.observe(Duration::from_millis(2));
@@ -194,7 +186,7 @@ fn replica_metrics_are_shown_by_the_leader_only() {
 
 #[test]
 fn exactly_the_documented_metrics_are_rendered() {
-    let (types, _) = parse(&Renderer::new(busy(), true, usize::MAX).render());
+    let (types, _) = parse(&with_groups(Renderer::new(busy(), true, usize::MAX), [group("g", "t", 1, Some((4, 9)))]));
     let documented: BTreeSet<String> =
         tables().iter().flat_map(|(_, _, rows)| rows.iter().map(|metric| metric.family().to_owned())).collect();
     assert_eq!(types.into_keys().collect::<BTreeSet<_>>(), documented);
@@ -208,53 +200,34 @@ fn a_broker_that_has_done_nothing_shows_its_families() {
     assert_eq!(samples["chronik_raft_commit_latency_ms_count"][""], 0.0);
 }
 
-#[test]
-fn a_groups_lag_is_shown_where_the_partitions_are_known() {
-    let (types, samples) = parse(&Renderer::new(busy(), false, usize::MAX).render());
-    assert_eq!(samples["chronik_groups"]["state=\"Stable\""], 2.0);
-    assert_eq!(samples["chronik_group_members"]["group=\"g1\""], 2.0);
-    let topic = r#"group="g1",topic="odd\"topic\\""#;
-    assert_eq!(samples["chronik_group_lag"][topic], 4.0);
-    assert_eq!(samples["chronik_group_lag"].len(), 2, "nothing is said of what is elsewhere");
-    assert!(!types.contains_key("chronik_group_committed_offset"));
-    let (_, samples) = parse(&Renderer::new(busy(), true, usize::MAX).render());
-    assert_eq!(samples["chronik_group_committed_offset"][r#"group="g1",topic="far",partition="0""#], 5.0);
-    assert_eq!(samples["chronik_group_partition_lag"][&format!("{topic},partition=\"1\"")], 4.0);
-    assert_eq!(samples["chronik_group_partition_lag"].len(), 2);
+fn group(id: &str, topic: &str, partitions: i32, lag: crate::LagFigures) -> crate::GroupFigures {
+    let offset = |partition| crate::OffsetFigures { topic: topic.into(), partition, committed: Some(5), lag };
+    let (topics, offsets) = (vec![(topic.into(), lag)], (0..partitions).map(offset).collect());
+    crate::GroupFigures { id: id.into(), commit_age_seconds: Some(1), topics, offsets, ..Default::default() }
+}
+
+fn with_groups(mut renderer: Renderer, groups: impl IntoIterator<Item = crate::GroupFigures>) -> String {
+    renderer.groups.extend(groups);
+    renderer.render()
 }
 
 #[test]
-fn deleted_records_are_no_lag() {
-    let metrics = Arc::new(Metrics::new(1));
-    let partition = PartitionMetrics::new("t".into(), 0);
-    partition.counters.log_start_offset.set(90);
-    partition.counters.log_end_offset.set(100);
-    metrics.shards[0].partitions.put(vec![Arc::new(partition)]);
-    let group = |offset: i64| GroupStatus {
-        group_id: offset.to_string().into(),
-        state: GroupState::Empty,
-        members: 0,
-        offsets: vec![("t".into(), 0, offset)],
-    };
-    metrics.shards[0].groups.put(vec![Arc::new([5, 95].map(group).to_vec())]);
-    let (_, samples) = parse(&Renderer::new(metrics, true, usize::MAX).render());
-    for family in ["chronik_group_lag", "chronik_group_partition_lag"] {
-        assert_eq!(samples[family].values().collect::<Vec<_>>(), [&10.0, &5.0]);
+fn a_groups_lag_is_shown_where_it_is_known() {
+    let groups = || [group("g", "t", 1, Some((4, 9))), group("h", "t", 1, None)];
+    let (types, _) = parse(&with_groups(Renderer::new(busy(), false, usize::MAX), groups()));
+    assert!(types.contains_key("chronik_group_lag") && !types.contains_key("chronik_group_committed_offset"));
+    let (_, samples) = parse(&with_groups(Renderer::new(busy(), true, usize::MAX), groups()));
+    assert_eq!(samples["chronik_group_committed_offset"][r#"group="h",topic="t",partition="0""#], 5.0);
+    for (name, value) in [("lag", 4.0), ("partition_lag", 4.0), ("lag_seconds", 9.0), ("partition_lag_seconds", 9.0)] {
+        assert_eq!(Vec::from_iter(samples[&format!("chronik_group_{name}")].values()), [&value]);
     }
 }
 
 #[test]
 fn the_groups_with_the_most_lag_are_shown_if_there_are_too_many() {
-    let metrics = busy();
-    let group = |number: usize| GroupStatus {
-        group_id: format!("{number:06}").into(),
-        state: GroupState::Empty,
-        members: 0,
-        // Partition 1 is on the other shard; the others are on other brokers.
-        offsets: (0..10).map(|n| ("odd\"topic\\".into(), n, i64::from(number != 9_000) * 7)).collect(),
-    };
-    metrics.shards[0].groups.put(vec![Arc::new((0..10_000).map(group).collect())]);
-    let text = Renderer::new(metrics, true, usize::MAX).render();
+    let groups =
+        (0..10_000).map(|number| group(&format!("{number:06}"), "t", 10, Some((i64::from(number == 9_000), 0))));
+    let text = with_groups(Renderer::new(busy(), true, usize::MAX), groups);
     assert!(text.len() < 2 << 20, "{} bytes", text.len());
     let (_, samples) = parse(&text);
     assert_eq!(samples["chronik_groups"]["state=\"Empty\""], 10_000.0);
@@ -270,14 +243,8 @@ fn a_page_keeps_to_its_size_and_still_shows_the_lag_of_groups_with_long_ids() {
     metrics.shards[0]
         .partitions
         .put((0..1_000).map(|number| Arc::new(PartitionMetrics::new(topic(number), 0))).collect());
-    let group = |number| GroupStatus {
-        group_id: format!("{number:\">15000}").into(),
-        state: GroupState::Empty,
-        members: 0,
-        offsets: (0..50).map(|partition| (topic(usize::from(partition > 0)), partition, 1)).collect(),
-    };
-    metrics.shards[0].groups.put(vec![Arc::new((0..20).map(group).collect())]);
-    let text = Renderer::new(metrics, true, PAGE_BYTES).render();
+    let groups = (0..20).map(|number| group(&format!("{number:\">15000}"), &topic(0), 50, Some((1, 1))));
+    let text = with_groups(Renderer::new(metrics, true, PAGE_BYTES), groups);
     let (_, samples) = parse(&text);
     let sample_bytes: usize = text.lines().filter(|line| !line.starts_with('#')).map(|line| line.len() + 1).sum();
     assert!((PAGE_BYTES..PAGE_BYTES + 2_000).contains(&sample_bytes), "{sample_bytes}");

@@ -1,7 +1,6 @@
 //! Connects the state machine of consumer groups to the shard's runtime for coordinators.
 
 mod budgets;
-mod lag;
 mod metrics;
 mod topics;
 mod transactional;
@@ -10,8 +9,8 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use groups::{Effects, Error, GroupStatus, Groups, Memory, Notice, Now, Rebalances, Removal, Response, WriteId};
-use mesh::message::CoordinateGroup;
+use groups::{Effects, Error, Groups, Memory, Notice, Now, Rebalances, Removal, Response, WriteId};
+use mesh::message::{CoordinateGroup, GroupStatuses};
 use metadata::controller::offsets_topic;
 use metadata::image::{Image, Topic};
 use model::transaction::Marker;
@@ -30,8 +29,8 @@ pub(crate) struct Shared {
     /// The sum of the coordinators' memory.
     memory_used: Cell<Memory>,
     memory_limit: Cell<Memory>,
-    /// The groups that the metrics show, by partition.
-    shown: RefCell<Vec<Arc<Vec<GroupStatus>>>>,
+    /// The groups as the admin thread gets them.
+    shown: RefCell<GroupStatuses>,
 }
 
 impl Machine for Groups {

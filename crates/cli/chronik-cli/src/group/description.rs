@@ -2,18 +2,21 @@
 
 use std::fmt;
 
-use kafka_client::cluster::{Cluster, Each, Of, Partition, keys, only};
+use extensions::lag::{Amount, Note, Total, Watched};
+use kafka_client::cluster::{Cluster, Each, Of, Partition, only};
 use kafka_client::group::PROTOCOL_TYPE;
 use kafka_client::{Client, check, text};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{ConsumerGroupDescribeRequest, DescribeGroupsRequest};
 use operator::table::{count, or_dash, printable, table};
+use operator::units;
 use serde::Serialize;
 
 use super::commits;
+use super::lag::{self, Measured};
 use crate::Result;
 use crate::consume::membership::assigned;
-use crate::position::{Isolation, known_ranges};
+use crate::position::Isolation;
 
 const WHAT: &str = "cannot describe the group";
 
@@ -21,16 +24,56 @@ const WHAT: &str = "cannot describe the group";
 pub(super) struct Description {
     name: String,
     #[serde(flatten)]
-    membership: Membership,
-    /// Over the partitions with a committed offset. `None`: there is none, or the end of one is unknown.
-    lag: Option<i64>,
+    pub membership: Membership,
+    #[serde(flatten)]
+    pub summary: Summary,
     partitions: Vec<Progress>,
+}
+
+/// A group's lag over all its partitions.
+#[derive(Default, Serialize)]
+pub(super) struct Summary {
+    #[serde(serialize_with = "exact")]
+    lag: Amount,
+    #[serde(serialize_with = "exact")]
+    lag_seconds: Amount,
+    lag_growth_per_minute: Option<i64>,
+    /// `None`: the coordinator does not tell.
+    pub stalled_partitions: Option<usize>,
+}
+
+impl Summary {
+    pub(super) fn new(total: Total, watched: Option<&Watched>) -> Summary {
+        Summary {
+            lag: total.records,
+            lag_seconds: total.seconds,
+            lag_growth_per_minute: watched.and_then(|it| it.trend),
+            stalled_partitions: watched.map(|_| total.stalled),
+        }
+    }
+
+    pub(super) fn records(&self) -> Option<String> {
+        self.lag.text(|records| records.to_string())
+    }
+
+    pub(super) fn behind(&self) -> Option<String> {
+        self.lag_seconds.text(time)
+    }
+}
+
+/// A script must not take a lower bound for the value.
+fn exact<S: serde::Serializer>(amount: &Amount, serializer: S) -> Result<S::Ok, S::Error> {
+    amount.exact().serialize(serializer)
+}
+
+fn time(seconds: u64) -> String {
+    units::time(seconds.saturating_mul(1000))
 }
 
 #[derive(Serialize)]
 pub(crate) struct Membership {
     pub state: String,
-    protocol: &'static str,
+    pub protocol: &'static str,
     pub members: Vec<Member>,
 }
 
@@ -49,28 +92,70 @@ struct Progress {
     committed_offset: Option<i64>,
     end_offset: Option<i64>,
     lag: Option<i64>,
+    #[serde(serialize_with = "exact")]
+    lag_seconds: Amount,
+    commit_age_seconds: Option<u64>,
+    note: Option<Note>,
     member: Option<String>,
 }
 
 impl Description {
     pub(super) fn of(cluster: &mut Cluster, name: &str) -> Result<Description> {
+        let watched = cluster.ask_coordinator(Of::Group, name, |it| Ok(lag::watched(it, Some(name))))?.remove(name);
+        Description::with(cluster, name, watched.as_ref(), &mut { lag::SEARCHES_MAX })
+    }
+
+    pub(super) fn with(
+        cluster: &mut Cluster,
+        name: &str,
+        watched: Option<&Watched>,
+        searches_left: &mut usize,
+    ) -> Result<Description> {
         let membership =
             membership(cluster, name)?.ok_or(format!("there is no group {name}; see `chronik group list`"))?;
-        let commits = commits::read(cluster, name, Isolation::Uncommitted)?;
-        let mut readers = Each::from_iter(commits.keys().map(|it| (it.clone(), None)));
-        for member in &membership.members {
-            readers.extend(member.partitions.iter().map(|it| (it.clone(), Some(member.id.clone()))));
+        let held =
+            membership.members.iter().flat_map(|member| member.partitions.iter().map(|it| (it.clone(), &member.id)));
+        let (readers, unwatched) = (Each::from_iter(held), Watched::default());
+        let (mut commits, seen) =
+            (Each::from_iter(readers.keys().map(|it| (it.clone(), None))), watched.unwrap_or(&unwatched));
+        // Only the coordinator remembers the assignments from before a rebalance.
+        if membership.state.ends_with("Rebalance") {
+            commits.extend(seen.partitions.iter().map(|it| (Partition::new(&it.topic, it.index), None)));
         }
-        let ranges = known_ranges(cluster, &keys(&readers));
-        let partitions = Vec::from_iter(readers.into_iter().map(|(partition, member)| {
-            let (committed_offset, end_offset) =
-                (commits.get(&partition).copied(), ranges.get(&partition).map(|it| it.end));
-            let lag = end_offset.zip(committed_offset).map(|(end, committed)| end - committed);
-            Progress { partition, committed_offset, end_offset, lag, member }
-        }));
-        let lag = partitions.iter().filter(|it| it.committed_offset.is_some()).map(|it| Some(it.lag?.max(0)));
-        let lag = if commits.is_empty() { None } else { lag.sum() };
-        Ok(Description { name: name.to_owned(), membership, lag, partitions })
+        commits
+            .extend(commits::read(cluster, name, Isolation::Uncommitted)?.into_iter().map(|(it, at)| (it, Some(at))));
+        let measured = lag::measure(cluster, &commits, seen, searches_left);
+        let summary = Summary::new(measured.values().map(|it| it.lag).collect(), watched);
+        let partitions =
+            Vec::from_iter(measured.into_iter().map(|(partition, Measured { facts, lag, commit_age_seconds })| {
+                Progress {
+                    committed_offset: facts.committed,
+                    end_offset: facts.ends.map(|it| it.end),
+                    lag: lag.records,
+                    lag_seconds: lag.seconds.unwrap_or_default(),
+                    commit_age_seconds,
+                    note: lag.note,
+                    member: readers.get(&partition).copied().cloned(),
+                    partition,
+                }
+            }));
+        Ok(Description { name: name.to_owned(), membership, summary, partitions })
+    }
+
+    /// The sentences below the first line.
+    fn findings(&self) -> impl Iterator<Item = String> {
+        let (summary, lags) = (&self.summary, self.summary.lag.value > 0);
+        let behind = summary.behind().filter(|_| lags).map(|time| format!("The oldest record has waited for {time}."));
+        let trend = summary.lag_growth_per_minute.filter(|_| lags).map(|growth| match growth {
+            0 => "The lag is steady.".to_owned(),
+            1.. => format!("The lag grows by {growth} a minute."),
+            _ => format!("The lag shrinks by {} a minute.", growth.unsigned_abs()),
+        });
+        let stalled = summary.stalled_partitions.filter(|it| *it > 0);
+        let stalled = stalled.map(|it| format!("The group is stalled in {}.", count(it, "partition")));
+        let never = (lags && self.partitions.iter().all(|it| it.committed_offset.is_none()))
+            .then(|| "The group has committed nothing, so its members may have read more.".to_owned());
+        [behind, trend, stalled, never].into_iter().flatten()
     }
 }
 
@@ -122,13 +207,15 @@ fn consumer(coordinator: &mut Client, group: &str) -> Result<Option<Membership>>
 impl fmt::Display for Description {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Membership { state, members, .. } = &self.membership;
-        let lag = match self.lag {
+        let lag = match self.summary.records() {
             Some(lag) => format!("a lag of {lag}"),
-            None if self.partitions.iter().all(|it| it.committed_offset.is_none()) => "no committed offsets".to_owned(),
+            None if self.partitions.is_empty() => "no committed offsets".to_owned(),
             None => "an unknown lag".to_owned(),
         };
         let head = format!("group {} is {state}, with {} and {lag}", self.name, count(members.len(), "member"));
-        writeln!(f, "{}\n", printable(&head))?;
+        writeln!(f, "{}", printable(&head))?;
+        self.findings().try_for_each(|sentence| writeln!(f, "{sentence}"))?;
+        writeln!(f)?;
         if !members.is_empty() {
             let rows = members
                 .iter()
@@ -144,9 +231,12 @@ impl fmt::Display for Description {
                 committed,
                 end,
                 lag,
+                or_dash(it.lag_seconds.text(time)),
+                or_dash(it.commit_age_seconds.map(|seconds| time(seconds) + " ago")),
+                or_dash(it.note.map(Note::text)),
                 or_dash(it.member.as_ref()),
             ]
         });
-        table(f, ["TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "MEMBER"], rows)
+        table(f, ["TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "BEHIND", "LAST COMMIT", "NOTE", "MEMBER"], rows)
     }
 }

@@ -11,7 +11,7 @@ use model::TopicId;
 
 use crate::record::consumer::Current;
 use crate::subscription::{self, Partitions};
-use crate::{Error, GroupStatus, Groups};
+use crate::{Error, GroupState, Groups};
 
 /// Rebalance counters for one leadership of the partition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -23,6 +23,23 @@ pub struct Rebalances {
     /// Number of rebalances that had to restart because a member was missing or the assignment could not be stored, or
     /// that were interrupted by the end of the leadership.
     pub failed: u64,
+}
+
+#[derive(Clone, Debug)]
+pub struct GroupStatus {
+    pub group_id: Arc<str>,
+    pub state: GroupState,
+    pub members: Vec<MemberStatus>,
+    pub offsets: Vec<OffsetStatus>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct OffsetStatus {
+    /// As clients knew the topic at the commit.
+    pub topic_id: TopicId,
+    pub partition: i32,
+    pub offset: i64,
+    pub commit_timestamp_ms: i64,
 }
 
 /// A member of either protocol. Every field is shared with the group, so its cost does not depend on the assignment.
@@ -102,17 +119,22 @@ impl Groups {
         Ok(group.consumer().map_or_else(|| group.classic.member_statuses(), |group| group.member_statuses()))
     }
 
-    /// Returns the next page of groups after `group_id`, sorted by id. The page ends once its number of groups plus
+    /// Returns the next page of groups after `group_id`, sorted by id. The page ends once its number of groups, members and
     /// offsets reaches `offsets_max`. An empty page means that there are no more groups.
     pub fn statuses(&self, group_id: Option<&str>, offsets_max: usize) -> Vec<GroupStatus> {
         let bound = group_id.map_or(Bound::Unbounded, Bound::Excluded);
         let (mut statuses, mut weight) = (Vec::new(), 0);
         for (group_id, entry) in self.entries.range::<str, _>((bound, Bound::Unbounded)) {
             let offsets = self.as_listed(Cow::Borrowed(&entry.offsets), false);
-            let offsets = offsets.iter().map(|(topic, partition, it)| (topic.clone(), partition, it.offset));
-            let (state, members) = (entry.group.state(), entry.group.member_count());
+            let offsets = offsets.iter().map(|(_, partition, it)| OffsetStatus {
+                topic_id: it.topic_id.into(),
+                partition,
+                offset: it.offset,
+                commit_timestamp_ms: it.commit_timestamp_ms,
+            });
+            let (state, members) = (entry.group.state(), self.member_statuses(group_id).unwrap_or_default());
             let status = GroupStatus { group_id: group_id.clone(), state, members, offsets: offsets.collect() };
-            weight += 1 + status.offsets.len();
+            weight += 1 + status.members.len() + status.offsets.len();
             statuses.push(status);
             if weight >= offsets_max {
                 break;

@@ -187,6 +187,6 @@ impl World {
         owned == wanted
             && self.group_type == Some(if is_mixed { GroupType::Consumer } else { GroupType::Classic })
             && self.broker.state("g") == Some(GroupState::Stable)
-            && self.broker.groups.statuses(None, 1)[0].members == CLIENTS
+            && self.broker.groups.statuses(None, 1)[0].members.len() == CLIENTS
     }
 }

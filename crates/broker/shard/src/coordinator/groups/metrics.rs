@@ -5,12 +5,16 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use groups::{Error, GroupStatus, Groups, MemberStatus, Rebalances};
-use mesh::message::ListMembers;
+use mesh::message::{GroupStatuses, ListMembers};
 use model::{LeaderEpoch, Monotonic, PartitionId};
 
 use super::{Coordinator, GroupCoordinators};
+
+/// Offsets that are not renewed for long would seem stalled.
+const PAUSE_MAX: Duration = Duration::from_secs(30);
 
 /// The status that was shown last.
 pub(crate) struct Published {
@@ -34,7 +38,7 @@ struct Fingerprint {
 }
 
 impl GroupCoordinators {
-    /// Publishes the groups' status to the metrics, if it has changed.
+    /// Renews the groups' status, if it has changed.
     pub(crate) async fn update_metrics(&self, published: &mut Published) {
         let (metrics, allowance) = (&self.cx.metrics, self.allowance());
         metrics.group_memory.set_size(allowance.used.groups);
@@ -63,10 +67,13 @@ impl GroupCoordinators {
         }
         if has_changed {
             self.shared.shown.replace(published.by_partition.values().map(|(_, groups)| groups.clone()).collect());
-            self.cx.metrics.groups.put(self.shared.shown.borrow().clone());
         }
         let now = self.cx.rt.now();
-        published.next = now.after(now.since(begun) * limits::GROUPS_SHOWN_PAUSE);
+        published.next = now.after(PAUSE_MAX.min(now.since(begun) * limits::GROUPS_SHOWN_PAUSE));
+    }
+
+    pub(crate) fn statuses(&self) -> GroupStatuses {
+        self.shared.shown.borrow().clone()
     }
 
     pub(crate) fn members(&self, call: &ListMembers) -> Result<Vec<MemberStatus>, Error> {

@@ -1,0 +1,184 @@
+//! The rule and the watch together, on one group with a busy partition 0 and a partition 1 that each test steers.
+
+use std::collections::BTreeMap;
+
+use extensions::lag::{Amount, Batch, Ends, Lag, Next, Note};
+use model::{PartitionId, TopicId};
+
+use super::show;
+use super::watch::{Group, Row, Watch};
+
+const START_MS: i64 = 1_800_000_000_000;
+const OLD_MS: i64 = START_MS - 3_600_000;
+
+struct Rig {
+    watch: Watch,
+    now_ms: i64,
+    topic: u8,
+    has_member: bool,
+    commits: bool,
+    committed: Option<i64>,
+    ends: Option<Ends>,
+    /// From here on, the log has only markers.
+    records_end: i64,
+    timestamp_ms: Option<i64>,
+    searches: usize,
+}
+
+fn ends(start: i64, end: i64) -> Option<Ends> {
+    Some(Ends { start, stable: None, end })
+}
+
+fn rig(committed: Option<i64>, ends: Option<Ends>) -> Rig {
+    let (watch, now_ms, records_end, timestamp_ms) = (Watch::default(), START_MS, i64::MAX, Some(OLD_MS));
+    Rig {
+        watch,
+        now_ms,
+        topic: 1,
+        has_member: true,
+        commits: true,
+        committed,
+        ends,
+        records_end,
+        timestamp_ms,
+        searches: 0,
+    }
+}
+
+impl Rig {
+    fn run(&mut self, seconds: i64) -> Lag {
+        let topic_id = TopicId::from(groups::record::TopicId([self.topic; 16]));
+        for _ in 0..seconds / 2 {
+            self.now_ms += 2000;
+            let (mut group, mut known) = (Group::default(), BTreeMap::new());
+            let busy = (self.commits.then_some(self.now_ms), ends(0, self.now_ms));
+            for (partition, (committed, ends)) in (0..).zip([busy, (self.committed, self.ends)]) {
+                let mut row = Row::new(PartitionId { topic_id, partition }, "t".into());
+                (row.facts.committed, row.commit_ms) = (committed, committed.map(|_| self.now_ms));
+                row.member = self.has_member.then(|| "m".into());
+                known.extend(ends.map(|ends| (row.id, ends)));
+                group.rows.push(row);
+            }
+            let searches = self.watch.on_round([("g".into(), group)].into(), &known, self.now_ms);
+            self.searches += searches.len();
+            let found = searches.into_iter().map(|(id, from)| {
+                let is_record = from < self.records_end;
+                let offset = if is_record { from } else { known[&id].stable_end() };
+                ((id, from), Next { from, offset, is_record, timestamp_ms: self.timestamp_ms.filter(|_| is_record) })
+            });
+            self.watch.on_searched(&found.collect());
+        }
+        self.watch.groups["g"].rows[1].lag()
+    }
+
+    fn stalls_within(&mut self, seconds: i64) -> bool {
+        self.run(seconds).note == Some(Note::Stalled)
+    }
+}
+
+#[test]
+fn the_lag_is_what_the_group_can_still_read() {
+    for (committed, ends, records, note) in [
+        (Some(95), ends(90, 100), Some(5), None),
+        (Some(5), ends(90, 100), Some(10), Some(Note::BeforeStart)),
+        (Some(150), ends(90, 100), Some(0), Some(Note::BeyondEnd)),
+        (None, ends(90, 100), Some(10), Some(Note::NoCommit)),
+        (Some(5), None, None, Some(Note::NoLeader)),
+    ] {
+        let mut rig = rig(committed, ends);
+        let lag = rig.run(2);
+        assert_eq!((lag.records, lag.note), (records, note));
+        assert_eq!(show::figures(&rig.watch)[0].topics[0].1.map(|it| it.0), records);
+    }
+}
+
+#[test]
+fn one_partition_stalls_although_its_offset_is_committed_again_and_others_move() {
+    let mut rig = rig(Some(5), ends(0, 9));
+    assert!(!rig.stalls_within(150) && rig.stalls_within(2));
+    let what = &show::troubles(&rig.watch)[0].what;
+    assert!(what.contains("in t-1") && what.contains("“m” is 4 records behind"), "{what}");
+    assert_eq!(rig.searches, 1);
+    rig.ends = ends(7, 9);
+    assert!(rig.stalls_within(2), "retention is no progress");
+    rig.committed = Some(8);
+    assert!(!rig.stalls_within(2) && rig.stalls_within(150));
+    rig.topic = 2;
+    assert!(!rig.stalls_within(2), "it is another topic");
+}
+
+#[test]
+fn an_idle_group_is_no_trouble_but_a_restart_hides_no_stall() {
+    let mut rig = rig(Some(5), ends(0, 9));
+    for (pause, is_stalled) in [(10, true), (600, false)] {
+        assert!(rig.stalls_within(160));
+        rig.has_member = false;
+        assert!(!rig.stalls_within(pause) && show::troubles(&rig.watch).is_empty());
+        rig.has_member = true;
+        assert_eq!(rig.stalls_within(2), is_stalled);
+    }
+}
+
+#[test]
+fn without_a_commit_only_new_records_stall_and_only_in_a_group_that_commits() {
+    for commits in [true, false] {
+        let mut rig = Rig { commits, ..rig(None, ends(0, 9)) };
+        assert!(!rig.stalls_within(600));
+        rig.ends = ends(0, 10);
+        assert_eq!(rig.stalls_within(160), commits);
+    }
+}
+
+#[test]
+fn markers_are_no_lag_and_an_open_transaction_is_no_stall() {
+    let mut rig = Rig { records_end: 5, ..rig(Some(5), Some(Ends { start: 0, stable: Some(6), end: 6 })) };
+    assert_eq!(rig.run(600).records, Some(0));
+    rig.ends = Some(Ends { start: 0, stable: Some(6), end: 20 });
+    assert_eq!(rig.run(600).note, Some(Note::OpenTransaction));
+    (rig.ends, rig.records_end) = (Some(Ends { start: 0, stable: Some(21), end: 21 }), 20);
+    assert!(!rig.stalls_within(100) && rig.stalls_within(60));
+}
+
+#[test]
+fn a_search_skips_markers_gaps_and_aborted_records() {
+    let batch = |end_offset, transaction, is_marker, is_empty| Batch {
+        end_offset,
+        transaction,
+        is_marker,
+        is_empty,
+        timestamp_ms: end_offset,
+    };
+    let log = [
+        batch(4, None, false, true),
+        batch(7, Some(1), false, false),
+        batch(8, Some(1), true, false),
+        batch(9, Some(1), false, false),
+    ];
+    let next = Next::search(2, log.into_iter(), vec![(1, 4), (1, 30)]);
+    assert_eq!(next, Next { from: 2, offset: 8, is_record: true, timestamp_ms: Some(9) });
+}
+
+#[test]
+fn the_seconds_count_from_a_records_arrival_or_else_from_its_timestamp() {
+    let mut rare = rig(Some(5), ends(0, 5));
+    rare.run(1000);
+    rare.ends = ends(0, 6);
+    assert_eq!((rare.run(12).seconds, rare.searches), (Some(Amount { value: 10, is_exact: true }), 0));
+    assert_eq!(rare.run(100).seconds.and_then(Amount::exact), Some(112), "its timestamp is too old to be true");
+    assert_eq!(rig(Some(5), ends(0, 6)).run(2).seconds.and_then(Amount::exact), Some(3602));
+    let mut tiered = Rig { timestamp_ms: None, ..rig(Some(5), ends(0, 6)) };
+    assert_eq!(tiered.run(62).seconds, Some(Amount { value: 60, is_exact: false }));
+}
+
+#[test]
+fn a_lag_that_swings_between_commits_is_steady_and_costs_no_searches() {
+    let mut rig = rig(Some(0), ends(0, 0));
+    for round in 0..400 {
+        (rig.ends, rig.committed) = (ends(0, round * 10), Some(round.min(300) / 3 * 30));
+        rig.run(2);
+        if round == 300 {
+            assert_eq!((rig.watch.groups["g"].trend(), rig.searches), (Some(0), 0));
+        }
+    }
+    assert_eq!(rig.watch.groups["g"].trend(), Some(300));
+}

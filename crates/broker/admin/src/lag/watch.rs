@@ -1,0 +1,242 @@
+//! Follows groups from round to round: when their records have arrived, which partitions are stalled, and the trend. Pure.
+//!
+//! *Invariants*: a partition is stalled only if this broker has seen it stand still, and its leader has found a record.
+//! So a new coordinator begins anew. What is remembered belongs to a topic's id, never to its name.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use extensions::lag::{Ends, Facts, Lag, Next, Note, Total};
+use groups::GroupState;
+use model::PartitionId;
+
+use super::arrivals::Arrivals;
+use crate::history::INTERVAL;
+
+/// Kafka Connect commits every minute.
+const STALLED_AFTER_MS: i64 = 150_000;
+/// A stall outlasts this long without a member or a leader, because a consumer may crash at one record again and again.
+const INTERRUPTION_MAX_MS: i64 = 60_000;
+/// A group that works commits sooner than this, and so causes no searches.
+const SEARCH_AFTER_MS: i64 = 70_000;
+/// The same in a log with transactions, where most clients commit the offset of the last marker.
+const SEARCH_MARKERS_AFTER_MS: i64 = 2_000;
+/// For one round. Partitions with a member get this many, and so do the others.
+const SEARCHES_MAX: usize = 32;
+/// Five minutes.
+const SAMPLES_MAX: usize = 150;
+const SAMPLE_MS: i64 = INTERVAL.as_millis() as i64;
+/// A trend compares the first and the last third of the samples. Each third should span a commit.
+const TREND_SAMPLES_MIN: usize = 15;
+const TREND_SAMPLES_MAX: usize = 90;
+
+pub(crate) type Groups = BTreeMap<Arc<str>, Group>;
+/// A partition, and the offset from which to search.
+pub(crate) type Search = (PartitionId, i64);
+/// Records and seconds; `None` if they were unknown.
+pub(crate) type Sample = Option<(i64, i64)>;
+
+#[derive(Default)]
+pub(crate) struct Watch {
+    pub(crate) groups: Groups,
+    arrivals: BTreeMap<PartitionId, Arrivals>,
+    now_ms: i64,
+    sampled_ms: i64,
+}
+
+#[derive(Default)]
+pub(crate) struct Group {
+    pub(crate) state: GroupState,
+    pub(crate) members: usize,
+    /// The partitions that are assigned or have a commit, in the order of [`Row::name`].
+    pub(crate) rows: Vec<Row>,
+    /// The newest first.
+    pub(crate) history: VecDeque<Sample>,
+}
+
+pub(crate) struct Row {
+    pub(crate) id: PartitionId,
+    pub(crate) topic: Arc<str>,
+    pub(crate) member: Option<Arc<str>>,
+    pub(crate) commit_ms: Option<i64>,
+    pub(crate) facts: Facts,
+    now_ms: i64,
+    standstill: Standstill,
+}
+
+/// What has been seen since the committed offset last moved.
+#[derive(Clone, Copy, Default)]
+struct Standstill {
+    since_ms: i64,
+    first_end: Option<i64>,
+    /// The first and the last round in which a member had something to commit.
+    due_ms: Option<(i64, i64)>,
+    /// Outlasts a move, so that rows take turns.
+    searched_ms: i64,
+}
+
+impl Watch {
+    /// Returns the searches that this round should make.
+    pub(super) fn on_round(
+        &mut self,
+        mut groups: Groups,
+        ends: &BTreeMap<PartitionId, Ends>,
+        now_ms: i64,
+    ) -> BTreeSet<Search> {
+        let mut earlier = std::mem::take(&mut self.arrivals);
+        for (id, group) in &mut groups {
+            let before = self.groups.remove(id).unwrap_or_default();
+            let commits = group.commit_age_seconds().is_some();
+            for row in &mut group.rows {
+                let arrivals =
+                    self.arrivals.entry(row.id).or_insert_with(|| earlier.remove(&row.id).unwrap_or_default());
+                row.facts.ends = ends.get(&row.id).copied().inspect(|ends| arrivals.note(ends.end, now_ms));
+                let place = before.rows.binary_search_by_key(&row.name(), Row::name).ok();
+                row.inherit(place.map(|index| &before.rows[index]).filter(|it| it.id == row.id), now_ms);
+                row.date(arrivals);
+                row.note_due(commits);
+            }
+            group.history = before.history;
+        }
+        (self.groups, self.now_ms) = (groups, now_ms);
+        [true, false].into_iter().flat_map(|has_member| self.choose_searches(has_member)).collect()
+    }
+
+    fn choose_searches(&mut self, has_member: bool) -> Vec<Search> {
+        let rows = self.groups.values_mut().flat_map(|it| &mut it.rows).filter(|it| it.member.is_some() == has_member);
+        let mut wanted = Vec::from_iter(rows.filter_map(|row| Some((row.wanted_search()?, row))));
+        wanted.sort_by_key(|(_, row)| row.standstill.searched_ms);
+        let chosen = wanted.into_iter().take(SEARCHES_MAX).map(|(offset, row)| {
+            row.standstill.searched_ms = row.now_ms;
+            (row.id, offset)
+        });
+        chosen.collect()
+    }
+
+    /// Ends the round.
+    pub(super) fn on_searched(&mut self, found: &BTreeMap<Search, Next>) {
+        let samples = (self.now_ms / SAMPLE_MS - self.sampled_ms / SAMPLE_MS).clamp(1, SAMPLES_MAX as i64);
+        self.sampled_ms = self.now_ms;
+        for group in self.groups.values_mut() {
+            for row in &mut group.rows {
+                if let Some(next) = row.facts.search_offset().and_then(|offset| found.get(&(row.id, offset))) {
+                    row.facts.on_searched(*next);
+                    row.date(&self.arrivals[&row.id]);
+                }
+            }
+            group.sample(samples);
+        }
+    }
+}
+
+impl Group {
+    pub(crate) fn total(&self) -> Total {
+        total(&self.rows)
+    }
+
+    pub(crate) fn by_topic(&self) -> impl Iterator<Item = &[Row]> {
+        self.rows.chunk_by(|one, next| one.id.topic_id == next.id.topic_id)
+    }
+
+    pub(crate) fn commit_age_seconds(&self) -> Option<u64> {
+        self.rows.iter().filter_map(Row::commit_age_seconds).min()
+    }
+
+    fn sample(&mut self, count: i64) {
+        if self.rows.is_empty() {
+            self.history = VecDeque::new();
+            return;
+        }
+        let sample = sample(&self.rows);
+        self.history.reserve_exact(SAMPLES_MAX - self.history.len());
+        for _ in 0..if self.history.is_empty() { 1 } else { count } {
+            self.history.truncate(SAMPLES_MAX - 1);
+            self.history.push_front(sample);
+        }
+    }
+
+    /// In records a minute. It is 0 while the lag only swings between commits.
+    pub(crate) fn trend(&self) -> Option<i64> {
+        let known = Vec::from_iter(self.history.iter().take(TREND_SAMPLES_MAX).map_while(|it| Some((*it)?.0)));
+        let third = Some(known.len()).filter(|count| *count >= TREND_SAMPLES_MIN)? / 3;
+        let (new, old) = (&known[..third], &known[known.len() - third..]);
+        let is_apart = new.iter().min() > old.iter().max() || new.iter().max() < old.iter().min();
+        let mean = |lags: &[i64]| lags.iter().map(|it| *it as f64).sum::<f64>() / third as f64;
+        let minutes = (known.len() - third) as f64 * INTERVAL.as_secs_f64() / 60.0;
+        Some(if is_apart { ((mean(new) - mean(old)) / minutes).round() as i64 } else { 0 })
+    }
+}
+
+pub(crate) fn total(rows: &[Row]) -> Total {
+    rows.iter().map(Row::lag).collect()
+}
+
+pub(super) fn sample(rows: &[Row]) -> Sample {
+    let total = total(rows);
+    Some((total.records.exact()?, total.seconds.value))
+}
+
+impl Row {
+    pub(super) fn new(id: PartitionId, topic: Arc<str>) -> Row {
+        let (facts, standstill) = Default::default();
+        Row { id, topic, member: None, commit_ms: None, facts, now_ms: 0, standstill }
+    }
+
+    pub(super) fn name(&self) -> (&str, i32) {
+        (&self.topic, self.id.partition)
+    }
+
+    pub(crate) fn lag(&self) -> Lag {
+        let lag = self.facts.lag(self.now_ms);
+        Lag { note: self.stalled_seconds().map(|_| Note::Stalled).or(lag.note), ..lag }
+    }
+
+    pub(crate) fn stalled_seconds(&self) -> Option<u64> {
+        let (first_ms, last_ms) = self.standstill.due_ms?;
+        let is_stalled = last_ms == self.now_ms && last_ms - first_ms >= STALLED_AFTER_MS && self.facts.has_record();
+        is_stalled.then(|| self.seconds_since(first_ms))
+    }
+
+    pub(crate) fn commit_age_seconds(&self) -> Option<u64> {
+        self.commit_ms.map(|ms| self.seconds_since(ms))
+    }
+
+    fn seconds_since(&self, ms: i64) -> u64 {
+        u64::try_from(self.now_ms.saturating_sub(ms) / 1000).unwrap_or(0)
+    }
+
+    fn inherit(&mut self, before: Option<&Row>, now_ms: i64) {
+        (self.now_ms, self.standstill.since_ms) = (now_ms, now_ms);
+        let Some(before) = before else { return };
+        self.standstill.searched_ms = before.standstill.searched_ms;
+        // Committing the same offset again is no progress.
+        if before.facts.committed == self.facts.committed {
+            self.standstill = before.standstill;
+        }
+        let has_kept_records = before.facts.ends.zip(self.facts.ends).is_some_and(|(then, now)| then.end <= now.end);
+        self.facts.next = before.facts.next.filter(|_| has_kept_records);
+    }
+
+    fn date(&mut self, arrivals: &Arrivals) {
+        self.facts.arrival = self.facts.first_unread().and_then(|offset| arrivals.of(offset));
+    }
+
+    /// A group that never `commits` keeps its offsets elsewhere, or needs none.
+    fn note_due(&mut self, commits: bool) {
+        let Row { facts, standstill, now_ms, .. } = self;
+        let Some(ends) = facts.ends.filter(|_| commits && self.member.is_some()) else { return };
+        // Without a commit, the member may have begun at the end, and owes nothing for older records.
+        let first_end = *standstill.first_end.get_or_insert(ends.end);
+        let is_owed = facts.committed.is_some() || first_end < ends.stable_end();
+        let is_due = is_owed && facts.first_unread() < Some(ends.stable_end());
+        let ongoing = standstill.due_ms.filter(|(_, last_ms)| *now_ms - last_ms <= INTERRUPTION_MAX_MS);
+        standstill.due_ms = is_due.then_some((ongoing.map_or(*now_ms, |(first_ms, _)| first_ms), *now_ms));
+    }
+
+    fn wanted_search(&self) -> Option<i64> {
+        let (offset, arrival) = (self.facts.search_offset()?, self.facts.arrival?);
+        let patience_ms = if self.facts.ends?.stable.is_some() { SEARCH_MARKERS_AFTER_MS } else { SEARCH_AFTER_MS };
+        let waited_ms = self.now_ms - self.standstill.since_ms.max(arrival.by_ms);
+        (!arrival.is_precise() || waited_ms >= patience_ms).then_some(offset)
+    }
+}
