@@ -8,12 +8,15 @@ use std::process::Command;
 use anyhow::Result;
 use harness::process::Process;
 use project::command::capture;
+use project::workspace;
 
 use super::{GROUP, NAME};
 use crate::page::{self, Page};
 use crate::{java, logs};
 
 const PAGE: &str = "docs/start/mirror-maker.md";
+/// The file beside the page that has the functions.
+const SOURCED: &str = "mirror-maker.bash";
 const FUNCTIONS: &str = "Define the functions";
 const MIRROR_MAKER: &str = "connect-mirror-maker.sh";
 /// Kafka's scripts are not among its jars. Each only runs a class.
@@ -42,6 +45,7 @@ impl Guide {
             fs::write(folder.join(name), format!("#!/bin/sh\nexec java {} \"$@\"\n", arguments.join(" ")))?;
             fs::set_permissions(folder.join(name), fs::Permissions::from_mode(0o755))?;
         }
+        fs::copy(workspace::root().join(PAGE).with_file_name(SOURCED), folder.join(SOURCED))?;
         let path = format!("{}:{}", folder.display(), std::env::var("PATH")?);
         let variables = [("PATH", path), ("KAFKA", kafka.into()), ("CHRONIK", chronik.into()), ("GROUP", GROUP.into())];
         Ok(Self { page: Page::read(PAGE)?, folder: folder.to_owned(), variables })

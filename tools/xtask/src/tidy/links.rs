@@ -31,13 +31,14 @@ fn leads_somewhere(from: &Path, link: &str) -> bool {
     }
 }
 
-/// The anchors that GitHub makes of the headings.
+/// The anchors that GitHub makes of the headings, and those that rows of tables have.
 fn anchors(page: &str) -> impl Iterator<Item = String> {
     let headings = page.split("```").step_by(2).flat_map(str::lines).filter(|line| line.starts_with('#'));
-    headings.map(|line| {
+    let explicit = page.split("<a id=\"").skip(1).filter_map(|rest| Some(rest.split_once('"')?.0.to_owned()));
+    explicit.chain(headings.map(|line| {
         let words = line.trim_start_matches('#').trim().to_lowercase().replace(' ', "-");
         words.replace(|it: char| !it.is_alphanumeric() && !"-_".contains(it), "")
-    })
+    }))
 }
 
 #[cfg(test)]
