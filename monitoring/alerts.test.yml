@@ -51,7 +51,7 @@ tests:
         eval_time: 5m
         exp_alerts:
           - exp_labels: {severity: warning, job: chronik, cluster: bad, instance: "2"}
-            exp_annotations: {summary: 2 does not answer, runbook: "docs/operate/troubleshooting.md#chronikbrokerdown"}
+            exp_annotations: {summary: 2 does not answer, troubles: broker-down, runbook: "docs/operate/troubleshooting.md#chronikbrokerdown"}
 
   - name: three brokers reboot one after the other, each for four minutes, and catch up for eight
     interval: 1m
@@ -668,5 +668,6 @@ tests:
         exp_alerts:
           - exp_labels: {severity: info, cluster: bad, kind: new}
             exp_annotations:
-              summary: "The cluster has the trouble new: chronik-server health says what to do"
+              summary: "The cluster has the trouble new: chronik health says what to do"
+              description: "A trouble without an alert of its own has lasted 5 minutes. Look up the label `kind`, or run `chronik health`."
               runbook: docs/operate/troubleshooting.md#chroniktrouble

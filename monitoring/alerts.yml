@@ -1,4 +1,6 @@
-# Alert rules for Chronik. docs/operate/monitoring.md explains the set-up; docs/operate/troubleshooting.md has a section for each alert.
+# Alert rules for Chronik. docs/operate/monitoring.md explains the set-up.
+# Each rule names its "troubles" of `chronik health`, or has a "description" with a remedy. The table in
+# docs/operate/troubleshooting.md is written from them.
 #
 # The rules expect all brokers in the job "chronik", and tell clusters apart by the label "cluster".
 # critical: clients fail or records are lost. warning: act within hours. info: look at it some day.
@@ -14,6 +16,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Prometheus has no target in the job chronik, so it cannot notice that a broker is down"
+          description: "Prometheus has no job `chronik`. Correct the job's name or its targets."
           runbook: docs/operate/troubleshooting.md#chroniknotscraped
 
       - alert: ChronikClusterDown
@@ -22,6 +25,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "No broker of the cluster answers"
+          description: "Prometheus reaches no broker. If `chronik health` gets an answer, check `admin-bind-addr` and the firewall. Otherwise start the brokers."
           runbook: docs/operate/troubleshooting.md#chronikclusterdown
 
       # Five minutes leave time for a reboot.
@@ -31,6 +35,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} does not answer"
+          troubles: broker-down
           runbook: docs/operate/troubleshooting.md#chronikbrokerdown
 
       # An upgrade may restart each broker twice.
@@ -39,6 +44,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has started {{ $value }} times in 15 minutes"
+          description: "A broker keeps exiting. Look for `FATAL` in its log, and for a lack of memory in `journalctl -k`."
           runbook: docs/operate/troubleshooting.md#chronikbrokerrestarting
 
       - alert: ChronikNoController
@@ -47,6 +53,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "No broker reaches a majority of the voters: leaders and topics cannot change"
+          troubles: no-controller
           runbook: docs/operate/troubleshooting.md#chroniknocontroller
 
       - alert: ChronikBrokerNotReady
@@ -55,6 +62,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} is still starting or catching up"
+          troubles: broker-catching-up
           runbook: docs/operate/troubleshooting.md#chronikbrokernotready
 
       # Only the controller's view of the cluster is current. Brokers that are down or starting have their own alerts.
@@ -66,6 +74,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Brokers that are cut off from the controller, or down and not scraped: {{ $value }}"
+          troubles: broker-down
           runbook: docs/operate/troubleshooting.md#chronikbrokerfenced
 
       - alert: ChronikControllerUnstable
@@ -75,6 +84,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The controller changes again and again, although no broker has restarted"
+          description: "The voters miss each other's heartbeats. Look for packet loss, a slow disk under `data-dir`, and busy processors."
           runbook: docs/operate/troubleshooting.md#chronikcontrollerunstable
 
       - alert: ChronikDiskFailed
@@ -82,6 +92,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.dir }} of {{ $labels.instance }} has failed, and its replicas are offline"
+          troubles: disk-failed
           runbook: docs/operate/troubleshooting.md#chronikdiskfailed
 
       - alert: ChronikDiskUnusable
@@ -92,6 +103,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "A disk of {{ $labels.instance }} stalls, is full or cannot be read"
+          troubles: disk-unusable
           runbook: docs/operate/troubleshooting.md#chronikdiskunusable
 
       - alert: ChronikDiskRefusing
@@ -100,6 +112,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.dir }} of {{ $labels.instance }} is at its limit, and its partitions refuse producers"
+          troubles: disk-refusing
           runbook: docs/operate/troubleshooting.md#chronikdiskrefusing
 
       - alert: ChronikDiskDeleting
@@ -107,6 +120,7 @@ groups:
         labels: {severity: info}
         annotations:
           summary: "{{ $labels.dir }} of {{ $labels.instance }} is at its limit, and records are deleted before their retention ends"
+          description: "The policy `delete-oldest` has deleted records. Add space, or remove this rule if you rely on that policy."
           runbook: docs/operate/troubleshooting.md#chronikdiskdeleting
 
       # Less than 10 % is free, or the limit is near, or the last hour's trend fills the disk within four hours.
@@ -123,6 +137,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.dir }} of {{ $labels.instance }} is running out of space"
+          troubles: disk-filling
           runbook: docs/operate/troubleshooting.md#chronikdiskfilling
 
       - alert: ChronikOffsetsLost
@@ -131,6 +146,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "No replica has an intact copy of some records, and consumers stop before them"
+          troubles: lost-offsets
           runbook: docs/operate/troubleshooting.md#chronikoffsetslost
 
       - alert: ChronikDamageNotRepaired
@@ -141,6 +157,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Damaged logs on {{ $labels.instance }} that wait for a repair: {{ $value }}"
+          troubles: logs-damaged
           runbook: docs/operate/troubleshooting.md#chronikdamagenotrepaired
 
       - alert: ChronikDamageRecurs
@@ -148,6 +165,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has found several damaged segments within a day"
+          description: "A broker keeps repairing segments, so its disk or memory is failing. Check `smartctl -a` and `dmesg`."
           runbook: docs/operate/troubleshooting.md#chronikdamagerecurs
 
       - alert: ChronikLogsOffline
@@ -158,6 +176,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Logs on {{ $labels.instance }} that have failed: {{ $value }}"
+          troubles: logs-failed
           runbook: docs/operate/troubleshooting.md#chroniklogsoffline
 
       - alert: ChronikPartitionsOffline
@@ -166,6 +185,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Partitions without a leader: {{ $value }}"
+          troubles: no-leader
           runbook: docs/operate/troubleshooting.md#chronikpartitionsoffline
 
       - alert: ChronikUnderMinIsr
@@ -174,6 +194,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Partitions that refuse writes with acks=-1: {{ $value }}"
+          troubles: under-min-isr
           runbook: docs/operate/troubleshooting.md#chronikunderminisr
 
       - alert: ChronikUnderReplicated
@@ -185,6 +206,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Partitions with a replica that is not in sync, although all brokers run: {{ $value }}"
+          troubles: under-replicated
           runbook: docs/operate/troubleshooting.md#chronikunderreplicated
 
       # One failure shrinks many ISRs at once, so this counts the occasions and not the replicas.
@@ -195,6 +217,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Replicas fall out of sync again and again, although no broker has restarted"
+          description: "Followers keep falling out of sync. Check their disks and networks, and raise `replica.lag.slow.ms` if you have set it."
           runbook: docs/operate/troubleshooting.md#chronikisrflapping
 
       - alert: ChronikUncleanElection
@@ -202,6 +225,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "A replica that was not in sync has become a leader: acknowledged records may be lost"
+          description: "A new leader may lack acknowledged records. Tell the topic's owners, who may have to produce them again."
           runbook: docs/operate/troubleshooting.md#chronikuncleanelection
 
       - alert: ChronikFailoverLoss
@@ -210,6 +234,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A failover to the other site would lose the records of {{ $value | humanizeDuration }}"
+          troubles: site-behind
           runbook: docs/operate/troubleshooting.md#chronikfailoverloss
 
       - alert: ChronikStoreFailing
@@ -218,6 +243,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Requests to the remote store fail: disks fill up, and consumers of old records wait"
+          troubles: store-unreadable store-failing
           runbook: docs/operate/troubleshooting.md#chronikstorefailing
 
       # Each closed segment raises the backlog for a while, so the rule compares its lowest points.
@@ -230,6 +256,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Uploads of topic {{ $labels.topic }} do not keep up with its producers"
+          troubles: store-behind
           runbook: docs/operate/troubleshooting.md#chronikuploadbackloggrows
 
       - alert: ChronikMovesTakeLong
@@ -238,6 +265,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Replicas have been moving for six hours"
+          description: "Replicas have been moving for six hours. `chronik partition moves` shows their throttle, and what they wait for."
           runbook: docs/operate/troubleshooting.md#chronikmovestakelong
 
       - alert: ChronikBalancerStuck
@@ -248,6 +276,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Replicas that the balancer cannot move to where they belong: {{ $value }}"
+          troubles: replicas-stuck
           runbook: docs/operate/troubleshooting.md#chronikbalancerstuck
 
       - alert: ChronikShardSaturated
@@ -256,6 +285,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Shard {{ $labels.shard }} of {{ $labels.instance }} uses {{ $value | humanizePercentage }} of its processor"
+          troubles: shard-saturated
           runbook: docs/operate/troubleshooting.md#chronikshardsaturated
 
       - alert: ChronikSlowFlushes
@@ -264,6 +294,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "One flush in a hundred on {{ $labels.instance }} takes {{ $value | humanizeDuration }} or more"
+          troubles: disk-slow
           runbook: docs/operate/troubleshooting.md#chronikslowflushes
 
       # A produce request waits for the disks and shards of all replicas, so a cause on any broker explains it.
@@ -275,6 +306,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "One produce request in a hundred on {{ $labels.instance }} takes {{ $value | humanizeDuration }} or more"
+          description: "Producers wait, although no disk is slow and no shard is busy. See docs/operate/troubleshooting.md#producing-is-slow."
           runbook: docs/operate/troubleshooting.md#chronikslowproduces
 
       # A shard refuses new groups from 75 % of its own budgets on. The budget for partitions applies to the whole broker.
@@ -288,6 +320,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its memory budget for {{ $labels.budget }}"
+          troubles: memory-budget
           runbook: docs/operate/troubleshooting.md#chronikmemorybudget
 
       # Longer than the default of transaction.max.timeout.ms. Raise both together.
@@ -297,6 +330,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} coordinates a transaction that has been open for {{ $value | humanizeDuration }}"
+          troubles: transaction-open
           runbook: docs/operate/troubleshooting.md#chroniktransactionopen
 
       - alert: ChronikTransactionLate
@@ -305,6 +339,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} leads {{ $value }} partitions in which a transaction stops read_committed consumers"
+          troubles: transaction-open
           runbook: docs/operate/troubleshooting.md#chroniktransactionlate
 
       - alert: ChronikProducersForgotten
@@ -312,6 +347,7 @@ groups:
         labels: {severity: info}
         annotations:
           summary: "{{ $labels.instance }} forgets idempotent producers early: a batch that they retry is stored twice"
+          description: "A shard has no memory for more idempotent producers. Look for an application that creates a producer for each record."
           runbook: docs/operate/troubleshooting.md#chronikproducersforgotten
 
       - alert: ChronikConnectionsRefused
@@ -320,6 +356,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} refuses connections of clients"
+          troubles: connections-refused
           runbook: docs/operate/troubleshooting.md#chronikconnectionsrefused
 
       - alert: ChronikFewDescriptors
@@ -330,6 +367,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its file descriptors"
+          description: "A broker will soon refuse connections. Raise `LimitNOFILE` with `systemctl edit chronik`, and restart it."
           runbook: docs/operate/troubleshooting.md#chronikfewdescriptors
 
       - alert: ChronikCertificateExpired
@@ -337,6 +375,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The certificate of {{ $labels.store }} on {{ $labels.instance }} has expired, or does within a day"
+          troubles: certificate-expired
           runbook: docs/operate/troubleshooting.md#chronikcertificateexpired
 
       - alert: ChronikCertificateExpiring
@@ -346,6 +385,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The certificate of {{ $labels.store }} on {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
+          troubles: certificate-expiring
           runbook: docs/operate/troubleshooting.md#chronikcertificateexpiring
 
       # A certificate and its key may be replaced a moment apart.
@@ -355,6 +395,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} cannot use the changed files of {{ $labels.store }}, and would not start with them"
+          troubles: reload-failed
           runbook: docs/operate/troubleshooting.md#chronikreloadfailed
 
       - alert: ChronikLoginsFailing
@@ -365,6 +406,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value | humanize }} logins fail each second"
+          description: "The brokers log the addresses and the reasons of the failed logins. Usually an application retries with an old password."
           runbook: docs/operate/troubleshooting.md#chronikloginsfailing
 
       # The series of a group moves with its coordinator, so the broker's labels are dropped before the comparison.
@@ -380,6 +422,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Group {{ $labels.group }} is {{ $value | humanize }} records behind in {{ $labels.topic }}, and falls further behind"
+          description: "A group falls further and further behind. See docs/operate/topics.md#lag."
           runbook: docs/operate/troubleshooting.md#chronikgrouplaggrows
 
       # A new leader counts the silence from 0. The range keeps the alert up meanwhile.
@@ -389,6 +432,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "No copier works on {{ $value }} of the topics that are being taken over from Kafka"
+          troubles: copy-stalled
           runbook: docs/operate/troubleshooting.md#chronikcopystalled
 
       - alert: ChronikMixedBuilds
@@ -397,6 +441,7 @@ groups:
         labels: {severity: info}
         annotations:
           summary: "The brokers have run {{ $value }} different builds for six hours"
+          troubles: mixed-builds
           runbook: docs/operate/troubleshooting.md#chronikmixedbuilds
 
       # Every other trouble of the status page and of `chronik health`, also those that a later build adds.
@@ -416,5 +461,6 @@ groups:
         for: 5m
         labels: {severity: '{{ if eq $labels.severity "notice" }}info{{ else }}{{ $labels.severity }}{{ end }}'}
         annotations:
-          summary: "The cluster has the trouble {{ $labels.kind }}: chronik-server health says what to do"
+          summary: "The cluster has the trouble {{ $labels.kind }}: chronik health says what to do"
+          description: "A trouble without an alert of its own has lasted 5 minutes. Look up the label `kind`, or run `chronik health`."
           runbook: docs/operate/troubleshooting.md#chroniktrouble

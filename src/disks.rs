@@ -104,7 +104,7 @@ impl Directory {
             self.metrics.failed.set(1);
             tracing::error!(
                 "data directory {} has failed: {reason}. Its replicas are offline, and the broker goes on with the others. \
-                 Repair or replace the disk, and restart the broker; see docs/operate/disks.md",
+                 Repair or replace the disk, and restart the broker; see docs/operate/storage.md#replacing-a-disk",
                 self.path.display()
             );
         }

@@ -87,7 +87,7 @@ impl Directories {
             {
                 return Err(format!(
                     "{} belongs in {}, which may have its newest records in a journal: move it back, or remove it if it \
-                     is an outdated copy. See docs/operate/disks.md for moving replicas",
+                     is an outdated copy. See docs/operate/storage.md for moving replicas",
                     path.display(),
                     places.paths.get(recorded).map_or(Path::new("another data directory"), |path| path).display()
                 ));

@@ -15,7 +15,7 @@ use super::{Directories, Directory, Recovered};
 
 const MARKER: &str = "refilling";
 const MARKER_TEXT: &str =
-    "While this file exists, delete-oldest deletes nothing for this disk: see docs/operate/disks.md.\n";
+    "While this file exists, delete-oldest deletes nothing for this disk: see docs/operate/rare-cases.md.\n";
 
 impl Directories {
     pub(crate) async fn note_refills(&self, recovered: &[Recovered]) {

@@ -76,7 +76,7 @@ impl Directories {
                 Some(partition) if partition.offline.contains(&me) => tracing::error!(
                     "{}-{}: the data directory of this replica is gone, and no other replica is known to have all \
                      records. It stays offline until the directory is back, or an unclean election gives it up; see \
-                     docs/operate/disks.md",
+                     docs/operate/recovery.md#unclean-elections",
                     image.topic(id.topic_id).map_or("", |topic| &topic.name),
                     id.partition
                 ),

@@ -64,7 +64,7 @@ impl Directories {
             Ok(false) if holds_metadata => self.world.rt.die(&format!(
                 "data directory {} was unmounted, emptied or replaced while the broker ran. The broker has written \
                  only to the directory that was there at its start. Put the right one in place, and start the broker \
-                 again; see docs/operate/disks.md",
+                 again; see docs/operate/storage.md",
                 dir.path.display()
             )),
             Ok(false) => dir.fail("it was unmounted, emptied or replaced"),
@@ -119,7 +119,7 @@ impl Directory {
             }
             Usage::Deleting | Usage::Refusing if limit.deletes && self.is_refilling.get() => tracing::error!(
                 "{state}: it began empty and has never held all its replicas below the limit, so no records are deleted \
-                 for it{}. Check that the right disk is mounted; see docs/operate/disks.md",
+                 for it{}. Check that the right disk is mounted; see docs/operate/rare-cases.md#the-new-disk-is-too-small",
                 if usage == Usage::Refusing { ", copying stops, and its partitions refuse producers" } else { "" }
             ),
             Usage::Deleting => tracing::warn!("{state}: deleting the oldest segments until it is at {low} %"),

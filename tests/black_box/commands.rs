@@ -5,4 +5,5 @@ mod cluster;
 mod consent;
 mod daily;
 mod first_steps;
+mod manual;
 mod pipes;

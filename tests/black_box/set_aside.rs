@@ -75,7 +75,7 @@ fn what_an_unclean_election_overrules_comes_back_with_its_offsets_and_a_deleted_
     assert!(!cluster[1].partition_dir("deleted", 0).exists() && !cluster[1].log().contains("-absent"));
 
     let page = Manual::open(&cluster.bootstrap());
-    let [aside] = &listed(&page)[..] else { panic!("{}", page.run("Listing it")) };
+    let [aside] = &listed(&page)[..] else { panic!("{}", page.run("What is set aside")) };
     let seen = json!([aside["broker"], aside["cause"], aside["offsets"], aside["spare"]]);
     assert_eq!(seen, json!([1, "overruled", [5, 9], false]));
     await_health(&page, true);
@@ -83,7 +83,7 @@ fn what_an_unclean_election_overrules_comes_back_with_its_offsets_and_a_deleted_
     let page = page.with("NAME", name_of(aside));
     let refused = page.shell("chronik-server set-aside --restore $NAME --topic orders -b $BROKERS");
     assert!(!refused.status.success() && refused.stderr.contains("already exists"), "{}", refused.stderr);
-    assert!(page.run("Listing it").contains(name_of(aside)));
+    assert!(page.run("What is set aside").contains(name_of(aside)));
     page.run("Bringing it back");
     await_records(&cluster[1], RESTORED, 5..10);
     await_health(&page, false);
@@ -92,7 +92,7 @@ fn what_an_unclean_election_overrules_comes_back_with_its_offsets_and_a_deleted_
     cluster.reassign(3, RESTORED, 0, &[3]);
     cluster.await_reassigned(3);
     await_records(&cluster[3], RESTORED, 5..12);
-    assert_eq!(page.run("Listing it"), "nothing is set aside\n", "a finished move is a reason");
+    assert_eq!(page.run("What is set aside"), "nothing is set aside\n", "a finished move is a reason");
 }
 
 #[test]

@@ -53,9 +53,8 @@ fn it_is_restored_beside_its_original_gets_a_new_disk_and_recovers_from_a_lost_m
     }
     cluster.launch(&[8, 9]);
     cluster.await_healthy();
-    let id = cluster.metadata(3).cluster_id.expect("it has one").to_string();
     cluster.kill(&[8, 9, 2, 4, 3]);
-    let page = Manual::open(&cluster.bootstrap()).with("CLUSTER_ID", id).replacing("--lost 1,2", "--lost 2,4");
+    let page = Manual::open(&cluster.bootstrap()).replacing("--lost 1,2", "--lost 2,4");
     let output = page.replacing("/var/lib/chronik", cluster[3].data_dir().display()).try_run("A lost majority", 1);
     assert!(output.status.success(), "{}", output.stderr);
     cluster.launch(&[3, 8, 9]);

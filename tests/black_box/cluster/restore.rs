@@ -25,7 +25,7 @@ fn snapshot(cluster: &Cluster, node: i32) -> Backup {
 /// Starts a restored broker that the operator has told not to wait for the voters that are down.
 fn launch_without_waiting(cluster: &mut Cluster, node: i32) {
     let page = Manual::open("").replacing("/var/lib/chronik", cluster[node].data_dir().display());
-    page.run("How the metadata is protected");
+    page.run("Metadata after a restore");
     cluster.launch(&[node]);
 }
 

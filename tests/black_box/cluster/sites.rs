@@ -89,8 +89,7 @@ fn after_a_failover_each_log_is_a_prefix_and_groups_go_on() {
     orders.advance_each(100);
     let acknowledged = orders.finish();
 
-    let page = pair.page().with("CLUSTER_ID", pair.cluster.metadata(1).cluster_id.expect("it has one").as_str());
-    let page = page.replacing("/var/lib/chronik", pair.cluster[4].data_dir().display());
+    let page = pair.page().replacing("/var/lib/chronik", pair.cluster[4].data_dir().display());
     assert!(page.try_run("Fail over", 1).stderr.contains("east is not lost"));
     pair.cluster.kill(&EAST);
     // West stops first: the kernel would still deliver what the killed brokers have sent.

@@ -92,5 +92,5 @@ fn the_quickstart_works_as_written() {
     let (cluster, _) = dev(&manual, "Three brokers");
     let manual = manual.with("PID", cluster.log().lines().nth(1).unwrap().split(' ').next_back().unwrap());
     assert_prints(&manual, "Three brokers", 1, &["before\n", "after\n"]);
-    assert_prints(&manual, "Connect to another cluster", 0, &["staging *"]);
+    assert_prints(&manual, "Profiles", 0, &["staging *"]);
 }

@@ -88,7 +88,6 @@ fn a_directory_is_added_and_its_replicas_never_begin_empty_by_themselves() {
 }
 
 #[test]
-#[ignore = "needs cargo xtask tools"]
 fn an_unclean_election_gives_up_the_replicas_of_a_replaced_disk_also_in_internal_topics() {
     let mut broker = Broker::new(Options::default().shards(2));
     let (first, second) = (broker.data_dir(), broker.second_dir());
@@ -115,8 +114,8 @@ fn an_unclean_election_gives_up_the_replicas_of_a_replaced_disk_also_in_internal
 
     fs::create_dir(&second).expect("ours");
     broker.launch();
-    let page = Manual::open(&broker.bootstrap());
-    page.run("The last replica was on the disk");
+    let page = Manual::open(&broker.bootstrap()).confirming("elect --unclean");
+    page.run("Unclean elections");
     for round in 0..2 {
         assert!(page.shell("chronik-server partitions -b $BROKERS").status.success(), "all partitions have leaders");
         let expected = (0..PARTITIONS).map(|index| Some(round + i64::from(!held.contains(&("t".into(), index)))));

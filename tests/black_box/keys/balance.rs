@@ -60,7 +60,7 @@ fn a_fourth_broker_gets_its_share_and_is_removed_again_under_load() {
 
     cluster.add(4, 1, &Options::with(&SETTINGS));
     cluster.launch(&[4]);
-    let page = Manual::open(&bootstrap).with("NODE", 4);
+    let page = Manual::open(&bootstrap);
     for (topic, partitions, even) in [("orders", 9, [2, 2, 2, 3]), ("__consumer_offsets", 8, [2; 4])] {
         let is_even = || (leaders(&cluster, topic, partitions, &[1, 2, 3, 4]) == even).then_some(());
         eventually(LIMIT * 3, &format!("the leaders of {topic} are spread"), is_even);
@@ -70,7 +70,7 @@ fn a_fourth_broker_gets_its_share_and_is_removed_again_under_load() {
     group.advance_each(100);
     advance(&table, 100);
 
-    assert_eq!(page.run("Remove a broker"), "broker 4 is removed\n");
+    assert_eq!(page.run("Removing a broker"), "broker 4 is removed\n");
     cluster.remove(4).wait(LIMIT);
     eventually(LIMIT, "the leaders are even", || (leaders(&cluster, "orders", 9, &NODES) == [3; 3]).then_some(()));
     await_rest(&page);
@@ -96,7 +96,7 @@ fn advice_waits_for_the_operator_and_a_dead_voter_is_rebuilt_and_removed() {
     let mut cluster = Cluster::new(3, &options).started();
     assert_eq!(cluster.create_topic_with(1, "orders", 4, 3), 0);
     (0..4).for_each(|partition| cluster.produce(1, "orders", partition, -1, b"a record"));
-    let page = Manual::open(&cluster.bootstrap()).with("NODE", 1);
+    let page = Manual::open(&cluster.bootstrap()).replacing("broker remove 4", "broker remove 1");
     let replicas = |node: usize| page.json("brokers")["brokers"][node - 1]["replicas"].clone();
     for (node, why) in
         [(1, "factor of orders is higher"), (2, "default.replication.factor is 3"), (9, "No broker with id 9")]
@@ -111,13 +111,13 @@ fn advice_waits_for_the_operator_and_a_dead_voter_is_rebuilt_and_removed() {
 
     cluster.add(4, 1, &options);
     cluster.launch(&[4]);
-    eventually(LIMIT, "moves are advised", || page.run("See the plan").contains("replicas  advised").then_some(()));
+    eventually(LIMIT, "moves are advised", || page.run("Balancing").contains("replicas  advised").then_some(()));
     assert_eq!(replicas(4), 0);
     let advises = |node| cluster[node].metric("chronik_balancer_advised_moves") > Some(0.0);
     eventually(LIMIT, "the controller counts them", || (1..=3).any(advises).then_some(()));
     assert_eq!(page.run("Modes"), "mode: on\n");
     eventually(LIMIT, "the new broker has its share", || (replicas(4) == 3).then_some(()));
-    assert_eq!(page.run("Cancel a removal"), "broker 1 is draining\nbroker 1 is kept\n");
+    assert_eq!(page.run("Cancelling a removal"), "broker 1 is draining\nbroker 1 is kept\n");
     eventually(LIMIT, "the broker has its share again", || {
         await_rest(&page);
         (replicas(1) == 3).then_some(())
@@ -128,12 +128,12 @@ fn advice_waits_for_the_operator_and_a_dead_voter_is_rebuilt_and_removed() {
         (page.json("plan")["advised_count"].as_u64() > Some(2)).then_some(())
     });
     await_rest(&page);
-    assert!(page.run("See the plan").contains("assigned by hand") && replicas(4) == 0);
+    assert!(page.run("Balancing").contains("assigned by hand") && replicas(4) == 0);
 
     assert_eq!(cluster[2].connect().alter_config((BROKER, ""), SET, "balance.absence.ms", "1000").0, 0);
     cluster.kill(&[1]);
     eventually(LIMIT, "the replicas are rebuilt", || (replicas(1) == 0).then_some(()));
-    assert_eq!(page.run("Remove a broker"), "broker 1 is removed\n");
+    assert_eq!(page.run("Removing a broker"), "broker 1 is removed\n");
     cluster.remove(1);
     cluster.await_members(&[2, 3, 4], &[]);
     cluster.finish_alike(&[("orders", vec![1; 4])]);

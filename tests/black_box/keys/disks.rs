@@ -12,6 +12,7 @@ use super::load::Load;
 use super::{PARTITIONS, SETTINGS};
 use crate::support::bad_disk::{BadDisk, Behaviour};
 use crate::support::broker::Options;
+use crate::support::clients::run_tool;
 use crate::support::cluster::{Cluster, LIMIT, NODES};
 use crate::support::load::create_topic;
 use crate::support::log_dirs::Replica;
@@ -138,7 +139,7 @@ fn a_replica_that_comes_back_avoids_its_failed_directory() {
 
 #[test]
 #[ignore = "needs cargo xtask tools"]
-fn kafkas_tool_moves_replicas_between_directories() {
+fn kafkas_tool_and_ours_move_replicas_between_directories() {
     let cluster = with_two_dirs().started();
     NODES.iter().for_each(|node| cluster[*node].await_further_dirs());
     create_topic(&cluster.bootstrap(), "plain", 1, &[]);
@@ -149,16 +150,26 @@ fn kafkas_tool_moves_replicas_between_directories() {
         let dirs = [cluster[node].data_dir(), cluster[node].second_dir()];
         dirs.into_iter().find(|dir| !cluster[node].log_dir(dir).replicas.contains(&replica)).expect("one of two")
     });
-    let page = (1..).zip(&targets).fold(Manual::open(&cluster.bootstrap()), |page, (node, target)| {
-        page.with(&format!("DIR{node}"), target.display())
-    });
-    page.with("TOPIC", "plain").run("Moving a replica to another directory");
+    let plan = cluster[1].data_dir().with_file_name("plan.json");
+    let moves = serde_json::json!([{"topic": "plain", "partition": 0, "replicas": NODES, "log_dirs": targets}]);
+    fs::write(&plan, serde_json::json!({"version": 1, "partitions": moves}).to_string()).expect("ours");
+    let tool = |action: &str| {
+        let arguments = format!("--reassignment-json-file {} {action}", plan.display());
+        run_tool("reassign.ReassignPartitionsCommand", &cluster.bootstrap(), &arguments)
+    };
+    tool("--execute");
+    eventually(4 * LIMIT, "the moves end", || (!tool("--verify").contains("in progress")).then_some(()));
     for (node, target) in NODES.into_iter().zip(&targets) {
         assert!(cluster[node].log_dir(target).replicas.contains(&replica));
         let dirs = [cluster[node].data_dir(), cluster[node].second_dir()];
         assert!(dirs.iter().all(|dir| dir.join("partitions/plain-0").exists() == (dir == target)));
         cluster[node].await_logged("is set aside: the replica is being copied to another data directory");
     }
+    let back =
+        [cluster[2].data_dir(), cluster[2].second_dir()].into_iter().find(|dir| *dir != targets[1]).expect("two");
+    let page = Manual::open(&cluster.bootstrap()).replacing("orders-0", "plain-0");
+    page.replacing("/disk2/chronik", back.display()).run("Moving a replica to another directory");
+    assert!(cluster[2].log_dir(&back).replicas.contains(&replica));
     pump.finish();
 }
 

@@ -1,10 +1,11 @@
 //! Runs the commands of the README and the manual as they are written there.
 //!
 //! A procedure is a block of `sh` under a heading, on any page. Bash runs it, and stops at the first command that
-//! fails. It finds `chronik`, `chronik-server`, and Kafka's tools by the names of their scripts. `$BROKERS` has the
-//! brokers' addresses.
+//! fails. It finds `chronik` and `chronik-server`, and none of Kafka's scripts. Its profile has the brokers' addresses,
+//! and so does `$BROKERS`.
 
-use std::path::Path;
+use std::fs;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
@@ -14,17 +15,16 @@ use super::temporary_folder;
 
 const LIMIT: Duration = Duration::from_secs(180);
 
-/// Kafka's scripts, and the classes that they run.
-const KAFKA_TOOLS: [(&str, &str); 6] = [
-    ("kafka-configs.sh", "kafka.admin.ConfigCommand"),
-    ("kafka-features.sh", "FeatureCommand"),
-    ("kafka-leader-election.sh", "LeaderElectionCommand"),
-    ("kafka-metadata-quorum.sh", "MetadataQuorumCommand"),
-    ("kafka-reassign-partitions.sh", "reassign.ReassignPartitionsCommand"),
-    ("kafka-topics.sh", "TopicCommand"),
-];
-
 const OTHER_PROGRAMS: [&str; 4] = ["curl", "jq", "kcat", "openssl"];
+
+/// The README, and the pages for operators.
+pub(crate) fn pages() -> Vec<(PathBuf, String)> {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let files = ["docs/start", "docs/operate"].iter().flat_map(|it| root.join(it).read_dir().expect("it exists"));
+    let files = files.map(|file| file.expect("it is listed").path()).chain([root.join("README.md")]);
+    let pages = files.filter(|file| file.extension().is_some_and(|it| it == "md"));
+    pages.map(|page| (page.clone(), fs::read_to_string(page).expect("it is text"))).collect()
+}
 
 pub(crate) struct Manual {
     text: String,
@@ -35,12 +35,15 @@ pub(crate) struct Manual {
 
 impl Manual {
     pub(crate) fn open(brokers: &str) -> Manual {
-        let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-        let pages = ["docs/start", "docs/operate"].iter().flat_map(|it| root.join(it).read_dir().expect("it exists"));
-        let pages = pages.map(|page| page.expect("it is listed").path()).chain([root.join("README.md")]);
-        let text = pages.map(|page| std::fs::read_to_string(page).expect("it is text")).collect();
+        let text = pages().into_iter().map(|(_, text)| text).collect();
         let folder = temporary_folder("manual-");
         // Profiles stay in the folder.
+        if !brokers.is_empty() {
+            let profiles = folder.path().join("chronik");
+            fs::create_dir(&profiles).expect("ours");
+            fs::write(profiles.join("test.properties"), format!("bootstrap.servers={brokers}\n")).expect("ours");
+            fs::write(profiles.join("current"), "test").expect("ours");
+        }
         let settings = folder.path().display().to_string();
         Manual { text, variables: Vec::new(), folder }.with("BROKERS", brokers).with("XDG_CONFIG_HOME", settings)
     }
@@ -60,6 +63,11 @@ impl Manual {
         assert!(self.text.contains(example), "the manual does not have {example:?}");
         self.text = self.text.replace(example, &actual.to_string());
         self
+    }
+
+    /// Answers the question that a command would ask on the reader's terminal.
+    pub(crate) fn confirming(self, command: &str) -> Manual {
+        self.replacing(command, format!("{command} --yes"))
     }
 
     /// The arguments of the first block under a heading, which starts a broker.
@@ -83,11 +91,7 @@ impl Manual {
 
     /// Runs commands of the test's own, in the same setting.
     pub(crate) fn shell(&self, commands: &str) -> Output {
-        let mut script =
-            function("chronik-server", &Command::new(server())) + &function("chronik", &Command::new(cli()));
-        for (name, class) in KAFKA_TOOLS.iter().filter(|(name, _)| commands.contains(name)) {
-            script += &function(name, &super::clients::kafka_tool(class, ""));
-        }
+        let script = function("chronik-server", &Command::new(server())) + &function("chronik", &Command::new(cli()));
         // Checks that they are installed.
         OTHER_PROGRAMS
             .iter()

@@ -10,7 +10,7 @@ fn operators_see_the_remote_records_and_are_asked_before_they_are_destroyed() {
     let store = Store::directory();
     let broker = Broker::start_with(store.attach(prompt(&["remote.log.delete.delay.ms=1000"])));
     // All records are older than an hour, but the active segment is to stay.
-    let manual = Manual::open(&broker.bootstrap()).replacing("local.retention.ms=3600000", "local.retention.bytes=1");
+    let manual = Manual::open(&broker.bootstrap()).replacing("local.retention.ms=1h", "local.retention.bytes=1");
     let chronik = |line: &str| manual.shell(&format!("chronik {line} -b $BROKERS"));
     load::create_topic(&broker.bootstrap(), "orders", 1, &[TIERED[1], TIERED[3]]);
     fill(&broker, "orders", 35);
@@ -45,7 +45,7 @@ fn operators_see_the_remote_records_and_are_asked_before_they_are_destroyed() {
     assert_eq!(offset(&broker, "orders", EARLIEST), 15);
     audit(&broker.bootstrap(), "orders", 0, 15, 35);
 
-    manual.replacing("delete.on.disable=true", "delete.on.disable=true --yes").run("Switching tiering off");
+    manual.confirming("delete.on.disable=true").run("Switching tiering off");
     eventually(LIMIT, "the objects are removed", || store.objects().is_empty().then_some(()));
     assert_eq!(offset(&broker, "orders", EARLIEST), 30);
     audit(&broker.bootstrap(), "orders", 0, 30, 35);

@@ -35,77 +35,209 @@ const FAILS: bool = true;
 const ADVISES: bool = false;
 
 macro_rules! kinds {
-    ($($kind:ident = $name:literal, $severity:ident, $fails:ident;)*) => {
+    ($($kind:ident = $name:literal, $severity:ident, $fails:ident, $meaning:literal, $remedy:literal;)*) => {
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum Kind {
-            $($kind,)*
+            $(#[doc = $meaning] $kind,)*
         }
 
         /// The name and severity of each kind, and whether `health` fails.
         pub const KINDS: &[(&str, Severity, bool)] = &[$(($name, Severity::$severity, $fails),)*];
+
+        const REMEDIES: &[&str] = &[$($remedy,)*];
+        #[cfg(test)]
+        const MEANINGS: &[&str] = &[$($meaning,)*];
     };
 }
 
-// A new kind needs a row here and one in docs/operate/monitoring.md. The alert `ChronikTrouble` then fires for it.
+// Each kind has its meaning and its usual remedy, from which `tests` writes the manual's table. The alert `ChronikTrouble`
+// fires for a new kind.
 kinds! {
-    NoController = "no-controller", Critical, FAILS;
-    BrokerDown = "broker-down", Warning, FAILS;
-    BrokerSilent = "broker-silent", Warning, FAILS;
-    BrokerCatchingUp = "broker-catching-up", Notice, ADVISES;
-    MixedBuilds = "mixed-builds", Notice, ADVISES;
-    SettingsDiffer = "settings-differ", Warning, ADVISES;
-    MetadataDiffers = "metadata-differs", Critical, FAILS;
-    CloneRefused = "clone-refused", Warning, ADVISES;
+    NoController = "no-controller", Critical, FAILS,
+        "A broker reaches no majority of the voters.",
+        "No leader can change, and the broker shows the last metadata that it knew, so ask another broker too. Start \
+         the voters, or mend the network. After a restore, its log says which brokers it waits for. If they are lost \
+         for good, see docs/operate/recovery.md#a-lost-majority.";
+    BrokerDown = "broker-down", Warning, FAILS,
+        "A broker is down or cut off.",
+        "If its own page answers, it is cut off: check the network and the firewall of its peer port. Otherwise see \
+         `journalctl -u chronik` on its machine.";
+    BrokerSilent = "broker-silent", Warning, FAILS,
+        "A broker is not fenced, but does not answer.",
+        "It has just failed, or this broker cannot reach its peer port.";
+    BrokerCatchingUp = "broker-catching-up", Notice, ADVISES,
+        "A broker is not ready yet.",
+        "Wait while `BEHIND` falls in `chronik broker list`. Otherwise look for a throttle, and read its log.";
+    MixedBuilds = "mixed-builds", Notice, ADVISES,
+        "The brokers run different builds.",
+        "Finish the upgrade.";
+    SettingsDiffer = "settings-differ", Warning, ADVISES,
+        "Brokers differ in a setting that deletes records.",
+        "Give all brokers the same value, or set one for all with `chronik config set`.";
+    MetadataDiffers = "metadata-differs", Critical, FAILS,
+        "The metadata of two brokers has diverged.",
+        "A broker was restored, or recovered by mistake. The log names it; stop the one that is wrong, and see \
+         docs/operate/rare-cases.md#resetting-a-brokers-metadata.";
+    CloneRefused = "clone-refused", Warning, ADVISES,
+        "A clone of a broker started in the last ten minutes.",
+        "The log has the address of the later process. Before you empty a directory, see \
+         docs/operate/rare-cases.md#a-clone-of-a-broker.";
 
-    VotersMissing = "voters-missing", Warning, FAILS;
-    VotersDisplaced = "voters-displaced", Warning, ADVISES;
-    VotersFew = "voters-few", Warning, FAILS;
-    VotersEven = "voters-even", Notice, ADVISES;
-    VotersInStandby = "voters-in-standby", Warning, ADVISES;
-    PeersOutdated = "peers-outdated", Warning, ADVISES;
+    VotersMissing = "voters-missing", Warning, FAILS,
+        "Only some of the voters vote.",
+        "The others vote once they run and have caught up. Start them, or take lost ones out with `chronik broker \
+         remove`.";
+    VotersDisplaced = "voters-displaced", Warning, ADVISES,
+        "A site has lost a vote to another site.",
+        "Add a broker to the site that lost the vote, or choose the voters with `chronik broker add-voter`.";
+    VotersFew = "voters-few", Warning, FAILS,
+        "Three or more brokers have fewer than three voters.",
+        "Give three brokers a vote with `chronik broker add-voter`.";
+    VotersEven = "voters-even", Notice, ADVISES,
+        "The number of voters is even.",
+        "Use `chronik broker add-voter` or `chronik broker remove-voter`.";
+    VotersInStandby = "voters-in-standby", Warning, ADVISES,
+        "A site that leads nothing has at least half of the voters.",
+        "Without that site there is no controller. Move the votes with `chronik site switch`.";
+    PeersOutdated = "peers-outdated", Warning, ADVISES,
+        "A broker's `peers` names no other member.",
+        "It could not join again with an empty disk. Correct its `peers`; the next start uses them.";
 
-    NoLeader = "no-leader", Critical, FAILS;
-    UnderMinIsr = "under-min-isr", Critical, FAILS;
-    UnderReplicated = "under-replicated", Warning, FAILS;
-    DeletedOffline = "deleted-offline", Warning, ADVISES;
-    ReplicasStuck = "replicas-stuck", Warning, ADVISES;
-    ThrottleIdle = "throttle-idle", Notice, ADVISES;
-    SiteBehind = "site-behind", Warning, ADVISES;
+    NoLeader = "no-leader", Critical, FAILS,
+        "Partitions have no leader.",
+        "Clients can neither write nor read them. Start a broker that `chronik partition list` shows as in sync or \
+         eligible. If those are lost for good, see docs/operate/recovery.md#unclean-elections.";
+    UnderMinIsr = "under-min-isr", Critical, FAILS,
+        "Partitions have too few in-sync replicas.",
+        "They refuse writes with acks=-1 until enough brokers are back and have caught up. A lower \
+         `min.insync.replicas` lets producers go on with fewer copies.";
+    UnderReplicated = "under-replicated", Warning, FAILS,
+        "A replica is not in sync.",
+        "Clients notice nothing. Do not stop another broker until it has caught up. If its broker runs, check the \
+         disk, the network and the throttles.";
+    DeletedOffline = "deleted-offline", Warning, ADVISES,
+        "A deleted topic's partition has no leader.",
+        "Transactions that wrote to it cannot end. Start its broker, or run `chronik topic purge`.";
+    ReplicasStuck = "replicas-stuck", Warning, ADVISES,
+        "Replicas cannot leave a draining or lost broker.",
+        "`chronik balance plan` says why. Add a broker, free space, or cancel the removal.";
+    ThrottleIdle = "throttle-idle", Notice, ADVISES,
+        "A throttle is set, but nothing is moving.",
+        "The throttle will slow the next move, and the rebuild after a lost broker. `chronik partition throttle off` \
+         removes it.";
+    SiteBehind = "site-behind", Warning, ADVISES,
+        "The other site lacks records that are 30 seconds old.",
+        "A failover would lose those records. Check the link, and the brokers and disks there.";
 
-    LostOffsets = "lost-offsets", Critical, FAILS;
-    LogsDamaged = "logs-damaged", Warning, FAILS;
-    LogsFailed = "logs-failed", Warning, FAILS;
-    SetAside = "set-aside", Warning, ADVISES;
+    LostOffsets = "lost-offsets", Critical, FAILS,
+        "No replica has some records intact.",
+        "Consumers cannot read past them. `chronik partition list` says where they are; see \
+         docs/operate/recovery.md#lost-offsets.";
+    LogsDamaged = "logs-damaged", Warning, FAILS,
+        "A broker has damaged logs.",
+        "It repairs them from other replicas. If this lasts, `chronik partition list` says what it waits for.";
+    LogsFailed = "logs-failed", Warning, FAILS,
+        "Replicas are offline after an error.",
+        "The broker's log says why. Remove the cause, then restart the broker. If that fails, see \
+         docs/operate/recovery.md#replacing-one-replica.";
+    SetAside = "set-aside", Warning, ADVISES,
+        "A broker has set aside logs that may exist nowhere else.",
+        "`chronik partition set-aside` lists them, brings them back, or discards them. Those named `divergent` go \
+         after eight days; see docs/operate/recovery.md#what-is-set-aside.";
 
-    DiskFailed = "disk-failed", Critical, FAILS;
-    DiskUnusable = "disk-unusable", Critical, FAILS;
-    DiskRefusing = "disk-refusing", Critical, FAILS;
-    DiskFilling = "disk-filling", Warning, ADVISES;
-    DiskSlow = "disk-slow", Warning, ADVISES;
+    DiskFailed = "disk-failed", Critical, FAILS,
+        "A data directory has failed.",
+        "Its replicas are offline, and the broker's log says why. Mend the disk and restart the broker, or see \
+         docs/operate/storage.md#replacing-a-disk.";
+    DiskUnusable = "disk-unusable", Critical, FAILS,
+        "A broker's disk stalls, is full or cannot be read.",
+        "Other brokers take over its partitions where they can. See its log, and `dmesg` on its machine.";
+    DiskRefusing = "disk-refusing", Critical, FAILS,
+        "A disk is at its limit, and refuses producers.",
+        "Raise the limit, or bring the usage 5 percentage points below it; see docs/operate/storage.md#a-full-disk.";
+    DiskFilling = "disk-filling", Warning, ADVISES,
+        "A disk is 90 % full.",
+        "Delete and purge topics, shorten retention, move replicas, or add space; see \
+         docs/operate/storage.md#a-full-disk.";
+    DiskSlow = "disk-slow", Warning, ADVISES,
+        "A disk takes over 100 ms for a flush.",
+        "Producers with acks=-1 wait for it. Throttle moves, and look for other programs on that disk, or for a \
+         failing device.";
 
-    StoreUnreadable = "store-unreadable", Warning, FAILS;
-    StoreDiffers = "store-differs", Warning, FAILS;
-    StoreFailing = "store-failing", Warning, ADVISES;
-    StoreBehind = "store-behind", Warning, ADVISES;
-    StoreInherited = "store-inherited", Notice, ADVISES;
+    StoreUnreadable = "store-unreadable", Warning, FAILS,
+        "A download has failed in the last two minutes, and none has succeeded since.",
+        "`chronik health` shows the store's error with its remedy.";
+    StoreDiffers = "store-differs", Warning, FAILS,
+        "A broker lacks the cluster's store, and uploads nothing.",
+        "Give it the same `remote-storage` as the others.";
+    StoreFailing = "store-failing", Warning, ADVISES,
+        "Uploads or removals fail.",
+        "`chronik health` shows the store's error with its remedy. Watch the disks meanwhile.";
+    StoreBehind = "store-behind", Warning, ADVISES,
+        "Records that wait for their upload take 4 GiB in a partition, or a tenth of the disks.",
+        "If the backlog grows, check the speed of the store, `remote.log.manager.copy.max.bytes.per.second`, and open \
+         transactions.";
+    StoreInherited = "store-inherited", Notice, ADVISES,
+        "Unused objects of an earlier cluster stay in the store.",
+        "If that cluster is gone for good, set `remote.log.delete.inherited=true` on the topic; see \
+         docs/operate/rare-cases.md#copies-of-a-cluster.";
 
-    ConnectionsRefused = "connections-refused", Critical, FAILS;
-    ShardSaturated = "shard-saturated", Warning, ADVISES;
-    MemoryBudget = "memory-budget", Warning, ADVISES;
-    TransactionOpen = "transaction-open", Warning, ADVISES;
-    GroupStuck = "group-stuck", Warning, ADVISES;
+    ConnectionsRefused = "connections-refused", Critical, FAILS,
+        "A broker refuses connections.",
+        "Its log names the limit: `max.connections`, open files, or memory. Raise it, unless `ss -tn` shows a client \
+         that leaks connections.";
+    ShardSaturated = "shard-saturated", Warning, ADVISES,
+        "A shard uses 90 % of its processor, including the polling of `spin-us`.",
+        "Spread the load over more partitions, let producers batch more, or add brokers.";
+    MemoryBudget = "memory-budget", Warning, ADVISES,
+        "A broker has little memory left for partitions, groups or transactional ids.",
+        "It refuses new ones at the limit. Delete unused ones, or give the broker more memory.";
+    TransactionOpen = "transaction-open", Warning, ADVISES,
+        "A transaction has been open for 15 minutes.",
+        "Consumers with read_committed wait for it. `chronik transaction list` finds it; see \
+         docs/operate/topics.md#hung-transactions.";
+    GroupStuck = "group-stuck", Warning, ADVISES,
+        "A member's offset in a partition has not moved for 150 seconds, although records wait.",
+        "See the log of that consumer: it may hang, or fail at one record. `chronik group describe` shows its host \
+         and the offset.";
 
-    CopyRunning = "copy-running", Notice, ADVISES;
-    CopyStalled = "copy-stalled", Warning, ADVISES;
+    CopyRunning = "copy-running", Notice, ADVISES,
+        "Topics are being taken over from Kafka.",
+        "A copy refuses producers until it is promoted. `chronik take-over status` shows its lag.";
+    CopyStalled = "copy-stalled", Warning, ADVISES,
+        "No copier has worked on a partition for a minute.",
+        "Start `chronik take-over copy` again, before Kafka deletes the records. If it runs, its output and `chronik \
+         take-over status` say why.";
 
-    CertificateExpired = "certificate-expired", Critical, FAILS;
-    CertificateExpiring = "certificate-expiring", Warning, ADVISES;
-    ReloadFailed = "reload-failed", Warning, ADVISES;
-    NoTokenKeys = "no-token-keys", Critical, FAILS;
-    AclsVoid = "acls-void", Warning, ADVISES;
+    CertificateExpired = "certificate-expired", Critical, FAILS,
+        "A certificate has expired, or does within a day.",
+        "No new connection succeeds with an expired one. Replace its files: the broker loads them by itself.";
+    CertificateExpiring = "certificate-expiring", Warning, ADVISES,
+        "A certificate or its issuer expires within 14 days.",
+        "Replace its files: the broker loads them by itself.";
+    ReloadFailed = "reload-failed", Warning, ADVISES,
+        "A broker cannot use changed certificates, keys or users.",
+        "It goes on with the earlier ones, but would not start again. Its log names the file and the fault.";
+    NoTokenKeys = "no-token-keys", Critical, FAILS,
+        "A listener has no key for OAuth tokens.",
+        "It refuses every token. The broker's log says why `sasl.oauthbearer.jwks.endpoint.url` gives no key.";
+    AclsVoid = "acls-void", Warning, ADVISES,
+        "Some ACLs match no client.",
+        "`chronik acl list` names them. First add the ACLs that you want instead, and then delete these; see \
+         docs/operate/security.md#addresses-and-subnets.";
 }
 
 impl Kind {
+    pub fn remedy(self) -> &'static str {
+        REMEDIES[self as usize]
+    }
+
+    /// A trouble with the kind's usual remedy.
+    pub fn found(self, what: String) -> Trouble {
+        self.trouble(what, self.remedy())
+    }
+
+    /// A trouble whose circumstances give a more exact remedy.
     pub fn trouble(self, what: String, remedy: &str) -> Trouble {
         let (name, severity, fails) = KINDS[self as usize];
         Trouble { kind: name.to_owned(), severity, fails, what, remedy: remedy.to_owned() }
@@ -137,37 +269,4 @@ impl Trouble {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_manual_lists_every_kind() {
-        let manual = include_str!("../../../../docs/operate/monitoring.md");
-        for (name, severity, fails) in KINDS {
-            let row = format!("| `{name}` | {} | {} |", severity.name(), if *fails { "fails" } else { "passes" });
-            assert!(manual.contains(&row), "docs/operate/monitoring.md lacks a row that begins with {row}");
-            assert!(*fails || *severity != Severity::Critical, "{name} is critical, so `health` fails");
-        }
-    }
-
-    #[test]
-    fn the_general_alert_leaves_out_only_kinds_that_exist() {
-        let (_, rest) =
-            include_str!("../../../../monitoring/alerts.yml").rsplit_once("chronik_troubles").expect("the rule");
-        let (selector, _) = rest.split_once('}').expect("its end");
-        let left_out = Vec::from_iter(selector.split('"').skip(1).step_by(2).flat_map(|names| names.split('|')));
-        assert!(!left_out.is_empty());
-        for name in left_out {
-            assert!(KINDS.iter().any(|kind| kind.0 == name), "{name} is no kind");
-        }
-    }
-
-    #[test]
-    fn a_trouble_of_a_build_without_kinds_fails_health_if_it_is_critical() {
-        let fails = |severity: &str| {
-            let json = format!(r#"{{"severity": "{severity}", "what": "", "remedy": ""}}"#);
-            serde_json::from_str::<Trouble>(&json).expect("it is read").fails_health()
-        };
-        assert_eq!(["Critical", "Warning", "Notice"].map(fails), [true, false, false]);
-    }
-}
+mod tests;

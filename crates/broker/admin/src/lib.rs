@@ -119,8 +119,7 @@ impl Shared {
         }
         report.troubles.extend(self.security.listeners_without_token_keys().map(|index| {
             let (name, me) = (&self.config.process.listeners[index].name, self.config.process.node_id.0);
-            let remedy = "It refuses every token. Its log says why `sasl.oauthbearer.jwks.endpoint.url` gives no key.";
-            Kind::NoTokenKeys.trouble(format!("Listener {name} of broker {me} has no key for tokens"), remedy)
+            Kind::NoTokenKeys.found(format!("Listener {name} of broker {me} has no key for tokens"))
         }));
         report
     }

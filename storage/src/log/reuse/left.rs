@@ -21,7 +21,7 @@ const DIRECTORIES_AT_ONCE: usize = 8;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "it has no current end mark in the data directory's ends/, so its records cannot be told from the deleted ones after \
-     them. See docs/operate/troubleshooting.md#a-reused-segment-has-no-end-mark"
+     them. See docs/operate/rare-cases.md#a-reused-segment-has-no-end-mark"
 )]
 pub struct Unproven;
 

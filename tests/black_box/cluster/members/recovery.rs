@@ -18,7 +18,7 @@ fn a_lost_majority_is_recovered_only_on_request_and_the_records_stay() {
     cluster.add(4, 1, &Options::default());
     cluster.launch(&[4]);
     let page = |lost: &str, id: &str| {
-        let page = Manual::open(&bootstrap).with("CLUSTER_ID", id).replacing("--lost 1,2", format!("--lost {lost}"));
+        let page = Manual::open(&bootstrap).replacing("--lost 1,2 --yes", format!("--lost {lost} --cluster-id {id}"));
         page.replacing("/var/lib/chronik", data_dir.display())
     };
     let refuses = |page: Manual, block, reason: &str| {

@@ -15,7 +15,7 @@ fn our_subcommands_and_kafkas_quorum_tool_add_and_remove_voters() {
     assert!(page.run("Changing the voters").ends_with("the voters are [2, 3, 4]\n"));
     // The tool reads the ids from the files of the broker that is added.
     let properties = cluster[1].data_dir().with_file_name("controller.properties");
-    let text = include_str!("../../../../docs/operate/brokers.md")
+    let text = include_str!("../../../../docs/reference/from-kafka.md")
         .split("```properties")
         .nth(1)
         .expect("the page has the file");
@@ -37,7 +37,6 @@ fn our_subcommands_and_kafkas_quorum_tool_add_and_remove_voters() {
 }
 
 #[test]
-#[ignore = "needs cargo xtask tools"]
 fn a_standalone_broker_grows_to_three_voters() {
     let mut cluster = Cluster::new(3, &Options::default());
     let in_cluster = std::mem::take(&mut cluster[1].options);

@@ -50,9 +50,7 @@ pub(crate) fn troubles(watch: &Watch) -> Vec<Trouble> {
         if let others @ 1.. = group.total().stalled - 1 {
             what += &format!(", and the group is stalled in {}", count(others, "other partition"));
         }
-        let remedy = "See the log of that consumer: it may hang, or fail at one record. `chronik group describe` shows \
-                      its host and the offset.";
-        Kind::GroupStuck.trouble(what, remedy)
+        Kind::GroupStuck.found(what)
     });
     troubles.collect()
 }

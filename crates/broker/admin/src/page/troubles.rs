@@ -26,29 +26,13 @@ pub(super) fn find(view: &View<'_>) -> Vec<Trouble> {
     found.extend(view.image.brokers().values().filter_map(|broker| of_broker(view, broker)));
     found.extend(members::of_voters(view.image));
     let of_partitions = [
-        (
-            State::NoLeader,
-            Kind::NoLeader,
-            "without a leader",
-            "Clients can neither write nor read them. Start a broker that `chronik partition list` shows as in sync or \
-             eligible. If there is none, or those are lost for good, see “Unclean elections” in docs/reference/guarantees.md.",
-        ),
-        (
-            State::UnderMinIsr,
-            Kind::UnderMinIsr,
-            "with too few in-sync replicas",
-            "They refuse writes with acks=-1 until enough brokers are back and have caught up.",
-        ),
-        (
-            State::UnderReplicated,
-            Kind::UnderReplicated,
-            "with a replica that is not in sync",
-            "Clients notice nothing. Do not stop another broker until it has caught up.",
-        ),
+        (State::NoLeader, Kind::NoLeader, "without a leader"),
+        (State::UnderMinIsr, Kind::UnderMinIsr, "with too few in-sync replicas"),
+        (State::UnderReplicated, Kind::UnderReplicated, "with a replica that is not in sync"),
     ];
-    for (state, kind, what, remedy) in of_partitions {
+    for (state, kind, what) in of_partitions {
         let number = view.rows.counts[state as usize];
-        found.extend((number > 0).then(|| kind.trouble(format!("{} {what}", count(number, "partition")), remedy)));
+        found.extend((number > 0).then(|| kind.found(format!("{} {what}", count(number, "partition")))));
     }
     found.extend(of_deleted_topics(view.image));
     found.extend(of_copies(view.image));
@@ -57,7 +41,7 @@ pub(super) fn find(view: &View<'_>) -> Vec<Trouble> {
     found.extend(view.answers().flat_map(|(_, report)| report.troubles.iter().cloned()));
     let builds: BTreeSet<&str> = view.answers().map(|(_, report)| &*report.build).collect();
     if builds.len() > 1 || view.reports.values().any(|report| matches!(report, Err(Unanswered::EarlierBuild))) {
-        found.push(Kind::MixedBuilds.trouble("The brokers run different builds".into(), "Finish the upgrade."));
+        found.push(Kind::MixedBuilds.found("The brokers run different builds".into()));
     }
     found.extend(view.disagreements.iter().map(of_disagreement));
     found.sort_by_key(Trouble::rank);
@@ -67,15 +51,13 @@ pub(super) fn find(view: &View<'_>) -> Vec<Trouble> {
 fn of_deleted_topics(image: &Image) -> Option<Trouble> {
     let offline = image.hidden_topics().find(|topic| topic.partitions.values().any(|it| it.leader.is_none()))?;
     let what = format!("The deleted topic {} has a partition without a leader", offline.name);
-    let remedy = "Transactions that wrote to it cannot end. Start its broker, or run `chronik topic purge`.";
-    Some(Kind::DeletedOffline.trouble(what, remedy))
+    Some(Kind::DeletedOffline.found(what))
 }
 
 fn of_copies(image: &Image) -> Option<Trouble> {
     let mut copies = image.listed_topics().filter(|topic| is_importing(&topic.configs));
     let (first, topics) = (&copies.next()?.name, count(1 + copies.count(), "topic"));
-    let remedy = "A copy refuses producers until it is promoted. `chronik take-over status` shows its lag.";
-    Some(Kind::CopyRunning.trouble(format!("The cluster is taking over {topics} from Kafka, such as {first}"), remedy))
+    Some(Kind::CopyRunning.found(format!("The cluster is taking over {topics} from Kafka, such as {first}")))
 }
 
 /// Asynchronous replicas are throttled all the time, so they are a reason to keep a throttle.
@@ -83,16 +65,13 @@ fn of_throttles(image: &Image) -> Option<Trouble> {
     let rate = image.brokers().keys().filter_map(|id| Throttles::between(image, *id, *id).lowest()).min()?;
     let mut partitions = image.listed_topics().flat_map(|topic| topic.partitions.values());
     let what = format!("Moves are throttled to {}/s, but nothing is moving", super::units::bytes(rate as f64));
-    let remedy =
-        "It will slow the next move, and the rebuild after a lost broker. `chronik partition throttle off` removes it.";
-    partitions.all(|it| !it.is_moving() && it.asynchronous.is_empty()).then(|| Kind::ThrottleIdle.trouble(what, remedy))
+    partitions.all(|it| !it.is_moving() && it.asynchronous.is_empty()).then(|| Kind::ThrottleIdle.found(what))
 }
 
 fn of_disagreement(Disagreement { name, in_force, overruled }: &Disagreement) -> Trouble {
     let others = Vec::from_iter(overruled.iter().map(|(broker, value)| format!("broker {} has {value}", broker.0)));
     let what = format!("Brokers differ in {name}: all use {in_force}, which keeps most, but {}", others.join(", "));
-    let remedy = "Give all brokers the same value, or set one for all with `chronik config set`.";
-    Kind::SettingsDiffer.trouble(what, remedy)
+    Kind::SettingsDiffer.found(what)
 }
 
 pub(super) fn of_controller(view: &View<'_>) -> Option<Trouble> {
@@ -100,13 +79,10 @@ pub(super) fn of_controller(view: &View<'_>) -> Option<Trouble> {
         let remedy = "It opens its data, or waits until a majority of its `peers` run. Its log says which.";
         return Some(Kind::NoController.trouble("This broker has not joined its cluster yet".into(), remedy));
     }
-    let remedy = "It reaches no majority of the voters: start them, or mend the network. After a restore, its log says \
-                  which brokers it waits for. Until then no leader can change, and the broker shows the last metadata \
-                  that it knew. Ask another broker too. If the voters are lost for good, see “A lost majority” in docs/operate/recovery.md.";
     view.image
         .controller()
         .is_none()
-        .then(|| Kind::NoController.trouble(format!("Broker {} knows no controller", view.me.0), remedy))
+        .then(|| Kind::NoController.found(format!("Broker {} knows no controller", view.me.0)))
 }
 
 /// `chronik broker wait` recognises these sentences by their first two words.
@@ -123,7 +99,7 @@ fn of_broker(view: &View<'_>, broker: &Broker) -> Option<Trouble> {
             (Kind::BrokerDown, "knows no controller".into(), "Check its network.")
         }
         Ok(report) if report.state == CATCHING_UP && broker.is_live() => {
-            (Kind::BrokerCatchingUp, "is catching up".into(), "Wait until it is ready.")
+            (Kind::BrokerCatchingUp, "is catching up".into(), Kind::BrokerCatchingUp.remedy())
         }
         Ok(report) => (Kind::BrokerDown, format!("is {}", report.state), "Wait until it is ready."),
         Err(Unanswered::EarlierBuild) if broker.is_live() => return None,
@@ -132,17 +108,8 @@ fn of_broker(view: &View<'_>, broker: &Broker) -> Option<Trouble> {
             "was stopped".into(),
             "Start it again; if it does not come back, see `journalctl -u chronik` on its machine.",
         ),
-        Err(_) if broker.fenced => (
-            Kind::BrokerDown,
-            "is down or cut off".into(),
-            "If its own page answers, it is cut off: check the network and the firewall of its peer port. Otherwise see \
-             `journalctl -u chronik` on its machine.",
-        ),
-        Err(_) => (
-            Kind::BrokerSilent,
-            "does not answer".into(),
-            "It has just failed, or this broker cannot reach its peer port.",
-        ),
+        Err(_) if broker.fenced => (Kind::BrokerDown, "is down or cut off".into(), Kind::BrokerDown.remedy()),
+        Err(_) => (Kind::BrokerSilent, "does not answer".into(), Kind::BrokerSilent.remedy()),
     };
     let up_at_ms = view.up_at_ms.get(&broker.id).filter(|_| !broker.is_live() && view.report(broker.id).is_none());
     let since = up_at_ms.map_or(String::new(), |at_ms| format!("; it was last up {} ago", view.time_since(*at_ms)));

@@ -20,8 +20,7 @@ pub(super) fn trouble<'a>(me: i32, partitions: impl Iterator<Item = &'a Arc<Part
         stalled.iter().map(|it| (it.import.silence_seconds.get(), &it.topic, it.partition)).max()?;
     let (partitions, time) = (count(stalled.len(), "partition"), duration(seconds.cast_unsigned()));
     let what = format!("Broker {me} leads {partitions} whose copy from Kafka has stalled: {topic}-{index} for {time}");
-    let remedy = "Start `chronik take-over copy` again. If it runs, its output and `chronik take-over status` say why.";
-    Some(Kind::CopyStalled.trouble(what, remedy))
+    Some(Kind::CopyStalled.found(what))
 }
 
 #[cfg(test)]

@@ -39,15 +39,11 @@ pub(super) fn troubles<'a>(
     let behind = worst.filter(|it| is_large || it.tier.backlog.get() >= BACKLOG_BYTES).map(|it| {
         let what =
             format!("Broker {me} has {} to upload; {}-{} is furthest behind", bytes(backlog), it.topic, it.partition);
-        let remedy = "Those records stay on the disks. If the backlog grows, check the speed of the store, \
-                      `remote.log.manager.copy.max.bytes.per.second`, and open transactions.";
-        Kind::StoreBehind.trouble(what, remedy)
+        Kind::StoreBehind.found(what)
     });
     let inherited = all.iter().filter(|it| it.tier.keeps_inherited.get() > 0).map(|it| &it.topic).min().map(|topic| {
         let what = format!("Unused objects of {topic} stay in the store, because an earlier cluster has written them");
-        let remedy = "A restore, a recovery, and a move of a standalone broker's files each begin a new cluster. If \
-                      the earlier one is gone for good, set `remote.log.delete.inherited=true` on the topic.";
-        Kind::StoreInherited.trouble(what, remedy)
+        Kind::StoreInherited.found(what)
     });
     unreadable.into_iter().chain(failing.or(behind)).chain(inherited).collect()
 }

@@ -27,11 +27,11 @@ const EXPIRY_CRITICAL_SECONDS: i64 = 86_400;
 
 pub(super) fn find(BrokerId(me): BrokerId, report: &Report, metrics: &Metrics, lists: &Lists) -> Vec<Trouble> {
     let mut found = Vec::new();
-    let mut add = |kind: Kind, what: String, remedy: &str| found.push(kind.trouble(what, remedy));
     let sum = |gauge: fn(&ShardMetrics) -> &Gauge| metrics.shards.iter().map(|it| gauge(it).get()).sum::<i64>();
     let stored: i64 = lists.partitions().map(|it| it.counters.size.get()).sum();
     for disk in &report.disks {
         let (name, share) = (format!("{} on broker {me}", disk.path), units::percent(disk.used_share()));
+        let kind = if disk.refuses { Kind::DiskRefusing } else { Kind::DiskFilling };
         let make_room = match stored < (disk.size - disk.free) / 2 {
             true => &format!(
                 "The broker's replicas take only {}: look for other files on that file system.",
@@ -40,61 +40,46 @@ pub(super) fn find(BrokerId(me): BrokerId, report: &Report, metrics: &Metrics, l
             false if lists.partitions().any(|it| it.tier.backlog.get() > 0 && it.tier.write_error.get().is_some()) => {
                 "Mend the remote store, so that the broker can upload segments and free their space."
             }
-            false => "Delete and purge topics, delete records, shorten retention, move replicas, or add space.",
+            false => kind.remedy(),
         };
         if disk.has_failed {
-            let remedy = "Its replicas are offline. The broker's log says why; mend or replace the disk, then restart the broker.";
-            add(Kind::DiskFailed, format!("{name} has failed"), remedy);
+            found.push(Kind::DiskFailed.found(format!("{name} has failed")));
         } else if disk.refuses {
-            add(Kind::DiskRefusing, format!("{name} is {share} full, and refuses producers"), make_room);
+            found.push(kind.trouble(format!("{name} is {share} full, and refuses producers"), make_room));
         } else if disk.used_share() >= FULL_SHARE {
-            add(Kind::DiskFilling, format!("{name} is {share} full"), make_room);
+            found.push(kind.trouble(format!("{name} is {share} full"), make_room));
         }
     }
     if sum(|shard| &shard.disk_trouble) > 0 {
-        let remedy = "Other brokers take over its partitions where they can. See its log, and `dmesg` on its machine.";
-        add(Kind::DiskUnusable, format!("A disk of broker {me} stalls, is full or cannot be read"), remedy);
+        found.push(Kind::DiskUnusable.found(format!("A disk of broker {me} stalls, is full or cannot be read")));
     }
     let recent = Sample::sum(report.history.iter().take(RECENT_SAMPLES));
     if recent.refused > 0 {
-        let remedy = "Its log names the limit: `max.connections`, open files, or memory.";
-        add(Kind::ConnectionsRefused, format!("Broker {me} refuses connections of clients"), remedy);
+        found.push(Kind::ConnectionsRefused.found(format!("Broker {me} refuses connections of clients")));
     }
     if let Some(ms) = recent.flush.mean_ms().filter(|ms| *ms > SLOW_FLUSH_MS) {
-        let remedy =
-            "Producers with acks=-1 wait for it. Look for other programs on that disk, or for a failing device.";
-        add(Kind::DiskSlow, format!("The disk of broker {me} is slow: a flush takes {}", units::millis(ms)), remedy);
+        found.push(
+            Kind::DiskSlow.found(format!("The disk of broker {me} is slow: a flush takes {}", units::millis(ms))),
+        );
     }
     if let lost @ 1.. = sum(|shard| &shard.offsets_lost) {
         let what = format!("Broker {me} has {} that no replica has intact", count(lost, "damaged offset"));
-        add(
-            Kind::LostOffsets,
-            what,
-            "Consumers cannot read past them. `chronik partition list` says where they are; see `chronik partition accept-loss`.",
-        );
+        found.push(Kind::LostOffsets.found(what));
     } else if let damaged @ 1.. = sum(|shard| &shard.logs_damaged) {
-        let remedy =
-            "It repairs them from other replicas. If this lasts, `chronik partition list` says what it waits for.";
-        add(Kind::LogsDamaged, format!("Broker {me} has {}", count(damaged, "damaged log")), remedy);
+        found.push(Kind::LogsDamaged.found(format!("Broker {me} has {}", count(damaged, "damaged log"))));
     }
     if let offline @ 1.. = sum(|shard| &shard.logs_offline) {
         let what = format!("Broker {me} has {}", count(offline, "failed log"));
-        add(Kind::LogsFailed, what, "Its log says why. Remove the cause, then restart the broker.");
+        found.push(Kind::LogsFailed.found(what));
     }
     if let aside @ 1.. = metrics.directories.get().into_iter().flatten().map(|it| it.only_copies.get()).sum::<i64>() {
         let what = format!("Broker {me} has set aside {} whose records may exist nowhere else", count(aside, "log"));
-        let remedy = "`chronik partition set-aside` lists them, brings them back, or discards them. Those named `divergent` \
-                      go after a week, and matter only if a disk was rolled back or producers use acks=1.";
-        add(Kind::SetAside, what, remedy);
+        found.push(Kind::SetAside.found(what));
     }
     if let busy @ 1.. = report.shards.iter().filter(|shard| shard.busy >= BUSY_SHARE).count() {
         let what =
             format!("Broker {me} has no processor time left on {busy} of {}", count(report.shards.len(), "shard"));
-        add(
-            Kind::ShardSaturated,
-            what,
-            "Spread the load over more partitions, let producers batch more, or add brokers.",
-        );
+        found.push(Kind::ShardSaturated.found(what));
     }
     let is_full = |used: i64, max: i64| max > 0 && used as f64 >= FULL_SHARE * max as f64;
     // Each shard has its own budgets for groups and transactions, and refuses new ones from three quarters on.
@@ -108,36 +93,29 @@ pub(super) fn find(BrokerId(me): BrokerId, report: &Report, metrics: &Metrics, l
         ("transactional ids", is_any_full(|it| [&it.transaction_memory, &it.transaction_memory_max])),
     ];
     for (name, _) in budgets.iter().filter(|(_, is_full)| *is_full) {
-        let remedy = "It refuses new ones at the limit. Delete unused ones, or give the broker more memory.";
-        add(Kind::MemoryBudget, format!("Broker {me} has little memory left for {name}"), remedy);
+        found.push(Kind::MemoryBudget.found(format!("Broker {me} has little memory left for {name}")));
     }
     let (now, led) = (Rt::Ring.now(), lists.partitions().filter(|it| it.leader.leads()));
     if let Some(ms @ FAILOVER_LOSS_MS..) = led.map(|it| it.leader.failover_loss_ms(now)).max() {
         let what = format!("The other site is {} behind broker {me}", units::duration(ms.cast_unsigned() / 1000));
-        add(Kind::SiteBehind, what, "A failover would lose those records. Check the link and the brokers there.");
+        found.push(Kind::SiteBehind.found(what));
     }
     if let Some(age @ TRANSACTION_AGE_SECONDS..) = metrics.shards.iter().map(|it| it.transaction_age.get()).max() {
         let age = units::duration(age.cast_unsigned());
-        let remedy = "Consumers with read_committed wait for it. `chronik transaction list` finds it.";
-        add(
-            Kind::TransactionOpen,
-            format!("Broker {me} coordinates a transaction that has been open for {age}"),
-            remedy,
+        found.push(
+            Kind::TransactionOpen.found(format!("Broker {me} coordinates a transaction that has been open for {age}")),
         );
     }
     if let others @ 1.. = metrics.metadata.metadata_conflicts.get() {
         let what = format!("The metadata of broker {me} has another history than that of {}", count(others, "broker"));
-        let remedy = "A broker was restored, or recovered by mistake. The log names it; stop the one that is wrong.";
-        add(Kind::MetadataDiffers, what, remedy);
+        found.push(Kind::MetadataDiffers.found(what));
     }
     if metrics.metadata.duplicate_refused.get() > 0 {
-        let remedy = "Two processes have one id; its log has the address of the later one. Find out which is the original \
-                      before you empty a directory: see “A clone of a broker” in docs/operate/brokers.md.";
-        add(Kind::CloneRefused, format!("Broker {me} has refused a clone of another broker"), remedy);
+        found.push(Kind::CloneRefused.found(format!("Broker {me} has refused a clone of another broker")));
     }
     if let stuck @ 1.. = metrics.metadata.balancer_stuck_replicas.get() {
         let what = format!("{} cannot leave a draining or lost broker", count(stuck, "replica"));
-        add(Kind::ReplicasStuck, what, "`chronik balance plan` says why.");
+        found.push(Kind::ReplicasStuck.found(what));
     }
     found.extend(tiers::troubles(me, lists.partitions(), report.disks.iter().map(|disk| disk.size).sum()));
     found.extend(tiers::of_broker(me, metrics));
@@ -166,20 +144,15 @@ fn of_late_transactions(me: i32, lists: &Lists) -> Option<Trouble> {
 }
 
 fn of_store(me: i32, store: &StoreMetrics) -> impl Iterator<Item = Trouble> {
-    let failed = (store.reload_failed.get() > 0).then(|| {
-        let remedy =
-            "It goes on with the earlier ones, but would not start again. Its log names the file and the fault.";
-        Kind::ReloadFailed.trouble(format!("Broker {me} cannot use the changed files of “{}”", store.name), remedy)
-    });
+    let failed = (store.reload_failed.get() > 0)
+        .then(|| Kind::ReloadFailed.found(format!("Broker {me} cannot use the changed files of “{}”", store.name)));
     // A file of users has no time of expiry.
     let left = Some(store.expires.get()).filter(|at| *at > 0).map(|at| at - Rt::Ring.wall_ms() / 1000);
     let expiring = left.filter(|left| *left < EXPIRY_WARNING_SECONDS).map(|left| {
         let when =
             u64::try_from(left).map_or("has expired".into(), |left| format!("expires in {}", units::duration(left)));
         let kind = if left < EXPIRY_CRITICAL_SECONDS { Kind::CertificateExpired } else { Kind::CertificateExpiring };
-        let remedy =
-            "No new connection succeeds with an expired one. Replace its files: the broker loads them by itself.";
-        kind.trouble(format!("The certificate of “{}” on broker {me} {when}", store.name), remedy)
+        kind.found(format!("The certificate of “{}” on broker {me} {when}", store.name))
     });
     failed.into_iter().chain(expiring)
 }

@@ -26,14 +26,14 @@ pub(super) fn report_no_controller(time: Duration, awaited: &[BrokerId], ahead: 
     if !ahead.is_empty() {
         return tracing::warn!(
             "metadata: no controller is elected, because the brokers {} have newer metadata than every voter that runs. \
-             Start the other voters. To go on with the older metadata, stop those brokers: see docs/operate/recovery.md",
+             Start the other voters. To go on with the older metadata, stop those brokers: see docs/operate/rare-cases.md#metadata-after-a-restore",
             BrokerId::list(ahead)
         );
     }
     if !awaited.is_empty() {
         return tracing::warn!(
             "metadata: this data directory is a copy, so this broker waits for the voters {} before it votes. If they \
-             are lost for good, see docs/operate/recovery.md",
+             are lost for good, see docs/operate/rare-cases.md#metadata-after-a-restore",
             BrokerId::list(awaited)
         );
     }

@@ -190,7 +190,7 @@ impl Transport {
             None if image.has_removed(peer.raft_id) => {
                 let reason = format!(
                     "this data directory of broker {node} is no longer a member of cluster {}: the broker was removed \
-                     or replaced. See docs/operate/brokers.md",
+                     or replaced. See docs/operate/rare-cases.md#using-an-old-disk-again",
                     image.cluster_id()
                 );
                 return Err(Refusal { reason, dismissal: Some(Dismissal::Removed(Some(Box::new(self.status())))) });
@@ -234,7 +234,7 @@ impl Transport {
         let address = hello.introduction.as_ref().map(|it| format!(" at {}:{}", it.host, it.port)).unwrap_or_default();
         let reason = format!(
             "broker {} runs already, and the process{address} has the same data directory, so one of the two is a \
-             clone. To add a broker, use an empty directory and another id; see docs/operate/brokers.md",
+             clone. To add a broker, use an empty directory and another id; see docs/operate/rare-cases.md#a-clone-of-a-broker",
             hello.node.0
         );
         if self.logged.admit_about(&reason, self.peers.rt.now()).is_some() {

@@ -194,7 +194,7 @@ impl Followers {
                     tracing::error!(
                         "{name}: broker {leader}, its leader, lacks the acknowledged records from offset {from_offset} \
                          on. This replica keeps them, and stays out of sync unless the leader steps down; see \
-                         docs/operate/recovery.md"
+                         docs/operate/rare-cases.md#a-restored-broker-led-too-early"
                     );
                 }
                 stream.open_later(id, self.cx.rt.now());

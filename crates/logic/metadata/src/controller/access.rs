@@ -34,7 +34,7 @@ const RECORDS_PER_CHANGE_MAX: usize = 2_000;
 pub enum AccessError {
     #[error(
         "Users, ACLs and quotas cannot be stored until the cluster's metadata level is {}: upgrade every broker, see \
-         docs/operate/upgrade.md.",
+         docs/operate/brokers.md#upgrading.",
         level::SECURITY
     )]
     LevelTooLow,

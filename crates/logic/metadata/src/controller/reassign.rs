@@ -63,7 +63,7 @@ pub enum ReassignError {
     #[error("{0}")]
     OverBudget(String),
     #[error(
-        "Replicas cannot move until the cluster's metadata level is {}: see docs/operate/upgrade.md.",
+        "Replicas cannot move until the cluster's metadata level is {}: see docs/operate/brokers.md#upgrading.",
         level::REASSIGNMENT
     )]
     LevelTooLow,

@@ -112,7 +112,7 @@ impl Machine {
                 let is_forgotten = |registration: &u64| *registration > self.last_entry().index;
                 if is_same && !self.restore.is_copy && status.serving.get(&self.me.raft_id).is_some_and(is_forgotten) {
                     tracing::warn!(
-                        "metadata: this data directory is a copy: the broker has run with a newer one. See docs/operate/recovery.md"
+                        "metadata: this data directory is a copy: the broker has run with a newer one. See docs/operate/rare-cases.md#metadata-after-a-restore"
                     );
                     self.restore.is_copy = true;
                 }
@@ -248,7 +248,7 @@ impl Machine {
         if diverged > self.image.voters().len() / 2 || has_diverged(self.raw.raft.leader_id) {
             self.fault = Some(
                 "this broker's metadata differs from the cluster's: a controller was elected with the vote of a broker \
-                 that was restored from an older copy. This broker keeps its records; see docs/operate/recovery.md"
+                 that was restored from an older copy. This broker keeps its records; see docs/operate/rare-cases.md#metadata-after-a-restore"
                     .to_owned(),
             );
         }
@@ -260,16 +260,16 @@ impl Machine {
             tracing::error!(
                 "metadata: {broker} runs with metadata from `recover-metadata`, in which this broker is \
                  no longer a member. This broker elects no controller while that one runs: stop one of the two \
-                 (see docs/operate/brokers.md)"
+                 (see docs/operate/rare-cases.md#resetting-a-brokers-metadata)"
             );
         } else if self.relation_of(raft_id) == HistoryRelation::Diverged {
             tracing::error!(
-                "metadata: {broker} has other metadata than this one, and is ignored; see docs/operate/recovery.md"
+                "metadata: {broker} has other metadata than this one, and is ignored; see docs/operate/rare-cases.md#metadata-after-a-restore"
             );
         } else {
             tracing::warn!(
                 "metadata: {broker} runs with metadata from `recover-metadata`. This broker follows it only if it finds \
-                 no other controller; see docs/operate/brokers.md"
+                 no other controller; see docs/operate/rare-cases.md#resetting-a-brokers-metadata"
             );
         }
     }

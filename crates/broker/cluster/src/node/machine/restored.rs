@@ -64,7 +64,7 @@ impl Machine {
             None => Ok(()),
             Some((index, _)) => Err(format!(
                 "the controller lacks entry {index}, which was committed: it was elected with the vote of a broker \
-                 that was restored from an older copy. This broker keeps its records; see docs/operate/recovery.md"
+                 that was restored from an older copy. This broker keeps its records; see docs/operate/rare-cases.md#metadata-after-a-restore"
             )),
         }
     }

@@ -64,7 +64,7 @@ fn check_clients(acl: &Acl, level: u32) -> Result<(), String> {
             acl.host
         )),
         Some(Host::Subnet { .. }) if level < level::SUBNETS => Err(format!(
-            "A subnet needs the metadata level {}: upgrade every broker, see docs/operate/upgrade.md.",
+            "A subnet needs the metadata level {}: upgrade every broker, see docs/operate/brokers.md#upgrading.",
             level::SUBNETS
         )),
         Some(_) => Ok(()),

@@ -26,7 +26,7 @@ impl QuotaAlteration {
         if let Some((rate, _)) = self.rates.iter().find(|(rate, value)| !is_known(rate) && value.is_some()) {
             let (key, needed) = (rate.key(), level::WORK_QUOTAS);
             return Err(format!(
-                "{key} needs the metadata level {needed}: upgrade every broker, see docs/operate/upgrade.md."
+                "{key} needs the metadata level {needed}: upgrade every broker, see docs/operate/brokers.md#upgrading."
             ));
         }
         self.rates.retain(|(rate, _)| is_known(rate));
