@@ -149,6 +149,21 @@ fn ten_thousand_partitions_make_a_small_page_that_can_be_searched() {
 }
 
 #[test]
+fn the_tab_of_groups_has_those_that_the_overview_leaves_out() {
+    let broker = Broker::start_with(Options::with(&["offsets.topic.num.partitions=1"]));
+    broker.connect().create_topic_on("orders", &[1], &[]);
+    let mut wire = Wire::to_coordinator(&format!("127.0.0.1:{}", broker.port()), "g00");
+    (0..60).for_each(|number| assert_eq!(wire.commit(&commit(&format!("g{number:02}"), "orders", 0..1, 0, "")), 0));
+    for (path, parts) in [
+        ("/", ["1 to 10 of 60", ">all<"]),
+        ("/?view=groups", ["1 to 50 of 60", ">next<"]),
+        ("/?view=groups&page=4000000000", ["51 to 60 of 60", ">g59<"]),
+    ] {
+        eventually(LIMIT, path, || broker.admin_get(path).filter(|page| parts.iter().all(|part| page.contains(part))));
+    }
+}
+
+#[test]
 fn refused_connections_are_a_trouble() {
     let broker = Broker::start_with(Options::with(&["max.connections=2"]));
     let _open = [broker.connect(), broker.connect()];

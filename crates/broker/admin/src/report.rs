@@ -34,6 +34,8 @@ pub(super) use troubles::FULL_SHARE;
 pub(super) struct Question {
     pub(super) topics: Vec<String>,
     pub(super) partitions: Vec<(String, i32)>,
+    /// How many of the worst groups to list.
+    pub(super) groups: Option<usize>,
     /// Only groups whose ids contain this, in lower case.
     pub(super) filter: String,
     /// Only groups with offsets in this topic, and only their lag there.

@@ -23,7 +23,7 @@ pub(super) fn sections(view: &View<'_>, label: &str) -> Markup {
         Opened::Absent | Opened::Pending => None,
     });
     html! {
-        @if let Some(summary) = summary { (tables::some_groups(view, "Consumer group", &html! {}, &[summary])) }
+        @if let Some(summary) = summary { (tables::some_groups(view, "Summary", &html! {}, &[summary])) }
         @if let Some(detail) = detail {
             @if !detail.history.is_empty() { (history(detail)) }
             (members(view.query, &detail.members))

@@ -113,6 +113,7 @@ impl<'a> Rows<'a> {
             partitions: partitions.map(|row| (row.topic.name.to_string(), row.index)).collect(),
             // An earlier build cannot open a group, but this filter finds its summary.
             filter: query.group.as_ref().map_or_else(|| query.filter.clone(), |group| group.to_lowercase()),
+            groups: Some(groups_wanted(query)),
             groups_of: query.topic.clone(),
             group: query.group.clone().map(|label| group::Asked {
                 label,
@@ -124,6 +125,21 @@ impl<'a> Rows<'a> {
             track: None,
         }
     }
+}
+
+/// The page of groups that is shown, and its number of rows.
+pub(super) fn page_of_groups(query: &PageQuery) -> (usize, usize) {
+    match query.tab {
+        Tab::Groups => (query.page, PAGE_ROWS),
+        _ if query.topic.is_some() => (0, PAGE_ROWS),
+        _ => (0, SHORT_ROWS),
+    }
+}
+
+/// One broker may coordinate all groups up to the end of the page. One more shows that another page follows.
+pub(super) fn groups_wanted(query: &PageQuery) -> usize {
+    let (page, rows) = page_of_groups(query);
+    (page + 1) * rows + 1
 }
 
 #[cfg(test)]

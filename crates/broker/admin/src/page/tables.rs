@@ -9,10 +9,12 @@ use metadata::image::{Topic, is_tiered};
 use model::{BrokerId, PartitionId};
 
 use super::View;
-use super::cells::{DASH, badge, bar, extent, figure, first_of, group_link, ids, pages, table, topic_link};
+use super::cells::{
+    DASH, badge, bar, broker_link, extent, figure, first_of, group_link, ids, pages, table, topic_link,
+};
 use super::configs::retention;
 use super::query::Tab;
-use super::rows::{PartitionRow, State, TopicRow};
+use super::rows::{PartitionRow, State, TopicRow, groups_wanted, page_of_groups};
 use super::units::{bytes, duration, number, rate};
 use crate::excerpt::Excerpt;
 use crate::report::{GROUPS_MAX, Group, Replica};
@@ -92,8 +94,19 @@ pub(super) fn groups(view: &View<'_>) -> Markup {
     let mut rows: Vec<_> = all.collect();
     rows.sort_by_key(|(_, group)| group.rank());
     rows.truncate(GROUPS_MAX);
-    let groups = Excerpt { rows, skipped: 0, total: reports().map(|(_, report)| report.group_count).sum() };
-    some_groups(view, "Consumer groups", &extent(&groups), &groups.rows)
+    let (query, count) = (view.query, reports().map(|(_, report)| report.group_count).sum::<usize>());
+    let total = if rows.len() < groups_wanted(query) { rows.len() } else { count };
+    let (page, length) = page_of_groups(query);
+    let groups = Excerpt { total, ..Excerpt::page(rows, page, length) };
+    let note = html! {
+        @match query.tab {
+            Tab::Overview => (first_of(&groups, query, Tab::Groups)),
+            Tab::Groups => (pages(&groups, |page| query.link(page))),
+            _ => (extent(&groups)),
+        }
+        @if total < count { " · the search finds " (number(count - total)) " more" }
+    };
+    some_groups(view, "Consumer groups", &note, &groups.rows)
 }
 
 /// Each group comes with its coordinator.
@@ -106,11 +119,11 @@ pub(super) fn some_groups(view: &View<'_>, title: &str, note: &Markup, groups: &
             (figure(Some(number(group.members))))
             (figure(group.records().text(number)))
             (figure(group.seconds.text(duration)))
-            (figure(Some(broker.0.to_string())))
+            (broker_link(*broker))
         }
     });
     let lag = if view.query.topic.is_some() { ">Lag in this topic" } else { ">Lag" };
-    table("groups", title, note, &["Group", "State", "Topics", ">Members", lag, ">Behind", ">Coordinator"], rows)
+    table("groups", title, note, &["Group", "State", "Topics", ">Members", lag, ">Behind", "Coordinator"], rows)
 }
 
 pub(super) fn topics(view: &View<'_>) -> Markup {

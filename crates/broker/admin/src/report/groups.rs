@@ -9,8 +9,10 @@ use super::Question;
 use crate::excerpt::label;
 use crate::lag::watch::{self, Row, Watch};
 
-/// Maximum number of groups in a report, and on the page.
-pub(crate) const GROUPS_MAX: usize = 25;
+/// Maximum number of groups in a report. The page reaches the others only by a search.
+pub(crate) const GROUPS_MAX: usize = 1000;
+/// What an earlier build expects, which asks for no number.
+const GROUPS_DEFAULT: usize = 25;
 /// Maximum number of topics that are named for a group.
 const TOPICS_MAX: usize = 3;
 
@@ -58,7 +60,7 @@ pub(super) fn worst(watch: &Watch, question: &Question) -> (Vec<Group>, usize) {
     }));
     let count = all.len();
     all.sort_by_cached_key(Group::rank);
-    all.truncate(GROUPS_MAX);
+    all.truncate(question.groups.unwrap_or(GROUPS_DEFAULT).min(GROUPS_MAX));
     (all, count)
 }
 
