@@ -17,7 +17,7 @@ use crate::terminal::{say, show, table};
 pub(crate) struct Seek {
     /// The group
     group: String,
-    #[arg(long, value_name = "POSITION", allow_negative_numbers = true, help = format!("The next record to read: {FORMS}"))]
+    #[arg(long, value_name = "POSITION", allow_hyphen_values = true, help = format!("The next record to read: {FORMS}"))]
     #[arg(group = "target", required_unless_present_any = ["by", "from_file", "export"])]
     to: Option<Position>,
     /// Moves each committed offset forward by N, or back if N is negative

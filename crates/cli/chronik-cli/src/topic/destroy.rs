@@ -93,7 +93,7 @@ impl Delete {
 pub(crate) struct Trim {
     /// The topic
     topic: String,
-    #[arg(long, value_name = "POSITION", allow_negative_numbers = true, help = format!("The first record to keep: {FORMS}"))]
+    #[arg(long, value_name = "POSITION", allow_hyphen_values = true, help = format!("The first record to keep: {FORMS}"))]
     before: Position,
     /// Only these partitions [default: all]
     #[arg(short, long, value_name = "N,..", value_delimiter = ',')]
