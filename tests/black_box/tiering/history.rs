@@ -1,10 +1,13 @@
 //! Clients read records that only the store has, and a new disk does without them.
 
+use extensions::{LAG_TAG, lag};
+use kafka_protocol::messages::{DescribeClusterRequest, FindCoordinatorRequest};
 use rdkafka::Offset;
 use rdkafka::consumer::Consumer;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 
 use super::*;
+use crate::support::commits::commit;
 use crate::support::load::Record;
 use crate::support::pump::audit;
 use crate::support::store::{Store, await_reported};
@@ -67,6 +70,32 @@ fn write_transactions(broker: &Broker) -> Vec<i64> {
     }
     await_local_start(broker, "orders", 37);
     (0..11).chain(24..35).collect()
+}
+
+#[test]
+fn a_marker_in_the_store_is_no_record_at_which_a_group_could_stall() {
+    let store = Store::directory();
+    let broker = Broker::start_with(store.attach(prompt(&[])));
+    let configs = [TIERED[0], ("local.retention.ms", "1"), ("segment.ms", "100")];
+    load::create_topic(&broker.bootstrap(), "t", 1, &configs);
+    let producer: BaseProducer = load::config(&broker.bootstrap()).set("transactional.id", "shop").create().unwrap();
+    producer.init_transactions(LIMIT).unwrap();
+    producer.begin_transaction().unwrap();
+    producer.send(BaseRecord::<(), _>::to("t").payload("v")).unwrap();
+    producer.commit_transaction(LIMIT).unwrap();
+    await_local_start(&broker, "t", 2);
+
+    let mut wire = broker.connect();
+    eventually(LIMIT, "the offset is committed", || {
+        wire.ask(&FindCoordinatorRequest::default().with_key("g".into()), 3);
+        (wire.commit(&commit("g", "t", 0..1, 1, "")) == 0).then_some(())
+    });
+    let request = DescribeClusterRequest::default().with_unknown_tagged_field(LAG_TAG, r#"{"group":"g"}"#.into());
+    let next = eventually(LIMIT, "the leader has searched", || {
+        let answer = serde_json::from_slice::<lag::Answer>(wire.ask(&request, 0).unknown_tagged_fields.get(&LAG_TAG)?);
+        answer.unwrap().get("g")?.partitions[0].next
+    });
+    assert!(!next.is_record);
 }
 
 #[test]

@@ -11,6 +11,7 @@ mod arrivals;
 pub(crate) mod gather;
 pub(crate) mod leaders;
 pub(crate) mod show;
+mod stall;
 #[cfg(test)]
 mod tests;
 pub(crate) mod watch;

@@ -65,6 +65,14 @@ pub fn assigned(assignment: &[u8]) -> Result<Partitions<'_>, Malformed> {
     partitions(&mut reader)
 }
 
+/// How much of an assignment [`assigned`] reads.
+pub(crate) fn assigned_bytes(assignment: &[u8]) -> Result<usize, Malformed> {
+    /// A version or the length of a name, and the length of a list.
+    const HEAD_BYTES: usize = size_of::<i16>() + size_of::<i32>();
+    let topics = assigned(assignment)?.into_iter();
+    Ok(topics.fold(HEAD_BYTES, |bytes, (name, indexes)| bytes + HEAD_BYTES + name.len() + size_of_val(&indexes[..])))
+}
+
 /// As [`assigned`], but `None` if the assignment has user data that is needed. No bytes mean no partitions.
 pub(crate) fn plainly_assigned(assignment: &[u8], needs_user_data: bool) -> Option<Partitions<'_>> {
     if assignment.is_empty() {

@@ -61,6 +61,12 @@ fn rows(image: &Image, status: &GroupStatus, before: Option<&Group>) -> Vec<Row>
         }
     }
     rows.retain(|_, row| row.member.is_some() || row.facts.committed.is_some());
+    // Otherwise a member that fails at the first record would take the partition along each time it leaves.
+    for row in before.iter().flat_map(|group| &group.rows).filter(|row| row.awaits_first_commit()) {
+        if let Some(topic) = image.listed_topic(row.id.topic_id) {
+            row_of(&mut rows, topic, row.id.partition);
+        }
+    }
     rows.into_values().collect()
 }
 

@@ -43,10 +43,13 @@ pub(crate) fn troubles(watch: &Watch) -> Vec<Trouble> {
     }));
     worst.sort_by_key(|((seconds, _), ..)| *seconds);
     let troubles = worst.into_iter().take(TROUBLES_MAX).map(|((Reverse(seconds), row), id, group)| {
-        let ((topic, index), member) = (row.name(), label(row.member.as_deref().unwrap_or_default()));
+        let (topic, index) = row.name();
+        let who = row
+            .member
+            .as_deref()
+            .map_or("its member has left, and it".to_owned(), |id| format!("member “{}”", label(id)));
         let (id, time, lag) = (label(id), duration(seconds), count(row.lag().records.unwrap_or(0), "record"));
-        let mut what =
-            format!("Group “{id}” has been stalled in {topic}-{index} for {time}: member “{member}” is {lag} behind");
+        let mut what = format!("Group “{id}” has been stalled in {topic}-{index} for {time}: {who} is {lag} behind");
         if let others @ 1.. = group.total().stalled - 1 {
             what += &format!(", and the group is stalled in {}", count(others, "other partition"));
         }

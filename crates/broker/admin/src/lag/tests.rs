@@ -108,14 +108,37 @@ fn one_partition_stalls_although_its_offset_is_committed_again_and_others_move()
 }
 
 #[test]
-fn an_idle_group_is_no_trouble_but_a_restart_hides_no_stall() {
-    let mut rig = rig(Some(5), ends(0, 9));
-    for (pause, is_stalled) in [(10, true), (600, false)] {
-        assert!(rig.stalls_within(160));
+fn a_stall_outlasts_its_member_until_the_offset_moves_or_the_group_is_idle() {
+    for (committed, seconds) in [(6, 2), (5, 602)] {
+        let mut rig = rig(Some(5), ends(0, 9));
+        assert!(rig.stalls_within(300));
         rig.has_member = false;
-        assert!(!rig.stalls_within(pause) && show::troubles(&rig.watch).is_empty());
+        assert!(rig.stalls_within(3000) && show::troubles(&rig.watch)[0].what.contains("member has left"));
+        rig.committed = Some(committed);
+        assert!(!rig.stalls_within(seconds));
+    }
+}
+
+#[test]
+fn time_without_a_member_or_a_leader_causes_no_stall() {
+    for (has_member, meanwhile, seconds) in [(false, ends(0, 9), 50), (false, ends(0, 9), 600), (true, None, 600)] {
+        let mut rig = rig(Some(5), ends(0, 9));
+        rig.run(60);
+        (rig.has_member, rig.ends) = (has_member, meanwhile);
+        assert!(!rig.stalls_within(seconds));
+        (rig.has_member, rig.ends) = (true, ends(0, 9));
+        assert!(!rig.stalls_within(60) && rig.stalls_within(40));
+    }
+}
+
+#[test]
+fn a_member_that_keeps_crashing_stalls_its_partition_without_a_gap() {
+    let mut rig = rig(Some(5), ends(0, 9));
+    for start in 1..6 {
         rig.has_member = true;
-        assert_eq!(rig.stalls_within(2), is_stalled);
+        assert_eq!(rig.stalls_within(4), start > 3);
+        rig.has_member = false;
+        assert_eq!(rig.stalls_within(300), start >= 3);
     }
 }
 
@@ -126,6 +149,9 @@ fn without_a_commit_only_new_records_stall_and_only_in_a_group_that_commits() {
         assert!(!rig.stalls_within(600));
         rig.ends = ends(0, 10);
         assert_eq!(rig.stalls_within(160), commits);
+        rig.has_member = false;
+        rig.run(10);
+        assert_eq!(rig.watch.groups["g"].rows[1].awaits_first_commit(), commits);
     }
 }
 

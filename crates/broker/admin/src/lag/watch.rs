@@ -11,12 +11,9 @@ use groups::GroupState;
 use model::PartitionId;
 
 use super::arrivals::Arrivals;
+use super::stall::Chances;
 use crate::history::INTERVAL;
 
-/// Kafka Connect commits every minute.
-const STALLED_AFTER_MS: i64 = 150_000;
-/// A stall outlasts this long without a member or a leader, because a consumer may crash at one record again and again.
-const INTERRUPTION_MAX_MS: i64 = 60_000;
 /// A group that works commits sooner than this, and so causes no searches.
 const SEARCH_AFTER_MS: i64 = 70_000;
 /// The same in a log with transactions, where most clients commit the offset of the last marker.
@@ -48,7 +45,7 @@ pub(crate) struct Watch {
 pub(crate) struct Group {
     pub(crate) state: GroupState,
     pub(crate) members: usize,
-    /// The partitions that are assigned or have a commit, in the order of [`Row::name`].
+    /// The partitions that are assigned, or have or await a commit, in the order of [`Row::name`].
     pub(crate) rows: Vec<Row>,
     /// The newest first.
     pub(crate) history: VecDeque<Sample>,
@@ -69,8 +66,8 @@ pub(crate) struct Row {
 struct Standstill {
     since_ms: i64,
     first_end: Option<i64>,
-    /// The first and the last round in which a member had something to commit.
-    due_ms: Option<(i64, i64)>,
+    /// `None` until a member has something to commit.
+    chances: Option<Chances>,
     /// Outlasts a move, so that rows take turns.
     searched_ms: i64,
 }
@@ -192,9 +189,12 @@ impl Row {
     }
 
     pub(crate) fn stalled_seconds(&self) -> Option<u64> {
-        let (first_ms, last_ms) = self.standstill.due_ms?;
-        let is_stalled = last_ms == self.now_ms && last_ms - first_ms >= STALLED_AFTER_MS && self.facts.has_record();
-        is_stalled.then(|| self.seconds_since(first_ms))
+        let since_ms = self.standstill.chances?.stalled_since_ms()?;
+        self.facts.has_record().then(|| self.seconds_since(since_ms))
+    }
+
+    pub(super) fn awaits_first_commit(&self) -> bool {
+        self.facts.committed.is_none() && self.standstill.chances.is_some()
     }
 
     pub(crate) fn commit_age_seconds(&self) -> Option<u64> {
@@ -224,13 +224,16 @@ impl Row {
     /// A group that never `commits` keeps its offsets elsewhere, or needs none.
     fn note_due(&mut self, commits: bool) {
         let Row { facts, standstill, now_ms, .. } = self;
-        let Some(ends) = facts.ends.filter(|_| commits && self.member.is_some()) else { return };
+        let (chances, has_member) = (standstill.chances.filter(|_| commits), self.member.is_some());
+        let Some(ends) = facts.ends.filter(|_| commits && has_member) else {
+            standstill.chances = chances.and_then(|it| it.interrupted(has_member, *now_ms));
+            return;
+        };
         // Without a commit, the member may have begun at the end, and owes nothing for older records.
         let first_end = *standstill.first_end.get_or_insert(ends.end);
         let is_owed = facts.committed.is_some() || first_end < ends.stable_end();
         let is_due = is_owed && facts.first_unread() < Some(ends.stable_end());
-        let ongoing = standstill.due_ms.filter(|(_, last_ms)| *now_ms - last_ms <= INTERRUPTION_MAX_MS);
-        standstill.due_ms = is_due.then_some((ongoing.map_or(*now_ms, |(first_ms, _)| first_ms), *now_ms));
+        standstill.chances = is_due.then(|| chances.map_or(Chances::new(*now_ms), |it| it.held(*now_ms)));
     }
 
     fn wanted_search(&self) -> Option<i64> {

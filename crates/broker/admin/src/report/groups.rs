@@ -30,6 +30,7 @@ pub(crate) struct Group {
     pub(crate) seconds: Amount,
     /// Of its longest stall.
     stuck_seconds: Option<u64>,
+    stalled_partitions: usize,
 }
 
 impl Group {
@@ -39,7 +40,7 @@ impl Group {
 
     /// An earlier build calls idle groups stuck too.
     pub(crate) fn is_stalled(&self) -> bool {
-        self.stuck_seconds.is_some() && self.members > 0
+        self.stalled_partitions > 0 || (self.stuck_seconds.is_some() && self.members > 0)
     }
 
     /// The order of the page: the worst first, and idle groups last.
@@ -76,5 +77,6 @@ fn describe(id: &str, group: &watch::Group, rows: &[Row]) -> Group {
         may_lag_more: !total.records.is_exact,
         seconds: total.seconds,
         stuck_seconds: rows.iter().filter_map(Row::stalled_seconds).max(),
+        stalled_partitions: total.stalled,
     }
 }

@@ -37,10 +37,23 @@ impl Reads {
     }
 
     async fn next_record(&self, id: PartitionId, from: i64) -> Option<Next> {
-        // What cannot be read here counts as a record: a consumer that stops before a damaged batch is stalled.
+        let (local_start, has_transactions) = {
+            let replica = self.replicas.led(id, None).ok()?;
+            (replica.local_start_offset(), replica.log.producers().transactions_start().is_some())
+        };
+        if from >= local_start {
+            return self.next_local_record(id, from).await;
+        }
+        // The store may have only markers from there on, as for a group that has read all of a quiet topic.
+        let is_record =
+            !has_transactions || self.next_local_record(id, local_start).await.is_some_and(|it| it.is_record);
+        Some(Next { from, offset: from, is_record, timestamp_ms: None })
+    }
+
+    async fn next_local_record(&self, id: PartitionId, from: i64) -> Option<Next> {
+        // What cannot be read counts as a record: a consumer that stops before a damaged batch is stalled.
         let unread = Some(Next { from, offset: from, is_record: true, timestamp_ms: None });
-        let is_remote = from < self.replicas.led(id, None).ok()?.local_start_offset();
-        if is_remote || self.replicas.load_aborts(id, from).await.is_err() {
+        if self.replicas.load_aborts(id, from).await.is_err() {
             return unread;
         }
         let (plan, aborted) = {

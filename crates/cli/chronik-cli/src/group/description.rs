@@ -118,10 +118,10 @@ impl Description {
         let (readers, unwatched) = (Each::from_iter(held), Watched::default());
         let (mut commits, seen) =
             (Each::from_iter(readers.keys().map(|it| (it.clone(), None))), watched.unwrap_or(&unwatched));
-        // Only the coordinator remembers the assignments from before a rebalance.
-        if membership.state.ends_with("Rebalance") {
-            commits.extend(seen.partitions.iter().map(|it| (Partition::new(&it.topic, it.index), None)));
-        }
+        // Only the coordinator remembers the assignments from before a rebalance, and those of a member that has left.
+        let is_rebalancing = membership.state.ends_with("Rebalance");
+        let remembered = seen.partitions.iter().filter(|it| is_rebalancing || it.lag.note == Some(Note::Stalled));
+        commits.extend(remembered.map(|it| (Partition::new(&it.topic, it.index), None)));
         commits
             .extend(commits::read(cluster, name, Isolation::Uncommitted)?.into_iter().map(|(it, at)| (it, Some(at))));
         let measured = lag::measure(cluster, &commits, seen, searches_left);

@@ -63,12 +63,15 @@ pub enum Assigned {
 
 impl Assigned {
     /// Pays for decoding out of `budget_bytes`, or else becomes unknown. Clients choose the size of a classic assignment.
+    ///
+    /// User data is free, because it is never decoded. In Kafka Streams it describes the whole group to each member.
     pub fn charge(&mut self, budget_bytes: &mut usize) {
-        if let Assigned::Classic(bytes) = self {
-            match budget_bytes.checked_sub(bytes.len()) {
-                Some(left) => *budget_bytes = left,
-                None => *self = Assigned::Unknown,
-            }
+        let Assigned::Classic(bytes) = self else { return };
+        let affordable = &bytes[..bytes.len().min(*budget_bytes)];
+        let decoded_bytes = subscription::assigned_bytes(affordable).ok();
+        *budget_bytes -= decoded_bytes.unwrap_or(affordable.len());
+        if decoded_bytes.is_none() && !bytes.is_empty() {
+            *self = Assigned::Unknown;
         }
     }
 
@@ -141,5 +144,22 @@ impl Groups {
             }
         }
         statuses
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_assignment_pays_for_its_partitions_but_not_for_its_user_data() {
+        let partitions = b"\0\0\0\0\0\x01\0\x01t\0\0\0\x01\0\0\0\x07";
+        let bytes = Bytes::from([&partitions[..], &1000_i32.to_be_bytes(), &[0; 1000]].concat());
+        let mut budget_bytes = 3 * partitions.len() - 1;
+        for is_known in [true, true, false] {
+            let mut assigned = Assigned::Classic(bytes.clone());
+            assigned.charge(&mut budget_bytes);
+            assert_eq!(assigned.partitions(|_| None), is_known.then(|| vec![("t", vec![7])]));
+        }
     }
 }
