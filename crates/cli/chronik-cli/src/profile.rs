@@ -37,7 +37,7 @@ pub(crate) enum Task {
         #[arg(long)]
         no_check: bool,
         #[command(flatten)]
-        common: Common,
+        common: Box<Common>,
     },
     /// Makes a profile the current one
     Use {

@@ -136,7 +136,7 @@ const UNLIMITED: &str = "unlimited";
 
 /// The value of a setting, config or quota as tables show it.
 pub fn shown_value(name: &str, value: &str) -> String {
-    let shown = Unit::of_setting(name).and_then(|unit| match (unit, value.parse::<u64>()) {
+    let shown = Unit::of_setting(name).and_then(|unit| match (unit, value.trim_end_matches(".0").parse::<u64>()) {
         _ if plain_value(name, UNLIMITED).is_ok_and(|it| it == value) => Some(UNLIMITED.to_owned()),
         (_, Ok(0) | Err(_)) => None,
         (Unit::Time(ms), Ok(amount)) => Some(exact(amount.checked_mul(ms)?, TIMES)),

@@ -34,7 +34,7 @@ fn value(name: &str, value: &str) -> String {
         "-2" if name.contains("local.retention") => format!("as {}", name.replace("local.", "")),
         _ if value.parse() == Ok(i64::MAX) => "unlimited".to_owned(),
         _ if value.parse() == Ok(i32::MAX) && name.starts_with("max.connection") => "unlimited".to_owned(),
-        _ => shown_value(name, value.strip_suffix(".0").unwrap_or(value)),
+        _ => shown_value(name, value),
     }
 }
 
