@@ -103,6 +103,7 @@ fn all_routes_but_the_probes_need_https_a_password_and_an_acl() {
     eventually(LIMIT, "the ACL admits alice", || {
         (status(&https(&broker, "/stoppable", &alice)) == "200").then_some(())
     });
+    assert!(https(&broker, "/?view=acls&filter=ALICE", &alice).contains("User:alice"));
 }
 
 #[test]

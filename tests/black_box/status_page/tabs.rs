@@ -16,8 +16,7 @@ fn the_tabs_lead_to_transactions_acls_settings_and_deleted_topics() {
     ]));
     let (mut wire, browser) = (broker.connect(), Browser::start());
     wire.create_topic_on("orders", &[1], &[]);
-    wire.set_acls(MARKUP, &[allow(MARKUP, Operation::Read, Kind::Topic, "orders")]);
-    wire.set_acls("billing", &[allow("billing", Operation::Read, Kind::Group, MARKUP)]);
+    wire.set_acls("billing", &[allow("billing", Operation::Read, Kind::Topic, "orders")]);
     let instance = wire.start_instance(&MARKUP.repeat(5), 600_000);
     wire.begin(&instance, "orders", 0, b"value");
     let click = |selector| {
@@ -30,16 +29,14 @@ fn the_tabs_lead_to_transactions_acls_settings_and_deleted_topics() {
     click("#tabs [href$=transactions]");
     browser.await_text("#transactions tr", &[MARKUP, "…", "\tOngoing\t", "\t10 min\torders\t"]);
     click("#transactions .name a");
-    browser.await_text("#acls tbody tr:only-child", &[MARKUP, "allow\tRead"]);
+    assert!(!browser.await_text("#acls", &["admin.authentication"]).contains("billing"));
     assert_eq!(browser.texts("#tabs [aria-current]"), ["Topics"]);
     assert_eq!(wire.ask(&instance.end(true), 3).error_code, 0);
     click("#tabs [href$=transactions]");
     browser.await_text("#transactions", &["None."]);
 
     click("#tabs [href$=acls]");
-    browser.await_text("#acls h2", &["2"]);
-    browser.act_on("input", "value", "BILL");
-    browser.await_text("#acls tbody tr:only-child", &[MARKUP, "User:billing"]);
+    assert!(!browser.await_text("#acls", &["admin.authentication"]).contains("billing"));
 
     click("#tabs [href$=brokers]");
     click("#brokers a");

@@ -1,4 +1,7 @@
 //! The table of ACLs, and the trouble of those that look like rules, but match no client.
+//!
+//! *Invariants*: ACLs name the users and their rights, so they are shown only behind a password. Many clusters leave
+//! the port open for their metrics.
 
 use auth::acl::{Acl, Pattern, Permission, ResourceType};
 use extensions::trouble::{Kind, Trouble};
@@ -6,7 +9,7 @@ use maud::{Markup, html};
 use metadata::image::Acls;
 
 use super::View;
-use super::cells::{badge, extent, pages, table};
+use super::cells::{badge, card, extent, pages, table};
 use super::units::count;
 use crate::excerpt::{Excerpt, PAGE_ROWS, label};
 
@@ -34,6 +37,12 @@ pub(super) fn of_topic(view: &View<'_>, name: &str) -> Markup {
 }
 
 fn list(view: &View<'_>, acls: &[&Acl], note: &Markup) -> Markup {
+    if !view.config.security.admin_asks_password {
+        let why = html! {
+            p .note { "The page shows ACLs only if " code { "admin.authentication" } " is set. Run " code { "chronik acl list" } "." }
+        };
+        return card("acls", "ACLs", &html! {}, &why);
+    }
     let rows = acls.iter().map(|acl| {
         html! {
             td { (format!("{:?}", acl.resource_type)) }
