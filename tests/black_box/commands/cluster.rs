@@ -1,5 +1,7 @@
 //! An operator's procedures on three brokers under load, with nothing but `chronik`.
 
+use std::path::Path;
+
 use crate::support::broker::Options;
 use crate::support::clients::Output;
 use crate::support::cluster::{Cluster, LIMIT};
@@ -44,13 +46,14 @@ fn an_operator_needs_no_other_tool() {
     let pump = Pump::start(&cluster.bootstrap(), "t", 2, 1);
     pump.advance_each(100);
     move_between_brokers(it, cluster);
-    for dir in [first, second] {
+    for dir in [&first, &second] {
         it.ends(&format!("partition move t-0 --broker 2 --dir {}", dir.display()), 0, "");
-        assert!(cluster[2].log_dir(&dir).replicas.contains(&("t".to_owned(), 0)));
+        assert!(cluster[2].log_dir(dir).replicas.contains(&("t".to_owned(), 0)));
     }
     restart(it, cluster);
     pump.advance_each(100);
     pump.finish();
+    cancel_too_late(it, &first);
     lose_the_coordinator(it, cluster);
 
     it.ends("remove-voter 3", 0, "warning: this will leave 2 voters");
@@ -58,6 +61,11 @@ fn an_operator_needs_no_other_tool() {
     it.shows("health", 3, "only 2 voters");
     it.ends("broker wait 1 --until stoppable --max-wait 0", 1, "1 of 2 voters");
     assert!(!cluster[1].is_stoppable());
+    // As after a failover to a small site, no third broker can take a vote.
+    it.ends("partition move --all --to 1,2 --yes", 0, "");
+    assert!(cluster[3].stop(LIMIT).success());
+    it.shows("broker wait 1 --until stoppable --max-wait 0", 0, "is stoppable");
+    eventually(LIMIT, "the route agrees", || cluster[1].is_stoppable().then_some(()));
 }
 
 fn move_between_brokers(it: &Operator, cluster: &Cluster) {
@@ -74,8 +82,20 @@ fn move_between_brokers(it: &Operator, cluster: &Cluster) {
     it.ends("partition move --file plan.json --max-wait 0", 1, "the moves go on");
     it.ends("partition cancel --all", 0, "1 partition");
     it.ends("partition moves --wait", 0, "throttled to 1 B/s");
+    it.ends("partition move --file plan.json --throttle 1GB", 0, "as before this command, moves are throttled");
     it.ends("partition throttle off", 0, "not throttled");
-    it.ends("partition move --file plan.json", 0, "1 move complete");
+}
+
+/// The replica of `t-0` on broker 2 is not in `dir` yet.
+fn cancel_too_late(it: &Operator, dir: &Path) {
+    let rate = "replica.catch.up.bytes.per.second.max";
+    it.ends("produce t -p 0 < <(head -c 6M /dev/urandom | base64 -w 100000)", 0, "");
+    it.ends(&format!("config set {rate}=1MiB"), 0, "");
+    it.ends(&format!("partition move t-0 --broker 2 --dir {} --no-wait", dir.display()), 0, "1 move begun");
+    it.shows("broker dirs 2 --json | tr -d ' \\n' | grep 'arriving.:{.t-0.:[1-9]'", 0, "");
+    it.ends("partition cancel t-0", 1, "the copy has begun");
+    it.ends(&format!("config unset {rate}"), 0, "");
+    it.ends("partition moves --wait --max-wait unlimited", 0, "no replica");
 }
 
 fn restart(it: &Operator, cluster: &mut Cluster) {

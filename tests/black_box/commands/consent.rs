@@ -7,12 +7,13 @@ use harness::process::Process;
 use crate::support::broker::{Broker, Options, cli};
 use crate::support::clients::{self, Output};
 use crate::support::load::LIMIT;
+use crate::support::wire::Wire;
 use crate::support::{eventually, temporary_folder};
 
 /// A user whose current profile is `prod`.
 struct User {
     home: tempfile::TempDir,
-    _broker: Broker,
+    broker: Broker,
 }
 
 impl User {
@@ -22,7 +23,7 @@ impl User {
             "allow.everyone.if.no.acl.found=true",
         ]));
         let save = format!("profile save prod -b {}", broker.bootstrap());
-        let user = User { home: temporary_folder("home-"), _broker: broker };
+        let user = User { home: temporary_folder("home-"), broker };
         for line in [&save, "profile use prod", "topic create t --set retention.ms=7d"] {
             user.runs(line, "");
         }
@@ -40,6 +41,12 @@ impl User {
         let Output { status, stdout, stderr, .. } = clients::run(&mut self.command(line), input.as_bytes(), LIMIT);
         assert!(status.success(), "{line}: {stderr}");
         Vec::from_iter((stderr + &stdout).split_whitespace()).join(" ")
+    }
+
+    #[track_caller]
+    fn fails(&self, line: &str, words: &str) {
+        let Output { status, stderr, .. } = clients::run(&mut self.command(line), b"", LIMIT);
+        assert!(!status.success() && stderr.contains(words), "{line}: {stderr}");
     }
 
     /// Runs the command on a terminal, and answers no.
@@ -91,4 +98,23 @@ fn the_preview_of_a_deletion_names_who_uses_the_topic() {
     eventually(LIMIT, "the member reads", || member.log().contains("second").then_some(()));
     let said = user.declines("topic delete t");
     assert!(said.contains("wrote 2 records to t") && said.contains("group billing is reading t"), "{said}");
+}
+
+#[test]
+fn what_acls_hide_is_not_taken_for_absent() {
+    let user = User::new();
+    let mut wire = Wire::connect(&user.broker.bootstrap());
+    let instance = wire.start_instance("shop-1", 600_000);
+    wire.begin(&instance, "t", 0, b"running");
+    let abort = "transaction abort --hanging --older-than 0 --yes";
+    for ids in ["shop-1", "shop --prefixed", "*"] {
+        let acl = format!("--user shop --operation write --transactional-id {ids} --yes");
+        user.runs(&format!("acl add {acl}"), "");
+        user.fails(abort, "may not describe all transactional ids");
+        user.runs(&format!("acl delete {acl}"), "");
+    }
+    assert!(user.runs(abort, "").contains("aborted 0"));
+    user.runs("acl add --user shop --producer --topic t --prefixed", "");
+    user.fails("transaction list --hanging", "may not describe all topics");
+    user.fails("partition moves --wait", "may not describe all topics");
 }

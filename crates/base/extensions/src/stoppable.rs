@@ -1,12 +1,14 @@
 //! The rule for whether a broker may stop, which `/stoppable` and `chronik broker wait` share.
 //!
 //! *Invariants*: what can never do without the broker is no obstacle, because the operator would wait in vain. That is a
-//! partition with no more replicas than `min.insync.replicas`, and the majority in a cluster of one or two brokers.
+//! partition with no more replicas than `min.insync.replicas`, and a majority of one or two voters while no third broker
+//! runs that could vote, as after a failover to a small site.
 //! *Why* the command applies the rule itself: an upgrade begins with brokers of an earlier build.
 
 use std::fmt::Display;
 
-/// The obstacle, if the live voters that are `left` without the broker are no majority.
+/// The obstacle, if the live voters that are `left` without the broker are no majority. `brokers` counts that broker,
+/// and the others that run.
 pub fn lost_majority(brokers: usize, voters: usize, left: usize) -> Option<String> {
     let majority = voters / 2 + 1;
     let remedy = if voters < 3 { "; give three brokers a vote with `chronik broker add-voter`" } else { "" };

@@ -14,7 +14,8 @@ use model::BrokerId;
 pub(super) fn obstacles(image: &Image, me: BrokerId, config: &BrokerConfig) -> Vec<String> {
     let stays = |broker: BrokerId| broker != me && image.lives(broker);
     let votes = image.voters().values().filter(|voter| stays(voter.node_id)).count();
-    let mut lines = Vec::from_iter(lost_majority(image.brokers().len(), image.voters().len(), votes));
+    let running = image.brokers().values().filter(|broker| broker.id == me || !broker.fenced).count();
+    let mut lines = Vec::from_iter(lost_majority(running, image.voters().len(), votes));
     for topic in image.listed_topics() {
         let min = topic::effective(&topic.configs, config).min_insync_replicas;
         for (index, partition) in topic.partitions.iter() {

@@ -1,6 +1,7 @@
 //! `chronik transaction`: finds the transaction that holds consumers back, and ends it.
 
 mod hanging;
+mod visibility;
 
 use kafka_client::cluster::{Cluster, Each, Of, Partition, by_topic, only};
 use kafka_client::{check, text};

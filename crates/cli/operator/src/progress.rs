@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use kafka_client::Client;
 use serde::Serialize;
 
-use crate::units::{parse_duration, size, time};
+use crate::units::{parse_time_limit, size, time};
 use crate::{Failure, note};
 
 /// The pause between two looks grows with the time that a look takes, because each reads all partitions.
@@ -24,8 +24,8 @@ const REASONS_NAMED_MAX: usize = 10;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Patience {
-    /// Stops waiting, and fails, after this time without progress
-    #[arg(long, value_name = "DURATION", default_value = "10min", value_parser = parse_duration)]
+    /// Stops waiting, and fails, after this time without progress, unless it is `unlimited`
+    #[arg(long, value_name = "DURATION", default_value = "10min", value_parser = parse_time_limit)]
     max_wait: Duration,
 }
 

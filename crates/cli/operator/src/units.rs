@@ -67,6 +67,10 @@ impl Unit {
                 sum => (sum.map(|sum| sum / ms), "a duration such as 500ms, 30s, 15min, 12h or 7d"),
             },
             Unit::Bytes => (sum(text, SIZES), "a size such as 512KiB, 100MB or 10GiB"),
+            // `100Mb` may mean megabits.
+            Unit::BytesPerSecond if text.trim_end_matches("/s").ends_with('b') && text.contains(char::is_uppercase) => {
+                (None, "a rate in bytes with a capital B, such as 10MB/s")
+            }
             Unit::BytesPerSecond => (sum(text.trim_end_matches("/s"), SIZES), "a rate such as 10MB/s or 1GiB/s"),
         };
         let amount = text.parse().ok().or(amount).ok_or_else(|| format!("give {forms}"))?;
@@ -99,6 +103,11 @@ fn exact(amount: u64, units: Units) -> String {
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
     let unit = if text.trim().parse::<f64>().is_ok() { "s" } else { "" };
     Unit::Time(1).read(&format!("{text}{unit}")).map(Duration::from_millis)
+}
+
+/// A duration, or `unlimited`.
+pub(crate) fn parse_time_limit(text: &str) -> Result<Duration, String> {
+    if text.trim() == UNLIMITED { Ok(Duration::MAX) } else { parse_duration(text) }
 }
 
 /// A parser for a flag whose duration has bounds.
@@ -192,6 +201,7 @@ mod tests {
             assert!(plain_value("retention.ms", written).is_err(), "{written}");
         }
         assert_eq!(plain_value("log.retention.hours", "90min"), Err("give a multiple of 1 h".to_owned()));
+        assert_eq!(["100Mb", "1Gb/s", "100mb"].map(|it| parse_rate(it).is_ok()), [false, false, true]);
         assert!(parse_rate("100Mbit/s").is_err() && parse_size("7d").is_err() && parse_duration("").is_err());
     }
 

@@ -113,6 +113,7 @@ fn of_broker(view: &View<'_>, broker: &Broker) -> Option<Trouble> {
     };
     let up_at_ms = view.up_at_ms.get(&broker.id).filter(|_| !broker.is_live() && view.report(broker.id).is_none());
     let since = up_at_ms.map_or(String::new(), |at_ms| format!("; it was last up {} ago", view.time_since(*at_ms)));
+    // `chronik broker wait` finds its broker by the first two words.
     Some(kind.trouble(format!("Broker {}{host} {what}{since}", broker.id.0), remedy))
 }
 

@@ -1,8 +1,8 @@
 //! Finds and aborts the transactions that are open in a partition, although no coordinator will end them.
 //!
-//! *Invariants*: a transaction hangs only if every coordinator has answered, and if it was open at the same offset
-//! before and after that.
-//! *Why* it must also be old: coordinators do not list the transactional ids that ACLs hide from the user.
+//! *Invariants*: a transaction hangs only if every coordinator has answered, if ACLs have hidden nothing in those
+//! answers, and if it was open at the same offset before and after that. Its age proves nothing, because producers
+//! choose the timestamps.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use operator::{Common, Consent, Failure, Outcome, Verdict, note};
 use serde::Serialize;
 use serde_json::json;
 
-use super::{Transaction, active_producers, listed};
+use super::{Transaction, active_producers, listed, visibility};
 use crate::Result;
 use crate::position::time_text;
 use crate::terminal::{done, show, table};
@@ -78,7 +78,10 @@ impl Search {
     fn find(&self, cluster: &mut Cluster) -> Result<Vec<Open>> {
         let mut partitions = match &self.topic {
             Some(topic) => cluster.partitions(std::slice::from_ref(topic), &self.partition)?,
-            None => partitions_of(&cluster.persist(|cluster| cluster.metadata(None))?),
+            None => {
+                visibility::check_topics(cluster)?;
+                partitions_of(&cluster.persist(|cluster| cluster.metadata(None))?)
+            }
         };
         partitions.retain(|it| it.topic != STATE_TOPIC);
         let now = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
@@ -111,6 +114,9 @@ fn hanging(cluster: &mut Cluster, partitions: &[Partition]) -> Result<Vec<Open>>
     let partitions = BTreeSet::from_iter(suspects.iter().map(|it| it.partition.clone()));
     let mut still_open = open(cluster, &Vec::from_iter(partitions))?;
     still_open.retain(|now| suspects.iter().any(|it| it.is(now)));
+    if !still_open.is_empty() {
+        visibility::check_transactional_ids(cluster)?;
+    }
     Ok(still_open)
 }
 

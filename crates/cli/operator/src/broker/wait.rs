@@ -71,7 +71,8 @@ fn against_stopping(client: &mut Client, id: i32) -> Result<Obstacles, Failure> 
     let left = |brokers: &[i32]| brokers.iter().filter(|it| staying.contains(it)).count();
     let held = || look.survey.partitions.iter().filter(|it| it.established().contains(&id) || it.isr.contains(&id));
     let (minimums, mut copies) = (survey::minimums(client, held())?, Copies::new());
-    let mut reasons = Vec::from_iter(lost_majority(look.survey.brokers.len(), voters.len(), left(&voters)));
+    let running = look.survey.brokers.iter().filter(|it| it.id == id || !it.fenced).count();
+    let mut reasons = Vec::from_iter(lost_majority(running, voters.len(), left(&voters)));
     for it in held() {
         let unknown = || Failure::Transient(format!("min.insync.replicas of {} is not known", it.topic));
         let min = *minimums.get(&it.topic).ok_or_else(unknown)?;

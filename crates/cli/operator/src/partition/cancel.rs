@@ -1,4 +1,6 @@
 //! `chronik partition cancel`: cancels moves between brokers and between data directories.
+//!
+//! *Why* a copy to another directory goes on: the replica has given up its old files, and is out of sync until a copy ends.
 
 use std::fmt;
 
@@ -37,6 +39,16 @@ pub(crate) fn run(args: &Args) -> Outcome {
     }
     for it in &chosen {
         for local in look.directory_moves(it).iter().filter(|local| !it.adding.contains(&local.broker)) {
+            if local.copied_bytes > 0 {
+                refusals.push(format!(
+                    "{} goes on moving on broker {}: the copy has begun, and going back to {} would copy all of it \
+                     again. `chronik partition move --dir` does that",
+                    it.name(),
+                    local.broker,
+                    local.from
+                ));
+                continue;
+            }
             let broker = &mut client.to(&look.survey.member(local.broker)?.address);
             refusals.extend(place(broker, it, &local.from).err().map(|why| why.to_string()));
         }

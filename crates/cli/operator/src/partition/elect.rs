@@ -15,7 +15,7 @@ use serde::Serialize;
 use super::selection::Selection;
 use crate::survey::{Partition, Survey};
 use crate::table::{count, ids, or_dash, table};
-use crate::{Common, Consent, Failure, Outcome, Verdict};
+use crate::{Common, Consent, Failure, Outcome, Verdict, note};
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
@@ -50,6 +50,9 @@ pub(crate) fn run(args: &Args) -> Outcome {
     let mut chosen = args.selection.of(client, &before)?;
     chosen.retain(|it| if args.unclean { it.leader.is_none() } else { it.leader.as_ref() != it.replicas.first() });
     if args.unclean && !chosen.is_empty() {
+        if chosen.iter().any(|it| it.asynchronous.iter().any(|broker| !it.offline.contains(broker))) {
+            note("warning: if a site is lost, use `chronik site fail-over`, or groups may skip new records");
+        }
         let rows = chosen.iter().map(|it| {
             let live = Vec::from_iter(it.replicas.iter().copied().filter(|broker| !it.offline.contains(broker)));
             [it.name(), ids(&[&it.isr[..], &it.eligible].concat()), ids(&live)]

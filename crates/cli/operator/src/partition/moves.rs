@@ -58,7 +58,7 @@ pub(super) struct DirectoryMove {
     pub(super) from: String,
     to: String,
     bytes: Option<u64>,
-    copied_bytes: u64,
+    pub(super) copied_bytes: u64,
     waits_for: Option<String>,
 }
 
@@ -76,6 +76,7 @@ pub(crate) fn run(args: &Args) -> Outcome {
             look = Look::take(client)?;
             let left = look.left(&look.survey.partitions);
             if left.is_none() {
+                look.survey.check_whole(client)?;
                 look.survey
                     .brokers
                     .iter()

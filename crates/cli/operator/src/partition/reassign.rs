@@ -112,7 +112,14 @@ impl Manner {
         let restored = earlier.map_or(Ok(()), |earlier| {
             let now = client.persist(Survey::take_current)?;
             let is_over = plan.partitions.iter().filter_map(|it| it.now(&now)).all(|it| !it.is_moving);
-            if is_over && own == Some(Throttle::read(client, None)?) { earlier.set(client) } else { Ok(()) }
+            if is_over && own == Some(Throttle::read(client, None)?) {
+                earlier.set(client)?;
+                // The earlier throttle may be that of an interrupted run.
+                if let Some(line) = Throttles::of(vec![earlier]).reminder() {
+                    note(format_args!("warning: as before this command, {line}"));
+                }
+            }
+            Ok(())
         });
         outcome.and(restored)
     }

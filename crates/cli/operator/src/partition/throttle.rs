@@ -99,7 +99,7 @@ impl Throttle {
 }
 
 impl Throttles {
-    fn of(mut throttles: Vec<Throttle>) -> Throttles {
+    pub(super) fn of(mut throttles: Vec<Throttle>) -> Throttles {
         throttles.retain(|it| it.rates() != [None, None]);
         throttles.sort_by_key(|it| it.broker);
         Throttles { throttles }
