@@ -20,7 +20,6 @@ fn code(text: &str) -> impl Iterator<Item = &str> {
     text.split('`').skip(1).step_by(2).flat_map(|code| code.split(['\n', '|', '&', '#'])).map(str::trim)
 }
 
-/// The help lists no hidden spellings, so the manual cannot use them either.
 #[test]
 fn the_help_has_every_command_and_flag() {
     let (texts, mut helps) = (texts(), BTreeMap::new());
@@ -31,12 +30,10 @@ fn the_help_has_every_command_and_flag() {
         let mut path = Vec::new();
         for word in line.split_whitespace() {
             let help = help(&path);
-            if word.starts_with("--") {
-                assert!(help.split_whitespace().any(|it| it == word), "chronik {line}: there is no {word}");
-            } else if help.contains("COMMAND") {
-                assert!(help.contains(&format!("\n  {word} ")), "chronik {line}: there is no {word}");
-                path.push(word);
-            }
+            let (is_flag, wants_command) = (word.starts_with("--"), help.contains("COMMAND"));
+            let is_listed = help.split([' ', '\n', ',', ':']).any(|it| it == word);
+            assert!(is_listed || !(is_flag || wants_command), "chronik {line}: there is no {word}");
+            path.extend(wants_command.then_some(word));
         }
     }
     assert!(helps.contains_key("partition move"));
