@@ -12,7 +12,8 @@ const WEST: [i32; 3] = [5, 6, 7];
 
 fn options(node: i32) -> Options {
     let rack = format!("broker.rack={}/r{node}", if WEST.contains(&node) { "west" } else { "east" });
-    Options::with(&[rack.as_str(), "balance.interval.ms=1000"])
+    // The test's records have timestamps that are years old.
+    Options::with(&[rack.as_str(), "balance.interval.ms=1000", "log.retention.ms=-1"])
 }
 
 /// The brokers of [`EAST`], with one record in the topic `t`.
