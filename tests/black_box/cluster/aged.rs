@@ -12,8 +12,7 @@ const WEST: [i32; 3] = [5, 6, 7];
 
 fn options(node: i32) -> Options {
     let rack = format!("broker.rack={}/r{node}", if WEST.contains(&node) { "west" } else { "east" });
-    // The test's records have timestamps that are years old.
-    Options::with(&[rack.as_str(), "balance.interval.ms=1000", "log.retention.ms=-1"])
+    Options::with(&[rack.as_str(), "balance.interval.ms=1000"])
 }
 
 /// The brokers of [`EAST`], with one record in the topic `t`.

@@ -1,6 +1,8 @@
 //! Builds record batches, and the requests that several tests send.
 
 use std::ops::Range;
+use std::sync::LazyLock;
+use std::time::UNIX_EPOCH;
 
 use bytes::{Bytes, BytesMut};
 use harness::requests::{TIMEOUT_MS, text, topic_name};
@@ -24,6 +26,10 @@ pub(crate) const DELETE: i8 = 1;
 pub(crate) const APPEND: i8 = 2;
 pub(crate) const SUBTRACT: i8 = 3;
 
+/// A short retention deletes records of this time at once, and the default one does not.
+static YESTERDAY_MS: LazyLock<i64> =
+    LazyLock::new(|| UNIX_EPOCH.elapsed().expect("it is past").as_millis() as i64 - 86_400_000);
+
 /// An uncompressed batch with these values and without a producer id.
 pub(crate) fn batch(values: &[&[u8]]) -> Bytes {
     let records: Vec<Record> = (0..).zip(values).map(|(offset, value)| record(offset, value)).collect();
@@ -44,7 +50,7 @@ fn record(offset: i64, value: &[u8]) -> Record {
         timestamp_type: TimestampType::Creation,
         offset,
         sequence: i32::try_from(offset).expect("few records") - 1,
-        timestamp: 1_690_000_000_000 + offset,
+        timestamp: *YESTERDAY_MS + offset,
         key: None,
         value: Some(Bytes::copy_from_slice(value)),
         // The header makes the record end with a non-zero byte. Otherwise, a test that zeroes only the last byte of a
