@@ -55,13 +55,14 @@ macro_rules! kinds {
 kinds! {
     NoController = "no-controller", Critical, FAILS,
         "A broker reaches no majority of the voters.",
-        "No leader can change, and the broker shows the last metadata that it knew, so ask another broker too. Start \
+        "No leader can change, and writes with acks=-1 fail once an in-sync replica is down. \
+         The broker shows the last metadata that it knew, so ask another broker too. Start \
          the voters, or mend the network. After a restore, its log says which brokers it waits for. If they are lost \
          for good, see docs/operate/recovery.md#a-lost-majority.";
     BrokerDown = "broker-down", Warning, FAILS,
         "A broker is down or cut off.",
         "If its own page answers, it is cut off: check the network and the firewall of its peer port. Otherwise see \
-         `journalctl -u chronik` on its machine.";
+         `journalctl -u chronik` on its machine, and docs/operate/brokers.md#a-dead-broker.";
     BrokerSilent = "broker-silent", Warning, FAILS,
         "A broker is not fenced, but does not answer.",
         "It has just failed, or this broker cannot reach its peer port.";

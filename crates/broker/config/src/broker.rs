@@ -56,8 +56,8 @@ settings! {
         balance_copies_per_broker: usize = "balance.copies.per.broker", Kind::Int(between(1, 1000)), Some("2");
         /// The time between two reports of a broker's load, and between two plans of the balancer, in milliseconds.
         balance_interval_ms: u64 = "balance.interval.ms", Kind::Int(between(500, 300_000)), Some("10000");
-        /// With `on`, the balancer moves replicas and leaders. With `advise`, it only plans moves. With `off`, it only
-        /// drains brokers. A new cluster begins with `on`.
+        /// With `on`, the balancer moves replicas and leaders. With `advise`, it only plans moves. With `off`, it
+        /// plans none. Drains and `replica.placement` apply in every mode. A new cluster begins with `on`.
         balance_mode: Option<String> = "balance.mode", Kind::OneOf(Mode::NAMES), None;
         /// Moves all replicas off the broker. `chronik broker remove` sets it.
         broker_draining: bool = "broker.draining", Kind::Bool, Some("false");
@@ -224,7 +224,7 @@ settings! {
         /// Bytes of requests that may be in memory at once, in the whole broker. The value -1 means the broker's own
         /// bound.
         queued_max_request_bytes: i64 = "queued.max.request.bytes", Kind::Long(at_least(-1)), Some("-1");
-        /// The largest text that a client may store with a committed offset, in bytes.
+        /// The largest text that a client may store with a committed offset, in characters.
         offset_metadata_max_bytes: i32 = "offset.metadata.max.bytes", Kind::Int(at_least(0)), Some("4096");
         /// How long a committed offset may take to reach all replicas, in milliseconds.
         offsets_commit_timeout_ms: u64 = "offsets.commit.timeout.ms", Kind::Int(at_least(1)), Some("5000");

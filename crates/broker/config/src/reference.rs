@@ -43,8 +43,8 @@ const OF_BROKER: &str = "
 
 Most of these settings have the same name and meaning as in Apache Kafka. Some can change while the brokers run. Such a
 change overrides the file and outlasts restarts. If the column \"Changes while it runs\" is empty, a change needs a
-[restart](../operate/brokers.md). \"Cluster-wide\" means that a change applies to all brokers together, and \"only then\"
-that you cannot give the setting at the start.
+[restart](../operate/brokers.md). \"Cluster-wide\" means that a change applies to all brokers together, and \"live only\"
+means that you cannot give the setting at the start.
 
 ```sh
 chronik config set message.max.bytes=2000000          # for all brokers
@@ -71,7 +71,7 @@ chronik topic describe orders --all-configs
 const METRICS_HEAD: &str = "# Metrics
 
 This page lists every metric. It is generated: `chronik-server --print-reference` prints it after
-[Settings](settings.md). [Monitoring](../operate/monitoring.md) says which metrics to watch.
+[Settings](settings.md). [Monitoring](../operate/monitoring.md) sets up the alerts and the dashboard.
 
 Each broker serves its metrics on its admin port, in the text format of Prometheus. Unless its row names another
 type, a metric is a counter if its name ends in `_total`, and otherwise a gauge. A histogram consists of series whose
@@ -161,8 +161,8 @@ fn kafkas_settings(text: &mut String, columns: Columns) {
     for setting in BrokerConfig::TABLE {
         let (name, variable, default) = (code(setting.name), code(&setting.variable()), default_of(setting));
         let changes = match (RUN_TIME_ONLY.contains(&setting.name), CLUSTER_WIDE.contains(&setting.name)) {
-            (true, true) => "only then, cluster-wide",
-            (true, false) => "only then",
+            (true, true) => "live only, cluster-wide",
+            (true, false) => "live only",
             (false, true) => "cluster-wide",
             (false, false) if running::is_changeable(setting.name) => "yes",
             (false, false) => "",
@@ -211,7 +211,7 @@ fn security_settings(text: &mut String, columns: Columns) {
         (
             "TLS and SASL",
             "To set one of these, or `max.connections`, for one listener, put `listener.name.NAME.` before its name. The prefix\n\
-             `peer.` gives the peer listener its key store and trust store. A key store with the prefix `admin.` turns on HTTPS\n\
+             `peer.` gives the peer port its key store and trust store. A key store with the prefix `admin.` turns on HTTPS\n\
              for the admin listener. A change of any of these settings needs a restart.",
             ListenerSettings::TABLE,
         ),

@@ -78,7 +78,11 @@ impl Metrics {
 
 /// The process's state and version. They are computed at each scrape, not read from an instrument.
 const OF_PROCESS: [Metric; 3] = [
-    Metric { name: "chronik_ready", kind: Type::Gauge, help: "The value is 1 while clients are served." },
+    Metric {
+        name: "chronik_ready",
+        kind: Type::Gauge,
+        help: "The value is 1 while clients are served, even before `/ready` answers 200.",
+    },
     Metric {
         name: "chronik_build_info",
         kind: Type::Gauge,
