@@ -26,7 +26,7 @@ mod replay;
 mod tests;
 
 pub use entry::{ENTRY_ROOM_BYTES, Entry, SHARE_HEADER_BYTES};
-pub use replay::{ReplayError, replay};
+pub use replay::{Contents, ReplayError, replay};
 
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
@@ -238,6 +238,6 @@ async fn reserve(disk: &Disk, data_dir: &Path, shard: u32, bytes: u64) -> Result
     disk.sync_dir(&dir).await
 }
 
-fn dir_of(data_dir: &Path) -> PathBuf {
+pub fn dir_of(data_dir: &Path) -> PathBuf {
     data_dir.join("journal")
 }

@@ -3,11 +3,13 @@
 //! `CHRONIK_CRASH_ROUNDS` sets the number of kills (`cargo xtask crash --rounds 100`); `CHRONIK_CRASH_SEED` reproduces
 //! a run's load and its pauses.
 
+use std::process::Command;
 use std::time::Duration;
 
 use rand::Rng;
 
-use crate::support::broker::Broker;
+use crate::support::broker::{Broker, cli};
+use crate::support::clients::succeed;
 use crate::support::load::{create_topic, read_all};
 use crate::support::pump::Pump;
 use crate::support::wire::{Wire, batch};
@@ -63,6 +65,9 @@ fn acknowledged_records_in_the_shard_journal_survive_every_kill() {
         std::thread::sleep(Duration::from_millis(random.random_range(0..1000)));
         broker.kill();
         let acknowledged = pumping.join().expect("no answer has an error");
+        let mut offline = Command::new(cli().with_file_name("chronik-log"));
+        let verified = succeed(offline.arg("verify").arg(broker.data_dir().join(format!("partitions/{topic}-0"))));
+        assert!((0..2).any(|extra| verified.contains(&format!(", {} record", acknowledged + extra))), "{verified}");
         broker.launch();
         for partition in 0..PARTITIONS {
             let records = read_all(&broker.bootstrap(), &topic, partition);

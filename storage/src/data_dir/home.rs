@@ -104,7 +104,7 @@ pub(super) async fn write_topic_id(disk: &Disk, dir: &Path, topic_id: TopicId) -
 }
 
 /// Parses Kafka's PartitionMetadataFile format: a `version: 0` line followed by a `topic_id: <id>` line.
-fn parse_topic_id(text: &[u8]) -> Option<TopicId> {
+pub fn parse_topic_id(text: &[u8]) -> Option<TopicId> {
     let mut lines = str::from_utf8(text).ok()?.lines();
     if lines.next()? != "version: 0" {
         return None;

@@ -120,10 +120,8 @@ async fn replay_shard(
     files.sort_by_key(|file| file.first_number);
     refuse_to_lose(&files)?;
     let mut by_segment: BTreeMap<_, Vec<Piece>> = BTreeMap::new();
-    for file in &files {
-        for Share { partition, segment, position, bytes } in &file.shares {
-            by_segment.entry((*partition, *segment)).or_default().push((*position, &file.bytes[bytes.clone()]));
-        }
+    for (segment, piece) in files.iter().flat_map(Contents::pieces) {
+        by_segment.entry(segment).or_default().push(piece);
     }
     let is_tight = disk.space(&paths[0]).await?.free_bytes < TIGHT_BYTES;
     let replay_all = |at_once| {
@@ -152,7 +150,8 @@ async fn replay_shard(
     written.map_err(|it| if it.reason == DiskErrorReason::NoSpace { ReplayError::NoSpace(it) } else { it.into() })
 }
 
-struct Contents {
+/// One file of a journal.
+pub struct Contents {
     path: PathBuf,
     bytes: Vec<u8>,
     /// The next three fields describe the run of consecutive entries at the start of the file: its first and last
@@ -176,12 +175,24 @@ impl Contents {
             bytes.extend_from_slice(&piece);
         }
         file.close().await?;
+        Ok(Contents::of(path, bytes))
+    }
+    /// `bytes` are those of the file at `path`, whose name has the journal's secret.
+    pub fn of(path: &Path, bytes: Vec<u8>) -> Contents {
         let secret = path.to_string_lossy().rsplit('-').next().and_then(|text| u64::from_str_radix(text, 16).ok());
         let (first_number, last_number, end) = (0, 0, 0);
         let mut contents =
             Contents { path: path.to_owned(), bytes, first_number, last_number, end, shares: vec![], beyond: vec![] };
         contents.decode(secret.unwrap_or_default());
-        Ok(contents)
+        contents
+    }
+    /// Of a shard's two files, the one with the lower number is replayed first.
+    pub fn first_number(&self) -> u64 {
+        self.first_number
+    }
+    /// Each piece with its partition and the base offset of its segment, in the order of writing.
+    pub fn pieces(&self) -> impl Iterator<Item = ((PartitionId, i64), Piece<'_>)> {
+        self.shares.iter().map(|it| ((it.partition, it.segment), (it.position, &self.bytes[it.bytes.clone()])))
     }
     fn decode(&mut self, secret: u64) {
         while let Some(head) = entry::read_head(&self.bytes, self.end, secret)

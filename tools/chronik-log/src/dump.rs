@@ -35,7 +35,7 @@ fn partition(partition: &Partition, options: &Dump, json: bool, out: &mut impl W
             writeln!(out, "{}", segment.path.display())?;
         }
         let decode = options.decode.of(&segment.path);
-        let mapped = Mapped::open(&segment.path)?;
+        let mapped = Mapped::of_segment(segment)?;
         for step in Walk::new(mapped.bytes(), segment.base_offset, None) {
             match step {
                 Step::Batch { header, .. } if header.last_offset() < from_offset => {}

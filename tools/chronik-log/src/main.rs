@@ -1,15 +1,16 @@
 //! chronik-log: inspects the files of a partition offline, and changes nothing.
 //!
 //! Owns: the command line and the exit status.
-//! Map: `options` -> `partition` (which files) -> `mapped` (their bytes) -> `walk` (their batches, up to the first bad
-//!   one), with `companions` (the files beside a segment) -> `dump`, `verify`, `stats` -> `print`, with `decode`
-//!   (the records of the internal topics).
+//! Map: `options` -> `partition` (which files) -> `mapped` and `journalled` (their bytes) -> `walk` (their batches, up to
+//!   the first bad one), with `companions` (the files beside a segment) -> `dump`, `verify`, `stats` -> `print`,
+//!   with `decode` (the records of the internal topics).
 //! Invariants: files are opened only for reading; no file content causes a panic.
 //! Not here: repair. Damaged data is restored from a replica.
 
 mod companions;
 mod decode;
 mod dump;
+mod journalled;
 mod mapped;
 mod options;
 mod partition;

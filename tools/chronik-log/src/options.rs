@@ -12,7 +12,8 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 /// files.
 ///
 /// Use it on a stopped broker or on a copy: a batch that a running broker is still writing looks damaged. Unless
-/// the broker was stopped cleanly, the newest records may be only in its journals, which this tool does not read.
+/// the broker was stopped cleanly, the newest records may be only in its journals. The tool reads those too, so copy
+/// the whole data directory, and not only a partition.
 #[derive(Debug, Parser)]
 #[command(name = "chronik-log", version = program::version::text(), after_help = EXAMPLES)]
 pub(crate) struct Options {

@@ -10,7 +10,7 @@ use anyhow::{Context, Result, bail, ensure};
 use storage::log::reuse;
 
 /// Name of the file that holds the partition's topic id. The broker writes it before the first segment.
-const METADATA_NAME: &str = "partition.metadata";
+pub(crate) const METADATA_NAME: &str = "partition.metadata";
 /// File name of the next segment, which the broker prepares before it knows the segment's base offset.
 pub(crate) const PREPARED_NAME: &str = "prepared.log";
 /// Number of digits of the offset in the file name of a segment, index or snapshot.

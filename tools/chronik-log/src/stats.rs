@@ -118,7 +118,7 @@ pub(crate) fn run(options: &Stats, json: bool, out: &mut impl Write) -> Result<b
         let partition = Partition::open(path)?;
         let mut figures = Figures { segments: partition.segments.len(), is_good: true, ..Figures::default() };
         for segment in &partition.segments {
-            let mapped = Mapped::open(&segment.path)?;
+            let mapped = Mapped::of_segment(segment)?;
             for step in Walk::new(mapped.bytes(), segment.base_offset, None) {
                 match step {
                     Step::Batch { header, .. } => figures.add(&header),

@@ -112,7 +112,7 @@ impl<W: Write> Check<'_, W> {
         {
             self.finding(path, 0, &format!("the segment begins at offset {found}, {expected} comes next"))?;
         }
-        let mapped = Mapped::open(path)?;
+        let mapped = Mapped::of_segment(segment)?;
         let first_offset = segment.base_offset.or(expected);
         let walk = Walk::new(mapped.bytes(), first_offset, last.map(|last| last.leader_epoch));
         let mut places = Places::new(first_offset.unwrap_or(0));

@@ -23,7 +23,8 @@ use super::timed::{self, Ended};
 
 /// The program with real brokers.
 pub(crate) const BLACK_BOX: &str = "black_box";
-pub(super) const BLACK_BOX_TARGETS: [&str; 3] = ["--test=black_box", "--bin=chronik", "--bin=chronik-server"];
+pub(super) const BLACK_BOX_TARGETS: [&str; 4] =
+    ["--test=black_box", "--bin=chronik-log", "--bin=chronik", "--bin=chronik-server"];
 /// Number of its tests that run in parallel. It may exceed the number of cores, because the tests mostly wait.
 const BLACK_BOX_TESTS_AT_ONCE: usize = 3;
 
