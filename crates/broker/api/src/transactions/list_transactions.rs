@@ -1,13 +1,14 @@
 //! ListTransactions (API 66).
 //!
 //! *Behaviour*: lists the transactional ids that this broker coordinates; tools ask every broker. While some are being
-//! loaded, the whole response is COORDINATOR_LOAD_IN_PROGRESS.
+//! loaded or handed over, the whole response is COORDINATOR_LOAD_IN_PROGRESS.
 //! *Versions*: 0 to 2. Version 1 filters by duration, and version 2 by a regular expression for the whole id.
 
 use std::sync::Arc;
 
 use futures_util::future::join_all;
 use groups::pattern::Pattern;
+use kafka_protocol::ResponseError;
 use kafka_protocol::messages::list_transactions_response::TransactionState;
 use kafka_protocol::messages::{ListTransactionsRequest, ListTransactionsResponse};
 use metadata::controller::transactions_topic;
@@ -51,8 +52,8 @@ async fn list(broker: &Broker, request: &ListTransactionsRequest) -> Result<Vec<
     let mut states = Vec::new();
     for response in join_all(lists).await {
         let all = match outcome!(response, List) {
-            // Leadership of the partition has just moved. The new leader will list its ids.
-            Err(Error::NotCoordinator) => continue,
+            // The partition is moving. The new leader may not know yet, and would list nothing either.
+            Err(Error::NotCoordinator) => return Err(ResponseError::CoordinatorLoadInProgress.code()),
             all => all.map_err(|error| error.code())?,
         };
         for listed in &all {

@@ -4,20 +4,22 @@
 //! answers, and if it was open at the same offset before and after that. Its age proves nothing, because producers
 //! choose the timestamps.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use kafka_client::cluster::{Cluster, Partition, only, partitions_of};
-use kafka_client::{check, text};
+use kafka_client::cluster::{Cluster, Each, Partition, only, partitions_of};
+use kafka_client::{Client, check, text};
+use kafka_protocol::messages::list_transactions_response::TransactionState;
+use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
-use kafka_protocol::messages::{ListTransactionsRequest, WriteTxnMarkersRequest};
+use kafka_protocol::messages::{ListTransactionsRequest, MetadataRequest, WriteTxnMarkersRequest};
 use operator::table::count;
 use operator::units::parse_duration;
 use operator::{Common, Consent, Failure, Outcome, Verdict, note};
 use serde::Serialize;
 use serde_json::json;
 
-use super::{Transaction, active_producers, listed, visibility};
+use super::{Transaction, active_producers, visibility};
 use crate::Result;
 use crate::position::time_text;
 use crate::terminal::{done, show, table};
@@ -102,14 +104,9 @@ fn hanging(cluster: &mut Cluster, partitions: &[Partition]) -> Result<Vec<Open>>
     }
     let producers = BTreeSet::from_iter(suspects.iter().map(|it| it.producer_id.into()));
     let request = ListTransactionsRequest::default().with_producer_id_filters(Vec::from_iter(producers));
-    let known = cluster.persist(|cluster| {
-        let (before, known) = (coordinator_epochs(cluster)?, listed(cluster, &request)?);
-        let has_moved = coordinator_epochs(cluster)? != before;
-        if has_moved { Err(Failure::Transient("a coordinator has moved".to_owned())) } else { Ok(known) }
-    })?;
-    for known in known {
-        let covered = Transaction::of(cluster, &known.id)?.partitions;
-        suspects.retain(|it| it.producer_id != known.producer_id || !covered.contains(&it.partition));
+    for known in cluster.persist(|cluster| coordinated(cluster, &request))? {
+        let covered = Transaction::of(cluster, &known.transactional_id)?.partitions;
+        suspects.retain(|it| it.producer_id != *known.producer_id || !covered.contains(&it.partition));
     }
     let partitions = BTreeSet::from_iter(suspects.iter().map(|it| it.partition.clone()));
     let mut still_open = open(cluster, &Vec::from_iter(partitions))?;
@@ -120,18 +117,38 @@ fn hanging(cluster: &mut Cluster, partitions: &[Partition]) -> Result<Vec<Open>>
     Ok(still_open)
 }
 
-/// No broker lists the transactions of a coordinator that is down, so this fails for one.
-fn coordinator_epochs(cluster: &mut Cluster) -> Result<Vec<i32>> {
-    let topic = only(cluster.metadata(Some(&[STATE_TOPIC.to_owned()]))?.into_values().collect())?;
+/// The leader and the leader epoch of each partition of [`STATE_TOPIC`], as one broker knows them.
+type Coordinators = BTreeMap<i32, (i32, i32)>;
+
+fn coordinated(cluster: &mut Cluster, request: &ListTransactionsRequest) -> Result<Vec<TransactionState>> {
+    let answers = cluster.ask_brokers(|id, broker| {
+        let (before, listed) = (coordinators(broker)?, broker.call(request)?);
+        check("cannot list the transactions", listed.error_code, None)?;
+        Ok(vec![([(id, before), (id, coordinators(broker)?)], listed.transaction_states)])
+    })?;
+    let (views, lists): (Vec<_>, Vec<_>) = answers.into_iter().unzip();
+    check_covered(views.as_flattened()).map(|()| lists.concat())
+}
+
+fn coordinators(broker: &mut Client) -> Result<Coordinators> {
+    let topics = vec![MetadataRequestTopic::default().with_name(Some(text(STATE_TOPIC).into()))];
+    let request = MetadataRequest::default().with_topics(Some(topics)).with_allow_auto_topic_creation(false);
+    let topic = only(broker.call(&request)?.topics)?;
     if topic.error_code != kafka_protocol::ResponseError::UnknownTopicOrPartition.code() {
         check(&format!("topic {STATE_TOPIC}"), topic.error_code, None)?;
     }
-    match topic.partitions.iter().find(|it| *it.leader_id < 0) {
-        Some(it) => Err(Failure::Transient(format!(
-            "{STATE_TOPIC}-{} has no leader, so nobody knows which transactions hang",
-            it.partition_index
-        ))),
-        None => Ok(topic.partitions.iter().map(|it| it.leader_epoch).collect()),
+    Ok(topic.partitions.iter().map(|it| (it.partition_index, (*it.leader_id, it.leader_epoch))).collect())
+}
+
+/// Each broker lists what it believes to coordinate. So a partition can be in no list while its leader changes.
+fn check_covered(views: &[(i32, Coordinators)]) -> Result<()> {
+    let unknown = |why: &str| Err(Failure::Transient(format!("{why}, so nobody knows which transactions hang")));
+    let Some((_, agreed)) = views.first().filter(|(_, first)| views.iter().all(|(_, view)| view == first)) else {
+        return unknown("a coordinator is moving");
+    };
+    match agreed.iter().find(|(_, (leader, _))| views.iter().all(|(asked, _)| asked != leader)) {
+        Some((index, _)) => unknown(&format!("{STATE_TOPIC}-{index} has no leader")),
+        None => Ok(()),
     }
 }
 
@@ -166,11 +183,15 @@ impl Open {
             .with_transaction_result(false)
             .with_topics(vec![topic]);
         let request = WriteTxnMarkersRequest::default().with_markers(vec![marker]);
-        let written = cluster.ask_leaders(std::slice::from_ref(&self.partition), |leader, _| {
-            let result = only(only(only(leader.call(&request)?.markers)?.topics)?.partitions)?;
-            Ok([self.partition.clone().answer(result.error_code, ())].into())
-        });
-        written.map(drop)
+        // A second attempt could end the producer's next transaction.
+        cluster.ask_leaders_once(
+            std::slice::from_ref(&self.partition),
+            &mut Each::new(),
+            &|leader: &mut Client, _: &[Partition]| {
+                let result = only(only(only(leader.call(&request)?.markers)?.topics)?.partitions)?;
+                Ok([self.partition.clone().answer(result.error_code, ())].into())
+            },
+        )
     }
 }
 
@@ -183,4 +204,17 @@ fn listing(all: &[Open]) -> String {
         [it.partition.to_string(), producer, offset, time_text(it.last_timestamp)]
     });
     table(["PARTITION", "PRODUCER", "OPEN FROM OFFSET", "LAST RECORD"], rows)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lists_count_only_if_all_brokers_agree_on_a_leader_that_was_asked() {
+        let counts = |first, second| check_covered(&[(1, [(0, first)].into()), (2, [(0, second)].into())]).is_ok();
+        assert!(counts((2, 7), (2, 7)));
+        assert!(!counts((2, 7), (1, 6)), "each takes the other for the leader");
+        assert!(!counts((3, 7), (3, 7)) && !counts((-1, 7), (-1, 7)));
+    }
 }
