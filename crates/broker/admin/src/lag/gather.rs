@@ -20,11 +20,12 @@ pub(super) fn groups(image: &Image, statuses: &GroupStatuses, watch: &Watch, mut
     let mut statuses = Vec::from_iter(statuses.iter().flat_map(|it| it.iter()));
     statuses.sort_by_key(|it| it.members.is_empty());
     let groups = statuses.into_iter().map(|status| {
-        let mut group = Group { state: status.state, members: status.members.len(), ..Group::default() };
+        let mut group =
+            Group { state: status.state, members: status.members.len(), is_skipped: true, ..Group::default() };
         if status.offsets.len() + HISTORY_ROWS < rows_left {
             let rows = rows(image, status, watch.groups.get(&status.group_id));
             if let Some(left) = rows_left.checked_sub(rows.len() + HISTORY_ROWS) {
-                (group.rows, rows_left) = (rows, left);
+                (group.rows, group.is_skipped, rows_left) = (rows, false, left);
             }
         }
         (status.group_id.clone(), group)
@@ -62,7 +63,9 @@ fn rows(image: &Image, status: &GroupStatus, before: Option<&Group>) -> Vec<Row>
     }
     rows.retain(|_, row| row.member.is_some() || row.facts.committed.is_some());
     // Otherwise a member that fails at the first record would take the partition along each time it leaves.
-    for row in before.iter().flat_map(|group| &group.rows).filter(|row| row.awaits_first_commit()) {
+    for row in
+        before.iter().flat_map(|group| group.rows.iter().chain(&group.left)).filter(|row| row.awaits_first_commit())
+    {
         if let Some(topic) = image.listed_topic(row.id.topic_id) {
             row_of(&mut rows, topic, row.id.partition);
         }

@@ -35,7 +35,7 @@ pub(crate) fn figures(watch: &Watch) -> Vec<GroupFigures> {
     groups.collect()
 }
 
-/// One for each group, about its longest stall.
+/// One for each group, about its longest stall, and one for the groups that are not watched.
 pub(crate) fn troubles(watch: &Watch) -> Vec<Trouble> {
     let mut worst = Vec::from_iter(watch.groups.iter().filter_map(|(id, group)| {
         let stalled = group.rows.iter().filter_map(|row| Some((Reverse(row.stalled_seconds()?), row)));
@@ -55,7 +55,14 @@ pub(crate) fn troubles(watch: &Watch) -> Vec<Trouble> {
         }
         Kind::GroupStuck.found(what)
     });
-    troubles.collect()
+    let skipped = Some(watch.groups.values().filter(|it| it.is_skipped).count()).filter(|groups| *groups > 0);
+    let unmeasured = skipped.map(|groups| {
+        Kind::MemoryBudget.trouble(
+            format!("A coordinator lacks the memory to measure the lag of {}", count(groups, "group")),
+            "Only `chronik group` shows their lag. Delete unused groups, or give the brokers more memory.",
+        )
+    });
+    troubles.chain(unmeasured).collect()
 }
 
 pub(super) fn answer(watch: &Watch, question: &Question) -> Answer {

@@ -68,7 +68,12 @@ impl Rig {
             });
             self.watch.on_searched(&found.collect());
         }
-        self.watch.groups["g"].rows[1].lag()
+        self.row().lag()
+    }
+
+    fn row(&self) -> &Row {
+        let group = &self.watch.groups["g"];
+        group.rows.iter().chain(&group.left).find(|row| row.id.partition == 1).expect("each round has it")
     }
 
     fn stalls_within(&mut self, seconds: i64) -> bool {
@@ -151,8 +156,32 @@ fn without_a_commit_only_new_records_stall_and_only_in_a_group_that_commits() {
         assert_eq!(rig.stalls_within(160), commits);
         rig.has_member = false;
         rig.run(10);
-        assert_eq!(rig.watch.groups["g"].rows[1].awaits_first_commit(), commits);
+        assert_eq!(rig.row().awaits_first_commit(), commits);
     }
+}
+
+#[test]
+fn a_partition_that_was_left_without_a_commit_has_no_lag_unless_it_stalls() {
+    let mut rig = rig(None, ends(0, 8));
+    rig.run(2);
+    rig.ends = ends(0, 9);
+    for lag in [0, 0, 9] {
+        rig.has_member = true;
+        rig.run(4);
+        rig.has_member = false;
+        rig.run(100);
+        assert_eq!(rig.watch.groups["g"].total().records.value, lag);
+    }
+}
+
+#[test]
+fn a_stall_of_an_idle_group_ends_for_good_when_its_records_are_deleted() {
+    let mut rig = rig(Some(5), ends(0, 9));
+    assert!(rig.stalls_within(300));
+    (rig.has_member, rig.ends) = (false, ends(9, 9));
+    rig.run(2);
+    rig.ends = ends(9, 10);
+    assert!(!rig.stalls_within(300));
 }
 
 #[test]

@@ -45,8 +45,12 @@ pub(crate) struct Watch {
 pub(crate) struct Group {
     pub(crate) state: GroupState,
     pub(crate) members: usize,
-    /// The partitions that are assigned, or have or await a commit, in the order of [`Row::name`].
+    /// The partitions that are assigned, have a commit, or are stalled, in the order of [`Row::name`].
     pub(crate) rows: Vec<Row>,
+    /// Those that a member has left before their first commit. They count for no lag, but may yet prove stalled.
+    pub(super) left: Vec<Row>,
+    /// The budget has no room for its rows.
+    pub(super) is_skipped: bool,
     /// The newest first.
     pub(crate) history: VecDeque<Sample>,
 }
@@ -82,7 +86,9 @@ impl Watch {
     ) -> BTreeSet<Search> {
         let mut earlier = std::mem::take(&mut self.arrivals);
         for (id, group) in &mut groups {
-            let before = self.groups.remove(id).unwrap_or_default();
+            let mut before = self.groups.remove(id).unwrap_or_default();
+            before.rows.append(&mut before.left);
+            before.rows.sort_by(|one, other| one.name().cmp(&other.name()));
             let commits = group.commit_age_seconds().is_some();
             for row in &mut group.rows {
                 let arrivals =
@@ -121,6 +127,10 @@ impl Watch {
                     row.date(&self.arrivals[&row.id]);
                 }
             }
+            let is_left = |row: &mut Row| {
+                row.member.is_none() && row.facts.committed.is_none() && row.stalled_seconds().is_none()
+            };
+            group.left = group.rows.extract_if(.., is_left).collect();
             group.sample(samples);
         }
     }
@@ -226,7 +236,8 @@ impl Row {
         let Row { facts, standstill, now_ms, .. } = self;
         let (chances, has_member) = (standstill.chances.filter(|_| commits), self.member.is_some());
         let Some(ends) = facts.ends.filter(|_| commits && has_member) else {
-            standstill.chances = chances.and_then(|it| it.interrupted(has_member, *now_ms));
+            let may_wait = facts.ends.is_none_or(|ends| facts.first_unread() < Some(ends.stable_end()));
+            standstill.chances = chances.filter(|_| may_wait).and_then(|it| it.interrupted(has_member, *now_ms));
             return;
         };
         // Without a commit, the member may have begun at the end, and owes nothing for older records.

@@ -46,7 +46,10 @@ impl DeleteOffsets {
             self.topic.contains(&it.topic) && (self.partition.is_empty() || self.partition.contains(&it.index))
         });
         if let Some(topic) = self.topic.iter().find(|topic| offsets.keys().all(|it| it.topic != **topic)) {
-            return Err(format!("group {group} has no such offsets in {topic}; see `chronik group describe`").into());
+            return Err(format!(
+                "group {group} has no such offsets in {topic}; `chronik group seek --topic` gives it some"
+            )
+            .into());
         }
         let rows = offsets.iter().map(|(it, offset)| [it.topic.clone(), it.index.to_string(), offset.to_string()]);
         let preview = table(["TOPIC", "PARTITION", "OFFSET"], rows);
