@@ -188,7 +188,8 @@ impl<'a> Plan<'a> {
         let changes = Vec::from_iter(changing.map(|it| (it.before, Some(&it.target.replicas[..]))));
         let (report, refusals) = (client.persist(survey::balance)?, assign(client, &changes)?);
         let begun = changes.len().saturating_sub(refusals.len());
-        let resumes = balancer == Balancer::GoesOn && report.mode == Mode::On && report.restrained.is_none();
+        let was_paused = report.is_held.unwrap_or(report.restrained.is_some());
+        let resumes = balancer == Balancer::GoesOn && report.mode == Mode::On && !was_paused;
         // Setting the mode ends the pause, even if the value stays.
         let resume = |client: &mut Client| {
             let settings = survey::changed_settings(client, None)?;

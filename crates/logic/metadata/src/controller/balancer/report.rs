@@ -16,6 +16,9 @@ pub struct BalanceReport {
     pub mode: Mode,
     /// Why the balancer does less than its mode allows.
     pub restrained: Option<String>,
+    /// Whether an assignment by hand has paused it. An earlier build does not say.
+    #[serde(default)]
+    pub is_held: Option<bool>,
     pub draining: Vec<BrokerId>,
     /// True until there is a plan for the present brokers and settings. The lists are empty meanwhile.
     pub is_planning: bool,
@@ -69,6 +72,7 @@ impl BalanceReport {
         BalanceReport {
             mode: circumstances.mode(),
             restrained: restraint(image, circumstances),
+            is_held: Some(circumstances.is_held),
             draining: image.brokers().keys().copied().filter(|broker| image.is_draining(*broker)).collect(),
             is_planning: plan.is_none() && image.level() >= level::BALANCE && image.brokers().len() > 1,
             move_count: moves.len() as u64,
