@@ -76,7 +76,16 @@ fn a_change_that_did_not_ask_before_asks_on_a_terminal_and_warns_a_script() {
         user.declines(line);
         assert!(user.runs(line, "two").contains("warning: this will"), "{line}");
     }
-    assert!(!user.runs("acl add --user w --topic open --consumer", "").contains("warning"));
+    for harmless in [
+        "acl add --user w --topic open --consumer",
+        "acl add --user * --group * --operation all",
+        "config unset log.dir.usage.max.percent",
+        "topic alter t --unset max.message.bytes --unset retention.ms",
+        "config set log.retention.ms=8d",
+    ] {
+        assert!(!user.runs(harmless, "").contains("warning"), "{harmless}");
+    }
+    assert!(user.declines("config unset log.retention.ms").contains("7 d"));
 }
 
 #[test]

@@ -240,7 +240,9 @@ fn closes_open_resource(cluster: &mut Cluster, new: &BTreeSet<Acl>) -> bool {
     const OPEN: &str = "allow.everyone.if.no.acl.found";
     let old = list(&mut cluster.any).unwrap_or_default();
     let is_first = |acl: &Acl| !old.iter().any(|it| it.resource_type == acl.resource_type && it.covers(&acl.name));
-    new.iter().any(is_first)
+    let keeps_open =
+        |acl: &&Acl| acl.principal == EVERY_PRINCIPAL && acl.operation == Operation::All && acl.host == WILDCARD;
+    new.iter().filter(|acl| !keeps_open(acl)).any(is_first)
         && only(cluster.broker_ids())
             .and_then(|id| Resource::Broker(id).describe_some(cluster, Some(&[OPEN])))
             .is_ok_and(|configs| configs.iter().any(|it| it.name == OPEN && it.value.as_deref() == Some("true")))

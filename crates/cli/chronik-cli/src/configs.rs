@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use kafka_client::cluster::{Cluster, only};
 use kafka_client::{Client, RETRY_PAUSE, check, text};
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use kafka_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use kafka_protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};
 use operator::Consent;
@@ -43,6 +44,9 @@ pub(crate) struct Config {
     /// `None` also for a secret.
     pub value: Option<String>,
     pub source: &'static str,
+    /// Every value that applies, with its source and in this config's unit. The first overrides the others.
+    #[serde(skip)]
+    layers: Vec<(&'static str, String)>,
 }
 
 /// The changed configs, as far as the user may read them.
@@ -52,8 +56,43 @@ pub(crate) struct Changed {
 }
 
 impl Config {
+    fn of(it: &DescribeConfigsResourceResult, all: &[DescribeConfigsResourceResult]) -> Config {
+        // Without `log.retention.ms`, `log.retention.minutes` or `log.retention.hours` applies.
+        let coarser = it
+            .name
+            .strip_suffix(".ms")
+            .into_iter()
+            .flat_map(|stem| [".minutes", ".hours"].map(|unit| stem.to_owned() + unit));
+        let coarser = coarser.filter_map(|name| all.iter().find(|other| *other.name == name));
+        let layers = [it].into_iter().chain(coarser).flat_map(|it| &it.synonyms).filter_map(|synonym| {
+            let with_unit = shown_value(&synonym.name, synonym.value.as_ref()?);
+            Some((source_name(synonym.source), plain_value(&it.name, &with_unit).ok()?))
+        });
+        Config {
+            name: it.name.to_string(),
+            value: it.value.as_ref().map(ToString::to_string),
+            source: source_name(it.config_source),
+            layers: layers.collect(),
+        }
+    }
+
+    fn in_force(&self) -> Option<&str> {
+        self.value.as_deref().or(self.layers.first().map(|(_, value)| value.as_str()))
+    }
+
     fn shown(&self) -> String {
-        or_dash(self.value.as_ref().map(|value| shown_value(&self.name, value)))
+        or_dash(self.in_force().map(|value| shown_value(&self.name, value)))
+    }
+}
+
+fn source_name(code: i8) -> &'static str {
+    match code {
+        1 => "topic",
+        2 | 6 => "broker",
+        3 => "cluster",
+        4 => "startup",
+        8 => "group",
+        _ => "default",
     }
 }
 
@@ -77,23 +116,14 @@ impl Resource<'_> {
         let keys = names.map(|names| names.iter().map(|name| text(name)).collect());
         let (code, name) = self.address();
         let resource = DescribeConfigsResource::default().with_resource_type(code).with_resource_name(text(&name));
-        let request = DescribeConfigsRequest::default().with_resources(vec![resource.with_configuration_keys(keys)]);
+        let request = DescribeConfigsRequest::default()
+            .with_resources(vec![resource.with_configuration_keys(keys)])
+            .with_include_synonyms(true);
         let found = cluster.persist(|cluster| {
             let found = only(self.owner(cluster)?.call(&request)?.results)?;
             check("cannot read the configs", found.error_code, found.error_message.as_ref()).map(|()| found.configs)
         })?;
-        let mut configs = Vec::from_iter(found.into_iter().map(|it| Config {
-            name: it.name.to_string(),
-            value: it.value.map(|value| value.to_string()),
-            source: match it.config_source {
-                1 => "topic",
-                2 | 6 => "broker",
-                3 => "cluster",
-                4 => "startup",
-                8 => "group",
-                _ => "default",
-            },
-        }));
+        let mut configs = Vec::from_iter(found.iter().map(|it| Config::of(it, &found)));
         configs.sort_by(|one, other| one.name.cmp(&other.name));
         Ok(configs)
     }
@@ -112,12 +142,14 @@ impl Resource<'_> {
             let current = holder.describe(cluster).unwrap_or_default();
             for (name, new) in changes {
                 let config = current.iter().find(|it| it.name == *name);
-                let old = config.and_then(|it| it.value.as_deref());
+                let old = config.and_then(Config::in_force);
                 if new.is_none() && config.is_some_and(|it| ["default", "startup"].contains(&it.source)) {
                     continue;
                 }
-                if let Some(risk) = risk::of(name, old, new.as_deref()) {
-                    let new = new.as_ref().map_or_else(|| "the default".to_owned(), |value| shown_value(name, value));
+                let fallback = config.and_then(|it| it.layers.iter().find(|(source, _)| *source != self.source()));
+                let new = new.as_deref().or(fallback.map(|(_, value)| value.as_str()));
+                if let Some(risk) = risk::of(name, old, new) {
+                    let new = new.map_or_else(|| "the default".to_owned(), |value| shown_value(name, value));
                     rows.insert([name.clone(), or_dash(config.map(Config::shown)), new]);
                     risks.insert(risk);
                 }
@@ -193,6 +225,16 @@ impl Resource<'_> {
         let (code, name) = self.address();
         let resource = AlterConfigsResource::default().with_resource_type(code).with_resource_name(text(&name));
         resource.with_configs(configs.collect())
+    }
+
+    /// The source of the values that are set on this resource.
+    fn source(self) -> &'static str {
+        match self {
+            Resource::Topic(_) => "topic",
+            Resource::Cluster => "cluster",
+            Resource::Broker(_) | Resource::Loggers(_) => "broker",
+            Resource::Group(_) => "group",
+        }
     }
 
     /// Kafka's type and name.

@@ -13,7 +13,7 @@ pub(super) struct Risk {
     pub stops_scripts: bool,
 }
 
-/// `None` for `new` brings the default back.
+/// `None` is an unknown value.
 pub(super) fn of(name: &str, old: Option<&str>, new: Option<&str>) -> Option<Risk> {
     const RETENTIONS: [&str; 7] = [
         "retention.ms",
