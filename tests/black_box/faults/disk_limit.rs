@@ -159,6 +159,9 @@ fn a_disk_at_its_limit_refuses_producers_or_has_the_oldest_segments_deleted() {
     assert_eq!([offsets(&bootstrap, "table", 0), offsets(&bootstrap, "old", 0)], [(0, 12), (8, 12)]);
     assert!((1..written).contains(&offsets(&bootstrap, "new", 0).0));
     assert!(cluster[3].log_dir_metric("deleted_bytes_total", &dir) >= 3e6);
+    eventually(LIMIT, "health tells", || {
+        page.json("health").to_string().contains("records were deleted").then_some(())
+    });
     assert_eq!(coordinator.committed("group", "new"), Ok(written));
     assert!(!cluster[3].log().contains("the disk is full"));
     cluster.kill(&NODES);

@@ -15,7 +15,7 @@ mod troubles;
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use extensions::trouble::Trouble;
 use metrics::{Lists, Metrics, State};
@@ -95,6 +95,8 @@ pub(super) struct Disk {
     pub(super) free: i64,
     pub(super) has_failed: bool,
     pub(super) refuses: bool,
+    /// Whether `delete-oldest` has deleted records for it within [`DELETION_SHOWN_FOR`].
+    pub(super) deletes: bool,
 }
 
 impl Disk {
@@ -123,23 +125,40 @@ pub(super) struct Replica {
     pub(super) backlog: i64,
 }
 
+const DELETION_SHOWN_FOR: Duration = Duration::from_secs(3600);
+
 pub(super) struct Reporter {
     me: BrokerId,
     metrics: Arc<Metrics>,
     started: Instant,
     history: History,
     rates: rates::Rates,
+    /// For each directory, the bytes that its limit has deleted, and when they last grew.
+    deletions: BTreeMap<String, (u64, Instant)>,
     pub(super) watch: Watch,
 }
 
 impl Reporter {
     pub(super) fn new(metrics: Arc<Metrics>, me: BrokerId) -> Reporter {
         let (started, rates, watch) = (now(), rates::Rates::new(now()), Watch::default());
-        Reporter { me, history: History::new(metrics.shards.len(), started), metrics, started, rates, watch }
+        Reporter {
+            me,
+            history: History::new(metrics.shards.len(), started),
+            metrics,
+            started,
+            rates,
+            deletions: BTreeMap::new(),
+            watch,
+        }
     }
 
     pub(super) fn sample(&mut self, lists: &Lists) -> Sample {
         self.rates.sample(lists, now());
+        for dir in self.metrics.directories.get().into_iter().flatten() {
+            if dir.deleted.get() > self.deletions.get(&dir.path).map_or(0, |(bytes, _)| *bytes) {
+                self.deletions.insert(dir.path.clone(), (dir.deleted.get(), now()));
+            }
+        }
         self.history.sample(&self.metrics, now())
     }
 
@@ -161,6 +180,7 @@ impl Reporter {
             free: dir.free.get(),
             has_failed: dir.failed.get() > 0,
             refuses: dir.refuses.get() > 0,
+            deletes: self.deletions.get(&dir.path).is_some_and(|(_, at)| now() - *at < DELETION_SHOWN_FOR),
         });
         let mut report = Report {
             build: program::version::text().to_owned(),

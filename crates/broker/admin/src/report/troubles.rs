@@ -46,6 +46,10 @@ pub(super) fn find(BrokerId(me): BrokerId, report: &Report, metrics: &Metrics, l
             found.push(Kind::DiskFailed.found(format!("{name} has failed")));
         } else if disk.refuses {
             found.push(kind.trouble(format!("{name} is {share} full, and refuses producers"), make_room));
+        } else if disk.deletes {
+            found.push(
+                kind.trouble(format!("{name} reached its limit in the last hour, and records were deleted"), make_room),
+            );
         } else if disk.used_share() >= FULL_SHARE {
             found.push(kind.trouble(format!("{name} is {share} full"), make_room));
         }
