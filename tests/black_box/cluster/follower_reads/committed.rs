@@ -32,7 +32,8 @@ fn committed(node: i32, offset: i64, wait_ms: i32) -> FetchRequest {
 
 /// The latest offset, and the first one whose record was written by the transactional producer.
 fn listed(broker: &Broker, isolation_level: i8) -> [i64; 2] {
-    [-1, 1_700_000_000_000].map(|timestamp| {
+    let hour_ago_ms = std::time::UNIX_EPOCH.elapsed().expect("it is past").as_millis() as i64 - 3_600_000;
+    [-1, hour_ago_ms].map(|timestamp| {
         let partitions = vec![ListOffsetsPartition::default().with_timestamp(timestamp)];
         let topic = ListOffsetsTopic::default().with_name(topic_name(TOPIC)).with_partitions(partitions);
         let request = ListOffsetsRequest::default().with_isolation_level(isolation_level).with_topics(vec![topic]);
