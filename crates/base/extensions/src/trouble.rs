@@ -87,7 +87,7 @@ kinds! {
     VotersMissing = "voters-missing", Warning, FAILS,
         "Only some of the voters vote.",
         "The others vote once they run and have caught up. Start them, or take lost ones out with `chronik broker \
-         remove`.";
+         remove`. After `recover-metadata`, start the lost ones only with empty directories.";
     VotersDisplaced = "voters-displaced", Warning, ADVISES,
         "A site has lost a vote to another site.",
         "Add a broker to the site that lost the vote, or choose the voters with `chronik broker add-voter`.";
@@ -99,7 +99,8 @@ kinds! {
         "Use `chronik broker add-voter` or `chronik broker remove-voter`.";
     VotersInStandby = "voters-in-standby", Warning, ADVISES,
         "A site that leads nothing has at least half of the voters.",
-        "Without that site there is no controller. Move the votes with `chronik site switch`.";
+        "Without that site there is no controller. Give the leading site at least three brokers, and move the votes \
+         with `chronik site switch`.";
     PeersOutdated = "peers-outdated", Warning, ADVISES,
         "A broker's `peers` names no other member.",
         "It could not join again with an empty disk. Correct its `peers`; the next start uses them.";
@@ -107,7 +108,8 @@ kinds! {
     NoLeader = "no-leader", Critical, FAILS,
         "Partitions have no leader.",
         "Clients can neither write nor read them. Start a broker that `chronik partition list` shows as in sync or \
-         eligible. If those are lost for good, see docs/operate/recovery.md#unclean-elections.";
+         eligible. If a whole site is lost, use `chronik site fail-over`. If only those brokers are lost for good, \
+         see docs/operate/recovery.md#unclean-elections.";
     UnderMinIsr = "under-min-isr", Critical, FAILS,
         "Partitions have too few in-sync replicas.",
         "They refuse writes with acks=-1 until enough brokers are back and have caught up. A lower \
@@ -157,7 +159,7 @@ kinds! {
         "A disk is at its limit, and refuses producers.",
         "Raise the limit, or bring the usage 5 percentage points below it; see docs/operate/storage.md#a-full-disk.";
     DiskFilling = "disk-filling", Warning, ADVISES,
-        "A disk is 90 % full.",
+        "A disk is 90 % full, or deletes records at its limit.",
         "Delete and purge topics, shorten retention, move replicas, or add space; see \
          docs/operate/storage.md#a-full-disk.";
     DiskSlow = "disk-slow", Warning, ADVISES,

@@ -84,7 +84,12 @@ impl Values {
             return Ok(None);
         };
         if let Some(flag) = ["kafka-port", "bind-addr", "advertised-addr"].into_iter().find(|flag| is_given(flag)) {
-            return Err((name.into(), format!("{flag} describes a listener too; give only one of them")));
+            return Err((
+                name.into(),
+                format!(
+                    "{flag} describes a listener too; listeners and advertised.listeners replace kafka-port, bind-addr and advertised-addr"
+                ),
+            ));
         }
         let all = listeners::parse(&settings, self)?;
         let Listener { bind, advertised, .. } = &all[0];

@@ -57,7 +57,8 @@ pub fn check_allowed(what: &str, code: i16) -> Result<(), Failure> {
         _ => return Ok(()),
     };
     Err(Failure::Final(format!(
-        "{what}: this user lacks an ACL on {resource} ({needed}). A super user can add it with `chronik acl add`"
+        "{what}: this user lacks an ACL on {resource} ({needed}), or one denies it. A super user can change that with \
+         `chronik acl add` or `delete`"
     )))
 }
 

@@ -33,7 +33,9 @@ fn sentence(error: ResponseError) -> String {
         RequestTimedOut => "the cluster has not finished the work in time; see `chronik health`",
         BrokerNotAvailable | ReplicaNotAvailable => "a broker that is needed is down; see `chronik health`",
         NetworkException => "a connection between brokers has failed",
-        KafkaStorageError => "the broker's disk is full, or its disk or object store has failed; see `chronik health`",
+        KafkaStorageError => {
+            "the broker's disk is full, its disk or store has failed, or records are damaged; see `chronik health`"
+        }
         LogDirNotFound => "the broker has no such data directory",
         OffsetMovedToTieredStorage => "only the object store has that offset",
         MessageTooLarge => "a record batch exceeds the topic's max.message.bytes",

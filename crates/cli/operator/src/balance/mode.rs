@@ -10,7 +10,7 @@ use crate::{Common, Outcome, Verdict};
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// off: only drains; advise: also plans other moves, and begins none; on: begins them
+    /// off: only drains and enforces placements; advise: also plans other moves, and begins none; on: begins them
     #[arg(value_parser = PossibleValuesParser::new(Mode::NAMES))]
     mode: String,
     #[command(flatten)]
