@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::Mode;
 use super::planner::{Circumstances, Goal, Move, Plan};
 use crate::image::Image;
+use crate::request::wire::Since;
 
 const LISTED_MAX: usize = 1000;
 
@@ -17,7 +18,7 @@ pub struct BalanceReport {
     /// Why the balancer does less than its mode allows.
     pub restrained: Option<String>,
     /// Whether an assignment by hand has paused it. An earlier build does not say.
-    #[serde(default)]
+    #[serde(default, with = "Since::<9>")]
     pub is_held: Option<bool>,
     pub draining: Vec<BrokerId>,
     /// True until there is a plan for the present brokers and settings. The lists are empty meanwhile.
