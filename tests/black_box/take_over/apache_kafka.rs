@@ -42,7 +42,10 @@ fn records_groups_and_rights_arrive_with_their_offsets() {
     let ends = |side: &Side| (side.records("keys").swap_remove(0), side.offsets("keys"));
     assert_eq!(ends(&it.here), ends(&it.from));
     assert_eq!((it.here.offsets("empty"), it.here.records("transactions").len()), ((3, 3), 2));
-    assert!(it.here.run("topic describe stamped").contains("3596400000"), "the broker's default retention is taken");
+    assert!(
+        it.here.run("topic describe stamped --json").contains("3596400000"),
+        "the broker's default retention is taken"
+    );
     ["acl list", "quota list"].iter().for_each(|line| assert_eq!(it.here.run(line), it.from.run(line)));
 
     it.here.feed("produce empty", "new");
