@@ -30,7 +30,8 @@ pub(crate) fn figures(watch: &Watch) -> Vec<GroupFigures> {
         stalled: group.total().stalled,
         commit_age_seconds: group.commit_age_seconds(),
         topics: group.by_topic().map(|rows| (rows[0].topic.clone(), sample(rows))).collect(),
-        offsets: group.rows.iter().map(offset).collect(),
+        // A member that only passes by would leave a series for each partition in Prometheus.
+        offsets: group.rows.iter().filter(|row| !row.is_just_assigned()).map(offset).collect(),
     });
     groups.collect()
 }

@@ -203,6 +203,11 @@ impl Row {
         self.facts.has_record().then(|| self.seconds_since(since_ms))
     }
 
+    /// Whether this is the first round in which the partition is assigned without a commit.
+    pub(super) fn is_just_assigned(&self) -> bool {
+        self.facts.committed.is_none() && self.standstill.since_ms == self.now_ms
+    }
+
     pub(super) fn awaits_first_commit(&self) -> bool {
         self.facts.committed.is_none() && self.standstill.chances.is_some()
     }
