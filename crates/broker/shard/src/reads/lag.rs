@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 use extensions::lag::{Batch, Ends, Next, SEARCH_BYTES};
+use mesh::message::Isolation;
 use model::PartitionId;
 use replication::Leader;
 
@@ -21,7 +22,11 @@ impl Reads {
         let ends = |id: &PartitionId| {
             let replica = self.replicas.led(*id, None).ok()?;
             let (start, end) = (replica.start_offset(), replica.role.offsets().high_watermark().0);
-            let stable = replica.log.producers().transactions_start().map(|_| replica.log.last_stable_offset(end));
+            let stable = replica
+                .log
+                .producers()
+                .transactions_start()
+                .map(|_| self.replicas.readable_end(&replica, Isolation::ReadCommitted));
             replica.role.leader().is_some_and(Leader::knows_high_watermark).then_some(Ends { start, stable, end })
         };
         partitions.iter().map(ends).collect()
@@ -58,7 +63,7 @@ impl Reads {
         }
         let (plan, aborted) = {
             let replica = &mut *self.replicas.led(id, None).ok()?;
-            let stable = replica.log.last_stable_offset(replica.role.offsets().high_watermark().0);
+            let stable = self.replicas.readable_end(replica, Isolation::ReadCommitted);
             if !(replica.local_start_offset()..stable).contains(&from) {
                 return None;
             }

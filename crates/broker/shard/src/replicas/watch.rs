@@ -71,7 +71,10 @@ impl Replicas {
         let high_watermark = replica.role.offsets().high_watermark().0;
         match isolation {
             Isolation::ReadUncommitted => high_watermark,
-            Isolation::ReadCommitted => replica.log.last_stable_offset(high_watermark),
+            // After a crash, the log may begin below the tier's local start again, until it is trimmed.
+            Isolation::ReadCommitted => {
+                replica.log.last_stable_offset(high_watermark).max(replica.local_start_offset())
+            }
         }
     }
 
