@@ -7,6 +7,7 @@
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct InjectedFaults {
     pub log: LogFaults,
+    pub shares: ShareFaults,
     /// A leader deletes segments that it has uploaded before the upload is committed.
     pub evict_before_commit: bool,
     /// Local retention trusts the uploads without reading them.
@@ -198,4 +199,23 @@ pub struct CopierFaults {
     pub ignore_delete_retention: bool,
     /// The copy goes on although the source lacks its last batch.
     pub trust_source: bool,
+}
+
+/// Deliberate faults of share groups.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ShareFaults {
+    /// A leader confirms an acknowledgement before it is stored.
+    pub answer_before_write: bool,
+    /// A coordinator stores the progress of a leader that has been replaced.
+    pub accept_old_leader: bool,
+    /// A leader keeps the progress in offsets that an unclean election has removed.
+    pub skip_cut: bool,
+    /// A partition that is added to a known topic starts where `share.auto.offset.reset` says.
+    pub start_added_at_latest: bool,
+    /// A leader hands out the records that were available before its read.
+    pub acquire_before_read: bool,
+    /// A released delivery does not count.
+    pub release_uncounted: bool,
+    /// Under `read_committed`, a leader delivers aborted batches.
+    pub deliver_aborted: bool,
 }

@@ -14,6 +14,7 @@ pub mod kafka_id;
 pub mod level;
 pub mod log;
 pub mod replication;
+pub mod share;
 mod time;
 pub mod transaction;
 

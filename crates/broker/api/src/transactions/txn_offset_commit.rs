@@ -65,7 +65,7 @@ async fn commit(context: &RequestContext, image: &Image, request: TxnOffsetCommi
             group_id: &request.group_id,
             member_id: &request.member_id,
             instance_id: request.group_instance_id.as_deref(),
-            generation: request.generation_id,
+            generation: request.generation_id_or_member_epoch,
             retention_ms: None,
             understands_group_id_not_found: false,
             topics: request.topics.iter().map(|topic| topic_offsets(image, topic)).collect(),

@@ -15,6 +15,7 @@
 //! | 7 | members tell each other their statuses; leaders pass on the producers of deleted batches; the requests and fields of metadata level 9 |
 //! | 8 | a leader's frame leaves large batches to their own CRCs; the requests and fields of tiered storage |
 //! | 9 | the requests and fields of metadata level 10 |
+//! | 10 | leaders load and store the progress of share groups |
 
 use model::level;
 
@@ -35,7 +36,7 @@ pub const TELLS_PRODUCERS: u32 = 7;
 /// The first protocol version in which the CRC of a leader's frame leaves out the records of large batches.
 pub(crate) const TRUSTS_BATCH_CRCS: u32 = 8;
 
-const NEWEST_VERSION: u32 = 9;
+const NEWEST_VERSION: u32 = 10;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Supported {
