@@ -124,6 +124,57 @@ settings! {
         group_max_size: i32 = "group.max.size", Kind::Int(at_least(1)), Some("2147483647");
         /// The shortest `session.timeout.ms` that a member of a group may have.
         group_min_session_timeout_ms: i32 = "group.min.session.timeout.ms", Kind::Int(at_least(0)), Some("6000");
+        /// How often a share group gets a record before it is given up.
+        group_share_delivery_count_limit: i32 =
+            "group.share.delivery.count.limit", Kind::Int(between(2, 10)), Some("5");
+        /// The time between two heartbeats of a member of a share group, in milliseconds.
+        group_share_heartbeat_interval_ms: i32 =
+            "group.share.heartbeat.interval.ms", Kind::Int(at_least(1)), Some("5000");
+        /// The greatest `share.delivery.count.limit` that a group may have.
+        group_share_max_delivery_count_limit: i32 =
+            "group.share.max.delivery.count.limit", Kind::Int(between(5, 25)), Some("10");
+        /// The greatest `share.heartbeat.interval.ms` that a group may have.
+        group_share_max_heartbeat_interval_ms: i32 =
+            "group.share.max.heartbeat.interval.ms", Kind::Int(at_least(1)), Some("15000");
+        /// The greatest `share.partition.max.record.locks` that a group may have.
+        group_share_max_partition_max_record_locks: i32 =
+            "group.share.max.partition.max.record.locks", Kind::Int(between(2000, 10_000)), Some("4000");
+        /// The greatest `share.record.lock.duration.ms` that a group may have.
+        group_share_max_record_lock_duration_ms: i32 =
+            "group.share.max.record.lock.duration.ms", Kind::Int(between(30_000, 3_600_000)), Some("60000");
+        /// The greatest `share.session.timeout.ms` that a group may have.
+        group_share_max_session_timeout_ms: i32 =
+            "group.share.max.session.timeout.ms", Kind::Int(at_least(1)), Some("60000");
+        /// How many members of share groups may fetch from this broker at once.
+        group_share_max_share_sessions: i32 =
+            "group.share.max.share.sessions", Kind::Int(at_least(1)), Some("2000");
+        /// The maximum number of members of a share group.
+        group_share_max_size: i32 =
+            "group.share.max.size", Kind::Int(between(1, 1000)), Some("200");
+        /// The least `share.delivery.count.limit` that a group may have.
+        group_share_min_delivery_count_limit: i32 =
+            "group.share.min.delivery.count.limit", Kind::Int(between(2, 5)), Some("2");
+        /// The least `share.heartbeat.interval.ms` that a group may have.
+        group_share_min_heartbeat_interval_ms: i32 =
+            "group.share.min.heartbeat.interval.ms", Kind::Int(at_least(1)), Some("5000");
+        /// The least `share.partition.max.record.locks` that a group may have.
+        group_share_min_partition_max_record_locks: i32 =
+            "group.share.min.partition.max.record.locks", Kind::Int(between(100, 2000)), Some("100");
+        /// The least `share.record.lock.duration.ms` that a group may have.
+        group_share_min_record_lock_duration_ms: i32 =
+            "group.share.min.record.lock.duration.ms", Kind::Int(between(1000, 30_000)), Some("15000");
+        /// The least `share.session.timeout.ms` that a group may have.
+        group_share_min_session_timeout_ms: i32 =
+            "group.share.min.session.timeout.ms", Kind::Int(at_least(1)), Some("45000");
+        /// How many records of a partition a share group may have received, but not finished.
+        group_share_partition_max_record_locks: i32 =
+            "group.share.partition.max.record.locks", Kind::Int(between(100, 10_000)), Some("2000");
+        /// How long a member of a share group holds a record, in milliseconds.
+        group_share_record_lock_duration_ms: i32 =
+            "group.share.record.lock.duration.ms", Kind::Int(between(1000, 3_600_000)), Some("30000");
+        /// The time without a heartbeat after which a member of a share group is removed, in milliseconds.
+        group_share_session_timeout_ms: i32 =
+            "group.share.session.timeout.ms", Kind::Int(at_least(1)), Some("45000");
         /// The time between two checks for logs to compact, in milliseconds.
         log_cleaner_backoff_ms: u64 = "log.cleaner.backoff.ms", Kind::Long(at_least(0)), Some("15000");
         /// Compaction may use this many bytes of memory for keys. It never uses more than 1/16 of the broker's memory,

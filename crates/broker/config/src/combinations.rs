@@ -17,7 +17,7 @@
 use std::fmt;
 use std::net::SocketAddr;
 
-use metadata::controller::group_configs::{Bounded, GroupBounds};
+use metadata::controller::group_configs::{Bounded, HEARTBEATS, NUMBERS};
 
 use super::address::Advertised;
 use super::broker::{BrokerConfig, ReadPolicy};
@@ -152,32 +152,23 @@ impl Review {
     }
 
     fn consumer_groups(&mut self, broker: &BrokerConfig, is_given: impl Fn(&str) -> bool) {
-        const HEARTBEAT: [&str; 3] = [
-            "group.consumer.heartbeat.interval.ms",
-            "group.consumer.min.heartbeat.interval.ms",
-            "group.consumer.max.heartbeat.interval.ms",
-        ];
-        const SESSION: [&str; 3] = [
-            "group.consumer.session.timeout.ms",
-            "group.consumer.min.session.timeout.ms",
-            "group.consumer.max.session.timeout.ms",
-        ];
         let given_of = |one, other| if is_given(one) { one } else { other };
-        let GroupBounds { session_timeout_ms: session, heartbeat_interval_ms: heartbeat } = broker.group_bounds();
-        for ([name, lower, upper], Bounded { min, default, max }) in [(HEARTBEAT, heartbeat), (SESSION, session)] {
+        let (bounds, settings) = (broker.group_bounds(), |config| crate::group::settings(config).map(|it| it.name));
+        for config in NUMBERS {
+            let (Bounded { min, default, max }, [lower, name, upper]) = (bounds.of(config), settings(config));
             if !(min..=max).contains(&default) {
                 let bound = if default < min { lower } else { upper };
-                let why = format!("groups would get {default} ms, but may only have {min} to {max} ms");
+                let why = format!("groups would get {default}, but may only have {min} to {max}");
                 self.refuse(given_of(name, bound), why, &format!("set {name} between {lower} and {upper}"));
             }
         }
-        if session.default <= heartbeat.default {
-            let why = format!("a session of {} ms ends before the member's next heartbeat", session.default);
-            self.refuse(
-                given_of(SESSION[0], HEARTBEAT[0]),
-                why,
-                &format!("keep {} below {}", HEARTBEAT[0], SESSION[0]),
-            );
+        for (interval, timeout) in HEARTBEATS {
+            let ([_, heartbeat, _], [_, session, _], session_ms) =
+                (settings(interval), settings(timeout), bounds.of(timeout).default);
+            if session_ms <= bounds.of(interval).default {
+                let why = format!("a session of {session_ms} ms ends before the member's next heartbeat");
+                self.refuse(given_of(session, heartbeat), why, &format!("keep {heartbeat} below {session}"));
+            }
         }
     }
 

@@ -1,57 +1,115 @@
-//! The configs of groups that use KIP-848's protocol: what the broker's settings allow, and what is in force.
+//! The configs of share groups and of those that use KIP-848: what the broker's settings allow, and what is in force.
 //!
 //! *Which core*: any. *Not here*: checking and storing a client's change (`metadata::controller`).
 
-use metadata::controller::group_configs::{Bounded, GroupBounds, HEARTBEAT_INTERVAL, SESSION_TIMEOUT};
+use metadata::controller::group_configs::{
+    Bounded, CHOICES, GroupBounds, HEARTBEAT_INTERVAL, NUMBERS, SESSION_TIMEOUT, settings_of,
+};
 use metadata::image::Configs;
+use model::share::ShareConfig;
 
 use crate::ConfigType;
 use crate::broker::{self, BrokerConfig};
 use crate::running::Running;
+use crate::setting::Setting;
 use crate::topic::describe::{Described, Source, Synonym};
 
 impl BrokerConfig {
     /// What is in force for a group. `stored` is what clients have set.
     pub fn group_config(&self, stored: Option<&Configs>) -> groups::GroupConfig {
-        let (bounds, stored) = (self.group_bounds(), |name| stored?.get(name));
+        let bounds = self.group_bounds();
         groups::GroupConfig {
-            session_timeout_ms: bounds.session_timeout_ms.in_force(stored(SESSION_TIMEOUT)),
-            heartbeat_interval_ms: bounds.heartbeat_interval_ms.in_force(stored(HEARTBEAT_INTERVAL)),
+            session_timeout_ms: bounds.in_force(SESSION_TIMEOUT, stored),
+            heartbeat_interval_ms: bounds.in_force(HEARTBEAT_INTERVAL, stored),
         }
     }
 
+    pub fn share_config(&self, stored: Option<&Configs>) -> ShareConfig {
+        self.group_bounds().share(stored)
+    }
+
     pub fn group_bounds(&self) -> GroupBounds {
-        GroupBounds {
-            session_timeout_ms: Bounded {
-                min: self.group_consumer_min_session_timeout_ms,
-                default: self.group_consumer_session_timeout_ms,
-                max: self.group_consumer_max_session_timeout_ms,
-            },
-            heartbeat_interval_ms: Bounded {
+        GroupBounds([
+            Bounded {
                 min: self.group_consumer_min_heartbeat_interval_ms,
                 default: self.group_consumer_heartbeat_interval_ms,
                 max: self.group_consumer_max_heartbeat_interval_ms,
             },
-        }
+            Bounded {
+                min: self.group_consumer_min_session_timeout_ms,
+                default: self.group_consumer_session_timeout_ms,
+                max: self.group_consumer_max_session_timeout_ms,
+            },
+            Bounded {
+                min: self.group_share_min_heartbeat_interval_ms,
+                default: self.group_share_heartbeat_interval_ms,
+                max: self.group_share_max_heartbeat_interval_ms,
+            },
+            Bounded {
+                min: self.group_share_min_session_timeout_ms,
+                default: self.group_share_session_timeout_ms,
+                max: self.group_share_max_session_timeout_ms,
+            },
+            Bounded {
+                min: self.group_share_min_delivery_count_limit,
+                default: self.group_share_delivery_count_limit,
+                max: self.group_share_max_delivery_count_limit,
+            },
+            Bounded {
+                min: self.group_share_min_partition_max_record_locks,
+                default: self.group_share_partition_max_record_locks,
+                max: self.group_share_max_partition_max_record_locks,
+            },
+            Bounded {
+                min: self.group_share_min_record_lock_duration_ms,
+                default: self.group_share_record_lock_duration_ms,
+                max: self.group_share_max_record_lock_duration_ms,
+            },
+        ])
     }
+}
+
+/// The settings with the least, the default and the greatest value of a config that is a number.
+pub(crate) fn settings(name: &str) -> [&'static Setting; 3] {
+    settings_of(name).map(|setting| broker::setting(&setting).expect("each number has three settings"))
 }
 
 /// Every config of a group, ordered by name. `stored` is what clients have set.
 pub fn describe(stored: Option<&Configs>, running: &Running<'_>) -> Vec<Described> {
-    let describe = |(name, bounds): (&'static str, Bounded)| {
-        let setting = broker::setting(&format!("group.{name}")).expect("each config has a setting for its default");
-        let stored = stored.and_then(|configs| configs.get(name));
-        let own = stored.map(|value| Synonym { name, value: value.clone(), source: Source::DynamicGroup });
-        let synonyms: Vec<Synonym> = own.into_iter().chain(running.values(setting.name)).collect();
-        Described {
-            name,
-            value: Some(bounds.in_force(stored).to_string()),
-            source: synonyms.first().map_or(Source::Default, |synonym| synonym.source),
-            read_only: false,
-            synonyms,
-            config_type: ConfigType::Int,
-            documentation: setting.doc.trim_start(),
-        }
+    let own = |name: &str| stored?.get(name).cloned();
+    let describe = |name, value, defaults: Vec<Synonym>, config_type, documentation| {
+        let own = own(name).map(|value| Synonym { name, value, source: Source::DynamicGroup });
+        let synonyms = Vec::from_iter(own.into_iter().chain(defaults));
+        let source = synonyms.first().map_or(Source::Default, |synonym| synonym.source);
+        Described { name, value: Some(value), source, read_only: false, synonyms, config_type, documentation }
     };
-    running.started_with.broker.group_bounds().named().map(describe).into()
+    let numbers = NUMBERS.map(|name| {
+        let ([_, default, _], value) =
+            (settings(name), running.started_with.broker.group_bounds().in_force(name, stored));
+        describe(name, value.to_string(), running.values(default.name), ConfigType::Int, default.doc.trim_start())
+    });
+    let choices = CHOICES.map(|it| {
+        let config_type = if it.words.contains(&"true") { ConfigType::Boolean } else { ConfigType::String };
+        describe(it.name, own(it.name).unwrap_or_else(|| it.words[0].to_owned()), Vec::new(), config_type, it.doc)
+    });
+    let mut all = Vec::from_iter(numbers.into_iter().chain(choices));
+    all.sort_unstable_by_key(|it| it.name);
+    all
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_number_has_the_bounds_of_its_own_settings() {
+        for name in NUMBERS {
+            let Bounded { min, default, max } = BrokerConfig::default().group_bounds().of(name);
+            assert_eq!(
+                settings(name).map(|it| it.default.unwrap().parse::<i32>().unwrap()),
+                [min, default, max],
+                "{name}"
+            );
+        }
+    }
 }

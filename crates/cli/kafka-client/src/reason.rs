@@ -138,9 +138,12 @@ fn sentence(error: ResponseError) -> String {
         | ShareSessionLimitReached => "the broker has no session for this reader",
         InvalidRecordState => "this reader no longer holds the record",
         UnknownSubscriptionId | TelemetryTooLarge => "the broker refuses this client's metrics",
-        StreamsInvalidTopology | StreamsInvalidTopologyEpoch | StreamsTopologyFenced => {
-            "the group refuses the application's topology"
-        }
+        StreamsInvalidTopology
+        | StreamsInvalidTopologyEpoch
+        | StreamsTopologyFenced
+        | StreamsTopologyDescriptionUpdateFailed => "the group refuses the application's topology",
+        GroupDeletionFailed => "the group could not be deleted",
+        ControllerIdNotRegistered => "the cluster has no such controller",
         Unknown(code) => return format!("the broker answers with error {code}, which is newer than this program"),
     };
     sentence.to_owned()

@@ -223,7 +223,7 @@ fn alter_group(
     let change = ConfigChange { owner: Some(ConfigOwner::Group(id.to_owned())), configs };
     change.apply_to(&mut together);
     if !together.is_empty() {
-        rules.group_bounds.check(&together).map_err(AlterConfigsError::InvalidConfig)?;
+        rules.group_bounds.check(&together, image.level()).map_err(AlterConfigsError::InvalidConfig)?;
         group_configs::admit(image, id, groups_added).map_err(AlterConfigsError::InvalidRequest)?;
     }
     Ok(change)

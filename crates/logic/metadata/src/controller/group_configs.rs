@@ -1,18 +1,63 @@
-//! The configs of consumer groups (KIP-848), and the bounds that the operator has set for them.
+//! The configs of consumer groups (KIP-848) and share groups, and the bounds that the operator has set for them.
 //!
 //! *Which core*: any. Pure.
 //! *Why* they do not end with their group: as in Kafka, they may be set before it exists, and apply when it returns.
 
 use model::level;
+use model::share::{FirstOffset, ShareConfig};
 
 use crate::image::{Configs, Image};
 use crate::limits::{CONFIGURED_GROUP_ID_BYTES_MAX, CONFIGURED_GROUPS_MAX};
 
 pub const SESSION_TIMEOUT: &str = "consumer.session.timeout.ms";
 pub const HEARTBEAT_INTERVAL: &str = "consumer.heartbeat.interval.ms";
+const SHARE_SESSION_TIMEOUT: &str = "share.session.timeout.ms";
+const SHARE_HEARTBEAT_INTERVAL: &str = "share.heartbeat.interval.ms";
+const DELIVERY_LIMIT: &str = "share.delivery.count.limit";
+const LOCKS_MAX: &str = "share.partition.max.record.locks";
+const LOCK_DURATION: &str = "share.record.lock.duration.ms";
+
+/// The configs that are numbers. Each has three settings of the broker; see [`settings_of`].
+pub const NUMBERS: [&str; 7] = [
+    HEARTBEAT_INTERVAL,
+    SESSION_TIMEOUT,
+    SHARE_HEARTBEAT_INTERVAL,
+    SHARE_SESSION_TIMEOUT,
+    DELIVERY_LIMIT,
+    LOCKS_MAX,
+    LOCK_DURATION,
+];
+/// Each heartbeat interval must stay below its session timeout.
+pub const HEARTBEATS: [(&str, &str); 2] =
+    [(HEARTBEAT_INTERVAL, SESSION_TIMEOUT), (SHARE_HEARTBEAT_INTERVAL, SHARE_SESSION_TIMEOUT)];
+
+/// A config that is a word.
+pub struct Choice {
+    pub name: &'static str,
+    /// The default comes first.
+    pub words: [&'static str; 2],
+    pub doc: &'static str,
+}
+
+const OFFSET_RESET: Choice = Choice {
+    name: "share.auto.offset.reset",
+    words: ["latest", "earliest"],
+    doc: "Where the group begins in a new topic: latest, earliest, or an age such as by_duration:PT1H.",
+};
+const ISOLATION: Choice = Choice {
+    name: "share.isolation.level",
+    words: ["read_uncommitted", "read_committed"],
+    doc: "Whether the group gets the records of open and aborted transactions: read_uncommitted or read_committed.",
+};
+const RENEWAL: Choice = Choice {
+    name: "share.renew.acknowledge.enable",
+    words: ["true", "false"],
+    doc: "Whether a member may renew its locks: true or false.",
+};
+pub const CHOICES: [Choice; 3] = [OFFSET_RESET, ISOLATION, RENEWAL];
 
 /// Longest value, which may have spaces around its number.
-const VALUE_BYTES_MAX: usize = 32;
+const VALUE_BYTES_MAX: usize = 64;
 
 /// The values that a group may choose, both ends included, and the value of a group that has not chosen.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -22,39 +67,99 @@ pub struct Bounded {
     pub max: i32,
 }
 
+/// In the order of [`NUMBERS`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct GroupBounds {
-    pub session_timeout_ms: Bounded,
-    pub heartbeat_interval_ms: Bounded,
+pub struct GroupBounds(pub [Bounded; NUMBERS.len()]);
+
+/// The broker's settings with the least, the default and the greatest value of one of [`NUMBERS`].
+pub fn settings_of(name: &str) -> [String; 3] {
+    [".min.", ".", ".max."].map(|infix| format!("group.{}", name.replacen('.', infix, 1)))
 }
 
 impl GroupBounds {
-    pub fn named(&self) -> [(&'static str, Bounded); 2] {
-        [(HEARTBEAT_INTERVAL, self.heartbeat_interval_ms), (SESSION_TIMEOUT, self.session_timeout_ms)]
+    pub fn of(&self, name: &str) -> Bounded {
+        self.0[NUMBERS.iter().position(|known| *known == name).expect("the config is a number")]
+    }
+
+    /// `stored` is what clients have set.
+    pub fn in_force(&self, name: &str, stored: Option<&Configs>) -> i32 {
+        self.of(name).in_force(stored.and_then(|configs| configs.get(name)))
+    }
+
+    pub fn share(&self, stored: Option<&Configs>) -> ShareConfig {
+        let value = |choice: &Choice| stored?.get(choice.name);
+        let is_second = |choice: Choice| value(&choice).and_then(|value| choice.position(value)) == Some(1);
+        ShareConfig {
+            session_timeout_ms: self.in_force(SHARE_SESSION_TIMEOUT, stored),
+            heartbeat_interval_ms: self.in_force(SHARE_HEARTBEAT_INTERVAL, stored),
+            lock_duration_ms: self.in_force(LOCK_DURATION, stored),
+            delivery_limit: self.in_force(DELIVERY_LIMIT, stored) as u16,
+            locks_max: self.in_force(LOCKS_MAX, stored) as usize,
+            first_offset: match value(&OFFSET_RESET).and_then(|value| age_ms(value)) {
+                Some(ms) => FirstOffset::Age { ms },
+                None if is_second(OFFSET_RESET) => FirstOffset::Earliest,
+                None => FirstOffset::Latest,
+            },
+            reads_committed: is_second(ISOLATION),
+            allows_renewal: !is_second(RENEWAL),
+        }
     }
 
     /// Checks all configs of a group together.
-    pub(super) fn check(&self, configs: &Configs) -> Result<(), String> {
+    pub(super) fn check(&self, configs: &Configs, level: u32) -> Result<(), String> {
         for (name, value) in configs {
-            let Some((_, Bounded { min, max, .. })) = self.named().into_iter().find(|known| known.0 == name) else {
-                let known = self.named().map(|known| known.0).join(", ");
-                return Err(format!("Unknown group config name: {name}. Groups here have: {known}"));
-            };
-            if !number(value).is_some_and(|number| (min..=max).contains(&number)) {
-                let setting = |end| format!("group.{}", name.replacen('.', end, 1));
-                let (lower, upper) = (setting(".min."), setting(".max."));
-                return Err(format!("{name} must be a number from {min} ({lower}) to {max} ({upper})"));
+            self.check_one(name, value)?;
+            if name.starts_with("share.") && level < level::SHARE_GROUPS {
+                return Err(format!("{name} is refused until the upgrade of the cluster is complete."));
             }
         }
-        let session = self.session_timeout_ms.in_force(configs.get(SESSION_TIMEOUT));
-        let heartbeat = self.heartbeat_interval_ms.in_force(configs.get(HEARTBEAT_INTERVAL));
-        if session <= heartbeat {
-            return Err(format!(
-                "{SESSION_TIMEOUT} ({session}) must be greater than {HEARTBEAT_INTERVAL} ({heartbeat})"
-            ));
+        for (interval, timeout) in HEARTBEATS {
+            let [heartbeat, session] = [interval, timeout].map(|name| self.in_force(name, Some(configs)));
+            if session <= heartbeat {
+                return Err(format!("{timeout} ({session}) must be greater than {interval} ({heartbeat})"));
+            }
         }
         Ok(())
     }
+
+    fn check_one(&self, name: &str, value: &str) -> Result<(), String> {
+        if let Some(choice) = CHOICES.iter().find(|choice| choice.name == name) {
+            let is_known = choice.position(value).is_some() || (name == OFFSET_RESET.name && age_ms(value).is_some());
+            let is_valid = is_known && value.len() <= VALUE_BYTES_MAX;
+            return is_valid.then_some(()).ok_or_else(|| format!("Invalid value for {name}. {}", choice.doc));
+        }
+        if !NUMBERS.contains(&name) {
+            let known = [&NUMBERS[..], &CHOICES.map(|choice| choice.name)].concat().join(", ");
+            return Err(format!("Unknown group config name: {name}. Groups here have: {known}"));
+        }
+        let (Bounded { min, max, .. }, [lower, _, upper]) = (self.of(name), settings_of(name));
+        let is_valid = number(value).is_some_and(|number| (min..=max).contains(&number));
+        is_valid.then_some(()).ok_or_else(|| format!("{name} must be a number from {min} ({lower}) to {max} ({upper})"))
+    }
+}
+
+impl Choice {
+    fn position(&self, value: &str) -> Option<usize> {
+        self.words.iter().position(|word| word.eq_ignore_ascii_case(value.trim()))
+    }
+}
+
+/// Reads `by_duration:PnDTnHnMn.nS`. Any of the four terms may be left out.
+fn age_ms(value: &str) -> Option<i64> {
+    let text = value.trim().strip_prefix("by_duration:")?.to_ascii_uppercase();
+    let terms = text.strip_prefix('P')?;
+    let (date, time) = terms.split_once('T').unwrap_or((terms, ""));
+    let mut seconds = None;
+    for (mut rest, units) in [(date, &[('D', 86_400.0)][..]), (time, &[('H', 3600.0), ('M', 60.0), ('S', 1.0)])] {
+        for (letter, unit) in units {
+            if let Some((number, after)) = rest.split_once(*letter) {
+                let number = number.parse::<f64>().ok().filter(|it| it.is_finite() && *it >= 0.0)?;
+                (seconds, rest) = (Some(seconds.unwrap_or(0.0) + number * unit), after);
+            }
+        }
+        rest.is_empty().then_some(())?;
+    }
+    seconds.map(|seconds| (seconds * 1000.0) as i64)
 }
 
 impl Bounded {
@@ -94,10 +199,9 @@ mod tests {
     use super::*;
     use crate::change::{Action, Change, ConfigChange, ConfigOwner, ConfigRecord, SetConfigs, SetFeature};
 
-    const BOUNDS: GroupBounds = GroupBounds {
-        session_timeout_ms: Bounded { min: 10, default: 45, max: 60 },
-        heartbeat_interval_ms: Bounded { min: 5, default: 5, max: 15 },
-    };
+    const LONG: Bounded = Bounded { min: 10, default: 45, max: 60 };
+    const SHORT: Bounded = Bounded { min: 5, default: 5, max: 15 };
+    const BOUNDS: GroupBounds = GroupBounds([SHORT, LONG, SHORT, LONG, SHORT, LONG, LONG]);
 
     fn apply(image: &Image, action: Action) -> Image {
         image.apply(image.version() + 1, &Change::new(action)).unwrap().0
@@ -113,15 +217,34 @@ mod tests {
     #[test]
     fn values_must_lie_within_the_bounds_and_fit_each_other() {
         let check = |configs: &[(&str, &str)]| {
-            BOUNDS.check(&configs.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect())
+            BOUNDS.check(
+                &configs.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect(),
+                level::NEWEST,
+            )
         };
         assert_eq!(check(&[(SESSION_TIMEOUT, " 60 "), (HEARTBEAT_INTERVAL, "15")]), Ok(()));
-        for value in ["9", "61", "", "1e1", &format!("{:40}", 50)] {
+        for value in ["9", "61", "", "1e1", &format!("{:70}", 50)] {
             assert!(check(&[(SESSION_TIMEOUT, value)]).unwrap_err().contains("group.consumer.max.session.timeout.ms"));
         }
         assert!(check(&[(SESSION_TIMEOUT, "12"), (HEARTBEAT_INTERVAL, "12")]).unwrap_err().contains("greater"));
-        assert!(check(&[("share.session.timeout.ms", "50")]).unwrap_err().contains("Unknown group config"));
-        assert_eq!(BOUNDS.session_timeout_ms.in_force(Some(&"100".to_owned())), 60);
+        assert!(check(&[("streams.session.timeout.ms", "50")]).unwrap_err().contains("Unknown group config"));
+        assert_eq!(BOUNDS.of(SESSION_TIMEOUT).in_force(Some(&"100".to_owned())), 60);
+    }
+
+    #[test]
+    fn a_share_group_begins_at_an_end_or_at_an_age() {
+        let configs = |value: &str| Configs::from_iter([(OFFSET_RESET.name.to_owned(), value.to_owned())]);
+        let read = |value| {
+            BOUNDS.check(&configs(value), level::NEWEST).map(|()| BOUNDS.share(Some(&configs(value))).first_offset)
+        };
+        assert_eq!(["latest", " Earliest"].map(read), [Ok(FirstOffset::Latest), Ok(FirstOffset::Earliest)]);
+        assert_eq!(read("by_duration:P1DT2H3M4.5S"), Ok(FirstOffset::Age { ms: 93_784_500 }));
+        for value in
+            ["none", "by_duration:P", "by_duration:P1M", "by_duration:PT-1S", "by_duration:1h", "by_duration:PT1"]
+        {
+            assert!(read(value).is_err(), "{value}");
+        }
+        assert!(BOUNDS.check(&configs("latest"), level::SHARE_GROUPS - 1).unwrap_err().contains("upgrade"));
     }
 
     #[test]
