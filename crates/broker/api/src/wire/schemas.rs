@@ -226,11 +226,52 @@ super::shape::requests! {
         topics: Array { name: Text }, response_partition_limit: Fixed(4),
         cursor: MaybeStruct { topic_name: Text, partition_index: Fixed(4) },
     }
+    ShareGroupHeartbeat {
+        group_id: Text, member_id: Text, member_epoch: Fixed(4), rack_id: Text, subscribed_topic_names: TextArray,
+    }
+    ShareGroupDescribe { group_ids: TextArray, include_authorized_operations: Fixed(1) }
+    ShareFetch {
+        group_id: Text, member_id: Text, share_session_epoch: Fixed(4), max_wait_ms: Fixed(4), min_bytes: Fixed(4),
+        max_bytes: Fixed(4), max_records: Fixed(4), batch_size: Fixed(4), share_acquire_mode 2..=2: Fixed(1),
+        is_renew_ack 2..=2: Fixed(1),
+        topics: Array {
+            topic_id: Fixed(16),
+            partitions: Array {
+                partition_index: Fixed(4),
+                acknowledgement_batches: Array {
+                    first_offset: Fixed(8), last_offset: Fixed(8), acknowledge_types: FixedArray(1),
+                },
+            },
+        },
+        forgotten_topics_data: Array { topic_id: Fixed(16), partitions: FixedArray(4) },
+    }
+    ShareAcknowledge {
+        group_id: Text, member_id: Text, share_session_epoch: Fixed(4), is_renew_ack 2..=2: Fixed(1),
+        topics: Array {
+            topic_id: Fixed(16),
+            partitions: Array {
+                partition_index: Fixed(4),
+                acknowledgement_batches: Array {
+                    first_offset: Fixed(8), last_offset: Fixed(8), acknowledge_types: FixedArray(1),
+                },
+            },
+        },
+    }
     AddRaftVoter {
         cluster_id: Text, timeout_ms: Fixed(4), voter_id: Fixed(4), voter_directory_id: Fixed(16),
         listeners: Array { name: Text, host: Text, port: Fixed(2) },
     }
     RemoveRaftVoter { cluster_id: Text, voter_id: Fixed(4), voter_directory_id: Fixed(16) }
+    DescribeShareGroupOffsets {
+        groups: Array { group_id: Text, topics: Array { topic_name: Text, partitions: FixedArray(4) } },
+    }
+    AlterShareGroupOffsets {
+        group_id: Text,
+        topics: Array {
+            topic_name: Text, partitions: Array { partition_index: Fixed(4), start_offset: Fixed(8) },
+        },
+    }
+    DeleteShareGroupOffsets { group_id: Text, topics: Array { topic_name: Text } }
 }
 
 super::error::responses! {
@@ -292,8 +333,15 @@ super::error::responses! {
     ConsumerGroupDescribeResponse: groups.error_code;
     ListConfigResourcesResponse: error_code;
     DescribeTopicPartitionsResponse: topics.error_code, topics.partitions.error_code;
+    ShareGroupHeartbeatResponse: error_code;
+    ShareGroupDescribeResponse: groups.error_code;
+    ShareFetchResponse: error_code, responses.partitions.error_code;
+    ShareAcknowledgeResponse: error_code, responses.partitions.error_code;
     AddRaftVoterResponse: error_code;
     RemoveRaftVoterResponse: error_code;
+    DescribeShareGroupOffsetsResponse: groups.topics.partitions.error_code, groups.error_code;
+    AlterShareGroupOffsetsResponse: error_code, responses.partitions.error_code;
+    DeleteShareGroupOffsetsResponse: error_code, responses.error_code;
 }
 
 crate::throttle::pauses! {
@@ -352,6 +400,13 @@ crate::throttle::pauses! {
     ConsumerGroupDescribeResponse 0;
     ListConfigResourcesResponse 0;
     DescribeTopicPartitionsResponse 0;
+    ShareGroupHeartbeatResponse 1;
+    ShareGroupDescribeResponse 1;
+    ShareFetchResponse 1;
+    ShareAcknowledgeResponse 1;
     AddRaftVoterResponse 0;
     RemoveRaftVoterResponse 0;
+    DescribeShareGroupOffsetsResponse 0;
+    AlterShareGroupOffsetsResponse 0;
+    DeleteShareGroupOffsetsResponse 0;
 }
