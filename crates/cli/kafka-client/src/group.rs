@@ -93,6 +93,7 @@ impl Member {
     }
 
     /// Takes the topic, partition, offset and metadata of each commit, sorted by topic. They get no leader epochs.
+    /// For versions up to 9: later ones name topics by their ids.
     pub fn commit_request<'a>(
         &self,
         commits: impl Iterator<Item = (&'a str, i32, i64, Option<StrBytes>)>,

@@ -166,7 +166,7 @@ fn check_same_coordinators(before: &[Partition], now: &[Partition]) -> Result<()
 fn commits(coordinator: &mut Client, group: &GroupId) -> Result<Commits, Failure> {
     let all = OffsetFetchRequestGroup::default().with_group_id(group.clone()).with_topics(None);
     let mut commits = Commits::new();
-    for found in coordinator.call(&OffsetFetchRequest::default().with_groups(vec![all]))?.groups {
+    for found in coordinator.call_in(8..=9, &OffsetFetchRequest::default().with_groups(vec![all]))?.groups {
         check(&format!("cannot read the offsets of {}", group.as_str()), found.error_code, None)?;
         for topic in found.topics {
             commits.extend(topic.partitions.into_iter().map(|it| ((topic.name.to_string(), it.partition_index), it)));
@@ -196,7 +196,7 @@ fn commit(coordinator: &mut Client, group: &GroupId, commits: &Commits, lowered:
     let offsets = lowered.iter().map(|it| (&*it.topic, it.partition, it.to, metadata(it)));
     let request = Member::new(group).commit_request(offsets);
     let what = format!("cannot lower the offsets of {}", group.as_str());
-    coordinator.call(&request)?.topics.iter().flat_map(|topic| &topic.partitions).try_for_each(|it| {
+    coordinator.call_in(2..=9, &request)?.topics.iter().flat_map(|topic| &topic.partitions).try_for_each(|it| {
         match ResponseError::try_from_code(it.error_code) {
             Some(ResponseError::UnknownMemberId | ResponseError::RebalanceInProgress) => {
                 Err(Failure::Transient(format!("{what}: its consumers keep joining; stop them")))
