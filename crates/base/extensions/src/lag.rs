@@ -1,4 +1,4 @@
-//! The one rule for the lag of a consumer group, and what a coordinator tells `chronik group` about it. The commands, the
+//! The one rule for the lag of a group, and what a coordinator tells `chronik group` about it. The commands, the
 //! status page and the metrics all gather [`Facts`], and show the [`Lag`] that follows from them.
 //!
 //! *Invariants*: a lag is never negative, and what is unknown is never 0. Times are in ms since the Unix epoch.
@@ -83,7 +83,10 @@ impl Arrival {
 /// What is known of one group in one partition. The commit must be read before the ends, or it may seem beyond them.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Facts {
+    /// Of a share group, the start offset.
     pub committed: Option<i64>,
+    /// How many of the log's offsets a share group has not finished. It finishes them in any order.
+    pub unfinished: Option<i64>,
     pub ends: Option<Ends>,
     /// It may be outdated.
     pub next: Option<Next>,
@@ -132,7 +135,8 @@ impl Facts {
             None => Some(Note::NoCommit),
             Some(_) => None,
         };
-        if first == ends.end {
+        let records = (ends.end - self.position(ends)).min(self.unfinished.unwrap_or(i64::MAX));
+        if first == ends.end || records == 0 {
             return Lag { records: Some(0), seconds: Some(Amount::ZERO), note };
         }
         let since = |ms: i64, is_exact| Amount { value: (now_ms - ms).max(0) / 1000, is_exact };
@@ -142,7 +146,7 @@ impl Facts {
             (Some(ms), None) => Some(since(ms, true)),
             (None, arrival) => arrival.map(|it| since(it.by_ms, it.is_precise())),
         };
-        Lag { records: Some(ends.end - self.position(ends)), seconds, note }
+        Lag { records: Some(records), seconds, note }
     }
 }
 

@@ -228,7 +228,7 @@ impl Resource<'_> {
     }
 
     /// The source of the values that are set on this resource.
-    fn source(self) -> &'static str {
+    pub(crate) fn source(self) -> &'static str {
         match self {
             Resource::Topic(_) => "topic",
             Resource::Cluster => "cluster",

@@ -7,6 +7,7 @@ mod cursor;
 pub(crate) mod fetch;
 mod format;
 pub(crate) mod membership;
+mod share;
 
 use std::io::{self, BufWriter, IsTerminal, StdoutLock, Write};
 use std::ops::Range;
@@ -17,6 +18,7 @@ use kafka_protocol::messages::fetch_response::PartitionData;
 use operator::{Common, Failure, Outcome, Verdict, note};
 
 use crate::Result;
+use crate::group::kind::Kind;
 use crate::group::{commits, is_stable};
 use crate::position::{self, FORMS, Isolation, Position};
 use crate::stop::Stop;
@@ -44,6 +46,10 @@ pub(crate) struct Args {
     /// what `head` drops counts as printed
     #[arg(short, long)]
     group: Option<String>,
+    /// Joins the group as a share group, and accepts the records that it prints. With -e, it stops when the group has
+    /// finished the present records
+    #[arg(long, requires = "group", conflicts_with_all = ["from", "partition", "uncommitted"])]
+    share: bool,
     /// Stops after this many records
     #[arg(short = 'n', long, value_name = "N")]
     count: Option<u64>,
@@ -59,6 +65,12 @@ pub(crate) struct Args {
     uncommitted: bool,
     #[command(flatten)]
     common: Common,
+}
+
+impl Args {
+    fn format(&self) -> &Format {
+        if self.common.json { &Format::Json } else { &self.format }
+    }
 }
 
 struct Consumer<'a> {
@@ -92,6 +104,9 @@ impl Round {
 }
 
 pub(crate) fn run(args: &Args) -> Outcome {
+    if let Some(group) = args.group.as_ref().filter(|_| args.share) {
+        return share::run(args, group);
+    }
     let mut consumer = Consumer {
         args,
         cluster: args.common.cluster()?,
@@ -102,6 +117,11 @@ pub(crate) fn run(args: &Args) -> Outcome {
         printed: 0,
     };
     let partitions = consumer.cluster.partitions(&args.topics, &args.partition)?;
+    if let Some(group) = &args.group
+        && is_share_group(&mut consumer.cluster, group)?
+    {
+        return Err(format!("group {group} is a share group: add --share").into());
+    }
     consumer.find_origins(partitions.clone())?;
     let mut progress = Progress::beside(&io::stdout());
     if let Some(group) = &args.group {
@@ -144,10 +164,7 @@ impl Consumer<'_> {
                         return Err(failure);
                     }
                     Round::Unread => {
-                        note(format_args!(
-                            "the output was closed, so group {group} may skip or repeat the records that were in the \
-                             pipe; -n takes an exact number"
-                        ));
+                        note_closed_output(group);
                         return Ok(());
                     }
                 }
@@ -240,7 +257,7 @@ impl Consumer<'_> {
                  records: read again from offset {first}"
             ).into());
         }
-        let format = if self.args.common.json { &Format::Json } else { &self.args.format };
+        let format = self.args.format();
         let (is_terminal, mut began, mut line) = (io::stdout().is_terminal(), None, Vec::new());
         let read = fetch::read(&fetched, cursor, |record| {
             let has_time = self.args.group.is_none() || began.is_none_or(|it: Instant| it.elapsed() < share);
@@ -256,6 +273,21 @@ impl Consumer<'_> {
         });
         read.map_err(|why| format!("cannot read {partition} at offset {}: {why}", cursor.wanted.start).into())
     }
+}
+
+/// A user may be allowed to join a group, but not to describe it.
+fn is_share_group(cluster: &mut Cluster, group: &str) -> Result<bool> {
+    match Kind::of(cluster, group) {
+        Err(Failure::Final(_)) => Ok(false),
+        kind => Ok(kind? == Some(Kind::Share)),
+    }
+}
+
+fn note_closed_output(group: &str) {
+    note(format_args!(
+        "the output was closed, so group {group} may skip or repeat the records that were in the pipe; -n takes an \
+         exact number"
+    ));
 }
 
 fn offsets(cursors: &Each<Cursor>) -> Each<i64> {

@@ -1,11 +1,13 @@
-//! `chronik group`: consumer groups of both protocols.
+//! `chronik group`: consumer groups of both protocols, and share groups.
 
 pub(crate) mod commits;
 mod delete_offsets;
 pub(crate) mod description;
+pub(crate) mod kind;
 mod lag;
 mod list;
 mod seek;
+pub(crate) mod share;
 
 use kafka_client::cluster::{Cluster, Of, only};
 use kafka_client::{Client, check, text};
@@ -34,7 +36,7 @@ pub(crate) enum Task {
     },
     /// Sets the offsets from which a group reads next; its consumers must be stopped
     Seek(seek::Seek),
-    /// Deletes a group with its committed offsets; its consumers must be stopped
+    /// Deletes a group with its offsets; its consumers must be stopped
     Delete {
         /// The group
         group: String,
@@ -43,13 +45,13 @@ pub(crate) enum Task {
         #[command(flatten)]
         common: Common,
     },
-    /// Deletes a group's committed offsets in topics that it no longer reads
+    /// Deletes a group's offsets in topics that it no longer reads
     DeleteOffsets(delete_offsets::DeleteOffsets),
     /// Shows or changes the configs of a group
     Config {
         /// The group
         group: String,
-        /// Sets a config, such as consumer.session.timeout.ms=50s
+        /// Sets a config, such as consumer.session.timeout.ms=50s or share.delivery.count.limit=3
         #[arg(long, value_name = "NAME=VALUE", value_parser = configs::assignment)]
         set: Vec<(String, String)>,
         /// Gives a config its default again

@@ -59,7 +59,7 @@ enum Task {
     Produce(produce::Args),
     /// Prints records, and waits for more until Ctrl-C
     Consume(consume::Args),
-    /// Shows consumer groups with their lag, and changes their offsets
+    /// Shows consumer groups and share groups with their lag, and changes their offsets
     #[command(subcommand, alias = "groups")]
     Group(group::Task),
     /// Shows and aborts transactions

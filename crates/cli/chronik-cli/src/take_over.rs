@@ -42,7 +42,7 @@ pub(crate) enum Task {
     Copy(copy::Args),
     /// Shows the lag of each topic, and what blocks its promotion
     Status(Both),
-    /// Moves the committed offsets of consumer groups that have stopped in Kafka
+    /// Moves the offsets of consumer groups and share groups that have stopped in Kafka
     Group(group::Args),
     /// Opens the copied topics to producers, once they have all of Kafka's records
     Promote(promote::Args),

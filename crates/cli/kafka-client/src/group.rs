@@ -20,6 +20,7 @@ use kafka_protocol::protocol::{Encodable, StrBytes};
 use crate::{Failure, text};
 
 pub const PROTOCOL_TYPE: &str = "consumer";
+pub const SHARE_PROTOCOL_TYPE: &str = "share";
 
 /// The topics and partitions of one member.
 pub type Assignment<'a> = Vec<(&'a str, Vec<i32>)>;

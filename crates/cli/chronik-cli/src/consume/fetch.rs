@@ -20,9 +20,9 @@ use crate::record::BYTES_MAX;
 use crate::terminal::Throttle;
 
 /// A round ends when its slowest leader answers, so a new record can be this late.
-const WAIT: Duration = Duration::from_millis(200);
+pub(super) const WAIT: Duration = Duration::from_millis(200);
 const PARTITION_BYTES_MAX: i32 = 1 << 20;
-const RESPONSE_BYTES_MAX: i32 = 16 << 20;
+pub(super) const RESPONSE_BYTES_MAX: i32 = 16 << 20;
 /// A broker whose store fails answers without records between its errors. That ends no failure until it lasts this long.
 const CALM_MIN: Duration = Duration::from_secs(5);
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use groups::subscription;
 use kafka_client::cluster::{Cluster, Each, Of, Partition};
 use kafka_client::group::{Assignment, Member};
-use kafka_client::{Failure, check, check_allowed};
+use kafka_client::{Client, Failure, check, check_allowed};
 use kafka_protocol::messages::SyncGroupRequest;
 use kafka_protocol::messages::join_group_response::JoinGroupResponseMember;
 use operator::note;
@@ -129,23 +129,26 @@ impl Membership {
         receiver
     }
 
-    /// Returns the act of leaving, so that another thread can do it during a join. It does not persist, because the user
-    /// waits, and the session expires anyway.
+    /// Returns the act of leaving, so that another thread can do it during a join.
     pub(super) fn leaving(&self) -> impl FnOnce(&mut Cluster) + Send + use<> {
         let request = self.member.leave_request();
         move |cluster| {
             let Some(request) = request else { return };
-            let group = request.group_id.as_str();
-            let mut leave = || {
-                let left = cluster.coordinator(Of::Group, group).and_then(|it| it.call_in(0..=2, &request));
-                cluster.forget_coordinators();
-                is_current("cannot leave", left?.error_code)
-            };
-            // The second attempt finds a coordinator that has moved.
-            if let Err(failure) = leave().or_else(|_| leave()) {
-                note(format_args!("this member stays in group {group} until its session expires: {failure}"));
-            }
+            leave(cluster, &request.group_id, |coordinator| Ok(coordinator.call_in(0..=2, &request)?.error_code));
         }
+    }
+}
+
+/// `ask` returns the error code. This does not persist, because the user waits, and the session expires anyway.
+pub(super) fn leave(cluster: &mut Cluster, group: &str, ask: impl Fn(&mut Client) -> Result<i16>) {
+    let mut attempt = || {
+        let code = cluster.coordinator(Of::Group, group).and_then(&ask);
+        cluster.forget_coordinators();
+        is_current("cannot leave", code?)
+    };
+    // The second attempt finds a coordinator that has moved.
+    if let Err(failure) = attempt().or_else(|_| attempt()) {
+        note(format_args!("this member stays in group {group} until its session expires: {failure}"));
     }
 }
 

@@ -17,12 +17,22 @@ pub(crate) struct Commit {
     metadata: Option<StrBytes>,
 }
 
-/// With [`Isolation::Committed`], it waits for the offsets of open transactions.
-pub(crate) fn read(cluster: &mut Cluster, group: &str, isolation: Isolation) -> Result<Each<i64>> {
-    Ok(read_whole(cluster, group, isolation)?.into_iter().map(|(partition, it)| (partition, it.offset)).collect())
+impl Commit {
+    pub(super) fn at(offset: i64) -> Commit {
+        Commit { offset, metadata: Some(StrBytes::default()) }
+    }
 }
 
-pub(crate) fn read_whole(cluster: &mut Cluster, group: &str, isolation: Isolation) -> Result<Each<Commit>> {
+pub(crate) fn offsets(commits: &Each<Commit>) -> Each<i64> {
+    commits.iter().map(|(partition, it)| (partition.clone(), it.offset)).collect()
+}
+
+/// With [`Isolation::Committed`], it waits for the offsets of open transactions.
+pub(crate) fn read(cluster: &mut Cluster, group: &str, isolation: Isolation) -> Result<Each<i64>> {
+    Ok(offsets(&read_whole(cluster, group, isolation)?))
+}
+
+pub(super) fn read_whole(cluster: &mut Cluster, group: &str, isolation: Isolation) -> Result<Each<Commit>> {
     let request = OffsetFetchRequest::default()
         .with_group_id(text(group).into())
         .with_topics(None)
@@ -45,12 +55,11 @@ pub(crate) fn read_whole(cluster: &mut Cluster, group: &str, isolation: Isolatio
 
 /// `false`: the group's members have changed.
 pub(crate) fn write(cluster: &mut Cluster, member: &Member, offsets: &Each<i64>) -> Result<bool> {
-    let commit = |offset| Commit { offset, metadata: Some(StrBytes::default()) };
-    write_whole(cluster, member, &offsets.iter().map(|(it, offset)| (it.clone(), commit(*offset))).collect())
+    write_whole(cluster, member, &offsets.iter().map(|(it, offset)| (it.clone(), Commit::at(*offset))).collect())
 }
 
 /// A large group takes several commits, because a broker stores each commit as one batch.
-pub(crate) fn write_whole(cluster: &mut Cluster, member: &Member, offsets: &Each<Commit>) -> Result<bool> {
+pub(super) fn write_whole(cluster: &mut Cluster, member: &Member, offsets: &Each<Commit>) -> Result<bool> {
     const COMMIT_BYTES_MAX: usize = 512 << 10;
     const RECORD_BYTES: usize = 100;
     let (mut part, mut bytes) = (Vec::new(), 0);

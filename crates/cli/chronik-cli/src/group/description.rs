@@ -2,18 +2,19 @@
 
 use std::fmt;
 
-use extensions::lag::{Amount, Note, Total, Watched};
+use extensions::lag::{Amount, Facts, Note, Total, Watched};
 use kafka_client::cluster::{Cluster, Each, Of, Partition, only};
-use kafka_client::group::PROTOCOL_TYPE;
+use kafka_client::group::{PROTOCOL_TYPE, SHARE_PROTOCOL_TYPE};
 use kafka_client::{Client, check, text};
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::{ConsumerGroupDescribeRequest, DescribeGroupsRequest};
+use kafka_protocol::messages::{ConsumerGroupDescribeRequest, DescribeGroupsRequest, ShareGroupDescribeRequest};
 use operator::table::{count, or_dash, printable, table};
 use operator::units;
 use serde::Serialize;
 
-use super::commits;
+use super::kind::Kind;
 use super::lag::{self, Measured};
+use super::{commits, listed, share};
 use crate::Result;
 use crate::consume::membership::assigned;
 use crate::position::Isolation;
@@ -77,6 +78,12 @@ pub(crate) struct Membership {
     pub members: Vec<Member>,
 }
 
+impl Membership {
+    pub(crate) fn kind(&self) -> Kind {
+        Kind::with_protocol(self.protocol)
+    }
+}
+
 #[derive(Serialize)]
 pub(crate) struct Member {
     id: String,
@@ -89,6 +96,7 @@ pub(crate) struct Member {
 struct Progress {
     #[serde(flatten)]
     partition: Partition,
+    /// Of a share group, the start offset.
     committed_offset: Option<i64>,
     end_offset: Option<i64>,
     lag: Option<i64>,
@@ -96,7 +104,9 @@ struct Progress {
     lag_seconds: Amount,
     commit_age_seconds: Option<u64>,
     note: Option<Note>,
+    /// In a share group, the first of several.
     member: Option<String>,
+    members: usize,
 }
 
 impl Description {
@@ -113,17 +123,17 @@ impl Description {
     ) -> Result<Description> {
         let membership =
             membership(cluster, name)?.ok_or(format!("there is no group {name}; see `chronik group list`"))?;
-        let held =
-            membership.members.iter().flat_map(|member| member.partitions.iter().map(|it| (it.clone(), &member.id)));
-        let (readers, unwatched) = (Each::from_iter(held), Watched::default());
+        let (mut readers, unwatched) = (Each::<Vec<&String>>::new(), Watched::default());
+        for member in &membership.members {
+            member.partitions.iter().for_each(|it| readers.entry(it.clone()).or_default().push(&member.id));
+        }
         let (mut commits, seen) =
-            (Each::from_iter(readers.keys().map(|it| (it.clone(), None))), watched.unwrap_or(&unwatched));
+            (Each::from_iter(readers.keys().map(|it| (it.clone(), Facts::default()))), watched.unwrap_or(&unwatched));
         // Only the coordinator remembers the assignments from before a rebalance, and those of a member that has left.
         let is_rebalancing = membership.state.ends_with("Rebalance");
         let remembered = seen.partitions.iter().filter(|it| is_rebalancing || it.lag.note == Some(Note::Stalled));
-        commits.extend(remembered.map(|it| (Partition::new(&it.topic, it.index), None)));
-        commits
-            .extend(commits::read(cluster, name, Isolation::Uncommitted)?.into_iter().map(|(it, at)| (it, Some(at))));
+        commits.extend(remembered.map(|it| (Partition::new(&it.topic, it.index), Facts::default())));
+        commits.extend(stored(cluster, name, membership.kind())?);
         let measured = lag::measure(cluster, &commits, seen, searches_left);
         let summary = Summary::new(measured.values().map(|it| it.lag).collect(), watched);
         let partitions =
@@ -135,7 +145,8 @@ impl Description {
                     lag_seconds: lag.seconds.unwrap_or_default(),
                     commit_age_seconds,
                     note: lag.note,
-                    member: readers.get(&partition).copied().cloned(),
+                    member: readers.get(&partition).map(|ids| ids[0].clone()),
+                    members: readers.get(&partition).map_or(0, Vec::len),
                     partition,
                 }
             }));
@@ -153,17 +164,33 @@ impl Description {
         });
         let stalled = summary.stalled_partitions.filter(|it| *it > 0);
         let stalled = stalled.map(|it| format!("The group is stalled in {}.", count(it, "partition")));
-        let never = (lags && self.partitions.iter().all(|it| it.committed_offset.is_none()))
-            .then(|| "The group has committed nothing, so its members may have read more.".to_owned());
+        let never = (lags
+            && self.membership.kind() == Kind::Consumer
+            && self.partitions.iter().all(|it| it.committed_offset.is_none()))
+        .then(|| "The group has committed nothing, so its members may have read more.".to_owned());
         [behind, trend, stalled, never].into_iter().flatten()
     }
 }
 
-/// `None`: there is no such group. Each protocol has its own API, which does not know the other's groups.
+/// Where the group stands in each partition that it has begun to read.
+fn stored(cluster: &mut Cluster, group: &str, kind: Kind) -> Result<Each<Facts>> {
+    let at = |offset, unfinished| Facts { committed: Some(offset), unfinished, ..Facts::default() };
+    Ok(match kind {
+        Kind::Consumer => {
+            let commits = commits::read(cluster, group, Isolation::Uncommitted)?;
+            commits.into_iter().map(|(it, offset)| (it, at(offset, None))).collect()
+        }
+        Kind::Share => {
+            let begun = share::read(cluster, group)?.into_iter().filter(|(_, start)| start.offset >= 0);
+            begun.map(|(it, start)| (it, at(start.offset, start.unfinished))).collect()
+        }
+    })
+}
+
+/// `None`: there is no such group. Each protocol has its own API, which does not know the others' groups.
 pub(crate) fn membership(cluster: &mut Cluster, group: &str) -> Result<Option<Membership>> {
-    cluster.ask_coordinator(Of::Group, group, |coordinator| match classic(coordinator, group)? {
-        None if coordinator.supports::<ConsumerGroupDescribeRequest>() => consumer(coordinator, group),
-        found => Ok(found),
+    cluster.ask_coordinator(Of::Group, group, |coordinator| {
+        [classic, consumer, sharing].iter().find_map(|ask| ask(coordinator, group).transpose()).transpose()
     })
 }
 
@@ -183,12 +210,13 @@ fn classic(coordinator: &mut Client, group: &str) -> Result<Option<Membership>> 
 }
 
 fn consumer(coordinator: &mut Client, group: &str) -> Result<Option<Membership>> {
+    if !coordinator.supports::<ConsumerGroupDescribeRequest>() {
+        return Ok(None);
+    }
     let found = only(
         coordinator.call(&ConsumerGroupDescribeRequest::default().with_group_ids(vec![text(group).into()]))?.groups,
     )?;
-    if let Some(ResponseError::GroupIdNotFound | ResponseError::UnsupportedVersion) =
-        ResponseError::try_from_code(found.error_code)
-    {
+    if is_absent(found.error_code) {
         return Ok(None);
     }
     check(WHAT, found.error_code, found.error_message.as_ref())?;
@@ -204,6 +232,43 @@ fn consumer(coordinator: &mut Client, group: &str) -> Result<Option<Membership>>
     Ok(Some(Membership { state: found.group_state.to_string(), protocol: "consumer", members: members.collect() }))
 }
 
+fn sharing(coordinator: &mut Client, group: &str) -> Result<Option<Membership>> {
+    if !coordinator.supports_version::<ShareGroupDescribeRequest>(1) {
+        return Ok(None);
+    }
+    let request = ShareGroupDescribeRequest::default().with_group_ids(vec![text(group).into()]);
+    let found = only(coordinator.call(&request)?.groups)?;
+    // A cluster gives this error for every name until it has the metadata level of share groups.
+    let is_unavailable = found.error_code == ResponseError::CoordinatorNotAvailable.code();
+    if is_absent(found.error_code)
+        || (is_unavailable && listed(coordinator)?.iter().all(|it| it.group_id.as_str() != group))
+    {
+        return Ok(None);
+    }
+    check(WHAT, found.error_code, found.error_message.as_ref())?;
+    let members = found.members.iter().map(|it| {
+        let topics = it.assignment.topic_partitions.iter();
+        Member {
+            id: it.member_id.to_string(),
+            client_id: it.client_id.to_string(),
+            host: it.client_host.trim_start_matches('/').to_owned(),
+            partitions: topics.flat_map(|it| Partition::all(&it.topic_name, &it.partitions)).collect(),
+        }
+    });
+    Ok(Some(Membership {
+        state: found.group_state.to_string(),
+        protocol: SHARE_PROTOCOL_TYPE,
+        members: members.collect(),
+    }))
+}
+
+fn is_absent(code: i16) -> bool {
+    matches!(
+        ResponseError::try_from_code(code),
+        Some(ResponseError::GroupIdNotFound | ResponseError::UnsupportedVersion)
+    )
+}
+
 impl fmt::Display for Description {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Membership { state, members, .. } = &self.membership;
@@ -212,7 +277,9 @@ impl fmt::Display for Description {
             None if self.partitions.is_empty() => "no committed offsets".to_owned(),
             None => "an unknown lag".to_owned(),
         };
-        let head = format!("group {} is {state}, with {} and {lag}", self.name, count(members.len(), "member"));
+        let is_share = self.membership.kind() == Kind::Share;
+        let noun = if is_share { "share group" } else { "group" };
+        let head = format!("{noun} {} is {state}, with {} and {lag}", self.name, count(members.len(), "member"));
         writeln!(f, "{}", printable(&head))?;
         self.findings().try_for_each(|sentence| writeln!(f, "{sentence}"))?;
         writeln!(f)?;
@@ -234,9 +301,15 @@ impl fmt::Display for Description {
                 or_dash(it.lag_seconds.text(time)),
                 or_dash(it.commit_age_seconds.map(|seconds| time(seconds) + " ago")),
                 or_dash(it.note.map(Note::text)),
-                or_dash(it.member.as_ref()),
+                if is_share { it.members.to_string() } else { or_dash(it.member.as_ref()) },
             ]
         });
+        if is_share {
+            let rows = rows.map(|[topic, index, start, end, lag, behind, _, note, members]| {
+                [topic, index, start, end, lag, behind, note, members]
+            });
+            return table(f, ["TOPIC", "PARTITION", "START", "END", "LAG", "BEHIND", "NOTE", "MEMBERS"], rows);
+        }
         table(f, ["TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "BEHIND", "LAST COMMIT", "NOTE", "MEMBER"], rows)
     }
 }

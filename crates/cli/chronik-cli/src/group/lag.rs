@@ -30,9 +30,10 @@ pub(super) fn watched(coordinator: &mut Client, group: Option<&str>) -> Answer {
     json.and_then(|it| serde_json::from_slice(&it).ok()).unwrap_or_default()
 }
 
+/// `commits` has the facts that come from the coordinator.
 pub(super) fn measure(
     cluster: &mut Cluster,
-    commits: &Each<Option<i64>>,
+    commits: &Each<Facts>,
     watched: &Watched,
     searches_left: &mut usize,
 ) -> Each<Measured> {
@@ -41,18 +42,18 @@ pub(super) fn measure(
     let mut seen = Each::from_iter(watched.partitions.iter().map(|it| (Partition::new(&it.topic, it.index), it)));
     // The coordinator's last round is a moment old. That does for members that move on, but not after a seek.
     seen.retain(|partition, then| {
-        commits
-            .get(partition)
-            .is_some_and(|now| *now == then.committed || (*now > then.committed && watched.members > 0))
+        commits.get(partition).is_some_and(|now| {
+            now.committed == then.committed || (now.committed > then.committed && watched.members > 0)
+        })
     });
-    let mut all = Each::from_iter(commits.iter().map(|(partition, committed)| {
+    let mut all = Each::from_iter(commits.iter().map(|(partition, commit)| {
         let (stable, seen) = (stable.get(partition).map(|it| it.end), seen.get(partition).copied());
         let ends = ranges.get(partition).map(|it| Ends {
             start: it.start,
             stable: stable.filter(|end| *end < it.end),
             end: it.end,
         });
-        let facts = Facts { committed: *committed, ends, next: seen.and_then(|it| it.next), arrival: None };
+        let facts = Facts { ends, next: seen.and_then(|it| it.next), ..*commit };
         (partition.clone(), Measured::of(facts, seen))
     }));
     for (partition, next) in search_undated(cluster, &all, searches_left) {

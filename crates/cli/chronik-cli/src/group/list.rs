@@ -61,7 +61,8 @@ pub(super) fn run(common: &Common) -> Outcome {
 /// A group that cannot be described is still listed.
 fn measure_unwatched(cluster: &mut Cluster, groups: &mut [Listed]) {
     let (mut searches_left, mut failure) = (lag::SEARCHES_MAX, None);
-    for group in groups.iter_mut().filter(|it| it.members.is_none() && ["classic", "consumer"].contains(&&*it.protocol))
+    for group in
+        groups.iter_mut().filter(|it| it.members.is_none() && ["classic", "consumer", "share"].contains(&&*it.protocol))
     {
         let begun = std::time::Instant::now();
         match Description::with(cluster, &group.name, None, &mut searches_left) {

@@ -1,14 +1,15 @@
-//! `chronik group seek`: replaces the committed offsets of a group.
+//! `chronik group seek`: replaces the offsets of a group.
 
 use std::path::{Path, PathBuf};
 
 use kafka_client::cluster::{Cluster, Each, Partition, keys};
-use kafka_client::group::Member;
 use operator::table::or_dash;
 use operator::{Common, Consent, Outcome, note};
 use serde_json::json;
 
-use super::{check_stopped, commits};
+use super::check_stopped;
+use super::commits::Commit;
+use super::kind::Kind;
 use crate::Result;
 use crate::position::{self, FORMS, Isolation, Position};
 use crate::terminal::{say, show, table};
@@ -32,6 +33,9 @@ pub(crate) struct Seek {
     /// Only these partitions [default: all]
     #[arg(short, long, value_name = "N,..", value_delimiter = ',')]
     partition: Vec<i32>,
+    /// Creates a share group if the group does not exist yet
+    #[arg(long)]
+    share: bool,
     /// Shows the new offsets, and changes nothing
     #[arg(long)]
     dry_run: bool,
@@ -50,20 +54,31 @@ impl Seek {
         if writes {
             check_stopped(cluster, group)?;
         }
-        let old = commits::read(cluster, group, if writes { Isolation::Committed } else { Isolation::Uncommitted })?;
+        let kind = match (Kind::of(cluster, group)?, self.share) {
+            (Some(Kind::Consumer), true) => {
+                return Err(format!("group {group} is a consumer group: leave out --share").into());
+            }
+            (Some(Kind::Share), _) | (None, true) => Kind::Share,
+            (_, false) => Kind::Consumer,
+        };
+        let mut old = kind.read(cluster, group, if writes { Isolation::Committed } else { Isolation::Uncommitted })?;
+        old.retain(|_, offset| *offset >= 0);
         let new = self.plan(cluster, &old)?;
         if self.export {
             return say(Vec::from_iter(new.iter().map(|(it, to)| format!("{},{},{to}", it.topic, it.index))).join("\n"));
         }
         if old.is_empty() {
             note(format_args!("group {group} is new, or has no committed offsets"));
+        } else if kind == Kind::Share {
+            note("all records from the new offsets on will be delivered, also those that the group has finished");
         }
         let rows =
             new.iter().map(|(it, to)| [it.topic.clone(), it.index.to_string(), or_dash(old.get(it)), to.to_string()]);
         let plan = table(["TOPIC", "PARTITION", "OLD OFFSET", "NEW OFFSET"], rows);
         if writes {
             self.consent.ask(&cluster.any, &plan, &format!("replace these offsets of group {group}"))?;
-            if !commits::write(cluster, &Member::new(group), &new)? {
+            let commits = new.iter().map(|(it, to)| (it.clone(), Commit::at(*to))).collect();
+            if !kind.write(cluster, group, &commits)? {
                 return Err(format!("a consumer has joined group {group}: stop it first").into());
             }
         } else {

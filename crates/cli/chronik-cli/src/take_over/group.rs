@@ -1,11 +1,10 @@
-//! `chronik take-over group`: moves the committed offsets of consumer groups.
+//! `chronik take-over group`: moves the commits of consumer groups, and the start offsets and configs of share groups.
 //!
 //! *Invariants*: a group moves only when the copies have reached its offsets. A second run completes an interrupted move.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use kafka_client::cluster::{Cluster, Each, Of, Partition, keys};
-use kafka_client::group::Member;
 use kafka_protocol::messages::list_groups_response::ListedGroup;
 use metadata::controller::CONSUMER_OFFSETS;
 use operator::table::count;
@@ -19,14 +18,13 @@ use super::plan::some_of;
 use super::topics::{self, Pair};
 use super::{Both, Clusters, in_kafka, readiness};
 use crate::Result;
+use crate::configs::Resource;
 use crate::group::commits::{self, Commit};
 use crate::group::description::membership;
+use crate::group::kind::Kind;
 use crate::group::listed;
 use crate::position::{Isolation, high_watermarks};
 use crate::terminal::{show, table};
-
-/// The protocol type of a share group.
-const SHARE: &str = "share";
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
@@ -55,9 +53,9 @@ pub(super) fn run(args: &Args) -> Outcome {
     let names = if args.all { unmoved(clusters, &pairs.keys().copied().collect())? } else { args.groups.clone() };
     // Such a group has never had a member.
     let unwatched =
-        if args.all { list(&mut clusters.kafka, str::is_empty).map_err(in_kafka)? } else { BTreeSet::new() };
+        if args.all { list(&mut clusters.kafka, str::is_empty).map_err(in_kafka)? } else { BTreeMap::new() };
     let groups = Vec::from_iter(names.into_iter().map(|name| {
-        let outcome = move_group(args, clusters, &pairs, &unsafe_topics, &name).map(|done| match unwatched.contains(&name) {
+        let outcome = move_group(args, clusters, &pairs, &unsafe_topics, &name).map(|done| match unwatched.contains_key(&name) {
             true => format!(
                 "{done}; Kafka cannot tell whether its consumers still run. If so, stop them, and move it again by name"
             ),
@@ -89,8 +87,8 @@ fn unsafe_topics(clusters: &mut Clusters, pairs: &[Pair]) -> BTreeMap<String, St
 pub(super) fn unmoved(Clusters { kafka, here }: &mut Clusters, topics: &BTreeSet<&str>) -> Result<Vec<String>> {
     check_coordinators(kafka).map_err(in_kafka)?;
     let (ours, mut unmoved) = (list(here, |_| true)?, Vec::new());
-    for name in list(kafka, |protocol| protocol != SHARE).map_err(in_kafka)? {
-        let mut offsets = match commits::read(kafka, &name, Isolation::Uncommitted) {
+    for (name, kind) in list(kafka, |_| true).map_err(in_kafka)? {
+        let mut offsets = match kind.read(kafka, &name, Isolation::Uncommitted) {
             // The attempt to move it tells why, and the other groups go on.
             Err(Failure::Final(_)) => {
                 unmoved.push(name);
@@ -100,7 +98,7 @@ pub(super) fn unmoved(Clusters { kafka, here }: &mut Clusters, topics: &BTreeSet
         };
         offsets.retain(|it, _| topics.contains(&*it.topic));
         let moved =
-            if ours.contains(&name) { commits::read(here, &name, Isolation::Uncommitted)? } else { Each::new() };
+            if ours.get(&name) == Some(&kind) { kind.read(here, &name, Isolation::Uncommitted)? } else { Each::new() };
         // Each group would otherwise keep two connections.
         [&mut *kafka, &mut *here].into_iter().for_each(Cluster::forget_coordinators);
         unmoved.extend(group::is_unmoved(&offsets, &moved).then_some(name));
@@ -121,13 +119,14 @@ fn check_coordinators(cluster: &mut Cluster) -> Result<()> {
 }
 
 pub(super) fn share_groups(kafka: &mut Cluster) -> Result<Vec<String>> {
-    list(kafka, |protocol| protocol == SHARE).map(Vec::from_iter)
+    Ok(list(kafka, |protocol| Kind::with_protocol(protocol) == Kind::Share)?.into_keys().collect())
 }
 
 /// The groups whose protocol type is wanted.
-fn list(cluster: &mut Cluster, is_wanted: fn(&str) -> bool) -> Result<BTreeSet<String>> {
+fn list(cluster: &mut Cluster, is_wanted: fn(&str) -> bool) -> Result<BTreeMap<String, Kind>> {
     let groups = cluster.ask_brokers(|_, broker| listed(broker))?;
-    Ok(groups.iter().filter(|it| is_wanted(&it.protocol_type)).map(|it| it.group_id.to_string()).collect())
+    let wanted = groups.iter().filter(|it| is_wanted(&it.protocol_type));
+    Ok(wanted.map(|it| (it.group_id.to_string(), Kind::with_protocol(&it.protocol_type))).collect())
 }
 
 /// Returns what it has done.
@@ -139,7 +138,7 @@ fn move_group(
     name: &str,
 ) -> Result<String> {
     [&mut clusters.kafka, &mut clusters.here].into_iter().for_each(Cluster::forget_coordinators);
-    let Some(Due { commits, left }) = due_commits(args, clusters, pairs, name)? else {
+    let Some(Due { kind, commits, left }) = due_commits(args, clusters, pairs, name)? else {
         return Ok("moved already".to_owned());
     };
     for partition in commits.keys() {
@@ -173,20 +172,48 @@ fn move_group(
     for (partition, commit) in commits.iter().filter(|(it, commit)| commit.offset > ends[it]) {
         note(format_args!("group {name}: its offset {} in {partition} lies beyond Kafka's end", commit.offset));
     }
+    // These come first, because a group that has its offsets counts as moved.
+    let configs = if kind == Kind::Share { move_configs(clusters, name)? } else { String::new() };
     // The wait may have been long.
     let is_unchanged = |now: Option<Due>| now.is_none_or(|now| now.commits == commits);
-    if !is_unchanged(due_commits(args, clusters, pairs, name)?)
-        || !commits::write_whole(&mut clusters.here, &Member::new(name), &commits)?
-    {
+    if !is_unchanged(due_commits(args, clusters, pairs, name)?) || !kind.write(&mut clusters.here, name, &commits)? {
         return Err("it has been used meanwhile; stop it, and try again".to_owned().into());
     }
-    let kept = commits::read(&mut clusters.here, name, Isolation::Uncommitted)?.len().saturating_sub(commits.len());
+    let kept = kind.read(&mut clusters.here, name, Isolation::Uncommitted)?.len().saturating_sub(commits.len());
     let kept = (kept > 0).then(|| format!("; it has kept {} that it had in Chronik", count(kept, "other")));
     let left = (!left.is_empty()).then(|| format!("; its offsets in {} stay in Kafka", some_of(&left, "topic")));
-    Ok(format!("moved with {}{}{}", count(commits.len(), "offset"), kept.unwrap_or_default(), left.unwrap_or_default()))
+    Ok(format!(
+        "moved with {}{configs}{}{}",
+        count(commits.len(), "offset"),
+        kept.unwrap_or_default(),
+        left.unwrap_or_default()
+    ))
+}
+
+/// A value that the group has in Chronik stays. Returns the words for the result.
+fn move_configs(Clusters { kafka, here }: &mut Clusters, name: &str) -> Result<String> {
+    let resource = Resource::Group(name);
+    let (theirs, ours) = (resource.describe(kafka).map_err(in_kafka)?, resource.describe(here)?);
+    let (mut changes, mut left) = (Vec::new(), Vec::new());
+    for config in theirs.into_iter().filter(|it| it.source == resource.source()) {
+        match ours.iter().find(|it| it.name == config.name) {
+            Some(own) if own.source != config.source || own.value == config.value => {
+                changes.push((config.name, config.value))
+            }
+            _ => left.push(config.name),
+        }
+    }
+    if !changes.is_empty() {
+        let remedy =
+            |why| format!("{why}; a value that you set with `chronik group config` takes the place of Kafka's");
+        resource.alter(here, &changes).map_err(|failure| failure.reworded(remedy))?;
+    }
+    let left = (!left.is_empty()).then(|| format!(", but without Kafka's {}", some_of(&left, "config")));
+    Ok(format!(" and {}{}", count(changes.len(), "config"), left.unwrap_or_default()))
 }
 
 struct Due {
+    kind: Kind,
     /// Those of Kafka that the group lacks here.
     commits: Each<Commit>,
     /// The topics whose offsets do not move.
@@ -195,7 +222,8 @@ struct Due {
 
 /// Fails unless the group may move. `None`: it has moved.
 fn due_commits(args: &Args, clusters: &mut Clusters, pairs: &BTreeMap<&str, &Pair>, name: &str) -> Result<Option<Due>> {
-    let (mut theirs, mut commits) = describe(&mut clusters.kafka, name).map_err(in_kafka)?;
+    let kind = Kind::of(&mut clusters.kafka, name).map_err(in_kafka)?.unwrap_or(Kind::Consumer);
+    let (mut theirs, mut commits) = describe(&mut clusters.kafka, name, kind).map_err(in_kafka)?;
     let mut left = Vec::from_iter(commits.keys().map(|it| it.topic.clone()).filter(|it| !pairs.contains_key(&**it)));
     left.dedup();
     if !left.is_empty() {
@@ -206,13 +234,13 @@ fn due_commits(args: &Args, clusters: &mut Clusters, pairs: &BTreeMap<&str, &Pai
         commits.retain(|it, _| left.binary_search(&it.topic).is_err());
         theirs.offsets.retain(|it, _| commits.contains_key(it));
     }
-    let (ours, _) = describe(&mut clusters.here, name)?;
+    let (ours, _) = describe(&mut clusters.here, name, kind)?;
     let why = match group::judge(&theirs, &ours) {
         group::Verdict::MembersInSource => "it still has members in Kafka; stop them".to_owned(),
         _ if commits.is_empty() => "it has no committed offsets in Kafka for these topics".to_owned(),
         group::Verdict::Commit => {
             commits.retain(|partition, _| !ours.offsets.contains_key(partition));
-            return Ok(Some(Due { commits, left }));
+            return Ok(Some(Due { kind, commits, left }));
         }
         // Its members had stopped when it moved, so it has most likely been rewound here.
         group::Verdict::Raise if has_had_members(&mut clusters.kafka, name).map_err(in_kafka)? => {
@@ -223,7 +251,7 @@ fn due_commits(args: &Args, clusters: &mut Clusters, pairs: &BTreeMap<&str, &Pai
         group::Verdict::Raise if args.all => {
             "it has lower offsets in Chronik. Unless you have rewound it there, move it by name to raise them".to_owned()
         }
-        group::Verdict::Raise => return Ok(Some(Due { commits, left })),
+        group::Verdict::Raise => return Ok(Some(Due { kind, commits, left })),
         group::Verdict::Moved => return Ok(None),
         group::Verdict::MembersHere => "it has members in Chronik; stop them".to_owned(),
         group::Verdict::HasOffsets => {
@@ -241,8 +269,11 @@ fn has_had_members(cluster: &mut Cluster, name: &str) -> Result<bool> {
     })
 }
 
-fn describe(cluster: &mut Cluster, name: &str) -> Result<(Group<Partition>, Each<Commit>)> {
+fn describe(cluster: &mut Cluster, name: &str, kind: Kind) -> Result<(Group<Partition>, Each<Commit>)> {
     let members = match membership(cluster, name)? {
+        Some(found) if found.kind() != kind => {
+            return Err("another kind of group has its name; see `chronik group list`".to_owned().into());
+        }
         Some(found) => found.members.len(),
         // Only the list has the groups of other protocols, such as that of Kafka Streams (KIP-1071).
         None => cluster.ask_coordinator(Of::Group, name, |coordinator| {
@@ -251,7 +282,7 @@ fn describe(cluster: &mut Cluster, name: &str) -> Result<(Group<Partition>, Each
             Ok(listed(coordinator)?.into_iter().filter(is_active).count())
         })?,
     };
-    let commits = commits::read_whole(cluster, name, Isolation::Committed)?;
-    let offsets = commits.iter().map(|(partition, commit)| (partition.clone(), commit.offset)).collect();
+    let commits = kind.read_whole(cluster, name, Isolation::Committed)?;
+    let offsets = commits::offsets(&commits);
     Ok((Group { members, offsets }, commits))
 }

@@ -120,6 +120,7 @@ impl Plan {
             format!("{}: Kafka has sent no records, so their format is not checked", some_of(&unseen, "partition"))
         }));
         self.warnings.extend(survey::hanging_transactions(kafka, pairs));
+        self.warnings.extend(survey::repeated_deliveries(kafka));
     }
 
     fn lacks_room(&self) -> bool {
@@ -209,7 +210,7 @@ impl fmt::Display for Plan {
         let needed = self.needed_bytes.map_or("room that Kafka does not tell this user".to_owned(), size);
         let free = self.free_bytes.map(|free| format!("; the brokers have {} free", size(free)));
         writeln!(f, "\nWith their replicas, the copies still need {needed}{}.", free.unwrap_or_default())?;
-        writeln!(f, "Configs of brokers and groups, and delegation tokens, are never copied.")?;
+        writeln!(f, "Configs of brokers and consumer groups, and delegation tokens, are never copied.")?;
         if let Some(missing) = self.access.missing() {
             writeln!(f, "Chronik gets {missing} from Kafka.")?;
         }

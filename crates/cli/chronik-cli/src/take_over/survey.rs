@@ -103,19 +103,24 @@ fn idle_transactions(kafka: &mut Cluster, partitions: &[Partition]) -> Result<Ve
     Ok(idle.collect())
 }
 
-/// The topics and groups that no stage takes, with the reason.
-pub(super) fn left_behind(both: &Both, kafka: &mut Cluster, pairs: &[Pair]) -> Vec<String> {
+/// The topics that no stage takes, with the reason.
+pub(super) fn left_behind(both: &Both, kafka: &mut Cluster, pairs: &[Pair]) -> Option<String> {
     let topics = kafka.metadata(None).map(|mut all| {
         pairs.iter().for_each(|pair| _ = all.remove(&pair.name));
         Vec::from_iter(all.into_keys().filter(|it| both.excludes(it) && !TOPICS_OF_BROKERS.contains(&it.as_str())))
     });
-    let kinds = [
-        (topics, "topic", "left out by --exclude-topics, or because --topics has no pattern with `__`"),
-        (group::share_groups(kafka), "share group", "Chronik has no share groups"),
-    ];
-    let lines = kinds.into_iter().filter_map(|(names, noun, why)| match names {
-        Ok(names) => (!names.is_empty()).then(|| format!("{}: {why}", some_of(&names, noun))),
-        Err(failure) => Some(format!("perhaps some {noun}s, which cannot be listed: {}", in_kafka(failure))),
-    });
-    lines.collect()
+    remark(topics, "topic", "left out by --exclude-topics, or because --topics has no pattern with `__`")
+}
+
+/// No API tells which records beyond its start offsets a share group has finished.
+pub(super) fn repeated_deliveries(kafka: &mut Cluster) -> Option<String> {
+    let what = "only the start offsets and configs move, so finished records beyond those offsets are delivered again";
+    remark(group::share_groups(kafka), "share group", what)
+}
+
+fn remark(names: Result<Vec<String>>, noun: &str, what: &str) -> Option<String> {
+    match names {
+        Ok(names) => (!names.is_empty()).then(|| format!("{}: {what}", some_of(&names, noun))),
+        Err(failure) => Some(format!("perhaps some {noun}s, which cannot be listed ({}): {what}", in_kafka(failure))),
+    }
 }

@@ -7,7 +7,7 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
-use kafka_client::group::Member;
+use kafka_client::group::{Member, SHARE_PROTOCOL_TYPE};
 use kafka_client::{Client, check};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::leave_group_request::MemberIdentity;
@@ -139,7 +139,8 @@ fn list_groups(client: &mut Client) -> Result<Vec<(String, ListedGroup, Commits)
         check_same_coordinators(&survey.partitions, &Survey::take(coordinator)?.partitions)?;
         let listed = coordinator.call(&ListGroupsRequest::default())?;
         check("cannot list the groups", listed.error_code, None)?;
-        for group in listed.groups {
+        // The leaders themselves take the lost records out of a share group's progress.
+        for group in listed.groups.into_iter().filter(|it| &*it.protocol_type != SHARE_PROTOCOL_TYPE) {
             let commits = commits(coordinator, &group.group_id)?;
             groups.push((broker.address.clone(), group, commits));
         }
