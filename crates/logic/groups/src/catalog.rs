@@ -2,6 +2,9 @@
 
 use model::TopicId;
 
+use crate::AssignedTopic;
+use crate::assignor::Assignment;
+
 /// The topics of the cluster, at the time of one request.
 pub trait Catalog {
     /// Differs whenever the topics, their partition counts or the ACLs differ. It may change more often, at the cost of
@@ -34,4 +37,13 @@ impl Default for GroupConfig {
     fn default() -> GroupConfig {
         GroupConfig { session_timeout_ms: 45_000, heartbeat_interval_ms: 5_000 }
     }
+}
+
+/// Leaves out the topics that have been deleted.
+pub(crate) fn named(catalog: &dyn Catalog, assignment: &Assignment) -> Vec<AssignedTopic> {
+    let topics = assignment.iter().filter_map(|(id, partitions)| {
+        let partitions = partitions.iter().copied().collect();
+        Some(AssignedTopic { topic_id: *id, topic: catalog.name_of(*id)?.into(), partitions })
+    });
+    topics.collect()
 }

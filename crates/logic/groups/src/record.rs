@@ -16,6 +16,7 @@
 //! *Not here*: the keys of KIP-848 groups ([`consumer`]), and of share and streams groups. [`Key::read`] skips them.
 
 pub mod consumer;
+mod value;
 
 use bytes::Bytes;
 pub use model::fields::Malformed;

@@ -9,9 +9,9 @@ use bytes::Bytes;
 
 use super::advance::Draft;
 use super::member::{Member, places, without_epochs};
-use super::view::named;
 use super::{Batch, Group, Surroundings};
 use crate::assignor::Assignment;
+use crate::catalog::named;
 use crate::classic::CONSUMER;
 use crate::context::Context;
 use crate::record::consumer::{ClassicProfile, MemberState, Profile};

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use super::member::without_epochs;
 use super::{Group, assign};
-use crate::assignor::Assignment;
-use crate::{Assigned, AssignedTopic, Catalog, DescribedConsumer, DescribedConsumerGroup, MemberStatus};
+use crate::catalog::named;
+use crate::{Assigned, Catalog, DescribedConsumer, DescribedConsumerGroup, MemberStatus};
 
 impl Group {
     pub(crate) fn describe(&self, catalog: &dyn Catalog) -> DescribedConsumerGroup {
@@ -42,13 +42,4 @@ impl Group {
         let named = self.members.values().flat_map(|member| &member.profile.topics);
         named.chain(self.regexes.values().flat_map(|regex| &regex.resolved.topics)).cloned().collect()
     }
-}
-
-/// Leaves out the topics that have been deleted.
-pub(super) fn named(catalog: &dyn Catalog, assignment: &Assignment) -> Vec<AssignedTopic> {
-    let topics = assignment.iter().filter_map(|(id, partitions)| {
-        let partitions = partitions.iter().copied().collect();
-        Some(AssignedTopic { topic_id: *id, topic: catalog.name_of(*id)?.into(), partitions })
-    });
-    topics.collect()
 }

@@ -29,9 +29,9 @@ use bytes::Bytes;
 use model::TopicId;
 use model::fields::{Malformed, Reader, put_i16, put_string};
 
+use super::value::{read, write};
 use crate::Record;
 use crate::assignor::Assignment;
-use values::{read, write};
 
 /// A record, without the group id in its key. The string is a member id or a regular expression; `None` is a tombstone.
 #[derive(Clone, Debug, PartialEq, Eq)]

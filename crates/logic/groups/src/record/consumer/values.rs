@@ -1,34 +1,13 @@
 //! Reads and writes the values of the records of KIP-848 groups. The parent module shows their format.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use model::TopicId;
 use model::fields::flexible::{put_bytes, put_list, put_tags, put_text};
-use model::fields::{Malformed, Reader, put_i16, put_i32, put_i64};
-use uuid::Uuid;
+use model::fields::{Malformed, Reader, put_i32, put_i64};
 
 use super::{AssignmentEpoch, ClassicProfile, Current, GroupEpoch, Held, MemberState, Profile, Resolved};
-use crate::assignor::Assignment;
-
-pub(super) trait Value: Sized {
-    fn read(reader: &mut Reader<'_>) -> Result<Self, Malformed>;
-    fn write(&self, out: &mut Vec<u8>);
-}
-
-pub(super) fn read<T: Value>(value: Option<&[u8]>) -> Result<Option<T>, Malformed> {
-    let Some(mut reader) = value.map(Reader::new) else { return Ok(None) };
-    reader.version(0)?;
-    T::read(&mut reader).map(Some)
-}
-
-pub(super) fn write<T: Value>(value: &T) -> Bytes {
-    let mut out = Vec::new();
-    put_i16(&mut out, 0);
-    value.write(&mut out);
-    out.into()
-}
+use crate::record::value::{Value, names, put_names, put_no_tags, topic_id};
 
 impl Value for GroupEpoch {
     fn read(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
@@ -109,24 +88,6 @@ impl Value for ClassicProfile {
     }
 }
 
-impl Value for Assignment {
-    fn read(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
-        reader.list(|reader| {
-            let topic = (topic_id(reader)?, reader.list(Reader::i32)?);
-            reader.tagged_fields().map(|()| topic)
-        })
-    }
-
-    fn write(&self, out: &mut Vec<u8>) {
-        put_list(out, self.iter(), |out, (id, partitions)| {
-            out.extend_from_slice(id.0.as_bytes());
-            put_list(out, partitions.iter().copied(), put_i32);
-            put_no_tags(out);
-        });
-        put_no_tags(out);
-    }
-}
-
 impl Value for Current {
     fn read(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
         let (member_epoch, previous_epoch) = (reader.i32()?, reader.i32()?);
@@ -181,24 +142,8 @@ fn held(reader: &mut Reader<'_>, member_epoch: i32) -> Result<Held, Malformed> {
     })
 }
 
-fn topic_id(reader: &mut Reader<'_>) -> Result<TopicId, Malformed> {
-    reader.array().map(Uuid::from_bytes).map(TopicId)
-}
-
-fn names(reader: &mut Reader<'_>) -> Result<BTreeSet<Arc<str>>, Malformed> {
-    reader.list(|reader| reader.string().map(Arc::from))
-}
-
 fn tagged_i64(reader: &mut Reader<'_>) -> Result<i64, Malformed> {
     reader.tagged_field(0)?.map_or(Ok(0), |field| Reader::flexible(field).i64())
-}
-
-fn put_names(out: &mut Vec<u8>, names: &BTreeSet<Arc<str>>) {
-    put_list(out, names.iter(), |out, name| put_text(out, Some(name)));
-}
-
-fn put_no_tags(out: &mut Vec<u8>) {
-    put_tags(out, &[]);
 }
 
 /// Ends a structure with one tagged field, whose tag is 0.
