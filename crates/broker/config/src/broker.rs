@@ -429,6 +429,8 @@ impl BrokerConfig {
             max_group_size: self.group_max_size,
             consumer_max_size: self.group_consumer_max_size,
             consumer_max_session_timeout_ms: self.group_consumer_max_session_timeout_ms,
+            share_max_size: self.group_share_max_size,
+            share_max_session_timeout_ms: self.group_share_max_session_timeout_ms,
             offsets_retention_minutes: self.offsets_retention_minutes,
             offsets_retention_check_interval_ms: self.offsets_retention_check_interval_ms,
             offset_metadata_max_bytes: self.offset_metadata_max_bytes,

@@ -1,10 +1,11 @@
-//! The assignors that the coordinator runs for KIP-848 groups.
+//! The assignors that the coordinator runs for KIP-848 groups. That of share groups, in `sharing`, builds on them.
 //!
 //! *Invariants*: each partition of a subscribed topic goes to exactly one member that subscribes to it; the result does
 //! not depend on the order of the members.
 //! *Not here*: racks, which Kafka's assignors ignore too.
 
 mod range;
+pub(crate) mod sharing;
 #[cfg(test)]
 mod tests;
 mod uniform;

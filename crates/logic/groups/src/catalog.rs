@@ -1,4 +1,4 @@
-//! What KIP-848 groups must know of the cluster: its topics, and the group's config.
+//! What KIP-848 groups and share groups must know of the cluster: its topics, and the group's config.
 
 use model::TopicId;
 

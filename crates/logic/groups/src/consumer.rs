@@ -47,7 +47,7 @@ const FIRST_EPOCH: i32 = 1;
 /// The member epoch with which a member joins.
 pub(crate) const JOINS: i32 = 0;
 /// The member epoch with which a member leaves.
-const LEAVES: i32 = -1;
+pub(crate) const LEAVES: i32 = -1;
 /// The member epoch of a static member that has left and will return.
 const AWAY: i32 = -2;
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use model::transaction::Producer;
 
 use crate::classic::StaticJoin;
+use crate::coordinator::ShareWrite;
 use crate::{
     Effects, Memory, Missed, Now, Rebalances, Record, Response, Settings, Ticket, TopicResult, WriteId, limits,
 };
@@ -49,13 +50,25 @@ impl Context<'_> {
 #[derive(Debug)]
 pub(crate) enum Purpose {
     /// The offsets of a commit; `topics` is for the response.
-    CommitOffsets { ticket: Ticket, topics: Vec<TopicResult> },
+    CommitOffsets {
+        ticket: Ticket,
+        topics: Vec<TopicResult>,
+    },
     /// Tombstones of offsets; `topics` is for the response.
-    DeleteOffsets { ticket: Ticket, topics: Vec<TopicResult> },
+    DeleteOffsets {
+        ticket: Ticket,
+        topics: Vec<TopicResult>,
+    },
     /// Tombstones of a group and its offsets. A large group needs several batches.
-    DeleteGroup { ticket: Ticket, group_id: Arc<str>, is_last: bool },
+    DeleteGroup {
+        ticket: Ticket,
+        group_id: Arc<str>,
+        is_last: bool,
+    },
     /// The assignments of a generation.
-    Assignment { group_id: Arc<str> },
+    Assignment {
+        group_id: Arc<str>,
+    },
     /// A static member's new member id.
     StaticJoin(Box<StaticJoin>),
     /// Records that no request waits for, such as that of a group whose last member has left.
@@ -66,6 +79,7 @@ pub(crate) enum Purpose {
     Parking,
     /// Records of a KIP-848 group, or those that change a group's protocol.
     Consumer(Box<Written>),
+    Share(Box<ShareWrite>),
 }
 
 /// What follows a write of a KIP-848 group.

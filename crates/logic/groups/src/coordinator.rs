@@ -1,7 +1,7 @@
 //! The groups of one partition of `__consumer_offsets`: handles their requests and timers.
 //!
 //! *Owns*: the table of groups, and when each group's next deadline is due. `classic` and `consumer` handle the requests to a
-//! group.
+//! group. Share groups have a table of their own, in `shares`.
 //! *Invariants*: a group is in the table while the log has a record of it or a client uses it. The time stored for a
 //! group in `deadlines` is never later than the group's next deadline.
 
@@ -13,6 +13,7 @@ mod load;
 mod observe;
 mod offsets;
 mod outcome;
+mod shares;
 mod strays;
 mod transactional;
 mod unreplicated;
@@ -21,10 +22,12 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
-pub use observe::{Assigned, GroupStatus, MemberStatus, OffsetStatus, Rebalances};
+pub use observe::{Assigned, GroupStatus, MemberStatus, OffsetStatus, ProgressStatus, Rebalances};
+pub(crate) use shares::ShareWrite;
 
 use cleanup::Cleanup;
 use deadlines::Deadlines;
+use shares::Shares;
 use unreplicated::Unreplicated;
 
 use crate::classic::left;
@@ -43,6 +46,7 @@ pub struct Groups {
     settings: Settings,
     stage: Stage,
     entries: BTreeMap<Arc<str>, Box<Entry>>,
+    shares: Shares,
     pending: Pending,
     topic_names: TopicNames,
     topics: Rc<dyn Topics>,
@@ -85,6 +89,7 @@ impl Groups {
             settings,
             stage: Stage::Loading,
             entries: BTreeMap::new(),
+            shares: Shares::default(),
             pending: Pending::default(),
             topic_names: TopicNames::default(),
             topics,
@@ -171,8 +176,11 @@ impl Groups {
             |names: &[&str], name| names.is_empty() || names.iter().any(|asked| asked.eq_ignore_ascii_case(name));
         let result = self.check_loaded().map(|()| {
             let groups = self.entries.values().map(|entry| entry.group.list());
+            let groups = groups.chain(self.shares.after(None).map(|group| group.list()));
             let groups = groups.filter(|group| matches(&request.types, group.group_type.name()));
-            groups.filter(|group| matches(&request.states, group.state.name())).collect()
+            let mut groups: Vec<_> = groups.filter(|group| matches(&request.states, group.state.name())).collect();
+            groups.sort_by(|a, b| a.group_id.cmp(&b.group_id));
+            groups
         });
         effects.answer_after(ticket, Response::ListGroups(result), self.read_at(None));
     }
@@ -180,7 +188,8 @@ impl Groups {
     /// When to call [`Groups::on_timer`], in monotonic milliseconds; `None`: no timer is needed until the next call.
     pub fn next_deadline(&self) -> Option<u64> {
         let cleanup = if self.stage == Stage::Loaded { self.cleanup.deadline() } else { u64::MAX };
-        Some(self.deadlines.first().unwrap_or(u64::MAX).min(cleanup)).filter(|deadline| *deadline != u64::MAX)
+        let of_groups = self.deadlines.first().unwrap_or(u64::MAX).min(self.shares.next_deadline());
+        Some(of_groups.min(cleanup)).filter(|deadline| *deadline != u64::MAX)
     }
 
     /// Handles expired deadlines for a limited number of groups. If more groups are due, `next_deadline` returns a time
@@ -192,6 +201,7 @@ impl Groups {
             self.rearm(&group_id);
         }
         if self.stage == Stage::Loaded {
+            self.on_share_timer(now, effects);
             self.clean_up(now, effects);
         }
     }
@@ -220,6 +230,9 @@ impl Groups {
             texts.into_iter().chain(request.instance_id).chain(request.protocols.iter().map(|known| known.name));
         if texts.into_iter().any(|text| text.len() > limits::TEXT_BYTES) {
             return Err(Error::InvalidRequest);
+        }
+        if self.shares.has(request.group_id) {
+            return Err(Error::InconsistentGroupProtocol);
         }
         let is_known = request.member_id.is_empty() || self.entries.contains_key(request.group_id);
         if is_known { Ok(()) } else { Err(Error::UnknownMemberId) }

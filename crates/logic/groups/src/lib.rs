@@ -1,7 +1,7 @@
-//! The coordinator of consumer groups (classic and KIP-848): a pure state machine for one partition of
-//! `__consumer_offsets`.
+//! The coordinator of consumer groups (classic and KIP-848) and of share groups: a pure state machine for one
+//! partition of `__consumer_offsets`.
 //!
-//! *Owns*: the groups whose ids hash to that partition, their members, and their committed offsets.
+//! *Owns*: the groups whose ids hash to that partition, their members, and their committed offsets or progress.
 //! *Invariants*: only [`Groups::replay`] changes durable state, both during and after loading; each [`Ticket`] is
 //! answered exactly once; the same calls give the same effects, in the same order.
 //! *Not here*: the wire format, the log, a clock, and randomness.
@@ -40,24 +40,26 @@ pub mod record;
 mod request;
 mod response;
 mod settings;
+mod share;
 pub mod subscription;
 mod topics;
 
 pub use catalog::{Catalog, GroupConfig};
-pub use coordinator::{Assigned, GroupStatus, Groups, MemberStatus, OffsetStatus, Rebalances};
+pub use coordinator::{Assigned, GroupStatus, Groups, MemberStatus, OffsetStatus, ProgressStatus, Rebalances};
 pub use effects::{Effect, Effects, Missed, Notice, Removal};
 pub use error::{Error, Refusal};
+pub use limits::UNFINISHED_RANGES_MAX;
 pub use memory::{Allowance, Budget, Memory};
 pub use model::coordinator::{Now, Record, Ticket, WriteError, WriteId};
 pub use model::group::GroupState;
 pub use request::{
     CommitOffsets, ConsumerHeartbeat, DeleteOffsets, FetchOffsets, Heartbeat, Join, Leave, LeavingMember, ListGroups,
-    MemberAssignment, OffsetToCommit, Protocol, Sync, TopicOffsets, TopicPartitions,
+    MemberAssignment, OffsetToCommit, Protocol, ShareHeartbeat, Sync, TopicOffsets, TopicPartitions,
 };
 pub use response::{
     AssignedTopic, ConsumerBeat, DescribedConsumer, DescribedConsumerGroup, DescribedGroup, DescribedMember,
-    FetchedOffset, FetchedTopic, GroupType, JoinRefused, Joined, JoinedMember, LeftMember, ListedGroup,
-    PartitionResult, Response, Synced, TopicResult,
+    DescribedShareGroup, DescribedShareMember, FetchedOffset, FetchedTopic, GroupType, JoinRefused, Joined,
+    JoinedMember, LeftMember, ListedGroup, PartitionResult, Response, Synced, TopicResult,
 };
 pub use settings::Settings;
 pub use topics::{KnownTopic, Topics};

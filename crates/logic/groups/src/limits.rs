@@ -51,3 +51,12 @@ pub(crate) const REGEX_PAUSE_MS: u64 = 1_000;
 
 /// The heartbeat interval of a small KIP-848 group while its partitions move.
 pub(crate) const SHORT_HEARTBEAT_MS: i32 = 200;
+
+/// Maximum number of ranges in the progress of a share group in one partition. Its record then takes about 300 KB.
+pub const UNFINISHED_RANGES_MAX: usize = 16_384;
+
+/// Size limit for a batch of share groups' records. A batch may exceed it by one progress, or by one member's records.
+pub(crate) const SHARE_BATCH_BYTES: usize = 256 << 10;
+
+/// An upper bound for the record of a share group's topic, without the group id.
+pub(crate) const SHARE_TOPIC_RECORD_BYTES: usize = 48;

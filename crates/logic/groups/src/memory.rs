@@ -12,6 +12,10 @@
 
 use std::ops::{Add, Sub};
 
+use model::share::Unfinished;
+
+use crate::record::share::PartitionCounts;
+
 /// The charge for a group, besides its id: mostly the first node of its tree of offsets.
 pub(crate) const GROUP_BYTES: usize = 1 << 10;
 /// The charge for an offset with up to [`METADATA_BYTES_INCLUDED`] of metadata.
@@ -31,6 +35,19 @@ pub(crate) fn assignment_bytes(topics: usize, partitions: usize) -> usize {
     topics * 384 + partitions * 96
 }
 
+/// The charge for a share group's progress in a partition, with up to [`RANGES_INCLUDED`] unfinished ranges.
+const PROGRESS_BYTES: usize = 640;
+const RANGES_INCLUDED: usize = 16;
+
+/// The charge for a share group's topic. The group id counts for each record, because a deletion builds all keys at once.
+pub(crate) fn share_topic_bytes(group_id: &str, counts: Option<PartitionCounts>) -> usize {
+    counts.map_or(0, |counts| (1 + counts.present as usize) * (PROGRESS_BYTES + group_id.len()))
+}
+
+pub(crate) fn ranges_bytes(ranges: usize) -> usize {
+    ranges.saturating_sub(RANGES_INCLUDED) * size_of::<Unfinished>()
+}
+
 pub(crate) fn offset_bytes(metadata: &str) -> usize {
     OFFSET_BYTES + metadata.len().saturating_sub(METADATA_BYTES_INCLUDED)
 }
@@ -42,7 +59,7 @@ pub(crate) fn member_bytes(bytes: usize) -> usize {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Budget {
-    /// Groups and their committed offsets.
+    /// Groups and their committed offsets or progress.
     Groups,
     /// Members, with their subscriptions and assignments.
     Members,
@@ -76,7 +93,8 @@ impl Allowance {
     }
 
     /// Whether offsets may take `bytes` until their transaction ends. They may exceed the budget by a quarter: most only
-    /// replace an offset, and a full budget must not stop the applications that run already.
+    /// replace an offset, and a full budget must not stop the applications that run already. The same holds for the
+    /// ranges of a share group, which last until their records are finished.
     pub(crate) fn lets_pend(&self, bytes: usize) -> bool {
         self.used.groups + bytes <= self.limit.groups.saturating_add(self.limit.groups / 4)
     }

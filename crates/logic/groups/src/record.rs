@@ -13,9 +13,10 @@
 //!
 //! Each key and value begins with its version, an i16. Version 4 is [flexible](model::fields).
 //!
-//! *Not here*: the keys of KIP-848 groups ([`consumer`]), and of share and streams groups. [`Key::read`] skips them.
+//! *Not here*: the keys of KIP-848 groups ([`consumer`]), and of share groups ([`share`]). [`Key::read`] skips them.
 
 pub mod consumer;
+pub mod share;
 mod value;
 
 use bytes::Bytes;

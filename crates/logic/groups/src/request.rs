@@ -103,6 +103,22 @@ pub struct ConsumerHeartbeat<'a> {
     pub must_name_member: bool,
 }
 
+/// ShareGroupHeartbeat. `None` means that a field has not changed since the last heartbeat.
+#[derive(Clone, Debug)]
+pub struct ShareHeartbeat<'a> {
+    pub group_id: &'a str,
+    pub member_id: &'a str,
+    /// 0 joins, and -1 leaves.
+    pub member_epoch: i32,
+    pub rack_id: Option<&'a str>,
+    /// From the request header.
+    pub client_id: &'a str,
+    /// The client's address as Kafka writes it: `/1.2.3.4`.
+    pub client_host: &'a str,
+    /// The caller has checked that the member may describe them.
+    pub topics: Option<Vec<&'a str>>,
+}
+
 #[derive(Clone, Debug)]
 pub struct Leave<'a> {
     pub group_id: &'a str,

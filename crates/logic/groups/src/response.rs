@@ -4,10 +4,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use model::TopicId;
+use model::share::{Loaded, ProgressError};
 
 use crate::assignor::{Assignment, Assignor};
 use crate::record::consumer::Profile;
-use crate::{Error, GroupState, Refusal};
+use crate::record::share;
+use crate::{Error, GroupState, ProgressStatus, Refusal};
 
 /// A response to the request of the same name.
 #[derive(Clone, Debug, PartialEq)]
@@ -34,6 +36,17 @@ pub enum Response {
     ConsumerHeartbeat(Result<ConsumerBeat, Refusal>),
     /// ConsumerGroupDescribe, for one group.
     DescribeConsumerGroup(Result<DescribedConsumerGroup, Error>),
+    ShareHeartbeat(Result<ConsumerBeat, Refusal>),
+    /// ShareGroupDescribe, for one group.
+    DescribeShareGroup(Result<DescribedShareGroup, Error>),
+    /// DescribeShareGroupOffsets, for one group: sorted by topic id and partition.
+    DescribeShareOffsets(Result<Vec<ProgressStatus>, Error>),
+    AlterShareOffsets(Result<(), Refusal>),
+    /// DeleteShareGroupOffsets: for each topic of the request, whether the group had progress in it.
+    DeleteShareOffsets(Result<Vec<bool>, Refusal>),
+    LoadProgress(Result<Loaded, ProgressError>),
+    /// One result for each write, in their order.
+    StoreProgress(Vec<Result<(), ProgressError>>),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -163,6 +176,8 @@ pub enum GroupType {
     Classic,
     /// KIP-848.
     Consumer,
+    /// KIP-932.
+    Share,
 }
 
 impl GroupType {
@@ -170,6 +185,7 @@ impl GroupType {
         match self {
             GroupType::Classic => "classic",
             GroupType::Consumer => "consumer",
+            GroupType::Share => "share",
         }
     }
 }
@@ -207,4 +223,21 @@ pub struct AssignedTopic {
     pub topic_id: TopicId,
     pub topic: Arc<str>,
     pub partitions: Vec<i32>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DescribedShareGroup {
+    pub state: GroupState,
+    pub group_epoch: i32,
+    pub assignment_epoch: i32,
+    pub assignor: &'static str,
+    pub members: Vec<DescribedShareMember>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DescribedShareMember {
+    pub member_id: Arc<str>,
+    pub member_epoch: i32,
+    pub profile: Arc<share::Profile>,
+    pub assignment: Vec<AssignedTopic>,
 }

@@ -1,5 +1,7 @@
 //! The coordinator's settings, with Kafka's names for them.
 
+use model::injected::ShareFaults;
+
 /// Settings of the coordinator. They stay the same until the partition is loaded again.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Settings {
@@ -16,6 +18,10 @@ pub struct Settings {
     /// `group.consumer.max.session.timeout.ms`. After a load it is the session timeout of a KIP-848 group, until a
     /// heartbeat brings the group's config.
     pub consumer_max_session_timeout_ms: i32,
+    /// `group.share.max.size`
+    pub share_max_size: i32,
+    /// `group.share.max.session.timeout.ms`. After a load, each member of a share group has this long for a heartbeat.
+    pub share_max_session_timeout_ms: i32,
     /// `offsets.retention.minutes`
     pub offsets_retention_minutes: i32,
     /// `offsets.retention.check.interval.ms`
@@ -26,6 +32,7 @@ pub struct Settings {
     pub bug_take_any_commit: bool,
     /// Injected fault: gives a member of a KIP-848 group partitions that another member still holds.
     pub bug_assign_before_revoke: bool,
+    pub share_faults: ShareFaults,
 }
 
 impl Default for Settings {
@@ -38,11 +45,14 @@ impl Default for Settings {
             max_group_size: i32::MAX,
             consumer_max_size: i32::MAX,
             consumer_max_session_timeout_ms: 60_000,
+            share_max_size: 200,
+            share_max_session_timeout_ms: 60_000,
             offsets_retention_minutes: 7 * 24 * 60,
             offsets_retention_check_interval_ms: 600_000,
             offset_metadata_max_bytes: 4_096,
             bug_take_any_commit: false,
             bug_assign_before_revoke: false,
+            share_faults: ShareFaults::default(),
         }
     }
 }

@@ -52,13 +52,14 @@ impl Machine for Groups {
         let settings = groups::Settings {
             bug_take_any_commit: cx.config.injected.take_any_commit,
             bug_assign_before_revoke: cx.config.injected.assign_before_revoke,
+            share_faults: cx.config.injected.shares,
             ..cx.running(&cx.image()).broker().groups()
         };
         Groups::new(settings, cx.clone())
     }
 
     fn has_bounded(&self, write: WriteId) -> bool {
-        self.is_housekeeping(write)
+        Groups::has_bounded(self, write)
     }
 
     fn apply(&mut self, offset: i64, transaction: Option<ProducerId>, key: &[u8], value: Option<&[u8]>) -> bool {

@@ -44,6 +44,9 @@ impl Groups {
         self.check_loaded()?;
         consumer::validate(request)?;
         let (group_id, joins) = (request.group_id, request.member_epoch == JOINS);
+        if self.shares.has(group_id) {
+            return Err(Refusal::new(Error::GroupIdNotFound, "the group is a share group: use another group id"));
+        }
         let is_new = !self.entries.contains_key(group_id);
         if is_new && joins {
             if !self.allowance.lets_begin(Budget::Groups, GROUP_BYTES + group_id.len()) {

@@ -9,7 +9,7 @@ use super::unreplicated::Change;
 use super::{Cleanup, Groups, Stage, outcome};
 use crate::memory::offset_bytes;
 use crate::offsets::CommittedOffset;
-use crate::record::{GroupValue, Key, Malformed, OffsetValue, consumer};
+use crate::record::{GroupValue, Key, Malformed, OffsetValue, consumer, share};
 use crate::{Effects, Error, Now, Record};
 
 impl Groups {
@@ -21,6 +21,8 @@ impl Groups {
             None => {
                 if let Some((group_id, change)) = consumer::Change::read(key, value)? {
                     self.replay_consumer(offset, group_id, change);
+                } else if let Some((group_id, change)) = share::Change::read(key, value)? {
+                    self.replay_share(offset, group_id, change);
                 }
             }
             Some(Key::Offset { group_id, topic, partition }) => {
@@ -111,6 +113,7 @@ impl Groups {
         if !self.entries.is_empty() {
             self.cleanup.look_for_strays();
         }
+        self.shares.on_loaded(now, self.settings.share_max_session_timeout_ms);
         let group_ids: Vec<_> = self.entries.keys().cloned().collect();
         for group_id in group_ids {
             self.call(&group_id, now, effects, |group, cx| group.on_loaded(cx));
@@ -120,12 +123,13 @@ impl Groups {
     /// Returns the durable state as the records of a compacted log, for comparison with a replay of the log. Omits the
     /// group record of a rebalancing group, because its state in memory is newer than the log.
     pub fn records(&self) -> impl Iterator<Item = Record> {
-        self.entries.values().flat_map(|entry| {
+        let others = self.entries.values().flat_map(|entry| {
             let offsets = entry.offsets.iter().map(|(topic, partition, committed)| {
                 committed.record(Key::Offset { group_id: entry.group.id(), topic, partition })
             });
             offsets.chain(entry.group.rebuilt_records())
-        })
+        });
+        others.chain(self.shares.after(None).flat_map(|group| group.changes().map(|change| change.write(group.id()))))
     }
 
     /// Must be called when the leadership ends: answers all waiting requests with NOT_COORDINATOR, and forgets all
@@ -139,6 +143,7 @@ impl Groups {
             self.rebalances.failed += entry.group.rebalances_under_way();
             entry.group.classic.unload(effects);
         }
-        (self.deadlines, self.pending, self.topic_names, self.unreplicated, self.memory) = Default::default();
+        (self.shares, self.deadlines, self.pending, self.topic_names, self.unreplicated, self.memory) =
+            Default::default();
     }
 }

@@ -7,11 +7,14 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use model::TopicId;
+use model::share::Progress;
+use model::{PartitionId, TopicId};
 
+use super::Entry;
+use crate::assignor::Assignment;
 use crate::record::consumer::Current;
 use crate::subscription::{self, Partitions};
-use crate::{Error, GroupState, Groups};
+use crate::{Error, GroupState, GroupType, Groups};
 
 /// Rebalance counters for one leadership of the partition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -28,9 +31,20 @@ pub struct Rebalances {
 #[derive(Clone, Debug)]
 pub struct GroupStatus {
     pub group_id: Arc<str>,
+    pub group_type: GroupType,
     pub state: GroupState,
     pub members: Vec<MemberStatus>,
     pub offsets: Vec<OffsetStatus>,
+    /// What a share group has in place of offsets. It includes hidden topics, whose undeletion changes no record.
+    pub progress: Vec<ProgressStatus>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ProgressStatus {
+    /// With the first id that the topic had.
+    pub partition: PartitionId,
+    /// `None` while the start is undecided.
+    pub progress: Option<Arc<Progress>>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -42,7 +56,7 @@ pub struct OffsetStatus {
     pub commit_timestamp_ms: i64,
 }
 
-/// A member of either protocol. Every field is shared with the group, so its cost does not depend on the assignment.
+/// A member of any protocol. Every field is shared with the group, so its cost does not depend on the assignment.
 #[derive(Clone, Debug)]
 pub struct MemberStatus {
     pub member_id: Arc<str>,
@@ -59,6 +73,8 @@ pub enum Assigned {
     Unknown,
     Classic(Bytes),
     Consumer(Arc<Current>),
+    /// Other members may have the same partitions.
+    Share(Arc<Assignment>),
 }
 
 impl Assigned {
@@ -81,6 +97,9 @@ impl Assigned {
             Assigned::Unknown => None,
             Assigned::Classic(bytes) if bytes.is_empty() => Some(Vec::new()),
             Assigned::Classic(bytes) => subscription::assigned(bytes).ok(),
+            Assigned::Share(topics) => {
+                Some(topics.iter().filter_map(|(id, it)| Some((name_of(*id)?, it.iter().copied().collect()))).collect())
+            }
             Assigned::Consumer(current) => {
                 let held = current.assigned.iter().chain(&current.revoking);
                 Some(held.filter_map(|(id, held)| Some((name_of(*id)?, held.keys().copied().collect()))).collect())
@@ -118,6 +137,9 @@ impl Groups {
     /// The members of a group, including changes that are not replicated yet.
     pub fn member_statuses(&self, group_id: &str) -> Result<Vec<MemberStatus>, Error> {
         self.check_loaded()?;
+        if let Some(group) = self.shares.get(group_id) {
+            return Ok(group.member_statuses());
+        }
         let group = &self.entries.get(group_id).ok_or(Error::GroupIdNotFound)?.group;
         Ok(group.consumer().map_or_else(|| group.classic.member_statuses(), |group| group.member_statuses()))
     }
@@ -127,23 +149,37 @@ impl Groups {
     pub fn statuses(&self, group_id: Option<&str>, offsets_max: usize) -> Vec<GroupStatus> {
         let bound = group_id.map_or(Bound::Unbounded, Bound::Excluded);
         let (mut statuses, mut weight) = (Vec::new(), 0);
-        for (group_id, entry) in self.entries.range::<str, _>((bound, Bound::Unbounded)) {
-            let offsets = self.as_listed(Cow::Borrowed(&entry.offsets), false);
-            let offsets = offsets.iter().map(|(_, partition, it)| OffsetStatus {
-                topic_id: it.topic_id.into(),
-                partition,
-                offset: it.offset,
-                commit_timestamp_ms: it.commit_timestamp_ms,
-            });
-            let (state, members) = (entry.group.state(), self.member_statuses(group_id).unwrap_or_default());
-            let status = GroupStatus { group_id: group_id.clone(), state, members, offsets: offsets.collect() };
-            weight += 1 + status.members.len() + status.offsets.len();
+        let mut others = self.entries.range::<str, _>((bound, Bound::Unbounded)).peekable();
+        let mut shares = self.shares.after(group_id).peekable();
+        loop {
+            let share = shares.next_if(|share| others.peek().is_none_or(|(id, _)| share.id() < *id));
+            let status = share.map(|share| share.status()).or_else(|| Some(self.status(others.next()?.1)));
+            let Some(status) = status else { break };
+            weight += 1 + status.members.len() + status.offsets.len() + status.progress.len();
             statuses.push(status);
             if weight >= offsets_max {
                 break;
             }
         }
         statuses
+    }
+
+    fn status(&self, Entry { group, offsets, .. }: &Entry) -> GroupStatus {
+        let offsets = self.as_listed(Cow::Borrowed(offsets), false);
+        let offsets = offsets.iter().map(|(_, partition, it)| OffsetStatus {
+            topic_id: it.topic_id.into(),
+            partition,
+            offset: it.offset,
+            commit_timestamp_ms: it.commit_timestamp_ms,
+        });
+        GroupStatus {
+            group_id: group.id().clone(),
+            group_type: group.consumer().map_or(GroupType::Classic, |_| GroupType::Consumer),
+            state: group.state(),
+            members: self.member_statuses(group.id()).unwrap_or_default(),
+            offsets: offsets.collect(),
+            progress: Vec::new(),
+        }
     }
 }
 

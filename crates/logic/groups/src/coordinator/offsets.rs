@@ -85,6 +85,7 @@ impl Groups {
         let check = self.touch(request.group_id, now, effects, |group, cx| group.check_commit(cx, request));
         match check {
             Some(check) => check,
+            None if self.shares.has(request.group_id) => Err(Error::GroupIdNotFound),
             // The group is created with its first offset.
             None if request.generation < 0 => Ok(()),
             None if request.understands_group_id_not_found => Err(Error::GroupIdNotFound),
@@ -185,6 +186,9 @@ impl Groups {
 
     /// Deletes an empty group with its offsets. The response comes when the tombstones are replicated.
     pub fn delete_group(&mut self, ticket: Ticket, group_id: &str, effects: &mut Effects) {
+        if self.shares.has(group_id) {
+            return self.delete_share_group(ticket, group_id, effects);
+        }
         let result = self.check_loaded().and_then(|()| self.delete_whole(ticket, group_id, effects));
         if let Err(error) = result {
             effects.answer(ticket, Response::DeleteGroup(Err(error)));

@@ -5,9 +5,12 @@ use crate::context::Purpose;
 use crate::{Effects, Error, JoinRefused, Now, Refusal, Response, Ticket, TopicResult, WriteError, WriteId};
 
 impl Groups {
-    /// Whether the batch only moves or removes stored offsets. It must not be refused for its size, which no client can change.
-    pub fn is_housekeeping(&self, write: WriteId) -> bool {
-        matches!(self.writes.purpose(write), Some(Purpose::Cleanup | Purpose::Parking | Purpose::DeleteGroup { .. }))
+    /// Whether the coordinator has chosen the batch's size. It must not be refused for that, which no client can change.
+    pub fn has_bounded(&self, write: WriteId) -> bool {
+        match self.writes.purpose(write) {
+            Some(Purpose::Share(write)) => write.is_bounded(),
+            purpose => matches!(purpose, Some(Purpose::Cleanup | Purpose::Parking | Purpose::DeleteGroup { .. })),
+        }
     }
 
     /// Must be called when all in-sync replicas have the batch.
@@ -41,6 +44,7 @@ impl Groups {
                 self.on_consumer_write(now, *written, outcome, effects);
             }
             (Some(Purpose::Consumer(written)), _) => written.finish(outcome.map_err(Refusal::from), effects),
+            (Some(Purpose::Share(write)), _) => self.on_share_write(now, *write, outcome, was_appended, effects),
             (Some(Purpose::Cleanup), _) => self.cleanup.on_outcome(now, was_appended),
             (Some(Purpose::Assignment { group_id }), _) => {
                 self.call(&group_id, now, effects, |group, cx| group.classic.on_assignment(cx, write, outcome));
@@ -77,6 +81,7 @@ pub(super) fn refuse(purpose: Purpose, error: Error, effects: &mut Effects) {
         Purpose::DeleteGroup { ticket, .. } => effects.answer(ticket, Response::DeleteGroup(Err(error))),
         Purpose::StaticJoin(join) => refuse_join(join.ticket, error, effects),
         Purpose::Consumer(written) => written.finish(Err(error.into()), effects),
+        Purpose::Share(write) => write.finish(Err(error.into()), effects),
         // No request to answer here: SyncGroup requests that wait for the assignment are stored with their members.
         Purpose::Assignment { .. } | Purpose::Unawaited | Purpose::Cleanup | Purpose::Parking => {}
     }

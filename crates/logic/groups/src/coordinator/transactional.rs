@@ -26,6 +26,7 @@ impl Groups {
         let check = self.check_loaded().and_then(|()| match self.entries.get(group_id) {
             _ if !(1..=limits::TEXT_BYTES).contains(&group_id.len()) => Err(Error::InvalidGroupId),
             Some(entry) => entry.group.check_transactional_commit(request),
+            None if self.shares.has(group_id) => Err(Error::GroupIdNotFound),
             None if generation < 0 => Ok(()),
             None => Err(Error::IllegalGeneration),
         });

@@ -13,6 +13,7 @@ mod moves;
 mod random;
 mod replay;
 mod requests;
+mod shares;
 mod strays;
 mod transactional;
 mod transcripts;

@@ -51,6 +51,13 @@ fn response(response: &Response) -> String {
             format!("{error}{}", message.as_ref().map_or(String::new(), |message| format!(": {message}")))
         }
         Response::DescribeConsumerGroup(Ok(group)) => consumer::described(group),
+        Response::ShareHeartbeat(_)
+        | Response::DescribeShareGroup(_)
+        | Response::DescribeShareOffsets(_)
+        | Response::AlterShareOffsets(_)
+        | Response::DeleteShareOffsets(_)
+        | Response::LoadProgress(_)
+        | Response::StoreProgress(_) => unreachable!("no transcript has a share group"),
         Response::Heartbeat(Ok(())) => "alive".to_owned(),
         Response::Leave(Ok(members)) => {
             let members = members.iter().map(|member| {

@@ -1,0 +1,70 @@
+//! Removes the members of share groups whose sessions have ended, and the progress in topics that are gone for good.
+//!
+//! A hidden topic keeps its progress, which goes by the topic's first id. So an undeletion needs no record.
+
+use std::sync::Arc;
+
+use model::TopicId;
+
+use super::{Entry, Shares};
+use crate::coordinator::Deadlines;
+use crate::{Effects, Groups, Missed, Now, Removal, limits};
+
+#[derive(Debug)]
+pub(super) struct Session {
+    pub(super) group_id: Arc<str>,
+    pub(super) member_id: Arc<str>,
+    pub(super) timeout_ms: i32,
+}
+
+impl Shares {
+    pub(in crate::coordinator) fn next_deadline(&self) -> u64 {
+        self.deadlines.first().unwrap_or(u64::MAX)
+    }
+
+    pub(in crate::coordinator) fn on_loaded(&mut self, now: Now, session_timeout_ms: i32) {
+        for entry in self.entries.values_mut() {
+            entry.group.renew_all_sessions(now.monotonic_ms.saturating_add_signed(session_timeout_ms.into()));
+            // Topics may have been purged while no broker had this partition loaded.
+            entry.wake_by(&mut self.deadlines, now.monotonic_ms);
+        }
+    }
+
+    pub(in crate::coordinator) fn on_topic_purged(&mut self, now: Now, id: TopicId) {
+        for entry in self.entries.values_mut().filter(|entry| entry.group.has_topic(id)) {
+            entry.wake_by(&mut self.deadlines, now.monotonic_ms);
+        }
+    }
+
+    pub(super) fn renew(&mut self, now: Now, session: &Session) {
+        let Some(entry) = self.entries.get_mut(&session.group_id) else { return };
+        let expires_at = now.monotonic_ms.saturating_add_signed(session.timeout_ms.into());
+        entry.group.renew_session(&session.member_id, expires_at);
+        entry.wake_by(&mut self.deadlines, expires_at);
+    }
+}
+
+impl Entry {
+    fn wake_by(&mut self, deadlines: &mut Deadlines, deadline: u64) {
+        if deadline < self.armed_at {
+            deadlines.set(self.group.id(), &mut self.armed_at, deadline);
+        }
+    }
+}
+
+impl Groups {
+    pub(in crate::coordinator) fn on_share_timer(&mut self, now: Now, effects: &mut Effects) {
+        let now_ms = now.monotonic_ms;
+        for _ in 0..limits::GROUPS_PER_TIMER {
+            let Some(group_id) = self.shares.deadlines.due(now_ms) else { break };
+            let Entry { group, armed_at } = &mut **self.shares.entries.get_mut(&group_id).expect("it has a deadline");
+            let member_ids = group.expired(now_ms);
+            let mut records = group.remove(&member_ids);
+            records.extend(group.delete_topics(|id| self.topics.find(id.into()).is_none()));
+            // The append may be refused.
+            let retry_at = if records.is_empty() { u64::MAX } else { now_ms.saturating_add_signed(limits::RETRY_MS) };
+            self.shares.deadlines.set(&group_id, armed_at, group.next_expiry(now_ms).min(retry_at));
+            self.write_removal(Removal { group_id, missed: Missed::Heartbeat, member_ids }, records, effects);
+        }
+    }
+}

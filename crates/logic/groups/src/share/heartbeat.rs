@@ -1,0 +1,105 @@
+//! ShareGroupHeartbeat: the one request with which a member joins, stays, gets its partitions and leaves.
+
+use std::sync::Arc;
+
+use model::share::ShareConfig;
+
+use super::{Group, Surroundings};
+use crate::consumer::{JOINS, LEAVES};
+use crate::record::share::{Change, Current, Profile};
+use crate::{Budget, ConsumerBeat, Error, Now, Refusal, Settings, ShareHeartbeat, limits};
+
+/// The checks that need no group.
+pub(crate) fn validate(request: &ShareHeartbeat<'_>) -> Result<(), Refusal> {
+    let ShareHeartbeat { group_id, member_id, member_epoch, rack_id, client_id, client_host, ref topics } = *request;
+    let mut texts = [group_id, member_id, client_id, client_host]
+        .into_iter()
+        .chain(rack_id)
+        .chain(topics.iter().flatten().copied());
+    let faults = [
+        (group_id.is_empty(), "the group id is empty"),
+        (member_id.is_empty(), "the member id is empty"),
+        (texts.any(|text| text.len() > limits::TEXT_BYTES), "an id or a name is too long"),
+        (member_epoch < LEAVES, "the member epoch is below -1"),
+        (member_epoch == JOINS && topics.is_none(), "a member that joins must send its topics"),
+    ];
+    let fault = faults.into_iter().find(|(is_found, _)| *is_found);
+    fault.map_or(Ok(()), |(_, fault)| Err(Refusal::new(Error::InvalidRequest, fault)))
+}
+
+impl Group {
+    pub(crate) fn heartbeat(
+        &mut self,
+        now: Now,
+        around: &mut Surroundings<'_>,
+        request: &ShareHeartbeat<'_>,
+        config: &ShareConfig,
+    ) -> Result<ConsumerBeat, Refusal> {
+        self.admit(around.settings, request)?;
+        let (id, member_id) = (request.member_id, Arc::<str>::from(request.member_id));
+        if request.member_epoch == LEAVES {
+            around.records = self.remove(std::slice::from_ref(&member_id));
+            return Ok(ConsumerBeat { member_id, member_epoch: LEAVES, heartbeat_interval_ms: 0, assignment: None });
+        }
+        let before = self.members.get(id).map(|member| &member.profile);
+        let profile = updated(before, request);
+        let mut has_new_topics = false;
+        if before != Some(&profile) {
+            around.take(Budget::Members, profile.bytes(id).saturating_sub(before.map_or(0, |it| it.bytes(id))))?;
+            around.records.push(Change::Member(id, Some(profile.clone())).write(&self.id));
+            has_new_topics = before.is_none_or(|before| before.topics != profile.topics);
+        }
+        let (assigned, is_final) = self.target_for(now, around, id, has_new_topics.then_some(&profile))?;
+        let (current, mut member_epoch) = (self.current(id), self.group_epoch());
+        // A new assignment needs a new member epoch, which shows later whether the member has received it.
+        if has_new_topics || assigned != current.assigned && current.member_epoch == member_epoch {
+            around.records.push(self.raise_epoch());
+            member_epoch = self.next_epoch();
+        }
+        if member_epoch != current.member_epoch || assigned != current.assigned {
+            let next = Current { member_epoch, previous_epoch: request.member_epoch, assigned: assigned.clone() };
+            around.records.push(Change::Current(id, Some(next)).write(&self.id));
+        }
+        // A client sends its topics again after an error, when it may have missed an assignment.
+        let is_news = request.member_epoch != member_epoch || request.topics.is_some();
+        let longest_ms = if is_final { i32::MAX } else { limits::SHORT_HEARTBEAT_MS };
+        Ok(ConsumerBeat {
+            member_id,
+            member_epoch,
+            heartbeat_interval_ms: config.heartbeat_interval_ms.min(longest_ms),
+            assignment: is_news.then(|| Arc::unwrap_or_clone(assigned)),
+        })
+    }
+
+    fn admit(&self, settings: &Settings, request: &ShareHeartbeat<'_>) -> Result<(), Refusal> {
+        let members_max = usize::try_from(settings.share_max_size).unwrap_or(0).min(limits::MEMBERS);
+        let current = self.current(request.member_id);
+        match (request.member_epoch, self.members.contains_key(request.member_id)) {
+            (JOINS, false) if self.members.len() >= members_max => Err(Refusal::new(
+                Error::GroupMaxSizeReached,
+                format!("the share group has reached its limit of {members_max} members: see group.share.max.size"),
+            )),
+            (JOINS, _) | (LEAVES, true) => Ok(()),
+            (_, false) if self.is_vacant() => Err(Error::GroupIdNotFound.into()),
+            (_, false) => Err(Error::UnknownMemberId.into()),
+            (sent, true) if sent == current.member_epoch || sent == current.previous_epoch => Ok(()),
+            (_, true) => Err(Error::FencedMemberEpoch.into()),
+        }
+    }
+}
+
+/// Applies the fields that the request has.
+fn updated(before: Option<&Arc<Profile>>, request: &ShareHeartbeat<'_>) -> Arc<Profile> {
+    let before = before.filter(|_| request.member_epoch != JOINS).cloned().unwrap_or_default();
+    let is_bare = request.rack_id.is_none() && request.topics.is_none();
+    if is_bare && *before.client_id == *request.client_id && *before.client_host == *request.client_host {
+        return before;
+    }
+    let names = |names: &Vec<&str>| names.iter().copied().map(Arc::from).collect();
+    Arc::new(Profile {
+        rack_id: request.rack_id.map(Arc::from).or_else(|| before.rack_id.clone()),
+        client_id: request.client_id.into(),
+        client_host: request.client_host.into(),
+        topics: request.topics.as_ref().map_or_else(|| before.topics.clone(), names),
+    })
+}
