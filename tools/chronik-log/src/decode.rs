@@ -7,6 +7,7 @@
 
 mod consumers;
 mod offsets;
+mod shares;
 mod states;
 
 use std::fmt;
@@ -71,20 +72,18 @@ impl Decode {
 }
 
 fn of_groups(key: &[u8], value: Option<&[u8]>, form: Form) -> Result<Option<Decoded>, Malformed> {
-    match offsets::decode(key, value, form)? {
-        None => consumers::decode(key, value, form),
-        decoded => Ok(decoded),
-    }
+    let decoders = [offsets::decode, consumers::decode, shares::decode];
+    decoders.iter().find_map(|decode| decode(key, value, form).transpose()).transpose()
 }
 
 impl Decoded {
     /// A record whose text is made from its JSON. Without a value it is a tombstone.
-    fn of_fields(kind: &str, key: &[(&str, &str)], value: Option<Value>, form: Form) -> Decoded {
+    fn of_fields(kind: &str, key: &[(&str, impl Clone + Into<Value>)], value: Option<Value>, form: Form) -> Decoded {
+        let key = key.iter().map(|(field, name)| (*field, Into::<Value>::into(name.clone())));
         if form.is_json {
-            let key = key.iter().map(|(field, name)| (*field, Value::from(*name)));
             return Decoded::Json(key.chain([("type", kind.into()), ("value", value.into())]).collect());
         }
-        let names: Vec<_> = key.iter().map(|(field, name)| format!("{} {}", words(field), quoted(name))).collect();
+        let names: Vec<_> = key.map(|(field, name)| format!("{} {}", words(field), plain(&name))).collect();
         let shown = value.as_ref().map_or_else(|| "deleted".to_owned(), plain);
         Decoded::Text(format!("{}, {}: {shown}", names.join(", "), words(kind)))
     }

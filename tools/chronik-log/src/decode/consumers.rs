@@ -53,6 +53,6 @@ fn current(member: &Current) -> Value {
     })
 }
 
-fn topic<'a>(id: &TopicId, partitions: impl IntoIterator<Item = &'a i32>) -> Value {
+pub(super) fn topic<'a>(id: &TopicId, partitions: impl IntoIterator<Item = &'a i32>) -> Value {
     json!({"topic_id": kafka_id::to_text(id.0), "partitions": partitions.into_iter().copied().collect::<Value>()})
 }

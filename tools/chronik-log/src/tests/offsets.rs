@@ -166,3 +166,31 @@ fn the_states_of_transactions_are_decoded() {
     );
     assert_eq!(json[0]["value"]["topics"], json!([{"topic": "t", "partitions": [3]}]));
 }
+
+#[test]
+fn the_records_of_share_groups_are_decoded() {
+    use groups::record::share::{Change, GroupEpoch, PartitionCounts, PartitionState};
+    use model::share::{Progress, Unfinished};
+    let id = model::PartitionId { topic_id: model::TopicId(Default::default()), partition: 2 };
+    let unfinished = vec![Unfinished { offsets: 5..7, deliveries: 1 }];
+    let progress = Some(Progress { start_offset: 5, end_offset: 9, unfinished, last_record_epoch: None }.into());
+    let changes = [
+        Change::Epoch(Some(GroupEpoch(3))),
+        Change::Member("m", None),
+        Change::Current("m", Some(Default::default())),
+        Change::Topic(id.topic_id, Some(PartitionCounts { first: 1, present: 3 })),
+        Change::Partition(id, Some(PartitionState { number: 4, progress, ..PartitionState::default() })),
+    ];
+    let (lines, json) = dump("__consumer_offsets-0", &changes.map(|change| change.write("g")));
+    assert_eq!(
+        lines,
+        [
+            r#"group "g", share group epoch: epoch 3"#,
+            r#"group "g", member "m", share subscription: deleted"#,
+            r#"group "g", member "m", share assignment: assigned [], member epoch 0"#,
+            r#"group "g", topic id "AAAAAAAAAAAAAAAAAAAAAA", share topic: first partition count 1, partition count 3"#,
+            r#"group "g", topic id "AAAAAAAAAAAAAAAAAAAAAA", partition 2, share partition: progress (end offset 9, start offset 5, unfinished [(deliveries 1, end 7, start 5)]), write number 4"#,
+        ]
+    );
+    assert_eq!(json[4]["partition"], 2);
+}
