@@ -1,6 +1,7 @@
 //! The topics that the test broker's offsets belong to. A topic exists from its first use on, except the one named `gone`.
 
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 
 use groups::record::TopicId;
 use groups::{KnownTopic, Topics};
@@ -15,6 +16,8 @@ pub(crate) const SKIPPED_EPOCH: i32 = 999;
 pub(crate) struct Metadata {
     kept: RefCell<Vec<KnownTopic>>,
     used_ids: RefCell<Vec<TopicId>>,
+    /// The first id of each topic that has got another.
+    pub first_ids: RefCell<BTreeMap<TopicId, TopicId>>,
 }
 
 impl Metadata {
@@ -62,6 +65,7 @@ impl Topics for Metadata {
     }
 
     fn find(&self, id: TopicId) -> Option<KnownTopic> {
+        let id = self.first_ids.borrow().get(&id).copied().unwrap_or(id);
         self.kept.borrow().iter().find(|topic| topic.id == id).cloned()
     }
 

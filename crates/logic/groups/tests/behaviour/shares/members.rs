@@ -195,3 +195,20 @@ fn operators_see_share_groups_among_the_others() {
     let described = broker.ask(|it, _, ticket, fx| it.describe_share_group(ticket, "g", &topics, fx));
     assert_eq!(contents!(DescribeShareGroup, described).unwrap().members[0].assignment[0].partitions, [0, 1]);
 }
+
+#[test]
+fn the_assignor_pauses_after_a_large_run_and_leaves_no_targets_of_a_refused_batch() {
+    let mut broker = with_topic(1_000);
+    broker.share("a", 0);
+    // The pause of the first run is not kept, because the group did not exist yet.
+    broker.share("a", 1);
+    let early = broker.share("b", 0);
+    assert_eq!((assigned(&early).len(), early.heartbeat_interval_ms), (0, 200));
+    broker.advance_to(200);
+    broker.set_topic("t", 1_200);
+    broker.refusals.push_back(WriteError::NotEnoughReplicas);
+    assert_eq!(broker.send(&heartbeat("a", 1)), Err(Error::CoordinatorNotAvailable));
+    assert_eq!(broker.share("b", early.member_epoch).assignment, None);
+    broker.advance_to(400);
+    assert_eq!(assigned(&broker.share("b", early.member_epoch)).len(), 600);
+}

@@ -6,6 +6,7 @@ use model::share::{Progress, StoreProgress};
 
 use super::{assigned, heartbeat, load, partition, with_ranges, with_topic};
 use crate::broker::{Broker, Done};
+use crate::catalog::id_of;
 
 /// With one member, whose epoch is 1.
 fn joined(partitions: i32) -> Broker {
@@ -128,7 +129,11 @@ fn progress_follows_its_topic_until_that_is_purged() {
         broker.share("a", 0);
         assert_eq!(broker.starts(), [-1], "another topic has the name");
         broker.on_topic_changed(&broker.metadata.list(id, Some("renamed")));
-        assert_eq!(broker.starts(), [4, -1]);
+        let new_id = id_of("renamed", 0);
+        broker.metadata.first_ids.borrow_mut().insert(new_id.into(), id);
+        broker.topics.set(new_id, 1);
+        let beat = broker.send(&ShareHeartbeat { topics: Some(vec!["renamed"]), ..heartbeat("b", 0) }).unwrap();
+        assert_eq!((beat.assignment, broker.starts()), (Some([(new_id, [0].into())].into()), vec![4, -1]));
         let before = broker.metadata.purge(id);
         broker.refusals.push_back(WriteError::NotEnoughReplicas);
         if misses_purge {
