@@ -9,7 +9,7 @@
 //! groups::ask          sends the closure to the shard of the group's partition (`CoordinateGroup`)
 //! shard::coordinator   calls it with that partition's `Groups` and a ticket: `Groups::join`
 //!                      replies when an effect answers the ticket, which may be at the end of the rebalance
-//! join_group::run      takes the outcome out of `Response::Join`, and builds Kafka's response
+//! join_group::run      builds Kafka's response from the outcome, whose type `kind::Join` names
 //! ```
 
 pub(crate) mod catalog;
@@ -39,6 +39,7 @@ use metadata::image::Image;
 use model::PartitionId;
 
 use crate::broker::Broker;
+use crate::kind::Kind;
 use crate::wire::error::{self, Code, KafkaCode};
 
 impl KafkaCode for Error {
@@ -60,49 +61,36 @@ pub(super) fn each_once<T: Ord + Clone>(ids: impl IntoIterator<Item = T>) -> imp
 
 /// Sends a request to the coordinator of a group, if that is this broker. `ask` calls the method of [`Groups`] for the
 /// request.
-pub(super) async fn ask(
+pub(super) async fn ask<K: Kind<Response, Error>>(
     broker: &Broker,
     group_id: &str,
     ask: impl FnOnce(&mut Groups, Now, Ticket, &mut Effects) + Send + Sync + 'static,
-) -> Result<Response, Error> {
-    ask_with_image(broker, group_id, |groups, _, now, ticket, effects| ask(groups, now, ticket, effects)).await
+) -> K::Outcome {
+    ask_with_image::<K>(broker, group_id, |groups, _, now, ticket, effects| ask(groups, now, ticket, effects)).await
 }
 
 /// As [`ask`], with the metadata of the coordinator's shard, which may differ from that of this shard.
-pub(super) async fn ask_with_image(
+pub(super) async fn ask_with_image<K: Kind<Response, Error>>(
     broker: &Broker,
     group_id: &str,
     ask: impl FnOnce(&mut Groups, &Image, Now, Ticket, &mut Effects) + Send + Sync + 'static,
-) -> Result<Response, Error> {
-    let partition = partition_of(&broker.image(), group_id).ok_or(Error::NotCoordinator)?;
-    ask_partition(broker, partition, ask).await
+) -> K::Outcome {
+    let Some(partition) = partition_of(&broker.image(), group_id) else {
+        return K::outcome(Err(Error::NotCoordinator));
+    };
+    ask_partition::<K>(broker, partition, ask).await
 }
 
 /// Sends a request to the coordinator of all groups of a partition.
-pub(super) async fn ask_partition(
+pub(super) async fn ask_partition<K: Kind<Response, Error>>(
     broker: &Broker,
     partition: PartitionId,
     ask: impl FnOnce(&mut Groups, &Image, Now, Ticket, &mut Effects) + Send + Sync + 'static,
-) -> Result<Response, Error> {
+) -> K::Outcome {
     let asked = broker.ask(broker.shard_of(partition), CoordinateGroup { partition, ask: Box::new(ask) });
     // A join may wait for minutes. When the broker stops, the error sends the member to the next coordinator.
-    match broker.shard.wait_until_stop(asked).await {
-        Some(Ok(response)) => response,
-        Some(Err(_)) | None => Err(Error::NotCoordinator),
-    }
+    K::outcome(broker.shard.wait_until_stop(asked).await.and_then(Result::ok).unwrap_or(Err(Error::NotCoordinator)))
 }
-
-/// Extracts the outcome from the response to a request of this kind.
-macro_rules! outcome {
-    ($response:expr, $kind:ident) => {
-        match $response {
-            Ok(groups::Response::$kind(outcome)) => outcome,
-            Ok(_) => unreachable!("a request is answered in its own kind"),
-            Err(error) => Err(error.into()),
-        }
-    };
-}
-pub(super) use outcome;
 
 pub(super) fn code<T>(outcome: &Result<T, Error>) -> Code {
     outcome.as_ref().err().map_or(error::NONE, |error| error.code())

@@ -15,7 +15,7 @@
 //! records, groups, transactions   the handlers of those APIs, one file for each
 //! topics, configs, cluster        the handlers of the admin APIs
 //! access                          the handlers of logins, ACLs, users and quotas
-//! broker                          the handlers' way to the shards and the metadata core
+//! broker, kind                    the handlers' way to the shards and the metadata core; the coordinators' outcomes
 //! wire, tags                      versions, error codes and encoding; Chronik's own tagged fields
 //! log_levels                      the levels of the process's log, which clients can change
 //! ```
@@ -32,6 +32,7 @@ mod configs;
 mod connection;
 mod context;
 mod groups;
+mod kind;
 pub mod log_levels;
 mod memory;
 mod records;

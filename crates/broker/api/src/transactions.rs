@@ -22,6 +22,7 @@ use model::{PartitionId, ProducerId};
 use transactions::{AddPartitions, Effects, Error, Now, Response, Ticket, Transactions};
 
 use crate::broker::Broker;
+use crate::kind::{self, Kind};
 use crate::wire::error::{Code, KafkaCode};
 
 impl KafkaCode for Error {
@@ -37,37 +38,23 @@ pub(super) fn partition_of(image: &Image, transactional_id: &str) -> Option<Part
 
 /// Sends a request to the coordinator of a partition, if that is this broker. `ask` calls the method of
 /// [`Transactions`] for the request, and gets the metadata of the coordinator's shard.
-pub(super) async fn ask(
+pub(super) async fn ask<K: Kind<Response, Error>>(
     broker: &Broker,
     partition: Option<PartitionId>,
     ask: impl FnOnce(&mut Transactions, &Image, Now, Ticket, &mut Effects) + Send + Sync + 'static,
-) -> Result<Response, Error> {
-    let partition = partition.ok_or(Error::NotCoordinator)?;
+) -> K::Outcome {
+    let Some(partition) = partition else { return K::outcome(Err(Error::NotCoordinator)) };
     let asked = broker.ask(broker.shard_of(partition), CoordinateTransaction { partition, ask: Box::new(ask) });
-    match broker.shard.wait_until_stop(asked).await {
-        Some(Ok(response)) => response,
-        Some(Err(_)) | None => Err(Error::NotCoordinator),
-    }
+    K::outcome(broker.shard.wait_until_stop(asked).await.and_then(Result::ok).unwrap_or(Err(Error::NotCoordinator)))
 }
-
-/// Extracts the outcome from the response to a request of this kind.
-macro_rules! outcome {
-    ($response:expr, $kind:ident) => {
-        $response.and_then(|response| match response {
-            ::transactions::Response::$kind(outcome) => outcome,
-            _ => unreachable!("a request is answered in its own kind"),
-        })
-    };
-}
-pub(super) use outcome;
 
 pub(super) async fn add_partitions(broker: &Broker, request: AddPartitions) -> Result<(), Error> {
     let partition = partition_of(&broker.image(), &request.transactional_id);
-    let added = ask(broker, partition, move |transactions, image, now, ticket, effects| {
+    let added = ask::<kind::AddPartitions>(broker, partition, move |transactions, image, now, ticket, effects| {
         let names = |topic_id| image.topic(topic_id).map(|topic| topic.name.clone());
         transactions.add_partitions(now, ticket, &request, &names, effects);
     });
-    outcome!(added.await, AddPartitions)
+    added.await
 }
 
 pub(super) fn producer(id: WireProducerId, epoch: i16) -> Producer {

@@ -3,16 +3,16 @@
 //! *Behaviour*: a classic group gets GROUP_ID_NOT_FOUND, like one that does not exist; tools then send DescribeGroups.
 //! *Versions*: 0 and 1.
 
-use groups::{AssignedTopic, DescribedConsumer, DescribedConsumerGroup, Error};
+use groups::{AssignedTopic, DescribedConsumer, Error};
 use kafka_protocol::messages::consumer_group_describe_response::{Assignment, DescribedGroup, Member, TopicPartitions};
 use kafka_protocol::messages::{ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, GroupId, TopicName};
 use kafka_protocol::protocol::StrBytes;
 
-use crate::RequestContext;
 use crate::access::authorized_operations::{NOT_ASKED, ON_GROUP};
 use crate::groups::catalog::Topics;
-use crate::groups::{ask_with_image, each_once, maybe_text, outcome, text};
+use crate::groups::{ask_with_image, each_once, maybe_text, text};
 use crate::memory::join_bounded;
+use crate::{RequestContext, kind};
 
 /// The protocol that a member speaks.
 const CLASSIC: i8 = 0;
@@ -30,11 +30,14 @@ pub(crate) async fn run(
 
 async fn describe(context: &RequestContext, group_id: GroupId) -> DescribedGroup {
     let id = group_id.clone();
-    let described = ask_with_image(&context.broker, &group_id, move |groups, image, _, ticket, effects| {
-        groups.describe_consumer_group(ticket, &id, &Topics::of(image), effects);
-    });
-    let described: Result<DescribedConsumerGroup, Error> = outcome!(described.await, DescribeConsumerGroup);
-    let described = match described {
+    let described = ask_with_image::<kind::DescribeConsumerGroup>(
+        &context.broker,
+        &group_id,
+        move |groups, image, _, ticket, effects| {
+            groups.describe_consumer_group(ticket, &id, &Topics::of(image), effects);
+        },
+    );
+    let described = match described.await {
         Ok(group) => DescribedGroup::default()
             .with_group_state(StrBytes::from_static_str(group.state.name()))
             .with_group_epoch(group.group_epoch)

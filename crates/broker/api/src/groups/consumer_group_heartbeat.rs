@@ -13,9 +13,9 @@ use kafka_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeart
 use kafka_protocol::protocol::StrBytes;
 use model::{TopicId, level};
 
-use crate::RequestContext;
 use crate::groups::catalog::{Sender, Topics};
-use crate::groups::{ask_with_image, outcome, text};
+use crate::groups::{ask_with_image, text};
+use crate::{RequestContext, kind};
 
 pub(crate) async fn run(
     context: &RequestContext,
@@ -44,27 +44,35 @@ async fn beat(context: &RequestContext, request: ConsumerGroupHeartbeatRequest) 
     let client_host = format!("/{}", context.session.ip());
     let fresh_uuid = if request.member_id.is_empty() { broker.rt.random_uuid().to_string() } else { String::new() };
     let (sender, must_name_member) = (Sender::of(context), context.header.version >= 1);
-    let heard = ask_with_image(broker, &group_id, move |groups, image, now, ticket, effects| {
-        let topics = request.subscribed_topic_names.as_ref();
-        let heartbeat = ConsumerHeartbeat {
-            group_id: &request.group_id,
-            member_id: &request.member_id,
-            member_epoch: request.member_epoch,
-            instance_id: request.instance_id.as_deref(),
-            rack_id: request.rack_id.as_deref(),
-            client_id: &client_id,
-            client_host: &client_host,
-            rebalance_timeout_ms: request.rebalance_timeout_ms,
-            topics: topics.map(|names| names.iter().map(|name| name.as_str()).collect()),
-            regex: request.subscribed_topic_regex.as_deref(),
-            assignor: request.server_assignor.as_deref(),
-            owned: request.topic_partitions.as_deref().map(owned),
-            fresh_uuid: &fresh_uuid,
-            must_name_member,
-        };
-        groups.consumer_heartbeat(now, ticket, &heartbeat, &Topics { image, sender: Some(&sender) }, &config, effects);
-    });
-    outcome!(heard.await, ConsumerHeartbeat)
+    let heard =
+        ask_with_image::<kind::ConsumerHeartbeat>(broker, &group_id, move |groups, image, now, ticket, effects| {
+            let topics = request.subscribed_topic_names.as_ref();
+            let heartbeat = ConsumerHeartbeat {
+                group_id: &request.group_id,
+                member_id: &request.member_id,
+                member_epoch: request.member_epoch,
+                instance_id: request.instance_id.as_deref(),
+                rack_id: request.rack_id.as_deref(),
+                client_id: &client_id,
+                client_host: &client_host,
+                rebalance_timeout_ms: request.rebalance_timeout_ms,
+                topics: topics.map(|names| names.iter().map(|name| name.as_str()).collect()),
+                regex: request.subscribed_topic_regex.as_deref(),
+                assignor: request.server_assignor.as_deref(),
+                owned: request.topic_partitions.as_deref().map(owned),
+                fresh_uuid: &fresh_uuid,
+                must_name_member,
+            };
+            groups.consumer_heartbeat(
+                now,
+                ticket,
+                &heartbeat,
+                &Topics { image, sender: Some(&sender) },
+                &config,
+                effects,
+            );
+        });
+    heard.await
 }
 
 /// A topic may be listed more than once.

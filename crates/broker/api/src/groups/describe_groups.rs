@@ -10,9 +10,9 @@ use kafka_protocol::protocol::StrBytes;
 
 use crate::access::authorized_operations::{NOT_ASKED, ON_GROUP};
 use crate::broker::Broker;
-use crate::groups::{ask, each_once, maybe_text, outcome, text};
+use crate::groups::{ask, each_once, maybe_text, text};
 use crate::memory::join_bounded;
-use crate::{Header, RequestContext};
+use crate::{Header, RequestContext, kind};
 
 pub(crate) async fn run(context: &RequestContext, request: DescribeGroupsRequest) -> DescribeGroupsResponse {
     let operations = if request.include_authorized_operations { ON_GROUP } else { NOT_ASKED };
@@ -27,10 +27,10 @@ pub(crate) async fn run(context: &RequestContext, request: DescribeGroupsRequest
 
 async fn describe(broker: &Broker, header: Header, group_id: GroupId) -> DescribedGroup {
     let id = group_id.to_string();
-    let described =
-        ask(broker, &group_id, move |groups, _, ticket, effects| groups.describe_group(ticket, &id, effects));
-    let described: Result<groups::DescribedGroup, groups::Error> = outcome!(described.await, DescribeGroup);
-    let described = match described {
+    let described = ask::<kind::DescribeGroup>(broker, &group_id, move |groups, _, ticket, effects| {
+        groups.describe_group(ticket, &id, effects)
+    });
+    let described = match described.await {
         Ok(group) => DescribedGroup::default()
             .with_group_state(StrBytes::from_static_str(group.state.name()))
             .with_protocol_type(text(&group.protocol_type))

@@ -4,12 +4,12 @@
 
 use kafka_protocol::messages::{HeartbeatRequest, HeartbeatResponse};
 
-use crate::RequestContext;
-use crate::groups::{ask, code, outcome};
+use crate::groups::{ask, code};
+use crate::{RequestContext, kind};
 
 pub(crate) async fn run(context: &RequestContext, request: HeartbeatRequest) -> HeartbeatResponse {
     let group_id = request.group_id.to_string();
-    let heard = ask(&context.broker, &group_id, move |groups, now, ticket, effects| {
+    let heard = ask::<kind::Heartbeat>(&context.broker, &group_id, move |groups, now, ticket, effects| {
         let heartbeat = groups::Heartbeat {
             group_id: &request.group_id,
             member_id: &request.member_id,
@@ -18,5 +18,5 @@ pub(crate) async fn run(context: &RequestContext, request: HeartbeatRequest) -> 
         };
         groups.heartbeat(now, ticket, &heartbeat, effects);
     });
-    HeartbeatResponse::default().with_error_code(code(&outcome!(heard.await, Heartbeat)))
+    HeartbeatResponse::default().with_error_code(code(&heard.await))
 }

@@ -9,9 +9,9 @@ use kafka_protocol::messages::join_group_response::JoinGroupResponseMember;
 use kafka_protocol::messages::{JoinGroupRequest, JoinGroupResponse};
 use kafka_protocol::protocol::StrBytes;
 
-use crate::RequestContext;
 use crate::groups::catalog::Topics;
-use crate::groups::{ask_with_image, maybe_text, outcome, text};
+use crate::groups::{ask_with_image, maybe_text, text};
+use crate::{RequestContext, kind};
 
 pub(crate) async fn run(context: &RequestContext, request: JoinGroupRequest) -> JoinGroupResponse {
     let version = context.header.version;
@@ -38,7 +38,7 @@ async fn join(context: &RequestContext, request: JoinGroupRequest) -> Result<Joi
     let client_host = format!("/{}", context.session.ip());
     let fresh_uuid = broker.rt.random_uuid().to_string();
     let group_id = request.group_id.to_string();
-    let joined = ask_with_image(broker, &group_id, move |groups, image, now, ticket, effects| {
+    let joined = ask_with_image::<kind::Join>(broker, &group_id, move |groups, image, now, ticket, effects| {
         let protocols = request.protocols.iter();
         let join = Join {
             group_id: &request.group_id,
@@ -56,7 +56,7 @@ async fn join(context: &RequestContext, request: JoinGroupRequest) -> Result<Joi
         };
         groups.join_with_catalog(now, ticket, &join, &Topics::of(image), effects);
     });
-    outcome!(joined.await, Join)
+    joined.await
 }
 
 fn respond(version: i16, joined: Joined) -> JoinGroupResponse {

@@ -6,21 +6,20 @@ use groups::{Leave, LeavingMember};
 use kafka_protocol::messages::leave_group_response::MemberResponse;
 use kafka_protocol::messages::{LeaveGroupRequest, LeaveGroupResponse};
 
-use crate::RequestContext;
-use crate::groups::{ask, code, maybe_text, outcome, text};
+use crate::groups::{ask, code, maybe_text, text};
+use crate::{RequestContext, kind};
 
 pub(crate) async fn run(context: &RequestContext, request: LeaveGroupRequest) -> LeaveGroupResponse {
     let version = context.header.version;
     let group_id = request.group_id.to_string();
-    let left = ask(&context.broker, &group_id, move |groups, now, ticket, effects| {
+    let left = ask::<kind::Leave>(&context.broker, &group_id, move |groups, now, ticket, effects| {
         let members = match version {
             ..3 => vec![LeavingMember { member_id: &request.member_id, instance_id: None }],
             3.. => request.members.iter().map(leaving).collect(),
         };
         groups.leave(now, ticket, &Leave { group_id: &request.group_id, members }, effects);
     });
-    let left: Result<Vec<groups::LeftMember>, groups::Error> = outcome!(left.await, Leave);
-    match left {
+    match left.await {
         Ok(members) if version >= 3 => {
             let members = members.iter().map(|member| {
                 MemberResponse::default()

@@ -15,8 +15,8 @@ use metadata::controller::offsets_topic;
 use model::PartitionId;
 
 use crate::broker::Broker;
-use crate::groups::{ask_partition, outcome, text};
-use crate::{Header, RequestContext};
+use crate::groups::{ask_partition, text};
+use crate::{Header, RequestContext, kind};
 
 pub(crate) async fn run(context: &RequestContext, request: ListGroupsRequest) -> ListGroupsResponse {
     let broker = &context.broker;
@@ -46,12 +46,12 @@ async fn list(
     partition: PartitionId,
     request: Arc<ListGroupsRequest>,
 ) -> Result<Vec<groups::ListedGroup>, Error> {
-    let listed = ask_partition(broker, partition, move |groups, _, _, ticket, effects| {
+    let listed = ask_partition::<kind::ListGroups>(broker, partition, move |groups, _, _, ticket, effects| {
         let states = request.states_filter.iter().map(|name| name.as_str()).collect();
         let types = request.types_filter.iter().map(|name| name.as_str()).collect();
         groups.list_groups(ticket, &groups::ListGroups { states, types }, effects);
     });
-    outcome!(listed.await, ListGroups)
+    listed.await
 }
 
 fn describe(header: Header, group: &groups::ListedGroup) -> ListedGroup {

@@ -11,10 +11,10 @@ use kafka_protocol::messages::offset_commit_response::{OffsetCommitResponseParti
 use kafka_protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
 use metadata::image::Image;
 
-use crate::RequestContext;
 use crate::broker::Broker;
 use crate::groups::{ask_with_image, code};
 use crate::wire::error::{self, Code};
+use crate::{RequestContext, kind};
 
 pub(crate) async fn run(context: &RequestContext, mut request: OffsetCommitRequest) -> OffsetCommitResponse {
     let broker = &context.broker;
@@ -49,23 +49,23 @@ async fn commit(broker: &Broker, version: i16, request: OffsetCommitRequest) -> 
         return Vec::new();
     }
     let group_id = request.group_id.to_string();
-    let committed = ask_with_image(broker, &group_id, move |groups, image, now, ticket, effects| {
-        let commit = CommitOffsets {
-            group_id: &request.group_id,
-            member_id: &request.member_id,
-            instance_id: request.group_instance_id.as_deref(),
-            generation: request.generation_id_or_member_epoch,
-            retention_ms: (version <= 4).then_some(request.retention_time_ms),
-            understands_group_id_not_found: version >= 9,
-            topics: request.topics.iter().map(|topic| topic_offsets(image, topic)).collect(),
-        };
-        groups.commit_offsets(now, ticket, &commit, effects);
-    });
+    let committed =
+        ask_with_image::<kind::CommitOffsets>(broker, &group_id, move |groups, image, now, ticket, effects| {
+            let commit = CommitOffsets {
+                group_id: &request.group_id,
+                member_id: &request.member_id,
+                instance_id: request.group_instance_id.as_deref(),
+                generation: request.generation_id_or_member_epoch,
+                retention_ms: (version <= 4).then_some(request.retention_time_ms),
+                understands_group_id_not_found: version >= 9,
+                topics: request.topics.iter().map(|topic| topic_offsets(image, topic)).collect(),
+            };
+            groups.commit_offsets(now, ticket, &commit, effects);
+        });
     match committed.await {
-        Ok(groups::Response::CommitOffsets(topics)) => {
+        Ok(topics) => {
             topics.iter().flat_map(|topic| &topic.partitions).map(|partition| code(&partition.result)).collect()
         }
-        Ok(_) => unreachable!("a request is answered in its own kind"),
         Err(error) => vec![error.code(); count],
     }
 }

@@ -8,13 +8,13 @@ use kafka_protocol::messages::offset_delete_response::{OffsetDeleteResponseParti
 use kafka_protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse, TopicName};
 use metadata::image::Image;
 
-use crate::RequestContext;
-use crate::groups::{ask, code, outcome, text};
+use crate::groups::{ask, code, text};
+use crate::{RequestContext, kind};
 
 pub(crate) async fn run(context: &RequestContext, request: OffsetDeleteRequest) -> OffsetDeleteResponse {
     let broker = &context.broker;
     let group_id = request.group_id.to_string();
-    let deleted = ask(broker, &group_id, move |groups, _, ticket, effects| {
+    let deleted = ask::<kind::DeleteOffsets>(broker, &group_id, move |groups, _, ticket, effects| {
         let topics = request.topics.iter().map(|topic| TopicPartitions {
             topic: &topic.name,
             partitions: topic.partitions.iter().map(|partition| partition.partition_index).collect(),
@@ -22,8 +22,7 @@ pub(crate) async fn run(context: &RequestContext, request: OffsetDeleteRequest) 
         let delete = DeleteOffsets { group_id: &request.group_id, topics: topics.collect() };
         groups.delete_offsets(ticket, &delete, effects);
     });
-    let deleted: Result<Vec<TopicResult>, groups::Error> = outcome!(deleted.await, DeleteOffsets);
-    match deleted {
+    match deleted.await {
         Ok(topics) => OffsetDeleteResponse::default()
             .with_topics(topics.iter().map(|deleted| topic(&broker.image(), deleted)).collect()),
         Err(error) => OffsetDeleteResponse::default().with_error_code(error.code()),

@@ -17,10 +17,10 @@ use kafka_protocol::messages::{GroupId, OffsetFetchRequest, OffsetFetchResponse,
 use kafka_protocol::protocol::StrBytes;
 
 use crate::broker::Broker;
-use crate::groups::{ask, outcome, text};
+use crate::groups::{ask, text};
 use crate::memory::join_bounded;
 use crate::wire::error::{Code, NONE};
-use crate::{Header, RequestContext};
+use crate::{Header, RequestContext, kind};
 
 /// Topics by name, with their partitions; `None`: all partitions that have offsets.
 type Wanted = Option<Vec<(TopicName, Vec<i32>)>>;
@@ -90,7 +90,7 @@ async fn fetch(
     wants_stable: bool,
 ) -> Result<Vec<FetchedTopic>, groups::Error> {
     let (id, wants_stable) = (group_id.to_owned(), wants_stable && !broker.config.injected.ignore_require_stable);
-    let found = ask(broker, group_id, move |groups, _, ticket, effects| {
+    let found = ask::<kind::FetchOffsets>(broker, group_id, move |groups, _, ticket, effects| {
         let topics = topics.as_ref().map(|topics| {
             topics.iter().map(|(topic, partitions)| TopicPartitions { topic, partitions: partitions.clone() }).collect()
         });
@@ -101,7 +101,7 @@ async fn fetch(
             effects,
         );
     });
-    let mut found: Result<Vec<FetchedTopic>, _> = outcome!(found.await, FetchOffsets);
+    let mut found = found.await;
     for offset in found.iter_mut().flatten().flat_map(|topic| &mut topic.partitions).filter(|it| it.is_unstable) {
         offset.is_unstable = wants_stable;
         if wants_stable {

@@ -15,9 +15,9 @@ use metadata::image::Image;
 use model::PartitionId;
 use transactions::{AddPartitions, Error};
 
-use crate::RequestContext;
-use crate::transactions::{add_partitions, ask, outcome, partition_of, producer};
+use crate::transactions::{add_partitions, ask, partition_of, producer};
 use crate::wire::error::{Code, NONE};
+use crate::{RequestContext, kind};
 
 pub(crate) const NOT_ATTEMPTED: Code = 55;
 
@@ -28,16 +28,17 @@ pub(crate) async fn run(context: &RequestContext, request: AddPartitionsToTxnReq
     let producer = producer(request.v3_and_below_producer_id, request.v3_and_below_producer_epoch);
     let Ok(partitions) = named.collect() else {
         let partition = partition_of(&image, &transactional_id);
-        let noted = ask(&context.broker, partition, move |transactions, _, now, ticket, effects| {
-            transactions.refuse_add(now, ticket, &transactional_id, producer, effects);
-        });
+        let noted =
+            ask::<kind::AddPartitions>(&context.broker, partition, move |transactions, _, now, ticket, effects| {
+                transactions.refuse_add(now, ticket, &transactional_id, producer, effects);
+            });
         // The client must find its coordinator first. As in Kafka, the partitions' errors come before all others.
         if let Err(
             error @ (Error::NotCoordinator
             | Error::CoordinatorNotAvailable
             | Error::CoordinatorLoadInProgress
             | Error::ConcurrentTransactions),
-        ) = outcome!(noted.await, AddPartitions)
+        ) = noted.await
         {
             return respond(topics, |_, _| context.header.code(&error));
         }

@@ -6,11 +6,11 @@
 use kafka_protocol::messages::describe_transactions_response::{TopicData, TransactionState};
 use kafka_protocol::messages::{DescribeTransactionsRequest, DescribeTransactionsResponse, TransactionalId};
 
-use crate::RequestContext;
 use crate::broker::Broker;
 use crate::groups::{each_once, text};
 use crate::memory::join_bounded;
-use crate::transactions::{ask, outcome, partition_of};
+use crate::transactions::{ask, partition_of};
+use crate::{RequestContext, kind};
 
 pub(crate) async fn run(
     context: &RequestContext,
@@ -23,11 +23,12 @@ pub(crate) async fn run(
 
 async fn describe(broker: &Broker, id: &TransactionalId) -> TransactionState {
     let (image, owned_id) = (broker.image(), id.to_string());
-    let described = ask(broker, partition_of(&image, id), move |transactions, _, _, ticket, effects| {
-        transactions.describe(ticket, &owned_id, effects);
-    });
+    let described =
+        ask::<kind::Describe>(broker, partition_of(&image, id), move |transactions, _, _, ticket, effects| {
+            transactions.describe(ticket, &owned_id, effects);
+        });
     let response = TransactionState::default().with_transactional_id(id.clone());
-    let state = match outcome!(described.await, Describe) {
+    let state = match described.await {
         Ok(state) => state,
         Err(error) => return response.with_error_code(error.code()),
     };

@@ -7,8 +7,8 @@ use kafka_protocol::messages::{EndTxnRequest, EndTxnResponse};
 use model::transaction::Outcome;
 use transactions::{EndTransaction, LAST_EPOCH};
 
-use crate::RequestContext;
-use crate::transactions::{ask, outcome, partition_of, producer};
+use crate::transactions::{ask, partition_of, producer};
+use crate::{RequestContext, kind};
 
 const RAISES_EPOCH_FROM: i16 = 5;
 
@@ -23,10 +23,10 @@ pub(crate) async fn run(context: &RequestContext, request: EndTxnRequest) -> End
         spare_id: if is_last { broker.producer_ids.next(broker).await } else { None },
     };
     let partition = partition_of(&broker.image(), &end.transactional_id);
-    let ended = ask(broker, partition, move |transactions, _, now, ticket, effects| {
+    let ended = ask::<kind::EndTransaction>(broker, partition, move |transactions, _, now, ticket, effects| {
         transactions.end_transaction(now, ticket, &end, effects);
     });
-    match outcome!(ended.await, EndTransaction) {
+    match ended.await {
         Ok(next) if is_v2 => {
             EndTxnResponse::default().with_producer_id(next.id.0.into()).with_producer_epoch(next.epoch)
         }

@@ -16,9 +16,9 @@ use kafka_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse};
 use model::transaction::Producer;
 use transactions::{Error, InitProducer};
 
-use crate::RequestContext;
 use crate::broker::Broker;
-use crate::transactions::{ask, outcome, partition_of, producer};
+use crate::transactions::{ask, partition_of, producer};
+use crate::{RequestContext, kind};
 
 pub(crate) async fn run(context: &RequestContext, request: InitProducerIdRequest) -> InitProducerIdResponse {
     let response = InitProducerIdResponse::default();
@@ -44,8 +44,8 @@ async fn identity(broker: &Rc<Broker>, request: &InitProducerIdRequest) -> Resul
     let timeout_ms = request.transaction_timeout_ms;
     let init = InitProducer { transactional_id: transactional_id.to_string(), timeout_ms, current, spare_id };
     let partition = partition_of(&broker.image(), transactional_id);
-    let started = ask(broker, partition, move |transactions, _, now, ticket, effects| {
+    let started = ask::<kind::InitProducer>(broker, partition, move |transactions, _, now, ticket, effects| {
         transactions.init_producer(now, ticket, &init, effects);
     });
-    outcome!(started.await, InitProducer)
+    started.await
 }

@@ -15,11 +15,11 @@ use metadata::controller::transactions_topic;
 use model::{PartitionId, ProducerId};
 use transactions::{Error, ListTransactions, Listed, Status};
 
-use crate::RequestContext;
 use crate::broker::Broker;
 use crate::groups::text;
-use crate::transactions::{ask, outcome};
+use crate::transactions::ask;
 use crate::wire::error::Code;
+use crate::{RequestContext, kind};
 
 const INVALID_REGULAR_EXPRESSION: Code = 128;
 /// States of Kafka that no transaction has here.
@@ -45,13 +45,13 @@ async fn list(broker: &Broker, request: &ListTransactionsRequest) -> Result<Vec<
     });
     let lists = led.map(|partition| {
         let filters = filters.clone();
-        ask(broker, Some(partition), move |transactions, _, now, ticket, effects| {
+        ask::<kind::List>(broker, Some(partition), move |transactions, _, now, ticket, effects| {
             transactions.list(now, ticket, &filters, effects);
         })
     });
     let mut states = Vec::new();
     for response in join_all(lists).await {
-        let all = match outcome!(response, List) {
+        let all = match response {
             // The partition is moving. The new leader may not know yet, and would list nothing either.
             Err(Error::NotCoordinator) => return Err(ResponseError::CoordinatorLoadInProgress.code()),
             all => all.map_err(|error| error.code())?,

@@ -4,7 +4,7 @@
 //! has the transaction's coordinator confirm its partition, and checks the member afterwards.
 //! *Versions*: 0 to 5. From 5 on, the request itself adds the group to the transaction (KIP-890).
 
-use groups::{CommitOffsets, Error, OffsetToCommit, Response, TopicOffsets};
+use groups::{CommitOffsets, Error, OffsetToCommit, TopicOffsets};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::txn_offset_commit_request::TxnOffsetCommitRequestTopic;
 use kafka_protocol::messages::txn_offset_commit_response::{
@@ -17,6 +17,7 @@ use model::transaction::EnlistError;
 
 use crate::RequestContext;
 use crate::groups::{code, partition_of};
+use crate::kind::{self, Kind};
 use crate::transactions::producer;
 use crate::wire::error::Code;
 
@@ -79,11 +80,10 @@ async fn commit(context: &RequestContext, image: &Image, request: TxnOffsetCommi
         false => code,
     };
     match broker.ask(broker.shard_of(partition), call).await {
-        Ok(Ok(Ok(Response::CommitOffsets(topics)))) => {
+        Ok(Ok(reply)) => {
+            let topics = kind::CommitOffsets::outcome(reply).map_err(|error| known(error.code()))?;
             Ok(topics.iter().flat_map(|topic| &topic.partitions).map(|it| known(code(&it.result))).collect())
         }
-        Ok(Ok(Ok(_))) => unreachable!("a request is answered in its own kind"),
-        Ok(Ok(Err(error))) => Err(known(error.code())),
         Ok(Err(ProduceError::NotEnlisted(EnlistError::Unavailable | EnlistError::Ending))) => {
             Err(Error::CoordinatorNotAvailable.code())
         }
