@@ -12,7 +12,8 @@ use metadata::request::wire;
 use model::BrokerId;
 use net::stream::Accepted;
 
-use super::{Answer, Calls, MARKER_WAIT, Question};
+use super::table::{Answer, Question};
+use super::{ATTEMPT_TIME_MAX, Calls};
 use crate::peer;
 
 pub(super) struct LeaderCalls;
@@ -24,10 +25,10 @@ impl Protocol for LeaderCalls {
     const CALLS_MAX: usize = 4096;
     /// Room for questions about 400,000 partitions.
     const BYTES_MAX: usize = 8 << 20;
-    const TIME_MAX: Duration = MARKER_WAIT;
+    const TIME_MAX: Duration = ATTEMPT_TIME_MAX;
 
     fn encode_question(number: u64, question: &Question, version: u32) -> Option<Vec<u8>> {
-        Some(wire::encode(&[(number, question)].as_slice(), version))
+        question.exists_in(version).then(|| wire::encode(&[(number, question)].as_slice(), version))
     }
     fn decode_questions(frame: Bytes, version: u32) -> Decoded<Question> {
         Ok(wire::decode(&frame, version)?)

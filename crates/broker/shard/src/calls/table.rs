@@ -1,0 +1,89 @@
+//! Pairs each call with the type of its reply, the method that serves it, and the protocol version that has added it.
+//!
+//! *Invariants*: the order of the rows and the encoding of their types are part of the protocol between brokers: see
+//! [`metadata::request::wire`].
+
+use mesh::message::WriteMarker;
+use model::PartitionId;
+use model::transaction::{Enlist, EnlistError, Enlisted};
+use serde::{Deserialize, Serialize};
+
+use super::Calls;
+
+pub(super) trait Call {
+    type Reply;
+
+    fn into_question(self) -> Question;
+    /// `None`: the answer belongs to a call of another type.
+    fn reply_in(answer: Answer) -> Option<Self::Reply>;
+}
+
+macro_rules! calls {
+    ($($name:ident($call:ty) -> $reply:ty = $serve:ident, since $version:literal;)+) => {
+        #[derive(Serialize, Deserialize)]
+        pub(super) enum Question {
+            $($name($call),)+
+        }
+
+        #[derive(Serialize, Deserialize)]
+        pub(super) enum Answer {
+            $($name($reply),)+
+        }
+
+        impl Question {
+            pub(super) fn exists_in(&self, protocol_version: u32) -> bool {
+                match self {
+                    $(Question::$name(_) => protocol_version >= $version,)+
+                }
+            }
+        }
+
+        impl Calls {
+            /// Passes a question to the shard of this broker that owns its partition.
+            pub(super) async fn answer(&self, question: Question) -> Answer {
+                match question {
+                    $(Question::$name(call) => Answer::$name(self.$serve(call).await),)+
+                }
+            }
+        }
+
+        $(impl Call for $call {
+            type Reply = $reply;
+
+            fn into_question(self) -> Question {
+                Question::$name(self)
+            }
+            fn reply_in(answer: Answer) -> Option<$reply> {
+                if let Answer::$name(reply) = answer { Some(reply) } else { None }
+            }
+        })+
+    };
+}
+
+// A call to a coordinator begins with the coordinator's partition.
+calls! {
+    Enlist((PartitionId, Enlist)) -> Result<Enlisted, EnlistError> = serve_enlist, since 6;
+    WriteMarker(WriteMarker) -> bool = serve_marker, since 6;
+}
+
+#[cfg(test)]
+mod tests {
+    use metadata::request::wire::{decode, encode};
+    use model::transaction::Producer;
+    use model::{ProducerId, TopicId};
+
+    use super::*;
+
+    #[test]
+    fn released_calls_keep_their_encoding() {
+        #[derive(Debug, PartialEq, Deserialize)]
+        enum Released {
+            Enlist(PartitionId, Enlist),
+        }
+        let id = PartitionId { topic_id: TopicId(uuid::Uuid::from_u128(7)), partition: 3 };
+        let producer = Producer { id: ProducerId(5), epoch: 1 };
+        let enlist = Enlist { transactional_id: "t".into(), producer, partitions: vec![id], is_v2: true };
+        assert_eq!(decode(&encode(&(id, enlist.clone()).into_question(), 8), 8), Ok(Released::Enlist(id, enlist)));
+        assert_eq!(encode(&Answer::WriteMarker(true), 8), [1, 1]);
+    }
+}
