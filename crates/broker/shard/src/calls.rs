@@ -1,11 +1,13 @@
-//! Calls to the leader of any partition, on this broker or another: leaders ask the coordinators of transactions, and
-//! coordinators send markers to leaders.
+//! Calls to the leader of any partition, on this broker or another: leaders ask the coordinators of transactions and
+//! share groups, and coordinators ask leaders.
 //!
 //! *Invariants*: each attempt looks up the leader anew, and ends when the metadata names another one. No call waits for
 //! another, so a partition without a leader delays only its own.
 //! *Why* not the replication streams: they exist only between shards that share partitions, and queue behind data.
 
 mod link;
+mod offsets;
+mod progress;
 mod table;
 mod transactions;
 
@@ -20,6 +22,7 @@ use model::{BrokerId, LeaderEpoch, Monotonic, PartitionId};
 
 use super::context::Context;
 use link::LeaderCalls;
+pub use offsets::LogOffsets;
 use table::Call;
 
 /// A leader answers sooner, unless its disk is slow.

@@ -13,7 +13,7 @@
 //! assign                          applies new metadata: opens and closes replicas, and sets their roles
 //! lead, follow                    replication, on the leaders' side and on the followers'
 //! logs, reads, coordinator        flushes and maintains the logs; reads them for consumers; groups and transactions
-//! calls                           calls between the coordinators of transactions and leaders, also on other brokers
+//! calls                           calls between coordinators and leaders, also on other brokers
 //! replicas                        the table of replicas; appends; the requests that wait for a replica
 //! log_dirs, log_dir, streams      the data directories, their flush cycles and pacers; what is queued for other brokers
 //! remote                          memory, caches and rate limits for the store of tiered topics
@@ -67,7 +67,7 @@ use mesh::message::{
     MetadataHealth, ShardImport, ShardLoad, ShardRequest, ShardStart, Subscribe, Unsubscribe,
 };
 use mesh::meter;
-use model::BrokerId;
+use model::{BrokerId, Monotonic, PartitionId};
 use replication::Leader;
 use runtime::local::Flag;
 use storage::data_dir::places::Places;
@@ -88,6 +88,7 @@ use replicas::Replicas;
 use scrub::Scrubber;
 use tiering::Tiering;
 
+pub use calls::LogOffsets;
 pub use context::Host;
 pub use destinations::{Destination, TopicKey};
 
@@ -318,6 +319,11 @@ impl Shard {
         (self.dirs.any_stalls_for(stall) || self.cx.view.health.get().stalls)
             && self.cx.image().controller().is_some()
             && self.replicas.table().iter().filter_map(|replica| replica.role.leader()).any(has_successor)
+    }
+
+    /// Asks the leaders of the partitions, on whichever brokers they are.
+    pub fn log_offsets(&self, partitions: Vec<PartitionId>, until: Monotonic) -> LocalBoxFuture<'_, LogOffsets> {
+        Box::pin(self.calls.log_offsets(partitions, until))
     }
 
     /// From now on, clients that wait for records are answered at once.

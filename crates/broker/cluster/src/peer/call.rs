@@ -11,7 +11,7 @@
 //! |---|---|---|---|
 //! | clients' requests to the controller, and separately the broker's own | 1,024 | 8 MiB | 10 s |
 //! | queries to another broker | 1,024 | 8 MiB | 2 s |
-//! | between leaders and the coordinators of transactions | 4,096 | 8 MiB | 10 s |
+//! | between leaders and coordinators | 4,096 | 8 MiB | 10 s |
 //! | excerpts for a repair | 1 | 256 | 20 s |
 
 mod client;

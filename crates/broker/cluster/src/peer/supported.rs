@@ -15,7 +15,7 @@
 //! | 7 | members tell each other their statuses; leaders pass on the producers of deleted batches; the requests and fields of metadata level 9 |
 //! | 8 | a leader's frame leaves large batches to their own CRCs; the requests and fields of tiered storage |
 //! | 9 | the requests and fields of metadata level 10 |
-//! | 10 | leaders load and store the progress of share groups |
+//! | 10 | leaders load and store the progress of share groups, and tell coordinators the offsets of their logs |
 
 use model::level;
 

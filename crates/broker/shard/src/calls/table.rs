@@ -5,10 +5,12 @@
 
 use mesh::message::WriteMarker;
 use model::PartitionId;
+use model::share::{LoadProgress, Loaded, ProgressError, StoreProgress};
 use model::transaction::{Enlist, EnlistError, Enlisted};
 use serde::{Deserialize, Serialize};
 
-use super::Calls;
+use super::progress::Stored;
+use super::{Calls, LogOffsets};
 
 pub(super) trait Call {
     type Reply;
@@ -64,15 +66,20 @@ macro_rules! calls {
 calls! {
     Enlist((PartitionId, Enlist)) -> Result<Enlisted, EnlistError> = serve_enlist, since 6;
     WriteMarker(WriteMarker) -> bool = serve_marker, since 6;
+    LoadProgress((PartitionId, LoadProgress)) -> Result<Loaded, ProgressError> = serve_load, since 10;
+    StoreProgress((PartitionId, Vec<StoreProgress>)) -> Option<Stored> = serve_store, since 10;
+    LogOffsets(Vec<PartitionId>) -> LogOffsets = serve_offsets, since 10;
 }
 
 #[cfg(test)]
 mod tests {
+    use cluster::peer::call::Protocol;
     use metadata::request::wire::{decode, encode};
     use model::transaction::Producer;
     use model::{ProducerId, TopicId};
 
     use super::*;
+    use crate::calls::link::LeaderCalls;
 
     #[test]
     fn released_calls_keep_their_encoding() {
@@ -85,5 +92,12 @@ mod tests {
         let enlist = Enlist { transactional_id: "t".into(), producer, partitions: vec![id], is_v2: true };
         assert_eq!(decode(&encode(&(id, enlist.clone()).into_question(), 8), 8), Ok(Released::Enlist(id, enlist)));
         assert_eq!(encode(&Answer::WriteMarker(true), 8), [1, 1]);
+    }
+
+    /// It would close the connection, and so end the calls of transactions too.
+    #[test]
+    fn an_earlier_build_is_not_sent_a_call_that_it_lacks() {
+        let is_sent = |version| LeaderCalls::encode_question(1, &Question::LogOffsets(Vec::new()), version).is_some();
+        assert_eq!([9, 10].map(is_sent), [false, true]);
     }
 }
