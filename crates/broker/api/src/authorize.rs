@@ -11,6 +11,7 @@ mod configs;
 mod groups;
 mod offsets;
 mod records;
+mod share_groups;
 mod topics;
 mod transactions;
 

@@ -1,5 +1,5 @@
-//! The APIs of consumer groups, one submodule each. This file has what they share: it finds and calls a group's
-//! coordinator.
+//! The APIs of consumer groups and share groups, one submodule each. This file has their common part: it finds and
+//! calls a group's coordinator.
 //!
 //! *Behaviour*: the coordinator of a group is the leader of one partition of `__consumer_offsets`, chosen by Kafka's
 //! hash of the group id. Any other broker answers NOT_COORDINATOR, and clients send FindCoordinator again.
@@ -12,11 +12,14 @@
 //! join_group::run      builds Kafka's response from the outcome, whose type `kind::Join` names
 //! ```
 
+pub(crate) mod alter_share_group_offsets;
 pub(crate) mod catalog;
 pub(crate) mod consumer_group_describe;
 pub(crate) mod consumer_group_heartbeat;
 pub(crate) mod delete_groups;
+pub(crate) mod delete_share_group_offsets;
 pub(crate) mod describe_groups;
+pub(crate) mod describe_share_group_offsets;
 pub(crate) mod find_coordinator;
 pub(crate) mod heartbeat;
 pub(crate) mod join_group;
@@ -26,17 +29,19 @@ pub(crate) mod monitoring;
 pub(crate) mod offset_commit;
 pub(crate) mod offset_delete;
 pub(crate) mod offset_fetch;
+pub(crate) mod share_group_describe;
+pub(crate) mod share_group_heartbeat;
 pub(crate) mod sync_group;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use groups::{Effects, Error, Groups, Now, Response, Ticket};
+use groups::{Effects, Error, Groups, Now, Refusal, Response, Ticket};
 use kafka_protocol::protocol::StrBytes;
 use mesh::message::CoordinateGroup;
 use metadata::controller::offsets_topic;
 use metadata::image::Image;
-use model::PartitionId;
+use model::{PartitionId, level};
 
 use crate::broker::Broker;
 use crate::kind::Kind;
@@ -51,6 +56,20 @@ impl KafkaCode for Error {
 /// The partition of `__consumer_offsets` for a group; `None` if that topic does not exist yet.
 pub(super) fn partition_of(image: &Image, group_id: &str) -> Option<PartitionId> {
     offsets_topic(image).map(|topic| topic.partition_for(group_id))
+}
+
+fn find_partition(image: &Image, topic: &str, partition: i32) -> Option<PartitionId> {
+    let topic = image.topic_by_name(topic)?;
+    topic.partition(partition).map(|_| PartitionId { topic_id: topic.id, partition })
+}
+
+/// No share group is created until every broker can coordinate it. Clients retry after this error.
+fn check_share_level(broker: &Broker) -> Result<(), Refusal> {
+    if broker.image().level() < level::SHARE_GROUPS {
+        let why = "share groups are served once the upgrade of the cluster is complete";
+        return Err(Refusal::new(Error::CoordinatorNotAvailable, why));
+    }
+    Ok(())
 }
 
 /// Leaves out repetitions: a description may be large, and a request must not multiply it.

@@ -44,6 +44,11 @@ kinds! {
         ListGroups -> Result<Vec<groups::ListedGroup>, Error>,
         ConsumerHeartbeat -> Result<groups::ConsumerBeat, Refusal>,
         DescribeConsumerGroup -> Result<groups::DescribedConsumerGroup, Error>,
+        ShareHeartbeat -> Result<groups::ConsumerBeat, Refusal>,
+        DescribeShareGroup -> Result<groups::DescribedShareGroup, Error>,
+        DescribeShareOffsets -> Result<Vec<groups::ProgressStatus>, Error>,
+        AlterShareOffsets -> Result<(), Refusal>,
+        DeleteShareOffsets -> Result<Vec<bool>, Refusal>,
     }
     transactions {
         InitProducer -> Result<Producer, transactions::Error>,

@@ -153,8 +153,13 @@ apis! {
         ConsumerGroupDescribe 0..=1 => groups::consumer_group_describe::run,
         ListConfigResources 0..=1 => configs::list_config_resources::run,
         DescribeTopicPartitions 0..=0 => topics::describe_topic_partitions::run,
+        ShareGroupHeartbeat 1..=1 => groups::share_group_heartbeat::run,
+        ShareGroupDescribe 1..=1 => groups::share_group_describe::run,
         AddRaftVoter 0..=0 => cluster::add_raft_voter::run,
         RemoveRaftVoter 0..=0 => cluster::remove_raft_voter::run,
+        DescribeShareGroupOffsets 0..=1 => groups::describe_share_group_offsets::run,
+        AlterShareGroupOffsets 0..=0 => groups::alter_share_group_offsets::run,
+        DeleteShareGroupOffsets 0..=0 => groups::delete_share_group_offsets::run,
     }
 }
 

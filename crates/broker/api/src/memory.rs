@@ -67,6 +67,7 @@ fn is_listing(api: ApiKey) -> bool {
             | ApiKey::DescribeGroups
             | ApiKey::DescribeLogDirs
             | ApiKey::DescribeProducers
+            | ApiKey::DescribeShareGroupOffsets
             | ApiKey::DescribeTopicPartitions
             | ApiKey::DescribeTransactions
             | ApiKey::DescribeUserScramCredentials
@@ -74,6 +75,7 @@ fn is_listing(api: ApiKey) -> bool {
             | ApiKey::ListGroups
             | ApiKey::ListPartitionReassignments
             | ApiKey::ListTransactions
+            | ApiKey::ShareGroupDescribe
     )
 }
 

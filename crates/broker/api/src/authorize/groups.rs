@@ -11,6 +11,7 @@ use super::{
     Access, Authorize, GROUP_DENIED, Resource, THE_CLUSTER, TOPIC_DENIED, group, message, take_denied, topic, whole,
 };
 use crate::groups::find_coordinator::{self, TRANSACTION};
+use crate::wire::error::Code;
 
 whole! {
     JoinGroupRequest => JoinGroupResponse: Read on |it| group(&it.group_id), else |_, version| {
@@ -66,15 +67,20 @@ impl Authorize for ConsumerGroupHeartbeatRequest {
     type Answer = ConsumerGroupHeartbeatResponse;
 
     async fn guard(self, access: Access<'_>, serve: impl AsyncFnOnce(Self) -> Self::Answer) -> Self::Answer {
-        let refuse = |code| Self::Answer::default().with_error_code(code).with_error_message(message());
-        if !access.permits(Operation::Read, group(&self.group_id)) {
-            return refuse(GROUP_DENIED);
+        match check_member(access, &self.group_id, self.subscribed_topic_names.as_deref()) {
+            Ok(()) => serve(self).await,
+            Err(code) => Self::Answer::default().with_error_code(code).with_error_message(message()),
         }
-        if !self.subscribed_topic_names.iter().flatten().all(|name| access.permits(Operation::Describe, topic(name))) {
-            return refuse(TOPIC_DENIED);
-        }
-        serve(self).await
     }
+}
+
+/// Checks a heartbeat, which may subscribe to topics.
+pub(super) fn check_member(access: Access<'_>, group_id: &str, topics: Option<&[TopicName]>) -> Result<(), Code> {
+    if !access.permits(Operation::Read, group(group_id)) {
+        return Err(GROUP_DENIED);
+    }
+    let sees_all = topics.into_iter().flatten().all(|name| access.permits(Operation::Describe, topic(name)));
+    if sees_all { Ok(()) } else { Err(TOPIC_DENIED) }
 }
 
 impl Authorize for ConsumerGroupDescribeRequest {

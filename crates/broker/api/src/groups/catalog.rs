@@ -1,4 +1,4 @@
-//! Shows the cluster's metadata to the coordinator of a KIP-848 group, for the duration of one request.
+//! Shows the cluster's metadata to the coordinator of a KIP-848 or share group, for the duration of one request.
 
 use std::net::IpAddr;
 use std::sync::Arc;

@@ -3,7 +3,8 @@
 //! *Behaviour*: the coordinator of a group is the leader of its partition of `__consumer_offsets`. The first request
 //! creates that topic; an ordinary topic of that name is renamed. While the partition has no leader, or a broker of the
 //! cluster runs a release without groups, the response is COORDINATOR_NOT_AVAILABLE: every client retries after it.
-//! The same holds for transactional ids and `__transaction_state`.
+//! The same holds for transactional ids and `__transaction_state`. Share groups are found like other groups. Key type 2
+//! is refused: only Kafka's brokers send it, for a coordinator that Chronik does not need.
 //! *Versions*: 0 to 6. From 4 on a request has several keys.
 
 use std::time::Duration;

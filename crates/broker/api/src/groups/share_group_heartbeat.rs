@@ -1,0 +1,58 @@
+//! ShareGroupHeartbeat (API 76, KIP-932).
+//!
+//! *Behaviour*: a member of a share group joins, gets its assignment and leaves with this one request. The response
+//! waits until what it says is replicated.
+//! *Versions*: 1.
+
+use groups::assignor::Assignment;
+use groups::{ConsumerBeat, Refusal, ShareHeartbeat};
+use kafka_protocol::messages::share_group_heartbeat_response::{Assignment as Assigned, TopicPartitions};
+use kafka_protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
+use kafka_protocol::protocol::StrBytes;
+
+use crate::groups::catalog::Topics;
+use crate::groups::{ask_with_image, check_share_level, text};
+use crate::{RequestContext, kind};
+
+pub(crate) async fn run(context: &RequestContext, request: ShareGroupHeartbeatRequest) -> ShareGroupHeartbeatResponse {
+    match beat(context, request).await {
+        Ok(beat) => ShareGroupHeartbeatResponse::default()
+            .with_member_id(Some(text(&beat.member_id)))
+            .with_member_epoch(beat.member_epoch)
+            .with_heartbeat_interval_ms(beat.heartbeat_interval_ms)
+            .with_assignment(beat.assignment.map(assigned)),
+        Err(Refusal { error, message }) => ShareGroupHeartbeatResponse::default()
+            .with_error_code(error.code())
+            .with_error_message(message.map(StrBytes::from_string)),
+    }
+}
+
+async fn beat(context: &RequestContext, request: ShareGroupHeartbeatRequest) -> Result<ConsumerBeat, Refusal> {
+    let (broker, group_id) = (&context.broker, request.group_id.clone());
+    check_share_level(broker)?;
+    let config = broker.config.broker.share_config(broker.image().group_configs(&group_id));
+    let client_id = context.client_id.clone().unwrap_or_default();
+    let client_host = format!("/{}", context.session.ip());
+    let heard =
+        ask_with_image::<kind::ShareHeartbeat>(broker, &group_id, move |groups, image, now, ticket, effects| {
+            let topics = request.subscribed_topic_names.as_ref();
+            let heartbeat = ShareHeartbeat {
+                group_id: &request.group_id,
+                member_id: &request.member_id,
+                member_epoch: request.member_epoch,
+                rack_id: request.rack_id.as_deref(),
+                client_id: &client_id,
+                client_host: &client_host,
+                topics: topics.map(|names| names.iter().map(|name| name.as_str()).collect()),
+            };
+            groups.share_heartbeat(now, ticket, &heartbeat, &Topics::of(image), &config, effects);
+        });
+    heard.await
+}
+
+fn assigned(assignment: Assignment) -> Assigned {
+    let topics = assignment.into_iter().map(|(id, partitions)| {
+        TopicPartitions::default().with_topic_id(id.0).with_partitions(partitions.into_iter().collect())
+    });
+    Assigned::default().with_topic_partitions(topics.collect())
+}
