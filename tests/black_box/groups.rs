@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 mod consumer;
 mod first_release;
 mod internal;
+mod share_lag;
 mod stored;
 
 use kafka_protocol::messages::{DescribeGroupsRequest, FindCoordinatorRequest, GroupId};

@@ -7,6 +7,7 @@ mod case;
 mod cluster;
 mod groups;
 mod scene;
+mod share_groups;
 mod topics;
 mod transactions;
 
@@ -24,7 +25,7 @@ use crate::support::wire::Wire;
 fn cases() -> impl Iterator<Item = (&'static Api, Case)> {
     TABLE.iter().flat_map(|api| {
         let cases = topics::cases(api.key).or_else(|| groups::cases(api.key)).or_else(|| cluster::cases(api.key));
-        let cases = cases.or_else(|| transactions::cases(api.key));
+        let cases = cases.or_else(|| transactions::cases(api.key)).or_else(|| share_groups::cases(api.key));
         let cases = cases.unwrap_or_else(|| panic!("{:?} is served, and no case says which ACLs it needs", api.key));
         assert!(cases[0].versions(api).eq(api.min..=api.max), "the first case of {:?} has all versions", api.key);
         cases.into_iter().map(move |case| (api, case))

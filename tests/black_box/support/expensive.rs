@@ -11,17 +11,18 @@ use bytes::{BufMut, Bytes};
 use kafka_protocol::messages::{ApiKey, FindCoordinatorRequest};
 
 use super::commits::commit;
-use super::eventually;
 use super::load::{LIMIT, create_topic};
 use super::wire::{Wire, batch, frame};
+use super::{eventually, share_groups};
 
 /// The name of the topic and of the group.
 const STORED: &str = "large";
+const SHARE_GROUP: &str = "queue";
 const PARTITIONS: i32 = 600;
 
 static RECORDS: LazyLock<Bytes> = LazyLock::new(|| batch(&[b""]));
 
-/// Stores what makes responses large: many partitions, a large batch, and offsets with long metadata.
+/// Stores what makes responses large: many partitions, a large batch, offsets with long metadata, and a share group.
 pub(crate) fn prepare(bootstrap: &str, produce: impl FnOnce(&str, &[u8])) {
     create_topic(bootstrap, STORED, PARTITIONS, &[("retention.ms", "-1")]);
     produce(STORED, &vec![7; 1_000_000]);
@@ -34,6 +35,10 @@ pub(crate) fn prepare(bootstrap: &str, produce: impl FnOnce(&str, &[u8])) {
             })
         });
     }
+    let offsets = share_groups::alter(SHARE_GROUP, STORED, 0..PARTITIONS, 0);
+    eventually(LIMIT, "the share group exists", || {
+        bootstrap.split(',').any(|address| Wire::connect(address).ask(&offsets, 0).error_code == 0).then_some(())
+    });
 }
 
 pub(crate) const CLIENT_ID: &str = "expensive";
@@ -213,6 +218,8 @@ impl Recipe {
             _ if matches!((place, self.filling), (Place::Around(_), Filling::UnderLongNames)) => "n".repeat(15_000),
             (ApiKey::DeleteTopics | ApiKey::DeleteGroups, ..)
             | (ApiKey::OffsetCommit | ApiKey::OffsetDelete, "group_id", _) => "other".to_owned(),
+            (ApiKey::DeleteShareGroupOffsets, "topic_name", _) => "other".to_owned(),
+            (key, "group_id" | "group_ids", _) if format!("{key:?}").contains("Share") => SHARE_GROUP.to_owned(),
             _ => STORED.to_owned(),
         };
         self.put_sized(out, 2, Some(text.as_bytes()));

@@ -6,6 +6,7 @@
 mod admin;
 mod groups;
 mod security;
+mod share_groups;
 mod transactions;
 
 use bytes::Bytes;
@@ -341,7 +342,7 @@ impl Client {
         let response = self.ask(&request);
         assert_eq!(response.error_code, 0);
         assert!(response.api_keys.len() >= TABLE.len());
-        for (name, level) in [("transaction.version", 2), ("group.version", 1)] {
+        for (name, level) in [("transaction.version", 2), ("group.version", 1), ("share.version", 1)] {
             let feature = response.finalized_features.iter().find(|feature| feature.name.as_str() == name);
             assert_eq!(feature.map(|feature| feature.max_version_level), (self.version >= 3).then_some(level));
         }

@@ -18,7 +18,7 @@ use crate::support::broker::Broker;
 use crate::support::cluster::LIMIT;
 use crate::support::transactional_ids::Instance;
 use crate::support::wire::{BROKER, FETCH_VERSION, TOPIC, Wire, batch, fetch_request};
-use crate::support::{commits, eventually, fresh_name, heartbeats};
+use crate::support::{commits, eventually, fresh_name, heartbeats, share_groups};
 
 /// Every name and value that a client without ACLs must not learn begins with this.
 pub(super) const HIDDEN: &str = "hidden";
@@ -38,6 +38,10 @@ pub(super) enum Setup {
     Member,
     /// The group also has a member with KIP-848's protocol.
     Consumer,
+    /// The group is an empty share group, whose start offset is after the record.
+    ShareGroup,
+    /// That group also has a member.
+    ShareMember,
     /// The user also has an ACL.
     Acl,
     /// The transactional id also has a producer.
@@ -84,15 +88,24 @@ impl Scene {
         }
         scene.id = admin.create_topic(&name, 1, 1).topic_id;
         assert_eq!(admin.produce(&name, 0, -1, batch(&[b"hidden-record"])).error_code, 0);
-        assert_eq!(admin.commit(&commits::commit(&name, &name, 0..1, 1, "hidden-note")), 0);
+        let stored = match setup {
+            Setup::ShareGroup | Setup::ShareMember => {
+                admin.ask(&share_groups::alter(&name, &name, 0..1, 1), 0).error_code
+            }
+            _ => admin.commit(&commits::commit(&name, &name, 0..1, 1, "hidden-note")),
+        };
+        assert_eq!(stored, 0);
         match setup {
+            Setup::ShareMember => {
+                assert_eq!(admin.ask(&share_groups::join(&name, "hidden-member", &[&name]), 1).error_code, 0)
+            }
             Setup::Member => scene.join(admin),
             Setup::Consumer => {
                 assert_eq!(admin.ask(&heartbeats::join(&name, "hidden-member", &[&name]), 1).error_code, 0)
             }
             Setup::Acl => admin.set_acls(&name, &[scene.acl(&name, (Operation::Read, Kind::Topic))]),
             Setup::Producer | Setup::Transaction => scene.producer = admin.start_instance(&name, TIMEOUT_MS),
-            Setup::Usual | Setup::NoTopic => {}
+            Setup::Usual | Setup::NoTopic | Setup::ShareGroup => {}
         }
         if setup == Setup::Transaction {
             admin.begin(&scene.producer, &name, 0, b"hidden-record");
@@ -144,13 +157,15 @@ impl Scene {
         let name = self.name.as_str();
         let topics = admin.ask(&MetadataRequest::default().with_topics(None), 12).topics;
         let partitions: usize = topics.iter().map(|topic| topic.partitions.len()).sum();
-        let parts: [&dyn Debug; 10] = [
+        let parts: [&dyn Debug; 12] = [
             &partitions,
             &admin.ask(&fetch_request(name, [0], 0, 1 << 20), FETCH_VERSION),
             &admin.describe_configs((TOPIC, name), Some(&["retention.ms"])),
             &admin.describe_configs((BROKER, &NODE.to_string()), Some(&["max.connections"])),
             &admin.committed(name, name),
             &admin.ask(&DescribeGroupsRequest::default().with_groups(vec![self.group()]), 5),
+            &admin.ask(&share_groups::describe(name), 1),
+            &admin.ask(&share_groups::offsets(name, None), 0),
             &admin.transaction_of(&self.producer),
             &admin.acl_count(name),
             &admin.ask(&access::describe_user(name), 0),

@@ -190,7 +190,8 @@ impl Client {
             (ours, newest + 1, INVALID_UPDATE_VERSION),
             ("transaction.version", 2, 0),
             ("transaction.version", 1, INVALID_UPDATE_VERSION),
-            ("share.version", 1, INVALID_UPDATE_VERSION),
+            ("share.version", 1, 0),
+            ("streams.version", 1, INVALID_UPDATE_VERSION),
         ] {
             let update = update_features_request::FeatureUpdateKey::default().with_feature(feature.into());
             let updates = vec![update.with_max_version_level(level)];

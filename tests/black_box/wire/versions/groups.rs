@@ -14,10 +14,10 @@ use kafka_protocol::protocol::StrBytes;
 use super::{Client, INVALID_REQUEST, NO_OPERATIONS, NO_PARTITION, UNKNOWN_TOPIC_OR_PARTITION, text};
 use crate::support::{commits, fresh_name, heartbeats};
 
-const UNKNOWN_MEMBER_ID: i16 = 25;
+pub(super) const UNKNOWN_MEMBER_ID: i16 = 25;
 const INVALID_SESSION_TIMEOUT: i16 = 26;
-const NON_EMPTY_GROUP: i16 = 68;
-const GROUP_ID_NOT_FOUND: i16 = 69;
+pub(super) const NON_EMPTY_GROUP: i16 = 68;
+pub(super) const GROUP_ID_NOT_FOUND: i16 = 69;
 const MEMBER_ID_REQUIRED: i16 = 79;
 
 /// A group with one member, which is the group's leader.
@@ -49,6 +49,11 @@ impl Client {
             ApiKey::ListGroups => self.list_groups(),
             ApiKey::ConsumerGroupHeartbeat => self.consumer_group_heartbeat(),
             ApiKey::ConsumerGroupDescribe => self.consumer_group_describe(),
+            ApiKey::ShareGroupHeartbeat => self.share_group_heartbeat(),
+            ApiKey::ShareGroupDescribe => self.share_group_describe(),
+            ApiKey::DescribeShareGroupOffsets => self.describe_share_offsets(),
+            ApiKey::AlterShareGroupOffsets => self.alter_share_offsets(),
+            ApiKey::DeleteShareGroupOffsets => self.delete_share_offsets(),
             other => panic!("{other:?} is served, and nobody asks for it here"),
         }
     }

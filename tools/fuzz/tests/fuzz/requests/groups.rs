@@ -1,6 +1,11 @@
-//! Samples of the requests about consumer groups.
+//! Samples of the requests about consumer groups and share groups.
 
 use bytes::Bytes;
+use kafka_protocol::messages::alter_share_group_offsets_request::AlterShareGroupOffsetsRequestTopic;
+use kafka_protocol::messages::delete_share_group_offsets_request::DeleteShareGroupOffsetsRequestTopic;
+use kafka_protocol::messages::describe_share_group_offsets_request::{
+    DescribeShareGroupOffsetsRequestGroup, DescribeShareGroupOffsetsRequestTopic,
+};
 use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use kafka_protocol::messages::leave_group_request::MemberIdentity;
 use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
@@ -49,6 +54,26 @@ pub(super) fn add(samples: &mut Samples) {
             .with_topic_partitions(Some(vec![owned; 2]))
     });
     samples.add(|_| ConsumerGroupDescribeRequest::default().with_group_ids(vec![group(); 2]));
+    samples.add(|_| {
+        let request = ShareGroupHeartbeatRequest::default().with_group_id(group()).with_member_id(member());
+        request.with_rack_id(Some(text("rack"))).with_subscribed_topic_names(Some(vec![topic(); 2]))
+    });
+    samples.add(|_| ShareGroupDescribeRequest::default().with_group_ids(vec![group(); 2]));
+    samples.add(|_| {
+        let topic = DescribeShareGroupOffsetsRequestTopic::default().with_topic_name(topic());
+        let of_group = |it| DescribeShareGroupOffsetsRequestGroup::default().with_group_id(group()).with_topics(it);
+        let groups = [None, Some(vec![topic.with_partitions(vec![1, 2]); 2])].map(of_group);
+        DescribeShareGroupOffsetsRequest::default().with_groups(groups.into())
+    });
+    samples.add(|_| {
+        let topic = AlterShareGroupOffsetsRequestTopic::default().with_topic_name(topic());
+        let topic = topic.with_partitions(vec![Default::default(); 3]);
+        AlterShareGroupOffsetsRequest::default().with_group_id(group()).with_topics(vec![topic; 2])
+    });
+    samples.add(|_| {
+        let topic = DeleteShareGroupOffsetsRequestTopic::default().with_topic_name(topic());
+        DeleteShareGroupOffsetsRequest::default().with_group_id(group()).with_topics(vec![topic; 2])
+    });
     samples.add(|_| HeartbeatRequest::default().with_group_id(group()).with_member_id(member()));
     samples.add(|version| {
         let request = LeaveGroupRequest::default().with_group_id(group());

@@ -1,0 +1,95 @@
+//! The APIs about the members and offsets of share groups, in every version.
+
+use kafka_protocol::messages::{DeleteGroupsRequest, GroupId, ListGroupsRequest};
+
+use super::groups::{GROUP_ID_NOT_FOUND, NON_EMPTY_GROUP, UNKNOWN_MEMBER_ID};
+use super::{Client, NO_OPERATIONS, UNKNOWN_TOPIC_OR_PARTITION, text};
+use crate::support::load::LIMIT;
+use crate::support::share_groups::{alter, delete, describe, join, offsets, steady};
+use crate::support::{commits, eventually, fresh_name};
+
+impl Client {
+    /// Returns the group, and the epoch of its member "m".
+    fn share_group_with_member(&mut self) -> (String, i32) {
+        let group = fresh_name("queue");
+        let mut request = join(&group, "m", &[&self.name]);
+        // Apache Kafka assigns a new topic in a later heartbeat.
+        let assigned = eventually(LIMIT, "the member has its partition", || {
+            let response = self.wire.ask(&request, 1);
+            assert_eq!(response.error_code, 0);
+            request = steady(&group, "m", response.member_epoch);
+            response.assignment?.topic_partitions.pop()
+        });
+        assert_eq!((assigned.topic_id, assigned.partitions), (self.id, vec![0]));
+        (group, request.member_epoch)
+    }
+
+    fn share_group_at(&mut self, offset: i64) -> String {
+        let group = fresh_name("queue");
+        assert_eq!(self.wire.ask(&alter(&group, &self.name, 0..1, offset), 0).error_code, 0);
+        group
+    }
+
+    fn share_start_offset(&mut self, group: &str) -> i64 {
+        self.wire.ask(&offsets(group, Some(&self.name)), 0).groups[0].topics[0].partitions[0].start_offset
+    }
+
+    pub(super) fn share_group_heartbeat(&mut self) {
+        let (group, epoch) = self.share_group_with_member();
+        let beat = self.ask(&steady(&group, "m", epoch));
+        assert_eq!((beat.member_epoch, beat.heartbeat_interval_ms, beat.assignment), (epoch, 5_000, None));
+        assert_eq!(self.ask(&steady(&group, "stranger", epoch)).error_code, UNKNOWN_MEMBER_ID);
+
+        let deletion = DeleteGroupsRequest::default().with_groups_names(vec![GroupId(text(&group))]);
+        assert_eq!(self.wire.ask(&deletion, 2).results[0].error_code, NON_EMPTY_GROUP);
+        assert_eq!(self.ask(&steady(&group, "m", -1)).member_epoch, -1);
+        assert_eq!(self.wire.ask(&deletion, 2).results[0].error_code, 0);
+        assert_eq!(self.wire.ask(&describe(&group), 1).groups[0].error_code, GROUP_ID_NOT_FOUND);
+    }
+
+    pub(super) fn share_group_describe(&mut self) {
+        let ((group, epoch), classic) = (self.share_group_with_member(), fresh_name("classic"));
+        let stable = self.ask(&describe(&group)).groups.remove(0);
+        assert_eq!((&*stable.group_state, stable.authorized_operations), ("Stable", NO_OPERATIONS));
+        let member = &stable.members[0];
+        assert_eq!((&*member.member_id, member.member_epoch), ("m", epoch));
+        assert_eq!(member.assignment.topic_partitions[0].topic_name, self.name());
+        assert_eq!(self.wire.commit(&commits::commit(&classic, &self.name, 0..1, 0, "")), 0);
+        assert_eq!(self.ask(&describe(&classic)).groups[0].error_code, GROUP_ID_NOT_FOUND);
+
+        let listed = self.wire.ask(&ListGroupsRequest::default().with_types_filter(vec![text("Share")]), 5).groups;
+        assert!(listed.iter().all(|it| (&*it.group_type, &*it.protocol_type) == ("share", "share")));
+        assert!(listed.iter().any(|it| it.group_id == stable.group_id));
+    }
+
+    pub(super) fn describe_share_offsets(&mut self) {
+        let (name, start) = (self.name.clone(), self.end_offset - 1);
+        let (group, lag) = (self.share_group_at(start), if self.version >= 1 { 1 } else { -1 });
+        for (topic, expected) in [(None, (start, lag)), (Some(&*name), (start, lag)), (Some("no-such-topic"), (-1, -1))]
+        {
+            let found = self.ask(&offsets(&group, topic)).groups[0].topics[0].partitions.remove(0);
+            assert_eq!((found.error_code, (found.start_offset, found.lag)), (0, expected), "{topic:?}");
+        }
+    }
+
+    pub(super) fn alter_share_offsets(&mut self) {
+        let (empty, (busy, _)) = (self.share_group_at(1), self.share_group_with_member());
+        let mut topic = self.ask(&alter(&empty, &self.name, -1..1, 2)).responses.remove(0);
+        topic.partitions.sort_by_key(|it| it.partition_index);
+        assert_eq!(Vec::from_iter(topic.partitions.iter().map(|it| it.error_code)), [UNKNOWN_TOPIC_OR_PARTITION, 0]);
+        assert_eq!((topic.topic_id, self.share_start_offset(&empty)), (self.id, 2));
+        assert_eq!(self.ask(&alter(&busy, &self.name, 0..1, 2)).error_code, NON_EMPTY_GROUP);
+    }
+
+    pub(super) fn delete_share_offsets(&mut self) {
+        let (empty, (busy, _)) = (self.share_group_at(1), self.share_group_with_member());
+        for code in [0, UNKNOWN_TOPIC_OR_PARTITION] {
+            let mut topics = self.ask(&delete(&empty, &["no-such-topic", &self.name])).responses;
+            topics.sort_by_key(|it| it.topic_name.clone());
+            assert_eq!(Vec::from_iter(topics.iter().map(|it| it.error_code)), [UNKNOWN_TOPIC_OR_PARTITION, code]);
+        }
+        assert_eq!(self.share_start_offset(&empty), -1);
+        assert_eq!(self.ask(&delete(&busy, &[&self.name])).error_code, NON_EMPTY_GROUP);
+        assert_eq!(self.ask(&delete("no-such-group", &[&self.name])).error_code, GROUP_ID_NOT_FOUND);
+    }
+}
