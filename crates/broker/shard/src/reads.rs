@@ -7,6 +7,7 @@ mod fetch;
 mod lag;
 mod nearest;
 mod offsets;
+mod range;
 mod tiered;
 
 use std::rc::Rc;

@@ -1,38 +1,20 @@
-//! Reads records for consumers.
-//!
-//! *Invariants*: nothing at or above the high watermark is served, and under `read_committed` nothing at or above the
-//! last stable offset; a batch read from disk is checked before it is served.
-//! *Why* read ahead: a consumer requests the next records only after it has processed the last ones, and the disk would
-//! be idle until then. Checking the next response ahead, too, would gain at most 2 %.
+//! Serves fetches: divides their limit, and decides whether this replica may answer.
 //!
 //! A shard reads up to 16 partitions of a fetch from the disk at once.
 
 use std::cell::Cell;
 
 use futures_util::{StreamExt, stream};
-use mesh::message::{FetchError, FetchOutcome, FetchPart, Fetched, Isolation, ShardFetch, Unread};
+use mesh::message::{FetchError, FetchOutcome, FetchPart, Fetched, Isolation, ShardFetch};
 use model::replication::ReadNotice;
 use records::batch::ForConsumers;
 use storage::log::ReadError;
 
 use super::Reads;
+use super::range::Limit;
 use crate::replicas::{LocalReplica, Read, Role};
 
 const CONCURRENT_READS_MAX: usize = 16;
-
-/// What is left of a call's limit.
-#[derive(Clone, Copy)]
-pub(super) struct Limit {
-    pub(super) bytes: usize,
-    /// The next batch is returned up to this size, whatever the other limits.
-    pub(super) first_batch_bytes: Option<usize>,
-}
-
-impl Limit {
-    pub(super) fn has_room(self) -> bool {
-        self.bytes > 0 || self.first_batch_bytes.is_some()
-    }
-}
 
 impl Reads {
     /// Reads the requested partitions, up to the byte limit of `call`.
@@ -85,44 +67,14 @@ impl Reads {
         if call.isolation == Isolation::ReadCommitted && limit.has_room() {
             self.replicas.load_aborts(part.partition, part.offset).await?;
         }
-        let (mut empty, read) = self.plan(&part, limit, call)?;
-        let Some(read) = read else { return Ok(empty) };
-        let (is_backlog, dir) = (read.is_backlog(), read.dir.clone());
-        let done = match read.within(limit.first_batch_bytes.unwrap_or(usize::MAX), part.offset).execute_paced().await {
-            Ok(done) => done,
-            // The segment has left the disk meanwhile. The next fetch finds out whether the store has its records.
-            Err(ReadError::OutOfRange) if self.cx.view.borrow_image().tier(part.partition).is_some() => {
-                return Ok(empty);
-            }
-            Err(error) => {
-                if let ReadError::Disk(_) = error {
-                    dir.on_disk_unreadable();
-                }
-                if self.replicas.on_read_failed(part.partition, &error) {
-                    let (name, offset) = (self.cx.name_of(part.partition), part.offset);
-                    tracing::error!("{name} cannot be read at offset {offset}; the consumer gets an error: {error}");
-                }
-                let table = &mut *self.replicas.table_mut();
-                return self.on_unread(table.get_mut(part.partition).filter(|_| call.location.is_some()), empty, error);
-            }
-        };
-        if let Some(replica) = self.replicas.table_mut().get_mut(part.partition) {
-            replica.log.apply_read(&done);
-            replica.metrics.counters.bytes_out.add(done.records.len() as u64);
-        }
-        if let Some(ahead) = done.ahead {
-            dir.read_ahead(ahead, false);
-        }
-        empty.aborted.retain(|aborted| aborted.first_offset < done.next_offset && !done.records.is_empty());
-        empty.aborted.shrink_to_fit();
-        empty.aborted.sort_unstable_by_key(|aborted| aborted.first_offset);
-        Ok(Fetched {
-            records: done.records,
-            next_offset: done.next_offset,
-            is_backlog,
-            withheld_bytes: done.withheld_bytes,
-            ..empty
-        })
+        let (mut fetched, read) = self.plan(&part, limit, call)?;
+        let Some(read) = read else { return Ok(fetched) };
+        let done = self.execute(read, (&part, limit), &mut fetched, |replica, bytes| {
+            replica.metrics.counters.bytes_out.add(bytes as u64);
+        });
+        let Err(error) = done.await else { return Ok(fetched) };
+        let table = &mut *self.replicas.table_mut();
+        self.on_unread(table.get_mut(part.partition).filter(|_| call.location.is_some()), fetched, error)
     }
 
     /// Returns the result without its records, and the read for those if one is needed.
@@ -137,11 +89,8 @@ impl Reads {
             }
             replica => replica?,
         };
-        let offsets = replica.role.offsets();
-        let (log_start_offset, high_watermark, log_end) =
-            (replica.reported_start_offset(), offsets.high_watermark().0, offsets.log_end().0);
-        let last_stable_offset = self.replicas.readable_end(replica, Isolation::ReadCommitted);
-        let empty = Fetched { high_watermark, last_stable_offset, log_start_offset, ..Fetched::unknown(part.offset) };
+        let (mut empty, log_end) = (self.offsets_of(replica, part.offset), replica.role.offsets().log_end().0);
+        let Fetched { log_start_offset, high_watermark, .. } = empty;
         // KIP-595: the client's last record may be one that this log does not have.
         let diverging = part.last_fetched_epoch.and_then(|last_fetched| {
             let known = replica.log.epochs().end_offset_for(last_fetched, log_end);
@@ -169,33 +118,13 @@ impl Reads {
         if preferred_replica.is_some() || part.offset > log_end {
             return Ok((Fetched { preferred_replica, ..empty }, None));
         }
-        if is_in_store {
-            let read = self.read_tiered(replica, (part, limit, call.isolation), empty.clone());
-            return Ok((read.or_else(|error| self.on_unread(Some(replica), empty, error))?, None));
-        }
-        let mut end_offset =
-            if self.cx.config.injected.serve_unreplicated { log_end } else { empty.end_offset(call.isolation) };
-        if !limit.has_room() {
-            let unread = (part.offset < end_offset).then(|| match replica.log.holds_in_memory(part.offset) {
-                true => Unread::InMemory { bytes: replica.log.readable_bytes(part.offset, end_offset) },
-                false => Unread::OnDisk { bytes_max: replica.log.stored_bytes_from(part.offset) },
-            });
-            return Ok((Fetched { unread, ..empty }, None));
-        }
-        if call.isolation == Isolation::ReadCommitted {
-            end_offset = replica.log.end_within_aborts(part.offset..end_offset, limits::ABORTS_PER_READ);
-        }
-        match replica.plan_read(
-            part.offset..end_offset,
-            part.bytes_max.min(limit.bytes),
-            limit.first_batch_bytes.is_some(),
-        ) {
-            // The list belongs to the plan: compaction may replace the segment during the read.
-            Ok(read) if call.isolation == Isolation::ReadCommitted && part.offset < read.end_offset_max() => {
-                let aborted = replica.log.aborted(part.offset..read.end_offset_max());
-                Ok((Fetched { aborted, ..empty }, Some(read)))
+        match self.plan_range(replica, (part, limit, call.isolation), &mut empty) {
+            Ok(read) => {
+                if is_in_store {
+                    replica.metrics.counters.bytes_out.add(empty.records.len() as u64);
+                }
+                Ok((empty, read))
             }
-            Ok(read) => Ok((empty, Some(read))),
             Err(error) => Ok((self.on_unread(Some(replica), empty, error)?, None)),
         }
     }

@@ -17,7 +17,7 @@ use storage::log::{Block, FoundOffset, ReadError};
 use tier::{Place, TierError};
 
 use super::Reads;
-use super::fetch::Limit;
+use super::range::Limit;
 use crate::remote::{Claim, Need, WANTED_MAX, Wanted};
 use crate::replicas::LocalReplica;
 
@@ -77,7 +77,6 @@ impl Reads {
             let count = if done.next_offset < end_offset { 1 } else { BLOCKS_AHEAD_MAX };
             self.cx.rt.spawn(history.read_ahead(end_offset, count.min(self.replicas.remote.blocks_per_reader())));
         }
-        replica.metrics.counters.bytes_out.add(done.records.len() as u64);
         let aborted = (isolation == Isolation::ReadCommitted).then(|| block.aborted(offset..done.next_offset));
         let mut aborted = aborted.unwrap_or_default();
         aborted.sort_unstable_by_key(|aborted| aborted.first_offset);
