@@ -89,6 +89,8 @@ pub struct StoredMemory {
     pub partitions: usize,
     pub groups: groups::Memory,
     pub transactions: usize,
+    /// For the locks of share groups.
+    pub queues: usize,
 }
 
 impl StoredMemory {
@@ -96,7 +98,12 @@ impl StoredMemory {
     pub fn new(memory_bytes: u64, shards: usize) -> StoredMemory {
         let share = usize::try_from(memory_bytes).unwrap_or(usize::MAX) / shards.max(1);
         let groups = groups::Memory { groups: share / 8, members: share / 16 };
-        StoredMemory { partitions: partitions_bytes(memory_bytes) / shards.max(1), groups, transactions: share / 32 }
+        StoredMemory {
+            partitions: partitions_bytes(memory_bytes) / shards.max(1),
+            groups,
+            transactions: share / 32,
+            queues: share / 32,
+        }
     }
 }
 

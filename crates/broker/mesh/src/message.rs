@@ -7,6 +7,7 @@
 mod directories;
 mod imports;
 mod records;
+mod shares;
 mod subscriptions;
 mod transactions;
 
@@ -34,6 +35,7 @@ pub use directories::{
 };
 pub use imports::*;
 pub use records::*;
+pub use shares::*;
 pub use subscriptions::*;
 
 pub use self::transactions::*;
@@ -116,6 +118,14 @@ calls! {
         /// Report the partitions that have changed since the last report.
         TakeChanges(TakeChanges) -> Changes,
         Unsubscribe(Unsubscribe) -> (),
+        /// Apply a share session's acknowledgements, and reply when they are stored. One outcome for each part, in order.
+        AcknowledgeShares(AcknowledgeShares) -> Vec<Result<(), ShareError>>,
+        /// Lock records for a share session. One outcome for each partition, in order.
+        AcquireShares(AcquireShares) -> Vec<Result<Acquired, ShareError>>,
+        /// Reply when the session may acquire records or would get an error, or when the caller has stopped waiting.
+        AwaitShares(AwaitShares) -> (),
+        /// Release a share session's records, and reply when that is stored or has failed.
+        CloseShare(CloseShare) -> (),
         /// Find offsets by timestamp, or the start or end of a log.
         ListOffsets(ListOffsets) -> Vec<ListOffsetsOutcome>,
         /// Find the end offsets of leader epochs.

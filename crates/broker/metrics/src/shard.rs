@@ -210,6 +210,20 @@ metric_set! {
         transaction_memory: Gauge = "chronik_memory_used_bytes{budget=\"transactions\"}";
         /// Transactions cannot grow above this many bytes, and new ids are refused above three quarters of that.
         transaction_memory_max: Gauge = "chronik_memory_limit_bytes{budget=\"transactions\"}";
+        /// The memory that the locks of share groups and the records read for them are charged, in bytes.
+        queue_memory: Gauge = "chronik_memory_used_bytes{budget=\"queues\"}";
+        /// New share consumers are refused at this many bytes, and get fewer records above three quarters of that.
+        queue_memory_max: Gauge = "chronik_memory_limit_bytes{budget=\"queues\"}";
+        /// Records that are locked for the consumers of share groups.
+        share_locks: Gauge = "chronik_share_locks";
+        /// Records whose lock has expired before their consumer acknowledged them.
+        share_expired: Counter = "chronik_share_locks_expired_total";
+        /// Records that the consumers of share groups have accepted.
+        share_accepted: Counter = "chronik_share_records_accepted_total";
+        /// Records that the consumers of share groups have rejected.
+        share_rejected: Counter = "chronik_share_records_rejected_total";
+        /// Records that share groups have given up at `share.delivery.count.limit`.
+        share_given_up: Counter = "chronik_share_records_given_up_total";
         /// Bytes that compaction has removed from logs.
         compaction_removed: Counter = "chronik_compaction_removed_bytes_total";
         /// The value is 1 while the disk stalls, is full or cannot be read, so that other brokers should lead.

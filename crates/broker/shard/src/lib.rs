@@ -11,6 +11,7 @@
 //! tiering                         uploads segments of tiered topics, and applies their retention
 //! repair, scrub                   repairs damaged logs from other replicas; looks for damage
 //! assign                          applies new metadata: opens and closes replicas, and sets their roles
+//! queues                          the locks of share groups on the partitions that the shard leads
 //! lead, follow                    replication, on the leaders' side and on the followers'
 //! logs, reads, coordinator        flushes and maintains the logs; reads them for consumers; groups and transactions
 //! calls                           calls between coordinators and leaders, also on other brokers
@@ -38,6 +39,7 @@ mod logs;
 mod outbox;
 mod peer;
 pub mod placement;
+mod queues;
 mod reads;
 mod remote;
 mod repair;
@@ -63,8 +65,9 @@ use hashbrown::HashMap;
 use limits::MemoryLeft;
 use mesh::Caller;
 use mesh::message::{
-    Call, CheckDirectories, DescribeDamage, DescribeLogs, DescribeProducers, ListEnds, ListGroups, ListMembers,
-    MetadataHealth, ShardImport, ShardLoad, ShardRequest, ShardStart, Subscribe, Unsubscribe,
+    AcknowledgeShares, AcquireShares, AwaitShares, Call, CheckDirectories, CloseShare, DescribeDamage, DescribeLogs,
+    DescribeProducers, ListEnds, ListGroups, ListMembers, MetadataHealth, ShardImport, ShardLoad, ShardRequest,
+    ShardStart, Subscribe, Unsubscribe,
 };
 use mesh::meter;
 use model::{BrokerId, Monotonic, PartitionId};
@@ -73,6 +76,7 @@ use runtime::local::Flag;
 use storage::data_dir::places::Places;
 use storage::disk::Disk;
 
+use self::queues::Queues;
 use assign::Assigner;
 use calls::Calls;
 use context::Context;
@@ -102,6 +106,7 @@ pub struct Shard {
     pub(crate) replicas: Rc<Replicas>,
     logs: Rc<Logs>,
     pub reads: Reads,
+    queues: Rc<Queues>,
     coordinators: Rc<GroupCoordinators>,
     transactions: Rc<TransactionCoordinators>,
     calls: Rc<Calls>,
@@ -129,6 +134,7 @@ impl Shard {
         let coordinators = Rc::new(GroupCoordinators::new(cx.clone(), replicas.clone(), Default::default()));
         let calls = Rc::new(Calls::new(cx.clone(), dialer.clone()));
         let transactions = Rc::new(TransactionCoordinators::new(cx.clone(), replicas.clone(), calls.clone().into()));
+        let queues = Rc::new(Queues::new(cx.clone(), replicas.clone(), reads.clone(), calls.clone()));
         let leaders = Rc::new(Leaders::new(cx.clone(), replicas.clone(), logs.clone()));
         let followers = Rc::new(Followers::new(cx.clone(), dialer.clone(), replicas.clone(), logs.clone()));
         let assigner = Rc::new(Assigner {
@@ -172,6 +178,7 @@ impl Shard {
             replicas,
             logs,
             reads,
+            queues,
             coordinators,
             transactions,
             calls,
@@ -212,6 +219,18 @@ impl Shard {
             ShardRequest::Unsubscribe(call) => {
                 self.replicas.unsubscribe(call.0);
                 caller.reply::<Unsubscribe>(());
+            }
+            ShardRequest::AcknowledgeShares(call) => {
+                self.finish_in_task::<AcknowledgeShares>(caller, self.queues.clone().acknowledge(call))
+            }
+            ShardRequest::AcquireShares(call) => {
+                self.finish_in_task::<AcquireShares>(caller, self.queues.clone().acquire(call))
+            }
+            ShardRequest::AwaitShares(call) => {
+                self.finish_in_task::<AwaitShares>(caller, self.queues.clone().wait(call))
+            }
+            ShardRequest::CloseShare(call) => {
+                self.finish_in_task::<CloseShare>(caller, self.queues.clone().close(call.0))
             }
             ShardRequest::ListOffsets(call) => {
                 self.serve_in_task(caller, call, async |shard, call| shard.reads.list_offsets(call.0).await);
@@ -308,6 +327,12 @@ impl Shard {
         self.cx.rt.spawn(async move {
             caller.reply::<C>(meter::task(&shard.cx.rt, || payer.clone(), pin!(work(shard.clone(), call))).await);
         });
+    }
+
+    /// As [`Shard::serve_in_task`], for a call that has begun.
+    fn finish_in_task<C: Call>(&self, caller: Caller, rest: impl Future<Output = C::Reply> + 'static) {
+        let (rt, payer) = (self.cx.rt.clone(), meter::payer());
+        self.cx.rt.spawn(async move { caller.reply::<C>(meter::task(&rt, || payer.clone(), pin!(rest)).await) });
     }
 
     /// Whether clients must be sent to other brokers: the disk has stalled for so long that other brokers may lead this

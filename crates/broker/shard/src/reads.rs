@@ -15,6 +15,8 @@ use std::rc::Rc;
 use super::context::Context;
 use super::replicas::Replicas;
 
+pub(crate) use range::Limit;
+
 #[derive(Clone)]
 pub struct Reads {
     cx: Rc<Context>,

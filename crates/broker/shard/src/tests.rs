@@ -7,6 +7,7 @@ mod early;
 mod failures;
 mod flush_cycles;
 mod memory;
+mod queues;
 mod reading;
 mod rig;
 mod skipped;

@@ -5,27 +5,62 @@
 //! *Why* read ahead: a consumer requests the next records only after it has processed the last ones, and the disk would
 //! be idle until then. Checking the next response ahead, too, would gain at most 2 %.
 
-use mesh::message::{FetchPart, Fetched, Isolation, Unread};
+use mesh::message::{FetchOutcome, FetchPart, Fetched, Isolation, Unread};
+use model::{LeaderEpoch, PartitionId};
 use storage::log::ReadError;
 
 use super::Reads;
+use super::fetch::read_error;
 use crate::replicas::{LocalReplica, Read};
 
 /// What is left of a call's limit.
 #[derive(Clone, Copy)]
-pub(super) struct Limit {
-    pub(super) bytes: usize,
+pub(crate) struct Limit {
+    pub(crate) bytes: usize,
     /// The next batch is returned up to this size, whatever the other limits.
-    pub(super) first_batch_bytes: Option<usize>,
+    pub(crate) first_batch_bytes: Option<usize>,
 }
 
 impl Limit {
-    pub(super) fn has_room(self) -> bool {
+    pub(crate) fn has_room(self) -> bool {
         self.bytes > 0 || self.first_batch_bytes.is_some()
     }
 }
 
 impl Reads {
+    /// Reads the batches of a leader as they are stored, also those without records. Counts no traffic.
+    pub(crate) async fn read_led(
+        &self,
+        (partition, leader_epoch): (PartitionId, LeaderEpoch),
+        offset: i64,
+        limit: Limit,
+        isolation: Isolation,
+    ) -> FetchOutcome {
+        if isolation == Isolation::ReadCommitted {
+            self.replicas.load_aborts(partition, offset).await?;
+        }
+        let (bytes_max, current_leader_epoch) = (limit.bytes, Some(leader_epoch));
+        let part = FetchPart {
+            partition,
+            offset,
+            bytes_max,
+            current_leader_epoch,
+            last_fetched_epoch: None,
+            is_in_doubt: false,
+        };
+        let (planned, mut fetched) = {
+            let replica = &mut *self.replicas.led(partition, current_leader_epoch)?;
+            let mut fetched = self.offsets_of(replica, offset);
+            (self.plan_range(replica, (&part, limit, isolation), &mut fetched), fetched)
+        };
+        let Fetched { log_start_offset, high_watermark, .. } = fetched;
+        let failed = |error| read_error(error, log_start_offset, high_watermark);
+        if let Some(read) = planned.map_err(failed)? {
+            self.execute(read, (&part, limit), &mut fetched, |_, _| {}).await.map_err(failed)?;
+        }
+        Ok(fetched)
+    }
+
     /// The result of a read at `offset`, without records.
     pub(super) fn offsets_of(&self, replica: &LocalReplica, offset: i64) -> Fetched {
         Fetched {

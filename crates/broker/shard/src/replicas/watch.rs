@@ -4,6 +4,7 @@ use std::rc::Rc;
 
 use futures_lite::future::or;
 use mesh::message::{Isolation, ShardWatch, Slot, Watched};
+use model::PartitionId;
 use replication::FetchTicket;
 use runtime::local::Notify;
 
@@ -48,13 +49,21 @@ impl Replicas {
     /// Resolves once the requested minimum number of bytes can be read, a partition cannot be read any more from the
     /// requested offset, or the caller has stopped waiting.
     pub(crate) async fn watch(&self, call: ShardWatch) {
-        let parked = self.park(&call.watched);
+        let parked = self.park(&call.watched, Rc::default());
         let ready = async {
             while !parked.is_ready() {
                 parked.moved.notified().await;
             }
         };
         or(async { _ = call.is_over.await }, ready).await;
+    }
+
+    /// Notifies `moved` whenever the offsets of a leader move or its role ends, for as long as `work` runs.
+    pub(crate) async fn watching<T>(&self, id: PartitionId, moved: Rc<Notify>, work: impl Future<Output = T>) -> T {
+        let parts = vec![(id, i64::MIN)];
+        let watched = Watched { parts, bytes_min: 0, isolation: Isolation::ReadUncommitted, may_follow: false };
+        let _parked = self.park(&watched, moved);
+        work.await
     }
 
     /// The size of what a consumer can read from `offset` on; `None`: only a read can tell.
@@ -78,9 +87,8 @@ impl Replicas {
         }
     }
 
-    fn park<'a>(&'a self, call: &'a Watched) -> Parked<'a> {
+    fn park<'a>(&'a self, call: &'a Watched, moved: Rc<Notify>) -> Parked<'a> {
         let table = &mut *self.table_mut();
-        let moved = Rc::new(Notify::default());
         let ticket = FetchTicket(self.watches.borrow_mut().insert(Waiter::Task(moved.clone())) as u64);
         let mut on_followers = Vec::new();
         for (partition, offset) in &call.parts {

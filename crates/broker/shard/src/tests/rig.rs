@@ -8,7 +8,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use cluster::publish::Publication;
-use mesh::message::{FetchPart, Fetched, InTransaction, Isolation, ProducePart, ShardFetch, ShardProduce};
+use mesh::message::{
+    FetchPart, Fetched, InTransaction, Isolation, ProducePart, Request, ShardFetch, ShardProduce, ShardRequest,
+};
 use mesh::{Caller, Mesh, ReplyFuture};
 use metadata::change::{
     Action, Change, ChangePartitions, CreateTopics, DeleteTopics, PartitionChange, PartitionRecord, TopicRecord,
@@ -24,6 +26,7 @@ use storage::disk::{Disk, SimDisk, SimDiskOptions};
 use uuid::Uuid;
 
 use crate::Shard;
+use crate::outbox::Outbox;
 use crate::testing::{host, run, start_shard};
 
 /// The simulated machine, and the shard on it.
@@ -32,6 +35,8 @@ pub(super) struct Rig {
     rt: Rt,
     pub(super) disk: SimDisk,
     pub(super) shard: Rc<Shard>,
+    /// The shard's calls to the coordinators of groups, for the test to answer.
+    pub(super) group_calls: Rc<Outbox<Caller>>,
 }
 
 impl Rig {
@@ -49,11 +54,17 @@ impl Rig {
         let (_, rt) = runtime.new_executor("shard");
         let sim = SimDisk::new(seed, disk);
         let net = SimNet::new(seed, SimNetOptions::default()).host(Ipv4Addr::LOCALHOST.into());
+        let group_calls = Rc::new(Outbox::default());
+        let callers = group_calls.clone();
         // No other core calls the shard, or answers its calls.
-        let mesh = Mesh::start(&rt, mesh::full_mesh(1).pop().expect("the shard's"), |_, _| {});
+        let mesh = Mesh::start(&rt, mesh::full_mesh(1).pop().expect("the shard's"), move |request, caller| {
+            if let Request::Shard(ShardRequest::CoordinateGroup(_)) = request {
+                callers.push(caller);
+            }
+        });
         let (host, image) = (host(rt.clone(), mesh), Arc::new(Image::empty("cluster", [])));
         let shard = run(&runtime, &rt, &sim, start_shard(host, Disk::Sim(sim.clone()), net, image));
-        Rig { runtime, rt, disk: sim, shard }
+        Rig { runtime, rt, disk: sim, shard, group_calls }
     }
     /// Creates the topic, with `low` as the lower half of its id.
     pub(super) fn create_topic(&self, low: u64, partitions: i32, segment_bytes: u64) {
@@ -104,7 +115,7 @@ impl Rig {
         let changed = self.change(Action::ChangePartitions(ChangePartitions { partitions, ..Default::default() }));
         self.run(changed).expect("it is not given up");
     }
-    fn change(&self, action: Action) -> local::OneshotReceiver<()> {
+    pub(super) fn change(&self, action: Action) -> local::OneshotReceiver<()> {
         let before = self.shard.cx.image();
         let (image, delta) = before.apply(before.version() + 1, &Change::new(action)).expect("it fits");
         let publication = Publication { image: Arc::new(image), delta: Arc::new(delta) };

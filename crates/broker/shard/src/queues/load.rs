@@ -1,0 +1,100 @@
+//! Loads a share's progress from the coordinator, and checks for each new session that it has not been reset since.
+//!
+//! *Invariants*: a session gets records only after a load that began after it had joined. A start that the leader has
+//! chosen and a truncation are stored before the first delivery: the next leader could decide otherwise.
+//! *Why* new sessions are enough: only a group without members can be reset or deleted.
+
+use std::rc::Rc;
+
+use mesh::message::{EpochEndPart, ListOffsetsError, ListOffsetsPart, OffsetQuery, ShareError};
+use metadata::controller::offsets_topic;
+use model::share::{FirstOffset, LoadProgress, Loaded, Progress};
+use queues::Queue;
+
+use super::share::Share;
+use super::store::{Writer, refusal};
+use super::{ATTEMPT_MAX, BACKOFF, Queues};
+
+impl Queues {
+    /// Returns only when the share must end.
+    pub(super) async fn admit_sessions(self: &Rc<Self>, share: &Rc<Share>) -> Result<(), ShareError> {
+        loop {
+            share.joined.notified().await;
+            let Some(newcomer) = share.state.borrow().line.newcomer() else { continue };
+            // Boxed to keep the task of a loaded share small.
+            let loaded = Box::pin(self.load(share)).await?;
+            let state_epoch = share.state.borrow().writer.as_ref().map(Writer::state_epoch);
+            match state_epoch {
+                None => Box::pin(self.begin(share, loaded)).await?,
+                Some(state_epoch) if state_epoch == loaded.state_epoch => {}
+                Some(_) => return Err(ShareError::Fenced),
+            }
+            self.update(share, |state| state.line.admit(newcomer))?;
+        }
+    }
+
+    async fn load(&self, share: &Share) -> Result<Loaded, ShareError> {
+        let (Share { partition, leader_epoch, .. }, mut backoff) = (share, BACKOFF);
+        loop {
+            let call = LoadProgress {
+                group_id: share.group_id.to_string(),
+                partition: *partition,
+                leader_epoch: *leader_epoch,
+            };
+            match self.calls.load_progress(call, self.cx.rt.now().after(ATTEMPT_MAX)).await.map_err(refusal) {
+                Ok(loaded) => return Ok(loaded),
+                Err(Some(refusal)) => return Err(refusal),
+                Err(None) => self.cx.rt.sleep(backoff.pause()).await,
+            }
+        }
+    }
+
+    async fn begin(self: &Rc<Self>, share: &Rc<Share>, loaded: Loaded) -> Result<(), ShareError> {
+        let (config, injected) = (share.state.borrow().config, self.cx.config.injected.shares);
+        let queue = match &loaded.progress {
+            Some(progress) => {
+                let mut queue = Queue::new(progress, config, injected);
+                queue.truncate(self.valid_end(share, progress).await?);
+                queue
+            }
+            None => Queue::starting_at(self.first_offset(share, config.first_offset).await?, config, injected),
+        };
+        let coordinator =
+            offsets_topic(&self.cx.image()).ok_or(ShareError::UnknownGroup)?.partition_for(&share.group_id);
+        let (change, writer) = (queue.changes(), Writer::new(coordinator, loaded.state_epoch));
+        self.write_number.update(|number| number.max(loaded.number));
+        self.update(share, |state| (state.queue, state.writer) = (Some(queue), Some(writer)))?;
+        share.stored(change).await
+    }
+
+    /// The offset up to which this log has the records that `progress` is about.
+    async fn valid_end(&self, share: &Share, progress: &Progress) -> Result<i64, ShareError> {
+        let log_end = self.replicas.led(share.partition, None)?.role.offsets().log_end().0;
+        let Some(leader_epoch) = progress.last_record_epoch else { return Ok(log_end) };
+        let part = EpochEndPart { partition: share.partition, current_leader_epoch: None, leader_epoch };
+        Ok(self.reads.epoch_ends(vec![part]).await.remove(0)?.map_or(log_end, |(_, end)| end))
+    }
+
+    async fn first_offset(&self, share: &Share, first: FirstOffset) -> Result<i64, ShareError> {
+        let query = match first {
+            FirstOffset::Earliest => OffsetQuery::Earliest,
+            FirstOffset::Latest => OffsetQuery::Latest,
+            FirstOffset::Age { ms } => OffsetQuery::AtOrAfter(self.cx.rt.wall_ms().saturating_sub(ms).max(0)),
+        };
+        // The end is found first, so that no record is skipped that arrives during a search without a result.
+        let end = self.find_offset(share, OffsetQuery::Latest).await?;
+        Ok(self.find_offset(share, query).await?.or(end).expect("a log has an end"))
+    }
+
+    async fn find_offset(&self, share: &Share, query: OffsetQuery) -> Result<Option<i64>, ShareError> {
+        let (isolation, mut backoff) = (share.state.borrow().isolation(), BACKOFF);
+        let part = ListOffsetsPart { partition: share.partition, query, isolation, current_leader_epoch: None };
+        loop {
+            match self.reads.list_offsets(vec![part]).await.remove(0) {
+                Ok(found) => return Ok(found.map(|found| found.offset)),
+                Err(ListOffsetsError::Fetch(error)) => return Err(error.into()),
+                Err(ListOffsetsError::OffsetNotAvailable) => self.cx.rt.sleep(backoff.pause()).await,
+            }
+        }
+    }
+}

@@ -1,0 +1,111 @@
+//! Stores the progress of shares with their coordinators.
+//!
+//! *Invariants*: a shard has one call in flight for each partition of `__consumer_offsets`. A write has all changes of
+//! its share so far, so a failed one is just followed by the next, and nothing is rolled back.
+
+use std::collections::VecDeque;
+use std::rc::Rc;
+
+use mesh::message::ShareError;
+use model::PartitionId;
+use model::share::{ProgressError, StateEpoch, StoreProgress};
+
+use super::share::{Share, State};
+use super::{ATTEMPT_MAX, BACKOFF, Queues};
+
+/// A call takes no further writes once it has about this size.
+const CALL_BYTES: usize = 128 << 10;
+
+pub(super) struct Writer {
+    coordinator: PartitionId,
+    state_epoch: StateEpoch,
+    stored: u64,
+    /// Whether a write is queued or in flight.
+    is_busy: bool,
+}
+
+impl Writer {
+    pub(super) fn new(coordinator: PartitionId, state_epoch: StateEpoch) -> Writer {
+        Writer { coordinator, state_epoch, stored: 0, is_busy: false }
+    }
+
+    pub(super) fn state_epoch(&self) -> StateEpoch {
+        self.state_epoch
+    }
+
+    /// The number of the queue's last change that is replicated.
+    pub(super) fn stored(&self) -> u64 {
+        self.stored
+    }
+}
+
+/// Why the share must end; `None`: another attempt may succeed.
+pub(super) fn refusal(error: ProgressError) -> Option<ShareError> {
+    match error {
+        ProgressError::Unavailable => None,
+        ProgressError::Unknown => Some(ShareError::UnknownGroup),
+        ProgressError::Fenced => Some(ShareError::Fenced),
+    }
+}
+
+impl Queues {
+    pub(super) fn store_changes(self: &Rc<Self>, share: &Rc<Share>, state: &mut State) {
+        let changes = state.changes();
+        let Some(writer) = state.writer.as_mut().filter(|it| !it.is_busy && it.stored < changes) else { return };
+        writer.is_busy = true;
+        let start = || {
+            self.cx.rt.spawn(self.clone().write_to(writer.coordinator));
+            VecDeque::new()
+        };
+        self.unstored.borrow_mut().entry(writer.coordinator).or_insert_with(start).push_back(share.clone());
+    }
+
+    async fn write_to(self: Rc<Self>, coordinator: PartitionId) {
+        let mut backoff = BACKOFF;
+        loop {
+            let (mut shares, mut writes, mut bytes) = (Vec::new(), Vec::new(), 0);
+            while bytes < CALL_BYTES
+                && let Some(share) = self.unstored.borrow_mut().get_mut(&coordinator).and_then(VecDeque::pop_front)
+            {
+                let Some((write, change)) = self.plan_write(&share) else { continue };
+                bytes += size_of_val(&write) + write.group_id.len() + size_of_val(&write.progress.unfinished[..]);
+                shares.push((share, change));
+                writes.push(write);
+            }
+            if writes.is_empty() {
+                self.unstored.borrow_mut().remove(&coordinator);
+                return;
+            }
+            let outcomes = self.calls.store_progress(writes, self.cx.rt.now().after(ATTEMPT_MAX)).await;
+            shares.into_iter().zip(&outcomes).for_each(|((share, change), it)| self.on_written(&share, change, *it));
+            match outcomes.iter().any(Result::is_ok) {
+                true => backoff = BACKOFF,
+                false => self.cx.rt.sleep(backoff.pause()).await,
+            }
+        }
+    }
+
+    /// Returns the write and the number of its last change, unless the share or its leadership has ended.
+    fn plan_write(&self, share: &Share) -> Option<(StoreProgress, u64)> {
+        let (partition, leader_epoch, state) = (share.partition, share.leader_epoch, share.state.borrow());
+        let (queue, writer) = (state.queue.as_ref()?, state.writer.as_ref()?);
+        let replica = self.replicas.led(partition, Some(leader_epoch)).ok()?;
+        // The log has forgotten the leader epochs below its start. A later epoch never ends too early.
+        let last_offset = (queue.end_offset() - 1).max(replica.local_start_offset());
+        let progress = queue.progress(replica.log.epochs().epoch_at(last_offset));
+        self.write_number.update(|number| number + 1);
+        let (group_id, state_epoch, number) = (share.group_id.to_string(), writer.state_epoch, self.write_number.get());
+        Some((StoreProgress { group_id, partition, leader_epoch, state_epoch, number, progress }, queue.changes()))
+    }
+
+    fn on_written(self: &Rc<Self>, share: &Rc<Share>, change: u64, outcome: Result<(), ProgressError>) {
+        if let Some(writer) = &mut share.state.borrow_mut().writer {
+            (writer.is_busy, writer.stored) = (false, outcome.map_or(writer.stored, |()| change));
+        }
+        match outcome.err().and_then(refusal) {
+            Some(refusal) => self.end(share, refusal),
+            None => _ = self.update(share, |_| {}),
+        }
+        share.written.beat();
+    }
+}

@@ -1,0 +1,213 @@
+//! The leader's side of share groups. The tests play the coordinator.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use futures_lite::future::{block_on, poll_once};
+use groups::Response;
+use mesh::message::*;
+use mesh::{Caller, ReplyFuture};
+use metadata::change::{Action, CreateTopics, PartitionRecord, TopicRecord};
+use model::share::{Loaded, Progress, ProgressError, StateEpoch};
+use model::{Id, LeaderEpoch, ShardId};
+use records::Records;
+use records::batch::{self, BatchBuilder, NewRecord};
+
+use super::rig::{Rig, id};
+
+/// Shorter than a turn.
+const MOMENT: Duration = Duration::from_millis(1);
+
+fn session(number: u64) -> ShareSession {
+    ShareSession { group_id: "group".into(), holder: Holder(ShardId(0), number) }
+}
+
+fn acquire(by: u64, records_max: usize) -> AcquireShares {
+    let (partitions, mode, bytes_max) = (vec![id(0)], AcquireMode::RecordLimit, 1 << 20);
+    AcquireShares {
+        session: session(by),
+        partitions,
+        mode,
+        records_max,
+        bytes_max,
+        first_batch_bytes_max: Some(bytes_max),
+    }
+}
+
+fn acknowledge(by: u64, offsets: Range<i64>, verdict: Verdict) -> AcknowledgeShares {
+    AcknowledgeShares { session: session(by), parts: vec![(id(0), vec![Acknowledgement { offsets, verdict }])] }
+}
+
+impl Rig {
+    /// One batch of ten large records, and sessions that have joined at its start.
+    fn with_sessions(sessions: u64) -> Rig {
+        let rig = Rig::new(1);
+        let topic = TopicRecord {
+            id: Id { high: 1, low: 2 },
+            name: "__consumer_offsets".into(),
+            partitions: vec![PartitionRecord { replicas: vec![1], isr: vec![1], leader: 1, ..Default::default() }],
+            configs: [("cleanup.policy".to_owned(), "compact".to_owned())].into(),
+            ..Default::default()
+        };
+        rig.run(rig.change(Action::CreateTopics(CreateTopics { topics: vec![topic] }))).unwrap();
+        let batch = (0..10).fold(BatchBuilder::new(rig.shard.cx.rt.wall_ms()), |batch, byte| {
+            batch.with(NewRecord::value(&[byte; 4_000]))
+        });
+        rig.run(rig.begin_append(0, batch)).unwrap();
+        (0..sessions).for_each(|by| rig.join(by, 1, Some(Progress::starting_at(0))));
+        rig
+    }
+
+    fn send<C: Call<To = ShardRequest>>(&self, call: C) -> ReplyFuture<C> {
+        let (caller, reply) = Caller::here();
+        self.shard.serve(call.into_request(), caller);
+        reply
+    }
+
+    fn reply<C: Call>(&self, reply: &mut ReplyFuture<C>) -> Option<C::Reply> {
+        self.pass(MOMENT);
+        block_on(poll_once(reply)).map(Result::unwrap)
+    }
+
+    fn take(&self, by: u64, records_max: usize) -> Vec<(Range<i64>, u16)> {
+        let acquired = self.run(self.send(acquire(by, records_max))).unwrap().remove(0).unwrap();
+        acquired.deliveries.into_iter().map(|it| (it.offsets, it.count)).collect()
+    }
+
+    fn wait(&self, by: u64) -> (ReplyFuture<AwaitShares>, tokio::sync::oneshot::Sender<()>) {
+        let (waits, is_over) = tokio::sync::oneshot::channel();
+        (self.send(AwaitShares { session: session(by), partitions: vec![id(0)], is_over }), waits)
+    }
+
+    fn answer(&self, response: Response) {
+        self.pass(10 * MOMENT);
+        let [caller] = <[Caller; 1]>::try_from(self.group_calls.take()).ok().expect("one call is in flight");
+        caller.reply::<CoordinateGroup>(Ok(response));
+        self.pass(MOMENT);
+    }
+
+    fn join(&self, by: u64, state_epoch: i64, progress: Option<Progress>) {
+        assert_eq!(self.take(by, 99), []);
+        self.answer(Response::LoadProgress(Ok(Loaded { state_epoch: StateEpoch(state_epoch), number: 0, progress })));
+    }
+
+    fn store(&self, outcome: Result<(), ProgressError>) {
+        self.answer(Response::StoreProgress(vec![outcome]));
+    }
+}
+
+#[test]
+fn an_acknowledgement_is_confirmed_by_a_write_that_has_it() {
+    let rig = Rig::with_sessions(1);
+    assert_eq!(rig.take(0, 99), [(0..10, 1)]);
+    let first = &mut rig.send(acknowledge(0, 0..2, Verdict::Accept));
+    rig.store(Err(ProgressError::Unavailable));
+    rig.pass(10 * MOMENT);
+    let second = &mut rig.send(acknowledge(0, 2..4, Verdict::Accept));
+    assert_eq!(rig.reply(first), None);
+    rig.store(Ok(()));
+    assert_eq!([rig.reply(first), rig.reply(second)], [Some(vec![Ok(())]), None]);
+    rig.store(Err(ProgressError::Fenced));
+    assert_eq!((rig.reply(second), rig.shard.cx.metrics.share_locks.get()), (Some(vec![Err(ShareError::Fenced)]), 0));
+}
+
+#[test]
+fn a_chosen_start_and_a_truncation_are_stored_before_the_first_delivery() {
+    for progress in [None, Some(Progress { last_record_epoch: Some(LeaderEpoch(0)), ..Progress::starting_at(50) })] {
+        let rig = Rig::with_sessions(0);
+        rig.join(0, 1, progress);
+        rig.produce(0, 10);
+        assert_eq!(rig.take(0, 99), []);
+        rig.store(Ok(()));
+        assert_eq!(rig.take(0, 99), [(10..11, 1)]);
+    }
+}
+
+#[test]
+fn a_new_session_finds_a_reset() {
+    let rig = Rig::with_sessions(1);
+    (0..2).for_each(|_| rig.join(1, 2, Some(Progress::starting_at(7))));
+    assert_eq!(rig.take(1, 99), [(7..10, 1)]);
+}
+
+/// KAFKA-19567.
+#[test]
+fn a_record_wakes_one_waiting_fetch_and_a_lost_leadership_all() {
+    let rig = Rig::with_sessions(3);
+    rig.take(0, 99);
+    let mut waits = [2, 1, 0].map(|by| rig.wait(by));
+    rig.produce(0, 10);
+    assert_eq!((rig.take(0, 99), rig.take(2, 99)), (vec![], vec![(10..11, 1)]));
+    assert_eq!(waits.each_mut().map(|(reply, _)| rig.reply(reply)), [Some(()), None, None]);
+    let accepted = &mut rig.send(acknowledge(0, 0..2, Verdict::Accept));
+    rig.follow(0);
+    assert!(waits[1..].iter_mut().all(|(reply, _)| rig.reply(reply).is_some()));
+    assert_eq!(rig.reply(accepted), Some(vec![Err(FetchError::NotLeader.into())]));
+}
+
+#[test]
+fn an_expiry_wakes_a_waiting_fetch_and_spares_renewed_locks() {
+    let rig = Rig::with_sessions(2);
+    rig.pass(Duration::from_secs(1));
+    rig.take(0, 99);
+    let (mut called, _waits) = rig.wait(1);
+    rig.pass(Duration::from_millis(29_900));
+    assert_eq!(rig.reply(&mut rig.send(acknowledge(0, 0..4, Verdict::Renew))), Some(vec![Ok(())]));
+    assert_eq!(rig.reply(&mut called), None);
+    rig.pass(Duration::from_millis(100));
+    assert_eq!((rig.reply(&mut called), rig.take(1, 99)), (Some(()), vec![(4..10, 2)]));
+}
+
+#[test]
+fn a_closed_session_leaves_no_locks_even_of_a_fetch_under_way() {
+    let rig = Rig::with_sessions(2);
+    rig.take(0, 3);
+    drop((rig.send(acquire(0, 3)), rig.send(CloseShare(session(0)))));
+    rig.store(Ok(()));
+    assert_eq!(rig.take(1, 99), [(0..3, 2), (3..10, 1)]);
+}
+
+#[test]
+fn an_idle_share_returns_its_memory() {
+    let rig = Rig::with_sessions(1);
+    assert!(rig.shard.cx.metrics.queue_memory.get() > 0);
+    rig.pass(Duration::from_secs(61));
+    assert_eq!(rig.shard.cx.metrics.queue_memory.get(), 0);
+}
+
+#[test]
+fn a_full_budget_refuses_new_shares_and_serves_the_others() {
+    let rig = Rig::with_sessions(1);
+    let _all = rig.shard.queues.fill_budget();
+    let other = AcquireShares { session: ShareSession { group_id: "other".into(), ..session(1) }, ..acquire(1, 9) };
+    assert_eq!(rig.run(rig.send(other)).unwrap().remove(0).err(), Some(ShareError::OverBudget));
+    (0..10).for_each(|_| rig.produce(0, 10));
+    assert_eq!(rig.take(0, 99), [(0..16, 1)]);
+}
+
+#[test]
+fn deleted_records_are_skipped_but_can_be_acknowledged() {
+    let rig = Rig::with_sessions(1);
+    rig.take(0, 2);
+    let parts = vec![DeleteRecordsPart { partition: id(0), before_offset: Some(6), is_import: false }];
+    assert_eq!(rig.run(rig.send(DeleteRecords { parts, timeout: Duration::from_secs(4) })), Ok(vec![Ok(6)]));
+    rig.store(Ok(()));
+    assert_eq!(rig.take(0, 99), [(6..10, 1)]);
+    let accepted = &mut rig.send(acknowledge(0, 0..2, Verdict::Accept));
+    rig.store(Ok(()));
+    assert_eq!(rig.reply(accepted), Some(vec![Ok(())]));
+}
+
+#[test]
+fn a_large_batch_is_sent_with_only_the_locked_records_and_withheld_without_room() {
+    let rig = Rig::with_sessions(1);
+    for start in [0, 3] {
+        let small = AcquireShares { bytes_max: 100, first_batch_bytes_max: Some(100), ..acquire(0, 3) };
+        assert!(rig.run(rig.send(small)).unwrap().remove(0).unwrap().withheld_bytes > Some(40_000));
+        let bytes = rig.run(rig.send(acquire(0, 3))).unwrap().remove(0).unwrap().records.joined();
+        batch::validate(&bytes).unwrap();
+        let records = Records::of(&bytes, usize::MAX).unwrap();
+        let got = records.iter().map(Result::unwrap).map(|it| (it.offset, it.value.unwrap()[0]));
+        assert!(got.eq((start..start + 3).map(|offset| (offset, offset as u8))));
+    }
+}

@@ -1,0 +1,248 @@
+//! The state of one group's records in one partition.
+//!
+//! *Invariants*: spans are ordered, disjoint, not empty and below the end offset. They are unrelated to batches. Every
+//! other offset below the end is finished. No change is ever undone.
+//! *Why* the limit of locks counts unfinished records, not the distance from the first: one slow record would otherwise
+//! stop its partition.
+
+mod acquire;
+
+use std::ops::Range;
+use std::time::Duration;
+
+use model::injected::ShareFaults;
+use model::share::{Progress, ShareConfig, Unfinished};
+use model::{LeaderEpoch, Monotonic};
+
+use crate::{Acknowledgement, Holder, Verdict};
+pub use acquire::{Demand, Grant};
+
+#[derive(Clone, Debug)]
+pub struct Queue {
+    spans: Vec<Span>,
+    /// No record from here on has been delivered.
+    end_offset: i64,
+    log_start_offset: i64,
+    changes: u64,
+    tally: Tally,
+    config: ShareConfig,
+    injected: ShareFaults,
+}
+
+/// Neighbouring unfinished records in the same state.
+#[derive(Clone, Debug)]
+struct Span {
+    offsets: Range<i64>,
+    /// Those that have ended.
+    deliveries: u16,
+    lock: Option<Lock>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Lock {
+    holder: Holder,
+    until: Monotonic,
+}
+
+/// What has happened to records since [`Queue::take_tally`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Tally {
+    pub accepted: usize,
+    pub rejected: usize,
+    pub expired: usize,
+    pub given_up: Vec<Range<i64>>,
+}
+
+/// An acknowledgement names a record that its session does not hold, or names it out of order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct NotHeld;
+
+fn count(offsets: &Range<i64>) -> usize {
+    usize::try_from(offsets.end - offsets.start).unwrap_or(0)
+}
+
+impl Span {
+    fn release(&mut self, is_counted: bool) {
+        (self.lock, self.deliveries) = (None, self.deliveries.saturating_add(is_counted.into()));
+    }
+
+    /// [`Queue::normalize`] then removes the span.
+    fn finish(&mut self) -> usize {
+        let finished = count(&self.offsets);
+        self.offsets.start = self.offsets.end;
+        finished
+    }
+}
+
+impl Queue {
+    pub fn new(progress: &Progress, config: ShareConfig, injected: ShareFaults) -> Queue {
+        let span = |it: &Unfinished| Span { offsets: it.offsets.clone(), deliveries: it.deliveries, lock: None };
+        let (spans, end_offset) = (progress.unfinished.iter().map(span).collect(), progress.end_offset);
+        Queue { spans, end_offset, log_start_offset: 0, changes: 0, tally: Tally::default(), config, injected }
+    }
+
+    /// A queue whose start has just been chosen, and must be stored.
+    pub fn starting_at(offset: i64, config: ShareConfig, injected: ShareFaults) -> Queue {
+        Queue { changes: 1, ..Queue::new(&Progress::starting_at(offset), config, injected) }
+    }
+
+    /// Forgets the offsets from `end_offset` on, because the log has other records there, or none.
+    pub fn truncate(&mut self, end_offset: i64) {
+        if end_offset < self.end_offset && !self.injected.skip_cut {
+            let kept = self.split_at(end_offset);
+            self.spans.truncate(kept);
+            self.end_offset = end_offset;
+            self.changes += 1;
+        }
+    }
+
+    /// Ends expired locks, and follows the log start and the configs. Call it before each other change.
+    pub fn advance(&mut self, now: Monotonic, log_start_offset: i64, config: ShareConfig) {
+        (self.log_start_offset, self.config) = (log_start_offset, config);
+        self.skip_to(log_start_offset);
+        self.tally.expired += self.release_if(|lock| lock.until <= now);
+    }
+
+    /// Applies all acknowledgements, or none.
+    pub fn acknowledge(&mut self, now: Monotonic, holder: Holder, all: &[Acknowledgement]) -> Result<(), NotHeld> {
+        let is_ordered = all.is_sorted_by(|one, next| one.offsets.end <= next.offsets.start);
+        if !is_ordered || !all.iter().all(|it| self.holds(holder, &it.offsets)) {
+            return Err(NotHeld);
+        }
+        let renewed = self.lock_for(holder, now);
+        for Acknowledgement { offsets, verdict } in all {
+            let indexes = self.isolate(offsets);
+            for span in &mut self.spans[indexes] {
+                match verdict {
+                    Verdict::Gap => _ = span.finish(),
+                    Verdict::Accept => self.tally.accepted += span.finish(),
+                    Verdict::Reject => self.tally.rejected += span.finish(),
+                    Verdict::Release => span.release(!self.injected.release_uncounted),
+                    Verdict::Renew => span.lock = Some(renewed),
+                }
+            }
+            self.changes += u64::from(*verdict != Verdict::Renew);
+        }
+        self.normalize();
+        Ok(())
+    }
+
+    /// Releases the records of a session that has ended. Their delivery counts: one of them may have crashed the client.
+    pub fn close(&mut self, holder: Holder) {
+        self.release_if(|lock| lock.holder == holder);
+    }
+
+    /// Rises with each change that must be stored.
+    pub fn changes(&self) -> u64 {
+        self.changes
+    }
+
+    pub fn progress(&self, last_record_epoch: Option<LeaderEpoch>) -> Progress {
+        let stored = |span: &Span| Unfinished { offsets: span.offsets.clone(), deliveries: span.deliveries };
+        let mut unfinished = Vec::from_iter(self.spans.iter().map(stored));
+        unfinished.dedup_by(|next, one| one.deliveries == next.deliveries && join(&mut one.offsets, &next.offsets));
+        let start_offset = unfinished.first().map_or(self.end_offset, |first| first.offsets.start);
+        Progress { start_offset, end_offset: self.end_offset, unfinished, last_record_epoch }
+    }
+
+    pub fn end_offset(&self) -> i64 {
+        self.end_offset
+    }
+
+    pub fn unfinished(&self) -> usize {
+        self.spans.iter().map(|span| count(&span.offsets)).sum()
+    }
+
+    pub fn locked(&self) -> usize {
+        self.spans.iter().filter(|span| span.lock.is_some()).map(|span| count(&span.offsets)).sum()
+    }
+
+    pub fn next_expiry(&self) -> Option<Monotonic> {
+        self.spans.iter().filter_map(|span| Some(span.lock?.until)).min()
+    }
+
+    pub fn take_tally(&mut self) -> Tally {
+        std::mem::take(&mut self.tally)
+    }
+
+    fn lock_for(&self, holder: Holder, now: Monotonic) -> Lock {
+        Lock { holder, until: now.after(Duration::from_millis(self.config.lock_duration_ms.unsigned_abs().into())) }
+    }
+
+    fn holds(&self, holder: Holder, offsets: &Range<i64>) -> bool {
+        let mut next = offsets.start;
+        for span in &self.spans[self.index_of(next)..] {
+            if next >= offsets.end || span.offsets.start > next || span.lock.is_none_or(|it| it.holder != holder) {
+                break;
+            }
+            next = span.offsets.end;
+        }
+        !offsets.is_empty() && next >= offsets.end
+    }
+
+    fn release_if(&mut self, ends: impl Fn(Lock) -> bool) -> usize {
+        let mut released = 0;
+        for span in self.spans.iter_mut().filter(|span| span.lock.is_some_and(&ends)) {
+            span.release(true);
+            released += count(&span.offsets);
+        }
+        self.changes += u64::from(released > 0);
+        self.normalize();
+        released
+    }
+
+    /// Finishes the new offsets below `offset` without a delivery.
+    fn skip_to(&mut self, offset: i64) {
+        self.changes += u64::from(offset > self.end_offset);
+        self.end_offset = self.end_offset.max(offset);
+    }
+
+    /// The index of the first span that ends after `offset`.
+    fn index_of(&self, offset: i64) -> usize {
+        self.spans.partition_point(|span| span.offsets.end <= offset)
+    }
+
+    /// Returns the number of spans below `offset`.
+    fn split_at(&mut self, offset: i64) -> usize {
+        let index = self.index_of(offset);
+        let Some(span) = self.spans.get_mut(index).filter(|span| span.offsets.start < offset) else { return index };
+        let rest = Span { offsets: offset..span.offsets.end, ..*span };
+        span.offsets.end = offset;
+        self.spans.insert(index + 1, rest);
+        index + 1
+    }
+
+    /// Splits spans at both ends of `offsets`, and returns the indexes of those within.
+    fn isolate(&mut self, offsets: &Range<i64>) -> Range<usize> {
+        self.split_at(offsets.start)..self.split_at(offsets.end)
+    }
+
+    /// Finishes the available records that cannot be delivered again, and merges spans. Only this gives records up.
+    fn normalize(&mut self) {
+        self.spans.retain_mut(|span| {
+            if span.lock.is_none() {
+                let before = span.offsets.start;
+                span.offsets.start = before.max(self.log_start_offset);
+                if span.deliveries >= self.config.delivery_limit && !span.offsets.is_empty() {
+                    self.tally.given_up.push(span.offsets.clone());
+                    span.finish();
+                }
+                self.changes += u64::from(span.offsets.start != before);
+            }
+            !span.offsets.is_empty()
+        });
+        self.spans.dedup_by(|next, one| {
+            (one.deliveries, one.lock) == (next.deliveries, next.lock) && join(&mut one.offsets, &next.offsets)
+        });
+        self.spans.shrink_to(2 * self.spans.len() + 16);
+    }
+}
+
+/// Extends `one` by `next`, if they are adjacent.
+fn join(one: &mut Range<i64>, next: &Range<i64>) -> bool {
+    let is_adjacent = one.end == next.start;
+    if is_adjacent {
+        one.end = next.end;
+    }
+    is_adjacent
+}
