@@ -2,6 +2,7 @@
 
 use harness::requests::{self, text, topic_name};
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
+use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use kafka_protocol::messages::*;
 use uuid::Uuid;
 
@@ -257,4 +258,18 @@ fn the_right_to_create_a_topic_does_not_bring_a_deleted_one_back() {
     admin.set_acls("alice", &[hers, allow("alice", Alter, Cluster, CLUSTER)]);
     assert_eq!(alice.ask(&undelete, 7).topics[0].error_code, 0);
     eventually(LIMIT, "its record is back", || (broker.login("alice").end_offset("hers") == 1).then_some(()));
+}
+
+#[test]
+fn a_repeated_group_does_not_reveal_the_offsets_of_a_hidden_topic() {
+    let (_broker, mut admin, mut alice) = start(&[], &["hidden"]);
+    eventually(LIMIT, "the offset is committed", || {
+        admin.ask(&FindCoordinatorRequest::default().with_key(text("c")), 3);
+        (admin.commit(&commits::commit("c", "hidden", 0..1, 0, "")) == 0).then_some(())
+    });
+    admin.set_acls("alice", &[allow("alice", Describe, Group, "*")]);
+    let group = |(id, topics)| OffsetFetchRequestGroup::default().with_group_id(GroupId(text(id))).with_topics(topics);
+    let groups = [("a", None), ("a", None), ("b", Some(Vec::new())), ("c", None)].map(group);
+    let found = alice.ask(&OffsetFetchRequest::default().with_groups(groups.into()), 8).groups;
+    assert!(found.iter().all(|group| group.error_code == 0 && group.topics.is_empty()), "{found:?}");
 }

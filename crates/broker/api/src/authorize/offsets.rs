@@ -120,6 +120,8 @@ async fn fetch_of_groups(
     access: Access<'_>,
     serve: impl AsyncFnOnce(OffsetFetchRequest) -> OffsetFetchResponse,
 ) -> OffsetFetchResponse {
+    // The response then has exactly the request's groups, in their order.
+    offset_fetch::drop_repetitions(&mut request);
     let denied_groups = take_denied(&mut request.groups, |it| access.permits(Operation::Describe, group(&it.group_id)));
     let is_allowed = |it: &OffsetFetchRequestTopics| access.permits(Operation::Describe, topic(&it.name));
     let denied_topics =

@@ -55,7 +55,7 @@ pub(crate) async fn run(context: &RequestContext, mut request: OffsetFetchReques
 }
 
 /// The metadata of an offset may be long, and a request must not multiply it.
-fn drop_repetitions(request: &mut OffsetFetchRequest) {
+pub(crate) fn drop_repetitions(request: &mut OffsetFetchRequest) {
     let (mut whole_groups, mut seen) = (BTreeSet::new(), BTreeMap::<_, BTreeSet<i32>>::new());
     let mut keep_new = |group: &GroupId, topic: &TopicName, partitions: &mut Vec<i32>| {
         let seen = seen.entry((group.clone(), topic.clone())).or_default();
