@@ -3,7 +3,7 @@
 //! *Invariants*: a request is decoded, and a response encoded, only once its memory is granted. The entries of a request
 //! pay for those of its response. A handler whose response grows with what the broker stores reserves memory before it
 //! builds that, and answers a repeated name once.
-//! *Not here*: the budgets (`broker::memory`), fetched records (`records::fetch::round`), produce requests
+//! *Not here*: the budgets (`broker::memory`), fetched records (`records::room`), produce requests
 //! (`connection::body`).
 //! *Why* small amounts are free: a connection handles one request at a time, so its own share covers them. Heartbeats
 //! and commits therefore never wait for memory.

@@ -7,3 +7,4 @@ pub(crate) mod leader_hint;
 pub(crate) mod list_offsets;
 pub(crate) mod offset_for_leader_epoch;
 pub(crate) mod produce;
+mod room;

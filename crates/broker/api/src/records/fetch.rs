@@ -20,7 +20,8 @@ use kafka_protocol::messages::{FetchRequest, FetchResponse};
 use mesh::message::{Isolation, Location, ShardFetch};
 use model::{LeaderEpoch, Monotonic};
 
-use crate::broker::{Stopping, timeout};
+use crate::broker::Stopping;
+use crate::records::room;
 use crate::throttle::Metered;
 use crate::wire::response::{EncodedResponse, Response};
 use crate::{Close, RequestContext};
@@ -81,8 +82,6 @@ impl Terms {
     /// `allowed_bytes` is what the client's quota leaves.
     fn of(context: &RequestContext, request: &FetchRequest, allowed_bytes: usize) -> Terms {
         let broker = &context.broker;
-        let is_crowded = broker.small_bytes.left() < broker.small_bytes.total() / 4;
-        let wait_max = if is_crowded { limits::FETCH_WAIT_CROWDED_MAX } else { limits::FETCH_WAIT_MAX };
         let policy = broker.config.broker.read_policy();
         let location = (!request.rack_id.is_empty() && policy != ReadPolicy::None)
             .then(|| Location { rack: request.rack_id.as_str().into(), listener: context.session.listener });
@@ -93,7 +92,7 @@ impl Terms {
             location,
             bytes_min: size(request.min_bytes),
             bytes_max: size(request.max_bytes).min(broker.config.broker.fetch_max_bytes).min(allowed_bytes),
-            deadline: broker.rt.now().after(timeout(request.max_wait_ms).min(wait_max)),
+            deadline: room::deadline(broker, request.max_wait_ms),
         }
     }
 }

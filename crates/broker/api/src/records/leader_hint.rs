@@ -5,13 +5,18 @@
 //! would retry here at once.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use kafka_protocol::messages::{BrokerId as KafkaBrokerId, fetch_response, produce_response};
 use kafka_protocol::protocol::StrBytes;
 use metadata::image::{Image, Partition};
-use model::{BrokerId, LeaderEpoch};
+use model::{BrokerId, LeaderEpoch, PartitionId};
 
 use crate::broker::Broker;
+use crate::wire::response::CloseAfter;
+
+/// Minimum time that a connection stays open before the broker closes it to redirect the consumer.
+const STAY_MIN: Duration = Duration::from_secs(1);
 
 /// The leaders that a response names, and their addresses.
 pub(crate) struct LeaderHints<'a> {
@@ -58,4 +63,17 @@ impl<'a> LeaderHints<'a> {
         };
         self.endpoints.into_iter().map(endpoint).collect()
     }
+}
+
+/// Decides whether to close the connection after the response, so that the consumer looks for another leader. This is
+/// done when the broker has probably been replaced as leader and so gets no new records. The broker keeps closing
+/// connections for a while, because a client that knows no other broker yet reconnects immediately.
+pub(crate) fn redirects(broker: &Broker, fetched: impl Iterator<Item = PartitionId>) -> CloseAfter {
+    let Some(until) = broker.redirects_until() else { return CloseAfter::No };
+    let image = broker.image();
+    let mut partitions = fetched.filter_map(|id| image.partition(id));
+    let could_be_led_elsewhere =
+        partitions.any(|partition| partition.replicas.len() > 1 && !broker.stays_in_site(&image, partition));
+    let stayed = broker.rt.now().before(STAY_MIN);
+    if could_be_led_elsewhere { CloseAfter::IfOpenedBefore(until.min(stayed)) } else { CloseAfter::No }
 }

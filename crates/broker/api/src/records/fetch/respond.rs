@@ -1,7 +1,5 @@
 //! Builds the response of a fetch from what was read.
 
-use std::time::Duration;
-
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::fetch_response::{LeaderIdAndEpoch, NodeEndpoint};
@@ -10,16 +8,12 @@ use smallvec::SmallVec;
 
 use super::round::{Round, Target};
 use super::wire::{self, Head};
-use crate::broker::Broker;
-use crate::records::leader_hint::LeaderHints;
-use crate::wire::response::{CloseAfter, EncodedResponse};
+use crate::records::leader_hint::{LeaderHints, redirects};
+use crate::wire::response::EncodedResponse;
 use crate::{Close, RequestContext};
 
 /// First version whose responses name the leader if it is another broker.
 const LEADER_HINTS_SINCE: i16 = 16;
-
-/// Minimum time that a connection stays open before the broker closes it to redirect the consumer.
-const STAY_MIN: Duration = Duration::from_secs(1);
 
 /// The partitions of a round that the response lists.
 pub(super) enum Listed {
@@ -35,7 +29,7 @@ pub(super) fn encode(
     listed: Listed,
 ) -> Result<EncodedResponse, Close> {
     let (broker, header) = (&context.broker, context.header);
-    let close_after = redirects(broker, &round.targets);
+    let close_after = redirects(broker, round.targets.iter().flatten().map(|part| part.partition));
     let (leaders, endpoints) = leaders(context, &round.targets, &round.outcomes);
     let is_backlog = round.fetched().any(|(_, fetched)| fetched.is_backlog);
     let entry = |index: usize| {
@@ -54,19 +48,6 @@ pub(super) fn encode(
     let other_bytes = frame.iter().map(Bytes::len).sum::<usize>().saturating_sub(round.records_and_bytes().1);
     context.session.held.keep(round.held, other_bytes);
     Ok(EncodedResponse { frame, close_after, is_backlog })
-}
-
-/// Decides whether to close the connection after the response, so that the consumer looks for another leader. This is
-/// done when the broker has probably been replaced as leader and so gets no new records. The broker keeps closing
-/// connections for a while, because a client that knows no other broker yet reconnects immediately.
-fn redirects(broker: &Broker, targets: &[Target]) -> CloseAfter {
-    let Some(until) = broker.redirects_until() else { return CloseAfter::No };
-    let image = broker.image();
-    let mut partitions = targets.iter().flatten().filter_map(|part| image.partition(part.partition));
-    let could_be_led_elsewhere =
-        partitions.any(|partition| partition.replicas.len() > 1 && !broker.stays_in_site(&image, partition));
-    let stayed = broker.rt.now().before(STAY_MIN);
-    if could_be_led_elsewhere { CloseAfter::IfOpenedBefore(until.min(stayed)) } else { CloseAfter::No }
 }
 
 /// Leader hints (KIP-951). The first list has an entry for each part, which names the current leader if the client

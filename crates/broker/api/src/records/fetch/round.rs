@@ -12,9 +12,10 @@ use runtime::local::Permit;
 use smallvec::SmallVec;
 
 use super::wave::{self, Wanted};
-use super::{Terms, epoch, wait};
+use super::{Terms, epoch};
 use crate::RequestContext;
 use crate::broker::{Broker, Stopping};
+use crate::records::room::{self, Grant};
 use crate::wire::error::Code;
 
 /// A partition of the request, or the code with which it is refused before any shard is asked.
@@ -48,18 +49,15 @@ impl Round {
 
     /// Returns the number of bytes for which the request must still wait; `None`: it must be answered now.
     pub(super) async fn read(&mut self, context: &RequestContext, terms: &Terms) -> Result<Option<usize>, Stopping> {
-        let (broker, budget) = (&context.broker, &context.broker.memory.records);
+        let broker = &context.broker;
         self.forget();
         let wanted = self.targets.iter().flatten().fold(0, |sum: usize, part| sum.saturating_add(part.bytes_max));
-        // Clients that do not read their responses use up the budget, so responses shrink as it runs low.
-        let small = limits::SMALL_AMOUNT_BYTES_MAX;
-        let sizes = [wanted.min(terms.bytes_max).min(budget.left() / 8).max(small), small];
-        let granted = sizes.into_iter().find_map(|bytes| Some((bytes, budget.try_acquire(bytes)?)));
+        let granted = room::try_grant(broker, wanted.min(terms.bytes_max));
         self.read_shards(context, terms, granted).await?;
         if let Some(bytes) = self.lacks_memory(terms) {
             self.forget();
-            let granted = Box::pin(wait::for_memory(context, terms, bytes)).await;
-            self.read_shards(context, terms, granted.map(|permit| (bytes, permit))).await?;
+            let granted = Box::pin(room::await_grant(context, terms.deadline, bytes)).await;
+            self.read_shards(context, terms, granted).await?;
         }
         broker.metrics.fetch_partitions.add(self.targets.len() as u64);
         self.settle_memory(broker);
@@ -70,20 +68,12 @@ impl Round {
         Ok(waits.then(|| terms.bytes_min - found))
     }
 
-    /// Charges the memory that the records keep alive. If that is much more than was granted, and memory is short,
-    /// first copies the records into smaller buffers.
     fn settle_memory(&mut self, broker: &Broker) {
-        let held_bytes = |round: &Round| round.fetched().map(|(_, fetched)| fetched.held_bytes()).sum::<usize>();
-        let granted = self.held.as_ref().map_or(limits::FREE_RESPONSE_BYTES, Permit::bytes);
-        let excess = held_bytes(self).saturating_sub(granted);
-        let is_spare =
-            || granted > limits::SMALL_AMOUNT_BYTES_MAX && broker.memory.records.try_acquire_spare(excess).is_some();
-        if excess > granted / 4 && !is_spare() {
+        let bytes = self.fetched().map(|(_, fetched)| fetched.held_bytes()).sum();
+        room::settle(broker, &mut self.held, bytes, || {
             self.outcomes.iter_mut().flatten().flatten().for_each(|fetched| fetched.records.shrink_to_fit());
-        }
-        let bytes = held_bytes(self);
-        self.held.take_if(|_| bytes <= limits::FREE_RESPONSE_BYTES);
-        self.held.iter_mut().for_each(|held| held.resize(bytes));
+            self.outcomes.iter().flatten().flatten().map(Fetched::held_bytes).sum()
+        });
     }
 
     fn forget(&mut self) {
@@ -108,7 +98,7 @@ impl Round {
         &mut self,
         context: &RequestContext,
         terms: &Terms,
-        granted: Option<(usize, Permit)>,
+        granted: Option<Grant>,
     ) -> Result<(), Stopping> {
         let room = granted.as_ref().map_or(limits::FREE_RESPONSE_BYTES, |(bytes, _)| *bytes);
         let held = granted.map(|(_, permit)| Rc::new(permit));

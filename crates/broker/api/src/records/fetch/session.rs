@@ -32,6 +32,7 @@ use super::round::Round;
 use super::{Terms, wait};
 use crate::RequestContext;
 use crate::broker::{Broker, SessionMemory, Stopping};
+use crate::records::room;
 use crate::wire::frame::TOPIC_IDS_SINCE;
 use partitions::{Partitions, Size};
 use subscriptions::Subscriptions;
@@ -180,7 +181,7 @@ impl FetchSession {
             self.subscribe(broker, &slots, &round, missing.is_some());
             let Some(missing) = missing else { return Ok((slots, round)) };
             let Some(Ok(())) =
-                wait::unless_needed(context, round.held.as_ref(), self.wait(broker, terms, missing)).await
+                room::unless_needed(context, round.held.as_ref(), self.wait(broker, terms, missing)).await
             else {
                 round.refuse_revoked(context);
                 return Ok((slots, round));

@@ -2,17 +2,17 @@
 
 use std::collections::BTreeMap;
 
-use futures_lite::future::{or, pending};
+use futures_lite::future::or;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use mesh::message::{ShardWatch, Watched};
 use model::{PartitionId, ShardId};
-use runtime::local::Permit;
 use tokio::sync::oneshot;
 
 use super::Terms;
 use super::round::Round;
 use crate::RequestContext;
 use crate::broker::{Broker, Stopping};
+use crate::records::room::unless_needed;
 
 /// Reads until there is enough data or the deadline has passed.
 pub(super) async fn read_enough(context: &RequestContext, mut round: Round, terms: &Terms) -> Result<Round, Stopping> {
@@ -28,49 +28,6 @@ pub(super) async fn read_enough(context: &RequestContext, mut round: Round, term
     }
     round.refuse_revoked(context);
     Ok(round)
-}
-
-/// Gives up on `wait` if the broker stops, or if other requests need the memory of this fetch or of its `records`. The
-/// consumer then gets what there is.
-pub(super) async fn unless_needed<T>(
-    context: &RequestContext,
-    records: Option<&Permit>,
-    wait: impl Future<Output = T>,
-) -> Option<T> {
-    let (broker, held) = (&context.broker, &context.session.held);
-    let needed = async {
-        if held.is_empty() && records.is_none() {
-            return pending().await;
-        }
-        loop {
-            broker.rt.sleep(limits::FETCH_MEMORY_WAIT).await;
-            if held.wanted_bytes() + records.map_or(0, Permit::wanted_bytes) > 0 {
-                return None;
-            }
-        }
-    };
-    or(broker.shard.wait_until_stop(wait), needed).await
-}
-
-/// Waits for memory for records, until the deadline. The consumer then gets an empty response, and must read it before
-/// it asks again. So consumers that do not read drop out of the queue.
-pub(super) async fn for_memory(context: &RequestContext, terms: &Terms, bytes: usize) -> Option<Permit> {
-    let Broker { rt, memory, .. } = &*context.broker;
-    let late = async {
-        rt.sleep_until(terms.deadline.max(rt.now().after(limits::FETCH_MEMORY_WAIT))).await;
-        None
-    };
-    let granted = async {
-        // A slow consumer gets only spare memory: it holds it for seconds, and would leave none for fast ones.
-        while context.session.held.reads_slowly.get() && bytes > limits::SMALL_AMOUNT_BYTES_MAX {
-            match memory.records.try_acquire_spare(bytes) {
-                Some(permit) => return Some(permit),
-                None => rt.sleep(limits::FETCH_MEMORY_WAIT / 4).await,
-            }
-        }
-        Some(memory.records.acquire(bytes).await)
-    };
-    unless_needed(context, None, or(granted, late)).await?
 }
 
 /// Waits until about `missing` more bytes can be read than `round` has, or until the deadline.
