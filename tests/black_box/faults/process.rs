@@ -113,6 +113,7 @@ const STILL: &[&str] = &[
     "chronik_memory_used_bytes",
     "chronik_fetch_sessions",
     "chronik_fetch_sessions_declined_total",
+    "chronik_share_sessions",
     "chronik_producers_forgotten_total",
     "chronik_transactions_total",
     "chronik_share_locks",

@@ -237,6 +237,11 @@ impl<'a> Access<'a> {
         if is_allowed { Ok(()) } else { Err(ResponseError::TopicAuthorizationFailed) }
     }
 
+    /// Decides again for a share fetch that has waited.
+    pub(super) fn still_reads_group(self, id: &str) -> bool {
+        !self.0.broker.security.watches_requests() || self.sees(Operation::Read, group(id))
+    }
+
     /// Whether the client may import into any topic that it may write to.
     pub(super) fn may_import(self) -> bool {
         !self.0.broker.security.watches_requests() || self.sees(IMPORTING, THE_CLUSTER)

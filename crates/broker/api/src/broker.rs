@@ -32,7 +32,7 @@ use security::Security;
 use shard::Shard;
 
 pub(crate) use batch_checks::{BatchChecks, TimeSlice};
-pub(crate) use fetch_sessions::{FetchSessions, SessionMemory};
+pub(crate) use fetch_sessions::{FetchSessions, SessionKind, SessionMemory};
 pub(crate) use memory::HandlerMemory;
 pub(crate) use mesh::Stopping;
 pub(crate) use producer_ids::ProducerIds;

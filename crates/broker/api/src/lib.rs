@@ -155,6 +155,8 @@ apis! {
         DescribeTopicPartitions 0..=0 => topics::describe_topic_partitions::run,
         ShareGroupHeartbeat 1..=1 => groups::share_group_heartbeat::run,
         ShareGroupDescribe 1..=1 => groups::share_group_describe::run,
+        ShareFetch 1..=2 => records::share_fetch::run,
+        ShareAcknowledge 1..=2 => records::share_acknowledge::run,
         AddRaftVoter 0..=0 => cluster::add_raft_voter::run,
         RemoveRaftVoter 0..=0 => cluster::remove_raft_voter::run,
         DescribeShareGroupOffsets 0..=1 => groups::describe_share_group_offsets::run,

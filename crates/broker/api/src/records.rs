@@ -8,3 +8,6 @@ pub(crate) mod list_offsets;
 pub(crate) mod offset_for_leader_epoch;
 pub(crate) mod produce;
 mod room;
+pub(crate) mod share;
+pub(crate) mod share_acknowledge;
+pub(crate) mod share_fetch;

@@ -15,6 +15,7 @@ use super::throttle::Throttle;
 use crate::access::login::Login;
 use crate::broker::Broker;
 use crate::records::fetch::SessionPlace;
+use crate::records::share;
 
 const ANONYMOUS: &str = "User:ANONYMOUS";
 
@@ -32,6 +33,7 @@ pub(crate) struct Session {
     pub(crate) throttle: Throttle,
     pub(super) allowed_topics: AllowedTopics,
     pub(super) fetch_session: SessionPlace,
+    pub(super) share_session: share::SessionPlace,
     pub(crate) held: Held,
     pub(crate) affinity: Affinity,
     id: OnceCell<Box<str>>,
@@ -68,6 +70,7 @@ impl Session {
             throttle,
             allowed_topics,
             fetch_session,
+            share_session: share::SessionPlace::default(),
             held,
             affinity,
             id,

@@ -60,6 +60,8 @@ metric_set! {
         fetch_sessions: Gauge = "chronik_fetch_sessions";
         /// Fetch sessions that were declined or closed for lack of memory. Their consumers go on with full fetches.
         fetch_sessions_declined: Counter = "chronik_fetch_sessions_declined_total";
+        /// Open sessions of share consumers.
+        share_sessions: Gauge = "chronik_share_sessions";
         /// The time of a produce request on the partitions' shard, from its arrival until its answer.
         produce: LatencyMs = "chronik_produce_ms";
         /// The time of a produce request by stage. The stage `queue` lasts from the request's last byte until the
@@ -159,9 +161,9 @@ metric_set! {
         connection_memory: Gauge = "chronik_memory_used_bytes{budget=\"connections\"}";
         /// The maximum memory that connections may take, in bytes.
         connection_memory_max: Gauge = "chronik_memory_limit_bytes{budget=\"connections\"}";
-        /// The memory that fetch sessions are charged, in bytes.
+        /// The memory that fetch sessions and share sessions are charged, in bytes.
         session_memory: Gauge = "chronik_memory_used_bytes{budget=\"fetch_sessions\"}";
-        /// New fetch sessions are declined when the budget holds this many bytes.
+        /// New share sessions are declined at this many bytes, and new fetch sessions at 7/8 of it.
         session_memory_max: Gauge = "chronik_memory_limit_bytes{budget=\"fetch_sessions\"}";
         /// The memory that the state of idempotent producers takes, in bytes.
         producer_memory: Gauge = "chronik_memory_used_bytes{budget=\"producers\"}";

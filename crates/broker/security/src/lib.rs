@@ -16,6 +16,7 @@ pub mod stores;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::AtomicI32;
 
 use auth::acl::{CLUSTER, Client, Operation, ResourceType, Verdict};
 use auth::credential::{Credential, ScramHash};
@@ -44,6 +45,8 @@ pub struct Security {
     admin_users: Option<Arc<Reloaded<FileUsers>>>,
     passwords: Passwords,
     pub allowances: Allowances,
+    /// The open share sessions of all shards, for `group.share.max.share.sessions`.
+    pub share_sessions: AtomicI32,
     pub audit: Option<Audit>,
 }
 
@@ -116,6 +119,7 @@ impl Security {
             admin_users,
             passwords: Passwords::new(random),
             allowances: Allowances::new(policy.quota_burst),
+            share_sessions: AtomicI32::new(0),
             audit,
             policy,
         };

@@ -71,7 +71,7 @@ fn a_session_beyond_the_budget_is_declined_and_its_fetch_is_served() {
     let broker = Broker::start_with(cgroup.confine(Options::default().shards(1)));
     assert_eq!(broker.connect().create_topic("t", 1, 1).error_code, 0);
     assert_eq!(total(&broker, BUDGET), f64::from(8 << 20));
-    // Partitions that do not exist count too. The budget has room for about 16,000.
+    // Partitions that do not exist count too. The budget has room for about 14,000.
     let mut first = Session::new(broker.connect(), "t", 0..10_000);
     assert_eq!(first.fetch(0).len(), 10_000);
     let declined = broker.connect().ask(&long_poll("t", 0..10_000, 0).with_session_epoch(0), FETCH_VERSION);

@@ -8,16 +8,37 @@ use kafka_protocol::messages::produce_response::{PartitionProduceResponse, Topic
 use kafka_protocol::messages::*;
 
 use super::{
-    Access, Authorize, CLUSTER_DENIED, THE_CLUSTER, TOPIC_DENIED, TRANSACTIONAL_ID_DENIED, take_denied, topic, whole,
+    Access, Authorize, CLUSTER_DENIED, GROUP_DENIED, Resource, THE_CLUSTER, TOPIC_DENIED, TRANSACTIONAL_ID_DENIED,
+    group, message, take_denied, topic, whole,
 };
-use crate::records::{describe_producers, produce};
+use crate::records::{describe_producers, produce, share};
 use crate::tags;
 use crate::transactions::write_txn_markers;
+use crate::wire::response::Response;
 use crate::{Close, EncodedResponse, Pending};
 
 // Its handler asks `Access::topic`. `replica_id` gives no right: followers do not fetch.
 whole! {
     FetchRequest => Result<EncodedResponse, Close>: nothing;
+}
+
+// The handlers of these two ask `Access::found_topic`, because a session has topics that the request does not name.
+whole! {
+    ShareAcknowledgeRequest => Result<ShareAcknowledgeResponse, Close>:
+        Read on |it| group(share::group_id(it.group_id.as_ref())),
+        else |_, _| Ok(ShareAcknowledgeResponse::default().with_error_code(GROUP_DENIED).with_error_message(message()));
+}
+
+impl Authorize for ShareFetchRequest {
+    type Answer = Result<EncodedResponse, Close>;
+
+    async fn guard(self, access: Access<'_>, serve: impl AsyncFnOnce(Self) -> Self::Answer) -> Self::Answer {
+        if access.permits(Operation::Read, group(share::group_id(self.group_id.as_ref()))) {
+            return serve(self).await;
+        }
+        let response = ShareFetchResponse::default().with_error_code(GROUP_DENIED).with_error_message(message());
+        response.with_throttle_time_ms(access.0.pause_ms()).into_encoded(&access.0.broker, access.0.header)
+    }
 }
 
 /// Its handler asks [`Access::topic`] or [`Access::import`], and admits a transactional batch only in a request

@@ -1,7 +1,7 @@
-//! The memory budget for the fetch sessions of one shard's connections.
+//! The memory budget for the fetch sessions and the share sessions of one shard's connections.
 //!
-//! *Why* no session is evicted for a new one: a consumer works without a session, and each session ends with its
-//! connection.
+//! *Why* no session is evicted for a new one: each session ends with its connection. An ordinary consumer works without
+//! a session. A share consumer does not, so fetch sessions leave an eighth of the budget free.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -17,9 +17,16 @@ struct Budget {
     last_number: Cell<u64>,
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum SessionKind {
+    Fetch,
+    Share,
+}
+
 /// One session's part of the budget.
 pub(crate) struct SessionMemory {
     sessions: FetchSessions,
+    kind: SessionKind,
     bytes: usize,
 }
 
@@ -30,10 +37,10 @@ impl FetchSessions {
     }
 
     /// `None`: the budget has no room.
-    pub(crate) fn admit(&self, bytes: usize) -> Option<SessionMemory> {
-        self.exchange(0, bytes).then(|| {
-            self.0.shard.cx.metrics.fetch_sessions.add(1);
-            SessionMemory { sessions: self.clone(), bytes }
+    pub(crate) fn admit(&self, kind: SessionKind, bytes: usize) -> Option<SessionMemory> {
+        self.exchange(kind, 0, bytes).then(|| {
+            self.count(kind, 1);
+            SessionMemory { sessions: self.clone(), kind, bytes }
         })
     }
 
@@ -43,14 +50,26 @@ impl FetchSessions {
         self.0.last_number.get()
     }
 
-    fn exchange(&self, returned_bytes: usize, taken_bytes: usize) -> bool {
+    fn count(&self, kind: SessionKind, change: i64) {
+        let metrics = &self.0.shard.cx.metrics;
+        match kind {
+            SessionKind::Fetch => metrics.fetch_sessions.add(change),
+            SessionKind::Share => metrics.share_sessions.add(change),
+        }
+    }
+
+    fn exchange(&self, kind: SessionKind, returned_bytes: usize, taken_bytes: usize) -> bool {
         let cx = &self.0.shard.cx;
         let (used, max) = (self.0.used_bytes.get() - returned_bytes + taken_bytes, cx.memory.fetch_sessions);
-        if used > max {
-            cx.metrics.fetch_sessions_declined.add(1);
+        let (name, room, result) = match kind {
+            SessionKind::Fetch => ("fetch", max - max / 8, "goes on with full fetches, which take more processor time"),
+            SessionKind::Share => ("share", max, "gets no records from this broker, and keeps trying"),
+        };
+        if used > room && taken_bytes > returned_bytes {
+            cx.metrics.fetch_sessions_declined.add((kind == SessionKind::Fetch).into());
             let what = format_args!(
-                "a fetch session is declined: the memory budget \"fetch_sessions\" of {max} bytes has no room for it. \
-                 The consumer goes on with full fetches, which take more processor time. Give the broker more memory"
+                "a {name} session is declined: the memory budget \"fetch_sessions\" of {max} bytes has no room for it. \
+                 The consumer {result}. Give the broker more memory"
             );
             cx.budgets.on_refused("fetch_sessions", what);
             return false;
@@ -64,7 +83,7 @@ impl FetchSessions {
 impl SessionMemory {
     /// Returns false, and changes nothing, if the budget has no room.
     pub(crate) fn resize(&mut self, bytes: usize) -> bool {
-        let fits = self.sessions.exchange(self.bytes, bytes);
+        let fits = self.sessions.exchange(self.kind, self.bytes, bytes);
         if fits {
             self.bytes = bytes;
         }
@@ -75,6 +94,6 @@ impl SessionMemory {
 impl Drop for SessionMemory {
     fn drop(&mut self) {
         self.resize(0);
-        self.sessions.0.shard.cx.metrics.fetch_sessions.add(-1);
+        self.sessions.count(self.kind, -1);
     }
 }

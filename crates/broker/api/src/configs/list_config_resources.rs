@@ -4,6 +4,8 @@
 //! client metrics (KIP-714), which are not supported: its list is empty.
 //! *Versions*: 0 and 1.
 
+use std::collections::BTreeSet;
+
 use kafka_protocol::messages::list_config_resources_response::ConfigResource;
 use kafka_protocol::messages::{ListConfigResourcesRequest, ListConfigResourcesResponse};
 use kafka_protocol::protocol::StrBytes;
@@ -16,7 +18,8 @@ pub(crate) async fn run(context: &RequestContext, request: ListConfigResourcesRe
         return ListConfigResourcesResponse::default();
     }
     let image = context.broker.image();
-    let is_wanted = |kind: i8| request.resource_types.is_empty() || request.resource_types.contains(&kind);
+    let kinds = BTreeSet::from_iter(request.resource_types);
+    let is_wanted = |kind: i8| kinds.is_empty() || kinds.contains(&kind);
     let resource = |kind: i8, name: String| {
         ConfigResource::default().with_resource_type(kind).with_resource_name(StrBytes::from_string(name))
     };

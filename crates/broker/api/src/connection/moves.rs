@@ -10,7 +10,7 @@
 //! batches on one core.
 //!
 //! A connection moves once it has sent three quarters of its calls to one other shard for a second. It stays if that
-//! shard is much busier or has a quarter more connections, or if the client uses fetch sessions.
+//! shard is much busier or has a quarter more connections, or if the client uses fetch or share sessions.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -116,7 +116,7 @@ pub(super) fn is_due(broker: &Rc<Broker>, connections: &Rc<Connections>, connect
 }
 
 /// Waits until all requests are answered. Returns false if the connection stays after all: its client has left, or has
-/// opened a fetch session.
+/// opened a fetch or share session.
 pub(super) async fn drain(connection: &Connection, frames: &mut FrameReader) -> bool {
     let (answered, left) = (connection.responses.all_written(), frames.until_ended(READ_BYTES_MIN));
     let moves = or(answered.map(|()| true), left.map(|()| false)).await && !connection.session.affinity.is_bound.get();

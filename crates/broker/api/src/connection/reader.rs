@@ -1,5 +1,6 @@
 //! Reads requests. For each one, it reads the frame length, reserves memory, reads the body and dispatches it.
 
+use std::io::ErrorKind;
 use std::pin::pin;
 use std::rc::Rc;
 
@@ -7,7 +8,7 @@ use bytes::{Buf, Bytes};
 use futures_lite::future::or;
 use kafka_protocol::messages::ApiKey;
 use mesh::meter;
-use net::frame::FrameReader;
+use net::frame::{FrameError, FrameReader};
 
 use crate::Close;
 use crate::broker::Broker;
@@ -32,6 +33,10 @@ pub(super) async fn run(
     match moves {
         Ok(true) => connection.departure.keep(frames),
         Ok(false) => {}
+        // A share fetch that went on waiting would keep the client's records locked.
+        Err(Closed::Frame(FrameError::Io(error))) if error.kind() == ErrorKind::ConnectionReset => {
+            connection.client_left.set(true);
+        }
         Err(why) => connection.on_closed(&broker, &why),
     }
     // Requests that were dispatched before are still answered. Then the writer ends and closes the connection.

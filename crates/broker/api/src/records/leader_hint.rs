@@ -48,20 +48,24 @@ impl<'a> LeaderHints<'a> {
         Some((leader.0.into(), epoch))
     }
 
+    /// The ids, hosts and ports of the leaders that were named.
+    pub(crate) fn endpoints(self) -> impl Iterator<Item = (KafkaBrokerId, StrBytes, i32)> {
+        self.endpoints.into_iter().map(|(BrokerId(id), (host, port))| (id.into(), host, port))
+    }
+
     /// The addresses of the leaders that were named, for a Produce response.
     pub(crate) fn of_produce(self) -> Vec<produce_response::NodeEndpoint> {
-        let endpoint = |(BrokerId(id), (host, port)): (BrokerId, (StrBytes, i32))| {
-            produce_response::NodeEndpoint::default().with_node_id(id.into()).with_host(host).with_port(port)
+        let endpoint = |(id, host, port)| {
+            produce_response::NodeEndpoint::default().with_node_id(id).with_host(host).with_port(port)
         };
-        self.endpoints.into_iter().map(endpoint).collect()
+        self.endpoints().map(endpoint).collect()
     }
 
     /// The addresses of the leaders that were named, for a Fetch response.
     pub(crate) fn of_fetch(self) -> Vec<fetch_response::NodeEndpoint> {
-        let endpoint = |(BrokerId(id), (host, port)): (BrokerId, (StrBytes, i32))| {
-            fetch_response::NodeEndpoint::default().with_node_id(id.into()).with_host(host).with_port(port)
-        };
-        self.endpoints.into_iter().map(endpoint).collect()
+        let endpoint =
+            |(id, host, port)| fetch_response::NodeEndpoint::default().with_node_id(id).with_host(host).with_port(port);
+        self.endpoints().map(endpoint).collect()
     }
 }
 

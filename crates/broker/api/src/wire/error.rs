@@ -19,6 +19,10 @@
 //! | 75 UNKNOWN_LEADER_EPOCH | retry | refresh | refresh |
 //! | 1 OFFSET_OUT_OF_RANGE | `auto.offset.reset` | `auto.offset.reset` | the partition's consumer ends |
 //! | any other | `poll` throws | fail | fail and refresh |
+//! | **ShareFetch**, of a partition: 6, 56, 74 | refresh | refresh | |
+//! | 3, 100 | refresh | retry | |
+//! | 7, and the codes of groups | `poll` throws | fail | |
+//! | of the request: 122 SHARE_SESSION_NOT_FOUND, 123 INVALID_SHARE_SESSION_EPOCH | a new session | the same | |
 //! | **Metadata**, of a topic: 3 | retry | retry for 30 s | retry 3 times |
 //! | 17 INVALID_TOPIC_EXCEPTION | fail | fail | fail |
 //! | any other but 5 LEADER_NOT_AVAILABLE | wait for the next refresh | queued messages fail | fail |
@@ -35,7 +39,7 @@
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ApiKey;
-use mesh::message::{DeleteRecordsError, FetchError, ImportError, ListOffsetsError, ProduceError};
+use mesh::message::{DeleteRecordsError, FetchError, ImportError, ListOffsetsError, ProduceError, ShareError};
 use metadata::controller::{
     AccessError, AlterConfigsError, CreatePartitionsError, CreateTopicError, DeleteTopicError, ElectLeaderError,
     MembersError, ReassignError,
@@ -150,6 +154,21 @@ impl KafkaCode for FetchError {
             FetchError::OffsetOutOfRange { .. } => ResponseError::OffsetOutOfRange,
             // On CORRUPT_MESSAGE Java's consumer throws. On a storage error it asks another replica.
             FetchError::Corrupt | FetchError::Storage => ResponseError::KafkaStorageError,
+        };
+        error.code()
+    }
+}
+
+impl KafkaCode for ShareError {
+    fn code(&self) -> Code {
+        let error = match self {
+            ShareError::Fetch(error) => return error.code(),
+            ShareError::NotHeld | ShareError::RenewalDisabled => ResponseError::InvalidRecordState,
+            ShareError::TimedOut => ResponseError::RequestTimedOut,
+            // These may end a fetch, where Java's consumer throws on the more exact codes.
+            ShareError::UnknownGroup => ResponseError::UnknownTopicOrPartition,
+            ShareError::Fenced => ResponseError::NotLeaderOrFollower,
+            ShareError::OverBudget => ResponseError::KafkaStorageError,
         };
         error.code()
     }

@@ -16,6 +16,9 @@ use super::schemas;
 
 /// How often a handler may copy a string: into a call, a record, an error message and the response.
 const TEXT_COPIES: usize = 4;
+/// The charge for each element of an array of single bytes, such as the verdicts on records. It has no entry in the
+/// response.
+const CODE_BYTES: usize = 64;
 
 pub struct Field {
     pub name: &'static str,
@@ -201,12 +204,15 @@ impl Walk<'_> {
     }
 
     fn count(&mut self) -> Result<u64, ShapeError> {
+        self.count_charging(ENTRY_BYTES.max(TEXT_COPIES * self.context_bytes))
+    }
+
+    fn count_charging(&mut self, each: usize) -> Result<u64, ShapeError> {
         let (count, left) = (self.length(4)?, self.rest.len());
         // Every element takes at least a byte.
         if count > left as u64 {
             return Err(ShapeError::Array { count, left });
         }
-        let each = ENTRY_BYTES.max(TEXT_COPIES * self.context_bytes);
         self.charge(each.saturating_mul(count as usize)).map(|()| count)
     }
 
@@ -249,6 +255,7 @@ impl Walk<'_> {
             Form::Text => self.text().map(|bytes| self.context_bytes += bytes),
             Form::Blob => self.sized(4).map(drop),
             Form::Array(fields) => (0..self.count()?).try_for_each(|_| self.fields(fields)),
+            Form::FixedArray(1) => self.count_charging(CODE_BYTES).and_then(|count| self.skip(count as usize)),
             Form::FixedArray(bytes) => {
                 let count = self.count()? as usize;
                 self.skip(count.saturating_mul(*bytes))

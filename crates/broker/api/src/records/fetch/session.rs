@@ -31,7 +31,7 @@ use super::respond::Listed;
 use super::round::Round;
 use super::{Terms, wait};
 use crate::RequestContext;
-use crate::broker::{Broker, SessionMemory, Stopping};
+use crate::broker::{Broker, SessionKind, SessionMemory, Stopping};
 use crate::records::room;
 use crate::wire::frame::TOPIC_IDS_SINCE;
 use partitions::{Partitions, Size};
@@ -105,7 +105,7 @@ impl FetchSession {
     /// Declines if the request has no partitions, or the budget has no room for them.
     fn open(broker: &Rc<Broker>, request: &FetchRequest, uses_topic_ids: bool) -> Option<Box<FetchSession>> {
         let size = Some(Size::of(&request.topics)).filter(|size| !size.is_empty())?;
-        let memory = broker.fetch_sessions.admit(size.bytes(broker.shards))?;
+        let memory = broker.fetch_sessions.admit(SessionKind::Fetch, size.bytes(broker.shards))?;
         let mut partitions = Partitions::new(broker.config.injected);
         partitions.update(&request.topics);
         Some(Box::new(FetchSession {

@@ -1,0 +1,108 @@
+//! ShareFetch (API 78).
+//!
+//! *Behaviour*: applies the request's acknowledgements, and locks records of the session's partitions for the consumer
+//! while those become durable. If there are no records, it waits for some. A request that renews locks, ends the
+//! session or exceeds its quota acquires nothing.
+//! *Versions*: 1 and 2; renewals (KIP-1222) and a strict limit of records (KIP-1206) from 2 on.
+//! *Why* one record meets any `min_bytes`: its lock would run out during a wait for more, and keep it from other
+//! consumers. `batch_size` is ignored, because locks are not kept in batches.
+
+mod acquire;
+mod respond;
+
+use kafka_protocol::ResponseError::{CoordinatorNotAvailable, ShareSessionLimitReached};
+use kafka_protocol::messages::share_fetch_request::FetchPartition;
+use kafka_protocol::messages::{ShareFetchRequest, ShareFetchResponse};
+use mesh::message::AcquireMode;
+
+use super::room;
+use super::share::{self, Acknowledgements, Claim, FINAL_EPOCH, FIRST_EPOCH, Key, Refusal, Session};
+use crate::broker::Stopping;
+use crate::throttle::Metered;
+use crate::wire::response::{EncodedResponse, Response};
+use crate::{Close, RequestContext};
+use acquire::{Acquisition, Terms};
+
+pub(crate) async fn run(context: &RequestContext, request: ShareFetchRequest) -> Result<EncodedResponse, Close> {
+    let (mut terms, mut session) = match terms(context, &request).and_then(|it| Ok((it, session(context, &request)?))) {
+        Ok(begun) => begun,
+        Err(refusal) => return refuse(context, &request, refusal).await,
+    };
+    let sent = acknowledgements(&request).send(context, &mut session);
+    let mut acquisition = Acquisition::new(context, &session);
+    if terms.records_max > 0 {
+        let quota = context.metered_fetch();
+        if let Some(allowed_bytes) = quota.as_ref().map_or(Some(usize::MAX), Metered::readable_bytes) {
+            terms.bytes_max = terms.bytes_max.min(allowed_bytes);
+            acquisition.run(context, &mut session, &terms).await.map_err(|Stopping| Close::Stopping)?;
+        }
+        context.broker.metrics.fetched(acquisition.records as u64, acquisition.bytes);
+        quota.inspect(|quota| quota.charge(acquisition.bytes));
+    }
+    context.session.share_session.put_back(session).await;
+    let mut outcomes = sent.outcomes().await.map_err(|Stopping| Close::Stopping)?;
+    named(&request).for_each(|(key, _)| _ = outcomes.entry(key).or_default());
+    respond::encode(context, share::group_id(request.group_id.as_ref()), outcomes, acquisition)
+}
+
+fn named(request: &ShareFetchRequest) -> impl Iterator<Item = (Key, &FetchPartition)> {
+    request.topics.iter().flat_map(|topic| topic.partitions.iter().map(|it| ((topic.topic_id, it.partition_index), it)))
+}
+
+fn terms(context: &RequestContext, request: &ShareFetchRequest) -> Result<Terms, Refusal> {
+    let (broker, size) = (&context.broker, |number: i32| usize::try_from(number).unwrap_or(0));
+    let acquires = !request.is_renew_ack && request.share_session_epoch != FINAL_EPOCH;
+    Ok(Terms {
+        mode: match request.share_acquire_mode {
+            0 => AcquireMode::BatchOptimized,
+            1 => AcquireMode::RecordLimit,
+            _ => return Err(Refusal::invalid("the acquire mode must be 0 or 1")),
+        },
+        records_max: if acquires { size(request.max_records) } else { 0 },
+        bytes_max: size(request.max_bytes).min(broker.config.broker.fetch_max_bytes),
+        deadline: room::deadline(broker, if request.min_bytes > 0 { request.max_wait_ms } else { 0 }),
+    })
+}
+
+fn session(context: &RequestContext, request: &ShareFetchRequest) -> Result<Box<Session>, Refusal> {
+    let (place, session_epoch) = (&context.session.share_session, request.share_session_epoch);
+    let claim = Claim::new(&context.broker, request.group_id.as_ref(), request.member_id.as_deref(), session_epoch)?;
+    let mut session = match session_epoch {
+        FIRST_EPOCH if named(request).any(|(_, it)| !it.acknowledgement_batches.is_empty()) => {
+            return Err(Refusal::invalid("a request that opens a share session cannot acknowledge records"));
+        }
+        FIRST_EPOCH => place.open(context, claim)?,
+        FINAL_EPOCH => return place.resume(claim),
+        _ => place.resume(claim)?,
+    };
+    let forgotten = request.forgotten_topics_data.iter();
+    let forgotten = forgotten.flat_map(|topic| topic.partitions.iter().map(|index| (topic.topic_id, *index)));
+    session.update(named(request).map(|(key, _)| key), forgotten)?;
+    Ok(session)
+}
+
+fn acknowledgements(request: &ShareFetchRequest) -> Acknowledgements {
+    let mut all = Acknowledgements::new(request.is_renew_ack);
+    for (key, partition) in named(request).filter(|(_, it)| !it.acknowledgement_batches.is_empty()) {
+        let batches = partition.acknowledgement_batches.iter();
+        all.add(key, batches.map(|it| (it.first_offset, it.last_offset, &it.acknowledge_types[..])));
+    }
+    all
+}
+
+async fn refuse(
+    context: &RequestContext,
+    request: &ShareFetchRequest,
+    refusal: Refusal,
+) -> Result<EncodedResponse, Close> {
+    let broker = &context.broker;
+    // These states last, and Java's consumer asks again without a pause.
+    if matches!(refusal, Refusal::Explained(ShareSessionLimitReached | CoordinatorNotAvailable, _)) {
+        room::unless_needed(context, None, broker.rt.sleep_until(room::deadline(broker, request.max_wait_ms))).await;
+    }
+    ShareFetchResponse::default()
+        .with_throttle_time_ms(context.pause_ms())
+        .with_error_code(share::code(Some(refusal)))
+        .with_error_message(share::message(Some(refusal)))
+        .into_encoded(broker, context.header)
+}
