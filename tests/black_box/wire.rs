@@ -11,5 +11,6 @@ mod order;
 mod records;
 mod requests;
 mod sessions;
+mod share_sessions;
 mod transactions;
 mod versions;

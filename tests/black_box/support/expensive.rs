@@ -8,7 +8,9 @@ use std::sync::LazyLock;
 use api::Api;
 use api::wire::shape::{self, Field, Form};
 use bytes::{BufMut, Bytes};
+use harness::requests::metadata;
 use kafka_protocol::messages::{ApiKey, FindCoordinatorRequest};
+use uuid::Uuid;
 
 use super::commits::commit;
 use super::load::{LIMIT, create_topic};
@@ -23,7 +25,8 @@ const PARTITIONS: i32 = 600;
 static RECORDS: LazyLock<Bytes> = LazyLock::new(|| batch(&[b""]));
 
 /// Stores what makes responses large: many partitions, a large batch, offsets with long metadata, and a share group.
-pub(crate) fn prepare(bootstrap: &str, produce: impl FnOnce(&str, &[u8])) {
+/// Returns the topic's id.
+pub(crate) fn prepare(bootstrap: &str, produce: impl FnOnce(&str, &[u8])) -> Uuid {
     create_topic(bootstrap, STORED, PARTITIONS, &[("retention.ms", "-1")]);
     produce(STORED, &vec![7; 1_000_000]);
     for partitions in [0..100, 100..200] {
@@ -39,6 +42,8 @@ pub(crate) fn prepare(bootstrap: &str, produce: impl FnOnce(&str, &[u8])) {
     eventually(LIMIT, "the share group exists", || {
         bootstrap.split(',').any(|address| Wire::connect(address).ask(&offsets, 0).error_code == 0).then_some(())
     });
+    let id_at = |address| Wire::connect(address).ask(&metadata(STORED, false), 12).topics[0].topic_id;
+    bootstrap.split(',').map(id_at).find(|id| !id.is_nil()).expect("a broker knows the topic")
 }
 
 pub(crate) const CLIENT_ID: &str = "expensive";
@@ -65,10 +70,10 @@ enum Filling {
 }
 
 /// Requests with as many entries as a broker takes that allows them so much memory when decoded.
-pub(crate) fn requests(api: &Api, decoded_bytes: usize) -> Vec<Expensive> {
+pub(crate) fn requests(api: &Api, topic_id: Uuid, decoded_bytes: usize) -> Vec<Expensive> {
     // Later versions of these two name topics by their ids.
     let version = if matches!(api.key, ApiKey::Produce | ApiKey::Fetch) { 12 } else { api.max };
-    let plain = Recipe { key: api.key, version, path: Vec::new(), filling: Filling::Repeated, count: 1 };
+    let plain = Recipe { key: api.key, version, topic_id, path: Vec::new(), filling: Filling::Repeated, count: 1 };
     let mut recipes = vec![plain.clone()];
     let paths = arrays(plain.fields(), version);
     for path in &paths {
@@ -101,6 +106,7 @@ fn arrays(fields: &[Field], version: i16) -> Vec<Vec<&'static str>> {
 struct Recipe {
     key: ApiKey,
     version: i16,
+    topic_id: Uuid,
     path: Vec<&'static str>,
     filling: Filling,
     count: usize,
@@ -177,6 +183,12 @@ impl Recipe {
                 return (0..self.count).for_each(|index| put(out, Place::Within(index)));
             }
             (Place::Around([first, rest @ ..]), _) if *first == name => Place::Around(rest),
+            // The fetch would open no session, or forget its partition.
+            _ if self.key == ApiKey::ShareFetch
+                && matches!(name, "acknowledgement_batches" | "forgotten_topics_data") =>
+            {
+                return self.put_length(out, 4, Some(0));
+            }
             (Place::Around(_), _) => Place::Beside,
             (place, _) => place,
         };
@@ -203,7 +215,12 @@ impl Recipe {
             "max_bytes" | "partition_max_bytes" | "response_partition_limit" => i32::MAX.into(),
             "acks" | "num_partitions" | "replication_factor" => -1,
             "resource_type" => 2,
-            "allow_auto_topic_creation" | "key_type" => 0,
+            "topic_id" if self.key == ApiKey::ShareFetch => {
+                (self.topic_id.as_u128() ^ self.mark(place).unwrap_or(0) as u128) as i128
+            }
+            // The first fetch waits until the leader has loaded the group's progress.
+            "max_wait_ms" | "min_bytes" | "max_records" if self.key == ApiKey::ShareFetch => 50,
+            "allow_auto_topic_creation" | "key_type" | "share_session_epoch" | "is_renew_ack" => 0,
             _ if name.ends_with("epoch") => -1,
             // Flags ask for more in the response, or for no change.
             _ => (bytes == 1).into(),

@@ -7,6 +7,7 @@ mod admin;
 mod groups;
 mod security;
 mod share_groups;
+mod share_sessions;
 mod transactions;
 
 use bytes::Bytes;
@@ -126,6 +127,8 @@ impl Client {
         match key {
             ApiKey::Produce => self.produce(),
             ApiKey::Fetch => self.fetch(),
+            ApiKey::ShareFetch => self.share_fetch(),
+            ApiKey::ShareAcknowledge => self.share_acknowledge(),
             ApiKey::ListOffsets => self.list_offsets(),
             ApiKey::Metadata => self.metadata(),
             ApiKey::ApiVersions => self.api_versions(),

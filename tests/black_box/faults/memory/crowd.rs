@@ -11,6 +11,7 @@ use kafka_protocol::messages::ApiVersionsRequest;
 use rand::Rng;
 use rand::seq::IndexedRandom;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
+use uuid::Uuid;
 
 use super::requests::{ask, budget_mib, send_unread};
 use crate::support::background::Stop;
@@ -29,8 +30,8 @@ const SECOND: Duration = Duration::from_secs(1);
 /// What one request may take of three shards with 512 MiB.
 const DECODED_BYTES_MAX: usize = (16 << 20) - 1024;
 
-fn expensive_requests(decoded_bytes: usize) -> Vec<Expensive> {
-    TABLE.iter().flat_map(|api| expensive::requests(api, decoded_bytes)).collect()
+fn expensive_requests(topic_id: Uuid, decoded_bytes: usize) -> Vec<Expensive> {
+    TABLE.iter().flat_map(|api| expensive::requests(api, topic_id, decoded_bytes)).collect()
 }
 
 #[test]
@@ -41,14 +42,15 @@ fn a_small_broker_keeps_its_memory_and_its_leaderships_among_misbehaving_clients
     let options = |node| if node == 1 { cgroup.confine(Options::default()) } else { Options::default() };
     let cluster = Cluster::build(&[3, 1, 1], options).started();
     let (all, small) = (&cluster.bootstrap(), &cluster[1].bootstrap());
-    expensive::prepare(all, |topic, value| {
+    let topic_id = expensive::prepare(all, |topic, value| {
         (0..3).for_each(|partition| cluster.produce(1, topic, partition, -1, value))
     });
     ["pumped", "in-transactions"].into_iter().for_each(|topic| create_topic(all, topic, 6, &[]));
     cluster[1].connect().create_topic_on("news", &[1, 2, 3], &[("retention.ms", "-1")]);
     let (pump, mut group) = (Pump::start(all, "pumped", 6, 1), Group::new(all, "pumped", 6, "range"));
     pump.set_pause(Duration::from_millis(20));
-    let requests = [DECODED_BYTES_MAX, 60 << 10, 2 * DECODED_BYTES_MAX].map(expensive_requests);
+    let requests =
+        [DECODED_BYTES_MAX, 60 << 10, 2 * DECODED_BYTES_MAX].map(|bytes| expensive_requests(topic_id, bytes));
     let epochs = || {
         let topics = cluster.metadata(2).topics.into_iter();
         let lasting = topics
@@ -142,17 +144,17 @@ fn come_and_go(bootstrap: &str, round: u32, group: &Group) {
 fn a_producer_beside_the_worst_single_client() {
     let cgroup = Cgroup::with_mib(171);
     let broker = Broker::start_with(cgroup.confine(Options::default().shards(1)));
-    expensive::prepare(&broker.bootstrap(), |topic, value| {
+    let topic_id = expensive::prepare(&broker.bootstrap(), |topic, value| {
         drop(broker.connect().produce(topic, 0, -1, batch(&[value])))
     });
     create_topic(&broker.bootstrap(), "t", 1, &[]);
-    let mut worst = expensive_requests(DECODED_BYTES_MAX);
+    let mut worst = expensive_requests(topic_id, DECODED_BYTES_MAX);
     worst.sort_by_cached_key(|request| {
         let (answer, seconds) = broker.cpu_seconds_during(|| ask(&mut broker.connect(), &request.frame));
         Reverse(answer.map(|_| Duration::from_secs_f64(seconds)))
     });
     worst.truncate(4);
-    let mut smaller = expensive_requests(1 << 20);
+    let mut smaller = expensive_requests(topic_id, 1 << 20);
     smaller.retain(|request| worst.iter().any(|it| it.description == request.description));
     while_producing(&broker.bootstrap(), "t", |waits| {
         for quota in [None, Some(0.5)] {

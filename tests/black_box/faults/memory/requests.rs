@@ -5,6 +5,7 @@ use std::time::Duration;
 use api::TABLE;
 use bytes::Bytes;
 use harness::requests::metadata;
+use uuid::Uuid;
 
 use crate::support::broker::{Broker, Options};
 use crate::support::cgroup::Cgroup;
@@ -17,14 +18,14 @@ const BUDGETS: [&str; 5] = ["requests", "decoded_requests", "fetched_records", "
 /// What one request may take of a shard with 64 MiB.
 const DECODED_BYTES_MAX: usize = 6 << 20;
 
-fn start(cgroup: &Cgroup) -> Broker {
+fn start(cgroup: &Cgroup) -> (Broker, Uuid) {
     let settings = ["offsets.topic.num.partitions=2", "transaction.state.log.num.partitions=2"];
     let broker = Broker::start_with(cgroup.confine(Options::with(&settings).shards(2)));
-    expensive::prepare(&broker.bootstrap(), |topic, value| {
+    let topic_id = expensive::prepare(&broker.bootstrap(), |topic, value| {
         assert_eq!(broker.connect().produce(topic, 0, -1, batch(&[value])).error_code, 0);
     });
     broker.connect().start_instance("large", 60_000);
-    broker
+    (broker, topic_id)
 }
 
 /// Sends as much of the bytes as the kernel takes at once, and reads nothing.
@@ -52,7 +53,7 @@ pub(super) fn budget_mib(broker: &Broker, family: &str, is_wanted: impl Fn(&str)
 #[ignore = "needs cgroups"]
 fn the_most_expensive_requests_of_every_api_stay_within_the_budgets() {
     let cgroup = Cgroup::with_mib(128);
-    let broker = start(&cgroup);
+    let (broker, topic_id) = start(&cgroup);
     let limits = |budgets: &[&str]| budget_mib(&broker, "limit", |budget| budgets.contains(&budget));
     eventually(LIMIT, "both shards show their budgets", || (limits(&["decoded_requests"]) == 16.0).then_some(()));
     let allowed = broker.resident_mib().expect("it runs") + 1.25 * limits(&BUDGETS);
@@ -62,7 +63,7 @@ fn the_most_expensive_requests_of_every_api_stay_within_the_budgets() {
     };
     let controller_seconds = || broker.thread_cpu_seconds("metadata").expect("it runs");
     for api in TABLE {
-        let answered = expensive::requests(api, DECODED_BYTES_MAX).into_iter().filter_map(|request| {
+        let answered = expensive::requests(api, topic_id, DECODED_BYTES_MAX).into_iter().filter_map(|request| {
             let (before, bytes) = (controller_seconds(), ask(&mut broker.connect(), &request.frame));
             assert_within(&request.description);
             let seconds = controller_seconds() - before;
@@ -87,7 +88,7 @@ fn the_most_expensive_requests_of_every_api_stay_within_the_budgets() {
 #[ignore = "needs cgroups"]
 fn clients_that_do_not_read_are_closed_once_others_wait_for_their_memory() {
     let cgroup = Cgroup::with_mib(128);
-    let broker = start(&cgroup);
+    let (broker, _) = start(&cgroup);
     let fetch = fetch_request("large", [0], 0, 1 << 20).with_max_wait_ms(25_000);
     let many = frame(&encode(&fetch, FETCH_VERSION, 1)).repeat(20);
     let _unread = Vec::from_iter((0..8).map(|_| send_unread(&broker.bootstrap(), &many).expect("it listens")));

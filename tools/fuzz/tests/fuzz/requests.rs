@@ -188,6 +188,7 @@ fn samples() -> Samples {
     });
     add_for_tools(&mut samples);
     add_imports(&mut samples);
+    add_share_sessions(&mut samples);
     groups::add(&mut samples);
     transactions::add(&mut samples);
     security::add(&mut samples);
@@ -227,6 +228,26 @@ fn add_for_tools(samples: &mut Samples) {
     samples.add(|_| {
         let wanted = ListPartitionReassignmentsTopics::default().with_name(topic()).with_partition_indexes(vec![1, 2]);
         ListPartitionReassignmentsRequest::default().with_topics(Some(vec![wanted; 2]))
+    });
+}
+
+fn add_share_sessions(samples: &mut Samples) {
+    samples.add(|version| {
+        use share_fetch_request::{AcknowledgementBatch, FetchPartition, FetchTopic, ForgottenTopic};
+        let batch = AcknowledgementBatch::default().with_last_offset(2).with_acknowledge_types(vec![1, 2, 3]);
+        let partition = FetchPartition::default().with_acknowledgement_batches(vec![batch; 2]);
+        ShareFetchRequest::default()
+            .with_group_id(Some(GroupId("group".into())))
+            .with_is_renew_ack(version >= 2)
+            .with_topics(vec![FetchTopic::default().with_partitions(vec![partition; 2])])
+            .with_forgotten_topics_data(vec![ForgottenTopic::default().with_partitions(vec![1, 2])])
+    });
+    samples.add(|version| {
+        use share_acknowledge_request::{AcknowledgePartition, AcknowledgeTopic, AcknowledgementBatch};
+        let batch = AcknowledgementBatch::default().with_last_offset(2).with_acknowledge_types(vec![1, 2, 3]);
+        let partition = AcknowledgePartition::default().with_acknowledgement_batches(vec![batch; 2]);
+        let topic = AcknowledgeTopic::default().with_partitions(vec![partition; 2]);
+        ShareAcknowledgeRequest::default().with_is_renew_ack(version >= 2).with_topics(vec![topic; 2])
     });
 }
 
