@@ -7,3 +7,4 @@ mod daily;
 mod first_steps;
 mod manual;
 mod pipes;
+mod share_groups;

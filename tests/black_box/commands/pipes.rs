@@ -13,7 +13,7 @@ use crate::support::load::{self, LIMIT};
 use crate::support::temporary_folder;
 
 /// A broker with a topic `t`.
-fn broker() -> Broker {
+pub(super) fn broker() -> Broker {
     let settings = [
         "group.initial.rebalance.delay.ms=0",
         "offsets.topic.num.partitions=1",
@@ -24,7 +24,7 @@ fn broker() -> Broker {
     broker
 }
 
-fn command(broker: &Broker, line: &str) -> Command {
+pub(super) fn command(broker: &Broker, line: &str) -> Command {
     let mut command = Command::new(cli());
     command.args(["-b", &broker.bootstrap()]).args(line.split(' '));
     command
@@ -32,18 +32,18 @@ fn command(broker: &Broker, line: &str) -> Command {
 
 /// Requires this exit code and this remark. Returns the output.
 #[track_caller]
-fn says(broker: &Broker, line: &str, input: &str, code: i32, remark: &str) -> String {
+pub(super) fn says(broker: &Broker, line: &str, input: &str, code: i32, remark: &str) -> String {
     let Output { status, stdout, stderr } = clients::run(&mut command(broker, line), input.as_bytes(), LIMIT);
     assert!(status.code() == Some(code) && stderr.contains(remark), "{line} ended with {status}: {stderr}");
     stdout
 }
 
 #[track_caller]
-fn run(broker: &Broker, line: &str, input: &str) -> String {
+pub(super) fn run(broker: &Broker, line: &str, input: &str) -> String {
     says(broker, line, input, 0, "")
 }
 
-fn start(broker: &Broker, line: &str) -> Child {
+pub(super) fn start(broker: &Broker, line: &str) -> Child {
     let mut command = command(broker, line);
     harness::process::spawn(command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()))
         .expect("it runs")
@@ -57,7 +57,7 @@ fn start_blocked(broker: &Broker, line: &str) -> Child {
 }
 
 #[track_caller]
-fn ends(child: Child, code: i32, remark: &str) {
+pub(super) fn ends(child: Child, code: i32, remark: &str) {
     let output = child.wait_with_output().expect("it ends");
     let stderr = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.code() == Some(code) && stderr.contains(remark), "{}: {stderr}", output.status);

@@ -160,7 +160,7 @@ fn content(view: &View<'_>, timeline: &Timeline) -> Markup {
             html! { (brokers::list(view)) (brokers::disks(view)) (tables::moves(view)) }
         }
         PageQuery { tab: Tab::Topics, .. } => tables::topics(view),
-        PageQuery { tab: Tab::Groups, .. } => tables::groups(view),
+        PageQuery { tab: Tab::Groups, .. } => html! { (tables::groups(view)) (tables::queues(view)) },
         PageQuery { tab: Tab::Transactions, .. } => transactions::sections(view),
         PageQuery { tab: Tab::Deleted, .. } => deleted::section(view),
         PageQuery { tab: Tab::Acls, .. } => acls::section(view),

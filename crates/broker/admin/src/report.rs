@@ -68,6 +68,7 @@ pub(super) struct Report {
     pub(super) groups: Vec<Group>,
     /// The number of groups that match the filter.
     pub(super) group_count: usize,
+    pub(super) queues: groups::Queues,
     /// Repeats [`Question::groups_of`]. An earlier build ignores that, and lists the groups of all topics.
     pub(super) groups_of: Option<String>,
     /// This and the following answer the question's fields of the same names. An earlier build gives none.
@@ -195,6 +196,7 @@ impl Reporter {
             replicas: replicas(question, lists),
             groups,
             group_count,
+            queues: groups::Queues::of(metrics),
             groups_of: question.groups_of.clone(),
             ..Report::default()
         };

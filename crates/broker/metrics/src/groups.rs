@@ -36,11 +36,11 @@ const fn gauge(name: &'static str, help: &'static str) -> Metric {
 
 /// Computed from all groups at each scrape.
 pub(super) const OF_GROUPS: [Metric; 9] = [
-    gauge("chronik_groups", "Consumer groups that this broker coordinates, by state."),
+    gauge("chronik_groups", "Consumer groups and share groups that this broker coordinates, by state."),
     gauge("chronik_group_members", "Members of a group."),
     gauge(
         "chronik_group_lag",
-        "Records of a topic that a group has still to commit, over the partitions that are assigned or have a committed offset. It is absent while one of them has no leader.",
+        "Records of a topic that a group has still to commit, or a share group to finish, over the partitions that are assigned or have a committed offset. It is absent while one of them has no leader.",
     ),
     gauge(
         "chronik_group_lag_seconds",
@@ -48,13 +48,16 @@ pub(super) const OF_GROUPS: [Metric; 9] = [
     ),
     gauge(
         "chronik_group_stalled_partitions",
-        "Partitions in which records wait, and whose member has not moved the committed offset for 150 seconds.",
+        "Partitions in which records wait, and whose member has not moved the committed offset for 150 seconds. A share group must have finished no record in that time.",
     ),
     gauge(
         "chronik_group_commit_age_seconds",
-        "The time since a group's last commit. It is +Inf if the group has no committed offset.",
+        "The time since a group's last commit. It is +Inf if the group has no committed offset. For a share group it counts from the last progress that this broker has seen.",
     ),
-    gauge("chronik_group_committed_offset", "The offset that a group has committed for a partition."),
-    gauge("chronik_group_partition_lag", "Records of a partition that a group has still to commit."),
+    gauge(
+        "chronik_group_committed_offset",
+        "The offset that a group has committed for a partition, or the start offset of a share group.",
+    ),
+    gauge("chronik_group_partition_lag", "Records of a partition that a group has still to commit or finish."),
     gauge("chronik_group_partition_lag_seconds", "As chronik_group_lag_seconds, for one partition."),
 ];

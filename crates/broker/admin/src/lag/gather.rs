@@ -1,10 +1,10 @@
-//! Lists the partitions that each group reads: those with a commit, and those that a member holds. Pure.
+//! Lists the partitions that each group reads: those with a commit or a start offset, and those that a member holds. Pure.
 //!
 //! *Invariants*: a group that does not fit into the budget has no rows, so its lag is unknown.
 
 use std::collections::BTreeMap;
 
-use groups::{GroupState, GroupStatus, MemberStatus};
+use groups::{GroupState, GroupStatus, GroupType, MemberStatus};
 use mesh::message::GroupStatuses;
 use metadata::image::{Image, Topic};
 use model::PartitionId;
@@ -22,7 +22,8 @@ pub(super) fn groups(image: &Image, statuses: &GroupStatuses, watch: &Watch, mut
     let groups = statuses.into_iter().map(|status| {
         let mut group =
             Group { state: status.state, members: status.members.len(), is_skipped: true, ..Group::default() };
-        if status.offsets.len() + HISTORY_ROWS < rows_left {
+        group.is_share = status.group_type == GroupType::Share;
+        if status.offsets.len() + status.progress.len() + HISTORY_ROWS < rows_left {
             let rows = rows(image, status, watch.groups.get(&status.group_id));
             if let Some(left) = rows_left.checked_sub(rows.len() + HISTORY_ROWS) {
                 (group.rows, group.is_skipped, rows_left) = (rows, false, left);
@@ -43,6 +44,11 @@ fn rows(image: &Image, status: &GroupStatus, before: Option<&Group>) -> Vec<Row>
                 (offset.offset >= 0).then_some((offset.offset, offset.commit_timestamp_ms)).unzip();
         }
     }
+    for stored in &status.progress {
+        if let Some((topic, progress)) = image.listed_topic(stored.partition.topic_id).zip(stored.progress.clone()) {
+            row_of(&mut rows, topic, stored.partition.partition).set_progress(progress);
+        }
+    }
     // A classic group has no assignments during a rebalance, which may never end.
     if matches!(status.state, GroupState::PreparingRebalance | GroupState::CompletingRebalance) {
         for row in before.iter().flat_map(|group| &group.rows) {
@@ -57,7 +63,8 @@ fn rows(image: &Image, status: &GroupStatus, before: Option<&Group>) -> Vec<Row>
         for of_topic in assigned(image, &member).unwrap_or_default().chunk_by(|one, next| one.0 == next.0) {
             let Some(topic) = image.topic_by_name(of_topic[0].0) else { continue };
             for (_, index) in of_topic {
-                row_of(&mut rows, topic, *index).member = Some(member.member_id.clone());
+                let row = row_of(&mut rows, topic, *index);
+                (row.member, row.members) = (Some(member.member_id.clone()), row.members + 1);
             }
         }
     }

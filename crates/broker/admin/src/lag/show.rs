@@ -49,6 +49,7 @@ pub(crate) fn troubles(watch: &Watch) -> Vec<Trouble> {
             .member
             .as_deref()
             .map_or("its member has left, and it".to_owned(), |id| format!("member “{}”", label(id)));
+        let who = if group.is_share { "it finishes no records, and" } else { &who };
         let (id, time, lag) = (label(id), duration(seconds), count(row.lag().records.unwrap_or(0), "record"));
         let mut what = format!("Group “{id}” has been stalled in {topic}-{index} for {time}: {who} is {lag} behind");
         if let others @ 1.. = group.total().stalled - 1 {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use extensions::lag::{Amount, Batch, Ends, Lag, Next, Note};
+use model::share::{Progress, Unfinished};
 use model::{PartitionId, TopicId};
 
 use super::show;
@@ -18,6 +19,7 @@ struct Rig {
     has_member: bool,
     commits: bool,
     committed: Option<i64>,
+    progress: Option<Progress>,
     ends: Option<Ends>,
     /// From here on, the log has only markers.
     records_end: i64,
@@ -38,6 +40,7 @@ fn rig(committed: Option<i64>, ends: Option<Ends>) -> Rig {
         has_member: true,
         commits: true,
         committed,
+        progress: None,
         ends,
         records_end,
         timestamp_ms,
@@ -56,6 +59,10 @@ impl Rig {
                 let mut row = Row::new(PartitionId { topic_id, partition }, "t".into());
                 (row.facts.committed, row.commit_ms) = (committed, committed.map(|_| self.now_ms));
                 row.member = self.has_member.then(|| "m".into());
+                row.members = usize::from(self.has_member);
+                if let Some(progress) = self.progress.clone().filter(|_| partition == 1) {
+                    row.set_progress(progress.into());
+                }
                 known.extend(ends.map(|ends| (row.id, ends)));
                 group.rows.push(row);
             }
@@ -236,4 +243,20 @@ fn a_lag_that_swings_between_commits_is_steady_and_costs_no_searches() {
         }
     }
     assert_eq!(rig.watch.groups["g"].trend(), Some(300));
+}
+
+#[test]
+fn a_share_group_stalls_when_it_finishes_nothing_but_not_for_one_held_record() {
+    let holding = |end_offset| {
+        let unfinished = vec![Unfinished { offsets: 5..6, deliveries: 0 }];
+        Some(Progress { end_offset, unfinished, ..Progress::starting_at(5) })
+    };
+    let mut rig = Rig { progress: holding(50), ..rig(None, ends(0, 50)) };
+    assert!(!rig.stalls_within(400) && rig.row().lag().records == Some(1));
+    rig.ends = ends(0, 100);
+    for end_offset in [60, 70, 80] {
+        rig.progress = holding(end_offset);
+        assert!(!rig.stalls_within(100));
+    }
+    assert!(rig.stalls_within(60) && rig.row().lag().records == Some(21));
 }

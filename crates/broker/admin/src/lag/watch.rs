@@ -9,6 +9,7 @@ use std::sync::Arc;
 use extensions::lag::{Ends, Facts, Lag, Next, Note, Total};
 use groups::GroupState;
 use model::PartitionId;
+use model::share::Progress;
 
 use super::arrivals::Arrivals;
 use super::stall::Chances;
@@ -44,6 +45,7 @@ pub(crate) struct Watch {
 #[derive(Default)]
 pub(crate) struct Group {
     pub(crate) state: GroupState,
+    pub(crate) is_share: bool,
     pub(crate) members: usize,
     /// The partitions that are assigned, have a commit, or are stalled, in the order of [`Row::name`].
     pub(crate) rows: Vec<Row>,
@@ -59,13 +61,16 @@ pub(crate) struct Row {
     pub(crate) id: PartitionId,
     pub(crate) topic: Arc<str>,
     pub(crate) member: Option<Arc<str>>,
+    /// In a share group, several members hold a partition.
+    pub(crate) members: usize,
     pub(crate) commit_ms: Option<i64>,
+    progress: Option<Arc<Progress>>,
     pub(crate) facts: Facts,
     now_ms: i64,
     standstill: Standstill,
 }
 
-/// What has been seen since the committed offset last moved.
+/// What has been seen since [`Row::finished`] last changed.
 #[derive(Clone, Copy, Default)]
 struct Standstill {
     since_ms: i64,
@@ -89,13 +94,14 @@ impl Watch {
             let mut before = self.groups.remove(id).unwrap_or_default();
             before.rows.append(&mut before.left);
             before.rows.sort_by(|one, other| one.name().cmp(&other.name()));
-            let commits = group.commit_age_seconds().is_some();
+            let commits = group.is_share || group.commit_age_seconds().is_some();
             for row in &mut group.rows {
                 let arrivals =
                     self.arrivals.entry(row.id).or_insert_with(|| earlier.remove(&row.id).unwrap_or_default());
                 row.facts.ends = ends.get(&row.id).copied().inspect(|ends| arrivals.note(ends.end, now_ms));
                 let place = before.rows.binary_search_by_key(&row.name(), Row::name).ok();
                 row.inherit(place.map(|index| &before.rows[index]).filter(|it| it.id == row.id), now_ms);
+                row.measure_progress();
                 row.date(arrivals);
                 row.note_due(commits);
             }
@@ -186,7 +192,28 @@ pub(super) fn sample(rows: &[Row]) -> Sample {
 impl Row {
     pub(super) fn new(id: PartitionId, topic: Arc<str>) -> Row {
         let (facts, standstill) = Default::default();
-        Row { id, topic, member: None, commit_ms: None, facts, now_ms: 0, standstill }
+        Row { id, topic, member: None, members: 0, commit_ms: None, progress: None, facts, now_ms: 0, standstill }
+    }
+
+    pub(super) fn set_progress(&mut self, progress: Arc<Progress>) {
+        (self.facts.committed, self.progress) = (Some(progress.start_offset), Some(progress));
+    }
+
+    /// How many offsets the group is done with. A share group gets on although one record holds back its start offset.
+    fn finished(&self) -> Option<i64> {
+        self.progress.as_ref().map(|it| it.end_offset - it.lag(0..it.end_offset)).or(self.facts.committed)
+    }
+
+    fn measure_progress(&mut self) {
+        let Some(progress) = &self.progress else { return };
+        self.facts.unfinished = self.facts.ends.map(|ends| progress.lag(ends.start..ends.end));
+        self.commit_ms = Some(self.standstill.since_ms);
+    }
+
+    /// Each member of a share group may work on a record for as long as it renews the lock.
+    fn has_waiting_records(&self, ends: Ends) -> bool {
+        let exceeds_members = |it: &Progress| it.lag(ends.start..ends.stable_end()) > self.members as i64;
+        self.facts.first_unread() < Some(ends.stable_end()) && self.progress.as_deref().is_none_or(exceeds_members)
     }
 
     pub(super) fn name(&self) -> (&str, i32) {
@@ -225,7 +252,7 @@ impl Row {
         let Some(before) = before else { return };
         self.standstill.searched_ms = before.standstill.searched_ms;
         // Committing the same offset again is no progress.
-        if before.facts.committed == self.facts.committed {
+        if before.finished() == self.finished() {
             self.standstill = before.standstill;
         }
         let has_kept_records = before.facts.ends.zip(self.facts.ends).is_some_and(|(then, now)| then.end <= now.end);
@@ -238,17 +265,17 @@ impl Row {
 
     /// A group that never `commits` keeps its offsets elsewhere, or needs none.
     fn note_due(&mut self, commits: bool) {
+        let may_wait = self.facts.ends.is_none_or(|ends| self.has_waiting_records(ends));
         let Row { facts, standstill, now_ms, .. } = self;
         let (chances, has_member) = (standstill.chances.filter(|_| commits), self.member.is_some());
         let Some(ends) = facts.ends.filter(|_| commits && has_member) else {
-            let may_wait = facts.ends.is_none_or(|ends| facts.first_unread() < Some(ends.stable_end()));
             standstill.chances = chances.filter(|_| may_wait).and_then(|it| it.interrupted(has_member, *now_ms));
             return;
         };
         // Without a commit, the member may have begun at the end, and owes nothing for older records.
         let first_end = *standstill.first_end.get_or_insert(ends.end);
         let is_owed = facts.committed.is_some() || first_end < ends.stable_end();
-        let is_due = is_owed && facts.first_unread() < Some(ends.stable_end());
+        let is_due = is_owed && may_wait;
         standstill.chances = is_due.then(|| chances.map_or(Chances::new(*now_ms), |it| it.held(*now_ms)));
     }
 

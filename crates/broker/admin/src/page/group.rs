@@ -1,4 +1,4 @@
-//! The page of one consumer group: its members, and its lag over time and by partition.
+//! The page of one group: its members, and its lag over time and by partition.
 //!
 //! *Invariants*: a coordinator that is silent, or runs an earlier build, is never taken for a missing group.
 
@@ -27,7 +27,8 @@ pub(super) fn sections(view: &View<'_>, label: &str) -> Markup {
         @if let Some(detail) = detail {
             @if !detail.history.is_empty() { (history(detail)) }
             (members(view.query, &detail.members))
-            (partitions(view.query, &detail.partitions))
+            (partitions(view.query, detail))
+            @if detail.is_share { (tables::queues(view)) }
         } @else {
             p #missing .note { (obstacle(view, label).as_deref().unwrap_or("There is no such group.")) }
         }
@@ -101,7 +102,7 @@ fn members(query: &PageQuery, members: &Excerpt<Member>) -> Markup {
     table("members", "Members", &note, &columns, members.rows.iter().map(row))
 }
 
-fn partitions(query: &PageQuery, partitions: &Excerpt<Partition>) -> Markup {
+fn partitions(query: &PageQuery, Detail { partitions, is_share, .. }: &Detail) -> Markup {
     let row = |partition: &Partition| {
         html! {
             (topic_link(&partition.topic, &format!("{}-{}", partition.topic, partition.index)))
@@ -114,12 +115,18 @@ fn partitions(query: &PageQuery, partitions: &Excerpt<Partition>) -> Markup {
                     note => (note.map_or("", Note::text)),
                 }
             }
-            td .name { bdi { (partition.member_id.as_deref().unwrap_or(DASH)) } }
+            @if *is_share {
+                (figure(Some(number(partition.members))))
+            } @else {
+                td .name { bdi { (partition.member_id.as_deref().unwrap_or(DASH)) } }
+            }
         }
     };
     let note =
         html! { @if partitions.total > PAGE_ROWS { "worst first, " } (pages(partitions, |page| query.link(page))) };
-    let columns =
-        ["Partition", ">Committed offset", ">End offset", ">Lag", ">Behind", ">Last commit", "Note", "Member"];
+    let columns = match is_share {
+        true => ["Partition", ">Start offset", ">End offset", ">Lag", ">Behind", ">Last progress", "Note", ">Members"],
+        false => ["Partition", ">Committed offset", ">End offset", ">Lag", ">Behind", ">Last commit", "Note", "Member"],
+    };
     table("lag", "Lag by partition", &note, &columns, partitions.rows.iter().map(row))
 }

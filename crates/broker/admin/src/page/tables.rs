@@ -114,7 +114,10 @@ pub(super) fn some_groups(view: &View<'_>, title: &str, note: &Markup, groups: &
     let rows = groups.iter().map(|(broker, group)| {
         html! {
             (group_link(&group.id))
-            td { (group.state) @if group.is_stalled() { " " (badge("warning", "stalled")) } }
+            td {
+                (group.state) @if group.is_share { " share group" }
+                @if group.is_stalled() { " " (badge("warning", "stalled")) }
+            }
             td .name { (group.topics) }
             (figure(Some(number(group.members))))
             (figure(group.records().text(number)))
@@ -124,6 +127,18 @@ pub(super) fn some_groups(view: &View<'_>, title: &str, note: &Markup, groups: &
     });
     let lag = if view.query.topic.is_some() { ">Lag in this topic" } else { ">Lag" };
     table("groups", title, note, &["Group", "State", "Topics", ">Members", lag, ">Behind", "Coordinator"], rows)
+}
+
+/// It is absent until a share group has got records.
+pub(super) fn queues(view: &View<'_>) -> Markup {
+    let used = Vec::from_iter(view.answers().map(|(id, report)| (id, &report.queues)).filter(|(_, it)| it.is_used()));
+    let rows = used.iter().map(|(broker, it)| {
+        let counts = [it.locked, it.accepted, it.rejected, it.expired, it.given_up];
+        html! { (broker_link(*broker)) @for count in counts { (figure(Some(number(count)))) } }
+    });
+    let columns = ["Leader", ">Locked now", ">Accepted", ">Rejected", ">Locks expired", ">Given up"];
+    let note = html! { "since each broker’s start" };
+    html! { @if !used.is_empty() { (table("queues", "Records of all share groups", &note, &columns, rows)) } }
 }
 
 pub(super) fn topics(view: &View<'_>) -> Markup {

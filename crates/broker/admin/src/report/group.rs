@@ -1,4 +1,4 @@
-//! One consumer group in a report: its members with their assignments, and its lag by partition.
+//! One group in a report: its members with their assignments, and its lag by partition.
 //!
 //! *Which core*: the admin thread. A shard only hands over references to the members; they are decoded and sorted here.
 //! *Invariants*: the answer has one page of members and one of partitions, and every text in it is bounded.
@@ -47,6 +47,7 @@ pub(crate) enum Opened {
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Detail {
+    pub(crate) is_share: bool,
     pub(crate) members: Excerpt<Member>,
     /// Those that are assigned or have a committed offset. If they need several pages, the worst come first.
     pub(crate) partitions: Excerpt<Partition>,
@@ -81,6 +82,7 @@ pub(crate) struct Partition {
     pub(crate) commit_age_seconds: Option<u64>,
     pub(crate) note: Option<Note>,
     pub(crate) member_id: Option<String>,
+    pub(crate) members: usize,
 }
 
 /// The partition of `__consumer_offsets` that stores a group, and its leader. `None` if there has never been a group.
@@ -106,6 +108,7 @@ pub(crate) async fn open(shared: &Shared, asked: &Asked) -> Opened {
     let reporter = lock(&shared.reporter);
     let Some(group) = reporter.watch.groups.get(&group_id) else { return Opened::Pending };
     Opened::Found(Detail {
+        is_share: group.is_share,
         members: Excerpt::page(members, asked.member_page, PAGE_ROWS).map(|it| member(&image, &it)),
         partitions: partitions(&group.rows, asked.partition_page),
         history: group.history.iter().copied().collect(),
@@ -127,6 +130,7 @@ fn partitions(rows: &[Row], page: usize) -> Excerpt<Partition> {
         seconds: lag.seconds.unwrap_or_default(),
         commit_age_seconds: row.commit_age_seconds(),
         note: lag.note,
+        members: row.members,
         member_id: row.member.as_deref().map(|id| label(id).into_owned()),
     })
 }

@@ -1,8 +1,9 @@
-//! The consumer groups of a report: those that need attention most.
+//! The groups of a report: those that need attention most.
 
 use std::cmp::Reverse;
 
 use extensions::lag::Amount;
+use metrics::{Metrics, ShardMetrics};
 use serde::{Deserialize, Serialize};
 
 use super::Question;
@@ -22,6 +23,7 @@ pub(crate) struct Group {
     /// The [`label`] of its id.
     pub(crate) id: String,
     pub(crate) state: String,
+    pub(crate) is_share: bool,
     pub(crate) members: usize,
     /// The first few that it reads.
     pub(crate) topics: String,
@@ -49,6 +51,34 @@ impl Group {
     }
 }
 
+/// The records of all share groups in the partitions that a broker leads. The counts begin with its start.
+#[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Queues {
+    pub(crate) locked: u64,
+    pub(crate) accepted: u64,
+    pub(crate) rejected: u64,
+    pub(crate) expired: u64,
+    pub(crate) given_up: u64,
+}
+
+impl Queues {
+    pub(super) fn of(metrics: &Metrics) -> Queues {
+        let sum = |value: fn(&ShardMetrics) -> u64| metrics.shards.iter().map(|it| value(it)).sum();
+        Queues {
+            locked: sum(|it| it.share_locks.get().unsigned_abs()),
+            accepted: sum(|it| it.share_accepted.get()),
+            rejected: sum(|it| it.share_rejected.get()),
+            expired: sum(|it| it.share_expired.get()),
+            given_up: sum(|it| it.share_given_up.get()),
+        }
+    }
+
+    pub(crate) fn is_used(&self) -> bool {
+        *self != Queues::default()
+    }
+}
+
 /// The worst groups that match the question, and the number of all that do.
 pub(super) fn worst(watch: &Watch, question: &Question) -> (Vec<Group>, usize) {
     let matching = watch.groups.iter().filter(|(id, _)| match &question.group {
@@ -71,6 +101,7 @@ fn describe(id: &str, group: &watch::Group, rows: &[Row]) -> Group {
     Group {
         id: label(id).into_owned(),
         state: group.state.name().to_owned(),
+        is_share: group.is_share,
         members: group.members,
         topics: if names.next().is_some() { named + ", …" } else { named },
         lag: total.records.value,

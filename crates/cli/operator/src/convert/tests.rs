@@ -207,3 +207,10 @@ fn tiered_storage_keeps_its_retention_and_asks_for_a_store() {
     assert_eq!(converted.has(&["\"log.local.retention.ms\" = -2"]).gaps, ["remote-storage"]);
     assert!(Converted::with("remote.log.storage.system.enable=false\n").gaps.is_empty());
 }
+
+#[test]
+fn share_groups_keep_their_settings_but_need_no_coordinator_of_their_own() {
+    let converted = Converted::with("group.share.delivery.count.limit=3\nshare.coordinator.state.topic.min.isr=1\n");
+    assert!(converted.settings().iter().any(|it| it.contains("group.share.delivery.count.limit") && it.contains('3')));
+    converted.says("share.coordinator.state.topic.min.isr");
+}

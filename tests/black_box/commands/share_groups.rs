@@ -1,0 +1,73 @@
+//! What an operator sees of a share group, and does to it.
+
+use serde_json::Value;
+
+use super::pipes::{broker, command, ends, run, says, start};
+use crate::support::broker::Broker;
+use crate::support::eventually;
+use crate::support::load::LIMIT;
+
+/// The share group `q` has five records of one batch to read.
+fn with_backlog() -> Broker {
+    let broker = broker();
+    run(&broker, "produce t", "a\nb\nc\nd\ne\n");
+    run(&broker, "group seek q --share -t t --to start --yes", "");
+    broker
+}
+
+fn describe(broker: &Broker) -> Value {
+    serde_json::from_str(&run(broker, "group describe q --json", "")).expect("it is JSON")
+}
+
+#[test]
+fn a_member_takes_only_what_it_prints_and_the_commands_manage_its_group() {
+    let broker = with_backlog();
+    // A record that was delivered in vain twice would be given up.
+    run(&broker, "group config q --set share.delivery.count.limit=2", "");
+    for line in ["a\n", "b\n", "c\n"] {
+        assert_eq!(run(&broker, "consume t -g q --share -n 1", ""), line);
+    }
+    let described = describe(&broker);
+    assert!(described["protocol"] == "share" && described["lag"] == 2, "{described}");
+    assert!(run(&broker, "group list", "").contains(" share "));
+    assert_eq!(run(&broker, "consume t -g q --share -e", ""), "d\ne\n");
+    says(&broker, "consume t -g q -e", "", 1, "add --share");
+
+    run(&broker, "group seek q --by -1 --yes", "");
+    assert_eq!(run(&broker, "consume t -g q --share -e", ""), "e\n");
+    let member = start(&broker, "consume t -g q --share -n 1");
+    eventually(LIMIT, "it joins", || (describe(&broker)["partitions"][0]["members"] == 1).then_some(()));
+    says(&broker, "topic delete t", "", 1, "The group q is reading t.");
+    says(&broker, "group delete-offsets q -t t --yes", "", 1, "stop those consumers");
+    run(&broker, "produce t", "f\n");
+    ends(member, 0, "");
+
+    says(&broker, "group delete-offsets q -t t -p 0 --yes", "", 1, "only whole topics");
+    run(&broker, "group delete-offsets q -t t --yes", "");
+    assert_eq!(says(&broker, "consume t -g q --share -e", "", 0, "begins at the end of t"), "");
+    run(&broker, "group delete q --yes", "");
+    says(&broker, "group describe q", "", 1, "there is no group q");
+}
+
+#[test]
+fn a_record_that_cannot_be_printed_is_given_up_and_the_page_and_the_metrics_show_it() {
+    let broker = with_backlog();
+    run(&broker, "group config q --set share.delivery.count.limit=2", "");
+    for _ in 0..2 {
+        let full = std::fs::File::create("/dev/full").unwrap();
+        let output = command(&broker, "consume t -g q --share").stdout(full).output().unwrap();
+        assert!(String::from_utf8_lossy(&output.stderr).contains("cannot write the output"), "{output:?}");
+        eventually(LIMIT, "the record is released", || (sum(&broker, "chronik_share_locks{") == 0.0).then_some(()));
+    }
+    let lag = || sum(&broker, "chronik_group_lag{group=\"q\",topic=\"t\"}");
+    eventually(LIMIT, "the metrics show it", || {
+        (lag() == 4.0 && sum(&broker, "chronik_share_records_given_up_total") == 1.0).then_some(())
+    });
+    let page = broker.admin_get("/?group=q").unwrap();
+    assert!(["Start offset", "t-0", "Given up"].iter().all(|it| page.contains(it)), "{page}");
+    assert_eq!(run(&broker, "consume t -g q --share -e", ""), "b\nc\nd\ne\n");
+}
+
+fn sum(broker: &Broker, prefix: &str) -> f64 {
+    broker.scrape().iter().filter(|(series, _)| series.starts_with(prefix)).map(|(_, value)| value).sum()
+}
