@@ -83,6 +83,7 @@ fn the_daily_procedures_work_beside_a_producer() {
         "The consumer protocol",
         "Retention",
         "Compaction",
+        "Share groups as queues",
         "Hung transactions",
         "Changing settings",
         "Quotas",
