@@ -23,6 +23,7 @@ mod restart;
 mod restore;
 mod scale;
 mod shards;
+mod share_campaign;
 mod shippers;
 mod sites;
 mod slow_follower;

@@ -99,3 +99,18 @@ fn the_verifiable_producer_sees_its_offsets_in_order() {
         assert_eq!(value, event["value"].as_str().expect("text"));
     }
 }
+
+#[test]
+#[ignore = "needs cargo xtask tools"]
+fn the_share_consumer_begins_where_the_tool_has_put_its_group() {
+    let (bootstrap, topic) = shared::new_topic("shared", 1, &[]);
+    produce(&bootstrap, &topic, 0, &[], &[Record::of("one"), Record::of("two")]);
+    let tool =
+        |words: &str| run_tool("consumer.group.ShareGroupCommand", &bootstrap, &format!("--group {topic} {words}"));
+    tool(&format!("--reset-offsets --topic {topic} --to-earliest --execute"));
+    let arguments = format!("--topic {topic} --group {topic} --max-messages 2 --timeout-ms 30000");
+    assert_eq!(run_tool("consumer.ConsoleShareConsumer", &bootstrap, &arguments), "one\ntwo\n");
+    produce(&bootstrap, &topic, 0, &[], &[Record::of("three")]);
+    let described = tool("--describe");
+    assert!(Vec::from_iter(described.split_whitespace()).ends_with(&["0", "2", "1"]), "{described}");
+}

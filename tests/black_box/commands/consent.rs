@@ -52,7 +52,7 @@ impl User {
     /// Runs the command on a terminal, and answers no.
     #[track_caller]
     fn declines(&self, line: &str) -> String {
-        let mut terminal = Command::new("script");
+        let mut terminal = clients::program("script");
         terminal.args(["-qec", &format!("\"$PROGRAM\" {line}"), "/dev/null"]).env("PROGRAM", cli());
         let Output { status, stdout, .. } =
             clients::run(terminal.env("XDG_CONFIG_HOME", self.home.path()), b"n\n", LIMIT);
@@ -62,6 +62,7 @@ impl User {
 }
 
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn a_change_that_did_not_ask_before_asks_on_a_terminal_and_warns_a_script() {
     let user = User::new();
     user.runs("user create u", "one");
@@ -99,6 +100,7 @@ fn a_change_shows_both_values_with_units_and_scripts_get_plain_numbers() {
 }
 
 #[test]
+#[ignore = "needs cargo xtask tools"]
 fn the_preview_of_a_deletion_names_who_uses_the_topic() {
     let user = User::new();
     user.runs("produce t", "first\nsecond");

@@ -50,9 +50,13 @@ pub(crate) fn run_tool(class: &str, bootstrap: &str, arguments: &str) -> String 
 
 /// Runs a script of tests/black_box/python with these arguments, and returns its standard output.
 pub(crate) fn python(script: &str, arguments: &[&str]) -> String {
+    succeed(&mut python_command(script, arguments))
+}
+
+pub(crate) fn python_command(script: &str, arguments: &[&str]) -> Command {
     let mut command = Command::new(installed("clients").join("bin/python"));
     command.arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/black_box/python").join(script)).args(arguments);
-    succeed(&mut command)
+    command
 }
 
 /// Checks the Go program in `sources`, builds it into `folder`, and returns its path. Relative `sources` lie in
