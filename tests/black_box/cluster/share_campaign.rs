@@ -36,6 +36,7 @@ fn every_record_is_delivered_and_none_is_finished_twice() {
     let run = |line: &str| {
         let output = shell.shell(&format!("chronik -b $BROKERS {line}"));
         assert!(output.status.success(), "{line}: {}", output.stderr);
+        output.stdout
     };
     run(&format!("topic create jobs -p {PARTITIONS}"));
     run("group config workers --set share.auto.offset.reset=earliest");
@@ -49,7 +50,7 @@ fn every_record_is_delivered_and_none_is_finished_twice() {
     for round in 0..rounds {
         let told = |workers: &[Process]| workers.iter().map(|it| it.log().len()).sum::<usize>();
         let before = told(&workers);
-        (0..PARTITIONS).for_each(|index| run(&format!("produce jobs -p {index} < <(seq {RECORDS})")));
+        (0..PARTITIONS).for_each(|index| _ = run(&format!("produce jobs -p {index} < <(seq {RECORDS})")));
         eventually(LIMIT, "the members work", || (told(&workers) > before).then_some(()));
         let (node, index) = (random.random_range(1..=3), random.random_range(0..PARTITIONS));
         match round % 3 {
@@ -64,11 +65,12 @@ fn every_record_is_delivered_and_none_is_finished_twice() {
                 victim.kill_if_running();
                 killed.push(victim);
             }
-            _ => run(&format!("partition move jobs-{index} --to {node},{} --yes", node % 3 + 1)),
+            _ => _ = run(&format!("partition move jobs-{index} --to {node},{} --yes", node % 3 + 1)),
         }
     }
     eventually(2 * LIMIT, "all records are finished", || {
-        (shell.json("group describe workers")["lag"] == 0).then_some(())
+        (serde_json::from_str::<serde_json::Value>(&run("group describe workers --json")).unwrap()["lag"] == 0)
+            .then_some(())
     });
 
     let (mut delivered, mut finished) = (BTreeSet::new(), BTreeSet::new());

@@ -30,7 +30,7 @@ impl Groups {
         let state_epoch = state.state_epoch.expect("a replayed state has a state epoch");
         let loaded = Loaded { state_epoch, number: state.number, progress: state.progress.as_deref().cloned() };
         let fence = (leader_epoch > state.leader_epoch)
-            .then(|| Change::Partition(request.partition, Some(PartitionState { leader_epoch, ..state })));
+            .then_some(Change::Partition(request.partition, Some(PartitionState { leader_epoch, ..state })));
         Ok((loaded, fence.iter().map(|change| change.write(group_id)).collect()))
     }
 
