@@ -19,7 +19,7 @@ use crate::check::import::Stage;
 use crate::check::lost_directory::LostDirectory;
 use crate::check::one_history::{Electable, OneHistory};
 use crate::check::replicas::{check_complete, check_copies, check_epochs, check_equal};
-use crate::check::{Breach, Checker, balance, compaction, deleted, keys, nothing_lost, placed, sequence, tier};
+use crate::check::{Breach, Checker, balance, compaction, deleted, keys, nothing_lost, placed, queue, sequence, tier};
 use crate::mix::{Feature, Mix};
 use crate::operator::Slip;
 use crate::process::Running;
@@ -187,7 +187,9 @@ impl Audit {
         self.check(world)?;
         self.partitions().into_iter().try_for_each(|(topic, index)| {
             let checked = sequence::check(&topic.history(index).borrow(), self.brokers.len() > 1);
-            Checker::Sequence.of(&topic.name_of(index), checked)
+            Checker::Sequence.of(&topic.name_of(index), checked)?;
+            let checked = queue::check_all(&topic.history(index).borrow(), self.mix.queue.delivery_limit);
+            Checker::QueueAll.of(&topic.name_of(index), checked)
         })
     }
 

@@ -18,6 +18,7 @@ pub(crate) mod nothing_lost;
 pub(crate) mod offsets;
 pub(crate) mod one_history;
 pub(crate) mod placed;
+pub(crate) mod queue;
 pub(crate) mod replicas;
 pub(crate) mod sequence;
 pub(crate) mod tier;
@@ -93,7 +94,17 @@ pub(crate) enum Checker {
     OneOwner,
     /// A committed offset stays until the next commit.
     CommittedOffsets,
-    /// No read_committed consumer, and no group's offset, shows a transaction whose commit was not sent.
+    /// A share group does not get a record again, in that or a later leader epoch, if its acceptance or rejection was
+    /// confirmed. A reset begins anew.
+    QueueOnce,
+    /// Every record that a share group has passed was accepted, rejected, deleted, or delivered as often as it may be.
+    QueueAll,
+    /// In a leader epoch, two share sessions never hold a record at once.
+    OneLock,
+    /// In a leader epoch, each delivery raises a record's count by one, up to the limit. The last attempt comes alone,
+    /// so that a poisoned record takes no neighbour with it.
+    DeliveryCount,
+    /// No read_committed consumer or share group, and no group's offset, shows a transaction whose commit was not sent.
     AbortedReads,
     /// Clients and disks agree on a transaction's outcome. Each of its batches is stored once, where it was
     /// acknowledged.

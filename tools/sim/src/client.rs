@@ -12,6 +12,7 @@ mod leaders;
 mod member;
 mod nearby;
 mod produce;
+pub(crate) mod queue;
 mod reassign;
 pub(crate) mod reconfigure;
 mod recreate;
@@ -100,6 +101,9 @@ impl Clients {
                     import::spawn(|name| client(topic, name), self.injected);
                 } else if self.mix.has(Feature::FollowerReads) {
                     client(topic, format!("{name} rack consumer")).spawn(Phase::Slips, nearby::run);
+                }
+                if self.mix.queue.topic == name {
+                    queue::spawn(|name| client(topic, name));
                 }
                 if matches!(topic.mix.tiered, Tiered::Later | Tiered::ByTurns) {
                     client(topic, format!("{name} switcher")).spawn(Phase::Slips, tiering::switch);

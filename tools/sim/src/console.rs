@@ -65,6 +65,14 @@ impl Console {
         self.idle.borrow_mut().remove(&broker);
     }
 
+    /// Opens a connection that no other request uses.
+    pub(crate) async fn connect(&self, broker: i32) -> anyhow::Result<Wire> {
+        let address = SocketAddr::from(([10, 0, 0, broker as u8], KAFKA_PORT));
+        let mut wire = Wire::connect(&self.rt, &self.net, address).await?;
+        wire.answer_time = self.answer_time;
+        Ok(wire)
+    }
+
     /// Sends a request to the broker with this node id. A broken connection is `NetworkException`.
     pub(crate) async fn ask<R: Request>(
         &self,
@@ -74,12 +82,10 @@ impl Console {
     ) -> Result<R::Response, ResponseError> {
         let broken = |_| ResponseError::NetworkException;
         let idle = self.idle.borrow_mut().entry(broker).or_default().pop();
-        let address = SocketAddr::from(([10, 0, 0, broker as u8], KAFKA_PORT));
         let mut wire = match idle {
             Some(wire) => wire,
-            None => Wire::connect(&self.rt, &self.net, address).await.map_err(broken)?,
+            None => self.connect(broker).await.map_err(broken)?,
         };
-        wire.answer_time = self.answer_time;
         let answer = wire.ask(request, version).await.map_err(broken)?;
         self.idle.borrow_mut().entry(broker).or_default().push(wire);
         Ok(answer)

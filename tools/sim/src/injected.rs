@@ -1,6 +1,7 @@
 //! Bugs that can be injected into a broker, its disk or its network, to show that the simulator finds them.
 //!
-//! *Invariants*: a row of [`BUGS`] is the only way to inject a bug, and it is also the bug's test (`--find-injected`).
+//! *Invariants*: a row of [`BUGS`] is the only way to inject a bug into a run, and it is also the bug's test
+//! (`--find-injected`).
 
 mod table;
 mod tunes;
@@ -73,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn every_fault_that_the_broker_offers_has_a_row() {
+    fn every_fault_that_the_broker_offers_has_a_row_or_a_script() {
         let mut all = InjectedFaults::default();
         for bug in BUGS {
             // A sound broker refuses what this copier sends.
@@ -81,7 +82,8 @@ mod tests {
             assert_eq!(fields(bug.faults(), true).len(), count, "{}", bug.name);
             (bug.inject)(&mut all);
         }
-        assert_eq!(fields(all, false), [""; 0]);
+        // Runs do not provoke these, so the scripts in `tests::queues` inject them.
+        assert_eq!(fields(all, false), ["accept_old_leader", "skip_cut", "start_added_at_latest"]);
     }
 
     #[test]

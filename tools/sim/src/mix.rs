@@ -6,11 +6,13 @@
 
 mod feature;
 mod import;
+mod queue;
 mod tiering;
 mod topic;
 
 pub(crate) use feature::Feature;
 pub(crate) use import::{ImportMix, SOURCE_NAME};
+pub(crate) use queue::{LOCK_NS, QueueMix};
 pub(crate) use tiering::Tiered;
 pub(crate) use topic::{RECORD_AGE_MS, Sizes, TopicMix};
 
@@ -124,6 +126,8 @@ pub(crate) struct Mix {
     /// Whether replicas are moved between the data directories of their brokers.
     pub moves_between_dirs: bool,
     pub group_protocol: GroupProtocol,
+    /// With [`Feature::Queues`].
+    pub queue: QueueMix,
     /// How long a packet takes from one site to the other.
     pub distance_ms: u64,
     /// The time between two examinations of the disks.
@@ -134,11 +138,12 @@ impl Mix {
     pub(crate) fn draw(seed: u64, constraints: &Constraints) -> Mix {
         // The world draws from the seed itself.
         let dice = &mut SmallRng::seed_from_u64(!seed);
-        // With dice of their own, the operator, tiering and the import leave the rest of a seed's mix as it is.
+        // With dice of their own, the operator, tiering, the import and queues leave the rest of a seed's mix as it is.
         let operator_dice = &mut SmallRng::seed_from_u64(!seed.rotate_left(32));
         let tiering_dice = &mut SmallRng::seed_from_u64(!seed.rotate_left(48));
         let import_dice = &mut SmallRng::seed_from_u64(!seed.rotate_left(16));
-        let features = draw_features([dice, operator_dice, tiering_dice, import_dice], constraints);
+        let queue_dice = &mut SmallRng::seed_from_u64(!seed.rotate_left(24));
+        let features = draw_features([dice, operator_dice, tiering_dice, import_dice, queue_dice], constraints);
         let has = |feature| features.contains(&feature);
         let is_cluster = has(Feature::Cluster);
         let mut mix = Mix {
@@ -179,6 +184,7 @@ impl Mix {
             fails_after_restart: None,
             moves_between_dirs: false,
             group_protocol: GroupProtocol::Classic,
+            queue: QueueMix::default(),
             distance_ms: 0,
             audit_pause_ms: 2_000,
             payments: TopicMix::transactional(dice, &features),
@@ -246,6 +252,9 @@ impl Mix {
         }
         if mix.has(Feature::Tiering) {
             mix.draw_tiering(tiering_dice, import_dice);
+        }
+        if mix.has(Feature::Queues) {
+            mix.draw_queue(queue_dice);
         }
         if let Some(aim) = constraints.aim {
             mix.strikes = aim.strikes.to_vec();
@@ -319,7 +328,8 @@ impl Mix {
     /// The topics of the coordinators that the clients use.
     pub(crate) fn internal_topics(&self) -> impl Iterator<Item = &'static str> {
         let has_transactions = self.has(Feature::Transactions);
-        let offsets = (has_transactions || self.has(Feature::Groups)).then_some("__consumer_offsets");
+        let has_groups = self.has(Feature::Groups) || self.has(Feature::Queues);
+        let offsets = (has_transactions || has_groups).then_some("__consumer_offsets");
         offsets.into_iter().chain(has_transactions.then_some("__transaction_state"))
     }
 
@@ -423,6 +433,9 @@ impl fmt::Display for Mix {
         }
         if self.has(Feature::Groups) {
             write!(f, "\n  group protocol: {:?}", self.group_protocol)?;
+        }
+        if self.has(Feature::Queues) {
+            write!(f, "\n  {:?}", self.queue)?;
         }
         if let Some(bytes) = self.fetched_bytes_max {
             write!(f, "\n  memory for fetched records: {bytes} bytes")?;

@@ -31,6 +31,7 @@ struct Shown {
     setup: Setup,
     signal: Box<dyn Fn()>,
     has_stopped: Rc<Cell<bool>>,
+    started_ns: u64,
     /// The process publishes each image only once.
     image: Option<Arc<Image>>,
     /// The newest image of the earlier processes.
@@ -40,6 +41,10 @@ struct Shown {
 impl Running {
     pub(crate) fn metrics(&self) -> Option<Arc<Metrics>> {
         self.0.borrow().as_ref().map(|shown| shown.setup.metrics.clone())
+    }
+
+    pub(crate) fn started_ns(&self) -> u64 {
+        self.0.borrow().as_ref().map_or(0, |shown| shown.started_ns)
     }
 
     pub(crate) fn is_ready(&self) -> bool {
@@ -116,7 +121,14 @@ impl Broker {
                 Setup { config, metrics, stop, shards, admin: Arc::default(), disk_status: Arc::default(), security };
             let earlier = Running::newest_image([&self.running]);
             let signal = Box::new(move || signal.raise());
-            let shown = Shown { setup: setup.clone(), signal, has_stopped: has_stopped.clone(), image: None, earlier };
+            let shown = Shown {
+                setup: setup.clone(),
+                signal,
+                has_stopped: has_stopped.clone(),
+                started_ns: self.started_ns.get(),
+                image: None,
+                earlier,
+            };
             self.running.0.replace(Some(shown));
             for (executor, (rt, ends)) in executors.into_iter().zip(mesh::full_mesh(shards)).enumerate() {
                 let url = setup.config.process.remote_storage.as_ref();

@@ -11,11 +11,12 @@
 //!
 //! *Invariants*: time passes only within a call that waits, and no wait lasts longer than [`WAIT_NS_MAX`]. A broker that
 //! exits on its own fails the test, unless its disk has failed. Brokers are named by their node ids, from 1.
-//! *Not here*: requests (`client`), looking at a broker's metadata, metrics and disks (`observe`), and
-//! tiered topics (`tiering`).
+//! *Not here*: requests (`client`), looking at a broker's metadata, metrics and disks (`observe`), share groups
+//! (`queues`), and tiered topics (`tiering`).
 
 mod client;
 mod observe;
+pub(crate) mod queues;
 mod tiering;
 
 pub(crate) use client::{ALL, LEADER};
@@ -146,6 +147,14 @@ impl Cluster {
     /// Resets all connections between two brokers.
     pub(crate) fn reset(&self, one: i32, other: i32) {
         self.world.net.reset_between(self.world.ip(self.machine(one)), self.world.ip(self.machine(other)));
+    }
+
+    /// Resets all connections of the script to a broker.
+    pub(crate) fn reset_clients(&self, broker: i32) {
+        // The console's machine follows the brokers.
+        let console = [10, 0, 0, self.nodes.len() as u8 + 1].into();
+        self.world.net.reset_between(console, self.world.ip(self.machine(broker)));
+        self.console.forget(broker);
     }
 
     /// Ends all cuts.

@@ -7,6 +7,7 @@ mod failures;
 mod full_disk;
 mod operator;
 mod producers;
+mod queues;
 mod repair;
 mod replication;
 mod sites;

@@ -10,6 +10,7 @@ use anyhow::{Result, ensure};
 use super::deleted::Deleted;
 use super::import::{Stage, TakeOver};
 use super::keys::Keys;
+use super::queue::Queue;
 use super::transactions::Ledger;
 use crate::mix::TopicMix;
 use crate::record::Record;
@@ -53,6 +54,7 @@ pub(crate) struct History {
     acknowledged_end: i64,
     pub deleted: Deleted,
     pub keys: Keys,
+    pub queue: Queue,
 }
 
 impl History {

@@ -9,6 +9,7 @@ use super::requests::text;
 use crate::status::Phase;
 
 pub(crate) const TOPIC_RESOURCE: i8 = 2;
+pub(crate) const GROUP_RESOURCE: i8 = 32;
 /// The resource of the defaults for all brokers.
 pub(crate) const ALL_BROKERS: (i8, &str) = (4, "");
 

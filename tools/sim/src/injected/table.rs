@@ -318,4 +318,16 @@ bugs! {
     "commit-before-records": import.commit_before_records,
         Aim { features: &[Import, Groups], strikes: &[Reset], tune: moving_a_group },
         [MovedGroups];
+    "confirm-before-progress": broker.shares.answer_before_write,
+        Aim { features: &[Queues, SlowFlushes], strikes: &[Power], tune: queueing_before_slow_flushes },
+        [QueueOnce];
+    "acquire-before-read": broker.shares.acquire_before_read,
+        Aim { features: &[Queues], strikes: &[Kill], tune: queueing },
+        [OneLock, QueueOnce];
+    "release-uncounted": broker.shares.release_uncounted,
+        Aim { features: &[Queues], strikes: &[Kill], tune: queueing },
+        [DeliveryCount];
+    "deliver-aborted": broker.shares.deliver_aborted,
+        Aim { features: &[Queues, Transactions], strikes: &[Kill], tune: queueing_transactions },
+        [AbortedReads];
 }

@@ -389,3 +389,19 @@ pub(super) fn promoting_before_slow_flushes(mix: &mut Mix) {
     (mix.audit_pause_ms, mix.disk.flush_ns, mix.faults_ms) = (100, 50 * MS..=150 * MS, 9_000);
     import_of(mix).source_ms = 7_000;
 }
+
+/// All members of the share group work on one partition.
+pub(super) fn queueing(mix: &mut Mix) {
+    (mix.records.partitions, mix.records.idempotent_producers, mix.records.consumers) = (1, 1, 0);
+    (mix.faults_ms, mix.strike_pause_ms, mix.down_ms_max, mix.queue.is_reset) = (10_000, 2_000, 50, false);
+}
+
+pub(super) fn queueing_before_slow_flushes(mix: &mut Mix) {
+    queueing(mix);
+    (mix.faults_ms, mix.disk.flush_ns) = (20_000, 10 * MS..=30 * MS);
+}
+
+pub(super) fn queueing_transactions(mix: &mut Mix) {
+    queueing(mix);
+    mix.queue.topic = mix.payments.name;
+}

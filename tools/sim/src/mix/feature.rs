@@ -77,6 +77,8 @@ pub(crate) enum Feature {
     Tiering,
     /// A topic is copied from a model of Kafka with the same offsets, and promoted.
     Import,
+    /// A share group works on one of the topics.
+    Queues,
 }
 
 /// These draw from the operator's dice.
@@ -106,7 +108,7 @@ impl fmt::Display for Feature {
 }
 
 pub(super) fn draw_features(
-    [dice, operator_dice, tiering_dice, import_dice]: [&mut SmallRng; 4],
+    [dice, operator_dice, tiering_dice, import_dice, queue_dice]: [&mut SmallRng; 5],
     Constraints { with, without, aim, .. }: &Constraints,
 ) -> BTreeSet<Feature> {
     let all = Feature::value_variants().iter().copied();
@@ -114,6 +116,7 @@ pub(super) fn draw_features(
         true => operator_dice.random_bool(feature.share()),
         false if *feature == Feature::Tiering => tiering_dice.random_bool(feature.share()),
         false if *feature == Feature::Import => import_dice.random_bool(feature.share()),
+        false if *feature == Feature::Queues => queue_dice.random_bool(feature.share()),
         false => dice.random_bool(feature.share()),
     };
     let mut features: BTreeSet<Feature> = all.filter(is_drawn).collect();

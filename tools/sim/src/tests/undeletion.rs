@@ -19,14 +19,14 @@ fn alone(settings: &[(&'static str, &'static str)]) -> Cluster {
     cluster
 }
 
-fn delete(cluster: &mut Cluster) -> TopicId {
+pub(super) fn delete(cluster: &mut Cluster) -> TopicId {
     let id = cluster.image().topic_by_name(TOPIC).expect("it is listed").id;
     let request = DeleteTopicsRequest::default().with_topic_names(vec![topic_name(TOPIC)]).with_timeout_ms(30_000);
     assert_eq!(cluster.ask(1, request, 5).responses[0].error_code, 0);
     id
 }
 
-fn undelete(cluster: &mut Cluster, id: TopicId) {
+pub(super) fn undelete(cluster: &mut Cluster, id: TopicId) {
     assert_eq!(cluster.ask(1, requests::undelete(id, TOPIC), 7).topics[0].error_code, 0);
     cluster.until_led(1, 0);
 }

@@ -1,0 +1,38 @@
+//! What [`Feature::Queues`](super::Feature::Queues) adds to a mix that is otherwise complete.
+
+use rand::Rng;
+use rand::rngs::SmallRng;
+
+use super::{Mix, pick};
+use crate::world::SECOND;
+
+/// How long a member holds a record: the shortest time that a broker allows.
+pub(crate) const LOCK_NS: u64 = SECOND;
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct QueueMix {
+    /// The topic that the share group works on.
+    pub topic: &'static str,
+    pub delivery_limit: i16,
+    /// Whether the group is emptied and reset during the faults.
+    pub is_reset: bool,
+}
+
+impl Mix {
+    pub(super) fn draw_queue(&mut self, dice: &mut SmallRng) {
+        let topics = Vec::from_iter(self.topics().filter(|it| it.import.is_none()).map(|it| it.name));
+        self.queue =
+            QueueMix { topic: pick(dice, &topics), delivery_limit: pick(dice, &[2, 5, 10]), is_reset: dice.random() };
+        self.settings.extend([
+            ("group.share.min.record.lock.duration.ms", "1000"),
+            ("group.share.record.lock.duration.ms", "1000"),
+            ("group.share.min.heartbeat.interval.ms", "500"),
+            ("group.share.heartbeat.interval.ms", "500"),
+            ("group.share.min.session.timeout.ms", "3000"),
+            ("group.share.session.timeout.ms", "3000"),
+            // A new coordinator gives every member this time.
+            ("group.share.max.session.timeout.ms", "3000"),
+            ("group.share.partition.max.record.locks", pick(dice, &["100", "2000"])),
+        ]);
+    }
+}
