@@ -159,7 +159,9 @@ impl Review {
             if !(min..=max).contains(&default) {
                 let bound = if default < min { lower } else { upper };
                 let why = format!("groups would get {default}, but may only have {min} to {max}");
-                self.refuse(given_of(name, bound), why, &format!("set {name} between {lower} and {upper}"));
+                // Earlier releases ignored the settings of share groups, so a broker that has them must still start.
+                let report = if config.starts_with("share.") { Self::doubt } else { Self::refuse };
+                report(self, given_of(name, bound), why, &format!("set {name} between {lower} and {upper}"));
             }
         }
         for (interval, timeout) in HEARTBEATS {

@@ -48,7 +48,7 @@ pub use catalog::{Catalog, GroupConfig};
 pub use coordinator::{Assigned, GroupStatus, Groups, MemberStatus, OffsetStatus, ProgressStatus, Rebalances};
 pub use effects::{Effect, Effects, Missed, Notice, Removal};
 pub use error::{Error, Refusal};
-pub use limits::UNFINISHED_RANGES_MAX;
+pub use limits::{TEXT_BYTES, UNFINISHED_RANGES_MAX};
 pub use memory::{Allowance, Budget, Memory};
 pub use model::coordinator::{Now, Record, Ticket, WriteError, WriteId};
 pub use model::group::GroupState;

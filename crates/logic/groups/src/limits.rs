@@ -10,7 +10,7 @@ pub(crate) const MEMBER_BYTES: usize = 16 << 20;
 pub(crate) const PROTOCOLS: usize = 100;
 
 /// Maximum length of a string in a request. The log format allows 32,767 bytes, and a member id combines two strings.
-pub(crate) const TEXT_BYTES: usize = 16_000;
+pub const TEXT_BYTES: usize = 16_000;
 
 /// Maximum time that a new member's join may stay parked. Before JoinGroup version 4, a joining client does not know
 /// its member id yet, so a client that times out and retries leaves an orphaned member in the group.

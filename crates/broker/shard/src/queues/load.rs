@@ -2,10 +2,14 @@
 //!
 //! *Invariants*: a session gets records only after a load that began after it had joined. A start that the leader has
 //! chosen and a truncation are stored before the first delivery: the next leader could decide otherwise.
-//! *Why* new sessions are enough: only a group without members can be reset or deleted.
+//! *Why* it also checks now and then: only a group without members can be reset, but a client that unsubscribes keeps
+//! its session. If that gets no records, no refused write would show the reset.
 
 use std::rc::Rc;
+use std::time::Duration;
 
+use futures_lite::future::or;
+use futures_util::FutureExt;
 use mesh::message::{EpochEndPart, ListOffsetsError, ListOffsetsPart, OffsetQuery, ShareError};
 use metadata::controller::offsets_topic;
 use model::share::{FirstOffset, LoadProgress, Loaded, Progress};
@@ -15,12 +19,18 @@ use super::share::Share;
 use super::store::{Writer, refusal};
 use super::{ATTEMPT_MAX, BACKOFF, Queues};
 
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+
 impl Queues {
     /// Returns only when the share must end.
     pub(super) async fn admit_sessions(self: &Rc<Self>, share: &Rc<Share>) -> Result<(), ShareError> {
         loop {
-            share.joined.notified().await;
-            let Some(newcomer) = share.state.borrow().line.newcomer() else { continue };
+            let is_due =
+                or(share.joined.notified().map(|()| false), self.cx.rt.sleep(CHECK_INTERVAL).map(|()| true)).await;
+            let newcomer = share.state.borrow().line.newcomer();
+            if newcomer.is_none() && !is_due {
+                continue;
+            }
             // Boxed to keep the task of a loaded share small.
             let loaded = Box::pin(self.load(share)).await?;
             let state_epoch = share.state.borrow().writer.as_ref().map(Writer::state_epoch);
@@ -29,7 +39,9 @@ impl Queues {
                 Some(state_epoch) if state_epoch == loaded.state_epoch => {}
                 Some(_) => return Err(ShareError::Fenced),
             }
-            self.update(share, |state| state.line.admit(newcomer))?;
+            if let Some(newcomer) = newcomer {
+                self.update(share, |state| state.line.admit(newcomer))?;
+            }
         }
     }
 

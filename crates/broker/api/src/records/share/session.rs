@@ -54,6 +54,9 @@ impl<'a> Claim<'a> {
         }
         match (group_id(group), member_id.unwrap_or_default()) {
             ("", _) | (_, "") => Err(Refusal::invalid("the group id and the member id must not be empty")),
+            (group_id, member_id) if group_id.len().max(member_id.len()) > groups::TEXT_BYTES => {
+                Err(Refusal::invalid("the group id or the member id is too long"))
+            }
             (group_id, member_id) => Ok(Claim { group_id, member_id, session_epoch }),
         }
     }
