@@ -398,7 +398,8 @@ pub(super) fn queueing(mix: &mut Mix) {
 
 pub(super) fn queueing_before_slow_flushes(mix: &mut Mix) {
     queueing(mix);
-    (mix.faults_ms, mix.disk.flush_ns) = (20_000, 10 * MS..=30 * MS);
+    (mix.faults_ms, mix.strike_pause_ms, mix.disk.flush_ns) = (20_000, 1_000, 20 * MS..=40 * MS);
+    (mix.shards, mix.records.plain_producers, mix.records.pause_ms_max) = (1..=1, 0, 50);
 }
 
 pub(super) fn queueing_transactions(mix: &mut Mix) {
