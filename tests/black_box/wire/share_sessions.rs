@@ -81,6 +81,7 @@ fn refusals_change_nothing(broker: &Broker, topic: Uuid) {
         (accepting(with_epoch(0)), InvalidRequest),
         (next.clone().with_share_acquire_mode(2), InvalidRequest),
         (next.clone().with_group_id(None), InvalidRequest),
+        (next.clone().with_member_id(Some("m".repeat(20_000).into())), InvalidRequest),
         (next.clone().with_member_id(Some("other".into())), ShareSessionNotFound),
     ] {
         assert_eq!(first.wire.ask(&request, 2).error_code, error.code(), "{request:?}");

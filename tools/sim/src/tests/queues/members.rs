@@ -153,3 +153,14 @@ fn members_wait_for_the_metadata_level() {
     cluster.start(3);
     cluster.join(0);
 }
+
+#[test]
+fn a_session_that_stays_open_notices_a_reset() {
+    let mut cluster = alone(&[]);
+    cluster.produce_batch(1, 0, 10);
+    let worker = holding(&mut cluster, 1, 0..10);
+    assert_eq!(cluster.ack(&worker, 0..10, Accept), Ok(()));
+    cluster.heartbeat(1, LAST_EPOCH);
+    assert_eq!(cluster.seek(3), Ok(()));
+    cluster.until("the records come again", |it| it.take(&worker, 10) == Ok(nth(1, 3..10)));
+}
