@@ -89,7 +89,7 @@ enum Round {
     Printed,
     /// A partition cannot be read any further. All that the cursors have passed is printed.
     Stuck(Failure),
-    /// Nobody reads the output any more.
+    /// The output's reader has closed the pipe.
     Unread,
 }
 

@@ -17,7 +17,7 @@ pub struct Consent {
 }
 
 impl Consent {
-    /// If so, nobody will see a preview.
+    /// With `--yes`, the command shows no preview.
     pub fn is_given(&self) -> bool {
         self.yes
     }

@@ -179,7 +179,7 @@ impl Printer<'_> {
         Ok(())
     }
 
-    /// `false`: nobody reads the output any more.
+    /// `false`: the output's reader has closed the pipe.
     fn print(&mut self, lines: &[Vec<u8>]) -> Result<bool> {
         let (began, mut output) = (Instant::now(), BufWriter::with_capacity(libc::PIPE_BUF, io::stdout().lock()));
         self.is_closed =

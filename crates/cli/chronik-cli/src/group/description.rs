@@ -14,7 +14,7 @@ use serde::Serialize;
 
 use super::kind::Kind;
 use super::lag::{self, Measured};
-use super::{commits, listed, share};
+use super::{commits, share};
 use crate::Result;
 use crate::consume::membership::assigned;
 use crate::position::Isolation;
@@ -109,6 +109,17 @@ struct Progress {
     members: usize,
 }
 
+impl Member {
+    fn new(id: &str, client_id: &str, host: &str, partitions: Vec<Partition>) -> Member {
+        Member {
+            id: id.to_owned(),
+            client_id: client_id.to_owned(),
+            host: host.trim_start_matches('/').to_owned(),
+            partitions,
+        }
+    }
+}
+
 impl Description {
     pub(super) fn of(cluster: &mut Cluster, name: &str) -> Result<Description> {
         let watched = cluster.ask_coordinator(Of::Group, name, |it| Ok(lag::watched(it, Some(name))))?.remove(name);
@@ -199,11 +210,10 @@ fn classic(coordinator: &mut Client, group: &str) -> Result<Option<Membership>> 
         coordinator.call_in(0..=5, &DescribeGroupsRequest::default().with_groups(vec![text(group).into()]))?.groups,
     )?;
     check(WHAT, found.error_code, None)?;
-    let members = found.members.iter().map(|it| Member {
-        id: it.member_id.to_string(),
-        client_id: it.client_id.to_string(),
-        host: it.client_host.trim_start_matches('/').to_owned(),
-        partitions: if &*found.protocol_type == PROTOCOL_TYPE { assigned(&it.member_assignment) } else { Vec::new() },
+    let members = found.members.iter().map(|it| {
+        let partitions =
+            if &*found.protocol_type == PROTOCOL_TYPE { assigned(&it.member_assignment) } else { Vec::new() };
+        Member::new(&it.member_id, &it.client_id, &it.client_host, partitions)
     });
     let state = found.group_state.to_string();
     Ok((state != "Dead").then(|| Membership { state, protocol: "classic", members: members.collect() }))
@@ -222,12 +232,8 @@ fn consumer(coordinator: &mut Client, group: &str) -> Result<Option<Membership>>
     check(WHAT, found.error_code, found.error_message.as_ref())?;
     let members = found.members.iter().map(|it| {
         let topics = it.assignment.topic_partitions.iter();
-        Member {
-            id: it.member_id.to_string(),
-            client_id: it.client_id.to_string(),
-            host: it.client_host.trim_start_matches('/').to_owned(),
-            partitions: topics.flat_map(|it| Partition::all(&it.topic_name, &it.partitions)).collect(),
-        }
+        let partitions = topics.flat_map(|it| Partition::all(&it.topic_name, &it.partitions));
+        Member::new(&it.member_id, &it.client_id, &it.client_host, partitions.collect())
     });
     Ok(Some(Membership { state: found.group_state.to_string(), protocol: "consumer", members: members.collect() }))
 }
@@ -238,22 +244,14 @@ fn sharing(coordinator: &mut Client, group: &str) -> Result<Option<Membership>> 
     }
     let request = ShareGroupDescribeRequest::default().with_group_ids(vec![text(group).into()]);
     let found = only(coordinator.call(&request)?.groups)?;
-    // A cluster gives this error for every name until it has the metadata level of share groups.
-    let is_unavailable = found.error_code == ResponseError::CoordinatorNotAvailable.code();
-    if is_absent(found.error_code)
-        || (is_unavailable && listed(coordinator)?.iter().all(|it| it.group_id.as_str() != group))
-    {
+    if is_absent(found.error_code) {
         return Ok(None);
     }
     check(WHAT, found.error_code, found.error_message.as_ref())?;
     let members = found.members.iter().map(|it| {
         let topics = it.assignment.topic_partitions.iter();
-        Member {
-            id: it.member_id.to_string(),
-            client_id: it.client_id.to_string(),
-            host: it.client_host.trim_start_matches('/').to_owned(),
-            partitions: topics.flat_map(|it| Partition::all(&it.topic_name, &it.partitions)).collect(),
-        }
+        let partitions = topics.flat_map(|it| Partition::all(&it.topic_name, &it.partitions));
+        Member::new(&it.member_id, &it.client_id, &it.client_host, partitions.collect())
     });
     Ok(Some(Membership {
         state: found.group_state.to_string(),

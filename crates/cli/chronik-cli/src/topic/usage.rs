@@ -1,6 +1,6 @@
-//! Finds out who uses topics, for the preview of their deletion.
+//! Finds the producers and consumers of topics, for the preview of their deletion.
 //!
-//! *Invariants*: if the cluster does not tell, the preview says so. It never takes that for "nobody".
+//! *Invariants*: if the cluster does not answer, the preview says that the use is unknown.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;

@@ -1,7 +1,7 @@
 //! What `move` and `replicate` share: checks a plan, shows it, begins it, and waits for its end.
 //!
 //! *Invariants*: the brokers do the moving, so a command may be interrupted and run again. It succeeds only when it has
-//! seen the replicas at their targets: a move also ends when somebody cancels it.
+//! seen the replicas at their targets: a move also ends when an operator cancels it.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -108,7 +108,7 @@ impl Manner {
             let afterwards = "the moves go on; see `chronik partition moves` and `chronik partition cancel`";
             self.patience.watch(client, afterwards, |client| plan.left(client, balancer))
         });
-        // The throttle stays for moves that go on, and if somebody has changed it.
+        // The throttle stays for moves that go on, and if another command has changed it.
         let restored = earlier.map_or(Ok(()), |earlier| {
             let now = client.persist(Survey::take_current)?;
             let is_over = plan.partitions.iter().filter_map(|it| it.now(&now)).all(|it| !it.is_moving);
