@@ -102,7 +102,7 @@ fn round(cluster: &mut Cluster, options: &Options) -> Result<Round> {
     let retry = format!("retry.backoff.ms={}", options.retry_backoff_ms);
     let load = thread::spawn(move || load(&bootstrap, &retry));
     thread::sleep(BEFORE);
-    let (victim, was_controller) = leader(&cluster.brokers)?;
+    let (victim, was_controller) = leader(&cluster.brokers, TOPIC)?;
     let victim = &mut cluster.brokers[victim];
     let gone_unix_ms = unix_ms()?;
     match options.how {
@@ -125,8 +125,8 @@ fn load(bootstrap: &str, retry: &str) -> Result<Figures> {
 }
 
 /// Index of the node that leads the topic's partition, and whether that node is also the active controller.
-fn leader(nodes: &[Broker]) -> Result<(usize, bool)> {
-    let leader = Topics::at(&nodes[0])?.leaders(TOPIC)?.first().and_then(|id| usize::try_from(id - 1).ok());
+pub(crate) fn leader(nodes: &[Broker], topic: &str) -> Result<(usize, bool)> {
+    let leader = Topics::at(&nodes[0])?.leaders(topic)?.first().and_then(|id| usize::try_from(id - 1).ok());
     let leader = leader.context("the partition has no leader")?;
     Ok((leader, nodes[leader].metric("chronik_raft_active_controller") == Some(1.0)))
 }

@@ -13,11 +13,13 @@ mod failover;
 mod flamegraph;
 mod floor;
 mod interrupt;
+mod jvm;
 mod loaded;
 mod matrix;
 mod paired;
 mod place;
 mod producer_performance;
+mod queues;
 mod runner;
 mod security;
 mod shapes;
@@ -50,6 +52,8 @@ enum Task {
     Security(security::Options),
     /// Measures transactions and fetch sessions beside Apache Kafka, and stores the results in bench-results/.
     Transactions(transactions::Options),
+    /// Measures share groups beside Apache Kafka, and stores the results in bench-results/.
+    Queues(queues::Options),
     /// Draws a flame graph of a loaded broker.
     Flamegraph(flamegraph::Options),
     /// Kills or stops the leader of a loaded cluster again and again: measures how long clients wait.
@@ -70,6 +74,7 @@ fn main() -> ExitCode {
         Task::Bench(options) => bench::run(&options),
         Task::Security(options) => security::run(&options),
         Task::Transactions(options) => transactions::run(&options),
+        Task::Queues(options) => queues::run(&options),
         Task::Flamegraph(options) => flamegraph::run(&options),
         Task::Failover(options) => failover::run(&options),
         Task::Soak(options) => soak::run(&options),

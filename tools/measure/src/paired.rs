@@ -1,4 +1,4 @@
-//! What `security` and `transactions` share: their options and their ports.
+//! What `security`, `transactions` and `queues` share: their options and their ports.
 
 use anyhow::Result;
 use clap::Args;
@@ -21,7 +21,7 @@ pub(crate) const UNBATCHED: &str = "--topic load-0 --delete-topic --client raw -
 pub(crate) struct Paired {
     /// Number of paired rounds; the medians are reported.
     #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u32).range(1..))]
-    rounds: u32,
+    pub rounds: u32,
     /// Length of a turn that measures a rate or a latency.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
     pub seconds: u32,

@@ -82,6 +82,8 @@ enum Task {
     Security(Forwarded),
     /// Measures transactions and fetch sessions beside Apache Kafka, and stores the results in bench-results/.
     Transactions(Forwarded),
+    /// Measures share groups beside Apache Kafka, and stores the results in bench-results/.
+    Queues(Forwarded),
     /// Draws a flame graph of a loaded broker.
     Flamegraph(Forwarded),
     /// Kills or stops the leader of a loaded cluster again and again: measures how long clients wait.
@@ -120,7 +122,9 @@ fn main() -> std::process::ExitCode {
         Task::Sim(options) => search::sim(&options),
         Task::Fuzz(options) => search::fuzz(&options),
         Task::Long(test) => test.run(),
-        Task::Matrix(_) | Task::Duel(_) | Task::Tail(_) | Task::Versus(_) | Task::Bench(_) => measure(),
+        Task::Matrix(_) | Task::Duel(_) | Task::Tail(_) | Task::Versus(_) | Task::Bench(_) | Task::Queues(_) => {
+            measure()
+        }
         Task::Security(_) | Task::Transactions(_) | Task::Failover(_) | Task::Soak(_) | Task::Flamegraph(_) => {
             measure()
         }

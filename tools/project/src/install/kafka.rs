@@ -14,7 +14,7 @@ use crate::command::{command, exists, quietly};
 use crate::workspace;
 
 const POM: &str = "tests/kafka-tools/pom.xml";
-const LOADS: &str = "tools/measure/src/transactions/Loads.java";
+const LOADS: [&str; 2] = ["tools/measure/src/transactions/Loads.java", "tools/measure/src/queues/Workers.java"];
 const COPY: &str = "org.apache.maven.plugins:maven-dependency-plugin:3.6.1:copy-dependencies";
 
 /// Kafka's tools log only warnings and errors, to standard error.
@@ -87,7 +87,7 @@ pub fn java(flags: &[&str], first: &str) -> Result<Command> {
     Ok(java)
 }
 
-/// Compiles the Java clients of `cargo xtask transactions`, and returns the folder with their classes. A warning of the
+/// Compiles the Java clients of the measurements, and returns the folder with their classes. A warning of the
 /// compiler's lints is an error.
 pub fn compile_loads() -> Result<PathBuf> {
     super::ensure_packages(super::Need::Clients)?;
@@ -95,7 +95,7 @@ pub fn compile_loads() -> Result<PathBuf> {
     let classes = workspace::empty_folder(workspace::target().join("java-loads"))?;
     // Two lints are off because they are about the manifests and annotations of the jars.
     let mut compiler = command("javac", ["-proc:none", "-Xlint:all,-path,-classfile", "-Werror", "-d"]);
-    quietly(compiler.arg(&classes).arg("-cp").arg(jars().join("*")).arg(LOADS))?;
+    quietly(compiler.arg(&classes).arg("-cp").arg(jars().join("*")).args(LOADS))?;
     Ok(classes)
 }
 
