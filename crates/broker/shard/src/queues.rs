@@ -10,6 +10,7 @@
 
 mod acquire;
 mod load;
+mod reset;
 mod share;
 mod stock;
 mod store;

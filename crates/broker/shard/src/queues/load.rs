@@ -2,8 +2,8 @@
 //!
 //! *Invariants*: a session gets records only after a load that began after it had joined. A start that the leader has
 //! chosen and a truncation are stored before the first delivery: the next leader could decide otherwise.
-//! *Why* it also checks now and then: only a group without members can be reset, but a client that unsubscribes keeps
-//! its session. If that gets no records, no refused write would show the reset.
+//! *Why* it also checks now and then: a session can outlive a reset (`reset`). If it gets no records, no refused write
+//! would show that.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -15,6 +15,7 @@ use metadata::controller::offsets_topic;
 use model::share::{FirstOffset, LoadProgress, Loaded, Progress};
 use queues::Queue;
 
+use super::reset::Mark;
 use super::share::Share;
 use super::store::{Writer, refusal};
 use super::{ATTEMPT_MAX, BACKOFF, Queues};
@@ -28,16 +29,20 @@ impl Queues {
             let is_due =
                 or(share.joined.notified().map(|()| false), self.cx.rt.sleep(CHECK_INTERVAL).map(|()| true)).await;
             let newcomer = share.state.borrow().line.newcomer();
-            if newcomer.is_none() && !is_due {
+            if newcomer.is_none() && !is_due && share.state.borrow().writer.is_some() {
                 continue;
             }
+            let mark = self.mark(share)?;
             // Boxed to keep the task of a loaded share small.
             let loaded = Box::pin(self.load(share)).await?;
             let state_epoch = share.state.borrow().writer.as_ref().map(Writer::state_epoch);
             match state_epoch {
-                None => Box::pin(self.begin(share, loaded)).await?,
-                Some(state_epoch) if state_epoch == loaded.state_epoch => {}
-                Some(_) => return Err(ShareError::Fenced),
+                None => Box::pin(self.begin(share, loaded, mark)).await?,
+                Some(state_epoch) if state_epoch == loaded.state_epoch => share.confirmed.set(mark),
+                Some(_) => {
+                    self.on_fenced(share);
+                    return Err(ShareError::Fenced);
+                }
             }
             if let Some(newcomer) = newcomer {
                 self.update(share, |state| state.line.admit(newcomer))?;
@@ -61,7 +66,7 @@ impl Queues {
         }
     }
 
-    async fn begin(self: &Rc<Self>, share: &Rc<Share>, loaded: Loaded) -> Result<(), ShareError> {
+    async fn begin(self: &Rc<Self>, share: &Rc<Share>, loaded: Loaded, mark: Mark) -> Result<(), ShareError> {
         let (config, injected) = (share.state.borrow().config, self.cx.config.injected.shares);
         let queue = match &loaded.progress {
             Some(progress) => {
@@ -69,13 +74,17 @@ impl Queues {
                 queue.truncate(self.valid_end(share, progress).await?);
                 queue
             }
-            None => Queue::starting_at(self.first_offset(share, config.first_offset).await?, config, injected),
+            None => {
+                let first = self.first_offset(share, config.first_offset).await?;
+                Queue::starting_at(first.min(share.state.borrow().start_max.unwrap_or(first)), config, injected)
+            }
         };
+        share.confirmed.set(Mark { delivered_end_offset: queue.end_offset(), ..mark });
         let coordinator =
             offsets_topic(&self.cx.image()).ok_or(ShareError::UnknownGroup)?.partition_for(&share.group_id);
         let (change, writer) = (queue.changes(), Writer::new(coordinator, loaded.state_epoch));
         self.write_number.update(|number| number.max(loaded.number));
-        self.update(share, |state| (state.queue, state.writer) = (Some(queue), Some(writer)))?;
+        self.update(share, |state| (state.queue, state.writer, state.start_max) = (Some(queue), Some(writer), None))?;
         share.stored(change).await
     }
 

@@ -17,6 +17,7 @@ use queues::{Holder, Line, Queue, Tally};
 use runtime::local::{Notify, Permit, Pulse};
 
 use super::Queues;
+use super::reset::Mark;
 use super::stock::Stock;
 use super::store::Writer;
 use crate::replicas::LocalReplica;
@@ -40,6 +41,8 @@ pub(super) struct Share {
     /// Beats after each attempt to store, and at the end.
     pub(super) written: Pulse,
     pub(super) joined: Notify,
+    /// That of the last call that has confirmed the state epoch.
+    pub(super) confirmed: Cell<Mark>,
     /// Wakes the task that keeps the time.
     moved: Rc<Notify>,
     ended: Cell<Option<ShareError>>,
@@ -51,6 +54,8 @@ pub(super) struct State {
     pub(super) writer: Option<Writer>,
     pub(super) line: Line<Rc<Notify>>,
     pub(super) stock: Option<Rc<Stock>>,
+    /// Bounds an undecided start, until the progress is loaded.
+    pub(super) start_max: Option<i64>,
     pub(super) config: ShareConfig,
     /// That of the image from which `config` comes.
     image_version: u64,
@@ -88,7 +93,7 @@ impl State {
     }
 
     fn is_unused(&self) -> bool {
-        self.line.sessions() == 0 && self.locked == 0 && self.stored() >= self.changes()
+        self.line.sessions() == 0 && self.locked == 0 && self.stored() >= self.changes() && self.start_max.is_none()
     }
 
     fn next_due(&self) -> Option<Monotonic> {
@@ -162,13 +167,18 @@ impl Queues {
         share.moved.notify();
     }
 
-    fn create(self: &Rc<Self>, group_id: &Arc<str>, partition: PartitionId) -> Result<Rc<Share>, ShareError> {
+    pub(super) fn create(
+        self: &Rc<Self>,
+        group_id: &Arc<str>,
+        partition: PartitionId,
+    ) -> Result<Rc<Share>, ShareError> {
         let image = self.cx.image();
         let state = State {
             queue: None,
             writer: None,
             line: Line::default(),
             stock: None,
+            start_max: None,
             config: self.cx.config.broker.share_config(image.group_configs(group_id)),
             image_version: image.version(),
             available: 0,
@@ -183,6 +193,7 @@ impl Queues {
             state: RefCell::new(state),
             written: Pulse::default(),
             joined: Notify::default(),
+            confirmed: Cell::default(),
             moved: Rc::default(),
             ended: Cell::new(None),
         });

@@ -10,6 +10,7 @@ use mesh::message::ShareError;
 use model::PartitionId;
 use model::share::{ProgressError, StateEpoch, StoreProgress};
 
+use super::reset::Mark;
 use super::share::{Share, State};
 use super::{ATTEMPT_MAX, BACKOFF, Queues};
 
@@ -67,9 +68,9 @@ impl Queues {
             while bytes < CALL_BYTES
                 && let Some(share) = self.unstored.borrow_mut().get_mut(&coordinator).and_then(VecDeque::pop_front)
             {
-                let Some((write, change)) = self.plan_write(&share) else { continue };
+                let (Some((write, change)), Ok(mark)) = (self.plan_write(&share), self.mark(&share)) else { continue };
                 bytes += size_of_val(&write) + write.group_id.len() + size_of_val(&write.progress.unfinished[..]);
-                shares.push((share, change));
+                shares.push((share, change, mark));
                 writes.push(write);
             }
             if writes.is_empty() {
@@ -77,7 +78,9 @@ impl Queues {
                 return;
             }
             let outcomes = self.calls.store_progress(writes, self.cx.rt.now().after(ATTEMPT_MAX)).await;
-            shares.into_iter().zip(&outcomes).for_each(|((share, change), it)| self.on_written(&share, change, *it));
+            for ((share, change, mark), outcome) in shares.into_iter().zip(&outcomes) {
+                self.on_written(&share, change, mark, *outcome);
+            }
             match outcomes.iter().any(Result::is_ok) {
                 true => backoff = BACKOFF,
                 false => self.cx.rt.sleep(backoff.pause()).await,
@@ -98,11 +101,13 @@ impl Queues {
         Some((StoreProgress { group_id, partition, leader_epoch, state_epoch, number, progress }, queue.changes()))
     }
 
-    fn on_written(self: &Rc<Self>, share: &Rc<Share>, change: u64, outcome: Result<(), ProgressError>) {
+    fn on_written(self: &Rc<Self>, share: &Rc<Share>, change: u64, mark: Mark, outcome: Result<(), ProgressError>) {
         if let Some(writer) = &mut share.state.borrow_mut().writer {
             (writer.is_busy, writer.stored) = (false, outcome.map_or(writer.stored, |()| change));
         }
+        share.confirmed.update(|before| outcome.map_or(before, |()| mark));
         match outcome.err().and_then(refusal) {
+            Some(ShareError::Fenced) => self.on_fenced(share),
             Some(refusal) => self.end(share, refusal),
             None => _ = self.update(share, |_| {}),
         }

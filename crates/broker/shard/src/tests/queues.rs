@@ -130,6 +130,28 @@ fn a_new_session_finds_a_reset() {
     assert_eq!(rig.take(1, 99), [(7..10, 1)]);
 }
 
+#[test]
+fn records_that_were_delivered_after_a_deletion_of_the_group_are_not_skipped() {
+    let undecided = || Response::LoadProgress(Ok(Loaded { state_epoch: StateEpoch(2), number: 0, progress: None }));
+    for is_found_by_write in [true, false] {
+        let rig = Rig::with_sessions(1);
+        rig.produce(0, 10);
+        assert_eq!(rig.take(0, 99), [(0..11, 1)]);
+        if is_found_by_write {
+            drop(rig.send(CloseShare(session(0))));
+            rig.store(Err(ProgressError::Fenced));
+        } else {
+            rig.pass(Duration::from_secs(5));
+            rig.answer(undecided());
+        }
+        rig.answer(undecided());
+        assert_eq!(rig.take(1, 99), []);
+        rig.store(Ok(()));
+        rig.answer(undecided());
+        assert_eq!(rig.take(1, 99), [(10..11, 1)]);
+    }
+}
+
 /// KAFKA-19567.
 #[test]
 fn a_record_wakes_one_waiting_fetch_and_a_lost_leadership_all() {
