@@ -32,11 +32,13 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(500);
 /// The longest pause for request time that a request of this API earns. One expensive request must not end the sessions
 /// and the connections of a user's other clients.
 fn pause_max(key: i16) -> Duration {
-    use ApiKey::{ApiVersions, ConsumerGroupHeartbeat, Heartbeat, SaslAuthenticate, SaslHandshake};
+    use ApiKey::{
+        ApiVersions, ConsumerGroupHeartbeat, Heartbeat, SaslAuthenticate, SaslHandshake, ShareGroupHeartbeat,
+    };
     match ApiKey::try_from(key) {
-        Ok(ApiVersions | SaslHandshake | SaslAuthenticate | Heartbeat | ConsumerGroupHeartbeat) => {
-            Duration::from_secs(1)
-        }
+        Ok(
+            ApiVersions | SaslHandshake | SaslAuthenticate | Heartbeat | ConsumerGroupHeartbeat | ShareGroupHeartbeat,
+        ) => Duration::from_secs(1),
         _ => Duration::MAX,
     }
 }
@@ -231,11 +233,13 @@ impl RequestContext {
 }
 
 impl Metered<'_> {
-    pub(super) fn charge(&self, bytes: usize) {
+    /// Returns the pause that the fetch has earned.
+    pub(super) fn charge(&self, bytes: usize) -> Duration {
         let (throttle, now) = (&self.context.session.throttle, self.context.broker.rt.now());
         let debt = self.allowance.charge(bytes, now);
         throttle.pause_for(debt, now);
         throttle.fetch_turn.set((!debt.is_zero()).then(|| now.after(debt)));
+        debt
     }
 
     /// How much the fetch may read; `None`: nothing, because the quota is in debt. After its pause it gets one batch.

@@ -124,6 +124,7 @@ calls! {
         AcquireShares(AcquireShares) -> Vec<Result<Acquired, ShareError>>,
         /// Reply when the session may acquire records or would get an error, or when the caller has stopped waiting.
         AwaitShares(AwaitShares) -> (),
+        ProlongShares(ProlongShares) -> (),
         /// Release a share session's records, and reply when that is stored or has failed.
         CloseShare(CloseShare) -> (),
         /// Find offsets by timestamp, or the start or end of a log.

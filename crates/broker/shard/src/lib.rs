@@ -66,8 +66,8 @@ use limits::MemoryLeft;
 use mesh::Caller;
 use mesh::message::{
     AcknowledgeShares, AcquireShares, AwaitShares, Call, CheckDirectories, CloseShare, DescribeDamage, DescribeLogs,
-    DescribeProducers, ListEnds, ListGroups, ListMembers, MetadataHealth, ShardImport, ShardLoad, ShardRequest,
-    ShardStart, Subscribe, Unsubscribe,
+    DescribeProducers, ListEnds, ListGroups, ListMembers, MetadataHealth, ProlongShares, ShardImport, ShardLoad,
+    ShardRequest, ShardStart, Subscribe, Unsubscribe,
 };
 use mesh::meter;
 use model::{BrokerId, Monotonic, PartitionId};
@@ -228,6 +228,10 @@ impl Shard {
             }
             ShardRequest::AwaitShares(call) => {
                 self.finish_in_task::<AwaitShares>(caller, self.queues.clone().wait(call))
+            }
+            ShardRequest::ProlongShares(call) => {
+                self.queues.prolong(&call);
+                caller.reply::<ProlongShares>(());
             }
             ShardRequest::CloseShare(call) => {
                 self.finish_in_task::<CloseShare>(caller, self.queues.clone().close(call.0))

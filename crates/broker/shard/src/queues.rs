@@ -22,7 +22,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_lite::future::or;
-use mesh::message::{AcknowledgeShares, AwaitShares, ShareError, ShareSession};
+use mesh::message::{AcknowledgeShares, AwaitShares, ProlongShares, ShareError, ShareSession};
 use model::{Monotonic, PartitionId};
 use queues::{Acknowledgement, NotHeld, Verdict};
 use runtime::local::{Budget, Notify};
@@ -90,6 +90,13 @@ impl Queues {
                 });
             }
             outcomes
+        }
+    }
+
+    pub(crate) fn prolong(self: &Rc<Self>, ProlongShares { session, pause }: &ProlongShares) {
+        let shares = self.groups.borrow().get(&session.group_id).cloned().unwrap_or_default();
+        for share in shares.values() {
+            _ = self.update(share, |state| state.queue.iter_mut().for_each(|it| it.prolong(session.holder, *pause)));
         }
     }
 

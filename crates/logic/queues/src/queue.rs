@@ -132,6 +132,13 @@ impl Queue {
         self.release_if(|lock| lock.holder == holder);
     }
 
+    /// Adds a time in which the session cannot acknowledge to its locks.
+    pub fn prolong(&mut self, holder: Holder, pause: Duration) {
+        for lock in self.spans.iter_mut().filter_map(|span| span.lock.as_mut()).filter(|lock| lock.holder == holder) {
+            lock.until = lock.until.after(pause);
+        }
+    }
+
     /// Rises with each change that must be stored.
     pub fn changes(&self) -> u64 {
         self.changes

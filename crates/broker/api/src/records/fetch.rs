@@ -52,7 +52,7 @@ pub(crate) async fn run(context: &RequestContext, request: FetchRequest) -> Resu
     let Some(allowed_bytes) = quota.as_ref().map_or(Some(usize::MAX), Metered::readable_bytes) else {
         // Drop a new session: clients take an empty response to a full request for a failure, and begin again.
         let session_id = place.put_back(session.filter(|session| !session.is_new()));
-        quota.inspect(|quota| quota.charge(0));
+        quota.inspect(|quota| _ = quota.charge(0));
         let response = FetchResponse::default().with_throttle_time_ms(context.pause_ms());
         return response.with_session_id(session_id).into_encoded(broker, header);
     };
@@ -67,7 +67,7 @@ pub(crate) async fn run(context: &RequestContext, request: FetchRequest) -> Resu
     let (round, listed) = read.map_err(|Stopping| Close::Stopping)?;
     let (records, bytes) = round.records_and_bytes();
     broker.metrics.fetched(records, bytes);
-    quota.inspect(|quota| quota.charge(bytes));
+    quota.inspect(|quota| _ = quota.charge(bytes));
     let head = wire::Head { pause_ms: context.pause_ms(), session_id: place.put_back(session) };
     respond::encode(context, head, round, listed)
 }

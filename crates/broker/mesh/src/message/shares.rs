@@ -4,6 +4,7 @@
 //! to an acknowledgement before it acquires, and nothing that it has sent before [`CloseShare`] leaves a lock behind.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use model::PartitionId;
 pub use queues::{Acknowledgement, AcquireMode, Delivery, Holder, Verdict};
@@ -60,6 +61,12 @@ pub struct AwaitShares {
     pub partitions: Vec<PartitionId>,
     /// Reply when the caller drops the other end, because it waits no longer.
     pub is_over: tokio::sync::oneshot::Receiver<()>,
+}
+
+/// The broker will read no acknowledgement of the session during this pause, so its locks last that much longer.
+pub struct ProlongShares {
+    pub session: ShareSession,
+    pub pause: Duration,
 }
 
 /// Releases all records that the session holds on a shard.

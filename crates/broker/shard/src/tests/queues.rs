@@ -181,6 +181,17 @@ fn an_expiry_wakes_a_waiting_fetch_and_spares_renewed_locks() {
 }
 
 #[test]
+fn the_pause_of_a_quota_prolongs_the_locks_of_its_session() {
+    let rig = Rig::with_sessions(2);
+    assert_eq!([rig.take(0, 3), rig.take(1, 7)], [[(0..3, 1)], [(3..10, 1)]]);
+    drop(rig.send(ProlongShares { session: session(0), pause: Duration::from_secs(2) }));
+    for (seconds, locks) in [(31, 3), (2, 0)] {
+        rig.pass(Duration::from_secs(seconds));
+        assert_eq!(rig.shard.cx.metrics.share_locks.get(), locks);
+    }
+}
+
+#[test]
 fn a_closed_session_leaves_no_locks_even_of_a_fetch_under_way() {
     let rig = Rig::with_sessions(2);
     rig.take(0, 3);

@@ -15,12 +15,13 @@ use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::GroupId;
 use mesh::ReplyFuture;
-use mesh::message::{CloseShare, Core, Holder, ShareSession};
+use mesh::message::{CloseShare, Core, Holder, ProlongShares, ShareSession};
 use model::{ShardId, level};
 
 use super::{Key, Refusal, group_id};
@@ -181,6 +182,13 @@ impl Session {
     pub(crate) fn on_turn(&mut self, key: Key) {
         self.turns += 1;
         self.partitions.insert(key, self.turns);
+    }
+
+    /// Without this, a quota would let locks expire, and be spent on delivering their records again.
+    pub(crate) fn on_pause(&self, pause: Duration) {
+        for shard in self.shards.iter().filter(|_| !pause.is_zero()) {
+            drop(self.broker.ask(*shard, ProlongShares { session: self.id.clone(), pause }));
+        }
     }
 
     /// Calls this shard through the mesh too, so that dropping a session runs none of the shard's code.
