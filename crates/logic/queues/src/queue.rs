@@ -164,6 +164,11 @@ impl Queue {
         self.spans.iter().filter(|span| span.lock.is_some()).map(|span| count(&span.offsets)).sum()
     }
 
+    /// The most spans that acknowledgements can lead to: they split only locked ones.
+    pub fn spans_max(&self) -> usize {
+        self.spans.iter().map(|span| span.lock.map_or(1, |_| count(&span.offsets))).sum()
+    }
+
     pub fn next_expiry(&self) -> Option<Monotonic> {
         self.spans.iter().filter_map(|span| Some(span.lock?.until)).min()
     }

@@ -16,7 +16,7 @@ use model::share::{FirstOffset, LoadProgress, Loaded, Progress};
 use queues::Queue;
 
 use super::reset::Mark;
-use super::share::Share;
+use super::share::{Share, ranges_bytes};
 use super::store::{Writer, refusal};
 use super::{ATTEMPT_MAX, BACKOFF, Queues};
 
@@ -68,6 +68,7 @@ impl Queues {
 
     async fn begin(self: &Rc<Self>, share: &Rc<Share>, loaded: Loaded, mark: Mark) -> Result<(), ShareError> {
         let (config, injected) = (share.state.borrow().config, self.cx.config.injected.shares);
+        let memory = self.take_memory(ranges_bytes(loaded.progress.as_ref().map_or(0, |it| it.unfinished.len())))?;
         let queue = match &loaded.progress {
             Some(progress) => {
                 let mut queue = Queue::new(progress, config, injected);
@@ -84,6 +85,8 @@ impl Queues {
             offsets_topic(&self.cx.image()).ok_or(ShareError::UnknownGroup)?.partition_for(&share.group_id);
         let (change, writer) = (queue.changes(), Writer::new(coordinator, loaded.state_epoch));
         self.write_number.update(|number| number.max(loaded.number));
+        // From here on the share is charged.
+        drop(memory);
         self.update(share, |state| (state.queue, state.writer, state.start_max) = (Some(queue), Some(writer), None))?;
         share.stored(change).await
     }

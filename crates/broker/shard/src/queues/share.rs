@@ -2,7 +2,7 @@
 //!
 //! *Invariants*: the queue changes only in [`Queues::update`], which first checks the leadership, and afterwards wakes
 //! sessions and has the change stored. A share that has ended never changes again.
-//! *Why* each unfinished record is charged as a range of its own: acknowledgements split ranges, and cannot be refused.
+//! *Why* each locked record is charged as a range of its own: acknowledgements split ranges, and cannot be refused.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -145,8 +145,8 @@ impl Queues {
         self.advance(now, share, state, replica);
         self.call_sessions(now, state, replica);
         let outcome = change(state);
-        self.call_sessions(now, state, replica);
         self.account(share, state);
+        self.call_sessions(now, state, replica);
         self.store_changes(share, state);
         if state.is_unused() || state.next_due().is_some_and(|due| due < state.timer) {
             share.moved.notify();
@@ -245,9 +245,7 @@ impl Queues {
             state.config = self.cx.config.broker.share_config(image.group_configs(&share.group_id));
         }
         let Some(queue) = &mut state.queue else { return };
-        // The last quarter of the budget is for new shares and sessions.
-        let affordable = queue.unfinished() + self.memory.left().saturating_sub(self.memory.total() / 4) / LOCK_BYTES;
-        let locks_max = state.config.locks_max.min(affordable.clamp(LOCKS_MIN, groups::UNFINISHED_RANGES_MAX));
+        let locks_max = state.config.locks_max.min(groups::UNFINISHED_RANGES_MAX);
         queue.advance(now, replica.start_offset(), ShareConfig { locks_max, ..state.config });
     }
 
@@ -255,7 +253,10 @@ impl Queues {
         let is_loading =
             |offset| replica.is_only_in_store(offset) && self.replicas.remote.is_pending(replica.id, offset);
         let queue = state.queue.as_ref().filter(|queue| !queue.next_offset().is_some_and(is_loading));
-        state.available = queue.map_or(0, |it| it.available(self.replicas.readable_end(replica, state.isolation())));
+        let available = queue.map_or(0, |it| it.available(self.replicas.readable_end(replica, state.isolation())));
+        // The last quarter of the budget is for new shares and sessions.
+        let affordable = self.memory.left().saturating_sub(self.memory.total() / 4) / LOCK_BYTES;
+        state.available = available.min(affordable.max(LOCKS_MIN.saturating_sub(state.locked)));
         state.line.call(now, state.available, state.config.locks_max, |waker| waker.notify());
     }
 
@@ -266,7 +267,7 @@ impl Queues {
         state.memory.resize(
             share_bytes(&share.group_id)
                 + state.line.sessions() * SESSION_BYTES
-                + queue.map_or(0, Queue::unfinished).saturating_sub(LOCKS_MIN) * LOCK_BYTES
+                + ranges_bytes(queue.map_or(0, Queue::spans_max))
                 + state.stock.as_ref().map_or(0, |stock| stock.held_bytes),
         );
         metrics.queue_memory.set_size(self.memory.used());
@@ -293,7 +294,7 @@ impl Queues {
         }
     }
 
-    fn take_memory(&self, bytes: usize) -> Result<Permit, ShareError> {
+    pub(super) fn take_memory(&self, bytes: usize) -> Result<Permit, ShareError> {
         self.memory.try_acquire(bytes).ok_or_else(|| {
             let what = format!(
                 "a share consumer is refused a partition: the memory budget \"queues\" of {} bytes is full. Use fewer \
@@ -304,6 +305,10 @@ impl Queues {
             ShareError::OverBudget
         })
     }
+}
+
+pub(super) fn ranges_bytes(ranges: usize) -> usize {
+    ranges.saturating_sub(LOCKS_MIN) * LOCK_BYTES
 }
 
 /// Calls to the coordinator copy the id.

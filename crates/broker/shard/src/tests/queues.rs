@@ -8,7 +8,7 @@ use groups::Response;
 use mesh::message::*;
 use mesh::{Caller, ReplyFuture};
 use metadata::change::{Action, CreateTopics, PartitionRecord, TopicRecord};
-use model::share::{Loaded, Progress, ProgressError, StateEpoch};
+use model::share::{Loaded, Progress, ProgressError, StateEpoch, Unfinished};
 use model::{Id, LeaderEpoch, ShardId};
 use records::Records;
 use records::batch::{self, BatchBuilder, NewRecord};
@@ -216,6 +216,20 @@ fn a_full_budget_refuses_new_shares_and_serves_the_others() {
     assert_eq!(rig.run(rig.send(other)).unwrap().remove(0).err(), Some(ShareError::OverBudget));
     (0..10).for_each(|_| rig.produce(0, 10));
     assert_eq!(rig.take(0, 99), [(0..16, 1)]);
+}
+
+#[test]
+fn a_full_budget_loads_many_unfinished_records_but_not_many_ranges() {
+    for (ranges, outcome) in [(1, Ok(16)), (30, Err(ShareError::OverBudget))] {
+        let (rig, length) = (Rig::with_sessions(0), 30 / ranges);
+        (0..20).for_each(|_| rig.produce(0, 10));
+        rig.take(0, 99);
+        let _all = rig.shard.queues.fill_budget();
+        let range = |it: i64| Unfinished { offsets: it * length..(it + 1) * length, deliveries: (it % 2) as u16 };
+        let unfinished = (0..ranges).map(range).collect();
+        rig.join(0, 1, Some(Progress { end_offset: 30, unfinished, ..Progress::default() }));
+        assert_eq!(rig.run(rig.send(acquire(0, 99))).unwrap().remove(0).map(|it| it.count()), outcome);
+    }
 }
 
 #[test]
