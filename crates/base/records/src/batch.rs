@@ -24,6 +24,7 @@ mod marker;
 mod narrow;
 pub mod produced;
 mod recompress;
+mod runs;
 mod shared;
 
 pub use build::{BatchBuilder, NewRecord};
@@ -37,6 +38,7 @@ pub use narrow::narrowed;
 pub use produced::correct;
 pub use produced::{Produced, ProducedError, ProducedLimits};
 pub use recompress::recompress;
+pub use runs::record_runs;
 pub use shared::SharedBatches;
 
 use model::{LeaderEpoch, ProducerId};

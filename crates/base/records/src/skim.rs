@@ -1,7 +1,7 @@
 //! Checks a producer's records as they arrive in pieces, without keeping any of their bytes.
 //!
 //! *Invariants*: wherever the pieces are cut, the same records are accepted as by [`RecordIter`](super::RecordIter).
-//! Offset deltas must be 0, 1, 2 and so on.
+//! Offset deltas must be 0, 1, 2 and so on, unless the batch is compacted.
 
 use smallvec::SmallVec;
 
@@ -21,6 +21,7 @@ pub(crate) struct Outline {
 
 pub(crate) struct Skim {
     record_count: i32,
+    is_compacted: bool,
     /// Index and position of the next record that is not complete.
     index: i32,
     position: usize,
@@ -30,7 +31,12 @@ pub(crate) struct Skim {
 
 impl Skim {
     pub(crate) fn new(record_count: i32) -> Self {
-        Skim { record_count, index: 0, position: 0, fed_bytes: 0, split: None }
+        Skim { record_count, is_compacted: false, index: 0, position: 0, fed_bytes: 0, split: None }
+    }
+
+    /// Leaves the check of the offset deltas to the caller.
+    pub(crate) fn of_compacted(record_count: i32) -> Self {
+        Skim { is_compacted: true, ..Skim::new(record_count) }
     }
 
     /// Calls `visit` for each record that ends within `piece`.
@@ -38,7 +44,7 @@ impl Skim {
         self.fed_bytes += piece.len();
         while !piece.is_empty() {
             if let Some(record) = self.take(&mut piece).map_err(|reason| self.malformed(reason))? {
-                if record.offset_delta != self.index {
+                if record.offset_delta != self.index && !self.is_compacted {
                     return Err(self.malformed("its offset delta is not its index"));
                 }
                 visit(record);

@@ -48,6 +48,8 @@ pub(crate) struct Queues {
     replicas: Rc<Replicas>,
     reads: Reads,
     calls: Rc<Calls>,
+    /// Lets one read at a time decompress, because the window of a codec can take megabytes.
+    decoders: Budget,
     groups: RefCell<BTreeMap<Arc<str>, GroupShares>>,
     /// The shares with changes to store, by the partition of their coordinator. Each entry has a task.
     unstored: RefCell<Map<PartitionId, VecDeque<Rc<Share>>>>,
@@ -67,6 +69,7 @@ impl Queues {
             replicas,
             reads,
             calls,
+            decoders: Budget::new(1),
             groups: RefCell::default(),
             unstored: RefCell::default(),
             write_number: Cell::new(0),

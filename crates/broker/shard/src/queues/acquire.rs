@@ -108,7 +108,8 @@ impl Queues {
                     return Ok(Some(Acquired { withheld_bytes: fetched.withheld_bytes, ..Acquired::default() }));
                 }
                 fetched.aborted.retain(|_| !injected.deliver_aborted);
-                Rc::new(Stock::new(offset, isolation, &fetched))
+                let pause = async || self.cx.rt.yield_if_needed().await;
+                Rc::new(Stock::new(offset, isolation, &fetched, &self.decoders, pause).await)
             }
         };
         self.update(share, |state| self.lock(state, &stock, (demand, limit), outdated))

@@ -11,15 +11,17 @@ use std::ops::Range;
 use bytes::Bytes;
 use mesh::message::{Fetched, Isolation};
 use queues::Delivery;
-use records::Records;
 use records::batch::{self, SharedBatches};
+use records::compression::Decoder;
+use runtime::local::Budget;
 
 use crate::reads::Limit;
 
 /// A larger batch is sent without the records before and after the locked ones.
 const WHOLE_BATCH_BYTES_MAX: usize = 32 << 10;
-/// A stock ends once it has decompressed this much. A batch that is larger by itself is offered with all its offsets.
+/// A stock ends after the batch with which it has decompressed this much, and within one that has too many runs.
 const DECOMPRESSED_BYTES_MAX: usize = 4 << 20;
+const RUNS_MAX: usize = 8_192;
 
 pub(super) struct Stock {
     pub(super) offsets: Range<i64>,
@@ -33,10 +35,18 @@ pub(super) struct Stock {
 }
 
 impl Stock {
-    pub(super) fn new(offset: i64, isolation: Isolation, fetched: &Fetched) -> Stock {
-        let (mut batches, mut positions, mut position) = (Vec::new(), Vec::new(), 0);
+    /// Takes one of `decoders` if it finds a compacted batch, and awaits `pause` while it reads that.
+    pub(super) async fn new(
+        offset: i64,
+        isolation: Isolation,
+        fetched: &Fetched,
+        decoders: &Budget,
+        pause: impl AsyncFn(),
+    ) -> Stock {
+        let (mut batches, mut positions, mut position) = (Vec::<Range<i64>>::new(), Vec::new(), 0);
         let (mut aborts, mut aborting) = (fetched.aborted.iter().peekable(), BTreeSet::new());
         let (bytes, mut decompressed_bytes) = (fetched.records.joined(), 0);
+        let (mut decoder, mut runs_left) = (None, RUNS_MAX);
         let mut offsets = offset..fetched.next_offset.min(fetched.end_offset(isolation));
         for header in fetched.records.headers() {
             if decompressed_bytes >= DECOMPRESSED_BYTES_MAX {
@@ -51,12 +61,29 @@ impl Stock {
                 aborting.remove(&header.producer_id.0);
             } else if header.record_count > 0 && !is_aborted {
                 let (whole, place) = (header.base_offset..header.end_offset(), position..position + header.batch_bytes);
-                let is_compacted = i64::from(header.record_count) < whole.end - whole.start;
-                match is_compacted.then(|| runs(&bytes[place.clone()], &mut decompressed_bytes)).flatten() {
+                let mut runs = None;
+                if i64::from(header.record_count) < whole.end - whole.start {
+                    let (decoder, _) = match &mut decoder {
+                        Some(taken) => taken,
+                        none => none.insert((Decoder::default(), decoders.acquire(1).await)),
+                    };
+                    let on_piece = async |bytes: usize| {
+                        decompressed_bytes += bytes;
+                        pause().await;
+                    };
+                    runs = Box::pin(batch::record_runs(&bytes[place.clone()], (offset, runs_left), decoder, on_piece))
+                        .await;
+                    runs_left -= runs.as_ref().map_or(0, Vec::len);
+                }
+                match runs {
                     Some(runs) => batches.extend(runs),
                     None => batches.push(whole),
                 }
                 positions.resize(batches.len(), place);
+            }
+            if let Some(last) = batches.last().filter(|_| runs_left == 0) {
+                offsets.end = offsets.end.min(last.end);
+                break;
             }
             position += header.batch_bytes;
         }
@@ -103,35 +130,58 @@ impl Stock {
     }
 }
 
-/// The offsets at which a batch has records; `None` if it cannot be read within the limit.
-fn runs(batch: &[u8], decompressed_bytes: &mut usize) -> Option<Vec<Range<i64>>> {
-    let records = Records::of(batch, DECOMPRESSED_BYTES_MAX).ok();
-    *decompressed_bytes += records.as_ref().map_or(DECOMPRESSED_BYTES_MAX, Records::bytes);
-    let offsets = records?.iter().map(|record| Some(record.ok()?.offset)).collect::<Option<Vec<_>>>()?;
-    Some(offsets.chunk_by(|one, next| one + 1 == *next).map(|run| run[0]..run[0] + run.len() as i64).collect())
-}
-
 #[cfg(test)]
 mod tests {
+    use futures_lite::future::block_on;
     use model::transaction::{Marker, Outcome, Producer};
     use model::{LeaderEpoch, ProducerId};
-    use records::batch::{BatchBuilder, NewRecord};
+    use records::batch::{BatchBuilder, BatchHeader, Compression, NewRecord};
+    use records::compression::compress;
     use storage::log::Aborted;
 
     use super::*;
 
+    fn stock(offset: i64, isolation: Isolation, fetched: &Fetched) -> Stock {
+        block_on(Stock::new(offset, isolation, fetched, &Budget::new(1), async || {}))
+    }
+
+    /// One compressed batch with `count` records, at the even offsets.
+    fn compacted(count: i32, value: &[u8]) -> Fetched {
+        let varint = |out: &mut Vec<u8>, number: usize| {
+            let mut rest = 2 * number;
+            while rest > 127 {
+                out.push(rest as u8 | 128);
+                rest >>= 7;
+            }
+            out.push(rest as u8);
+        };
+        let (mut records, mut batch, end) = (Vec::new(), Vec::new(), 2 * i64::from(count));
+        for index in 0..count as usize {
+            let mut fields = Vec::new();
+            [0, 0, 2 * index, 0, value.len()].into_iter().for_each(|number| varint(&mut fields, number));
+            varint(&mut records, fields.len() + value.len() + 1);
+            records.extend([&fields[..], value, &[0]].concat());
+        }
+        let model = BatchBuilder::new(0).compression(Compression::Zstd).with(NewRecord::value(b"")).build();
+        BatchHeader { record_count: count, last_offset_delta: 2 * count - 1, ..BatchHeader::parse(&model).unwrap() }
+            .write(&compress(Compression::Zstd, &records), &mut batch);
+        Fetched { records: batch.into(), high_watermark: end, ..Fetched::unknown(end) }
+    }
+
     #[test]
-    fn offsets_that_compaction_has_emptied_are_left_out() {
-        const LAST_OFFSET_DELTA: Range<usize> = 23..27;
-        let mut batch = BatchBuilder::new(0).with(NewRecord::value(b"a")).with(NewRecord::value(b"b")).build();
-        batch[LAST_OFFSET_DELTA].copy_from_slice(&8_i32.to_be_bytes());
-        // The second record's offset delta comes before its key, value and headers, in zigzag encoding.
-        let delta_at = batch.len() - 5;
-        batch[delta_at] = 2 * 6;
-        let fetched = Fetched { records: batch.clone().into(), high_watermark: 9, ..Fetched::unknown(9) };
-        let stock = Stock::new(0, Isolation::ReadUncommitted, &fetched);
-        assert_eq!(stock.batches, [0..1, 6..7]);
-        assert_eq!(stock.records(&[0..1, 6..7].map(|offsets| Delivery { offsets, count: 1 })).joined(), batch);
+    fn offsets_that_compaction_has_emptied_are_left_out_of_a_large_batch() {
+        let fetched = compacted(2, &vec![0; DECOMPRESSED_BYTES_MAX]);
+        let stock = stock(0, Isolation::ReadUncommitted, &fetched);
+        assert_eq!(stock.batches, [0..1, 2..3]);
+        assert_eq!(stock.records(&[0..1, 2..3].map(|offsets| Delivery { offsets, count: 1 })), fetched.records);
+    }
+
+    #[test]
+    fn a_batch_with_too_many_runs_is_continued_by_the_next_stock() {
+        let (fetched, cut) = (compacted(RUNS_MAX as i32 + 2, b""), 2 * RUNS_MAX as i64 - 1);
+        let [first, next] = [0, cut].map(|offset| stock(offset, Isolation::ReadUncommitted, &fetched));
+        assert_eq!((first.offsets, first.batches.len()), (0..cut, RUNS_MAX));
+        assert_eq!((next.offsets, next.batches), (cut..cut + 5, vec![cut + 1..cut + 2, cut + 3..cut + 4]));
     }
 
     #[test]
@@ -144,7 +194,7 @@ mod tests {
         (0..).zip(&mut log).for_each(|(offset, bytes)| batch::assign(bytes, offset, LeaderEpoch(0)));
         let aborted = vec![Aborted { producer_id: ProducerId(1), first_offset: 2 }];
         let fetched = Fetched { records: log.concat().into(), aborted, last_stable_offset: 8, ..Fetched::unknown(8) };
-        let stock = Stock::new(0, Isolation::ReadCommitted, &fetched);
+        let stock = stock(0, Isolation::ReadCommitted, &fetched);
         assert_eq!(stock.batches, [0..1, 3..4, 7..8]);
         assert_eq!(stock.within(1, Limit { bytes: 100, first_batch_bytes: None }), Ok(1..7));
         let sent = stock.records(&[0..1, 7..8].map(|offsets| Delivery { offsets, count: 1 }));
