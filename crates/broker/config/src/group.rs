@@ -76,7 +76,10 @@ pub(crate) fn settings(name: &str) -> [&'static Setting; 3] {
 
 /// Every config of a group, ordered by name. `stored` is what clients have set.
 pub fn describe(stored: Option<&Configs>, running: &Running<'_>) -> Vec<Described> {
-    let own = |name: &str| stored?.get(name).cloned();
+    let own = |name: &str| {
+        let value = stored?.get(name)?;
+        Some(CHOICES.iter().find(|it| it.name == name).map_or_else(|| value.clone(), |it| it.normalize(value)))
+    };
     let describe = |name, value, defaults: Vec<Synonym>, config_type, documentation| {
         let own = own(name).map(|value| Synonym { name, value, source: Source::DynamicGroup });
         let synonyms = Vec::from_iter(own.into_iter().chain(defaults));
@@ -89,8 +92,9 @@ pub fn describe(stored: Option<&Configs>, running: &Running<'_>) -> Vec<Describe
         describe(name, value.to_string(), running.values(default.name), ConfigType::Int, default.doc.trim_start())
     });
     let choices = CHOICES.map(|it| {
-        let config_type = if it.words.contains(&"true") { ConfigType::Boolean } else { ConfigType::String };
-        describe(it.name, own(it.name).unwrap_or_else(|| it.words[0].to_owned()), Vec::new(), config_type, it.doc)
+        let config_type = if it.is_boolean() { ConfigType::Boolean } else { ConfigType::String };
+        let default = Synonym { name: it.name, value: it.words[0].to_owned(), source: Source::Default };
+        describe(it.name, own(it.name).unwrap_or_else(|| default.value.clone()), vec![default], config_type, it.doc)
     });
     let mut all = Vec::from_iter(numbers.into_iter().chain(choices));
     all.sort_unstable_by_key(|it| it.name);
@@ -100,6 +104,15 @@ pub fn describe(stored: Option<&Configs>, running: &Running<'_>) -> Vec<Describe
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_word_is_described_in_its_plain_form_and_with_its_default() {
+        let stored = Configs::from_iter([("share.renew.acknowledge.enable".to_owned(), " FALSE".to_owned())]);
+        let all = describe(Some(&stored), &Running::from(&crate::Config::default()));
+        let found = all.iter().find(|it| stored.contains_key(it.name)).unwrap();
+        let synonyms = Vec::from_iter(found.synonyms.iter().map(|it| (&*it.value, it.source)));
+        assert_eq!(synonyms, [("false", Source::DynamicGroup), ("true", Source::Default)]);
+    }
 
     #[test]
     fn each_number_has_the_bounds_of_its_own_settings() {

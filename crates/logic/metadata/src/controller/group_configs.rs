@@ -139,21 +139,32 @@ impl GroupBounds {
 }
 
 impl Choice {
+    pub fn is_boolean(&self) -> bool {
+        self.words.contains(&"true")
+    }
+
+    /// As in Kafka, only a boolean may have capitals.
+    pub fn normalize(&self, value: &str) -> String {
+        if self.is_boolean() { value.trim().to_ascii_lowercase() } else { value.trim().to_owned() }
+    }
+
     fn position(&self, value: &str) -> Option<usize> {
-        self.words.iter().position(|word| word.eq_ignore_ascii_case(value.trim()))
+        let value = value.trim();
+        self.words.iter().position(|word| *word == value || self.is_boolean() && word.eq_ignore_ascii_case(value))
     }
 }
 
 /// Reads `by_duration:PnDTnHnMn.nS`. Any of the four terms may be left out.
 fn age_ms(value: &str) -> Option<i64> {
-    let text = value.trim().strip_prefix("by_duration:")?.to_ascii_uppercase();
-    let terms = text.strip_prefix('P')?;
+    let text = value.trim().strip_prefix("by_duration:")?.to_ascii_uppercase().replace(',', ".");
+    let terms = text.strip_prefix('+').unwrap_or(&text).strip_prefix('P').filter(|terms| !terms.ends_with('T'))?;
     let (date, time) = terms.split_once('T').unwrap_or((terms, ""));
     let mut seconds = None;
     for (mut rest, units) in [(date, &[('D', 86_400.0)][..]), (time, &[('H', 3600.0), ('M', 60.0), ('S', 1.0)])] {
         for (letter, unit) in units {
             if let Some((number, after)) = rest.split_once(*letter) {
-                let number = number.parse::<f64>().ok().filter(|it| it.is_finite() && *it >= 0.0)?;
+                let is_plain = number.chars().all(|it| matches!((it, *letter), ('0'..='9' | '+', _) | ('.', 'S')));
+                let number = number.parse::<f64>().ok().filter(|_| is_plain)?;
                 (seconds, rest) = (Some(seconds.unwrap_or(0.0) + number * unit), after);
             }
         }
@@ -237,12 +248,12 @@ mod tests {
         let read = |value| {
             BOUNDS.check(&configs(value), level::NEWEST).map(|()| BOUNDS.share(Some(&configs(value))).first_offset)
         };
-        assert_eq!(["latest", " Earliest"].map(read), [Ok(FirstOffset::Latest), Ok(FirstOffset::Earliest)]);
+        assert_eq!(["latest", " earliest"].map(read), [Ok(FirstOffset::Latest), Ok(FirstOffset::Earliest)]);
         assert_eq!(read("by_duration:P1DT2H3M4.5S"), Ok(FirstOffset::Age { ms: 93_784_500 }));
-        for value in
-            ["none", "by_duration:P", "by_duration:P1M", "by_duration:PT-1S", "by_duration:1h", "by_duration:PT1"]
-        {
-            assert!(read(value).is_err(), "{value}");
+        assert_eq!(read("by_duration:+pt0,5s"), Ok(FirstOffset::Age { ms: 500 }));
+        assert!(read("none").is_err() && read("EARLIEST").is_err());
+        for age in ["P", "P1M", "PT-1S", "1h", "PT1", "PT1.5H", "P1DT", "PT1e3S"] {
+            assert_eq!(age_ms(&format!("by_duration:{age}")), None, "{age}");
         }
         assert!(BOUNDS.check(&configs("latest"), level::SHARE_GROUPS - 1).unwrap_err().contains("upgrade"));
     }
