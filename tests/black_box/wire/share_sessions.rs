@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use kafka_protocol::ResponseError::{
-    InvalidRequest, InvalidShareSessionEpoch, ShareSessionLimitReached, ShareSessionNotFound,
+    InvalidRecordState, InvalidRequest, InvalidShareSessionEpoch, ShareSessionLimitReached, ShareSessionNotFound,
 };
 use kafka_protocol::messages::share_fetch_request::{AcknowledgementBatch, ForgottenTopic};
 use kafka_protocol::messages::{ApiVersionsRequest, ShareFetchRequest};
@@ -71,6 +71,10 @@ fn accepting(mut request: ShareFetchRequest) -> ShareFetchRequest {
     request
 }
 
+fn renewing(request: ShareFetchRequest) -> ShareFetchRequest {
+    request.with_is_renew_ack(true).with_max_records(0).with_max_bytes(0).with_min_bytes(0).with_max_wait_ms(0)
+}
+
 fn refusals_change_nothing(broker: &Broker, topic: Uuid) {
     let [mut first, _second] = [(); 2].map(|()| Consumer::open(broker, topic, 0..4));
     let next = first.session.fetch(0..1, 0);
@@ -80,6 +84,10 @@ fn refusals_change_nothing(broker: &Broker, topic: Uuid) {
         (with_epoch(-2), InvalidShareSessionEpoch),
         (accepting(with_epoch(0)), InvalidRequest),
         (next.clone().with_share_acquire_mode(2), InvalidRequest),
+        (renewing(next.clone()).with_max_records(1), InvalidRequest),
+        (renewing(next.clone()).with_max_bytes(1), InvalidRequest),
+        (renewing(next.clone()).with_min_bytes(1), InvalidRequest),
+        (renewing(next.clone()).with_max_wait_ms(1), InvalidRequest),
         (next.clone().with_group_id(None), InvalidRequest),
         (next.clone().with_member_id(Some("m".repeat(20_000).into())), InvalidRequest),
         (next.clone().with_member_id(Some("other".into())), ShareSessionNotFound),
@@ -116,7 +124,7 @@ fn limits_span_shards(broker: &Broker, topic: Uuid) {
     let (mut consumer, mut producer) = (Consumer::open(broker, topic, 0..4), broker.connect());
     consumer.gather(4);
     (0..5).for_each(|_| assert_eq!(producer.produce_to_all("limits", 4, &batch(&[b"job"])), Some(4)));
-    assert_eq!(consumer.fetch(|it| it.with_is_renew_ack(true)), []);
+    assert_eq!(consumer.fetch(renewing), []);
     for limit in [ShareFetchRequest::with_max_records, ShareFetchRequest::with_max_bytes] {
         let turns = Vec::from_iter((0..4).flat_map(|_| consumer.fetch(|it| limit(it, 1))));
         assert_eq!((turns.len(), BTreeSet::from_iter(turns.iter().map(|it| it.0)).len()), (4, 4), "{turns:?}");
@@ -126,6 +134,9 @@ fn limits_span_shards(broker: &Broker, topic: Uuid) {
     assert_eq!(consumer.fetch(|it| it).len(), 2);
     let of_forgotten = consumer.wire.ask(&consumer.session.acknowledge(3, &[(0, ACCEPT)]), 2);
     assert_eq!(of_forgotten.responses[0].partitions[0].error_code, 0);
+    // Kafka confirms any acknowledgement below the start offset, whoever has finished the record.
+    let of_finished = consumer.wire.ask(&consumer.session.acknowledge(3, &[(0, ACCEPT)]), 2);
+    assert_eq!(of_finished.responses[0].partitions[0].error_code, InvalidRecordState.code());
 
     // These batches need more memory than a fetch of one byte takes at first.
     for partition in 0..2 {

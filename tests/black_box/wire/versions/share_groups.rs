@@ -1,5 +1,6 @@
 //! The APIs about the members and offsets of share groups, in every version.
 
+use kafka_protocol::ResponseError::InvalidGroupId;
 use kafka_protocol::messages::{DeleteGroupsRequest, GroupId, ListGroupsRequest};
 
 use super::groups::{GROUP_ID_NOT_FOUND, NON_EMPTY_GROUP, UNKNOWN_MEMBER_ID};
@@ -55,7 +56,10 @@ impl Client {
         assert_eq!((&*member.member_id, member.member_epoch), ("m", epoch));
         assert_eq!(member.assignment.topic_partitions[0].topic_name, self.name());
         assert_eq!(self.wire.commit(&commits::commit(&classic, &self.name, 0..1, 0, "")), 0);
-        assert_eq!(self.ask(&describe(&classic)).groups[0].error_code, GROUP_ID_NOT_FOUND);
+        for (id, code) in [(&*classic, GROUP_ID_NOT_FOUND), ("", InvalidGroupId.code())] {
+            let refused = self.ask(&describe(id).with_include_authorized_operations(true)).groups.remove(0);
+            assert_eq!((refused.error_code, refused.authorized_operations), (code, NO_OPERATIONS));
+        }
 
         let listed = self.wire.ask(&ListGroupsRequest::default().with_types_filter(vec![text("Share")]), 5).groups;
         assert!(listed.iter().all(|it| (&*it.group_type, &*it.protocol_type) == ("share", "share")));
@@ -68,7 +72,11 @@ impl Client {
         for (topic, expected) in [(None, (start, lag)), (Some(&*name), (start, lag)), (Some("no-such-topic"), (-1, -1))]
         {
             let found = self.ask(&offsets(&group, topic)).groups[0].topics[0].partitions.remove(0);
-            assert_eq!((found.error_code, (found.start_offset, found.lag)), (0, expected), "{topic:?}");
+            assert_eq!(
+                (found.error_code, found.leader_epoch, (found.start_offset, found.lag)),
+                (0, 0, expected),
+                "{topic:?}"
+            );
         }
     }
 
@@ -79,6 +87,11 @@ impl Client {
         assert_eq!(Vec::from_iter(topic.partitions.iter().map(|it| it.error_code)), [UNKNOWN_TOPIC_OR_PARTITION, 0]);
         assert_eq!((topic.topic_id, self.share_start_offset(&empty)), (self.id, 2));
         assert_eq!(self.ask(&alter(&busy, &self.name, 0..1, 2)).error_code, NON_EMPTY_GROUP);
+        let new = fresh_name("queue");
+        for (group, code) in [(&*busy, NON_EMPTY_GROUP), ("", InvalidGroupId.code()), (&*new, 0)] {
+            assert_eq!(self.ask(&alter(group, "no-such-topic", 0..1, 2)).error_code, code);
+        }
+        assert_eq!(self.wire.ask(&describe(&new), 1).groups[0].error_code, GROUP_ID_NOT_FOUND);
     }
 
     pub(super) fn delete_share_offsets(&mut self) {
@@ -87,9 +100,11 @@ impl Client {
             let mut topics = self.ask(&delete(&empty, &["no-such-topic", &self.name])).responses;
             topics.sort_by_key(|it| it.topic_name.clone());
             assert_eq!(Vec::from_iter(topics.iter().map(|it| it.error_code)), [UNKNOWN_TOPIC_OR_PARTITION, code]);
+            assert_eq!(topics[1].topic_id.is_nil(), code != 0);
         }
         assert_eq!(self.share_start_offset(&empty), -1);
         assert_eq!(self.ask(&delete(&busy, &[&self.name])).error_code, NON_EMPTY_GROUP);
+        assert_eq!(self.ask(&delete("", &[&self.name])).error_code, InvalidGroupId.code());
         assert_eq!(self.ask(&delete("no-such-group", &[&self.name])).error_code, GROUP_ID_NOT_FOUND);
     }
 }

@@ -45,10 +45,6 @@ pub(crate) async fn run(
 
 async fn alter(broker: &Broker, group_id: &GroupId, offsets: Vec<(PartitionId, i64)>) -> Result<(), Refusal> {
     check_share_level(broker)?;
-    // A misspelt or denied topic must not leave a new group behind.
-    if offsets.is_empty() {
-        return Ok(());
-    }
     let id = group_id.clone();
     let set = ask_with_image::<kind::AlterShareOffsets>(broker, group_id, move |groups, image, _, ticket, effects| {
         groups.alter_share_offsets(ticket, &id, &offsets, &Topics::of(image), effects);

@@ -36,8 +36,11 @@ async fn delete(broker: &Broker, request: DeleteShareGroupOffsetsRequest) -> Res
     let mut had_offsets = deleted.await?.into_iter();
     let topics = topics.into_iter().map(|(known, topic)| {
         let Some(known) = known else { return unknown(topic, "The topic does not exist.") };
-        let topic = topic.with_topic_id(known.public_id().0);
-        if had_offsets.next() == Some(true) { topic } else { unknown(topic, "The group has no offsets in this topic.") }
+        if had_offsets.next() == Some(true) {
+            topic.with_topic_id(known.public_id().0)
+        } else {
+            unknown(topic, "The group has no offsets in this topic.")
+        }
     });
     Ok(topics.collect())
 }

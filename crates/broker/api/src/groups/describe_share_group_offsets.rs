@@ -1,7 +1,8 @@
 //! DescribeShareGroupOffsets (API 90, KIP-932).
 //!
 //! *Behaviour*: a partition in which the group has no start offset is reported with -1 and no error, even if the topic
-//! or the group does not exist. A group or partition that is named twice is answered once.
+//! or the group does not exist. A group or partition that is named twice is answered once. As in Kafka, an unknown
+//! leader epoch is 0.
 //! *Versions*: 0 and 1. Version 1 has the lag, which is -1 if the partition's leader does not answer.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -99,7 +100,7 @@ fn describe(image: &Image, wanted: WantedTopic, found: &Found, logs: &LogOffsets
         let described = Partition::default()
             .with_partition_index(partition)
             .with_start_offset(progress.start_offset)
-            .with_leader_epoch(progress.last_record_epoch.map_or(-1, |epoch| epoch.0));
+            .with_leader_epoch(progress.last_record_epoch.map_or(0, |epoch| epoch.0));
         Some(described.with_lag(logs.get(&id).map_or(-1, |log| progress.lag(log.clone()))))
     };
     let partitions =
@@ -111,5 +112,5 @@ fn describe(image: &Image, wanted: WantedTopic, found: &Found, logs: &LogOffsets
 }
 
 pub(crate) fn without_offset(index: i32) -> Partition {
-    Partition::default().with_partition_index(index).with_start_offset(-1).with_leader_epoch(-1)
+    Partition::default().with_partition_index(index).with_start_offset(-1)
 }

@@ -16,12 +16,11 @@ use crate::{RequestContext, kind};
 
 pub(crate) async fn run(context: &RequestContext, request: ShareGroupDescribeRequest) -> ShareGroupDescribeResponse {
     let operations = if request.include_authorized_operations { ON_GROUP } else { NOT_ASKED };
-    let groups = join_bounded(context, each_once(request.group_ids).map(|id| describe(&context.broker, id))).await;
-    let groups = groups.into_iter().map(|group| group.with_authorized_operations(operations));
-    ShareGroupDescribeResponse::default().with_groups(groups.collect())
+    let groups = each_once(request.group_ids).map(|id| describe(&context.broker, id, operations));
+    ShareGroupDescribeResponse::default().with_groups(join_bounded(context, groups).await)
 }
 
-async fn describe(broker: &Broker, group_id: GroupId) -> DescribedGroup {
+async fn describe(broker: &Broker, group_id: GroupId, operations: i32) -> DescribedGroup {
     let id = group_id.clone();
     let found =
         ask_with_image::<kind::DescribeShareGroup>(broker, &group_id, move |groups, image, _, ticket, effects| {
@@ -29,6 +28,7 @@ async fn describe(broker: &Broker, group_id: GroupId) -> DescribedGroup {
         });
     let described = match found.await {
         Ok(group) => DescribedGroup::default()
+            .with_authorized_operations(operations)
             .with_group_state(group.state.name().into())
             .with_group_epoch(group.group_epoch)
             .with_assignment_epoch(group.assignment_epoch)

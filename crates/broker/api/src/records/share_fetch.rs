@@ -51,14 +51,18 @@ fn named(request: &ShareFetchRequest) -> impl Iterator<Item = (Key, &FetchPartit
 
 fn terms(context: &RequestContext, request: &ShareFetchRequest) -> Result<Terms, Refusal> {
     let (broker, size) = (&context.broker, |number: i32| usize::try_from(number).unwrap_or(0));
-    let acquires = !request.is_renew_ack && request.share_session_epoch != FINAL_EPOCH;
+    if request.is_renew_ack
+        && [request.max_records, request.max_bytes, request.min_bytes, request.max_wait_ms] != [0; 4]
+    {
+        return Err(Refusal::invalid("a fetch that renews locks must have 0 for its records, bytes and wait"));
+    }
     Ok(Terms {
         mode: match request.share_acquire_mode {
             0 => AcquireMode::BatchOptimized,
             1 => AcquireMode::RecordLimit,
             _ => return Err(Refusal::invalid("the acquire mode must be 0 or 1")),
         },
-        records_max: if acquires { size(request.max_records) } else { 0 },
+        records_max: if request.share_session_epoch == FINAL_EPOCH { 0 } else { size(request.max_records) },
         bytes_max: size(request.max_bytes).min(broker.config.broker.fetch_max_bytes),
         deadline: room::deadline(broker, if request.min_bytes > 0 { request.max_wait_ms } else { 0 }),
     })

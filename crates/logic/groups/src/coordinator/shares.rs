@@ -97,13 +97,11 @@ impl Groups {
         effects.answer_after(ticket, Response::DescribeShareGroup(described), self.read_at(None));
     }
 
-    /// Answers with the progress in all topics that clients can see. A group that does not exist has none.
+    /// Answers with the progress in all topics that clients can see. An id without a share group has none.
     pub fn describe_share_offsets(&self, ticket: Ticket, group_id: &str, effects: &mut Effects) {
         let is_listed = |id: TopicId| self.topics.find(id.into()).is_some_and(|topic| !topic.is_hidden);
-        let progress = match self.share(group_id) {
-            Err(Error::GroupIdNotFound) if !self.entries.contains_key(group_id) => Ok(Vec::new()),
-            group => group.map(|group| group.progress(is_listed)),
-        };
+        let group = self.check_loaded().map(|()| self.shares.get(group_id));
+        let progress = group.map(|group| group.map_or_else(Vec::new, |group| group.progress(is_listed)));
         effects.answer_after(ticket, Response::DescribeShareOffsets(progress), self.shown_at(None));
     }
 
@@ -155,7 +153,7 @@ impl Groups {
     }
 
     fn share(&self, group_id: &str) -> Result<&Group, Error> {
-        self.check_loaded().and_then(|()| self.shares.get(group_id).ok_or(Error::GroupIdNotFound))
+        self.check_member_request(group_id).and_then(|()| self.shares.get(group_id).ok_or(Error::GroupIdNotFound))
     }
 
     fn empty_share(&self, group_id: &str) -> Result<&Group, Refusal> {

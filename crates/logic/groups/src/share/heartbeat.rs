@@ -17,11 +17,15 @@ pub(crate) fn validate(request: &ShareHeartbeat<'_>) -> Result<(), Refusal> {
         .chain(rack_id)
         .chain(topics.iter().flatten().copied());
     let faults = [
-        (group_id.is_empty(), "the group id is empty"),
-        (member_id.is_empty(), "the member id is empty"),
+        (group_id.trim().is_empty(), "the group id is empty"),
+        (member_id.trim().is_empty(), "the member id is empty"),
+        (rack_id.is_some_and(|id| id.trim().is_empty()), "the rack id is empty"),
         (texts.any(|text| text.len() > limits::TEXT_BYTES), "an id or a name is too long"),
         (member_epoch < LEAVES, "the member epoch is below -1"),
-        (member_epoch == JOINS && topics.is_none(), "a member that joins must send its topics"),
+        (
+            member_epoch == JOINS && topics.as_ref().is_none_or(Vec::is_empty),
+            "a member that joins must send its topics",
+        ),
     ];
     let fault = faults.into_iter().find(|(is_found, _)| *is_found);
     fault.map_or(Ok(()), |(_, fault)| Err(Refusal::new(Error::InvalidRequest, fault)))

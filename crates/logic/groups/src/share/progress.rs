@@ -86,6 +86,7 @@ impl Group {
     /// Plans new starts, each in a new state epoch. The offset -1 leaves a start undecided.
     pub(crate) fn reset(&self, around: &mut Surroundings<'_>, offsets: &[(PartitionId, i64)]) -> Result<(), Refusal> {
         self.check_empty()?;
+        // A request with only misspelt or denied topics must not leave a new group behind.
         if self.epoch.is_none() && !offsets.is_empty() {
             around.records.push(self.raise_epoch());
         }

@@ -102,6 +102,10 @@ fn refused_heartbeats_write_nothing() {
     let records = broker.log.len();
     for (request, error) in [
         (heartbeat("", 0), Error::InvalidRequest),
+        (heartbeat(" ", 0), Error::InvalidRequest),
+        (ShareHeartbeat { group_id: " ", ..heartbeat("a", 0) }, Error::InvalidRequest),
+        (ShareHeartbeat { rack_id: Some(""), ..heartbeat("a", 0) }, Error::InvalidRequest),
+        (ShareHeartbeat { topics: Some(Vec::new()), ..heartbeat("a", 0) }, Error::InvalidRequest),
         (heartbeat("a", -2), Error::InvalidRequest),
         (ShareHeartbeat { topics: None, ..heartbeat("a", 0) }, Error::InvalidRequest),
         (heartbeat("b", 1), Error::UnknownMemberId),
@@ -176,6 +180,7 @@ fn an_id_belongs_to_one_kind_of_group() {
     assert_eq!(commit(&mut broker, "g"), [Ok(()); 2]);
     let errors = [broker.send(&heartbeat("a", 0)).err(), broker.seek(0, 5).err(), broker.forget_topic().err()];
     assert_eq!(errors, [Some(Error::GroupIdNotFound); 3]);
+    assert!(broker.starts().is_empty());
 }
 
 #[test]
