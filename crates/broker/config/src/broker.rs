@@ -1,42 +1,35 @@
-//! Broker settings under Kafka's names, and a few of our own: those that have an effect here, and why the others have
-//! none.
+//! The table of the broker settings that have an effect here. Most have Kafka's names.
 //!
 //! *Which core*: any. *Invariants*: defaults are Kafka's, except where a setting's text says otherwise. Each of Kafka's
 //! settings is in the table, ignored with a notice, or refused with a reason.
 //! *Not here*: the process's own settings (`process`), topics' (`topic`).
 
+mod derive;
 pub(crate) mod ignored;
+mod lookup;
 pub(crate) mod refused;
 #[cfg(test)]
 mod tests;
 
 use std::path::Path;
-use std::time::Duration;
 
 use metadata::controller::balancer::Mode;
-use model::ReplicationDefaults;
 
-use super::process::Derived;
-use super::security::{self, ListenerSettings, SecuritySettings};
-use super::setting::{Setting, settings};
-use super::value::{Kind, Value, at_least, between};
-use super::{suggest, topic};
+pub use derive::ReadPolicy;
+pub(crate) use lookup::{
+    NODE_ID_NAMES, RUN_TIME_ONLY, check_at_start, refusal, suggestion, table, unknown, why_ignored,
+};
+pub use lookup::{check, names, setting, without_effect};
+
+use super::setting::settings;
+use super::topic;
+use super::value::{Kind, at_least, between};
 
 const NEW_PARTITIONS_MAX: i64 = metadata::controller::PARTITIONS_PER_REQUEST_MAX as i64;
 const LOG_DIRS_MAX: usize = 64;
-/// Lower values are raised and not refused, because Kafka and earlier releases start with them.
-const TIER_INTERVAL_MS_MIN: u64 = 10;
 const NO_LIMIT: &str = "9223372036854775807";
 const RACK_SELECTOR: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
 pub(crate) const LEADER_SELECTOR: &str = "org.apache.kafka.common.replica.LeaderSelector";
-
-/// `follower.read.policy`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ReadPolicy {
-    None,
-    Unsafe,
-    Safe,
-}
 
 settings! {
     /// Settings that have an effect here. Fields have the names of their settings, with `_` for `.`. Values are as in
@@ -370,113 +363,6 @@ settings! {
     }
 }
 
-impl BrokerConfig {
-    /// Derives the settings that depend on the number of initial voters, unless they were given.
-    pub(super) fn derive(&mut self, voters: usize, is_given: impl Fn(&str) -> bool) -> Vec<Derived> {
-        self.remote_log_manager_task_interval_ms = self.remote_log_manager_task_interval_ms.max(TIER_INTERVAL_MS_MIN);
-        let ReplicationDefaults { min_insync_replicas: in_sync, replication_factor: replicas, .. } =
-            ReplicationDefaults::of_cluster(voters);
-        let mut derived = Vec::new();
-        let mut derive = |name, value: i32| {
-            derived.push(Derived { name, value: value.to_string(), from: format!("voters: {voters}") });
-        };
-        if voters < 3 && !is_given("offsets.topic.replication.factor") {
-            self.offsets_topic_replication_factor = replicas;
-            derive("offsets.topic.replication.factor", replicas.into());
-        }
-        if voters == 1 {
-            return derived;
-        }
-        if !is_given("default.replication.factor") {
-            self.default_replication_factor = replicas;
-            derive("default.replication.factor", replicas.into());
-        }
-        if !is_given("min.insync.replicas") {
-            self.min_insync_replicas = in_sync;
-            derive("min.insync.replicas", in_sync);
-        }
-        derived
-    }
-
-    pub(super) fn replication_defaults(&self) -> ReplicationDefaults {
-        ReplicationDefaults {
-            min_insync_replicas: self.min_insync_replicas,
-            replication_factor: self.default_replication_factor,
-            offsets_replication_factor: self.offsets_topic_replication_factor,
-        }
-    }
-
-    /// The retention time in ms, from the first of `log.retention.ms`, `.minutes` and `.hours` that is set; -1: no
-    /// limit.
-    pub fn retention_ms(&self) -> i64 {
-        let in_ms = |count: i32, unit_ms: i64| if count < 0 { -1 } else { i64::from(count) * unit_ms };
-        self.log_retention_ms
-            .or(self.log_retention_minutes.map(|minutes| in_ms(minutes, 60_000)))
-            .unwrap_or(in_ms(self.log_retention_hours, 3_600_000))
-    }
-
-    /// How long an object stays in the store after its last use.
-    pub fn remote_delete_delay_ms(&self) -> i64 {
-        self.remote_log_delete_delay_ms.max(self.delete_topic_undo_ms)
-    }
-
-    /// The settings of the coordinators of consumer groups.
-    pub fn groups(&self) -> groups::Settings {
-        groups::Settings {
-            min_session_timeout_ms: self.group_min_session_timeout_ms,
-            max_session_timeout_ms: self.group_max_session_timeout_ms,
-            initial_rebalance_delay_ms: self.group_initial_rebalance_delay_ms,
-            max_group_size: self.group_max_size,
-            consumer_max_size: self.group_consumer_max_size,
-            consumer_max_session_timeout_ms: self.group_consumer_max_session_timeout_ms,
-            share_max_size: self.group_share_max_size,
-            share_max_session_timeout_ms: self.group_share_max_session_timeout_ms,
-            offsets_retention_minutes: self.offsets_retention_minutes,
-            offsets_retention_check_interval_ms: self.offsets_retention_check_interval_ms,
-            offset_metadata_max_bytes: self.offset_metadata_max_bytes,
-            ..groups::Settings::default()
-        }
-    }
-
-    /// The settings of the coordinators of transactions.
-    pub fn transactions(&self) -> transactions::Settings {
-        transactions::Settings {
-            max_timeout_ms: self.transaction_max_timeout_ms,
-            id_expiration_ms: self.transactional_id_expiration_ms,
-            ..transactions::Settings::default()
-        }
-    }
-
-    /// The segment roll time in ms, from `log.roll.ms` if it is set, otherwise from `log.roll.hours`.
-    pub(crate) fn roll_ms(&self) -> i64 {
-        self.log_roll_ms.unwrap_or(i64::from(self.log_roll_hours) * 3_600_000)
-    }
-
-    pub fn read_policy(&self) -> ReadPolicy {
-        match self.follower_read_policy.as_str() {
-            _ if self.replica_selector_class.as_deref() == Some(LEADER_SELECTOR) => ReadPolicy::None,
-            "safe" => ReadPolicy::Safe,
-            "unsafe" => ReadPolicy::Unsafe,
-            _ => ReadPolicy::None,
-        }
-    }
-
-    /// `replica.lag.max.messages`; `None`: no limit.
-    pub fn lag_records_max(&self) -> Option<i64> {
-        (self.replica_lag_max_messages >= 0).then_some(self.replica_lag_max_messages)
-    }
-
-    /// `replica.lag.slow.ms`; `None`: slow followers stay in sync.
-    pub fn lag_slow(&self) -> Option<Duration> {
-        u64::try_from(self.replica_lag_slow_ms).ok().map(Duration::from_millis)
-    }
-
-    /// `queued.max.request.bytes`; `None`: the broker's own bound.
-    pub fn queued_request_bytes_max(&self) -> Option<u64> {
-        u64::try_from(self.queued_max_request_bytes).ok()
-    }
-}
-
 fn check_log_dirs(text: &str) -> Result<(), String> {
     let paths: Vec<&Path> = split_paths(text).collect();
     if paths.len() > LOG_DIRS_MAX {
@@ -495,87 +381,4 @@ pub(super) fn split_paths(text: &str) -> impl Iterator<Item = &Path> {
 
 fn check_rack(text: &str) -> Result<(), String> {
     if text.trim().is_empty() { Err("it is empty".into()) } else { Ok(()) }
-}
-
-/// Settings that a broker can only be started with at their defaults. Other brokers act on them too, so their values
-/// must be in the metadata, where clients put them.
-pub(crate) const RUN_TIME_ONLY: [&str; 7] = [
-    "active.site",
-    "broker.draining",
-    "follower.replication.throttled.rate",
-    "leader.replication.throttled.rate",
-    "log.cleanup.policy",
-    "replica.placement",
-    "unclean.leader.election.enable",
-];
-
-/// Kafka's names for `node-id`.
-pub(crate) const NODE_ID_NAMES: [&str; 2] = ["broker.id", "node.id"];
-
-/// Every Kafka setting that has no effect here, with the reason.
-pub fn without_effect() -> impl Iterator<Item = (&'static str, &'static str)> {
-    ignored::GROUPS.iter().chain(refused::GROUPS).flat_map(|(why, names)| names.iter().map(|name| (*name, *why)))
-}
-
-/// Why a starting broker ignores this setting; `None` if the broker uses or refuses it.
-pub(crate) fn why_ignored(name: &str, text: &str) -> Option<&'static str> {
-    let is_harmless = refused::HARMLESS_VALUES.contains(&(name, &text.replace(' ', "").to_lowercase()));
-    let groups = if is_harmless { refused::GROUPS } else { ignored::GROUPS };
-    groups.iter().find(|(_, names)| names.contains(&name)).map(|(why, _)| *why)
-}
-
-/// The table's row for a setting that has an effect here.
-pub fn setting(name: &str) -> Option<&'static Setting> {
-    BrokerConfig::TABLE.iter().find(|setting| setting.name == name).or_else(|| security::setting(name))
-}
-
-/// The rows of all settings with names like Kafka's.
-pub(crate) fn table() -> impl Iterator<Item = &'static Setting> {
-    BrokerConfig::TABLE.iter().chain(SecuritySettings::TABLE).chain(ListenerSettings::TABLE)
-}
-
-/// Every name in Kafka's configuration, for suggestions and environment variables.
-pub fn names() -> impl Iterator<Item = &'static str> {
-    let acting = table().map(|setting| setting.name);
-    acting.chain(NODE_ID_NAMES).chain(without_effect().map(|(name, _)| name))
-}
-
-/// Checks a name and a value from the operator. The error is a sentence for the operator.
-pub fn check(name: &str, text: &str) -> Result<Value, String> {
-    match setting(name) {
-        Some(setting) => setting.kind.parse(name, text),
-        None if NODE_ID_NAMES.contains(&name) => Err(format!("{name} cannot be changed: it identifies the broker")),
-        None => Err(refusal(name).unwrap_or_else(|| unknown(name, names()))),
-    }
-}
-
-/// As [`check`], for a setting that a broker is started with.
-pub(crate) fn check_at_start(name: &str, text: &str) -> Result<Value, String> {
-    let value = check(name, text)?;
-    if RUN_TIME_ONLY.contains(&name) && setting(name).and_then(|it| it.default) != Some(&value.to_string()) {
-        return Err(format!(
-            "{name} cannot be set at a start, because other brokers must know it too: set it in the running cluster \
-             (chronik config set)"
-        ));
-    }
-    Ok(value)
-}
-
-/// The error for a setting of Kafka's that has no effect here; `None` for any other name.
-pub(super) fn refusal(name: &str) -> Option<String> {
-    let (_, why) = without_effect().find(|(refused, _)| {
-        *refused == name || (name.starts_with("listener.name.") && name.ends_with(&format!(".{refused}")))
-    })?;
-    Some(format!("{name} is a setting of Kafka's that does nothing here: {why}"))
-}
-
-/// Builds the error message for an unknown setting, suggesting the closest match among `candidates`.
-pub(super) fn unknown(name: &str, candidates: impl Iterator<Item = &'static str>) -> String {
-    let hint = suggest::nearest(name, candidates).map_or_else(String::new, |nearest| suggestion(nearest, nearest));
-    format!("there is no setting {name}{hint}")
-}
-
-/// Suggests the setting `name`, spelled as `written`. If that setting has no effect, gives the reason instead.
-pub(super) fn suggestion(written: &str, name: &str) -> String {
-    refusal(name).map_or_else(|| format!("; did you mean {written}?"), |why| format!("; {why}"))
 }
