@@ -89,6 +89,12 @@ impl Assigner {
                 self.coordinators.on_topic_changed(topic);
             }
         }
+        for id in &delta.partitions {
+            // Only the first partition that is added has this index.
+            if let Some(topic) = before.topic(id.topic_id).filter(|topic| topic.partition_count() == id.partition) {
+                self.coordinators.on_topic_grown(topic);
+            }
+        }
         self.note_arrivals(&image, mine.iter().copied().filter(|id| !is_here(&before, *id)));
         // A truncation may have taken a replica out of the table for a moment.
         let is_open = |id| self.replicas.table().get(id).is_some() || self.replicas.states.is_truncating(id);

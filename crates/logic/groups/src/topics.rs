@@ -21,6 +21,9 @@ pub trait Topics {
     /// The topic that has ever had this id; `None` if it is gone for good.
     fn find(&self, id: TopicId) -> Option<KnownTopic>;
 
+    /// 0 if the topic is gone for good.
+    fn partition_count(&self, id: TopicId) -> i32;
+
     /// Whether the leader epoch is from another topic, which had the name while this one was hidden.
     fn has_skipped(&self, _id: TopicId, _epoch: LeaderEpoch) -> bool {
         false

@@ -16,6 +16,10 @@ const TOPIC_ID: TopicId = TopicId([1; 16]);
 struct NoTopics;
 
 impl Topics for NoTopics {
+    fn partition_count(&self, _: TopicId) -> i32 {
+        0
+    }
+
     fn id_of(&self, _: &str) -> Option<TopicId> {
         None
     }

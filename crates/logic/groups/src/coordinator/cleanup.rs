@@ -73,7 +73,7 @@ impl Groups {
     /// Must be called when a topic was hidden, undeleted, renamed or removed. `before` is what it was until then.
     pub fn on_topic_changed(&mut self, now: Now, before: &KnownTopic, effects: &mut Effects) {
         if self.stage == Stage::Loaded && self.topics.find(before.id).is_none() {
-            self.shares.on_topic_purged(now, before.id.into());
+            self.shares.wake_groups_of(now, before.id.into());
         }
         let has_offsets = [&before.name, &before.parking()].iter().any(|name| self.topic_names.get(name).is_some());
         if has_offsets && self.stage == Stage::Loaded {

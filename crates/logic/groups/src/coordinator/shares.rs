@@ -171,7 +171,9 @@ impl Groups {
     ) -> Result<(T, Vec<Record>), Refusal> {
         self.check_member_request(group_id)?;
         if self.entries.contains_key(group_id) {
-            return Err(Refusal::new(Error::GroupIdNotFound, "the group is not a share group: use another group id"));
+            let why =
+                "the group is a consumer group, not a share group: use another group id, or delete the group first";
+            return Err(Refusal::new(Error::GroupIdNotFound, why));
         }
         let room = |budget| self.allowance.room(budget, !self.shares.has(group_id));
         let room = Memory { groups: room(Budget::Groups), members: room(Budget::Members) };

@@ -12,7 +12,7 @@ use model::{PartitionId, TopicId};
 use super::{Group, Surroundings};
 use crate::memory::{ranges_bytes, share_topic_bytes};
 use crate::record::share::{Change, PartitionCounts, PartitionState};
-use crate::{Budget, Error, ProgressStatus, Record, Refusal, Settings, limits};
+use crate::{Budget, Error, ProgressStatus, Record, Refusal, Settings, Topics, limits};
 
 #[derive(Debug, Default)]
 pub(super) struct Topic {
@@ -72,15 +72,27 @@ impl Group {
         id: TopicId,
         present: i32,
     ) -> Result<(), Refusal> {
-        let before = self.counts(id);
-        if before.is_none_or(|before| before.present < present) {
-            let first =
-                before.filter(|_| !around.settings.share_faults.start_added_at_latest).map_or(present, |it| it.first);
-            let counts = Some(PartitionCounts { first, present });
-            around.take(Budget::Groups, share_topic_bytes(&self.id, counts) - share_topic_bytes(&self.id, before))?;
-            around.records.push(Change::Topic(id, counts).write(&self.id));
+        if let Some((change, bytes)) = self.growth(around.settings, id, present) {
+            around.take(Budget::Groups, bytes)?;
+            around.records.push(change.write(&self.id));
         }
         Ok(())
+    }
+
+    /// The [`Group::growth`] of all the group's topics.
+    pub(crate) fn growths(&self, settings: &Settings, topics: &dyn Topics) -> Vec<(Change<'static>, usize)> {
+        let counted = self.topics.iter().filter(|(_, topic)| topic.counts.is_some());
+        counted.filter_map(|(&id, _)| self.growth(settings, id, topics.partition_count(id.into()))).collect()
+    }
+
+    /// The change that counts the partitions that are new to the group, and its charge.
+    fn growth(&self, settings: &Settings, id: TopicId, present: i32) -> Option<(Change<'static>, usize)> {
+        let before = self.counts(id);
+        before.is_none_or(|before| before.present < present).then(|| {
+            let first = before.filter(|_| !settings.share_faults.start_added_at_latest).map_or(present, |it| it.first);
+            let counts = Some(PartitionCounts { first, present });
+            (Change::Topic(id, counts), share_topic_bytes(&self.id, counts) - share_topic_bytes(&self.id, before))
+        })
     }
 
     /// Plans new starts, each in a new state epoch. The offset -1 leaves a start undecided.

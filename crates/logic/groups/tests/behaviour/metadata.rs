@@ -18,6 +18,8 @@ pub(crate) struct Metadata {
     used_ids: RefCell<Vec<TopicId>>,
     /// The first id of each topic that has got another.
     pub first_ids: RefCell<BTreeMap<TopicId, TopicId>>,
+    /// Only of the topics whose growth a test reports.
+    pub partition_counts: RefCell<BTreeMap<TopicId, i32>>,
 }
 
 impl Metadata {
@@ -67,6 +69,10 @@ impl Topics for Metadata {
     fn find(&self, id: TopicId) -> Option<KnownTopic> {
         let id = self.first_ids.borrow().get(&id).copied().unwrap_or(id);
         self.kept.borrow().iter().find(|topic| topic.id == id).cloned()
+    }
+
+    fn partition_count(&self, id: TopicId) -> i32 {
+        self.partition_counts.borrow().get(&id).copied().unwrap_or(0)
     }
 
     fn has_skipped(&self, _: TopicId, epoch: LeaderEpoch) -> bool {

@@ -20,6 +20,10 @@ impl Topics for Context {
         image.topic_known_as(id.into()).filter(|topic| keeps_hidden || !topic.is_hidden()).map(|topic| known(topic))
     }
 
+    fn partition_count(&self, id: record::TopicId) -> i32 {
+        self.image().topic_known_as(id.into()).map_or(0, |topic| topic.partition_count())
+    }
+
     fn has_skipped(&self, id: record::TopicId, epoch: LeaderEpoch) -> bool {
         self.image().topic_known_as(id.into()).is_some_and(|topic| topic.has_skipped(epoch))
     }
@@ -30,6 +34,12 @@ fn known(topic: &Topic) -> KnownTopic {
 }
 
 impl GroupCoordinators {
+    pub(crate) fn on_topic_grown(self: &Rc<Self>, topic: &Topic) {
+        for coordinator in self.all() {
+            coordinator.act(self, |groups, now, _| groups.on_topic_grown(now, topic.id));
+        }
+    }
+
     /// The shard has just adopted an image in which this topic is hidden, undeleted, renamed or gone.
     pub(crate) fn on_topic_changed(self: &Rc<Self>, before: &Topic) {
         for coordinator in self.all() {

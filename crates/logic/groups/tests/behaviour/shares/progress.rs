@@ -35,6 +35,26 @@ fn added_partitions_start_at_zero_even_if_the_group_was_empty() {
 }
 
 #[test]
+fn an_empty_group_gets_its_start_in_added_partitions_once_the_budget_allows() {
+    for misses_growth in [false, true] {
+        let (mut broker, id) = (with_topic(1), id_of("t", 0));
+        broker.seek(0, 4).unwrap();
+        broker.metadata.partition_counts.borrow_mut().insert(id.into(), 3);
+        let unlimited = std::mem::replace(&mut broker.memory_limit, broker.groups.memory());
+        if misses_growth {
+            broker.fail_over()
+        } else {
+            broker.call(|it, now, _| it.on_topic_grown(now, id))
+        }
+        broker.advance_to(5_000);
+        assert_eq!(broker.starts(), [4]);
+        broker.memory_limit = unlimited;
+        broker.advance_to(10_000);
+        assert_eq!(broker.starts(), [4, 0, 0]);
+    }
+}
+
+#[test]
 fn a_load_fences_earlier_leaders_at_later_coordinators_too() {
     for (is_faulty, result) in [(false, Err(Fenced)), (true, Ok(()))] {
         let mut broker = joined(1);
