@@ -177,13 +177,13 @@ fn a_share_group_moves_with_its_start_offsets_and_configs() {
     let it = TakeOver::new(brokers[0].bootstrap(), brokers[1].bootstrap());
     it.from.run("topic create t");
     it.from.feed("produce t", "a\nb\nc\n");
-    it.from.run("group config q --set share.auto.offset.reset=earliest");
+    it.from.run("group config q --set share.auto.offset.reset=earliest --set share.assignment.interval.ms=500");
     assert_eq!(it.from.run("consume t -g q --share -n 1"), "a\n");
     it.ends(COPY, 0, "finished records beyond those offsets are delivered again");
     it.here.run("group seek q -t t --to end --yes");
     it.ends("group --all", 1, "another kind of group has its name");
     it.here.run("group delete q --yes");
-    it.ends("group --all", 0, "moved with 1 offset and 1 config");
+    it.ends("group --all", 0, "moved with 1 offset and 2 configs");
     it.ends("group q", 0, "moved already");
     assert!(it.here.run("group config q").contains("earliest"));
     assert_eq!(it.here.run("consume t -g q --share -e"), "b\nc\n");

@@ -3,7 +3,7 @@
 //! *Which core*: any. *Not here*: checking and storing a client's change (`metadata::controller`).
 
 use metadata::controller::group_configs::{
-    Bounded, CHOICES, GroupBounds, HEARTBEAT_INTERVAL, NUMBERS, SESSION_TIMEOUT, settings_of,
+    Bounded, CHOICES, GroupBounds, HEARTBEAT_INTERVAL, NUMBERS, SESSION_TIMEOUT, WITHOUT_EFFECT, settings_of,
 };
 use metadata::image::Configs;
 use model::share::ShareConfig;
@@ -96,7 +96,11 @@ pub fn describe(stored: Option<&Configs>, running: &Running<'_>) -> Vec<Describe
         let default = Synonym { name: it.name, value: it.words[0].to_owned(), source: Source::Default };
         describe(it.name, own(it.name).unwrap_or_else(|| default.value.clone()), vec![default], config_type, it.doc)
     });
-    let mut all = Vec::from_iter(numbers.into_iter().chain(choices));
+    let others = WITHOUT_EFFECT.map(|name| {
+        let doc = "It has no effect: the coordinator paces its assignors by the size of the group.";
+        describe(name, own(name).unwrap_or_else(|| "0".to_owned()), Vec::new(), ConfigType::Int, doc)
+    });
+    let mut all = Vec::from_iter(numbers.into_iter().chain(choices).chain(others));
     all.sort_unstable_by_key(|it| it.name);
     all
 }

@@ -56,6 +56,9 @@ const RENEWAL: Choice = Choice {
 };
 pub const CHOICES: [Choice; 3] = [OFFSET_RESET, ISOLATION, RENEWAL];
 
+/// Numbers that are only stored, so that what is written for Kafka works. Assignors here are paced by their work.
+pub const WITHOUT_EFFECT: [&str; 2] = ["consumer.assignment.interval.ms", "share.assignment.interval.ms"];
+
 /// Longest value, which may have spaces around its number.
 const VALUE_BYTES_MAX: usize = 64;
 
@@ -109,7 +112,8 @@ impl GroupBounds {
     pub(super) fn check(&self, configs: &Configs, level: u32) -> Result<(), String> {
         for (name, value) in configs {
             self.check_one(name, value)?;
-            if name.starts_with("share.") && level < level::SHARE_GROUPS {
+            // An earlier release knows only these two.
+            if ![SESSION_TIMEOUT, HEARTBEAT_INTERVAL].contains(&&**name) && level < level::SHARE_GROUPS {
                 return Err(format!("{name} is refused until the upgrade of the cluster is complete."));
             }
         }
@@ -127,6 +131,10 @@ impl GroupBounds {
             let is_known = choice.position(value).is_some() || (name == OFFSET_RESET.name && age_ms(value).is_some());
             let is_valid = is_known && value.len() <= VALUE_BYTES_MAX;
             return is_valid.then_some(()).ok_or_else(|| format!("Invalid value for {name}. {}", choice.doc));
+        }
+        if WITHOUT_EFFECT.contains(&name) {
+            let is_valid = number(value).is_some_and(|number| number >= 0);
+            return is_valid.then_some(()).ok_or_else(|| format!("{name} must be a number from 0"));
         }
         if !NUMBERS.contains(&name) {
             let known = [&NUMBERS[..], &CHOICES.map(|choice| choice.name)].concat().join(", ");
@@ -238,6 +246,9 @@ mod tests {
             assert!(check(&[(SESSION_TIMEOUT, value)]).unwrap_err().contains("group.consumer.max.session.timeout.ms"));
         }
         assert!(check(&[(SESSION_TIMEOUT, "12"), (HEARTBEAT_INTERVAL, "12")]).unwrap_err().contains("greater"));
+        for name in WITHOUT_EFFECT {
+            assert_eq!(["0", "-1", "soon"].map(|value| check(&[(name, value)]).is_ok()), [true, false, false]);
+        }
         assert!(check(&[("streams.session.timeout.ms", "50")]).unwrap_err().contains("Unknown group config"));
         assert_eq!(BOUNDS.of(SESSION_TIMEOUT).in_force(Some(&"100".to_owned())), 60);
     }
