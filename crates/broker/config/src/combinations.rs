@@ -157,11 +157,15 @@ impl Review {
         for config in NUMBERS {
             let (Bounded { min, default, max }, [lower, name, upper]) = (bounds.of(config), settings(config));
             if !(min..=max).contains(&default) {
-                let bound = if default < min { lower } else { upper };
-                let why = format!("groups would get {default}, but may only have {min} to {max}");
-                // Earlier releases ignored the settings of share groups, so a broker that has them must still start.
-                let report = if config.starts_with("share.") { Self::doubt } else { Self::refuse };
-                report(self, given_of(name, bound), why, &format!("set {name} between {lower} and {upper}"));
+                let (side, bound, limit) = if default < min { ("below", lower, min) } else { ("above", upper, max) };
+                let why = format!(
+                    "the default for groups, {default}, is {side} the limit for a group's own {config}, {limit}"
+                );
+                let remedy = format!("keep {name} between {lower} and {upper}");
+                match crate::once_ignored::setting(name) {
+                    Some(_) => self.doubt(given_of(name, bound), why + ", but still applies", &remedy),
+                    None => self.refuse(given_of(name, bound), why, &remedy),
+                }
             }
         }
         for (interval, timeout) in HEARTBEATS {
@@ -281,6 +285,7 @@ mod tests {
             ("log.cleaner.min.compaction.lag.ms = 2; log.cleaner.max.compaction.lag.ms = 1", "cannot be kept"),
             ("log.dir.usage.policy = 'delete-oldest'", "set log.dir.usage.max.percent"),
             ("message.max.bytes = 200_000_000", "raise socket.request.max.bytes"),
+            ("group.share.record.lock.duration.ms = 5000", "5000, is below the limit"),
             ("max.connections = 0", "no client can connect"),
             (
                 &format!(

@@ -17,6 +17,7 @@ pub mod deleting;
 mod file;
 pub mod group;
 mod journal;
+mod once_ignored;
 mod print;
 pub mod process;
 pub mod reference;
@@ -292,6 +293,7 @@ struct Layers {
     /// The node's id under Kafka's names.
     node_ids: BTreeMap<String, (value::Value, Origin)>,
     notices: Vec<String>,
+    doubts: Vec<Doubt>,
     errors: Vec<ConfigError>,
 }
 
@@ -305,7 +307,11 @@ impl Layers {
                 self.errors.push(ConfigError::Invalid { origin: given.origin, why });
             } else if let Err(why) = self.assign(&given) {
                 let why = if given.has_misplaced_secret() { hidden_refusal(&given.name) } else { why };
-                self.errors.push(ConfigError::Invalid { origin: given.origin, why });
+                let error = ConfigError::Invalid { origin: given.origin, why };
+                match once_ignored::setting(&given.name) {
+                    Some(setting) => self.ignore(setting, &error.to_string()),
+                    None => self.errors.push(error),
+                }
             }
         }
     }
@@ -360,6 +366,7 @@ impl Layers {
 
     fn finish(mut self, mode: Option<Mode>, machine: &Machine) -> Result<Config, ConfigErrors> {
         self.merge_node_ids();
+        self.ignore_late_heartbeats();
         let listeners = match self.security.listeners(&mut self.process, |name| self.origins.contains_key(name)) {
             Ok(listeners) => listeners,
             Err(_) if !self.errors.is_empty() => return Err(ConfigErrors(self.errors)),
@@ -408,7 +415,7 @@ impl Layers {
             fetched_bytes_max: None,
             log_limits: None,
             lines,
-            doubts: [doubts, open_doors].concat(),
+            doubts: [self.doubts, doubts, open_doors].concat(),
             notices: self.notices,
         })
     }
