@@ -15,10 +15,18 @@ const TIMES: Units = &[
     (3_600_000, &["h", "hr", "hrs", "hour", "hours"]),
     (60_000, &["min", "m", "mins", "minute", "minutes"]),
     (1000, &["s", "sec", "secs", "second", "seconds"]),
-    (1, &["ms", "millisecond", "milliseconds"]),
+    (1, &["ms", "msec", "millis", "millisecond", "milliseconds"]),
     // These stand after the unit that divides every number, so they are only read.
-    (7 * DAY_MS, &["w", "week", "weeks"]),
+    (7 * DAY_MS, &["w", "wk", "wks", "week", "weeks"]),
     (365 * DAY_MS, &["y", "year", "years"]),
+];
+const NS_PER_MS: u64 = 1_000_000;
+/// What an age may have beside [`TIMES`], in nanoseconds and in exactly this case. Months and years are averages.
+const AGES: Units = &[
+    (31_557_600_000 * NS_PER_MS, &["y", "yr", "yrs", "year", "years"]),
+    (2_630_016_000 * NS_PER_MS, &["M", "month", "months"]),
+    (1000, &["us", "µs", "usec"]),
+    (1, &["ns", "nsec", "nanos"]),
 ];
 const SIZES: Units = &[
     (1 << 40, &["TiB", "Ti", "T"]),
@@ -78,17 +86,25 @@ impl Unit {
     }
 }
 
+fn sum(text: &str, units: Units) -> Option<u64> {
+    sum_by(text, |name| find(name, units))
+}
+
+fn find(name: &str, units: Units) -> Option<u64> {
+    units.iter().find(|(_, names)| names.iter().any(|it| it.eq_ignore_ascii_case(name))).map(|(unit, _)| *unit)
+}
+
 /// Adds up terms such as `1h 30min` or `1.5GiB`.
-fn sum(mut text: &str, units: Units) -> Option<u64> {
+fn sum_by(mut text: &str, unit_of: impl Fn(&str) -> Option<u64>) -> Option<u64> {
     let mut total = None;
     while !text.is_empty() {
         let (number, rest) = text.split_at(text.find(char::is_alphabetic)?);
         let (name, rest) = rest.split_at(rest.find(|it: char| !it.is_alphabetic()).unwrap_or(rest.len()));
-        let (unit, _) = units.iter().find(|(_, names)| names.iter().any(|it| it.eq_ignore_ascii_case(name)))?;
+        let unit = unit_of(name)?;
         let (whole, fraction) = number.trim().split_once('.').unwrap_or((number.trim(), ""));
         let digits: u64 = format!("{whole}{fraction}").parse().ok()?;
         let scale = 10_u128.checked_pow(fraction.len().try_into().ok()?)?;
-        let term = u64::try_from((u128::from(digits) * u128::from(*unit)).div_ceil(scale)).unwrap_or(u64::MAX);
+        let term = u64::try_from((u128::from(digits) * u128::from(unit)).div_ceil(scale)).unwrap_or(u64::MAX);
         (total, text) = (Some(term.saturating_add(total.unwrap_or(0))), rest);
     }
     total
@@ -103,6 +119,16 @@ fn exact(amount: u64, units: Units) -> String {
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
     let unit = if text.trim().parse::<f64>().is_ok() { "s" } else { "" };
     Unit::Time(1).read(&format!("{text}{unit}")).map(Duration::from_millis)
+}
+
+/// Parses how long ago something was. `M` counts months, so the caller must say how it has read that.
+pub fn parse_age(text: &str) -> Option<Duration> {
+    let unit_ns = |name: &str| match AGES.iter().find(|(_, names)| names.contains(&name)) {
+        Some((ns, _)) => Some(*ns),
+        None => find(name, TIMES).map(|ms| ms * NS_PER_MS),
+    };
+    // `+5m` may mean the future.
+    sum_by(&text.replace(char::is_whitespace, ""), unit_ns).filter(|_| !text.contains('+')).map(Duration::from_nanos)
 }
 
 /// A duration, or `unlimited`.
@@ -193,6 +219,21 @@ mod tests {
             assert_eq!(plain_value(name, written).as_deref(), Ok(plain), "{name}={written}");
         }
         assert_eq!(["90", "1.5min"].map(parse_duration), [90, 90].map(|it| Ok(Duration::from_secs(it))));
+    }
+
+    #[test]
+    fn an_age_keeps_its_released_spellings() {
+        for (text, ms) in [
+            ("1h 30m", 5_400_000),
+            ("1.5 days", 129_600_000),
+            ("1wk", 604_800_000),
+            ("1M1m", 2_630_076_000),
+            ("1y", 31_557_600_000),
+            ("1msec 1 000us 1000000ns", 3),
+        ] {
+            assert_eq!(parse_age(text), Some(Duration::from_millis(ms)), "{text}");
+        }
+        assert_eq!(["", "5", "m", "+5m", "5 moons"].map(parse_age), [None; 5]);
     }
 
     #[test]
