@@ -37,7 +37,7 @@ pub(crate) struct Args {
     #[arg(required = true, value_name = "TOPIC")]
     topics: Vec<String>,
     #[arg(long, value_name = "POSITION", allow_hyphen_values = true, alias = "offset", short_alias = 'o')]
-    #[arg(help = format!("Where to begin in each partition, unless the group has an offset there: {FORMS} [default: start]"))]
+    #[arg(help = format!("Where to begin in each partition, unless the group has an offset there: {FORMS} [default: start; a share group begins at its share.auto.offset.reset instead]"))]
     from: Option<Position>,
     /// Only these partitions [default: all]
     #[arg(short, long, value_name = "N,..", value_delimiter = ',', conflicts_with = "group")]
@@ -46,8 +46,9 @@ pub(crate) struct Args {
     /// what `head` drops counts as printed
     #[arg(short, long)]
     group: Option<String>,
-    /// Joins the group as a share group, and accepts the records that it prints. With -e, it stops when the group has
-    /// finished the present records
+    /// Joins the group as a share group, and accepts the records that it prints. A new share group begins at the end,
+    /// unless `group seek --share` or `group config` says otherwise. With -e, it stops when the group has finished the
+    /// present records
     #[arg(long, requires = "group", conflicts_with_all = ["from", "partition", "uncommitted"])]
     share: bool,
     /// Stops after this many records

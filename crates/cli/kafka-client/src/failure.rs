@@ -48,9 +48,11 @@ pub fn check_allowed(what: &str, code: i16) -> Result<(), Failure> {
             "Describe and DescribeConfigs to look at it; Write to produce; Read to consume; Create, Alter, \
              AlterConfigs or Delete to change it",
         ),
-        Some(ResponseError::GroupAuthorizationFailed) => {
-            ("the group", "Describe to look at it; Read to consume or to change its offsets; Delete to delete it")
-        }
+        Some(ResponseError::GroupAuthorizationFailed) => (
+            "the group",
+            "Describe to look at it; Read to consume or to change its offsets; Delete to delete it; \
+             DescribeConfigs and AlterConfigs to see and change its configs",
+        ),
         Some(ResponseError::TransactionalIdAuthorizationFailed) => {
             ("the transactional id", "Describe to look at it; Write to abort")
         }
@@ -74,4 +76,18 @@ pub fn check(what: &str, code: i16, message: Option<&StrBytes>) -> Result<(), Fa
         message => format!("{what}: {}", reason(error, message)),
     };
     Err(if error.is_retriable() { Failure::Transient(text) } else { Failure::Final(text) })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_denial_of_a_resource_with_configs_names_their_rights() {
+        use ResponseError::*;
+        for error in [ClusterAuthorizationFailed, TopicAuthorizationFailed, GroupAuthorizationFailed] {
+            let said = check_allowed("it", error.code()).unwrap_err().to_string();
+            assert!(said.contains("DescribeConfigs") && said.contains("AlterConfigs"), "{said}");
+        }
+    }
 }

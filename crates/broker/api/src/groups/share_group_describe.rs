@@ -35,7 +35,13 @@ async fn describe(broker: &Broker, group_id: GroupId, operations: i32) -> Descri
             .with_assignor_name(group.assignor.into())
             .with_members(group.members.into_iter().map(describe_member).collect()),
         Err(error) => {
-            let why = || format!("Group {} not found, or it is not a share group.", group_id.as_str()).into();
+            let why = || {
+                format!(
+                    "Group {} not found, or it is not a share group: list the groups to see their types.",
+                    group_id.as_str()
+                )
+                .into()
+            };
             let message = (error == Error::GroupIdNotFound).then(why);
             DescribedGroup::default().with_error_code(error.code()).with_error_message(message)
         }

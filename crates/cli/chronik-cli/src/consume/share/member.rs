@@ -100,6 +100,11 @@ impl Heartbeats {
                 request.member_epoch = JOINING_EPOCH;
                 response = coordinator.call(&*request)?;
             }
+            // A join creates a missing group, so this one is of another kind.
+            if response.error_code == GroupIdNotFound.code() {
+                let remedy = "leave out --share, name another group, or run `chronik group delete` first";
+                return Err(format!("group {group} is not a share group: {remedy}").into());
+            }
             check(&format!("cannot join share group {group}"), response.error_code, response.error_message.as_ref())?;
             Ok(response)
         })?;
