@@ -599,6 +599,23 @@ tests:
           - {labels: '{alertname="ChronikGroupLagGrows", cluster="bad"}', value: 1}
           - {labels: '{alertname="ChronikTrouble", cluster="bad"}', value: 1}
 
+  - name: share groups give up records, one of them before its first scrape; old counts are no trouble
+    interval: 1m
+    input_series:
+      - *scraped
+      - {series: 'chronik_share_records_given_up_total{cluster="good", instance="1"}', values: 5x80}
+      - {series: 'chronik_group_records_given_up_total{cluster="good", instance="1", group="old", topic="t"}', values: 5x80}
+      - {series: 'chronik_share_records_given_up_total{cluster="bad", instance="1"}', values: 5x70 7x9}
+      - {series: 'chronik_group_records_given_up_total{cluster="bad", instance="1", group="old", topic="t"}', values: 5x80}
+      - {series: 'chronik_group_records_given_up_total{cluster="bad", instance="1", group="known", topic="t"}', values: 0x70 1x9}
+      - {series: 'chronik_group_records_given_up_total{cluster="bad", instance="1", group="new", topic="t"}', values: _x71 1x9}
+    promql_expr_test:
+      - expr: group by (alertname, cluster, group) (last_over_time(ALERTS{alertstate="firing"}[2d]))
+        eval_time: 80m
+        exp_samples:
+          - {labels: '{alertname="ChronikRecordsGivenUp", cluster="bad", group="known"}', value: 1}
+          - {labels: '{alertname="ChronikRecordsGivenUp", cluster="bad", group="new"}', value: 1}
+
   - name: the store fails, which explains the backlog; a short outage is no trouble
     interval: 1m
     input_series:

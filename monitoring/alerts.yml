@@ -425,6 +425,22 @@ groups:
           description: "A group falls further and further behind. See docs/operate/topics.md#lag."
           runbook: docs/operate/troubleshooting.md#chronikgrouplaggrows
 
+      # A group's series may begin above 0, which increase() misses. The broker's total tells that from a gap in the scrapes.
+      - alert: ChronikRecordsGivenUp
+        expr: |
+          group by (cluster, group, topic) (
+            (
+              increase(chronik_group_records_given_up_total[1h]) > 0
+              or (chronik_group_records_given_up_total > 0 unless chronik_group_records_given_up_total offset 1h)
+            )
+            and on (cluster, instance) increase(chronik_share_records_given_up_total[1h]) > 0
+          )
+        labels: {severity: warning}
+        annotations:
+          summary: "Share group {{ $labels.group }} has given up records of {{ $labels.topic }} within the last hour"
+          description: "No member of a share group has accepted some records within their delivery limit. The leader's log has their offsets. See docs/operate/topics.md#share-groups-as-queues."
+          runbook: docs/operate/troubleshooting.md#chronikrecordsgivenup
+
       # A new leader counts the silence from 0. The range keeps the alert up meanwhile.
       - alert: ChronikCopyStalled
         expr: count by (cluster) (max by (cluster, topic) (max_over_time(chronik_topic_import_silence_seconds[3m])) > 60)

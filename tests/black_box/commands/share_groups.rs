@@ -47,6 +47,18 @@ fn a_member_takes_only_what_it_prints_and_the_commands_manage_its_group() {
     assert_eq!(says(&broker, "consume t -g q --share -e", "", 0, "begins at the end of t"), "");
     run(&broker, "group delete q --yes", "");
     says(&broker, "group describe q", "", 1, "there is no group q");
+    run(&broker, "group seek q -t t --to end --yes", "");
+    says(&broker, "consume t -g q --share -e", "", 1, "leave out --share");
+}
+
+#[test]
+fn the_lag_of_an_empty_group_includes_added_partitions() {
+    let broker = with_backlog();
+    run(&broker, "topic alter t -p 2 --yes", "");
+    run(&broker, "produce t -p 1", "f\ng\n");
+    eventually(LIMIT, "the metrics show it", || (sum(&broker, "chronik_group_lag{") == 7.0).then_some(()));
+    assert_eq!(describe(&broker)["lag"], 7);
+    assert!(broker.admin_get("/?group=q").unwrap().contains(">t-1<"));
 }
 
 #[test]
@@ -59,12 +71,26 @@ fn a_record_that_cannot_be_printed_is_given_up_and_the_page_and_the_metrics_show
         assert!(String::from_utf8_lossy(&output.stderr).contains("cannot write the output"), "{output:?}");
         eventually(LIMIT, "the record is released", || (sum(&broker, "chronik_share_locks{") == 0.0).then_some(()));
     }
+    run(&broker, "group seek <i> --share -t t --to start --yes", "");
+    run(&broker, "consume t -g <i> --share -n 1", "");
+    let counted = [
+        "chronik_share_records_given_up_total",
+        "chronik_group_records_given_up_total{group=\"q\",topic=\"t\"",
+        "chronik_group_records_accepted_total{group=\"<i>\",topic=\"t\"",
+    ];
     let lag = || sum(&broker, "chronik_group_lag{group=\"q\",topic=\"t\"}");
     eventually(LIMIT, "the metrics show it", || {
-        (lag() == 4.0 && sum(&broker, "chronik_share_records_given_up_total") == 1.0).then_some(())
+        (lag() == 4.0 && counted.iter().all(|series| sum(&broker, series) == 1.0)).then_some(())
     });
     let page = broker.admin_get("/?group=q").unwrap();
     assert!(["Start offset", "t-0", "Given up"].iter().all(|it| page.contains(it)), "{page}");
+    for (path, has_other) in [("/?group=q", false), ("/?topic=t", true), ("/?view=groups", true)] {
+        let page = broker.admin_get(path).unwrap();
+        let (_, rows) = page.split_once("Given up</th></tr>").unwrap();
+        let (worst, rest) = rows.split_once("</tr>").unwrap();
+        assert!(worst.contains(">q<") && worst.contains(">t<") && worst.ends_with(">1</td>"), "{worst}");
+        assert_eq!(rest.contains(">&lt;i&gt;<"), has_other, "{rest}");
+    }
     assert_eq!(run(&broker, "consume t -g q --share -e", ""), "b\nc\nd\ne\n");
 }
 

@@ -1,6 +1,7 @@
 //! A real Prometheus watches a cluster that works, and then fails step by step.
 
 use std::collections::BTreeSet;
+use std::process::Command;
 use std::time::Duration;
 
 use harness::broker::ADMIN_OFFSET;
@@ -8,8 +9,8 @@ use rdkafka::consumer::{BaseConsumer, Consumer};
 
 use super::prometheus::Prometheus;
 use super::{dashboard_queries, names};
-use crate::support::broker::{Broker, Options};
-use crate::support::clients::{program, run};
+use crate::support::broker::{Broker, Options, cli};
+use crate::support::clients::{program, run, succeed};
 use crate::support::cluster::{Cluster, LIMIT, NODES};
 use crate::support::pump::Pump;
 use crate::support::store::{Store, await_reported};
@@ -72,6 +73,8 @@ fn prometheus_fills_the_dashboard_and_raises_the_alerts_of_a_failing_cluster() {
     config.set("group.id", "readers").set("auto.offset.reset", "earliest").set("auto.commit.interval.ms", "200");
     let consumer: BaseConsumer = config.create().unwrap();
     consumer.subscribe(&["orders"]).unwrap();
+    let share = format!("-b {} consume orders -g workers --share -n 1", cluster.bootstrap());
+    succeed(Command::new(cli()).args(share.split(' ')));
     // The panel of errors needs one.
     assert_ne!(cluster.create_topic(1, "orders"), 0);
 

@@ -8,6 +8,7 @@ pub(super) mod broker;
 mod copies;
 pub(super) mod group;
 mod groups;
+mod queues;
 mod rates;
 mod tiers;
 pub(super) mod transactions;
@@ -22,6 +23,7 @@ use metrics::{Lists, Metrics, State};
 use model::BrokerId;
 use serde::{Deserialize, Serialize};
 
+use super::excerpt::{Excerpt, label};
 use super::history::{History, Sample};
 use super::lag::{self, watch::Watch};
 use super::{now, timeline};
@@ -49,6 +51,15 @@ pub(super) struct Question {
     pub(super) logs: Option<lag::leaders::Asked>,
 }
 
+impl Question {
+    fn matches_group(&self, id: &str) -> bool {
+        match &self.group {
+            Some(asked) => label(id) == asked.label,
+            None => self.filter.is_empty() || id.to_lowercase().contains(&self.filter),
+        }
+    }
+}
+
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Report {
@@ -68,7 +79,7 @@ pub(super) struct Report {
     pub(super) groups: Vec<Group>,
     /// The number of groups that match the filter.
     pub(super) group_count: usize,
-    pub(super) queues: groups::Queues,
+    pub(super) queues: Excerpt<queues::Queue>,
     /// Repeats [`Question::groups_of`]. An earlier build ignores that, and lists the groups of all topics.
     pub(super) groups_of: Option<String>,
     /// This and the following answer the question's fields of the same names. An earlier build gives none.
@@ -196,7 +207,7 @@ impl Reporter {
             replicas: replicas(question, lists),
             groups,
             group_count,
-            queues: groups::Queues::of(metrics),
+            queues: queues::worst(lists, question),
             groups_of: question.groups_of.clone(),
             ..Report::default()
         };

@@ -18,6 +18,7 @@ mod metadata;
 mod names;
 mod partition;
 mod process;
+mod queue;
 mod render;
 mod security;
 mod shard;
@@ -37,6 +38,7 @@ pub use partition::PartitionMetrics;
 pub(crate) use partition::{LeaderMetrics, PartitionCounters};
 pub(crate) use process::ProcessMetrics;
 pub use process::State;
+pub use queue::{QueueCounts, QueueFigures};
 pub use render::Renderer;
 pub use security::{SecurityMetrics, StoreMetrics};
 pub use shard::ShardMetrics;
@@ -111,7 +113,7 @@ const OF_PAGE: [Metric; 3] = [
 ];
 
 /// Every metric that is rendered, in groups. Each group has a title, sentences about its labels, and its metrics.
-pub fn tables() -> [(&'static str, &'static str, &'static [Metric]); 16] {
+pub fn tables() -> [(&'static str, &'static str, &'static [Metric]); 17] {
     [
         ("Requests, produce, flush, memory", "The gauges have the label `shard`.", ShardMetrics::TABLE),
         (
@@ -132,6 +134,12 @@ pub fn tables() -> [(&'static str, &'static str, &'static [Metric]); 16] {
             "The labels are `state`, `group`, `topic` and `partition`. `--no-partition-metrics` turns the metrics of\n\
              partitions off.",
             &OF_GROUPS,
+        ),
+        (
+            "Share groups, by the leaders of their partitions",
+            "The labels are `group`, `topic` and `shard`. A broker shows up to 1,000 series of each metric, first those of\n\
+             groups that give up records. A series ends after a day without deliveries. `chronik_share_*` has the totals.",
+            &queue::OF_QUEUES,
         ),
         ("Tiered storage", "These metrics have the label `topic`. Only tiered topics have them.", TierMetrics::TABLE),
         (

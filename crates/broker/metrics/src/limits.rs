@@ -11,3 +11,6 @@ pub(crate) const GROUPS_SHOWN_MAX: usize = 1_000;
 
 /// Maximum number of committed offsets of consumer groups on one metrics page; each takes about 300 bytes.
 pub(crate) const GROUP_OFFSETS_SHOWN_MAX: usize = 5_000;
+
+/// Maximum number of series of each metric that has a share group, a topic and a shard.
+pub(crate) const QUEUES_SHOWN_MAX: usize = 1_000;

@@ -1,4 +1,4 @@
-//! The partitions and transactions that the shards have published last.
+//! The partitions, transactions and queues that the shards have published last.
 //!
 //! *Which core*: the admin thread. *Why* they are kept here: a shard publishes a list only when it has changed.
 
@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use crate::Metrics;
 use crate::partition::PartitionMetrics;
+use crate::queue::QueueFigures;
 use crate::transaction::OpenTransaction;
 
 /// The lists of each shard.
@@ -15,6 +16,7 @@ pub struct Lists(Vec<OfShard>);
 struct OfShard {
     transactions: Vec<OpenTransaction>,
     partitions: Vec<Arc<PartitionMetrics>>,
+    queues: Vec<QueueFigures>,
 }
 
 impl Lists {
@@ -26,12 +28,18 @@ impl Lists {
         for (kept, shard) in self.0.iter_mut().zip(&metrics.shards) {
             shard.transactions.take().into_iter().for_each(|changed| kept.transactions = changed);
             shard.partitions.take().into_iter().for_each(|changed| kept.partitions = changed);
+            shard.queues.take().into_iter().for_each(|changed| kept.queues = changed);
         }
     }
 
     /// The replicas on this broker.
     pub fn partitions(&self) -> impl Iterator<Item = &Arc<PartitionMetrics>> {
         self.0.iter().flat_map(|shard| &shard.partitions)
+    }
+
+    /// Each comes with the number of its shard.
+    pub fn queues(&self) -> impl Iterator<Item = (usize, &QueueFigures)> {
+        self.0.iter().enumerate().flat_map(|(number, shard)| shard.queues.iter().map(move |it| (number, it)))
     }
 
     /// The oldest open transactions of each shard.

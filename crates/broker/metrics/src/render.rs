@@ -8,6 +8,7 @@
 mod groups;
 mod imports;
 mod partitions;
+mod queues;
 mod tiers;
 
 use std::fmt::Write;
@@ -105,6 +106,9 @@ impl Renderer {
         imports::render(&mut page, &self.lists);
         tiers::render(&mut page, &self.lists);
         partitions::render(&mut page, self.lists.partitions(), self.with_partitions);
+        // Half of what is left stays for the lags.
+        page.bytes_max = Some(page.bytes.midpoint(self.page_bytes_max));
+        queues::render(&mut page, &self.lists);
         page.bytes_max = Some(self.page_bytes_max);
         groups::render(&mut page, std::mem::take(&mut self.groups), self.with_partitions);
         page.bytes_max = None;

@@ -8,6 +8,7 @@ use std::time::Duration;
 use super::instrument::{Amount, ByApi, ByError, Counter, Gauge, LatencyMs, SecondsByApi, SizeBytes};
 use super::latest::Latest;
 use super::partition::PartitionMetrics;
+use super::queue::QueueFigures;
 use super::system::ThreadClock;
 use super::table::metric_set;
 use super::tier::LastError;
@@ -261,6 +262,8 @@ metric_set! {
         /// The partitions of this shard. Published after changes, at a limited rate, because thousands of partitions
         /// may change at once.
         partitions: Latest<Vec<Arc<PartitionMetrics>>>;
+        /// The share groups that have lately got records from this shard.
+        queues: Latest<Vec<QueueFigures>>;
         /// Why the shard's work with the store for the whole cluster has recently failed.
         store_error: LastError;
         /// Why this broker's store is not that of its cluster. Only shard 0 sets it.

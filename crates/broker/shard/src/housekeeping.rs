@@ -17,6 +17,7 @@ use super::assign::Assigner;
 use super::context::Context;
 use super::coordinator::{GroupCoordinators, Published, TransactionCoordinators};
 use super::logs::Logs;
+use super::queues::Queues;
 use super::replicas::Replicas;
 use notices::Notices;
 
@@ -40,11 +41,18 @@ impl Housekeeping {
         assigner: Rc<Assigner>,
         groups: Rc<GroupCoordinators>,
         transactions: Rc<TransactionCoordinators>,
+        queues: Rc<Queues>,
     ) {
-        or(self.keep_up(&assigner, &groups, &transactions), self.apply_retention()).await;
+        or(self.keep_up(&assigner, &groups, &transactions, &queues), self.apply_retention()).await;
     }
 
-    async fn keep_up(&self, assigner: &Assigner, groups: &GroupCoordinators, transactions: &TransactionCoordinators) {
+    async fn keep_up(
+        &self,
+        assigner: &Assigner,
+        groups: &GroupCoordinators,
+        transactions: &TransactionCoordinators,
+        queues: &Queues,
+    ) {
         let mut published = Published::default();
         for round in (0..).take_while(|_| !self.cx.is_stopping()) {
             self.cx.rt.sleep(limits::HOUSEKEEPING_INTERVAL).await;
@@ -57,6 +65,7 @@ impl Housekeeping {
             self.log_refused();
             self.replicas.update_metrics(round);
             transactions.update_metrics();
+            queues.update_metrics();
             groups.update_metrics(&mut published).await;
         }
     }

@@ -159,7 +159,12 @@ impl Shard {
             cx.rt.spawn(followers.clone().send_log_starts(dir.clone()));
         }
         cx.rt.spawn(leaders.clone().keep_time());
-        cx.rt.spawn(housekeeping.clone().run(assigner.clone(), coordinators.clone(), transactions.clone()));
+        cx.rt.spawn(housekeeping.clone().run(
+            assigner.clone(),
+            coordinators.clone(),
+            transactions.clone(),
+            queues.clone(),
+        ));
         cx.rt.spawn(Cleaner::new(cx.clone(), replicas.clone(), logs.clone()).run());
         cx.rt.spawn(repairs.clone().run());
         cx.rt.spawn(leaders.clone().propose());

@@ -9,6 +9,7 @@
 //! *Not here*: the rules for locks and turns (the crate `queues`), the sessions' protocol (`api`).
 
 mod acquire;
+mod counts;
 mod load;
 mod reset;
 mod share;
@@ -33,6 +34,7 @@ use crate::calls::Calls;
 use crate::context::Context;
 use crate::reads::Reads;
 use crate::replicas::Replicas;
+use counts::Counts;
 use share::Share;
 
 /// How long a client waits for a write. Clients give up after 30 seconds by default.
@@ -57,6 +59,7 @@ pub(crate) struct Queues {
     write_number: Cell<u64>,
     memory: Budget,
     given_up_lines: LogLimit,
+    counts: RefCell<Counts>,
 }
 
 impl Queues {
@@ -75,6 +78,7 @@ impl Queues {
             write_number: Cell::new(0),
             memory,
             given_up_lines,
+            counts: RefCell::default(),
         }
     }
 

@@ -6,6 +6,7 @@ use config::running::Running;
 use config::topic::is_importing;
 use maud::{Markup, html};
 use metadata::image::{Topic, is_tiered};
+use metrics::QueueCounts;
 use model::{BrokerId, PartitionId};
 
 use super::View;
@@ -16,7 +17,7 @@ use super::configs::retention;
 use super::query::Tab;
 use super::rows::{PartitionRow, State, TopicRow, groups_wanted, page_of_groups};
 use super::units::{bytes, duration, number, rate};
-use crate::excerpt::Excerpt;
+use crate::excerpt::{Excerpt, PAGE_ROWS};
 use crate::report::{GROUPS_MAX, Group, Replica};
 
 fn state(state: State) -> (&'static str, &'static str) {
@@ -131,14 +132,23 @@ pub(super) fn some_groups(view: &View<'_>, title: &str, note: &Markup, groups: &
 
 /// It is absent until a share group has got records.
 pub(super) fn queues(view: &View<'_>) -> Markup {
-    let used = Vec::from_iter(view.answers().map(|(id, report)| (id, &report.queues)).filter(|(_, it)| it.is_used()));
-    let rows = used.iter().map(|(broker, it)| {
-        let counts = [it.locked, it.accepted, it.rejected, it.expired, it.given_up];
-        html! { (broker_link(*broker)) @for count in counts { (figure(Some(number(count)))) } }
+    let all = view.answers().flat_map(|(broker, report)| report.queues.rows.iter().map(move |it| (broker, it)));
+    let mut all = Vec::from_iter(all);
+    all.sort_by_key(|&(_, it)| (it.counts.rank(), &it.group, &it.topic));
+    let total = view.answers().map(|(_, report)| report.queues.total).sum();
+    let worst = Excerpt { total, ..Excerpt::page(all, 0, PAGE_ROWS) };
+    let rows = worst.rows.iter().map(|(broker, it)| {
+        let QueueCounts { locked, accepted, rejected, expired, given_up } = it.counts;
+        html! {
+            (group_link(&it.group))
+            (topic_link(&it.topic, &it.topic))
+            (broker_link(*broker))
+            @for count in [locked, accepted, rejected, expired, given_up] { (figure(Some(number(count)))) }
+        }
     });
-    let columns = ["Leader", ">Locked now", ">Accepted", ">Rejected", ">Locks expired", ">Given up"];
-    let note = html! { "since each broker’s start" };
-    html! { @if !used.is_empty() { (table("queues", "Records of all share groups", &note, &columns, rows)) } }
+    let columns = ["Group", "Topic", "Leader", ">Locked now", ">Accepted", ">Rejected", ">Locks expired", ">Given up"];
+    let note = html! { (extent(&worst)) " · since the leader’s start, or the last idle day" };
+    html! { @if total > 0 { (table("queues", "Records of share groups", &note, &columns, rows)) } }
 }
 
 pub(super) fn topics(view: &View<'_>) -> Markup {

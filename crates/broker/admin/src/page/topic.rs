@@ -24,6 +24,7 @@ pub(super) fn sections(view: &View<'_>) -> Markup {
         @if !earlier.is_empty() {
             p .note { "This list lacks the groups of broker " (ids(&earlier)) ": an earlier build cannot list groups by topic." }
         }
+        (tables::queues(view))
         (tables::moves(view))
         (tables::partitions(view, "Partitions", partitions, &pages(partitions, |page| view.query.link(page))))
         (configs::section("Configs", "", &Setting::list(described)))

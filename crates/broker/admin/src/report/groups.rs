@@ -3,7 +3,6 @@
 use std::cmp::Reverse;
 
 use extensions::lag::Amount;
-use metrics::{Metrics, ShardMetrics};
 use serde::{Deserialize, Serialize};
 
 use super::Question;
@@ -51,40 +50,9 @@ impl Group {
     }
 }
 
-/// The records of all share groups in the partitions that a broker leads. The counts begin with its start.
-#[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub(crate) struct Queues {
-    pub(crate) locked: u64,
-    pub(crate) accepted: u64,
-    pub(crate) rejected: u64,
-    pub(crate) expired: u64,
-    pub(crate) given_up: u64,
-}
-
-impl Queues {
-    pub(super) fn of(metrics: &Metrics) -> Queues {
-        let sum = |value: fn(&ShardMetrics) -> u64| metrics.shards.iter().map(|it| value(it)).sum();
-        Queues {
-            locked: sum(|it| it.share_locks.get().unsigned_abs()),
-            accepted: sum(|it| it.share_accepted.get()),
-            rejected: sum(|it| it.share_rejected.get()),
-            expired: sum(|it| it.share_expired.get()),
-            given_up: sum(|it| it.share_given_up.get()),
-        }
-    }
-
-    pub(crate) fn is_used(&self) -> bool {
-        *self != Queues::default()
-    }
-}
-
 /// The worst groups that match the question, and the number of all that do.
 pub(super) fn worst(watch: &Watch, question: &Question) -> (Vec<Group>, usize) {
-    let matching = watch.groups.iter().filter(|(id, _)| match &question.group {
-        Some(asked) => label(id) == asked.label,
-        None => question.filter.is_empty() || id.to_lowercase().contains(&question.filter),
-    });
+    let matching = watch.groups.iter().filter(|(id, _)| question.matches_group(id));
     let mut all = Vec::from_iter(matching.filter_map(|(id, group)| match &question.groups_of {
         Some(topic) => Some(describe(id, group, group.by_topic().find(|rows| *rows[0].topic == **topic)?)),
         None => Some(describe(id, group, &group.rows)),

@@ -59,7 +59,7 @@ pub(super) fn render(page: &mut Page, groups: Vec<GroupFigures>, singly: bool) {
 }
 
 /// The label of a group. A long id is cut, and ends with its hash, so that no two groups have the same series.
-fn label(group_id: &str) -> String {
+pub(super) fn label(group_id: &str) -> String {
     if group_id.len() <= limits::GROUP_ID_SHOWN_BYTES_MAX {
         return format!("group=\"{}\"", escaped(group_id));
     }

@@ -88,6 +88,7 @@ fn busy() -> Arc<Metrics> {
         partition.leader.set_follower(0, BrokerId(2), 5, None);
         partition.leader.set_follower(1, BrokerId(3), 40, Some(Rt::Ring.now()));
         shard.partitions.put(vec![Arc::new(partition)]);
+        shard.queues.put(vec![queue("q", 0)]);
     }
     metrics.metadata.raft_leader_count.set([(1, 2)]);
     metrics.metadata.raft_commit_latency.observe(Duration::from_millis(2));
@@ -251,4 +252,19 @@ fn a_page_keeps_to_its_size_and_still_shows_the_lag_of_groups_with_long_ids() {
     assert_eq!(samples["chronik_group_lag"].len(), 20);
     assert_eq!(samples["chronik_groups"]["state=\"Empty\""], 20.0);
     assert!(samples["chronik_metrics_omitted_series"][""] > 1_000.0);
+}
+
+fn queue(group_id: &str, given_up: i64) -> crate::QueueFigures {
+    let counts = crate::QueueCounts { given_up, ..Default::default() };
+    crate::QueueFigures { group_id: group_id.into(), topic: "t".into(), counts }
+}
+
+#[test]
+fn a_share_group_that_gives_up_records_is_shown_among_too_many() {
+    let (metrics, sound) = (busy(), (0..2_000).map(|number| queue(&format!("{number:0>300}"), 0)));
+    metrics.shards[1].queues.put(sound.chain([queue("z\"\n", 3)]).collect());
+    let (_, samples) = parse(&Renderer::new(metrics, false, usize::MAX).render());
+    let given_up = &samples["chronik_group_records_given_up_total"];
+    assert_eq!(given_up.len(), crate::limits::QUEUES_SHOWN_MAX);
+    assert_eq!(given_up[r#"group="z\"\n",topic="t",shard="1""#], 3.0);
 }

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use futures_lite::future::or;
 use mesh::message::{FetchError, Isolation, ShareError, ShareSession};
+use metrics::QueueCounts;
 use model::share::ShareConfig;
 use model::{LeaderEpoch, Monotonic, PartitionId};
 use queues::{Holder, Line, Queue, Tally};
@@ -272,9 +273,17 @@ impl Queues {
         );
         metrics.queue_memory.set_size(self.memory.used());
         let locked = queue.map_or(0, Queue::locked);
-        metrics.share_locks.add(locked as i64 - std::mem::replace(&mut state.locked, locked) as i64);
         let Tally { accepted, rejected, expired, given_up } =
             state.queue.as_mut().map(Queue::take_tally).unwrap_or_default();
+        let change = QueueCounts {
+            locked: locked as i64 - std::mem::replace(&mut state.locked, locked) as i64,
+            accepted: accepted as i64,
+            rejected: rejected as i64,
+            expired: expired as i64,
+            given_up: given_up.iter().map(|offsets| offsets.end - offsets.start).sum(),
+        };
+        self.counts.borrow_mut().add(self.cx.rt.now(), &share.group_id, share.partition.topic_id, change);
+        metrics.share_locks.add(change.locked);
         metrics.share_accepted.add(accepted as u64);
         metrics.share_rejected.add(rejected as u64);
         metrics.share_expired.add(expired as u64);

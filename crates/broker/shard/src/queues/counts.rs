@@ -1,0 +1,80 @@
+//! Counts locks and outcomes by group and topic, for operators.
+//!
+//! *Why* the counts outlast their shares: a record is often given up just when its last consumer dies.
+//! *Invariants*: an entry with locks stays, and its share pays for it. The others have a bound of their own.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use metrics::{QueueCounts, QueueFigures};
+use model::{Monotonic, TopicId};
+
+use super::Queues;
+
+const IDLE_KEPT: Duration = Duration::from_secs(24 * 3600);
+const IDLE_BYTES_MAX: usize = 256 << 10;
+/// With its published copy, but without the group's id.
+const ENTRY_BYTES: usize = 256;
+
+/// Each entry has the time of its last change.
+#[derive(Default)]
+pub(super) struct Counts(BTreeMap<(TopicId, Arc<str>), (QueueCounts, Monotonic)>);
+
+impl Counts {
+    pub(super) fn add(&mut self, now: Monotonic, group_id: &Arc<str>, topic_id: TopicId, change: QueueCounts) {
+        if change != QueueCounts::default() {
+            let (counts, changed) = self.0.entry((topic_id, group_id.clone())).or_insert((QueueCounts::default(), now));
+            *counts += change;
+            *changed = now;
+        }
+    }
+
+    fn forget_idle(&mut self, now: Monotonic) {
+        let mut idle = Vec::from_iter(self.0.iter().filter(|(_, (counts, _))| counts.locked == 0));
+        idle.sort_by_key(|(_, (counts, changed))| (counts.given_up == 0, Reverse(*changed)));
+        let mut bytes = 0;
+        let forgotten = idle.into_iter().filter(|((_, group_id), (_, changed))| {
+            bytes += ENTRY_BYTES + group_id.len();
+            bytes > IDLE_BYTES_MAX || now.since(*changed) >= IDLE_KEPT
+        });
+        for key in Vec::from_iter(forgotten.map(|(key, _)| key.clone())) {
+            self.0.remove(&key);
+        }
+    }
+}
+
+impl Queues {
+    pub(crate) fn update_metrics(&self) {
+        let (all, image) = (&mut *self.counts.borrow_mut(), self.cx.image());
+        if all.0.is_empty() {
+            return;
+        }
+        all.forget_idle(self.cx.rt.now());
+        let figures = all.0.iter().filter_map(|((topic_id, group_id), (counts, _))| {
+            let topic = image.listed_topic(*topic_id)?.name.clone();
+            Some(QueueFigures { group_id: group_id.clone(), topic, counts: *counts })
+        });
+        self.cx.metrics.queues.put(figures.collect());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_crowd_of_groups_displaces_neither_locks_nor_records_given_up() {
+        let (mut all, none, topic_id) = (Counts::default(), QueueCounts::default(), TopicId(Default::default()));
+        all.add(Monotonic(0), &"holds".into(), topic_id, QueueCounts { locked: 1, ..none });
+        all.add(Monotonic(0), &"fails".into(), topic_id, QueueCounts { given_up: 1, ..none });
+        for number in 0..2_000 {
+            all.add(Monotonic(1), &number.to_string().into(), topic_id, QueueCounts { accepted: 1, ..none });
+        }
+        all.forget_idle(Monotonic(1));
+        assert!(all.0.len() <= IDLE_BYTES_MAX / ENTRY_BYTES && all.0.contains_key(&(topic_id, "fails".into())));
+        all.forget_idle(Monotonic(1).after(IDLE_KEPT));
+        assert_eq!(Vec::from_iter(all.0.keys().map(|(_, group_id)| &**group_id)), ["holds"]);
+    }
+}
