@@ -19,8 +19,19 @@ pub struct Progress {
     pub end_offset: i64,
     /// The records between the two that are not finished, in order and without overlaps. All others there are finished.
     pub unfinished: Vec<Unfinished>,
-    /// That of the record before `end_offset`, by which a leader notices a truncation. `None` after a reset.
-    pub last_record_epoch: Option<LeaderEpoch>,
+    /// Tells which records the offsets mean, so that a leader notices if its log has others there. The latest leader
+    /// epoch comes first. It is empty at the start of an added partition.
+    pub lineage: Vec<Ancestor>,
+}
+
+/// The most entries of [`Progress::lineage`].
+pub const ANCESTORS_MAX: usize = 8;
+
+/// Below `end_offset`, a progress means the records that the leader of `leader_epoch` had.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Ancestor {
+    pub leader_epoch: LeaderEpoch,
+    pub end_offset: i64,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,6 +44,11 @@ pub struct Unfinished {
 impl Progress {
     pub fn starting_at(offset: i64) -> Progress {
         Progress { start_offset: offset, end_offset: offset, ..Progress::default() }
+    }
+
+    /// A start at `offset` in the log that the leader of `leader_epoch` has.
+    pub fn reset_to(offset: i64, leader_epoch: LeaderEpoch) -> Progress {
+        Progress { lineage: vec![Ancestor { leader_epoch, end_offset: offset }], ..Progress::starting_at(offset) }
     }
 
     /// How many of the log's offsets are not finished.

@@ -1,6 +1,6 @@
 //! What KIP-848 groups and share groups must know of the cluster: its topics, and the group's config.
 
-use model::TopicId;
+use model::{LeaderEpoch, PartitionId, TopicId};
 
 use crate::AssignedTopic;
 use crate::assignor::Assignment;
@@ -15,6 +15,9 @@ pub trait Catalog {
     fn topic(&self, name: &str) -> Option<(TopicId, i32)>;
 
     fn name_of(&self, id: TopicId) -> Option<&str>;
+
+    /// The topic goes by its first id.
+    fn leader_epoch(&self, id: PartitionId) -> Option<LeaderEpoch>;
 
     /// The names of all topics, in any order.
     fn names(&self) -> Box<dyn Iterator<Item = &str> + '_>;

@@ -35,8 +35,8 @@ pub(crate) fn assignment_bytes(topics: usize, partitions: usize) -> usize {
     topics * 384 + partitions * 96
 }
 
-/// The charge for a share group's progress in a partition, with up to [`RANGES_INCLUDED`] unfinished ranges.
-const PROGRESS_BYTES: usize = 640;
+/// The charge for a share group's progress in a partition, with its lineage and [`RANGES_INCLUDED`] unfinished ranges.
+const PROGRESS_BYTES: usize = 768;
 const RANGES_INCLUDED: usize = 16;
 
 /// The charge for a share group's topic. The group id counts for each record, because a deletion builds all keys at once.

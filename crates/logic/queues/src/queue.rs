@@ -10,9 +10,9 @@ mod acquire;
 use std::ops::Range;
 use std::time::Duration;
 
+use model::Monotonic;
 use model::injected::ShareFaults;
-use model::share::{Progress, ShareConfig, Unfinished};
-use model::{LeaderEpoch, Monotonic};
+use model::share::{Ancestor, Progress, ShareConfig, Unfinished};
 
 use crate::{Acknowledgement, Holder, Verdict};
 pub use acquire::{Demand, Grant};
@@ -144,12 +144,12 @@ impl Queue {
         self.changes
     }
 
-    pub fn progress(&self, last_record_epoch: Option<LeaderEpoch>) -> Progress {
+    pub fn progress(&self, lineage: Vec<Ancestor>) -> Progress {
         let stored = |span: &Span| Unfinished { offsets: span.offsets.clone(), deliveries: span.deliveries };
         let mut unfinished = Vec::from_iter(self.spans.iter().map(stored));
         unfinished.dedup_by(|next, one| one.deliveries == next.deliveries && join(&mut one.offsets, &next.offsets));
         let start_offset = unfinished.first().map_or(self.end_offset, |first| first.offsets.start);
-        Progress { start_offset, end_offset: self.end_offset, unfinished, last_record_epoch }
+        Progress { start_offset, end_offset: self.end_offset, unfinished, lineage }
     }
 
     pub fn end_offset(&self) -> i64 {

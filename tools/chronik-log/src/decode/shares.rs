@@ -2,7 +2,7 @@
 
 use groups::record::share::{Change, Current, PartitionState, Profile};
 use model::fields::Malformed;
-use model::share::{Progress, Unfinished};
+use model::share::{Ancestor, Progress, Unfinished};
 use model::{TopicId, kafka_id};
 use serde_json::{Value, json};
 
@@ -52,11 +52,12 @@ fn state(state: &PartitionState) -> Value {
 }
 
 fn progress(progress: &Progress) -> Value {
+    let ancestor = |it: &Ancestor| json!({"leader_epoch": it.leader_epoch.0, "end": it.end_offset});
     let range =
         |it: &Unfinished| json!({"start": it.offsets.start, "end": it.offsets.end, "deliveries": it.deliveries});
     json!({
         "start_offset": progress.start_offset, "end_offset": progress.end_offset,
-        "last_record_epoch": progress.last_record_epoch.map(|it| it.0),
+        "lineage": progress.lineage.iter().map(ancestor).collect::<Value>(),
         "unfinished": progress.unfinished.iter().map(range).collect::<Value>(),
     })
 }

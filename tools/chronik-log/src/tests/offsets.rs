@@ -173,7 +173,8 @@ fn the_records_of_share_groups_are_decoded() {
     use model::share::{Progress, Unfinished};
     let id = model::PartitionId { topic_id: model::TopicId(Default::default()), partition: 2 };
     let unfinished = vec![Unfinished { offsets: 5..7, deliveries: 1 }];
-    let progress = Some(Progress { start_offset: 5, end_offset: 9, unfinished, last_record_epoch: None }.into());
+    let progress =
+        Some(Progress { start_offset: 5, unfinished, ..Progress::reset_to(9, model::LeaderEpoch(2)) }.into());
     let changes = [
         Change::Epoch(Some(GroupEpoch(3))),
         Change::Member("m", None),
@@ -189,7 +190,7 @@ fn the_records_of_share_groups_are_decoded() {
             r#"group "g", member "m", share subscription: deleted"#,
             r#"group "g", member "m", share assignment: assigned [], member epoch 0"#,
             r#"group "g", topic id "AAAAAAAAAAAAAAAAAAAAAA", share topic: first partition count 1, partition count 3"#,
-            r#"group "g", topic id "AAAAAAAAAAAAAAAAAAAAAA", partition 2, share partition: progress (end offset 9, start offset 5, unfinished [(deliveries 1, end 7, start 5)]), write number 4"#,
+            r#"group "g", topic id "AAAAAAAAAAAAAAAAAAAAAA", partition 2, share partition: progress (end offset 9, lineage [(end 9, leader epoch 2)], start offset 5, unfinished [(deliveries 1, end 7, start 5)]), write number 4"#,
         ]
     );
     assert_eq!(json[4]["partition"], 2);

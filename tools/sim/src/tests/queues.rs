@@ -2,6 +2,7 @@
 
 mod leaders;
 mod logs;
+mod losses;
 mod members;
 
 use kafka_protocol::messages::AlterPartitionReassignmentsRequest;

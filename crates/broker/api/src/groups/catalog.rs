@@ -6,7 +6,7 @@ use std::sync::Arc;
 use auth::acl::{Client, Operation, ResourceType};
 use groups::Catalog;
 use metadata::image::Image;
-use model::TopicId;
+use model::{LeaderEpoch, PartitionId, TopicId};
 use security::Security;
 
 use crate::RequestContext;
@@ -48,6 +48,10 @@ impl Catalog for Topics<'_> {
 
     fn name_of(&self, id: TopicId) -> Option<&str> {
         self.image.topic_by_public_id(id).map(|topic| &*topic.name)
+    }
+
+    fn leader_epoch(&self, id: PartitionId) -> Option<LeaderEpoch> {
+        self.image.partition(id).map(|partition| partition.leader_epoch)
     }
 
     fn names(&self) -> Box<dyn Iterator<Item = &str> + '_> {

@@ -10,9 +10,9 @@ use std::time::Duration;
 
 use futures_lite::future::or;
 use futures_util::FutureExt;
-use mesh::message::{EpochEndPart, ListOffsetsError, ListOffsetsPart, OffsetQuery, ShareError};
+use mesh::message::{ListOffsetsError, ListOffsetsPart, OffsetQuery, ShareError};
 use metadata::controller::offsets_topic;
-use model::share::{FirstOffset, LoadProgress, Loaded, Progress};
+use model::share::{FirstOffset, LoadProgress, Loaded};
 use queues::Queue;
 
 use super::reset::Mark;
@@ -72,7 +72,7 @@ impl Queues {
         let queue = match &loaded.progress {
             Some(progress) => {
                 let mut queue = Queue::new(progress, config, injected);
-                queue.truncate(self.valid_end(share, progress).await?);
+                queue.truncate(self.common_end(share, &progress.lineage).await?);
                 queue
             }
             None => {
@@ -89,14 +89,6 @@ impl Queues {
         drop(memory);
         self.update(share, |state| (state.queue, state.writer, state.start_max) = (Some(queue), Some(writer), None))?;
         share.stored(change).await
-    }
-
-    /// The offset up to which this log has the records that `progress` is about.
-    async fn valid_end(&self, share: &Share, progress: &Progress) -> Result<i64, ShareError> {
-        let log_end = self.replicas.led(share.partition, None)?.role.offsets().log_end().0;
-        let Some(leader_epoch) = progress.last_record_epoch else { return Ok(log_end) };
-        let part = EpochEndPart { partition: share.partition, current_leader_epoch: None, leader_epoch };
-        Ok(self.reads.epoch_ends(vec![part]).await.remove(0)?.map_or(log_end, |(_, end)| end))
     }
 
     async fn first_offset(&self, share: &Share, first: FirstOffset) -> Result<i64, ShareError> {

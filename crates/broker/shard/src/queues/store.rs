@@ -12,7 +12,7 @@ use model::share::{ProgressError, StateEpoch, StoreProgress};
 
 use super::reset::Mark;
 use super::share::{Share, State};
-use super::{ATTEMPT_MAX, BACKOFF, Queues};
+use super::{ATTEMPT_MAX, BACKOFF, Queues, lineage};
 
 /// A call takes no further writes once it has about this size.
 const CALL_BYTES: usize = 128 << 10;
@@ -70,6 +70,7 @@ impl Queues {
             {
                 let (Some((write, change)), Ok(mark)) = (self.plan_write(&share), self.mark(&share)) else { continue };
                 bytes += size_of_val(&write) + write.group_id.len() + size_of_val(&write.progress.unfinished[..]);
+                bytes += size_of_val(&write.progress.lineage[..]);
                 shares.push((share, change, mark));
                 writes.push(write);
             }
@@ -93,9 +94,7 @@ impl Queues {
         let (partition, leader_epoch, state) = (share.partition, share.leader_epoch, share.state.borrow());
         let (queue, writer) = (state.queue.as_ref()?, state.writer.as_ref()?);
         let replica = self.replicas.led(partition, Some(leader_epoch)).ok()?;
-        // The log has forgotten the leader epochs below its start. A later epoch never ends too early.
-        let last_offset = (queue.end_offset() - 1).max(replica.local_start_offset());
-        let progress = queue.progress(replica.log.epochs().epoch_at(last_offset));
+        let progress = queue.progress(lineage::of(&replica, queue.end_offset()));
         self.write_number.update(|number| number + 1);
         let (group_id, state_epoch, number) = (share.group_id.to_string(), writer.state_epoch, self.write_number.get());
         Some((StoreProgress { group_id, partition, leader_epoch, state_epoch, number, progress }, queue.changes()))

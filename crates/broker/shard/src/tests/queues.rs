@@ -113,7 +113,7 @@ fn an_acknowledgement_is_confirmed_by_a_write_that_has_it() {
 
 #[test]
 fn a_chosen_start_and_a_truncation_are_stored_before_the_first_delivery() {
-    for progress in [None, Some(Progress { last_record_epoch: Some(LeaderEpoch(0)), ..Progress::starting_at(50) })] {
+    for progress in [None, Some(Progress::reset_to(50, LeaderEpoch(0)))] {
         let rig = Rig::with_sessions(0);
         rig.join(0, 1, progress);
         rig.produce(0, 10);

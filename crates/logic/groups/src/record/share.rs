@@ -6,7 +6,7 @@
 //! key 14     group, member               member epoch i32, previous epoch i32, 0 i8, [topic id, [partition i32]]
 //! key 10000  group, topic id             first partition count i32, partition count i32
 //! key 10001  group, topic id, partition  state epoch i64, leader epoch i32, number i64, 0 i8 or 1 i8 and progress
-//! progress   start offset i64, end offset i64, last record's leader epoch i32, [start i64, end i64, deliveries u16]
+//! progress   start offset i64, end offset i64, [leader epoch i32, end i64], [start i64, end i64, deliveries u16]
 //! ```
 //!
 //! The first three are Kafka's, and name topics as clients do. The others are ours, and name a topic by its first id,
@@ -68,7 +68,7 @@ pub struct PartitionCounts {
 pub struct PartitionState {
     /// `None` in the record of a reset, whose own offset is the state epoch.
     pub state_epoch: Option<StateEpoch>,
-    /// Of the last leader that has loaded this state.
+    /// Of the last leader that has loaded this state, or that led at its reset.
     pub leader_epoch: Option<LeaderEpoch>,
     /// Of the last write.
     pub number: u64,

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use model::share::{Progress, ProgressError, StateEpoch, StoreProgress};
+use model::share::{ANCESTORS_MAX, Progress, ProgressError, StateEpoch, StoreProgress};
 use model::{PartitionId, TopicId};
 
 use super::{Group, Surroundings};
@@ -109,14 +109,14 @@ impl Group {
             }
             let topic = around.topics.find(id.topic_id.into()).filter(|topic| !topic.is_hidden);
             let count = topic.and_then(|topic| around.catalog.topic(&topic.name)).map_or(0, |(_, count)| count);
-            if !(0..count).contains(&id.partition) {
-                return Err(Error::UnknownTopicOrPartition.into());
-            }
+            let leader_epoch = around.catalog.leader_epoch(id).filter(|_| (0..count).contains(&id.partition));
+            let leader_epoch = leader_epoch.ok_or(Error::UnknownTopicOrPartition)?;
             if counted.insert(id.topic_id) {
                 self.count_partitions(around, id.topic_id, count)?;
             }
-            let progress = (offset >= 0).then(|| Progress::starting_at(offset).into());
-            let state = PartitionState { progress, ..PartitionState::default() };
+            let progress = (offset >= 0).then(|| Progress::reset_to(offset, leader_epoch).into());
+            // This fences earlier leaders, which would lower the start to fit their logs.
+            let state = PartitionState { progress, leader_epoch: Some(leader_epoch), ..PartitionState::default() };
             around.records.push(Change::Partition(id, Some(state)).write(&self.id));
         }
         Ok(())
@@ -158,6 +158,7 @@ pub(crate) fn after_store(
 fn is_sound(progress: &Progress) -> bool {
     let bounds = progress.unfinished.iter().flat_map(|range| [range.offsets.start, range.offsets.end]);
     progress.unfinished.len() <= limits::UNFINISHED_RANGES_MAX
+        && progress.lineage.len() <= ANCESTORS_MAX
         && [0, progress.start_offset].into_iter().chain(bounds).chain([progress.end_offset]).is_sorted()
 }
 

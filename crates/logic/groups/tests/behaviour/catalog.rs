@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use groups::Catalog;
 use groups::assignor::Assignment;
-use model::TopicId;
+use model::{LeaderEpoch, PartitionId, TopicId};
 use uuid::Uuid;
 
 #[derive(Clone, Debug, Default)]
@@ -35,6 +35,10 @@ impl Catalog for Topics {
 
     fn name_of(&self, id: TopicId) -> Option<&str> {
         self.topics.iter().find(|(_, (known, _))| *known == id).map(|(name, _)| name.as_str())
+    }
+
+    fn leader_epoch(&self, _: PartitionId) -> Option<LeaderEpoch> {
+        Some(LeaderEpoch(0))
     }
 
     fn names(&self) -> Box<dyn Iterator<Item = &str> + '_> {

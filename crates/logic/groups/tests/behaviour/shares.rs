@@ -49,7 +49,7 @@ fn load(index: i32, leader_epoch: i32) -> LoadProgress {
 fn with_ranges(ranges: usize) -> Progress {
     let unfinished =
         (0..ranges as i64).map(|at| Unfinished { offsets: 7 + 2 * at..8 + 2 * at, deliveries: 3 }).collect();
-    Progress { start_offset: 7, end_offset: 1 << 40, unfinished, last_record_epoch: Some(LeaderEpoch(0)) }
+    Progress { start_offset: 7, unfinished, ..Progress::reset_to(1 << 40, LeaderEpoch(0)) }
 }
 
 fn assigned(beat: &ConsumerBeat) -> Vec<i32> {

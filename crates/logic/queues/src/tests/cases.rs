@@ -11,7 +11,7 @@ fn progress(unfinished: &[(Range<i64>, u16)], end_offset: i64) -> Progress {
     let start_offset = unfinished.first().map_or(end_offset, |(offsets, _)| offsets.start);
     let unfinished =
         unfinished.iter().cloned().map(|(offsets, deliveries)| Unfinished { offsets, deliveries }).collect();
-    Progress { start_offset, end_offset, unfinished, last_record_epoch: None }
+    Progress { start_offset, end_offset, unfinished, lineage: Vec::new() }
 }
 
 fn loaded(unfinished: &[(Range<i64>, u16)], end_offset: i64) -> Queue {
@@ -46,7 +46,7 @@ fn locked_records_between_finished_ones_are_stored() {
     let queue = &mut loaded(&[], 0);
     take(queue, demand(1, 9), &[0..10]);
     assert_eq!([accept(queue, 1, 2..4), accept(queue, 1, 6..9)], [Ok(()); 2]);
-    let next = &mut Queue::new(&queue.progress(None), CONFIG, Default::default());
+    let next = &mut Queue::new(&queue.progress(Vec::new()), CONFIG, Default::default());
     assert_eq!(take(next, demand(2, 99), &[0..10]), [(0..2, 1), (4..6, 1), (9..10, 1)]);
 }
 
@@ -94,7 +94,7 @@ fn an_expiry_and_a_deletion_during_a_write_undo_nothing_and_need_another_write()
     let written = queue.changes();
     queue.advance(ms(30), 4, CONFIG);
     assert!(queue.changes() > written);
-    assert_eq!(queue.progress(None), progress(&[(4..6, 1), (8..10, 1)], 10));
+    assert_eq!(queue.progress(Vec::new()), progress(&[(4..6, 1), (8..10, 1)], 10));
 }
 
 #[test]

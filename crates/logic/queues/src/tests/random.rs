@@ -144,7 +144,7 @@ impl Run {
 
     fn change_leader(&mut self) {
         let log_end = self.records.len().saturating_sub(self.random.random_range(0..5));
-        self.queue = Queue::new(&self.queue.progress(None), self.config, self.injected);
+        self.queue = Queue::new(&self.queue.progress(Vec::new()), self.config, self.injected);
         self.queue.truncate(log_end as i64);
         self.records.truncate(log_end);
         self.end_locks(0, |_, _| true);
@@ -167,7 +167,7 @@ impl Run {
             _ => self.acknowledge(by),
         }
         self.advance();
-        let (progress, after) = (self.queue.progress(None), self.unfinished());
+        let (progress, after) = (self.queue.progress(Vec::new()), self.unfinished());
         let stored = progress.unfinished.iter().flat_map(|it| it.offsets.clone().map(|offset| (offset, it.deliveries)));
         assert_eq!((&Vec::from_iter(stored), progress.end_offset), (&after, self.records.len() as i64));
         assert_eq!(self.queue.next_offset(), self.next_offset());

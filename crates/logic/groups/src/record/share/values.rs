@@ -5,7 +5,7 @@ use std::sync::Arc;
 use model::LeaderEpoch;
 use model::fields::flexible::{put_list, put_text};
 use model::fields::{Malformed, Reader, put_i16, put_i32, put_i64};
-use model::share::{Progress, StateEpoch, Unfinished};
+use model::share::{Ancestor, Progress, StateEpoch, Unfinished};
 
 use super::{Current, GroupEpoch, PartitionCounts, PartitionState, Profile};
 use crate::assignor::Assignment;
@@ -97,18 +97,22 @@ impl Value for PartitionState {
 
 impl Value for Progress {
     fn read(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
-        let (start_offset, end_offset, last_record_epoch) = (reader.i64()?, reader.i64()?, leader_epoch(reader)?);
+        let (start_offset, end_offset) = (reader.i64()?, reader.i64()?);
+        let lineage = reader.list(|it| Ok(Ancestor { leader_epoch: LeaderEpoch(it.i32()?), end_offset: it.i64()? }))?;
         let mut unfinished: Vec<_> = reader
             .list(|it| Ok(Unfinished { offsets: it.i64()?..it.i64()?, deliveries: it.i16()?.cast_unsigned() }))?;
         // The budget counts the length.
         unfinished.shrink_to_fit();
-        Ok(Progress { start_offset, end_offset, unfinished, last_record_epoch })
+        Ok(Progress { start_offset, end_offset, unfinished, lineage })
     }
 
     fn write(&self, out: &mut Vec<u8>) {
         put_i64(out, self.start_offset);
         put_i64(out, self.end_offset);
-        put_leader_epoch(out, self.last_record_epoch);
+        put_list(out, self.lineage.iter(), |out, ancestor| {
+            put_i32(out, ancestor.leader_epoch.0);
+            put_i64(out, ancestor.end_offset);
+        });
         put_list(out, self.unfinished.iter(), |out, range| {
             put_i64(out, range.offsets.start);
             put_i64(out, range.offsets.end);
