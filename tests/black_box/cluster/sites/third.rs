@@ -23,6 +23,12 @@ fn start() -> Cluster {
     cluster
 }
 
+fn has_stored(cluster: &Cluster, node: i32, topic: &str, text: &[u8]) -> bool {
+    let files = std::fs::read_dir(cluster[node].partition_dir(topic, 0)).into_iter().flatten().flatten();
+    let bytes: Vec<u8> = files.flat_map(|file| std::fs::read(file.path()).unwrap_or_default()).collect();
+    bytes.windows(text.len()).any(|it| it == text)
+}
+
 #[test]
 fn a_failover_waits_for_all_replicas_and_lost_commits_stay_lost() {
     let mut cluster = start();
@@ -75,11 +81,7 @@ fn an_election_takes_the_longest_log_and_a_repeated_failover_lowers_offsets() {
     let mut with_epoch = commit("g", "t", 0..1, 5, "");
     with_epoch.topics[0].partitions[0].committed_leader_epoch = 0;
     assert_eq!((east.commit(&with_epoch), east.commit(&commit("without", "t", 0..1, 5, ""))), (0, 0));
-    let has = |topic: &str, text: &[u8]| {
-        let files = std::fs::read_dir(cluster[current].partition_dir(topic, 0)).into_iter().flatten().flatten();
-        let bytes: Vec<u8> = files.flat_map(|file| std::fs::read(file.path()).unwrap_or_default()).collect();
-        bytes.windows(text.len()).any(|it| it == text)
-    };
+    let has = |topic, text: &[u8]| has_stored(&cluster, current, topic, text);
     eventually(LIMIT, "west has everything", || (has("t", b"the last") && has(OFFSETS, b"without")).then_some(()));
     cluster.kill(&[1]);
     cluster.launch(&[behind]);
@@ -96,6 +98,42 @@ fn an_election_takes_the_longest_log_and_a_repeated_failover_lowers_offsets() {
     assert_eq!((&report["lowered"], &report["doubtful"]), (&of("g"), &of("without")));
     let coordinator = cluster.leader(3, OFFSETS, 0).expect("west has taken over");
     assert_eq!(Wire::to_coordinator(&cluster[coordinator].bootstrap(), "g").committed("g", "t"), Ok(4));
+}
+
+#[test]
+fn a_failover_leaves_share_groups_alone_and_they_get_all_new_records() {
+    let mut cluster = start();
+    cluster[1].connect().create_topic_on("jobs", &[1, 2], &[("replica.placement", "east:1,west:1:async")]);
+    let page = Manual::open(&cluster[3].bootstrap());
+    let run = |command: &str| {
+        let output = page.shell(command);
+        assert!(output.status.success(), "{command}: {}", output.stderr);
+        output.stdout
+    };
+    cluster.produce(1, "jobs", 0, -1, b"replicated");
+    run("chronik group seek busy --share -t jobs --to start --yes");
+    eventually(LIMIT, "west has the record", || has_stored(&cluster, 2, "jobs", b"replicated").then_some(()));
+
+    // West goes on getting the groups' progress, but not the records.
+    cluster.kill(&[2]);
+    let live = |it: &Cluster| Vec::from_iter(it.metadata(3).brokers.iter().map(|broker| broker.node_id.0));
+    eventually(LIMIT, "it is fenced", || (!live(&cluster).contains(&2)).then_some(()));
+    cluster.produce(1, "jobs", 0, -1, b"lost");
+    assert_eq!(run("chronik consume jobs -g busy --share -n 2"), "replicated\nlost\n");
+    run("chronik group seek moved --share -t jobs --to end --yes");
+    eventually(LIMIT, "west has the progress", || has_stored(&cluster, 4, OFFSETS, b"moved").then_some(()));
+    cluster.kill(&[1]);
+    cluster.launch(&[2]);
+    eventually(LIMIT, "only east is fenced", || Some(live(&cluster)).filter(|it| it.len() == 3 && !it.contains(&1)));
+
+    let json = |command: &str| serde_json::from_str::<serde_json::Value>(&run(command)).expect("it is JSON");
+    let report = json("chronik site fail-over --from east --to west --yes --json");
+    assert_eq!([&report["lowered"], &report["doubtful"]], [&serde_json::json!([]); 2]);
+    run("seq 3 | chronik produce jobs");
+    for group in ["busy", "moved"] {
+        assert_eq!(json(&format!("chronik group describe {group} --json"))["lag"], 2, "its progress is unchanged");
+        assert_eq!(run(&format!("chronik consume jobs -g {group} --share -e")), "1\n2\n3\n");
+    }
 }
 
 #[test]
