@@ -177,7 +177,7 @@ impl Audit {
         }
         let is_assigned_by_hand = self.mix.has(Feature::Reassignment)
             || self.mix.has(Feature::Sites)
-            || self.mix.slips.iter().any(|slip| matches!(slip, Slip::FullDisks | Slip::StaleLeader));
+            || self.mix.slips.iter().any(|slip| matches!(slip, Slip::FullDisks | Slip::StaleLeader | Slip::LossyQueue));
         let check = |image| balance::check_settled(image, is_assigned_by_hand);
         Checker::Balanced.of("the cluster", images.iter().try_for_each(check))
     }

@@ -74,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn every_fault_that_the_broker_offers_has_a_row_or_a_script() {
+    fn every_fault_that_the_broker_offers_has_a_row() {
         let mut all = InjectedFaults::default();
         for bug in BUGS {
             // A sound broker refuses what this copier sends.
@@ -82,8 +82,7 @@ mod tests {
             assert_eq!(fields(bug.faults(), true).len(), count, "{}", bug.name);
             (bug.inject)(&mut all);
         }
-        // Runs do not provoke these, so the scripts in `tests::queues` inject them.
-        assert_eq!(fields(all, false), ["accept_old_leader", "skip_cut", "start_added_at_latest"]);
+        assert_eq!(fields(all, false), [""; 0]);
     }
 
     #[test]

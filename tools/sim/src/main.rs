@@ -141,7 +141,7 @@ fn main() -> ExitCode {
         Cli::parse();
     let short = [(cluster, Feature::Cluster), (compacted, Feature::Compaction), (groups, Feature::Groups)];
     with.extend(slips.first().map(|_| Feature::CarelessOperator));
-    with.extend(slips.iter().any(|slip| slip.needs_tiering()).then_some(Feature::Tiering));
+    with.extend(slips.iter().filter_map(|slip| slip.needs()));
     with.extend(short.into_iter().filter_map(|(is_given, feature)| is_given.then_some(feature)));
     let options = Options { with, without, slips, aim, bug, steps_max: steps };
     if let Some(filter) = log {

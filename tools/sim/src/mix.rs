@@ -406,7 +406,7 @@ fn may_fork(features: &BTreeSet<Feature>) -> bool {
 fn draw_slips(dice: &mut SmallRng, features: &BTreeSet<Feature>, forced: &[Slip]) -> Vec<Slip> {
     let mut slips = Slip::value_variants().to_vec();
     slips.retain(|slip| *slip != Slip::MissingDisk || features.contains(&Feature::SeveralDirectories));
-    slips.retain(|slip| !slip.needs_tiering() || features.contains(&Feature::Tiering));
+    slips.retain(|slip| slip.needs().is_none_or(|feature| features.contains(&feature)));
     slips.retain(|slip| *slip != Slip::HiddenRestore || may_fork(features));
     slips.shuffle(dice);
     slips.truncate(dice.random_range(1..=2));

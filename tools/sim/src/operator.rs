@@ -8,7 +8,10 @@
 
 mod disks;
 pub(crate) mod failover;
+mod firewall;
 mod full_disks;
+mod lossy_queue;
+mod own_topic;
 mod rehearsal;
 mod stale_leader;
 mod topics;
@@ -27,7 +30,7 @@ use rand::Rng;
 use rand::seq::SliceRandom;
 
 use crate::console::{Console, Pending};
-use crate::mix::OTHER_SETTINGS;
+use crate::mix::{Feature, OTHER_SETTINGS};
 use crate::run::{Ended, Run};
 use crate::world::{Crash, MS, MachineId, SECOND};
 
@@ -56,11 +59,19 @@ pub(crate) enum Slip {
     FullDisks,
     /// A copy of the cluster runs beside it on the same store, and then a third cluster restores a topic from there.
     Rehearsal,
+    /// A share group's topic gets another partition, and then loses records in unclean elections.
+    LossyQueue,
+    /// A leader loses the controller, but still reaches a share group's members and coordinator.
+    Firewall,
 }
 
 impl Slip {
-    pub(crate) fn needs_tiering(self) -> bool {
-        matches!(self, Slip::StaleLeader | Slip::Rehearsal)
+    pub(crate) fn needs(self) -> Option<Feature> {
+        match self {
+            Slip::StaleLeader | Slip::Rehearsal => Some(Feature::Tiering),
+            Slip::LossyQueue | Slip::Firewall => Some(Feature::Queues),
+            _ => None,
+        }
     }
 }
 
@@ -120,6 +131,8 @@ pub(crate) fn make_slips(run: &mut Run) -> Step {
             Slip::StaleLeader => operator.elect_stale_leader()?,
             Slip::HiddenRestore => operator.hide_restore()?,
             Slip::Rehearsal => operator.rehearse()?,
+            Slip::LossyQueue => operator.lose_queued_records()?,
+            Slip::Firewall => operator.block_controller()?,
             Slip::FullDisks => operator.let_disks_fill()?,
         }
         if operator.run.audit.is_forked() {

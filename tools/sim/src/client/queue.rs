@@ -31,7 +31,8 @@ struct Team {
 pub(super) fn spawn(client: impl Fn(String) -> Client) {
     let (team, admin) = (Rc::new(Team::default()), client("queue admin".into()));
     // Only with more members than partitions do members share one.
-    for number in 0..admin.topic.mix.partitions + 2 {
+    let partitions = admin.topic.mix.partitions;
+    for number in 0..if admin.mix.queue.is_slow { 3 * partitions } else { partitions + 2 } {
         client(format!("worker {number}")).spawn(Phase::LastRead, |it| member::run(it, team.clone()));
     }
     admin.spawn(Phase::LastRead, async move |it| administer(&it, &team).await);

@@ -321,6 +321,15 @@ bugs! {
     "confirm-before-progress": broker.shares.answer_before_write,
         Aim { features: &[Queues, SlowFlushes], strikes: &[Power], tune: queueing_before_slow_flushes },
         [QueueOnce];
+    "accept-old-leader": broker.shares.accept_old_leader,
+        Aim { features: &[Cluster, Queues, CarelessOperator], strikes: &[Reset], tune: queueing_behind_a_firewall },
+        [QueueOnce];
+    "skip-cut": broker.shares.skip_cut,
+        Aim { features: &[Cluster, Queues, CarelessOperator], strikes: &[Kill], tune: losing_queued_records },
+        [QueueAll];
+    "start-added-at-latest": broker.shares.start_added_at_latest,
+        Aim { features: &[Cluster, Queues, CarelessOperator], strikes: &[Kill], tune: losing_queued_records },
+        [QueueAll];
     "acquire-before-read": broker.shares.acquire_before_read,
         Aim { features: &[Queues], strikes: &[Kill], tune: queueing },
         [OneLock, QueueOnce];

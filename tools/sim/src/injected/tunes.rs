@@ -394,6 +394,7 @@ pub(super) fn promoting_before_slow_flushes(mix: &mut Mix) {
 pub(super) fn queueing(mix: &mut Mix) {
     (mix.records.partitions, mix.records.idempotent_producers, mix.records.consumers) = (1, 1, 0);
     (mix.faults_ms, mix.strike_pause_ms, mix.down_ms_max, mix.queue.is_reset) = (10_000, 2_000, 50, false);
+    mix.queue.is_slow = false;
 }
 
 pub(super) fn queueing_before_slow_flushes(mix: &mut Mix) {
@@ -405,4 +406,19 @@ pub(super) fn queueing_before_slow_flushes(mix: &mut Mix) {
 pub(super) fn queueing_transactions(mix: &mut Mix) {
     queueing(mix);
     mix.queue.topic = mix.payments.name;
+}
+
+/// Whichever broker loses the controller, it leads a partition with a backlog.
+pub(super) fn queueing_behind_a_firewall(mix: &mut Mix) {
+    queueing(mix);
+    (mix.records.partitions, mix.records.idempotent_producers, mix.records.plain_producers) = (3, 3, 0);
+    (mix.shards, mix.records.pause_ms_max, mix.queue.is_slow) = (1..=1, 300, true);
+    (mix.slips, mix.faults_ms, mix.strike_pause_ms) = (vec![Slip::Firewall], 4_000, 5_000);
+    mix.set("offsets.topic.num.partitions", "1");
+}
+
+pub(super) fn losing_queued_records(mix: &mut Mix) {
+    queueing(mix);
+    (mix.slips, mix.faults_ms, mix.strike_pause_ms) = (vec![Slip::LossyQueue], 3_000, 4_000);
+    (mix.shards, mix.records.plain_producers, mix.records.pause_ms_max) = (1..=1, 0, 1_000);
 }

@@ -16,13 +16,19 @@ pub(crate) struct QueueMix {
     pub delivery_limit: i16,
     /// Whether the group is emptied and reset during the faults.
     pub is_reset: bool,
+    /// Whether many slow members take one record at a time. A replaced leader then still has some to deliver.
+    pub is_slow: bool,
 }
 
 impl Mix {
     pub(super) fn draw_queue(&mut self, dice: &mut SmallRng) {
         let topics = Vec::from_iter(self.topics().filter(|it| it.import.is_none()).map(|it| it.name));
-        self.queue =
-            QueueMix { topic: pick(dice, &topics), delivery_limit: pick(dice, &[2, 5, 10]), is_reset: dice.random() };
+        self.queue = QueueMix {
+            topic: pick(dice, &topics),
+            delivery_limit: pick(dice, &[2, 5, 10]),
+            is_reset: dice.random(),
+            is_slow: dice.random_ratio(1, 4),
+        };
         self.settings.extend([
             ("group.share.min.record.lock.duration.ms", "1000"),
             ("group.share.record.lock.duration.ms", "1000"),

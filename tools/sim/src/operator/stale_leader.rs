@@ -3,15 +3,12 @@
 //! *Why* the operator uses a topic of its own: the election loses the records that were not uploaded, which the clients'
 //! checkers would not forgive.
 
-use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
-use kafka_protocol::messages::{DeleteTopicsRequest, ElectLeadersRequest};
-use model::{BrokerId, PartitionId};
-use records::batch::{BatchBuilder, NewRecord};
+use model::PartitionId;
 
 use super::{Operator, PATIENCE_NS, Step};
 use crate::check::history::History;
 use crate::check::{Checker, tier};
-use crate::client::requests::{self, PRODUCE_VERSION, TIMEOUT_MS, topic_name};
+use crate::client::requests;
 use crate::uploads::Uploads;
 use crate::world::{Crash, SECOND};
 
@@ -29,29 +26,24 @@ impl Operator<'_> {
         self.replace_leader(PartitionId { topic_id, partition: 0 }, brokers[0], brokers[1])?;
         self.start(&brokers);
         self.until_whole()?;
-        let delete = DeleteTopicsRequest::default().with_topic_names(vec![topic_name(TOPIC)]);
-        self.ask(brokers[2], delete.with_timeout_ms(TIMEOUT_MS), 5).map(drop)
+        self.delete_own_topic(brokers[2], TOPIC)
     }
 
     fn replace_leader(&mut self, id: PartitionId, leader: i32, stale: i32) -> Step {
         let tier_end = |it: &Self| it.image().tier(id).map_or(0, |tier| tier.end_offset);
-        let shared = self.produce(leader)?.unwrap_or(0);
+        let shared = self.produce_to(leader, TOPIC, 0)?.unwrap_or(0);
         self.crash(&[stale], Crash::Kill);
-        if !self
-            .until("records are uploaded", 10 * SECOND, |it| it.produce(leader).map(|_| tier_end(it) > shared + 2))?
-        {
+        if !self.until("records are uploaded", 10 * SECOND, |it| {
+            it.produce_to(leader, TOPIC, 0).map(|_| tier_end(it) > shared + 2)
+        })? {
             return Ok(());
         }
         self.crash(&[leader], Crash::Kill);
         self.start(&[stale]);
-        let electable = self.all().into_iter().map(BrokerId).collect();
-        self.run.audit.on_failover([(id, electable)].into());
-        let topic = TopicPartitions::default().with_topic(topic_name(TOPIC)).with_partitions(vec![0]);
-        let unclean = ElectLeadersRequest::default().with_election_type(1).with_topic_partitions(Some(vec![topic]));
         let end = tier_end(self);
         self.until("the stale replica uploads", PATIENCE_NS, |it| {
-            it.ask(stale, unclean.clone(), 2)?;
-            if let Some(offset) = it.produce(stale)?.filter(|offset| *offset < end) {
+            it.elect_uncleanly(stale, TOPIC)?;
+            if let Some(offset) = it.produce_to(stale, TOPIC, 0)?.filter(|offset| *offset < end) {
                 let what = format_args!("{TOPIC}-0: a new record gets offset {offset}, but the tier ends at {end}");
                 return Err(Checker::TierEqual.breach(what).into());
             }
@@ -60,12 +52,5 @@ impl Operator<'_> {
         let uploads = Uploads::read(&self.run.world.store, &self.image(), id);
         let checked = uploads.and_then(|it| tier::check_start(&History::default(), &it.tier));
         Ok(Checker::TierWhole.of(TOPIC, checked)?)
-    }
-
-    /// Returns the record's offset if it was acknowledged.
-    fn produce(&mut self, broker: i32) -> Step<Option<i64>> {
-        let batch = BatchBuilder::new(self.console.rt.wall_ms()).with(NewRecord::value(b"record")).build();
-        let answer = self.ask(broker, requests::produce(TOPIC, 0, batch, -1), PRODUCE_VERSION)?;
-        Ok(answer.and_then(|it| requests::produced(it).ok()).filter(|it| it.error_code == 0).map(|it| it.base_offset))
     }
 }

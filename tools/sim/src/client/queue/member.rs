@@ -71,6 +71,10 @@ impl Member<'_> {
         let (client, mut partitions) = (self.client, self.assigned.partitions.clone());
         ensure!(!partitions.is_empty(), "has no partition");
         let chosen = partitions[client.random(partitions.len() as u64) as usize];
+        // So some members find a new leader while others still work with the old one.
+        if client.random(2) == 0 {
+            client.on_lost(chosen);
+        }
         let wire = client.connect(chosen).await?;
         let address = |partition| client.leaders.borrow().address(partition);
         partitions.retain(|partition| address(*partition) == address(chosen));

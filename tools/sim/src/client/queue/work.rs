@@ -79,7 +79,7 @@ impl Work<'_> {
                 self.call(self.acks(|_| Some(Ack::Renew)), Then::Nothing).await?;
                 self.client.pause(LOCK_NS / MS).await;
             }
-            _ => self.client.pause(150).await,
+            _ => self.client.pause(if self.client.mix.queue.is_slow { 600 } else { 150 }).await,
         }
         Ok(())
     }
@@ -87,6 +87,9 @@ impl Work<'_> {
     fn draw_fetch(&self) -> Then {
         let client = self.client;
         let pick = |all: [i32; 3]| all[if client.status.is_busy() { client.random(3) as usize } else { 2 }];
+        if client.mix.queue.is_slow && client.status.is_busy() {
+            return Then::Fetch { records: 1, is_exact: true, bytes: 1 << 20, wait_ms: 500 };
+        }
         let (records, bytes) = (pick([3, 20, 500]), pick([500, 10_000, 1 << 20]));
         Then::Fetch { records, is_exact: client.random(2) == 0, bytes, wait_ms: 500 }
     }
