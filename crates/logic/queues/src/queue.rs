@@ -17,6 +17,10 @@ use model::share::{Ancestor, Progress, ShareConfig, Unfinished};
 use crate::{Acknowledgement, Holder, Verdict};
 pub use acquire::{Demand, Grant};
 
+/// How many pauses prolong a lock. A client that fetches ahead acknowledges only after several. But one that is always
+/// throttled must not hold a record for ever.
+const PAUSES_MAX: u8 = 4;
+
 #[derive(Clone, Debug)]
 pub struct Queue {
     spans: Vec<Span>,
@@ -42,6 +46,7 @@ struct Span {
 struct Lock {
     holder: Holder,
     until: Monotonic,
+    pauses: u8,
 }
 
 /// What has happened to records since [`Queue::take_tally`].
@@ -134,8 +139,9 @@ impl Queue {
 
     /// Adds a time in which the session cannot acknowledge to its locks.
     pub fn prolong(&mut self, holder: Holder, pause: Duration) {
-        for lock in self.spans.iter_mut().filter_map(|span| span.lock.as_mut()).filter(|lock| lock.holder == holder) {
-            lock.until = lock.until.after(pause);
+        let locks = self.spans.iter_mut().filter_map(|span| span.lock.as_mut());
+        for lock in locks.filter(|lock| lock.holder == holder && lock.pauses < PAUSES_MAX) {
+            (lock.until, lock.pauses) = (lock.until.after(pause), lock.pauses + 1);
         }
     }
 
@@ -178,7 +184,8 @@ impl Queue {
     }
 
     fn lock_for(&self, holder: Holder, now: Monotonic) -> Lock {
-        Lock { holder, until: now.after(Duration::from_millis(self.config.lock_duration_ms.unsigned_abs().into())) }
+        let until = now.after(Duration::from_millis(self.config.lock_duration_ms.unsigned_abs().into()));
+        Lock { holder, until, pauses: 0 }
     }
 
     fn holds(&self, holder: Holder, offsets: &Range<i64>) -> bool {

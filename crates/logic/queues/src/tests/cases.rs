@@ -1,6 +1,7 @@
 //! Single cases, among them faults that Kafka has had.
 
 use std::ops::Range;
+use std::time::Duration;
 
 use model::share::{Progress, Unfinished};
 
@@ -57,6 +58,14 @@ fn a_short_read_at_the_limit_of_locks_locks_only_what_it_has() {
     assert_eq!(take(queue, demand(1, 500), &[0..10, 10..200]), [(0..100, 1)]);
     queue.close(holder(1));
     assert_eq!(take(queue, demand(2, 500), &[0..10]), [(0..10, 2)]);
+}
+
+#[test]
+fn a_session_that_is_always_throttled_loses_its_locks_too() {
+    let queue = &mut loaded(&[], 0);
+    take(queue, demand(1, 1), &[0..1]);
+    (0..99).for_each(|_| queue.prolong(holder(1), Duration::from_millis(100)));
+    assert_eq!(queue.next_expiry(), Some(ms(430)));
 }
 
 /// KAFKA-19953.
