@@ -12,8 +12,8 @@ use kafka_protocol::messages::{CreatePartitionsRequest, CreateTopicsRequest, Del
 use super::rig::{SASL, Secured};
 use crate::support::access::Entity;
 use crate::support::cluster::LIMIT;
-use crate::support::eventually;
 use crate::support::wire::{FETCH_VERSION, PRODUCE_VERSION, Wire, batch, fetch_request, produce_request};
+use crate::support::{eventually, share_groups};
 
 const PRODUCE: &str = "producer_byte_rate";
 const CONSUME: &str = "consumer_byte_rate";
@@ -179,6 +179,17 @@ fn request_time_holds_for_all_connections_of_a_user_and_for_no_other() {
     assert!(broker.metric("chronik_request_time_throttled_total") >= Some(1.0));
     admin.set_quota(&user, "request_percentage", None);
     assert_eq!(broker.login("bob").ask(&request, 12).throttle_time_ms, 0);
+}
+
+#[test]
+fn a_share_groups_heartbeat_earns_only_a_short_pause() {
+    let broker = start();
+    let mut bob = broker.login("bob");
+    broker.login("admin").set_quota(&[("user", Some("bob"))], "request_percentage", Some(0.000_01));
+    let pause_ms = eventually(LIMIT, "the heartbeat earns a pause", || {
+        Some(bob.ask(&share_groups::join("g", "m", &["t"]), 1).throttle_time_ms).filter(|ms| *ms > 0)
+    });
+    assert!(pause_ms <= 1_000, "{pause_ms}");
 }
 
 #[test]
