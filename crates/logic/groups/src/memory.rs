@@ -93,10 +93,16 @@ impl Allowance {
     }
 
     /// Whether offsets may take `bytes` until their transaction ends. They may exceed the budget by a quarter: most only
-    /// replace an offset, and a full budget must not stop the applications that run already. The same holds for the
-    /// ranges of a share group, which last until their records are finished.
+    /// replace an offset, and a full budget must not stop the applications that run already.
     pub(crate) fn lets_pend(&self, bytes: usize) -> bool {
         self.used.groups + bytes <= self.limit.groups.saturating_add(self.limit.groups / 4)
+    }
+
+    /// Whether a share group may take `bytes` for ranges, beyond the `held` ones. A full budget must not stop it either.
+    /// But ranges outlast their consumers, so they leave room for transactions, and those of one group for other groups.
+    pub(crate) fn lets_fragment(&self, held: usize, bytes: usize) -> bool {
+        let limit = self.limit.groups;
+        held + bytes <= limit / 2 && self.used.groups + bytes <= limit.saturating_add(limit / 8)
     }
 
     /// Whether a new group may take `bytes`. The last quarter of each budget is kept for the existing groups.

@@ -38,7 +38,9 @@ pub(crate) struct Group {
     topics: BTreeMap<TopicId, Topic>,
     /// The offset after the last record that is not a partition's state. Heartbeats need not wait for acknowledgements.
     members_end_offset: i64,
+    /// Without `ranges_bytes`.
     memory: Memory,
+    ranges_bytes: usize,
 
     /// The version of the catalog for which the members' targets are right.
     assigned_version: Option<i64>,
@@ -65,7 +67,11 @@ impl Group {
     }
 
     pub(crate) fn memory(&self) -> Memory {
-        self.memory
+        self.memory + Memory { groups: self.ranges_bytes, members: 0 }
+    }
+
+    pub(crate) fn ranges_bytes(&self) -> usize {
+        self.ranges_bytes
     }
 
     pub(crate) fn members_end_offset(&self) -> i64 {

@@ -41,7 +41,7 @@ impl Group {
                 self.memory.groups -= share_topic_bytes(&self.id, before);
             }
             Change::Partition(id, state) => {
-                self.memory.groups += state.as_ref().map_or(0, PartitionState::bytes);
+                self.ranges_bytes += state.as_ref().map_or(0, PartitionState::bytes);
                 let before = self.change_topic(id.topic_id, |topic| match state {
                     Some(mut state) => {
                         state.state_epoch.get_or_insert(StateEpoch(offset));
@@ -49,7 +49,7 @@ impl Group {
                     }
                     None => topic.states.remove(&id.partition),
                 });
-                self.memory.groups -= before.as_ref().map_or(0, PartitionState::bytes);
+                self.ranges_bytes -= before.as_ref().map_or(0, PartitionState::bytes);
             }
         }
     }

@@ -24,7 +24,8 @@ impl GroupCoordinators {
         let (name, remedy) = match budget {
             Budget::Groups => (
                 "groups",
-                "Delete unused groups, purge deleted topics (`chronik topic list --deleted`), lower offsets.retention.minutes,",
+                "The unfinished records of one share group get only half. \
+                 Delete unused groups, purge deleted topics (`chronik topic list --deleted`), lower offsets.retention.minutes,",
             ),
             Budget::Members => ("group_members", "Stop consumers that are not needed,"),
         };

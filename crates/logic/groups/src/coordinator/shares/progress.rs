@@ -4,7 +4,6 @@
 //! leader's write succeeds.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use model::PartitionId;
 use model::share::{LoadProgress, Loaded, ProgressError, StoreProgress};
@@ -12,7 +11,7 @@ use model::share::{LoadProgress, Loaded, ProgressError, StoreProgress};
 use super::split;
 use crate::effects::Notices;
 use crate::record::share::{Change, PartitionState};
-use crate::share::after_store;
+use crate::share::{Group, after_store};
 use crate::{Budget, Effects, Groups, Record, Response, Ticket};
 
 impl Groups {
@@ -22,7 +21,7 @@ impl Groups {
     }
 
     fn plan_load(&self, request: &LoadProgress) -> Result<(Loaded, Vec<Record>), ProgressError> {
-        let (group_id, state) = self.partition_state(&request.group_id, request.partition)?;
+        let (group, state) = self.partition_state(&request.group_id, request.partition)?;
         let leader_epoch = Some(request.leader_epoch);
         if leader_epoch < state.leader_epoch {
             return Err(ProgressError::Fenced);
@@ -31,20 +30,20 @@ impl Groups {
         let loaded = Loaded { state_epoch, number: state.number, progress: state.progress.as_deref().cloned() };
         let fence = (leader_epoch > state.leader_epoch)
             .then_some(Change::Partition(request.partition, Some(PartitionState { leader_epoch, ..state })));
-        Ok((loaded, fence.iter().map(|change| change.write(group_id)).collect()))
+        Ok((loaded, fence.iter().map(|change| change.write(group.id())).collect()))
     }
 
     /// The writes may belong to several groups. Each has its own result.
     pub fn store_progress(&mut self, ticket: Ticket, writes: Vec<StoreProgress>, effects: &mut Effects) {
         let (mut planned, mut taken) = (BTreeMap::new(), 0);
         let store = |write: StoreProgress| {
-            let (group_id, stored) = self.partition_state(&write.group_id, write.partition)?;
-            let key = (group_id, write.partition);
+            let (group, stored) = self.partition_state(&write.group_id, write.partition)?;
+            let key = (group.id(), write.partition);
             let before = planned.get(&key).unwrap_or(&stored);
             let after = after_store(before, write, &self.settings)?;
             let growth = after.bytes().saturating_sub(before.bytes());
-            if growth > 0 && !self.allowance.lets_pend(taken + growth) {
-                effects.over_budget(group_id, Budget::Groups);
+            if growth > 0 && !self.allowance.lets_fragment(group.ranges_bytes(), taken + growth) {
+                effects.over_budget(group.id(), Budget::Groups);
                 return Err(ProgressError::Unavailable);
             }
             taken += growth;
@@ -57,9 +56,9 @@ impl Groups {
         self.write_shares(ticket, Response::StoreProgress(results), records, effects);
     }
 
-    fn partition_state(&self, group_id: &str, id: PartitionId) -> Result<(&Arc<str>, PartitionState), ProgressError> {
+    fn partition_state(&self, group_id: &str, id: PartitionId) -> Result<(&Group, PartitionState), ProgressError> {
         self.check_loaded().map_err(|_| ProgressError::Unavailable)?;
         let group = self.shares.get(group_id).ok_or(ProgressError::Unknown)?;
-        Ok((group.id(), group.partition_state(id).ok_or(ProgressError::Unknown)?))
+        Ok((group, group.partition_state(id).ok_or(ProgressError::Unknown)?))
     }
 }

@@ -194,6 +194,20 @@ fn a_full_budget_refuses_what_is_new_but_not_progress() {
 }
 
 #[test]
+fn ranges_leave_room_for_other_groups_and_for_transactions() {
+    let mut broker = joined(3);
+    broker.memory_limit.groups = 100_000;
+    let mut store = |(index, ranges)| {
+        let write = broker.lead(index, 0, ranges);
+        broker.store(&write).is_ok()
+    };
+    assert_eq!([(0, 2_000), (1, 1_000), (0, 0), (1, 1_000), (1, 0)].map(&mut store), [true, false, true, true, true]);
+    broker.memory_limit = broker.groups.memory();
+    let writes = vec![broker.lead(0, 0, 36), broker.lead(1, 0, 36)];
+    assert_eq!(broker.store_all(writes), [Ok(()), Err(Unavailable)]);
+}
+
+#[test]
 fn the_largest_progress_fits_a_batch_and_a_request_fails_with_any_of_its_batches() {
     let mut broker = joined(4);
     for (refusal, result) in [(Some(WriteError::Storage), Err(Unavailable)), (None, Ok(()))] {
