@@ -55,7 +55,8 @@ pub(super) struct State {
     pub(super) writer: Option<Writer>,
     pub(super) line: Line<Rc<Notify>>,
     pub(super) stock: Option<Rc<Stock>>,
-    /// Bounds an undecided start, until the progress is loaded.
+    /// Bounds an undecided start, so that `latest` skips nothing that arrives during the load. Until then it also keeps
+    /// the share, because the first session may not stay that long.
     pub(super) start_max: Option<i64>,
     pub(super) config: ShareConfig,
     /// That of the image from which `config` comes.
@@ -179,7 +180,7 @@ impl Queues {
             writer: None,
             line: Line::default(),
             stock: None,
-            start_max: None,
+            start_max: Some(self.replicas.led(partition, None)?.role.offsets().log_end().0),
             config: self.cx.config.broker.share_config(image.group_configs(group_id)),
             image_version: image.version(),
             available: 0,
@@ -217,9 +218,14 @@ impl Queues {
 
     /// Returns when the share is unused, or has ended.
     async fn keep_time(self: &Rc<Self>, share: &Rc<Share>) -> Result<(), ShareError> {
+        let created = self.cx.rt.now();
         loop {
             let now = self.cx.rt.now();
-            self.update(share, |state| state.line.forget_idle(now.before(IDLE)))?;
+            self.update(share, |state| {
+                state.line.forget_idle(now.before(IDLE));
+                // Without a session, the share does not wait for its coordinator for ever.
+                state.start_max.take_if(|_| state.line.sessions() == 0 && now.since(created) >= IDLE);
+            })?;
             if share.state.borrow().is_unused() {
                 return Ok(());
             }

@@ -124,6 +124,30 @@ fn a_chosen_start_and_a_truncation_are_stored_before_the_first_delivery() {
 }
 
 #[test]
+fn the_first_fetch_decides_the_start_even_if_its_session_closes_during_the_load() {
+    let rig = Rig::with_sessions(0);
+    assert_eq!(rig.take(0, 99), []);
+    drop(rig.send(CloseShare(session(0))));
+    rig.produce(0, 10);
+    rig.answer(Response::LoadProgress(Ok(Loaded { state_epoch: StateEpoch(1), number: 0, progress: None })));
+    assert_eq!(rig.take(1, 99), []);
+    rig.store(Ok(()));
+    rig.join(1, 1, None);
+    assert_eq!(rig.take(1, 99), [(10..11, 1)]);
+}
+
+#[test]
+fn a_share_without_sessions_stops_waiting_for_its_coordinator() {
+    let rig = Rig::with_sessions(0);
+    rig.take(0, 99);
+    drop(rig.send(CloseShare(session(0))));
+    rig.pass(MOMENT);
+    assert!(rig.shard.cx.metrics.queue_memory.get() > 0);
+    rig.pass(Duration::from_secs(61));
+    assert_eq!(rig.shard.cx.metrics.queue_memory.get(), 0);
+}
+
+#[test]
 fn a_new_session_finds_a_reset() {
     let rig = Rig::with_sessions(1);
     (0..2).for_each(|_| rig.join(1, 2, Some(Progress::starting_at(7))));

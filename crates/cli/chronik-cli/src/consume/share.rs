@@ -84,7 +84,7 @@ pub(super) fn run(args: &Args, group: &str) -> Outcome {
         }
         progress.show(format_args!("consumed {} records", consumer.printer.printed));
         let is_look_due = args.until_end && (consumer.is_idle || consumer.cluster.is_look_due());
-        if is_look_due && backlog.is_finished(&mut consumer.cluster, group)? {
+        if is_look_due && backlog.is_finished(&mut consumer.cluster, group, consumer.is_idle)? {
             break;
         }
     }
@@ -211,13 +211,14 @@ impl Backlog {
     }
 
     /// An empty fetch does not prove that: another member may yet release its records.
-    fn is_finished(&self, cluster: &mut Cluster, group: &str) -> Result<bool> {
+    fn is_finished(&self, cluster: &mut Cluster, group: &str, is_idle: bool) -> Result<bool> {
         let starts = share::read(cluster, group)?;
-        Ok(self.ranges.iter().filter(|(_, range)| !range.is_empty()).all(|(partition, range)| {
-            starts.get(partition).is_some_and(|start| match start.offset {
-                ..0 => self.begins_at_end,
-                offset => offset >= range.end || start.unfinished == Some(0),
-            })
+        Ok(self.ranges.iter().all(|(partition, range)| match starts.get(partition) {
+            Some(start) if start.offset >= 0 => {
+                range.is_empty() || start.offset >= range.end || start.unfinished == Some(0)
+            }
+            // Only a fetch decides the start. Without one, the next run would skip the records that arrive until then.
+            undecided => is_idle && (range.is_empty() || undecided.is_some() && self.begins_at_end),
         }))
     }
 }
