@@ -37,6 +37,8 @@ fn a_member_takes_only_what_it_prints_and_the_commands_manage_its_group() {
     assert_eq!(run(&broker, "consume t -g q --share -e", ""), "e\n");
     let member = start(&broker, "consume t -g q --share -n 1");
     eventually(LIMIT, "it joins", || (describe(&broker)["partitions"][0]["members"] == 1).then_some(()));
+    let id = describe(&broker)["members"][0]["id"].take();
+    assert!(run(&broker, "group describe q", "").trim_end().ends_with(id.as_str().unwrap()));
     says(&broker, "topic delete t", "", 1, "The group q is reading t.");
     says(&broker, "group delete-offsets q -t t --yes", "", 1, "stop those consumers");
     run(&broker, "produce t", "f\n");
@@ -49,6 +51,14 @@ fn a_member_takes_only_what_it_prints_and_the_commands_manage_its_group() {
     says(&broker, "group describe q", "", 1, "there is no group q");
     run(&broker, "group seek q -t t --to end --yes", "");
     says(&broker, "consume t -g q --share -e", "", 1, "leave out --share");
+}
+
+#[test]
+fn a_first_run_on_an_empty_topic_decides_where_the_group_begins() {
+    let broker = broker();
+    assert_eq!(run(&broker, "consume t -g q --share -e", ""), "");
+    run(&broker, "produce t", "a\n");
+    assert_eq!(run(&broker, "consume t -g q --share -e", ""), "a\n");
 }
 
 #[test]

@@ -107,7 +107,7 @@ pub(super) fn groups(view: &View<'_>) -> Markup {
         }
         @if total < count { " · the search finds " (number(count - total)) " more" }
     };
-    some_groups(view, "Consumer groups", &note, &groups.rows)
+    some_groups(view, "Groups", &note, &groups.rows)
 }
 
 /// Each group comes with its coordinator.

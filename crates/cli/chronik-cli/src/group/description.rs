@@ -299,7 +299,10 @@ impl fmt::Display for Description {
                 or_dash(it.lag_seconds.text(time)),
                 or_dash(it.commit_age_seconds.map(|seconds| time(seconds) + " ago")),
                 or_dash(it.note.map(Note::text)),
-                if is_share { it.members.to_string() } else { or_dash(it.member.as_ref()) },
+                match &it.member {
+                    Some(first) if it.members > 1 => format!("{first} and {} more", it.members - 1),
+                    only => or_dash(only.as_ref()),
+                },
             ]
         });
         if is_share {

@@ -56,9 +56,14 @@ impl Seek {
         }
         let kind = match (Kind::of(cluster, group)?, self.share) {
             (Some(Kind::Consumer), true) => {
-                return Err(format!("group {group} is a consumer group: leave out --share").into());
+                let remedy = "leave out --share, or run `chronik group delete` first";
+                return Err(format!("group {group} is a consumer group: {remedy}").into());
             }
             (Some(Kind::Share), _) | (None, true) => Kind::Share,
+            (None, false) if writes => {
+                note("this creates a consumer group; add --share for a share group");
+                Kind::Consumer
+            }
             (_, false) => Kind::Consumer,
         };
         let mut old = kind.read(cluster, group, if writes { Isolation::Committed } else { Isolation::Uncommitted })?;
