@@ -438,7 +438,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Share group {{ $labels.group }} has given up records of {{ $labels.topic }} within the last hour"
-          description: "No member of a share group has accepted some records within their delivery limit. The leader's log has their offsets. See docs/operate/topics.md#share-groups-as-queues."
+          description: "No member of a share group has accepted some records within their delivery limit. The leader logs their offsets. See docs/operate/topics.md#share-groups-as-queues."
           runbook: docs/operate/troubleshooting.md#chronikrecordsgivenup
 
       # A new leader counts the silence from 0. The range keeps the alert up meanwhile.
