@@ -35,6 +35,8 @@ import org.apache.logging.log4j.core.config.Configurator;
 public final class Workers {
     private static final Duration POLL = Duration.ofMillis(100);
     private static final long JOIN_SECONDS_MAX = 90;
+    /** With the default of 50 MiB, Kafka reads a long backlog much more slowly. */
+    private static final int FETCH_BYTES = 1 << 20;
 
     private final String bootstrap;
     private final String topic;
@@ -84,7 +86,7 @@ public final class Workers {
     private void join(int consumers, Duration work, String pollRecords, String acquireMode) throws Exception {
         Map<String, Object> settings = Map.of(
             "bootstrap.servers", bootstrap, "group.id", group, "enable.metrics.push", false,
-            "max.poll.records", pollRecords, "share.acquire.mode", acquireMode);
+            "max.poll.records", pollRecords, "share.acquire.mode", acquireMode, "fetch.max.bytes", FETCH_BYTES);
         var joining = new CountDownLatch(consumers);
         for (int number = 0; number < consumers; number++) {
             var thread = new Thread(() -> consume(settings, work.toNanos(), joining));
