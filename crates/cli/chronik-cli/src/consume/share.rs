@@ -40,6 +40,8 @@ struct Consumer<'a> {
     printer: Printer<'a>,
     /// The last round has reached all its leaders, and brought nothing.
     is_idle: bool,
+    /// Some round has reached all its leaders.
+    has_fetched: bool,
 }
 
 struct Printer<'a> {
@@ -63,7 +65,8 @@ pub(super) fn run(args: &Args, group: &str) -> Outcome {
     let member = stop.at_once_during(|| Member::join(&cluster, group, &args.topics))?;
     let backlog = Backlog::of(&mut cluster, group, &partitions)?;
     let printer = Printer { args, printed: 0, records_max: 1, is_closed: false };
-    let mut consumer = Consumer { cluster, sessions: BTreeMap::new(), member, printer, is_idle: false };
+    let mut consumer =
+        Consumer { cluster, sessions: BTreeMap::new(), member, printer, is_idle: false, has_fetched: false };
     let mut failing_since = None::<Instant>;
     while !stop.is_asked() && consumer.printer.wanted() > 0 {
         consumer.member.update()?;
@@ -84,7 +87,7 @@ pub(super) fn run(args: &Args, group: &str) -> Outcome {
         }
         progress.show(format_args!("consumed {} records", consumer.printer.printed));
         let is_look_due = args.until_end && (consumer.is_idle || consumer.cluster.is_look_due());
-        if is_look_due && backlog.is_finished(&mut consumer.cluster, group, consumer.is_idle)? {
+        if is_look_due && backlog.is_finished(&mut consumer.cluster, group, consumer.has_fetched)? {
             break;
         }
     }
@@ -122,7 +125,9 @@ impl Consumer<'_> {
                 other => other?,
             }
         }
-        self.is_idle = outcome.is_ok() && !self.sessions.is_empty() && printed == self.printer.printed;
+        let is_complete = outcome.is_ok() && !self.sessions.is_empty();
+        self.has_fetched |= is_complete;
+        self.is_idle = is_complete && printed == self.printer.printed;
         outcome
     }
 
@@ -211,14 +216,14 @@ impl Backlog {
     }
 
     /// An empty fetch does not prove that: another member may yet release its records.
-    fn is_finished(&self, cluster: &mut Cluster, group: &str, is_idle: bool) -> Result<bool> {
+    fn is_finished(&self, cluster: &mut Cluster, group: &str, has_fetched: bool) -> Result<bool> {
         let starts = share::read(cluster, group)?;
         Ok(self.ranges.iter().all(|(partition, range)| match starts.get(partition) {
             Some(start) if start.offset >= 0 => {
                 range.is_empty() || start.offset >= range.end || start.unfinished == Some(0)
             }
             // Only a fetch decides the start. Without one, the next run would skip the records that arrive until then.
-            undecided => is_idle && (range.is_empty() || undecided.is_some() && self.begins_at_end),
+            undecided => has_fetched && (range.is_empty() || undecided.is_some() && self.begins_at_end),
         }))
     }
 }
