@@ -38,7 +38,7 @@ pub use narrow::narrowed;
 pub use produced::correct;
 pub use produced::{Produced, ProducedError, ProducedLimits};
 pub use recompress::recompress;
-pub use runs::record_runs;
+pub use runs::RecordRuns;
 pub use shared::SharedBatches;
 
 use model::{LeaderEpoch, ProducerId};

@@ -11,7 +11,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use mesh::message::{Fetched, Isolation};
 use queues::Delivery;
-use records::batch::{self, SharedBatches};
+use records::batch::{self, RecordRuns, SharedBatches};
 use records::compression::Decoder;
 use runtime::local::Budget;
 
@@ -67,12 +67,13 @@ impl Stock {
                         Some(taken) => taken,
                         none => none.insert((Decoder::default(), decoders.acquire(1).await)),
                     };
-                    let on_piece = async |bytes: usize| {
-                        decompressed_bytes += bytes;
+                    // Boxed to keep the task of each fetch small.
+                    let mut search = RecordRuns::new(&bytes[place.clone()], offset, runs_left, decoder).map(Box::new);
+                    while let Some(piece_bytes) = search.as_deref_mut().and_then(RecordRuns::read_piece) {
+                        decompressed_bytes += piece_bytes;
                         pause().await;
-                    };
-                    runs = Box::pin(batch::record_runs(&bytes[place.clone()], (offset, runs_left), decoder, on_piece))
-                        .await;
+                    }
+                    runs = search.and_then(|search| search.finish());
                     runs_left -= runs.as_ref().map_or(0, Vec::len);
                 }
                 match runs {
