@@ -194,7 +194,6 @@ async fn run_connection(followers: &Rc<Followers>, stream: &Rc<StreamToLeader>, 
     for id in stream.partitions() {
         if let Some(following) = table.following(id) {
             following.end_session();
-            following.ack_is_due = false;
         }
     }
 }

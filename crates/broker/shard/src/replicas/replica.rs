@@ -454,6 +454,8 @@ impl Following {
     /// The session with the leader is over, if there was one. Consumers must go back to the leader.
     pub(crate) fn end_session(&mut self) {
         self.follower.on_disconnected();
+        // The sender drops a queued ack if the log is being replaced just then. The next session must not wait for it.
+        self.ack_is_due = false;
         self.wake_readers();
         self.readers = None;
     }
@@ -461,7 +463,6 @@ impl Following {
     /// Ends the session, and leaves the stream.
     pub(crate) fn leave(&mut self, id: PartitionId) {
         self.end_session();
-        self.ack_is_due = false;
         if let Some(stream) = self.stream.take() {
             stream.remove(id);
         }

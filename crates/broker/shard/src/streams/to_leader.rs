@@ -200,8 +200,7 @@ impl StreamToLeader {
         self.begun_with.set(incarnations);
     }
 
-    /// The stream is connected: requests a session for every partition. Pending acks stay in the list: `ack_is_due` is
-    /// cleared only when they are sent.
+    /// The stream is connected: requests a session for every partition.
     pub(crate) fn on_connected(&self, version: u32) {
         self.is_connected.set(true);
         self.version.set(version);
