@@ -28,12 +28,14 @@ use workers::{Group, Workers};
 
 const KAFKA: usize = 0;
 const CHRONIK: usize = 1;
+/// The port of a broker that was killed stays open for a moment.
+const FAILOVER_PORT: u16 = PORTS[CHRONIK] + 100;
 const TOPIC: &str = "jobs";
 const BACKLOG: u32 = 20_000_000;
 /// The default duration of a lock.
 const HOLD_SECONDS: u32 = 30;
 
-/// The client's defaults.
+/// Polls as with the client's defaults.
 const QUICK: Group = Group { consumers: 4, work_ms: 0, poll_records: 500, acquire_mode: "batch_optimized" };
 /// With the client's defaults, Kafka would give all locks of the partition to four of these consumers.
 const SLOW: Group = Group { consumers: 16, work_ms: 5, poll_records: 100, acquire_mode: "record_limit" };
@@ -119,7 +121,7 @@ impl Rig<'_> {
 
     fn failover(&mut self) -> Result<Value> {
         self.sides.clear();
-        let mut side = filled(self.chronik(3)?, BACKLOG / 100)?;
+        let mut side = filled(self.chronik(FAILOVER_PORT, 3)?, BACKLOG / 100)?;
         let cluster = &mut side.cluster;
         let rounds = Rounds::measured(self.options.paired.rounds).alone(|_| {
             self.workers.with(&cluster.bootstrap(), PROBE, |workers| {
@@ -146,7 +148,7 @@ impl Rig<'_> {
     fn start_sides(&mut self) -> Result<()> {
         if self.sides.is_empty() {
             let kafka = clusters::kafka(&empty_folder(self.folder.join("kafka"))?, PORTS[KAFKA], 1, &[])?;
-            self.sides = vec![filled(kafka, BACKLOG)?, filled(self.chronik(1)?, BACKLOG)?];
+            self.sides = vec![filled(kafka, BACKLOG)?, filled(self.chronik(PORTS[CHRONIK], 1)?, BACKLOG)?];
             // Long turns, because Kafka is idle for seconds while a group forms.
             runner::warm_kafka(self.options.warm_up, 1, |_| None, || Ok([("no work", self.turn(KAFKA, QUICK, 15)?)]))?;
             self.turn(CHRONIK, QUICK, 1)?;
@@ -154,9 +156,9 @@ impl Rig<'_> {
         Ok(())
     }
 
-    fn chronik(&self, nodes: u16) -> Result<Cluster> {
+    fn chronik(&self, port: u16, nodes: u16) -> Result<Cluster> {
         let defaults: [&str; 0] = [];
-        clusters::chronik(&SERVER.path(), &empty_folder(self.folder.join("chronik"))?, PORTS[CHRONIK], nodes, &defaults)
+        clusters::chronik(&SERVER.path(), &empty_folder(self.folder.join(port.to_string()))?, port, nodes, &defaults)
     }
 }
 
