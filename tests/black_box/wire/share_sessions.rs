@@ -134,7 +134,7 @@ fn limits_span_shards(broker: &Broker, topic: Uuid) {
     assert_eq!(consumer.fetch(|it| it).len(), 2);
     let of_forgotten = consumer.wire.ask(&consumer.session.acknowledge(3, &[(0, ACCEPT)]), 2);
     assert_eq!(of_forgotten.responses[0].partitions[0].error_code, 0);
-    // Kafka confirms any acknowledgement below the start offset, whoever has finished the record.
+    // Kafka confirms any acknowledgement below the start offset, even if another member finished the record.
     let of_finished = consumer.wire.ask(&consumer.session.acknowledge(3, &[(0, ACCEPT)]), 2);
     assert_eq!(of_finished.responses[0].partitions[0].error_code, InvalidRecordState.code());
 
