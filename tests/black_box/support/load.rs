@@ -184,11 +184,14 @@ fn headers(record: &Record) -> Option<OwnedHeaders> {
 }
 
 /// The first offset and the end offset of a partition. Waits until a leader serves them: librdkafka asks only once, and
-/// a broker can be a member, or elected, before it has opened the log.
+/// a broker can be a member, or elected, before it has opened the log. librdkafka calls the partition unknown if the
+/// broker that it happens to ask knows no leader yet.
 pub(crate) fn offsets(bootstrap: &str, topic: &str, partition: i32) -> (i64, i64) {
-    use RDKafkaErrorCode::{LeaderNotAvailable, NotLeaderForPartition, OffsetNotAvailable};
+    use RDKafkaErrorCode::{LeaderNotAvailable, NotLeaderForPartition, OffsetNotAvailable, UnknownPartition};
     super::eventually(LIMIT, "a leader serves the offsets", || match try_offsets(bootstrap, topic, partition) {
-        Err(KafkaError::MetadataFetch(LeaderNotAvailable | NotLeaderForPartition | OffsetNotAvailable)) => None,
+        Err(KafkaError::MetadataFetch(
+            LeaderNotAvailable | NotLeaderForPartition | OffsetNotAvailable | UnknownPartition,
+        )) => None,
         outcome => Some(outcome.expect("the partition has offsets")),
     })
 }
