@@ -98,11 +98,11 @@ impl Allowance {
         self.used.groups + bytes <= self.limit.groups.saturating_add(self.limit.groups / 4)
     }
 
-    /// Whether a share group may take `bytes` for ranges, beyond the `held` ones. A full budget must not stop it either.
-    /// But ranges outlast their consumers, so they leave room for transactions, and those of one group for other groups.
-    pub(crate) fn lets_fragment(&self, held: usize, bytes: usize) -> bool {
+    /// Whether a share group may have `group_bytes` of ranges, while all ranges grow by `growth`. A full budget must not
+    /// stop it either. But ranges outlast their consumers, so they leave room for transactions and for other groups.
+    pub(crate) fn lets_fragment(&self, group_bytes: usize, growth: usize) -> bool {
         let limit = self.limit.groups;
-        held + bytes <= limit / 2 && self.used.groups + bytes <= limit.saturating_add(limit / 8)
+        group_bytes <= limit / 2 && self.used.groups + growth <= limit.saturating_add(limit / 8)
     }
 
     /// Whether a new group may take `bytes`. The last quarter of each budget is kept for the existing groups.

@@ -88,8 +88,13 @@ impl Broker {
 
     /// Loads a partition, and returns its leader's next write.
     fn lead(&mut self, index: i32, leader_epoch: i32, ranges: usize) -> StoreProgress {
-        let Loaded { state_epoch, number, .. } = self.read(index, leader_epoch).unwrap();
-        let LoadProgress { group_id, partition, leader_epoch } = load(index, leader_epoch);
+        self.lead_with(load(index, leader_epoch), ranges)
+    }
+
+    fn lead_with(&mut self, request: LoadProgress, ranges: usize) -> StoreProgress {
+        let response = self.ask(|it, _, ticket, fx| it.load_progress(ticket, &request, fx));
+        let Loaded { state_epoch, number, .. } = contents!(LoadProgress, response).unwrap();
+        let LoadProgress { group_id, partition, leader_epoch } = request;
         StoreProgress {
             group_id,
             partition,

@@ -35,18 +35,22 @@ impl Groups {
 
     /// The writes may belong to several groups. Each has its own result.
     pub fn store_progress(&mut self, ticket: Ticket, writes: Vec<StoreProgress>, effects: &mut Effects) {
-        let (mut planned, mut taken) = (BTreeMap::new(), 0);
+        let (mut planned, mut bytes_by_group, mut taken) = (BTreeMap::new(), BTreeMap::new(), 0);
         let store = |write: StoreProgress| {
             let (group, stored) = self.partition_state(&write.group_id, write.partition)?;
             let key = (group.id(), write.partition);
             let before = planned.get(&key).unwrap_or(&stored);
             let after = after_store(before, write, &self.settings)?;
             let growth = after.bytes().saturating_sub(before.bytes());
-            if growth > 0 && !self.allowance.lets_fragment(group.ranges_bytes(), taken + growth) {
-                effects.over_budget(group.id(), Budget::Groups);
-                return Err(ProgressError::Unavailable);
+            if growth > 0 {
+                let group_bytes = bytes_by_group.entry(group.id()).or_insert_with(|| group.ranges_bytes());
+                if !self.allowance.lets_fragment(*group_bytes + growth, taken + growth) {
+                    effects.over_budget(group.id(), Budget::Groups);
+                    return Err(ProgressError::Unavailable);
+                }
+                *group_bytes += growth;
+                taken += growth;
             }
-            taken += growth;
             planned.insert(key, after);
             Ok(())
         };

@@ -2,7 +2,7 @@
 
 use groups::{Error, Memory, Response, ShareHeartbeat, UNFINISHED_RANGES_MAX, WriteError};
 use model::share::ProgressError::{Fenced, Unavailable, Unknown};
-use model::share::{Progress, StoreProgress};
+use model::share::{LoadProgress, Progress, StoreProgress};
 
 use super::{assigned, heartbeat, load, partition, with_ranges, with_topic};
 use crate::broker::{Broker, Done};
@@ -205,6 +205,16 @@ fn ranges_leave_room_for_other_groups_and_for_transactions() {
     broker.memory_limit = broker.groups.memory();
     let writes = vec![broker.lead(0, 0, 36), broker.lead(1, 0, 36)];
     assert_eq!(broker.store_all(writes), [Ok(()), Err(Unavailable)]);
+}
+
+#[test]
+fn the_writes_of_one_request_count_only_against_the_half_of_their_own_group() {
+    let mut broker = joined(2);
+    broker.send(&ShareHeartbeat { group_id: "other", ..heartbeat("a", 0) }).unwrap();
+    broker.memory_limit.groups = 100_000;
+    let of_other = broker.lead_with(LoadProgress { group_id: "other".into(), ..load(0, 0) }, 1_500);
+    let writes = vec![of_other, broker.lead(0, 0, 1_500), broker.lead(1, 0, 1_000)];
+    assert_eq!(broker.store_all(writes), [Ok(()), Ok(()), Err(Unavailable)]);
 }
 
 #[test]
