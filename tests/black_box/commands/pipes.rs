@@ -63,7 +63,7 @@ pub(super) fn ends(child: Child, code: i32, remark: &str) {
     assert!(output.status.code() == Some(code) && stderr.contains(remark), "{}: {stderr}", output.status);
 }
 
-fn long_line() -> String {
+pub(super) fn long_line() -> String {
     "x".repeat(200_000)
 }
 

@@ -1,8 +1,10 @@
 //! What an operator sees of a share group, and does to it.
 
+use std::io::{BufRead, BufReader};
+
 use serde_json::Value;
 
-use super::pipes::{broker, command, ends, run, says, start};
+use super::pipes::{broker, command, ends, long_line, run, says, start};
 use crate::support::broker::Broker;
 use crate::support::eventually;
 use crate::support::load::LIMIT;
@@ -59,6 +61,22 @@ fn a_first_run_on_an_empty_topic_decides_where_the_group_begins() {
     assert_eq!(run(&broker, "consume t -g q --share -e", ""), "");
     run(&broker, "produce t", "a\n");
     assert_eq!(run(&broker, "consume t -g q --share -e", ""), "a\n");
+}
+
+#[test]
+fn a_run_until_the_end_ends_although_every_fetch_brings_a_record() {
+    let broker = broker();
+    run(&broker, "group seek q --share -t t --to start --yes", "");
+    run(&broker, "produce t", &long_line());
+    let mut member = start(&broker, "consume t -g q --share -e");
+    let mut output = BufReader::new(member.stdout.take().expect("a pipe"));
+    eventually(LIMIT, "the member ends", || {
+        output.fill_buf().unwrap();
+        // The member waits on its full pipe until the next record is there.
+        run(&broker, "produce t", &long_line());
+        (output.skip_until(b'\n').unwrap() == 0).then_some(())
+    });
+    ends(member, 0, "");
 }
 
 #[test]
