@@ -14,6 +14,9 @@ use crate::{clusters, disk};
 
 /// The first ports of the two sides.
 pub(crate) const PORTS: [u16; 2] = [27_692, 27_792];
+/// The sides of a comparison with Apache Kafka.
+pub(crate) const KAFKA: usize = 0;
+pub(crate) const CHRONIK: usize = 1;
 /// One record in each request, where the cost of a request shows most.
 pub(crate) const UNBATCHED: &str = "--topic load-0 --delete-topic --client raw --connections 4 --in-flight 256";
 

@@ -19,15 +19,13 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::clusters::{self, Started};
-use crate::paired::{PORTS, Paired};
+use crate::paired::{CHRONIK, KAFKA, PORTS, Paired};
 use crate::place::Place;
 use crate::runner::{self, Rounds, Turn};
 use crate::topics::{LIMIT, Topics};
 use crate::{chronik_bench, failover};
 use workers::{Group, Workers};
 
-const KAFKA: usize = 0;
-const CHRONIK: usize = 1;
 /// The port of a broker that was killed stays open for a moment.
 const FAILOVER_PORT: u16 = PORTS[CHRONIK] + 100;
 const TOPIC: &str = "jobs";

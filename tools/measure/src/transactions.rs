@@ -26,7 +26,7 @@ use serde_json::{Value, json};
 
 use crate::clusters::{self, Started};
 use crate::disk;
-use crate::paired::{self, PORTS, Paired};
+use crate::paired::{self, CHRONIK, KAFKA, PORTS, Paired};
 use crate::runner::{self, Turn};
 use crate::statistics::percentile;
 use crate::topics::{Offsets, Topics};
@@ -39,8 +39,6 @@ const SETTINGS: [&str; 4] = [
     "transaction.state.log.replication.factor=3",
     "transaction.state.log.min.isr=2",
 ];
-const KAFKA: usize = 0;
-const CHRONIK: usize = 1;
 /// The unmeasured beginning of a turn, after its clients have connected.
 const RUN_UP: Duration = Duration::from_millis(500);
 
