@@ -33,6 +33,12 @@ pub(crate) enum LongTest {
         #[arg(long, alias = "hands", default_value_t = 10)]
         rounds: u32,
     },
+    /// Kills share consumers and brokers, and moves partitions: every record is delivered, and none is finished twice.
+    ShareGroups {
+        /// Number of faults.
+        #[arg(long, default_value_t = 1_000)]
+        rounds: u32,
+    },
     /// Cuts the network between loaded brokers, loses packets, and makes disks fail: measures how long clients wait.
     #[command(alias = "cuts")]
     Outages {
@@ -140,6 +146,9 @@ impl LongTest {
         let tests = match self {
             Self::Crash { rounds } => Tests::of(&["crash::"]).set("CHRONIK_CRASH_ROUNDS", rounds),
             Self::Campaign { rounds } => Tests::of(&["campaign::", "cuts::"]).set("CHRONIK_CAMPAIGN_ROUNDS", rounds),
+            Self::ShareGroups { rounds } => {
+                Tests::of(&["share_campaign::"]).set("CHRONIK_CRASH_ROUNDS", rounds).with_clients()
+            }
             Self::Outages { rounds } => {
                 Tests::of(&["outages::"]).set("CHRONIK_OUTAGE_ROUNDS", rounds).with_clients().serial()
             }
