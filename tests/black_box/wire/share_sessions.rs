@@ -65,6 +65,19 @@ fn share_sessions_span_shards_and_release_their_records_when_they_end() {
     }
 }
 
+#[test]
+fn a_fetch_without_room_for_records_decides_the_start_on_every_shard() {
+    let settings = ["offsets.topic.num.partitions=1", "log.retention.ms=-1"];
+    let broker = Broker::start_with(Options::with(&settings).shards(2));
+    let mut admin = Wire::to_coordinator(&broker.bootstrap(), "g");
+    let topic = admin.create_topic("t", 4, 1).topic_id;
+    assert_eq!(admin.ask(&share_groups::alter("g", "t", 0..4, -1), 0).error_code, 0);
+    assert_eq!(admin.produce_to_all("t", 4, &batch(&[b"before"])), Some(4));
+    let mut consumer = Consumer::open(&broker, topic, 0..4);
+    assert_eq!(admin.produce_to_all("t", 4, &batch(&[b"after"])), Some(4));
+    assert_eq!(consumer.gather(4), [0, 1, 2, 3].map(|partition| (partition, 1, 1)));
+}
+
 fn accepting(mut request: ShareFetchRequest) -> ShareFetchRequest {
     let first_record = AcknowledgementBatch::default().with_acknowledge_types(vec![ACCEPT]);
     request.topics[0].partitions[0].acknowledgement_batches = vec![first_record];

@@ -30,6 +30,7 @@ pub(crate) async fn run(context: &RequestContext, request: ShareFetchRequest) ->
     };
     let sent = acknowledgements(&request).send(context, &mut session);
     let mut acquisition = Acquisition::new(context, &session);
+    acquisition.join_added(&context.broker, &mut session).await.map_err(|Stopping| Close::Stopping)?;
     if terms.records_max > 0 {
         let quota = context.metered_fetch();
         if let Some(allowed_bytes) = quota.as_ref().map_or(Some(usize::MAX), Metered::readable_bytes) {

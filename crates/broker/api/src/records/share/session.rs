@@ -173,7 +173,7 @@ impl Session {
         if self.memory.resize(bytes) { Ok(()) } else { Err(OVER_BUDGET) }
     }
 
-    /// In the order of their keys, each with the number of its last turn.
+    /// In the order of their keys, each with the number of its last turn, or 0 before the first.
     pub(crate) fn partitions(&self) -> impl Iterator<Item = (Key, u64)> {
         self.partitions.iter().map(|(key, turn)| (*key, *turn))
     }

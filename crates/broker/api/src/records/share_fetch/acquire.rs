@@ -5,11 +5,13 @@
 //! *Rotation*: a partition has had its turn if it was read while the response was still empty. The partition whose turn
 //! is longest ago is read first, so neither a busy neighbour nor a busy shard can starve it.
 
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
 use futures_lite::future::or;
 use futures_util::FutureExt;
+use futures_util::future::try_join_all;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use mesh::message::{AcquireMode, AcquireShares, Acquired, AwaitShares, Core, Delivery};
 use model::{Monotonic, PartitionId, ShardId};
@@ -35,6 +37,8 @@ pub(super) struct Terms {
 pub(super) struct Acquisition {
     /// The partitions without an error, in the order in which they are read.
     shards: Vec<(ShardId, Vec<(Key, PartitionId)>)>,
+    /// Those of them that have never had a turn.
+    added: BTreeMap<ShardId, Vec<(Key, PartitionId)>>,
     /// The version of the metadata in which they were looked up.
     version: u64,
     pub(super) refused: Vec<(Key, Refusal)>,
@@ -57,8 +61,11 @@ impl Acquisition {
             }
         }
         found.sort_by_key(|(turn, ..)| *turn);
-        for (_, key, id) in found {
+        for (turn, key, id) in found {
             let shard = context.broker.shard_of(id);
+            if turn == 0 {
+                new.added.entry(shard).or_default().push((key, id));
+            }
             match new.shards.iter_mut().find(|(known, _)| *known == shard) {
                 Some((_, parts)) => parts.push((key, id)),
                 None => new.shards.push((shard, vec![(key, id)])),
@@ -69,6 +76,25 @@ impl Acquisition {
 
     pub(super) fn partitions(&self) -> impl Iterator<Item = PartitionId> {
         self.shards.iter().flat_map(|(_, parts)| parts).map(|(_, id)| *id)
+    }
+
+    /// Gives the added partitions a turn without records. The first fetch decides where a group begins, so their shards
+    /// must learn of it even if a full response or a quota keeps it from reading them.
+    pub(super) async fn join_added(&self, broker: &Broker, session: &mut Session) -> Result<(), Stopping> {
+        let calls = self.added.iter().map(|(shard, parts)| {
+            parts.iter().for_each(|(key, _)| session.on_turn(*key));
+            let call = AcquireShares {
+                session: session.id_for(*shard),
+                partitions: parts.iter().map(|(_, id)| *id).collect(),
+                mode: AcquireMode::RecordLimit,
+                records_max: 0,
+                bytes_max: 0,
+                first_batch_bytes_max: None,
+            };
+            broker.ask(*shard, call)
+        });
+        try_join_all(calls).await?;
+        Ok(())
     }
 
     /// Ends with the first records, with an error, or at the deadline.
