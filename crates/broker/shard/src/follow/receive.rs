@@ -156,8 +156,7 @@ impl Followers {
             followers.cx.rt.sleep(pause).await;
             let table = &mut *followers.replicas.table_mut();
             let role = table.get_mut(id).map(|replica| &mut replica.role);
-            if let Some(following) = role.and_then(|role| follower_on(role, &stream)) {
-                following.refused.end_pause();
+            if role.and_then(|role| follower_on(role, &stream)).is_some() {
                 stream.open(id);
             }
         });

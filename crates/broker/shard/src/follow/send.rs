@@ -78,6 +78,8 @@ impl Followers {
                     self.arrived.borrow_mut().remove(&id);
                     let reassigned_epoch = self.cx.image().partition(id).map(|partition| partition.reassigned_epoch);
                     following.end_session();
+                    // The pause's timer misses a replica whose log is being replaced, or whose stream has changed.
+                    following.refused.end_pause();
                     let highest = self.highest_session.get();
                     match following.follower.open(replica.log.epochs(), reassigned_epoch.unwrap_or_default(), highest) {
                         Effect::Ask(request) => {
