@@ -99,7 +99,8 @@ impl State {
     }
 
     fn next_due(&self) -> Option<Monotonic> {
-        self.queue.as_ref().and_then(Queue::next_expiry).into_iter().chain(self.line.next_call()).min()
+        let expiry = self.queue.as_ref().and_then(Queue::next_expiry);
+        [expiry, self.line.next_call(), self.writer.as_ref().and_then(Writer::retry_at)].into_iter().flatten().min()
     }
 }
 
@@ -149,7 +150,7 @@ impl Queues {
         let outcome = change(state);
         self.account(share, state);
         self.call_sessions(now, state, replica);
-        self.store_changes(share, state);
+        self.store_changes(now, share, state);
         if state.is_unused() || state.next_due().is_some_and(|due| due < state.timer) {
             share.moved.notify();
         }
@@ -174,14 +175,21 @@ impl Queues {
         group_id: &Arc<str>,
         partition: PartitionId,
     ) -> Result<Rc<Share>, ShareError> {
-        let image = self.cx.image();
+        let (image, replica) = (self.cx.image(), self.replicas.led(partition, None)?);
+        let config = self.cx.config.broker.share_config(image.group_configs(group_id));
+        // The high watermark of a new leader may lag.
+        let end_offset = replica.role.offsets().log_end().0;
         let state = State {
             queue: None,
             writer: None,
             line: Line::default(),
             stock: None,
-            start_max: Some(self.replicas.led(partition, None)?.role.offsets().log_end().0),
-            config: self.cx.config.broker.share_config(image.group_configs(group_id)),
+            start_max: Some(if config.reads_committed {
+                replica.log.last_stable_offset(end_offset)
+            } else {
+                end_offset
+            }),
+            config,
             image_version: image.version(),
             available: 0,
             locked: 0,
@@ -191,7 +199,7 @@ impl Queues {
         let share = Rc::new(Share {
             group_id: group_id.clone(),
             partition,
-            leader_epoch: self.replicas.led(partition, None)?.role.leader_epoch(),
+            leader_epoch: replica.role.leader_epoch(),
             state: RefCell::new(state),
             written: Pulse::default(),
             joined: Notify::default(),
@@ -199,6 +207,7 @@ impl Queues {
             moved: Rc::default(),
             ended: Cell::new(None),
         });
+        drop(replica);
         self.groups.borrow_mut().entry(group_id.clone()).or_default().insert(partition, share.clone());
         self.cx.rt.spawn(self.clone().run(share.clone()));
         Ok(share)

@@ -2,13 +2,15 @@
 //!
 //! *Invariants*: a shard has one call in flight for each partition of `__consumer_offsets`. A write has all changes of
 //! its share so far, so a failed one is just followed by the next, and nothing is rolled back.
+//! *Why* each share pauses by itself after a failure: a coordinator may keep refusing one group, and serve the others.
 
 use std::collections::VecDeque;
 use std::rc::Rc;
 
 use mesh::message::ShareError;
-use model::PartitionId;
 use model::share::{ProgressError, StateEpoch, StoreProgress};
+use model::{Monotonic, PartitionId};
+use runtime::Backoff;
 
 use super::reset::Mark;
 use super::share::{Share, State};
@@ -23,11 +25,13 @@ pub(super) struct Writer {
     stored: u64,
     /// Whether a write is queued or in flight.
     is_busy: bool,
+    backoff: Backoff,
+    retry_at: Option<Monotonic>,
 }
 
 impl Writer {
     pub(super) fn new(coordinator: PartitionId, state_epoch: StateEpoch) -> Writer {
-        Writer { coordinator, state_epoch, stored: 0, is_busy: false }
+        Writer { coordinator, state_epoch, stored: 0, is_busy: false, backoff: BACKOFF, retry_at: None }
     }
 
     pub(super) fn state_epoch(&self) -> StateEpoch {
@@ -37,6 +41,15 @@ impl Writer {
     /// The number of the queue's last change that is replicated.
     pub(super) fn stored(&self) -> u64 {
         self.stored
+    }
+
+    /// The end of the pause after a failed write.
+    pub(super) fn retry_at(&self) -> Option<Monotonic> {
+        self.retry_at
+    }
+
+    fn is_ready(&self, now: Monotonic) -> bool {
+        !self.is_busy && self.retry_at.is_none_or(|at| at <= now)
     }
 }
 
@@ -50,10 +63,10 @@ pub(super) fn refusal(error: ProgressError) -> Option<ShareError> {
 }
 
 impl Queues {
-    pub(super) fn store_changes(self: &Rc<Self>, share: &Rc<Share>, state: &mut State) {
+    pub(super) fn store_changes(self: &Rc<Self>, now: Monotonic, share: &Rc<Share>, state: &mut State) {
         let changes = state.changes();
-        let Some(writer) = state.writer.as_mut().filter(|it| !it.is_busy && it.stored < changes) else { return };
-        writer.is_busy = true;
+        let Some(writer) = state.writer.as_mut().filter(|it| it.is_ready(now) && it.stored < changes) else { return };
+        (writer.is_busy, writer.retry_at) = (true, None);
         let start = || {
             self.cx.rt.spawn(self.clone().write_to(writer.coordinator));
             VecDeque::new()
@@ -62,7 +75,6 @@ impl Queues {
     }
 
     async fn write_to(self: Rc<Self>, coordinator: PartitionId) {
-        let mut backoff = BACKOFF;
         loop {
             let (mut shares, mut writes, mut bytes) = (Vec::new(), Vec::new(), 0);
             while bytes < CALL_BYTES
@@ -79,12 +91,8 @@ impl Queues {
                 return;
             }
             let outcomes = self.calls.store_progress(writes, self.cx.rt.now().after(ATTEMPT_MAX)).await;
-            for ((share, change, mark), outcome) in shares.into_iter().zip(&outcomes) {
-                self.on_written(&share, change, mark, *outcome);
-            }
-            match outcomes.iter().any(Result::is_ok) {
-                true => backoff = BACKOFF,
-                false => self.cx.rt.sleep(backoff.pause()).await,
+            for ((share, change, mark), outcome) in shares.into_iter().zip(outcomes) {
+                self.on_written(&share, change, mark, outcome);
             }
         }
     }
@@ -102,7 +110,11 @@ impl Queues {
 
     fn on_written(self: &Rc<Self>, share: &Rc<Share>, change: u64, mark: Mark, outcome: Result<(), ProgressError>) {
         if let Some(writer) = &mut share.state.borrow_mut().writer {
-            (writer.is_busy, writer.stored) = (false, outcome.map_or(writer.stored, |()| change));
+            writer.is_busy = false;
+            match outcome {
+                Ok(()) => (writer.stored, writer.backoff) = (change, BACKOFF),
+                Err(_) => writer.retry_at = Some(self.cx.rt.now().after(writer.backoff.pause())),
+            }
         }
         share.confirmed.update(|before| outcome.map_or(before, |()| mark));
         match outcome.err().and_then(refusal) {

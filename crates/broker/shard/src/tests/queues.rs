@@ -7,9 +7,12 @@ use futures_lite::future::{block_on, poll_once};
 use groups::Response;
 use mesh::message::*;
 use mesh::{Caller, ReplyFuture};
-use metadata::change::{Action, CreateTopics, PartitionRecord, TopicRecord};
+use metadata::change::{
+    Action, ConfigChange, ConfigOwner, ConfigRecord, CreateTopics, PartitionRecord, SetConfigs, TopicRecord,
+};
 use model::share::{Loaded, Progress, ProgressError, StateEpoch, Unfinished};
-use model::{Id, LeaderEpoch, ShardId};
+use model::transaction::{Marker, Outcome, Producer};
+use model::{Id, LeaderEpoch, ProducerId, ShardId};
 use records::Records;
 use records::batch::{self, BatchBuilder, NewRecord};
 
@@ -112,6 +115,26 @@ fn an_acknowledgement_is_confirmed_by_a_write_that_has_it() {
 }
 
 #[test]
+fn the_pause_after_a_refused_write_holds_up_no_other_group() {
+    let rig = Rig::with_sessions(1);
+    let other = || ShareSession { group_id: "other".into(), ..session(1) };
+    let fetch = || drop(rig.run(rig.send(AcquireShares { session: other(), ..acquire(1, 9) })));
+    fetch();
+    let progress = Some(Progress::starting_at(0));
+    rig.answer(Response::LoadProgress(Ok(Loaded { state_epoch: StateEpoch(1), number: 0, progress })));
+    fetch();
+    rig.take(0, 99);
+    let refused = &mut rig.send(acknowledge(0, 0..2, Verdict::Accept));
+    for _ in 0..8 {
+        rig.pass(200 * MOMENT);
+        rig.store(Err(ProgressError::Unavailable));
+    }
+    let served = &mut rig.send(AcknowledgeShares { session: other(), ..acknowledge(1, 0..2, Verdict::Accept) });
+    rig.store(Ok(()));
+    assert_eq!([rig.reply(served), rig.reply(refused)], [Some(vec![Ok(())]), None]);
+}
+
+#[test]
 fn a_chosen_start_and_a_truncation_are_stored_before_the_first_delivery() {
     for progress in [None, Some(Progress::reset_to(50, LeaderEpoch(0)))] {
         let rig = Rig::with_sessions(0);
@@ -134,6 +157,29 @@ fn the_first_fetch_decides_the_start_even_if_its_session_closes_during_the_load(
     rig.store(Ok(()));
     rig.join(1, 1, None);
     assert_eq!(rig.take(1, 99), [(10..11, 1)]);
+}
+
+#[test]
+fn a_transaction_that_commits_during_the_load_is_not_skipped() {
+    let rig = Rig::with_sessions(0);
+    let configs = vec![ConfigRecord { name: "share.isolation.level".into(), value: Some("read_committed".into()) }];
+    let changes = vec![ConfigChange { owner: Some(ConfigOwner::Group("group".into())), configs }];
+    rig.run(rig.change(Action::SetConfigs(SetConfigs { changes }))).unwrap();
+    let producer = Producer { id: ProducerId(7), epoch: 0 };
+    let batch = BatchBuilder::new(0).with(NewRecord::value(b"job")).in_transaction(producer);
+    let transaction = Some(InTransaction { id: "shop".into(), is_v2: false });
+    let appended = rig.begin_append_in(0, batch.producer(producer.id, producer.epoch, 0), transaction);
+    rig.shard.replicas.newcomers.take().iter().for_each(|it| rig.shard.replicas.on_enlisted(it, Ok(())));
+    assert!(rig.run(appended).unwrap()[0].is_ok());
+    assert_eq!(rig.take(0, 99), []);
+
+    let marker = Marker { producer, coordinator_epoch: 0, outcome: Outcome::Commit };
+    let commit =
+        WriteMarker { partition: id(0), leader_epoch: LeaderEpoch(0), marker, is_v2: false, prepare_offset: Some(0) };
+    rig.run(rig.send(commit)).unwrap().unwrap();
+    rig.join(0, 1, None);
+    rig.store(Ok(()));
+    assert_eq!(rig.take(0, 99), [(10..11, 1)]);
 }
 
 #[test]
