@@ -1,4 +1,4 @@
-//! Share sessions on a broker with two shards: their epochs, limits, rotation and end.
+//! Share sessions on several shards and brokers: their start, epochs, limits, rotation and end.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -7,11 +7,11 @@ use kafka_protocol::ResponseError::{
     InvalidRecordState, InvalidRequest, InvalidShareSessionEpoch, ShareSessionLimitReached, ShareSessionNotFound,
 };
 use kafka_protocol::messages::share_fetch_request::{AcknowledgementBatch, ForgottenTopic};
-use kafka_protocol::messages::{ApiVersionsRequest, ShareFetchRequest};
+use kafka_protocol::messages::{ApiVersionsRequest, FindCoordinatorRequest, ShareFetchRequest};
 use uuid::Uuid;
 
 use crate::support::broker::{Broker, Options};
-use crate::support::cluster::LIMIT;
+use crate::support::cluster::{Cluster, LIMIT};
 use crate::support::session::total;
 use crate::support::share_sessions::{ACCEPT, ShareSession, delivered};
 use crate::support::wire::{Wire, batch};
@@ -76,6 +76,27 @@ fn a_fetch_without_room_for_records_decides_the_start_on_every_shard() {
     let mut consumer = Consumer::open(&broker, topic, 0..4);
     assert_eq!(admin.produce_to_all("t", 4, &batch(&[b"after"])), Some(4));
     assert_eq!(consumer.gather(4), [0, 1, 2, 3].map(|partition| (partition, 1, 1)));
+}
+
+#[test]
+fn a_session_that_was_refused_decides_the_start_once_its_broker_leads() {
+    let cluster = Cluster::start();
+    cluster[1].connect().create_topic_on("t", &[2, 1], &[("retention.ms", "-1")]);
+    cluster.produce(1, "t", 0, -1, b"before");
+    let topic = cluster.metadata(1).topics.iter().find(|it| !it.is_internal).unwrap().topic_id;
+    let find = FindCoordinatorRequest::default().with_coordinator_keys(vec!["g".into()]);
+    eventually(LIMIT, "the group is created", || {
+        let found = cluster[1].connect().ask(&find, 4).coordinators.pop().filter(|it| it.error_code == 0)?;
+        let response = cluster[found.node_id.0].connect().ask(&share_groups::alter("g", "t", 0..1, -1), 0);
+        (response.error_code == 0 && response.responses[0].partitions[0].error_code == 0).then_some(())
+    });
+    let mut consumer = Consumer::open(&cluster[1], topic, 0..1);
+    cluster.reassign(1, "t", 0, &[1, 3]);
+    eventually(LIMIT, "broker 1 leads", || cluster.leader(1, "t", 0).filter(|leader| *leader == 1));
+    cluster.produce(1, "t", 0, -1, b"still before");
+    assert_eq!(consumer.fetch(|it| it.with_max_records(0)), []);
+    cluster.produce(1, "t", 0, -1, b"after");
+    assert_eq!(consumer.gather(1), [(0, 2, 1)]);
 }
 
 fn accepting(mut request: ShareFetchRequest) -> ShareFetchRequest {

@@ -132,8 +132,7 @@ pub(crate) struct Session {
     member_id: Box<str>,
     /// That of the latest request.
     session_epoch: i32,
-    /// Each with the number of its last turn.
-    partitions: BTreeMap<Key, u64>,
+    partitions: BTreeMap<Key, Entry>,
     turns: u64,
     /// The shards that know of the session.
     shards: BTreeSet<ShardId>,
@@ -142,6 +141,14 @@ pub(crate) struct Session {
     pub(crate) withheld_bytes: Option<usize>,
     /// Whether a partition has failed in the last fetch.
     pub(crate) had_error: bool,
+}
+
+/// What a session keeps for a partition.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Entry {
+    pub(crate) last_turn: u64,
+    /// Whether the partition's shard has accepted a fetch of the session.
+    pub(crate) has_joined: bool,
 }
 
 impl Session {
@@ -173,15 +180,19 @@ impl Session {
         if self.memory.resize(bytes) { Ok(()) } else { Err(OVER_BUDGET) }
     }
 
-    /// In the order of their keys, each with the number of its last turn, or 0 before the first.
-    pub(crate) fn partitions(&self) -> impl Iterator<Item = (Key, u64)> {
-        self.partitions.iter().map(|(key, turn)| (*key, *turn))
+    /// In the order of their keys.
+    pub(crate) fn partitions(&self) -> impl Iterator<Item = (Key, Entry)> {
+        self.partitions.iter().map(|(key, entry)| (*key, *entry))
+    }
+
+    pub(crate) fn on_joined(&mut self, key: Key) {
+        self.partitions.entry(key).or_default().has_joined = true;
     }
 
     /// The partition could have filled a response, so all others come before it in the next one.
     pub(crate) fn on_turn(&mut self, key: Key) {
         self.turns += 1;
-        self.partitions.insert(key, self.turns);
+        self.partitions.entry(key).or_default().last_turn = self.turns;
     }
 
     /// Without this, a quota would let locks expire, and be spent on delivering their records again.

@@ -37,7 +37,7 @@ pub(super) struct Terms {
 pub(super) struct Acquisition {
     /// The partitions without an error, in the order in which they are read.
     shards: Vec<(ShardId, Vec<(Key, PartitionId)>)>,
-    /// Those of them that have never had a turn.
+    /// Those of them that the session has not joined yet.
     added: BTreeMap<ShardId, Vec<(Key, PartitionId)>>,
     /// The version of the metadata in which they were looked up.
     version: u64,
@@ -54,16 +54,16 @@ impl Acquisition {
         let image = context.broker.image();
         let mut new = Acquisition { version: image.version(), ..Acquisition::default() };
         let (mut lookup, mut found) = (Lookup::new(context, &image), Vec::new());
-        for (key, turn) in session.partitions() {
+        for (key, entry) in session.partitions() {
             match lookup.find(key) {
-                Ok(id) => found.push((turn, key, id)),
+                Ok(id) => found.push((entry, key, id)),
                 Err(refusal) => new.refused.push((key, refusal)),
             }
         }
-        found.sort_by_key(|(turn, ..)| *turn);
-        for (turn, key, id) in found {
+        found.sort_by_key(|(entry, ..)| entry.last_turn);
+        for (entry, key, id) in found {
             let shard = context.broker.shard_of(id);
-            if turn == 0 {
+            if !entry.has_joined {
                 new.added.entry(shard).or_default().push((key, id));
             }
             match new.shards.iter_mut().find(|(known, _)| *known == shard) {
@@ -78,11 +78,10 @@ impl Acquisition {
         self.shards.iter().flat_map(|(_, parts)| parts).map(|(_, id)| *id)
     }
 
-    /// Gives the added partitions a turn without records. The first fetch decides where a group begins, so their shards
+    /// Asks the added partitions for no records. The first fetch decides where a group begins, so their shards
     /// must learn of it even if a full response or a quota keeps it from reading them.
     pub(super) async fn join_added(&self, broker: &Broker, session: &mut Session) -> Result<(), Stopping> {
         let calls = self.added.iter().map(|(shard, parts)| {
-            parts.iter().for_each(|(key, _)| session.on_turn(*key));
             let call = AcquireShares {
                 session: session.id_for(*shard),
                 partitions: parts.iter().map(|(_, id)| *id).collect(),
@@ -93,7 +92,12 @@ impl Acquisition {
             };
             broker.ask(*shard, call)
         });
-        try_join_all(calls).await?;
+        let outcomes = try_join_all(calls).await?.into_iter().flatten();
+        for ((key, _), outcome) in self.added.values().flatten().zip(outcomes) {
+            if outcome.is_ok() {
+                session.on_joined(*key);
+            }
+        }
         Ok(())
     }
 
