@@ -26,6 +26,8 @@ const AT_ONCE: usize = 4;
 const SECONDS_MAX: &str = "600";
 /// The tests expect these settings. The delay lets both members of a new group join its first generation.
 const SETTINGS: [&str; 2] = ["num.partitions=4", "group.initial.rebalance.delay.ms=500"];
+/// The library would replace the tests' seed with one of only 1,000, so two tests could choose the same topic names.
+const PROPERTIES: &str = "test.topic.random=true\ntest.timeout.multiplier=3\nenable.random.seed=false\n";
 /// Tests that depend on timing. They fail now and then on a busy machine, so they get a second attempt. In 0045, the
 /// client never subscribes again if it unsubscribes while a revocation is pending, also against Kafka. In 0097, it
 /// reports another error code if the broker refuses its certificate before the first `SSL_connect` returns.
@@ -193,13 +195,7 @@ fn parts_in(source: &str) -> Vec<String> {
 /// Runs the test program of this build, with a process for each job.
 fn run_all(jobs: Vec<Job>, build: &Path, scenario: &str, bootstrap: &str, access: &Access) -> Result<Vec<Test>> {
     let configuration = logs(NAME)?.join("test.conf");
-    fs::write(
-        &configuration,
-        format!(
-            "bootstrap.servers={bootstrap}\ntest.topic.random=true\ntest.timeout.multiplier=3\n{}",
-            access.properties
-        ),
-    )?;
+    fs::write(&configuration, format!("bootstrap.servers={bootstrap}\n{PROPERTIES}{}", access.properties))?;
     let scripts = kafka::scripts()?;
     let run_one = |job: &Job, attempt: &str| -> Result<Option<Test>> {
         let mut name = job.name();
