@@ -20,7 +20,8 @@ pub struct Settings {
     pub consumer_max_session_timeout_ms: i32,
     /// `group.share.max.size`
     pub share_max_size: i32,
-    /// `group.share.max.session.timeout.ms`. After a load, each member of a share group has this long for a heartbeat.
+    /// `group.share.max.session.timeout.ms`. After a load it is the session timeout of a share group, until a heartbeat
+    /// brings the group's config.
     pub share_max_session_timeout_ms: i32,
     /// `offsets.retention.minutes`
     pub offsets_retention_minutes: i32,

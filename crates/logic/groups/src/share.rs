@@ -42,6 +42,8 @@ pub(crate) struct Group {
     memory: Memory,
     ranges_bytes: usize,
 
+    /// From the config of the last heartbeat. It applies to all members, because a dead one brings no config.
+    session_timeout_ms: i32,
     /// The version of the catalog for which the members' targets are right.
     assigned_version: Option<i64>,
     /// The assignor does not run before this time.
@@ -54,7 +56,7 @@ struct Member {
     /// `None`: the member keeps what it has.
     target: Option<Arc<Assignment>>,
     /// `u64::MAX` until the session has begun: a replay has no clock.
-    expires_at: u64,
+    seen_at: u64,
 }
 
 impl Group {

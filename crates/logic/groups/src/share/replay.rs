@@ -22,8 +22,8 @@ impl Group {
                 self.memory.members -= before.as_ref().map_or(0, |member| member.profile.bytes(id));
                 if let Some(profile) = profile {
                     self.memory.members += profile.bytes(id);
-                    let expires_at = before.map_or(u64::MAX, |member| member.expires_at);
-                    self.members.insert(id.into(), Member { profile, target: None, expires_at });
+                    let seen_at = before.map_or(u64::MAX, |member| member.seen_at);
+                    self.members.insert(id.into(), Member { profile, target: None, seen_at });
                 }
                 self.assigned_version = None;
             }

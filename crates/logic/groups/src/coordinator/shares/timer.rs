@@ -25,7 +25,8 @@ impl Shares {
 
     pub(in crate::coordinator) fn on_loaded(&mut self, now: Now, session_timeout_ms: i32) {
         for entry in self.entries.values_mut() {
-            entry.group.renew_all_sessions(now.monotonic_ms.saturating_add_signed(session_timeout_ms.into()));
+            entry.group.set_session_timeout(session_timeout_ms);
+            entry.group.renew_all_sessions(now.monotonic_ms);
             // Topics may have grown or been purged while no broker had this partition loaded.
             entry.wake_by(&mut self.deadlines, now.monotonic_ms);
         }
@@ -39,9 +40,10 @@ impl Shares {
 
     pub(super) fn renew(&mut self, now: Now, session: &Session) {
         let Some(entry) = self.entries.get_mut(&session.group_id) else { return };
-        let expires_at = now.monotonic_ms.saturating_add_signed(session.timeout_ms.into());
-        entry.group.renew_session(&session.member_id, expires_at);
-        entry.wake_by(&mut self.deadlines, expires_at);
+        let (group, now_ms) = (&mut entry.group, now.monotonic_ms);
+        group.renew_session(&session.member_id, now_ms);
+        let due = if group.set_session_timeout(session.timeout_ms) { now_ms } else { group.expiry(now_ms) };
+        entry.wake_by(&mut self.deadlines, due);
     }
 }
 

@@ -164,6 +164,20 @@ fn members_expire_but_progress_does_not() {
 }
 
 #[test]
+fn a_member_that_died_before_a_failover_expires_after_the_timeout_of_its_group() {
+    let mut broker = with_topic(1);
+    let member_epoch = broker.share("alive", 0).member_epoch;
+    broker.share("dead", 0);
+    broker.fail_over();
+    broker.advance_to(5_000);
+    broker.share("alive", member_epoch);
+    for (at_ms, members) in [(44_999, 2), (45_000, 1)] {
+        broker.advance_to(at_ms);
+        assert_eq!(broker.groups.member_statuses("g").unwrap().len(), members);
+    }
+}
+
+#[test]
 fn an_id_belongs_to_one_kind_of_group() {
     let mut broker = with_topic(1);
     broker.seek(0, 5).unwrap();
