@@ -9,8 +9,8 @@ pub(crate) mod raw;
 use std::sync::Arc;
 
 use anyhow::Result;
-use harness::wire::Wire;
 use kafka_client::Settings;
+use kafka_client::wire::Wire;
 
 use crate::audit::Ledger;
 use crate::figures::SharedRecorder;

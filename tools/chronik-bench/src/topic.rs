@@ -11,8 +11,8 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use harness::requests;
-use harness::wire::{Wire, error_name};
+use kafka_client::requests;
+use kafka_client::wire::{Wire, error_name};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{ApiKey, MetadataRequest, MetadataResponse};
 pub(crate) use offsets::{At, offsets};

@@ -4,16 +4,15 @@
 //! background, `broker` adds a broker's command line and admin listener, and `cluster` starts several on fixed ports.
 //! `kafka` starts Apache Kafka likewise. `secrets` makes the keys and the user of a secure cluster.
 //! Invariants: every wait has a time limit; no process outlives the one that started it.
-//! Not here: the broker's own crates, and librdkafka. chronik-bench, which is shipped, uses `wire` and `requests`.
+//! Not here: the broker's own crates, and librdkafka.
 
 pub mod broker;
 pub mod cluster;
 pub mod kafka;
 pub mod process;
-pub mod requests;
 pub mod secrets;
 
-pub use kafka_client::wire;
+pub use kafka_client::{requests, wire};
 
 use std::time::{Duration, Instant};
 

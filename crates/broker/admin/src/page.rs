@@ -90,7 +90,7 @@ impl<'a> View<'a> {
 
     /// How long ago a wall time was.
     fn time_since(&self, at_ms: i64) -> String {
-        operator::units::time(self.wall_ms.saturating_sub(at_ms).try_into().unwrap_or(0))
+        ::units::time(self.wall_ms.saturating_sub(at_ms).try_into().unwrap_or(0))
     }
 
     fn answers(&self) -> impl Iterator<Item = (BrokerId, &Report)> {

@@ -13,8 +13,8 @@ use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsRe
 use kafka_protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};
 use operator::Consent;
 use operator::table::or_dash;
-use operator::units::{plain_value, shown_value};
 use serde::Serialize;
+use units::{plain_value, shown_value};
 
 pub(crate) use self::risk::can_delete;
 use crate::Result;

@@ -8,9 +8,10 @@ use std::io::{self, ErrorKind, IsTerminal, Write};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
+use kafka_client::profiles;
 use kafka_client::{Client, Credentials, Failure};
 use operator::table::or_dash;
-use operator::{Common, Outcome, note, profiles};
+use operator::{Common, Outcome, note};
 use serde_json::json;
 
 use crate::Result;

@@ -6,10 +6,10 @@ use kafka_client::cluster::{Cluster, only};
 use kafka_client::{Client, check, text};
 use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use kafka_protocol::messages::{AlterClientQuotasRequest, DescribeClientQuotasRequest};
-use operator::units::shown_value;
 use operator::{Common, Outcome};
 use serde::Serialize;
 use serde_json::json;
+use units::shown_value;
 
 use crate::Result;
 use crate::configs::assignment;

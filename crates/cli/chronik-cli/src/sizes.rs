@@ -9,7 +9,7 @@ use kafka_client::cluster::{Answers, Cluster, Each, Partition, Topics, by_topic,
 use kafka_protocol::messages::DescribeLogDirsRequest;
 use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use operator::table::count;
-use operator::units::size;
+use units::size;
 
 pub(crate) struct Size {
     pub local_bytes: u64,

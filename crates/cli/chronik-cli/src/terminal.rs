@@ -122,7 +122,7 @@ pub(crate) fn obey_quota(throttle_time_ms: i32) {
 
 fn explain_quota(pause: Duration) {
     if pause > SILENT_WAIT_MAX {
-        note(format_args!("a quota makes this client wait for {}", operator::units::time(pause.as_millis() as u64)));
+        note(format_args!("a quota makes this client wait for {}", units::time(pause.as_millis() as u64)));
     }
 }
 

@@ -12,10 +12,10 @@ use kafka_protocol::messages::{
     DescribeProducersRequest, DescribeTransactionsRequest, InitProducerIdRequest, ListTransactionsRequest,
 };
 use operator::table::or_dash;
-use operator::units::time;
 use operator::{Common, Consent, Failure, Outcome};
 use serde::Serialize;
 use serde_json::json;
+use units::time;
 
 use crate::Result;
 use crate::position::time_text;

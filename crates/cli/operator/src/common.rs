@@ -7,7 +7,7 @@ use kafka_client::cluster::Cluster;
 use kafka_client::{Client, Settings};
 use serde::Serialize;
 
-use crate::{Failure, note, print, profiles, units};
+use crate::{Failure, note, print};
 
 // The flags of every subcommand that talks to a cluster. (A doc comment would replace the subcommand's help.)
 #[derive(Debug, clap::Args)]
@@ -23,7 +23,7 @@ pub struct Common {
     #[arg(long, value_name = "FILE", value_parser = |path: &str| Settings::read(path.as_ref()))]
     command_config: Option<Settings>,
     /// The addresses and login that `chronik profile save` has saved under this name
-    #[arg(long, value_name = "NAME", value_parser = profiles::read, conflicts_with = "command_config")]
+    #[arg(long, value_name = "NAME", value_parser = kafka_client::profiles::read, conflicts_with = "command_config")]
     profile: Option<Settings>,
     /// Prints the result as JSON
     #[arg(long)]

@@ -15,13 +15,11 @@ mod health;
 pub mod init_secure;
 mod outcome;
 mod partition;
-pub mod profiles;
 mod progress;
 mod site;
 pub mod spelling;
 mod survey;
 pub mod table;
-pub mod units;
 
 pub use common::{Common, address};
 pub use consent::Consent;

@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 
 use kafka_client::Client;
 use serde::Serialize;
+use units::{parse_time_limit, size, time};
 
-use crate::units::{parse_time_limit, size, time};
 use crate::{Failure, note};
 
 /// The pause between two looks grows with the time that a look takes, because each reads all partitions.

@@ -43,7 +43,7 @@ pub fn count(number: usize, noun: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::units::size;
+    use units::size;
 
     #[test]
     fn columns_are_aligned_and_control_characters_escaped() {

@@ -12,7 +12,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use config::Config;
-use operator::units::size;
+use units::size;
 
 use super::milliseconds;
 use crate::cli::check::facts::{Directory, DiskTest, Drive, FileSystem, Obstacle, Speed, User};

@@ -14,7 +14,7 @@
 use config::Config;
 use limits::ShardMemory;
 use operator::table::count;
-use operator::units::size;
+use units::size;
 
 use crate::cli::check::facts::{Host, IoUring};
 use crate::cli::check::report::Finding;

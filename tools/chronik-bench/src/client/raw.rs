@@ -22,7 +22,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use bytes::BytesMut;
-use harness::wire;
+use kafka_client::wire;
 use kafka_protocol::messages::{ApiKey, ApiVersionsRequest};
 
 use self::batch::Batch;

@@ -10,8 +10,8 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use harness::wire::Wire;
 use kafka_client::group::Member;
+use kafka_client::wire::Wire;
 use kafka_protocol::ResponseError;
 
 use super::elapsed_s;

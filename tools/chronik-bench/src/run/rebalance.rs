@@ -7,8 +7,8 @@
 use std::thread;
 
 use anyhow::{Context, Result};
-use harness::wire::Wire;
 use kafka_client::group::Member;
+use kafka_client::wire::Wire;
 
 use super::elapsed_s;
 use super::progress::Progress;

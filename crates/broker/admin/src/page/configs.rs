@@ -4,7 +4,7 @@ use config::running::Running;
 use config::topic::describe;
 use maud::{Markup, html};
 use metadata::image::Topic;
-use operator::units::shown_value;
+use units::shown_value;
 
 use super::cells::{DASH, card, grid};
 use super::units::count;

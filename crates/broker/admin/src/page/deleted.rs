@@ -3,7 +3,7 @@
 use config::running::Running;
 use maud::{Markup, html};
 use model::kafka_id;
-use operator::units::{shown_value, time};
+use units::{shown_value, time};
 
 use super::View;
 use super::cells::{figure, pages, table};

@@ -8,7 +8,7 @@ use maud::{Markup, html};
 use metadata::controller::transactions_topic;
 use metrics::OpenTransaction;
 use model::BrokerId;
-use operator::units::time;
+use units::time;
 
 use super::View;
 use super::cells::{badge, broker_link, extent, figure, ids, table, tiles, topic_link, topic_url};

@@ -31,7 +31,7 @@ pub(super) fn short(value: f64) -> String {
 
 /// As the commands print sizes.
 pub(crate) fn bytes(bytes: f64) -> String {
-    operator::units::size(bytes.round() as u64)
+    units::size(bytes.round() as u64)
 }
 
 pub(super) fn rate(per_second: f64) -> String {
@@ -47,7 +47,7 @@ pub(crate) fn percent(share: f64) -> String {
 }
 
 pub(crate) fn duration(seconds: u64) -> String {
-    operator::units::time(seconds.saturating_mul(1000))
+    units::time(seconds.saturating_mul(1000))
 }
 
 /// A wall time in UTC, as the brokers' logs have it. Today's date is left out.

@@ -9,7 +9,6 @@ use kafka_client::{Client, check, text};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{ConsumerGroupDescribeRequest, DescribeGroupsRequest, ShareGroupDescribeRequest};
 use operator::table::{count, or_dash, printable, table};
-use operator::units;
 use serde::Serialize;
 
 use super::kind::Kind;

@@ -58,7 +58,7 @@ fn date(text: &str) -> Option<(i64, bool)> {
 
 fn age_ms(text: &str) -> Option<i64> {
     let age = text.strip_prefix('-').or(text.strip_suffix("ago")).unwrap_or(text);
-    operator::units::parse_age(age)?.as_millis().try_into().ok()
+    units::parse_age(age)?.as_millis().try_into().ok()
 }
 
 #[cfg(test)]

@@ -14,8 +14,8 @@ use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProdu
 use kafka_protocol::messages::{InitProducerIdRequest, ProduceRequest};
 use model::ProducerId;
 use operator::note;
-use operator::units::size;
 use records::batch::{BatchBuilder, Compression, NewRecord};
+use units::size;
 use uuid::Uuid;
 
 use crate::Result;

@@ -8,9 +8,9 @@ use std::time::{Duration, Instant};
 
 use extensions::import::{CAUGHT_UP, STOPPED};
 use operator::table::count;
-use operator::units::{parse_rate, size};
 use operator::{Consent, Failure, Outcome, Verdict, note};
 use takeover::topic::{CaughtUp, TopicState};
+use units::{parse_rate, size};
 use uuid::Uuid;
 
 use super::access::Access;

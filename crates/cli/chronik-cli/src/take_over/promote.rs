@@ -10,10 +10,10 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use operator::table::count;
-use operator::units::duration_within;
 use operator::{Consent, Outcome, Verdict, note};
 use serde_json::json;
 use takeover::topic::{self, TopicState};
+use units::duration_within;
 
 use super::access::Access;
 use super::readiness::{self, Blockers};

@@ -11,9 +11,9 @@ use std::time::{Duration, Instant};
 
 use kafka_client::cluster::Partition;
 use operator::Failure;
-use operator::units::size;
 use takeover::partition::{PartitionCopy, Stop};
 use takeover::topic::CaughtUp;
+use units::size;
 use uuid::Uuid;
 
 use super::Clusters;

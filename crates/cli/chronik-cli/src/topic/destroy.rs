@@ -10,9 +10,9 @@ use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::{DeleteRecordsRequest, DeleteTopicsRequest};
 use model::kafka_id;
 use operator::table::{count, or_dash};
-use operator::units::time;
 use operator::{Common, Consent, Outcome, deleted};
 use serde_json::json;
+use units::time;
 
 use super::usage;
 use crate::position::{self, FORMS, Isolation, Position};

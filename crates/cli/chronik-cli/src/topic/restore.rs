@@ -11,10 +11,10 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::{CreateTopicsRequest, DescribeClusterRequest};
 use operator::table::{count, or_dash, printable};
-use operator::units::{shown_value, size};
 use operator::{Common, Consent, Outcome, note};
 use serde::de::DeserializeOwned;
 use serde_json::json;
+use units::{shown_value, size};
 
 use super::change::await_leaders;
 use crate::Result;

@@ -5,10 +5,10 @@ use kafka_client::cluster::{Cluster, Partition, keys, only, partitions_of};
 use kafka_protocol::messages::BrokerId;
 use model::kafka_id;
 use operator::table::{count, ids, or_dash, printable};
-use operator::units::size;
 use operator::{Common, Outcome, deleted, note};
 use serde::Serialize;
 use serde_json::json;
+use units::size;
 
 use crate::configs::{self, Resource};
 use crate::position::known_ranges;

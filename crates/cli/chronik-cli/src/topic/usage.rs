@@ -7,7 +7,7 @@ use std::ops::Range;
 
 use kafka_client::cluster::{Cluster, Each, Topics};
 use operator::table::{count, printable};
-use operator::units::time;
+use units::time;
 
 use crate::Result;
 use crate::group::description::membership;

@@ -6,10 +6,10 @@ use std::time::Duration;
 use metadata::controller::balancer::{BalanceReport, PlannedMove, StuckReplica};
 use model::BrokerId;
 use serde::Serialize;
+use units::size;
 
 use crate::survey;
 use crate::table::{count, ids, printable, table};
-use crate::units::size;
 use crate::{Common, Outcome, Verdict};
 
 /// A change of brokers or settings voids the plan. The next one is waited for, but not for long.

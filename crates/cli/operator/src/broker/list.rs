@@ -3,10 +3,10 @@
 use std::fmt;
 
 use serde::Serialize;
+use units::size;
 
 use crate::survey::{self, Broker, Survey};
 use crate::table::{or_dash, table};
-use crate::units::size;
 use crate::{Common, Outcome, Verdict};
 
 #[derive(Debug, clap::Args)]

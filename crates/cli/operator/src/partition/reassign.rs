@@ -11,6 +11,7 @@ use kafka_client::Client;
 use metadata::controller::Election;
 use metadata::controller::balancer::{BalanceReport, MODE, Mode};
 use serde::Serialize;
+use units::size;
 
 use super::elect;
 use super::file::Target;
@@ -20,7 +21,6 @@ use super::throttle::{Limit, Throttle, Throttles, parse_limit};
 use crate::progress::{Left, Patience};
 use crate::survey::{self, Partition, Survey};
 use crate::table::{count, ids, or_dash, table};
-use crate::units::size;
 use crate::{Common, Consent, Failure, Outcome, Verdict, note};
 
 #[derive(Debug, clap::Args)]

@@ -14,10 +14,10 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{AlterReplicaLogDirsRequest, DescribeLogDirsRequest};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use units::size;
 
 use crate::survey::Survey;
 use crate::table::{or_dash, printable, table};
-use crate::units::size;
 use crate::{Common, Consent, Failure, Outcome, Verdict, note};
 
 #[derive(Debug, clap::Args)]

@@ -7,10 +7,10 @@ use std::fmt;
 
 use kafka_client::Client;
 use serde::Serialize;
+use units::{parse_rate, shown_value};
 
 use crate::survey::{Survey, changed_settings};
 use crate::table::{or_dash, table};
-use crate::units::{parse_rate, shown_value};
 use crate::{Common, Failure, Outcome, Verdict, note};
 
 const SETTINGS: [&str; 2] = ["leader.replication.throttled.rate", "follower.replication.throttled.rate"];

@@ -9,8 +9,8 @@ use std::os::fd::AsFd;
 
 use anyhow::{Result, bail, ensure};
 use bytes::{Buf, Bytes, BytesMut};
-use harness::wire;
 use kafka_client::Stream;
+use kafka_client::wire;
 use rustix::event::PollFd;
 
 use crate::sys;

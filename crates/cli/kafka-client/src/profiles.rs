@@ -17,12 +17,12 @@ pub fn path(name: &str) -> Result<PathBuf, String> {
     Ok(folder()?.join(format!("{name}{SUFFIX}")))
 }
 
-pub fn read(name: &str) -> Result<kafka_client::Settings, String> {
+pub fn read(name: &str) -> Result<crate::Settings, String> {
     let path = path(name)?;
     if !path.exists() {
         return Err(format!("there is no profile {name}; `chronik profile list` shows the profiles"));
     }
-    match kafka_client::Settings::read(&path).map_err(|error| error.to_string())? {
+    match crate::Settings::read(&path).map_err(|error| error.to_string())? {
         // The default address would be that of another cluster.
         settings if settings.bootstrap_servers().is_empty() => {
             Err(format!("{} has no bootstrap.servers", path.display()))

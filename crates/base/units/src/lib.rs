@@ -1,4 +1,4 @@
-//! Reads and writes durations, sizes and rates as people write them.
+//! Reads and writes durations, sizes, rates and amounts as people write them.
 //!
 //! *Invariants*: a doubtful unit is refused, because a misread retention deletes records. The value of a setting is
 //! shown exactly, in a form that is read back as the same number. Only [`size`] and [`time`] round.
@@ -132,7 +132,7 @@ pub fn parse_age(text: &str) -> Option<Duration> {
 }
 
 /// A duration, or `unlimited`.
-pub(crate) fn parse_time_limit(text: &str) -> Result<Duration, String> {
+pub fn parse_time_limit(text: &str) -> Result<Duration, String> {
     if text.trim() == UNLIMITED { Ok(Duration::MAX) } else { parse_duration(text) }
 }
 
@@ -198,6 +198,23 @@ pub fn time(ms: u64) -> String {
     }
 }
 
+/// Formats 1234567 as 1,234,567.
+pub fn thousands(number: u64) -> String {
+    match number {
+        ..1000 => number.to_string(),
+        _ => format!("{},{:03}", thousands(number / 1000), number % 1000),
+    }
+}
+
+/// An amount with its noun: `1 broker`, `3 brokers`, `2 batches`.
+pub fn count(amount: impl ToString, noun: &str) -> String {
+    match amount.to_string() {
+        one if one == "1" => format!("1 {noun}"),
+        several if noun.ends_with("tch") => format!("{several} {noun}es"),
+        several => format!("{several} {noun}s"),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -234,6 +251,12 @@ mod tests {
             assert_eq!(parse_age(text), Some(Duration::from_millis(ms)), "{text}");
         }
         assert_eq!(["", "5", "m", "+5m", "5 moons"].map(parse_age), [None; 5]);
+    }
+
+    #[test]
+    fn amounts_are_written_for_people() {
+        assert_eq!([0, 999, 1000, 1_034_067].map(thousands), ["0", "999", "1,000", "1,034,067"]);
+        assert_eq!([count(1, "batch"), count(2, "batch"), count(0, "epoch")], ["1 batch", "2 batches", "0 epochs"]);
     }
 
     #[test]

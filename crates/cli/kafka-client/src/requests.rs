@@ -1,6 +1,6 @@
 //! Requests about topics, which both the tests and the tools send.
 
-pub use kafka_client::text;
+pub use crate::text;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{CreateTopicsRequest, DeleteTopicsRequest, MetadataRequest, TopicName};
