@@ -15,6 +15,7 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 
 use crate::audit::Audit;
+use crate::traffic::{Backlog, Traffic};
 pub(crate) use latency::Latency;
 pub(crate) use recorder::{Counts, Recorder, SharedRecorder, merged};
 
@@ -74,6 +75,10 @@ pub(crate) struct Figures {
     pub pauses: Vec<Pause>,
     /// CPU time that this process used during the measurement window, summed over all threads.
     pub client_cpu_s: f64,
+    /// What the clients have sent and received. The modes commit and rebalance do not count it.
+    pub traffic: Option<Traffic>,
+    /// How fast the backlog of `--backlog` was read.
+    pub backlog: Option<Backlog>,
     /// Result of the audit, if there was one.
     pub audit: Option<Audit>,
     /// See [`Latency::curve`].

@@ -22,6 +22,7 @@ mod client;
 mod clock;
 mod figures;
 mod group;
+mod interrupt;
 mod load;
 mod options;
 mod page;
@@ -32,6 +33,7 @@ mod run;
 mod sweep;
 mod sys;
 mod topic;
+mod traffic;
 
 use std::process::ExitCode;
 
@@ -53,6 +55,7 @@ fn main() -> ExitCode {
         command = command.override_help(options::SUMMARY);
     }
     let options = Options::from_arg_matches(&command.get_matches()).unwrap_or_else(|error| error.exit()).with_servers();
+    interrupt::catch_signals();
     match measure(&options) {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::FAILURE,
@@ -72,7 +75,7 @@ fn main() -> ExitCode {
 
 /// Returns whether the run was clean: records were measured, nothing failed, and the audit found no fault.
 fn measure(options: &Options) -> Result<bool> {
-    if options.sweep.is_some() || options.html.is_some() || !options.targets.is_empty() {
+    if options.study.sweep.is_some() || options.study.html.is_some() || !options.targets.is_empty() {
         return sweep::run(options, &std::env::args().collect::<Vec<_>>());
     }
     options.check()?;

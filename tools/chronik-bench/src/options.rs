@@ -8,6 +8,7 @@
 
 mod command_config;
 mod help;
+mod study;
 mod target;
 pub(crate) mod values;
 
@@ -19,6 +20,7 @@ use command_config::CommandConfig;
 pub(crate) use help::SUMMARY;
 use help::{ABOUT, EXAMPLES, LONG_ABOUT};
 use serde::Serialize;
+pub(crate) use study::Study;
 pub(crate) use target::{TARGETS_MAX, Target};
 pub(crate) use values::{Acks, Pair, SizeRange, Sweep};
 
@@ -209,26 +211,9 @@ pub(crate) struct Options {
     #[arg(long, help_heading = "Raw client")]
     pub probe: bool,
 
-    /// Write one line of JSON with configuration and figures to this file, or to standard output (-)
-    #[arg(long, value_name = "FILE", help_heading = "Output")]
+    #[command(flatten)]
     #[serde(skip)]
-    pub json: Option<String>,
-    /// Run once for each value of one flag: --sweep concurrency=1,8,64,256
-    #[arg(long, value_name = "FLAG=V1,V2,..", help_heading = "Output")]
-    #[serde(skip)]
-    pub sweep: Option<Sweep>,
-    /// Draw the results of the sweep to this file
-    #[arg(long, value_name = "FILE", requires = "sweep", help_heading = "Output")]
-    #[serde(skip)]
-    pub svg: Option<String>,
-    /// Write a self-contained page with charts, figures, the command and this machine's hardware to this file
-    #[arg(long, value_name = "FILE", help_heading = "Output")]
-    #[serde(skip)]
-    pub html: Option<String>,
-    /// Describe the brokers' hardware on that page, e.g. '16 cores, NVMe, XFS, 25 Gbit/s'
-    #[arg(long, value_name = "TEXT", requires = "html", help_heading = "Output")]
-    #[serde(skip)]
-    pub broker_hardware: Option<String>,
+    pub study: Study,
     /// Print no progress line
     #[arg(long, help_heading = "Output")]
     #[serde(skip)]
@@ -236,6 +221,20 @@ pub(crate) struct Options {
 }
 
 impl Options {
+    /// Parses a whole command line, with the program's name. A later flag overrides an earlier one.
+    pub(crate) fn from_arguments(arguments: &[String]) -> Result<Self> {
+        Ok(Self::try_parse_from(arguments)?.with_servers())
+    }
+
+    /// The records per second of an open loop.
+    pub(crate) fn rate(&self) -> Option<f64> {
+        self.rate
+    }
+
+    pub(crate) fn topic_names(&self) -> Vec<String> {
+        vec![self.topic.clone()]
+    }
+
     /// Checks that the options are valid and compatible with each other. If not, the error explains why.
     pub(crate) fn check(&self) -> Result<()> {
         target::check(&self.targets)?;

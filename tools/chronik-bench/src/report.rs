@@ -40,7 +40,7 @@ enum Destination {
 impl Output {
     /// Opens the JSON file, if there is one. This happens before the run, so that a wrong path is noticed early.
     pub(crate) fn open(options: &Options) -> Result<Self> {
-        let json = match options.json.as_deref() {
+        let json = match options.study.json.as_deref() {
             None => None,
             Some("-") => Some(Destination::Standard),
             Some(file) => Some(Destination::File(File::create(file).with_context(|| format!("cannot write {file}"))?)),

@@ -28,21 +28,21 @@ use crate::{plot, run, topic};
 pub(crate) fn run(options: &Options, arguments: &[String]) -> Result<bool> {
     let steps = steps(options, arguments)?;
     let mut results = Results {
-        flag: options.sweep.as_ref().map(|sweep| sweep.flag.clone()),
-        values: options.sweep.as_ref().map_or_else(|| vec![String::new()], |sweep| sweep.values.clone()),
+        flag: options.study.sweep.as_ref().map(|sweep| sweep.flag.clone()),
+        values: options.study.sweep.as_ref().map_or_else(|| vec![String::new()], |sweep| sweep.values.clone()),
         clusters: clusters(&steps[0])?,
         runs: Vec::new(),
     };
     let mut output = Output::open(options)?;
-    options.svg.iter().chain(&options.html).try_for_each(|file| write(file, ""))?;
-    let origin = Origin::now(arguments, options.broker_hardware.clone());
+    options.study.svg.iter().chain(&options.study.html).try_for_each(|file| write(file, ""))?;
+    let origin = Origin::now(arguments, options.study.broker_hardware.clone());
     let outcome = measure(&steps, &mut results, &mut output);
     results.runs.sort_by_key(|run| (run.step, run.cluster));
     output.say(&table::text(&results));
-    if let Some(file) = &options.svg {
+    if let Some(file) = &options.study.svg {
         write(file, &plot::draw(&results))?;
     }
-    if let Some(file) = &options.html {
+    if let Some(file) = &options.study.html {
         write(file, &page::render(&results, &origin, outcome.as_ref().err()))?;
     }
     outcome.map(|()| results.runs.iter().all(|run| run.figures.is_clean()))
@@ -54,7 +54,7 @@ fn write(file: &str, text: &str) -> Result<()> {
 
 /// Returns the options for each step of the sweep. Fails if any of them are invalid.
 fn steps(options: &Options, arguments: &[String]) -> Result<Vec<Options>> {
-    let Some(sweep) = &options.sweep else { return options.check().map(|()| vec![options.clone()]) };
+    let Some(sweep) = &options.study.sweep else { return options.check().map(|()| vec![options.clone()]) };
     let step = |value: &String| {
         let said_again = format!("--{}={value}", sweep.flag);
         let options = Options::try_parse_from(arguments.iter().chain([&said_again]))?.with_servers();

@@ -1,0 +1,56 @@
+//! What the clients of a run have really sent and received, which the settings alone do not tell.
+//!
+//! Why: a client fills its batches while it waits for the broker, so two brokers can get different batches from the
+//!   same settings.
+
+use serde::{Deserialize, Serialize};
+
+/// Totals of the whole run, warm-up and retries included.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Traffic {
+    /// Record batches that the producers have sent.
+    pub batches: u64,
+    /// The records in those batches.
+    pub records: u64,
+    /// The mean over those batches.
+    pub records_per_batch: Option<f64>,
+    /// The values of the acknowledged records, before compression.
+    pub value_bytes: u64,
+    /// The producers' requests, without the overhead of TLS and TCP.
+    pub sent_bytes: u64,
+    /// The responses to all consumers.
+    pub received_bytes: u64,
+    pub fetches: u64,
+    /// Fetches that continued a fetch session, and so named only the partitions that had changed.
+    pub session_fetches: u64,
+    /// Offset commits that the coordinators have confirmed.
+    pub commits: u64,
+    /// The sum of the pauses that the brokers have asked for because of quotas.
+    pub throttled_ms: u64,
+}
+
+impl Traffic {
+    pub(crate) fn add(&mut self, other: &Self) {
+        self.batches += other.batches;
+        self.records += other.records;
+        self.records_per_batch = (self.batches > 0).then(|| self.records as f64 / self.batches as f64);
+        self.value_bytes += other.value_bytes;
+        self.sent_bytes += other.sent_bytes;
+        self.received_bytes += other.received_bytes;
+        self.fetches += other.fetches;
+        self.session_fetches += other.session_fetches;
+        self.commits += other.commits;
+        self.throttled_ms += other.throttled_ms;
+    }
+}
+
+/// How a backlog was read while the producers went on.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Backlog {
+    pub records: u64,
+    /// Fewer than `records` if the run ended first.
+    pub records_read: u64,
+    /// From the start of the measured time until the last of those records.
+    pub elapsed_s: f64,
+    pub mb_per_s: f64,
+}
