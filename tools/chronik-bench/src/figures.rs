@@ -15,6 +15,7 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 
 use crate::audit::Audit;
+use crate::bottleneck::Verdict;
 use crate::traffic::{Backlog, Traffic};
 pub(crate) use latency::Latency;
 pub(crate) use recorder::{Counts, Recorder, SharedRecorder, merged};
@@ -81,6 +82,8 @@ pub(crate) struct Figures {
     pub backlog: Option<Backlog>,
     /// Result of the audit, if there was one.
     pub audit: Option<Audit>,
+    /// What limited the run, as far as the measurements show.
+    pub bottleneck: Option<Verdict>,
     /// See [`Latency::curve`].
     #[serde(skip)]
     pub curve: Vec<(f64, f64)>,

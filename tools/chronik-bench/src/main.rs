@@ -18,6 +18,7 @@
 //! * If one run cannot be made, the sweep ends, and the files show the earlier runs.
 
 mod audit;
+mod bottleneck;
 mod client;
 mod clock;
 mod figures;
