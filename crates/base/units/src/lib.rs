@@ -121,6 +121,19 @@ pub fn parse_duration(text: &str) -> Result<Duration, String> {
     Unit::Time(1).read(&format!("{text}{unit}")).map(Duration::from_millis)
 }
 
+/// As [`parse_duration`], for latencies: it also reads `500us`, and does not round to milliseconds.
+pub fn parse_fine_duration(text: &str) -> Result<Duration, String> {
+    let unit = if text.trim().parse::<f64>().is_ok() { "s" } else { "" };
+    let unit_ns = |name: &str| match name {
+        "us" | "µs" => Some(1000),
+        _ => find(name, TIMES).map(|ms| ms * NS_PER_MS),
+    };
+    match sum_by(&format!("{}{unit}", text.trim()), unit_ns) {
+        Some(ns) if !text.contains('M') => Ok(Duration::from_nanos(ns)),
+        _ => parse_duration(text),
+    }
+}
+
 /// Parses how long ago something was. `M` counts months, so the caller must say how it has read that.
 pub fn parse_age(text: &str) -> Option<Duration> {
     let unit_ns = |name: &str| match AGES.iter().find(|(_, names)| names.contains(&name)) {

@@ -13,12 +13,14 @@
 
 mod client;
 pub mod cluster;
+pub mod encoding;
 mod error;
 mod failure;
 pub mod group;
 mod jaas;
 mod librdkafka;
 mod mechanism;
+mod partitioner;
 pub mod profiles;
 mod properties;
 mod reason;
@@ -34,6 +36,7 @@ pub use client::Client;
 pub use error::Error;
 pub use failure::{Failure, NO_CONTROLLER, check, check_allowed};
 pub use mechanism::{Conversation, Credentials, Token};
+pub use partitioner::partition_of_key;
 pub use retry::RETRY_PAUSE;
 pub use settings::Settings;
 pub use stream::Stream;

@@ -10,7 +10,6 @@ mod common;
 mod consent;
 mod convert;
 pub mod deleted;
-mod encoding;
 mod health;
 pub mod init_secure;
 mod outcome;

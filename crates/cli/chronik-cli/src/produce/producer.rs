@@ -109,7 +109,7 @@ impl Producer {
     }
 
     pub(super) fn partition_of(&self, key: &[u8]) -> i32 {
-        ((murmur2(key) & 0x7fff_ffff) as usize % self.queues.len().max(1)) as i32
+        kafka_client::partition_of_key(key, self.queues.len().max(1) as u32) as i32
     }
 
     /// Chooses the next partition that has a leader, or else the next one.
@@ -271,17 +271,4 @@ fn is_refusal(code: i16) -> bool {
         Some(CorruptMessage | NotEnoughReplicas | UnknownTopicId) => true,
         Some(error) => !error.is_retriable(),
     }
-}
-
-/// MurmurHash2 with the seed of Kafka's Java client.
-fn murmur2(key: &[u8]) -> u32 {
-    let mix = |word: u32| word.wrapping_mul(0x5bd1_e995);
-    let (words, rest) = key.as_chunks::<4>();
-    let words = words.iter().map(|word| mix(u32::from_le_bytes(*word)));
-    let mut hash = words.fold(0x9747_b28c ^ key.len() as u32, |hash, word| mix(hash) ^ mix(word ^ (word >> 24)));
-    if !rest.is_empty() {
-        hash = mix(hash ^ rest.iter().rfold(0, |word, byte| (word << 8) | u32::from(*byte)));
-    }
-    hash = mix(hash ^ (hash >> 13));
-    hash ^ (hash >> 15)
 }

@@ -69,7 +69,8 @@ pub(super) struct Properties(BTreeMap<String, Property>);
 
 impl Properties {
     pub(super) fn read(bytes: &[u8], draft: &mut Draft) -> Result<Properties, String> {
-        let text = crate::encoding::decode(bytes).map_err(|why| format!("{why}; name a broker's server.properties"))?;
+        let text =
+            kafka_client::encoding::decode(bytes).map_err(|why| format!("{why}; name a broker's server.properties"))?;
         let text = text.replace("\r\n", "\n").replace('\r', "\n");
         let lines: Vec<&str> = text.lines().collect();
         // The parser reads UTF-8 only after a byte order mark, and loses a last line that ends with a backslash.

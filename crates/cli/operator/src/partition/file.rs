@@ -5,10 +5,10 @@
 use std::io::Read;
 use std::path::Path;
 
+use kafka_client::encoding::decode;
 use serde::{Deserialize, Serialize};
 
 use crate::Failure;
-use crate::encoding::decode;
 use crate::survey::Partition;
 
 /// In `log_dirs`: the broker chooses.

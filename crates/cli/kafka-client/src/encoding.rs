@@ -1,7 +1,7 @@
 //! Reads text files as editors and shells save them.
 
 /// Reads UTF-16, UTF-8 or else Latin-1, and removes the invisible characters that come with copying from web pages.
-pub(crate) fn decode(bytes: &[u8]) -> Result<String, String> {
+pub fn decode(bytes: &[u8]) -> Result<String, String> {
     let utf16 = |unit: fn([u8; 2]) -> u16| {
         String::from_utf16_lossy(&bytes.as_chunks().0.iter().copied().map(unit).collect::<Vec<_>>())
     };
