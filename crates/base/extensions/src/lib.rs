@@ -7,6 +7,7 @@ pub mod damage;
 pub mod deleted;
 pub mod import;
 pub mod lag;
+pub mod load;
 pub mod remote;
 pub mod restore;
 pub mod set_aside;
@@ -34,6 +35,8 @@ pub const IMPORT_TAG: i32 = 10_100;
 pub const STORED_KEYS_TAG: i32 = 10_110;
 /// DescribeCluster: a [`lag::Question`] and its [`lag::Answer`], in JSON.
 pub const LAG_TAG: i32 = 10_170;
+/// DescribeCluster: a [`load::Question`] and its [`load::Answer`], in JSON.
+pub const LOAD_TAG: i32 = 10_180;
 /// DescribeCluster: the balancer's report, in JSON.
 pub const BALANCE_TAG: i32 = 17_224;
 /// DescribeCluster: a list of [`deleted::DeletedTopic`], in JSON. CreateTopics: undelete. DeleteTopics: purge.

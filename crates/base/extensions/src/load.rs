@@ -1,0 +1,35 @@
+//! The load of one broker: what it spends its time on, and who causes that.
+//!
+//! A client puts a [`Question`] into the field [`crate::LOAD_TAG`] of DescribeCluster, and the broker that gets the
+//! request answers for itself alone. Without the cluster's Describe right, the request fails with
+//! CLUSTER_AUTHORIZATION_FAILED. Kafka and earlier builds respond without the field.
+//!
+//! *Invariants*: an answer's size is bounded. A figure that the broker cannot read is `None`, never zero.
+
+mod busiest;
+mod counters;
+#[cfg(test)]
+mod tests;
+
+use serde::{Deserialize, Serialize};
+
+pub use busiest::{Busiest, Client, ClientRates, Order, ROWS_MAX, Selection, ShardRates, TopicRates, Usage};
+pub use counters::{Counters, CpuQuota, Follower, Processors, Shard, Stages, Times, machine_id};
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Question {
+    /// Asks for [`Answer::counters`]. They are cheap enough to ask for each second.
+    pub counters: bool,
+    /// Asks for [`Answer::busiest`].
+    pub busiest: Option<Selection>,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Answer {
+    pub broker: i32,
+    pub counters: Option<Counters>,
+    /// Also `None` while the broker has no recent figures: it has only just started, or a shard is blocked.
+    pub busiest: Option<Busiest>,
+}
