@@ -9,13 +9,13 @@ mod compare;
 mod ledger;
 pub(crate) mod read_back;
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 pub(crate) use compare::{Auditor, Observed};
 pub(crate) use ledger::Ledger;
 
 /// Result of an audit. The fields count records unless their description says otherwise.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Audit {
     /// Number of records that were acknowledged with an offset.
     pub acknowledged: u64,

@@ -9,19 +9,21 @@
 
 mod latency;
 mod recorder;
+mod timeline;
 
 use std::collections::BTreeMap;
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::audit::Audit;
 use crate::bottleneck::Verdict;
 use crate::traffic::{Backlog, Traffic};
 pub(crate) use latency::Latency;
 pub(crate) use recorder::{Counts, Recorder, SharedRecorder, merged};
+pub(crate) use timeline::{Interval, Timeline};
 
 /// A period in which a thread received no successful answer.
-#[derive(Clone, Copy, Debug, Serialize)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct Pause {
     /// Time of the last answer before the pause.
     pub from_unix_ms: i64,
@@ -30,7 +32,7 @@ pub(crate) struct Pause {
 }
 
 /// The figures of one run. Scripts read the first ten fields: do not rename them.
-#[derive(Clone, Debug, Default, Serialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Figures {
     /// Number of records answered per second during the measurement window.
     pub msgs_per_s: f64,
@@ -84,44 +86,100 @@ pub(crate) struct Figures {
     pub audit: Option<Audit>,
     /// What limited the run, as far as the measurements show.
     pub bottleneck: Option<Verdict>,
-    /// See [`Latency::curve`].
-    #[serde(skip)]
-    pub curve: Vec<(f64, f64)>,
+    pub histograms: Histograms,
+    pub timeline: Timeline,
+}
+
+/// The histograms behind the percentiles of [`Figures`].
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Histograms {
+    pub latency: Latency,
+    pub send_late: Latency,
+    pub ack: Latency,
+    pub probe: Latency,
 }
 
 impl Figures {
     /// Computes the figures from the records counted over `elapsed_s` seconds.
     pub(crate) fn new(recorder: &Recorder, elapsed_s: f64) -> Self {
         let per_s = |count: f64| if elapsed_s > 0.0 { count / elapsed_s } else { 0.0 };
-        let latency = &recorder.latency;
-        let probe_p50_ms = recorder.probe.quantile_ms(0.5);
-        Self {
+        let histograms = Histograms {
+            latency: recorder.latency.clone(),
+            send_late: recorder.send_late.clone(),
+            ack: Latency::default(),
+            probe: recorder.probe.clone(),
+        };
+        let counted = Self {
             msgs_per_s: per_s(recorder.window_counts.messages as f64),
             mb_per_s: per_s(recorder.window_counts.bytes as f64 / 1e6),
-            p50_ms: latency.quantile_ms(0.5),
+            messages: recorder.window_counts.messages,
+            failed: recorder.failed(),
+            elapsed_s,
+            errors: recorder.errors.clone(),
+            unsent: recorder.unsent,
+            pauses: recorder.pauses.clone(),
+            histograms,
+            timeline: recorder.timeline.clone().dated(recorder.window),
+            ..Self::default()
+        };
+        counted.with_percentiles()
+    }
+
+    /// Computes every latency from the histograms.
+    pub(crate) fn with_percentiles(self) -> Self {
+        let Histograms { latency, send_late, ack, probe } = &self.histograms;
+        let p50_ms = latency.quantile_ms(0.5);
+        let probe_p50_ms = probe.quantile_ms(0.5);
+        Self {
+            p50_ms,
             p90_ms: latency.quantile_ms(0.9),
             p99_ms: latency.quantile_ms(0.99),
             p999_ms: latency.quantile_ms(0.999),
             p9999_ms: latency.quantile_ms(0.9999),
             max_ms: latency.max_ms(),
             mean_ms: latency.mean_ms(),
-            curve: latency.curve(),
-            messages: recorder.window_counts.messages,
-            failed: recorder.failed(),
-            elapsed_s,
             latencies: latency.count(),
-            errors: recorder.errors.clone(),
-            unsent: recorder.unsent,
-            pauses: recorder.pauses.clone(),
-            send_late_p99_ms: recorder.send_late.quantile_ms(0.99),
+            send_late_p99_ms: send_late.quantile_ms(0.99),
+            ack_p50_ms: ack.quantile_ms(0.5),
+            ack_p99_ms: ack.quantile_ms(0.99),
             probe_p50_ms,
-            probe_p99_ms: recorder.probe.quantile_ms(0.99),
-            produce_minus_probe_p50_ms: latency
-                .quantile_ms(0.5)
-                .zip(probe_p50_ms)
-                .map(|(produce, probe)| produce - probe),
-            ..Self::default()
+            probe_p99_ms: probe.quantile_ms(0.99),
+            produce_minus_probe_p50_ms: p50_ms.zip(probe_p50_ms).map(|(produce, probe)| produce - probe),
+            ..self
         }
+    }
+
+    /// Completes the consumers' figures of an end-to-end run with what only the producers know.
+    pub(crate) fn with_acks(mut self, acks: Self) -> Self {
+        self.add_failures(&acks);
+        for (seconds, interval) in acks.timeline.spans() {
+            self.timeline.record_failures(seconds.start.midpoint(seconds.end), interval.failed);
+        }
+        self.histograms.ack = acks.histograms.latency;
+        self.histograms.send_late = acks.histograms.send_late;
+        self.with_percentiles()
+    }
+
+    /// Adds the totals of the records that failed or were never sent.
+    pub(crate) fn add_failures(&mut self, other: &Self) {
+        self.failed += other.failed;
+        self.unsent += other.unsent;
+        for (code, count) in &other.errors {
+            *self.errors.entry(code.clone()).or_default() += count;
+        }
+    }
+
+    /// Scales the count and the rates down to those of one group, because each group receives every record.
+    pub(crate) fn per_group(mut self, groups: u64) -> Self {
+        let groups = groups.max(1);
+        self.messages /= groups;
+        self.msgs_per_s /= groups as f64;
+        self.mb_per_s /= groups as f64;
+        for interval in &mut self.timeline.intervals {
+            interval.msgs_per_s /= groups as f64;
+            interval.mb_per_s /= groups as f64;
+        }
+        self
     }
 
     /// Whether the run is valid: something was measured, nothing failed, and the audit found no fault.

@@ -1,13 +1,14 @@
 //! chronik-bench: a benchmark that measures every Kafka-compatible broker in the same way.
 //!
-//! Owns: starting a run or a sweep from the command line, and the exit status.
-//! Map: `options` -> `run` (or `sweep`, many runs) -> `topic` -> `client` (librdkafka or raw), which asks
+//! Owns: starting a sweep or a merge from the command line, and the exit status.
+//! Map: `options` -> `sweep` (one run or many) -> `run` -> `topic` -> `client` (librdkafka or raw), which asks
 //!   `load` when to send and reports answers to `figures` -> `audit` -> `report`, `plot`, `page`. Modes for consumer
 //!   groups use `group` instead of `client`.
 //! Not here: anything specific to our own broker. This tool knows only Kafka's protocol.
 //!
 //! The exit code is 1 if records failed, the audit found a fault, or nothing was measured, and 2 if the run could not
-//! be made. Failed records include those of the warm-up.
+//! be made. Failed records include those of the warm-up. A search exits with 1 if no rate passed, or an audit found a
+//! fault.
 //!
 //! A sweep measures up to eight clusters one at a time, and reverses their order for every second value.
 //!
@@ -25,6 +26,7 @@ mod figures;
 mod group;
 mod interrupt;
 mod load;
+mod merge;
 mod options;
 mod page;
 mod payload;
@@ -41,8 +43,7 @@ use std::process::ExitCode;
 use anyhow::Result;
 use clap::{CommandFactory, FromArgMatches};
 
-use crate::options::{Options, Pair};
-use crate::report::Output;
+use crate::options::{Options, Pair, Study};
 
 /// Exit status when the run could not be started or finished.
 const EXIT_UNUSABLE: u8 = 2;
@@ -56,15 +57,11 @@ fn main() -> ExitCode {
         command = command.override_help(options::SUMMARY);
     }
     let options = Options::from_arg_matches(&command.get_matches()).unwrap_or_else(|error| error.exit()).with_servers();
-    interrupt::catch_signals();
-    match measure(&options) {
+    match execute(&options) {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::FAILURE,
         Err(error) => {
-            // The error about a setting that librdkafka refuses ends with its name and value.
-            let hide =
-                |error: String, pair: &Pair| error.replace(&format!("{} {}", pair.name, pair.value), &pair.to_string());
-            let error = options.property.iter().fold(format!("{error:#}"), hide);
+            let error = without_secrets(&error, &options);
             eprintln!("chronik-bench: {error}");
             if let Some(remedy) = report::missing_acls(&error, &options) {
                 eprintln!("chronik-bench: {remedy}");
@@ -74,14 +71,19 @@ fn main() -> ExitCode {
     }
 }
 
-/// Returns whether the run was clean: records were measured, nothing failed, and the audit found no fault.
-fn measure(options: &Options) -> Result<bool> {
-    if options.study.sweep.is_some() || options.study.html.is_some() || !options.targets.is_empty() {
-        return sweep::run(options, &std::env::args().collect::<Vec<_>>());
+/// Returns whether the command has succeeded.
+fn execute(options: &Options) -> Result<bool> {
+    let arguments = Vec::from_iter(std::env::args());
+    if options.study.merge.is_empty() {
+        interrupt::catch_signals();
+        return sweep::run(options, &arguments);
     }
-    options.check()?;
-    let mut output = Output::open(options)?;
-    let (options, figures) = run::run(options)?;
-    output.show(&options, &figures)?;
-    Ok(figures.is_clean())
+    Study::check_merge(&Options::command().try_get_matches_from(&arguments)?)?;
+    merge::run(&options.study, &arguments)
+}
+
+/// The text of an error. One about a setting that librdkafka refuses ends with its name and value.
+fn without_secrets(error: &anyhow::Error, options: &Options) -> String {
+    let hide = |error: String, pair: &Pair| error.replace(&format!("{} {}", pair.name, pair.value), &pair.to_string());
+    options.property.iter().fold(format!("{error:#}"), hide)
 }

@@ -124,6 +124,7 @@ pub(crate) struct Options {
     pub client: ClientKind,
     /// Measured time (30s, 500ms, 2m)
     #[arg(long, value_name = "TIME", value_parser = values::duration, default_value = "30s", help_heading = "What to run")]
+    #[arg(default_value_if("max_p99", clap::builder::ArgPredicate::IsPresent, "10s"))]
     #[serde(rename = "duration_s", serialize_with = "values::seconds")]
     pub duration: Duration,
     /// Stop after this many measured records instead of after a time

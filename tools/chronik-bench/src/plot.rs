@@ -1,18 +1,22 @@
 //! Draws a sweep as an SVG file: throughput above latency, over the values of the swept flag.
 //!
-//! Map: `charts` chooses what is shown, `axis` where it lies, and `chart` draws it. `page` shows charts, too.
+//! Map: `charts` and `time` choose what is shown, `axis` and `labels` where it lies, and `chart` draws it. `page` shows
+//!   charts, too.
 //! Invariants: pure; every string is escaped.
 //! Why by hand: a dozen lines and labels need no drawing library.
 
 mod axis;
 mod chart;
 mod charts;
+mod labels;
+mod time;
 
 use std::fmt::Write as _;
 
 pub(crate) use chart::Chart;
 use chart::{LINE_HEIGHT, put_text, text_width};
 pub(crate) use charts::Charts;
+pub(crate) use time::over_time;
 
 use crate::sweep::Results;
 
@@ -93,6 +97,22 @@ mod tests {
     }
 
     #[test]
+    fn every_value_of_a_second_flag_has_a_line_even_beyond_the_colours() {
+        let svg = draw(&results("--target a=x:1 --target b=y:1 --sweep rate=1,2 --sweep seed=1,2,3,4,5 --repeat 2"));
+        assert_eq!(svg.matches("<polyline").count(), 3 * 10);
+        assert!(svg.contains(">--seed=5 on b</text>") && svg.contains("median of 2 runs"));
+    }
+
+    #[test]
+    fn a_stall_breaks_the_lines_of_latency_over_time() {
+        let mut run = results("--target a=x:1").runs.remove(0);
+        run.figures.timeline.intervals[2] = crate::figures::Interval { failed: 7, ..Default::default() };
+        let charts = over_time(&run);
+        assert_eq!([charts[0].heights()[2], charts[2].heights()[2]], [0.0, 7.0]);
+        assert_eq!(charts[1].draw(WIDTH).0.matches("<polyline").count(), 4);
+    }
+
+    #[test]
     fn names_are_not_connected_by_a_line() {
         let svg = draw(&results("--target a=x:1 --sweep compression=none,zstd"));
         assert!(svg.contains(">zstd</text>") && !svg.contains("<polyline"));
@@ -111,9 +131,9 @@ mod tests {
     #[test]
     fn a_run_without_figures_is_drawn_and_marked() {
         let mut results = results("--target a=x:1 --sweep rate=5");
-        assert!(!draw(&results).contains("errors or missed rate"));
+        assert!(!draw(&results).contains("errors, or missed"));
         results.runs[0].figures = Figures::default();
         let svg = draw(&results);
-        assert!(svg.contains("errors or missed rate") && !svg.contains("NaN") && !svg.contains("inf"));
+        assert!(svg.contains("errors, or missed") && !svg.contains("NaN") && !svg.contains("inf"));
     }
 }

@@ -1,13 +1,8 @@
-//! Shows a run's figures: as text for people, and as one line of JSON.
+//! Shows a run's figures as text for people.
 //!
-//! Invariants: both formats say whether the raw client was used, and always contain failures and audit faults.
+//! Invariants: the text says whether the raw client was used, and always contains failures and audit faults.
 
 use std::fmt::Write as _;
-use std::fs::File;
-use std::io::Write as _;
-
-use anyhow::{Context, Result};
-use serde::Serialize;
 
 use crate::figures::Figures;
 use crate::options::{ClientKind, Mode, Options};
@@ -24,72 +19,6 @@ pub(crate) fn missing_acls(error: &str, options: &Options) -> Option<String> {
             options.topic
         )
     })
-}
-
-/// Where the output goes. JSON goes to a file or to standard output; the report goes to standard output, or to standard
-/// error if JSON is on standard output.
-pub(crate) struct Output {
-    json: Option<Destination>,
-}
-
-enum Destination {
-    Standard,
-    File(File),
-}
-
-impl Output {
-    /// Opens the JSON file, if there is one. This happens before the run, so that a wrong path is noticed early.
-    pub(crate) fn open(options: &Options) -> Result<Self> {
-        let json = match options.study.json.as_deref() {
-            None => None,
-            Some("-") => Some(Destination::Standard),
-            Some(file) => Some(Destination::File(File::create(file).with_context(|| format!("cannot write {file}"))?)),
-        };
-        Ok(Self { json })
-    }
-
-    /// Prints the report of one run, and its JSON if requested.
-    pub(crate) fn show(&mut self, options: &Options, figures: &Figures) -> Result<()> {
-        self.say(&text(options, figures));
-        match &mut self.json {
-            None => {}
-            Some(Destination::Standard) => println!("{}", json(options, figures)?),
-            Some(Destination::File(file)) => {
-                writeln!(file, "{}", json(options, figures)?).context("cannot write the JSON")?;
-            }
-        }
-        Ok(())
-    }
-
-    /// Prints human-readable text; it goes to standard error if standard output is used for JSON.
-    pub(crate) fn say(&self, text: &str) {
-        match self.json {
-            Some(Destination::Standard) => eprintln!("{text}"),
-            Some(Destination::File(_)) | None => println!("{text}"),
-        }
-    }
-}
-
-#[derive(Serialize)]
-struct Line<'a> {
-    tool: &'static str,
-    version: &'static str,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    target: Option<&'a str>,
-    client: ClientKind,
-    mode: Mode,
-    #[serde(flatten)]
-    figures: &'a Figures,
-    config: &'a Options,
-}
-
-/// One line of JSON: the figures at the top level, the configuration in `config`.
-pub(crate) fn json(options: &Options, figures: &Figures) -> Result<String> {
-    let version = env!("CARGO_PKG_VERSION");
-    let (client, mode) = (options.client, options.mode);
-    let target = options.targets.first().map(|target| target.name.as_str());
-    let line = Line { tool: "chronik-bench", version, target, client, mode, figures, config: options };
-    serde_json::to_string(&line).context("figures that are no JSON")
 }
 
 pub(crate) fn text(options: &Options, figures: &Figures) -> String {

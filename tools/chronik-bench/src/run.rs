@@ -104,10 +104,10 @@ fn send(plan: &Plan, senders: Vec<Sender>, receiver: Option<Receiver>) -> Result
         });
         let sending: Vec<_> = sending.collect();
         let finished: Result<Vec<Finished>> = sending.into_iter().map(|handle| joined(handle)?).collect();
-        let mut sent = merged(&recorders, window);
-        acknowledged.store(sent.all_counts.messages, Ordering::Release);
+        acknowledged.store(merged(&recorders, window).all_counts.messages, Ordering::Release);
         let not_received = receiving.map_or(Ok(0), joined);
         let client_cpu_s = progress.stop();
+        let mut sent = merged(&recorders, window);
         let (finished, not_received) = (finished?, not_received?);
         if not_received > 0 {
             sent.on_failure("NotReceived", not_received);
@@ -127,16 +127,7 @@ fn figures(plan: &Plan, run: &Sent) -> Figures {
     if plan.options.mode != Mode::EndToEnd {
         return Figures { client_cpu_s, ..acks };
     }
-    Figures {
-        failed: acks.failed,
-        errors: acks.errors,
-        unsent: acks.unsent,
-        send_late_p99_ms: acks.send_late_p99_ms,
-        ack_p50_ms: acks.p50_ms,
-        ack_p99_ms: acks.p99_ms,
-        client_cpu_s,
-        ..computed(received)
-    }
+    Figures { client_cpu_s, ..computed(received).with_acks(acks) }
 }
 
 /// Returns the duration of the measurement: the whole window or, if sending stopped early, the time up to the last

@@ -1,67 +1,92 @@
-//! A sweep: the same run for each value of one flag and on each target, then a table, a plot and a page.
+//! Makes the runs that the command line asks for: at each point of the swept flags, on each target, and in each round
+//! of `--repeat`, either one run or one search for the highest rate.
 //!
-//! Invariants: every value, target and output file is checked before the first run. A run with failures does not stop
-//!   the sweep, but the sweep then fails. If a run cannot be made, the earlier ones are still reported.
-//! Why each run uses the original command line with the swept flag appended: any flag can be swept, and any run can be
+//! Invariants: every value, target and output file is checked before the first run. The files are up to date after
+//!   every run, so a sweep that fails or is killed keeps its finished runs. A run with failures does not stop the sweep.
+//! Why each run uses the original command line with the swept flags appended: any flag can be swept, and any run can be
 //!   reproduced on its own.
 //! Why the order of the targets is reversed at every other step: no target always runs while another one still writes
 //!   its last load to a shared disk.
+//! Why repeats are whole rounds: a slow minute then widens the spread, instead of shifting all runs of one point.
 
+mod answer;
+mod case;
+mod differences;
+mod file;
+mod output;
+mod record;
 mod results;
+mod search;
 mod setup;
+mod spread;
 mod table;
 #[cfg(test)]
 pub(crate) mod tests;
 
-use std::fs;
+use std::time::Duration;
 
-use anyhow::{Context, Result};
-use clap::Parser;
-pub(crate) use results::{Cluster, Results, Run};
+pub(crate) use answer::Answer;
+use anyhow::{Context, Result, ensure};
+pub(crate) use case::{Case, Setting, grouped};
+pub(crate) use differences::differences;
+pub(crate) use output::Output;
+pub(crate) use record::Run;
+pub(crate) use results::{Cluster, Results};
+use search::Search;
+pub(crate) use spread::{Repeated, Spread, rounded};
 
 use crate::options::{Options, Target};
-use crate::page::{self, Origin};
-use crate::report::Output;
-use crate::{plot, run, topic};
+use crate::page::Origin;
+use crate::{interrupt, report, run, topic};
 
-/// Runs the sweep; without `--sweep` it has one step. Returns whether all runs were clean.
+/// Returns whether the command has succeeded: see [`Results::is_success`].
 pub(crate) fn run(options: &Options, arguments: &[String]) -> Result<bool> {
-    let steps = steps(options, arguments)?;
-    let mut results = Results {
-        flag: options.study.sweep.as_ref().map(|sweep| sweep.flag.clone()),
-        values: options.study.sweep.as_ref().map_or_else(|| vec![String::new()], |sweep| sweep.values.clone()),
-        clusters: clusters(&steps[0])?,
-        runs: Vec::new(),
-    };
-    let mut output = Output::open(options)?;
-    options.study.svg.iter().chain(&options.study.html).try_for_each(|file| write(file, ""))?;
-    let origin = Origin::now(arguments, options.study.broker_hardware.clone());
-    let outcome = measure(&steps, &mut results, &mut output);
-    results.runs.sort_by_key(|run| (run.step, run.cluster));
-    output.say(&table::text(&results));
-    if let Some(file) = &options.study.svg {
-        write(file, &plot::draw(&results))?;
+    let points = points(options, arguments)?;
+    let mut output = Output::open(&options.study, Origin::new(arguments, options.study.broker_hardware.clone()))?;
+    if options.study.is_single_run() && options.targets.is_empty() {
+        let (options, figures) = run::run(options)?;
+        let run = Run::new(Case::default(), &options, figures)?;
+        output.say(&report::text(&options, &run.figures));
+        output.add_line(&run)?;
+        return Ok(run.figures.is_clean());
     }
-    if let Some(file) = &options.study.html {
-        write(file, &page::render(&results, &origin, outcome.as_ref().err()))?;
-    }
-    outcome.map(|()| results.runs.iter().all(|run| run.figures.is_clean()))
+    let clusters = clusters(&options_at(arguments, &points[0])?)?;
+    let mut sweep = Sweeper { arguments, output, results: Results { clusters, ..Results::default() } };
+    let outcome = sweep.measure_all(options, &points);
+    sweep.results.early_end = outcome.as_ref().err().map(|error| crate::without_secrets(error, options));
+    let finished = sweep.output.finish(&sweep.results);
+    outcome.and(finished).map(|()| sweep.results.is_success())
 }
 
-fn write(file: &str, text: &str) -> Result<()> {
-    fs::write(file, text).with_context(|| format!("cannot write {file}"))
+/// Returns every combination of the swept values. Fails if one of them cannot be run.
+fn points(options: &Options, arguments: &[String]) -> Result<Vec<Vec<Setting>>> {
+    options.study.check()?;
+    let mut points = vec![Vec::new()];
+    for sweep in &options.study.sweep {
+        let settings = sweep.values.iter().map(|value| Setting { flag: sweep.flag.clone(), value: value.clone() });
+        let extended = |setting| points.iter().map(move |point| [point, std::slice::from_ref(&setting)].concat());
+        points = settings.flat_map(extended).collect();
+    }
+    let mut servers = Vec::new();
+    for point in &points {
+        servers.push(options_at(arguments, point)?.bootstrap_servers);
+        if options.study.max_p99.is_some() {
+            let step = options_at(arguments, &[&[Setting::rate(1.0)], &point[..]].concat())
+                .context("--max-p99 needs a load that can have a --rate")?;
+            ensure!(step.records.is_none(), "--max-p99 needs steps of a fixed time: give --duration, not --records");
+        }
+    }
+    servers.dedup();
+    ensure!(servers.len() == 1, "--sweep cannot change the brokers: give --target NAME=HOST:PORT for each cluster");
+    Ok(points)
 }
 
-/// Returns the options for each step of the sweep. Fails if any of them are invalid.
-fn steps(options: &Options, arguments: &[String]) -> Result<Vec<Options>> {
-    let Some(sweep) = &options.study.sweep else { return options.check().map(|()| vec![options.clone()]) };
-    let step = |value: &String| {
-        let said_again = format!("--{}={value}", sweep.flag);
-        let options = Options::try_parse_from(arguments.iter().chain([&said_again]))?.with_servers();
-        options.check().with_context(|| said_again)?;
-        Ok(options)
-    };
-    sweep.values.iter().map(step).collect()
+/// The checked options of the command line with `settings` appended.
+fn options_at(arguments: &[String], settings: &[Setting]) -> Result<Options> {
+    let appended = Vec::from_iter(settings.iter().map(Setting::to_string));
+    let options = Options::from_arguments(&[arguments, &appended].concat());
+    let checked = options.and_then(|options| options.check().map(|()| options));
+    if appended.is_empty() { checked } else { checked.context(appended.join(" ")) }
 }
 
 /// Contacts every target. Without `--target`, the bootstrap servers are the only one, and its name.
@@ -72,7 +97,7 @@ fn clusters(options: &Options) -> Result<Vec<Cluster>> {
     let contact = |target: &Target| {
         let options = Options { bootstrap_servers: target.bootstrap_servers.clone(), ..options.clone() };
         let brokers = topic::count_brokers(&options).with_context(|| format!("target {}", target.name))?;
-        Ok(Cluster { target: target.clone(), brokers })
+        Ok(Cluster { target: target.clone(), brokers: Some(brokers) })
     };
     targets.iter().map(contact).collect()
 }
@@ -84,16 +109,66 @@ fn turns(steps: usize, clusters: usize) -> impl Iterator<Item = (usize, usize)> 
     })
 }
 
-fn measure(steps: &[Options], results: &mut Results, output: &mut Output) -> Result<()> {
-    for (step, cluster) in turns(steps.len(), results.clusters.len()) {
-        let target = &results.clusters[cluster].target;
-        let mut options = Options { bootstrap_servers: target.bootstrap_servers.clone(), ..steps[step].clone() };
+/// A sweep in progress.
+struct Sweeper<'a> {
+    arguments: &'a [String],
+    output: Output,
+    results: Results,
+}
+
+impl Sweeper<'_> {
+    fn measure_all(&mut self, options: &Options, points: &[Vec<Setting>]) -> Result<()> {
+        let study = &options.study;
+        self.results.early_end = Some("chronik-bench was killed, or is still running".to_owned());
+        for (step, cluster) in turns(points.len() * usize::from(study.repeat), self.results.clusters.len()) {
+            let target = options.targets.get(cluster).map(|target| target.name.clone());
+            let case = Case { target, swept: points[step % points.len()].clone() };
+            match study.max_p99 {
+                Some(max_p99) => self.search(&case, max_p99)?,
+                None => {
+                    let run = self.measure(case, None)?;
+                    self.keep(run)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn search(&mut self, case: &Case, max_p99: Duration) -> Result<()> {
+        let options = options_at(self.arguments, &case.swept)?;
+        let max_p99_ms = max_p99.as_nanos() as f64 / 1e6;
+        let mut search = Search::new(options.rate(), options.duration);
+        let mut steps = Vec::new();
+        let earlier_answers = self.results.answers.len();
+        for _ in 0..options.study.search_steps {
+            let Some(rate) = search.next_rate() else { break };
+            let step = self.measure(case.at_rate(rate), Some(max_p99_ms))?;
+            search.note(rate, step.troubles().is_empty());
+            steps.push(step.clone());
+            // A search that ends early has the answer of its finished steps.
+            self.results.answers.truncate(earlier_answers);
+            self.results.answers.push(Answer::new(case, max_p99_ms, &search, &steps));
+            self.keep(step)?;
+        }
+        Ok(())
+    }
+
+    fn measure(&self, case: Case, max_p99_ms: Option<f64>) -> Result<Run> {
+        interrupt::check()?;
+        let target = &self.results.clusters[self.results.cluster_of(&case)].target;
+        let mut options = options_at(self.arguments, &case.swept)?;
+        options.bootstrap_servers.clone_from(&target.bootstrap_servers);
         options.targets.retain(|other| other == target);
-        let name = results.name_of(step, cluster);
+        let name = case.name_or(&target.name);
         eprintln!("chronik-bench: {name}");
         let (options, figures) = run::run(&options).context(name)?;
-        output.show(&options, &figures)?;
-        results.runs.push(Run { step, cluster, options, figures });
+        self.output.say(&report::text(&options, &figures));
+        Ok(Run { max_p99_ms, ..Run::new(case, &options, figures)? })
     }
-    Ok(())
+
+    fn keep(&mut self, run: Run) -> Result<()> {
+        let written = self.output.add_line(&run);
+        self.results.runs.push(run);
+        written.and(self.output.save(&self.results))
+    }
 }

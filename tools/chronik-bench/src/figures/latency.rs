@@ -1,9 +1,15 @@
 //! A histogram of durations: 1 us to 1 h, three significant digits; longer ones count as 1 h.
 //!
+//! In JSON it is HdrHistogram's compressed V2 format in base64, with values in nanoseconds.
+//! Why it grows with its longest duration: a run may have thousands, and the whole range takes 190 KB.
 //! Not here: which durations belong in it (`recorder`).
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use hdrhistogram::Histogram;
+use hdrhistogram::serialization::{self, Serializer as _, V2DeflateSerializer};
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser};
 
+const NS_MIN: u64 = 1_000;
 const NS_MAX: u64 = 3_600_000_000_000;
 const CURVE_POINTS_PER_NINE: f64 = 20.0;
 
@@ -12,17 +18,49 @@ pub(crate) struct Latency(Histogram<u64>);
 
 impl Default for Latency {
     fn default() -> Self {
-        Self(Histogram::new_with_bounds(1_000, NS_MAX, 3).expect("the bounds are constants, and valid"))
+        Self::with_digits(3)
+    }
+}
+
+impl Serialize for Latency {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut bytes = Vec::new();
+        V2DeflateSerializer::new().serialize(&self.0, &mut bytes).map_err(ser::Error::custom)?;
+        serializer.serialize_str(&BASE64_STANDARD.encode(bytes))
+    }
+}
+
+impl<'de> Deserialize<'de> for Latency {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        Self::decode(&String::deserialize(deserializer)?).ok_or_else(|| de::Error::custom("a histogram is damaged"))
     }
 }
 
 impl Latency {
+    /// Creates a histogram with two significant digits, which takes an eighth of the memory.
+    pub(crate) fn coarse() -> Self {
+        Self::with_digits(2)
+    }
+
+    fn with_digits(digits: u8) -> Self {
+        let mut histogram = Histogram::new_with_bounds(NS_MIN, 2 * NS_MIN, digits).expect("the bounds are valid");
+        histogram.auto(true);
+        Self(histogram)
+    }
+
+    fn decode(text: &str) -> Option<Self> {
+        let bytes = BASE64_STANDARD.decode(text).ok()?;
+        let mut histogram: Histogram<u64> = serialization::Deserializer::new().deserialize(&mut &bytes[..]).ok()?;
+        histogram.auto(true);
+        (histogram.lowest_equivalent(histogram.max()) <= NS_MAX).then_some(Self(histogram))
+    }
+
     pub(crate) fn record(&mut self, duration_ns: u64, records: u64) {
-        self.0.saturating_record_n(duration_ns, records);
+        self.0.record_n(duration_ns.min(NS_MAX), records).expect("the histogram grows");
     }
 
     pub(crate) fn add(&mut self, other: &Self) {
-        self.0.add(&other.0).expect("both have the same bounds");
+        self.0.add(&other.0).expect("the histogram grows");
     }
 
     pub(crate) fn count(&self) -> u64 {
@@ -74,6 +112,16 @@ mod tests {
         assert_eq!((one.count(), one.max_ms()), (1000, both.max_ms()));
         let p99 = one.quantile_ms(0.99).unwrap();
         assert!((p99 - 9.9).abs() < 0.02, "{p99}");
+    }
+
+    #[test]
+    fn a_histogram_survives_json_in_the_compressed_format() {
+        let mut latency = Latency::default();
+        [0, 5_000, 7_000_000, u64::MAX].into_iter().for_each(|ns| latency.record(ns, 3));
+        let json = serde_json::to_string(&latency).unwrap();
+        assert!(json.starts_with("\"HISTF"), "{json}");
+        assert_eq!(serde_json::from_str::<Latency>(&json).unwrap().0, latency.0);
+        assert!(Latency::decode(&json[1..25]).is_none() && Latency::decode("?").is_none());
     }
 
     #[test]

@@ -6,8 +6,8 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use super::{Latency, Pause};
-use crate::clock::unix_ms;
+use super::{Latency, Pause, Timeline};
+use crate::clock::{now_ns, unix_ms};
 use crate::load::Window;
 
 /// Shortest time between two answers that counts as a pause.
@@ -30,7 +30,7 @@ impl Counts {
 
 #[derive(Clone, Debug)]
 pub(crate) struct Recorder {
-    window: Window,
+    pub(super) window: Window,
     /// Totals for the records answered within the measurement window.
     pub window_counts: Counts,
     /// Totals for the records answered during the whole run.
@@ -51,6 +51,9 @@ pub(crate) struct Recorder {
     pub recent: Counts,
     /// Latencies since the last progress line.
     pub recent_latency: Latency,
+    /// This thread's failures. The progress thread adds the answers of all threads to the timeline of one recorder, so
+    /// that a run has one histogram for each interval, however many threads it has.
+    pub timeline: Timeline,
 }
 
 impl Recorder {
@@ -67,7 +70,8 @@ impl Recorder {
             last_answer_ns: 0,
             pauses: Vec::new(),
             recent: Counts::default(),
-            recent_latency: Latency::default(),
+            recent_latency: Latency::coarse(),
+            timeline: Timeline::default(),
         }
     }
 
@@ -101,6 +105,7 @@ impl Recorder {
     }
 
     pub(crate) fn on_failure(&mut self, code: &str, records: u64) {
+        self.timeline.record_failures(now_ns().saturating_sub(self.window.start_ns) as f64 / 1e9, records);
         match self.errors.get_mut(code) {
             Some(count) => *count += records,
             None => {
@@ -145,8 +150,9 @@ impl Recorder {
         self.pauses.extend_from_slice(&other.pauses);
         self.last_answer_ns = self.last_answer_ns.max(other.last_answer_ns);
         for (code, count) in &other.errors {
-            self.on_failure(code, *count);
+            *self.errors.entry(code.clone()).or_default() += count;
         }
+        self.timeline.add(&other.timeline, 0.0);
     }
 
     /// Returns the counts since the last call, and adds their latencies to `into`.
@@ -214,6 +220,8 @@ mod tests {
         let figures = Figures::new(&one, 2.0);
         assert_eq!((figures.failed, figures.errors["NotLeaderOrFollower"]), (4, 3));
         assert!(!figures.is_clean());
+        let received = Figures::default().with_acks(figures);
+        assert_eq!(received.timeline.intervals.iter().map(|interval| interval.failed).sum::<u64>(), 4);
         assert!(!Figures::new(&Recorder::new(WINDOW), 2.0).is_clean(), "nothing measured is not clean");
     }
 

@@ -1,27 +1,26 @@
-//! Where a page's figures come from: the command, the time, and the machine that generated the load.
+//! Where a page's figures come from: the command, and the machine that generated the load.
 //!
 //! Invariants: a shell reads the command back as the same arguments, except for secrets: pages get passed around.
 
 use std::fs;
 
-use crate::clock;
 use crate::options::values::is_secret;
 
 pub(crate) struct Origin {
     pub command: String,
-    pub started: String,
-    pub machine: String,
     pub broker_hardware: Option<String>,
 }
 
 impl Origin {
-    pub(crate) fn now(arguments: &[String], broker_hardware: Option<String>) -> Self {
-        let read = |file: &str| fs::read_to_string(file).unwrap_or_default();
-        let cores = std::thread::available_parallelism().map_or(1, usize::from);
-        let machine =
-            machine(cores, &read("/proc/cpuinfo"), &read("/proc/meminfo"), &read("/proc/sys/kernel/osrelease"));
-        Self { command: command(arguments), started: clock::utc(clock::unix_ms()), machine, broker_hardware }
+    pub(crate) fn new(arguments: &[String], broker_hardware: Option<String>) -> Self {
+        Self { command: command(arguments), broker_hardware }
     }
+}
+
+pub(crate) fn this_machine() -> String {
+    let read = |file: &str| fs::read_to_string(file).unwrap_or_default();
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    machine(cores, &read("/proc/cpuinfo"), &read("/proc/meminfo"), &read("/proc/sys/kernel/osrelease"))
 }
 
 fn command(arguments: &[String]) -> String {
@@ -86,6 +85,6 @@ mod tests {
 
     #[test]
     fn the_start_is_a_date() {
-        assert_eq!(clock::utc(1_709_210_096_000), "2024-02-29 12:34 UTC");
+        assert_eq!(crate::clock::utc(1_709_210_096_000), "2024-02-29 12:34 UTC");
     }
 }

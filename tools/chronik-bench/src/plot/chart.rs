@@ -7,15 +7,20 @@ use std::fmt::Write as _;
 
 use super::axis::Axis;
 use super::escaped;
+use super::labels::{Area, Labels};
 use crate::options::TARGETS_MAX;
+use crate::sweep::Spread;
 
 const COLOURS: [&str; TARGETS_MAX] =
     ["#2f81dd", "#e07b00", "#1a9e77", "#cc5fa8", "#8d6fd1", "#d64545", "#a08a1e", "#8a8a8a"];
+/// Lines beyond the number of colours differ in their dashes.
+const DASHES: [&str; 4] = ["none", "7 5", "1 4", "7 4 1 4"];
+const LEVEL_STROKE: &str = r#"stroke="currentColor" stroke-dasharray="4 3" opacity="0.7""#;
 /// Room for the labels of the vertical axis, and for the last label of the horizontal one.
 const LEFT: f64 = 62.0;
 const RIGHT: f64 = 28.0;
-/// Height of the area within the axes.
-const HEIGHT: f64 = 230.0;
+/// Height of the area within the axes. A narrow chart is lower.
+const HEIGHT_MAX: f64 = 230.0;
 /// Estimates of the size of text: the font is the reader's.
 const CHARACTER_WIDTH: f64 = 7.0;
 pub(super) const LINE_HEIGHT: f64 = 18.0;
@@ -25,11 +30,14 @@ pub(crate) struct Chart {
     pub(super) x: Axis,
     pub(super) y: Axis,
     pub(super) lines: Vec<Line>,
+    /// The name and height of a horizontal line to compare with.
+    pub(super) level: Option<(&'static str, f64)>,
 }
 
 pub(super) struct Line {
     pub name: String,
-    pub points: Vec<Point>,
+    /// `None` is a gap in the line.
+    pub points: Vec<Option<Point>>,
 }
 
 pub(super) struct Point {
@@ -39,17 +47,16 @@ pub(super) struct Point {
     pub mark: Option<Mark>,
 }
 
-/// The dot for one run.
+/// The dot for one run, or for its repeats.
 pub(super) struct Mark {
     /// Written beside the dot, if there is room.
     pub label: Option<String>,
     /// Shown while the pointer is over the dot.
     pub hint: String,
     pub is_troubled: bool,
+    /// The heights of the repeats.
+    pub spread: Option<Spread>,
 }
-
-/// The left, right, top and bottom edges of the area within the axes.
-struct Frame(f64, f64, f64, f64);
 
 impl Chart {
     /// Returns the chart's elements, which begin at (0, 0), and its height.
@@ -57,39 +64,59 @@ impl Chart {
         let mut svg = String::new();
         put_text(&mut svg, (0.0, 16.0), r#"font-size="14" font-weight="bold""#, &self.title);
         let top = self.put_legend(&mut svg, width) + LINE_HEIGHT;
-        let frame = Frame(LEFT, width - RIGHT, top, top + HEIGHT);
+        let frame =
+            Area { left: LEFT, right: width - RIGHT, top, bottom: top + HEIGHT_MAX.min((width * 0.43).round()) };
         self.put_axes(&mut svg, &frame);
-        let mut labelled = Vec::new();
-        for (line, colour) in self.lines.iter().zip(COLOURS) {
-            self.put_line(&mut svg, &frame, line, colour, &mut labelled);
+        if let Some((_, level)) = self.level {
+            let (_, y) = self.place(&frame, 0.0, level);
+            let _ = writeln!(svg, r#"<path d="M{LEFT} {y:.1}H{}" {LEVEL_STROKE}/>"#, frame.right);
         }
-        (svg, top + HEIGHT + 48.0)
+        for (index, line) in self.lines.iter().enumerate() {
+            self.put_line(&mut svg, &frame, line, index);
+        }
+        self.put_labels(&mut svg, &frame);
+        (svg, frame.bottom + 48.0)
     }
 
-    fn place(&self, Frame(left, right, top, bottom): &Frame, x: f64, y: f64) -> (f64, f64) {
+    /// The heights of all points, and of the level.
+    pub(super) fn heights(&self) -> Vec<f64> {
+        self.points().map(|point| point.y).chain(self.level.map(|(_, level)| level)).collect()
+    }
+
+    fn points(&self) -> impl Iterator<Item = &Point> {
+        self.lines.iter().flat_map(|line| &line.points).flatten()
+    }
+
+    fn place(&self, Area { left, right, top, bottom }: &Area, x: f64, y: f64) -> (f64, f64) {
         (left + self.x.place(x) * (right - left), bottom - self.y.place(y) * (bottom - top))
     }
 
     /// Returns the baseline of the legend's last row.
     fn put_legend(&self, svg: &mut String, width: f64) -> f64 {
-        let mut marks = self.lines.iter().flat_map(|line| &line.points).filter_map(|point| point.mark.as_ref());
-        let troubled = marks.any(|mark| mark.is_troubled).then_some(("errors or missed rate", "currentColor", true));
-        let names = self.lines.iter().zip(COLOURS).map(|(line, colour)| (line.name.as_str(), colour, false));
-        let (mut x, mut y) = (0.0, 38.0);
-        for (name, colour, is_troubled) in names.chain(troubled) {
-            let needed = 16.0 + text_width(name);
+        let sample = |stroke: &str| format!(r#"<path d="M1 0h19" {stroke}/>"#);
+        let lines = self.lines.iter().enumerate();
+        let mut entries = Vec::from_iter(lines.map(|(index, line)| (line.name.as_str(), sample(&stroke(index)))));
+        entries.extend(self.level.map(|(name, _)| (name, sample(LEVEL_STROKE))));
+        if self.points().flat_map(|point| &point.mark).any(|mark| mark.is_troubled) {
+            entries.push(("errors, or missed rate or limit", dot((14.0, 0.0), "currentColor", true)));
+        }
+        let mut x = 0.0;
+        let mut y = 38.0;
+        for (name, symbol) in entries {
+            let needed = 26.0 + text_width(name);
             if x > 0.0 && x + needed > width {
-                (x, y) = (0.0, y + LINE_HEIGHT);
+                x = 0.0;
+                y += LINE_HEIGHT;
             }
-            let _ = writeln!(svg, "{}", dot((x + 6.0, y - 4.0), colour, is_troubled));
-            put_text(svg, (x + 16.0, y), "", name);
-            x += needed + 16.0;
+            let _ = writeln!(svg, r#"<g transform="translate({x} {})">{symbol}</g>"#, y - 4.0);
+            put_text(svg, (x + 26.0, y), "", name);
+            x += needed + 12.0;
         }
         y
     }
 
-    fn put_axes(&self, svg: &mut String, frame: &Frame) {
-        let &Frame(left, right, top, bottom) = frame;
+    fn put_axes(&self, svg: &mut String, frame: &Area) {
+        let &Area { left, right, top, bottom } = frame;
         let mut grid = String::new();
         for (value, label) in &self.y.ticks {
             let (_, y) = self.place(frame, 0.0, *value);
@@ -109,26 +136,47 @@ impl Chart {
         put_text(svg, (-f64::midpoint(top, bottom), 12.0), turned, &self.y.name);
     }
 
-    /// `labelled` has the places of the labels so far; a label that would overlap one of them is left out.
-    fn put_line(&self, svg: &mut String, frame: &Frame, line: &Line, colour: &str, labelled: &mut Vec<(f64, f64)>) {
-        let places: Vec<_> = line.points.iter().map(|point| self.place(frame, point.x, point.y)).collect();
-        if self.x.is_continuous {
-            let path = places.iter().map(|(x, y)| format!("{x:.1},{y:.1}")).collect::<Vec<_>>().join(" ");
-            let _ = writeln!(svg, r#"<polyline points="{path}" fill="none" stroke="{colour}" stroke-width="2"/>"#);
+    fn put_line(&self, svg: &mut String, frame: &Area, line: &Line, index: usize) {
+        for stretch in line.points.split(Option::is_none).filter(|stretch| self.x.is_continuous && !stretch.is_empty())
+        {
+            // A lone point is only drawn as a line to itself.
+            let points = stretch.iter().flatten().cycle().take(stretch.len().max(2));
+            let places = points.map(|point| self.place(frame, point.x, point.y));
+            let path = Vec::from_iter(places.map(|(x, y)| format!("{x:.1},{y:.1}"))).join(" ");
+            let _ = writeln!(svg, r#"<polyline points="{path}" fill="none" {}/>"#, stroke(index));
         }
-        for (point, (x, y)) in line.points.iter().zip(places) {
-            let Some(Mark { label, hint, is_troubled }) = &point.mark else { continue };
+        let colour = colour(index);
+        for point in line.points.iter().flatten() {
+            let Some(Mark { hint, is_troubled, spread, .. }) = &point.mark else { continue };
+            let (x, y) = self.place(frame, point.x, point.y);
+            if let Some(spread) = spread.filter(|spread| spread.min < spread.max) {
+                let [low, high] = [spread.min, spread.max].map(|height| self.place(frame, point.x, height).1);
+                let _ = writeln!(svg, r#"<path d="M{x:.1} {low:.1}m-3 0h6m-3 0V{high:.1}m-3 0h6" stroke="{colour}"/>"#);
+            }
             let _ = writeln!(svg, "<g><title>{}</title>{}</g>", escaped(hint), dot((x, y), colour, *is_troubled));
-            let Some(label) = label else { continue };
-            let is_apart = |other: &(f64, f64)| (x - other.0).abs() > text_width(label) || (y - other.1).abs() > 12.0;
-            if labelled.iter().all(is_apart) {
-                labelled.push((x, y));
-                // Keeps clear of the labels of the vertical axis.
-                let x = x.max(LEFT + text_width(label) / 2.0 + 2.0);
-                put_text(svg, (x, y - 9.0), r#"text-anchor="middle" font-size="10" opacity="0.75""#, label);
+        }
+    }
+
+    fn put_labels(&self, svg: &mut String, frame: &Area) {
+        let dots =
+            || self.points().filter_map(|point| Some((self.place(frame, point.x, point.y), point.mark.as_ref()?)));
+        let mut labels = Labels::new(*frame, dots().map(|(place, _)| place));
+        for (place, mark) in dots() {
+            let Some(label) = &mark.label else { continue };
+            if let Some((x, y)) = labels.place(place, label) {
+                put_text(svg, (x, y + 3.5), r#"text-anchor="middle" font-size="10" opacity="0.75""#, label);
             }
         }
     }
+}
+
+fn colour(line: usize) -> &'static str {
+    COLOURS[line % COLOURS.len()]
+}
+
+fn stroke(line: usize) -> String {
+    let dashes = DASHES[line / COLOURS.len() % DASHES.len()];
+    format!(r#"stroke="{}" stroke-width="2" stroke-linecap="round" stroke-dasharray="{dashes}""#, colour(line))
 }
 
 /// A filled circle, or a cross for a troubled run.

@@ -1,4 +1,4 @@
-//! Prints a progress line each second on standard error, and measures the CPU time that the client uses.
+//! Prints a progress line each second on standard error, fills the timeline, and measures the client's CPU time.
 //!
 //! Why: a run that prints nothing for a minute seems to hang. If the client lacks CPU time, the figures show the
 //! client's speed, not the broker's.
@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use crate::client::Plan;
 use crate::clock::now_ns;
-use crate::figures::{Latency, SharedRecorder};
+use crate::figures::{Interval, Latency, SharedRecorder};
 use crate::load::Window;
 use crate::options::ClientKind;
 use crate::sys;
@@ -56,12 +56,13 @@ impl Progress {
                 cpu_from_s = Some(sys::cpu_seconds());
             }
             if stopped.load(Ordering::Acquire) {
+                self.sample(now_ns, last_ns);
                 return cpu_from_s.map_or(0.0, |from_s| sys::cpu_seconds() - from_s);
             }
             if now_ns >= next_ns {
-                let line = self.line(now_ns, last_ns);
+                let sample = self.sample(now_ns, last_ns);
                 if !self.quiet {
-                    eprintln!("{line}");
+                    eprintln!("{}", self.line(&sample, now_ns, last_ns));
                 }
                 (last_ns, next_ns) = (now_ns, next_ns + LINE_NS * (1 + (now_ns - next_ns) / LINE_NS));
             }
@@ -70,18 +71,30 @@ impl Progress {
         }
     }
 
-    fn line(&self, now_ns: u64, last_ns: u64) -> String {
-        let mut latency = Latency::default();
-        let (mut messages, mut bytes, mut failed) = (0, 0, 0);
+    /// Takes the answers since `last_ns` from all recorders, and puts them into the timeline of the first.
+    fn sample(&self, now_ns: u64, last_ns: u64) -> Interval {
+        let length_s = now_ns.saturating_sub(last_ns).max(1) as f64 / 1e9;
+        let mut latency = Latency::coarse();
+        let mut sample = Interval::default();
         for recorder in &self.recorders {
-            let mut recorder = recorder.lock();
-            let recent = recorder.take_recent(&mut latency);
-            messages += recent.messages;
-            bytes += recent.bytes;
-            failed += recorder.failed();
+            let recent = recorder.lock().take_recent(&mut latency);
+            sample.msgs_per_s += recent.messages as f64 / length_s;
+            sample.mb_per_s += recent.bytes as f64 / 1e6 / length_s;
         }
-        let second_s = (now_ns - last_ns) as f64 / 1e9;
-        let at_s = (now_ns - self.window.start_ns) as f64 / 1e9;
+        sample.add_latencies(&latency);
+        if let Some(first) = self.recorders.first() {
+            first.lock().timeline.record(self.since_start_s(last_ns)..self.since_start_s(now_ns), &sample);
+        }
+        sample
+    }
+
+    fn since_start_s(&self, at_ns: u64) -> f64 {
+        at_ns.saturating_sub(self.window.start_ns) as f64 / 1e9
+    }
+
+    fn line(&self, sample: &Interval, now_ns: u64, last_ns: u64) -> String {
+        let failed: u64 = self.recorders.iter().map(|recorder| recorder.lock().failed()).sum();
+        let at_s = self.since_start_s(now_ns);
         let middle_ns = last_ns.midpoint(now_ns);
         let phase = if middle_ns < self.window.from_ns {
             "warm-up"
@@ -91,8 +104,8 @@ impl Progress {
             "awaiting"
         };
         let mut line = format!("{}{at_s:6.1} s  {phase:8}", self.label);
-        line += &format!("  {:>10.0} msg/s  {:>8.1} MB/s", messages as f64 / second_s, bytes as f64 / second_s / 1e6);
-        if let Some((p50, p99)) = latency.quantile_ms(0.5).zip(latency.quantile_ms(0.99)) {
+        line += &format!("  {:>10.0} msg/s  {:>8.1} MB/s", sample.msgs_per_s, sample.mb_per_s);
+        if let Some((p50, p99)) = sample.p50_ms.zip(sample.p99_ms) {
             line += &format!("  p50 {p50:.3} ms  p99 {p99:.3} ms");
         }
         if failed > 0 {
@@ -104,6 +117,7 @@ impl Progress {
 
 impl Shown<'_> {
     /// Stops the progress thread. Returns the CPU seconds that this process has used since the measurement began.
+    /// Only now do the recorders have the whole timeline.
     pub(crate) fn stop(self) -> f64 {
         self.stop.store(true, Ordering::Release);
         self.thread.thread().unpark();

@@ -1,94 +1,99 @@
-//! What a sweep has measured, and what went wrong in each run.
+//! Everything that a command has measured or merged.
 //!
 //! Not here: how it is shown (`table`, `plot`, `page`).
 
-use crate::figures::Figures;
-use crate::options::{Mode, Options, Target};
-use crate::report::thousands;
+use super::{Answer, Case, Run, grouped};
+use crate::options::Target;
 
-/// An open loop has missed its rate below this share of it. The answers at the edges of the window vary that much.
-const RATE_SHARE_MIN: f64 = 0.98;
-
+#[derive(Default)]
 pub(crate) struct Results {
-    /// The swept flag, without dashes.
-    pub flag: Option<String>,
-    /// The flag's value at each step, as typed; a single empty one without a flag.
-    pub values: Vec<String>,
     pub clusters: Vec<Cluster>,
-    /// By step, then by cluster. Runs are missing if the sweep has ended early.
+    /// In the order of measuring.
     pub runs: Vec<Run>,
+    /// One for each search; the runs are then their steps.
+    pub answers: Vec<Answer>,
+    /// Why runs are missing.
+    pub early_end: Option<String>,
 }
 
-/// A target that has answered.
 pub(crate) struct Cluster {
     pub target: Target,
-    pub brokers: usize,
-}
-
-pub(crate) struct Run {
-    /// Index into [`Results::values`].
-    pub step: usize,
-    /// Index into [`Results::clusters`].
-    pub cluster: usize,
-    /// With the defaults that the run used.
-    pub options: Options,
-    pub figures: Figures,
+    /// Unknown in a merge, which contacts no broker.
+    pub brokers: Option<usize>,
 }
 
 impl Results {
+    /// Whether every run was clean, or every search has found a rate. A search overloads the brokers on purpose, so
+    /// records may fail in it, but acknowledged ones must not be lost.
+    pub(crate) fn is_success(&self) -> bool {
+        if self.answers.is_empty() {
+            return self.runs.iter().all(|run| run.figures.is_clean());
+        }
+        self.answers.iter().all(|answer| answer.rate.is_some()) && !self.runs.iter().any(Run::has_audit_faults)
+    }
+
     pub(crate) fn title(&self) -> String {
-        self.flag.as_ref().map_or_else(|| "chronik-bench".to_owned(), |flag| format!("chronik-bench: sweep of {flag}"))
+        match (self.answers.first(), &self.flags()[..]) {
+            (Some(answer), _) => format!("chronik-bench: highest rate with a p99 of at most {} ms", answer.max_p99_ms),
+            (None, []) => "chronik-bench".to_owned(),
+            (None, flags) => format!("chronik-bench: sweep of {}", flags.join(" and ")),
+        }
     }
 
-    /// The swept flag with its value at a step, as on a command line.
-    pub(crate) fn setting(&self, step: usize) -> Option<String> {
-        self.flag.as_ref().map(|flag| format!("--{flag}={}", self.values[step]))
+    /// The flags of [`Case::swept`].
+    pub(crate) fn flags(&self) -> Vec<&str> {
+        self.runs.iter().take(1).flat_map(|run| &run.case.swept).map(|setting| setting.flag.as_str()).collect()
     }
 
-    pub(crate) fn name_of(&self, step: usize, cluster: usize) -> String {
-        let name = &self.clusters[cluster].target.name;
-        self.setting(step).map_or_else(|| name.clone(), |setting| format!("{setting} on {name}"))
+    /// The index into [`Self::clusters`].
+    pub(crate) fn cluster_of(&self, case: &Case) -> usize {
+        self.clusters.iter().position(|cluster| Some(&cluster.target.name) == case.target.as_ref()).unwrap_or(0)
+    }
+
+    /// The runs at each point of `--sweep`, by target, and then by rate.
+    pub(crate) fn points(&self) -> Vec<Vec<&Run>> {
+        let point_of = |run: &&Run| match run.max_p99_ms {
+            Some(_) => run.case.series().swept,
+            None => run.case.swept.clone(),
+        };
+        let mut points = grouped(&self.runs, point_of);
+        for runs in &mut points {
+            // The bits of positive numbers have the numbers' order.
+            runs.sort_by_key(|run| (self.cluster_of(&run.case), run.offered_per_s.map(f64::to_bits)));
+        }
+        points
+    }
+
+    /// The runs of each case, in the order of the tables.
+    pub(crate) fn cases(&self) -> Vec<Vec<&Run>> {
+        grouped(self.points().concat(), |run| &run.case)
+    }
+
+    /// The names of the leading columns of a table, which say what case a row is about.
+    pub(crate) fn key_names(&self) -> Vec<String> {
+        self.flags().into_iter().chain((self.clusters.len() > 1).then_some("target")).map(str::to_owned).collect()
+    }
+
+    /// The cells of those columns.
+    pub(crate) fn keys(&self, case: &Case) -> Vec<String> {
+        let target = case.target.as_ref().filter(|_| self.clusters.len() > 1);
+        case.swept.iter().map(|setting| &setting.value).chain(target).cloned().collect()
+    }
+
+    /// The settings that all runs share.
+    pub(crate) fn setup(&self) -> Vec<String> {
+        let first = self.runs.iter().take(1).flat_map(|run| &run.setup);
+        first.filter(|setting| self.runs.iter().all(|run| run.setup.contains(setting))).cloned().collect()
     }
 
     pub(crate) fn unit(&self) -> &'static str {
-        let unit = |run: &Run| match run.options.mode {
-            Mode::Produce | Mode::Consume | Mode::EndToEnd => "records/s",
-            Mode::Commit => "commits/s",
-            Mode::Rebalance => "rebalances/s",
-        };
-        let first = self.runs.first().map(unit);
-        first.filter(|first| self.runs.iter().all(|run| unit(run) == *first)).unwrap_or("msg/s")
+        let first = self.runs.first().map(Run::unit);
+        first.filter(|first| self.runs.iter().all(|run| run.unit() == *first)).unwrap_or("msg/s")
     }
 }
 
 impl Cluster {
     pub(crate) fn size(&self) -> String {
-        super::setup::count(self.brokers as u64, "broker")
-    }
-}
-
-impl Run {
-    /// The reasons not to take the run's figures at face value.
-    pub(crate) fn troubles(&self) -> Vec<String> {
-        let Figures { messages, msgs_per_s, elapsed_s, unsent, errors, audit, .. } = &self.figures;
-        let mut troubles = Vec::new();
-        if *messages == 0 {
-            troubles.push("nothing was measured".to_owned());
-        } else if let Some(rate) = self.options.rate {
-            // At a low rate, a single request beyond the window's end is a large share.
-            let answered = messages + self.options.records_per_request();
-            if (answered as f64) < rate * elapsed_s * RATE_SHARE_MIN {
-                troubles.push(format!("missed the rate: reached {:.0} %", (msgs_per_s / rate * 100.0).floor()));
-            }
-        }
-        if *unsent > 0 {
-            troubles.push(format!("{} never sent", thousands(*unsent)));
-        }
-        troubles.extend(errors.iter().map(|(code, count)| format!("{} failed with {code}", thousands(*count))));
-        if let Some(audit) = audit {
-            let faults = audit.faults().into_iter();
-            troubles.extend(faults.map(|(fault, count)| format!("audit: {} {fault}", thousands(count))));
-        }
-        troubles
+        self.brokers.map_or_else(|| "brokers".to_owned(), |brokers| units::count(brokers, "broker"))
     }
 }

@@ -1,22 +1,11 @@
 //! Describes the load of a sweep, for the subtitles of plot and page.
 //!
-//! Invariants: a setting is named only if it applies to the mode, and has the same value in every run.
+//! Invariants: a setting is named only if it applies to the mode.
 
-use super::Results;
 use crate::options::{ClientKind, Compression, Mode, Options};
-use crate::report::thousands;
+use units::thousands;
 
-impl Results {
-    /// The settings that all runs share.
-    pub(crate) fn setup(&self) -> Vec<String> {
-        let mut runs = self.runs.iter().map(|run| settings(&run.options));
-        let mut shared = runs.next().unwrap_or_default();
-        runs.for_each(|other| shared.retain(|setting| other.contains(setting)));
-        shared
-    }
-}
-
-fn settings(options: &Options) -> Vec<String> {
+pub(super) fn settings(options: &Options) -> Vec<String> {
     let outstanding = thousands(options.concurrency());
     let load = || match options.rate {
         Some(rate) => ["open loop".to_owned(), format!("{rate} records/s")],
@@ -56,6 +45,6 @@ fn records(options: &Options) -> Vec<String> {
     [format!("acks {}", options.acks), format!("{} B", options.message_size)].into_iter().chain(unusual).collect()
 }
 
-pub(super) fn count(number: u64, noun: &str) -> String {
+fn count(number: u64, noun: &str) -> String {
     format!("{} {noun}{}", thousands(number), if number == 1 { "" } else { "s" })
 }

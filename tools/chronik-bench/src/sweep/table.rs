@@ -1,47 +1,51 @@
-//! The table that ends a sweep on the terminal.
+//! The text that ends a sweep on the terminal: the table of runs, warnings, answers and spreads.
 
-use std::fmt::Write as _;
+use units::thousands;
 
-use super::{Results, Run};
+use super::{Answer, Repeated, Results, Run};
 use crate::figures::Figures;
-use crate::report::thousands;
 
 pub(super) fn text(results: &Results) -> String {
-    // The leading columns say which run a line is about.
-    let keys = |value: &str, target: &str| {
-        let mut keys = Vec::new();
-        if let Some(flag) = &results.flag {
-            keys.push(padded(value, results.values.iter().chain([flag]).map(String::as_str)));
-        }
-        if results.flag.is_none() || results.clusters.len() > 1 {
-            keys.push(padded(target, results.clusters.iter().map(|cluster| &*cluster.target.name).chain(["target"])));
-        }
-        keys.join("  ")
-    };
-    let mut text = keys(results.flag.as_deref().unwrap_or_default(), "target");
-    for name in ["msg/s", "MB/s", "p50 ms", "p99 ms", "p99.9 ms", "max ms", "failed"] {
-        let _ = write!(text, "  {name:>11}");
-    }
-    text.push('\n');
-    for run in &results.runs {
-        text += &keys(&results.values[run.step], &results.clusters[run.cluster].target.name);
-        put_figures(&mut text, run);
-    }
-    text
+    let mut paragraphs = vec![runs(results), results.warnings().join("\n")];
+    paragraphs.extend(results.answers.iter().map(answer));
+    paragraphs.extend(results.spread_rows().map(|rows| format!("{}:\n{}", Repeated::ABOUT, aligned(&rows).join("\n"))));
+    paragraphs.retain(|paragraph| !paragraph.is_empty());
+    paragraphs.join("\n\n")
 }
 
-fn padded<'a>(cell: &str, column: impl Iterator<Item = &'a str>) -> String {
-    let width = column.map(|cell| cell.chars().count()).max().unwrap_or(0);
-    format!("{cell:>width$}")
+fn runs(results: &Results) -> String {
+    let runs = results.points().concat();
+    let names = ["msg/s", "MB/s", "p50 ms", "p99 ms", "p99.9 ms", "max ms", "failed"].map(str::to_owned);
+    let mut rows = vec![[results.key_names(), names.into()].concat()];
+    rows.extend(runs.iter().map(|run| [results.keys(&run.case), cells(run)].concat()));
+    let mut lines = aligned(&rows);
+    for (line, run) in lines[1..].iter_mut().zip(runs) {
+        *line += format!("  {}", run.troubles().join("; ")).trim_end();
+    }
+    lines.join("\n")
 }
 
-fn put_figures(text: &mut String, run: &Run) {
-    let Figures { msgs_per_s, mb_per_s, p50_ms, p99_ms, p999_ms, max_ms, failed, .. } = &run.figures;
-    let _ = write!(text, "  {:>11}  {mb_per_s:>11.1}", thousands(msgs_per_s.round() as u64));
-    for latency in [p50_ms, p99_ms, p999_ms, max_ms] {
-        let shown = latency.map_or_else(|| "-".to_owned(), |ms| format!("{ms:.3}"));
-        let _ = write!(text, "  {shown:>11}");
+fn cells(run: &Run) -> Vec<String> {
+    let Figures { msgs_per_s, mb_per_s, p50_ms, p99_ms, p999_ms, max_ms, failed, .. } = run.figures;
+    let shown = |latency: Option<f64>| latency.map_or_else(|| "-".to_owned(), |ms| format!("{ms:.3}"));
+    let mut cells = vec![thousands(msgs_per_s.round() as u64), format!("{mb_per_s:.1}")];
+    cells.extend([p50_ms, p99_ms, p999_ms, max_ms].map(shown));
+    cells.push(thousands(failed));
+    cells
+}
+
+fn answer(answer: &Answer) -> String {
+    let mut lines = [vec![answer.headline()], answer.details()].concat();
+    if let Some(verdict) = &answer.bottleneck {
+        lines.extend(verdict.evidence.iter().chain(&verdict.unknown).map(|sentence| format!("- {sentence}")));
     }
-    let end = format!("  {:>11}  {}", thousands(*failed), run.troubles().join("; "));
-    let _ = writeln!(text, "{}", end.trim_end());
+    lines.join("\n  ")
+}
+
+/// A line for each row, with the columns aligned to the right.
+fn aligned(rows: &[Vec<String>]) -> Vec<String> {
+    let width = |column: usize| rows.iter().filter_map(|row| row.get(column)).map(|cell| cell.chars().count()).max();
+    let widths: Vec<usize> = (0..).map_while(width).collect();
+    let padded = |(cell, width): (&String, &usize)| " ".repeat(width - cell.chars().count()) + cell;
+    rows.iter().map(|row| Vec::from_iter(row.iter().zip(&widths).map(padded)).join("   ")).collect()
 }

@@ -1,37 +1,48 @@
 //! Tests of a sweep's order and descriptions, and a whole sweep against librdkafka's mock clusters.
 
+use std::fs;
+
 use rdkafka::mocking::MockCluster;
+use serde_json::Value;
 
 use super::*;
-use crate::figures::Figures;
+use crate::bottleneck::{Cause, Verdict};
+use crate::figures::{Figures, Interval};
 
 fn parse(line: &str) -> (Options, Vec<String>) {
     let arguments: Vec<String> = ["chronik-bench"].into_iter().chain(line.split_whitespace()).map(Into::into).collect();
-    (Options::try_parse_from(&arguments).unwrap(), arguments)
+    (Options::from_arguments(&arguments).unwrap(), arguments)
 }
 
-/// The results of a command line with `--target` and `--sweep`, on brokers that keep any rate.
+fn steps(options: &Options, arguments: &[String]) -> Result<Vec<Options>> {
+    points(options, arguments)?.iter().map(|point| options_at(arguments, point)).collect()
+}
+
+/// The results of a command line with `--target`, on brokers that keep any rate.
 pub(crate) fn results(line: &str) -> Results {
     let (options, arguments) = parse(line);
-    let steps = steps(&options, &arguments).unwrap();
+    let points = points(&options, &arguments).unwrap();
     let run = |(step, cluster): (usize, usize)| {
-        let options = Options { partitions: Some(4), ..steps[step].clone() };
-        let msgs_per_s = options.rate.unwrap_or(12_345.6);
-        let figures = Figures {
+        let swept = points[step % points.len()].clone();
+        let options = Options { partitions: Some(4), ..options_at(&arguments, &swept).unwrap() };
+        let msgs_per_s = options.rate().unwrap_or(12_345.6);
+        let mut figures = Figures {
             msgs_per_s,
             messages: msgs_per_s as u64,
             elapsed_s: 1.0,
             p50_ms: Some(0.25),
             p99_ms: Some(4.0),
-            curve: vec![(0.0, 0.1), (2.0, 4.0), (3.5, 9.0)],
             ..Figures::default()
         };
-        Run { step, cluster, options, figures }
+        figures.histograms.latency.record(250_000, 1000);
+        let mut interval = Interval { msgs_per_s, ..Interval::default() };
+        interval.add_latencies(&figures.histograms.latency);
+        figures.timeline.intervals = vec![interval; 5];
+        Run::new(Case { target: Some(options.targets[cluster].name.clone()), swept }, &options, figures).unwrap()
     };
-    let runs = turns(steps.len(), options.targets.len()).map(run).collect();
-    let clusters = options.targets.into_iter().map(|target| Cluster { target, brokers: 3 }).collect();
-    let sweep = options.sweep.unwrap();
-    Results { flag: Some(sweep.flag), values: sweep.values, clusters, runs }
+    let runs = turns(points.len() * usize::from(options.study.repeat), options.targets.len()).map(run).collect();
+    let clusters = options.targets.into_iter().map(|target| Cluster { target, brokers: Some(3) }).collect();
+    Results { clusters, runs, ..Results::default() }
 }
 
 #[test]
@@ -56,7 +67,19 @@ fn each_step_overrides_the_swept_flag_of_the_command_line() {
 
 #[test]
 fn a_value_that_cannot_be_run_is_refused_before_the_first_run() {
-    for wrong in ["concurrency=1,0", "concurrency=1,x", "no-such-flag=1", "probe=1"] {
+    for wrong in [
+        "concurrency=1,0",
+        "concurrency=1,x",
+        "no-such-flag=1",
+        "probe=1",
+        "repeat=1,2",
+        "seed=1 --sweep seed=2",
+        "seed=1 --sweep rate=1 --sweep acks=1",
+        "rate=1 --max-p99 5ms",
+        "records=1 --max-p99 5ms",
+        "mode=consume --max-p99 5ms",
+        "acks=all,1 --sweep idempotence=false,true",
+    ] {
         let (options, arguments) = parse(&format!("-b x:1 --sweep {wrong}"));
         assert!(steps(&options, &arguments).is_err(), "{wrong}");
     }
@@ -104,6 +127,57 @@ fn the_table_has_a_line_for_each_run() {
 }
 
 #[test]
+fn repeats_of_every_combination_have_their_spread() {
+    let mut results = results("--target a=x:1 --sweep rate=100,200 --sweep acks=1,all --repeat 3");
+    results.runs[1].figures.p99_ms = Some(90.0);
+    let rows = results.spread_rows().unwrap();
+    assert_eq!((results.runs.len(), rows.len()), (12, 5));
+    assert_eq!([&rows[2][0], &rows[2][4]], ["--rate=200 --acks=1 on a", "4.00 (4.00 to 90.0)"]);
+}
+
+#[test]
+fn an_answer_has_the_nearest_bottleneck_above_it_that_names_a_cause() {
+    let mut steps = results("--target a=x:1 --sweep rate=100,800,400,200").runs;
+    let mut search = Search::new(None, Duration::from_secs(1));
+    for (step, cause) in steps.iter_mut().zip([Some(Cause::Quota), Some(Cause::OneShard), Some(Cause::Drive), None]) {
+        step.max_p99_ms = Some(150.0);
+        step.figures.p99_ms = step.offered_per_s;
+        step.figures.bottleneck = Some(Verdict { cause, ..Verdict::default() });
+        search.note(step.offered_per_s.unwrap(), step.troubles().is_empty());
+    }
+    let answer = Answer::new(&Case::default(), 150.0, &search, &steps);
+    assert_eq!([answer.rate, answer.failed_rate, answer.bottleneck_rate], [100.0, 200.0, 400.0].map(Some));
+    assert_eq!(answer.failed_because, ["p99 of 200 ms is above 150 ms"]);
+    assert!(!answer.is_complete);
+}
+
+#[test]
+fn a_hopeless_search_fails_and_files_change_only_after_a_run() {
+    let mock = MockCluster::new(1).unwrap();
+    mock.create_topic("t", 2, 1).unwrap();
+    let folder = tempfile::tempdir().unwrap();
+    let at = folder.path().display();
+    let search = |partitions: u32| {
+        let (options, arguments) = parse(&format!(
+            "-b {} --topic t --partitions {partitions} --client raw --warm-up 0s --duration 100ms --rate 500 --quiet \
+             --max-p99 1us --html {at}/page --json {at}/lines",
+            mock.bootstrap_servers()
+        ));
+        run(&options, &arguments)
+    };
+    let read = || ["page", "lines"].map(|name| fs::read_to_string(format!("{at}/{name}")).unwrap());
+    assert!(search(5).is_err());
+    assert_eq!(fs::read_dir(&folder).unwrap().count(), 0);
+    assert!(!search(2).unwrap());
+    let [page, lines] = read();
+    assert!(page.contains("no rate passed") && !page.contains("ended early"), "{page}");
+    let last: Value = serde_json::from_str(lines.lines().last().unwrap()).unwrap();
+    assert!(last["search"]["rate"].is_null() && last["search"]["failed_rate"] == 500.0, "{last}");
+    assert!(search(5).is_err());
+    assert_eq!(read(), [page, lines]);
+}
+
+#[test]
 fn a_sweep_over_two_clusters_writes_its_files_even_if_it_ends_early() {
     let mocks = [1, 3].map(|brokers| MockCluster::new(brokers).unwrap());
     mocks.iter().for_each(|mock| mock.create_topic("t", 2, 1).unwrap());
@@ -117,7 +191,7 @@ fn a_sweep_over_two_clusters_writes_its_files_even_if_it_ends_early() {
     ));
     assert_eq!(run(&options, &arguments).unwrap_err().to_string(), "--partitions=5 on large");
     let [page, plot, lines] = ["page", "plot", "lines"].map(|name| fs::read_to_string(format!("{at}/{name}")).unwrap());
-    let lines: Vec<serde_json::Value> = lines.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+    let lines: Vec<Value> = lines.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     assert_eq!(lines.iter().map(|line| &line["target"]).collect::<Vec<_>>(), ["small", "large"]);
     assert_eq!(lines[1]["config"]["bootstrap_servers"], large);
     assert!(plot.contains("small: 1 broker") && plot.contains("large: 3 brokers"), "{plot}");

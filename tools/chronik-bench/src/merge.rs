@@ -1,0 +1,153 @@
+//! `--merge`: adds up the JSON files of load generators that ran at the same time. It contacts no broker.
+//!
+//! Invariants: the n-th runs of all files make the n-th merged run. Whatever would make the sum meaningless is refused
+//!   before any output is written. Lesser differences become warnings, which stay with the merged run.
+//! Not here: the arithmetic (`sum`).
+
+mod sum;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::BufReader;
+
+use anyhow::{Context, Result, bail, ensure};
+use serde_json::{Deserializer, Value};
+use units::count;
+
+use crate::options::{Study, Target};
+use crate::page::Origin;
+use crate::sweep::{Cluster, Output, Results, Run, differences, grouped};
+
+/// Runs that share less of the longest one's measured time are refused: the brokers hardly had the sum of their rates.
+const OVERLAP_MIN: f64 = 0.5;
+/// Runs that share less get a warning.
+const OVERLAP_GOOD: f64 = 0.95;
+
+/// One load generator's share of a merged run.
+struct Part<'a> {
+    file: &'a str,
+    run: &'a Run,
+}
+
+/// Returns whether all runs were clean.
+pub(crate) fn run(study: &Study, arguments: &[String]) -> Result<bool> {
+    let mut output = Output::open(study, Origin::new(arguments, study.broker_hardware.clone()))?;
+    let runs = merge_files(&study.merge)?;
+    for run in &runs {
+        output.say(&text(run));
+        output.add_line(run)?;
+    }
+    let clusters = grouped(&runs, |run| &run.case.target).iter().map(|runs| cluster(runs[0])).collect();
+    let results = Results { clusters, runs, ..Results::default() };
+    output.finish(&results)?;
+    Ok(results.is_success())
+}
+
+fn merge_files(names: &[String]) -> Result<Vec<Run>> {
+    let files = names.iter().map(|name| read(name).with_context(|| format!("cannot merge {name}")));
+    let files: Vec<Vec<Run>> = files.collect::<Result<_>>()?;
+    let expected = files[0].len();
+    for (name, runs) in names.iter().zip(&files) {
+        ensure!(runs.len() == expected, "{name} has {}, but {} has {expected}", count(runs.len(), "run"), names[0]);
+    }
+    let merged = |index: usize| {
+        let parts = Vec::from_iter(names.iter().zip(&files).map(|(file, runs)| Part { file, run: &runs[index] }));
+        merge(&parts).with_context(|| format!("cannot merge {}", parts[0].run.case.name_or("the runs")))
+    };
+    (0..expected).map(merged).collect()
+}
+
+fn read(name: &str) -> Result<Vec<Run>> {
+    let mut runs = Vec::new();
+    for line in Deserializer::from_reader(BufReader::new(File::open(name)?)).into_iter::<Value>() {
+        let line = line.context("it is not what --json writes")?;
+        ensure!(line["tool"] == "chronik-bench", "it is not what --json writes");
+        ensure!(line["max_p99_ms"].is_null(), "each search chooses its own rates: merge runs with --rate instead");
+        if line["spread"].is_null() {
+            ensure!(!line["histograms"].is_null(), "it has no histograms: measure again with this chronik-bench");
+            runs.push(serde_json::from_value(line).with_context(|| format!("run {}", runs.len() + 1))?);
+        }
+    }
+    ensure!(!runs.is_empty(), "it has no runs");
+    Ok(runs)
+}
+
+fn merge(parts: &[Part]) -> Result<Run> {
+    check_alike(parts)?;
+    check_distinct(parts)?;
+    let overlap_warning = check_overlap(parts)?;
+    let mut merged = sum::sum(parts);
+    merged.merge_warnings.extend(overlap_warning);
+    let configs = Vec::from_iter(parts.iter().map(|part| (part.file, part.run.config.clone())));
+    for difference in differences(&configs, &["seed"]) {
+        merged.merge_warnings.push(format!("The load generators differ in {difference}."));
+    }
+    Ok(merged)
+}
+
+/// Refuses runs whose figures mean different things.
+fn check_alike(parts: &[Part]) -> Result<()> {
+    let first = &parts[0];
+    for Part { file, run } in parts {
+        ensure!(
+            run.mode == first.run.mode,
+            "{file} has --mode {}, but {} has {}",
+            run.mode,
+            first.file,
+            first.run.mode
+        );
+        let name = run.case.name_or("a run without --sweep and --target");
+        ensure!(run.case == first.run.case, "{file} has {name} in that place: give every machine the same command");
+    }
+    Ok(())
+}
+
+fn check_distinct(parts: &[Part]) -> Result<()> {
+    let mut files = BTreeMap::new();
+    for Part { file, run } in parts {
+        for generator in &run.generators {
+            if let Some(other) = files.insert(&generator.run_id, file) {
+                bail!("{other} and {file} hold the same run, which would count twice");
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Returns a warning if the runs overlap only in part.
+fn check_overlap(parts: &[Part]) -> Result<Option<String>> {
+    let mut shared = f64::MIN..f64::MAX;
+    let mut longest_s = f64::MIN_POSITIVE;
+    for figures in parts.iter().map(|part| &part.run.figures) {
+        let from_s = figures.timeline.start_unix_ms as f64 / 1e3 + figures.timeline.warm_up_s;
+        shared = shared.start.max(from_s)..shared.end.min(from_s + figures.elapsed_s);
+        longest_s = longest_s.max(figures.elapsed_s);
+    }
+    let overlap = (shared.end - shared.start).max(0.0) / longest_s;
+    let share = format!("{:.0} % of the measured time", (overlap * 100.0).floor());
+    ensure!(
+        overlap >= OVERLAP_MIN,
+        "the load generators ran together for {share}: start them at the same time, and synchronise their clocks"
+    );
+    let name = parts[0].run.case.name_or("this run");
+    let warning = format!("In {name}, the load generators ran together for only {share}: the sum overstates the load.");
+    Ok((overlap < OVERLAP_GOOD).then_some(warning))
+}
+
+fn cluster(run: &Run) -> Cluster {
+    let bootstrap_servers = run.config["bootstrap_servers"].as_str().unwrap_or_default().to_owned();
+    let name = run.case.target.clone().unwrap_or_else(|| bootstrap_servers.clone());
+    Cluster { target: Target { name, bootstrap_servers }, brokers: None }
+}
+
+/// What the table does not say about a merged run.
+fn text(run: &Run) -> String {
+    let mut lines = vec![format!("{}: {}", run.case.name_or("merged"), run.setup.join(", "))];
+    if let Some(verdict) = &run.figures.bottleneck {
+        lines.push(format!("Bottleneck: {}", verdict.headline));
+        lines.extend(verdict.evidence.iter().chain(&verdict.unknown).map(|sentence| format!("- {sentence}")));
+    }
+    lines.join("\n  ") + "\n"
+}

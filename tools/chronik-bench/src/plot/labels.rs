@@ -1,0 +1,73 @@
+//! Places the labels of a chart's dots.
+//!
+//! Invariants: a label stays within the axes, and covers neither a dot nor another label. A label without room is left
+//!   out, as happens at saturation, where many runs reach the same rate. Its dot still has a hint.
+
+use super::chart::text_width;
+
+/// Half the height of a dot or a label.
+const RADIUS: f64 = 6.0;
+
+#[derive(Clone, Copy)]
+pub(super) struct Area {
+    pub left: f64,
+    pub right: f64,
+    pub top: f64,
+    pub bottom: f64,
+}
+
+impl Area {
+    fn around((x, y): (f64, f64), half_width: f64) -> Self {
+        Self { left: x - half_width, right: x + half_width, top: y - RADIUS, bottom: y + RADIUS }
+    }
+
+    fn overlaps(&self, other: &Self) -> bool {
+        self.left < other.right && other.left < self.right && self.top < other.bottom && other.top < self.bottom
+    }
+
+    fn contains(&self, other: &Self) -> bool {
+        self.left <= other.left && other.right <= self.right && self.top <= other.top && other.bottom <= self.bottom
+    }
+}
+
+pub(super) struct Labels {
+    frame: Area,
+    taken: Vec<Area>,
+}
+
+impl Labels {
+    pub(super) fn new(frame: Area, dots: impl Iterator<Item = (f64, f64)>) -> Self {
+        Self { frame, taken: dots.map(|dot| Area::around(dot, RADIUS)).collect() }
+    }
+
+    /// Takes a free place beside the dot, and returns its centre.
+    pub(super) fn place(&mut self, (x, y): (f64, f64), label: &str) -> Option<(f64, f64)> {
+        let half_width = text_width(label) / 2.0;
+        let across = half_width + RADIUS + 1.0;
+        let up = 2.0 * RADIUS + 1.0;
+        // Curves rise to the right, so the first two places are mostly clear of the line.
+        let places =
+            [(x - across, y - RADIUS), (x + across, y + RADIUS), (x, y - up), (x, y + up), (x + across, y - RADIUS)];
+        let is_free = |area: Area| self.frame.contains(&area) && !self.taken.iter().any(|taken| taken.overlaps(&area));
+        let centre = places.into_iter().find(|centre| is_free(Area::around(*centre, half_width)))?;
+        self.taken.push(Area::around(centre, half_width));
+        Some(centre)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn labels_of_crowded_dots_cover_nothing() {
+        let frame = Area { left: 0.0, right: 200.0, top: 0.0, bottom: 200.0 };
+        let dots = Vec::from_iter((0..10).map(|n| (190.0, 50.0 + 4.0 * f64::from(n))));
+        let mut labels = Labels::new(frame, dots.iter().copied());
+        let placed = dots.iter().filter_map(|dot| labels.place(*dot, "100000")).count();
+        assert!((3..10).contains(&placed), "{placed}");
+        for (index, label) in labels.taken.iter().enumerate().skip(dots.len()) {
+            assert!(frame.contains(label) && !labels.taken[..index].iter().any(|other| other.overlaps(label)));
+        }
+    }
+}

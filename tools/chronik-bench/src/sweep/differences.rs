@@ -1,0 +1,57 @@
+//! Finds the settings in which runs differ, and the other warnings that come before all figures.
+//!
+//! Why it compares the JSON of the settings: no flag can be forgotten here.
+
+use std::collections::BTreeSet;
+
+use serde_json::Value;
+
+use super::{Results, grouped};
+
+/// Describes each setting that the named configs do not share, such as `replication factor: 3 (a), 1 (b)`.
+pub(crate) fn differences(configs: &[(&str, Value)], ignored: &[&str]) -> Vec<String> {
+    let objects = configs.iter().filter_map(|(_, config)| config.as_object());
+    let keys: BTreeSet<&str> = objects.flat_map(|object| object.keys().map(String::as_str)).collect();
+    let differs = |key: &&str| configs.iter().any(|(_, config)| config[key] != configs[0].1[key]);
+    let described = |key: &str| {
+        let values = configs.iter().map(|(name, config)| format!("{} ({name})", shown(&config[key])));
+        format!("{}: {}", key.replace('_', " "), Vec::from_iter(values).join(", "))
+    };
+    keys.into_iter().filter(|key| !ignored.contains(key)).filter(differs).map(described).collect()
+}
+
+fn shown(value: &Value) -> String {
+    match value {
+        Value::Null => "none".to_owned(),
+        Value::Array(values) if values.is_empty() => "none".to_owned(),
+        Value::Array(values) => Vec::from_iter(values.iter().map(shown)).join(" "),
+        Value::String(text) => text.clone(),
+        other => other.to_string(),
+    }
+}
+
+impl Results {
+    /// What a reader must know before comparing the figures.
+    pub(crate) fn warnings(&self) -> Vec<String> {
+        let mut warnings = Vec::from_iter(self.early_end.iter().map(|cause| format!("The sweep ended early: {cause}")));
+        if self.runs.iter().any(|run| run.has_audit_faults()) {
+            warnings.push("An audit has found faults.".to_owned());
+        }
+        for point in self.points() {
+            let mut configs = Vec::new();
+            for runs in grouped(point, |run| &run.case.target) {
+                let cluster = &self.clusters[self.cluster_of(&runs[0].case)];
+                let mut config = runs[0].config.as_object().cloned().unwrap_or_default();
+                config.insert("brokers".to_owned(), cluster.brokers.into());
+                configs.push((cluster.target.name.as_str(), config.into()));
+            }
+            // Each target's search has rates of its own.
+            let found = differences(&configs, &["bootstrap_servers", "rate"]);
+            warnings.extend(found.iter().map(|difference| format!("The targets differ in {difference}.")));
+        }
+        warnings.extend(self.runs.iter().flat_map(|run| run.merge_warnings.clone()));
+        let mut seen = BTreeSet::new();
+        warnings.retain(|warning| seen.insert(warning.clone()));
+        warnings
+    }
+}

@@ -1,0 +1,108 @@
+//! Where the results go: text to the terminal, lines of JSON, the plot and the page.
+//!
+//! Invariants: no file is changed before a run has finished. The JSON has a line for each run, and at the end one with
+//!   the field `search` for each search, and one with the field `spread` for each repeated case.
+
+use std::fs::{self, File};
+use std::io::{self, Write};
+
+use anyhow::{Context, Result, ensure};
+use serde::Serialize;
+
+use super::{Answer, Repeated, Results, file, table};
+use crate::options::Study;
+use crate::page::{self, Origin};
+use crate::plot;
+
+const STANDARD_OUTPUT: &str = "-";
+
+pub(crate) struct Output {
+    study: Study,
+    origin: Origin,
+    /// Opened for the first line.
+    json: Option<Box<dyn Write>>,
+}
+
+#[derive(Serialize)]
+struct Line<T> {
+    tool: &'static str,
+    version: &'static str,
+    #[serde(flatten)]
+    content: T,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "lowercase")]
+enum Summary<'a> {
+    Search(&'a Answer),
+    Spread(&'a Repeated),
+}
+
+impl Output {
+    /// Checks the files, so that a wrong path is noticed before the first run.
+    pub(crate) fn open(study: &Study, origin: Origin) -> Result<Self> {
+        let resolved = |name: &String| fs::canonicalize(name).or_else(|_| std::path::absolute(name)).ok();
+        let mut taken = Vec::from_iter(study.merge.iter().map(resolved));
+        for name in study.json.iter().filter(|name| *name != STANDARD_OUTPUT).chain(&study.svg).chain(&study.html) {
+            file::check(name)?;
+            let is_taken = file::is_replaceable(name) && taken.contains(&resolved(name));
+            ensure!(!is_taken, "{name} is named twice: give each output a file of its own");
+            taken.push(resolved(name));
+        }
+        Ok(Self { study: study.clone(), origin, json: None })
+    }
+
+    /// Prints text for people: on standard output, unless the JSON goes there.
+    pub(crate) fn say(&self, text: &str) {
+        // Merged files and brokers' errors must not steer the terminal.
+        let text = text.replace(|character: char| character.is_control() && character != '\n', "\u{fffd}");
+        // Ctrl-C also ends a `tee` that reads this text, and the files must still be written.
+        let _ = match self.study.json.as_deref() {
+            Some(STANDARD_OUTPUT) => writeln!(io::stderr(), "{text}"),
+            _ => writeln!(io::stdout(), "{text}"),
+        };
+    }
+
+    /// Writes a line of JSON, if `--json` asks for it.
+    pub(crate) fn add_line(&mut self, content: impl Serialize) -> Result<()> {
+        let Some(name) = &self.study.json else { return Ok(()) };
+        let line = Line { tool: "chronik-bench", version: env!("CARGO_PKG_VERSION"), content };
+        let line = serde_json::to_string(&line)? + "\n";
+        let json = match &mut self.json {
+            Some(json) => json,
+            unopened if name == STANDARD_OUTPUT => unopened.insert(Box::new(io::stdout())),
+            unopened => unopened.insert(Box::new(File::create(name).with_context(|| file::cannot_write(name))?)),
+        };
+        json.write_all(line.as_bytes()).with_context(|| file::cannot_write(name))
+    }
+
+    /// Brings the plot and the page up to date between two runs.
+    pub(super) fn save(&self, results: &Results) -> Result<()> {
+        self.draw(results, file::is_replaceable)
+    }
+
+    /// Prints the tables and answers, and completes the files.
+    pub(crate) fn finish(&mut self, results: &Results) -> Result<()> {
+        if results.runs.is_empty() {
+            return Ok(());
+        }
+        self.say(&table::text(results));
+        let drawn = self.draw(results, |_| true);
+        results.answers.iter().try_for_each(|answer| self.add_line(Summary::Search(answer)))?;
+        // A value that `--sweep` names twice is a repeat too, but scripts expect only runs from such a command.
+        if self.study.repeat > 1 || !self.study.merge.is_empty() {
+            results.repeated().iter().try_for_each(|repeated| self.add_line(Summary::Spread(repeated)))?;
+        }
+        drawn
+    }
+
+    fn draw(&self, results: &Results, is_wanted: fn(&str) -> bool) -> Result<()> {
+        if let Some(name) = self.study.svg.as_deref().filter(|name| is_wanted(name)) {
+            file::replace(name, &plot::draw(results))?;
+        }
+        if let Some(name) = self.study.html.as_deref().filter(|name| is_wanted(name)) {
+            file::replace(name, &page::render(results, &self.origin))?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,115 @@
+//! The record of a finished run, which is also its line of JSON.
+//!
+//! Invariants: tables, charts and the page use nothing else of a run, so `--merge` can show runs from files. Scripts
+//!   read the figures at the top level, and the settings in `config`.
+
+use anyhow::Result;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use units::thousands;
+
+use super::{Case, rounded, setup};
+use crate::figures::Figures;
+use crate::options::Options;
+use crate::page;
+
+/// An open loop has missed its rate below this share of it. The answers at the edges of the window vary that much.
+const RATE_SHARE_MIN: f64 = 0.98;
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Run {
+    #[serde(flatten)]
+    pub case: Case,
+    pub client: Value,
+    pub mode: Value,
+    /// The rate of an open loop, over all load generators.
+    pub offered_per_s: Option<f64>,
+    /// The limit of the search that this run is a step of.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max_p99_ms: Option<f64>,
+    #[serde(flatten)]
+    pub figures: Figures,
+    /// With the defaults that the run used. A merged run has those of its first load generator.
+    pub config: Value,
+    /// The main settings, in words.
+    pub setup: Vec<String>,
+    /// Several after a merge.
+    pub generators: Vec<Generator>,
+    /// Why the merged runs do not fit together well.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub merge_warnings: Vec<String>,
+}
+
+/// A process that has generated load.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Generator {
+    /// Random, so that a merge recognises a run that it has already counted.
+    pub run_id: String,
+    pub machine: String,
+    pub records_per_request: u64,
+}
+
+impl Run {
+    pub(crate) fn new(case: Case, options: &Options, figures: Figures) -> Result<Self> {
+        let generator = Generator {
+            run_id: format!("{:016x}", rand::random::<u64>()),
+            machine: page::this_machine(),
+            records_per_request: options.records_per_request(),
+        };
+        Ok(Self {
+            case,
+            client: serde_json::to_value(options.client)?,
+            mode: serde_json::to_value(options.mode)?,
+            offered_per_s: options.rate(),
+            max_p99_ms: None,
+            figures,
+            config: serde_json::to_value(options)?,
+            setup: setup::settings(options),
+            generators: vec![generator],
+            merge_warnings: Vec::new(),
+        })
+    }
+
+    pub(crate) fn unit(&self) -> &'static str {
+        match self.mode.as_str() {
+            Some("commit") => "commits/s",
+            Some("rebalance") => "rebalances/s",
+            _ => "records/s",
+        }
+    }
+
+    pub(crate) fn has_audit_faults(&self) -> bool {
+        self.figures.audit.as_ref().is_some_and(|audit| !audit.is_clean())
+    }
+
+    /// The reasons not to take the run's figures at face value. A step of a search passes if there are none.
+    pub(crate) fn troubles(&self) -> Vec<String> {
+        let Figures { messages, msgs_per_s, elapsed_s, p99_ms, unsent, errors, audit, .. } = &self.figures;
+        let mut troubles = Vec::new();
+        if *messages == 0 {
+            troubles.push("nothing was measured".to_owned());
+        } else if let Some(rate) = self.offered_per_s {
+            // At a low rate, a single request beyond the window's end is a large share.
+            let beyond: u64 = self.generators.iter().map(|generator| generator.records_per_request).sum();
+            if ((messages + beyond) as f64) < rate * elapsed_s * RATE_SHARE_MIN {
+                troubles.push(format!("missed the rate: reached {:.0} %", (msgs_per_s / rate * 100.0).floor()));
+            }
+        }
+        match (self.max_p99_ms, *p99_ms) {
+            (Some(limit), Some(p99)) if p99 > limit => {
+                troubles.push(format!("p99 of {} ms is above {limit} ms", rounded(p99)));
+            }
+            (Some(_), None) => troubles.push("no p99".to_owned()),
+            _ => {}
+        }
+        if *unsent > 0 {
+            troubles.push(format!("{} never sent", thousands(*unsent)));
+        }
+        troubles.extend(errors.iter().map(|(code, count)| format!("{} failed with {code}", thousands(*count))));
+        if let Some(audit) = audit {
+            let faults = audit.faults().into_iter();
+            troubles.extend(faults.map(|(fault, count)| format!("audit: {} {fault}", thousands(count))));
+        }
+        troubles
+    }
+}

@@ -1,0 +1,113 @@
+//! Chooses the rates of a search: up or down until a passing and a failing rate are known, then between the two.
+//!
+//! Invariants: pure. No single step decides the answer: a rate is given up after two failed steps, and is the final
+//!   answer after two passed ones.
+//! Not here: what passing means (`record`), the limit on the number of steps (`sweep`).
+
+use std::time::Duration;
+
+/// The first rate, if neither `--rate` nor the workload has one.
+const START_RATE: f64 = 10_000.0;
+/// The highest value of `--rate`.
+const RATE_MAX: f64 = 1e9;
+/// A step with fewer records has no p99, so the search does not go lower.
+const STEP_RECORDS_MIN: f64 = 100.0;
+/// The search ends when a failing rate is at most this many times the answer.
+const PRECISION: f64 = 1.05;
+const STEPS_TO_DECIDE: usize = 2;
+
+pub(super) struct Search {
+    start_rate: f64,
+    rate_min: f64,
+    /// The rate of each step, and whether it has passed.
+    steps: Vec<(f64, bool)>,
+}
+
+impl Search {
+    pub(super) fn new(start_rate: Option<f64>, step: Duration) -> Self {
+        let rate_min = (STEP_RECORDS_MIN / step.as_secs_f64()).ceil();
+        Self { start_rate: start_rate.unwrap_or(START_RATE), rate_min, steps: Vec::new() }
+    }
+
+    pub(super) fn note(&mut self, rate: f64, has_passed: bool) {
+        self.steps.push((rate, has_passed));
+    }
+
+    /// Returns `None` when the search is complete.
+    pub(super) fn next_rate(&self) -> Option<f64> {
+        let Some(&(last, _)) = self.steps.last() else { return Some(self.start_rate) };
+        if self.count(last, false) > 0 && !self.is_decided(last) {
+            return Some(last);
+        }
+        // The first strides are short, because the user's rate is often close.
+        let stride = if self.steps.len() <= 2 { 2.0 } else { 4.0 };
+        match (self.highest_passed(), self.lowest_failed()) {
+            (None, _) => {
+                let lowest = self.rates().fold(last, f64::min);
+                (lowest > self.rate_min).then(|| round(lowest / stride).max(self.rate_min))
+            }
+            (Some(passed), None) if passed < RATE_MAX => Some(round(passed * stride).min(RATE_MAX)),
+            (Some(passed), Some(failed)) if failed > passed * PRECISION => Some(round((passed * failed).sqrt())),
+            (Some(passed), _) => (!self.is_decided(passed)).then_some(passed),
+        }
+    }
+
+    /// The highest rate at which most steps have passed.
+    pub(super) fn highest_passed(&self) -> Option<f64> {
+        self.rates().filter(|rate| self.count(*rate, true) > self.count(*rate, false)).reduce(f64::max)
+    }
+
+    fn lowest_failed(&self) -> Option<f64> {
+        self.rates().filter(|rate| self.count(*rate, false) >= STEPS_TO_DECIDE).reduce(f64::min)
+    }
+
+    fn is_decided(&self, rate: f64) -> bool {
+        self.count(rate, true).max(self.count(rate, false)) >= STEPS_TO_DECIDE
+    }
+
+    fn count(&self, rate: f64, has_passed: bool) -> usize {
+        self.steps.iter().filter(|step| **step == (rate, has_passed)).count()
+    }
+
+    fn rates(&self) -> impl Iterator<Item = f64> {
+        self.steps.iter().map(|(rate, _)| *rate)
+    }
+}
+
+/// Keeps three significant digits. Going through text leaves no stray digits far behind the point.
+fn round(rate: f64) -> f64 {
+    format!("{rate:.2e}").parse().unwrap_or(rate)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Searches brokers that keep `limit`, except that step number `noisy` has the opposite outcome.
+    fn searched(limit: f64, noisy: Option<usize>) -> Search {
+        let mut search = Search::new(None, Duration::from_secs(10));
+        while let Some(rate) = search.next_rate() {
+            search.note(rate, (rate <= limit) != (noisy == Some(search.steps.len())));
+            assert!(search.steps.len() < 50, "{:?}", search.steps);
+        }
+        search
+    }
+
+    #[test]
+    fn the_limit_is_found_whichever_step_is_noisy() {
+        for limit in [12.0, 777.0, 10_000.0, 41_000.0, 333_333.0, 7e6] {
+            assert!(searched(limit, None).steps.len() <= 24, "{limit}");
+            for noisy in 0..25 {
+                let found = searched(limit, Some(noisy)).highest_passed().unwrap();
+                assert!(found <= limit && found * PRECISION >= limit, "{found} for {limit}, step {noisy}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_search_ends_if_every_rate_fails_or_passes() {
+        let hopeless = searched(0.0, None);
+        assert_eq!((hopeless.highest_passed(), hopeless.lowest_failed()), (None, Some(10.0)));
+        assert_eq!(searched(f64::MAX, None).highest_passed(), Some(RATE_MAX));
+    }
+}

@@ -1,0 +1,103 @@
+//! How far the figures of repeated runs, and the answers of repeated searches, lie apart.
+//!
+//! Why median and range: a few repeats say nothing about a distribution, and one stall would shift a mean.
+
+use std::fmt;
+
+use serde::Serialize;
+
+use super::{Answer, Case, Results, Run, grouped};
+
+#[derive(Clone, Copy, Debug, PartialEq, Serialize)]
+pub(crate) struct Spread {
+    pub min: f64,
+    pub median: f64,
+    pub max: f64,
+}
+
+impl Spread {
+    pub(crate) fn of(values: impl IntoIterator<Item = f64>) -> Option<Self> {
+        let mut values = Vec::from_iter(values);
+        values.sort_by(f64::total_cmp);
+        let last = values.len().checked_sub(1)?;
+        Some(Self { min: values[0], median: values[last / 2].midpoint(values[last.div_ceil(2)]), max: values[last] })
+    }
+}
+
+impl fmt::Display for Spread {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} ({} to {})", rounded(self.median), rounded(self.min), rounded(self.max))
+    }
+}
+
+/// The spreads of one case.
+#[derive(Serialize)]
+pub(crate) struct Repeated {
+    #[serde(flatten)]
+    case: Case,
+    repeats: usize,
+    /// A search that has found no rate counts as 0.
+    msgs_per_s: Option<Spread>,
+    p50_ms: Option<Spread>,
+    p99_ms: Option<Spread>,
+}
+
+impl Repeated {
+    pub(crate) const ABOUT: &str = "The median of the repeats, and their lowest and highest value";
+
+    fn of_runs(runs: Vec<&Run>) -> Self {
+        Self {
+            case: runs[0].case.clone(),
+            repeats: runs.len(),
+            msgs_per_s: Spread::of(runs.iter().map(|run| run.figures.msgs_per_s)),
+            p50_ms: Spread::of(runs.iter().filter_map(|run| run.figures.p50_ms)),
+            p99_ms: Spread::of(runs.iter().filter_map(|run| run.figures.p99_ms)),
+        }
+    }
+
+    fn of_answers(answers: Vec<&Answer>) -> Self {
+        Self {
+            case: answers[0].case.clone(),
+            repeats: answers.len(),
+            msgs_per_s: Spread::of(answers.iter().map(|answer| answer.rate.unwrap_or(0.0))),
+            p50_ms: Spread::of(answers.iter().filter_map(|answer| answer.p50_ms)),
+            p99_ms: Spread::of(answers.iter().filter_map(|answer| answer.p99_ms)),
+        }
+    }
+
+    fn row(&self) -> Vec<String> {
+        let shown = |spread: Option<Spread>| spread.map_or_else(|| "-".to_owned(), |spread| spread.to_string());
+        let mut row = vec![self.case.name_or("all"), self.repeats.to_string()];
+        row.extend([self.msgs_per_s, self.p50_ms, self.p99_ms].map(shown));
+        row
+    }
+}
+
+impl Results {
+    /// The cases that were measured, or searched, more than once.
+    pub(super) fn repeated(&self) -> Vec<Repeated> {
+        let mut all: Vec<Repeated> = match self.answers.is_empty() {
+            true => self.cases().into_iter().map(Repeated::of_runs).collect(),
+            false => grouped(&self.answers, |answer| &answer.case).into_iter().map(Repeated::of_answers).collect(),
+        };
+        all.retain(|repeated| repeated.repeats > 1);
+        all
+    }
+
+    /// The table of spreads, with its head; `None` if nothing was repeated.
+    pub(crate) fn spread_rows(&self) -> Option<Vec<Vec<String>>> {
+        let mut rows = vec![["", "repeats", self.unit(), "p50 ms", "p99 ms"].map(str::to_owned).to_vec()];
+        rows.extend(self.repeated().iter().map(Repeated::row));
+        (rows.len() > 1).then_some(rows)
+    }
+}
+
+/// Keeps three significant digits, as many as the histograms have, but all digits before the point.
+pub(crate) fn rounded(number: f64) -> String {
+    match number {
+        ..1.0 => format!("{number:.3}"),
+        ..10.0 => format!("{number:.2}"),
+        ..100.0 => format!("{number:.1}"),
+        _ => units::thousands(number.round() as u64),
+    }
+}
