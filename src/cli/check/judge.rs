@@ -8,8 +8,8 @@ mod network;
 use std::time::Duration;
 
 use config::Config;
-use operator::table::count;
 use remote_store::StoreError;
+use units::count;
 
 use super::facts::{Facts, StoreTrial};
 use super::report::{Finding, Report, Section};

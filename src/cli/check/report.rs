@@ -7,8 +7,9 @@
 
 use std::fmt;
 
-use operator::table::{count, printable};
+use operator::table::printable;
 use serde::Serialize;
+use units::count;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]

@@ -23,11 +23,6 @@ pub(crate) fn codec(header: &BatchHeader) -> &'static str {
     }
 }
 
-/// Formats a number with its noun: `one` for 1, else `many`.
-pub(crate) fn count(count: u64, one: &str, many: &str) -> String {
-    format!("{count} {}", if count == 1 { one } else { many })
-}
-
 /// Prints the file, byte position and reason of a fault.
 pub(crate) fn bad(out: &mut impl Write, json: bool, file: &Path, position: usize, reason: &str) -> io::Result<()> {
     if json {

@@ -36,8 +36,7 @@ pub(crate) fn run(options: &Verify, json: bool, out: &mut impl Write) -> Result<
             writeln!(out, "{object}")?;
         } else {
             let verdict = if bad == 0 { "in order".to_owned() } else { format!("NOT in order, {bad} found bad") };
-            let (batches, records) =
-                (print::count(batches, "good batch", "good batches"), print::count(records, "record", "records"));
+            let (batches, records) = (units::count(batches, "good batch"), units::count(records, "record"));
             writeln!(out, "{}: {verdict}; {batches}, {records}", path.display())?;
         }
     }

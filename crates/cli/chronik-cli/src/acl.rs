@@ -14,9 +14,9 @@ use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
 use kafka_protocol::messages::describe_acls_response::{AclDescription, DescribeAclsResource};
 use kafka_protocol::messages::{ApiVersionsRequest, CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest};
 use model::level;
-use operator::table::count;
 use operator::{Common, Consent, Outcome, note};
 use serde_json::json;
+use units::count;
 
 use crate::Result;
 use crate::configs::Resource;

@@ -14,9 +14,10 @@ use kafka_client::{Client, check, text};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::list_groups_response::ListedGroup;
 use kafka_protocol::messages::{DeleteGroupsRequest, ListGroupsRequest};
-use operator::table::{count, printable};
+use operator::table::printable;
 use operator::{Common, Consent, Outcome, note};
 use serde_json::json;
+use units::count;
 
 use crate::Result;
 use crate::configs::{self, Change, Resource};

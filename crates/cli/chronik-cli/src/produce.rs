@@ -8,10 +8,10 @@ mod producer;
 use std::io::{self, BufRead, BufReader, IsTerminal, Read};
 
 use clap::builder::NonEmptyStringValueParser;
-use operator::table::count;
 use operator::{Common, Outcome, note};
 use records::batch::Compression;
 use serde_json::json;
+use units::count;
 
 use crate::Result;
 use crate::record::{BYTES_MAX, Data, Header, Record};

@@ -8,8 +8,7 @@ use kafka_client::Client;
 use kafka_client::cluster::{Answers, Cluster, Each, Partition, Topics, by_topic, partitions_of};
 use kafka_protocol::messages::DescribeLogDirsRequest;
 use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
-use operator::table::count;
-use units::size;
+use units::{count, size};
 
 pub(crate) struct Size {
     pub local_bytes: u64,
@@ -34,7 +33,7 @@ pub(crate) fn remote_note(cluster: &mut Cluster, partitions: &[Partition]) -> St
         bytes => format!(
             "This also applies to the remote store. In all, it holds {} of {bound}, with the only copy of up to {}.\n",
             size(bytes),
-            count(remote().map(|it| it.exclusive_offsets as usize).sum(), "record")
+            count(remote().map(|it| it.exclusive_offsets as usize).sum::<usize>(), "record")
         ),
     }
 }

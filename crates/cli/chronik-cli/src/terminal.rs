@@ -161,6 +161,6 @@ pub(crate) fn note_first(mut remarks: impl Iterator<Item = String>) {
     let Some(first) = remarks.next() else { return };
     match remarks.count() {
         0 => note(first),
-        more => note(format_args!("{first} (likewise in {})", operator::table::count(more, "other partition"))),
+        more => note(format_args!("{first} (likewise in {})", units::count(more, "other partition"))),
     }
 }

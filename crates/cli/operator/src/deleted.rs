@@ -14,11 +14,11 @@ use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::{CreateTopicsRequest, DeleteTopicsRequest};
 use model::kafka_id;
 use serde::Serialize;
-use units::time;
+use units::{count, time};
 use uuid::Uuid;
 
 use crate::survey;
-use crate::table::{count, printable, table};
+use crate::table::{printable, table};
 use crate::{Common, Consent, Failure, Outcome, Verdict};
 
 const TIMEOUT_MS: i32 = 20_000;

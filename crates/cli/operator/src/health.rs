@@ -8,10 +8,11 @@ use std::fmt;
 use extensions::trouble::{Kind, Trouble};
 use kafka_client::NO_CONTROLLER;
 use serde::Serialize;
+use units::count;
 
 use crate::partition::list::{self, State};
 use crate::survey::{self, Survey};
-use crate::table::{count, ids, or_dash, printable};
+use crate::table::{ids, or_dash, printable};
 use crate::{Common, Outcome, Verdict, note};
 
 #[derive(Debug, clap::Args)]

@@ -1,4 +1,4 @@
-//! Text for a terminal: tables, lists of brokers, and counts.
+//! Text for a terminal: tables, and lists of brokers.
 //!
 //! *Invariants*: text from the cluster cannot break a line or steer the terminal.
 
@@ -33,11 +33,6 @@ pub fn or_dash(value: Option<impl ToString>) -> String {
 
 pub fn ids(brokers: &[i32]) -> String {
     or_dash((!brokers.is_empty()).then(|| brokers.iter().map(i32::to_string).collect::<Vec<_>>().join(",")))
-}
-
-/// `1 partition`, `2 partitions`.
-pub fn count(number: usize, noun: &str) -> String {
-    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }
 
 #[cfg(test)]

@@ -13,8 +13,7 @@
 
 use config::Config;
 use limits::ShardMemory;
-use operator::table::count;
-use units::size;
+use units::{count, size};
 
 use crate::cli::check::facts::{Host, IoUring};
 use crate::cli::check::report::Finding;

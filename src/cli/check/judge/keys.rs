@@ -11,8 +11,8 @@
 //! | Users | | `sasl.users.file` is unreadable or has a malformed line. |
 //! | Secrets | Every user can read a key file, the users file, or a settings file that contains a secret. | |
 
-use operator::table::count;
 use tls::{Flaw, FlawKind};
+use units::count;
 
 use crate::cli::check::facts::{Certificate, Keys};
 use crate::cli::check::report::Finding;
@@ -71,7 +71,7 @@ fn certificate(Certificate { owner, left_ms, flaws }: &Certificate) -> Finding {
         (Ok(left_ms), _) => *left_ms,
     };
     let days = left_ms.unsigned_abs() / DAY_MS;
-    let time = if days == 0 { "less than a day".to_owned() } else { count(days as usize, "day") };
+    let time = if days == 0 { "less than a day".to_owned() } else { count(days, "day") };
     match days {
         _ if left_ms < 0 => Finding::failure(SUBJECT, format!("{owner}: it expired {time} ago"), RENEW),
         ..WARNING_DAYS => Finding::warning(SUBJECT, format!("{owner}: it expires in {time}"), RENEW),

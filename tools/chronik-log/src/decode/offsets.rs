@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use uuid::Uuid;
 
 use super::{Decoded, Form, quoted};
-use crate::print::{count, text};
+use crate::print::text;
 
 /// `None` for a key of another kind. The text has a further line for each member of a group.
 pub(super) fn decode(key: &[u8], value: Option<&[u8]>, form: Form) -> Result<Option<Decoded>, Malformed> {
@@ -86,7 +86,7 @@ fn group_text(group: &GroupValue<'_>, bytes_max: usize) -> String {
         Some(format!("generation {}, protocol type {}", group.generation, quoted(group.protocol_type))),
         group.protocol.map(|protocol| format!("protocol {}", quoted(protocol))),
         group.leader.map(|leader| format!("leader {}", quoted(leader))),
-        Some(count(group.members.len() as u64, "member", "members")),
+        Some(units::count(group.members.len(), "member")),
     ];
     let mut lines = vec![parts.into_iter().flatten().collect::<Vec<_>>().join(", ")];
     lines.extend(group.members.iter().map(|member| member_text(member, Topics::of(member, group), bytes_max)));

@@ -4,14 +4,12 @@
 pub(crate) fn number(number: impl ToString) -> String {
     let text = number.to_string();
     let (sign, digits) = text.split_at(usize::from(text.starts_with('-')));
-    let groups: Vec<_> = digits.as_bytes().rchunks(3).rev().map(String::from_utf8_lossy).collect();
-    format!("{sign}{}", groups.join(","))
+    digits.parse().map_or_else(|_| text.clone(), |amount| format!("{sign}{}", units::thousands(amount)))
 }
 
 /// `1 partition`, `2,000 partitions`.
 pub(crate) fn count(amount: impl ToString, noun: &str) -> String {
-    let amount = number(amount);
-    format!("{amount} {noun}{}", if amount == "1" { "" } else { "s" })
+    units::count(number(amount), noun)
 }
 
 /// At most three digits, and no zeros after the point.

@@ -5,9 +5,9 @@ use kafka_client::{check, text};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::OffsetDeleteRequest;
 use kafka_protocol::messages::offset_delete_request::{OffsetDeleteRequestPartition, OffsetDeleteRequestTopic};
-use operator::table::count;
 use operator::{Common, Consent, Failure, Outcome};
 use serde_json::json;
+use units::count;
 
 use super::description::membership;
 use super::kind::Kind;

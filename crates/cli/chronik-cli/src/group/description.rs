@@ -8,8 +8,9 @@ use kafka_client::group::{PROTOCOL_TYPE, SHARE_PROTOCOL_TYPE};
 use kafka_client::{Client, check, text};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{ConsumerGroupDescribeRequest, DescribeGroupsRequest, ShareGroupDescribeRequest};
-use operator::table::{count, or_dash, printable, table};
+use operator::table::{or_dash, printable, table};
 use serde::Serialize;
+use units::count;
 
 use super::kind::Kind;
 use super::lag::{self, Measured};

@@ -15,8 +15,8 @@ use kafka_client::cluster::Cluster;
 use metadata::limits::ACLS_MAX;
 use model::level;
 use operator::Failure;
-use operator::table::count;
 use serde::Serialize;
+use units::count;
 
 use super::plan::some_of;
 use super::topics::{self, Pair, Stages};

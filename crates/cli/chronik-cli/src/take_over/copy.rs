@@ -7,10 +7,9 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use extensions::import::{CAUGHT_UP, STOPPED};
-use operator::table::count;
 use operator::{Consent, Failure, Outcome, Verdict, note};
 use takeover::topic::{CaughtUp, TopicState};
-use units::{parse_rate, size};
+use units::{count, parse_rate, size};
 use uuid::Uuid;
 
 use super::access::Access;

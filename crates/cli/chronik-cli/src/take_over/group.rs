@@ -7,12 +7,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use kafka_client::cluster::{Cluster, Each, Of, Partition, keys};
 use kafka_protocol::messages::list_groups_response::ListedGroup;
 use metadata::controller::CONSUMER_OFFSETS;
-use operator::table::count;
 use operator::{Failure, Outcome, Verdict, note};
 use serde::Serialize;
 use serde_json::json;
 use takeover::group::{self, Group};
 use takeover::topic::TopicState;
+use units::count;
 
 use super::plan::some_of;
 use super::topics::{self, Pair};

@@ -5,10 +5,10 @@ use std::fmt;
 
 use kafka_client::cluster::{Cluster, Partition};
 use kafka_protocol::messages::DescribeLogDirsRequest;
-use operator::table::{count, or_dash, printable, table};
+use operator::table::{or_dash, printable, table};
 use serde::Serialize;
 use takeover::topic::{Configs, TopicState};
-use units::{size, time};
+use units::{count, size, time};
 
 use super::access::{self, Access};
 use super::topics::{Pair, Template};

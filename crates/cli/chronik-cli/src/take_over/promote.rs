@@ -9,11 +9,10 @@ mod wait;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use operator::table::count;
 use operator::{Consent, Outcome, Verdict, note};
 use serde_json::json;
 use takeover::topic::{self, TopicState};
-use units::duration_within;
+use units::{count, duration_within};
 
 use super::access::Access;
 use super::readiness::{self, Blockers};

@@ -216,7 +216,7 @@ impl Look {
         let late = Some(self.offsets_of(pair)? - copied).filter(|late| *late > 0)?;
         Some(format!(
             "Kafka has {} that came too late for the promotion; see \"Late records\" in docs/start/migration.md",
-            operator::table::count(late as usize, "record")
+            units::count(late, "record")
         ))
     }
 }

@@ -3,11 +3,12 @@
 use std::collections::BTreeSet;
 use std::fmt::Write;
 
-use operator::table::{count, printable};
+use operator::table::printable;
 use operator::{Outcome, Verdict, note};
 use serde::Serialize;
 use serde_json::json;
 use takeover::topic::TopicState;
+use units::count;
 
 use super::access::{self, Access};
 use super::plan::some_of;

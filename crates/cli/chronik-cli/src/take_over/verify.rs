@@ -9,11 +9,12 @@ use std::sync::Mutex;
 use std::thread;
 
 use kafka_client::cluster::Partition;
-use operator::table::{count, printable};
+use operator::table::printable;
 use operator::{Failure, Outcome, Verdict};
 use serde::Serialize;
 use serde_json::json;
 use takeover::topic::TopicState;
+use units::count;
 
 use self::partition::{Finding, compare};
 use super::plan::some_of;
@@ -99,7 +100,7 @@ pub(super) fn run(both: &Both) -> Outcome {
         0 => "Every offset is equal.".to_owned(),
         rest => format!(
             "The offsets that both clusters have are equal. {} of Kafka could not be compared.",
-            count(rest as usize, "offset")
+            count(rest, "offset")
         ),
     };
     let text = table(["TOPIC", "EQUAL", "DIFFERENT", "NOT COMPARED"], topics.iter().map(cells));

@@ -9,9 +9,9 @@ use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kafka_protocol::messages::create_topics_response::CreatableTopicResult;
 use kafka_protocol::messages::{CreatePartitionsRequest, CreateTopicsRequest};
-use operator::table::count;
 use operator::{Common, Consent, Failure, Outcome, note};
 use serde_json::json;
+use units::count;
 
 use crate::Result;
 use crate::configs::{self, Resource};
@@ -124,7 +124,7 @@ impl Alter {
         }
         let names = Vec::from_iter(changes.iter().map(|(name, _)| name));
         let mut lines = Vec::from_iter(names.iter().map(|name| format!("changed {name} of topic {topic}")));
-        lines.extend(self.partitions.map(|_| format!("topic {topic} has {}", count(after as usize, "partition"))));
+        lines.extend(self.partitions.map(|_| format!("topic {topic} has {}", count(after, "partition"))));
         lines.push(values);
         show(&self.common, json!({"name": topic, "partitions": after, "changed": names}), lines.join("\n"))
     }

@@ -9,10 +9,10 @@ use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, D
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::{DeleteRecordsRequest, DeleteTopicsRequest};
 use model::kafka_id;
-use operator::table::{count, or_dash};
+use operator::table::or_dash;
 use operator::{Common, Consent, Outcome, deleted};
 use serde_json::json;
-use units::time;
+use units::{count, time};
 
 use super::usage;
 use crate::position::{self, FORMS, Isolation, Position};
@@ -119,7 +119,8 @@ impl Trim {
             .iter()
             .map(|it| [it.index.into(), ranges[it].start, starts[it], ranges[it].end].map(|it| it.to_string()));
         let plan = table(["PARTITION", "OLD START", "NEW START", "END"], rows);
-        let records = count(partitions.iter().map(|it| (starts[it] - ranges[it].start) as usize).sum(), "record");
+        let records =
+            count(partitions.iter().map(|it| (starts[it] - ranges[it].start) as usize).sum::<usize>(), "record");
         let preview = plan.clone() + &remote_note(cluster, &partitions);
         self.consent.ask(
             &cluster.any,

@@ -10,11 +10,11 @@ use kafka_client::{check, text};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::{CreateTopicsRequest, DescribeClusterRequest};
-use operator::table::{count, or_dash, printable};
+use operator::table::{or_dash, printable};
 use operator::{Common, Consent, Outcome, note};
 use serde::de::DeserializeOwned;
 use serde_json::json;
-use units::{shown_value, size};
+use units::{count, shown_value, size};
 
 use super::change::await_leaders;
 use crate::Result;
@@ -158,7 +158,7 @@ fn preview(plan: &Plan) -> String {
         "{}The store has records of {} of {}. Records that were never uploaded do not come back.\n{}",
         table(["PARTITION", "START", "END", "SIZE", "NEWEST RECORD"], rows),
         plan.partitions.len(),
-        count(plan.topic.partitions as usize, "partition"),
+        count(plan.topic.partitions, "partition"),
         notes(plan),
     )
 }
@@ -167,7 +167,7 @@ fn report(name: &str, plan: &Plan) -> String {
     format!(
         "restored topic {name} with {} and {} in the store\n{}\n\
          Its groups have no committed offsets: set them before you start the consumers.",
-        count(plan.topic.partitions as usize, "partition"),
+        count(plan.topic.partitions, "partition"),
         size(plan.partitions.iter().map(|it| it.bytes).sum()),
         notes(plan),
     )

@@ -4,11 +4,11 @@ use extensions::import::{SOURCE, STOPPED};
 use kafka_client::cluster::{Cluster, Partition, keys, only, partitions_of};
 use kafka_protocol::messages::BrokerId;
 use model::kafka_id;
-use operator::table::{count, ids, or_dash, printable};
+use operator::table::{ids, or_dash, printable};
 use operator::{Common, Outcome, deleted, note};
 use serde::Serialize;
 use serde_json::json;
-use units::size;
+use units::{count, size};
 
 use crate::configs::{self, Resource};
 use crate::position::known_ranges;

@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use kafka_client::cluster::{Cluster, Each, Topics};
-use operator::table::{count, printable};
-use units::time;
+use operator::table::printable;
+use units::{count, time};
 
 use crate::Result;
 use crate::group::description::membership;

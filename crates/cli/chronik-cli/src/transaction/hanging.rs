@@ -13,11 +13,10 @@ use kafka_protocol::messages::list_transactions_response::TransactionState;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
 use kafka_protocol::messages::{ListTransactionsRequest, MetadataRequest, WriteTxnMarkersRequest};
-use operator::table::count;
 use operator::{Common, Consent, Failure, Outcome, Verdict, note};
 use serde::Serialize;
 use serde_json::json;
-use units::parse_duration;
+use units::{count, parse_duration};
 
 use super::{Transaction, active_producers, visibility};
 use crate::Result;

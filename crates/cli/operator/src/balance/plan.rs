@@ -6,10 +6,10 @@ use std::time::Duration;
 use metadata::controller::balancer::{BalanceReport, PlannedMove, StuckReplica};
 use model::BrokerId;
 use serde::Serialize;
-use units::size;
+use units::{count, size};
 
 use crate::survey;
-use crate::table::{count, ids, printable, table};
+use crate::table::{ids, printable, table};
 use crate::{Common, Outcome, Verdict};
 
 /// A change of brokers or settings voids the plan. The next one is waited for, but not for long.
@@ -54,10 +54,10 @@ impl fmt::Display for Shown {
         if report.is_planning {
             return writeln!(f, "the plan is not ready yet");
         }
-        let sum = |moves: u64, bytes| format!("{} ({})", count(moves as usize, "move"), size(bytes));
+        let sum = |moves: u64, bytes| format!("{} ({})", count(moves, "move"), size(bytes));
         let (planned, advised) =
             (sum(report.move_count, report.move_bytes), sum(report.advised_count, report.advised_bytes));
-        writeln!(f, "{planned} to begin, {advised} advised, {} stuck", count(report.stuck_count as usize, "replica"))?;
+        writeln!(f, "{planned} to begin, {advised} advised, {} stuck", count(report.stuck_count, "replica"))?;
         if !report.moves.is_empty() {
             let rows = report.moves.iter().map(|PlannedMove { topic, partition, from, to, bytes, goal, is_advice }| {
                 let (goal, state) = (goal.name().to_owned(), if *is_advice { "advised" } else { "planned" }.to_owned());

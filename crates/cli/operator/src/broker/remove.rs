@@ -9,12 +9,12 @@ use kafka_client::{Client, check};
 use kafka_protocol::messages::UnregisterBrokerRequest;
 use metadata::image::DRAINING;
 use serde::Serialize;
+use units::count;
 
 use crate::partition::moves::Look;
 use crate::partition::throttle::Throttles;
 use crate::progress::{Copying, Left, Patience};
 use crate::survey::{self, Survey};
-use crate::table::count;
 use crate::{Common, Consent, Failure, Outcome, Verdict, note};
 
 #[derive(Debug, clap::Args)]

@@ -6,10 +6,11 @@ use kafka_client::{Client, check};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{AddRaftVoterRequest, RemoveRaftVoterRequest};
 use serde::Serialize;
+use units::count;
 use uuid::Uuid;
 
 use crate::survey::{Survey, quorum};
-use crate::table::{count, ids};
+use crate::table::ids;
 use crate::{Common, Consent, Failure, Outcome, Verdict};
 
 /// The broker answers within half of this time, which is well within the default of `--timeout`.

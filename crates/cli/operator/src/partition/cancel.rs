@@ -5,13 +5,13 @@
 use std::fmt;
 
 use serde::Serialize;
+use units::count;
 
 use super::moves::Look;
 use super::reassign::note_pause;
 use super::requests::{assign, place};
 use super::selection::Selection;
 use super::throttle::Throttles;
-use crate::table::count;
 use crate::{Common, Outcome, Verdict, note, survey};
 
 #[derive(Debug, clap::Args)]

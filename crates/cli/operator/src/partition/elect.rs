@@ -11,10 +11,11 @@ use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
 use kafka_protocol::messages::{ElectLeadersRequest, TopicName};
 use metadata::controller::Election;
 use serde::Serialize;
+use units::count;
 
 use super::selection::Selection;
 use crate::survey::{Partition, Survey};
-use crate::table::{count, ids, or_dash, table};
+use crate::table::{ids, or_dash, table};
 use crate::{Common, Consent, Failure, Outcome, Verdict, note};
 
 #[derive(Debug, clap::Args)]

@@ -9,12 +9,12 @@ use std::time::Instant;
 use config::topic::loss::show_offsets;
 use kafka_client::Client;
 use serde::Serialize;
-use units::size;
+use units::{count, size};
 
 use super::throttle::Throttles;
 use crate::progress::{Copies, Copying, Left, Meter, Pace, Patience, WINDOW_MIN};
 use crate::survey::{Partition, Stored, Survey};
-use crate::table::{count, ids, or_dash, table};
+use crate::table::{ids, or_dash, table};
 use crate::{Common, Failure, Outcome, Verdict};
 
 #[derive(Debug, clap::Args)]

@@ -11,7 +11,7 @@ use kafka_client::Client;
 use metadata::controller::Election;
 use metadata::controller::balancer::{BalanceReport, MODE, Mode};
 use serde::Serialize;
-use units::size;
+use units::{count, size};
 
 use super::elect;
 use super::file::Target;
@@ -20,7 +20,7 @@ use super::requests::{assign, place};
 use super::throttle::{Limit, Throttle, Throttles, parse_limit};
 use crate::progress::{Left, Patience};
 use crate::survey::{self, Partition, Survey};
-use crate::table::{count, ids, or_dash, table};
+use crate::table::{ids, or_dash, table};
 use crate::{Common, Consent, Failure, Outcome, Verdict, note};
 
 #[derive(Debug, clap::Args)]

@@ -2,13 +2,13 @@
 
 use metadata::image::{PLACEMENT, Placement};
 use model::BrokerId;
+use units::count;
 
 use super::moves::Look;
 use super::reassign::{Balancer, Manner};
 use super::selection::Selection;
 use super::spread::spread;
 use crate::survey::{self, Partition};
-use crate::table::count;
 use crate::{Outcome, note};
 
 #[derive(Debug, clap::Args)]

@@ -16,11 +16,12 @@ use kafka_protocol::messages::{ApiVersionsRequest, OffsetForLeaderEpochRequest, 
 use metadata::controller::{Election, PartitionName};
 use metadata::image::ACTIVE_SITE;
 use serde::Serialize;
+use units::count;
 
 use super::steps;
 use crate::partition::elect;
 use crate::survey::{Partition, Survey};
-use crate::table::{count, ids, printable, table};
+use crate::table::{ids, printable, table};
 use crate::{Common, Consent, Failure, Outcome, Verdict};
 use offsets::{Lowered, Offsets};
 use writes::Writes;

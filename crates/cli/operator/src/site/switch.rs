@@ -10,6 +10,7 @@ use kafka_client::Client;
 use metadata::controller::Election;
 use metadata::image::{ACTIVE_SITE, PLACEMENT, Placement};
 use serde::Serialize;
+use units::count;
 
 use super::steps;
 use crate::broker::voters;
@@ -17,7 +18,7 @@ use crate::partition::elect;
 use crate::partition::moves::{Look, waits_for};
 use crate::progress::{Left, Patience};
 use crate::survey::{self, Partition, Survey};
-use crate::table::{count, ids};
+use crate::table::ids;
 use crate::{Common, Failure, Outcome, Verdict};
 
 #[derive(Debug, clap::Args)]

@@ -10,10 +10,10 @@ use kafka_client::{check, text};
 use kafka_protocol::messages::WriteTxnMarkersRequest;
 use kafka_protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
 use model::ProducerId;
-use operator::table::count;
 use operator::{Consent, Failure, Outcome, note};
 use serde_json::json;
 use takeover::topic;
+use units::count;
 
 use crate::Result;
 use crate::configs::alter_topics;
