@@ -5,6 +5,7 @@
 //!   the tests of the installed packages (`trial`) and of the image (`container`).
 
 mod container;
+mod frames;
 mod guided;
 mod machine;
 mod tree;
@@ -50,12 +51,13 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         Some(folder) => std::path::absolute(folder)?,
         None => build(options)?,
     };
+    ensure_packages(Need::Packages)?;
     for program in PROGRAMS {
         ensure!(binaries.join(program).is_file(), "{} has no {program}: build it first", binaries.display());
         let built = capture(&mut command(binaries.join(program), ["--version"]))?;
         ensure!(built.split(' ').nth(1) == Some(RELEASE), "{} is not release {RELEASE}: build it again", built.trim());
+        frames::check(&binaries.join(program))?;
     }
-    ensure_packages(Need::Packages)?;
     // Cargo.toml names this folder, so it does not follow CARGO_TARGET_DIR.
     let folder = workspace::empty_folder(workspace::root().join("target/packages"))?;
     let (deb, tarball) = (deb(&binaries, &folder, &version)?, tarball(&binaries, &folder, &version)?);
@@ -85,13 +87,15 @@ fn build(options: &Options) -> Result<PathBuf> {
     if options.guided {
         return guided::build(options.training_dir.as_deref());
     }
-    run_command(&mut dist_build(PROGRAMS))?;
+    run_command(&mut dist_build(PROGRAMS, &[]))?;
     Ok(workspace::target().join("dist"))
 }
 
-fn dist_build(programs: impl IntoIterator<Item = &'static str>) -> Command {
+fn dist_build(programs: impl IntoIterator<Item = &'static str>, compiler_flags: &[&str]) -> Command {
     let programs = programs.into_iter().flat_map(|program| ["--bin", program]);
-    cargo(["build", "--profile=dist", "--locked"].into_iter().chain(programs))
+    let mut build = cargo(["build", "--profile=dist", "--locked"].into_iter().chain(programs));
+    frames::set_flags(&mut build, compiler_flags);
+    build
 }
 
 fn deb(binaries: &Path, folder: &Path, version: &str) -> Result<PathBuf> {

@@ -28,7 +28,7 @@ pub(super) fn build(training_dir: Option<&Path>) -> Result<PathBuf> {
     let tools = Tools::find(&folder)?;
 
     let (dist, others) = (workspace::target().join("dist"), PROGRAMS.into_iter().filter(|name| *name != SERVER));
-    run(&mut dist_build(others.clone().chain(["measure"])))?;
+    run(&mut dist_build(others.clone().chain(["measure"]), &[]))?;
     for program in others {
         fs::copy(dist.join(program), folder.join(program)).context(program)?;
     }
@@ -85,10 +85,8 @@ impl Tools {
 
     /// Builds the server with further flags, and returns its path.
     fn server(&self, flags: &[&str]) -> Result<PathBuf> {
-        let given = std::env::var("RUSTFLAGS").unwrap_or_default();
-        let flags = Vec::from_iter(given.split_whitespace().chain(flags.iter().copied())).join("\x1f");
         // With a named target, the flags do not reach build scripts and macros, and the unguided server stays.
-        run(dist_build([SERVER]).args(["--target", &self.host]).env("CARGO_ENCODED_RUSTFLAGS", flags))?;
+        run(dist_build([SERVER], flags).args(["--target", &self.host]))?;
         Ok(workspace::target().join(&self.host).join("dist").join(SERVER))
     }
 }
