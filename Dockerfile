@@ -18,6 +18,7 @@ RUN apt-get update \
     && install -d -o chronik -g chronik -m 0750 /var/lib/chronik
 COPY --from=build /source/target/dist/chronik-server /source/target/dist/chronik-bench \
     /source/target/dist/chronik-log /source/target/dist/chronik /usr/bin/
+COPY LICENSE packaging/LICENSE.inferno /usr/share/doc/chronik/
 USER 10001:10001
 # Published ports do not reach the container's loopback interface.
 ENV CHRONIK_DATA_DIR=/var/lib/chronik CHRONIK_BIND_ADDR=0.0.0.0 CHRONIK_ADMIN_BIND_ADDR=0.0.0.0

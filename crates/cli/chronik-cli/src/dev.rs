@@ -19,11 +19,11 @@ use operator::{Outcome, Verdict, note};
 use rustix::process::{Signal, set_parent_process_death_signal};
 
 use crate::Result;
+use crate::process::{SERVER, installed_server};
 use crate::profile::{self, DEV, DevProfile, at};
 use crate::stop::Stop;
 use crate::terminal::{say, table};
 
-const SERVER: &str = "chronik-server";
 const START_TIME_MAX: Duration = Duration::from_secs(120);
 const PAUSE: Duration = Duration::from_millis(50);
 
@@ -134,9 +134,8 @@ impl Args {
                     &format!(" --raft-addr 127.0.0.1:{} --peers {} --bootstrap", port + PEER_OFFSET, peers.join(","));
             }
         }
-        let beside = std::env::current_exe().map(|path| path.with_file_name(SERVER)).ok().filter(|path| path.exists());
-        let (mut command, log) =
-            (Command::new(beside.unwrap_or(SERVER.into())), folder.join(format!("broker-{id}.log")));
+        let log = folder.join(format!("broker-{id}.log"));
+        let mut command = Command::new(installed_server());
         command.args(flags.split(' ')).args(self.set.iter().flat_map(|setting| ["--set", setting])).current_dir(folder);
         command
             .env_clear()

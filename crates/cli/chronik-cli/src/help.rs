@@ -29,7 +29,7 @@ Cluster   health         says what is wrong, and what to do
           balance        plan, mode
           site           switch, fail-over
 Set up    take-over      copy, status, group, promote, verify, users
-          init-secure, convert, completions
+Tools     init-secure, convert, completions, flamegraph, bug-report
 
 `chronik COMMAND --help` has flags and examples; `--version` names the build.
 ";

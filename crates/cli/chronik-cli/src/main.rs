@@ -7,14 +7,18 @@
 
 mod acl;
 mod broker;
+mod bug_report;
 mod config;
 mod configs;
 mod consume;
 mod dev;
+mod flamegraph;
 mod group;
 mod help;
 mod log_level;
+mod output_file;
 mod position;
+mod process;
 mod produce;
 mod profile;
 mod quota;
@@ -85,6 +89,10 @@ enum Task {
     Broker(broker::Task),
     #[command(flatten)]
     Operator(operator::Task),
+    /// Draws where a broker on this machine spends its CPU time, with perf (exit code 3 if many stacks are broken)
+    Flamegraph(flamegraph::Args),
+    /// Collects what a bug report needs into one file, without secrets or records
+    BugReport(bug_report::Args),
     /// Prints the script with which a shell completes commands and flags
     Completions {
         /// The shell
@@ -109,6 +117,8 @@ impl Task {
             Task::Broker(task) => task.run(),
             Task::TakeOver(task) => task.run(),
             Task::Operator(task) => task.run(),
+            Task::Flamegraph(args) => flamegraph::run(&args),
+            Task::BugReport(args) => bug_report::run(&args),
             Task::Completions { shell } => terminal::say(program::completions(help::command(), shell)),
         }
     }

@@ -47,3 +47,28 @@ fn a_profile_is_private_and_its_login_goes_to_no_other_address() {
     assert!(run("profile save c").1.contains("there is no profile a"));
     assert_eq!(["profile use b", "profile save c"].map(|it| run(it).0), [0, 0]);
 }
+
+#[test]
+fn a_bug_report_keeps_a_log_without_its_secrets_and_lists_what_it_lacks() {
+    let folder = tempfile::tempdir().unwrap();
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let log = [
+        "+ export AWS_SECRET_ACCESS_KEY=hush",
+        "+ chronik-server --set ssl.key.password=hush",
+        "https://ann:hush@store",
+        "-----BEGIN PRIVATE KEY-----\nhush\n-----END PRIVATE KEY-----",
+        "FATAL chronik::server: last \x1b words",
+    ];
+    fs::write(folder.path().join("log"), log.join("\n")).unwrap();
+    fs::write(folder.path().join("segment"), "\0\x02 chronik hush").unwrap();
+    fs::write(folder.path().join("users"), "ann:hush").unwrap();
+    let flags = "-o report --config none --log log --log segment --log users --timeout 1";
+    let (code, said) = chronik(folder.path(), &format!("bug-report {flags} -b {}", silent.local_addr().unwrap()));
+    assert_eq!(code, 0, "{said}");
+    let lacking = said.split_once("It lacks:").unwrap().1;
+    assert!(["a broker on", "log segment", "log users", "health"].iter().all(|it| lacking.contains(it)), "{said}");
+    let path = folder.path().join("report");
+    let report = fs::read_to_string(&path).unwrap();
+    assert!(report.contains(r"last \u{1b} words") && !report.contains("hush"), "{report}");
+    assert_eq!(path.metadata().unwrap().permissions().mode() & 0o777, 0o600);
+}

@@ -18,7 +18,7 @@ pub struct Common {
     bootstrap_server: Vec<String>,
     /// How long to go on without progress, retries included
     #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = units::duration_within(1..=86_400))]
-    timeout: Duration,
+    pub timeout: Duration,
     /// A client's properties file with the settings for TLS and SASL, in Java's or librdkafka's form
     #[arg(long, value_name = "FILE", value_parser = |path: &str| Settings::read(path.as_ref()))]
     command_config: Option<Settings>,

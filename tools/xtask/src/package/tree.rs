@@ -10,9 +10,10 @@ use project::workspace;
 use super::PROGRAMS;
 
 /// Files and folders of the repository, and where they go.
-const COPIED: [(&str, &str); 6] = [
+const COPIED: [(&str, &str); 7] = [
     ("README.md", "share/doc/chronik/README.md"),
     ("LICENSE", "share/doc/chronik/LICENSE"),
+    ("packaging/LICENSE.inferno", "share/doc/chronik/LICENSE.inferno"),
     ("docs", "share/doc/chronik/docs"),
     ("monitoring", "share/chronik/monitoring"),
     ("packaging/seccomp.json", "share/chronik/seccomp.json"),
@@ -68,4 +69,19 @@ fn write(path: &Path, text: &str) -> Result<()> {
 
 fn create_parent(path: &Path) -> Result<()> {
     fs::create_dir_all(path.parent().expect("it lies in the tree")).with_context(|| path.display().to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_notice_of_inferno_names_the_version_in_use_and_is_shipped() {
+        let notice = "packaging/LICENSE.inferno";
+        let lock = workspace::read("Cargo.lock").unwrap();
+        let version = lock.split_once("name = \"inferno\"").unwrap().1.split('"').nth(1).unwrap();
+        assert!(workspace::read(notice).unwrap().contains(&format!("inferno {version},")), "update {notice}");
+        assert!(COPIED.iter().any(|(source, _)| *source == notice));
+        assert!(workspace::read("Dockerfile").unwrap().contains(notice));
+    }
 }

@@ -1,0 +1,230 @@
+//! Samples the stacks of running brokers with `perf`.
+//!
+//! *Invariants*: perf and its data end with this process, however that ends: perf stops when its input closes, and its
+//! file has no name.
+//! *Why the event `cpu-clock`*: it is a timer, so it works without hardware counters, as in most virtual machines.
+
+use std::fs::{self, File};
+use std::io::{self, BufReader, ErrorKind, Read};
+use std::os::fd::AsRawFd;
+use std::os::unix::process::CommandExt;
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+use std::{fmt, thread};
+
+use operator::note;
+
+use super::stacks::Stacks;
+use super::{list, symbols};
+use crate::process::BrokerProcess;
+use crate::profile::at;
+use crate::stop::Stop;
+
+/// perf fails if a thread ends while it attaches, and the kernel's workers come and go.
+const ATTACH_ATTEMPTS: usize = 20;
+const PAUSE: Duration = Duration::from_millis(50);
+const MISSING: &str = "perf is not installed: install the package linux-perf (Debian), linux-tools-$(uname -r) \
+                       (Ubuntu) or perf (others). For a broker in a container, run this command on the host";
+
+#[derive(Clone, Copy, clap::ValueEnum)]
+pub(super) enum Unwinding {
+    /// Follows frame pointers
+    Fp,
+    /// Copies 64 KiB of stack with each sample, for a build without frame pointers
+    Dwarf,
+}
+
+impl Unwinding {
+    fn flag(self) -> &'static str {
+        match self {
+            Self::Fp => "--call-graph=fp",
+            // The most stack that the kernel copies. Futures lie on the stack, so frames are large.
+            Self::Dwarf => "--call-graph=dwarf,65528",
+        }
+    }
+
+    /// Keeps the data of busy shards to a few hundred megabytes. The frequency is odd, so that the samples do not keep
+    /// step with the broker's timers.
+    fn frequency_hz(self, shards: u32, duration: Duration) -> u32 {
+        let shard_seconds = f64::from(shards) * duration.as_secs_f64();
+        let within = |samples_max: f64| (samples_max / shard_seconds) as u32 | 1;
+        match self {
+            Self::Fp => within(200_000.0).min(997),
+            Self::Dwarf => within(5_000.0).min(199),
+        }
+    }
+
+    pub(super) fn remedy(self) -> &'static str {
+        match self {
+            Self::Fp => "this build lacks frame pointers or symbols. Try --call-graph dwarf, or upgrade the broker",
+            Self::Dwarf => "use a build with frame pointers and symbols, as in the packages, and --call-graph fp",
+        }
+    }
+}
+
+/// What to sample, and how.
+pub(super) struct Sampling {
+    brokers: Vec<BrokerProcess>,
+    shard: Option<u32>,
+    unwinding: Unwinding,
+    duration: Duration,
+    pub(super) frequency_hz: u32,
+}
+
+pub(super) struct Recording {
+    pub(super) data: File,
+    pub(super) length: Duration,
+}
+
+impl Sampling {
+    pub(super) fn new(
+        brokers: Vec<BrokerProcess>,
+        shard: Option<u32>,
+        unwinding: Unwinding,
+        duration: Duration,
+    ) -> Result<Sampling, String> {
+        if let Some(broker) = brokers.iter().find(|broker| shard >= Some(broker.shards())) {
+            let shards = units::count(broker.shards(), "shard");
+            return Err(format!("there is no such shard: process {} has {shards}, counted from 0", broker.pid));
+        }
+        let shards = brokers.iter().map(|broker| if shard.is_some() { 1 } else { broker.shards() }).sum();
+        Ok(Sampling { brokers, shard, unwinding, duration, frequency_hz: unwinding.frequency_hz(shards, duration) })
+    }
+
+    /// Ends early on a signal, or when a broker ends.
+    pub(super) fn record(&self, stop: &Stop) -> Result<Recording, String> {
+        let data = tempfile::tempfile().map_err(at(&std::env::temp_dir()))?;
+        let mut perf = self.attach(&data)?;
+        note(format_args!("recording {self} for {}", units::time(self.duration.as_millis() as u64)));
+        let began = Instant::now();
+        while began.elapsed() < self.duration && !stop.is_asked() && matches!(perf.try_wait(), Ok(None)) {
+            thread::sleep(PAUSE);
+            if let Some(ended) = self.brokers.iter().find(|broker| !broker.is_running()) {
+                note(format_args!("process {} has ended", ended.pid));
+                break;
+            }
+        }
+        let length = began.elapsed();
+        let ended = perf.wait_with_output().map_err(cannot_run)?;
+        let said = String::from_utf8_lossy(&ended.stderr);
+        // perf ends itself with a signal when the last sampled thread has ended.
+        if ended.status.code().is_some_and(|code| code != 0) {
+            return Err(explain(&said));
+        }
+        // On a busy machine perf may drop samples.
+        said.lines().filter(|line| line.contains("lost")).for_each(|line| note(format_args!("perf: {line}")));
+        Ok(Recording { data, length })
+    }
+
+    /// Returns once perf records. It goes on until its input is closed.
+    fn attach(&self, data: &File) -> Result<Child, String> {
+        let mut said = String::new();
+        for _ in 0..ATTACH_ATTEMPTS {
+            // perf would try to rename a file that has content.
+            data.set_len(0).map_err(cannot_run)?;
+            let mut perf = self.recorder(data).spawn().map_err(cannot_run)?;
+            if perf.stdout.as_mut().expect("it is piped").read_exact(&mut [0]).is_ok() {
+                return Ok(perf);
+            }
+            said = String::from_utf8_lossy(&perf.wait_with_output().map_err(cannot_run)?.stderr).into();
+            if remedy(&said).is_some() {
+                break;
+            }
+        }
+        Err(explain(&said))
+    }
+
+    fn recorder(&self, data: &File) -> Command {
+        let mut perf = perf("record");
+        // Without build ids, perf leaves no copy of each profiled program in the home directory.
+        perf.args(["--event=cpu-clock", "--no-buildid", "--no-buildid-cache", "--inherit", self.unwinding.flag()]);
+        perf.args(["--freq", &self.frequency_hz.to_string(), "--output", &path_of(data)]);
+        match self.shard {
+            Some(shard) => perf.arg("--tid").arg(list(self.brokers.iter().flat_map(|it| it.threads_of(shard)))),
+            None => perf.arg("--pid").arg(self.pids()),
+        };
+        perf.args(["--", "/bin/sh", "-c", "echo; read line; true"]);
+        // In a group of its own, perf does not get the terminal's Ctrl-C.
+        perf.stdin(Stdio::piped()).stderr(Stdio::piped()).process_group(0);
+        perf
+    }
+
+    pub(super) fn stacks_of(&self, recording: &Recording) -> Result<Stacks, String> {
+        let mut script = perf("script");
+        // Without the field `period`, each sample counts as one. Inlined functions are left out: perf 6.1 misses them
+        // with frame pointers, and otherwise puts their caller on top of them.
+        script.args(["--fields=comm,tid,time,event,ip,sym,dso", "--no-inline", "--input", &path_of(&recording.data)]);
+        let _links = symbols::redirect_if_replaced(&self.brokers, &mut script)
+            .map_err(|error| format!("cannot read the symbols of the replaced program: {error}"))?;
+        let mut perf = script.spawn().map_err(cannot_run)?;
+        let stacks = Stacks::fold(BufReader::new(perf.stdout.take().expect("it is piped")));
+        match perf.wait().map_err(cannot_run)? {
+            status if status.success() => stacks.map_err(|error| format!("cannot read perf's samples: {error}")),
+            status => Err(format!("perf script has failed ({status})")),
+        }
+    }
+
+    fn pids(&self) -> String {
+        list(self.brokers.iter().map(|broker| broker.pid))
+    }
+}
+
+impl fmt::Display for Sampling {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(shard) = self.shard {
+            write!(f, "shard {shard} of ")?;
+        }
+        write!(f, "process {}", self.pids())
+    }
+}
+
+fn perf(subcommand: &str) -> Command {
+    let mut perf = Command::new("perf");
+    // Some distributions let perf download symbols, which hangs behind a firewall.
+    perf.arg(subcommand).env_remove("DEBUGINFOD_URLS").env("LC_ALL", "C").stdout(Stdio::piped());
+    perf
+}
+
+/// The path by which another process opens a file without a name.
+fn path_of(file: &File) -> String {
+    format!("/proc/{}/fd/{}", std::process::id(), file.as_raw_fd())
+}
+
+fn cannot_run(error: io::Error) -> String {
+    if error.kind() == ErrorKind::NotFound { MISSING.to_owned() } else { format!("cannot run perf: {error}") }
+}
+
+fn explain(said: &str) -> String {
+    remedy(said).unwrap_or_else(|| format!("perf record has failed: {}", said.trim()))
+}
+
+fn remedy(said: &str) -> Option<String> {
+    let says = |sign| said.to_lowercase().contains(sign);
+    // Ubuntu's `perf` is a script that looks for the build of the running kernel.
+    if says("perf not found") {
+        Some(MISSING.to_owned())
+    } else if says("no space left") {
+        Some(format!("{} has no space for the samples: name another folder in TMPDIR", std::env::temp_dir().display()))
+    } else if ["perf_event_paranoid setting", "permission", "not permitted", "not implemented"].into_iter().any(says) {
+        let level = fs::read_to_string("/proc/sys/kernel/perf_event_paranoid");
+        Some(format!(
+            "the kernel does not let this user sample the broker (kernel.perf_event_paranoid is {})\n\
+             Run this with sudo, or as the broker's user after `sudo sysctl kernel.perf_event_paranoid=1`.\n\
+             For a broker in a container, run it on the host.",
+            level.as_deref().map_or("unknown", str::trim)
+        ))
+    } else {
+        None
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn many_shards_are_sampled_less_often() {
+        let frequency = |shards| Unwinding::Fp.frequency_hz(shards, Duration::from_secs(10));
+        assert_eq!([1, 16, 128, 100_000].map(frequency), [997, 997, 157, 1]);
+    }
+}
