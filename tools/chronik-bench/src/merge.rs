@@ -146,7 +146,7 @@ fn cluster(run: &Run) -> Cluster {
 fn text(run: &Run) -> String {
     let mut lines = vec![format!("{}: {}", run.case.name_or("merged"), run.setup.join(", "))];
     if let Some(verdict) = &run.figures.bottleneck {
-        lines.push(format!("Bottleneck: {}", verdict.headline));
+        lines.push(verdict.headline.clone());
         lines.extend(verdict.evidence.iter().chain(&verdict.unknown).map(|sentence| format!("- {sentence}")));
     }
     lines.join("\n  ") + "\n"

@@ -28,7 +28,10 @@ pub(crate) fn render(results: &Results, origin: &Origin) -> String {
         style::SHEET
     );
     put_troubles(&mut html, results);
-    findings::put_answers(&mut html, results);
+    match results.answers.is_empty() {
+        true => findings::put_bottlenecks(&mut html, results),
+        false => findings::put_answers(&mut html, results),
+    }
     tables::put_spreads(&mut html, results);
     let charts = Charts::of(results);
     if results.runs.len() > 1 {

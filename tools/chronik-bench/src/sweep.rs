@@ -50,9 +50,9 @@ pub(crate) fn run(options: &Options, arguments: &[String]) -> Result<bool> {
         output.add_line(&run)?;
         return Ok(run.figures.is_clean());
     }
-    let clusters = clusters(&options_at(arguments, &points[0])?)?;
-    let mut sweep = Sweeper { arguments, output, results: Results { clusters, ..Results::default() } };
-    let outcome = sweep.measure_all(options, &points);
+    let clusters = clusters(&options_at(options, arguments, &points[0])?)?;
+    let mut sweep = Sweeper { options, arguments, output, results: Results { clusters, ..Results::default() } };
+    let outcome = sweep.measure_all(&points);
     sweep.results.early_end = outcome.as_ref().err().map(|error| crate::without_secrets(error, options));
     let finished = sweep.output.finish(&sweep.results);
     outcome.and(finished).map(|()| sweep.results.is_success())
@@ -69,9 +69,9 @@ fn points(options: &Options, arguments: &[String]) -> Result<Vec<Vec<Setting>>> 
     }
     let mut servers = Vec::new();
     for point in &points {
-        servers.push(options_at(arguments, point)?.bootstrap_servers);
+        servers.push(options_at(options, arguments, point)?.bootstrap_servers);
         if options.study.max_p99.is_some() {
-            let step = options_at(arguments, &[&[Setting::rate(1.0)], &point[..]].concat())
+            let step = options_at(options, arguments, &[&[Setting::rate(1.0)], &point[..]].concat())
                 .context("--max-p99 needs a load that can have a --rate")?;
             ensure!(step.records.is_none(), "--max-p99 needs steps of a fixed time: give --duration, not --records");
         }
@@ -82,11 +82,14 @@ fn points(options: &Options, arguments: &[String]) -> Result<Vec<Vec<Setting>>> 
 }
 
 /// The checked options of the command line with `settings` appended.
-fn options_at(arguments: &[String], settings: &[Setting]) -> Result<Options> {
+fn options_at(typed: &Options, arguments: &[String], settings: &[Setting]) -> Result<Options> {
+    let checked = |options: Options| options.check().map(|()| options);
+    if settings.is_empty() {
+        // Parsing reads the files that flags name, and a pipe can be read only once.
+        return checked(typed.clone());
+    }
     let appended = Vec::from_iter(settings.iter().map(Setting::to_string));
-    let options = Options::from_arguments(&[arguments, &appended].concat());
-    let checked = options.and_then(|options| options.check().map(|()| options));
-    if appended.is_empty() { checked } else { checked.context(appended.join(" ")) }
+    Options::from_arguments(&[arguments, &appended].concat()).and_then(checked).context(appended.join(" "))
 }
 
 /// Contacts every target. Without `--target`, the bootstrap servers are the only one, and its name.
@@ -111,17 +114,18 @@ fn turns(steps: usize, clusters: usize) -> impl Iterator<Item = (usize, usize)> 
 
 /// A sweep in progress.
 struct Sweeper<'a> {
+    options: &'a Options,
     arguments: &'a [String],
     output: Output,
     results: Results,
 }
 
 impl Sweeper<'_> {
-    fn measure_all(&mut self, options: &Options, points: &[Vec<Setting>]) -> Result<()> {
-        let study = &options.study;
+    fn measure_all(&mut self, points: &[Vec<Setting>]) -> Result<()> {
+        let study = &self.options.study;
         self.results.early_end = Some("chronik-bench was killed, or is still running".to_owned());
         for (step, cluster) in turns(points.len() * usize::from(study.repeat), self.results.clusters.len()) {
-            let target = options.targets.get(cluster).map(|target| target.name.clone());
+            let target = self.options.targets.get(cluster).map(|target| target.name.clone());
             let case = Case { target, swept: points[step % points.len()].clone() };
             match study.max_p99 {
                 Some(max_p99) => self.search(&case, max_p99)?,
@@ -135,7 +139,7 @@ impl Sweeper<'_> {
     }
 
     fn search(&mut self, case: &Case, max_p99: Duration) -> Result<()> {
-        let options = options_at(self.arguments, &case.swept)?;
+        let options = options_at(self.options, self.arguments, &case.swept)?;
         let max_p99_ms = max_p99.as_nanos() as f64 / 1e6;
         let mut search = Search::new(options.rate(), options.duration);
         let mut steps = Vec::new();
@@ -156,7 +160,7 @@ impl Sweeper<'_> {
     fn measure(&self, case: Case, max_p99_ms: Option<f64>) -> Result<Run> {
         interrupt::check()?;
         let target = &self.results.clusters[self.results.cluster_of(&case)].target;
-        let mut options = options_at(self.arguments, &case.swept)?;
+        let mut options = options_at(self.options, self.arguments, &case.swept)?;
         options.bootstrap_servers.clone_from(&target.bootstrap_servers);
         options.targets.retain(|other| other == target);
         let name = case.name_or(&target.name);

@@ -98,7 +98,9 @@ fn verdict(parts: &[Part]) -> Option<Verdict> {
     let is_agreed = verdicts().filter(|(_, verdict)| verdict.cause == first.cause).count() == parts.len();
     let mut sum = match is_agreed {
         true => Verdict { cause: first.cause, headline: first.headline.clone(), ..Verdict::default() },
-        false => Verdict { headline: "The load generators' findings differ.".to_owned(), ..Verdict::default() },
+        false => {
+            Verdict { headline: "The load generators disagree about the bottleneck.".to_owned(), ..Verdict::default() }
+        }
     };
     for (file, verdict) in verdicts() {
         let attributed = |sentence: &String| format!("{file}: {sentence}");

@@ -6,7 +6,7 @@ use super::{put_grid, tables};
 use crate::bottleneck::Verdict;
 use crate::clock;
 use crate::plot::{escaped, over_time};
-use crate::sweep::{Results, rounded};
+use crate::sweep::{Results, grouped, rounded};
 
 /// Three charts fit into a row.
 const TIME_CHART_WIDTH: f64 = 370.0;
@@ -27,14 +27,32 @@ pub(super) fn put_answers(html: &mut String, results: &Results) {
     }
 }
 
+/// Without a search, each target's fastest run says most about its limit.
+pub(super) fn put_bottlenecks(html: &mut String, results: &Results) {
+    for runs in grouped(&results.runs, |run| &run.case.target) {
+        let fastest = runs.iter().max_by(|one, other| one.figures.msgs_per_s.total_cmp(&other.figures.msgs_per_s));
+        let Some((run, verdict)) = fastest.and_then(|run| Some((run, run.figures.bottleneck.as_ref()?))) else {
+            continue;
+        };
+        let rank = if runs.len() > 1 { ", in the fastest run" } else { "" };
+        let heading =
+            format!("{}: {} {}{rank}", run.case.name_or("Result"), rounded(run.figures.msgs_per_s), run.unit());
+        let _ =
+            writeln!(html, "<div class=\"answer\"><h3>{}</h3>{}</div>", escaped(&heading), escaped(&verdict.headline));
+    }
+}
+
 pub(super) fn put_runs(html: &mut String, results: &Results) {
     html.push_str(
         "<h2>Each run over time, and its bottleneck</h2>\n<p>A record counts at the time of its answer, so a stall shows \
          as a dip in the throughput and then a peak in the latency.</p>\n",
     );
-    for (repeat, run) in results.cases().into_iter().flat_map(|runs| runs.into_iter().enumerate()) {
+    let runs = results.points().concat();
+    for (index, run) in runs.iter().enumerate() {
         let figures = &run.figures;
-        let is_quoted = repeat == 0 && results.answers.iter().any(|answer| answer.rests_on(&run.case));
+        // The last step at a rate is the one that has decided about it.
+        let is_last = runs.get(index + 1).is_none_or(|next| next.case != run.case);
+        let is_quoted = is_last && results.answers.iter().any(|answer| answer.rests_on(&run.case));
         let open =
             if is_quoted || figures.failed > 0 || results.runs.len() <= UNFOLDED_RUNS_MAX { " open" } else { "" };
         let name = escaped(&run.case.name_or("The run"));
@@ -43,7 +61,7 @@ pub(super) fn put_runs(html: &mut String, results: &Results) {
         let _ = writeln!(html, "<details{open}><summary title=\"{started}\"><strong>{name}</strong>: {gist}</summary>");
         put_grid(html, "charts narrow", TIME_CHART_WIDTH, &over_time(run));
         if let Some(verdict) = &figures.bottleneck {
-            let _ = writeln!(html, "<div><strong>Bottleneck:</strong> {}</div>", escaped(&verdict.headline));
+            let _ = writeln!(html, "<div>{}</div>", escaped(&verdict.headline));
             put_evidence(html, verdict);
         }
         html.push_str("</details>\n");

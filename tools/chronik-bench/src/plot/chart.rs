@@ -161,6 +161,14 @@ impl Chart {
         let dots =
             || self.points().filter_map(|point| Some((self.place(frame, point.x, point.y), point.mark.as_ref()?)));
         let mut labels = Labels::new(*frame, dots().map(|(place, _)| place));
+        for pair in self.lines.iter().flat_map(|line| line.points.windows(2)) {
+            if let [Some(from), Some(to)] = pair {
+                labels.avoid_line(self.place(frame, from.x, from.y), self.place(frame, to.x, to.y));
+            }
+        }
+        for (x, spread) in self.points().filter_map(|point| Some((point.x, point.mark.as_ref()?.spread?))) {
+            labels.avoid_line(self.place(frame, x, spread.min), self.place(frame, x, spread.max));
+        }
         for (place, mark) in dots() {
             let Some(label) = &mark.label else { continue };
             if let Some((x, y)) = labels.place(place, label) {

@@ -172,7 +172,10 @@ fn mark(runs: &[&Run]) -> Mark {
     hint.extend((runs.len() > 1).then(|| format!("median of {} runs", runs.len())));
     hint.extend(median(|figures| Some(figures.msgs_per_s)).map(|rate| format!("{rate} {}", runs[0].unit())));
     hint.extend([P50, P99].into_iter().filter_map(|(name, ms)| Some(format!("{name} {} ms", median(ms)?))));
-    Mark { label: None, spread: None, is_troubled: !troubles.is_empty(), hint: [hint, troubles].concat().join("; ") }
+    let troubled = runs.iter().filter(|run| !run.troubles().is_empty()).count();
+    // A search accepts a rate at which most steps have passed.
+    let is_troubled = if runs[0].max_p99_ms.is_some() { 2 * troubled >= runs.len() } else { troubled > 0 };
+    Mark { label: None, spread: None, is_troubled, hint: [hint, troubles].concat().join("; ") }
 }
 
 /// The value of the first swept flag, as typed.

@@ -1,6 +1,6 @@
 //! Places the labels of a chart's dots.
 //!
-//! Invariants: a label stays within the axes, and covers neither a dot nor another label. A label without room is left
+//! Invariants: a label stays within the axes, and covers no dot, line or other label. A label without room is left
 //!   out, as happens at saturation, where many runs reach the same rate. Its dot still has a hint.
 
 use super::chart::text_width;
@@ -40,14 +40,24 @@ impl Labels {
         Self { frame, taken: dots.map(|dot| Area::around(dot, RADIUS)).collect() }
     }
 
+    /// Keeps labels off a straight line.
+    pub(super) fn avoid_line(&mut self, from: (f64, f64), to: (f64, f64)) {
+        let pieces = (2.0 * (to.0 - from.0).hypot(to.1 - from.1) / RADIUS).ceil();
+        for share in (0..pieces as u32).map(|piece| f64::from(piece) / pieces) {
+            let x = from.0 + (to.0 - from.0) * share;
+            let y = from.1 + (to.1 - from.1) * share;
+            self.taken.push(Area { left: x, right: x, top: y, bottom: y });
+        }
+    }
+
     /// Takes a free place beside the dot, and returns its centre.
     pub(super) fn place(&mut self, (x, y): (f64, f64), label: &str) -> Option<(f64, f64)> {
         let half_width = text_width(label) / 2.0;
         let across = half_width + RADIUS + 1.0;
         let up = 2.0 * RADIUS + 1.0;
-        // Curves rise to the right, so the first two places are mostly clear of the line.
+        let beside = |y: f64| [(x - across, y), (x + across, y)];
         let places =
-            [(x - across, y - RADIUS), (x + across, y + RADIUS), (x, y - up), (x, y + up), (x + across, y - RADIUS)];
+            [[(x, y - up), (x, y + up)], beside(y), beside(y - RADIUS - 1.0), beside(y + RADIUS + 1.0)].concat();
         let is_free = |area: Area| self.frame.contains(&area) && !self.taken.iter().any(|taken| taken.overlaps(&area));
         let centre = places.into_iter().find(|centre| is_free(Area::around(*centre, half_width)))?;
         self.taken.push(Area::around(centre, half_width));
@@ -58,6 +68,13 @@ impl Labels {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_label_steps_aside_for_a_line() {
+        let mut labels = Labels::new(Area { left: 0.0, right: 99.0, top: 0.0, bottom: 99.0 }, [].into_iter());
+        labels.avoid_line((50.0, 50.0), (50.0, 0.0));
+        assert!(labels.place((50.0, 50.0), "1").unwrap().1 > 50.0);
+    }
 
     #[test]
     fn labels_of_crowded_dots_cover_nothing() {

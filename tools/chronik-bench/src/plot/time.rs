@@ -37,6 +37,6 @@ pub(crate) fn over_time(run: &Run) -> Vec<Chart> {
         charts.push(chart("Latency", "ms", Axis::logarithmic, lines, run.max_p99_ms.map(|ms| ("limit", ms))));
     }
     let failed = vec![line("failed", |interval| Some(interval.failed as f64))];
-    charts.push(chart("Failures", &format!("in {} s", timeline.interval_s), Axis::linear, failed, None));
+    charts.push(chart("Failures", &format!("failures in {} s", timeline.interval_s), Axis::linear, failed, None));
     charts
 }

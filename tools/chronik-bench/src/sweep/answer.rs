@@ -19,6 +19,8 @@ pub(crate) struct Answer {
     pub p50_ms: Option<f64>,
     pub p99_ms: Option<f64>,
     pub steps: usize,
+    /// Steps that failed although their rate was not above the answer.
+    pub noisy_steps: usize,
     /// False if the search has run out of steps, or was interrupted.
     pub is_complete: bool,
     /// The lowest higher rate at which a step has failed.
@@ -36,6 +38,7 @@ impl Answer {
         let rate = search.highest_passed();
         let (mut passed, mut failed): (Vec<&Run>, Vec<&Run>) = steps.iter().partition(|run| run.troubles().is_empty());
         passed.retain(|run| run.offered_per_s == rate);
+        let noisy_steps = failed.iter().filter(|run| run.offered_per_s <= rate).count();
         failed.retain(|run| run.offered_per_s > rate);
         failed.sort_by_key(|run| run.offered_per_s.map(f64::to_bits));
         let median = |figure: fn(&Figures) -> Option<f64>| {
@@ -51,6 +54,7 @@ impl Answer {
             p50_ms: median(|figures| figures.p50_ms),
             p99_ms: median(|figures| figures.p99_ms),
             steps: steps.len(),
+            noisy_steps,
             is_complete: search.next_rate().is_none(),
             failed_rate: failed.first().and_then(|run| run.offered_per_s),
             failed_because: failed.first().map(|run| run.troubles()).unwrap_or_default(),
@@ -79,6 +83,12 @@ impl Answer {
             Some(rate) => format!("At {} records/s: {}.", rounded(rate), self.failed_because.join("; ")),
             None => "No higher rate was tried, so the limit may be far higher.".to_owned(),
         });
+        if self.noisy_steps > 0 {
+            details.push(format!(
+                "{} at or below the answer failed, but passed twice when repeated. Confirm the rate with a long run.",
+                units::count(self.noisy_steps, "step")
+            ));
+        }
         if !self.is_complete {
             details.push(format!(
                 "The search is incomplete after {}. To finish it, start nearer with --rate, or raise --search-steps.",
@@ -86,7 +96,7 @@ impl Answer {
             ));
         }
         if let Some((rate, verdict)) = self.bottleneck_rate.zip(self.bottleneck.as_ref()) {
-            details.push(format!("Bottleneck at {} records/s: {}", rounded(rate), verdict.headline));
+            details.push(format!("The step at {} records/s reports: {}", rounded(rate), verdict.headline));
         }
         details
     }

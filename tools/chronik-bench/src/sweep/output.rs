@@ -57,10 +57,9 @@ impl Output {
         // Merged files and brokers' errors must not steer the terminal.
         let text = text.replace(|character: char| character.is_control() && character != '\n', "\u{fffd}");
         // Ctrl-C also ends a `tee` that reads this text, and the files must still be written.
-        let _ = match self.study.json.as_deref() {
-            Some(STANDARD_OUTPUT) => writeln!(io::stderr(), "{text}"),
-            _ => writeln!(io::stdout(), "{text}"),
-        };
+        if self.study.json.as_deref() == Some(STANDARD_OUTPUT) || writeln!(io::stdout(), "{text}").is_err() {
+            let _ = writeln!(io::stderr(), "{text}");
+        }
     }
 
     /// Writes a line of JSON, if `--json` asks for it.

@@ -40,7 +40,7 @@ impl Search {
             return Some(last);
         }
         // The first strides are short, because the user's rate is often close.
-        let stride = if self.steps.len() <= 2 { 2.0 } else { 4.0 };
+        let stride = if (0.4..2.5).contains(&(last / self.start_rate)) { 2.0 } else { 4.0 };
         match (self.highest_passed(), self.lowest_failed()) {
             (None, _) => {
                 let lowest = self.rates().fold(last, f64::min);

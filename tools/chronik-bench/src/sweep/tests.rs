@@ -15,7 +15,7 @@ fn parse(line: &str) -> (Options, Vec<String>) {
 }
 
 fn steps(options: &Options, arguments: &[String]) -> Result<Vec<Options>> {
-    points(options, arguments)?.iter().map(|point| options_at(arguments, point)).collect()
+    points(options, arguments)?.iter().map(|point| options_at(options, arguments, point)).collect()
 }
 
 /// The results of a command line with `--target`, on brokers that keep any rate.
@@ -24,7 +24,7 @@ pub(crate) fn results(line: &str) -> Results {
     let points = points(&options, &arguments).unwrap();
     let run = |(step, cluster): (usize, usize)| {
         let swept = points[step % points.len()].clone();
-        let options = Options { partitions: Some(4), ..options_at(&arguments, &swept).unwrap() };
+        let options = Options { partitions: Some(4), ..options_at(&options, &arguments, &swept).unwrap() };
         let msgs_per_s = options.rate().unwrap_or(12_345.6);
         let mut figures = Figures {
             msgs_per_s,
