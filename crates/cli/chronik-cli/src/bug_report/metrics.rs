@@ -4,7 +4,7 @@
 //! process may belong to another cluster than the login does.
 
 use std::error::Error;
-use std::io::{Read, Write};
+use std::io::{ErrorKind, Read, Write};
 use std::net::{IpAddr, SocketAddr, TcpStream};
 use std::time::Duration;
 
@@ -63,7 +63,10 @@ fn get(address: SocketAddr, certified: &str, settings: &Settings) -> Result<Stri
     stream.write_all(format!("GET /metrics HTTP/1.0\r\n{login}\r\n").as_bytes())?;
     stream.flush()?;
     let mut bytes = Vec::new();
-    let length = stream.take(PART_BYTES_MAX).read_to_end(&mut bytes).map_err(|error| format!("no answer: {error}"))?;
+    let length = stream.take(PART_BYTES_MAX).read_to_end(&mut bytes).map_err(|error| match error.kind() {
+        ErrorKind::WouldBlock => format!("no answer within {} s", SILENCE_MAX.as_secs()),
+        _ => error.to_string(),
+    })?;
     let response = String::from_utf8_lossy(&bytes);
     let (head, body) = response.split_once("\r\n\r\n").ok_or("the answer is not HTTP")?;
     let refusal = body.lines().next().unwrap_or_default();
