@@ -1,24 +1,33 @@
-//! The clients that send the load: librdkafka, or raw sockets. Both use the same load, recorder and ledger.
+//! The clients of a run: librdkafka, a model of Java's client, or raw sockets. All use the same load, recorder and ledger.
 //!
-//! Invariants: all clients connect before the measurement window is set, so connection setup is not measured.
+//! Invariants: all clients are made before the measurement window is set, so their setup is not measured.
 //! Not here: when to send (`load`), what counts (`figures`).
 
+mod connection;
+pub(crate) mod consumer;
+mod java_like;
 pub(crate) mod librdkafka;
-pub(crate) mod raw;
+mod raw;
+mod source;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::Result;
 use kafka_client::Settings;
 use kafka_client::wire::Wire;
 
 use crate::audit::Ledger;
+use crate::clock::{nanoseconds, now_ns};
 use crate::figures::SharedRecorder;
 use crate::load::{Load, Window};
 use crate::options::{ClientKind, Options};
-use crate::payload::{BODIES_DEFAULT, Payloads};
-use crate::topic::Topic;
+use crate::payload::Payloads;
+use crate::topic::Topics;
+use crate::traffic::Traffic;
 
+/// How long a client keeps waiting for responses after `--timeout` is over.
+const DRAIN_GRACE: Duration = Duration::from_secs(5);
 pub(crate) const CLIENT_ID: &str = "chronik-bench";
 
 /// Connects to the first of `host:port,...` that answers, for occasional requests.
@@ -38,38 +47,57 @@ pub(crate) fn explain(error: anyhow::Error, options: &Options) -> anyhow::Error 
 
 pub(crate) struct Plan {
     pub options: Options,
-    pub topic: Topic,
+    pub topics: Topics,
     pub payloads: Payloads,
     /// Random id that marks this run's records.
     pub run: u32,
 }
 
 impl Plan {
-    pub(crate) fn new(options: &Options, topic: Topic) -> Self {
-        let bodies = match options.client {
-            ClientKind::Raw => raw::bodies(options),
-            ClientKind::Librdkafka => BODIES_DEFAULT,
-        };
-        let payloads = Payloads::new(options.seed, options.message_size, bodies, options.carries_identity());
-        Self { options: options.clone(), topic, payloads, run: rand::random() }
+    pub(crate) fn new(options: &Options, topics: Topics) -> Self {
+        let period = (options.client == ClientKind::Raw).then(|| raw::bodies(options));
+        Self { options: options.clone(), topics, payloads: Payloads::new(options, period), run: rand::random() }
+    }
+
+    /// The numbers of the producers that this thread serves.
+    fn producers_of(&self, thread: u32) -> impl Iterator<Item = u32> + use<> {
+        (thread..self.options.producers()).step_by(self.options.threads as usize)
+    }
+
+    /// Until when a client that stops sending now waits for its responses.
+    fn drain_deadline_ns(&self) -> u64 {
+        now_ns() + nanoseconds(self.options.timeout + DRAIN_GRACE)
     }
 }
 
+/// At the end of an open loop, counts the records that were due and never sent.
+fn count_unsent(load: &Load, recorder: &SharedRecorder) {
+    if let Load::Open(open) = load {
+        let mut recorder = recorder.lock();
+        let now_ns = now_ns();
+        open.clone().unsent().for_each(|due_ns| recorder.on_unsent(due_ns, now_ns));
+    }
+}
+
+/// The producers of one thread.
 pub(crate) enum Sender {
-    Librdkafka(librdkafka::Producer),
+    Librdkafka(librdkafka::Producers),
+    JavaLike(Box<java_like::Producers>),
     Raw(Box<raw::Client>),
 }
 
 pub(crate) struct Finished {
     /// Acknowledged records; empty unless the run is audited.
     pub ledger: Ledger,
+    pub traffic: Traffic,
     pub stopped_ns: u64,
 }
 
 impl Sender {
     pub(crate) fn connect(plan: &Arc<Plan>, thread: u32) -> Result<Self> {
         Ok(match plan.options.client {
-            ClientKind::Librdkafka => Self::Librdkafka(librdkafka::Producer::connect(plan, thread)?),
+            ClientKind::Librdkafka => Self::Librdkafka(librdkafka::Producers::connect(plan, thread)?),
+            ClientKind::JavaLike => Self::JavaLike(Box::new(java_like::Producers::connect(plan, thread)?)),
             ClientKind::Raw => Self::Raw(Box::new(raw::Client::connect(plan, thread)?)),
         })
     }
@@ -77,7 +105,8 @@ impl Sender {
     /// Sends until the load is done, then waits for the outstanding responses, with a timeout.
     pub(crate) fn run(self, load: Load, window: Window, recorder: &SharedRecorder) -> Result<Finished> {
         match self {
-            Self::Librdkafka(producer) => Ok(producer.run(load, window, recorder)),
+            Self::Librdkafka(producers) => producers.run(load, window, recorder),
+            Self::JavaLike(producers) => producers.run(load, recorder),
             Self::Raw(client) => client.run(load, recorder),
         }
     }

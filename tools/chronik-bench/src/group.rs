@@ -1,8 +1,7 @@
 //! Sends the requests of a consumer group's member: it joins, gets its assignment, and commits offsets.
 //!
-//! Invariants: a member reads no records. It needs no periodic heartbeats, because its session timeout is the longest
-//! that brokers allow.
-//! Not here: when members join and commit (`run::commit`, `run::rebalance`).
+//! Invariants: an error code of the coordinator stays a [`ResponseError`] within the error.
+//! Not here: when members join and commit (`run::commit`, `run::rebalance`, `client::java_like`).
 //! Why sending and receiving are separate functions: the response to a join comes only when the other members have
 //! joined, and one thread serves all members.
 
@@ -10,31 +9,35 @@ use std::collections::BTreeMap;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context, Result, bail, ensure};
+use bytes::Bytes;
 use kafka_client::group::Member;
-use kafka_client::wire::{Wire, error_name};
+use kafka_client::wire::{Wire, address};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{
-    FindCoordinatorRequest, JoinGroupRequest, OffsetCommitRequest, OffsetFetchRequest, SyncGroupRequest,
+    DeleteGroupsRequest, FindCoordinatorRequest, JoinGroupRequest, OffsetCommitRequest, OffsetCommitResponse,
+    OffsetFetchRequest, SyncGroupRequest,
 };
 use kafka_protocol::protocol::StrBytes;
 
-use crate::client::connect;
+use crate::client::{Plan, bootstrap, connect};
 use crate::options::Options;
-use crate::topic::Topic;
+use crate::topic::Topics;
+use crate::{interrupt, wait};
 
-/// The longest session timeout that brokers allow by default.
-const SESSION_TIMEOUT_MS: i32 = 1_800_000;
+/// The longest session timeout that brokers allow by default. A member with it needs no heartbeats.
+pub(crate) const LONGEST_SESSION_MS: i32 = 1_800_000;
 const REBALANCE_TIMEOUT_MS: i32 = 60_000;
 /// From version 4 on, a request may ask for several coordinators.
 const FIND_VERSION_MAX: i16 = 3;
 /// From version 4 on, a new member has to join twice.
 const JOIN_VERSION_MAX: i16 = 3;
 const SYNC_VERSION_MAX: i16 = 3;
-const HEARTBEAT_VERSION_MAX: i16 = 3;
+pub(crate) const HEARTBEAT_VERSION_MAX: i16 = 3;
 /// From version 8 on, a request may name several groups.
 const FETCH_VERSION_MAX: i16 = 7;
-const COMMIT_VERSION_MAX: i16 = 8;
+const DELETE_VERSION_MAX: i16 = 2;
+pub(crate) const COMMIT_VERSION_MAX: i16 = 8;
 const RETRY: Duration = Duration::from_millis(5);
 
 /// Open connections, by their address or comma-separated list of addresses.
@@ -67,27 +70,30 @@ impl Connections {
     }
 }
 
-/// The response arrives only after the other members have also joined.
-pub(crate) fn send_join(member: &Member, wire: &mut Wire, topic: &Topic) -> Result<()> {
-    let request = member.join_request(std::slice::from_ref(&topic.name), SESSION_TIMEOUT_MS, REBALANCE_TIMEOUT_MS)?;
-    wire.send_agreed(&request, JOIN_VERSION_MAX)
+pub(crate) fn check(what: &'static str, code: i16) -> Result<()> {
+    ResponseError::try_from_code(code).map_or(Ok(()), Err).context(what)
 }
 
-/// Receives the JoinGroup response, and sends SyncGroup. The group's leader deals the topic's partitions out in turn.
-pub(crate) fn send_sync_when_joined(member: &mut Member, wire: &mut Wire, topic: &Topic) -> Result<()> {
+/// The response arrives only after the other members have also joined.
+pub(crate) fn send_join(member: &Member, wire: &mut Wire, topics: &Topics, session_timeout_ms: i32) -> Result<()> {
+    wire.send_agreed(&member.join_request(&topics.names, session_timeout_ms, REBALANCE_TIMEOUT_MS)?, JOIN_VERSION_MAX)
+}
+
+/// Receives the JoinGroup response, and sends SyncGroup. The group's leader deals the partitions out in turn.
+pub(crate) fn send_sync_when_joined(member: &mut Member, wire: &mut Wire, topics: &Topics) -> Result<()> {
     let joined = wire.receive_last::<JoinGroupRequest>()?;
-    ensure!(joined.error_code == 0, "JoinGroup: {}", error_name(joined.error_code));
     member.on_joined(&joined);
-    let (partitions, count) = (topic.partitions() as i32, joined.members.len());
-    let shares = (0..).map(|first| vec![(&*topic.name, (first..partitions).step_by(count).collect())]);
-    let request = member.sync_request(joined.members.into_iter().map(|it| it.member_id).zip(shares))?;
+    check("JoinGroup", joined.error_code)?;
+    let count = joined.members.len();
+    let share = |first| topics.nest((first..topics.partitions()).step_by(count).map(|it| (it, ())), |index, ()| index);
+    let request = member.sync_request(joined.members.into_iter().map(|it| it.member_id).zip((0..).map(share)))?;
     wire.send_agreed(&request, SYNC_VERSION_MAX)
 }
 
-pub(crate) fn receive_sync(wire: &mut Wire) -> Result<()> {
+/// Returns the member's assignment.
+pub(crate) fn receive_sync(wire: &mut Wire) -> Result<Bytes> {
     let synced = wire.receive_last::<SyncGroupRequest>()?;
-    ensure!(synced.error_code == 0, "SyncGroup: {}", error_name(synced.error_code));
-    Ok(())
+    check("SyncGroup", synced.error_code).map(|()| synced.assignment)
 }
 
 /// Whether the group is rebalancing, so that the member must join again.
@@ -100,43 +106,85 @@ pub(crate) fn must_rejoin(member: &Member, wire: &mut Wire) -> Result<bool> {
     }
 }
 
-/// Commits this offset for each partition of the topic.
-pub(crate) fn send_commit(member: &Member, wire: &mut Wire, topic: &Topic, offset: i64) -> Result<()> {
-    let commits = (0..topic.partitions() as i32).map(|index| (&*topic.name, index, offset, Some(StrBytes::default())));
-    wire.send_agreed(&member.commit_request(commits), COMMIT_VERSION_MAX)
+/// `offsets` are sorted by partition.
+pub(crate) fn commit_request(
+    member: &Member,
+    topics: &Topics,
+    offsets: impl Iterator<Item = (u32, i64)>,
+) -> OffsetCommitRequest {
+    member.commit_request(offsets.map(|(partition, offset)| {
+        let (name, index) = topics.locate(partition);
+        (name, index, offset, Some(StrBytes::default()))
+    }))
 }
 
-/// Returns the first partition error in the response, if any.
-pub(crate) fn receive_commit(wire: &mut Wire) -> Result<Option<ResponseError>> {
-    let response = wire.receive_last::<OffsetCommitRequest>()?;
+/// The first error of a partition.
+pub(crate) fn commit_error(response: &OffsetCommitResponse) -> Option<ResponseError> {
     let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
-    Ok(partitions.find_map(|partition| ResponseError::try_from_code(partition.error_code)))
+    partitions.find_map(|partition| ResponseError::try_from_code(partition.error_code))
+}
+
+/// Commits this offset for each partition.
+pub(crate) fn send_commit(member: &Member, wire: &mut Wire, topics: &Topics, offset: i64) -> Result<()> {
+    let offsets = (0..topics.partitions()).map(|partition| (partition, offset));
+    wire.send_agreed(&commit_request(member, topics, offsets), COMMIT_VERSION_MAX)
+}
+
+pub(crate) fn receive_commit(wire: &mut Wire) -> Result<Option<ResponseError>> {
+    Ok(commit_error(&wire.receive_last::<OffsetCommitRequest>()?))
+}
+
+/// Creates a group whose members will start at these offsets.
+pub(crate) fn create(name: &str, plan: &Plan, start_offsets: &[i64]) -> Result<()> {
+    let member = Member::new(name);
+    let request = commit_request(&member, &plan.topics, (0..).zip(start_offsets.iter().copied()));
+    let mut connections = Connections::new(&plan.options);
+    wait::until(&format!("group {name} cannot commit"), || {
+        let coordinator = find_coordinator(&member, &plan.options, &mut connections)?;
+        match commit_error(&connections.to(&coordinator)?.call(&request, COMMIT_VERSION_MAX)?) {
+            None => Ok(Some(())),
+            Some(error) if error.is_retriable() => Ok(None),
+            Some(error) => bail!("group {name} cannot commit: {error}"),
+        }
+    })
+}
+
+/// Deletes a group that its members have left. Monitoring would otherwise report its lag for days.
+pub(crate) fn delete(name: &str, options: &Options) -> Result<()> {
+    let member = Member::new(name);
+    let request = DeleteGroupsRequest::default().with_groups_names(vec![member.group().clone()]);
+    let mut wire = connect(&coordinator(&member, &mut bootstrap(options)?)?, &options.login())?;
+    wire.call(&request, DELETE_VERSION_MAX)?.results.iter().try_for_each(|it| check("DeleteGroups", it.error_code))
+}
+
+/// Asks once for the address of the group's coordinator.
+pub(crate) fn coordinator(member: &Member, wire: &mut Wire) -> Result<String> {
+    let found = wire.call(&FindCoordinatorRequest::default().with_key(member.group().0.clone()), FIND_VERSION_MAX)?;
+    check("FindCoordinator", found.error_code).map(|()| address(&found.host, found.port))
 }
 
 /// Returns the address of the group's coordinator. Waits for up to `--timeout` until a broker serves the group.
 pub(crate) fn find_coordinator(member: &Member, options: &Options, connections: &mut Connections) -> Result<String> {
     let until = Instant::now() + options.timeout;
     loop {
-        match ask_for_coordinator(member, &options.bootstrap_servers, connections) {
-            Ok(Some(coordinator)) => return Ok(coordinator),
-            Ok(None) => {}
+        match ask_for_coordinator(member, &options.bootstrap_servers, connections).map_err(anyhow::Error::downcast) {
+            Ok(coordinator) => return Ok(coordinator),
+            Err(Ok(error)) => {
+                ensure!(ResponseError::is_retriable(&error), "group {}: {error}", member.group().as_str())
+            }
             // A broker is unreachable, but the error does not say which one, so drop all connections and reconnect.
-            Err(_) => *connections = Connections::new(options),
+            Err(Err(_)) => *connections = Connections::new(options),
         }
+        interrupt::check()?;
         ensure!(Instant::now() < until, "group {} has no coordinator", member.group().as_str());
         std::thread::sleep(RETRY);
     }
 }
 
-fn ask_for_coordinator(member: &Member, bootstrap: &str, connections: &mut Connections) -> Result<Option<String>> {
-    let request = FindCoordinatorRequest::default().with_key(member.group().0.clone());
-    let found = connections.to(bootstrap)?.call(&request, FIND_VERSION_MAX)?;
-    if found.error_code != 0 {
-        return Ok(None);
-    }
-    let coordinator = format!("{}:{}", found.host.as_str(), found.port);
+fn ask_for_coordinator(member: &Member, bootstrap: &str, connections: &mut Connections) -> Result<String> {
+    let coordinator = coordinator(member, connections.to(bootstrap)?)?;
     // The coordinator may still be loading the group; then this request fails.
     let request = OffsetFetchRequest::default().with_group_id(member.group().clone());
     let fetched = connections.to(&coordinator)?.call(&request, FETCH_VERSION_MAX)?;
-    Ok((fetched.error_code == 0).then_some(coordinator))
+    check("OffsetFetch", fetched.error_code).map(|()| coordinator)
 }

@@ -62,7 +62,7 @@ impl Load {
     /// Creates the part of the configured load that `thread` generates.
     pub(crate) fn new(options: &Options, window: Window, thread: u32) -> Self {
         let records = options.records.map_or(u64::MAX, |records| share(records, thread, options.threads));
-        match options.rate {
+        match options.rate() {
             Some(rate) => Self::Open(Open::new(rate, thread, options.threads, window, records)),
             None => {
                 let concurrency = share(options.concurrency(), thread, options.threads).max(1);
@@ -90,7 +90,7 @@ impl Load {
 
 /// Divides `count` among the threads and returns the share of `thread`. Shares differ by at most one, and sum to
 /// `count`.
-fn share(count: u64, thread: u32, threads: u32) -> u64 {
+pub(crate) fn share(count: u64, thread: u32, threads: u32) -> u64 {
     let (thread, threads) = (u64::from(thread), u64::from(threads));
     count / threads + u64::from(thread < count % threads)
 }

@@ -1,7 +1,7 @@
 //! chronik-bench: a benchmark that measures every Kafka-compatible broker in the same way.
 //!
 //! Owns: starting a sweep or a merge from the command line, and the exit status.
-//! Map: `options` -> `sweep` (one run or many) -> `run` -> `topic` -> `client` (librdkafka or raw), which asks
+//! Map: `options` -> `sweep` (one run or many) -> `run` -> `topic` -> `client` (one of three), which asks
 //!   `load` when to send and reports answers to `figures` -> `audit` -> `report`, `plot`, `page`. Modes for consumer
 //!   groups use `group` instead of `client`.
 //! Not here: anything specific to our own broker. This tool knows only Kafka's protocol.
@@ -37,13 +37,14 @@ mod sweep;
 mod sys;
 mod topic;
 mod traffic;
+mod wait;
 
 use std::process::ExitCode;
 
 use anyhow::Result;
-use clap::{CommandFactory, FromArgMatches};
+use clap::CommandFactory;
 
-use crate::options::{Options, Pair, Study};
+use crate::options::{Options, Study};
 
 /// Exit status when the run could not be started or finished.
 const EXIT_UNUSABLE: u8 = 2;
@@ -52,16 +53,23 @@ fn main() -> ExitCode {
     program::record_commit!();
     program::refuse_misplaced_secrets(Options::command);
     program::print_docs_if_asked(Options::command);
-    let mut command = Options::command();
-    if std::env::args_os().any(|word| word == "-h") {
-        command = command.override_help(options::SUMMARY);
+    let arguments = Vec::from_iter(std::env::args_os().map(|word| word.to_string_lossy().into_owned()));
+    let options = match Options::from_arguments(&arguments).map_err(anyhow::Error::downcast::<clap::Error>) {
+        Ok(options) => options,
+        Err(Ok(usage)) => usage.exit(),
+        Err(Err(error)) => {
+            eprintln!("chronik-bench: {error:#}");
+            return ExitCode::from(EXIT_UNUSABLE);
+        }
+    };
+    if let Some(text) = options.print_workload {
+        program::print_and_exit(text);
     }
-    let options = Options::from_arg_matches(&command.get_matches()).unwrap_or_else(|error| error.exit()).with_servers();
-    match execute(&options) {
+    match execute(&options, &arguments) {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::FAILURE,
         Err(error) => {
-            let error = without_secrets(&error, &options);
+            let error = format!("{error:#}");
             eprintln!("chronik-bench: {error}");
             if let Some(remedy) = report::missing_acls(&error, &options) {
                 eprintln!("chronik-bench: {remedy}");
@@ -72,18 +80,11 @@ fn main() -> ExitCode {
 }
 
 /// Returns whether the command has succeeded.
-fn execute(options: &Options) -> Result<bool> {
-    let arguments = Vec::from_iter(std::env::args());
+fn execute(options: &Options, arguments: &[String]) -> Result<bool> {
     if options.study.merge.is_empty() {
         interrupt::catch_signals();
-        return sweep::run(options, &arguments);
+        return sweep::run(options, arguments);
     }
-    Study::check_merge(&Options::command().try_get_matches_from(&arguments)?)?;
-    merge::run(&options.study, &arguments)
-}
-
-/// The text of an error. One about a setting that librdkafka refuses ends with its name and value.
-fn without_secrets(error: &anyhow::Error, options: &Options) -> String {
-    let hide = |error: String, pair: &Pair| error.replace(&format!("{} {}", pair.name, pair.value), &pair.to_string());
-    options.property.iter().fold(format!("{error:#}"), hide)
+    Study::check_merge(&Options::command().try_get_matches_from(arguments)?)?;
+    merge::run(&options.study, arguments)
 }

@@ -1,92 +1,45 @@
-//! The command line: every flag, its default, and which flags can be combined.
+//! The command line: every flag and its default.
 //!
-//! Owns: parsing, and checks across flags.
-//! Invariants: options that pass [`Options::check`] can be run; a flag that would have no effect is refused, never
-//!   ignored.
-//! Not here: the syntax of single values (`values`), the examples of `--help` (`help`).
+//! Invariants: options that pass [`Options::check`] can be run. Each setting is applied or refused, never ignored.
+//! Not here: the syntax of single values (`values`), which flags can be combined (`check`), how the command line, a
+//!   workload and librdkafka's properties become one set of options (`parse`), the examples of `--help` (`help`).
 //! Why a later flag overrides an earlier one: a sweep runs the same command line with the swept flag added at the end.
 
+mod check;
+mod choices;
 mod command_config;
 mod help;
+mod parse;
+pub(crate) mod properties;
 mod study;
 mod target;
 pub(crate) mod values;
+pub(crate) mod workload;
 
 use std::time::Duration;
 
-use anyhow::{Result, bail, ensure};
-use clap::{ArgAction, Parser, ValueEnum};
+pub(crate) use choices::{ClientKind, Compression, Mode, Partitioner};
+use clap::{ArgAction, Parser};
 use command_config::CommandConfig;
-pub(crate) use help::SUMMARY;
 use help::{ABOUT, EXAMPLES, LONG_ABOUT};
 use serde::Serialize;
 pub(crate) use study::Study;
 pub(crate) use target::{TARGETS_MAX, Target};
-pub(crate) use values::{Acks, Pair, SizeRange, Sweep};
+pub(crate) use values::{Acks, Pair, Rate, SizeRange, Sweep};
 
-const SERVER_DEFAULT: &str = "localhost:9092";
+use crate::payload::PayloadFile;
+
+pub(crate) const TOPIC_DEFAULT: &str = "chronik-bench";
 /// Number of partitions of a new topic if `--partitions` is not given.
 pub(crate) const PARTITIONS_DEFAULT: i32 = 4;
 /// Number of outstanding records in a closed loop if `--concurrency` is not given.
 pub(crate) const CONCURRENCY_DEFAULT: u64 = 128;
 /// Default of `--warm-up`, except in consume mode, which has no warm-up.
 const WARM_UP_DEFAULT: Duration = Duration::from_secs(2);
-/// Largest record batch that the raw client builds.
-const RAW_BATCH_BYTES_MAX: u64 = 64 << 20;
-
-/// What a run does.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize)]
-#[serde(rename_all = "kebab-case")]
-pub(crate) enum Mode {
-    /// Send records and await their acknowledgements.
-    Produce,
-    /// Read the topic from its start to its current end.
-    Consume,
-    /// Send records and read them at once; latency until received.
-    EndToEnd,
-    /// Commit offsets of consumer groups; each commit has one offset for each partition.
-    Commit,
-    /// Rebalance a consumer group; latency from the last member's join until every member has its assignment.
-    Rebalance,
-}
-
-/// The client that talks to the broker.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize)]
-#[serde(rename_all = "kebab-case")]
-pub(crate) enum ClientKind {
-    /// The library behind most languages' clients; uses as much CPU as real clients do.
-    Librdkafka,
-    /// Batches encoded once and sent over bare sockets; uses almost no CPU.
-    Raw,
-}
-
-/// Compression of record batches; librdkafka only.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize)]
-#[serde(rename_all = "kebab-case")]
-pub(crate) enum Compression {
-    /// No compression.
-    None,
-    /// gzip.
-    Gzip,
-    /// Snappy.
-    Snappy,
-    /// LZ4.
-    Lz4,
-    /// Zstandard.
-    Zstd,
-}
-
-impl Compression {
-    pub(crate) fn name(self) -> &'static str {
-        match self {
-            Self::None => "none",
-            Self::Gzip => "gzip",
-            Self::Snappy => "snappy",
-            Self::Lz4 => "lz4",
-            Self::Zstd => "zstd",
-        }
-    }
-}
+/// The defaults of Java's `batch.size`, `max.in.flight.requests.per.connection` and `auto.commit.interval.ms`.
+pub(crate) const JAVA_BATCH_BYTES: u64 = 16 << 10;
+pub(crate) const JAVA_IN_FLIGHT: u32 = 5;
+const COMMIT_INTERVAL_DEFAULT: Duration = Duration::from_secs(5);
 
 /// One run's settings, as typed and checked.
 #[derive(Clone, Debug, Parser, Serialize)]
@@ -115,7 +68,22 @@ pub(crate) struct Options {
     #[arg(long, value_name = "FILE")]
     #[serde(rename = "security", skip_serializing_if = "Option::is_none")]
     pub command_config: Option<CommandConfig>,
+    /// Brokers and login of a profile of `chronik`. No profile applies unless it is named here
+    #[arg(long, value_name = "NAME", value_parser = kafka_client::profiles::read, conflicts_with = "command_config")]
+    #[serde(skip)]
+    pub profile: Option<kafka_client::Settings>,
 
+    /// A built-in workload, or a TOML file whose keys are flags. Flags override it
+    #[arg(long, value_name = "NAME|FILE", long_help = workload::help(), help_heading = "What to run")]
+    pub workload: Option<String>,
+    /// Print a built-in workload, as a start for a file of your own
+    #[arg(long, value_name = "NAME", value_parser = workload::built_in, exclusive = true, help_heading = "What to run")]
+    #[serde(skip)]
+    pub print_workload: Option<&'static str>,
+    /// The workload's settings that do not apply beside the flags.
+    #[arg(skip)]
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub left_out: Vec<String>,
     /// What to do
     #[arg(long, value_enum, default_value = "produce", help_heading = "What to run")]
     pub mode: Mode,
@@ -138,66 +106,106 @@ pub(crate) struct Options {
     /// [default: 128]
     #[arg(long, value_name = "RECORDS", conflicts_with = "rate", help_heading = "What to run")]
     pub concurrency: Option<u64>,
-    /// Groups that commit offsets in turn, with one member each [default: as many as commits are outstanding]
-    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u64).range(1..=1_000_000), help_heading = "What to run")]
-    pub groups: Option<u64>,
-    /// Open loop: send this many records per second on a fixed schedule, however fast the broker answers
-    #[arg(long, value_name = "RECORDS/S", value_parser = values::rate, help_heading = "What to run")]
-    pub rate: Option<f64>,
+    /// Open loop: send so many records per second (or bytes of values: 10MB/s) on a fixed schedule, however fast the broker answers
+    #[arg(long, value_name = "RECORDS/S", help_heading = "What to run")]
+    pub rate: Option<Rate>,
     /// Client threads, each with its own producer (or consumer, or raw connections)
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=256), help_heading = "What to run")]
     pub threads: u32,
+    /// Producers, each with its own connections; they share the threads and the load [default: one for each thread]
+    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..=10_000), help_heading = "What to run")]
+    pub producers: Option<u32>,
     /// After the run, read everything back and check that every acknowledged record is at its offset, once and in order
     #[arg(long, help_heading = "What to run")]
     pub audit: bool,
 
-    /// Topic; created if missing
-    #[arg(long, default_value = "chronik-bench", help_heading = "Topic")]
+    /// Topic; created if missing. A workload without this flag uses a temporary topic, and deletes it
+    #[arg(long, default_value = TOPIC_DEFAULT, help_heading = "Topic")]
     pub topic: String,
-    /// Number of partitions; an existing topic must have exactly this many [default: 4 when created]
+    /// Whether each run adds a random suffix to the topic's name, and deletes that topic.
+    #[arg(skip)]
+    pub temporary_topic: bool,
+    /// Number of topics, named TOPIC-0, TOPIC-1 and so on; the producers divide them as far as that is even
+    #[arg(long, value_name = "COUNT", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=10_000), help_heading = "Topic")]
+    pub topics: u32,
+    /// Partitions of each topic; an existing topic must have exactly this many [default: 4 when created]
     #[arg(long, value_parser = clap::value_parser!(i32).range(1..=100_000), help_heading = "Topic")]
     pub partitions: Option<i32>,
-    /// Replicas of each partition; -1 leaves it to the broker
+    /// Replicas of each partition, which an existing topic must have; -1 leaves it to the broker
     #[arg(long, value_name = "COUNT", allow_negative_numbers = true, default_value_t = -1, help_heading = "Topic")]
     pub replication_factor: i16,
-    /// Topic configuration used on creation, e.g. min.insync.replicas=2 (repeatable)
-    #[arg(long, value_name = "NAME=VALUE", action = ArgAction::Append, help_heading = "Topic")]
+    /// A config of the topic, e.g. min.insync.replicas=2; an existing topic must have it (repeatable)
+    #[arg(long, value_name = "NAME=VALUE", value_parser = values::topic_config, action = ArgAction::Append, help_heading = "Topic")]
     pub topic_config: Vec<Pair>,
-    /// Delete the topic after the run
+    /// Delete the topic after the run; a terminal is asked first if the topic exists already
     #[arg(long, help_heading = "Topic")]
     pub delete_topic: bool,
 
     /// Bytes of each value: 256, 4KiB, or a range 100-1000 (uniform)
     #[arg(long, value_name = "BYTES", default_value = "256", help_heading = "Records and batches")]
     pub message_size: SizeRange,
+    /// Values that LZ4 and zstd shrink about so many times; 1 is random bytes [default: text like that of logs]
+    #[arg(long, value_name = "RATIO", value_parser = values::number_within(1.0..=50.0), help_heading = "Records and batches")]
+    pub compressibility: Option<f64>,
+    /// Your own values: a text file with one on each line, or a folder with one in each file
+    #[arg(long, value_name = "PATH", conflicts_with_all = ["message_size", "compressibility"], help_heading = "Records and batches")]
+    pub payload_file: Option<PayloadFile>,
+    /// Give each record one of so many keys, which chooses its partition as in Java [default: no keys]
+    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u64).range(1..=1 << 40), help_heading = "Records and batches")]
+    pub keys: Option<u64>,
+    /// The exponent of Zipf's law: 0 is even, and with 1 the first key is n times as frequent as the n-th
+    #[arg(long, value_name = "EXPONENT", default_value_t = 0.0, value_parser = values::number_within(0.0..=5.0), help_heading = "Records and batches")]
+    pub key_skew: f64,
+    /// The partition of a record without a key
+    #[arg(long, value_enum, default_value = "round-robin", help_heading = "Records and batches")]
+    pub partitioner: Partitioner,
     /// Acknowledgements to wait for: all (= -1, all in-sync replicas), 1 (the leader) or 0 (none)
     #[arg(long, default_value = "all", allow_negative_numbers = true, help_heading = "Records and batches")]
     pub acks: Acks,
-    /// How long librdkafka waits for a batch to fill
-    #[arg(long, value_name = "MS", default_value_t = 0.0, help_heading = "Records and batches")]
+    /// How long a producer waits for a batch to fill; Kafka's clients wait 5 ms by default
+    #[arg(long, value_name = "MS", default_value_t = 0.0, value_parser = values::milliseconds, help_heading = "Records and batches")]
     pub linger_ms: f64,
-    /// Largest batch that librdkafka builds [default: its own, 1000000]
-    #[arg(long, value_name = "BYTES", value_parser = values::bytes, help_heading = "Records and batches")]
+    /// Largest batch, before compression [default: librdkafka: 1000000; java-like: 16KiB]
+    #[arg(long, value_name = "BYTES", value_parser = units::parse_size, help_heading = "Records and batches")]
     pub batch_bytes: Option<u64>,
-    /// Compression by librdkafka
+    /// Compression by the producers
     #[arg(long, value_enum, default_value = "none", help_heading = "Records and batches")]
     pub compression: Compression,
     /// Idempotent producer: retries write no duplicate and keep the order
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true", action = ArgAction::Set, help_heading = "Records and batches")]
     pub idempotence: bool,
-    /// Requests in flight per connection [default: raw: limited only by --concurrency; librdkafka: its own]
+    /// Requests in flight per connection [default: raw: limited only by --concurrency; librdkafka: its own; java-like: 5]
     #[arg(long, value_name = "REQUESTS", value_parser = clap::value_parser!(u32).range(1..=1_000_000), help_heading = "Records and batches")]
     pub in_flight: Option<u32>,
     /// How long a record may wait for its acknowledgement before it counts as failed
     #[arg(long, value_name = "TIME", value_parser = values::duration, default_value = "30s", help_heading = "Records and batches")]
     #[serde(rename = "timeout_s", serialize_with = "values::seconds")]
     pub timeout: Duration,
-    /// Any other librdkafka setting (repeatable)
+    /// Any other setting of librdkafka's producers or consumers (repeatable)
     #[arg(long, value_name = "NAME=VALUE", action = ArgAction::Append, help_heading = "Records and batches")]
     pub property: Vec<Pair>,
-    /// Seed of the values' contents
+    /// Seed of the values and keys
     #[arg(long, default_value_t = 1, help_heading = "Records and batches")]
     pub seed: u64,
+
+    /// End-to-end: consumer groups, each of which reads every record and commits [default: consumers without a group].
+    /// Commit: groups that commit in turn, with one member each [default: as many as commits are outstanding]
+    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u64).range(1..=1_000_000), help_heading = "Consumers")]
+    pub groups: Option<u64>,
+    /// Members of each group, and readers of a backlog; each has a thread
+    #[arg(long, value_name = "COUNT", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=1000), help_heading = "Consumers")]
+    pub consumers: u32,
+    /// How often a member commits, without waiting for the answer; 0 is after every poll [default: 5s]
+    #[arg(long, value_name = "TIME", value_parser = values::duration, help_heading = "Consumers")]
+    #[serde(rename = "commit_interval_s", serialize_with = "values::optional_seconds")]
+    pub commit_interval: Option<Duration>,
+    /// Fetch with sessions, which librdkafka cannot [default: true for java-like]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", help_heading = "Consumers")]
+    pub fetch_sessions: Option<bool>,
+    /// First write so many bytes of values. Further consumers read them in the measured time, while the load goes on
+    #[arg(long, value_name = "BYTES", value_parser = units::parse_size, help_heading = "Consumers")]
+    #[serde(rename = "backlog_bytes")]
+    pub backlog: Option<u64>,
 
     /// Connections to each broker, per thread
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=10_000), help_heading = "Raw client")]
@@ -222,122 +230,51 @@ pub(crate) struct Options {
 }
 
 impl Options {
-    /// Parses a whole command line, with the program's name. A later flag overrides an earlier one.
-    pub(crate) fn from_arguments(arguments: &[String]) -> Result<Self> {
-        Ok(Self::try_parse_from(arguments)?.with_servers())
-    }
-
     /// The records per second of an open loop.
     pub(crate) fn rate(&self) -> Option<f64> {
-        self.rate
+        self.rate.map(|rate| match rate {
+            Rate::Records(records) => records,
+            Rate::Bytes(bytes) => bytes as f64 / self.mean_value_bytes(),
+        })
+    }
+
+    pub(crate) fn mean_value_bytes(&self) -> f64 {
+        match &self.payload_file {
+            Some(file) => file.mean_bytes(self.carries_identity()),
+            None => f64::from(self.message_size.min + self.message_size.max) / 2.0,
+        }
     }
 
     pub(crate) fn topic_names(&self) -> Vec<String> {
-        vec![self.topic.clone()]
-    }
-
-    /// Checks that the options are valid and compatible with each other. If not, the error explains why.
-    pub(crate) fn check(&self) -> Result<()> {
-        target::check(&self.targets)?;
-        ensure!(self.concurrency != Some(0), "--concurrency must be at least 1");
-        ensure!(self.records != Some(0), "--records must be at least 1");
-        ensure!(self.linger_ms >= 0.0 && self.linger_ms <= 900_000.0, "--linger-ms must be between 0 and 900000");
-        ensure!(!self.topic.is_empty() && self.topic.len() <= 249, "--topic must have 1 to 249 characters");
-        ensure!(self.timeout.as_secs_f64() * 1e3 > self.linger_ms, "--timeout must be longer than --linger-ms");
-        if self.carries_identity() {
-            let least = crate::payload::IDENTITY_BYTES as u32;
-            ensure!(
-                self.message_size.min >= least,
-                "--audit and --mode end-to-end mark every record: --message-size must be at least {least}"
-            );
-        }
-        if self.audit {
-            ensure!(self.mode != Mode::Consume, "--audit needs a run that produces");
-            ensure!(self.acks != Acks::None, "--audit needs acknowledgements: --acks all or 1");
-        }
-        ensure!(!self.idempotence || self.acks == Acks::All, "--idempotence needs --acks all");
-        match self.mode {
-            Mode::Consume => self.check_consume()?,
-            Mode::EndToEnd => {
-                ensure!(self.client == ClientKind::Librdkafka, "--mode end-to-end needs --client librdkafka");
-                ensure!(self.acks != Acks::None, "--mode end-to-end needs acknowledgements: --acks all or 1");
-            }
-            Mode::Commit | Mode::Rebalance => self.check_groups()?,
-            Mode::Produce => {}
-        }
-        ensure!(self.groups.is_none() || self.mode == Mode::Commit, "--groups is for --mode commit");
-        match self.client {
-            ClientKind::Raw => self.check_raw(),
-            ClientKind::Librdkafka => self.check_librdkafka(),
+        match self.topics {
+            1 => vec![self.topic.clone()],
+            topics => (0..topics).map(|number| format!("{}-{number}", self.topic)).collect(),
         }
     }
 
-    fn check_consume(&self) -> Result<()> {
-        ensure!(self.client == ClientKind::Librdkafka, "--mode consume needs --client librdkafka");
-        ensure!(
-            self.concurrency.is_none() && self.rate.is_none(),
-            "--mode consume has neither --concurrency nor --rate"
-        );
-        Ok(())
+    pub(crate) fn produces(&self) -> bool {
+        matches!(self.mode, Mode::Produce | Mode::EndToEnd)
     }
 
-    fn check_groups(&self) -> Result<()> {
-        ensure!(self.client == ClientKind::Raw, "--mode commit and --mode rebalance need --client raw");
-        ensure!(self.rate.is_none(), "--mode commit and --mode rebalance have no --rate");
-        let is_plain = self.threads == 1 && self.connections == 1 && self.in_flight.is_none() && !self.probe;
-        ensure!(
-            is_plain && self.records_per_request() == 1 && !self.audit,
-            "--mode commit and --mode rebalance send no records, and have a connection for each of --concurrency"
-        );
-        ensure!(
-            self.mode == Mode::Commit || self.concurrency() > 1,
-            "--mode rebalance needs two members at least: --concurrency 2"
-        );
-        Ok(())
+    /// Whether consumers are part of the load. Those of an audit are not.
+    pub(crate) fn consumes(&self) -> bool {
+        matches!(self.mode, Mode::Consume | Mode::EndToEnd) || self.backlog.is_some()
     }
 
-    fn check_raw(&self) -> Result<()> {
-        ensure!(self.compression == Compression::None, "--client raw sends its batches as they are: no --compression");
-        ensure!(!self.idempotence, "--client raw has no producer id: no --idempotence");
-        ensure!(self.linger_ms == 0.0, "--client raw does not wait for batches to fill: no --linger-ms");
-        ensure!(self.batch_bytes.is_none(), "--client raw: say --batch-records instead of --batch-bytes");
-        ensure!(self.property.is_empty(), "--property is for --client librdkafka");
-        let batch_bytes = u64::from(self.batch_records) * (u64::from(self.message_size.max) + 20);
-        ensure!(
-            batch_bytes <= RAW_BATCH_BYTES_MAX,
-            "a batch of {batch_bytes} bytes is more than {RAW_BATCH_BYTES_MAX}"
-        );
-        if self.probe {
-            let one = self.rate.is_none() && self.concurrency() == 1 && self.connections == 1 && self.threads == 1;
-            ensure!(one, "--probe needs --concurrency 1, one connection and one thread");
-            ensure!(self.acks != Acks::None, "--probe needs acknowledgements: --acks all or 1");
-        }
-        Ok(())
+    pub(crate) fn has_consuming_groups(&self) -> bool {
+        self.mode == Mode::EndToEnd && self.groups.is_some()
     }
 
-    fn check_librdkafka(&self) -> Result<()> {
-        let raw_only = [
-            (self.connections != 1, "connections"),
-            (self.batch_records != 1, "batch-records"),
-            (self.partitions_per_request != 1, "partitions-per-request"),
-            (self.probe, "probe"),
-        ];
-        for (given, flag) in raw_only {
-            if given {
-                bail!("--{flag} is for --client raw");
-            }
-        }
-        Ok(())
+    pub(crate) fn producers(&self) -> u32 {
+        self.producers.unwrap_or(self.threads)
     }
 
-    /// Takes the brokers from a flag, or else from `--command-config`, or else the default.
-    pub(crate) fn with_servers(mut self) -> Self {
-        self.bootstrap_servers = self.servers_alias.take().unwrap_or(self.bootstrap_servers);
-        if self.bootstrap_servers.is_empty() && self.targets.is_empty() {
-            let in_file = self.login().bootstrap_servers().join(",");
-            self.bootstrap_servers = if in_file.is_empty() { SERVER_DEFAULT.to_owned() } else { in_file };
-        }
-        self
+    pub(crate) fn commit_interval(&self) -> Duration {
+        self.commit_interval.unwrap_or(COMMIT_INTERVAL_DEFAULT)
+    }
+
+    pub(crate) fn fetch_sessions(&self) -> bool {
+        self.fetch_sessions.unwrap_or(self.client == ClientKind::JavaLike)
     }
 
     /// How every connection is secured.
@@ -379,4 +316,4 @@ impl Options {
 }
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

@@ -1,63 +1,26 @@
-//! Generates record values: text-like bytes, optionally starting with the record's identity.
+//! The values of records: generated or from a file, optionally starting with the record's identity.
 //!
-//! Invariants: a value depends only on the seed, the sizes and the record's identity, so that a reader can compute the
-//!   expected value.
-//! Why text: it compresses about as well as application logs. Random bytes would make every codec look useless, and
-//!   zeros would make every codec look far too good.
+//! Invariants: a value depends only on the options and the record's identity, so that a reader can compute the expected
+//!   value. Generated values do not repeat within a batch, where a codec would store them once.
+
+mod file;
+mod text;
 
 use bytes::Buf;
-use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+pub(crate) use file::PayloadFile;
 
-use crate::options::SizeRange;
+use crate::options::{Options, SizeRange};
 
 /// Size of the encoded identity at the start of a value.
 pub(crate) const IDENTITY_BYTES: usize = 28;
-/// Bodies are slices of a generated text. They start within its first `TEXT_BYTES` bytes.
-const TEXT_BYTES: usize = 256 << 10;
-/// Default number of distinct record bodies. The raw client computes its own number.
-pub(crate) const BODIES_DEFAULT: usize = 1024;
-
-const WORDS: [&str; 32] = [
-    "GET ",
-    "POST ",
-    "/api/v1/",
-    "orders/",
-    "items/",
-    "status=",
-    "200 ",
-    "404 ",
-    "503 ",
-    "user=",
-    "alice ",
-    "bob ",
-    "carol ",
-    "latency_ms=",
-    "region=",
-    "eu-west ",
-    "us-east ",
-    "retry ",
-    "timeout ",
-    "ok ",
-    "cart ",
-    "payment ",
-    "session=",
-    "trace=",
-    "bytes=",
-    "cache ",
-    "hit ",
-    "miss ",
-    "queue ",
-    "worker-",
-    "shard-",
-    "node-",
-];
+/// The text is longer than what a batch of this size, or of `--batch-bytes`, takes of it.
+const BATCH_BYTES_USUAL: u64 = 1 << 20;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Identity {
     /// Random id of the run that sent the record. Records of earlier runs have other ids.
     pub run: u32,
-    /// The partition that the record was sent to.
+    /// The partition that the record was sent to, numbered through all topics.
     pub partition: u32,
     /// The ordered stream that the record was sent on: one producer, or one raw connection.
     pub lane: u32,
@@ -92,85 +55,76 @@ impl Identity {
     }
 }
 
-#[derive(Clone)]
 pub(crate) struct Payloads {
-    text: Vec<u8>,
-    bodies: Vec<(u32, u32)>,
-    marked: bool,
+    source: Source,
+    is_marked: bool,
+    /// The raw client repeats so many values on every lane and partition.
+    period: Option<u64>,
+}
+
+enum Source {
+    /// Consecutive values are consecutive slices of the text.
+    Generated {
+        text: Vec<u8>,
+        sizes: SizeRange,
+    },
+    File(PayloadFile),
 }
 
 impl Payloads {
-    /// Generates `bodies` distinct bodies. If `marked`, each value begins with its record's identity.
-    pub(crate) fn new(seed: u64, sizes: SizeRange, bodies: usize, marked: bool) -> Self {
-        let mut random = SmallRng::seed_from_u64(seed);
-        let mut text = Vec::with_capacity(TEXT_BYTES + sizes.max as usize + 32);
-        while text.len() < TEXT_BYTES + sizes.max as usize {
-            text.extend_from_slice(WORDS[random.random_range(0..WORDS.len())].as_bytes());
-            if random.random_ratio(1, 3) {
-                text.extend_from_slice(format!("{:x} ", random.random::<u32>()).as_bytes());
-            }
-        }
-        let body = |_| (random.random_range(0..TEXT_BYTES as u32), random.random_range(sizes.min..=sizes.max));
-        let bodies = (0..bodies.max(1)).map(body).collect();
-        Self { text, bodies, marked }
+    pub(crate) fn new(options: &Options, period: Option<u64>) -> Self {
+        let generate = || {
+            let sizes = options.message_size;
+            // Each value takes the room of the largest, which is up to twice the mean.
+            let room = 2 * options.batch_bytes.unwrap_or(0).max(BATCH_BYTES_USUAL) + u64::from(sizes.max);
+            let bytes = if options.produces() { room as usize } else { 0 };
+            Source::Generated { text: text::generate(options.seed, options.compressibility, bytes), sizes }
+        };
+        let source = options.payload_file.clone().map_or_else(generate, Source::File);
+        Self { source, is_marked: options.carries_identity(), period }
     }
 
-    /// The value of the record with this sequence, before an identity is written into it.
-    pub(crate) fn body(&self, sequence: u64) -> &[u8] {
-        let (start, length) = self.bodies[(sequence % self.bodies.len() as u64) as usize];
-        &self.text[start as usize..start as usize + length as usize]
+    /// The value with this number, before an identity is written over its first bytes.
+    pub(crate) fn body(&self, number: u64) -> &[u8] {
+        match &self.source {
+            Source::File(file) => file.value(number, self.is_marked),
+            Source::Generated { text, sizes } => {
+                let room = sizes.max.max(1) as usize;
+                let start = number as usize % (text.len() / room) * room;
+                let length = u64::from(sizes.min) + scrambled(number) % u64::from(sizes.max - sizes.min + 1);
+                &text[start..][..length as usize]
+            }
+        }
+    }
+
+    fn body_of(&self, identity: &Identity) -> &[u8] {
+        let stream = u64::from(identity.lane) << 32 | u64::from(identity.partition);
+        self.body(match self.period {
+            Some(period) => identity.sequence % period,
+            None => identity.sequence.wrapping_add(scrambled(stream)),
+        })
     }
 
     /// Replaces the content of `value` with the record's whole value.
     pub(crate) fn fill(&self, identity: &Identity, value: &mut Vec<u8>) {
         value.clear();
-        value.extend_from_slice(self.body(identity.sequence));
-        if self.marked {
+        value.extend_from_slice(self.body_of(identity));
+        if self.is_marked {
             identity.write(value);
         }
     }
 
     /// Whether a value is as it was sent: it has the right length, and the right bytes after its identity.
     pub(crate) fn is_intact(&self, identity: &Identity, value: &[u8]) -> bool {
-        let body = self.body(identity.sequence);
+        let body = self.body_of(identity);
         value.len() == body.len() && value[IDENTITY_BYTES..] == body[IDENTITY_BYTES..]
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const WHO: Identity = Identity { run: 7, partition: 3, lane: 2, sequence: 12345, due_ns: 99 };
-
-    #[test]
-    fn a_value_holds_its_identity_and_reveals_any_changed_byte() {
-        let payloads = Payloads::new(1, SizeRange { min: 40, max: 90 }, 64, true);
-        let mut value = Vec::new();
-        payloads.fill(&WHO, &mut value);
-        assert_eq!(Identity::read(&value), Some(WHO));
-        assert!(payloads.is_intact(&WHO, &value));
-        for at in IDENTITY_BYTES..value.len() {
-            let mut damaged = value.clone();
-            damaged[at] ^= 1;
-            assert!(!payloads.is_intact(&WHO, &damaged));
-        }
-        assert!(!payloads.is_intact(&WHO, &value[..value.len() - 1]));
-        assert_eq!(Identity::read(&value[..IDENTITY_BYTES - 1]), None);
-    }
-
-    #[test]
-    fn sizes_cover_the_range_and_the_seed_determines_all_values() {
-        let range = SizeRange { min: 10, max: 20 };
-        let (one, same, other) = (
-            Payloads::new(1, range, 512, false),
-            Payloads::new(1, range, 512, false),
-            Payloads::new(2, range, 512, false),
-        );
-        let sizes: std::collections::BTreeSet<usize> = (0..512).map(|n| one.body(n).len()).collect();
-        assert_eq!(sizes, (10..=20).collect());
-        assert!((0..512).all(|n| one.body(n) == same.body(n)));
-        assert!((0..512).any(|n| one.body(n) != other.body(n)));
-        assert_eq!(one.body(3), one.body(515));
-    }
+/// Spreads neighbouring numbers over 32 bits (Fibonacci hashing).
+fn scrambled(number: u64) -> u64 {
+    number.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32
 }
+
+#[cfg(test)]
+mod tests;

@@ -2,20 +2,23 @@
 //!
 //! Invariants: the text says whether the raw client was used, and always contains failures and audit faults.
 
+pub(crate) mod settings;
+
 use std::fmt::Write as _;
 
-use crate::figures::Figures;
-use crate::options::{ClientKind, Mode, Options};
+use units::{count, thousands};
 
-/// How the report names the raw client.
-const RAW_NOTE: &str = "raw (pre-encoded batches over bare sockets; not what a real client gets)";
+use crate::figures::Figures;
+use crate::options::{ClientKind, Compression, Options};
+use crate::traffic::{Backlog, Traffic};
 
 /// The remedy, if `error` is a refusal by ACLs, in the protocol's spelling or in librdkafka's.
 pub(crate) fn missing_acls(error: &str, options: &Options) -> Option<String> {
     error.to_ascii_lowercase().replace(' ', "").contains("authorizationfailed").then(|| {
+        let others = if options.temporary_topic || options.topics > 1 { " as a prefix" } else { "" };
         format!(
-            "this user needs ACLs: Create, Write and Read on the topic {}, Delete to remove it, and Read on the \
-             run's groups. Add them with `chronik acl add`, or name a topic that the user may use with --topic",
+            "this user needs ACLs: Create, Write and Read on the topic {}{others}, Delete to remove it, and Read and \
+             Delete on groups with that prefix. Add them with `chronik acl add`, or name a topic that the user may use with --topic",
             options.topic
         )
     })
@@ -48,6 +51,13 @@ pub(crate) fn text(options: &Options, figures: &Figures) -> String {
         let unsent = thousands(figures.unsent);
         line("UNSENT", format!("{unsent} records were due and never sent: broker or client cannot keep this rate"));
     }
+    if let Some(Backlog { records, records_read, elapsed_s, mb_per_s }) = figures.backlog {
+        let part = format!("{} of {} records", thousands(records_read), thousands(records));
+        line("backlog", format!("{part} read in {elapsed_s:.2} s   {mb_per_s:.1} MB/s"));
+    }
+    for (name, what) in figures.traffic.iter().flat_map(|traffic| traffic_lines(traffic, options)) {
+        line(name, what);
+    }
     let share = if figures.elapsed_s > 0.0 { figures.client_cpu_s / figures.elapsed_s * 100.0 } else { 0.0 };
     line("client CPU", format!("{:.2} s ({share:.0} % of one core)", figures.client_cpu_s));
     line(if figures.failed > 0 { "FAILED" } else { "failed" }, thousands(figures.failed));
@@ -74,38 +84,47 @@ pub(crate) fn text(options: &Options, figures: &Figures) -> String {
 }
 
 fn heading(options: &Options) -> String {
-    let client = match options.client {
-        ClientKind::Raw => RAW_NOTE,
-        ClientKind::Librdkafka => "librdkafka",
-    };
-    let load = match (options.mode, options.rate) {
-        (Mode::Consume, _) => "consume".to_owned(),
-        (Mode::Commit, _) => format!("{} groups commit offsets, {} at a time", options.groups(), options.concurrency()),
-        (Mode::Rebalance, _) => format!("a group of {} members rebalances", options.concurrency()),
-        (_, Some(rate)) => format!("open loop, {rate} records/s"),
-        (_, None) => format!("closed loop, {} records outstanding", options.concurrency()),
-    };
-    let mode = if options.mode == Mode::EndToEnd { "end-to-end, " } else { "" };
-    let partitions = options.partitions.map_or_else(String::new, |count| format!(", {count} partitions"));
+    let mut subjects = settings::by_subject(options).into_iter().map(|(name, settings)| (name, settings.join(", ")));
     let target = options.targets.first().map_or_else(String::new, |target| format!("{}: ", target.name));
-    let security = options.command_config.as_ref().map_or_else(String::new, |config| format!("; {config}"));
-    let mut text = format!("{target}{mode}{load}; client {client}{security}\n  topic {}{partitions}", options.topic);
-    if matches!(options.mode, Mode::Produce | Mode::EndToEnd) {
-        let _ = write!(text, ", {} B, acks {}", options.message_size, options.acks);
-        match options.client {
-            ClientKind::Librdkafka => {
-                let _ = write!(text, ", linger {} ms, compression {}", options.linger_ms, options.compression.name());
-                text += if options.idempotence { ", idempotent" } else { "" };
-            }
-            ClientKind::Raw => {
-                let (records, partitions) = (options.batch_records, options.partitions_per_request);
-                let _ = write!(text, ", {records} records a batch, {partitions} a request");
-                let _ = write!(text, ", {} connections a broker", options.connections);
-            }
+    let mut text = format!("{target}{}\n", subjects.next().unwrap_or_default().1);
+    let caveat = match options.client {
+        ClientKind::Raw => Some("pre-encoded batches over bare sockets; not what a real client gets"),
+        ClientKind::JavaLike => Some("a model of Java's client: requests of the same shape, for less CPU time"),
+        ClientKind::Librdkafka => None,
+    };
+    for (name, mut settings) in caveat.map(|it| ("client", it.to_owned())).into_iter().chain(subjects) {
+        if name == "topic" {
+            let temporary = if options.temporary_topic { " (temporary)" } else { "" };
+            settings = format!("{}{temporary}, {settings}", options.topic);
+        }
+        let _ = writeln!(text, "  {name:<11}{settings}");
+    }
+    text
+}
+
+fn traffic_lines(traffic: &Traffic, options: &Options) -> Vec<(&'static str, String)> {
+    let mut lines = Vec::new();
+    let mb = |bytes: u64| format!("{:.2} MB", bytes as f64 / 1e6);
+    if let Some(records) = traffic.records_per_batch {
+        let bytes = format!("{} on the wire for {} of values", mb(traffic.sent_bytes), mb(traffic.value_bytes));
+        lines.push(("sent", format!("{records:.1} records a batch; {bytes}, warm-up included")));
+        let repeats = options.payload_file.as_ref().is_some_and(|file| records > file.count() as f64);
+        if repeats && options.compression != Compression::None {
+            lines
+                .push(("REPEATS", "a batch has more values than --payload-file, so it compresses too well".to_owned()));
         }
     }
-    text += "\n";
-    text
+    if traffic.fetches > 0 {
+        let [fetches, in_sessions, commits] =
+            [traffic.fetches, traffic.session_fetches, traffic.commits].map(thousands);
+        let fetches = format!("{} ({in_sessions} within sessions)", count(fetches, "fetch"));
+        let commits = count(commits, "commit");
+        lines.push(("received", format!("{} on the wire in {fetches}; {commits}", mb(traffic.received_bytes))));
+    }
+    if traffic.throttled_ms > 0 {
+        lines.push(("THROTTLED", format!("quotas asked for pauses of {} ms in all", thousands(traffic.throttled_ms))));
+    }
+    lines
 }
 
 fn latencies(figures: &Figures) -> String {
@@ -120,19 +139,6 @@ fn latencies(figures: &Figures) -> String {
     ];
     let shown = all.iter().filter_map(|(name, value)| value.map(|value| format!("{name} {value:.3}")));
     shown.collect::<Vec<_>>().join("   ")
-}
-
-/// Formats 1234567 as 1,234,567.
-pub(crate) fn thousands(number: u64) -> String {
-    let digits = number.to_string();
-    let mut text = String::with_capacity(digits.len() * 4 / 3);
-    for (index, digit) in digits.chars().enumerate() {
-        if index > 0 && (digits.len() - index).is_multiple_of(3) {
-            text.push(',');
-        }
-        text.push(digit);
-    }
-    text
 }
 
 #[cfg(test)]

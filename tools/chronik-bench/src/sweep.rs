@@ -17,7 +17,6 @@ mod output;
 mod record;
 mod results;
 mod search;
-mod setup;
 mod spread;
 mod table;
 #[cfg(test)]
@@ -53,7 +52,7 @@ pub(crate) fn run(options: &Options, arguments: &[String]) -> Result<bool> {
     let clusters = clusters(&options_at(options, arguments, &points[0])?)?;
     let mut sweep = Sweeper { options, arguments, output, results: Results { clusters, ..Results::default() } };
     let outcome = sweep.measure_all(&points);
-    sweep.results.early_end = outcome.as_ref().err().map(|error| crate::without_secrets(error, options));
+    sweep.results.early_end = outcome.as_ref().err().map(|error| format!("{error:#}"));
     let finished = sweep.output.finish(&sweep.results);
     outcome.and(finished).map(|()| sweep.results.is_success())
 }

@@ -1,5 +1,5 @@
-//! Linux functions that std does not offer: waiting for sockets with nanosecond time-outs, waking up on time, and the
-//! CPU time used.
+//! Linux functions that std does not offer: waiting for sockets with nanosecond time-outs, waking up on time, the
+//! limit of open files, and the CPU time used.
 
 use std::io;
 use std::num::NonZeroU64;
@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use rustix::time::{ClockId, clock_gettime};
 
 const BROKEN: PollFlags = PollFlags::HUP.union(PollFlags::ERR).union(PollFlags::NVAL);
@@ -40,6 +41,13 @@ pub(crate) fn wait(mut interests: Vec<PollFd<'_>>, timeout_ns: u64) -> io::Resul
 pub(crate) fn wake_on_time() {
     // A failure leaves the default, which is harmless.
     let _ = rustix::thread::set_current_timer_slack(Some(NonZeroU64::MIN));
+}
+
+/// Hundreds of clients need more sockets than the usual soft limit of 1,024 allows.
+pub(crate) fn allow_many_sockets() {
+    let limit = getrlimit(Resource::Nofile);
+    // After a failure, the connection that lacks a descriptor says so.
+    let _ = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit });
 }
 
 /// CPU time used by this process so far, all threads, user and system, in seconds.

@@ -23,13 +23,17 @@ pub(crate) struct Traffic {
     pub fetches: u64,
     /// Fetches that continued a fetch session, and so named only the partitions that had changed.
     pub session_fetches: u64,
-    /// Offset commits that the coordinators have confirmed.
+    /// Offset commits that the consumers have sent.
     pub commits: u64,
     /// The sum of the pauses that the brokers have asked for because of quotas.
     pub throttled_ms: u64,
 }
 
 impl Traffic {
+    pub(crate) fn on_throttled(&mut self, throttle_time_ms: i32) {
+        self.throttled_ms += u64::try_from(throttle_time_ms).unwrap_or(0);
+    }
+
     pub(crate) fn add(&mut self, other: &Self) {
         self.batches += other.batches;
         self.records += other.records;
@@ -41,6 +45,14 @@ impl Traffic {
         self.session_fetches += other.session_fetches;
         self.commits += other.commits;
         self.throttled_ms += other.throttled_ms;
+    }
+}
+
+impl std::iter::Sum for Traffic {
+    fn sum<Parts: Iterator<Item = Self>>(parts: Parts) -> Self {
+        let mut sum = Self::default();
+        parts.for_each(|part| sum.add(&part));
+        sum
     }
 }
 

@@ -4,13 +4,13 @@
 //! Owns: connecting, and the loop that sends, writes, waits and reads.
 //! Invariants: every request is answered, fails, or is lost with its connection. Failed requests are counted, and not
 //!   retried. After a failure the client pauses, then looks up the leaders again.
-//! Not here: encoding (`batch`, `request`), sockets and frames (`connection`), the order of partitions (`routes`),
+//! Not here: encoding (`batch`, `request`), the order of partitions (`routes`),
 //!   sending (`send`), handling of answers (`answer`).
 //! Why: a real client on the same cores would limit the figures.
 
 mod answer;
 mod batch;
-mod connection;
+mod lane;
 mod request;
 mod routes;
 mod send;
@@ -26,34 +26,33 @@ use kafka_client::wire;
 use kafka_protocol::messages::{ApiKey, ApiVersionsRequest};
 
 use self::batch::Batch;
-use self::connection::Connection;
+use self::lane::Lane;
 use self::request::Produce;
 use self::routes::Routes;
-use super::{Finished, Plan};
+use super::connection::{Connection, SCRATCH_BYTES};
+use super::{Finished, Plan, count_unsent};
 use crate::audit::Ledger;
 use crate::client::{CLIENT_ID, bootstrap};
 use crate::clock::{nanoseconds, now_ns, unix_ms};
 use crate::figures::SharedRecorder;
 use crate::load::{Load, Step};
 use crate::options::{Acks, Options};
-use crate::sys;
-use crate::topic::{self, Topic};
+use crate::topic::{self, Topics};
+use crate::traffic::Traffic;
+use crate::{interrupt, sys};
 
 const BATCHES: u64 = 16;
 const BATCHES_BYTES: u64 = 32 << 20;
-const SCRATCH_BYTES: usize = 256 << 10;
 /// Pause in sending after a failure.
 const PAUSE: Duration = Duration::from_millis(50);
 /// Maximum time to wait for socket events before checking again whether a request is due.
 const WAIT_NS_MAX: u64 = 20_000_000;
-/// How long the client keeps waiting for responses after the request timeout has expired.
-const DRAIN_GRACE: Duration = Duration::from_secs(5);
 /// Number of lane ids reserved for each thread. Every connection gets a new id, even when it replaces a failed one.
 const LANES_PER_THREAD: u32 = 1 << 20;
 
 /// Number of distinct values in a run of the raw client: one for each record of each distinct batch.
-pub(crate) fn bodies(options: &Options) -> usize {
-    (distinct_batches(options) * u64::from(options.batch_records)) as usize
+pub(crate) fn bodies(options: &Options) -> u64 {
+    distinct_batches(options) * u64::from(options.batch_records)
 }
 
 fn distinct_batches(options: &Options) -> u64 {
@@ -67,11 +66,11 @@ pub(crate) struct Client {
     probe: BytesMut,
     batches: Vec<Batch>,
     routes: Routes,
-    connections: Vec<Connection>,
-    /// Round-robin cursor for each broker: the index in `connections` at which to start looking for a usable
+    lanes: Vec<Lane>,
+    /// Round-robin cursor for each broker: the index in `lanes` at which to start looking for a usable
     /// connection.
     turns: BTreeMap<i32, usize>,
-    lanes: Range<u32>,
+    lane_ids: Range<u32>,
     scratch: Vec<u8>,
     in_flight_max: usize,
     /// Number of records that are awaiting a response. A probe request counts as one record.
@@ -80,6 +79,7 @@ pub(crate) struct Client {
     /// Whether the client must look up the leaders again and reopen lost connections.
     stale: bool,
     ledger: Ledger,
+    traffic: Traffic,
 }
 
 impl Client {
@@ -92,37 +92,39 @@ impl Client {
             version: wire::agreed_version(wire.versions(), ApiKey::Produce as i16, min, max)?,
             acks: options.acks.code(),
             timeout_ms: i32::try_from(options.timeout.as_millis()).unwrap_or(i32::MAX),
-            topic: plan.topic.name.clone(),
+            topic: plan.topics.names[0].clone(),
         };
         let mut client = Self {
             plan: plan.clone(),
             produce,
             probe: wire::encode(&ApiVersionsRequest::default(), 0, 0, CLIENT_ID)?,
             batches: encode_batches(plan),
-            routes: Routes::new(&plan.topic.leaders, options.partitions_per_request),
-            connections: Vec::new(),
+            routes: Routes::new(&plan.topics.leaders, options.partitions_per_request),
+            lanes: Vec::new(),
             turns: BTreeMap::new(),
-            lanes: thread * LANES_PER_THREAD..(thread + 1) * LANES_PER_THREAD,
+            lane_ids: thread * LANES_PER_THREAD..(thread + 1) * LANES_PER_THREAD,
             scratch: vec![0; SCRATCH_BYTES],
             in_flight_max: options.in_flight.map_or(usize::MAX, |requests| requests as usize),
             outstanding: 0,
             paused_until_ns: 0,
             stale: false,
             ledger: Ledger::default(),
+            traffic: Traffic::default(),
         };
         client.routes.start_at(thread as usize);
-        client.connect_missing(&plan.topic)?;
+        client.connect_missing(&plan.topics)?;
         Ok(client)
     }
 
-    fn connect_missing(&mut self, topic: &Topic) -> Result<()> {
+    fn connect_missing(&mut self, topic: &Topics) -> Result<()> {
         for broker in topic.leaders.iter().collect::<BTreeSet<_>>() {
             let address = topic.brokers.get(broker).context("a leader without an address")?;
-            let have = self.connections.iter().filter(|connection| connection.broker == *broker).count();
+            let have = self.lanes.iter().filter(|lane| lane.broker == *broker).count();
             for _ in have..self.plan.options.connections as usize {
-                let lane = self.lanes.next().context("connected too often")?;
+                let id = self.lane_ids.next().context("connected too often")?;
                 let stream = wire::secure(address, wire::CONNECT_TIMEOUT, CLIENT_ID, &self.plan.options.login())?;
-                self.connections.push(Connection::new(stream, *broker, lane, self.plan.topic.partitions())?);
+                let sequences = vec![0; self.plan.topics.partitions() as usize];
+                self.lanes.push(Lane { connection: Connection::new(stream)?, broker: *broker, id, sequences });
             }
         }
         Ok(())
@@ -143,44 +145,38 @@ impl Client {
                 self.refresh();
             }
         };
-        let deadline_ns = stopped_ns + nanoseconds(self.plan.options.timeout + DRAIN_GRACE);
-        while self.connections.iter().any(|connection| !connection.in_flight.is_empty()) && now_ns() < deadline_ns {
+        let deadline_ns = self.plan.drain_deadline_ns();
+        while self.lanes.iter().any(|lane| !lane.connection.in_flight.is_empty()) && now_ns() < deadline_ns {
             self.exchange(WAIT_NS_MAX, recorder)?;
         }
         self.close(&load, recorder);
-        Ok(Finished { ledger: self.ledger, stopped_ns })
+        Ok(Finished { ledger: self.ledger, traffic: self.traffic, stopped_ns })
     }
 
     /// At the end of the run, counts unanswered requests as failures, and the open loop's remaining records as unsent.
     fn close(&mut self, load: &Load, recorder: &SharedRecorder) {
-        for place in (0..self.connections.len()).rev() {
+        for place in (0..self.lanes.len()).rev() {
             self.give_up(place, "NotAnswered", recorder);
         }
-        if let Load::Open(open) = load {
-            let mut recorder = recorder.lock();
-            let now_ns = now_ns();
-            open.clone().unsent().for_each(|due_ns| recorder.on_unsent(due_ns, now_ns));
-        }
+        count_unsent(load, recorder);
     }
 
     /// Writes queued requests, waits for the sockets, and reads answers. Connections that fail are dropped.
     fn exchange(&mut self, timeout_ns: u64, recorder: &SharedRecorder) -> Result<()> {
-        for place in (0..self.connections.len()).rev() {
-            if let Err(error) = self.connections[place].write() {
+        interrupt::check()?;
+        for place in (0..self.lanes.len()).rev() {
+            if let Err(error) = self.lanes[place].connection.write() {
                 self.on_connection_error(place, &error, recorder);
             }
         }
         let unanswered = self.plan.options.acks == Acks::None;
         let timeout_ns = if unanswered && self.take_written(recorder) { 0 } else { timeout_ns };
-        let interests = self.connections.iter().map(Connection::interest).collect();
+        let interests = self.lanes.iter().map(|lane| lane.connection.interest()).collect();
         let sockets = sys::wait(interests, timeout_ns).context("cannot wait for sockets")?;
         // Goes backwards, because dropping a connection shifts the indexes of those after it.
         for (place, ready) in sockets.into_iter().enumerate().rev() {
-            if ready.write {
-                self.connections[place].on_writable();
-            }
-            if ready.read
-                && let Err(error) = self.receive(place, recorder)
+            if (ready.read || ready.write)
+                && let Err(error) = self.receive(place, &ready, recorder)
             {
                 self.on_connection_error(place, &error, recorder);
             }
@@ -189,14 +185,14 @@ impl Client {
     }
 
     fn on_connection_error(&mut self, place: usize, error: &anyhow::Error, recorder: &SharedRecorder) {
-        eprintln!("chronik-bench: raw connection to broker {}: {error:#}", self.connections[place].broker);
+        eprintln!("chronik-bench: raw connection to broker {}: {error:#}", self.lanes[place].broker);
         self.give_up(place, "ConnectionLost", recorder);
         self.pause();
     }
 
     /// Drops a connection; its unanswered records count as failures with this `code`.
     fn give_up(&mut self, place: usize, code: &str, recorder: &SharedRecorder) {
-        let connection = self.connections.remove(place);
+        let connection = self.lanes.remove(place).connection;
         for request in &connection.in_flight {
             self.outstanding -= request.kind.outstanding();
             if request.kind.records() > 0 {
@@ -215,10 +211,10 @@ impl Client {
     /// retries after a pause.
     fn refresh(&mut self) {
         let found = bootstrap(&self.plan.options)
-            .and_then(|mut wire| topic::lookup(&mut wire, &self.plan.topic.name, false))
+            .and_then(|mut wire| topic::lookup(&mut wire, &self.plan.topics.names, false))
             .ok()
             .flatten()
-            .filter(|topic| topic.partitions() == self.plan.topic.partitions());
+            .filter(|topic| topic.are_led() && topic.partitions() == self.plan.topics.partitions());
         let connected = found.is_some_and(|topic| {
             self.routes = Routes::new(&topic.leaders, self.plan.options.partitions_per_request);
             self.connect_missing(&topic).is_ok()

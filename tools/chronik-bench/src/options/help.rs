@@ -4,21 +4,21 @@ pub(super) const ABOUT: &str =
     "Measures a Kafka broker: how fast, how late, and whether everything it acknowledged is really there.";
 
 /// `-h`: the common flags, on a terminal of 80 by 24.
-pub(crate) const SUMMARY: &str = "\
+pub(super) const SUMMARY: &str = "\
 Measures the throughput and latency of a Kafka broker.
 Usage: chronik-bench [OPTIONS]             (--help has all flags, and examples)
-
 Brokers:
   -b, --bootstrap-server HOST:PORT,..  [default: from FILE, or localhost:9092]
   --command-config FILE     A client's properties, for TLS and SASL
   --target NAME=HOST:PORT   Compare clusters: give one for each, instead of -b
 What to run:
+  --workload NAME|FILE      keyed, fan-out, fleet and others, or a TOML file
   --mode MODE               produce, consume, end-to-end, commit or rebalance
   --duration TIME           Measured time [default: 30s]
   --concurrency RECORDS     Records outstanding [default: 128]
   --rate RECORDS/S          Send at a fixed rate instead
+  --max-p99 TIME            Search for the highest rate with at most this p99
   --audit                   Check that every acknowledged record is there
-Topic and records:
   --topic NAME              Created if missing [default: chronik-bench]
   --partitions COUNT        Of a new topic [default: 4]
   --message-size BYTES      256, 4KiB, or a range 100-1000 [default: 256]
@@ -38,6 +38,13 @@ to the topic `chronik-bench`, which is created if it is missing.";
 
 pub(super) const EXAMPLES: &str = "\
 Examples:
+  How much does this cluster take with a p99 of 20 ms from producer to consumer, and what limits it?
+    chronik-bench --profile staging --workload keyed --groups 2 --max-p99 20ms --html report.html
+
+  A workload of your own, starting from a built-in one
+    chronik-bench --print-workload keyed > orders.toml
+    chronik-bench --workload orders.toml
+
   128 callers that each await their own record of 256 bytes, acks=all, for 30 seconds
     chronik-bench -b broker1:9092 --duration 30s --concurrency 128 --message-size 256
 
@@ -78,8 +85,9 @@ What the figures mean:
   messages, msg/s, MB/s   acknowledged (or received) within the measured time, over that time; MB = 1,000,000 bytes of values
   latency                 of every record due in the measured time, however late its answer came.
                           Closed loop: from the send. Open loop (--rate): from the intended send time.
-                          End-to-end: until the consumer had it
+                          End-to-end: until the consumer had it, over all groups; the rates are those of one group
                           A commit or a rebalance counts as one message
+  on the wire             Kafka's requests or responses in the whole run, without the overhead of TLS and TCP
   failed                  records that ended in an error, by error code, warm-up included
   unsent                  open loop: records that were due and were never sent, because broker or client did not keep up
 

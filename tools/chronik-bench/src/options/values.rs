@@ -3,30 +3,37 @@
 //! Invariants: a printed value can be parsed again.
 
 use std::fmt;
+use std::ops::RangeInclusive;
 use std::str::FromStr;
 use std::time::Duration;
 
 use serde::{Serialize, Serializer};
 
-const MESSAGE_BYTES_MAX: u64 = 32 << 20;
+pub(crate) const MESSAGE_BYTES_MAX: u64 = 32 << 20;
+const DURATION_MAX: Duration = Duration::from_secs(30 * 86_400);
 
 /// Parses `30s`, `500ms`, `2m` or `1h`; a number without a unit is seconds.
 pub(crate) fn duration(text: &str) -> Result<Duration, String> {
-    let digits = text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len());
-    let (number, unit) = text.split_at(digits);
-    let number: f64 = number.parse().map_err(|_| "expected a time such as 30s, 500ms or 2m".to_owned())?;
-    let seconds = match unit {
-        "" | "s" => number,
-        "us" => number / 1e6,
-        "ms" => number / 1e3,
-        "m" | "min" => number * 60.0,
-        "h" => number * 3600.0,
-        _ => return Err(format!("unknown unit {unit:?}: us, ms, s, m or h")),
-    };
-    if seconds > 30.0 * 86_400.0 {
-        return Err("more than 30 days".to_owned());
+    let time = units::parse_fine_duration(text)?;
+    if time <= DURATION_MAX { Ok(time) } else { Err("more than 30 days".to_owned()) }
+}
+
+/// As [`duration`], but a number without a unit is milliseconds.
+pub(crate) fn milliseconds(text: &str) -> Result<f64, String> {
+    text.parse().or_else(|_| duration(text).map(|time| time.as_nanos() as f64 / 1e6))
+}
+
+pub(crate) fn number_within(range: RangeInclusive<f64>) -> impl Fn(&str) -> Result<f64, String> + Clone {
+    move |text| {
+        let number = text.trim().parse().ok().filter(|number| range.contains(number));
+        number.ok_or_else(|| format!("give a number from {} to {}", range.start(), range.end()))
     }
-    Ok(Duration::from_secs_f64(seconds))
+}
+
+/// Parses `retention.ms=1h` into the form that brokers take.
+pub(crate) fn topic_config(text: &str) -> Result<Pair, String> {
+    let Pair { name, value } = text.parse()?;
+    Ok(Pair { value: units::plain_value(&name, &value)?, name })
 }
 
 pub(crate) fn seconds<S: Serializer>(time: &Duration, serializer: S) -> Result<S::Ok, S::Error> {
@@ -37,25 +44,26 @@ pub(crate) fn optional_seconds<S: Serializer>(time: &Option<Duration>, serialize
     time.map(|time| time.as_secs_f64()).serialize(serializer)
 }
 
-/// Parses `256`, `16k` or `1MiB`; k and M are 1024 and 1024 * 1024.
-pub(crate) fn bytes(text: &str) -> Result<u64, String> {
-    let digits = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
-    let (number, unit) = text.split_at(digits);
-    let number: u64 = number.parse().map_err(|_| "expected bytes such as 256, 16KiB or 1MiB".to_owned())?;
-    let unit = match unit.to_ascii_lowercase().as_str() {
-        "" | "b" => 1,
-        "k" | "kib" => 1 << 10,
-        "m" | "mib" => 1 << 20,
-        "g" | "gib" => 1 << 30,
-        _ => return Err(format!("unknown unit {unit:?}: KiB, MiB or GiB")),
-    };
-    number.checked_mul(unit).ok_or_else(|| "too large".to_owned())
+/// The load of an open loop, per second.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize)]
+#[serde(untagged)]
+pub(crate) enum Rate {
+    Records(f64),
+    /// Of values, before compression.
+    Bytes(u64),
 }
 
-/// Parses a number of records per second, above zero.
-pub(crate) fn rate(text: &str) -> Result<f64, String> {
-    let rate: f64 = text.parse().map_err(|_| "expected a number of records per second".to_owned())?;
-    if rate > 0.0 && rate <= 1e9 { Ok(rate) } else { Err("must be above 0 and at most 1e9".to_owned()) }
+impl FromStr for Rate {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        match text.trim().trim_end_matches("/s").parse() {
+            Ok(records) => Ok(Self::Records(records)),
+            // `10k` may mean records or bytes.
+            Err(_) if text.contains(['B', 'b']) => units::parse_rate(text).map(Self::Bytes),
+            Err(_) => Err("give records per second, such as 20000, or bytes, such as 10MB/s".to_owned()),
+        }
+    }
 }
 
 /// The range of record value sizes. Each size is drawn uniformly from `min..=max` bytes.
@@ -70,7 +78,7 @@ impl FromStr for SizeRange {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let (min, max) = text.split_once('-').unwrap_or((text, text));
-        let (min, max) = (bytes(min)?, bytes(max)?);
+        let (min, max) = (units::parse_size(min)?, units::parse_size(max)?);
         if min > max || max > MESSAGE_BYTES_MAX {
             return Err(format!("expected SIZE or MIN-MAX, at most {MESSAGE_BYTES_MAX} bytes"));
         }
@@ -216,6 +224,9 @@ mod tests {
         assert_eq!(duration("1.5"), Ok(Duration::from_millis(1500)));
         assert_eq!(duration("250ms"), Ok(Duration::from_millis(250)));
         assert_eq!(duration("2m"), Ok(Duration::from_secs(120)));
+        assert_eq!(["500us", "0.5ms"].map(duration), [500, 500].map(|us| Ok(Duration::from_micros(us))));
+        assert_eq!(duration("1d"), Ok(Duration::from_secs(86_400)));
+        assert_eq!(["5", "0.5", "1s"].map(milliseconds), [Ok(5.0), Ok(0.5), Ok(1000.0)]);
         for wrong in ["", "s", "-1s", "1 fortnight", "1.2.3s", "1000000h"] {
             assert!(duration(wrong).is_err(), "{wrong}");
         }

@@ -188,7 +188,7 @@ fn number(run: &Run) -> Option<f64> {
     let value = value(run);
     match run.case.swept.first()?.flag.as_str() {
         "rate" => run.offered_per_s,
-        "message-size" | "batch-bytes" | "backlog" => values::bytes(value).ok().map(|bytes| bytes as f64),
+        "message-size" | "batch-bytes" | "backlog" => units::parse_size(value).ok().map(|bytes| bytes as f64),
         "duration" | "warm-up" | "timeout" | "commit-interval" => {
             values::duration(value).ok().map(|time| time.as_secs_f64())
         }

@@ -46,8 +46,3 @@ fn the_report_lists_failures_and_audit_findings() {
         assert!(text.contains(part), "{part} in\n{text}");
     }
 }
-
-#[test]
-fn numbers_are_grouped() {
-    assert_eq!([0, 999, 1000, 1_234_567].map(thousands), ["0", "999", "1,000", "1,234,567"]);
-}

@@ -19,10 +19,11 @@ use super::progress::Progress;
 use crate::client::Plan;
 use crate::clock::now_ns;
 use crate::figures::{Counts, Figures, SharedRecorder, merged};
-use crate::group::{self, Connections};
+use crate::group::{self, Connections, LONGEST_SESSION_MS};
+use crate::interrupt;
 use crate::load::{Load, Step, Window};
 use crate::sys;
-use crate::topic::Topic;
+use crate::topic::Topics;
 
 /// Maximum time to wait for responses before checking again whether a commit is due.
 const WAIT_NS_MAX: u64 = 20_000_000;
@@ -77,7 +78,7 @@ pub(crate) fn run(plan: &Plan) -> Result<Figures> {
 }
 
 impl Lane {
-    fn send(&mut self, topic: &Topic, group: &Group, due_ns: u64) -> Result<()> {
+    fn send(&mut self, topic: &Topics, group: &Group, due_ns: u64) -> Result<()> {
         self.sent_to.clone_from(&group.coordinator);
         let wire = self.connections.to(&group.coordinator)?;
         group::send_commit(&group.member, wire, topic, (due_ns / 1_000_000) as i64)
@@ -93,7 +94,7 @@ impl<'a> Committers<'a> {
     fn join(plan: &'a Plan) -> Result<Self> {
         let (options, mut connections) = (&plan.options, Connections::new(&plan.options));
         let group = |number| {
-            let member = Member::new(&format!("{}-{:x}-{number}", plan.topic.name, plan.run));
+            let member = Member::new(&format!("{}-{:x}-{number}", options.topic, plan.run));
             let coordinator = group::find_coordinator(&member, options, &mut connections)?;
             Ok(Group { member, coordinator })
         };
@@ -102,15 +103,15 @@ impl<'a> Committers<'a> {
             .map(|_| Lane { connections: Connections::new(options), sent_to: String::new(), waits_for: None })
             .collect();
         for some in groups.chunks_mut(lanes.len()) {
-            let mut each = |act: fn(&mut Member, &mut Wire, &Topic) -> Result<()>| {
+            let mut each = |act: fn(&mut Member, &mut Wire, &Topics) -> Result<()>| {
                 let mut pairs = some.iter_mut().zip(&mut lanes);
                 pairs.try_for_each(|(group, lane)| {
-                    act(&mut group.member, lane.connections.to(&group.coordinator)?, &plan.topic)
+                    act(&mut group.member, lane.connections.to(&group.coordinator)?, &plan.topics)
                 })
             };
-            each(|member, wire, topic| group::send_join(member, wire, topic))?;
+            each(|member, wire, topic| group::send_join(member, wire, topic, LONGEST_SESSION_MS))?;
             each(group::send_sync_when_joined)?;
-            each(|_, wire, _| group::receive_sync(wire))?;
+            each(|_, wire, _| group::receive_sync(wire).map(drop))?;
         }
         let idle = (0..lanes.len()).collect();
         Ok(Self { plan, groups, lanes, idle, connections })
@@ -121,6 +122,7 @@ impl<'a> Committers<'a> {
         let mut load = Load::new(&self.plan.options, window, 0);
         let (mut next, mut stopped_ns) = (0, None);
         loop {
+            interrupt::check()?;
             let (now_ns, outstanding) = (now_ns(), self.lanes.len() - self.idle.len());
             match load.step(now_ns, outstanding as u64, 1) {
                 Step::Send { due_ns } => {
@@ -142,7 +144,7 @@ impl<'a> Committers<'a> {
 
     fn send(&mut self, group: usize, due_ns: u64, recorder: &SharedRecorder) -> Result<()> {
         let place = self.idle.pop().context("there are as many lanes as commits outstanding")?;
-        match self.lanes[place].send(&self.plan.topic, &self.groups[group], due_ns) {
+        match self.lanes[place].send(&self.plan.topics, &self.groups[group], due_ns) {
             Ok(()) => {
                 self.lanes[place].waits_for = Some(Waiting { group, due_ns });
                 Ok(())
@@ -198,7 +200,7 @@ impl<'a> Committers<'a> {
             }
             thread::sleep(RETRY);
             group.coordinator = group::find_coordinator(&group.member, options, &mut self.connections)?;
-            outcome = lane.send(&self.plan.topic, group, due_ns).and_then(|()| lane.receive(group));
+            outcome = lane.send(&self.plan.topics, group, due_ns).and_then(|()| lane.receive(group));
         }
     }
 }

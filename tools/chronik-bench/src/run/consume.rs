@@ -1,84 +1,115 @@
-//! Reads a topic's backlog: all records that it has when the run begins.
+//! Reads a backlog: in consume mode all records that the topics have when the run begins.
 //!
 //! Invariants: the clock starts before the first fetch; errors of the consumer count as failures, by code.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
-use std::time::Duration;
 
 use anyhow::{Result, ensure};
 
 use super::progress::Progress;
 use super::{elapsed_s, joined};
 use crate::client::Plan;
-use crate::client::librdkafka::{Reader, Reading, error_name};
-use crate::clock::now_ns;
+use crate::client::consumer::{self, Consumer, STALL_MAX};
+use crate::clock::{nanoseconds, now_ns};
 use crate::figures::{Counts, Figures, SharedRecorder, merged};
-use crate::load::Window;
+use crate::interrupt;
+use crate::load::{Window, share};
 use crate::topic::{self, At};
-
-/// If no record arrives for this long, the remaining records are considered unreadable.
-const STALL_NS_MAX: u64 = 30_000_000_000;
-
-type Ranges = Vec<(u32, i64, i64)>;
+use crate::traffic::Traffic;
 
 /// Reads until the backlog is consumed, the window closes or `--records` is reached, whichever comes first.
 pub(crate) fn run(plan: &Arc<Plan>) -> Result<Figures> {
     let options = &plan.options;
-    let starts = topic::offsets(options, &plan.topic, At::Start)?;
-    let ends = topic::offsets(options, &plan.topic, At::End)?;
-    let backlog: i64 = starts.iter().zip(&ends).map(|(start, end)| end - start).sum();
-    ensure!(backlog > 0, "topic {} is empty: fill it with a produce run first", options.topic);
-    let mut readers: Vec<(Reader, Ranges)> = Vec::new();
-    for thread in 0..options.threads.min(plan.topic.partitions()) {
-        let reader = Reader::connect(options, &plan.topic)?;
-        let mine = (thread..plan.topic.partitions()).step_by(options.threads as usize);
-        let ranges = mine.map(|partition| (partition, starts[partition as usize], ends[partition as usize])).collect();
-        readers.push((reader, ranges));
-    }
-    let records = options.records.unwrap_or(u64::MAX).div_ceil(readers.len() as u64);
+    let start_offsets = topic::offsets(options, &plan.topics, At::Start)?;
+    let mut readers = BacklogReaders::connect(plan, &start_offsets, options.threads)?;
+    ensure!(readers.records > 0, "topic {} is empty: fill it with a produce run first", options.topic);
     let window = Window::new(options, now_ns());
-    let recorders: Vec<SharedRecorder> = readers.iter().map(|_| SharedRecorder::new(window)).collect();
+    let recorders = readers.recorders(window);
     let progress = Progress::new(plan, window, recorders.clone());
     let (stopped_ns, client_cpu_s) = thread::scope(|scope| {
         let progress = progress.start(scope);
-        let handles: Vec<_> = readers
-            .into_iter()
-            .zip(&recorders)
-            .map(|((reader, ranges), recorder)| scope.spawn(move || read(reader, &ranges, records, window, recorder)))
-            .collect();
-        let stopped: Result<Vec<u64>> = handles.into_iter().map(|handle| joined(handle)?).collect();
-        let client_cpu_s = progress.stop();
-        Ok::<_, anyhow::Error>((stopped?.into_iter().max().unwrap_or(0), client_cpu_s))
-    })?;
+        let stopped_ns = readers.read(window, &recorders, options.records, &AtomicBool::new(false));
+        (stopped_ns, progress.stop())
+    });
     let sum = merged(&recorders, window);
-    Ok(Figures { client_cpu_s, ..Figures::new(&sum, elapsed_s(&sum, window, stopped_ns)) })
+    let figures = Figures { client_cpu_s, ..Figures::new(&sum, elapsed_s(&sum, window, stopped_ns?)) };
+    Ok(Figures { traffic: Some(readers.close()), ..figures })
 }
 
-/// Reads the partitions of one thread. Returns the time at which it stopped.
-fn read(mut reader: Reader, ranges: &Ranges, records: u64, window: Window, recorder: &SharedRecorder) -> Result<u64> {
-    reader.assign(ranges)?;
-    let (mut count, mut last_ns) = (0, now_ns());
-    loop {
-        let reading = reader.read(Duration::from_millis(50));
-        let now_ns = now_ns();
-        match reading {
-            Reading::Record(message) => {
-                let counts = Counts { messages: 1, bytes: message.payload_len() as u64 };
-                recorder.lock().on_counted(now_ns, counts);
-                count += u64::from(window.contains(now_ns));
-                last_ns = now_ns;
+pub(super) struct BacklogReaders {
+    consumers: Vec<Box<dyn Consumer>>,
+    /// By their offsets.
+    pub records: u64,
+}
+
+impl BacklogReaders {
+    /// So many consumers will read from these offsets to the present end.
+    pub(super) fn connect(plan: &Arc<Plan>, start_offsets: &[i64], count: u32) -> Result<Self> {
+        let end_offsets = topic::offsets(&plan.options, &plan.topics, At::End)?;
+        let assignments = consumer::deal(start_offsets, &end_offsets, count);
+        Ok(Self {
+            consumers: assignments.into_iter().map(|it| consumer::connect(plan, it)).collect::<Result<_>>()?,
+            records: start_offsets.iter().zip(end_offsets).map(|(start, end)| (end - start).max(0) as u64).sum(),
+        })
+    }
+
+    pub(super) fn recorders(&self, window: Window) -> Vec<SharedRecorder> {
+        self.consumers.iter().map(|_| SharedRecorder::new(window)).collect()
+    }
+
+    /// Runs each consumer on a thread. Returns the time at which the last one stopped.
+    pub(super) fn read(
+        &mut self,
+        window: Window,
+        recorders: &[SharedRecorder],
+        records_max: Option<u64>,
+        must_stop: &AtomicBool,
+    ) -> Result<u64> {
+        thread::scope(|scope| {
+            let threads = (0..).zip(&mut self.consumers).zip(recorders).map(|((index, consumer), recorder)| {
+                let records_max = share(records_max.unwrap_or(u64::MAX), index, recorders.len() as u32);
+                scope.spawn(move || read(&mut **consumer, window, recorder, records_max, must_stop))
+            });
+            Vec::from_iter(threads).into_iter().try_fold(0, |last_ns, thread| Ok(joined(thread)??.max(last_ns)))
+        })
+    }
+
+    pub(super) fn close(self) -> Traffic {
+        // librdkafka waits for its last statistics.
+        let closing = Vec::from_iter(self.consumers.into_iter().map(|it| thread::spawn(move || it.close())));
+        closing.into_iter().filter_map(|thread| thread.join().ok()).sum()
+    }
+}
+
+fn read(
+    consumer: &mut dyn Consumer,
+    window: Window,
+    recorder: &SharedRecorder,
+    mut records_left: u64,
+    must_stop: &AtomicBool,
+) -> Result<u64> {
+    let mut last_ns = now_ns();
+    while consumer.partitions() > 0 && records_left > 0 && now_ns() < window.until_ns {
+        interrupt::check()?;
+        if must_stop.load(Ordering::Relaxed) {
+            break;
+        }
+        let polled = consumer.poll(&mut |record| {
+            if records_left > 0 {
+                last_ns = now_ns();
+                recorder.lock().on_counted(last_ns, Counts { messages: 1, bytes: record.value.len() as u64 });
+                records_left -= u64::from(window.contains(last_ns));
             }
-            Reading::Finished => return Ok(now_ns.min(window.until_ns.saturating_sub(1))),
-            Reading::Nothing => {}
-            Reading::Trouble(error) => recorder.lock().on_failure(&error_name(&error), 1),
+        });
+        if let Err(error) = polled {
+            recorder.lock().on_failure(&error, 1);
         }
-        if count >= records || now_ns >= window.until_ns {
-            return Ok(now_ns);
-        }
-        if now_ns - last_ns > STALL_NS_MAX {
+        if now_ns() - last_ns > nanoseconds(STALL_MAX) {
             recorder.lock().on_failure("NothingMoreCame", 1);
-            return Ok(now_ns);
+            break;
         }
     }
+    Ok(now_ns())
 }

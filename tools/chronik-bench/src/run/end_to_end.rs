@@ -1,73 +1,176 @@
 //! The receiving side of an end-to-end run: latency from a record's due time until a consumer has it.
 //!
-//! Invariants: only this run's records count. The receiver stops when all acknowledged records have arrived, or when no
-//!   record arrives within a timeout.
+//! Invariants: every consumer has its partitions before the clock starts. Only this run's records count, once for each
+//!   group. The consumers stop when all acknowledged records have arrived, or when none arrives for a while.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::num::NonZero;
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-use anyhow::Result;
-use rdkafka::message::Message;
+use anyhow::{Context, Result, bail};
 
 use crate::client::Plan;
-use crate::client::librdkafka::{Reader, Reading};
+use crate::client::consumer::{self, Assignment, Consumer, Group};
 use crate::clock::now_ns;
 use crate::figures::{Counts, SharedRecorder};
+use crate::load::Window;
 use crate::payload::Identity;
+use crate::traffic::Traffic;
+use crate::{group, interrupt, wait};
 
 /// Once sending has finished, the missing records count as lost if no record arrives for this long.
 const STALL_MAX: Duration = Duration::from_secs(10);
-/// Time that the consumer gets to find its partitions before anything is sent.
-const ASSIGNMENT_TIME: Duration = Duration::from_millis(500);
+/// Time that the consumers get to send their first fetches before anything is produced.
+const FIRST_FETCH_TIME: Duration = Duration::from_millis(500);
+const LOOK_PAUSE: Duration = Duration::from_millis(5);
 
-/// A consumer that starts at the end of every partition.
-pub(crate) struct Receiver {
-    reader: Reader,
-    run: u32,
+/// The consumers that follow the producers, each on a thread. Dropping this stops them, and deletes their groups.
+pub(super) struct Receivers {
+    shared: Arc<Shared>,
+    groups: Vec<Arc<Group>>,
+    threads: Vec<JoinHandle<Traffic>>,
 }
 
-impl Receiver {
-    /// Starts to read at these offsets.
-    pub(crate) fn connect(plan: &Arc<Plan>, start_offsets: &[i64]) -> Result<Self> {
-        let mut reader = Reader::connect(&plan.options, &plan.topic)?;
-        let partitions: Vec<(u32, i64, i64)> =
-            (0..).zip(start_offsets).map(|(p, start)| (p, *start, i64::MAX)).collect();
-        reader.assign(&partitions)?;
-        let until = Instant::now() + ASSIGNMENT_TIME;
-        while Instant::now() < until {
-            // Ignores the result, because no record of this run exists yet.
-            reader.read(ASSIGNMENT_TIME / 10);
+struct Shared {
+    plan: Arc<Plan>,
+    /// Of each consumer, group after group.
+    statuses: Vec<Status>,
+    /// Set when the clock starts.
+    recorders: OnceLock<Vec<SharedRecorder>>,
+    /// The first error before the clock started.
+    refusal: OnceLock<String>,
+    must_stop: AtomicBool,
+}
+
+#[derive(Default)]
+struct Status {
+    partitions: AtomicUsize,
+    records: AtomicU64,
+}
+
+impl Receivers {
+    /// Returns when the consumers wait for records at these offsets.
+    pub(super) fn start(plan: &Arc<Plan>, start_offsets: &[i64]) -> Result<Self> {
+        let options = &plan.options;
+        let group_count = options.groups.unwrap_or(1);
+        let shared = Arc::new(Shared {
+            plan: plan.clone(),
+            statuses: (0..group_count * u64::from(options.consumers)).map(|_| Status::default()).collect(),
+            recorders: OnceLock::new(),
+            refusal: OnceLock::new(),
+            must_stop: AtomicBool::new(false),
+        });
+        let mut receivers = Self { shared, groups: Vec::new(), threads: Vec::new() };
+        for number in 0..group_count {
+            let group = Arc::new(Group::new(format!("{}-{:x}-{number}", options.topic, plan.run), start_offsets));
+            let assignments = if options.has_consuming_groups() {
+                group::create(&group.name, plan, start_offsets)?;
+                receivers.groups.push(group.clone());
+                (0..options.consumers).map(|_| Assignment::ByGroup(group.clone())).collect()
+            } else {
+                consumer::deal(start_offsets, &vec![i64::MAX; start_offsets.len()], options.consumers)
+            };
+            assignments.into_iter().try_for_each(|assignment| receivers.spawn(assignment, group.clone()))?;
         }
-        Ok(Self { reader, run: plan.run })
+        wait::until("the consumer groups do not assign all partitions", || match receivers.shared.refusal.get() {
+            Some(error) => bail!("a consumer cannot start: {error}"),
+            None => Ok(receivers.are_assigned().then_some(())),
+        })?;
+        thread::sleep(FIRST_FETCH_TIME);
+        Ok(receivers)
     }
 
-    /// Receives until `acknowledged` records have arrived; that counter is `u64::MAX` until sending has finished.
-    /// Returns the number of records that never arrived.
-    pub(crate) fn run(mut self, recorder: &SharedRecorder, acknowledged: &AtomicU64) -> u64 {
-        let (mut received, mut last) = (0, Instant::now());
-        loop {
-            let expected = acknowledged.load(Ordering::Acquire);
-            if expected == u64::MAX {
-                last = Instant::now();
-            } else if received >= expected || last.elapsed() > STALL_MAX {
-                return expected.saturating_sub(received);
-            }
-            match self.reader.read(Duration::from_millis(50)) {
-                Reading::Record(message) => {
-                    let now_ns = now_ns();
-                    let value = message.payload().unwrap_or_default();
-                    let Some(identity) = Identity::read(value).filter(|identity| identity.run == self.run) else {
-                        continue;
-                    };
-                    let counts = Counts { messages: 1, bytes: value.len() as u64 };
-                    recorder.lock().on_answer(identity.due_ns, now_ns, counts);
-                    received += 1;
-                    last = Instant::now();
-                }
-                Reading::Nothing | Reading::Finished => {}
-                Reading::Trouble(error) => eprintln!("chronik-bench: receiving: {error}"),
+    fn spawn(&mut self, assignment: Assignment, group: Arc<Group>) -> Result<()> {
+        interrupt::check()?;
+        let consumer = consumer::connect(&self.shared.plan, assignment)?;
+        let shared = self.shared.clone();
+        let index = self.threads.len();
+        let thread = thread::Builder::new().name("consumer".to_owned());
+        self.threads
+            .push(thread.spawn(move || shared.receive(consumer, index, &group)).context("cannot start a thread")?);
+        Ok(())
+    }
+
+    fn by_group(&self) -> impl Iterator<Item = &[Status]> {
+        self.shared.statuses.chunks(self.shared.plan.options.consumers as usize)
+    }
+
+    fn are_assigned(&self) -> bool {
+        self.by_group().all(|members| {
+            let counts = Vec::from_iter(members.iter().map(|member| member.partitions.load(Ordering::Relaxed)));
+            !counts.contains(&0) && counts.iter().sum::<usize>() == self.shared.plan.topics.leaders.len()
+        })
+    }
+
+    /// Starts to count. Consumers share recorders, because each has large histograms.
+    pub(super) fn record(&self, window: Window) -> &[SharedRecorder] {
+        let count = self.threads.len().min(thread::available_parallelism().map_or(1, NonZero::get));
+        self.shared.recorders.get_or_init(|| (0..count).map(|_| SharedRecorder::new(window)).collect())
+    }
+
+    /// Waits until each group has so many records. Returns how many the slowest group still lacks.
+    pub(super) fn await_records(&self, acknowledged: u64) -> Result<u64> {
+        let mut missing = u64::MAX;
+        let mut progressed_at = Instant::now();
+        while missing > 0 && progressed_at.elapsed() < STALL_MAX {
+            interrupt::check()?;
+            thread::sleep(LOOK_PAUSE);
+            let received =
+                self.by_group().map(|members| members.iter().map(|it| it.records.load(Ordering::Acquire)).sum());
+            let still_missing = acknowledged.saturating_sub(received.min().unwrap_or(0));
+            if std::mem::replace(&mut missing, still_missing) != still_missing {
+                progressed_at = Instant::now();
             }
         }
+        Ok(missing)
+    }
+
+    pub(super) fn stop(&mut self) -> Traffic {
+        self.shared.must_stop.store(true, Ordering::Relaxed);
+        self.threads.drain(..).filter_map(|thread| thread.join().ok()).sum()
+    }
+}
+
+impl Drop for Receivers {
+    fn drop(&mut self) {
+        self.stop();
+        let delete = |it: &Arc<Group>| group::delete(&it.name, &self.shared.plan.options).context(it.name.clone());
+        if let Err(error) = self.groups.iter().try_for_each(delete) {
+            eprintln!("chronik-bench: the run's groups stay until they expire: {error:#}");
+        }
+    }
+}
+
+impl Shared {
+    fn receive(&self, mut consumer: Box<dyn Consumer>, index: usize, group: &Group) -> Traffic {
+        let recorder = || self.recorders.get().map(|all| all[index % all.len()].lock());
+        let mut records = 0;
+        while !self.must_stop.load(Ordering::Relaxed) {
+            let polled = consumer.poll(&mut |record| {
+                let now_ns = now_ns();
+                if group.accept(&record)
+                    && let Some(identity) = Identity::read(record.value).filter(|it| it.run == self.plan.run)
+                    && let Some(mut recorder) = recorder()
+                {
+                    recorder.on_answer(
+                        identity.due_ns,
+                        now_ns,
+                        Counts { messages: 1, bytes: record.value.len() as u64 },
+                    );
+                    records += 1;
+                }
+            });
+            if let Err(error) = polled {
+                match recorder() {
+                    Some(mut recorder) => recorder.on_failure(&error, 1),
+                    None => drop(self.refusal.set(error)),
+                }
+            }
+            self.statuses[index].records.store(records, Ordering::Release);
+            self.statuses[index].partitions.store(consumer.partitions(), Ordering::Relaxed);
+        }
+        consumer.close()
     }
 }

@@ -20,6 +20,8 @@ const LINE_NS: u64 = 1_000_000_000;
 pub(crate) struct Progress {
     label: &'static str,
     quiet: bool,
+    /// Each of so many groups receives every record. The line shows the rate of one.
+    groups: f64,
     window: Window,
     recorders: Vec<SharedRecorder>,
 }
@@ -35,9 +37,10 @@ impl Progress {
     pub(crate) fn new(plan: &Plan, window: Window, recorders: Vec<SharedRecorder>) -> Self {
         let label = match plan.options.client {
             ClientKind::Raw => "[raw] ",
-            ClientKind::Librdkafka => "",
+            ClientKind::Librdkafka | ClientKind::JavaLike => "",
         };
-        Self { label, quiet: plan.options.quiet, window, recorders }
+        let groups = if plan.options.has_consuming_groups() { plan.options.groups() as f64 } else { 1.0 };
+        Self { label, groups, quiet: plan.options.quiet, window, recorders }
     }
 
     /// Prints the line each second until it is stopped.
@@ -104,7 +107,8 @@ impl Progress {
             "awaiting"
         };
         let mut line = format!("{}{at_s:6.1} s  {phase:8}", self.label);
-        line += &format!("  {:>10.0} msg/s  {:>8.1} MB/s", sample.msgs_per_s, sample.mb_per_s);
+        line +=
+            &format!("  {:>10.0} msg/s  {:>8.1} MB/s", sample.msgs_per_s / self.groups, sample.mb_per_s / self.groups);
         if let Some((p50, p99)) = sample.p50_ms.zip(sample.p99_ms) {
             line += &format!("  p50 {p50:.3} ms  p99 {p99:.3} ms");
         }

@@ -16,20 +16,21 @@ use crate::client::Plan;
 use crate::client::connect;
 use crate::clock::now_ns;
 use crate::figures::{Counts, Figures, SharedRecorder, merged};
-use crate::group::{self, Connections};
+use crate::group::{self, Connections, LONGEST_SESSION_MS};
+use crate::interrupt;
 use crate::load::{Load, Step, Window};
-use crate::topic::Topic;
+use crate::topic::Topics;
 
 /// Triggers rebalances until the configured duration or number of rebalances is reached.
 pub(crate) fn run(plan: &Plan) -> Result<Figures> {
     let options = &plan.options;
-    let group_id = format!("{}-{:x}", plan.topic.name, plan.run);
+    let group_id = format!("{}-{:x}", options.topic, plan.run);
     let coordinator = group::find_coordinator(&Member::new(&group_id), options, &mut Connections::new(options))?;
     let mut members = Vec::new();
     for _ in 0..options.concurrency() {
         members.push((Member::new(&group_id), connect(&coordinator, &options.login())?));
         let newest = members.len() - 1;
-        rebalance(&mut members, newest, &plan.topic)?;
+        rebalance(&mut members, newest, &plan.topics)?;
     }
     let window = Window::new(options, now_ns());
     let recorder = SharedRecorder::new(window);
@@ -53,17 +54,18 @@ fn rebalance_all(
     let mut load = Load::new(&plan.options, window, 0);
     while matches!(load.step(now_ns(), 0, 1), Step::Send { .. }) {
         // The first member is the group leader, so its rejoin forces all other members to rejoin.
-        let last_join_ns = rebalance(members, 0, &plan.topic)?;
+        let last_join_ns = rebalance(members, 0, &plan.topics)?;
         recorder.lock().on_answer(last_join_ns, now_ns(), Counts { messages: 1, bytes: 0 });
     }
     Ok(now_ns())
 }
 
 /// Runs one rebalance, which the member `first` begins. Returns the time at which the last member joined.
-fn rebalance(members: &mut [(Member, Wire)], first: usize, topic: &Topic) -> Result<u64> {
+fn rebalance(members: &mut [(Member, Wire)], first: usize, topic: &Topics) -> Result<u64> {
+    interrupt::check()?;
     let (member, wire) = &mut members[first];
     let mut last_join_ns = now_ns();
-    group::send_join(member, wire, topic)?;
+    group::send_join(member, wire, topic, LONGEST_SESSION_MS)?;
     let mut others = members.iter_mut().enumerate().filter(|(place, _)| *place != first).map(|(_, it)| it).peekable();
     if let Some((member, wire)) = others.peek_mut() {
         // The other members must not join before the broker has seen the first join: it would answer them at once, with
@@ -72,11 +74,11 @@ fn rebalance(members: &mut [(Member, Wire)], first: usize, topic: &Topic) -> Res
     }
     for (member, wire) in others {
         last_join_ns = now_ns();
-        group::send_join(member, wire, topic)?;
+        group::send_join(member, wire, topic, LONGEST_SESSION_MS)?;
     }
     for (member, wire) in members.iter_mut() {
         group::send_sync_when_joined(member, wire, topic)?;
     }
-    members.iter_mut().try_for_each(|(_, wire)| group::receive_sync(wire))?;
+    members.iter_mut().try_for_each(|(_, wire)| group::receive_sync(wire).map(drop))?;
     Ok(last_join_ns)
 }

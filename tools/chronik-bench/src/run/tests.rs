@@ -2,7 +2,6 @@
 
 use std::time::{Duration, Instant};
 
-use clap::Parser;
 use rdkafka::mocking::MockCluster;
 use rdkafka::producer::DefaultProducerContext;
 
@@ -21,10 +20,7 @@ impl Cluster {
 
     fn options(&self, arguments: &str) -> Options {
         let bootstrap = self.mock.bootstrap_servers();
-        let fixed = ["chronik-bench", "-b", &bootstrap, "--topic", "t", "--quiet", "--timeout", "5s"];
-        let options = Options::try_parse_from(fixed.into_iter().chain(arguments.split_whitespace())).unwrap();
-        options.check().unwrap();
-        options
+        crate::options::tests::parse(&format!("-b {bootstrap} --topic t --quiet --timeout 5s {arguments}")).unwrap()
     }
 
     fn run(&self, arguments: &str) -> Figures {
@@ -92,11 +88,14 @@ fn an_unreachable_rate_shows_in_unsent_records_and_in_the_latency() {
 #[test]
 fn a_count_of_records_ends_a_run() {
     let cluster = Cluster::new(1, 2);
-    for client in ["librdkafka", "raw"] {
+    for client in ["librdkafka", "raw", "java-like"] {
         let figures = cluster.run(&format!("--warm-up 0s --records 1000 --concurrency 10 --client {client}"));
         assert!(figures.is_clean(), "{figures:?}");
         assert_eq!((figures.messages, figures.latencies), (1000, 1000), "{client}");
         assert!(figures.elapsed_s > 0.0 && figures.elapsed_s < 10.0);
+        let traffic = figures.traffic.unwrap();
+        assert_eq!((traffic.records, traffic.value_bytes), (1000, 256_000), "{client}");
+        assert!(traffic.batches >= 100 && (260_000..450_000).contains(&traffic.sent_bytes), "{client}: {traffic:?}");
     }
 }
 
@@ -191,4 +190,23 @@ fn a_topic_with_another_number_of_partitions_is_refused() {
     let cluster = Cluster::new(1, 3);
     let error = run(&cluster.options("--partitions 5")).unwrap_err();
     assert!(error.to_string().contains("3 partitions, not 5"), "{error}");
+}
+
+#[test]
+fn a_consumer_whose_queue_is_full_does_not_sleep() {
+    let cluster = Cluster::new(1, 1);
+    cluster.run("--client raw --warm-up 0s --records 6000 --batch-records 100");
+    let figures = cluster.run("--mode consume --duration 10s --property queued.min.messages=1");
+    assert_eq!(figures.messages, 6000, "each of the 60 batches fills the queue");
+}
+
+#[test]
+fn each_record_counts_once_if_the_broker_stops_answering() {
+    use rdkafka::types::{RDKafkaApiKey, RDKafkaRespErr};
+    for client in ["librdkafka", "java-like"] {
+        let cluster = Cluster::new(1, 1);
+        cluster.mock.request_errors(RDKafkaApiKey::Produce, &[RDKafkaRespErr::RD_KAFKA_RESP_ERR__TRANSPORT; 1000]);
+        let figures = cluster.run(&format!("--client {client} --warm-up 0s --records 50 --timeout 300ms"));
+        assert_eq!((figures.messages, figures.failed), (0, 50), "{client}: {:?}", figures.errors);
+    }
 }

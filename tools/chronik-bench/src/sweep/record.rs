@@ -8,10 +8,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use units::thousands;
 
-use super::{Case, rounded, setup};
+use super::{Case, rounded};
 use crate::figures::Figures;
 use crate::options::Options;
 use crate::page;
+use crate::report::settings;
 
 /// An open loop has missed its rate below this share of it. The answers at the edges of the window vary that much.
 const RATE_SHARE_MIN: f64 = 0.98;
@@ -64,7 +65,7 @@ impl Run {
             max_p99_ms: None,
             figures,
             config: serde_json::to_value(options)?,
-            setup: setup::settings(options),
+            setup: settings::by_subject(options).into_iter().flat_map(|(_, settings)| settings).collect(),
             generators: vec![generator],
             merge_warnings: Vec::new(),
         })

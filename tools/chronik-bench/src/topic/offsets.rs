@@ -6,7 +6,6 @@
 //!   would get errors.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Instant;
 
 use anyhow::{Context, Result, bail, ensure};
 use kafka_client::requests::topic_name;
@@ -14,9 +13,10 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::{BrokerId, ListOffsetsRequest, ListOffsetsResponse};
 
-use super::{LEADERS_TIMEOUT, RETRY, Topic, lookup};
+use super::{Topics, lookup};
 use crate::client::{bootstrap, connect};
 use crate::options::Options;
+use crate::wait;
 
 const VERSION_MAX: i16 = 6;
 
@@ -38,57 +38,58 @@ impl At {
 }
 
 /// Returns the start or end offset of each partition. Waits until all leaders answer.
-pub(crate) fn offsets(options: &Options, topic: &Topic, at: At) -> Result<Vec<i64>> {
-    let until = Instant::now() + LEADERS_TIMEOUT;
-    let mut topic = topic.clone();
-    loop {
-        if let Some(offsets) = ask_leaders(options, &topic, at)? {
-            return Ok(offsets);
+pub(crate) fn offsets(options: &Options, topics: &Topics, at: At) -> Result<Vec<i64>> {
+    let mut topics = topics.clone();
+    wait::until(&format!("topic {} has partitions whose leaders do not answer for them", options.topic), || {
+        let offsets = ask_leaders(options, &topics, at)?;
+        if offsets.is_none()
+            && let Some(found) = lookup(&mut bootstrap(options)?, &topics.names, false)?.filter(Topics::are_led)
+        {
+            ensure!(found.partitions() == topics.partitions(), "topic {} got more partitions", options.topic);
+            topics = found;
         }
-        ensure!(Instant::now() < until, "topic {} has partitions whose leaders do not answer for them", topic.name);
-        std::thread::sleep(RETRY);
-        let mut wire = bootstrap(options)?;
-        if let Some(found) = lookup(&mut wire, &topic.name, false)? {
-            topic = found;
-        }
-    }
+        Ok(offsets)
+    })
 }
 
 /// Asks each leader once. Returns `None` if one of them does not lead its partition at the moment, or cannot be
 /// reached.
-fn ask_leaders(options: &Options, topic: &Topic, at: At) -> Result<Option<Vec<i64>>> {
+fn ask_leaders(options: &Options, topics: &Topics, at: At) -> Result<Option<Vec<i64>>> {
     let mut offsets = BTreeMap::new();
-    for broker in topic.leaders.iter().collect::<BTreeSet<_>>() {
-        let address = topic.brokers.get(broker).context("a leader without an address")?;
+    for broker in topics.leaders.iter().collect::<BTreeSet<_>>() {
+        let address = topics.brokers.get(broker).context("a leader without an address")?;
         // The leader may have been killed. The next lookup then names another one.
         let Ok(mut wire) = connect(address, &options.login()) else { return Ok(None) };
-        let response = wire.call(&request(topic, *broker, at), VERSION_MAX)?;
-        if !collect(&response, &mut offsets)? {
+        let response = wire.call(&request(topics, *broker, at), VERSION_MAX)?;
+        if !collect(topics, &response, &mut offsets)? {
             return Ok(None);
         }
     }
-    let in_order: Option<Vec<i64>> = (0..topic.leaders.len() as i32).map(|n| offsets.get(&n).copied()).collect();
+    let in_order: Option<Vec<i64>> = (0..topics.partitions()).map(|n| offsets.get(&n).copied()).collect();
     in_order.context("ListOffsets: a partition is missing in the answer").map(Some)
 }
 
-fn request(topic: &Topic, broker: i32, at: At) -> ListOffsetsRequest {
-    let led = (0..).zip(&topic.leaders).filter(|(_, leader)| **leader == broker);
-    let partition = |index| {
+fn request(topics: &Topics, broker: i32, at: At) -> ListOffsetsRequest {
+    let led = (0..).zip(&topics.leaders).filter(|(_, leader)| **leader == broker);
+    let partition = |index, _| {
         ListOffsetsPartition::default()
             .with_partition_index(index)
             .with_current_leader_epoch(-1)
             .with_timestamp(at.timestamp())
     };
-    let partitions = led.map(|(index, _)| partition(index)).collect();
-    let topic = ListOffsetsTopic::default().with_name(topic_name(&topic.name)).with_partitions(partitions);
-    ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(vec![topic])
+    let topic =
+        |(name, partitions)| ListOffsetsTopic::default().with_name(topic_name(name)).with_partitions(partitions);
+    let topics = topics.nest(led, partition).into_iter().map(topic).collect();
+    ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(topics)
 }
 
 /// Adds the offsets in a response. Returns false if a partition reports a temporary error.
-fn collect(response: &ListOffsetsResponse, offsets: &mut BTreeMap<i32, i64>) -> Result<bool> {
-    for partition in response.topics.iter().flat_map(|topic| &topic.partitions) {
+fn collect(topics: &Topics, response: &ListOffsetsResponse, offsets: &mut BTreeMap<u32, i64>) -> Result<bool> {
+    for (name, partition) in
+        response.topics.iter().flat_map(|topic| topic.partitions.iter().map(|it| (&topic.name, it)))
+    {
         match ResponseError::try_from_code(partition.error_code) {
-            None => drop(offsets.insert(partition.partition_index, partition.offset)),
+            None => offsets.extend(topics.number(name, partition.partition_index).zip(Some(partition.offset))),
             Some(error) if error.is_retriable() => return Ok(false),
             Some(error) => bail!("ListOffsets, partition {}: {error}", partition.partition_index),
         }
@@ -102,27 +103,29 @@ mod tests {
 
     use super::*;
 
+    fn topics() -> Topics {
+        Topics { names: vec!["t".to_owned()], leaders: vec![1, 2, 1, 2], ..Topics::default() }
+    }
+
     fn response(error_code: i16) -> ListOffsetsResponse {
         let partition =
             ListOffsetsPartitionResponse::default().with_partition_index(3).with_offset(70).with_error_code(error_code);
-        let topic = ListOffsetsTopicResponse::default().with_partitions(vec![partition]);
+        let topic = ListOffsetsTopicResponse::default().with_name(topic_name("t")).with_partitions(vec![partition]);
         ListOffsetsResponse::default().with_topics(vec![topic])
     }
 
     #[test]
     fn a_broker_that_does_not_lead_yet_is_asked_again() {
         let mut offsets = BTreeMap::new();
-        assert!(!collect(&response(6), &mut offsets).unwrap());
-        assert!(collect(&response(0), &mut offsets).unwrap());
+        assert!(!collect(&topics(), &response(6), &mut offsets).unwrap());
+        assert!(collect(&topics(), &response(0), &mut offsets).unwrap());
         assert_eq!(offsets[&3], 70);
-        assert!(collect(&response(29), &mut offsets).is_err());
+        assert!(collect(&topics(), &response(29), &mut offsets).is_err());
     }
 
     #[test]
     fn each_leader_is_asked_for_what_it_leads() {
-        let brokers = BTreeMap::from([(1, "a:1".to_owned()), (2, "b:1".to_owned())]);
-        let topic = Topic { name: "t".to_owned(), leaders: vec![1, 2, 1], replication_factor: 1, brokers };
-        let request = request(&topic, 1, At::Start);
+        let request = request(&topics(), 1, At::Start);
         let asked: Vec<(i32, i64)> =
             request.topics[0].partitions.iter().map(|p| (p.partition_index, p.timestamp)).collect();
         assert_eq!(asked, [(0, -2), (2, -2)]);

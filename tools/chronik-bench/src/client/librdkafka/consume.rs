@@ -1,118 +1,146 @@
-//! Consumes records with librdkafka. The caller assigns the partitions and their start offsets.
-//!
-//! Invariants: a reader joins no group and commits no offsets. It finishes when it has read each of its partitions up
-//!   to the end offset.
-//! Why: with a consumer group the figures would include its rebalances.
+//! Consumes records with librdkafka, from fixed ranges or as a member of a group.
 
-use std::time::Duration;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use rdkafka::ClientContext;
-use rdkafka::client::OAuthToken;
-use rdkafka::config::RDKafkaLogLevel;
-use rdkafka::consumer::{BaseConsumer, Consumer, ConsumerContext};
-use rdkafka::error::{KafkaError, RDKafkaErrorCode};
-use rdkafka::message::{BorrowedMessage, Message};
+use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer as _, ConsumerContext, Rebalance};
+use rdkafka::error::{KafkaError, KafkaResult, RDKafkaErrorCode};
+use rdkafka::message::Message;
 use rdkafka::{Offset, TopicPartitionList};
 
-use super::{complain, consumer_config, with_properties};
-use crate::options::{Mode, Options};
-use crate::topic::Topic;
+use super::callbacks::Callbacks;
+use super::statistics::LastReport;
+use super::{consumer_config, error_name};
+use crate::client::Plan;
+use crate::client::consumer::{Assignment, Consumer, POLL_TIME, Received};
+use crate::traffic::Traffic;
+
+/// librdkafka returns single records. As in Java, a poll takes up to so many.
+const POLL_RECORDS_MAX: usize = 500;
 
 pub(crate) struct Reader {
-    consumer: BaseConsumer<Logged>,
-    topic: String,
-    ends: Vec<Option<i64>>,
+    plan: Arc<Plan>,
+    consumer: BaseConsumer<Callbacks<Membership>>,
+    /// A fixed range is removed when it has been read.
+    assignment: Assignment,
+    has_started: bool,
+    has_uncommitted: bool,
+    committed_at: Instant,
 }
 
-pub(crate) enum Reading<'a> {
-    Record(BorrowedMessage<'a>),
-    /// No record came within the time-out.
-    Nothing,
-    /// Every partition has been read to its end.
-    Finished,
-    /// An error. librdkafka retries, so the caller can continue to read.
-    Trouble(KafkaError),
+#[derive(Default)]
+struct Membership {
+    partitions: AtomicUsize,
 }
 
-struct Logged;
-
-impl ClientContext for Logged {
-    const ENABLE_REFRESH_OAUTH_TOKEN: bool = true;
-
-    fn generate_oauth_token(&self, config: Option<&str>) -> Result<OAuthToken, Box<dyn std::error::Error>> {
-        super::token(config)
-    }
-
-    fn log(&self, level: RDKafkaLogLevel, facility: &str, message: &str) {
-        if (level as i32) <= RDKafkaLogLevel::Error as i32 {
-            complain(&format!("{facility}: {message}"));
-        }
-    }
-
-    fn error(&self, error: KafkaError, reason: &str) {
-        // Reaching the end of a partition is not an error; `read` handles it.
-        if error.rdkafka_error_code() == Some(RDKafkaErrorCode::PartitionEOF) {
-            return;
-        }
-        complain(&format!("{error}: {reason}"));
+impl ConsumerContext for Callbacks<Membership> {
+    fn post_rebalance(&self, consumer: &BaseConsumer<Self>, _: &Rebalance<'_>) {
+        self.state.partitions.store(consumer.assignment().map_or(0, |list| list.count()), Ordering::Relaxed);
     }
 }
-
-impl ConsumerContext for Logged {}
 
 impl Reader {
-    pub(crate) fn connect(options: &Options, topic: &Topic) -> Result<Self> {
-        let mut config = consumer_config(options)?;
-        if options.mode == Mode::Consume {
-            config = with_properties(config, options);
-        }
-        let consumer = config.create_with_context(Logged).context("cannot make a librdkafka consumer")?;
-        Ok(Self { consumer, topic: topic.name.clone(), ends: vec![None; topic.leaders.len()] })
+    pub(crate) fn connect(plan: &Arc<Plan>, assignment: Assignment) -> Result<Self> {
+        let group = match &assignment {
+            Assignment::Fixed(_) => None,
+            Assignment::ByGroup(group) => Some(group.name.as_str()),
+        };
+        let consumer = consumer_config(plan, group)?
+            .create_with_context(Callbacks::new(Membership::default()))
+            .context("cannot make a librdkafka consumer")?;
+        let committed_at = Instant::now();
+        Ok(Self { plan: plan.clone(), consumer, assignment, has_started: false, has_uncommitted: false, committed_at })
     }
 
-    /// Starts to read these partitions: (partition, first offset, end offset). With an end of `i64::MAX`, the partition
-    /// is read until the reader is dropped.
-    pub(crate) fn assign(&mut self, partitions: &[(u32, i64, i64)]) -> Result<()> {
+    fn start(&self) -> KafkaResult<()> {
+        let topics = &self.plan.topics;
+        let Assignment::Fixed(ranges) = &self.assignment else {
+            return self.consumer.subscribe(&Vec::from_iter(topics.names.iter().map(String::as_str)));
+        };
         let mut list = TopicPartitionList::new();
-        for (partition, start_offset, end_offset) in partitions {
-            if start_offset < end_offset {
-                list.add_partition_offset(&self.topic, *partition as i32, Offset::Offset(*start_offset))?;
-                self.ends[*partition as usize] = Some(*end_offset);
-            }
+        for (partition, range) in ranges {
+            let (topic, index) = topics.locate(*partition);
+            list.add_partition(topic, index).set_offset(Offset::Offset(range.start))?;
         }
-        self.consumer.assign(&list).context("cannot assign partitions")
+        self.consumer.assign(&list)
     }
 
-    /// Returns the next record; waits for up to `timeout`.
-    pub(crate) fn read(&mut self, timeout: Duration) -> Reading<'_> {
-        if self.unfinished() == 0 {
-            return Reading::Finished;
+    /// Handles the next record or event, and returns whether there was one.
+    fn read(&mut self, timeout: Duration, on_record: &mut dyn FnMut(Received<'_>)) -> KafkaResult<bool> {
+        let message = match (self.consumer.poll(timeout), &mut self.assignment) {
+            (None, _) => return Ok(false),
+            // A range ends without a record if a transaction's marker is last. The event names no topic, but the
+            // numbered topics of `--topics` have no markers.
+            (Some(Err(KafkaError::PartitionEOF(index))), Assignment::Fixed(ranges)) => {
+                let partition = index.unsigned_abs();
+                if self.plan.options.topics == 1 && ranges.get(&partition).is_some_and(|it| it.end != i64::MAX) {
+                    ranges.remove(&partition);
+                }
+                return Ok(true);
+            }
+            (Some(message), _) => message?,
+        };
+        let Some(partition) = self.plan.topics.number(message.topic(), message.partition()) else { return Ok(true) };
+        let offset = message.offset();
+        match &mut self.assignment {
+            Assignment::ByGroup(_) => self.has_uncommitted = true,
+            Assignment::Fixed(ranges) => match ranges.get(&partition) {
+                None => return Ok(true),
+                Some(range) if offset + 1 >= range.end => {
+                    ranges.remove(&partition);
+                }
+                Some(_) => {}
+            },
         }
-        match self.consumer.poll(timeout) {
-            None => Reading::Nothing,
-            Some(Ok(message)) => {
-                let end = &mut self.ends[message.partition() as usize];
-                if end.is_some_and(|end_offset| message.offset() + 1 >= end_offset) {
-                    *end = None;
-                }
-                Reading::Record(message)
+        on_record(Received { partition, offset, value: message.payload().unwrap_or_default() });
+        Ok(true)
+    }
+
+    fn read_and_commit(&mut self, on_record: &mut dyn FnMut(Received<'_>)) -> KafkaResult<()> {
+        if !std::mem::replace(&mut self.has_started, true) {
+            self.start()?;
+        }
+        for count in 0..POLL_RECORDS_MAX {
+            if !self.read(if count == 0 { POLL_TIME } else { Duration::ZERO }, on_record)? {
+                break;
             }
-            // The consumer has caught up with this partition. The partition counts as finished, unless it was assigned
-            // without an end offset.
-            Some(Err(KafkaError::PartitionEOF(partition))) => {
-                let end = &mut self.ends[partition as usize];
-                if end.is_some_and(|end_offset| end_offset != i64::MAX) {
-                    *end = None;
-                }
-                Reading::Nothing
-            }
-            Some(Err(error)) => Reading::Trouble(error),
+        }
+        if self.has_uncommitted && self.committed_at.elapsed() >= self.plan.options.commit_interval() {
+            self.has_uncommitted = false;
+            self.committed_at = Instant::now();
+            self.consumer.commit_consumer_state(CommitMode::Async)?;
+        }
+        Ok(())
+    }
+}
+
+impl Consumer for Reader {
+    fn poll(&mut self, on_record: &mut dyn FnMut(Received<'_>)) -> Result<(), String> {
+        use RDKafkaErrorCode::{AllBrokersDown, BrokerTransportFailure};
+        self.read_and_commit(on_record).or_else(|error| match error.rdkafka_error_code() {
+            // librdkafka connects again. If that fails, the run counts the missing records.
+            Some(BrokerTransportFailure | AllBrokersDown) => Ok(()),
+            _ => Err(error_name(&error)),
+        })
+    }
+
+    fn partitions(&self) -> usize {
+        match &self.assignment {
+            Assignment::Fixed(ranges) => ranges.len(),
+            Assignment::ByGroup(_) => self.consumer.context().state.partitions.load(Ordering::Relaxed),
         }
     }
 
-    /// Number of partitions that have not been read to their end.
-    pub(crate) fn unfinished(&self) -> u64 {
-        self.ends.iter().flatten().count() as u64
+    fn close(self: Box<Self>) -> Traffic {
+        // Further fetches would count, although the run is over.
+        let _ = self.consumer.assignment().and_then(|all| self.consumer.pause(&all));
+        let callbacks = self.consumer.context();
+        let last_report = LastReport::from_now(&self.plan);
+        while last_report.is_awaited(&callbacks.statistics) {
+            self.consumer.poll(POLL_TIME);
+        }
+        callbacks.statistics.of_consumer()
     }
 }

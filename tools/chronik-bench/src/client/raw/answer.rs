@@ -11,16 +11,18 @@ use kafka_protocol::messages::{ProduceResponse, ResponseHeader};
 use kafka_protocol::protocol::{Decodable, HeaderVersion};
 
 use super::Client;
-use super::connection::{InFlight, Kind, Part};
+use super::lane::{Kind, Lane, Part};
+use crate::client::connection::InFlight;
 use crate::clock::now_ns;
 use crate::figures::{Counts, SharedRecorder};
+use crate::sys::Ready;
 
 impl Client {
     /// Reads from a connection and handles all complete answers.
-    pub(super) fn receive(&mut self, place: usize, recorder: &SharedRecorder) -> Result<()> {
-        let read = self.connections[place].read(&mut self.scratch);
+    pub(super) fn receive(&mut self, place: usize, ready: &Ready, recorder: &SharedRecorder) -> Result<()> {
+        let read = self.lanes[place].connection.on_ready(ready, &mut self.scratch);
         let now_ns = now_ns();
-        while let Some((request, answer)) = self.connections[place].next_answer()? {
+        while let Some((request, answer)) = self.lanes[place].connection.next_answer()? {
             self.outstanding -= request.kind.outstanding();
             match &request.kind {
                 // Only the time of this answer matters, not its content.
@@ -36,7 +38,7 @@ impl Client {
     fn on_produced(
         &mut self,
         place: usize,
-        request: &InFlight,
+        request: &InFlight<Kind>,
         parts: &[Part],
         mut answer: Bytes,
         now_ns: u64,
@@ -46,6 +48,7 @@ impl Client {
         ResponseHeader::decode(&mut answer, ProduceResponse::header_version(version))
             .context("not a response header")?;
         let response = ProduceResponse::decode(&mut answer, version).context("not an answer to Produce")?;
+        self.traffic.on_throttled(response.throttle_time_ms);
         let results: Vec<&PartitionProduceResponse> =
             response.responses.iter().flat_map(|topic| &topic.partition_responses).collect();
         let mut failed = false;
@@ -58,7 +61,7 @@ impl Client {
                 Some(result) if result.error_code == 0 => {
                     recorder.on_answer(request.due_ns, now_ns, Counts { messages: part.records, bytes: part.bytes });
                     if self.plan.options.audit {
-                        let lane = self.connections[place].lane;
+                        let lane = self.lanes[place].id;
                         let (base_offset, base_sequence) = (result.base_offset, part.base_sequence);
                         self.ledger.on_acknowledged(part.partition, base_offset, lane, base_sequence, part.records);
                     }
@@ -86,7 +89,7 @@ impl Client {
     pub(super) fn take_written(&mut self, recorder: &SharedRecorder) -> bool {
         let now_ns = now_ns();
         let mut any = false;
-        for connection in &mut self.connections {
+        for Lane { connection, .. } in &mut self.lanes {
             while let Some(request) = connection.next_written() {
                 any = true;
                 self.outstanding -= request.kind.outstanding();

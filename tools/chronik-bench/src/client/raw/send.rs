@@ -5,7 +5,7 @@
 //!   advance.
 
 use super::Client;
-use super::connection::{Connection, Kind, Part};
+use super::lane::{Kind, Lane, Part};
 use crate::clock::now_ns;
 use crate::figures::SharedRecorder;
 use crate::load::{Load, Step};
@@ -44,29 +44,29 @@ impl Client {
 
     /// The next group whose leader has a connection that can take another request.
     fn next_group(&self) -> Option<usize> {
-        if !self.connections.iter().any(|connection| self.has_room(connection)) {
+        if !self.lanes.iter().any(|lane| self.has_room(lane)) {
             return None;
         }
-        let broker_has_room = |broker| self.connections.iter().any(|c| c.broker == broker && self.has_room(c));
+        let broker_has_room = |broker| self.lanes.iter().any(|c| c.broker == broker && self.has_room(c));
         self.routes.peek(broker_has_room)
     }
 
-    fn has_room(&self, connection: &Connection) -> bool {
-        connection.in_flight.len() < self.in_flight_max && !connection.is_expiring()
+    fn has_room(&self, lane: &Lane) -> bool {
+        lane.connection.has_room(self.in_flight_max)
     }
 
     fn send(&mut self, index: usize, due_ns: u64) {
         let group = self.routes.group(index);
         let place = self.connection_for(group.broker).expect("the group was chosen because its broker has room");
-        let connection = &mut self.connections[place];
+        let Lane { connection, id, sequences, .. } = &mut self.lanes[place];
         let options = &self.plan.options;
         let mut batches = Vec::with_capacity(group.partitions.len());
         let mut parts = Vec::with_capacity(group.partitions.len());
         for partition in &group.partitions {
-            let sequence = &mut connection.sequences[*partition as usize];
+            let sequence = &mut sequences[*partition as usize];
             let turn = *sequence / u64::from(options.batch_records) % self.batches.len() as u64;
             let batch = &self.batches[turn as usize];
-            let lane = connection.lane;
+            let lane = *id;
             let first = Identity { run: self.plan.run, partition: *partition, lane, sequence: *sequence, due_ns };
             batches.push((*partition, if options.carries_identity() { batch.marked(&first) } else { batch.plain() }));
             let (records, bytes) = (batch.records(), batch.value_bytes());
@@ -76,7 +76,11 @@ impl Client {
         let kind = Kind::Produce(parts);
         self.outstanding += kind.outstanding();
         let correlation_id = connection.next_correlation_id();
-        connection.queue(self.produce.encode(correlation_id, &batches), correlation_id, due_ns, kind);
+        let frame = self.produce.encode(correlation_id, &batches);
+        self.traffic.batches += batches.len() as u64;
+        self.traffic.records += kind.records();
+        self.traffic.sent_bytes += frame.iter().map(|piece| piece.len() as u64).sum::<u64>();
+        connection.queue(frame, correlation_id, due_ns, kind);
         self.turns.insert(group.broker, place + 1);
         self.routes.on_sent(index);
     }
@@ -84,16 +88,16 @@ impl Client {
     /// The next connection to this broker that can take another request; connections are used in turn.
     fn connection_for(&self, broker: i32) -> Option<usize> {
         let turn = self.turns.get(&broker).copied().unwrap_or(0);
-        let count = self.connections.len();
+        let count = self.lanes.len();
         (0..count).map(|step| (turn + step) % count).find(|place| {
-            let connection = &self.connections[*place];
-            connection.broker == broker && self.has_room(connection)
+            let lane = &self.lanes[*place];
+            lane.broker == broker && self.has_room(lane)
         })
     }
 
     /// Sends an ApiVersions request, to measure the latency of a request that writes nothing.
     pub(super) fn send_probe(&mut self, place: usize) {
-        let connection = &mut self.connections[place];
+        let connection = &mut self.lanes[place].connection;
         let correlation_id = connection.next_correlation_id();
         let mut frame = self.probe.clone();
         // The correlation id follows the length, API key and version.

@@ -6,19 +6,25 @@
 use std::collections::VecDeque;
 use std::io::{ErrorKind, IoSlice, Read, Write};
 use std::os::fd::AsFd;
+use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
 use bytes::{Buf, Bytes, BytesMut};
 use kafka_client::Stream;
 use kafka_client::wire;
+use kafka_protocol::protocol::Request;
 use rustix::event::PollFd;
 
-use crate::sys;
+use super::CLIENT_ID;
+use crate::clock::{nanoseconds, now_ns};
+use crate::sys::{self, Ready};
 
 const SLICES_MAX: usize = 64;
+/// The size of the buffer that a thread lends to [`Connection::on_ready`].
+pub(crate) const SCRATCH_BYTES: usize = 256 << 10;
 
 #[derive(Debug)]
-pub(crate) struct InFlight {
+pub(crate) struct InFlight<Kind> {
     pub correlation_id: i32,
     /// When the request was due: its latency counts from here.
     pub due_ns: u64,
@@ -28,47 +34,11 @@ pub(crate) struct InFlight {
     pub end_position: u64,
 }
 
-#[derive(Debug)]
-pub(crate) enum Kind {
-    Produce(Vec<Part>),
-    /// An ApiVersions request, to measure the latency of a request that writes nothing.
-    Probe,
-}
-
-impl Kind {
-    pub(crate) fn records(&self) -> u64 {
-        match self {
-            Self::Produce(parts) => parts.iter().map(|part| part.records).sum(),
-            Self::Probe => 0,
-        }
-    }
-
-    /// Number of records in the request, but at least 1, so that an empty request also counts as outstanding.
-    pub(crate) fn outstanding(&self) -> u64 {
-        self.records().max(1)
-    }
-}
-
-/// One batch of a request.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Part {
-    pub partition: u32,
-    /// Sequence of its first record.
-    pub base_sequence: u64,
-    pub records: u64,
-    /// Total size of the record values, in bytes.
-    pub bytes: u64,
-}
-
-pub(crate) struct Connection {
+/// `Kind` is what the client remembers of a request until it is answered.
+pub(crate) struct Connection<Kind> {
     stream: Stream,
-    pub broker: i32,
-    /// Id of the ordered stream of records that this connection sends.
-    pub lane: u32,
-    /// The next sequence of each partition on this lane.
-    pub sequences: Vec<u64>,
     /// The requests that are awaiting a response, oldest first.
-    pub in_flight: VecDeque<InFlight>,
+    pub in_flight: VecDeque<InFlight<Kind>>,
     output: VecDeque<Bytes>,
     /// Whether the socket's send buffer is full; reset when the socket is writable again.
     full: bool,
@@ -78,14 +48,11 @@ pub(crate) struct Connection {
     correlation_id: i32,
 }
 
-impl Connection {
-    pub(crate) fn new(stream: Stream, broker: i32, lane: u32, partitions: u32) -> Result<Self> {
+impl<Kind> Connection<Kind> {
+    pub(crate) fn new(stream: Stream) -> Result<Self> {
         stream.socket().set_nonblocking(true)?;
         Ok(Self {
             stream,
-            broker,
-            lane,
-            sequences: vec![0; partitions as usize],
             in_flight: VecDeque::new(),
             output: VecDeque::new(),
             full: false,
@@ -107,9 +74,22 @@ impl Connection {
         self.in_flight.push_back(InFlight { correlation_id, due_ns, kind, end_position: self.queued_position });
     }
 
-    /// Whether the session must be renewed before the next request. [`Self::write`] does that once all are answered.
-    pub(crate) fn is_expiring(&self) -> bool {
-        self.stream.is_expiring()
+    /// Queues a request that is due now, and returns its size. `version` must be one that has the request's fields.
+    pub(crate) fn send<R: Request>(&mut self, request: &R, version: i16, kind: Kind) -> u64 {
+        let correlation_id = self.next_correlation_id();
+        let frame = wire::encode(request, version, correlation_id, CLIENT_ID).expect("the version fits the request");
+        let bytes = frame.len() as u64;
+        self.queue(vec![frame.freeze()], correlation_id, now_ns(), kind);
+        bytes
+    }
+
+    /// A session that is about to expire takes no request. [`Self::write`] renews it once all are answered.
+    pub(crate) fn has_room(&self, in_flight_max: usize) -> bool {
+        self.in_flight.len() < in_flight_max && !self.stream.is_expiring()
+    }
+
+    pub(crate) fn is_overdue(&self, now_ns: u64, timeout: Duration) -> bool {
+        self.in_flight.front().is_some_and(|request| request.due_ns + nanoseconds(timeout) < now_ns)
     }
 
     fn has_output(&self) -> bool {
@@ -118,7 +98,7 @@ impl Connection {
 
     /// Writes as much as the socket accepts.
     pub(crate) fn write(&mut self) -> Result<()> {
-        if self.in_flight.is_empty() && self.is_expiring() {
+        if self.in_flight.is_empty() && self.stream.is_expiring() {
             self.stream.socket().set_nonblocking(false)?;
             self.stream.renew()?;
             self.stream.socket().set_nonblocking(true)?;
@@ -137,9 +117,10 @@ impl Connection {
         Ok(())
     }
 
-    /// Must be called when the socket is writable again.
-    pub(crate) fn on_writable(&mut self) {
-        self.full = false;
+    /// Notes that the socket is writable again, and reads what has arrived.
+    pub(crate) fn on_ready(&mut self, ready: &Ready, scratch: &mut [u8]) -> Result<()> {
+        self.full &= !ready.write;
+        if ready.read { self.read(scratch) } else { Ok(()) }
     }
 
     fn on_written(&mut self, mut written: usize) {
@@ -154,8 +135,7 @@ impl Connection {
         }
     }
 
-    /// Reads the bytes that have arrived.
-    pub(crate) fn read(&mut self, scratch: &mut [u8]) -> Result<()> {
+    fn read(&mut self, scratch: &mut [u8]) -> Result<()> {
         loop {
             match self.stream.read(scratch) {
                 Ok(0) => bail!("the broker closed the connection"),
@@ -174,7 +154,7 @@ impl Connection {
     }
 
     /// Returns the next complete response, with the request that it answers.
-    pub(crate) fn next_answer(&mut self) -> Result<Option<(InFlight, Bytes)>> {
+    pub(crate) fn next_answer(&mut self) -> Result<Option<(InFlight<Kind>, Bytes)>> {
         let Some(prefix) = self.input.first_chunk::<4>() else { return Ok(None) };
         let length = wire::frame_length(*prefix)?;
         if self.input.len() < 4 + length {
@@ -183,17 +163,17 @@ impl Connection {
         self.input.advance(4);
         let frame = self.input.split_to(length).freeze();
         let correlation_id = frame.clone().get_i32();
-        let Some(request) = self.in_flight.pop_front() else { bail!("an answer that nobody asked for") };
+        let Some(request) = self.in_flight.front() else { bail!("an answer that nobody asked for") };
         ensure!(
             request.correlation_id == correlation_id,
             "answer {correlation_id} to request {}",
             request.correlation_id
         );
-        Ok(Some((request, frame)))
+        Ok(self.in_flight.pop_front().zip(Some(frame)))
     }
 
     /// For acks=0: returns the oldest request, if it is completely written.
-    pub(crate) fn next_written(&mut self) -> Option<InFlight> {
+    pub(crate) fn next_written(&mut self) -> Option<InFlight<Kind>> {
         let is_written = self.in_flight.front().is_some_and(|request| request.end_position <= self.written_position);
         if is_written && (self.in_flight.len() > 1 || !self.stream.has_unsent()) {
             self.in_flight.pop_front()

@@ -1,0 +1,126 @@
+//! The loop that serves the producers of one thread, which take turns: it appends, sends, waits and reads.
+//!
+//! Invariants: every record is acknowledged, fails, or counts as not answered at the end.
+//! Not here: the connections and requests of one producer (`producer`).
+
+mod producer;
+
+use std::sync::Arc;
+
+use anyhow::{Context, Result};
+
+use self::producer::Producer;
+use super::brokers::Brokers;
+use crate::audit::Ledger;
+use crate::client::connection::SCRATCH_BYTES;
+use crate::client::source::Record;
+use crate::client::{Finished, Plan, bootstrap, count_unsent};
+use crate::clock::now_ns;
+use crate::figures::SharedRecorder;
+use crate::load::{Load, Step};
+use crate::traffic::Traffic;
+use crate::{interrupt, sys};
+
+/// An open loop falls behind its schedule while the thread's batches hold this much, as with Java's `buffer.memory`.
+const BUFFER_BYTES_MAX: usize = 128 << 20;
+/// At most this many records are appended before the sockets are served again.
+const BURST: usize = 512;
+const WAIT_NS_MAX: u64 = 20_000_000;
+
+pub(crate) struct Producers {
+    producers: Vec<Producer>,
+    /// The index of the producer that has appended last.
+    turn: usize,
+    record: Record,
+    shared: Shared,
+}
+
+/// What the producers of a thread have in common.
+struct Shared {
+    plan: Arc<Plan>,
+    brokers: Brokers,
+    scratch: Vec<u8>,
+    /// The records that are neither acknowledged nor given up, and their bytes.
+    outstanding: u64,
+    buffered_bytes: usize,
+    ledger: Ledger,
+    traffic: Traffic,
+}
+
+impl Producers {
+    pub(crate) fn connect(plan: &Arc<Plan>, thread: u32) -> Result<Self> {
+        let mut wire = bootstrap(&plan.options)?;
+        let mut brokers = Brokers::new(plan, &wire);
+        let connect = |number| Producer::connect(plan, number, &mut wire, &mut brokers);
+        let producers = plan.producers_of(thread).map(connect).collect::<Result<_>>()?;
+        let shared = Shared {
+            plan: plan.clone(),
+            brokers,
+            scratch: vec![0; SCRATCH_BYTES],
+            outstanding: 0,
+            buffered_bytes: 0,
+            ledger: Ledger::default(),
+            traffic: Traffic::default(),
+        };
+        Ok(Self { producers, turn: 0, record: Record::default(), shared })
+    }
+
+    /// See [`crate::client::Sender::run`].
+    pub(crate) fn run(mut self, mut load: Load, recorder: &SharedRecorder) -> Result<Finished> {
+        sys::wake_on_time();
+        while let Some(next_record_ns) = self.append_due(&mut load, recorder) {
+            self.exchange(next_record_ns, recorder)?;
+        }
+        let stopped_ns = now_ns();
+        let deadline_ns = self.shared.plan.drain_deadline_ns();
+        while self.shared.outstanding > 0 && now_ns() < deadline_ns {
+            self.exchange(deadline_ns, recorder)?;
+        }
+        if self.shared.outstanding > 0 {
+            recorder.lock().on_failure("NotAnswered", self.shared.outstanding);
+        }
+        count_unsent(&load, recorder);
+        Ok(Finished { ledger: self.shared.ledger, traffic: self.shared.traffic, stopped_ns })
+    }
+
+    /// Appends the records that are due. Returns when the next one is, or `None` if the load is done.
+    fn append_due(&mut self, load: &mut Load, recorder: &SharedRecorder) -> Option<u64> {
+        let is_open = matches!(load, Load::Open(_));
+        for _ in 0..BURST {
+            let now_ns = now_ns();
+            if is_open && self.shared.buffered_bytes >= BUFFER_BYTES_MAX {
+                return (!load.is_over(now_ns)).then_some(u64::MAX);
+            }
+            let due_ns = match load.step(now_ns, self.shared.outstanding, 1) {
+                Step::Send { due_ns } => due_ns,
+                Step::AwaitTime(at_ns) => return Some(at_ns),
+                Step::AwaitAnswer => return Some(u64::MAX),
+                Step::Done => return None,
+            };
+            if is_open {
+                recorder.lock().on_sent(due_ns, now_ns, 1);
+            }
+            self.turn = (self.turn + 1) % self.producers.len();
+            self.producers[self.turn].append(&mut self.record, due_ns, now_ns, &mut self.shared);
+        }
+        Some(0)
+    }
+
+    /// Sends the requests that are ready, and handles the answers that come before `until_ns` or the next request.
+    fn exchange(&mut self, mut until_ns: u64, recorder: &SharedRecorder) -> Result<()> {
+        interrupt::check()?;
+        for producer in self.producers.iter_mut().filter(|producer| !producer.is_idle()) {
+            until_ns = until_ns.min(producer.send_ready(&mut self.shared, recorder));
+        }
+        let busy = self.producers.iter().enumerate().filter(|(_, producer)| !producer.is_idle());
+        let (places, interests): (Vec<_>, Vec<_>) = busy
+            .flat_map(|(index, producer)| producer.interests().map(move |(broker, socket)| ((index, broker), socket)))
+            .unzip();
+        let timeout_ns = until_ns.saturating_sub(now_ns()).min(WAIT_NS_MAX);
+        let sockets = sys::wait(interests, timeout_ns).context("cannot wait for sockets")?;
+        for ((index, broker), ready) in places.into_iter().zip(sockets) {
+            self.producers[index].on_ready(broker, &ready, &mut self.shared, recorder);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,225 @@
+//! One producer: its connections, its requests, and what it does with their answers.
+//!
+//! Invariants: a batch is retried after a lost connection or a retriable error, until it is `--timeout` old.
+
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::{Result, bail};
+use kafka_client::requests::topic_name;
+use kafka_client::wire::{self, Wire};
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use kafka_protocol::messages::{InitProducerIdRequest, ProduceRequest, ProduceResponse};
+use model::ProducerId;
+use rustix::event::PollFd;
+
+use super::Shared;
+use crate::client::Plan;
+use crate::client::connection::Connection;
+use crate::client::java_like::accumulator::{Accumulator, Batch, Settings};
+use crate::client::java_like::brokers::Brokers;
+use crate::client::source::{Record, Source};
+use crate::clock::{nanoseconds, now_ns, unix_ms};
+use crate::figures::{Counts, SharedRecorder};
+use crate::options::{JAVA_BATCH_BYTES, JAVA_IN_FLIGHT};
+use crate::sys::Ready;
+use crate::wait;
+
+/// Later versions name topics by their ids.
+const PRODUCE_VERSION_MAX: i16 = 11;
+const INIT_VERSION_MAX: i16 = 4;
+
+/// The base offset of a batch, or why it has none.
+type Outcome = Result<i64, ResponseError>;
+
+pub(super) struct Producer {
+    source: Source,
+    accumulator: Accumulator,
+    /// By broker. Each request remembers its batches, sorted by partition.
+    connections: BTreeMap<i32, Connection<Vec<Batch>>>,
+    version: i16,
+    outstanding: u64,
+}
+
+impl Producer {
+    pub(super) fn connect(plan: &Plan, number: u32, bootstrap: &mut Wire, brokers: &mut Brokers) -> Result<Self> {
+        let options = &plan.options;
+        let settings = Settings {
+            batch_bytes: options.batch_bytes.unwrap_or(JAVA_BATCH_BYTES) as usize,
+            linger_ns: (options.linger_ms * 1e6) as u64,
+            compression: options.compression.into(),
+            origin_unix_ms: unix_ms() - (now_ns() / 1_000_000) as i64,
+        };
+        let identity = options.idempotence.then(|| ask_for_id(bootstrap)).transpose()?;
+        let source = Source::new(plan, number);
+        let leaders = BTreeSet::from_iter(source.partitions().flatten().map(|partition| brokers.leader(partition)));
+        let connections = leaders.into_iter().map(|id| Ok((id, brokers.connect(id)?))).collect::<Result<_>>()?;
+        let version = brokers.version::<ProduceRequest>(PRODUCE_VERSION_MAX)?;
+        Ok(Self { source, accumulator: Accumulator::new(settings, identity), connections, version, outstanding: 0 })
+    }
+
+    pub(super) fn is_idle(&self) -> bool {
+        self.outstanding == 0
+    }
+
+    /// Appends the next record, which it makes in `record`.
+    pub(super) fn append(&mut self, record: &mut Record, due_ns: u64, now_ns: u64, shared: &mut Shared) {
+        self.source.fill(&shared.plan, due_ns, record);
+        shared.buffered_bytes += self.accumulator.append(record, shared.brokers.leader(record.partition), now_ns);
+        shared.outstanding += 1;
+        self.outstanding += 1;
+    }
+
+    /// Sends the requests that are ready, and returns when the next one is.
+    pub(super) fn send_ready(&mut self, shared: &mut Shared, recorder: &SharedRecorder) -> u64 {
+        let now_ns = now_ns();
+        self.accumulator.resume(now_ns, |partition| {
+            shared.brokers.refresh();
+            shared.brokers.leader(partition)
+        });
+        while let Some((leader, _)) = self.next_request(&shared.plan).filter(|(_, ready_ns)| *ready_ns <= now_ns) {
+            let batches = self.accumulator.drain(leader);
+            self.send(leader, batches, shared, recorder);
+        }
+        let timeout = shared.plan.options.timeout;
+        let is_broken = |_: &i32, it: &mut Connection<_>| it.write().is_err() || it.is_overdue(now_ns, timeout);
+        for (_, connection) in Vec::from_iter(self.connections.extract_if(.., is_broken)) {
+            self.on_lost(connection, shared, recorder);
+        }
+        self.next_request(&shared.plan).map_or(u64::MAX, |(_, ready_ns)| ready_ns)
+    }
+
+    /// Of the leaders that can take a request, the one whose request is ready first, and when.
+    fn next_request(&self, plan: &Plan) -> Option<(i32, u64)> {
+        let in_flight_max = plan.options.in_flight.unwrap_or(JAVA_IN_FLIGHT) as usize;
+        let has_room = |leader| self.connections.get(&leader).is_none_or(|it| it.has_room(in_flight_max));
+        self.accumulator.waiting_leaders().filter(|(leader, _)| has_room(*leader)).min_by_key(|(_, ready_ns)| *ready_ns)
+    }
+
+    fn send(&mut self, leader: i32, batches: Vec<Batch>, shared: &mut Shared, recorder: &SharedRecorder) {
+        let connection = match self.connections.entry(leader) {
+            Entry::Occupied(open) => Ok(open.into_mut()),
+            Entry::Vacant(place) => shared.brokers.connect(leader).map(|connection| place.insert(connection)),
+        };
+        let Ok(connection) = connection else { return self.on_unanswered(batches, shared, recorder) };
+        let options = &shared.plan.options;
+        let topics = shared.plan.topics.nest(batches.iter().map(|it| (it.partition, it)), |index, batch| {
+            PartitionProduceData::default().with_index(index).with_records(Some(batch.encoded.clone()))
+        });
+        let topic =
+            |(name, batches)| TopicProduceData::default().with_name(topic_name(name)).with_partition_data(batches);
+        let request = ProduceRequest::default()
+            .with_acks(options.acks.code())
+            .with_timeout_ms(options.timeout.as_millis().try_into().unwrap_or(i32::MAX))
+            .with_topic_data(topics.into_iter().map(topic).collect());
+        shared.traffic.batches += batches.len() as u64;
+        shared.traffic.records += batches.iter().map(|batch| batch.records.len() as u64).sum::<u64>();
+        shared.traffic.sent_bytes += connection.send(&request, self.version, batches);
+    }
+
+    /// The sockets that await an answer, by broker.
+    pub(super) fn interests(&self) -> impl Iterator<Item = (i32, PollFd<'_>)> {
+        let waiting = self.connections.iter().filter(|(_, connection)| !connection.in_flight.is_empty());
+        waiting.map(|(broker, connection)| (*broker, connection.interest()))
+    }
+
+    pub(super) fn on_ready(&mut self, broker: i32, ready: &Ready, shared: &mut Shared, recorder: &SharedRecorder) {
+        let Some(mut connection) = self.connections.remove(&broker) else { return };
+        let read = connection.on_ready(ready, &mut shared.scratch);
+        if self.take_answers(&mut connection, shared, recorder).and(read).is_ok() {
+            self.connections.insert(broker, connection);
+        } else {
+            self.on_lost(connection, shared, recorder);
+        }
+    }
+
+    fn take_answers(
+        &mut self,
+        connection: &mut Connection<Vec<Batch>>,
+        shared: &mut Shared,
+        recorder: &SharedRecorder,
+    ) -> Result<()> {
+        while let Some((request, mut frame)) = connection.next_answer()? {
+            // The batches of an answer that cannot be read fail like those that it does not name.
+            let response =
+                wire::decode::<ProduceRequest>(&mut frame, self.version, request.correlation_id).unwrap_or_default();
+            shared.traffic.on_throttled(response.throttle_time_ms);
+            let outcomes = outcomes(&request.kind, &response, &shared.plan);
+            for (batch, outcome) in request.kind.into_iter().zip(outcomes) {
+                self.settle(batch, outcome, shared, recorder);
+            }
+        }
+        Ok(())
+    }
+
+    fn on_lost(&mut self, connection: Connection<Vec<Batch>>, shared: &mut Shared, recorder: &SharedRecorder) {
+        for request in connection.in_flight {
+            self.on_unanswered(request.kind, shared, recorder);
+        }
+    }
+
+    fn on_unanswered(&mut self, batches: Vec<Batch>, shared: &mut Shared, recorder: &SharedRecorder) {
+        for batch in batches {
+            self.settle(batch, Err(ResponseError::NetworkException), shared, recorder);
+        }
+    }
+
+    fn settle(&mut self, batch: Batch, outcome: Outcome, shared: &mut Shared, recorder: &SharedRecorder) {
+        let options = &shared.plan.options;
+        let now_ns = now_ns();
+        let count = batch.records.len() as u64;
+        match outcome {
+            Ok(base_offset) => {
+                self.accumulator.on_acknowledged(&batch);
+                let mut recorder = recorder.lock();
+                for (due_ns, bytes) in &batch.records {
+                    recorder.on_answer(*due_ns, now_ns, Counts { messages: 1, bytes: u64::from(*bytes) });
+                }
+                if options.audit {
+                    let lane = self.source.lane;
+                    shared.ledger.on_acknowledged(batch.partition, base_offset, lane, batch.first_number, count);
+                }
+            }
+            Err(error) => {
+                let is_out_of_sequence =
+                    matches!(error, ResponseError::OutOfOrderSequenceNumber | ResponseError::UnknownProducerId);
+                let follows_failure = is_out_of_sequence && self.accumulator.is_parked(batch.partition);
+                let has_time = now_ns - batch.created_ns < nanoseconds(options.timeout);
+                if has_time && (error.is_retriable() || follows_failure) {
+                    return self.accumulator.retry(batch, now_ns);
+                }
+                self.accumulator.give_up(&batch, now_ns);
+                recorder.lock().on_failure(&error.to_string(), count);
+            }
+        }
+        self.outstanding -= count;
+        shared.outstanding -= count;
+        shared.buffered_bytes -= batch.bytes;
+    }
+}
+
+fn outcomes(batches: &[Batch], response: &ProduceResponse, plan: &Plan) -> Vec<Outcome> {
+    let mut outcomes = vec![Err(ResponseError::UnknownServerError); batches.len()];
+    for topic in &response.responses {
+        for result in &topic.partition_responses {
+            let partition = plan.topics.number(&topic.name, result.index);
+            if let Ok(index) = batches.binary_search_by_key(&partition, |batch| Some(batch.partition)) {
+                outcomes[index] = ResponseError::try_from_code(result.error_code).map_or(Ok(result.base_offset), Err);
+            }
+        }
+    }
+    outcomes
+}
+
+fn ask_for_id(wire: &mut Wire) -> Result<(ProducerId, i16)> {
+    let request = InitProducerIdRequest::default().with_transactional_id(None).with_transaction_timeout_ms(i32::MAX);
+    wait::until("the brokers give no producer id", || {
+        let response = wire.call(&request, INIT_VERSION_MAX)?;
+        match ResponseError::try_from_code(response.error_code) {
+            None => Ok(Some((ProducerId(response.producer_id.0), response.producer_epoch))),
+            Some(error) if error.is_retriable() => Ok(None),
+            Some(error) => bail!("cannot get a producer id: {error}"),
+        }
+    })
+}

@@ -1,0 +1,130 @@
+//! Builds a consumer's fetches for one leader. Within a session (KIP-227), a fetch names only what has changed.
+//!
+//! Invariants: pure. One fetch is outstanding at a time.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use kafka_client::requests::topic_name;
+use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
+use kafka_protocol::messages::{FetchRequest, FetchResponse};
+
+use crate::topic::Topics;
+
+/// Java's `fetch.max.wait.ms`, `fetch.max.bytes` and `max.partition.fetch.bytes`.
+const WAIT_MS_MAX: i32 = 500;
+const BYTES_MAX: i32 = 50 << 20;
+const PARTITION_BYTES_MAX: i32 = 1 << 20;
+/// The epoch of a fetch that wants no session, and that of one that opens a session.
+const NO_SESSION: i32 = -1;
+const NEW_SESSION: i32 = 0;
+
+#[derive(Default)]
+pub(super) struct Session {
+    id: i32,
+    epoch: i32,
+    /// The next offset of each partition that this leader is asked for.
+    offsets: BTreeMap<u32, i64>,
+    /// The partitions that were added, advanced or removed since the last fetch.
+    changed: BTreeSet<u32>,
+    /// A fetch begins after this partition, so that none starves when the responses are full.
+    advanced_last: u32,
+}
+
+impl Session {
+    pub(super) fn new(is_wanted: bool) -> Self {
+        Self { epoch: if is_wanted { NEW_SESSION } else { NO_SESSION }, ..Self::default() }
+    }
+
+    pub(super) fn partitions(&self) -> impl ExactSizeIterator<Item = u32> {
+        self.offsets.keys().copied()
+    }
+
+    pub(super) fn has(&self, partition: u32) -> bool {
+        self.offsets.contains_key(&partition)
+    }
+
+    pub(super) fn set(&mut self, partition: u32, offset: i64) {
+        if self.offsets.insert(partition, offset) != Some(offset) {
+            self.changed.insert(partition);
+            self.advanced_last = partition;
+        }
+    }
+
+    pub(super) fn remove(&mut self, partition: u32) {
+        self.offsets.remove(&partition);
+        self.changed.insert(partition);
+    }
+
+    pub(super) fn next_request(&mut self, topics: &Topics) -> FetchRequest {
+        let changed = std::mem::take(&mut self.changed);
+        let (mut named, forgotten): (Vec<u32>, Vec<u32>) = match self.epoch {
+            NO_SESSION | NEW_SESSION => (self.partitions().collect(), Vec::new()),
+            _ => changed.into_iter().partition(|partition| self.has(*partition)),
+        };
+        let first = named.partition_point(|partition| *partition <= self.advanced_last);
+        named.rotate_left(first);
+        let named = topics.nest(named.iter().map(|it| (*it, self.offsets[it])), |index, offset| {
+            FetchPartition::default()
+                .with_partition(index)
+                .with_fetch_offset(offset)
+                .with_partition_max_bytes(PARTITION_BYTES_MAX)
+        });
+        let forgotten = topics.nest(forgotten.iter().map(|it| (*it, ())), |index, ()| index);
+        let fetch = |(name, partitions)| FetchTopic::default().with_topic(topic_name(name)).with_partitions(partitions);
+        let forget = |(name, indexes)| ForgottenTopic::default().with_topic(topic_name(name)).with_partitions(indexes);
+        FetchRequest::default()
+            .with_max_wait_ms(WAIT_MS_MAX)
+            .with_min_bytes(1)
+            .with_max_bytes(BYTES_MAX)
+            .with_session_id(self.id)
+            .with_session_epoch(self.epoch)
+            .with_topics(named.into_iter().map(fetch).collect())
+            .with_forgotten_topics_data(forgotten.into_iter().map(forget).collect())
+    }
+
+    /// The fetch that ends the session, if there is one. Otherwise it would hold a place in the broker's cache.
+    pub(super) fn last_request(&self) -> Option<FetchRequest> {
+        (self.id != 0).then(|| FetchRequest::default().with_session_id(self.id).with_session_epoch(NO_SESSION))
+    }
+
+    pub(super) fn on_response(&mut self, response: &FetchResponse) {
+        if self.epoch != NO_SESSION {
+            self.id = if response.error_code == 0 { response.session_id } else { 0 };
+            self.epoch = if self.id == 0 { NEW_SESSION } else { self.epoch.checked_add(1).unwrap_or(1) };
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The epoch of the next fetch, and the partitions that it names and forgets. The broker answers with this id.
+    fn fetch(session: &mut Session, id: i32) -> (i32, Vec<i32>, Vec<i32>) {
+        let topics = Topics { names: vec!["t".to_owned()], leaders: vec![1; 3], ..Topics::default() };
+        let request = session.next_request(&topics);
+        session.on_response(&FetchResponse::default().with_session_id(id));
+        let named = request.topics.iter().flat_map(|it| &it.partitions).map(|it| it.partition).collect();
+        (request.session_epoch, named, request.forgotten_topics_data.into_iter().flat_map(|it| it.partitions).collect())
+    }
+
+    #[test]
+    fn a_session_names_only_changes_until_the_broker_ends_it() {
+        let mut session = Session::new(true);
+        (0..3).for_each(|partition| session.set(partition, 0));
+        assert_eq!(fetch(&mut session, 9), (0, vec![0, 1, 2], vec![]));
+        session.set(0, 0);
+        session.set(1, 5);
+        session.remove(2);
+        assert_eq!(fetch(&mut session, 0), (1, vec![1], vec![2]));
+        assert_eq!(fetch(&mut session, 0), (0, vec![0, 1], vec![]));
+    }
+
+    #[test]
+    fn without_a_session_each_fetch_names_all_and_those_served_last() {
+        let mut session = Session::new(false);
+        (0..3).for_each(|partition| session.set(partition, 0));
+        session.set(0, 5);
+        assert_eq!([(); 2].map(|()| fetch(&mut session, 9)), [(); 2].map(|()| (-1, vec![1, 2, 0], vec![])));
+    }
+}

@@ -1,0 +1,67 @@
+//! The callbacks that producers and consumers have in common: log messages, tokens and statistics.
+
+use std::sync::atomic::{AtomicU32, Ordering};
+
+use rdkafka::ClientContext;
+use rdkafka::client::OAuthToken;
+use rdkafka::config::RDKafkaLogLevel;
+use rdkafka::error::{KafkaError, RDKafkaErrorCode};
+
+use super::statistics::Statistics;
+use crate::client::CLIENT_ID;
+use crate::clock::unix_ms;
+
+/// Maximum number of librdkafka's log messages that are printed.
+const COMPLAINTS_MAX: u32 = 20;
+/// librdkafka asks for a token again before this time is over. The broker knows when it really expires.
+const TOKEN_MS: i64 = 10_000;
+static COMPLAINTS: AtomicU32 = AtomicU32::new(0);
+
+pub(super) struct Callbacks<State> {
+    pub statistics: Statistics,
+    /// For the callbacks that only a producer or only a consumer has.
+    pub state: State,
+}
+
+impl<State> Callbacks<State> {
+    pub(super) fn new(state: State) -> Self {
+        Self { statistics: Statistics::default(), state }
+    }
+}
+
+impl<State: Send + Sync> ClientContext for Callbacks<State> {
+    const ENABLE_REFRESH_OAUTH_TOKEN: bool = true;
+
+    fn generate_oauth_token(&self, config: Option<&str>) -> Result<OAuthToken, Box<dyn std::error::Error>> {
+        let token = kafka_client::Token::from_librdkafka(config.ok_or("give a token with --command-config")?).read()?;
+        let token = token.expose().to_owned();
+        Ok(OAuthToken { token, principal_name: CLIENT_ID.to_owned(), lifetime_ms: unix_ms() + TOKEN_MS })
+    }
+
+    fn log(&self, level: RDKafkaLogLevel, facility: &str, message: &str) {
+        if (level as i32) <= RDKafkaLogLevel::Error as i32 {
+            complain(&format!("{facility}: {message}"));
+        }
+    }
+
+    fn stats_raw(&self, json: &[u8]) {
+        if let Err(error) = self.statistics.add(json) {
+            complain(&format!("cannot read the statistics: {error}"));
+        }
+    }
+
+    fn error(&self, error: KafkaError, reason: &str) {
+        if error.rdkafka_error_code() != Some(RDKafkaErrorCode::PartitionEOF) {
+            complain(&format!("{error}: {reason}"));
+        }
+    }
+}
+
+fn complain(what: &str) {
+    let said = COMPLAINTS.fetch_add(1, Ordering::Relaxed);
+    if said < COMPLAINTS_MAX {
+        eprintln!("librdkafka: {what}");
+    } else if said == COMPLAINTS_MAX {
+        eprintln!("librdkafka: (more of this is not shown)");
+    }
+}

@@ -1,0 +1,121 @@
+//! Adds up the statistics that librdkafka reports as JSON at a fixed interval. Nothing else tells its batches and bytes.
+//!
+//! Invariants: the totals are complete only after [`LastReport`] has come.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard};
+use std::time::{Duration, Instant};
+
+use rustix::time::{ClockId, clock_gettime};
+use serde::Deserialize;
+
+use crate::client::Plan;
+use crate::interrupt;
+use crate::traffic::Traffic;
+
+/// A run waits for one more report at its end, but each report takes time for every partition of every client.
+pub(super) fn interval(plan: &Plan) -> Duration {
+    let options = &plan.options;
+    let clients = u64::from(options.producers()) + options.groups.unwrap_or(1) * u64::from(options.consumers);
+    let by_cost = Duration::from_micros(250 * clients * (100 + u64::from(plan.topics.partitions())));
+    let by_length = if options.records.is_some() { Duration::from_millis(250) } else { options.duration / 10 };
+    by_length.min(Duration::from_secs(1)).max(by_cost).min(Duration::from_secs(10))
+}
+
+#[derive(Deserialize)]
+struct Report {
+    /// CLOCK_MONOTONIC in microseconds.
+    ts: i64,
+    brokers: BTreeMap<String, Broker>,
+    topics: BTreeMap<String, Topic>,
+}
+
+#[derive(Default, Deserialize)]
+struct Broker {
+    txbytes: u64,
+    rxbytes: u64,
+    req: Requests,
+    throttle: SinceLastReport,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct Requests {
+    offset_commit: u64,
+    fetch: u64,
+}
+
+#[derive(Deserialize)]
+struct Topic {
+    batchcnt: SinceLastReport,
+}
+
+#[derive(Default, Deserialize)]
+struct SinceLastReport {
+    cnt: u64,
+    sum: u64,
+}
+
+#[derive(Default)]
+pub(super) struct Statistics(Mutex<Totals>);
+
+#[derive(Default)]
+struct Totals {
+    traffic: Traffic,
+    reported_at_us: i64,
+    brokers: BTreeMap<String, Broker>,
+}
+
+impl Statistics {
+    pub(super) fn add(&self, json: &[u8]) -> serde_json::Result<()> {
+        let report: Report = serde_json::from_slice(json)?;
+        let mut totals = self.lock();
+        // librdkafka forgets a broker that leaves the cluster, and counts from 0 when it returns.
+        let growth = |now: u64, before: u64| now.checked_sub(before).unwrap_or(now);
+        for (name, broker) in &report.brokers {
+            let before = totals.brokers.remove(name).unwrap_or_default();
+            totals.traffic.sent_bytes += growth(broker.txbytes, before.txbytes);
+            totals.traffic.received_bytes += growth(broker.rxbytes, before.rxbytes);
+            totals.traffic.fetches += growth(broker.req.fetch, before.req.fetch);
+            totals.traffic.commits += growth(broker.req.offset_commit, before.req.offset_commit);
+            totals.traffic.throttled_ms += broker.throttle.sum;
+        }
+        for topic in report.topics.values() {
+            totals.traffic.batches += topic.batchcnt.cnt;
+            totals.traffic.records += topic.batchcnt.sum;
+        }
+        totals.brokers = report.brokers;
+        totals.reported_at_us = report.ts;
+        Ok(())
+    }
+
+    pub(super) fn of_producer(&self) -> Traffic {
+        Traffic { received_bytes: 0, ..self.lock().traffic }
+    }
+
+    pub(super) fn of_consumer(&self) -> Traffic {
+        Traffic { batches: 0, records: 0, sent_bytes: 0, ..self.lock().traffic }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Totals> {
+        self.0.lock().expect("no thread panics while it counts")
+    }
+}
+
+/// The wait for a report that covers everything up to now.
+pub(super) struct LastReport {
+    after_us: i64,
+    deadline: Instant,
+}
+
+impl LastReport {
+    pub(super) fn from_now(plan: &Plan) -> Self {
+        let now = clock_gettime(ClockId::Monotonic);
+        let deadline = Instant::now() + interval(plan) + Duration::from_secs(5);
+        Self { after_us: now.tv_sec * 1_000_000 + now.tv_nsec / 1000, deadline }
+    }
+
+    pub(super) fn is_awaited(&self, statistics: &Statistics) -> bool {
+        statistics.lock().reported_at_us < self.after_us && Instant::now() < self.deadline && !interrupt::is_requested()
+    }
+}

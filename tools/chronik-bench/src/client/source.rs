@@ -1,0 +1,175 @@
+//! The records of one producer: their topics, partitions, keys and values.
+//!
+//! Invariants: a producer is one lane, and numbers its records separately for each partition. Every topic gets the same
+//!   share of the records.
+//! Why the partition is chosen here and not by the client: a record's identity names it.
+
+use std::io::Write;
+use std::ops::Range;
+
+use rand::rngs::SmallRng;
+use rand::{Rng, SeedableRng};
+
+use super::Plan;
+use crate::options::{JAVA_BATCH_BYTES, Partitioner};
+use crate::payload::Identity;
+
+/// About what the format adds to a value.
+pub(super) const RECORD_OVERHEAD_BYTES: usize = 12;
+
+pub(super) struct Source {
+    pub lane: u32,
+    topics: Vec<TopicCursor>,
+    next_topic: usize,
+    random: SmallRng,
+}
+
+/// Where the producer stands in one of its topics.
+struct TopicCursor {
+    /// Numbered through all topics.
+    partitions: Range<u32>,
+    /// The next sequence of each partition.
+    sequences: Vec<u64>,
+    /// The partition within the topic that gets the next record without a key, and the bytes that it has got.
+    index: u32,
+    sticky_bytes: u64,
+}
+
+/// A thread reuses one for all its records.
+#[derive(Default)]
+pub(super) struct Record {
+    pub partition: u32,
+    pub sequence: u64,
+    pub due_ns: u64,
+    /// Empty if the record has none.
+    pub key: Vec<u8>,
+    pub value: Vec<u8>,
+}
+
+impl Record {
+    pub(super) fn key(&self) -> Option<&[u8]> {
+        (!self.key.is_empty()).then_some(&self.key)
+    }
+}
+
+impl Source {
+    pub(super) fn new(plan: &Plan, producer: u32) -> Self {
+        let options = &plan.options;
+        let each = plan.topics.partitions_each();
+        let teams = greatest_common_divisor(options.producers(), options.topics);
+        let cursor = |topic| TopicCursor {
+            partitions: topic * each..(topic + 1) * each,
+            sequences: vec![0; each as usize],
+            index: producer % each,
+            sticky_bytes: 0,
+        };
+        let topics = (producer % teams..options.topics).step_by(teams as usize).map(cursor).collect();
+        let random = SmallRng::seed_from_u64(options.seed.rotate_left(32) ^ u64::from(producer));
+        Self { lane: producer, topics, next_topic: 0, random }
+    }
+
+    /// The partitions of each topic that this producer writes to.
+    pub(super) fn partitions(&self) -> impl Iterator<Item = Range<u32>> {
+        self.topics.iter().map(|topic| topic.partitions.clone())
+    }
+
+    /// Replaces `record` with the next one.
+    pub(super) fn fill(&mut self, plan: &Plan, due_ns: u64, record: &mut Record) {
+        let options = &plan.options;
+        self.next_topic = (self.next_topic + 1) % self.topics.len();
+        let topic = &mut self.topics[self.next_topic];
+        let count = topic.sequences.len() as u32;
+        if let Some(keys) = options.keys {
+            record.key.clear();
+            write!(record.key, "{}", zipf(keys, options.key_skew, &mut self.random)).expect("memory takes every write");
+        }
+        let index = record.key().map_or(topic.index, |key| kafka_client::partition_of_key(key, count));
+        record.partition = topic.partitions.start + index;
+        record.sequence = topic.sequences[index as usize];
+        record.due_ns = due_ns;
+        topic.sequences[index as usize] += 1;
+        let Record { partition, sequence, .. } = *record;
+        plan.payloads
+            .fill(&Identity { run: plan.run, partition, lane: self.lane, sequence, due_ns }, &mut record.value);
+
+        let bytes = (record.value.len() + RECORD_OVERHEAD_BYTES) as u64;
+        topic.sticky_bytes += bytes;
+        let has_room = topic.sticky_bytes + bytes <= options.batch_bytes.unwrap_or(JAVA_BATCH_BYTES);
+        if options.partitioner == Partitioner::RoundRobin || !has_room {
+            topic.index = (topic.index + 1) % count;
+            topic.sticky_bytes = 0;
+        }
+    }
+}
+
+fn greatest_common_divisor(one: u32, other: u32) -> u32 {
+    if other == 0 { one } else { greatest_common_divisor(other, one % other) }
+}
+
+/// Draws `k` from 1 to `keys` with the weight `k^-skew`, by rejection and inversion, which needs no table of the keys.
+fn zipf(keys: u64, skew: f64, random: &mut SmallRng) -> u64 {
+    if skew == 0.0 {
+        return random.random_range(1..=keys);
+    }
+    let power = 1.0 - skew;
+    let is_harmonic = power.abs() < 1e-6;
+    // The area under the curve of weights, and its inverse.
+    let area = |x: f64| if is_harmonic { x.ln() } else { x.powf(power) / power };
+    let inverse = |area: f64| if is_harmonic { area.exp() } else { (area * power).powf(1.0 / power) };
+    loop {
+        let drawn = random.random_range(area(1.5) - 1.0..area(keys as f64 + 0.5));
+        let key = inverse(drawn).round().clamp(1.0, keys as f64);
+        if drawn >= area(key + 0.5) - key.powf(-skew) {
+            return key as u64;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::options::tests::parse;
+    use crate::topic::Topics;
+
+    /// The partitions of the first records of each producer, with topics of three partitions.
+    fn partitions(arguments: &str, records: usize) -> Vec<Vec<u32>> {
+        let options = parse(arguments).unwrap();
+        let leaders = vec![1; 3 * options.topics as usize];
+        let plan = Plan::new(&options, Topics { names: options.topic_names(), leaders, ..Topics::default() });
+        let of_producer = |producer| {
+            let mut source = Source::new(&plan, producer);
+            let mut record = Record::default();
+            let next = |_| {
+                source.fill(&plan, 0, &mut record);
+                record.partition
+            };
+            (0..records).map(next).collect()
+        };
+        (0..options.producers()).map(of_producer).collect()
+    }
+
+    #[test]
+    fn partitions_follow_the_key_or_the_partitioner() {
+        assert_eq!(partitions("", 5), [[0, 1, 2, 0, 1]]);
+        assert_eq!(partitions("--partitioner sticky --batch-bytes 600", 5), [[0, 0, 1, 1, 2]]);
+        assert_eq!(partitions("--keys 1", 5), [[kafka_client::partition_of_key(b"1", 3); 5]]);
+    }
+
+    #[test]
+    fn producers_divide_the_topics_only_if_that_is_even() {
+        assert_eq!(partitions("--topics 2 --producers 2", 2), [[0, 1], [4, 5]]);
+        assert_eq!(partitions("--topics 2 --producers 3", 2), [[3, 0], [4, 1], [5, 2]]);
+    }
+
+    #[test]
+    fn keys_are_as_frequent_as_their_skew_says() {
+        let mut random = SmallRng::seed_from_u64(1);
+        for skew in [0.0, 0.5, 1.0, 2.0] {
+            let mut counts = [0.0; 4];
+            (0..50_000).for_each(|_| counts[zipf(4, skew, &mut random) as usize - 1] += 1.0);
+            for (key, count) in (1..).zip(counts) {
+                assert!((count * f64::from(key).powf(skew) / counts[0] - 1.0).abs() < 0.06, "{skew}: {counts:?}");
+            }
+        }
+    }
+}

@@ -1,0 +1,138 @@
+//! Makes one set of options from the command line, a workload, and the properties that stand for flags.
+//!
+//! Why all of them become arguments: one parser and one check then serve them, and any setting can be swept.
+
+use std::collections::BTreeSet;
+
+use anyhow::{Result, ensure};
+use clap::parser::ValueSource;
+use clap::{Arg, CommandFactory, FromArgMatches, Parser};
+
+use super::command_config::CommandConfig;
+use super::help::SUMMARY;
+use super::workload::Workload;
+use super::{Mode, Options, Pair, Rate, properties};
+
+const SERVER_DEFAULT: &str = "localhost:9092";
+/// The steps of a sweep over one of these flags cannot share a topic.
+const TOPIC_FLAGS: [&str; 3] = ["partitions", "replication-factor", "topic-config"];
+
+impl Options {
+    /// Parses a whole command line, with the program's name. A later flag overrides an earlier one.
+    pub(crate) fn from_arguments(arguments: &[String]) -> Result<Self> {
+        let typed = Arguments::parse(arguments)?;
+        let mut options = match &typed.options.workload {
+            Some(name) => typed.over(Workload::read(name)?)?,
+            None => typed.options,
+        };
+        let sweeps_topic_setting = TOPIC_FLAGS.iter().any(|flag| options.is_swept(flag));
+        options.temporary_topic |= sweeps_topic_setting && !options.delete_topic;
+        options.temporary_topic &= options.mode != Mode::Consume;
+        Ok(options)
+    }
+
+    fn is_swept(&self, flag: &str) -> bool {
+        self.study.sweep.iter().any(|sweep| sweep.flag == flag)
+    }
+
+    /// Fills in the values that follow from others.
+    fn completed(mut self) -> Self {
+        self.command_config = self.profile.take().map(CommandConfig).or(self.command_config);
+        self.bootstrap_servers = self.servers_alias.take().unwrap_or(self.bootstrap_servers);
+        if self.bootstrap_servers.is_empty() && self.targets.is_empty() {
+            let in_file = self.login().bootstrap_servers().join(",");
+            self.bootstrap_servers = if in_file.is_empty() { SERVER_DEFAULT.to_owned() } else { in_file };
+        }
+        if let Some(file) = &self.payload_file {
+            self.message_size = file.sizes(self.carries_identity());
+        }
+        self.rate = self.rate().map(Rate::Records);
+        keep_last_of_each_name(&mut self.topic_config);
+        keep_last_of_each_name(&mut self.property);
+        self
+    }
+}
+
+/// A command line, and what it says without its workload.
+pub(super) struct Arguments {
+    /// With the flags that properties stand for.
+    words: Vec<String>,
+    /// The flags that are given, without dashes.
+    flags: BTreeSet<String>,
+    pub options: Options,
+}
+
+impl Arguments {
+    pub(super) fn parse(words: &[String]) -> Result<Self> {
+        let mut command = Options::command();
+        if words.iter().any(|word| word == "-h") {
+            command = command.override_help(SUMMARY);
+        }
+        let matches = command.try_get_matches_from_mut(words)?;
+        let is_given = |flag: &&Arg| matches.value_source(flag.get_id().as_str()) == Some(ValueSource::CommandLine);
+        let flags = command.get_arguments().filter(is_given).filter_map(Arg::get_long).map(str::to_owned).collect();
+        let options = Options::from_arg_matches(&matches)?.completed();
+        let mut arguments = Self { words: words.to_vec(), flags, options };
+        arguments.refuse_second_topic()?;
+        arguments.options.property.clone().iter().try_for_each(|property| arguments.apply(property))?;
+        Ok(arguments)
+    }
+
+    /// A second `--topic` looks like a second topic, but would only override the first.
+    fn refuse_second_topic(&self) -> Result<()> {
+        let apart = self.words.windows(2).filter(|pair| pair[0] == "--topic").map(|pair| pair[1].as_str());
+        let names = BTreeSet::from_iter(apart.chain(self.words.iter().filter_map(|it| it.strip_prefix("--topic="))));
+        ensure!(
+            names.len() < 2 || self.options.is_swept("topic"),
+            "--topic names one topic; for several, give --topics COUNT"
+        );
+        Ok(())
+    }
+
+    /// Sets the flag that a property stands for, if there is one.
+    fn apply(&mut self, property: &Pair) -> Result<()> {
+        let Some((flag, word)) = properties::as_flag(property) else { return Ok(()) };
+        self.words.push(word);
+        let options = Options::try_parse_from(&self.words)?.completed();
+        let is_same = serde_json::to_value(&options)? == serde_json::to_value(&self.options)?;
+        let is_new = self.flags.insert(flag.to_owned());
+        ensure!(is_new || is_same, "--property {} contradicts --{flag}: give one of them", property.name);
+        self.options = options;
+        Ok(())
+    }
+
+    /// Adds the workload's settings. Those that the flags contradict or make pointless are left out, and reported.
+    fn over(&self, workload: Workload) -> Result<Options> {
+        let mut settings = workload.into_settings()?;
+        let names_topic = self.flags.contains("topic") || settings.iter().any(|it| it.flag == "topic");
+        let mut left_out = Vec::from_iter(settings.extract_if(.., |it| self.contradicts(&it.flag)));
+        loop {
+            let mut words = self.words.clone();
+            words.splice(1..1, settings.iter().map(|it| it.argument.clone()));
+            let options = Options::try_parse_from(words)?.completed();
+            let unused = options.unused();
+            let count_before = left_out.len();
+            left_out.extend(settings.extract_if(.., |it| unused.iter().any(|unused| unused.flag == it.flag)));
+            if left_out.len() == count_before {
+                let left_out = left_out.into_iter().map(|it| it.flag).collect();
+                return Ok(Options { left_out, temporary_topic: !names_topic, ..options });
+            }
+        }
+    }
+
+    fn contradicts(&self, flag: &str) -> bool {
+        let command = Options::command();
+        let forbids = |one: &str, other: &str| {
+            let one = command.get_arguments().filter(|it| it.get_long() == Some(one));
+            one.flat_map(|it| command.get_arg_conflicts_with(it)).any(|it| it.get_long() == Some(other))
+        };
+        self.flags.iter().any(|given| forbids(given, flag) || forbids(flag, given))
+    }
+}
+
+fn keep_last_of_each_name(pairs: &mut Vec<Pair>) {
+    let mut seen = BTreeSet::new();
+    pairs.reverse();
+    pairs.retain(|pair| seen.insert(pair.name.clone()));
+    pairs.reverse();
+}

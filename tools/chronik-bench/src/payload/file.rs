@@ -1,0 +1,114 @@
+//! The value of `--payload-file`: the user's own values.
+//!
+//! Invariants: a value is sent whole. If the run marks its records, the identity goes before it.
+
+use std::fmt;
+use std::fs::{self, File};
+use std::io::Read;
+use std::path::Path;
+use std::str::FromStr;
+use std::sync::{Arc, Mutex};
+
+use anyhow::{Result, ensure};
+use serde::{Serialize, Serializer};
+
+use super::IDENTITY_BYTES;
+use crate::options::SizeRange;
+use crate::options::values::MESSAGE_BYTES_MAX;
+
+/// All values are kept in memory.
+const BYTES_MAX: u64 = 256 << 20;
+
+/// The files that were read, so that all steps of a sweep share one copy, even if it came from a pipe.
+static FILES: Mutex<Vec<PayloadFile>> = Mutex::new(Vec::new());
+
+#[derive(Clone, PartialEq)]
+pub(crate) struct PayloadFile {
+    path: String,
+    /// Each begins with room for an identity.
+    values: Arc<[Vec<u8>]>,
+}
+
+impl PayloadFile {
+    pub(super) fn value(&self, number: u64, is_marked: bool) -> &[u8] {
+        let value = &self.values[number as usize % self.values.len()];
+        if is_marked { value } else { &value[IDENTITY_BYTES..] }
+    }
+
+    pub(crate) fn count(&self) -> u64 {
+        self.values.len() as u64
+    }
+
+    fn lengths(&self, is_marked: bool) -> impl Iterator<Item = u32> {
+        (0..self.count()).map(move |number| self.value(number, is_marked).len() as u32)
+    }
+
+    pub(crate) fn sizes(&self, is_marked: bool) -> SizeRange {
+        SizeRange { min: self.lengths(is_marked).min().unwrap_or(0), max: self.lengths(is_marked).max().unwrap_or(0) }
+    }
+
+    pub(crate) fn mean_bytes(&self, is_marked: bool) -> f64 {
+        self.lengths(is_marked).map(f64::from).sum::<f64>() / self.count() as f64
+    }
+}
+
+impl FromStr for PayloadFile {
+    type Err = String;
+
+    fn from_str(path: &str) -> Result<Self, String> {
+        let mut files = FILES.lock().expect("no thread panics while it reads a file");
+        if let Some(file) = files.iter().find(|file| file.path == path) {
+            return Ok(file.clone());
+        }
+        let values = read_values(path.as_ref()).map_err(|error| format!("cannot use {path}: {error}"))?;
+        let values = values.into_iter().map(|value| [&[0; IDENTITY_BYTES], &value[..]].concat()).collect();
+        let file = Self { path: path.to_owned(), values };
+        files.push(file.clone());
+        Ok(file)
+    }
+}
+
+fn read_values(path: &Path) -> Result<Vec<Vec<u8>>> {
+    let mut bytes_left = BYTES_MAX;
+    let mut read = |path: &Path| {
+        let mut bytes = Vec::new();
+        let length = File::open(path)?.take(bytes_left + 1).read_to_end(&mut bytes)? as u64;
+        ensure!(length <= bytes_left, "it is larger than {}; give a sample", units::size(BYTES_MAX));
+        bytes_left -= length;
+        Ok(bytes)
+    };
+    let values: Vec<Vec<u8>> = if path.is_dir() {
+        let mut files = fs::read_dir(path)?.collect::<Result<Vec<_>, _>>()?;
+        files.retain(|file| file.path().is_file() && !file.file_name().to_string_lossy().starts_with('.'));
+        files.sort_by_key(fs::DirEntry::file_name);
+        files.iter().map(|file| read(&file.path())).collect::<Result<_>>()?
+    } else {
+        lines(read(path)?)?
+    };
+    ensure!(!values.is_empty(), "it has no values");
+    let all_fit = values.iter().all(|value| value.len() as u64 <= MESSAGE_BYTES_MAX);
+    ensure!(all_fit, "a value is larger than {}", units::size(MESSAGE_BYTES_MAX));
+    Ok(values)
+}
+
+fn lines(mut bytes: Vec<u8>) -> Result<Vec<Vec<u8>>> {
+    let is_utf16 = matches!(bytes[..], [0xff, 0xfe, ..] | [0xfe, 0xff, ..]);
+    if is_utf16 && let Ok(text) = kafka_client::encoding::decode(&bytes) {
+        bytes = text.into_bytes();
+    }
+    ensure!(!bytes.contains(&0), "it is not text; for binary values, name a folder with one in each file");
+    let lines = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes).split(|byte| b"\r\n".contains(byte));
+    Ok(lines.filter(|line| !line.trim_ascii().is_empty()).map(<[u8]>::to_vec).collect())
+}
+
+impl fmt::Debug for PayloadFile {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.path.fmt(f)
+    }
+}
+
+impl Serialize for PayloadFile {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(&self.path)
+    }
+}

@@ -1,0 +1,156 @@
+//! Creates the topics of a run, or checks that they are as the flags say, and deletes them on request.
+//!
+//! Invariants: a topic that exists is never changed, because it may be an application's. A run that wants other settings
+//!   is refused.
+//! Why auto-creation: some brokers (librdkafka's mock cluster) cannot create topics by request, but create them when a
+//!   client first asks for them.
+
+use std::io::{self, IsTerminal};
+
+use anyhow::{Result, bail, ensure};
+use kafka_client::requests::{self, text, topic_name};
+use kafka_client::wire::{Wire, address, error_name};
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use kafka_protocol::messages::{ApiKey, DescribeConfigsRequest};
+
+use super::{At, Topics, lookup, metadata, offsets};
+use crate::client::{bootstrap, connect, explain};
+use crate::options::{Mode, Options, PARTITIONS_DEFAULT, Pair, TOPIC_DEFAULT};
+use crate::{interrupt, wait};
+
+/// From version 4 on, the broker can choose the replication factor.
+const CREATE_VERSION_MAX: i16 = 5;
+/// Up to version 5, topics are deleted by name alone.
+const DELETE_VERSION_MAX: i16 = 5;
+const CONFIGS_VERSION_MAX: i16 = 4;
+const TOPIC_RESOURCE: i8 = 2;
+const REMEDY: &str = "use another --topic, or --delete-topic on the run before";
+
+/// Returns the topics once every partition has a leader that answers for it. Adds the names of those that it has created
+/// to `created`, also if it fails later.
+pub(crate) fn prepare(options: &Options, created: &mut Vec<String>) -> Result<Topics> {
+    let names = options.topic_names();
+    let mut wire = bootstrap(options)?;
+    let missing = missing(&mut wire, &names).map_err(|error| explain(error, options))?;
+    if let Some(name) = names.iter().find(|name| !missing.contains(name)) {
+        confirm_deletion(name, options)?;
+    }
+    let auto_create = !wire.versions().contains_key(&(ApiKey::CreateTopics as i16));
+    if let Some(name) = missing.first() {
+        ensure!(options.mode != Mode::Consume, "topic {name} does not exist: nothing to consume");
+        options.check_partitions(options.partitions.unwrap_or(PARTITIONS_DEFAULT).unsigned_abs())?;
+    }
+    for name in missing.into_iter().filter(|_| !auto_create) {
+        interrupt::check()?;
+        if create(&mut wire, &name, options)? {
+            created.push(name);
+        }
+    }
+    let topics = wait::until(&format!("topic {} has partitions without a leader", options.topic), || {
+        Ok(lookup(&mut wire, &names, auto_create)?.filter(Topics::are_led))
+    })?;
+    check_layout(&topics, options)?;
+    for name in names.iter().filter(|name| !created.contains(name) && !options.topic_config.is_empty()) {
+        check_configs(&mut wire, name, &options.topic_config)?;
+    }
+    offsets(options, &topics, At::End)?;
+    Ok(topics)
+}
+
+fn missing(wire: &mut Wire, names: &[String]) -> Result<Vec<String>> {
+    let mut topics = metadata(wire, names, false)?.topics;
+    topics.retain(|topic| topic.error_code == ResponseError::UnknownTopicOrPartition.code());
+    Ok(topics.iter().filter_map(|topic| Some(topic.name.as_ref()?.to_string())).collect())
+}
+
+/// Scripts rely on `--delete-topic` without a question, so they get only a warning.
+fn confirm_deletion(existing: &str, options: &Options) -> Result<()> {
+    if !options.delete_topic || options.topic == TOPIC_DEFAULT {
+        return Ok(());
+    }
+    let servers = &options.bootstrap_servers;
+    eprintln!(
+        "chronik-bench: topic {existing} exists on {servers}, and --delete-topic deletes it with all its records"
+    );
+    if io::stdin().is_terminal() && io::stderr().is_terminal() {
+        eprint!("Go ahead? [y/N] ");
+        let mut answer = String::new();
+        io::stdin().read_line(&mut answer)?;
+        interrupt::check()?;
+        ensure!(["y", "yes"].contains(&&*answer.trim().to_lowercase()), "nothing was changed");
+    }
+    Ok(())
+}
+
+/// Returns false if another client has just created the topic.
+fn create(wire: &mut Wire, name: &str, options: &Options) -> Result<bool> {
+    let configs = Vec::from_iter(options.topic_config.iter().map(|pair| (&*pair.name, &*pair.value)));
+    let partitions = options.partitions.unwrap_or(PARTITIONS_DEFAULT);
+    let request = requests::create_topic(name, partitions, options.replication_factor, &configs);
+    wait::until(&format!("cannot create topic {name}: the cluster has no controller"), || {
+        let result = kafka_client::cluster::only(wire.call(&request, CREATE_VERSION_MAX)?.topics)?;
+        match ResponseError::try_from_code(result.error_code) {
+            None => Ok(Some(true)),
+            Some(ResponseError::TopicAlreadyExists) => Ok(Some(false)),
+            Some(ResponseError::NotController) => move_to_controller(wire, options).map(|()| None),
+            Some(error) => bail!("cannot create topic {name}: {error} {}", result.error_message.unwrap_or_default()),
+        }
+    })
+}
+
+fn check_layout(topics: &Topics, options: &Options) -> Result<()> {
+    let name = &topics.names[0];
+    let has = topics.partitions_each();
+    let wanted = options.partitions.map_or(has, i32::unsigned_abs);
+    ensure!(has == wanted, "topic {name} has {has} partitions, not {wanted}: {REMEDY}");
+    let has = topics.replication_factor;
+    let wanted = options.replication_factor;
+    ensure!([has, -1].contains(&wanted), "topic {name} has the replication factor {has}, not {wanted}: {REMEDY}");
+    options.check_partitions(topics.partitions_each())
+}
+
+fn check_configs(wire: &mut Wire, topic: &str, wanted: &[Pair]) -> Result<()> {
+    let resource = DescribeConfigsResource::default()
+        .with_resource_type(TOPIC_RESOURCE)
+        .with_resource_name(text(topic))
+        .with_configuration_keys(None);
+    let response = wire.call(&DescribeConfigsRequest::default().with_resources(vec![resource]), CONFIGS_VERSION_MAX)?;
+    let result = kafka_client::cluster::only(response.results)?;
+    kafka_client::check(&format!("cannot compare --topic-config with topic {topic}"), result.error_code, None)?;
+    let normalised = |value: &str| value.replace(' ', "").trim_end_matches(".0").to_lowercase();
+    for Pair { name, value } in wanted {
+        match result.configs.iter().find(|config| config.name.as_str() == name).and_then(|it| it.value.as_deref()) {
+            Some(has) if normalised(has) == normalised(value) => {}
+            Some(has) => bail!("topic {topic} has {name}={has}, not {value}: {REMEDY}"),
+            None => bail!("topic {topic} does not have the config {name}: {REMEDY}"),
+        }
+    }
+    Ok(())
+}
+
+/// Deletes the topics, and waits until they are gone.
+pub(crate) fn delete(options: &Options, names: &[String]) -> Result<()> {
+    let Some(first) = names.first() else { return Ok(()) };
+    let mut wire = bootstrap(options)?;
+    move_to_controller(&mut wire, options)?;
+    let request = requests::delete_topic(first).with_topic_names(names.iter().map(|it| topic_name(it)).collect());
+    for result in wire.call(&request, DELETE_VERSION_MAX)?.responses {
+        let name = result.name.unwrap_or_default();
+        ensure!(result.error_code == 0, "cannot delete topic {}: {}", name.as_str(), error_name(result.error_code));
+    }
+    // The next run asks the bootstrap server, which may learn of the deletion later than the controller.
+    let mut wire = bootstrap(options)?;
+    wait::until(&format!("topic {first} is still there after its deletion"), || {
+        Ok((interrupt::is_requested() || missing(&mut wire, names)?.len() == names.len()).then_some(()))
+    })
+}
+
+/// Keeps the connection if the metadata names no controller.
+fn move_to_controller(wire: &mut Wire, options: &Options) -> Result<()> {
+    let metadata = metadata(wire, &[], false)?;
+    if let Some(broker) = metadata.brokers.iter().find(|broker| broker.node_id == metadata.controller_id) {
+        *wire = connect(&address(&broker.host, broker.port), &options.login())?;
+    }
+    Ok(())
+}
