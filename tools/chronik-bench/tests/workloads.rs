@@ -1,0 +1,123 @@
+//! chronik-bench against our brokers, for what librdkafka's mock cluster lacks: sessions, configs and deletions.
+
+mod support;
+
+use std::io::{BufRead, BufReader};
+use std::process::{Child, Command, Stdio};
+
+use harness::broker::Options;
+use harness::cluster::Cluster;
+use harness::wire::Wire;
+use kafka_protocol::messages::{ListGroupsRequest, MetadataRequest};
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::Value;
+use tempfile::TempDir;
+
+struct Rig {
+    cluster: Cluster,
+    folder: TempDir,
+}
+
+impl Rig {
+    fn new(first_port: u16, nodes: u16) -> Self {
+        let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+        let port = support::free_ports(first_port, nodes);
+        let cluster =
+            Cluster::chronik(&support::server(), folder.path(), port, nodes, |_| Options::default().shards(2));
+        Self { cluster: cluster.unwrap(), folder }
+    }
+
+    fn start(&self, arguments: &str) -> Child {
+        let mut bench = Command::new(support::BENCH);
+        bench
+            .args(["-b", &self.cluster.bootstrap(), "--json", "-", "--warm-up", "0s"])
+            .args(arguments.split_whitespace());
+        bench
+            .current_dir(&self.folder)
+            .stdin(Stdio::null())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .spawn()
+            .unwrap()
+    }
+
+    fn run(&self, arguments: &str) -> Result<Vec<Value>, String> {
+        outcome(self.start(arguments))
+    }
+
+    fn topics(&self) -> Vec<String> {
+        let mut wire = Wire::greet(&self.cluster.bootstrap(), "test").unwrap();
+        let topics = wire.call(&MetadataRequest::default().with_topics(None), 9).unwrap().topics;
+        topics.into_iter().filter(|it| !it.is_internal).map(|it| it.name.unwrap().to_string()).collect()
+    }
+}
+
+/// The JSON of each run, or else the report.
+fn outcome(bench: Child) -> Result<Vec<Value>, String> {
+    let output = bench.wait_with_output().unwrap();
+    let runs = output.stdout.lines().map(|line| serde_json::from_str(&line.unwrap()).unwrap());
+    if output.status.success() { Ok(runs.collect()) } else { Err(String::from_utf8(output.stderr).unwrap()) }
+}
+
+fn await_line(bench: &mut Child, part: &str) {
+    let mut lines = BufReader::new(bench.stderr.as_mut().unwrap()).lines();
+    assert!(lines.any(|line| line.unwrap().contains(part)), "no line has {part}");
+}
+
+#[test]
+fn each_group_gets_every_record_of_a_workload_and_nothing_is_left_behind() {
+    let rig = Rig::new(28_100, 1);
+    let workload = "mode = 'end-to-end'\ntopics = 2\npartitions = 3\nproducers = 6\nrate = 600\nrecords = 600\nkeys = 50\n\
+                    key-skew = 1\ncompression = 'lz4'\ngroups = 2\nconsumers = 2\ncommit-interval = 0\nbacklog = '64kB'\n\
+                    audit = true\n[topic-config]\ncleanup.policy = 'compact'";
+    std::fs::write(rig.folder.path().join("own.toml"), workload).unwrap();
+    let clients = [("librdkafka", false), ("java-like", true), ("java-like --fetch-sessions=false", false)];
+    let benches = clients.map(|(client, _)| rig.start(&format!("--workload own.toml --client {client}")));
+    for (bench, (client, has_sessions)) in benches.into_iter().zip(clients) {
+        let run = &outcome(bench).unwrap()[0];
+        let counts = [&run["messages"], &run["latencies"], &run["audit"]["read"], &run["backlog"]["records"]];
+        assert_eq!(counts, [600, 1200, 600, 250], "{client}");
+        assert!(run["traffic"]["commits"].as_u64() >= Some(4), "{client}");
+        assert_eq!(run["traffic"]["session_fetches"] != 0, has_sessions, "{client}");
+    }
+    assert_eq!(rig.topics(), [""; 0]);
+    let mut wire = Wire::greet(&rig.cluster.bootstrap(), "test").unwrap();
+    assert_eq!(wire.call(&ListGroupsRequest::default(), 3).unwrap().groups, []);
+}
+
+#[test]
+fn a_topic_has_the_settings_of_the_report_or_the_run_is_refused() {
+    let rig = Rig::new(28_200, 1);
+    for _ in 0..2 {
+        rig.run("--topic kept --records 10 --topic-config retention.ms=1h").unwrap();
+    }
+    for (flag, reason) in [
+        ("--topic-config retention.ms=5", "has retention.ms=3600000, not 5"),
+        ("--replication-factor 3", "has the replication factor 1, not 3"),
+    ] {
+        let report = rig.run(&format!("--topic kept --records 10 --delete-topic {flag}")).unwrap_err();
+        assert!(report.contains(reason), "{report}");
+    }
+    let swept = rig.run("--topic kept --records 10 --sweep partitions=1,3").unwrap();
+    assert_eq!([&swept[0]["config"]["partitions"], &swept[1]["config"]["partitions"]], [1, 3]);
+    assert_eq!(rig.run("--topic kept --mode consume --client java-like").unwrap()[0]["messages"], 20);
+
+    let mut bench = rig.start("--rate 100 --sweep records=10,100000 --topic brief --delete-topic --html page.html");
+    await_line(&mut bench, "--records=100000");
+    await_line(&mut bench, "measured");
+    kill_process(Pid::from_child(&bench), Signal::INT).unwrap();
+    assert_eq!(bench.wait_with_output().unwrap().stdout.lines().count(), 1);
+    assert!(std::fs::read_to_string(rig.folder.path().join("page.html")).unwrap().contains("interrupted"));
+    assert_eq!(rig.topics(), ["kept"]);
+}
+
+#[test]
+fn java_like_clients_lose_and_repeat_nothing_when_a_broker_is_killed() {
+    let mut rig = Rig::new(28_300, 3);
+    let mut bench =
+        rig.start("--workload keyed --partitions 6 --groups 3 --rate 300 --records 900 --commit-interval 0 --audit");
+    await_line(&mut bench, "measured");
+    rig.cluster.brokers[1].kill_if_running();
+    let run = &outcome(bench).unwrap()[0];
+    assert_eq!([&run["latencies"], &run["audit"]["read"], &run["config"]["replication_factor"]], [2700, 900, 3]);
+}
