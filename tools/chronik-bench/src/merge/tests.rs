@@ -36,6 +36,13 @@ fn a_partial_overlap_and_unlike_settings_are_warnings() {
 }
 
 #[test]
+fn the_names_of_temporary_topics_are_no_difference() {
+    let mut other = measured("--workload keyed", 0);
+    other.config["topic"] = "chronik-bench-0a1b2c3d".into();
+    assert!(merged(&measured("--workload keyed", 0), &other).unwrap().merge_warnings.is_empty());
+}
+
+#[test]
 fn runs_that_cannot_be_added_are_refused() {
     let first = measured("", 0);
     for (other, reason) in [

@@ -67,6 +67,13 @@ Examples:
   Two brokers in turns at rising rates, as one HTML page: latency against throughput, percentiles, all figures
     chronik-bench --target chronik=a1:9092 --target kafka=b1:9092 --sweep rate=1000,10000,100000 --html report.html
 
+  Every combination of two flags, three times each, with the spread
+    chronik-bench --sweep message-size=100,1KiB,10KiB --sweep acks=1,all --repeat 3 --html report.html
+
+  More load than one machine can send: start the same command on each at the same time, then add up the files
+    chronik-bench --workload keyed --rate 200000 --duration 2m --json a.json
+    chronik-bench --merge a.json b.json --html report.html
+
   Fill a topic, then see how fast the backlog can be read
     chronik-bench --topic backlog --records 5000000 --linger-ms 5 --concurrency 100000
     chronik-bench --topic backlog --mode consume
@@ -91,4 +98,5 @@ What the figures mean:
   failed                  records that ended in an error, by error code, warm-up included
   unsent                  open loop: records that were due and were never sent, because broker or client did not keep up
 
-Exit status: 0 all well; 1 records failed, or the audit found a fault, or nothing was measured; 2 the run could not be made.";
+Exit status: 0 all well; 1 records failed, or the audit found a fault, or nothing was measured; 2 the run could not be made.
+With --max-p99, 1 means that no rate passed, or that the audit found a fault.";

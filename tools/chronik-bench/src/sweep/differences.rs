@@ -11,7 +11,11 @@ use super::{Results, grouped};
 /// Describes each setting that the named configs do not share, such as `replication factor: 3 (a), 1 (b)`.
 pub(crate) fn differences(configs: &[(&str, Value)], ignored: &[&str]) -> Vec<String> {
     let objects = configs.iter().filter_map(|(_, config)| config.as_object());
-    let keys: BTreeSet<&str> = objects.flat_map(|object| object.keys().map(String::as_str)).collect();
+    let mut keys: BTreeSet<&str> = objects.flat_map(|object| object.keys().map(String::as_str)).collect();
+    // Every temporary topic has a random name.
+    if configs.iter().all(|(_, config)| config["temporary_topic"] == true) {
+        keys.remove("topic");
+    }
     let differs = |key: &&str| configs.iter().any(|(_, config)| config[key] != configs[0].1[key]);
     let described = |key: &str| {
         let values = configs.iter().map(|(name, config)| format!("{} ({name})", shown(&config[key])));
