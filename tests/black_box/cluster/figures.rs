@@ -1,6 +1,7 @@
 //! Measures how fast a replica is copied, and what a copy or a slow follower costs producers.
 //!
-//! The tests print their figures; `cargo xtask copies` stores them. `CHRONIK_COPY_MEGABYTES` is the replica's size.
+//! The tests print their figures; `cargo xtask measure replicas` stores them.
+//! `CHRONIK_COPY_MEGABYTES` is the replica's size.
 
 use std::time::{Duration, Instant};
 
@@ -15,7 +16,7 @@ use crate::support::wire::batch;
 use crate::support::{latency, number_from_environment, temporary_folder};
 
 #[test]
-#[ignore = "measures for minutes: cargo xtask copies"]
+#[ignore = "measures for minutes: cargo xtask measure replicas"]
 fn a_large_replica_is_copied_alone_and_beside_a_producer() {
     let megabytes = number_from_environment("CHRONIK_COPY_MEGABYTES").unwrap_or(5_000);
     let disk_mb_per_s = flushed_write_rate(megabytes);
@@ -42,7 +43,7 @@ fn a_large_replica_is_copied_alone_and_beside_a_producer() {
         "mb_per_s": { "disk": disk_mb_per_s, "alone": alone, "beside_a_producer": beside },
         "p99_ms_before_and_during": [before, during],
     });
-    println!("{}", json!({ "bench": "copy", "megabytes": megabytes, "result": result }));
+    println!("{}", json!({ "figures": result }));
 }
 
 /// MB/s of sequential direct writes with a flush at the end, on the brokers' disk.
@@ -55,7 +56,7 @@ fn flushed_write_rate(megabytes: u32) -> f64 {
 }
 
 #[test]
-#[ignore = "measures for minutes: cargo xtask copies"]
+#[ignore = "measures for minutes: cargo xtask measure replicas"]
 fn one_follower_flushes_50_ms_later() {
     let disks = NODES.map(|_| BadDisk::mounted(512 << 20));
     let options = Options::with(&["replica.lag.slow.ms=20"]);
@@ -68,5 +69,5 @@ fn one_follower_flushes_50_ms_later() {
     });
     let result =
         json!({ "p99_ratio": later / healthy, "p99_ms_healthy_at_first_and_later": [healthy, at_first, later] });
-    println!("{}", json!({ "bench": "slow-follower", "result": result }));
+    println!("{}", json!({ "figures": result }));
 }

@@ -1,6 +1,7 @@
 //! A large compacted topic: how far it shrinks, and how much compaction affects producers and consumers.
 //!
-//! The test asserts what consumers read, and prints the latencies. `cargo xtask compaction` compares them with the goal.
+//! The test asserts what consumers read, and prints the latencies.
+//! `cargo xtask measure replicas/compaction` compares them with the goal.
 //! *Why* phases: over minutes, a shared machine's speed varies enough to hide the effect of compaction. So compaction
 //! is halted and resumed every few seconds, and each ratio compares two consecutive phases.
 
@@ -28,7 +29,7 @@ const HALTED: &str = "1";
 const RUNNING: &str = "134217728";
 
 #[test]
-#[ignore = "measures for minutes: cargo xtask compaction"]
+#[ignore = "measures for minutes: cargo xtask measure replicas/compaction"]
 fn a_large_topic_shrinks_under_load_and_keeps_its_newest_values() {
     let gigabytes = number_from_environment("CHRONIK_COMPACTION_GIGABYTES").unwrap_or(10);
     let mut broker = Broker::start_with(Options::with(&SETTINGS));
@@ -63,7 +64,7 @@ fn a_large_topic_shrinks_under_load_and_keeps_its_newest_values() {
     ratios.sort_by(f64::total_cmp);
     let ratio = f64::midpoint(ratios[(PAIRS - 1) / 2], ratios[PAIRS / 2]);
     let result = json!({ "p99_ratio": ratio, "p99_ms_without_and_with": pairs, "compacted_bytes": compacted_bytes });
-    println!("{}", json!({ "bench": "compaction", "gigabytes": gigabytes, "result": result }));
+    println!("{}", json!({ "figures": result }));
 }
 
 fn set_pace(broker: &Broker, bytes_per_second: &str) {

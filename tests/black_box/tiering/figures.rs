@@ -1,6 +1,6 @@
 //! Measures what tiering costs producers, how fast the history is read, and what it saves a wiped replica.
 //!
-//! Each ratio compares runs that follow each other on the same machine. `cargo xtask tiering --figures` stores them, and
+//! Each ratio compares runs that follow each other on the same machine. `cargo xtask measure tiering` stores them, and
 //! sets `CHRONIK_TIERING_PERCENT`, which scales all sizes and durations.
 
 mod long_history;
@@ -25,29 +25,19 @@ const LONG: Duration = Duration::from_secs(600);
 const PRODUCER: &str = "--client raw --message-size 1000 --batch-records 100 --connections 4";
 
 #[test]
-#[ignore = "measures for minutes: cargo xtask tiering --figures"]
+#[ignore = "measures for minutes: cargo xtask measure tiering"]
 fn tiering_is_measured() {
-    let rows = [
-        ("frozen_store", frozen_store as fn() -> Value),
-        ("uploads", uploads),
-        ("discarded_uploads", discarded_uploads),
-        ("cold_consumer", cold_consumer),
-        ("wiped_replica", wiped_replica),
-        ("start", start),
-        ("long_history", long_history::measure),
-    ];
-    // A comma-separated list of names repeats only those rows.
-    let wanted = std::env::var("CHRONIK_TIERING_ROWS").unwrap_or_default();
-    let mut result = json!({});
-    for (name, measure) in
-        rows.into_iter().filter(|(name, _)| wanted.is_empty() || wanted.split(',').any(|it| it == *name))
-    {
-        let begun = Instant::now();
-        result[name] = measure();
-        println!("{name}, measured in {:.0?}: {}", begun.elapsed(), result[name]);
-    }
-    let store = std::env::var("CHRONIK_TIERING_STORE").ok();
-    println!("{}", json!({"bench": "tiering", "store": store, "percent": scaled(100), "result": result}));
+    let figures = match std::env::var("CHRONIK_TIERING_ROW").unwrap_or_default().as_str() {
+        "tiering/frozen-store" => frozen_store(),
+        "tiering/uploads" => uploads(),
+        "tiering/discarded-uploads" => discarded_uploads(),
+        "tiering/cold-consumer" => cold_consumer(),
+        "tiering/wiped-replica" => wiped_replica(),
+        "tiering/start" => start(),
+        "tiering/long-history" => long_history::measure(),
+        other => panic!("CHRONIK_TIERING_ROW names no row: {other:?}"),
+    };
+    println!("{}", json!({ "figures": figures }));
 }
 
 /// Two brokers get 10 MB/s in turns. The store of one is frozen all the time.

@@ -22,10 +22,9 @@ use std::time::Instant;
 use anyhow::{Context, Result, ensure};
 use clap::Args;
 use clap::builder::PossibleValuesParser;
-use project::build::{COMMAND, SERVER};
+use project::build::{self, COMMAND, SERVER};
 use project::command::command;
 use project::install::kafka;
-use project::results::{self, Store, Storing};
 use project::workspace;
 
 use self::release::Release;
@@ -41,11 +40,11 @@ const FIGURES: &str = "figures";
     of builds of this tree."
 )]
 pub(crate) struct Options {
-    /// Run only this part (may be repeated).
+    /// Run only this part (may be repeated). `figures` runs only if it is named, as `cargo xtask measure take-over` does.
     #[arg(long, value_name = "NAME", value_parser = PossibleValuesParser::new(PARTS.map(|part| part.name)))]
     only: Vec<String>,
-    /// Copy from this release of Kafka, such as 3.7.2. One before 4.0 runs with ZooKeeper. The parts `old` and `figures`
-    /// have fixed releases, and then run only if --only names them.
+    /// Copy from this release of Kafka, such as 3.7.2. One before 4.0 runs with ZooKeeper. The part `old` has a
+    /// fixed release, and then runs only if --only names it.
     #[arg(long, value_name = "VERSION")]
     kafka: Option<String>,
     /// Number of kills. They hit a broker of Kafka, the copier and a broker of Chronik in turns, and a group moves after
@@ -60,34 +59,32 @@ struct Part {
     name: &'static str,
     /// Installs what only this part needs.
     install: fn() -> Result<()>,
-    run: fn(&Options, Release<'_>, &Store) -> Result<()>,
+    run: fn(&Options, Release<'_>) -> Result<()>,
 }
 
 const PARTS: [Part; 5] = [
-    Part { name: "kills", install: readers::install, run: |options, release, _| kills::run(release, options.kills) },
+    Part { name: "kills", install: readers::install, run: |options, release| kills::run(release, options.kills) },
     Part {
         name: "applications",
         install: || install_jars(&applications::SUITES),
-        run: |_, release, _| applications::run(release),
+        run: |_, release| applications::run(release),
     },
-    Part { name: "secure", install: || Ok(()), run: |_, release, _| secure::run(release) },
-    Part { name: OLD, install: || old::RELEASE.install(), run: |_, _, _| old::run() },
+    Part { name: "secure", install: || Ok(()), run: |_, release| secure::run(release) },
+    Part { name: OLD, install: || old::RELEASE.install(), run: |_, _| old::run() },
     Part {
         name: FIGURES,
         install: || install_jars(&[figures::SUITE]),
-        run: |options, _, store| figures::run(&options.figures, store),
+        run: |options, _| figures::run(&options.figures),
     },
 ];
 
 pub(crate) fn run(options: &Options) -> Result<()> {
     let is_chosen = |part: &&Part| match &options.only[..] {
-        [] => options.kafka.is_none() || ![OLD, FIGURES].contains(&part.name),
+        [] => part.name != FIGURES && (options.kafka.is_none() || part.name != OLD),
         only => only.iter().any(|name| name == part.name),
     };
     let parts: Vec<&Part> = PARTS.iter().filter(is_chosen).collect();
-    let stores = !options.figures.no_store && parts.iter().any(|part| part.name == FIGURES);
-    let storing = if parts.len() == 1 { Storing::Required } else { Storing::IfPossible };
-    let store = results::prepare(storing.unless(!stores), &[SERVER, COMMAND])?;
+    build::binaries(&[SERVER, COMMAND])?;
     crate::begin(&format!("{NAME}-{}", parts[0].name), false)?;
     kafka_tools::install(NAME)?;
     let version = options.kafka.clone().map_or_else(kafka::version, Ok)?;
@@ -99,7 +96,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     for part in parts {
         println!("\n== {}", part.name);
         let (started, logs) = (Instant::now(), workspace::empty_folder(logs(&format!("{NAME}/{}", part.name))?)?);
-        match (part.run)(options, Release(&version), &store) {
+        match (part.run)(options, Release(&version)) {
             Ok(()) => println!("== {}: passed in {} s", part.name, started.elapsed().as_secs()),
             Err(error) => {
                 println!("== {}: FAILED, the logs are in {}: {error:#}", part.name, logs.display());

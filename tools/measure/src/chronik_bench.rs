@@ -4,18 +4,17 @@
 
 use anyhow::{Context, Result, ensure};
 use project::build::BENCH;
-use project::command::{capture, command};
-use project::results;
+use project::command::{capture, command, last_json};
 use serde_json::Value;
 
-use crate::runner::Report;
+use crate::turns::{BATCH, MB_PER_S, P50, P99, RATE, Turn};
 
 pub(crate) struct Figures(Value);
 
 impl Figures {
-    pub(crate) fn report(&self) -> Result<Report> {
-        let (records, msgs_per_s) = (self.number("messages")?, self.number("msgs_per_s")?);
-        Ok(Report { records, msgs_per_s, p50_ms: self.maybe("p50_ms"), p99_ms: self.maybe("p99_ms") })
+    /// The figures that the client has measured.
+    pub(crate) fn turn(&self) -> Turn {
+        [RATE, MB_PER_S, P50, P99, BATCH].into_iter().fold(Turn::default(), |turn, it| turn.with(it, self.maybe(it.0)))
     }
 
     /// Returns the named number, or an error if the output lacks it.
@@ -52,7 +51,7 @@ pub(crate) fn run_with(bootstrap: &str, arguments: &str, further: &[&str]) -> Re
 }
 
 fn parse(output: &str) -> Result<Figures> {
-    results::last_json(output).map(Figures)
+    last_json(output).map(Figures)
 }
 
 #[cfg(test)]

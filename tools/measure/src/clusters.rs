@@ -1,7 +1,10 @@
 //! Starts the measured clusters, and reads what their processes use.
 
+use std::collections::BTreeMap;
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use clap::builder::{PossibleValuesParser, TypedValueParser};
@@ -10,13 +13,11 @@ use harness::cluster::Cluster;
 use harness::process::Process;
 use harness::{PAUSE, poll};
 use project::build::SERVER;
-use project::install::kafka::{install, java};
 
 use crate::disk;
-use crate::topics::{LIMIT, Topics};
 
-/// Chronik and Kafka check every five minutes by default, which is longer than a measurement.
-pub(crate) const RETENTION_CHECK: &str = "log.retention.check.interval.ms=500";
+/// By default, retention is checked every five minutes, and a new group waits for 3 s. A turn is shorter than that.
+pub(crate) const PROMPT: [&str; 2] = ["log.retention.check.interval.ms=500", "group.initial.rebalance.delay.ms=0"];
 
 pub(crate) fn nodes_parser() -> impl TypedValueParser<Value = u16> {
     PossibleValuesParser::new(["1", "3"]).try_map(|count| count.parse::<u16>())
@@ -64,34 +65,48 @@ pub(crate) fn chronik(
         .with_context(|| server.display().to_string())
 }
 
-/// Installs Apache Kafka, and starts it in an empty folder.
-pub(crate) fn kafka(folder: &Path, port: u16, nodes: u16, settings: &[&str]) -> Result<Cluster> {
-    install()?;
-    harness::kafka::start(|flags| java(flags, ""), folder, port, nodes, settings)
+/// Ends brokers whose data is not used again. A clean stop of Kafka would take up to a minute.
+pub(crate) fn kill(cluster: &mut Cluster) {
+    cluster.brokers.iter_mut().for_each(|broker| broker.kill_if_running());
+    // The kernel closes a dead broker's listener a moment later. If it does not, the next start says so.
+    let is_closed = || Ok(cluster.brokers.iter().all(|broker| !broker.listens()).then_some(()));
+    let _still_open = poll(Duration::from_secs(5), PAUSE, "the ports are closed", is_closed);
 }
 
 /// What all brokers of a cluster have used.
-#[derive(Clone, Copy)]
 pub(crate) struct Usage {
     pub cpu_seconds: f64,
     pub written_bytes: f64,
+    /// Each thread has its own count, because a sum would fall when a thread ends.
+    sleeps: BTreeMap<PathBuf, f64>,
 }
 
 impl Usage {
     pub(crate) fn so_far(cluster: &Cluster) -> Result<Self> {
-        Ok(Self { cpu_seconds: cluster.sum(exact_cpu_seconds)?, written_bytes: cluster.sum(Process::written_bytes)? })
+        let cpu_seconds = cluster.sum(exact_cpu_seconds)?;
+        let mut sleeps = BTreeMap::new();
+        for broker in &cluster.brokers {
+            let threads = fs::read_dir(format!("/proc/{}/task", broker.pid()?))?.flatten();
+            sleeps.extend(threads.filter_map(|thread| Some((thread.path(), sleeps_of(&thread.path())?))));
+        }
+        Ok(Self { cpu_seconds, written_bytes: cluster.sum(Process::written_bytes)?, sleeps })
     }
 
-    pub(crate) fn since(self, before: Self) -> Self {
-        Self {
-            cpu_seconds: self.cpu_seconds - before.cpu_seconds,
-            written_bytes: self.written_bytes - before.written_bytes,
-        }
+    pub(crate) fn since(mut self, before: &Self) -> Self {
+        self.cpu_seconds -= before.cpu_seconds;
+        self.written_bytes -= before.written_bytes;
+        self.sleeps.iter_mut().for_each(|(thread, sleeps)| *sleeps -= before.sleeps.get(thread).unwrap_or(&0.0));
+        self
+    }
+
+    /// How often a thread gave up its processor to wait.
+    pub(crate) fn sleeps(&self) -> f64 {
+        self.sleeps.values().sum()
     }
 
     pub(crate) fn during<T>(cluster: &Cluster, work: impl FnOnce() -> Result<T>) -> Result<(T, Self)> {
         let before = Self::so_far(cluster)?;
-        Ok((work()?, Self::so_far(cluster)?.since(before)))
+        Ok((work()?, Self::so_far(cluster)?.since(&before)))
     }
 }
 
@@ -105,27 +120,7 @@ fn exact_cpu_seconds(process: &Process) -> Result<f64> {
     Ok(time.tv_sec as f64 + time.tv_nsec as f64 / 1e9)
 }
 
-/// A cluster that is started for one run, and thrown away afterwards.
-pub(crate) struct Started {
-    pub cluster: Cluster,
-    /// The `host:port` of each broker.
-    pub addresses: Vec<String>,
-}
-
-impl Started {
-    /// Waits until all brokers have registered: Kafka listens before that.
-    pub(crate) fn new(cluster: Cluster) -> Result<Self> {
-        let mut topics = Topics::at(&cluster.brokers[0])?;
-        let addresses = poll(LIMIT, PAUSE, "all brokers have registered", || {
-            Ok(Some(topics.brokers()?).filter(|addresses| addresses.len() == cluster.brokers.len()))
-        })?;
-        Ok(Self { cluster, addresses })
-    }
-}
-
-impl Drop for Started {
-    /// Kills the brokers: their data is not used again, and a clean stop of Kafka takes up to a minute.
-    fn drop(&mut self) {
-        self.cluster.brokers.iter_mut().for_each(|broker| broker.kill_if_running());
-    }
+fn sleeps_of(thread: &Path) -> Option<f64> {
+    let status = fs::read_to_string(thread.join("status")).ok()?;
+    status.lines().find_map(|line| line.strip_prefix("voluntary_ctxt_switches:"))?.trim().parse().ok()
 }

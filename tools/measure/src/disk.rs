@@ -16,11 +16,9 @@ use project::command::{command, output, quietly};
 use project::install::{Need, ensure_packages};
 use project::workspace;
 use rustix::fs::{MemfdFlags, memfd_create, statvfs};
-use serde::Serialize;
 
 /// A new file system in an image file.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize)]
-#[serde(rename_all = "kebab-case")]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Disk {
     /// ext4, with the image on the disk.
     #[value(alias = "journaled")]

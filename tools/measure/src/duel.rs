@@ -7,6 +7,9 @@
 //!
 //! * A load with retention first writes four segments of each partition, and is then measured for at least one more.
 //!   Both sides of `wide-steady` keep about 9 GB together, and a nearly full disk stops the reuse of segments.
+//! * A load with a fixed rate takes no turns. A stopped client would catch up in a burst of full batches, and its
+//!   consumers would no longer wait at the end of the log. Both sides have such a load at the same time instead. They
+//!   then delay each other, which moves the ratio of their latencies towards 1; `--apart` avoids that.
 //! * A side's CPU time and counts include its idle work during the other side's turns. `--counts` adds to the CPU time.
 
 mod bound;
@@ -22,15 +25,20 @@ use project::build::{self, BENCH};
 use crate::clusters::{Build, Usage};
 use crate::counts::Counting;
 use crate::disk;
-use crate::loaded::{Loaded, Setup};
-use crate::paired::PORTS;
+use crate::loaded::{Loaded, PORTS, Setup, Work};
 use crate::place::Place;
-use crate::shapes::{self, Client, FILL_SEGMENTS, Shape};
+use crate::shapes::{self, Client, EVERYDAY, FILL_SEGMENTS, Shape};
 use bound::Bound;
 use table::{Outcome, Table};
 
 const TURN: Duration = Duration::from_millis(50);
 const SETTLE_S: f64 = 0.4;
+/// A load with a fixed rate needs longer to reach all partitions.
+const FIXED_RATE_SETTLE_S: f64 = 1.2;
+/// A side that takes less than this share of a fixed rate has fallen behind.
+const RATE_SHARE_MIN: f64 = 0.9;
+/// The name under which the geometric mean of all loads is printed and bounded.
+const MEAN: &str = "mean";
 /// Brokers count as quiet if they write less than this in two turns' time.
 const QUIET_BYTES: f64 = 1e6;
 const QUIET_TRIES: usize = 30;
@@ -49,9 +57,18 @@ pub(crate) struct Options {
     new: Build,
     /// Loads to measure.
     #[arg(long, value_name = "LOAD,..", value_delimiter = ',')]
-    #[arg(value_parser = shapes::parser(|shape| !matches!(shape.client, Client::Java(_))))]
+    #[arg(value_parser = shapes::parser())]
     #[arg(default_value = "bulk,many-producers,steady,one-window,wide,tiny")]
     only: Vec<&'static Shape>,
+    /// Measures the five everyday workloads instead: keyed, logs-lz4, logs-zstd, fan-out and fleet.
+    #[arg(long, conflicts_with = "only")]
+    everyday: bool,
+    /// Runs the sides of a round one after the other. That needs more rounds, but neither side delays the other.
+    #[arg(long)]
+    apart: bool,
+    /// Further flags of chronik-bench, such as '--client librdkafka'.
+    #[arg(long, value_name = "FLAGS", allow_hyphen_values = true, value_parser = shapes::further_flags)]
+    bench_flags: Option<String>,
     /// Rounds of each load, at least two. Four times as many halve the error.
     #[arg(long, default_value_t = 6, value_parser = clap::value_parser!(u32).range(2..))]
     rounds: u32,
@@ -65,72 +82,113 @@ pub(crate) struct Options {
     /// Also counts system calls, wake-ups and messages between cores. Needs perf, which adds to the CPU time.
     #[arg(long)]
     counts: bool,
-    /// Fails unless these hold: 'bulk:cpu<=0.8,rate>=0.97,written<=1.2'. `cpu` and `rate` are NEW over OLD, and `written`
-    /// is NEW's own figure. A bound without a load applies to all loads.
+    /// Fails unless these hold: 'bulk:cpu<=0.8,rate>=0.97,written<=1.2'. `cpu`, `rate`, `sleeps` and `p99` are NEW over
+    /// OLD, and `written` is NEW's own figure. A bound without a load applies to each load, and `mean:` to their mean.
     #[arg(long = "bound", value_name = "BOUND,..", value_delimiter = ',')]
     bounds: Vec<Bound>,
 }
 
 pub(crate) fn run(options: &Options) -> Result<()> {
+    let shapes = if options.everyday { EVERYDAY.split(',').map(Shape::named).collect() } else { options.only.clone() };
     for bound in &options.bounds {
-        ensure!(options.only.iter().any(|shape| bound.applies_to(shape.name)), "{bound} names no load of --only");
+        let mut names = shapes.iter().map(|shape| shape.name).chain([MEAN]);
+        ensure!(names.any(|name| bound.applies_to(name)), "{bound} names no load of this duel");
     }
-    for shape in options.only.iter().filter(|_| options.setup.consumer) {
+    for shape in shapes.iter().filter(|_| options.setup.consumer) {
         let is_raw = matches!(shape.client, Client::Raw(_));
         ensure!(!is_raw, "--consumer needs loads by librdkafka, unlike {}: try --only unbatched", shape.name);
     }
     build::binaries(&[BENCH])?;
     let folder = options.place.prepare("duel")?;
     let mut misses = Vec::new();
-    for shape in &options.only {
+    let mut tables = Vec::new();
+    for shape in &shapes {
         let rounds = (0..options.rounds).map(|number| round(options, shape, &folder.path, number % 2 == 1));
-        let table = Table(rounds.collect::<Result<_>>().context(shape.name)?);
+        let table = Table::of(&rounds.collect::<Result<Vec<_>>>().context(shape.name)?);
         println!("{}", table.text(shape.name));
         misses.extend(options.bounds.iter().filter_map(|bound| bound.miss(shape.name, &table)));
+        tables.push(table);
     }
+    let mean = Table::mean(&tables);
+    if tables.len() > 1 {
+        println!("{}", mean.text(MEAN));
+    }
+    misses.extend(options.bounds.iter().filter_map(|bound| bound.miss(MEAN, &mean)));
     ensure!(misses.is_empty(), "{}", misses.join("; "));
     Ok(())
 }
 
 /// Returns the outcomes of OLD and NEW.
 fn round(options: &Options, shape: &'static Shape, folder: &Path, is_swapped: bool) -> Result<[Outcome; 2]> {
-    let space = disk::free_bytes(folder)?;
-    let start = |build, port| Loaded::start(build, shape, options.setup, folder, port);
     let [first, second] = swapped([&options.old, &options.new], is_swapped);
-    let mut sides = [start(first, PORTS[0])?, start(second, PORTS[1])?];
-    let play = |sides: &mut _, seconds, segments| match shape.has_retention {
+    let measure_alone = |build| measure(options, shape, folder, [build]).map(|[outcome]| outcome);
+    let outcomes = match options.apart {
+        true => [measure_alone(first)?, measure_alone(second)?],
+        false => measure(options, shape, folder, [first, second])?,
+    };
+    Ok(swapped(outcomes, is_swapped))
+}
+
+/// Starts the builds beside each other, and measures them in the same time.
+fn measure<const N: usize>(
+    options: &Options,
+    shape: &Shape,
+    folder: &Path,
+    builds: [&Build; N],
+) -> Result<[Outcome; N]> {
+    let space = disk::free_bytes(folder)?;
+    let flags = options.bench_flags.as_deref().unwrap_or_default();
+    let start = |(build, port)| Loaded::start(build, shape, flags, options.setup, folder, port);
+    let mut sides = builds.into_iter().zip(PORTS).map(start).collect::<Result<Vec<_>>>()?;
+    let rate = shape.rate(options.setup.nodes);
+    let settle_s = if rate.is_some() { FIXED_RATE_SETTLE_S } else { SETTLE_S };
+    let play = |sides: &mut [Loaded], seconds, segments| match shape.has_retention {
         true => alternate_until_written(sides, seconds, shape.records_in(segments) as f64),
         false => alternate(sides, seconds, || Ok(disk::free_bytes(folder)? > space * SPACE_SHARE_MIN)),
     };
     // Each shard fills a new journal with zeros after its first writes. More shards need longer to get there.
     for _ in 0..=(options.setup.shards * u32::from(options.setup.nodes)).ilog2() {
-        play(&mut sides, SETTLE_S, 0)?;
-        sides.iter().try_for_each(await_quiet)?;
+        play(&mut sides, settle_s, 0)?;
+        sides.iter().filter(|_| rate.is_none()).try_for_each(await_quiet)?;
     }
-    play(&mut sides, SETTLE_S, FILL_SEGMENTS)?;
+    play(&mut sides, settle_s, FILL_SEGMENTS)?;
 
-    let begin = |side: &mut Loaded| options.counts.then(|| Counting::start(&side.cluster)).transpose();
-    let mut counting = [begin(&mut sides[0])?, begin(&mut sides[1])?];
-    let before = [sides[0].work()?, sides[1].work()?];
+    let begin = |side: &Loaded| options.counts.then(|| Counting::start(&side.cluster)).transpose();
+    let counting = sides.iter().map(begin).collect::<Result<Vec<_>>>()?;
+    let before = totals(&mut sides)?;
     // The partitions roll and delete at about the same time, so a part of a segment would not be typical.
     play(&mut sides, options.seconds.into(), 1)?;
     if shape.has_retention && disk::free_bytes(folder)? < space * REUSE_SHARE_MIN {
         eprintln!("{}: the file system is nearly full, so the brokers may have reused fewer segments", shape.name);
     }
-    let mut outcome = |index: usize| {
-        let work = sides[index].work()?.since(before[index])?;
-        let counts = counting[index].take().map(|counting| counting.finish(&sides[index].cluster)).transpose()?;
-        anyhow::Ok(Outcome::of(work, shape, options.setup.nodes, counts))
-    };
-    Ok(swapped([outcome(0)?, outcome(1)?], is_swapped))
+    let mut outcomes = std::array::from_fn(|_| Outcome::default());
+    for (index, (work, counting)) in work_since(&mut sides, &before)?.into_iter().zip(counting).enumerate() {
+        if rate.is_some_and(|rate| work.records < rate as f64 * work.seconds * RATE_SHARE_MIN) {
+            eprintln!(
+                "{}: a side fell behind the fixed rate, so this round measures an overloaded machine",
+                shape.name
+            );
+        }
+        let counts = counting.map(|counting| counting.finish(&sides[index].cluster)).transpose()?;
+        outcomes[index] = Outcome::of(work, shape, options.setup.nodes, counts);
+    }
+    Ok(outcomes)
 }
 
-/// Gives up silently, because a load with a fixed rate never pauses.
+fn totals(sides: &mut [Loaded]) -> Result<Vec<Work>> {
+    sides.iter_mut().map(Loaded::work).collect()
+}
+
+fn work_since(sides: &mut [Loaded], before: &[Work]) -> Result<Vec<Work>> {
+    sides.iter_mut().zip(before).map(|(side, before)| side.work()?.since(before)).collect()
+}
+
+/// Gives up silently: a build that never stops writing is measured with those writes.
 fn await_quiet(side: &Loaded) -> Result<()> {
     for _ in 0..QUIET_TRIES {
         let before = Usage::so_far(&side.cluster)?;
         std::thread::sleep(2 * TURN);
-        if Usage::so_far(&side.cluster)?.since(before).written_bytes < QUIET_BYTES {
+        if Usage::so_far(&side.cluster)?.since(&before).written_bytes < QUIET_BYTES {
             break;
         }
     }
@@ -141,11 +199,11 @@ fn swapped<T>([first, second]: [T; 2], is_swapped: bool) -> [T; 2] {
     if is_swapped { [second, first] } else { [first, second] }
 }
 
-fn alternate(sides: &mut [Loaded; 2], seconds: f64, has_space: impl Fn() -> Result<bool>) -> Result<()> {
+fn alternate(sides: &mut [Loaded], seconds: f64, has_space: impl Fn() -> Result<bool>) -> Result<()> {
     ensure!(has_space()?, "the file system is too small for this load");
     let started = Instant::now();
     while started.elapsed().as_secs_f64() < seconds && has_space()? {
-        [0, 1, 1, 0].into_iter().try_for_each(|index| sides[index].turn(TURN))?;
+        (0..sides.len()).chain((0..sides.len()).rev()).try_for_each(|index| sides[index].turn(TURN))?;
     }
     // The brokers finish the requests that are in flight.
     std::thread::sleep(TURN);
@@ -153,12 +211,11 @@ fn alternate(sides: &mut [Loaded; 2], seconds: f64, has_space: impl Fn() -> Resu
 }
 
 /// Repeats [`alternate`] until each side has taken `records`.
-fn alternate_until_written(sides: &mut [Loaded; 2], seconds: f64, records: f64) -> Result<()> {
-    let before = [sides[0].work()?, sides[1].work()?];
+fn alternate_until_written(sides: &mut [Loaded], seconds: f64, records: f64) -> Result<()> {
+    let before = totals(sides)?;
     loop {
         alternate(sides, seconds, || Ok(true))?;
-        let taken = [sides[0].work()?.since(before[0])?, sides[1].work()?.since(before[1])?];
-        if taken.iter().all(|work| work.records >= records) {
+        if work_since(sides, &before)?.iter().all(|work| work.records >= records) {
             return Ok(());
         }
     }

@@ -12,13 +12,12 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use clap::Args;
-use project::build::{BENCH, COMMAND, SERVER};
+use project::build::{self, BENCH, COMMAND, SERVER};
 use project::command::{self, cargo};
 use project::install::{Need, ensure_packages};
-use project::results::Storing;
 use project::workspace;
 
-use crate::{chronik_bench, clusters, disk, runner};
+use crate::{chronik_bench, clusters, disk};
 
 const WARM_UP_S: u64 = 2;
 /// Flags that turn a consumer's load into one that fills its topic quickly.
@@ -63,7 +62,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     let output = std::path::absolute(output)?;
     ensure!(output.parent().is_some_and(Path::is_dir), "the folder of {} does not exist", output.display());
     ensure_packages(Need::Profiles)?;
-    runner::prepare_only(Storing::Never, if options.pid.is_some() { &[COMMAND] } else { &[COMMAND, BENCH] })?;
+    build::binaries(if options.pid.is_some() { &[COMMAND] } else { &[COMMAND, BENCH] })?;
     let data = folder.join("perf.data");
     let mut draw = command::command(COMMAND.path(), ["flamegraph", "--call-graph", &options.call_graph]);
     draw.arg(format!("--duration={}", options.seconds)).args(options.shard.map(|shard| format!("--shard={shard}")));

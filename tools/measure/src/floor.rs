@@ -17,9 +17,9 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::fs::{Advice, fadvise};
 use rustix::time::{ClockId, clock_gettime};
 
-use crate::runner::Turn;
 use crate::shapes::{Client, Shape};
 use crate::statistics::percentile;
+use crate::turns::{CPU, MB_PER_S, P50, P99, RATE, Turn};
 
 const BLOCK_BYTES: usize = 4096;
 /// More than any shape has in flight.
@@ -63,14 +63,12 @@ impl Floor {
         })?;
         // The raw client does not measure its warm-up either.
         let measured = &latencies_ms[latencies_ms.len() / 10..];
-        Ok(Turn {
-            msgs_per_s: Some(bytes / shape.record_bytes as f64 / seconds),
-            mb_per_s: Some(bytes / 1e6 / seconds),
-            cpu_s_per_gb: Some(cpu_seconds / (bytes / 1e9)),
-            p50_ms: percentile(measured.to_vec(), 50),
-            p99_ms: percentile(measured.to_vec(), 99),
-            ..Turn::default()
-        })
+        Ok(Turn::default()
+            .with(RATE, bytes / shape.record_bytes as f64 / seconds)
+            .with(MB_PER_S, bytes / 1e6 / seconds)
+            .with(CPU, cpu_seconds / (bytes / 1e9))
+            .with(P50, percentile(measured.to_vec(), 50))
+            .with(P99, percentile(measured.to_vec(), 99)))
     }
 
     /// Returns the bytes that it has stored, and its time and CPU time in seconds.
@@ -181,7 +179,7 @@ mod tests {
     fn the_floor_stores_what_it_receives() {
         let floor = Floor::prepare(&crate::disk::folder("floor-test").unwrap()).unwrap();
         let turn = floor.turn(Shape::named("tiny"), 0.5).unwrap();
-        assert!(turn.mb_per_s > Some(0.0) && turn.cpu_s_per_gb > Some(0.0));
+        assert!(turn.get(MB_PER_S) > Some(0.0) && turn.get(CPU) > Some(0.0));
         assert!(fs::read(&floor.path).unwrap().starts_with(&[7; 256]));
     }
 }

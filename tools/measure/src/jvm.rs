@@ -1,6 +1,6 @@
 //! Runs a Java program that answers each line of its standard input with one line.
 //!
-//! Why one JVM runs all loads on both sides: a new one would spend its turn compiling the client.
+//! Why one JVM runs all turns of a row on both sides: a new one would spend its turn compiling the client.
 
 use std::io::{BufRead, BufReader, Lines, Write};
 use std::process::{Child, ChildStdin, ChildStdout, Stdio};
@@ -16,6 +16,7 @@ pub(crate) struct Jvm {
 
 impl Jvm {
     pub(crate) fn start(class: &str) -> Result<Jvm> {
+        kafka::install()?;
         let classes = format!("{}:", kafka::compile_loads()?.display());
         let mut java = kafka::java(&["-Xms512m", "-Xmx512m", "-XX:+UseSerialGC"], &classes)?;
         let mut process = harness::process::spawn(java.arg(class).stdin(Stdio::piped()).stdout(Stdio::piped()))?;

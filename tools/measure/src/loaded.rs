@@ -15,10 +15,12 @@ use project::build::BENCH;
 use project::command::command;
 use project::workspace;
 
-use crate::clusters::{self, Build, RETENTION_CHECK, Usage};
+use crate::clusters::{self, Build, PROMPT, Usage};
 use crate::interrupt;
 use crate::shapes::Shape;
 
+/// The first ports of the two sides.
+pub(crate) const PORTS: [u16; 2] = [27_692, 27_792];
 const PRODUCED: &str = "chronik_produce_records_total";
 const CONSUMER: &str = "--mode end-to-end";
 
@@ -31,7 +33,7 @@ pub(crate) struct Setup {
     /// Shards of each broker, unless its own flags say otherwise.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=1024))]
     pub shards: u32,
-    /// Adds a consumer at the tail to a load by librdkafka. `consumed` and `tail-100` always have one.
+    /// Adds a consumer at the tail to a load by librdkafka. Loads such as `consumed` and `keyed` always have one.
     #[arg(long)]
     pub consumer: bool,
     /// Uses TLS for the clients, and between the brokers.
@@ -40,23 +42,25 @@ pub(crate) struct Setup {
 }
 
 /// Totals at one moment, or the difference between two.
-#[derive(Clone, Copy)]
 pub(crate) struct Work {
     /// The time for which the client has run.
     pub seconds: f64,
     pub records: f64,
     pub fetched: f64,
     pub usage: Usage,
+    /// The p99 of each second, if the client has a fixed rate. That of a stopped client would measure its pauses.
+    pub p99s_ms: Vec<f64>,
 }
 
 impl Work {
-    pub(crate) fn since(self, before: Self) -> Result<Self> {
+    pub(crate) fn since(self, before: &Self) -> Result<Self> {
         ensure!(self.records > before.records, "the brokers have stopped taking records");
         Ok(Self {
             seconds: self.seconds - before.seconds,
             records: self.records - before.records,
             fetched: self.fetched - before.fetched,
-            usage: self.usage.since(before.usage),
+            usage: self.usage.since(&before.usage),
+            p99s_ms: self.p99s_ms.into_iter().skip(before.p99s_ms.len()).collect(),
         })
     }
 }
@@ -70,14 +74,21 @@ pub(crate) struct Loaded {
 }
 
 impl Loaded {
-    /// Returns when the first records have arrived.
-    pub(crate) fn start(build: &Build, shape: &Shape, setup: Setup, parent: &Path, port: u16) -> Result<Self> {
+    /// Returns when the first records have arrived. `flags` are further flags of chronik-bench.
+    pub(crate) fn start(
+        build: &Build,
+        shape: &Shape,
+        flags: &str,
+        setup: Setup,
+        parent: &Path,
+        port: u16,
+    ) -> Result<Self> {
         let Setup { nodes, shards, consumer, tls } = setup;
         let folder = workspace::empty_folder(parent.join(port.to_string()))?;
         let secrets = tls.then(|| Secrets::create(&folder)).transpose()?;
         let cluster = Cluster::chronik(&build.server, &folder, port, nodes, |node| {
             let mut options = build.options(shards);
-            options.settings.push(RETENTION_CHECK.to_owned());
+            options.settings.extend(PROMPT.map(str::to_owned));
             if let Some((secrets, (_, port))) = secrets.as_ref().zip(ports(port, nodes).find(|(id, _)| *id == node)) {
                 options.settings.push(format!("listeners=SSL://127.0.0.1:{port}"));
                 options.settings.extend(secrets.tls_settings());
@@ -87,7 +98,8 @@ impl Loaded {
         })?;
 
         let mut load = shape.arguments(nodes);
-        load += &format!(" -b {} --duration 60m --warm-up 0s --replication-factor {nodes}", cluster.bootstrap());
+        load +=
+            &format!(" {flags} -b {} --duration 60m --warm-up 0s --replication-factor {nodes}", cluster.bootstrap());
         load += &format!(" --topic-config min.insync.replicas={}", nodes.min(2));
         load.extend(shape.topic_configs().iter().map(|(name, value)| format!(" --topic-config {name}={value}")));
         load.extend((consumer && !load.contains(CONSUMER)).then(|| format!(" {CONSUMER}")));
@@ -119,7 +131,8 @@ impl Loaded {
         for broker in &mut self.cluster.brokers {
             ensure!(broker.is_running(), "a broker has ended:\n{}", broker.log_tail());
         }
-        let is_well = self.client.is_running() && !self.client.log().contains("FAILED");
+        let log = self.client.log();
+        let is_well = self.client.is_running() && !log.contains("FAILED");
         ensure!(is_well, "the load has failed:\n{}\n{}", self.client.log_tail(), self.cluster.brokers[0].log_tail());
         let metric = |series| self.cluster.metric(series).with_context(|| format!("a broker reports no {series}"));
         Ok(Work {
@@ -127,18 +140,18 @@ impl Loaded {
             usage: Usage::so_far(&self.cluster)?,
             records: metric(PRODUCED)?,
             fetched: metric("chronik_fetch_records_total")?,
+            p99s_ms: log.lines().filter_map(p99_ms).filter(|_| self.running_since.is_some()).collect(),
         })
     }
 }
 
 impl Drop for Loaded {
-    /// A clean stop takes longer, and the data is not used again.
     fn drop(&mut self) {
-        self.cluster.brokers.iter_mut().for_each(|broker| broker.kill_if_running());
-        // The kernel closes a dead broker's listener a moment later. If it does not, the next start says so.
-        let killed = Instant::now();
-        while self.cluster.brokers.iter().any(|broker| broker.listens()) && killed.elapsed().as_secs() < 5 {
-            std::thread::sleep(Duration::from_millis(5));
-        }
+        clusters::kill(&mut self.cluster);
     }
+}
+
+/// Reads a progress line of chronik-bench.
+fn p99_ms(line: &str) -> Option<f64> {
+    line.split_once(" p99 ")?.1.split_once(" ms")?.0.parse().ok()
 }

@@ -1,7 +1,8 @@
-//! The named loads.
+//! The named loads, which the table of measurements and the duel share.
 //!
 //! Invariants: every producer waits for all in-sync replicas. A name is a key of the stored results.
 
+use anyhow::{Result, ensure};
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 
 /// What sends the records, with its arguments beyond topic, record size, rate and duration.
@@ -10,8 +11,8 @@ pub(crate) enum Client {
     Bench(&'static str),
     /// chronik-bench's raw client with a full window, or at a fixed rate on one connection. The floor imitates it.
     Raw(Window),
-    /// Kafka's ProducerPerformance, with these producer properties.
-    Java(&'static str),
+    /// The workload of the same name that is built into chronik-bench.
+    Workload,
 }
 
 #[derive(Clone, Copy)]
@@ -48,11 +49,13 @@ pub(crate) struct Shape {
 }
 
 /// The client's queue is long enough to fill every batch, and short enough to drain soon after a turn.
-pub(crate) const FIVE_BATCHES: Client =
-    Client::Bench("--in-flight 5 --batch-bytes 16384 --linger-ms 1 --concurrency 10000");
+const FIVE_BATCHES: Client = Client::Bench("--in-flight 5 --batch-bytes 16384 --linger-ms 1 --concurrency 10000");
+
+/// The loads of ordinary applications: fixed rates, with keys or compression, and groups that consume.
+pub(crate) const EVERYDAY: &str = "keyed,logs-lz4,logs-zstd,fan-out,fleet";
 
 #[rustfmt::skip]
-pub(crate) static SHAPES: [Shape; 19] = [
+pub(crate) static SHAPES: &[Shape] = &[
     Shape {
         name: "bulk", about: "raw client: 4 connections, each with 2 batches of 500 records in flight",
         client: Client::Raw(Window { connections: 4, requests: 2, batches: 1, records: 500 }),
@@ -119,9 +122,9 @@ pub(crate) static SHAPES: [Shape; 19] = [
         record_bytes: 256, partitions: 4, rates: None, has_retention: true,
     },
     Shape {
-        name: "java", about: "Kafka's ProducerPerformance: 5 requests in flight to each broker, batches of 16 KiB",
-        client: Client::Java("max.in.flight.requests.per.connection=5 batch.size=16384 linger.ms=1"),
-        record_bytes: 1024, partitions: 4, rates: None, has_retention: false,
+        name: "hot-partitions", about: "raw client: single records to many partitions",
+        client: Client::Bench("--client raw"),
+        record_bytes: 256, partitions: 1_000, rates: Some([50_000, 50_000]), has_retention: false,
     },
     Shape {
         name: "paced", about: "raw client: single records",
@@ -148,7 +151,25 @@ pub(crate) static SHAPES: [Shape; 19] = [
         client: Client::Bench("--mode end-to-end --idempotence"),
         record_bytes: 1024, partitions: 4, rates: Some([200, 200]), has_retention: false,
     },
+    workload("keyed", "8 producers with keys, and a group", 1000, 100, 4_000),
+    workload("logs-lz4", "4 producers with LZ4, and 2 groups", 1000, 24, 20_000),
+    workload("logs-zstd", "4 producers with zstd, and a group", 1000, 24, 15_000),
+    workload("fan-out", "2 producers with keys, and 8 groups", 1000, 24, 1_000),
+    workload("fleet", "200 producers with keys, and a group", 300, 24, 1_000),
 ];
+
+/// A test compares the numbers with those of the workload's file.
+const fn workload(name: &'static str, about: &'static str, record_bytes: u64, partitions: i32, rate: u64) -> Shape {
+    Shape {
+        name,
+        about,
+        client: Client::Workload,
+        record_bytes,
+        partitions,
+        rates: Some([rate; 2]),
+        has_retention: false,
+    }
+}
 
 /// The segments of a load with retention are small, so that some are deleted in every turn.
 const SEGMENT_BYTES: u64 = 16_777_216;
@@ -156,10 +177,20 @@ const RETENTION: [(&str, &str); 2] = [("segment.bytes", "16777216"), ("retention
 /// After this many segments of each partition, the space of deleted segments is in use again.
 pub(crate) const FILL_SEGMENTS: u64 = 4;
 
-/// Parses the name of a load that `is_offered`.
-pub(crate) fn parser(is_offered: fn(&&Shape) -> bool) -> impl TypedValueParser<Value = &'static Shape> {
-    let names = SHAPES.iter().filter(is_offered).map(|shape| PossibleValue::new(shape.name).help(shape.about));
+/// Parses the name of a load.
+pub(crate) fn parser() -> impl TypedValueParser<Value = &'static Shape> {
+    let names = SHAPES.iter().map(|shape| PossibleValue::new(shape.name).help(shape.about));
     PossibleValuesParser::new(names).map(|name| Shape::named(&name))
+}
+
+/// Checks flags that a user adds to a load. The figures are computed from the load's own size, rate and topic.
+pub(crate) fn further_flags(flags: &str) -> Result<String> {
+    const FIXED: [&str; 7] =
+        ["--message-size", "--payload-file", "--rate", "--partitions", "--topic", "--topics", "--workload"];
+    for word in flags.split([' ', '=']) {
+        ensure!(!FIXED.contains(&word), "{word} belongs to the load: add a load to tools/measure/src/shapes.rs");
+    }
+    Ok(flags.to_owned())
 }
 
 impl Shape {
@@ -172,7 +203,7 @@ impl Shape {
         let own = match self.client {
             Client::Bench(own) => own.to_owned(),
             Client::Raw(window) => window.arguments(),
-            Client::Java(_) => String::new(),
+            Client::Workload => format!("--workload {}", self.name),
         };
         let rate = self.rate(nodes).map_or_else(String::new, |rate| format!(" --rate {rate}"));
         format!("--message-size {} --partitions {} {own}{rate}", self.record_bytes, self.partitions)
@@ -190,5 +221,20 @@ impl Shape {
     /// Records per second, if the load has a fixed rate.
     pub(crate) fn rate(&self, nodes: u16) -> Option<u64> {
         self.rates.map(|rates| rates[usize::from(nodes > 1)])
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_workload_has_the_numbers_of_its_file() {
+        for shape @ Shape { name, record_bytes, partitions, .. } in EVERYDAY.split(',').map(Shape::named) {
+            let file = project::workspace::read(format!("benches/{name}.toml")).unwrap().replace('_', "");
+            let lines =
+                format!("message-size = {record_bytes}\npartitions = {partitions}\nrate = {}", shape.rate(1).unwrap());
+            assert!(lines.lines().all(|line| file.lines().any(|found| found == line)), "{name} lacks one of\n{lines}");
+        }
     }
 }

@@ -15,10 +15,10 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use clap::Args;
 use harness::process::Process;
-use project::results::Storing;
+use project::build::{self, BENCH, SERVER};
 
 use crate::statistics::median;
-use crate::{chronik_bench, clusters, runner};
+use crate::{chronik_bench, clusters};
 
 const PORT: u16 = 27_892;
 /// Uses short intervals and small segments, so that each round triggers housekeeping that would normally take a week.
@@ -61,7 +61,7 @@ const MEASURES: [Measure; 3] = [
 
 /// Runs all rounds, and fails if a resource has grown.
 pub(crate) fn run(options: &Options) -> Result<()> {
-    runner::prepare(Storing::Never)?;
+    build::binaries(&[SERVER, BENCH])?;
     let cluster = clusters::under_test(PORT, 1, &SETTINGS)?;
     let deadline = Instant::now() + Duration::from_secs(options.minutes * 60);
     let mut rounds = Vec::new();

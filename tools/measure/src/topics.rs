@@ -25,11 +25,6 @@ impl Topics {
         Wire::open(&broker.bootstrap(), "xtask").map(Self)
     }
 
-    /// Connects to the first of `host:port,...` that answers.
-    pub(crate) fn at_any(bootstrap: &str) -> Result<Self> {
-        Wire::greet(bootstrap, "xtask").map(Self)
-    }
-
     /// A connection to each broker.
     pub(crate) fn at_each(cluster: &Cluster) -> Result<Vec<Self>> {
         cluster.brokers.iter().map(Self::at).collect()
@@ -67,10 +62,9 @@ impl Topics {
         Ok(())
     }
 
-    /// The `host:port` of each broker that takes partitions.
-    pub(crate) fn brokers(&mut self) -> Result<Vec<String>> {
-        let brokers = self.0.ask(&MetadataRequest::default().with_topics(Some(Vec::new())), 4)?.brokers;
-        Ok(brokers.iter().map(|broker| format!("{}:{}", broker.host.as_str(), broker.port)).collect())
+    /// The number of brokers that take partitions.
+    pub(crate) fn broker_count(&mut self) -> Result<usize> {
+        Ok(self.0.ask(&MetadataRequest::default().with_topics(Some(Vec::new())), 4)?.brokers.len())
     }
 
     /// The leader that this broker names for each partition of a topic; -1: none.
@@ -110,8 +104,8 @@ pub(crate) struct Offsets {
 }
 
 impl Offsets {
-    pub(crate) fn of(topic: &str, partitions: i32, brokers: &[String]) -> Result<Self> {
-        let brokers = brokers.iter().map(|address| Wire::open(address, "xtask")).collect::<Result<_>>()?;
+    pub(crate) fn of(topic: &str, partitions: i32, cluster: &Cluster) -> Result<Self> {
+        let brokers = Topics::at_each(cluster)?.into_iter().map(|Topics(wire)| wire).collect();
         Ok(Self { brokers, topic: topic.to_owned(), partitions })
     }
 

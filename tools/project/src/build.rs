@@ -2,7 +2,7 @@
 //!
 //! Invariants: programs are selected with `--bin`, never with `--package`. Cargo would otherwise give the dependencies
 //!   other features, and build everything above them again. A process uses one optimised profile: `dist` if
-//!   [`crate::results::prepare`] has chosen it, and otherwise `measure`.
+//!   [`choose_dist`] has chosen it, and otherwise `measure`.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -44,7 +44,7 @@ impl Binary {
     }
 
     /// Only its folder tells the profile of a prebuilt program.
-    pub(crate) fn is_prebuilt_outside_dist(self) -> bool {
+    pub fn is_prebuilt_outside_dist(self) -> bool {
         self.prebuilt().is_some_and(|path| {
             !workspace::root().join(path).canonicalize().is_ok_and(|file| file.with_file_name("").ends_with(DIST))
         })
@@ -73,7 +73,7 @@ pub fn as_for_tests(name: &str) -> Result<PathBuf> {
 }
 
 /// Fails if this process has already built or looked up a program in another profile.
-pub(crate) fn choose_dist() -> Result<()> {
+pub fn choose_dist() -> Result<()> {
     let chosen = *PROFILE.get_or_init(|| DIST);
     ensure!(chosen == DIST, "no figure can be stored, because this run already uses the profile `{chosen}`");
     Ok(())

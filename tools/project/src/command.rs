@@ -91,6 +91,12 @@ pub fn watched_for(command: &mut Command, of_interest: fn(&str) -> bool) -> Resu
     Ok((child.wait().with_context(|| line(command))?.success(), lines))
 }
 
+/// The last line of a program's output that is a JSON object.
+pub fn last_json(output: &str) -> Result<serde_json::Value> {
+    let line = output.lines().rfind(|line| line.starts_with('{'));
+    Ok(serde_json::from_str(line.with_context(|| format!("no line of JSON in\n{output}"))?)?)
+}
+
 /// The command line, as a person would type it.
 fn line(command: &Command) -> String {
     let mut words = vec![Path::new(command.get_program()).display().to_string()];

@@ -1,10 +1,9 @@
 //! What xtask and the tools that it starts share: the paths of this checkout, running cargo and other programs,
-//! installing third-party programs, and storing results.
+//! and installing third-party programs.
 //!
 //! Invariants: this package builds in seconds and without C libraries, as xtask must.
 
 pub mod build;
 pub mod command;
 pub mod install;
-pub mod results;
 pub mod workspace;

@@ -1,23 +1,18 @@
-//! Runs black-box tests for longer than the gate does, and those that the gate leaves out because they measure.
+//! Runs black-box tests for longer than the gate does.
 //!
 //! Owns: the commands, and the table of the tests and environment variables behind each.
-//! Not here: the tests themselves (tests/black_box).
+//! Not here: the tests themselves (tests/black_box), and those that only print figures (tools/measure).
 
 use std::ffi::OsString;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use clap::{Args, Subcommand};
-use project::build::{BENCH, Binary, SERVER};
+use project::build::{self, SERVER};
 use project::command::watched;
 use project::install::{self, conda, seaweedfs};
-use project::results::{self, Storing};
-use serde_json::Value;
 
 use crate::ci::Tally;
 use crate::ci::programs::Program;
-
-/// The goal for the ratio of p99 produce latency with compaction to p99 produce latency without it.
-const COMPACTION_P99_RATIO_MAX: f64 = 1.2;
 
 #[derive(Subcommand)]
 pub(crate) enum LongTest {
@@ -56,13 +51,6 @@ pub(crate) enum LongTest {
         #[arg(long, default_value_t = 50)]
         kills: u32,
     },
-    /// Compacts a large topic under load: measures how far it shrinks, and how much it disturbs producers and
-    /// consumers.
-    Compaction {
-        /// Gigabytes of updates to 1,000 keys. Needs 1.5 times as much disk space.
-        #[arg(long, default_value_t = 10)]
-        gigabytes: u32,
-    },
     /// Updates compacted topics while brokers are killed, records deleted and configs changed: every replica must have
     /// the newest value of every key.
     Keys {
@@ -94,19 +82,13 @@ pub(crate) enum LongTest {
         #[arg(long, default_value_t = 6)]
         rounds: u32,
     },
-    /// Measures how fast a replica is copied, and the producers' latency beside a copy and beside a slow follower.
-    Copies {
-        /// Size of the replica that is copied. Needs three times as much disk space.
-        #[arg(long, default_value_t = 5_000)]
-        megabytes: u32,
-    },
-    /// Takes two sites, 100 ms apart, through a cut, a planned switch and a failover. Measures latency and lag.
+    /// Takes two sites, 100 ms apart, through a cut, a planned switch and a failover.
     Sites {
         /// Seconds for which the link between the sites is cut.
         #[arg(long, default_value_t = 60)]
         cut: u32,
     },
-    /// Lets four client libraries read from followers through kills and a reassignment. Measures the latency.
+    /// Lets four client libraries read from followers through kills and a reassignment.
     FollowerReads,
     /// Loads tiered topics while brokers are killed and wiped, and the store freezes: nothing is lost or left over.
     Tiering(Tiering),
@@ -124,22 +106,9 @@ pub(crate) struct Tiering {
     #[arg(long, default_value = "seaweedfs", value_parser = ["seaweedfs", "minio", "directory"])]
     store: String,
     /// Seconds of faults. Each kind of fault happens at least once.
-    #[arg(long, default_value_t = 1200, conflicts_with = "figures")]
+    #[arg(long, default_value_t = 1200)]
     seconds: u32,
-    /// Measures latency, cold reads, the return of a wiped replica, a start and a long history instead. Needs 25 GB of
-    /// disk space.
-    #[arg(long)]
-    figures: bool,
-    /// Scales the sizes and durations of the measurements.
-    #[arg(long, default_value_t = 100, requires = "figures")]
-    percent: u32,
-    /// Makes only these measurements.
-    #[arg(long, requires = "figures", value_delimiter = ',', value_parser = [ROWS_WITH_STORE, ROWS_WITH_MOCK].concat())]
-    only: Vec<String>,
 }
-
-const ROWS_WITH_STORE: &[&str] = &["frozen_store", "uploads", "cold_consumer", "wiped_replica"];
-const ROWS_WITH_MOCK: &[&str] = &["discarded_uploads", "start", "long_history"];
 
 impl LongTest {
     pub(crate) fn run(self) -> Result<()> {
@@ -155,9 +124,6 @@ impl LongTest {
             Self::Groups { minutes, kills } => {
                 Tests::of(&["groups::"]).set("CHRONIK_GROUP_MINUTES", minutes).set("CHRONIK_GROUP_ROUNDS", kills)
             }
-            Self::Compaction { gigabytes } => Tests::of(&["compaction::large"])
-                .set("CHRONIK_COMPACTION_GIGABYTES", gigabytes)
-                .figures(compaction_goal),
             Self::Keys { minutes } => {
                 Tests::of(&["every_key_after_minutes_of_faults"]).set("CHRONIK_KEYS_MINUTES", minutes)
             }
@@ -167,16 +133,10 @@ impl LongTest {
                 .set("CHRONIK_WIPED_DISKS", disks)
                 .env("PATH", seaweedfs::path_with_weed()?),
             Self::Disks { rounds } => Tests::of(&["one_of_two_disks_fails"]).set("CHRONIK_DISK_ROUNDS", rounds),
-            Self::Copies { megabytes } => Tests::of(&["figures::a_large_replica", "figures::one_follower"])
-                .set("CHRONIK_COPY_MEGABYTES", megabytes)
-                .with_clients()
-                .figures(no_goal),
-            Self::Sites { cut } => Tests::of(&["cluster::sites::"])
-                .set("CHRONIK_CUT_SECONDS", cut)
-                .with_clients()
-                .serial()
-                .figures(no_goal),
-            Self::FollowerReads => Tests::of(&["cluster::follower_reads::"]).with_clients().serial().figures(no_goal),
+            Self::Sites { cut } => {
+                Tests::of(&["cluster::sites::"]).set("CHRONIK_CUT_SECONDS", cut).with_clients().serial()
+            }
+            Self::FollowerReads => Tests::of(&["cluster::follower_reads::"]).with_clients().serial(),
             Self::Tiering(tiering) => tiering.tests()?,
             Self::Damage { segments } => Tests::of(&["keys::damaged::"]).set("CHRONIK_DAMAGED_SEGMENTS", segments),
         };
@@ -187,20 +147,7 @@ impl LongTest {
 impl Tiering {
     /// Installs the clients and the store.
     fn tests(self) -> Result<Tests> {
-        ensure!(
-            !self.figures || self.store != "directory",
-            "--figures needs a server, because a directory cannot be frozen"
-        );
-        let tests = if self.figures {
-            let tests = Tests { binaries: &[SERVER, BENCH], ..Tests::of(&["tiering::figures::"]) };
-            let tests = tests.env("CHRONIK_TIERING_ROWS", self.only.join(","));
-            tests.set("CHRONIK_TIERING_PERCENT", self.percent).serial().figures(no_goal)
-        } else {
-            Tests::of(&["tiering::campaign::"]).set("CHRONIK_TIERING_SECONDS", self.seconds)
-        };
-        if !self.only.is_empty() && self.only.iter().all(|row| ROWS_WITH_MOCK.contains(&row.as_str())) {
-            return Ok(tests);
-        }
+        let tests = Tests::of(&["tiering::campaign::"]).set("CHRONIK_TIERING_SECONDS", self.seconds);
         install::all()?;
         let tests = match &*self.store {
             "seaweedfs" => tests.env("PATH", seaweedfs::path_with_weed()?),
@@ -211,39 +158,19 @@ impl Tiering {
     }
 }
 
-/// Judges figures after they are stored.
-type Goal = fn(&Value) -> Result<()>;
-
-fn no_goal(_figures: &Value) -> Result<()> {
-    Ok(())
-}
-
-fn compaction_goal(figures: &Value) -> Result<()> {
-    let ratio = figures["result"]["p99_ratio"].as_f64().context("the figures have no p99_ratio")?;
-    ensure!(
-        ratio <= COMPACTION_P99_RATIO_MAX,
-        "the data is correct, but the producers' p99 is {ratio:.2} times that without compaction; the goal is \
-         {COMPACTION_P99_RATIO_MAX}"
-    );
-    Ok(())
-}
-
 /// Black-box tests against optimised programs.
 #[derive(Default)]
 pub(crate) struct Tests {
     /// Each filter gets a run of its own, and must match a test.
     filters: &'static [&'static str],
-    binaries: &'static [Binary],
     variables: Vec<(&'static str, OsString)>,
     needs_clients: bool,
     is_serial: bool,
-    /// Set if each run prints figures.
-    goal: Option<Goal>,
 }
 
 impl Tests {
     pub(crate) fn of(filters: &'static [&'static str]) -> Self {
-        Self { filters, binaries: &[SERVER], ..Self::default() }
+        Self { filters, ..Self::default() }
     }
 
     pub(crate) fn env(mut self, variable: &'static str, value: impl Into<OsString>) -> Self {
@@ -264,32 +191,21 @@ impl Tests {
         Self { is_serial: true, ..self }
     }
 
-    fn figures(self, goal: Goal) -> Self {
-        Self { goal: Some(goal), ..self }
-    }
-
     pub(crate) fn run(self) -> Result<()> {
         if self.needs_clients {
             install::all()?;
         }
         let program = Program::black_box()?;
-        let store = results::prepare(Storing::IfPossible.unless(self.goal.is_none()), self.binaries)?;
+        build::binaries(&[SERVER])?;
         for filter in self.filters {
             let mut tests = program.command();
-            tests.args([filter, "--include-ignored", "--nocapture"]).args(self.is_serial.then_some("--test-threads=1"));
             tests
-                .envs(self.binaries.iter().map(|binary| (binary.variable, binary.path())))
-                .envs(self.variables.clone());
+                .args([filter, "--include-ignored", "--nocapture", "--skip=::figures::"])
+                .args(self.is_serial.then_some("--test-threads=1"));
+            tests.env(SERVER.variable, SERVER.path()).envs(self.variables.clone());
             let (succeeded, lines) = watched(&mut tests)?;
             ensure!(succeeded, "a test failed");
             ensure!(Tally::read(&lines)?.passed > 0, "no test ran");
-            if let Some(goal) = self.goal {
-                // The test runner may have begun the line with the test's name.
-                let line = lines.iter().find_map(|line| line.find(r#"{"bench""#).map(|start| &line[start..]));
-                let figures = results::last_json(line.context("no test printed figures")?)?;
-                store.put("bench", figures.clone())?;
-                goal(&figures)?;
-            }
         }
         Ok(())
     }

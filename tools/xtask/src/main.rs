@@ -59,8 +59,7 @@ enum Task {
     /// Kills brokers, Kafka Streams, Flink and Kafka's transactional copier again and again: each input must be in the
     /// output exactly once.
     ExactlyOnce(Forwarded),
-    /// Takes over real Kafka clusters, with kills, applications, logins and an old release. Measures the copy beside
-    /// MirrorMaker.
+    /// Takes over real Kafka clusters, with kills, applications, logins and an old release.
     TakeOver(Forwarded),
     /// Simulates a broker and its clients on one thread from a seed. The arguments are passed to tools/sim.
     Sim(search::SimOptions),
@@ -68,26 +67,12 @@ enum Task {
     Fuzz(search::FuzzOptions),
     #[command(flatten)]
     Long(long_tests::LongTest),
-    /// Measures everyday loads on this broker, a warm Apache Kafka and the floor; writes docs/reference/performance.md.
-    Matrix(Forwarded),
-    /// Compares the CPU time and the rate of two builds in turns of 50 ms, and prints the standard error.
+    /// Runs rows of the table of measurements, stores their figures, and writes them into the docs.
+    Measure(Forwarded),
+    /// Compares two builds under the same loads, and prints the ratios with their standard errors.
     Duel(Forwarded),
-    /// Compares a broker's latency at 8,000 records/s with that of a program that only receives, writes and answers.
-    Tail(Forwarded),
-    /// Compares this broker with Apache Kafka under one load of your choice, in turns.
-    Versus(Forwarded),
-    /// Runs a named benchmark of this broker, and stores the result in bench-results/.
-    Bench(Forwarded),
-    /// Measures what TLS, logins and ACLs cost, and stores the results in bench-results/.
-    Security(Forwarded),
-    /// Measures transactions and fetch sessions beside Apache Kafka, and stores the results in bench-results/.
-    Transactions(Forwarded),
-    /// Measures share groups beside Apache Kafka, and stores the results in bench-results/.
-    Queues(Forwarded),
     /// Draws a flame graph of a loaded broker.
     Flamegraph(Forwarded),
-    /// Kills or stops the leader of a loaded cluster again and again: measures how long clients wait.
-    Failover(Forwarded),
     /// Loads a broker for an hour while clients and topics come and go: memory, open files and disk space must not
     /// grow.
     Soak(Forwarded),
@@ -122,12 +107,7 @@ fn main() -> std::process::ExitCode {
         Task::Sim(options) => search::sim(&options),
         Task::Fuzz(options) => search::fuzz(&options),
         Task::Long(test) => test.run(),
-        Task::Matrix(_) | Task::Duel(_) | Task::Tail(_) | Task::Versus(_) | Task::Bench(_) | Task::Queues(_) => {
-            measure()
-        }
-        Task::Security(_) | Task::Transactions(_) | Task::Failover(_) | Task::Soak(_) | Task::Flamegraph(_) => {
-            measure()
-        }
+        Task::Measure(_) | Task::Duel(_) | Task::Soak(_) | Task::Flamegraph(_) => measure(),
         Task::Upgrade(options) => upgrade::run(&options),
         Task::Powercut(options) => powercut::run(&options),
         Task::PowercutGuest(options) => powercut::run_guest(&options),

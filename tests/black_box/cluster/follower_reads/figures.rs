@@ -1,6 +1,6 @@
 //! Measures how much later a consumer gets a record from a follower than from the leader.
 //!
-//! The test prints its figures; `cargo xtask follower-reads` stores them.
+//! The test prints its figures; `cargo xtask measure replicas/follower-reads` stores them.
 
 use std::time::{Duration, Instant};
 
@@ -18,7 +18,7 @@ const SETTLING: Duration = Duration::from_millis(5);
 type Deliver = fn(&mut Wire, &mut Wire, &str, i64) -> Duration;
 
 #[test]
-#[ignore = "measures: cargo xtask follower-reads"]
+#[ignore = "measures: cargo xtask measure replicas/follower-reads"]
 fn figures_of_reads_from_followers() {
     let figures = |policy, deliver| {
         let [leader, follower] = p50_ms_from_leader_and_follower(policy, deliver);
@@ -26,7 +26,7 @@ fn figures_of_reads_from_followers() {
     };
     let of_both = |deliver: Deliver| json!({ "unsafe": figures("unsafe", deliver), "safe": figures("safe", deliver) });
     let result = json!({ "waiting": of_both(to_waiting), "after_the_ack": of_both(after_the_ack) });
-    println!("{}", json!({ "bench": "follower-reads", "result": result }));
+    println!("{}", json!({ "figures": result }));
 }
 
 /// The two consumers take turns, so that noise affects both alike. The leader's consumer has no rack.

@@ -1,4 +1,5 @@
-//! Measures what asynchronous replicas cost a producer, and how far they lag. `cargo xtask sites` stores the figures.
+//! Measures what asynchronous replicas cost a producer, and how far they lag.
+//! `cargo xtask measure replicas/sites` stores the figures.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -13,7 +14,7 @@ use crate::support::wire::{Wire, batch};
 const PAIRS: usize = 5;
 
 #[test]
-#[ignore = "measures: cargo xtask sites"]
+#[ignore = "measures: cargo xtask measure replicas/sites"]
 fn asynchronous_replicas_far_away_and_nearby() {
     let pair = Pair::start();
     create_topic(&pair.cluster[1].bootstrap(), "t", 1, &[("replica.placement", "east:3,west:2:async")]);
@@ -46,7 +47,7 @@ fn asynchronous_replicas_far_away_and_nearby() {
         "lag_round_trips": { "p50": in_round_trips(50), "p99": in_round_trips(99), "samples": lags_ms.len() },
         "mb_per_s": mb_per_s,
     });
-    println!("{}", json!({ "bench": "sites", "result": result }));
+    println!("{}", json!({ "figures": result }));
 }
 
 /// Produces the batch `count` times with acks=-1, one every `interval`. Returns the latencies in ms.

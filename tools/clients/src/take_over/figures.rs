@@ -1,4 +1,5 @@
 //! Measures the copier beside a warm MirrorMaker, and the pause that producers have at a promotion.
+//! `cargo xtask measure take-over` stores the figures.
 //!
 //! Invariants: in each round both copy the same records into the same brokers, and they go first in turns. The copier's
 //!   time includes its start. MirrorMaker runs all along: an open transaction holds it back until its turn.
@@ -10,14 +11,13 @@ use std::time::Instant;
 use anyhow::{Context, Result, ensure};
 use clap::{Args, value_parser};
 use harness::process::Process;
-use project::command::quietly;
+use project::command::{last_json, quietly};
 use project::install::kafka;
-use project::results::{Store, last_json};
 use project::workspace;
 use serde_json::{Value, json};
 
 use super::clusters::{Clusters, KAFKA_PORT, LIMIT, finish, while_running};
-use super::{NAME, python_script, topics};
+use super::{python_script, topics};
 use crate::{brokers, java, kcat, run_folder};
 
 pub(super) const SUITE: &str = "mirror-maker";
@@ -74,27 +74,21 @@ pub(super) struct Options {
     /// Number of Chronik's brokers, and of its replicas. Kafka has one.
     #[arg(long, default_value_t = 1, value_parser = value_parser!(u16).range(1..))]
     nodes: u16,
-    /// Print the results without storing them, and allow uncommitted changes.
-    #[arg(long)]
-    pub no_store: bool,
 }
 
-pub(super) fn run(options: &Options, store: &Store) -> Result<()> {
+pub(super) fn run(options: &Options) -> Result<()> {
     let prompt_deletion = ["log.retention.check.interval.ms=1000", "log.segment.delete.delay.ms=100"];
     let kafka =
         harness::kafka::start(|flags| kafka::java(flags, ""), &run_folder("kafka")?, KAFKA_PORT, 1, &prompt_deletion)?;
     let chronik = brokers(options.nodes, &[&format!("default.replication.factor={}", options.nodes)])?;
     let clusters = Clusters::new("figures", kafka, chronik)?;
-    let result = summary("the copy", compare(&clusters, options)?);
-    store
-        .put(NAME, json!({ "bench": "copy", "nodes": options.nodes, "records": options.records, "result": result }))?;
+    let copy = summary("the copy", compare(&clusters, options)?);
     topics::create(&clusters.kafka.bootstrap(), WIDE, options.partitions, &[])?;
     let rounds = (0..options.rounds).map(|_| promotions(&clusters, options.partitions)).collect::<Result<_>>()?;
-    let result = summary("from the last acknowledgement in Kafka to the first one here, and to all partitions", rounds);
-    store.put(
-        NAME,
-        json!({ "bench": "promotion", "nodes": options.nodes, "partitions": options.partitions, "result": result }),
-    )
+    let promotion =
+        summary("from the last acknowledgement in Kafka to the first one here, and to all partitions", rounds);
+    println!("{}", json!({ "figures": { "copy": copy, "promotion": promotion } }));
+    Ok(())
 }
 
 /// The figures of one round, with their names.

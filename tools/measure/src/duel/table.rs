@@ -1,9 +1,9 @@
-//! The figures of one load: each side's own, and NEW over OLD with the standard error.
+//! The figures of one load, or of the mean of several: each side's own, and NEW over OLD with the standard error.
 
 use crate::counts::Counts;
 use crate::loaded::Work;
 use crate::shapes::Shape;
-use crate::statistics::Estimate;
+use crate::statistics::{Estimate, median};
 
 /// One side's figures in one round. Bytes are those of record values.
 #[derive(Default)]
@@ -12,8 +12,11 @@ pub(super) struct Outcome {
     pub mb_per_s: f64,
     /// By each replica, for each byte.
     pub written: f64,
-    /// Below 1, the consumer is falling behind the tail.
+    /// Below the number of groups, the consumers are falling behind the tail.
     pub consumed: f64,
+    pub sleeps_per_mb: f64,
+    /// The median over the seconds, which one stall of the machine does not decide. It is 0 without a fixed rate.
+    pub p99_ms: f64,
     pub counts: Option<Counts>,
 }
 
@@ -25,6 +28,8 @@ impl Outcome {
             mb_per_s: bytes / 1e6 / work.seconds,
             written: work.usage.written_bytes / bytes / f64::from(nodes),
             consumed: work.fetched / work.records,
+            sleeps_per_mb: work.usage.sleeps() / bytes * 1e6,
+            p99_ms: median(work.p99s_ms).unwrap_or_default(),
             counts,
         }
     }
@@ -36,10 +41,17 @@ impl Outcome {
 
 type Figure = fn(&Outcome) -> f64;
 
-const LINES: [(&str, Figure); 8] = [
-    ("CPU, s/GB", |it| it.cpu_s_per_gb),
-    ("rate, MB/s", |it| it.mb_per_s),
-    ("bytes written per byte", |it| it.written),
+pub(super) const CPU: &str = "CPU, s/GB";
+pub(super) const RATE: &str = "rate, MB/s";
+pub(super) const WRITTEN: &str = "bytes written per byte";
+pub(super) const SLEEPS: &str = "sleeps per MB";
+pub(super) const P99: &str = "p99 of a second, ms";
+const LINES: [(&str, Figure); 10] = [
+    (CPU, |it| it.cpu_s_per_gb),
+    (RATE, |it| it.mb_per_s),
+    (WRITTEN, |it| it.written),
+    (SLEEPS, |it| it.sleeps_per_mb),
+    (P99, |it| it.p99_ms),
     ("read over written", |it| it.consumed),
     ("system calls per request", |it| it.per_request(|counts| counts.system_calls)),
     ("wake-ups per request", |it| it.per_request(|counts| counts.wake_ups)),
@@ -47,26 +59,49 @@ const LINES: [(&str, Figure); 8] = [
     ("flush cycles per request", |it| it.per_request(|counts| counts.flush_cycles)),
 ];
 
-/// OLD and NEW in each round.
-pub(super) struct Table(pub Vec<[Outcome; 2]>);
+pub(super) struct Line {
+    name: &'static str,
+    pub old: f64,
+    pub new: f64,
+    pub ratio: Estimate,
+}
+
+/// The figures that were measured.
+pub(super) struct Table(Vec<Line>);
 
 impl Table {
-    pub(super) fn ratio(&self, figure: Figure) -> Estimate {
-        Estimate::of_ratios(self.0.iter().map(|[old, new]| figure(new) / figure(old)))
+    /// Each round has the outcomes of OLD and NEW.
+    pub(super) fn of(rounds: &[[Outcome; 2]]) -> Self {
+        let lines = LINES.map(|(name, figure)| {
+            let mean = |side: usize| rounds.iter().map(|round| figure(&round[side])).sum::<f64>() / rounds.len() as f64;
+            let ratio = Estimate::of_ratios(rounds.iter().map(|[old, new]| figure(new) / figure(old)));
+            Line { name, old: mean(0), new: mean(1), ratio }
+        });
+        Self(lines.into_iter().filter(|line| line.old + line.new > 0.0).collect())
     }
 
-    pub(super) fn means(&self, figure: Figure) -> [f64; 2] {
-        [0, 1].map(|side| self.0.iter().map(|round| figure(&round[side])).sum::<f64>() / self.0.len() as f64)
+    /// The geometric mean of each figure that all loads have. The loads' errors are independent.
+    pub(super) fn mean(loads: &[Table]) -> Self {
+        let line = |(name, _)| {
+            let lines: Vec<&Line> = loads.iter().map(|load| load.line(name)).collect::<Option<_>>()?;
+            let of = |value: fn(&Line) -> f64| Estimate::of_ratios(lines.iter().copied().map(value)).mean;
+            let mean = of(|line| line.ratio.mean);
+            let squares: f64 = lines.iter().map(|line| (line.ratio.error / line.ratio.mean).powi(2)).sum();
+            let ratio = Estimate { mean, error: mean * squares.sqrt() / lines.len() as f64 };
+            Some(Line { name, old: of(|line| line.old), new: of(|line| line.new), ratio })
+        };
+        Self(LINES.into_iter().filter_map(line).collect())
+    }
+
+    pub(super) fn line(&self, name: &str) -> Option<&Line> {
+        self.0.iter().find(|line| line.name == name)
     }
 
     pub(super) fn text(&self, load: &str) -> String {
         let mut text = format!("{load:<27} {:>9} {:>9}   NEW over OLD", "OLD", "NEW");
-        for (name, figure) in LINES {
-            let ([old, new], Estimate { mean, error }) = (self.means(figure), self.ratio(figure));
-            if old + new > 0.0 {
-                text += &format!("\n  {name:<25} {old:>9.3} {new:>9.3}");
-                text.extend(error.is_finite().then(|| format!("   {mean:.3} ± {error:.3}")));
-            }
+        for Line { name, old, new, ratio: Estimate { mean, error } } in &self.0 {
+            text += &format!("\n  {name:<25} {old:>9.3} {new:>9.3}");
+            text.extend(error.is_finite().then(|| format!("   {mean:.3} ± {error:.3}")));
         }
         text
     }

@@ -14,7 +14,8 @@ use crate::command::{command, exists, quietly};
 use crate::workspace;
 
 const POM: &str = "tests/kafka-tools/pom.xml";
-const LOADS: [&str; 2] = ["tools/measure/src/transactions/Loads.java", "tools/measure/src/queues/Workers.java"];
+const LOADS: [&str; 2] =
+    ["tools/measure/src/rows/transactions/Loads.java", "tools/measure/src/rows/queues/Workers.java"];
 const COPY: &str = "org.apache.maven.plugins:maven-dependency-plugin:3.6.1:copy-dependencies";
 
 /// Kafka's tools log only warnings and errors, to standard error.

@@ -1,0 +1,73 @@
+//! The unmeasured turns of a row. Apache Kafka gets many, because its JVM needs minutes to compile the hot paths.
+//!
+//! Why Kafka's CPU time for a record is watched: unlike its rate, it also improves under a load with a fixed rate.
+//! Why groups of turns are compared: a single turn varies more than the JVM gains in it.
+
+use std::collections::BTreeMap;
+use std::time::Instant;
+
+use anyhow::{Result, ensure};
+use project::install::kafka;
+
+use super::{Brokers, Rig, report, served_by};
+use crate::turns::{CPU_EACH, Side, Turn};
+
+/// Kafka is warm when this many turns together save at most [`GAIN_MAX`] against the same number before them.
+const TURNS: usize = 3;
+const GAIN_MAX: f64 = 0.03;
+/// The compiler of a new JVM is busy for about this long, so its CPU time may seem level.
+const FIRST_SECONDS_MIN: u64 = 90;
+const SECONDS_MAX: u32 = 300;
+
+impl Rig<'_> {
+    /// Returns the last turn of each side that has brokers.
+    pub(crate) fn warm(&mut self, mut turn: impl FnMut(&mut Brokers) -> Result<Turn>) -> Result<BTreeMap<Side, Turn>> {
+        let seconds_max = self.changes.warm_up_max.unwrap_or(SECONDS_MAX).into();
+        let mut last_turns = BTreeMap::new();
+        let mut is_capped = false;
+        for &side in self.row.setup.sides.iter().filter(|side| **side != Side::Floor) {
+            let is_kafka = served_by(side) == Side::Kafka;
+            let started = Instant::now();
+            let mut costs = Vec::new();
+            let last = loop {
+                // A cold Kafka may fail records, so a failed turn does not end its warm-up.
+                let last = report(self.row, "warm-up", side, turn(self.running.of(side)?));
+                costs.extend(last.get(CPU_EACH));
+                let seconds = started.elapsed().as_secs();
+                let is_warm = has_levelled(&costs) && (self.running.is_kafka_warm || seconds >= FIRST_SECONDS_MIN);
+                if !is_kafka || is_warm || seconds >= seconds_max {
+                    is_capped |= is_kafka && !is_warm;
+                    break last;
+                }
+                let brokers = &mut self.running.of(side)?.cluster.brokers;
+                ensure!(brokers.iter_mut().all(|broker| broker.is_running()), "Kafka has ended");
+            };
+            ensure!(!last.0.is_empty(), "the warm-up of {} has failed", side.name());
+            last_turns.insert(side, last);
+            if is_kafka {
+                self.running.is_kafka_warm = true;
+                let end =
+                    if is_capped { "**but may still have been getting faster**" } else { "until it got no faster" };
+                self.note = format!("Kafka {} was warmed with each load, {end}.", kafka::version()?);
+                println!("{}", self.note);
+            }
+        }
+        Ok(last_turns)
+    }
+}
+
+fn has_levelled(costs: &[f64]) -> bool {
+    let mut sums = costs.rchunks_exact(TURNS).map(|turns| turns.iter().sum::<f64>());
+    sums.next().zip(sums.next()).is_some_and(|(last, before)| last >= before * (1.0 - GAIN_MAX))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_slow_turn_does_not_end_the_warm_up() {
+        let costs = [100.0, 50.0, 33.0, 25.0, 20.0, 29.0, 17.0, 16.0, 17.0, 17.0, 16.0, 16.0];
+        assert_eq!((0..=costs.len()).find(|turns| has_levelled(&costs[..*turns])), Some(12));
+    }
+}

@@ -1,0 +1,154 @@
+//! Transactions and fetch sessions beside a warm Apache Kafka, on three brokers.
+//!
+//! Owns: what is measured in a turn.
+//! Invariants: a turn of transactions counts only if a `read_committed` consumer then finds every committed record.
+//! Not here: the clients (`java`, `librdkafka`).
+//! Why the clients only note the times of their steps: one piece of code then makes the figures of all loads.
+//!
+//! Each side has replication factor 3 and `min.insync.replicas` 2, also for the internal topics.
+//! A transaction has 10 records of 100 bytes, in 2 of the topic's 6 partitions. The producer
+//! flushes them, commits, and begins the next one at once. So the time of a commit is that of EndTxn, and the whole
+//! transaction includes the wait for the previous one's markers. Java speaks version 2 of the protocol, and
+//! librdkafka speaks version 1.
+
+mod java;
+mod librdkafka;
+
+use std::time::{Duration, SystemTime};
+
+use anyhow::{Result, ensure};
+use harness::process::Process;
+use harness::wire::Wire;
+use kafka_protocol::messages::ApiVersionsRequest;
+use serde::Deserialize;
+
+use crate::rig::{Brokers, Rig};
+use crate::statistics::percentile;
+use crate::turns::{COMMIT_P50, CPU_EACH, P50, P99, RATE, Turn, Turns};
+use java::Java;
+
+pub(crate) const SETTINGS: &[&str] = &[
+    "min.insync.replicas=2",
+    "offsets.topic.replication.factor=3",
+    "transaction.state.log.replication.factor=3",
+    "transaction.state.log.min.isr=2",
+];
+/// The unmeasured beginning of a turn, after its clients have connected.
+const RUN_UP: Duration = Duration::from_millis(500);
+
+/// Of the topic of transactions. Record `n` of producer `p` goes to partition `(p + n % 2) % PARTITIONS`.
+const PARTITIONS: usize = 6;
+const RECORDS: usize = 10;
+const RECORD_BYTES: usize = 100;
+
+const WIDE_TOPIC: &str = "wide";
+/// Records per second in the busy partition.
+const BUSY_RATE: u32 = 100;
+
+pub(crate) fn with_java(rig: &mut Rig, producers: usize) -> Result<Turns> {
+    let mut java = Java::start()?;
+    let turns = compare(rig, |bootstrap, topic, measure| java.transact(bootstrap, topic, producers, measure))?;
+    rig.running.brokers.values().try_for_each(require_version_2).map(|()| turns)
+}
+
+pub(crate) fn with_librdkafka(rig: &mut Rig, producers: usize) -> Result<Turns> {
+    compare(rig, |bootstrap, topic, measure| librdkafka::transact(bootstrap, topic, producers, measure))
+}
+
+/// Each turn runs transactions back to back on a new topic.
+fn compare(
+    rig: &mut Rig,
+    mut transact: impl FnMut(&str, &str, &dyn Fn() -> Result<Window>) -> Result<(Window, Vec<Vec<Step>>)>,
+) -> Result<Turns> {
+    let seconds = rig.row.seconds;
+    rig.compare(|brokers| {
+        let topic = brokers.new_topic(PARTITIONS.try_into()?, &[])?;
+        let bootstrap = brokers.cluster.bootstrap();
+        let (window, steps) = transact(&bootstrap, &topic, &|| Window::measure(brokers, seconds))?;
+        librdkafka::require_records(&bootstrap, &topic, &steps)?;
+        let commits = window.figures(&steps, |step| step.flushed_us);
+        Ok(window.figures(&steps, |step| step.begun_us).with(COMMIT_P50, commits.get(P50)))
+    })
+}
+
+/// Consumes all partitions of a wide topic, while only the first gets records.
+pub(crate) fn sessions(rig: &mut Rig) -> Result<Turns> {
+    let partitions = rig.scaled(5_000).try_into()?;
+    rig.running.brokers.values().try_for_each(|brokers| brokers.create_topic(WIDE_TOPIC, partitions, &[]))?;
+    let mut java = Java::start()?;
+    let seconds = rig.row.seconds;
+    rig.compare(|brokers| {
+        let (window, steps) =
+            java.tail(&brokers.cluster.bootstrap(), partitions, || Window::measure(brokers, seconds))?;
+        Ok(window.figures(&steps, |step| step.begun_us))
+    })
+}
+
+/// The times of a transaction, or of a record on its way to the consumer, in microseconds of the wall clock.
+#[derive(Clone, Copy, Deserialize)]
+struct Step {
+    begun_us: u64,
+    /// When all its records were acknowledged.
+    flushed_us: u64,
+    /// When it was committed, or consumed.
+    ended_us: u64,
+}
+
+fn now_us() -> u64 {
+    SystemTime::UNIX_EPOCH.elapsed().map_or(0, |time| time.as_micros() as u64)
+}
+
+/// The measured part of a turn.
+struct Window {
+    from_us: u64,
+    to_us: u64,
+    cpu_seconds: f64,
+}
+
+impl Window {
+    /// Must be called while the load runs.
+    fn measure(side: &Brokers, seconds: u32) -> Result<Window> {
+        std::thread::sleep(RUN_UP);
+        let (from_us, before) = (now_us(), side.cluster.sum(Process::cpu_seconds)?);
+        std::thread::sleep(Duration::from_secs(seconds.into()));
+        Ok(Window { from_us, to_us: now_us(), cpu_seconds: side.cluster.sum(Process::cpu_seconds)? - before })
+    }
+
+    /// The figures of the steps that have ended in this window. Their latencies count from the time `since`.
+    fn figures(&self, steps: &[Vec<Step>], since: fn(&Step) -> u64) -> Turn {
+        let within = steps.iter().flatten().filter(|step| (self.from_us..self.to_us).contains(&step.ended_us));
+        let times_ms: Vec<f64> = within.map(|step| step.ended_us.saturating_sub(since(step)) as f64 / 1e3).collect();
+        let count = times_ms.len() as f64;
+        Turn::default()
+            .with(RATE, count * 1e6 / (self.to_us - self.from_us) as f64)
+            .with(CPU_EACH, self.cpu_seconds * 1e6 / count)
+            .with(P50, percentile(times_ms.clone(), 50))
+            .with(P99, percentile(times_ms, 99))
+    }
+}
+
+/// Without this feature, the Java producer silently speaks version 1.
+fn require_version_2(side: &Brokers) -> Result<()> {
+    let name = harness::requests::text;
+    let request =
+        ApiVersionsRequest::default().with_client_software_name(name("xtask")).with_client_software_version(name("1"));
+    let features = Wire::open(&side.cluster.brokers[0].bootstrap(), "xtask")?.ask(&request, 3)?.finalized_features;
+    let has_it = features.iter().any(|it| it.name.as_str() == "transaction.version" && it.max_version_level >= 2);
+    ensure!(has_it, "{} does not announce transaction.version 2", side.cluster.bootstrap());
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_steps_that_end_in_the_window_count() {
+        let step = |ended_us| Step { begun_us: ended_us - 5_000, flushed_us: ended_us - 2_000, ended_us };
+        let steps = [vec![step(999_999), step(1_000_000)], vec![step(2_999_999), step(3_000_000)]];
+        let window = Window { from_us: 1_000_000, to_us: 3_000_000, cpu_seconds: 0.5 };
+        let commits = window.figures(&steps, |step| step.flushed_us);
+        assert_eq!([RATE, P50, CPU_EACH].map(|figure| commits.get(figure)), [1.0, 2.0, 250_000.0].map(Some));
+        assert_eq!(window.figures(&steps, |step| step.begun_us).get(P99), Some(5.0));
+    }
+}

@@ -1,0 +1,67 @@
+//! `cargo xtask measure`: runs the chosen rows in the order of the table.
+//!
+//! Invariants: a row is stored as soon as it is measured. A row that fails, or misses its goal, fails the command, but
+//!   only after all other rows have run.
+
+use anyhow::{Result, ensure};
+use project::build::{self, BENCH, COMMAND, SERVER};
+
+use crate::options::Options;
+use crate::rig::{Rig, Running};
+use crate::stored::{self, Origin};
+use crate::table::{self, Method, Row};
+use crate::turns::Turn;
+use crate::{disk, docs, rows};
+
+pub(crate) fn run(options: &Options) -> Result<()> {
+    if options.list {
+        for section in table::sections() {
+            println!("{}: {}", section.name, section.title);
+            section.rows.iter().for_each(|row| println!("  {:<32} {}", row.name, row.about));
+        }
+        return Ok(());
+    }
+    if options.write_docs {
+        return docs::write();
+    }
+    let mut rows = table::select(&options.rows)?;
+    rows.iter_mut().try_for_each(|row| options.changes.apply(row))?;
+    let mut programs = vec![SERVER, BENCH];
+    programs.extend(rows.iter().any(|row| row.needs_command).then_some(COMMAND));
+    let stores = options.stores() && rows.iter().any(|row| row.is_published);
+    let origin = if stores { Some(Origin::build(&programs)?) } else { build::binaries(&programs).map(|()| None)? };
+
+    let mut running = None;
+    let mut failed = Vec::new();
+    for row in &rows {
+        if let Err(error) = measure(row, options, &mut running, origin.as_ref().filter(|_| row.is_published)) {
+            eprintln!("{} FAILED: {error:#}", row.name);
+            failed.push(row.name.as_str());
+            // The row may have left a broker dead, or the disk full.
+            running = None;
+        }
+    }
+    ensure!(failed.is_empty(), "these rows failed: {}", failed.join(", "));
+    Ok(())
+}
+
+/// Rows with the same setup share the `running` brokers, because a new Kafka needs minutes to get warm.
+fn measure(row: &Row, options: &Options, running: &mut Option<Running>, origin: Option<&Origin>) -> Result<()> {
+    let kept = running.take().filter(|running| running.setup == row.setup);
+    let running = running.insert(kept.map_or_else(|| Running::start(&row.setup, options), Ok)?);
+    let mut rig = Rig { row, changes: &options.changes, running, note: String::new() };
+    let turns = match row.method {
+        Method::Load(shape) => rows::load::measure(&mut rig, shape)?,
+        Method::OnRig(measure) => measure(&mut rig)?,
+        Method::Alone(measure) => rig.alone(|| measure().map(|figures| Turn::from_json(&figures))),
+    };
+    println!("\n{}", docs::tables(&[(row, &turns)]));
+    ensure!(turns.failed() < turns.0.values().flatten().count(), "no turn has succeeded");
+    if let Some(origin) = origin {
+        let origin = Origin { storage: disk::describe(row.setup.disk)?, note: rig.note, ..origin.clone() };
+        stored::put(&row.name, origin, turns.clone())?;
+        docs::write()?;
+    }
+    ensure!(turns.failed() == 0, "some turns failed: see above");
+    row.goal.map_or(Ok(()), |goal| goal.check(&turns))
+}

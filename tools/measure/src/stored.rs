@@ -1,0 +1,91 @@
+//! The stored results: one line of JSON for each row, in bench-results/rows.jsonl.
+//!
+//! Invariants: each line names the commit and the machine that were measured. Only figures of the profile `dist` are
+//!   stored, and none from a tree with uncommitted changes.
+
+use std::fs;
+
+use anyhow::{Context, Result, bail, ensure};
+use project::build::{self, Binary};
+use project::command::{command, output};
+use project::workspace;
+use serde::{Deserialize, Serialize};
+
+use crate::turns::Turns;
+
+const FILE: &str = "bench-results/rows.jsonl";
+const CANNOT_STORE: &str = "cannot store the figures (--no-store only prints them)";
+
+#[derive(Deserialize, Serialize)]
+pub(crate) struct Stored {
+    pub row: String,
+    pub origin: Origin,
+    pub turns: Turns,
+}
+
+#[derive(Clone, Default, Deserialize, Serialize)]
+pub(crate) struct Origin {
+    pub commit: String,
+    pub date: String,
+    pub cpu: String,
+    pub cores: usize,
+    pub memory_gib: u64,
+    pub kernel: String,
+    /// The file system and the disk.
+    pub storage: String,
+    /// Whole sentences for the docs, such as how Kafka was warmed.
+    pub note: String,
+}
+
+impl Origin {
+    /// Builds the programs in the profile `dist`. The tree may change afterwards.
+    pub(crate) fn build(programs: &[Binary]) -> Result<Self> {
+        if let Some(program) = programs.iter().find(|program| program.is_prebuilt_outside_dist()) {
+            bail!("{CANNOT_STORE}: {} names no program in a folder `dist`", program.variable);
+        }
+        let commit = clean_commit()?;
+        build::choose_dist()?;
+        build::binaries(programs)?;
+        ensure!(clean_commit()? == commit, "{CANNOT_STORE}: the commit has changed during the build");
+        Ok(Self {
+            commit,
+            date: printed("date", "-u +%FT%TZ")?,
+            cpu: field("/proc/cpuinfo", "model name")?,
+            cores: std::thread::available_parallelism()?.get(),
+            memory_gib: field("/proc/meminfo", "MemTotal")?.trim_end_matches(" kB").parse::<u64>()? >> 20,
+            kernel: printed("uname", "-r")?,
+            ..Self::default()
+        })
+    }
+}
+
+/// Fails if the tree has changes, except in the results and the pages that show them.
+fn clean_commit() -> Result<String> {
+    let changes = printed("git", "status --porcelain -- . :!bench-results :!*.md")?;
+    ensure!(changes.is_empty(), "{CANNOT_STORE}: the tree has changes, and a result must name its commit");
+    printed("git", "rev-parse HEAD")
+}
+
+fn printed(program: &str, arguments: &str) -> Result<String> {
+    Ok(output(&mut command(program, arguments.split(' ')))?.trim().to_owned())
+}
+
+fn field(file: &str, name: &str) -> Result<String> {
+    let text = fs::read_to_string(file)?;
+    let value = text.lines().find_map(|line| line.strip_prefix(name)).unwrap_or_default();
+    Ok(value.trim_start_matches([' ', '\t', ':']).to_owned())
+}
+
+pub(crate) fn all() -> Result<Vec<Stored>> {
+    workspace::read(FILE)?.lines().map(|line| serde_json::from_str(line).context(FILE)).collect()
+}
+
+/// Replaces the row's earlier result. The other lines stay as they are, to the last digit.
+pub(crate) fn put(row: &str, origin: Origin, turns: Turns) -> Result<()> {
+    let text = workspace::read(FILE)?;
+    let new = serde_json::to_string(&Stored { row: row.to_owned(), origin, turns })?;
+    let others = text.lines().zip(all()?).filter(|(_, stored)| stored.row != row);
+    let mut lines = Vec::from_iter(others.map(|(line, _)| line).chain([new.as_str()]));
+    lines.sort_unstable();
+    fs::write(workspace::root().join(FILE), lines.join("\n") + "\n").context(FILE)
+}

@@ -1,0 +1,114 @@
+//! The result of every row: the figures of each side's turns.
+//!
+//! A *side* is a system under test. A *turn* is one load against one side, and a *round* has one turn of each side.
+//! Why a ratio is taken within a round: the speed of a shared machine changes from one round to the next.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use clap::ValueEnum;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use crate::statistics::Spread;
+
+/// A figure's key in the stored results, and its heading in the docs.
+#[derive(Clone, Copy)]
+pub(crate) struct Figure<'a>(pub &'a str, pub &'a str);
+
+/// Under a load of commits, rebalances or transactions, each of those counts as a record.
+pub(crate) const RATE: Figure = Figure("msgs_per_s", "records/s");
+pub(crate) const MB_PER_S: Figure = Figure("mb_per_s", "MB/s");
+pub(crate) const P50: Figure = Figure("p50_ms", "p50, ms");
+pub(crate) const P99: Figure = Figure("p99_ms", "p99, ms");
+pub(crate) const CPU: Figure = Figure("cpu_s_per_gb", "CPU, s/GB");
+pub(crate) const CPU_EACH: Figure = Figure("cpu_us_each", "CPU for each, µs");
+/// The bytes that a replica writes for each byte of record values.
+pub(crate) const WRITTEN: Figure = Figure("write_amplification", "bytes written");
+pub(crate) const SLEEPS: Figure = Figure("sleeps_per_s", "sleeps/s");
+pub(crate) const BATCH: Figure = Figure("records_per_batch", "records in a batch");
+pub(crate) const COMMIT_P50: Figure = Figure("commit_p50_ms", "p50 of the commit, ms");
+pub(crate) const PAUSE: Figure = Figure("gap_ms", "pause, ms");
+pub(crate) const KIB_EACH: Figure = Figure("kib_each", "memory of each, KiB");
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum, Deserialize, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Side {
+    /// This broker.
+    Chronik,
+    /// Apache Kafka, which acknowledges without a flush.
+    Kafka,
+    /// Apache Kafka with `flush.messages=1`.
+    KafkaFlush,
+    /// A program that only receives, checksums, writes and answers. It takes the loads of the raw client.
+    Floor,
+    /// This broker without the row's feature, and without --set.
+    Baseline,
+}
+
+impl Side {
+    pub(crate) fn name(self) -> String {
+        self.to_possible_value().expect("no side is hidden").get_name().to_owned()
+    }
+}
+
+/// The values of figures, by their keys. A failed turn has none.
+#[derive(Clone, Default, Deserialize, Serialize)]
+pub(crate) struct Turn(pub BTreeMap<String, f64>);
+
+impl Turn {
+    /// Takes every number. The key of a nested one is its path, such as `lag.p99` or `pair.0`.
+    pub(crate) fn from_json(figures: &Value) -> Self {
+        Self::default().with_json("", figures)
+    }
+
+    fn with_json(self, path: &str, value: &Value) -> Self {
+        let nested = |turn: Self, key: &dyn fmt::Display, inner| turn.with_json(&format!("{path}.{key}"), inner);
+        match value {
+            Value::Object(fields) => fields.iter().fold(self, |turn, (key, inner)| nested(turn, key, inner)),
+            Value::Array(list) => list.iter().enumerate().fold(self, |turn, (key, inner)| nested(turn, &key, inner)),
+            other => self.with(Figure(path.trim_start_matches('.'), ""), other.as_f64()),
+        }
+    }
+
+    /// Leaves out a value that is missing, or that was divided by zero.
+    pub(crate) fn with(mut self, Figure(key, _): Figure, value: impl Into<Option<f64>>) -> Self {
+        self.0.extend(value.into().filter(|value| value.is_finite()).map(|value| (key.to_owned(), value)));
+        self
+    }
+
+    pub(crate) fn get(&self, Figure(key, _): Figure) -> Option<f64> {
+        self.0.get(key).copied()
+    }
+}
+
+impl fmt::Display for Turn {
+    fn fmt(&self, formatter: &mut fmt::Formatter) -> fmt::Result {
+        self.0.iter().try_for_each(|(key, value)| write!(formatter, "  {key} {value:.2}"))
+    }
+}
+
+/// Each side's turns, in the order of the rounds.
+#[derive(Clone, Default, Deserialize, Serialize)]
+pub(crate) struct Turns(pub BTreeMap<Side, Vec<Turn>>);
+
+impl Turns {
+    pub(crate) fn spread(&self, side: Side, figure: Figure) -> Option<Spread> {
+        Spread::of(self.0.get(&side)?.iter().filter_map(|turn| turn.get(figure)).collect())
+    }
+
+    pub(crate) fn median(&self, side: Side, figure: Figure) -> Option<f64> {
+        self.spread(side, figure).map(|spread| spread.median)
+    }
+
+    /// Chronik's figure over that of another side. Rounds that lack one of the two do not count.
+    pub(crate) fn ratio(&self, other: Side, figure: Figure) -> Option<Spread> {
+        let rounds = self.0.get(&Side::Chronik)?.iter().zip(self.0.get(&other)?);
+        let ratios = rounds.filter_map(|(ours, theirs)| Some(ours.get(figure)? / theirs.get(figure)?));
+        Spread::of(ratios.filter(|ratio| ratio.is_finite()).collect())
+    }
+
+    pub(crate) fn failed(&self) -> usize {
+        self.0.values().flatten().filter(|turn| turn.0.is_empty()).count()
+    }
+}
