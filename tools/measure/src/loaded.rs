@@ -97,9 +97,9 @@ impl Loaded {
             options
         })?;
 
+        // The client stays in its warm-up. Afterwards it would ask for the brokers' counters, which costs them time.
         let mut load = shape.arguments(nodes);
-        load +=
-            &format!(" {flags} -b {} --duration 60m --warm-up 0s --replication-factor {nodes}", cluster.bootstrap());
+        load += &format!(" {flags} -b {} --warm-up 60m --replication-factor {nodes}", cluster.bootstrap());
         load += &format!(" --topic-config min.insync.replicas={}", nodes.min(2));
         load.extend(shape.topic_configs().iter().map(|(name, value)| format!(" --topic-config {name}={value}")));
         load.extend((consumer && !load.contains(CONSUMER)).then(|| format!(" {CONSUMER}")));
