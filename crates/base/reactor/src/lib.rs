@@ -30,6 +30,7 @@ use std::time::{Duration, Instant};
 
 use glommio::{LocalExecutor, LocalExecutorBuilder, Placement};
 
+pub use driver::PollingTime;
 pub use file::DirectFile;
 pub use futures_lite::future::yield_now;
 pub use huge_pages::{HugePart, provide_huge_pages};

@@ -9,6 +9,7 @@
 #![allow(clippy::disallowed_methods, reason = "this is the interface to the real system")]
 
 mod backoff;
+mod cgroup;
 mod clock;
 mod compute;
 pub mod local;
@@ -29,11 +30,12 @@ use model::Monotonic;
 use uuid::Uuid;
 
 pub use backoff::Backoff;
+pub use cgroup::{CpuLimit, cpu_limit};
 pub use compute::{Urgency, compute, start_compute_threads};
 pub use log_limit::{LeftOut, LogLimit};
 pub use process::block_stop_signals;
 pub use process::{Limits, allowed_cpus, raise_limits, usable_processors, wait_for_stop_signal};
-pub use reactor::probe_io_uring;
+pub use reactor::{PollingTime, probe_io_uring};
 pub use start::{ExecutorSpec, Main, Options, StartError, memlock_bytes_needed, run_alone, start};
 pub use stop::StopFlag;
 pub use stop::stop_pair;

@@ -5,14 +5,11 @@
 //! *Invariants*: the smallest limit of the process's cgroup and all its parents applies, as in the kernel. A limit that
 //! cannot be read is ignored.
 //! *Not here*: what the memory is used for (the crate `limits`).
-//! *Why* our own code: both versions of cgroups are in use, and a container finds its cgroup at the root of a mount or
-//! below it.
 
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
-/// Reads a file; `None` if that fails. Tests replace it.
-type ReadFile<'a> = &'a dyn Fn(&Path) -> Option<String>;
+use crate::cgroup::{self, ReadFile, Version, field, read_file};
 
 /// Memory that this process may use, in bytes. It is read once, so that all budgets come from the same figure.
 pub(super) fn total_bytes() -> u64 {
@@ -23,10 +20,6 @@ pub(super) fn total_bytes() -> u64 {
 /// Memory that this process can still use, in bytes. Cached pages of files that the kernel can drop count as free.
 pub(super) fn left_bytes() -> u64 {
     left(&read_file)
-}
-
-fn read_file(path: &Path) -> Option<String> {
-    std::fs::read_to_string(path).ok()
 }
 
 fn total(read: ReadFile) -> u64 {
@@ -45,12 +38,6 @@ fn machine_bytes(read: ReadFile, name: &str) -> Option<u64> {
     Some(field(&read(Path::new("/proc/meminfo"))?, name)? * 1024)
 }
 
-/// The number that follows `name` at the start of a line.
-fn field(text: &str, name: &str) -> Option<u64> {
-    let mut lines = text.lines().map(str::split_whitespace);
-    lines.find_map(|mut words| (words.next() == Some(name)).then(|| words.next()?.parse().ok())?)
-}
-
 /// A cgroup's directory, in the hierarchy that controls memory.
 struct Cgroup {
     dir: PathBuf,
@@ -59,7 +46,6 @@ struct Cgroup {
 
 /// File and field names that differ between the two versions of cgroups.
 struct Files {
-    file_system: &'static str,
     /// Above `memory.high` the kernel throttles the process until it stalls, so that is a limit, too.
     limits: &'static [&'static str],
     used: &'static str,
@@ -67,18 +53,9 @@ struct Files {
     droppable: &'static str,
 }
 
-const V1: Files = Files {
-    file_system: "cgroup",
-    limits: &["memory.limit_in_bytes"],
-    used: "memory.usage_in_bytes",
-    droppable: "total_inactive_file",
-};
-const V2: Files = Files {
-    file_system: "cgroup2",
-    limits: &["memory.max", "memory.high"],
-    used: "memory.current",
-    droppable: "inactive_file",
-};
+const V1: Files =
+    Files { limits: &["memory.limit_in_bytes"], used: "memory.usage_in_bytes", droppable: "total_inactive_file" };
+const V2: Files = Files { limits: &["memory.max", "memory.high"], used: "memory.current", droppable: "inactive_file" };
 
 impl Cgroup {
     /// `None` if there is no limit: the files contain "max", or are missing because this is the root cgroup.
@@ -95,35 +72,8 @@ impl Cgroup {
 
 /// The cgroups that may limit this process's memory, from its own up to the root.
 fn cgroups(read: ReadFile) -> Vec<Cgroup> {
-    let (Some(mounts), Some(own)) = (read(Path::new("/proc/self/mountinfo")), read(Path::new("/proc/self/cgroup")))
-    else {
-        return Vec::new();
-    };
-    mounts.lines().filter_map(|mount| cgroups_of(mount, &own)).flatten().collect()
-}
-
-/// The cgroups under one mount: see proc_pid_mountinfo(5) and cgroups(7).
-fn cgroups_of(mount: &str, own: &str) -> Option<Vec<Cgroup>> {
-    let (place, kind) = mount.split_once(" - ")?;
-    let mut place = place.split(' ').skip(3);
-    let (root, mount_point) = (place.next()?, Path::new(place.next()?));
-    let mut kind = kind.split(' ');
-    let (file_system, options) = (kind.next()?, kind.nth(1).unwrap_or_default());
-    let files = [&V1, &V2].into_iter().find(|files| files.file_system == file_system)?;
-    // Lines are `ID:CONTROLLERS:PATH`. Version 2 has an empty list of controllers.
-    let controller = if files.file_system == V2.file_system { "" } else { "memory" };
-    if !controller.is_empty() && !options.split(',').any(|option| option == controller) {
-        return None;
-    }
-    let path = own.lines().find_map(|line| {
-        let (controllers, path) = line.split_once(':')?.1.split_once(':')?;
-        controllers.split(',').any(|name| name == controller).then_some(path)
-    })?;
-    // In a container, the mount may start at the process's own cgroup, or show another part of the hierarchy.
-    let below = Path::new(path).strip_prefix(root).unwrap_or(Path::new(""));
-    let below = mount_point.join(below);
-    let dirs = below.ancestors().take_while(|dir| dir.starts_with(mount_point));
-    Some(dirs.map(|dir| Cgroup { dir: dir.to_owned(), files }).collect())
+    let files = |version| if version == Version::V1 { &V1 } else { &V2 };
+    cgroup::find(read, "memory").into_iter().map(|(dir, version)| Cgroup { dir, files: files(version) }).collect()
 }
 
 #[cfg(test)]
