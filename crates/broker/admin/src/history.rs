@@ -49,7 +49,7 @@ pub(super) struct Sample {
     pub(super) produced: f64,
     pub(super) consumed: f64,
     pub(super) records: f64,
-    /// Seconds of processor time.
+    /// Seconds of processor time, without polling.
     pub(super) busy: f64,
     /// The number of connections that were refused, or could not be accepted.
     pub(super) refused: u64,
@@ -66,7 +66,7 @@ impl Sample {
             produced: shard.produce_bytes.get() as f64,
             consumed: shard.fetch_bytes.get() as f64,
             records: shard.produce_records.get() as f64,
-            busy: shard.cpu.read().as_secs_f64(),
+            busy: shard.cpu.working().as_secs_f64(),
             refused: 0,
             queue: Times::of(&shard.stage_queue),
             append: Times::of(&shard.stage_append),

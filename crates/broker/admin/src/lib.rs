@@ -15,6 +15,7 @@ mod excerpt;
 mod guard;
 mod history;
 mod lag;
+mod load;
 mod members;
 mod page;
 mod report;
@@ -233,6 +234,8 @@ async fn serve(listener: TcpListener, shared: Arc<Shared>, stopped: oneshot::Rec
     tokio::spawn(keep_history(shared.clone()));
     tokio::spawn(lag::measure(shared.clone()));
     tokio::spawn(lag::answer_clients(shared.clone()));
+    tokio::spawn(load::measure(shared.clone()));
+    tokio::spawn(load::answer_clients(shared.clone()));
     tokio::spawn(answer_peers(shared.clone()));
     tokio::spawn(answer_clients(shared.clone()));
     let (drain, draining) = oneshot::channel::<()>();

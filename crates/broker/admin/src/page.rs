@@ -21,6 +21,7 @@ mod group;
 mod query;
 mod rows;
 mod tables;
+mod top;
 mod topic;
 mod traffic;
 mod transactions;
@@ -159,6 +160,7 @@ fn content(view: &View<'_>, timeline: &Timeline) -> Markup {
         PageQuery { tab: Tab::Brokers, .. } => {
             html! { (brokers::list(view)) (brokers::disks(view)) (tables::moves(view)) }
         }
+        PageQuery { tab: Tab::Top, .. } => top::sections(view),
         PageQuery { tab: Tab::Topics, .. } => tables::topics(view),
         PageQuery { tab: Tab::Groups, .. } => html! { (tables::groups(view)) (tables::queues(view)) },
         PageQuery { tab: Tab::Transactions, .. } => transactions::sections(view),

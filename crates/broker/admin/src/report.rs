@@ -9,7 +9,7 @@ mod copies;
 pub(super) mod group;
 mod groups;
 mod queues;
-mod rates;
+pub(super) mod rates;
 mod tiers;
 pub(super) mod transactions;
 mod troubles;
@@ -18,6 +18,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use extensions::load::{Busiest, Selection, Times};
 use extensions::trouble::Trouble;
 use metrics::{Lists, Metrics, State};
 use model::BrokerId;
@@ -26,6 +27,7 @@ use serde::{Deserialize, Serialize};
 use super::excerpt::{Excerpt, label};
 use super::history::{History, Sample};
 use super::lag::{self, watch::Watch};
+use super::load::window::Window;
 use super::{now, timeline};
 pub(super) use groups::{GROUPS_MAX, Group};
 pub(super) use troubles::FULL_SHARE;
@@ -45,6 +47,7 @@ pub(super) struct Question {
     pub(super) group: Option<group::Asked>,
     pub(super) broker: Option<broker::Asked>,
     pub(super) transactions: bool,
+    pub(super) busiest: Option<Selection>,
     /// Asks for a part of the timeline instead of all the rest.
     pub(super) track: Option<timeline::Asked>,
     /// A coordinator asks only this, and gets an otherwise empty report.
@@ -72,6 +75,8 @@ pub(super) struct Report {
     pub(super) disks: Vec<Disk>,
     /// The newest first.
     pub(super) history: Vec<Sample>,
+    /// Of the produce requests of the last seconds.
+    pub(super) produce_times: Option<Times>,
     pub(super) topics: BTreeMap<String, Topic>,
     /// By `TOPIC-PARTITION`.
     pub(super) replicas: BTreeMap<String, Replica>,
@@ -86,6 +91,7 @@ pub(super) struct Report {
     pub(super) group: Option<group::Opened>,
     pub(super) broker: Option<broker::Detail>,
     pub(super) transactions: Option<transactions::Listed>,
+    pub(super) busiest: Option<Busiest>,
     pub(super) track: Option<timeline::Track>,
     pub(super) logs: Option<lag::leaders::Told>,
 }
@@ -95,6 +101,9 @@ pub(super) struct Report {
 pub(super) struct Shard {
     /// The share of one processor that it has used lately.
     pub(super) busy: f64,
+    /// The share of the time in which it has waited for one.
+    pub(super) waiting: Option<f64>,
+    pub(super) p99_ms: Option<f64>,
     pub(super) replicas: i64,
     pub(super) produced: f64,
 }
@@ -148,6 +157,7 @@ pub(super) struct Reporter {
     /// For each directory, the bytes that its limit has deleted, and when they last grew.
     deletions: BTreeMap<String, (u64, Instant)>,
     pub(super) watch: Watch,
+    pub(super) window: Window,
 }
 
 impl Reporter {
@@ -156,6 +166,7 @@ impl Reporter {
         Reporter {
             me,
             history: History::new(metrics.shards.len(), started),
+            window: Window::new(metrics.clone(), me, started),
             metrics,
             started,
             rates,
@@ -181,10 +192,15 @@ impl Reporter {
     pub(super) fn report(&self, question: &Question, lists: &Lists) -> Report {
         let (groups, group_count) = groups::worst(&self.watch, question);
         let (topics, metrics) = (self.topics(question, lists), &self.metrics);
-        let shards = metrics.shards.iter().zip(&self.history.shards).map(|(shard, last)| Shard {
-            busy: last.busy,
-            replicas: shard.partitions_open.get(),
-            produced: last.produced,
+        let shards = metrics.shards.iter().zip(&self.history.shards).enumerate().map(|(number, (shard, last))| {
+            let rates = self.window.shard(number, now()).unwrap_or_default();
+            Shard {
+                busy: last.busy,
+                waiting: rates.waiting,
+                p99_ms: rates.produce_p99_ms,
+                replicas: shard.partitions_open.get(),
+                produced: last.produced,
+            }
         });
         let disks = metrics.directories.get().into_iter().flatten().map(|dir| Disk {
             path: dir.path.clone(),
@@ -203,6 +219,8 @@ impl Reporter {
             shards: shards.collect(),
             disks: disks.collect(),
             history: self.history.samples.iter().copied().collect(),
+            produce_times: self.window.produce_times(now()),
+            busiest: question.busiest.and_then(|selection| self.window.busiest(selection, now())),
             topics,
             replicas: replicas(question, lists),
             groups,

@@ -6,11 +6,12 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::LocalBoxFuture;
+use futures_util::future::{LocalBoxFuture, join_all};
 use limits::ShardMemory;
 use mesh::Caller;
 use mesh::admin_link::Link;
-use mesh::message::{ClientConnection, CoreLoad};
+use mesh::message::{ClientConnection, Core, CoreLoad, TakeTally};
+use model::ShardId;
 use runtime::StopFlag;
 use security::Security;
 use shard::{Host, Shard};
@@ -55,6 +56,7 @@ impl Clients {
         broker.rt.spawn(sweep(broker.clone(), connections.clone()));
         if id.0 == 0 {
             crate::groups::monitoring::serve(&broker);
+            broker.rt.spawn(collect_tallies(broker.clone()));
         }
         broker.rt.spawn(redirect_clients(broker.clone(), connections.clone(), stop));
         Clients { broker, connections }
@@ -74,6 +76,13 @@ impl Clients {
         self.broker.rt.spawn(async move { caller.reply::<CoreLoad>(connections.has_room(&rt, other).await) });
     }
 
+    /// Replies with what this shard's clients have done since the last call.
+    pub fn answer_with_tally(&self, caller: Caller) {
+        let rt = self.broker.rt.clone();
+        let connections = self.connections.clone();
+        self.broker.rt.spawn(async move { caller.reply::<TakeTally>(connections.take_tally(&rt).await) });
+    }
+
     /// Waits for the requests in flight, and closes all connections.
     pub fn stop(&self) -> LocalBoxFuture<'_, ()> {
         Box::pin(async {
@@ -88,6 +97,15 @@ impl Clients {
             }
             self.connections.end_all();
         })
+    }
+}
+
+/// Passes the admin thread's question on to all shards.
+async fn collect_tallies(broker: Rc<Broker>) {
+    loop {
+        let ((), reply) = broker.admin.tallies.next().await;
+        let calls = (0..broker.shards).map(|shard| broker.mesh.call(Core::Shard(ShardId(shard)), TakeTally));
+        reply(join_all(calls).await.into_iter().flatten().collect());
     }
 }
 

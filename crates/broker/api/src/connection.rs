@@ -25,6 +25,7 @@ use futures_lite::future::or;
 use limits::ShardMemory;
 use mesh::message::ClientConnection;
 use mesh::meter;
+use mesh::tally::ShardTally;
 use metrics::ShardMetrics;
 use model::{Monotonic, ShardId};
 use net::frame::{FrameError, FrameReader};
@@ -32,6 +33,7 @@ use runtime::Rt;
 use runtime::local::{Budget, Notify};
 use slab::Slab;
 
+use crate::account::Ledger;
 use crate::broker::Broker;
 use crate::{Close, Session};
 use authenticate::Newcomers;
@@ -44,6 +46,7 @@ use responses::Responses;
 pub(crate) struct Connections {
     open: RefCell<Slab<Rc<Connection>>>,
     newcomers: Newcomers,
+    ledger: Ledger,
     questions: moves::Questions,
     request_memory: RequestMemory,
     read_buffers: Budget,
@@ -101,6 +104,7 @@ impl Connections {
         Connections {
             open: RefCell::default(),
             newcomers: Newcomers::new(),
+            ledger: Ledger::default(),
             questions: moves::Questions::new(),
             request_memory: RequestMemory::new(memory),
             read_buffers: Budget::new(memory.read_buffers),
@@ -124,6 +128,21 @@ impl Connections {
 
     pub(crate) fn count(&self) -> usize {
         self.open.borrow().len()
+    }
+
+    /// What the clients have done since the last call.
+    pub(crate) async fn take_tally(&self, rt: &Rt) -> ShardTally {
+        // Thousands of connections must not delay requests.
+        const AT_ONCE: usize = 64;
+        let keys = self.open.borrow().capacity();
+        for first in (0..keys).step_by(AT_ONCE) {
+            let now = rt.now();
+            for key in first..first + AT_ONCE {
+                self.open.borrow().get(key).inspect(|connection| self.ledger.settle(&connection.session, now));
+            }
+            rt.yield_if_needed().await;
+        }
+        self.ledger.take()
     }
 
     /// Reads no more requests; those in flight are still answered.
@@ -247,6 +266,7 @@ pub(crate) async fn serve(
         if writer.close() { answered = Some(write) } else { write.shutdown() }
     }
     connections.open.borrow_mut().remove(key);
+    connections.ledger.settle(&connection.session, broker.rt.now());
     broker.metrics.connection_closed();
     moves::pack(&broker, connection, answered?)
 }

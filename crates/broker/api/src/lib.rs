@@ -23,6 +23,7 @@
 #![cfg_attr(not(test), warn(clippy::disallowed_methods))]
 
 mod access;
+mod account;
 mod affinity;
 mod authorize;
 mod broker;

@@ -8,6 +8,7 @@ use model::Monotonic;
 use model::injected::InjectedFaults;
 use security::audit::Event;
 
+use super::account::Account;
 use super::affinity::Affinity;
 use super::authorize::AllowedTopics;
 use super::memory::Held;
@@ -31,6 +32,7 @@ pub(crate) struct Session {
     principal: OnceCell<Box<str>>,
     pub(crate) login: Login,
     pub(crate) throttle: Throttle,
+    pub(crate) account: Account,
     pub(super) allowed_topics: AllowedTopics,
     pub(super) fetch_session: SessionPlace,
     pub(super) share_session: share::SessionPlace,
@@ -50,6 +52,7 @@ pub(crate) struct Carried {
     principal: OnceCell<Box<str>>,
     login: Login,
     throttle: Throttle,
+    account: Account,
     id: OnceCell<Box<str>>,
     refused_batch_at: Cell<Option<Monotonic>>,
 }
@@ -60,7 +63,7 @@ impl Session {
     }
 
     pub(crate) fn resume(listener: usize, address: SocketAddr, carried: Carried) -> Session {
-        let Carried { principal, login, throttle, id, refused_batch_at } = carried;
+        let Carried { principal, login, throttle, account, id, refused_batch_at } = carried;
         let (allowed_topics, fetch_session, held, affinity, produces_remotely, missed_topic_at) = Default::default();
         Session {
             listener,
@@ -68,6 +71,7 @@ impl Session {
             principal,
             login,
             throttle,
+            account,
             allowed_topics,
             fetch_session,
             share_session: share::SessionPlace::default(),
@@ -81,9 +85,9 @@ impl Session {
     }
 
     pub(crate) fn carry(self, injected: InjectedFaults) -> Carried {
-        let Session { principal, login, throttle, id, refused_batch_at, .. } = self;
+        let Session { principal, login, throttle, account, id, refused_batch_at, .. } = self;
         let principal = if injected.move_forgets_principal { OnceCell::new() } else { principal };
-        Carried { principal, login, throttle, id, refused_batch_at }
+        Carried { principal, login, throttle, account, id, refused_batch_at }
     }
 
     /// Until when a produce request may wait for the metadata of an unknown topic. The connection reads nothing meanwhile,
@@ -111,6 +115,11 @@ impl Session {
 
     pub(super) fn principal(&self) -> &str {
         self.principal.get().map_or(ANONYMOUS, |principal| principal)
+    }
+
+    /// `None` without a login.
+    pub(crate) fn user(&self) -> Option<&str> {
+        self.principal.get()?.strip_prefix("User:")
     }
 
     /// Records a login. Returns false, and records nothing, if the session belongs to another user.
@@ -161,18 +170,18 @@ impl Session {
         self.produces_remotely.set(true);
     }
 
-    /// Takes the client id from the first request. `request` excludes the length prefix. Every supported header starts
-    /// with the API key, version and correlation id (8 bytes), followed by the length of the client id (-1 for none)
-    /// and its text.
+    /// Takes the client id for log lines from the first request.
     pub(crate) fn on_request(&self, request: &[u8]) {
-        self.id.get_or_init(|| client_id(request).unwrap_or_default());
+        let id = || String::from_utf8_lossy(client_id(request).unwrap_or_default());
+        self.id.get_or_init(|| id().chars().take(ID_CHARS_MAX).collect());
     }
 }
 
-fn client_id(request: &[u8]) -> Option<Box<str>> {
+/// `request` excludes the length prefix. Every supported header starts with the API key, version and correlation id
+/// (8 bytes), followed by the length of the client id (-1 for none) and its text.
+pub(crate) fn client_id(request: &[u8]) -> Option<&[u8]> {
     let (length, text) = request.get(8..)?.split_first_chunk::<2>()?;
-    let text = text.get(..usize::try_from(i16::from_be_bytes(*length)).ok()?)?;
-    Some(String::from_utf8_lossy(text).chars().take(ID_CHARS_MAX).collect())
+    text.get(..usize::try_from(i16::from_be_bytes(*length)).ok()?)
 }
 
 impl fmt::Display for Session {

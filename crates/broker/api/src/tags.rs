@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use auth::acl::Operation::{self, Alter, AlterConfigs, Describe};
 use bytes::Bytes;
 use extensions::{
-    BALANCE_TAG, DELETED_TAG, IMPORT_TAG, LAG_TAG, RESTORE_TAG, SET_ASIDE_TAG, STORED_KEYS_TAG, TROUBLES_TAG,
+    BALANCE_TAG, DELETED_TAG, IMPORT_TAG, LAG_TAG, LOAD_TAG, RESTORE_TAG, SET_ASIDE_TAG, STORED_KEYS_TAG, TROUBLES_TAG,
 };
 use kafka_protocol::messages::ApiKey;
 use serde::Serialize;
@@ -53,10 +53,11 @@ macro_rules! tags {
 tags! {
     // These ask for something more in the response.
     questions {
-        // The answers name topics, groups and paths, which not every client may know.
+        // The answers name topics, groups, users and paths, which not every client may know.
         DescribeCluster BALANCE_TAG, Some(Describe) => describe_cluster::balance;
         DescribeCluster TROUBLES_TAG, Some(Describe) => describe_cluster::troubles;
         DescribeCluster LAG_TAG, Some(Describe) => describe_cluster::lags;
+        DescribeCluster LOAD_TAG, Some(Describe) => describe_cluster::load;
         DescribeCluster DELETED_TAG, Some(Describe) => deleted_topics::list;
         // The store has the names and configs of all topics, even of other clusters.
         DescribeCluster RESTORE_TAG, Some(Alter) => restore::answer;

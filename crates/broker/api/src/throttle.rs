@@ -47,6 +47,9 @@ fn pause_max(key: i16) -> Duration {
 pub(crate) struct Throttle {
     known: RefCell<Option<Box<Known>>>,
     paused_until: Cell<Option<Monotonic>>,
+    /// The time in pauses up to `counted_until`, whether the broker or the client itself has waited.
+    paused_time: Cell<Duration>,
+    counted_until: Cell<Option<Monotonic>>,
     /// The end of the pause that the last fetch has earned.
     fetch_turn: Cell<Option<Monotonic>>,
     /// A produce request has passed the quotas.
@@ -103,7 +106,7 @@ impl Throttle {
             // What was earned with one allowance must not open another.
             self.has_entered.set(false);
             self.fetch_turn.set(None);
-            self.paused_until.update(|until| until.filter(|_| of_client.is_none()));
+            self.set_pause(self.paused_until.get().filter(|_| of_client.is_none()), broker.rt.now());
         }
         *known = Some(Box::new(Known { version: image.version(), client_id: client_id.into(), allowances }));
     }
@@ -131,7 +134,20 @@ impl Throttle {
 
     /// Pauses for several quotas overlap.
     fn pause_for(&self, time: Duration, now: Monotonic) {
-        self.paused_until.update(|until| until.max((!time.is_zero()).then(|| now.after(time))));
+        self.set_pause(self.paused_until.get().max((!time.is_zero()).then(|| now.after(time))), now);
+    }
+
+    fn set_pause(&self, until: Option<Monotonic>, now: Monotonic) {
+        let counted_until = self.counted_until.replace(Some(now)).unwrap_or(now);
+        if let Some(former_end) = self.paused_until.replace(until) {
+            self.paused_time.update(|time| time + former_end.min(now).since(counted_until));
+        }
+    }
+
+    /// The time that has passed in pauses since the last call.
+    pub(crate) fn take_paused_time(&self, now: Monotonic) -> Duration {
+        self.set_pause(self.paused_until.get(), now);
+        self.paused_time.take()
     }
 }
 
@@ -198,7 +214,9 @@ impl Arrival<'_> {
             let client_id = throttle.known.borrow().as_ref().map(|known| known.client_id.clone());
             throttle.look_up(self.broker, self.session, &client_id.unwrap_or_default());
         }
-        throttle.paused_until.set(None);
+        if let Some(end) = throttle.paused_until.get() {
+            throttle.set_pause(None, end);
+        }
     }
 }
 

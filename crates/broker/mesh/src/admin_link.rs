@@ -4,13 +4,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use cluster::quorum::Unanswered;
-use extensions::lag;
+use extensions::{lag, load};
 use metadata::image::Image;
 use metrics::latest::Latest;
 use model::{BrokerId, PartitionId};
 use tokio::sync::oneshot;
 
 use crate::message::{GroupStatuses, ListMembers};
+use crate::tally::ShardTally;
 
 /// Maximum number of questions that wait in each direction. Further ones get no answer.
 const QUESTIONS_MAX: usize = 1024;
@@ -33,6 +34,10 @@ pub struct Link {
     pub searches: Calls<Vec<(PartitionId, i64)>, Vec<Option<lag::Next>>>,
     /// A shard asks for that lag, in JSON, on behalf of a client.
     pub lags: Calls<lag::Question, Bytes>,
+    /// The admin thread asks the shards what their clients have done.
+    pub tallies: Calls<(), Vec<ShardTally>>,
+    /// A shard asks for the broker's load, in JSON, on behalf of a client.
+    pub loads: Calls<load::Question, Bytes>,
 }
 
 pub struct ToPeer {

@@ -15,6 +15,7 @@ pub mod admin_link;
 pub mod disk_status;
 pub mod message;
 pub mod meter;
+pub mod tally;
 
 use std::cell::RefCell;
 use std::future::Future;

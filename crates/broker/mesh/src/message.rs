@@ -197,6 +197,8 @@ calls! {
         Connection(ClientConnection) -> Option<(model::ShardId, ClientConnection)>,
         /// Whether the shard has room for a connection of a shard with this load.
         HasRoom(CoreLoad) -> bool,
+        /// Report what the shard's clients have done since the last such request.
+        TakeTally(TakeTally) -> crate::tally::ShardTally,
         /// Finish what is in flight, flush, write checkpoints, then reply.
         Stop(Stop) -> (),
     }
@@ -314,6 +316,9 @@ pub type GroupRequest =
 
 /// See [`ShardRequest::ListGroups`].
 pub struct ListGroups;
+
+/// See [`ShardCoreRequest::TakeTally`].
+pub struct TakeTally;
 
 /// One list for each partition of `__consumer_offsets`.
 pub type GroupStatuses = Vec<Arc<Vec<groups::GroupStatus>>>;

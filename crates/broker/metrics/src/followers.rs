@@ -1,14 +1,15 @@
-//! Gauges for each follower of one partition; label `follower_id`.
+//! Gauges for each follower of one partition, with the label `follower_id`, and the lag of each follower of a shard.
 //!
 //! *Which core*: the partition's shard writes, the admin thread reads.
 //! *Why* slots and not a map: slots need no lock, and a partition has few followers.
 
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 
 use model::Monotonic;
 use runtime::Rt;
 
-use super::instrument::{Instrument, Reading, Type};
+use super::instrument::{Instrument, LatencyMs, Reading, Type};
 
 /// Maximum number of followers per partition that have metrics. This is enough for three replicas in each of two sites.
 pub(super) const FOLLOWERS_MAX: usize = 5;
@@ -38,10 +39,41 @@ impl Slots {
         self.0.iter().skip(slot).for_each(|(owner, _)| owner.store(NOBODY, Relaxed));
     }
 
-    fn read(&self, shown: impl Fn(i64) -> i64) -> Reading {
+    fn taken(&self) -> impl Iterator<Item = (i64, i64)> {
         let slots = self.0.iter().map(|(owner, value)| (owner.load(Relaxed), value.load(Relaxed)));
-        let taken = slots.filter(|(owner, _)| *owner != NOBODY);
+        slots.filter(|(owner, _)| *owner != NOBODY)
+    }
+
+    fn read(&self, shown: impl Fn(i64) -> i64) -> Reading {
+        let taken = self.taken();
         Reading::Labelled(taken.map(|(owner, value)| (format!("follower_id=\"{owner}\""), shown(value))).collect())
+    }
+}
+
+/// Further brokers that follow one shard have no histogram.
+const BROKERS_MAX: usize = 256;
+
+/// A histogram of times for each broker that has followed a shard.
+pub struct LatencyByBroker([OnceLock<Box<(i32, LatencyMs)>>; BROKERS_MAX]);
+
+impl Default for LatencyByBroker {
+    fn default() -> LatencyByBroker {
+        LatencyByBroker([const { OnceLock::new() }; BROKERS_MAX])
+    }
+}
+
+impl LatencyByBroker {
+    /// Only the shard may call it. The search begins at the broker's id, so it usually ends at the first slot.
+    pub(crate) fn of(&self, broker: i32) -> Option<&LatencyMs> {
+        (0..BROKERS_MAX).find_map(|step| {
+            let slot = &self.0[(broker.cast_unsigned() as usize + step) % BROKERS_MAX];
+            let (owner, times) = &**slot.get_or_init(|| Box::new((broker, LatencyMs::default())));
+            (*owner == broker).then_some(times)
+        })
+    }
+
+    pub fn each(&self) -> impl Iterator<Item = &(i32, LatencyMs)> {
+        self.0.iter().filter_map(|slot| Some(&**slot.get()?))
     }
 }
 
@@ -53,6 +85,11 @@ impl ByFollower {
     /// Sets a follower's value. Only the partition's shard may call it.
     pub fn set(&self, slot: usize, follower: i32, value: i64) {
         self.0.set(slot, follower, value);
+    }
+
+    /// Each follower's id with its value.
+    pub fn each(&self) -> impl Iterator<Item = (i32, i64)> {
+        self.0.taken().map(|(follower, value)| (follower as i32, value))
     }
 
     /// Clears the slots from `slot` on. Called when the partition has fewer followers than before.

@@ -8,6 +8,8 @@
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
+use model::Monotonic;
+
 use super::names;
 
 /// A metric's type, as in Prometheus.
@@ -87,6 +89,21 @@ impl Instrument for Gauge {
     const TYPE: Type = Type::Gauge;
     fn read(&self) -> Reading {
         Reading::Number(self.get())
+    }
+}
+
+/// The time that some spans cover together. What overlaps counts once.
+#[derive(Debug, Default)]
+pub struct CoveredTime {
+    pub ns: Counter,
+    last_end: AtomicU64,
+}
+
+impl CoveredTime {
+    /// Adds a span that has just ended. Only the writing thread may call it.
+    pub fn add(&self, begun: Monotonic, ended: Monotonic) {
+        self.ns.add(ended.0.saturating_sub(begun.0.max(self.last_end.load(Relaxed))));
+        self.last_end.store(ended.0, Relaxed);
     }
 }
 
@@ -178,6 +195,12 @@ impl LatencyMs {
         self.0.observe(ns.div_ceil(1_000), ns);
     }
 
+    /// The upper bound in microseconds and the count of each bucket that is not empty.
+    pub fn buckets(&self) -> impl Iterator<Item = (u64, u64)> {
+        let counts = self.0.counts.iter().map(|count| count.load(Relaxed)).enumerate();
+        counts.filter(|(_, count)| *count > 0).map(|(bucket, count)| (Buckets::<3>::bound(bucket) as u64, count))
+    }
+
     /// The number of durations that were recorded, and their sum in ns.
     pub fn count_and_sum(&self) -> (u64, u64) {
         (self.0.counts.iter().map(|count| count.load(Relaxed)).sum(), self.0.sum.load(Relaxed))
@@ -199,6 +222,10 @@ impl SizeBytes {
     /// Records a size. Only the writing thread may call it.
     pub fn observe(&self, bytes: u64) {
         self.0.observe(bytes, bytes);
+    }
+
+    pub fn sum(&self) -> u64 {
+        self.0.sum.load(Relaxed)
     }
 }
 

@@ -42,6 +42,7 @@ pub use queue::{QueueCounts, QueueFigures};
 pub use render::Renderer;
 pub use security::{SecurityMetrics, StoreMetrics};
 pub use shard::ShardMetrics;
+pub use system::process_cpu_time;
 pub use tier::{LastError, TierMetrics};
 pub use transaction::OpenTransaction;
 

@@ -5,7 +5,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::instrument::{Amount, ByApi, ByError, Counter, Gauge, LatencyMs, SecondsByApi, SizeBytes};
+use model::BrokerId;
+
+use super::followers::LatencyByBroker;
+use super::instrument::{Amount, ByApi, ByError, Counter, CoveredTime, Gauge, LatencyMs, SecondsByApi, SizeBytes};
 use super::latest::Latest;
 use super::partition::PartitionMetrics;
 use super::queue::QueueFigures;
@@ -270,6 +273,10 @@ metric_set! {
         wrong_store: LastError;
         /// The processor time of the shard's thread.
         cpu: ThreadClock;
+        /// The time with a flush cycle in flight.
+        flushing: CoveredTime;
+        /// The parts of `replication_lag`.
+        lag_by_follower: LatencyByBroker;
     }
 }
 
@@ -381,8 +388,9 @@ impl ShardMetrics {
     }
 
     /// Records the time from a local append until another replica has flushed the records.
-    pub fn replicated(&self, time: Duration) {
+    pub fn replicated(&self, follower: BrokerId, time: Duration) {
         self.replication_lag.observe(time);
+        self.lag_by_follower.of(follower.0).inspect(|lag| lag.observe(time));
     }
 
     /// Sets whether one flush makes all logs durable on this file system.

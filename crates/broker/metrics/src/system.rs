@@ -3,8 +3,11 @@
 //! *Which core*: the admin thread. *Invariants*: a value that cannot be read is left out, never shown as zero.
 
 use std::fs;
+use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 use std::time::Duration;
+
+use runtime::PollingTime;
 
 use super::instrument::Type;
 use super::table::Metric;
@@ -53,7 +56,15 @@ pub(crate) const SHARD_CPU: Metric = Metric {
 
 /// The processor time of one thread. Other threads read it from the kernel, so it costs that thread nothing.
 #[derive(Debug, Default)]
-pub struct ThreadClock(OnceLock<libc::clockid_t>);
+pub struct ThreadClock(OnceLock<Thread>);
+
+#[derive(Debug)]
+struct Thread {
+    clock: libc::clockid_t,
+    /// Its directory, relative to /proc.
+    dir: Option<PathBuf>,
+    polling: PollingTime,
+}
 
 impl ThreadClock {
     /// Measures the calling thread from now on.
@@ -61,17 +72,40 @@ impl ThreadClock {
         let mut clock = 0;
         // SAFETY: the calling thread exists, and `clock` can be written.
         if unsafe { libc::pthread_getcpuclockid(libc::pthread_self(), &raw mut clock) } == 0 {
-            self.0.get_or_init(|| clock);
+            let dir = fs::read_link("/proc/thread-self").ok();
+            self.0.get_or_init(|| Thread { clock, dir, polling: PollingTime::of_this_thread() });
         }
     }
 
     /// Zero before the thread has begun and after it has ended.
     pub fn read(&self) -> Duration {
-        let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
-        // SAFETY: `time` can be written. The clock of a thread that has ended gives an error, and leaves it unchanged.
-        self.0.get().inspect(|clock| _ = unsafe { libc::clock_gettime(**clock, &raw mut time) });
-        Duration::new(time.tv_sec.cast_unsigned(), time.tv_nsec as u32)
+        self.0.get().and_then(|thread| read_clock(thread.clock)).unwrap_or_default()
     }
+
+    /// As [`ThreadClock::read`], without the time in which the thread has only polled for events.
+    pub fn working(&self) -> Duration {
+        self.0.get().map_or(Duration::ZERO, |thread| self.read().saturating_sub(thread.polling.read()))
+    }
+
+    /// For how long the thread could have run, but has waited for a processor.
+    pub fn waiting(&self) -> Option<Duration> {
+        let text = fs::read_to_string(Path::new("/proc").join(self.0.get()?.dir.as_ref()?).join("schedstat")).ok()?;
+        let waiting = text.split(' ').nth(1)?.parse().ok()?;
+        // A kernel that does not count this shows only zeros.
+        (text.trim() != "0 0 0").then(|| Duration::from_nanos(waiting))
+    }
+}
+
+/// Of all threads.
+pub fn process_cpu_time() -> Option<Duration> {
+    read_clock(libc::CLOCK_PROCESS_CPUTIME_ID)
+}
+
+fn read_clock(clock: libc::clockid_t) -> Option<Duration> {
+    let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
+    // SAFETY: `time` can be written. The clock of a thread that has ended gives an error.
+    let is_read = unsafe { libc::clock_gettime(clock, &raw mut time) } == 0;
+    is_read.then(|| Duration::new(time.tv_sec.cast_unsigned(), time.tv_nsec as u32))
 }
 
 /// Fields of proc_pid_stat(5).

@@ -7,11 +7,12 @@ use maud::{Markup, html};
 use metadata::image::Broker;
 use model::BrokerId;
 
-use super::cells::{DASH, badge, bar, broker_link, figure, pages, table, topic_link};
+use super::cells::{DASH, badge, bar, broker_link, cpu_wait, figure, p99, pages, table, topic_link};
 use super::query::Tab;
 use super::units::{self, bytes, number, rate};
 use super::{View, configs, tables, traffic};
 use crate::excerpt::Excerpt;
+use crate::load::window::p99_ms;
 use crate::report::broker::Stored;
 use crate::report::{Disk, FULL_SHARE, READY, Shard};
 use crate::timeline::Timeline;
@@ -40,7 +41,7 @@ pub(super) fn one(view: &View<'_>, id: BrokerId, timeline: &Timeline) -> Markup 
     }
 }
 
-fn is_shown(view: &View<'_>, broker: BrokerId) -> bool {
+pub(super) fn is_shown(view: &View<'_>, broker: BrokerId) -> bool {
     view.query.broker.is_none_or(|opened| opened == broker)
 }
 
@@ -67,8 +68,10 @@ pub(super) fn list(view: &View<'_>) -> Markup {
             (figure(Some(number(image.leader_counts().get(&broker.id).unwrap_or(&0)))))
             (figure(last.map(|it| rate(it.produced))))
             (figure(last.map(|it| rate(it.consumed))))
+            (p99(report.and_then(|it| p99_ms(it.produce_times.as_ref()?))))
             (figure(last.and_then(|it| it.flush.mean_ms()).map(units::millis)))
             (figure(report.map(|it| number(it.connections))))
+            (cpu_wait(report.and_then(|it| it.shards.iter().filter_map(|shard| shard.waiting).reduce(f64::max))))
             td { @if let Some(report) = report { (load(&report.shards)) } @else { (DASH) } }
             td {
                 @if !is_overview { (report.map_or(DASH, |it| &it.build)) }
@@ -86,8 +89,10 @@ pub(super) fn list(view: &View<'_>) -> Markup {
         ">Leaders",
         ">Produced",
         ">Consumed",
+        ">p99",
         ">Flush",
         ">Clients",
+        ">CPU wait",
         "Load",
         last,
     ];
@@ -113,7 +118,7 @@ fn state(view: &View<'_>, broker: &Broker) -> Markup {
 
 /// One column for each shard, as high as its share of a processor.
 fn load(shards: &[Shard]) -> Markup {
-    let width = (192 / shards.len().max(1)).clamp(2, 10);
+    let width = (80 / shards.len().max(1)).clamp(2, 10);
     let busiest = shards.iter().map(|shard| shard.busy).fold(0.0, f64::max);
     html! {
         svg .shards width=(width * shards.len()) height="20" {
@@ -158,11 +163,13 @@ fn shards(shards: &[Shard]) -> Markup {
         html! {
             td { (index) }
             td { (bar(shard.busy, shard.busy >= FULL_SHARE)) }
+            (cpu_wait(shard.waiting))
             (figure(Some(number(shard.replicas))))
             (figure(Some(rate(shard.produced))))
+            (p99(shard.p99_ms))
         }
     });
-    table("shards", "Shards", &html! {}, &["Shard", "Load", ">Replicas", ">Produced"], rows)
+    table("shards", "Shards", &html! {}, &["Shard", "Load", ">CPU wait", ">Replicas", ">Produced", ">p99"], rows)
 }
 
 fn listeners(broker: &Broker) -> Markup {

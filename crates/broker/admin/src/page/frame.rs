@@ -14,7 +14,7 @@ pub(super) fn around(view: &View<'_>, content: &Markup) -> Markup {
         Tab::Groups => (query.tab, "Find groups"),
         Tab::Deleted => (query.tab, "Find deleted topics"),
         Tab::Acls => (query.tab, "Find ACLs"),
-        Tab::Overview | Tab::Brokers | Tab::Transactions => (Tab::Overview, "Find topics and groups"),
+        Tab::Overview | Tab::Top | Tab::Brokers | Tab::Transactions => (Tab::Overview, "Find topics and groups"),
     };
     html! {
         (DOCTYPE)

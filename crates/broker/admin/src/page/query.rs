@@ -1,5 +1,6 @@
 //! Reads and writes the query of the page's URL. Names are never part of the path, where a browser would resolve `..`.
 
+use extensions::load::Order;
 use model::BrokerId;
 use url::form_urlencoded;
 
@@ -8,10 +9,19 @@ use crate::excerpt::label;
 /// Longer texts in a query are cut; no topic has a longer name.
 const QUERY_CHARS_MAX: usize = 250;
 
+pub(super) const ORDERS: [(Order, &str); 5] = [
+    (Order::Bytes, "bytes"),
+    (Order::Produced, "produced"),
+    (Order::Consumed, "consumed"),
+    (Order::Requests, "requests"),
+    (Order::Throttled, "throttled"),
+];
+
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(super) enum Tab {
     #[default]
     Overview,
+    Top,
     Brokers,
     Topics,
     Groups,
@@ -21,15 +31,15 @@ pub(super) enum Tab {
 }
 
 impl Tab {
-    pub(super) const ALL: [Tab; 7] =
-        [Tab::Overview, Tab::Brokers, Tab::Topics, Tab::Groups, Tab::Transactions, Tab::Deleted, Tab::Acls];
+    pub(super) const ALL: [Tab; 8] =
+        [Tab::Overview, Tab::Top, Tab::Brokers, Tab::Topics, Tab::Groups, Tab::Transactions, Tab::Deleted, Tab::Acls];
 
     pub(super) fn name(self) -> &'static str {
-        ["overview", "brokers", "topics", "groups", "transactions", "deleted", "acls"][self as usize]
+        ["overview", "top", "brokers", "topics", "groups", "transactions", "deleted", "acls"][self as usize]
     }
 
     pub(super) fn title(self) -> &'static str {
-        ["Overview", "Brokers", "Topics", "Groups", "Transactions", "Deleted topics", "ACLs"][self as usize]
+        ["Overview", "Top", "Brokers", "Topics", "Groups", "Transactions", "Deleted topics", "ACLs"][self as usize]
     }
 
     pub(super) fn link(self) -> String {
@@ -49,6 +59,8 @@ pub(super) struct PageQuery {
     pub(super) broker: Option<BrokerId>,
     /// The charts show an hour instead of five minutes.
     pub(super) shows_hour: bool,
+    /// Of the busiest clients and topics.
+    pub(super) order: Order,
     /// Of the main table, from 0.
     pub(super) page: usize,
     pub(super) member_page: usize,
@@ -59,9 +71,11 @@ impl PageQuery {
         let exact = |name: &str| form_urlencoded::parse(query.as_bytes()).find(|(key, _)| key == name).map(|it| it.1);
         let value = |name: &str| Some(exact(name)?.trim().chars().take(QUERY_CHARS_MAX).collect::<String>());
         let page = |name| value(name).and_then(|page| page.parse::<u32>().ok()).unwrap_or(1).saturating_sub(1) as usize;
+        let order = exact("sort").and_then(|sort| ORDERS.into_iter().find(|(_, name)| *name == sort));
         let rest = PageQuery {
             filter: value("filter").unwrap_or_default().to_lowercase(),
             shows_hour: exact("last").is_some_and(|time| time == "1h"),
+            order: order.unwrap_or_default().0,
             page: page("page"),
             member_page: page("members"),
             ..PageQuery::default()
@@ -87,6 +101,8 @@ impl PageQuery {
         query.extend_pairs(self.broker.map(|broker| ("broker", broker.0.to_string())));
         query.extend_pairs((!self.filter.is_empty()).then_some(("filter", &self.filter)));
         query.extend_pairs(self.shows_hour.then_some(("last", "1h")));
+        let order = ORDERS.into_iter().find(|(order, _)| *order == self.order && *order != Order::default());
+        query.extend_pairs(order.map(|(_, name)| ("sort", name)));
         let pages = [("page", page), ("members", self.member_page)].into_iter().filter(|(_, page)| *page > 0);
         query.extend_pairs(pages.map(|(name, page)| (name, (page + 1).to_string()))).finish()
     }
@@ -108,7 +124,9 @@ mod tests {
 
     #[test]
     fn links_keep_the_query_and_absurd_pages_are_the_last() {
-        for link in ["?topic=t&filter=a%26b%3D%22c&page=3", "?broker=2&last=1h&page=3", "?view=acls&page=3"] {
+        for link in
+            ["?topic=t&filter=a%26b%3D%22c&page=3", "?broker=2&last=1h&page=3", "?view=top&sort=requests&page=3"]
+        {
             assert_eq!(PageQuery::parse(&link[1..]).link(2), link);
         }
         let tabs = ["page=2", "view=x", "broker=x", "view=acls&group=g"].map(|query| PageQuery::parse(query).tab);

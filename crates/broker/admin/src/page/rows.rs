@@ -1,6 +1,7 @@
 //! Chooses the topics, partitions and moves that a page shows, in one pass over the image. Pure.
 
 use config::broker::BrokerConfig;
+use extensions::load::Selection;
 use metadata::image::{Image, Partition, Topic};
 
 use super::query::{PageQuery, Tab};
@@ -122,6 +123,8 @@ impl<'a> Rows<'a> {
             }),
             broker: query.broker.map(|id| broker::Asked { id: id.0, page: query.page }),
             transactions: query.tab == Tab::Transactions,
+            // A client may be among the busiest of the cluster without being so on each broker.
+            busiest: (query.tab == Tab::Top).then_some(Selection { order: query.order, rows: 2 * PAGE_ROWS }),
             track: None,
         }
     }

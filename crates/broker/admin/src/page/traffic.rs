@@ -2,13 +2,15 @@
 
 use std::collections::BTreeSet;
 
+use extensions::load::Times;
 use maud::{Markup, html};
 
 use super::cells::ids;
 use super::charts::{self, Chart, Series};
 use super::query::PageQuery;
-use super::{View, units};
+use super::{View, brokers, units};
 use crate::history::{INTERVAL, Sample};
+use crate::load::window::p99_ms;
 use crate::timeline::{LENGTH, Timeline};
 
 const POINTS: usize = 150;
@@ -43,7 +45,10 @@ pub(super) fn section(view: &View<'_>, timeline: &Timeline) -> Markup {
     };
     let latency = Chart {
         title: "Produce latency",
-        note: html! { (units::millis(stages_ms(&now).iter().sum())) " on average" },
+        note: html! {
+            (units::millis(stages_ms(&now).iter().sum())) " on average"
+            @if let Some(ms) = joint_p99_ms(view) { ", p99 of 10 s ≤ " (units::millis(ms)) }
+        },
         step: throughput.step,
         scale: charts::MILLISECONDS,
         series: STAGES.into_iter().enumerate().map(|(stage, name)| series(name, &|it| stages_ms(it)[stage])).collect(),
@@ -52,6 +57,15 @@ pub(super) fn section(view: &View<'_>, timeline: &Timeline) -> Markup {
         shade_name: None,
     };
     html! { section #charts .columns { (throughput) (latency) } }
+}
+
+/// `None` if a broker that contributes to the chart does not report its times.
+fn joint_p99_ms(view: &View<'_>) -> Option<f64> {
+    let mut sum = Times::default();
+    for (_, report) in view.answers().filter(|(broker, _)| brokers::is_shown(view, *broker)) {
+        sum.add(report.produce_times.as_ref()?);
+    }
+    p99_ms(&sum)
 }
 
 fn stages_ms(sample: &Sample) -> [f64; 4] {

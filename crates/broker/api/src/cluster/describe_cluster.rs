@@ -14,7 +14,9 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use kafka_protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
 use kafka_protocol::protocol::StrBytes;
+use mesh::admin_link::Calls;
 use metadata::request::DescribeBalance;
+use serde::de::DeserializeOwned;
 
 use crate::RequestContext;
 use crate::access::authorized_operations::{NOT_ASKED, ON_CLUSTER};
@@ -78,10 +80,23 @@ pub(crate) async fn troubles(context: &RequestContext, _: &[u8]) -> Result<Bytes
 
 /// The lag of the groups that this broker coordinates.
 pub(crate) async fn lags(context: &RequestContext, question: &[u8]) -> Result<Bytes, Refusal> {
+    pass_on(context, question, &context.broker.admin.lags).await
+}
+
+/// This broker's counters, and its busiest clients, topics and shards.
+pub(crate) async fn load(context: &RequestContext, question: &[u8]) -> Result<Bytes, Refusal> {
+    pass_on(context, question, &context.broker.admin.loads).await
+}
+
+async fn pass_on<Q: DeserializeOwned>(
+    context: &RequestContext,
+    question: &[u8],
+    calls: &Calls<Q, Bytes>,
+) -> Result<Bytes, Refusal> {
     let invalid = |_| Refusal { code: ResponseError::InvalidRequest.code(), message: None };
     let question = serde_json::from_slice(question).map_err(invalid)?;
     context.reserve_listing().await;
-    of_admin_thread(context, context.broker.admin.lags.ask(question)).await
+    of_admin_thread(context, calls.ask(question)).await
 }
 
 async fn of_admin_thread(

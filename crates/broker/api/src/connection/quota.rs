@@ -11,6 +11,7 @@ use net::frame::{FrameError, FrameReader};
 
 use super::Connection;
 use crate::Arrival;
+use crate::account::Ledger;
 use crate::broker::Broker;
 
 /// API key, version, correlation id, and the length of the client id.
@@ -21,6 +22,7 @@ const PAUSED_BYTES_MAX: usize = 16 << 10;
 /// `bytes` is the request's length. Returns false if the client has left, and the request is not to be served.
 pub(super) async fn admit(
     broker: &Broker,
+    ledger: &Ledger,
     connection: &Connection,
     frames: &mut FrameReader,
     bytes: usize,
@@ -30,10 +32,13 @@ pub(super) async fn admit(
     let mut header = frames.peek(bytes.min(FIXED_BYTES + ACCESS_NAME_BYTES_MAX + 1)).await?;
     let (key, version, _correlation_id) = (header.get_i16(), header.get_i16(), header.get_i32());
     let id_bytes = usize::try_from(header.try_get_i16().unwrap_or(0)).unwrap_or(0);
-    session.throttle.look_up(broker, session, header.get(..id_bytes).unwrap_or(header));
+    let client_id = header.get(..id_bytes).unwrap_or(header);
+    session.throttle.look_up(broker, session, client_id);
     if !session.throttle.applies() {
         return Ok(true);
     }
+    // Even the first request may have to wait.
+    ledger.on_client_id(&broker.rt, session, client_id);
     // Boxed to keep the future small for connections without a quota.
     Ok(Box::pin(wait(connection, frames, Arrival { broker, session, key, version, bytes })).await)
 }

@@ -14,6 +14,7 @@ use crate::Close;
 use crate::broker::Broker;
 use crate::connection::responses::{InFlight, RequestPermits};
 use crate::connection::{Closed, Connection, Connections, check_size, moves, quota};
+use crate::session::client_id;
 
 /// Reads and dispatches requests until the client leaves, the connection fails or reading is stopped.
 pub(super) async fn run(
@@ -89,7 +90,9 @@ async fn read_one(
     check_size(broker, bytes, by_memory(true))?;
     let is_produce = frames.peek(2).await?.get_i16() == ApiKey::Produce as i16;
     check_size(broker, bytes, by_memory(is_produce))?;
-    if connection.session.throttle.may_apply(broker) && !quota::admit(broker, connection, frames, bytes).await? {
+    if connection.session.throttle.may_apply(broker)
+        && !quota::admit(broker, &connections.ledger, connection, frames, bytes).await?
+    {
         connection.client_left.set(true);
         return Ok(false);
     }
@@ -102,6 +105,8 @@ async fn read_one(
     let arrived = memory.receive(&broker.rt, connection, frames, (is_produce, bytes)).await?;
     let mut frame = frames.body(bytes).await?;
     session.on_request(&frame);
+    connections.ledger.on_client_id(&broker.rt, session, client_id(&frame).unwrap_or_default());
+    session.account.on_request();
     connection.on_progress(&broker.rt);
     broker.metrics.bytes_in(bytes + 4);
     let checked = crate::check(broker, session, &frame)?;

@@ -67,6 +67,7 @@ pub(crate) async fn run(context: &RequestContext, request: FetchRequest) -> Resu
     let (round, listed) = read.map_err(|Stopping| Close::Stopping)?;
     let (records, bytes) = round.records_and_bytes();
     broker.metrics.fetched(records, bytes);
+    context.session.account.on_consumed(records, bytes);
     quota.inspect(|quota| _ = quota.charge(bytes));
     let head = wire::Head { pause_ms: context.pause_ms(), session_id: place.put_back(session) };
     respond::encode(context, head, round, listed)

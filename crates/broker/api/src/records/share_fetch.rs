@@ -38,6 +38,7 @@ pub(crate) async fn run(context: &RequestContext, request: ShareFetchRequest) ->
             acquisition.run(context, &mut session, &terms).await.map_err(|Stopping| Close::Stopping)?;
         }
         context.broker.metrics.fetched(acquisition.records as u64, acquisition.bytes);
+        context.session.account.on_consumed(acquisition.records as u64, acquisition.bytes);
         quota.inspect(|quota| session.on_pause(quota.charge(acquisition.bytes)));
     }
     context.session.share_session.put_back(session).await;

@@ -113,7 +113,9 @@ impl Leaders {
         if let (Some(had), Some(has)) = (had, leader.replica_status().flushed_end(stream.broker))
             && !leader.replica_status().is_asynchronous(stream.broker)
         {
-            leader.replica_status().appended_between(had, has).for_each(|at| self.cx.metrics.replicated(now.since(at)));
+            for appended in leader.replica_status().appended_between(had, has) {
+                self.cx.metrics.replicated(stream.broker, now.since(appended));
+            }
         }
         stream.on_ack(id, ack.session, ack.flushed_end_offset, leader.offsets().log_end().0);
         leading.on_moved(id);

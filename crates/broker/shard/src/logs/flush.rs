@@ -114,7 +114,9 @@ impl Logs {
             // A new leader epoch must be durable before its batches are acknowledged. An error fails the directory.
             Some(lsn) => join(durable, dir.write_or_owe_epochs(lsn)).await.0,
         };
-        self.cx.metrics.cycle(self.cx.rt.now().since(begun), cycle.logs(), outcome.bytes, cycle.written.is_empty());
+        let ended = self.cx.rt.now();
+        self.cx.metrics.flushing.add(begun, ended);
+        self.cx.metrics.cycle(ended.since(begun), cycle.logs(), outcome.bytes, cycle.written.is_empty());
         trust(dir, &outcome);
         outcome
     }

@@ -128,6 +128,7 @@ impl Check<'_> {
                 let refusal = Refusal::of(error);
                 Refusal { message: format!("at byte {position} of the span {span:?}: {}", refusal.message), ..refusal }
             })?;
+            self.context.session.account.on_produced(&header);
             (position, left.start, count) = (position + header.batch_bytes, header.end_offset(), count + 1);
         }
         if self.batches + count > IMPORT_BATCHES_MAX || self.offsets + offsets > IMPORT_OFFSETS_MAX {

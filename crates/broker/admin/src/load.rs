@@ -1,0 +1,44 @@
+//! Measures this broker's load, for `chronik top`, the status page and the benchmark. `extensions::load` has the answers.
+//!
+//! ```text
+//! a connection's account -> its shard's tally -> a round -> the window of the last rounds -> the busiest
+//! the shards' metrics, /proc, the cgroup -> counters
+//! ```
+//!
+//! *Which core*: the admin thread. *Invariants*: a question waits for no shard, and changes nothing.
+
+mod counters;
+pub(crate) mod window;
+
+use std::sync::Arc;
+
+use extensions::load::{Answer, Question};
+use runtime::Rt;
+
+use crate::history::INTERVAL;
+use crate::{Shared, lock, now};
+
+pub(crate) async fn measure(shared: Arc<Shared>) {
+    while !shared.has_started() {
+        tokio::time::sleep(INTERVAL / 20).await;
+    }
+    // A blocked shard holds up the round. The window then grows old, and gives no figures.
+    while let Some(tallies) = shared.link.tallies.ask(()).await {
+        lock(&shared.reporter).window.on_round(tallies, lock(&shared.renderer).lists(), now());
+        tokio::time::sleep(INTERVAL).await;
+    }
+}
+
+pub(crate) async fn answer_clients(shared: Arc<Shared>) {
+    let process_id = format!("{:032x}", Rt::Ring.random_u128());
+    loop {
+        let (Question { counters, busiest }, reply) = shared.link.loads.next().await;
+        let answer = Answer {
+            broker: shared.config.process.node_id.0,
+            counters: counters.then(|| counters::read(&shared, &process_id)),
+            busiest: busiest.and_then(|selection| lock(&shared.reporter).window.busiest(selection, now())),
+        };
+        reply(serde_json::to_vec(&answer).expect("plain data can be written").into());
+        tokio::task::yield_now().await;
+    }
+}

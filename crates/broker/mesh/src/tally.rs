@@ -1,0 +1,102 @@
+//! Adds up what clients have done, in bounded memory. Pure.
+//!
+//! A full tally keeps its busiest clients. It joins the others into one row for each user and address, and the least busy
+//! of those rows into one sum. So an application that uses a new client id for each request still shows by its address.
+//!
+//! *Invariants*: the total is exact, and no client's row has more than that client has done.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use extensions::load::{Client, Usage};
+
+/// Of one shard, between two collections.
+pub type ShardTally = Tally<256>;
+pub type BrokerTally = Tally<1024>;
+
+#[derive(Clone, Default)]
+pub struct Tally<const ROWS_MAX: usize> {
+    rows: BTreeMap<Client, Usage>,
+    others: Usage,
+}
+
+impl<const ROWS_MAX: usize> Tally<ROWS_MAX> {
+    pub fn add(&mut self, client: Client, usage: Usage) {
+        *self.rows.entry(client).or_default() += usage;
+        if self.rows.len() > ROWS_MAX {
+            self.make_room();
+        }
+    }
+
+    pub fn add_all<const N: usize>(&mut self, more: Tally<N>) {
+        self.others += more.others;
+        more.rows.into_iter().for_each(|(client, usage)| self.add(client, usage));
+    }
+
+    pub fn rows(&self) -> &BTreeMap<Client, Usage> {
+        &self.rows
+    }
+
+    /// What no row has.
+    pub fn others(&self) -> Usage {
+        self.others
+    }
+
+    /// Frees at least a quarter of the rows, so that the cost is spread over many new clients.
+    fn make_room(&mut self) {
+        let mut by_address = BTreeMap::<Client, Usage>::new();
+        for (client, usage) in keep_busiest(&mut self.rows, ROWS_MAX / 2) {
+            *by_address.entry(Client { client_id: None, ..client }).or_default() += usage;
+        }
+        for (_, usage) in keep_busiest(&mut by_address, ROWS_MAX / 4) {
+            self.others += usage;
+        }
+        by_address.into_iter().for_each(|(client, usage)| self.add(client, usage));
+    }
+}
+
+/// Returns the other rows. A row counts by its largest share in any figure by which an operator can sort.
+fn keep_busiest(rows: &mut BTreeMap<Client, Usage>, count: usize) -> Vec<(Client, Usage)> {
+    let figures = |it: &Usage| [it.produced_bytes, it.consumed_bytes, it.requests, it.throttled_seconds];
+    let mut total = Usage::default();
+    rows.values().for_each(|usage| total += *usage);
+    let mut ranked = Vec::from_iter(std::mem::take(rows));
+    ranked.sort_by_cached_key(|(_, usage)| {
+        let shares = figures(usage).into_iter().zip(figures(&total)).map(|(own, total)| own / total);
+        // `max` ignores the NaN of a total of zero.
+        Reverse(shares.fold(0.0, f64::max).to_bits())
+    });
+    let rest = ranked.split_off(count.min(ranked.len()));
+    *rows = ranked.into_iter().collect();
+    rest
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::Ipv4Addr;
+
+    use super::*;
+
+    fn client(id: impl ToString, host: u32) -> Client {
+        Client { client_id: Some(id.to_string()), user: None, address: Ipv4Addr::from(host).into() }
+    }
+
+    #[test]
+    fn a_flood_of_clients_displaces_none_that_is_busy() {
+        let request = |produced_bytes| Usage { requests: 1.0, produced_bytes, ..Usage::default() };
+        let mut tally = ShardTally::default();
+        tally.add(client("throttled", 0), Usage { throttled_seconds: 1.0, ..Usage::default() });
+        for number in 0..10_000 {
+            tally.add(client(number, number), request(1000.0));
+            tally.add(client(number, u32::MAX), request(1000.0));
+            if number >= 5000 && number % 2 == 0 {
+                tally.add(client("late, with short connections", 0), request(500.0));
+            }
+            assert!(tally.rows.len() <= 256);
+        }
+        assert!(tally.rows.contains_key(&client("throttled", 0)));
+        assert!(tally.rows[&client("late, with short connections", 0)].requests > 2400.0);
+        assert!(tally.rows[&Client { client_id: None, ..client("", u32::MAX) }].requests > 9700.0);
+        assert_eq!(tally.rows.values().map(|usage| usage.requests).sum::<f64>() + tally.others.requests, 22_500.0);
+    }
+}
