@@ -20,7 +20,7 @@ Records   topic          create, list, describe, alter, trim, delete,
 Access    user           list, create, password, delete
           acl            list, add, delete
           quota          list, set, unset
-Cluster   health         says what is wrong, and what to do
+Cluster   health, top    say what is wrong, and who causes the load
           config         list, get, set, unset
           broker         list, dirs, wait, remove, voters, add-voter,
                          remove-voter, finish-upgrade, log-level

@@ -27,6 +27,7 @@ mod sizes;
 mod stop;
 mod take_over;
 mod terminal;
+mod top;
 mod topic;
 mod transaction;
 mod user;
@@ -78,6 +79,8 @@ enum Task {
     /// Limits the rates of users and clients
     #[command(subcommand, alias = "quotas")]
     Quota(quota::Task),
+    /// Shows the busiest clients, topics and shards (exit code 3 if a broker's figures are missing)
+    Top(top::Args),
     /// Shows the brokers' settings, and changes them while the brokers run
     #[command(subcommand, alias = "configs")]
     Config(config::Task),
@@ -113,6 +116,7 @@ impl Task {
             Task::User(task) => task.run(),
             Task::Acl(task) => task.run(),
             Task::Quota(task) => task.run(),
+            Task::Top(args) => top::run(&args),
             Task::Config(task) => task.run(),
             Task::Broker(task) => task.run(),
             Task::TakeOver(task) => task.run(),

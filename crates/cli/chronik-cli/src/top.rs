@@ -1,0 +1,94 @@
+//! `chronik top`: the busiest clients, topics and shards of a cluster.
+//!
+//! *Invariants*: a broker without figures is named with the reason, and never looks idle.
+//! *Not here*: computing rates. Each broker keeps those of its last seconds, so the first screen needs no wait.
+
+mod gather;
+mod text;
+
+use std::io::{self, IsTerminal, Write};
+use std::time::Duration;
+
+use extensions::load::{Order, ROWS_MAX, Selection};
+use operator::table::printable;
+use operator::{Common, Outcome, Verdict};
+use serde_json::json;
+
+use crate::terminal;
+use gather::{Brokers, Load};
+
+/// Brokers have new figures this often.
+const PAUSE: Duration = Duration::from_secs(2);
+
+#[derive(clap::Args)]
+pub(crate) struct Args {
+    /// Prints once, as with --json or into a pipe. Otherwise the screen is renewed until Ctrl-C
+    #[arg(long)]
+    once: bool,
+    /// The figure by which clients are ranked, and topics if they have it
+    #[arg(long, value_name = "FIGURE", default_value = "bytes")]
+    sort: Sort,
+    /// The most rows of each table
+    #[arg(short = 'n', long, value_name = "N", default_value_t = 20)]
+    #[arg(value_parser = clap::value_parser!(u16).range(1..=ROWS_MAX as i64))]
+    rows: u16,
+    /// Shows only the load of this broker
+    #[arg(long, value_name = "ID")]
+    broker: Option<i32>,
+    #[command(flatten)]
+    common: Common,
+}
+
+#[derive(Clone, Copy, clap::ValueEnum)]
+enum Sort {
+    Bytes,
+    Produced,
+    Consumed,
+    Requests,
+    Throttled,
+}
+
+pub(crate) fn run(args: &Args) -> Outcome {
+    let order = match args.sort {
+        Sort::Bytes => Order::Bytes,
+        Sort::Produced => Order::Produced,
+        Sort::Consumed => Order::Consumed,
+        Sort::Requests => Order::Requests,
+        Sort::Throttled => Order::Throttled,
+    };
+    let selection = Selection { order, rows: args.rows.into() };
+    let mut brokers = Brokers::find(&args.common, args.broker)?;
+    let load = brokers.ask(selection)?;
+    if args.once || args.common.json || !io::stdout().is_terminal() {
+        terminal::show(&args.common, json_of(&load), text::all(&load))?;
+        return Ok(Verdict::fine_if(load.missing.is_empty()));
+    }
+    let mut latest = Ok(load);
+    while terminal::is_written(draw(latest, order))? {
+        std::thread::sleep(PAUSE);
+        brokers.refresh();
+        latest = brokers.ask(selection);
+    }
+    Ok(Verdict::Fine)
+}
+
+fn json_of(load: &Load) -> serde_json::Value {
+    let mut json = json!(load);
+    for (index, client) in load.busiest.clients.iter().enumerate() {
+        json["clients"][index]["batch_bytes"] = json!(client.usage.batch_bytes());
+        json["clients"][index]["batch_records"] = json!(client.usage.batch_records());
+    }
+    json
+}
+
+/// Overwrites the screen. It changes no mode of the terminal, so a signal may end the process at any time.
+fn draw(load: crate::Result<Load>, order: Order) -> io::Result<()> {
+    let size = rustix::termios::tcgetwinsize(io::stdout()).ok().filter(|size| size.ws_row > 0 && size.ws_col > 0);
+    let width = size.map_or(80, |size| size.ws_col.into());
+    let height = size.map_or(24, |size| size.ws_row.into());
+    let text = load.map_or_else(|failure| failure.to_string(), |load| text::fitted(load, order, width, height));
+    let lines = String::from_iter(text.lines().map(|line| printable(line) + "\x1b[K\n"));
+    let mut output = io::stdout();
+    output.write_all(format!("\x1b[H{lines}\x1b[J").as_bytes())?;
+    output.flush()
+}

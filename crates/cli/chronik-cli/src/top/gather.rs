@@ -1,0 +1,138 @@
+//! Asks all brokers for their load at once, over connections that stay open.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+use extensions::load::{Answer, Busiest, Question, ROWS_MAX, Selection};
+use extensions::{DELETED_TAG, LOAD_TAG};
+use kafka_client::wire::address;
+use kafka_client::{Client, check};
+use kafka_protocol::messages::DescribeClusterRequest;
+use operator::Common;
+use serde::Serialize;
+
+use crate::Result;
+
+/// A frozen broker delays the figures of the others for this long.
+const ANSWER_MAX: Duration = Duration::from_secs(5);
+
+#[derive(Serialize)]
+pub(super) struct Load {
+    /// The brokers whose figures are included.
+    pub brokers: Vec<i32>,
+    pub missing: Vec<Missing>,
+    #[serde(flatten)]
+    pub busiest: Busiest,
+}
+
+#[derive(Serialize)]
+pub(super) struct Missing {
+    broker: i32,
+    reason: String,
+}
+
+impl Missing {
+    pub(super) fn line(&self) -> String {
+        format!("no figures of broker {}: {}", self.broker, self.reason)
+    }
+}
+
+pub(super) struct Brokers {
+    any: Client,
+    only: Option<i32>,
+    /// `None` for a broker that lacks this client's listener.
+    each: BTreeMap<i32, Option<Client>>,
+}
+
+type Addresses = BTreeMap<i32, Option<String>>;
+
+impl Brokers {
+    pub(super) fn find(common: &Common, only: Option<i32>) -> Result<Brokers> {
+        let mut first = common.client();
+        let addresses = addresses(&mut first)?;
+        if let Some(id) = only.filter(|id| !addresses.contains_key(id)) {
+            return Err(format!("there is no broker {id}; see `chronik broker list`").into());
+        }
+        let any = Client::new(common.addresses(), first.timeout().min(ANSWER_MAX), common.settings());
+        let mut brokers = Brokers { any, only, each: BTreeMap::new() };
+        brokers.set(addresses);
+        Ok(brokers)
+    }
+
+    /// Learns of new and removed brokers. After a failure, the known ones are asked, and each says what is wrong.
+    pub(super) fn refresh(&mut self) {
+        match addresses(&mut self.any) {
+            Ok(addresses) => self.set(addresses),
+            Err(_) => self.any.move_on(),
+        }
+    }
+
+    fn set(&mut self, addresses: Addresses) {
+        self.any.also(addresses.values().flatten().cloned());
+        let mut known = std::mem::take(&mut self.each);
+        for (id, address) in addresses.into_iter().filter(|(id, _)| self.only.is_none_or(|only| only == *id)) {
+            let open = known.remove(&id).flatten().filter(|client| Some(client.address()) == address.as_deref());
+            self.each.insert(id, open.or_else(|| Some(self.any.to(&address?))));
+        }
+    }
+
+    /// Fails if no broker has figures.
+    pub(super) fn ask(&mut self, selection: Selection) -> Result<Load> {
+        // A client may be among the busiest of the cluster without being so on each broker.
+        let asked = Selection { rows: ROWS_MAX, ..selection };
+        let answers = std::thread::scope(|scope| {
+            let each = self.each.iter_mut().map(|(id, client)| scope.spawn(|| (*id, ask(*id, client.as_mut(), asked))));
+            Vec::from_iter(Vec::from_iter(each).into_iter().map(|thread| thread.join().expect("it does not panic")))
+        });
+        let mut parts = BTreeMap::new();
+        let mut missing = Vec::new();
+        for (broker, answer) in answers {
+            match answer {
+                Ok(busiest) => _ = parts.insert(broker, busiest),
+                Err(failure) => missing.push(Missing { broker, reason: failure.to_string() }),
+            }
+        }
+        if parts.is_empty() {
+            let lines = missing.iter().map(Missing::line).reduce(|lines, line| lines + "\n" + &line);
+            return Err(lines.unwrap_or_else(|| "there is no such broker now".to_owned()).into());
+        }
+        let brokers = parts.keys().copied().collect();
+        Ok(Load { brokers, missing, busiest: Busiest::sum(parts.into_values()).select(selection) })
+    }
+}
+
+/// Fenced brokers are included, so that one that is down is named.
+fn addresses(client: &mut Client) -> Result<Addresses> {
+    client.open()?;
+    let lists_fenced = client.supports_version::<DescribeClusterRequest>(2);
+    let cluster = client.call(&DescribeClusterRequest::default().with_include_fenced_brokers(lists_fenced))?;
+    check("cannot describe the cluster", cluster.error_code, cluster.error_message.as_ref())?;
+    let brokers = cluster.brokers.iter();
+    Ok(brokers.map(|it| (it.broker_id.0, (!it.host.is_empty()).then(|| address(&it.host, it.port)))).collect())
+}
+
+fn ask(id: i32, client: Option<&mut Client>, selection: Selection) -> Result<Busiest> {
+    let client = client.ok_or_else(|| "it lacks the listener that this command uses".to_owned())?;
+    let question = Question { busiest: Some(selection), ..Question::default() };
+    let Some(json) = tagged(client, LOAD_TAG, serde_json::to_vec(&question).expect("it is plain data"))? else {
+        let reason = match tagged(client, DELETED_TAG, Vec::new())? {
+            Some(_) => "it runs an earlier build of Chronik: upgrade it first",
+            None => "it is Apache Kafka, or another broker that does not report its load",
+        };
+        return Err(reason.to_owned().into());
+    };
+    let answer: Answer = serde_json::from_slice(&json).map_err(|error| format!("cannot read its answer: {error}"))?;
+    if answer.broker != id {
+        return Err(format!("broker {} answers at its address, {}", answer.broker, client.address()).into());
+    }
+    answer.busiest.ok_or_else(|| "it is starting, or has a blocked shard".to_owned().into())
+}
+
+/// `None` if the broker does not know the tag.
+fn tagged(client: &mut Client, tag: i32, question: Vec<u8>) -> Result<Option<Bytes>> {
+    let mut cluster =
+        client.call(&DescribeClusterRequest::default().with_unknown_tagged_field(tag, question.into()))?;
+    check("refused", cluster.error_code, cluster.error_message.as_ref())?;
+    Ok(cluster.unknown_tagged_fields.remove(&tag))
+}

@@ -1,0 +1,138 @@
+//! The tables of `chronik top`, whole or fitted to a screen. Pure.
+
+use extensions::load::{Busiest, ClientRates, Order, Selection, ShardRates, TopicRates, Usage};
+use operator::table::{or_dash, printable};
+use units::{count, size, thousands};
+
+use super::gather::Load;
+use crate::terminal::table;
+
+/// Names are not cut below this length. The last columns are cut instead.
+const NAME_CHARS_MIN: usize = 16;
+
+pub(super) fn all(load: &Load) -> String {
+    with_width(load, usize::MAX)
+}
+
+/// Drops the least busy rows until the text fits, with a free line for the cursor.
+pub(super) fn fitted(mut load: Load, order: Order, width: usize, height: usize) -> String {
+    let mut text = String::new();
+    for rows in (1..=height).rev() {
+        load.busiest = load.busiest.select(Selection { order, rows });
+        text = with_width(&load, width - 1);
+        if text.lines().map(|line| line.chars().count() / width + 1).sum::<usize>() < height {
+            break;
+        }
+    }
+    text
+}
+
+fn with_width(Load { brokers, missing, busiest }: &Load, width: usize) -> String {
+    let mut head =
+        format!("{}, rates per second over the last {:.0} s\n", count(brokers.len(), "broker"), busiest.seconds);
+    head.extend(missing.iter().map(|broker| printable(&broker.line()) + "\n"));
+    let clients = narrowed(width, |name_chars| clients(busiest, name_chars));
+    let topics = narrowed(width, |name_chars| topics(&busiest.topics, name_chars));
+    [head, clients, topics, narrowed(width, |_| shards(&busiest.shards))].join("\n")
+}
+
+/// `table` takes the greatest length of a name.
+fn narrowed(width: usize, table: impl Fn(usize) -> String) -> String {
+    let mut attempts = (NAME_CHARS_MIN..=width).rev().step_by(4).map(&table);
+    let fitting = attempts.find(|text| text.lines().all(|line| line.chars().count() <= width));
+    fitting.unwrap_or_else(|| without_last_columns(&table(NAME_CHARS_MIN), width))
+}
+
+/// Cuts where a heading begins, because a part of a number would be misread.
+fn without_last_columns(table: &str, width: usize) -> String {
+    let head = table.lines().next().unwrap_or_default().as_bytes();
+    let end = head.windows(2).take(width + 1).rposition(|pair| pair[0] == b' ' && pair[1] != b' ');
+    table.lines().flat_map(|line| line.chars().take(end.unwrap_or(width)).chain(['\n'])).collect()
+}
+
+/// Cuts the middle, because the ids of one application often differ only at the end.
+fn shortened(name: &str, chars_max: usize) -> String {
+    let mut chars = Vec::from_iter(printable(name).chars());
+    if chars.len() > chars_max {
+        chars.splice(chars_max / 2..=chars.len() - chars_max.div_ceil(2), ['…']);
+    }
+    String::from_iter(chars)
+}
+
+fn clients(busiest: &Busiest, name_chars: usize) -> String {
+    let row = |id: &str, user: Option<&str>, address, usage: &Usage| {
+        [
+            shortened(if id.is_empty() { "(no id)" } else { id }, name_chars),
+            or_dash(user.map(|user| shortened(user, name_chars))),
+            or_dash(address),
+            bytes(usage.produced_bytes),
+            bytes(usage.consumed_bytes),
+            or_dash((usage.throttled_seconds > 0.0).then(|| number(usage.throttled_seconds * 1e3) + " ms")),
+            or_dash(usage.batch_bytes().map(bytes)),
+            number(usage.produced_records + usage.consumed_records),
+            number(usage.requests),
+        ]
+    };
+    let rows = busiest.clients.iter().map(|ClientRates { client, usage }| {
+        row(client.client_id.as_deref().unwrap_or("(other ids)"), client.user.as_deref(), Some(client.address), usage)
+    });
+    let others = &busiest.other_clients;
+    let others = (*others != Usage::default()).then(|| row("(all others)", None, None, others));
+    let head = ["CLIENT", "USER", "ADDRESS", "PRODUCED", "CONSUMED", "THROTTLED", "BATCH", "RECORDS", "REQUESTS"];
+    table(head, rows.chain(others))
+}
+
+fn topics(topics: &[TopicRates], name_chars: usize) -> String {
+    let rows = topics.iter().map(|it| {
+        [
+            shortened(&it.topic, name_chars),
+            bytes(it.produced_bytes),
+            bytes(it.consumed_bytes),
+            number(it.produced_records),
+        ]
+    });
+    table(["TOPIC", "PRODUCED", "CONSUMED", "NEW-RECORDS"], rows)
+}
+
+fn shards(shards: &[ShardRates]) -> String {
+    let percent = |share: f64| format!("{:.0} %", share * 100.0);
+    let rows = shards.iter().map(|it| {
+        [
+            it.broker.to_string(),
+            it.shard.to_string(),
+            percent(it.working),
+            or_dash(it.waiting.map(percent)),
+            thousands(it.connections),
+            bytes(it.produced_bytes),
+            bytes(it.consumed_bytes),
+            or_dash(it.produce_p99_ms.map(|ms| format!("<= {} ms", number(ms.max(0.1))))),
+        ]
+    });
+    table(["BROKER", "SHARD", "LOAD", "CPU-WAIT", "CONNECTIONS", "PRODUCED", "CONSUMED", "P99"], rows)
+}
+
+fn bytes(amount: f64) -> String {
+    size(amount.round() as u64)
+}
+
+fn number(amount: f64) -> String {
+    if amount > 0.0 && amount < 10.0 { format!("{amount:.1}") } else { thousands(amount.round() as u64) }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_small_screen_has_all_three_tables_and_names_cannot_steer_it() {
+        let client = |n| json!({"client_id": format!("\x1b[2J\n{n:0>150}"), "address": "::1", "requests": n});
+        let lists = json!({"clients": Vec::from_iter((0..50).map(client)), "shards": vec![json!({}); 128]});
+        let load = Load { brokers: vec![1], missing: Vec::new(), busiest: serde_json::from_value(lists).unwrap() };
+        let text = fitted(load, Order::Requests, 80, 24);
+        assert!(text.lines().count() < 24 && text.lines().all(|line| line.chars().count() < 80), "{text}");
+        assert!(["…0000049", "(all others)", "TOPIC", "SHARD"].iter().all(|part| text.contains(part)), "{text}");
+        assert!(!text.contains('\x1b'));
+    }
+}
