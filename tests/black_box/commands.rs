@@ -8,3 +8,4 @@ mod first_steps;
 mod manual;
 mod pipes;
 mod share_groups;
+mod top;

@@ -104,6 +104,9 @@ fn all_routes_but_the_probes_need_https_a_password_and_an_acl() {
         (status(&https(&broker, "/stoppable", &alice)) == "200").then_some(())
     });
     assert!(https(&broker, "/?view=acls&filter=ALICE", &alice).contains("User:alice"));
+    eventually(LIMIT, "the page names users", || {
+        https(&broker, "/?view=top", &alice).contains("<bdi>admin<").then_some(())
+    });
 }
 
 #[test]

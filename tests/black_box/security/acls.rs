@@ -219,6 +219,23 @@ fn a_regex_matches_only_the_topics_that_the_member_may_describe() {
 }
 
 #[test]
+fn only_those_who_may_describe_the_cluster_learn_its_busiest_users() {
+    use extensions::LOAD_TAG;
+    let (broker, mut admin, mut alice) = start(&[], &[]);
+    let question = r#"{"busiest": {"rows": 9}}"#;
+    let request = DescribeClusterRequest::default().with_unknown_tagged_field(LOAD_TAG, question.into());
+    let denied = alice.ask(&request, 1);
+    assert!(denied.error_code != 0 && denied.unknown_tagged_fields.is_empty());
+    admin.set_acls("alice", &[allow("alice", Describe, Cluster, CLUSTER)]);
+    eventually(LIMIT, "the answer names her", || {
+        let answer = alice.ask(&request, 1).unknown_tagged_fields.remove(&LOAD_TAG)?;
+        String::from_utf8_lossy(&answer).contains(r#""user":"alice""#).then_some(())
+    });
+    let page = broker.admin_get("/?view=top").expect("it needs no password");
+    assert!(page.contains("black-box") && !page.contains("alice"), "{page}");
+}
+
+#[test]
 fn only_those_who_may_alter_the_cluster_reach_the_store() {
     use kafka_protocol::ResponseError::{ClusterAuthorizationFailed, InvalidRequest};
     const RESTORE_TAG: i32 = 10_090;
