@@ -47,7 +47,7 @@ pub(super) fn section(view: &View<'_>, timeline: &Timeline) -> Markup {
         title: "Produce latency",
         note: html! {
             (units::millis(stages_ms(&now).iter().sum())) " on average"
-            @if let Some(ms) = joint_p99_ms(view) { ", p99 of 10 s ≤ " (units::millis(ms)) }
+            @if let Some(ms) = joint_p99_ms(view) { ", recent p99 ≤ " (units::millis(ms)) }
         },
         step: throughput.step,
         scale: charts::MILLISECONDS,
