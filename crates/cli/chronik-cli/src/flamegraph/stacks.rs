@@ -25,8 +25,6 @@ impl Stack {
     fn parse(line: &str) -> Option<Stack> {
         let (stack, samples) = line.rsplit_once(' ')?;
         let (thread, frames) = stack.split_once(';')?;
-        // An older perf does not know Rust's newer form of symbols.
-        let readable = |frame| format!("{:#}", rustc_demangle::demangle(frame)).replace(';', ":");
         Some(Stack {
             thread: if thread.starts_with(WORKER_THREAD) { "io_uring workers" } else { thread }.to_owned(),
             frames: Vec::from_iter(frames.split(';').map(readable)).join(";"),
@@ -39,6 +37,13 @@ impl Stack {
         let tower = if self.thread.starts_with(SHARD_THREAD) { "shard" } else { &self.thread };
         format!("{tower};{} {}", self.frames, self.samples)
     }
+}
+
+fn readable(frame: &str) -> String {
+    // An older perf does not know Rust's newer form of symbols.
+    let name = format!("{:#}", rustc_demangle::demangle(frame));
+    // A narrow box shows only the end of a name, which would be the same for every async function.
+    name.trim_end_matches("::{{closure}}").trim_end_matches("::{closure#0}").replace(';', ":")
 }
 
 impl Stacks {
@@ -95,13 +100,14 @@ mod tests {
 
     #[test]
     fn samples_are_counted_judged_and_drawn() {
-        let whole = |thread| sample(thread, &["_RNvC7storage6append", "Task<F>::run", "start_thread", "clone3"]);
+        let whole =
+            |thread| sample(thread, &["_RNvC7storage6append", "Task<F>::run::{{closure}}", "start_thread", "clone3"]);
         let broken = sample("shard-1", &["storage::append", "[unknown]"]);
         let script = [whole("shard-0"), whole("shard-1"), whole("shard-1"), broken].concat();
         let stacks = Stacks::fold(script.as_bytes()).unwrap();
         assert_eq!(stacks.whole_share(), 0.75);
         assert_eq!(stacks.busiest_threads(), [("shard-1", 3), ("shard-0", 1)]);
         let svg = String::from_utf8(stacks.draw("").unwrap()).unwrap();
-        assert!(svg.contains("storage::append (3 samples, 75.00%)") && svg.contains("Task&lt;F&gt;"), "{svg}");
+        assert!(svg.contains("storage::append (3 samples, 75.00%)") && svg.contains("Task&lt;F&gt;::run (3"), "{svg}");
     }
 }
