@@ -1,6 +1,7 @@
 //! The program `chronik`: the first steps of the manual, and the same commands against Chronik and Apache Kafka.
 
 mod applications;
+mod bug_report;
 mod cluster;
 mod consent;
 mod daily;

@@ -11,7 +11,7 @@ use crate::support::manual::Manual;
 use crate::support::{eventually, reserve};
 
 /// Runs the `chronik dev` of the first block under a heading, on ports that no other test takes.
-fn dev(manual: &Manual, heading: &str) -> (Process, u16) {
+pub(super) fn dev(manual: &Manual, heading: &str) -> (Process, u16) {
     let port = free_port();
     let words = manual.arguments(heading).into_iter().skip_while(|it| it != "dev").take_while(|it| it != "#");
     let mut command = Command::new(cli());
