@@ -22,6 +22,9 @@ pub(crate) use latency::Latency;
 pub(crate) use recorder::{Counts, Recorder, SharedRecorder, merged};
 pub(crate) use timeline::{Interval, Timeline};
 
+/// An open loop has missed its rate below this share of it. The answers at the edges of the window vary that much.
+const RATE_SHARE_MIN: f64 = 0.98;
+
 /// A period in which a thread received no successful answer.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct Pause {
@@ -180,6 +183,12 @@ impl Figures {
             interval.mb_per_s /= groups as f64;
         }
         self
+    }
+
+    /// Whether an open loop fell short of `rate`. The records of its last requests may be answered `beyond` the window's
+    /// end, and at a low rate they are a large share.
+    pub(crate) fn missed(&self, rate: f64, beyond: u64) -> bool {
+        ((self.messages + beyond) as f64) < rate * self.elapsed_s * RATE_SHARE_MIN
     }
 
     /// Whether the run is valid: something was measured, nothing failed, and the audit found no fault.

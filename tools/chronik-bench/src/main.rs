@@ -4,7 +4,7 @@
 //! Map: `options` -> `sweep` (one run or many) -> `run` -> `topic` -> `client` (one of three), which asks
 //!   `load` when to send and reports answers to `figures` -> `audit` -> `report`, `plot`, `page`. Modes for consumer
 //!   groups use `group` instead of `client`.
-//! Not here: anything specific to our own broker. This tool knows only Kafka's protocol.
+//! Not here: a load that is specific to our own broker. Only `bottleneck` asks for more than Kafka's protocol has.
 //!
 //! The exit code is 1 if records failed, the audit found a fault, or nothing was measured, and 2 if the run could not
 //! be made. Failed records include those of the warm-up. A search exits with 1 if no rate passed, or an audit found a

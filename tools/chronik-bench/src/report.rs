@@ -8,6 +8,7 @@ use std::fmt::Write as _;
 
 use units::{count, thousands};
 
+use crate::bottleneck::Verdict;
 use crate::figures::Figures;
 use crate::options::{ClientKind, Compression, Options};
 use crate::traffic::{Backlog, Traffic};
@@ -79,6 +80,9 @@ pub(crate) fn text(options: &Options, figures: &Figures) -> String {
         for (fault, count) in audit.faults() {
             line("", format!("{} {fault}", thousands(count)));
         }
+    }
+    for (name, sentence) in figures.bottleneck.iter().flat_map(Verdict::lines) {
+        line(name, sentence.to_owned());
     }
     text
 }

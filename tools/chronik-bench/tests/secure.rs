@@ -43,9 +43,11 @@ fn all_clients_log_in_outlast_their_sessions_and_explain_refusals() {
         bench(&good, "--client raw --batch-records 2000 --rate 8000 --duration 2s --warm-up 0s --audit");
     assert_eq!(code, Some(0), "{report}");
     assert_eq!(serde_json::from_str::<Value>(&json).unwrap()["config"]["security"], "SASL_SSL with SCRAM-SHA-512");
-    let (code, _, report) =
+    let (code, _, keyed) =
         bench(&good, "--workload keyed --partitions 2 --producers 1 --rate 100 --duration 2s --warm-up 0s");
-    assert_eq!(code, Some(0), "{report}");
+    assert_eq!(code, Some(0), "{keyed}");
+    // The observer logs in too. On a busy machine, one run this short may lack its second reading.
+    assert!(report.contains("Shard 0 worked") || keyed.contains("Shard 0 worked"), "{report}{keyed}");
 
     for (properties, remedy) in [
         (String::new(), "the listener expects TLS"),

@@ -16,6 +16,7 @@ use kafka_protocol::ResponseError;
 
 use super::elapsed_s;
 use super::progress::Progress;
+use crate::bottleneck::Observer;
 use crate::client::Plan;
 use crate::clock::now_ns;
 use crate::figures::{Counts, Figures, SharedRecorder, merged};
@@ -67,6 +68,7 @@ pub(crate) fn run(plan: &Plan) -> Result<Figures> {
     let mut committers = Committers::join(plan)?;
     let window = Window::new(&plan.options, now_ns());
     let recorder = SharedRecorder::new(window);
+    let observer = Observer::start(&plan.options, &plan.topics.brokers, window);
     let progress = Progress::new(plan, window, vec![recorder.clone()]);
     let (stopped_ns, client_cpu_s) = thread::scope(|scope| {
         let progress = progress.start(scope);
@@ -74,7 +76,8 @@ pub(crate) fn run(plan: &Plan) -> Result<Figures> {
         (stopped_ns, progress.stop())
     });
     let sum = merged(&[recorder], window);
-    Ok(Figures { client_cpu_s, ..Figures::new(&sum, elapsed_s(&sum, window, stopped_ns?)) })
+    let figures = Figures { client_cpu_s, ..Figures::new(&sum, elapsed_s(&sum, window, stopped_ns?)) };
+    Ok(observer.stop().explain(&plan.options, figures))
 }
 
 impl Lane {

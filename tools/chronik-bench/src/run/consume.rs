@@ -10,6 +10,7 @@ use anyhow::{Result, ensure};
 
 use super::progress::Progress;
 use super::{elapsed_s, joined};
+use crate::bottleneck::Observer;
 use crate::client::Plan;
 use crate::client::consumer::{self, Consumer, STALL_MAX};
 use crate::clock::{nanoseconds, now_ns};
@@ -27,6 +28,7 @@ pub(crate) fn run(plan: &Arc<Plan>) -> Result<Figures> {
     ensure!(readers.records > 0, "topic {} is empty: fill it with a produce run first", options.topic);
     let window = Window::new(options, now_ns());
     let recorders = readers.recorders(window);
+    let observer = Observer::start(&plan.options, &plan.topics.brokers, window);
     let progress = Progress::new(plan, window, recorders.clone());
     let (stopped_ns, client_cpu_s) = thread::scope(|scope| {
         let progress = progress.start(scope);
@@ -35,7 +37,7 @@ pub(crate) fn run(plan: &Arc<Plan>) -> Result<Figures> {
     });
     let sum = merged(&recorders, window);
     let figures = Figures { client_cpu_s, ..Figures::new(&sum, elapsed_s(&sum, window, stopped_ns?)) };
-    Ok(Figures { traffic: Some(readers.close()), ..figures })
+    Ok(observer.stop().explain(options, Figures { traffic: Some(readers.close()), ..figures }))
 }
 
 pub(super) struct BacklogReaders {

@@ -11,6 +11,7 @@ use super::end_to_end::Receivers;
 use super::progress::Progress;
 use super::{backlog, elapsed_s, joined};
 use crate::audit::{Ledger, read_back};
+use crate::bottleneck::{Observed, Observer};
 use crate::client::{Finished, Plan, Sender};
 use crate::clock::now_ns;
 use crate::figures::{Figures, SharedRecorder, merged};
@@ -28,13 +29,13 @@ pub(super) fn run(plan: &Arc<Plan>) -> Result<Figures> {
     };
     let mut receivers = (options.mode == Mode::EndToEnd).then(|| Receivers::start(plan, &start_offsets)).transpose()?;
     let senders = (0..options.threads).map(|thread| Sender::connect(plan, thread)).collect::<Result<_>>()?;
-    let (mut figures, ledger) = measure(plan, senders, receivers.as_ref(), backlog)?;
+    let (mut figures, ledger, observed) = measure(plan, senders, receivers.as_ref(), backlog)?;
     figures.traffic = Some(figures.traffic.into_iter().chain(receivers.as_mut().map(Receivers::stop)).sum());
     if options.audit {
         eprintln!("chronik-bench: audit: reading everything back");
         figures.audit = Some(read_back::audit(plan, ledger, &start_offsets)?);
     }
-    Ok(figures)
+    Ok(observed.explain(options, figures))
 }
 
 /// Starts the clock, and runs all clients until they have finished.
@@ -43,10 +44,11 @@ fn measure(
     senders: Vec<Sender>,
     receivers: Option<&Receivers>,
     backlog: Option<BacklogReaders>,
-) -> Result<(Figures, Ledger)> {
+) -> Result<(Figures, Ledger, Observed)> {
     let window = Window::new(&plan.options, now_ns());
     let acknowledged = Vec::from_iter(senders.iter().map(|_| SharedRecorder::new(window)));
     let received = receivers.map(|receivers| receivers.record(window));
+    let observer = Observer::start(&plan.options, &plan.topics.brokers, window);
     let is_load_over = AtomicBool::new(false);
     let (sent, backlog, client_cpu_s) = thread::scope(|scope| {
         let progress = Progress::new(plan, window, received.unwrap_or(&acknowledged).to_vec()).start(scope);
@@ -70,7 +72,7 @@ fn measure(
         figures.backlog = of_backlog.backlog;
         traffic.add(&of_backlog.traffic.unwrap_or_default());
     }
-    Ok((Figures { client_cpu_s, traffic: Some(traffic), ..figures }, ledger))
+    Ok((Figures { client_cpu_s, traffic: Some(traffic), ..figures }, ledger, observer.stop()))
 }
 
 /// Runs each sender on a thread, and then waits until the consumers have all acknowledged records.

@@ -12,6 +12,7 @@ use kafka_client::wire::Wire;
 
 use super::elapsed_s;
 use super::progress::Progress;
+use crate::bottleneck::Observer;
 use crate::client::Plan;
 use crate::client::connect;
 use crate::clock::now_ns;
@@ -34,6 +35,7 @@ pub(crate) fn run(plan: &Plan) -> Result<Figures> {
     }
     let window = Window::new(options, now_ns());
     let recorder = SharedRecorder::new(window);
+    let observer = Observer::start(&plan.options, &plan.topics.brokers, window);
     let progress = Progress::new(plan, window, vec![recorder.clone()]);
     let (stopped_ns, client_cpu_s) = thread::scope(|scope| {
         let progress = progress.start(scope);
@@ -41,7 +43,8 @@ pub(crate) fn run(plan: &Plan) -> Result<Figures> {
         (stopped_ns, progress.stop())
     });
     let sum = merged(&[recorder], window);
-    Ok(Figures { client_cpu_s, ..Figures::new(&sum, elapsed_s(&sum, window, stopped_ns?)) })
+    let figures = Figures { client_cpu_s, ..Figures::new(&sum, elapsed_s(&sum, window, stopped_ns?)) };
+    Ok(observer.stop().explain(&plan.options, figures))
 }
 
 /// Runs the load. Returns the time at which the last rebalance ended.

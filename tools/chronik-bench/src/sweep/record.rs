@@ -14,9 +14,6 @@ use crate::options::Options;
 use crate::page;
 use crate::report::settings;
 
-/// An open loop has missed its rate below this share of it. The answers at the edges of the window vary that much.
-const RATE_SHARE_MIN: f64 = 0.98;
-
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Run {
     #[serde(flatten)]
@@ -85,14 +82,13 @@ impl Run {
 
     /// The reasons not to take the run's figures at face value. A step of a search passes if there are none.
     pub(crate) fn troubles(&self) -> Vec<String> {
-        let Figures { messages, msgs_per_s, elapsed_s, p99_ms, unsent, errors, audit, .. } = &self.figures;
+        let Figures { messages, msgs_per_s, p99_ms, unsent, errors, audit, .. } = &self.figures;
         let mut troubles = Vec::new();
         if *messages == 0 {
             troubles.push("nothing was measured".to_owned());
         } else if let Some(rate) = self.offered_per_s {
-            // At a low rate, a single request beyond the window's end is a large share.
             let beyond: u64 = self.generators.iter().map(|generator| generator.records_per_request).sum();
-            if ((messages + beyond) as f64) < rate * elapsed_s * RATE_SHARE_MIN {
+            if self.figures.missed(rate, beyond) {
                 troubles.push(format!("missed the rate: reached {:.0} %", (msgs_per_s / rate * 100.0).floor()));
             }
         }

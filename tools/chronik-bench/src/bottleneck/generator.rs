@@ -1,0 +1,82 @@
+//! Reads how the threads of this process, librdkafka's included, have used their processors.
+
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::fs;
+
+use rustix::thread::{CpuSet, sched_getaffinity};
+
+use super::facts::{Process, Thread, growth};
+use crate::clock::now_ns;
+
+pub(super) struct Reading {
+    clock_ns: u64,
+    /// By thread id.
+    threads: BTreeMap<OsString, ThreadTimes>,
+    allowed: Vec<usize>,
+    /// Summed over the allowed processors.
+    idle_ns: u64,
+}
+
+#[derive(Clone, Copy, Default)]
+struct ThreadTimes {
+    working_ns: u64,
+    waiting_ns: u64,
+}
+
+pub(super) fn read() -> Option<Reading> {
+    let clock_ns = now_ns();
+    let affinity = sched_getaffinity(None).ok()?;
+    let allowed = Vec::from_iter((0..CpuSet::MAX_CPU).filter(|number| affinity.is_set(*number)));
+    let ticks = idle_ticks(&fs::read_to_string("/proc/stat").ok()?, &allowed)?;
+    let idle_ns = ticks.saturating_mul(1_000_000_000 / rustix::param::clock_ticks_per_second());
+    let threads = BTreeMap::from_iter(fs::read_dir("/proc/self/task").ok()?.flatten().filter_map(|task| {
+        let text = fs::read_to_string(task.path().join("schedstat")).ok()?;
+        let mut times = numbers(&text);
+        Some((task.file_name(), ThreadTimes { working_ns: times.next()?, waiting_ns: times.next()? }))
+    }));
+    (!threads.is_empty()).then_some(Reading { clock_ns, threads, allowed, idle_ns })
+}
+
+pub(super) fn between(first: &Reading, last: &Reading) -> Process {
+    let elapsed_ns = last.clock_ns - first.clock_ns;
+    let threads = Vec::from_iter(last.threads.iter().map(|(id, after)| {
+        let before = first.threads.get(id).copied().unwrap_or_default();
+        Thread {
+            working: growth(before.working_ns, after.working_ns, elapsed_ns),
+            waiting: growth(before.waiting_ns, after.waiting_ns, elapsed_ns),
+        }
+    }));
+    Process {
+        used: threads.iter().map(|thread| thread.working).sum(),
+        threads,
+        allowed: last.allowed.clone(),
+        allowed_busy: 1.0 - growth(first.idle_ns, last.idle_ns, elapsed_ns * last.allowed.len() as u64),
+    }
+}
+
+/// Adds up the columns `idle` and `iowait` of `/proc/stat`. Returns `None` if a processor is not listed.
+fn idle_ticks(stat: &str, processors: &[usize]) -> Option<u64> {
+    let by_number = BTreeMap::from_iter(stat.lines().filter_map(|line| {
+        let (number, columns) = line.strip_prefix("cpu")?.split_once(' ')?;
+        Some((number.parse::<usize>().ok()?, numbers(columns).skip(3).take(2).sum::<u64>()))
+    }));
+    processors.iter().map(|number| by_number.get(number)).sum()
+}
+
+fn numbers(text: &str) -> impl Iterator<Item = u64> {
+    text.split_whitespace().map_while(|word| word.parse().ok())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_allowed_processors_count_as_idle() {
+        let stat = "cpu  2 2 2 300 30 2\ncpu0 1 1 1 100 10 1\ncpu1 1 1 1 200 20 1\nintr 5\n";
+        assert_eq!(idle_ticks(stat, &[1]), Some(220));
+        assert_eq!(idle_ticks(stat, &[0, 1]), Some(330));
+        assert_eq!(idle_ticks(stat, &[1, 2]), None);
+    }
+}

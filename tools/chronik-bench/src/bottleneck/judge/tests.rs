@@ -1,0 +1,144 @@
+//! The judge against the facts of real runs, each with a limit that was made on purpose, and against variations of them.
+
+use std::collections::BTreeMap;
+
+use super::*;
+use crate::bottleneck::Cause::{AllProcessors, Drive, Follower, LoadGenerator, OneShard, Quota};
+use crate::bottleneck::facts::{Process, Thread};
+
+/// The name in `recorded.json`, the cause, and a part of the headline.
+const RECORDED: [(&str, Option<Cause>, &str); 20] = [
+    ("idle", None, "kept its rate"),
+    // librdkafka compresses with gzip.
+    ("generator", Some(LoadGenerator), "a thread of the load generator"),
+    ("window", Some(LoadGenerator), "Raise --concurrency"),
+    ("linger", Some(LoadGenerator), "Lower --linger-ms"),
+    ("quota", Some(Quota), "a quota"),
+    // One partition on 16 shards.
+    ("shard", Some(OneShard), "shard 1 of broker 1. Spread"),
+    ("commit", Some(OneShard), "--shards"),
+    // Flush cycles are long in these four, although the data is in memory.
+    ("processors", Some(AllProcessors), "all processors of broker 1"),
+    ("shared", Some(AllProcessors), "brokers and load generator share"),
+    ("keyed", Some(AllProcessors), "brokers and load generator share"),
+    ("cpu_limit", Some(AllProcessors), "CPU limit"),
+    // A cgroup limits the drive's bandwidth, in `tail_drive` only for a moment.
+    ("drive", Some(Drive), "the drive of broker 1"),
+    ("drive_java", Some(Drive), "the drive of broker 1"),
+    ("tail_drive", Some(Drive), "the drive of broker 1"),
+    ("follower_drive", Some(Follower), "broker 3. Its drive is slow"),
+    // A link has 20 Mbit/s.
+    ("follower", Some(Follower), "broker 3. Check the network"),
+    ("tail_follower", Some(Follower), "broker 3. Check the network"),
+    ("client_link", None, "check the network"),
+    // SIGSTOP pauses the broker, also within flush cycles.
+    ("frozen", None, "a stall"),
+    ("tail_frozen", None, "Short stalls"),
+];
+
+fn recorded(name: &str) -> Facts {
+    let mut all: BTreeMap<String, Facts> = serde_json::from_str(include_str!("tests/recorded.json")).unwrap();
+    all.remove(name).unwrap()
+}
+
+fn varied(name: &str, change: impl FnOnce(&mut Facts)) -> Verdict {
+    let mut facts = recorded(name);
+    change(&mut facts);
+    judge(&facts)
+}
+
+/// A process with a machine of its own, in which the first `busy` threads are saturated.
+fn process(processors: usize, threads: usize, busy: usize) -> Process {
+    let thread = |number| Thread { working: if number < busy { 0.97 } else { 0.2 }, waiting: 0.0 };
+    let threads = Vec::from_iter((0..threads).map(thread));
+    let used = threads.iter().map(|thread| thread.working).sum();
+    Process { threads, used, allowed: Vec::from_iter(0..processors), allowed_busy: used / processors as f64 }
+}
+
+#[test]
+fn each_recorded_run_gets_its_cause() {
+    for (name, cause, words) in RECORDED {
+        let verdict = judge(&recorded(name));
+        assert!(verdict.cause == cause && verdict.headline.contains(words), "{name}: {verdict:#?}");
+    }
+}
+
+#[test]
+fn without_the_brokers_only_what_clients_see_is_named() {
+    for (name, cause, _) in RECORDED {
+        for (reason, words) in [(Unseen::Unsupported, "Kafka"), (Unseen::Denied, "Describe")] {
+            let verdict = varied(name, |it| it.unseen.extend(it.brokers.drain(..).map(|it| (it.id, reason.clone()))));
+            assert_eq!(verdict.cause, cause.filter(|_| ["generator", "linger", "quota"].contains(&name)), "{name}");
+            assert!(verdict.unknown[0].contains(words), "{verdict:#?}");
+        }
+    }
+}
+
+#[test]
+fn a_disturbed_run_and_a_kept_rate_have_no_cause() {
+    for (name, cause, _) in RECORDED {
+        for reason in [Unseen::Restarted, Unseen::Silent] {
+            assert_eq!(varied(name, |it| it.unseen.extend([(9, reason)])).cause, None, "{name}");
+        }
+        assert_eq!(varied(name, |it| it.run.outcome = Outcome::Kept).cause, None, "{name}");
+        assert_eq!(varied(name, |it| it.run.failed = 1).cause, cause.filter(|it| *it == Quota), "{name}");
+    }
+}
+
+#[test]
+fn a_second_explanation_withholds_the_name() {
+    type Change = fn(&mut Facts);
+    let cases: [(&str, &str, Change); 12] = [
+        ("shard", "a saturated generator", |it| it.generator = Some(process(8, 4, 1))),
+        ("shard", "other producers", |it| it.brokers[0].produced_mb_per_s *= 10.0),
+        ("shard", "an older broker", |it| it.unseen.extend([(2, Unseen::Unsupported)])),
+        ("generator", "a backlog's reader", |it| it.run.reads_backlog = true),
+        ("quota", "a single pause", |it| it.run.throttled = 0.01),
+        ("drive", "a busy shard", |it| it.brokers[0].process.threads[0].working = 0.88),
+        ("drive", "slow consumers", |it| it.run.latency.typical_ms *= 10.0),
+        ("tail_drive", "waits for a processor", |it| it.brokers[0].drive_p99_ms = 1.0),
+        ("window", "a large window", |it| it.run.window_bytes = Some(4e6)),
+        ("follower", "acks=1", |it| it.run.awaits_followers = false),
+        // Broker 2 is the leader.
+        ("follower_drive", "out of sync", |it| it.brokers[1].under_replicated_partitions = 1),
+        ("follower_drive", "the leader's link", |it| {
+            it.brokers[1].followers.values_mut().for_each(|lag| lag.typical_ms = 150.0);
+        }),
+    ];
+    for (name, doubt, change) in cases {
+        let verdict = varied(name, change);
+        assert_eq!(verdict.cause, None, "{name} with {doubt}: {verdict:#?}");
+    }
+}
+
+#[test]
+fn under_overload_a_drive_counts_only_if_it_is_slow_and_the_queue_begins_there() {
+    for (flush_ms, held_requests, cause) in [(62.0, 4.9, Some(Drive)), (8.0, 1.0, None), (0.3, 4.9, None)] {
+        let verdict = varied("drive_java", |it| {
+            it.brokers[0].flush.typical_ms = flush_ms;
+            it.brokers[0].produce.typical_ms = flush_ms;
+            it.brokers[0].held_requests = held_requests;
+        });
+        assert_eq!(verdict.cause, cause, "{verdict:#?}");
+    }
+}
+
+#[test]
+fn large_machines_tell_some_shards_from_all_processors() {
+    let polling = Process { used: 127.0, allowed_busy: 1.0, ..process(128, 127, 0) };
+    for (broker, generator, cause, words) in [
+        (process(128, 127, 1), process(16, 8, 0), Some(OneShard), "shard 0 of broker 1. Spread"),
+        (process(128, 127, 4), process(16, 8, 0), Some(OneShard), "with 3 other busy shards"),
+        (process(128, 16, 16), process(16, 8, 0), Some(OneShard), "--shards"),
+        (process(128, 63, 60), process(16, 8, 0), Some(AllProcessors), "of broker 1"),
+        (process(128, 127, 0), process(16, 16, 16), Some(LoadGenerator), "machine"),
+        (polling, process(16, 8, 0), None, "unclear"),
+    ] {
+        let verdict = varied("shard", |it| {
+            it.brokers[0].is_local = false;
+            it.brokers[0].process = broker;
+            it.generator = Some(generator);
+        });
+        assert!(verdict.cause == cause && verdict.headline.contains(words), "{words}: {verdict:#?}");
+    }
+}
