@@ -133,7 +133,7 @@ mod tests {
 
     #[test]
     fn text_from_users_and_brokers_stays_text() {
-        let mut results = results("--target <script>\"=<u>:1 --sweep topic=<img>,b");
+        let mut results = results("--target <script>\"=<u>:1 --sweep property=client.id=<img>,client.id=b");
         results.runs[0].figures.errors.insert("<hr>".to_owned(), 1);
         results.runs[0].figures.bottleneck = Some(crate::bottleneck::Verdict {
             cause: None,

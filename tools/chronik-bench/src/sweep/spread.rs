@@ -95,6 +95,7 @@ impl Results {
 /// Keeps three significant digits, as many as the histograms have, but all digits before the point.
 pub(crate) fn rounded(number: f64) -> String {
     match number {
+        0.0 => "0".to_owned(),
         ..1.0 => format!("{number:.3}"),
         ..10.0 => format!("{number:.2}"),
         ..100.0 => format!("{number:.1}"),

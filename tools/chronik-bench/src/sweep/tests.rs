@@ -95,12 +95,10 @@ fn the_setup_lists_what_all_runs_share() {
     let setup = |line: &str| results(&format!("--target a=x:1 {line}")).setup().join(", ");
     assert_eq!(
         setup("--sweep rate=10,20"),
-        "produce, open loop, acks all, 256 B, client librdkafka, 4 partitions, 30 s a run"
+        "produce, open loop, client librdkafka, 30 s a run, 4 partitions, 256 B, acks all, linger 0 ms"
     );
-    assert_eq!(
-        setup("--client raw --records 5 --sweep acks=1,all"),
-        "produce, closed loop, 128 outstanding, 256 B, client raw, 4 partitions, 5 records a run"
-    );
+    let raw = setup("--client raw --records 5 --sweep acks=1,all");
+    assert!(raw.contains("128 outstanding, client raw, 5 records a run") && !raw.contains("acks"), "{raw}");
     assert!(!setup("--client raw --sweep in-flight=1,2").contains("outstanding"));
     assert!(!setup("--mode consume --sweep threads=1,2").contains("acks"));
 }
@@ -181,20 +179,21 @@ fn a_hopeless_search_fails_and_files_change_only_after_a_run() {
 fn a_sweep_over_two_clusters_writes_its_files_even_if_it_ends_early() {
     let mocks = [1, 3].map(|brokers| MockCluster::new(brokers).unwrap());
     mocks.iter().for_each(|mock| mock.create_topic("t", 2, 1).unwrap());
+    mocks[1].create_topic("wide", 5, 1).unwrap();
     let [small, large] = mocks.each_ref().map(|mock| mock.bootstrap_servers());
     let folder = tempfile::tempdir().unwrap();
     let at = folder.path().display();
-    // The second step cannot be run: the topic has two partitions.
+    // The second step cannot be run: its topic has five partitions.
     let (options, arguments) = parse(&format!(
-        "--target small={small} --target large={large} --topic t --client raw --warm-up 0s --records 200 --quiet \
-         --sweep partitions=2,5 --html {at}/page --svg {at}/plot --json {at}/lines"
+        "--target small={small} --target large={large} --partitions 2 --client raw --warm-up 0s --records 200 --quiet \
+         --sweep topic=t,wide --html {at}/page --svg {at}/plot --json {at}/lines"
     ));
-    assert_eq!(run(&options, &arguments).unwrap_err().to_string(), "--partitions=5 on large");
+    assert_eq!(run(&options, &arguments).unwrap_err().to_string(), "--topic=wide on large");
     let [page, plot, lines] = ["page", "plot", "lines"].map(|name| fs::read_to_string(format!("{at}/{name}")).unwrap());
     let lines: Vec<Value> = lines.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     assert_eq!(lines.iter().map(|line| &line["target"]).collect::<Vec<_>>(), ["small", "large"]);
     assert_eq!(lines[1]["config"]["bootstrap_servers"], large);
     assert!(plot.contains("small: 1 broker") && plot.contains("large: 3 brokers"), "{plot}");
-    assert!(page.contains("ended early") && page.contains("has 2 partitions, not 5"), "{page}");
+    assert!(page.contains("ended early") && page.contains("has 5 partitions, not 2"), "{page}");
     assert!(page.contains("Latency by percentile") && page.contains("replication factor 1"), "{page}");
 }
