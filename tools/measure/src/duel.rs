@@ -33,10 +33,11 @@ use table::{Outcome, Table};
 
 const TURN: Duration = Duration::from_millis(50);
 const SETTLE_S: f64 = 0.4;
-/// A load with a fixed rate needs longer to reach all partitions.
-const FIXED_RATE_SETTLE_S: f64 = 1.2;
-/// A side that takes less than this share of a fixed rate has fallen behind.
-const RATE_SHARE_MIN: f64 = 0.9;
+/// The limits of the unmeasured time of a load with a fixed rate.
+const FIXED_RATE_SETTLE_MIN: Duration = Duration::from_secs(4);
+const FIXED_RATE_SETTLE_MAX: Duration = Duration::from_secs(30);
+/// A side that is further from a fixed rate than this share is falling behind, or catching up.
+const RATE_ERROR_MAX: f64 = 0.1;
 /// The name under which the geometric mean of all loads is printed and bounded.
 const MEAN: &str = "mean";
 /// Brokers count as quiet if they write less than this in two turns' time.
@@ -141,17 +142,20 @@ fn measure<const N: usize>(
     let start = |(build, port)| Loaded::start(build, shape, flags, options.setup, folder, port);
     let mut sides = builds.into_iter().zip(PORTS).map(start).collect::<Result<Vec<_>>>()?;
     let rate = shape.rate(options.setup.nodes);
-    let settle_s = if rate.is_some() { FIXED_RATE_SETTLE_S } else { SETTLE_S };
     let play = |sides: &mut [Loaded], seconds, segments| match shape.has_retention {
         true => alternate_until_written(sides, seconds, shape.records_in(segments) as f64),
         false => alternate(sides, seconds, || Ok(disk::free_bytes(folder)? > space * SPACE_SHARE_MIN)),
     };
     // Each shard fills a new journal with zeros after its first writes. More shards need longer to get there.
-    for _ in 0..=(options.setup.shards * u32::from(options.setup.nodes)).ilog2() {
-        play(&mut sides, settle_s, 0)?;
-        sides.iter().filter(|_| rate.is_none()).try_for_each(await_quiet)?;
+    if rate.is_some() {
+        await_journals(&mut sides)?;
+    } else {
+        for _ in 0..=(options.setup.shards * u32::from(options.setup.nodes)).ilog2() {
+            play(&mut sides, SETTLE_S, 0)?;
+            sides.iter().try_for_each(await_quiet)?;
+        }
     }
-    play(&mut sides, settle_s, FILL_SEGMENTS)?;
+    play(&mut sides, SETTLE_S, FILL_SEGMENTS)?;
 
     let begin = |side: &Loaded| options.counts.then(|| Counting::start(&side.cluster)).transpose();
     let counting = sides.iter().map(begin).collect::<Result<Vec<_>>>()?;
@@ -163,9 +167,9 @@ fn measure<const N: usize>(
     }
     let mut outcomes = std::array::from_fn(|_| Outcome::default());
     for (index, (work, counting)) in work_since(&mut sides, &before)?.into_iter().zip(counting).enumerate() {
-        if rate.is_some_and(|rate| work.records < rate as f64 * work.seconds * RATE_SHARE_MIN) {
+        if rate.is_some_and(|rate| (work.records / work.seconds / rate as f64 - 1.0).abs() > RATE_ERROR_MAX) {
             eprintln!(
-                "{}: a side fell behind the fixed rate, so this round measures an overloaded machine",
+                "{}: a side did not keep the fixed rate, so this round measures an overloaded machine",
                 shape.name
             );
         }
@@ -181,6 +185,23 @@ fn totals(sides: &mut [Loaded]) -> Result<Vec<Work>> {
 
 fn work_since(sides: &mut [Loaded], before: &[Work]) -> Result<Vec<Work>> {
     sides.iter_mut().zip(before).map(|(side, before)| side.work()?.since(before)).collect()
+}
+
+/// A load with a fixed rate never lets the brokers get quiet, so this waits until no more journals appear. A shard with
+/// half of another's writes needs twice the time to begin its journal.
+fn await_journals(sides: &mut [Loaded]) -> Result<()> {
+    let started = Instant::now();
+    let mut files = 0;
+    let mut last_change = Duration::ZERO;
+    while started.elapsed() < last_change.mul_f64(2.2).clamp(FIXED_RATE_SETTLE_MIN, FIXED_RATE_SETTLE_MAX) {
+        sides.iter_mut().try_for_each(|side| side.turn(TURN))?;
+        let found: usize = sides.iter().map(Loaded::journal_files).sum();
+        if found != files {
+            files = found;
+            last_change = started.elapsed();
+        }
+    }
+    Ok(())
 }
 
 /// Gives up silently: a build that never stops writing is measured with those writes.
