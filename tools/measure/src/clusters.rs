@@ -73,6 +73,12 @@ pub(crate) fn kill(cluster: &mut Cluster) {
     let _still_open = poll(Duration::from_secs(5), PAUSE, "the ports are closed", is_closed);
 }
 
+/// A shard creates its journal after its first small writes, and fills it with zeros. No measured time may include that.
+pub(crate) fn journal_files(cluster: &Cluster) -> usize {
+    let of_node = |node| fs::read_dir(cluster.folder().join(format!("data-{node}/journal")));
+    (1..=cluster.brokers.len()).flat_map(of_node).flatten().count()
+}
+
 /// What all brokers of a cluster have used.
 pub(crate) struct Usage {
     pub cpu_seconds: f64,

@@ -22,7 +22,7 @@ use anyhow::{Context, Result, ensure};
 use clap::Args;
 use project::build::{self, BENCH};
 
-use crate::clusters::{Build, Usage};
+use crate::clusters::{Build, Usage, journal_files};
 use crate::counts::Counting;
 use crate::disk;
 use crate::loaded::{Loaded, PORTS, Setup, Work};
@@ -195,7 +195,7 @@ fn await_journals(sides: &mut [Loaded]) -> Result<()> {
     let mut last_change = Duration::ZERO;
     while started.elapsed() < last_change.mul_f64(2.2).clamp(FIXED_RATE_SETTLE_MIN, FIXED_RATE_SETTLE_MAX) {
         sides.iter_mut().try_for_each(|side| side.turn(TURN))?;
-        let found: usize = sides.iter().map(Loaded::journal_files).sum();
+        let found: usize = sides.iter().map(|side| journal_files(&side.cluster)).sum();
         if found != files {
             files = found;
             last_change = started.elapsed();

@@ -126,11 +126,6 @@ impl Loaded {
         interrupt::check()
     }
 
-    pub(crate) fn journal_files(&self) -> usize {
-        let of_node = |node| std::fs::read_dir(self.cluster.folder().join(format!("data-{node}/journal")));
-        (1..=self.cluster.brokers.len()).flat_map(of_node).flatten().count()
-    }
-
     /// Fails if a process has ended, or a record has failed.
     pub(crate) fn work(&mut self) -> Result<Work> {
         for broker in &mut self.cluster.brokers {

@@ -45,7 +45,7 @@ pub(crate) struct Changes {
     /// Scales the size of backlogs and of long tests [default: 100].
     #[arg(long, value_parser = value_parser!(u32).range(1..=1000))]
     pub percent: Option<u32>,
-    /// Longest warm-up of Kafka for each row [default: 300].
+    /// Longest warm-up of a side for each row [default: 300].
     #[arg(long, value_name = "SECONDS")]
     pub warm_up_max: Option<u32>,
     /// Sides beside Chronik. `chronik` alone leaves all others out.

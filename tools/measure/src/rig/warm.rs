@@ -1,4 +1,5 @@
 //! The unmeasured turns of a row. Apache Kafka gets many, because its JVM needs minutes to compile the hot paths.
+//! Chronik gets turns until one of them creates no journal.
 //!
 //! Why Kafka's CPU time for a record is watched: unlike its rate, it also improves under a load with a fixed rate.
 //! Why groups of turns are compared: a single turn varies more than the JVM gains in it.
@@ -10,6 +11,7 @@ use anyhow::{Result, ensure};
 use project::install::kafka;
 
 use super::{Brokers, Rig, report, served_by};
+use crate::clusters::journal_files;
 use crate::turns::{CPU_EACH, Side, Turn};
 
 /// Kafka is warm when this many turns together save at most [`GAIN_MAX`] against the same number before them.
@@ -30,17 +32,21 @@ impl Rig<'_> {
             let started = Instant::now();
             let mut costs = Vec::new();
             let last = loop {
+                let journals = journal_files(&self.running.of(side)?.cluster);
                 // A cold Kafka may fail records, so a failed turn does not end its warm-up.
                 let last = report(self.row, "warm-up", side, turn(self.running.of(side)?));
                 costs.extend(last.get(CPU_EACH));
                 let seconds = started.elapsed().as_secs();
-                let is_warm = has_levelled(&costs) && (self.running.is_kafka_warm || seconds >= FIRST_SECONDS_MIN);
-                if !is_kafka || is_warm || seconds >= seconds_max {
+                let is_warm = match is_kafka {
+                    true => has_levelled(&costs) && (self.running.is_kafka_warm || seconds >= FIRST_SECONDS_MIN),
+                    false => journal_files(&self.running.of(side)?.cluster) == journals,
+                };
+                if is_warm || seconds >= seconds_max {
                     is_capped |= is_kafka && !is_warm;
                     break last;
                 }
                 let brokers = &mut self.running.of(side)?.cluster.brokers;
-                ensure!(brokers.iter_mut().all(|broker| broker.is_running()), "Kafka has ended");
+                ensure!(brokers.iter_mut().all(|broker| broker.is_running()), "a broker has ended");
             };
             ensure!(!last.0.is_empty(), "the warm-up of {} has failed", side.name());
             last_turns.insert(side, last);

@@ -39,7 +39,7 @@ pub(crate) fn measure(rig: &mut Rig, shape: &Shape) -> Result<Turns> {
         })
     };
     // A load at full speed could fill the disk before its rate is known.
-    let warm_s = if shape.rates.is_some() { row.seconds.into() } else { 1.0 };
+    let warm_s = if shape.rates.is_some() { 5.0 } else { 1.0 };
     let warm = rig.warm(|brokers| on_new_topic(brokers, &|topic| Ok(topic.measure(warm_s)?.0)))?;
     let rate = |side: &Side| warm[side].get(RATE).unwrap_or_default();
     let bytes_per_s = warm.keys().map(rate).fold(0.0, f64::max) * shape.record_bytes as f64;
