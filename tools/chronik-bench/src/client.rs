@@ -5,7 +5,7 @@
 
 mod connection;
 pub(crate) mod consumer;
-mod java_like;
+pub(crate) mod java_like;
 pub(crate) mod librdkafka;
 mod raw;
 mod source;
@@ -75,7 +75,7 @@ fn count_unsent(load: &Load, recorder: &SharedRecorder) {
     if let Load::Open(open) = load {
         let mut recorder = recorder.lock();
         let now_ns = now_ns();
-        open.clone().unsent().for_each(|due_ns| recorder.on_unsent(due_ns, now_ns));
+        open.clone().unsent().for_each(|(due_ns, count)| recorder.on_unsent(due_ns, now_ns, count));
     }
 }
 

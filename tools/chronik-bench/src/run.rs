@@ -17,8 +17,8 @@ use std::thread::ScopedJoinHandle;
 
 use anyhow::{Result, anyhow};
 
-use crate::client::Plan;
 use crate::client::librdkafka::BATCH_BYTES_DEFAULT;
+use crate::client::{Plan, java_like};
 use crate::figures::{Figures, Recorder};
 use crate::load::Window;
 use crate::options::{ClientKind, JAVA_BATCH_BYTES, JAVA_IN_FLIGHT, Mode, Options};
@@ -38,12 +38,11 @@ pub(crate) fn run(options: &Options) -> Result<(Options, Figures)> {
     // A run that was refused deletes no topic that it has found.
     let doomed = if options.delete_topic && prepared.is_ok() { options.topic_names() } else { created };
     let outcome = prepared.and_then(|topics| measure(&options, topics));
-    if options.delete_topic {
-        topic::delete(&options, &doomed)?;
-    } else if options.temporary_topic
+    // A failed deletion must not cost the figures, nor hide why the run has failed.
+    if (options.delete_topic || options.temporary_topic)
         && let Err(error) = topic::delete(&options, &doomed)
     {
-        eprintln!("chronik-bench: delete the temporary topic {} yourself: {error:#}", options.topic);
+        eprintln!("chronik-bench: delete the topic {} yourself: {error:#}", options.topic);
     }
     outcome
 }
@@ -67,8 +66,9 @@ fn in_effect(options: &Options, topics: &Topics) -> Options {
     let is_java_like = options.client == ClientKind::JavaLike;
     let batch_bytes = if is_java_like { JAVA_BATCH_BYTES } else { BATCH_BYTES_DEFAULT };
     let limits_requests = builds_batches && (is_java_like || options.idempotence);
+    let outstanding_max = if is_java_like { java_like::outstanding_max(options) } else { u64::MAX };
     Options {
-        concurrency: (options.rate.is_none() && !is_consume).then(|| options.concurrency()),
+        concurrency: (options.rate.is_none() && !is_consume).then(|| options.concurrency().min(outstanding_max)),
         warm_up: Some(options.warm_up()),
         threads: if is_consume { options.threads.min(topics.partitions()) } else { options.threads },
         producers: builds_batches.then(|| options.producers()),

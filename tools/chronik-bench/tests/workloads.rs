@@ -101,6 +101,8 @@ fn a_topic_has_the_settings_of_the_report_or_the_run_is_refused() {
     let swept = rig.run("--topic kept --records 10 --sweep partitions=1,3").unwrap();
     assert_eq!([&swept[0]["config"]["partitions"], &swept[1]["config"]["partitions"]], [1, 3]);
     assert_eq!(rig.run("--topic kept --mode consume --client java-like").unwrap()[0]["messages"], 20);
+    let large = rig.run("--workload max-rate --mode produce --message-size 500kB --records 1").unwrap();
+    assert_eq!(large[0]["config"]["concurrency"], 268);
 
     let mut bench = rig.start("--rate 100 --sweep records=10,100000 --topic brief --delete-topic --html page.html");
     await_line(&mut bench, "--records=100000");

@@ -14,7 +14,7 @@ mod produce;
 mod session;
 
 pub(super) use consume::Reader;
-pub(crate) use produce::Producers;
+pub(crate) use produce::{Producers, outstanding_max};
 
 /// Java's `retry.backoff.ms`.
 const BACKOFF_NS: u64 = 100_000_000;

@@ -121,11 +121,11 @@ impl Recorder {
         }
     }
 
-    /// Counts a record that was due in the window and never sent. It waited at least until `now_ns`.
-    pub(crate) fn on_unsent(&mut self, due_ns: u64, now_ns: u64) {
-        self.unsent += 1;
-        self.latency.record(now_ns.saturating_sub(due_ns), 1);
-        self.send_late.record(now_ns.saturating_sub(due_ns), 1);
+    /// Counts records that were due in the window and never sent. They waited at least until `now_ns`.
+    pub(crate) fn on_unsent(&mut self, due_ns: u64, now_ns: u64, count: u64) {
+        self.unsent += count;
+        self.latency.record(now_ns.saturating_sub(due_ns), count);
+        self.send_late.record(now_ns.saturating_sub(due_ns), count);
     }
 
     pub(crate) fn on_probe(&mut self, sent_ns: u64, now_ns: u64) {
@@ -228,7 +228,7 @@ mod tests {
     #[test]
     fn unsent_records_count_in_the_latency_but_not_in_the_rate() {
         let mut recorder = Recorder::new(WINDOW);
-        recorder.on_unsent(SECOND, 3 * SECOND);
+        recorder.on_unsent(SECOND, 3 * SECOND, 1);
         assert_eq!((recorder.unsent, recorder.latency.count(), recorder.all_counts.messages), (1, 1, 0));
     }
 

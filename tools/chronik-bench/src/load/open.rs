@@ -10,6 +10,8 @@ use super::{Step, Window};
 
 /// How long after the window closes an overdue record may still be sent. Any records left then count as unsent.
 const LATE_NS_MAX: u64 = 1_000_000_000;
+/// This share of the remaining unsent records gets one due time, because there may be billions of them.
+const UNSENT_SHARE: f64 = 1e-4;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Open {
@@ -54,15 +56,21 @@ impl Open {
         Step::Send { due_ns }
     }
 
-    /// The due times of the measured records that were never sent. To be called when the window is over.
-    pub(crate) fn unsent(mut self) -> impl Iterator<Item = u64> {
+    /// The due times and counts of the measured records that were never sent. To be called when the window is over.
+    pub(crate) fn unsent(mut self) -> impl Iterator<Item = (u64, u64)> {
         let window = self.window;
         std::iter::from_fn(move || {
             let due_ns = self.due_ns();
-            self.sent += 1;
-            (due_ns < window.until_ns && window.until_ns != u64::MAX).then_some(due_ns)
+            if due_ns >= window.until_ns || window.until_ns == u64::MAX {
+                return None;
+            }
+            let edge_ns = if due_ns < window.from_ns { window.from_ns } else { window.until_ns };
+            let records_to_edge = (edge_ns - due_ns) as f64 / 1e9 * self.records_per_s;
+            let count = (records_to_edge * UNSENT_SHARE).max(1.0) as u64;
+            self.sent += count;
+            Some((due_ns, count))
         })
-        .filter(move |due_ns| window.contains(*due_ns))
+        .filter(move |(due_ns, _)| window.contains(*due_ns))
     }
 }
 
@@ -72,6 +80,12 @@ mod tests {
 
     const SECOND: u64 = 1_000_000_000;
     const WINDOW: Window = Window { start_ns: 0, from_ns: SECOND, until_ns: 3 * SECOND };
+
+    #[test]
+    fn billions_of_unsent_records_are_counted_in_few_steps() {
+        let unsent = Open::new(5e8, 0, 1, WINDOW, u64::MAX).unsent().take(200_000);
+        assert_eq!(unsent.map(|(_, count)| count).sum::<u64>(), 1_000_000_000);
+    }
 
     #[test]
     fn the_schedule_does_not_drift() {
@@ -102,7 +116,7 @@ mod tests {
             assert!(matches!(open.step(2 * SECOND + SECOND / 2, 1), Step::Send { .. }));
         }
         assert_eq!(open.step(3 * SECOND + LATE_NS_MAX, 1), Step::Done);
-        let unsent: Vec<u64> = open.unsent().collect();
+        let unsent: Vec<u64> = open.unsent().map(|(due_ns, _)| due_ns).collect();
         assert_eq!(unsent, [2_500_000_000, 2_600_000_000, 2_700_000_000, 2_800_000_000, 2_900_000_000]);
     }
 

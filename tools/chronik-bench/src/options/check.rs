@@ -48,10 +48,14 @@ impl Options {
         let is_raw = self.client == ClientKind::Raw;
         let moves_records = self.produces() || self.mode == Mode::Consume;
         only_if!(self.produces(), "a mode that produces":
-            rate, producers, audit, compressibility, payload_file, keys, partitioner, acks, linger_ms, batch_bytes,
-            compression, idempotence, in_flight, seed, backlog, connections, batch_records, partitions_per_request, probe);
+            rate, producers, audit, backlog, connections, batch_records, partitions_per_request, probe);
+        // In `--sweep mode=produce,consume`, these flags shape the records that the second step reads.
+        let reads_earlier_step = self.mode == Mode::Consume && self.is_swept("mode");
+        only_if!(self.produces() || reads_earlier_step, "a mode that produces":
+            compressibility, payload_file, keys, partitioner, acks, linger_ms, batch_bytes, compression, idempotence,
+            in_flight, seed);
         only_if!(moves_records, "a mode that produces or consumes": threads, message_size);
-        only_if!(self.mode != Mode::Consume, "another mode than consume": concurrency);
+        only_if!(self.mode != Mode::Consume || reads_earlier_step, "another mode than consume": concurrency);
         only_if!(is_raw, "--client raw": connections, batch_records, partitions_per_request, probe);
         only_if!(!is_raw, "another client than raw, which encodes its batches once (see --batch-records)":
             producers, topics, keys, partitioner, linger_ms, batch_bytes, compression, idempotence);

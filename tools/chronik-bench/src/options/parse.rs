@@ -31,7 +31,7 @@ impl Options {
         Ok(options)
     }
 
-    fn is_swept(&self, flag: &str) -> bool {
+    pub(super) fn is_swept(&self, flag: &str) -> bool {
         self.study.sweep.iter().any(|sweep| sweep.flag == flag)
     }
 
@@ -126,7 +126,8 @@ impl Arguments {
             let one = command.get_arguments().filter(|it| it.get_long() == Some(one));
             one.flat_map(|it| command.get_arg_conflicts_with(it)).any(|it| it.get_long() == Some(other))
         };
-        self.flags.iter().any(|given| forbids(given, flag) || forbids(flag, given))
+        let is_other_end = flag == "records" && self.flags.contains("duration");
+        is_other_end || self.flags.iter().any(|given| forbids(given, flag) || forbids(flag, given))
     }
 }
 

@@ -56,6 +56,11 @@ pub(crate) fn role(name: &str) -> Role {
     }
 }
 
+/// Whether a property can load a library, run a command, or change how and where a login is sent.
+pub(super) fn needs_trust(name: &str) -> bool {
+    name.split('.').any(|word| ["plugin", "security", "ssl", "sasl", "https"].contains(&word))
+}
+
 /// The flag that a property stands for, and the argument that sets it.
 pub(super) fn as_flag(property: &Pair) -> Option<(&'static str, String)> {
     let Role::Flag(flag) = role(&property.name) else { return None };

@@ -27,6 +27,18 @@ fn the_documented_command_line_works_as_written() {
 }
 
 #[test]
+fn a_sweep_that_writes_and_then_reads_takes_the_flags_of_producers() {
+    parse("--sweep mode=produce,consume --compression lz4 --concurrency 9 --mode=consume").unwrap();
+}
+
+#[test]
+fn a_duration_overrides_the_records_of_a_workload() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, "records = 5").unwrap();
+    assert_eq!(parse(&format!("--workload {} --duration 30s", file.path().display())).unwrap().records, None);
+}
+
+#[test]
 fn a_flag_that_would_do_nothing_is_refused() {
     for wrong in [
         "--probe",
@@ -175,6 +187,8 @@ fn a_bad_workload_gets_an_error_with_its_line() {
         ("bootstrap-server = 'a:1'", "line 3: bootstrap-server is no part of a load"),
         ("profile = 'production'", "line 3: profile is no part of a load"),
         ("delete-topic = true", "line 3: delete-topic is no part of a load"),
+        ("[property]\nplugin.library.paths = 'a.so'", "line 4: plugin.library.paths is no part of a load"),
+        ("property = ['security.protocol=plaintext']", "line 3: security.protocol is no part of a load"),
         ("json = 'a'", "line 3: json is no part of a load"),
     ] {
         let error = parse_file(format!("# A comment\nseed = 2\n{rest}")).unwrap_err().to_string();

@@ -1,7 +1,7 @@
 //! A workload: a TOML file whose keys are flags. Those in `benches/` are built in.
 //!
-//! Invariants: a workload describes a load and nothing else. It cannot choose a cluster, write a file or delete a topic
-//!   that exists, so a file from a colleague is safe to try. It must be valid without any flag.
+//! Invariants: a workload describes a load and nothing else. It cannot choose a cluster, run code, write a file or delete
+//!   a topic that exists, so a file from a colleague is safe to try. It must be valid without any flag.
 
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -15,7 +15,7 @@ use clap::{Arg, Args, Command, CommandFactory};
 use toml::{Spanned, Value};
 
 use super::parse::Arguments;
-use super::{Options, Study, properties};
+use super::{Options, Pair, Study, properties};
 
 macro_rules! from_benches {
     ($($name:literal),+) => { &[$(($name, include_str!(concat!("../../../../benches/", $name, ".toml")))),+] };
@@ -144,6 +144,10 @@ impl Workload {
         let further = name_in_table.and_then(|name| self.text.lines().skip(line - 1).position(|it| is_entry(it, name)));
         let line = line + further.unwrap_or(0);
         let options = parse([&argument]).map_err(|error| self.error_at(line, format!("{flag}: {error}")))?;
+        if let Some(Pair { name, .. }) = options.property.first().filter(|it| properties::needs_trust(&it.name)) {
+            let reason = format!("{name} is no part of a load: give it with --property on the command line");
+            return Err(self.error_at(line, reason));
+        }
         let (flag, argument) = options.property.first().and_then(properties::as_flag).unwrap_or((flag, argument));
         Ok(Setting { flag: flag.to_owned(), argument, line })
     }

@@ -18,6 +18,7 @@ use crate::options::values::MESSAGE_BYTES_MAX;
 
 /// All values are kept in memory.
 const BYTES_MAX: u64 = 256 << 20;
+const LINES_MAX: usize = 1_000_000;
 
 /// The files that were read, so that all steps of a sweep share one copy, even if it came from a pipe.
 static FILES: Mutex<Vec<PayloadFile>> = Mutex::new(Vec::new());
@@ -98,7 +99,9 @@ fn lines(mut bytes: Vec<u8>) -> Result<Vec<Vec<u8>>> {
     }
     ensure!(!bytes.contains(&0), "it is not text; for binary values, name a folder with one in each file");
     let lines = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes).split(|byte| b"\r\n".contains(byte));
-    Ok(lines.filter(|line| !line.trim_ascii().is_empty()).map(<[u8]>::to_vec).collect())
+    let lines = lines.filter(|line| !line.trim_ascii().is_empty());
+    ensure!(lines.clone().nth(LINES_MAX).is_none(), "it has more than {LINES_MAX} lines; give a sample");
+    Ok(lines.map(<[u8]>::to_vec).collect())
 }
 
 impl fmt::Debug for PayloadFile {

@@ -74,4 +74,6 @@ fn a_file_has_a_value_on_each_line_and_a_folder_one_in_each_file() {
     assert_eq!(parse(&format!("--payload-file {path}/b --rate 4kB/s")).unwrap().rate(), Some(1000.0));
     assert_eq!(payloads(&format!("--payload-file {path}")).body(0), b"\0\n\0");
     assert!(parse(&format!("--payload-file {path}/a")).unwrap_err().to_string().contains("name a folder"));
+    std::fs::write(folder.path().join("c"), "1\n".repeat(1_000_001)).unwrap();
+    assert!(parse(&format!("--payload-file {path}/c")).unwrap_err().to_string().contains("give a sample"));
 }

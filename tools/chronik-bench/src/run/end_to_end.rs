@@ -20,8 +20,9 @@ use crate::payload::Identity;
 use crate::traffic::Traffic;
 use crate::{group, interrupt, wait};
 
-/// Once sending has finished, the missing records count as lost if no record arrives for this long.
-const STALL_MAX: Duration = Duration::from_secs(10);
+/// Once sending has finished, the missing records count as lost if none arrives for `--timeout` and this long.
+/// A consumer may need that time to give up on a frozen leader, or to sit out a quota.
+const STALL_GRACE: Duration = Duration::from_secs(10);
 /// Time that the consumers get to send their first fetches before anything is produced.
 const FIRST_FETCH_TIME: Duration = Duration::from_millis(500);
 const LOOK_PAUSE: Duration = Duration::from_millis(5);
@@ -114,7 +115,7 @@ impl Receivers {
     pub(super) fn await_records(&self, acknowledged: u64) -> Result<u64> {
         let mut missing = u64::MAX;
         let mut progressed_at = Instant::now();
-        while missing > 0 && progressed_at.elapsed() < STALL_MAX {
+        while missing > 0 && progressed_at.elapsed() < self.shared.plan.options.timeout + STALL_GRACE {
             interrupt::check()?;
             thread::sleep(LOOK_PAUSE);
             let received =

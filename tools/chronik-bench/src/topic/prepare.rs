@@ -33,9 +33,7 @@ pub(crate) fn prepare(options: &Options, created: &mut Vec<String>) -> Result<To
     let names = options.topic_names();
     let mut wire = bootstrap(options)?;
     let missing = missing(&mut wire, &names).map_err(|error| explain(error, options))?;
-    if let Some(name) = names.iter().find(|name| !missing.contains(name)) {
-        confirm_deletion(name, options)?;
-    }
+    confirm_deletion(&Vec::from_iter(names.iter().filter(|name| !missing.contains(name))), options)?;
     let auto_create = !wire.versions().contains_key(&(ApiKey::CreateTopics as i16));
     if let Some(name) = missing.first() {
         ensure!(options.mode != Mode::Consume, "topic {name} does not exist: nothing to consume");
@@ -65,14 +63,16 @@ fn missing(wire: &mut Wire, names: &[String]) -> Result<Vec<String>> {
 }
 
 /// Scripts rely on `--delete-topic` without a question, so they get only a warning.
-fn confirm_deletion(existing: &str, options: &Options) -> Result<()> {
-    if !options.delete_topic || options.topic == TOPIC_DEFAULT {
+fn confirm_deletion(existing: &[&String], options: &Options) -> Result<()> {
+    if existing.is_empty() || !options.delete_topic || options.topic == TOPIC_DEFAULT {
         return Ok(());
     }
     let servers = &options.bootstrap_servers;
-    eprintln!(
-        "chronik-bench: topic {existing} exists on {servers}, and --delete-topic deletes it with all its records"
-    );
+    for name in existing {
+        eprintln!(
+            "chronik-bench: topic {name} exists on {servers}, and --delete-topic deletes it with all its records"
+        );
+    }
     if io::stdin().is_terminal() && io::stderr().is_terminal() {
         eprint!("Go ahead? [y/N] ");
         let mut answer = String::new();
@@ -137,7 +137,9 @@ pub(crate) fn delete(options: &Options, names: &[String]) -> Result<()> {
     let request = requests::delete_topic(first).with_topic_names(names.iter().map(|it| topic_name(it)).collect());
     for result in wire.call(&request, DELETE_VERSION_MAX)?.responses {
         let name = result.name.unwrap_or_default();
-        ensure!(result.error_code == 0, "cannot delete topic {}: {}", name.as_str(), error_name(result.error_code));
+        // Another load generator may have deleted a shared topic first.
+        let is_gone = [0, ResponseError::UnknownTopicOrPartition.code()].contains(&result.error_code);
+        ensure!(is_gone, "cannot delete topic {}: {}", name.as_str(), error_name(result.error_code));
     }
     // The next run asks the bootstrap server, which may learn of the deletion later than the controller.
     let mut wire = bootstrap(options)?;

@@ -19,6 +19,7 @@ use crate::clock::now_ns;
 use crate::topic::{self, Topics};
 
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
+const SUSPICION_NS: u64 = 60_000_000_000;
 
 pub(super) struct Brokers {
     plan: Arc<Plan>,
@@ -28,6 +29,7 @@ pub(super) struct Brokers {
     lookups: usize,
     next_lookup_ns: u64,
     next_connect_ns: BTreeMap<i32, u64>,
+    suspected_until_ns: BTreeMap<i32, u64>,
 }
 
 impl Brokers {
@@ -39,6 +41,7 @@ impl Brokers {
             lookups: 0,
             next_lookup_ns: 0,
             next_connect_ns: BTreeMap::new(),
+            suspected_until_ns: BTreeMap::new(),
         }
     }
 
@@ -52,12 +55,21 @@ impl Brokers {
         wire::agreed_version(&self.versions, R::KEY, R::VERSIONS.min, max)
     }
 
-    /// A blocking connection to the next broker in turn.
+    /// Keeps lookups away from a broker that has failed. If it is frozen, each would hold up the healthy partitions.
+    pub(super) fn suspect(&mut self, broker: i32) {
+        self.suspected_until_ns.insert(broker, now_ns() + SUSPICION_NS);
+    }
+
+    /// A blocking connection to the next broker in turn that is not suspected, or else to the one that failed first.
     pub(super) fn any(&mut self) -> Result<Wire> {
         self.lookups += 1;
+        self.suspected_until_ns.retain(|_, until_ns| *until_ns > now_ns());
         let known = &self.topics.brokers;
-        let address = known.values().nth(self.lookups % known.len()).context("no broker is known")?;
-        Wire::greet_within(address, ANSWER_TIME_MAX, CLIENT_ID, &self.plan.options.login())
+        let in_turn = known.iter().cycle().skip(self.lookups % known.len()).take(known.len());
+        let (&id, address) =
+            in_turn.min_by_key(|(id, _)| self.suspected_until_ns.get(id)).context("no broker is known")?;
+        let wire = Wire::greet_within(address, ANSWER_TIME_MAX, CLIENT_ID, &self.plan.options.login());
+        wire.inspect_err(|_| self.suspect(id))
     }
 
     /// Looks the leaders up again, unless it has just done so.

@@ -125,7 +125,8 @@ impl Reader {
             }
             connection.write().is_err() || connection.is_overdue(now_ns, STALL_MAX)
         };
-        for (_, leader) in Vec::from_iter(self.leaders.extract_if(.., is_broken)) {
+        for (id, leader) in Vec::from_iter(self.leaders.extract_if(.., is_broken)) {
+            self.brokers.suspect(id);
             self.place_later(leader.session.partitions());
         }
     }

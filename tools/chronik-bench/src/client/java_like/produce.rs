@@ -13,11 +13,12 @@ use self::producer::Producer;
 use super::brokers::Brokers;
 use crate::audit::Ledger;
 use crate::client::connection::SCRATCH_BYTES;
-use crate::client::source::Record;
+use crate::client::source::{RECORD_OVERHEAD_BYTES, Record};
 use crate::client::{Finished, Plan, bootstrap, count_unsent};
 use crate::clock::now_ns;
 use crate::figures::SharedRecorder;
 use crate::load::{Load, Step};
+use crate::options::Options;
 use crate::traffic::Traffic;
 use crate::{interrupt, sys};
 
@@ -26,6 +27,12 @@ const BUFFER_BYTES_MAX: usize = 128 << 20;
 /// At most this many records are appended before the sockets are served again.
 const BURST: usize = 512;
 const WAIT_NS_MAX: u64 = 20_000_000;
+
+/// The most records of a closed loop that fit into the threads' buffers.
+pub(crate) fn outstanding_max(options: &Options) -> u64 {
+    let record_bytes = options.mean_value_bytes() as usize + RECORD_OVERHEAD_BYTES;
+    (BUFFER_BYTES_MAX / record_bytes) as u64 * u64::from(options.threads)
+}
 
 pub(crate) struct Producers {
     producers: Vec<Producer>,

@@ -193,7 +193,7 @@ impl Sending<'_> {
                 }
                 Err(RDKafkaErrorCode::QueueFull) => {
                     if window.contains(due_ns) {
-                        self.recorder.lock().on_unsent(due_ns, now_ns());
+                        self.recorder.lock().on_unsent(due_ns, now_ns(), 1);
                     }
                     return;
                 }

@@ -4,6 +4,7 @@
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use anyhow::{Result, bail};
 use kafka_client::requests::topic_name;
@@ -29,6 +30,8 @@ use crate::wait;
 /// Later versions name topics by their ids.
 const PRODUCE_VERSION_MAX: i16 = 11;
 const INIT_VERSION_MAX: i16 = 4;
+/// Java's `request.timeout.ms`. A longer `--timeout` leaves time to retry at the successor of a silent leader.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The base offset of a batch, or why it has none.
 type Outcome = Result<i64, ResponseError>;
@@ -82,10 +85,10 @@ impl Producer {
             let batches = self.accumulator.drain(leader);
             self.send(leader, batches, shared, recorder);
         }
-        let timeout = shared.plan.options.timeout;
+        let timeout = shared.plan.options.timeout.min(REQUEST_TIMEOUT);
         let is_broken = |_: &i32, it: &mut Connection<_>| it.write().is_err() || it.is_overdue(now_ns, timeout);
-        for (_, connection) in Vec::from_iter(self.connections.extract_if(.., is_broken)) {
-            self.on_lost(connection, shared, recorder);
+        for (broker, connection) in Vec::from_iter(self.connections.extract_if(.., is_broken)) {
+            self.on_lost(broker, connection, shared, recorder);
         }
         self.next_request(&shared.plan).map_or(u64::MAX, |(_, ready_ns)| ready_ns)
     }
@@ -111,7 +114,7 @@ impl Producer {
             |(name, batches)| TopicProduceData::default().with_name(topic_name(name)).with_partition_data(batches);
         let request = ProduceRequest::default()
             .with_acks(options.acks.code())
-            .with_timeout_ms(options.timeout.as_millis().try_into().unwrap_or(i32::MAX))
+            .with_timeout_ms(options.timeout.min(REQUEST_TIMEOUT).as_millis() as i32)
             .with_topic_data(topics.into_iter().map(topic).collect());
         shared.traffic.batches += batches.len() as u64;
         shared.traffic.records += batches.iter().map(|batch| batch.records.len() as u64).sum::<u64>();
@@ -130,7 +133,7 @@ impl Producer {
         if self.take_answers(&mut connection, shared, recorder).and(read).is_ok() {
             self.connections.insert(broker, connection);
         } else {
-            self.on_lost(connection, shared, recorder);
+            self.on_lost(broker, connection, shared, recorder);
         }
     }
 
@@ -153,7 +156,14 @@ impl Producer {
         Ok(())
     }
 
-    fn on_lost(&mut self, connection: Connection<Vec<Batch>>, shared: &mut Shared, recorder: &SharedRecorder) {
+    fn on_lost(
+        &mut self,
+        broker: i32,
+        connection: Connection<Vec<Batch>>,
+        shared: &mut Shared,
+        recorder: &SharedRecorder,
+    ) {
+        shared.brokers.suspect(broker);
         for request in connection.in_flight {
             self.on_unanswered(request.kind, shared, recorder);
         }
@@ -169,7 +179,12 @@ impl Producer {
         let options = &shared.plan.options;
         let now_ns = now_ns();
         let count = batch.records.len() as u64;
+        let has_time = now_ns - batch.created_ns < nanoseconds(options.timeout);
         match outcome {
+            Ok(_) if !has_time => {
+                self.accumulator.on_acknowledged(&batch);
+                recorder.lock().on_failure("MessageTimedOut", count);
+            }
             Ok(base_offset) => {
                 self.accumulator.on_acknowledged(&batch);
                 let mut recorder = recorder.lock();
@@ -185,7 +200,6 @@ impl Producer {
                 let is_out_of_sequence =
                     matches!(error, ResponseError::OutOfOrderSequenceNumber | ResponseError::UnknownProducerId);
                 let follows_failure = is_out_of_sequence && self.accumulator.is_parked(batch.partition);
-                let has_time = now_ns - batch.created_ns < nanoseconds(options.timeout);
                 if has_time && (error.is_retriable() || follows_failure) {
                     return self.accumulator.retry(batch, now_ns);
                 }
