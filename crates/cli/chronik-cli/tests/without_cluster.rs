@@ -57,6 +57,8 @@ fn a_bug_report_keeps_a_log_without_its_secrets_and_lists_what_it_lacks() {
         "+ chronik-server --set ssl.key.password=hush",
         "https://ann:hush@store",
         "-----BEGIN PRIVATE KEY-----\nhush\n-----END PRIVATE KEY-----",
+        "a key without its end: -----BEGIN PRIVATE KEY-----",
+        &format!("start.sh[7]: {}", "hush+/0A".repeat(8)),
         "FATAL chronik::server: last \x1b words",
     ];
     fs::write(folder.path().join("log"), log.join("\n")).unwrap();

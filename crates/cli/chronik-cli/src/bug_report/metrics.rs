@@ -20,7 +20,7 @@ const SILENCE_MAX: Duration = Duration::from_secs(10);
 
 /// `printed` is the output of `--print-config`.
 pub(super) fn fetch(printed: &str, common: &Common) -> Content {
-    let address = admin_address(printed).ok_or("the broker has no admin listener")?;
+    let address = admin_address(printed).ok_or("the settings name no fixed admin port: save /metrics yourself")?;
     let mut outcome = get(address, "", &Settings::default());
     if outcome.as_ref().is_err_and(|why| why.to_string().contains("https://")) {
         // The certificate is for one of the names that clients use.
