@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use auth::settings::Secret;
 use kafka_client::Client;
 use kafka_client::cluster::SILENT_WAIT_MAX;
-use operator::table::printable;
+use operator::table::{printable, printable_json};
 use operator::{Common, Outcome, Verdict, note};
 use serde_json::Value;
 
@@ -18,7 +18,7 @@ const PASSWORD_BYTES_MAX: usize = 4096;
 
 /// Prints a result, as JSON or as text.
 pub(crate) fn show(common: &Common, json: Value, text: impl Display) -> Outcome {
-    if common.json { say(format_args!("{json:#}")) } else { say(text) }
+    if common.json { say(printable_json(&json)) } else { say(text) }
 }
 
 /// As [`show`], for one sentence that may quote names.

@@ -11,7 +11,7 @@ use std::sync::OnceLock;
 use kafka_client::Failure;
 use serde::Serialize;
 
-use crate::table::printable;
+use crate::table::{printable, printable_json};
 
 /// The exit code of a subcommand that has worked, and has found trouble. 1 is a failure, 2 an invalid command line.
 pub const TROUBLE_EXIT_CODE: u8 = 3;
@@ -48,7 +48,7 @@ pub fn exit_code(program: &str, outcome: Outcome) -> ExitCode {
 /// Prints a result. Its text ends with a line break.
 pub fn print(result: &(impl Serialize + Display), as_json: bool) {
     let text = match as_json {
-        true => serde_json::to_string_pretty(result).expect("plain data can be written") + "\n",
+        true => printable_json(result) + "\n",
         false => result.to_string(),
     };
     let mut output = std::io::stdout();

@@ -24,7 +24,25 @@ pub fn table<const N: usize>(
 
 /// Escapes control characters.
 pub fn printable(text: &str) -> String {
-    text.chars().map(|it| if it.is_control() { it.escape_default().to_string() } else { it.to_string() }).collect()
+    text.chars().map(|it| if steers(it) { it.escape_default().to_string() } else { it.to_string() }).collect()
+}
+
+/// Indented JSON. It also escapes the control characters that JSON allows in a string.
+pub fn printable_json(value: &impl serde::Serialize) -> String {
+    let mut text = String::new();
+    for character in serde_json::to_string_pretty(value).expect("plain data can be written").chars() {
+        if character != '\n' && steers(character) {
+            text += &format!("\\u{:04x}", u32::from(character));
+        } else {
+            text.push(character);
+        }
+    }
+    text
+}
+
+/// Unicode's line separators count too, and so do its controls of direction, which can reverse the figures after a name.
+fn steers(character: char) -> bool {
+    character.is_control() || matches!(character, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
 pub fn or_dash(value: Option<impl ToString>) -> String {
@@ -49,5 +67,12 @@ mod tests {
             }
         }
         assert_eq!(Racks.to_string(), "RACK       SIZE\na\\n\\u{1b}  1.5 KiB\n-          7 B\n");
+    }
+
+    #[test]
+    fn a_name_steers_the_terminal_neither_as_text_nor_as_json() {
+        let name = "é\u{202e}\u{9b}2J\n";
+        assert_eq!(printable(name), r"é\u{202e}\u{9b}2J\n");
+        assert_eq!(printable_json(&[name]), "[\n  \"é\\u202e\\u009b2J\\n\"\n]");
     }
 }
