@@ -21,7 +21,7 @@ import org.apache.logging.log4j.Level;
 import org.apache.logging.log4j.core.config.Configurator;
 
 /**
- * The share consumers of `cargo xtask queues`. Each line of the standard input is a command:
+ * The share consumers of `cargo xtask measure queues`. Each line of the standard input is a command:
  *
  * <pre>
  * join BOOTSTRAP TOPIC CONSUMERS WORK_MS POLL_RECORDS ACQUIRE_MODE   starts a new group at the topic's beginning

@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 
 use super::histogram::Histogram;
 use crate::chronik_bench::{self, Figures};
-use crate::clusters::{self};
+use crate::clusters;
 use crate::statistics::median;
 use crate::topics::{LIMIT, Topics};
 

@@ -26,7 +26,7 @@ import org.apache.logging.log4j.Level;
 import org.apache.logging.log4j.core.config.Configurator;
 
 /**
- * The Java clients of `cargo xtask transactions`. Each line of the standard input starts a load:
+ * The Java clients of `cargo xtask measure transactions`. Each line of the standard input starts a load:
  *
  * <pre>
  * transact BOOTSTRAP TOPIC PARTITIONS RECORD_BYTES PRODUCERS RECORDS_IN_A_TRANSACTION
