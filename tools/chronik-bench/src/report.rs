@@ -80,9 +80,6 @@ pub(crate) fn text(options: &Options, figures: &Figures) -> String {
         for (fault, count) in audit.faults() {
             line("", format!("{} {fault}", thousands(count)));
         }
-        if audit.missing > 0 && options.keys.is_some() {
-            line("", "records that compaction removes count as missing: audit with cleanup.policy=delete".to_owned());
-        }
     }
     for (name, sentence) in figures.bottleneck.iter().flat_map(Verdict::lines) {
         line(name, sentence.to_owned());

@@ -38,10 +38,13 @@ pub(crate) fn run(options: &Options) -> Result<(Options, Figures)> {
     // A run that was refused deletes no topic that it has found.
     let doomed = if options.delete_topic && prepared.is_ok() { options.topic_names() } else { created };
     let outcome = prepared.and_then(|topics| measure(&options, topics));
-    // A failed deletion must not cost the figures, nor hide why the run has failed.
     if (options.delete_topic || options.temporary_topic)
         && let Err(error) = topic::delete(&options, &doomed)
     {
+        // A script that asked for the deletion must learn of its failure, unless the run has failed first.
+        if options.delete_topic && outcome.is_ok() {
+            return Err(error);
+        }
         eprintln!("chronik-bench: delete the topic {} yourself: {error:#}", options.topic);
     }
     outcome

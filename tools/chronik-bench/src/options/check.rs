@@ -60,7 +60,8 @@ impl Options {
         only_if!(!is_raw, "another client than raw, which encodes its batches once (see --batch-records)":
             producers, topics, keys, partitioner, linger_ms, batch_bytes, compression, idempotence);
         only_if!(self.client == ClientKind::Librdkafka, "--client librdkafka": property);
-        only_if!(self.records.is_none(), "a run without --records": duration);
+        // Scripts add --records to override a --duration, as its help says.
+        only_if!(self.records.is_none() || !self.is_swept("duration"), "a run without --records": duration);
         only_if!(self.keys.is_some(), "--keys": key_skew);
         only_if!(self.keys.is_none(), "records without --keys": partitioner);
         only_if!(matches!(self.mode, Mode::EndToEnd | Mode::Commit), "--mode end-to-end or commit": groups);

@@ -68,6 +68,8 @@ pub(super) fn as_flag(property: &Pair) -> Option<(&'static str, String)> {
     let value = match (flag, property.value.to_lowercase()) {
         ("idempotence", value) if ["1", "t"].contains(&&*value) => "true".to_owned(),
         ("idempotence", value) if ["0", "f"].contains(&&*value) => "false".to_owned(),
+        // librdkafka reads 0 as no limit. This is its longest one.
+        ("timeout", value) if value == "0" => i32::MAX.to_string(),
         (_, value) => value,
     };
     Some((flag, format!("--{flag}={value}{unit}")))

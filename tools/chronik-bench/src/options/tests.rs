@@ -67,7 +67,7 @@ fn a_flag_that_would_do_nothing_is_refused() {
         "--svg a.svg",
         "--topic a --topic b",
         "--topic a,b",
-        "--records 5 --duration 5s",
+        "--records 5 --sweep duration=5s,9s --duration=5s",
         "--threads 4 --concurrency 2",
         "--threads 2 --producers 3",
         "--mode consume --compression zstd",
@@ -99,6 +99,7 @@ fn a_later_flag_overrides_an_earlier_one() {
     assert_eq!(parse("--concurrency 8 --concurrency=64").unwrap().concurrency(), 64);
     assert!(!parse("--idempotence --idempotence=false").unwrap().idempotence);
     assert!(parse("--idempotence").unwrap().idempotence);
+    assert_eq!(parse("--duration 5s --records 7").unwrap().records, Some(7));
 }
 
 #[test]
@@ -123,6 +124,7 @@ fn a_property_that_stands_for_a_flag_is_reported_as_that_flag() {
     let options = parse("--property acks=1 --property queue.buffering.max.ms=100 --acks 1").unwrap();
     assert_eq!((options.acks, options.linger_ms), (Acks::Leader, 100.0));
     assert_eq!(parse("--property message.timeout.ms=1500").unwrap().timeout, Duration::from_millis(1500));
+    assert!(parse("--property message.timeout.ms=0").unwrap().timeout > Duration::from_secs(86_400));
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! A workload: a TOML file whose keys are flags. Those in `benches/` are built in.
 //!
 //! Invariants: a workload describes a load and nothing else. It cannot choose a cluster, run code, write a file or delete
-//!   a topic that exists, so a file from a colleague is safe to try. It must be valid without any flag.
+//!   a topic that exists. It must be valid without any flag.
 
 use std::collections::BTreeMap;
 use std::error::Error;

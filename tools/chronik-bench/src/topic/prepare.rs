@@ -5,6 +5,7 @@
 //! Why auto-creation: some brokers (librdkafka's mock cluster) cannot create topics by request, but create them when a
 //!   client first asks for them.
 
+use std::collections::BTreeMap;
 use std::io::{self, IsTerminal};
 
 use anyhow::{Result, bail, ensure};
@@ -51,6 +52,13 @@ pub(crate) fn prepare(options: &Options, created: &mut Vec<String>) -> Result<To
     check_layout(&topics, options)?;
     for name in names.iter().filter(|name| !created.contains(name) && !options.topic_config.is_empty()) {
         check_configs(&mut wire, name, &options.topic_config)?;
+    }
+    // Only records with keys can be in a compacted topic.
+    for name in names.iter().filter(|_| options.audit && options.keys.is_some()) {
+        ensure!(
+            !configs(&mut wire, name)?.get("cleanup.policy").is_some_and(|policy| policy.contains("compact")),
+            "--audit needs topics without compaction: it would count the records that {name} removes as lost"
+        );
     }
     offsets(options, &topics, At::End)?;
     Ok(topics)
@@ -110,17 +118,22 @@ fn check_layout(topics: &Topics, options: &Options) -> Result<()> {
     options.check_partitions(topics.partitions_each())
 }
 
-fn check_configs(wire: &mut Wire, topic: &str, wanted: &[Pair]) -> Result<()> {
+fn configs(wire: &mut Wire, topic: &str) -> Result<BTreeMap<String, String>> {
     let resource = DescribeConfigsResource::default()
         .with_resource_type(TOPIC_RESOURCE)
         .with_resource_name(text(topic))
         .with_configuration_keys(None);
     let response = wire.call(&DescribeConfigsRequest::default().with_resources(vec![resource]), CONFIGS_VERSION_MAX)?;
     let result = kafka_client::cluster::only(response.results)?;
-    kafka_client::check(&format!("cannot compare --topic-config with topic {topic}"), result.error_code, None)?;
+    kafka_client::check(&format!("cannot check the configs of topic {topic}"), result.error_code, None)?;
+    Ok(result.configs.into_iter().filter_map(|it| Some((it.name.to_string(), it.value?.to_string()))).collect())
+}
+
+fn check_configs(wire: &mut Wire, topic: &str, wanted: &[Pair]) -> Result<()> {
+    let configs = configs(wire, topic)?;
     let normalised = |value: &str| value.replace(' ', "").trim_end_matches(".0").to_lowercase();
     for Pair { name, value } in wanted {
-        match result.configs.iter().find(|config| config.name.as_str() == name).and_then(|it| it.value.as_deref()) {
+        match configs.get(name) {
             Some(has) if normalised(has) == normalised(value) => {}
             Some(has) => bail!("topic {topic} has {name}={has}, not {value}: {REMEDY}"),
             None => bail!("topic {topic} does not have the config {name}: {REMEDY}"),

@@ -1,7 +1,5 @@
 //! chronik-bench against our brokers, for what librdkafka's mock cluster lacks: sessions, configs and deletions.
 
-mod support;
-
 use std::io::{BufRead, BufReader};
 use std::process::{Child, Command, Stdio};
 
@@ -20,15 +18,14 @@ struct Rig {
 
 impl Rig {
     fn new(first_port: u16, nodes: u16) -> Self {
-        let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
-        let port = support::free_ports(first_port, nodes);
-        let cluster =
-            Cluster::chronik(&support::server(), folder.path(), port, nodes, |_| Options::default().shards(2));
-        Self { cluster: cluster.unwrap(), folder }
+        let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("the rig works");
+        let port = crate::free_ports(first_port, nodes);
+        let cluster = Cluster::chronik(&crate::server(), folder.path(), port, nodes, |_| Options::default().shards(2));
+        Self { cluster: cluster.expect("the rig works"), folder }
     }
 
     fn start(&self, arguments: &str) -> Child {
-        let mut bench = Command::new(support::BENCH);
+        let mut bench = Command::new(crate::BENCH);
         bench
             .args(["-b", &self.cluster.bootstrap(), "--json", "-", "--warm-up", "0s"])
             .args(arguments.split_whitespace());
@@ -38,7 +35,7 @@ impl Rig {
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
             .spawn()
-            .unwrap()
+            .expect("the rig works")
     }
 
     fn run(&self, arguments: &str) -> Result<Vec<Value>, String> {
@@ -46,22 +43,27 @@ impl Rig {
     }
 
     fn topics(&self) -> Vec<String> {
-        let mut wire = Wire::greet(&self.cluster.bootstrap(), "test").unwrap();
-        let topics = wire.call(&MetadataRequest::default().with_topics(None), 9).unwrap().topics;
-        topics.into_iter().filter(|it| !it.is_internal).map(|it| it.name.unwrap().to_string()).collect()
+        let mut wire = Wire::greet(&self.cluster.bootstrap(), "test").expect("the rig works");
+        let topics = wire.call(&MetadataRequest::default().with_topics(None), 9).expect("the rig works").topics;
+        topics.into_iter().filter(|it| !it.is_internal).map(|it| it.name.expect("the rig works").to_string()).collect()
     }
 }
 
 /// The JSON of each run, or else the report.
 fn outcome(bench: Child) -> Result<Vec<Value>, String> {
-    let output = bench.wait_with_output().unwrap();
-    let runs = output.stdout.lines().map(|line| serde_json::from_str(&line.unwrap()).unwrap());
-    if output.status.success() { Ok(runs.collect()) } else { Err(String::from_utf8(output.stderr).unwrap()) }
+    let output = bench.wait_with_output().expect("the rig works");
+    let runs =
+        output.stdout.lines().map(|line| serde_json::from_str(&line.expect("the rig works")).expect("the rig works"));
+    if output.status.success() {
+        Ok(runs.collect())
+    } else {
+        Err(String::from_utf8(output.stderr).expect("the rig works"))
+    }
 }
 
 fn await_line(bench: &mut Child, part: &str) {
-    let mut lines = BufReader::new(bench.stderr.as_mut().unwrap()).lines();
-    assert!(lines.any(|line| line.unwrap().contains(part)), "no line has {part}");
+    let mut lines = BufReader::new(bench.stderr.as_mut().expect("the rig works")).lines();
+    assert!(lines.any(|line| line.expect("the rig works").contains(part)), "no line has {part}");
 }
 
 #[test]
@@ -69,7 +71,7 @@ fn each_group_gets_every_record_of_a_workload_and_nothing_is_left_behind() {
     let rig = Rig::new(28_100, 1);
     let workload = "mode = 'end-to-end'\ntopics = 2\npartitions = 3\nproducers = 6\nrate = 600\nrecords = 600\nkeys = 50\n\
                     key-skew = 1\ncompression = 'lz4'\ngroups = 2\nconsumers = 2\ncommit-interval = 0\nbacklog = '64kB'\n\
-                    audit = true\n[topic-config]\ncleanup.policy = 'compact'";
+                    audit = true\n[topic-config]\nretention.ms = '1h'";
     std::fs::write(rig.folder.path().join("own.toml"), workload).unwrap();
     let clients = [("librdkafka", false), ("java-like", true), ("java-like --fetch-sessions=false", false)];
     let benches = clients.map(|(client, _)| rig.start(&format!("--workload own.toml --client {client}")));
@@ -98,6 +100,9 @@ fn a_topic_has_the_settings_of_the_report_or_the_run_is_refused() {
         let report = rig.run(&format!("--topic kept --records 10 --delete-topic {flag}")).unwrap_err();
         assert!(report.contains(reason), "{report}");
     }
+    let compacted = "--topic table --topic-config cleanup.policy=compact --keys 3 --records 10 --delete-topic";
+    assert_eq!(rig.run(compacted).unwrap()[0]["messages"], 10);
+    assert!(rig.run(&format!("{compacted} --audit")).unwrap_err().contains("--audit needs topics without compaction"));
     let swept = rig.run("--topic kept --records 10 --sweep partitions=1,3").unwrap();
     assert_eq!([&swept[0]["config"]["partitions"], &swept[1]["config"]["partitions"]], [1, 3]);
     assert_eq!(rig.run("--topic kept --mode consume --client java-like").unwrap()[0]["messages"], 20);

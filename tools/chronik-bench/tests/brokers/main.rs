@@ -1,21 +1,24 @@
-//! The programs and ports of the tests that need our broker.
+//! The tests that need our broker, with their programs and ports.
+
+mod secure;
+mod workloads;
 
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 
 use harness::broker::ADMIN_OFFSET;
 
-pub(crate) const BENCH: &str = env!("CARGO_BIN_EXE_chronik-bench");
+const BENCH: &str = env!("CARGO_BIN_EXE_chronik-bench");
 
 /// The broker that cargo has built beside chronik-bench, unless `CHRONIK_TEST_SERVER` names another.
-pub(crate) fn server() -> PathBuf {
+fn server() -> PathBuf {
     let beside = || Path::new(BENCH).with_file_name("chronik-server");
     std::env::var_os("CHRONIK_TEST_SERVER").map_or_else(beside, Into::into)
 }
 
 /// The first port of a cluster. Each test has a hundred from 28,000 to 28,500, which lie below the ports that the system
 /// hands out, and apart from those of the black-box tests.
-pub(crate) fn free_ports(first: u16, nodes: u16) -> u16 {
+fn free_ports(first: u16, nodes: u16) -> u16 {
     let is_free =
         |port: u16| [port, port + ADMIN_OFFSET].iter().all(|it| TcpListener::bind(("127.0.0.1", *it)).is_ok());
     (first..first + 90).find(|port| (*port..port + 2 * nodes).all(is_free)).expect("a port is free")

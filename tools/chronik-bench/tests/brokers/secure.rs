@@ -1,7 +1,5 @@
 //! chronik-bench against our broker with TLS and SASL. librdkafka's mock cluster, which the other tests use, has neither.
 
-mod support;
-
 use std::path::Path;
 use std::process::Command;
 
@@ -10,16 +8,17 @@ use harness::broker::Options;
 use harness::cluster::Cluster;
 use harness::secrets::{AUTHORIZER, Secrets, USER};
 use serde_json::Value;
-use support::BENCH;
+
+use crate::BENCH;
 
 /// Sessions expire after 1.5 s. The user `guest` has no rights.
 fn start(folder: &Path, secrets: &Secrets) -> Result<Cluster> {
-    let port = support::free_ports(28_000, 1);
+    let port = crate::free_ports(28_000, 1);
     let own = vec![format!("listeners=SASL_SSL://127.0.0.1:{port}"), "connections.max.reauth.ms=1500".to_owned()];
     let acls = vec![AUTHORIZER.to_owned(), format!("super.users=User:{USER}")];
     secrets.write("users", &format!("{USER}:{0}\nguest:{0}\n", secrets.password))?;
     let options = Options::with(&[own, acls, secrets.tls_settings(), secrets.sasl_settings()].concat()).shards(1);
-    Cluster::chronik(&support::server(), folder, port, 1, |_| options.clone())
+    Cluster::chronik(&crate::server(), folder, port, 1, |_| options.clone())
 }
 
 #[test]
