@@ -309,6 +309,14 @@ impl Options {
         u64::from(self.batch_records) * u64::from(self.partitions_per_request)
     }
 
+    /// The records of an open loop that even the fastest broker may leave unanswered when the window ends.
+    pub(crate) fn records_in_transit(&self) -> u64 {
+        // A linger as long as the run must not excuse any rate.
+        let linger_s = (self.linger_ms / 1e3).min(self.duration.as_secs_f64() / 4.0);
+        let lingering = self.rate().unwrap_or(0.0) * linger_s;
+        self.records_per_request().saturating_add(lingering as u64)
+    }
+
     pub(crate) fn warm_up(&self) -> Duration {
         let default = if self.mode == Mode::Consume { Duration::ZERO } else { WARM_UP_DEFAULT };
         self.warm_up.unwrap_or(default)

@@ -18,8 +18,9 @@ pub(crate) fn missing_acls(error: &str, options: &Options) -> Option<String> {
     error.to_ascii_lowercase().replace(' ', "").contains("authorizationfailed").then(|| {
         let others = if options.temporary_topic || options.topics > 1 { " as a prefix" } else { "" };
         format!(
-            "this user needs ACLs: Create, Write and Read on the topic {}{others}, Delete to remove it, and Read and \
-             Delete on groups with that prefix. Add them with `chronik acl add`, or name a topic that the user may use with --topic",
+            "this user needs ACLs: Create, Write and Read on the topic {}{others}, DescribeConfigs to check it, \
+             Delete to remove it, and Read and Delete on groups with that prefix. Add them with `chronik acl add`, \
+             or name a topic that the user may use with --topic",
             options.topic
         )
     })

@@ -7,6 +7,9 @@ use std::collections::BTreeMap;
 use crate::figures::Figures;
 use crate::options::{Acks, Mode, Options};
 
+/// Consumers that receive a smaller share of the acknowledged records within the run have fallen behind.
+const RECEIVED_MIN: f64 = 0.9;
+
 #[derive(Clone, Debug)]
 #[cfg_attr(test, derive(serde::Deserialize))]
 pub(super) struct Facts {
@@ -31,13 +34,18 @@ pub(super) struct Run {
     pub longest_wait: f64,
     pub send_late_p99_ms: f64,
     pub linger_ms: f64,
+    /// The values of a mean batch, as a share of `--batch-bytes`.
+    #[cfg_attr(test, serde(default))]
+    pub batch_fill: f64,
     /// The values that the producers of a closed loop keep outstanding.
     pub window_bytes: Option<f64>,
     /// How many requests all producers together may have in flight to one broker.
     pub requests_max: Option<f64>,
     pub awaits_followers: bool,
-    /// A backlog's readers go as fast as they can, so they reach a limit that need not be the run's.
     pub reads_backlog: bool,
+    /// The producers of a closed loop were faster than the consumers, whose rate the run reports.
+    #[cfg_attr(test, serde(default))]
+    pub outruns_consumers: bool,
     /// The pauses for quotas, as a share of each client's time. Pauses overlap, so it can exceed 1.
     pub throttled: f64,
     /// The producers' requests. `None` in the modes that do not count them.
@@ -134,7 +142,7 @@ impl Run {
         let max_p99_ms = options.study.max_p99.map(|limit| limit.as_secs_f64() * 1e3);
         let outcome = match options.rate() {
             None => Outcome::Unpaced,
-            Some(rate) if figures.unsent > 0 || figures.missed(rate, options.records_per_request()) => {
+            Some(rate) if figures.unsent > 0 || figures.missed(rate, options.records_in_transit()) => {
                 Outcome::MissedRate
             }
             Some(_) if max_p99_ms.is_some_and(|limit| latency.p99_ms > limit) => Outcome::MissedP99,
@@ -144,6 +152,8 @@ impl Run {
         let connections = f64::from(options.producers()) * f64::from(options.connections);
         let traffic = figures.traffic.unwrap_or_default();
         let traffic_s = (options.warm_up().as_secs_f64() + figures.elapsed_s).max(1e-3);
+        let batch_bytes = traffic.records_per_batch.unwrap_or(0.0) * options.mean_value_bytes();
+        let has_lag = (figures.messages as f64) < RECEIVED_MIN * figures.histograms.ack.count() as f64;
         Self {
             outcome,
             failed: figures.failed,
@@ -152,13 +162,20 @@ impl Run {
             longest_wait: figures.max_ms.unwrap_or(0.0) / 1e3 / figures.elapsed_s.max(1e-3),
             send_late_p99_ms: figures.send_late_p99_ms.unwrap_or(0.0),
             linger_ms: options.linger_ms,
+            batch_fill: options.batch_bytes.map_or(0.0, |max| batch_bytes / max as f64),
             window_bytes: (is_acknowledged && outcome == Outcome::Unpaced).then_some(window_bytes),
             requests_max: options.in_flight.map(|requests| f64::from(requests) * connections),
             awaits_followers: options.acks == Acks::All || options.mode == Mode::EndToEnd,
             reads_backlog: options.backlog.is_some(),
+            outruns_consumers: outcome == Outcome::Unpaced && has_lag,
             throttled: traffic.throttled_ms as f64 / 1e3 / traffic_s / f64::from(options.producers()),
             sent_mb_per_s: figures.traffic.map(|traffic| traffic.sent_bytes as f64 / 1e6 / traffic_s),
         }
+    }
+
+    /// Whether other clients than the measured ones went as fast as they could. Their limit need not be the run's.
+    pub(super) fn has_second_limit(&self) -> bool {
+        self.reads_backlog || self.outruns_consumers
     }
 
     /// The part of `delay` that matters: the tail explains a missed p99, and the typical time explains a rate.

@@ -35,7 +35,8 @@ pub(super) fn read() -> Option<Reading> {
         let mut times = numbers(&text);
         Some((task.file_name(), ThreadTimes { working_ns: times.next()?, waiting_ns: times.next()? }))
     }));
-    (!threads.is_empty()).then_some(Reading { clock_ns, threads, allowed, idle_ns })
+    // A kernel that does not count these times shows only zeros.
+    threads.values().any(|times| times.working_ns > 0).then_some(Reading { clock_ns, threads, allowed, idle_ns })
 }
 
 pub(super) fn between(first: &Reading, last: &Reading) -> Process {

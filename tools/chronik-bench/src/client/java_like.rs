@@ -4,7 +4,8 @@
 //! has one fetch at each leader, within a session, and commits without waiting for the answer. Both retry as Java does.
 //! Why a model: most applications use Java's client or one like it, but librdkafka sends a request for each partition,
 //!   has no fetch sessions, and takes several threads for each client.
-//! Not here: transactions, topic ids, follower reads, the newer group protocol.
+//! Not here: transactions, topic ids, follower reads, the newer group protocol. Unlike Java, the model limits a batch
+//!   by its size before compression, and leaves it to the broker to enforce a quota's pause.
 
 mod accumulator;
 mod brokers;

@@ -95,7 +95,8 @@ fn timeline(parts: &[Part]) -> Timeline {
 fn verdict(parts: &[Part]) -> Option<Verdict> {
     let verdicts = || parts.iter().filter_map(|part| Some((part.file, part.run.figures.bottleneck.as_ref()?)));
     let (_, first) = verdicts().next()?;
-    let is_agreed = verdicts().filter(|(_, verdict)| verdict.cause == first.cause).count() == parts.len();
+    // An equal cause is not enough: it may be another broker's, and both a kept rate and a fault have none.
+    let is_agreed = verdicts().filter(|(_, verdict)| verdict.headline == first.headline).count() == parts.len();
     let mut sum = match is_agreed {
         true => Verdict { cause: first.cause, headline: first.headline.clone(), ..Verdict::default() },
         false => {

@@ -30,6 +30,25 @@ fn rates_are_added_and_percentiles_come_from_all_records() {
 }
 
 #[test]
+fn one_generator_that_kept_its_rate_does_not_speak_for_all() {
+    let [kept, missed] = ["The run kept its rate.", "The bottleneck is unclear."].map(|headline| {
+        let mut run = measured("", 0);
+        run.figures.bottleneck = Some(Verdict { headline: headline.to_owned(), ..Verdict::default() });
+        run
+    });
+    assert!(merged(&kept, &missed).unwrap().figures.bottleneck.unwrap().headline.contains("disagree"));
+}
+
+#[test]
+fn records_that_linger_at_the_end_are_no_missed_rate() {
+    for (flags, is_kept) in [("--linger-ms 100", true), ("", false)] {
+        let mut run = merged(&measured(flags, 0), &measured(flags, 0)).unwrap();
+        run.figures.messages -= 200;
+        assert_eq!(run.troubles().is_empty(), is_kept, "{flags}");
+    }
+}
+
+#[test]
 fn a_partial_overlap_and_unlike_settings_are_warnings() {
     let warnings = merged(&measured("", 0), &measured("--acks 1", 250)).unwrap().merge_warnings;
     assert!(warnings[0].contains("only 75 %") && warnings[1].contains("acks: all (one), 1 (other)"), "{warnings:?}");

@@ -107,6 +107,10 @@ fn read(
         });
         if let Err(error) = polled {
             recorder.lock().on_failure(&error, 1);
+            // librdkafka would ask again until the run ends.
+            if error == "TopicAuthorizationFailed" {
+                break;
+            }
         }
         if now_ns() - last_ns > nanoseconds(STALL_MAX) {
             recorder.lock().on_failure("NothingMoreCame", 1);

@@ -44,7 +44,7 @@ pub(crate) struct Generator {
     /// Random, so that a merge recognises a run that it has already counted.
     pub run_id: String,
     pub machine: String,
-    pub records_per_request: u64,
+    pub records_in_transit: u64,
 }
 
 impl Run {
@@ -52,7 +52,7 @@ impl Run {
         let generator = Generator {
             run_id: format!("{:016x}", rand::random::<u64>()),
             machine: page::this_machine(),
-            records_per_request: options.records_per_request(),
+            records_in_transit: options.records_in_transit(),
         };
         Ok(Self {
             case,
@@ -87,7 +87,7 @@ impl Run {
         if *messages == 0 {
             troubles.push("nothing was measured".to_owned());
         } else if let Some(rate) = self.offered_per_s {
-            let beyond: u64 = self.generators.iter().map(|generator| generator.records_per_request).sum();
+            let beyond: u64 = self.generators.iter().map(|generator| generator.records_in_transit).sum();
             if self.figures.missed(rate, beyond) {
                 troubles.push(format!("missed the rate: reached {:.0} %", (msgs_per_s / rate * 100.0).floor()));
             }

@@ -10,6 +10,8 @@ use crate::bottleneck::facts::{Facts, Outcome, Run};
 const THROTTLED_MIN: f64 = 0.25;
 /// With more outstanding, a drive or a link can be at its bandwidth although each request is fast.
 const SMALL_WINDOW_BYTES: f64 = 65_536.0;
+/// With fuller batches, many are sent before their linger has passed.
+const LINGERING_FILL_MAX: f64 = 0.5;
 /// A stall of this share of the run lowers the rate, although the typical latency does not show it.
 pub(super) const STALL_MIN: f64 = 0.2;
 
@@ -25,7 +27,9 @@ pub(super) fn quota(run: &Run) -> Option<Suspect> {
 
 pub(super) fn settings(facts: &Facts) -> Option<Suspect> {
     let setting = linger(&facts.run).or_else(|| window(facts));
-    setting.filter(|_| facts.run.longest_wait < STALL_MIN).or_else(|| lateness(&facts.run))
+    setting
+        .filter(|_| facts.run.longest_wait < STALL_MIN && !facts.run.outruns_consumers)
+        .or_else(|| lateness(&facts.run))
 }
 
 fn linger(run: &Run) -> Option<Suspect> {
@@ -37,7 +41,7 @@ fn linger(run: &Run) -> Option<Suspect> {
     // A latency below the linger shows that batches filled up before it had passed.
     (0.9 * run.linger_ms..1.5 * run.linger_ms).contains(&latency_ms).then(|| Suspect {
         cause: Cause::LoadGenerator,
-        is_proven: true,
+        is_proven: run.batch_fill <= LINGERING_FILL_MAX,
         name: "the load generator's linger".to_owned(),
         evidence: format!("Of a latency of {}, batches waited up to {} to fill.", ms(latency_ms), ms(run.linger_ms)),
         advice: if run.window_bytes.is_some() {

@@ -116,7 +116,7 @@ fn of_generator(facts: &Facts, generator: &Process) -> Option<Suspect> {
         return Some(suspect("the load generator's machine", is_proven, advice));
     }
     let advice = "Spread the load over more --threads or --consumers, or use a lighter --client.";
-    let is_proven = is_saturated(busiest) && !facts.run.reads_backlog;
+    let is_proven = is_saturated(busiest) && !facts.run.has_second_limit();
     is_suspect(facts, busiest).then(|| suspect("a thread of the load generator", is_proven, advice))
 }
 
@@ -141,7 +141,8 @@ fn all_processors(broker: &Broker) -> Option<Suspect> {
     // Pinned shards take one of the two hardware threads of each core, and leave one core out.
     let is_widespread = strained > 1 && strained * 4 >= process.threads.len() * 3;
     let has_no_spare_cores = 2 * (process.threads.len() + 1) >= process.allowed.len();
-    let is_proven = busiest.awake() >= SATURATED || process.used >= SATURATED * process.allowed.len() as f64;
+    let fills_its_processors = is_crowded(process) && process.used >= SATURATED * process.allowed.len() as f64;
+    let is_proven = busiest.awake() >= SATURATED || fills_its_processors;
     let is_short = is_crowded(process) && !is_saturated(busiest);
     (is_short || (is_widespread && has_no_spare_cores)).then(|| {
         suspect(is_proven, "Send larger batches, or add processors or brokers. `chronik flamegraph` shows the work.")
@@ -158,7 +159,7 @@ fn one_shard(facts: &Facts, broker: &Broker) -> Suspect {
     Suspect {
         cause: Cause::OneShard,
         // Other clients can saturate a shard that this run does not use.
-        is_proven: is_saturated(busiest) && !has_other_producers(facts),
+        is_proven: is_saturated(busiest) && !has_other_producers(facts) && !facts.run.has_second_limit(),
         name: format!("shard {number} of broker {}{others}", broker.id),
         evidence: words::shards(broker),
         advice: match strained == broker.process.threads.len() {

@@ -88,7 +88,16 @@ fn a_disturbed_run_and_a_kept_rate_have_no_cause() {
 #[test]
 fn a_second_explanation_withholds_the_name() {
     type Change = fn(&mut Facts);
-    let cases: [(&str, &str, Change); 12] = [
+    let cases: [(&str, &str, Change); 18] = [
+        ("shard", "a backlog's reader", |it| it.run.reads_backlog = true),
+        ("shard", "slow consumers", |it| it.run.outruns_consumers = true),
+        ("window", "slow consumers", |it| it.run.outruns_consumers = true),
+        ("linger", "slow consumers", |it| it.run.outruns_consumers = true),
+        ("linger", "full batches", |it| it.run.batch_fill = 0.9),
+        ("shard", "polling shards that have time to spare", |it| {
+            let threads = vec![Thread { working: 0.72, waiting: 0.0 }; 127];
+            it.brokers[0].process = Process { threads, used: 127.0, allowed_busy: 1.0, ..process(128, 127, 0) };
+        }),
         ("shard", "a saturated generator", |it| it.generator = Some(process(8, 4, 1))),
         ("shard", "other producers", |it| it.brokers[0].produced_mb_per_s *= 10.0),
         ("shard", "an older broker", |it| it.unseen.extend([(2, Unseen::Unsupported)])),
