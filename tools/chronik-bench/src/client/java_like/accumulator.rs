@@ -43,7 +43,7 @@ struct Queue {
     in_flight: u32,
     next_sequence: i32,
     epochs_bumped: i16,
-    /// A batch was given up, so the broker would refuse the following sequences of this epoch.
+    /// A batch was given up, so the broker may refuse the following sequences of this epoch.
     has_gap: bool,
 }
 
@@ -66,6 +66,8 @@ pub(super) struct Batch {
     pub created_ns: u64,
     /// Empty until the batch is sent. It takes no more records then.
     pub encoded: Bytes,
+    /// Its last attempt left open whether the broker has it. In a new epoch, the broker would take it a second time.
+    pub is_in_doubt: bool,
     builder: BatchBuilder,
 }
 
@@ -149,8 +151,9 @@ impl Accumulator {
         queue
     }
 
-    pub(super) fn is_parked(&self, partition: u32) -> bool {
-        self.parked.contains_key(&partition)
+    /// Whether the failure of an earlier batch explains that the broker refuses a sequence.
+    pub(super) fn has_failed(&self, partition: u32) -> bool {
+        self.parked.contains_key(&partition) || self.queues[&partition].has_gap
     }
 
     /// Lets the parked partitions whose wait is over send again, to their present leaders.
@@ -161,7 +164,8 @@ impl Accumulator {
                 return true;
             }
             queue.leader = leader_of(*partition);
-            if std::mem::take(&mut queue.has_gap) {
+            if queue.has_gap && !queue.unsent.iter().any(|batch| batch.is_in_doubt) {
+                queue.has_gap = false;
                 queue.epochs_bumped = queue.epochs_bumped.saturating_add(1);
                 queue.next_sequence = 0;
                 queue.unsent.iter_mut().for_each(|batch| batch.encoded.clear());
@@ -214,6 +218,7 @@ impl Batch {
             bytes: 0,
             created_ns: now_ns,
             encoded: Bytes::new(),
+            is_in_doubt: false,
             builder: BatchBuilder::new(timestamp).compression(settings.compression),
         }
     }

@@ -49,12 +49,17 @@ fn failed_batches_go_to_the_new_leader_in_order_once_all_are_answered() {
 }
 
 #[test]
-fn the_batches_after_one_that_was_given_up_begin_a_new_epoch() {
+fn the_batches_after_one_that_was_given_up_begin_a_new_epoch_once_they_are_refused() {
     let mut accumulator = accumulator();
     (0..4).for_each(|sequence| append(&mut accumulator, 0, sequence, 0));
     let [first, second] = [(); 2].map(|()| accumulator.drain(1).remove(0));
     accumulator.give_up(&first, 0);
-    accumulator.retry(second, 0);
+    accumulator.retry(Batch { is_in_doubt: true, ..second }, 0);
     accumulator.resume(0, |_| 1);
+    let repeated = accumulator.drain(1).remove(0);
+    assert_eq!(validate(&repeated.encoded).unwrap().producer_epoch, 0);
+    assert!(accumulator.has_failed(0));
+    accumulator.retry(Batch { is_in_doubt: false, ..repeated }, 0);
+    accumulator.resume(BACKOFF_NS, |_| 1);
     assert_eq!(drained(&mut accumulator, 1), [(1, 0)]);
 }

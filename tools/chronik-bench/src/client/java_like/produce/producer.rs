@@ -175,7 +175,7 @@ impl Producer {
         }
     }
 
-    fn settle(&mut self, batch: Batch, outcome: Outcome, shared: &mut Shared, recorder: &SharedRecorder) {
+    fn settle(&mut self, mut batch: Batch, outcome: Outcome, shared: &mut Shared, recorder: &SharedRecorder) {
         let options = &shared.plan.options;
         let now_ns = now_ns();
         let count = batch.records.len() as u64;
@@ -199,8 +199,9 @@ impl Producer {
             Err(error) => {
                 let is_out_of_sequence =
                     matches!(error, ResponseError::OutOfOrderSequenceNumber | ResponseError::UnknownProducerId);
-                let follows_failure = is_out_of_sequence && self.accumulator.is_parked(batch.partition);
+                let follows_failure = is_out_of_sequence && self.accumulator.has_failed(batch.partition);
                 if has_time && (error.is_retriable() || follows_failure) {
+                    batch.is_in_doubt = !is_out_of_sequence;
                     return self.accumulator.retry(batch, now_ns);
                 }
                 self.accumulator.give_up(&batch, now_ns);
