@@ -62,8 +62,11 @@ impl Member {
 
     /// Also for a response with an error, which may give the id for the next join.
     pub fn on_joined(&mut self, joined: &JoinGroupResponse) {
-        let is_forgotten = joined.error_code == ResponseError::UnknownMemberId.code();
-        self.id = if is_forgotten { StrBytes::default() } else { joined.member_id.clone() };
+        if joined.error_code == ResponseError::UnknownMemberId.code() {
+            self.id = StrBytes::default();
+        } else if !joined.member_id.is_empty() {
+            self.id = joined.member_id.clone();
+        }
         self.generation = joined.generation_id;
     }
 
@@ -131,4 +134,19 @@ fn embedded(message: &impl Encodable) -> Result<Bytes, Failure> {
     let mut bytes = 0_i16.to_be_bytes().to_vec();
     message.encode(&mut bytes, 0).map_err(|error| error.to_string())?;
     Ok(bytes.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_member_keeps_its_id_until_the_coordinator_has_forgotten_it() {
+        let mut member = Member::new("g");
+        member.on_joined(&JoinGroupResponse::default().with_member_id("m".into()));
+        for (error, id) in [(ResponseError::NotCoordinator, "m"), (ResponseError::UnknownMemberId, "")] {
+            member.on_joined(&JoinGroupResponse::default().with_error_code(error.code()));
+            assert_eq!(member.id.as_str(), id);
+        }
+    }
 }
