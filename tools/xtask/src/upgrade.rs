@@ -13,7 +13,7 @@ use project::workspace;
 
 use crate::long_tests::Tests;
 
-const PREVIOUS_RELEASE: &str = "64c10a14";
+const PREVIOUS_RELEASE: &str = "53c210fa";
 
 /// Arguments of `cargo xtask upgrade`.
 #[derive(Args)]
