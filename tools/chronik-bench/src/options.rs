@@ -36,6 +36,8 @@ pub(crate) const PARTITIONS_DEFAULT: i32 = 4;
 pub(crate) const CONCURRENCY_DEFAULT: u64 = 128;
 /// Default of `--warm-up`, except in consume mode, which has no warm-up.
 const WARM_UP_DEFAULT: Duration = Duration::from_secs(2);
+/// A workload usually has many new partitions, whose first writes are slow.
+const WORKLOAD_WARM_UP: Duration = Duration::from_secs(5);
 /// The defaults of Java's `batch.size`, `max.in.flight.requests.per.connection` and `auto.commit.interval.ms`.
 pub(crate) const JAVA_BATCH_BYTES: u64 = 16 << 10;
 pub(crate) const JAVA_IN_FLIGHT: u32 = 5;
@@ -98,7 +100,7 @@ pub(crate) struct Options {
     /// Stop after this many measured records instead of after a time
     #[arg(long, value_name = "COUNT", help_heading = "What to run")]
     pub records: Option<u64>,
-    /// Unmeasured time at the start [default: 2s; consume: 0s]
+    /// Unmeasured time at the start [default: 2s; a workload: 5s; consume: 0s]
     #[arg(long, value_name = "TIME", value_parser = values::duration, help_heading = "What to run")]
     #[serde(rename = "warm_up_s", serialize_with = "values::optional_seconds")]
     pub warm_up: Option<Duration>,
@@ -318,8 +320,11 @@ impl Options {
     }
 
     pub(crate) fn warm_up(&self) -> Duration {
-        let default = if self.mode == Mode::Consume { Duration::ZERO } else { WARM_UP_DEFAULT };
-        self.warm_up.unwrap_or(default)
+        self.warm_up.unwrap_or(match self.mode {
+            Mode::Consume => Duration::ZERO,
+            _ if self.workload.is_some() => WORKLOAD_WARM_UP,
+            _ => WARM_UP_DEFAULT,
+        })
     }
 }
 

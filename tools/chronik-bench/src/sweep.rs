@@ -144,7 +144,8 @@ impl Sweeper<'_> {
         let mut steps = Vec::new();
         let earlier_answers = self.results.answers.len();
         for _ in 0..options.study.search_steps {
-            let Some(rate) = search.next_rate() else { break };
+            let lacks_cause = self.results.answers.get(earlier_answers).is_some_and(Answer::lacks_cause);
+            let Some(rate) = search.next_rate().or(search.overload_rate().filter(|_| lacks_cause)) else { break };
             let step = self.measure(case.at_rate(rate), Some(max_p99_ms))?;
             search.note(rate, step.troubles().is_empty());
             steps.push(step.clone());

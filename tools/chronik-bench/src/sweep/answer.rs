@@ -34,6 +34,10 @@ pub(crate) struct Answer {
 }
 
 impl Answer {
+    pub(super) fn lacks_cause(&self) -> bool {
+        self.bottleneck.as_ref().is_none_or(|verdict| verdict.cause.is_none())
+    }
+
     pub(super) fn new(case: &Case, max_p99_ms: f64, search: &Search, steps: &[Run]) -> Self {
         let rate = search.highest_passed();
         let (mut passed, mut failed): (Vec<&Run>, Vec<&Run>) = steps.iter().partition(|run| run.troubles().is_empty());

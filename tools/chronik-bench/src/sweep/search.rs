@@ -15,6 +15,8 @@ const STEP_RECORDS_MIN: f64 = 100.0;
 /// The search ends when a failing rate is at most this many times the answer.
 const PRECISION: f64 = 1.05;
 const STEPS_TO_DECIDE: usize = 2;
+/// Just above the answer often nothing is saturated, so a search may end with so many times the answer.
+const OVERLOADS: [f64; 2] = [2.0, 4.0];
 
 pub(super) struct Search {
     start_rate: f64,
@@ -36,7 +38,8 @@ impl Search {
     /// Returns `None` when the search is complete.
     pub(super) fn next_rate(&self) -> Option<f64> {
         let Some(&(last, _)) = self.steps.last() else { return Some(self.start_rate) };
-        if self.count(last, false) > 0 && !self.is_decided(last) {
+        let is_overload = self.lowest_failed().is_some_and(|failed| last > failed);
+        if self.count(last, false) > 0 && !self.is_decided(last) && !is_overload {
             return Some(last);
         }
         // The first strides are short, because the user's rate is often close.
@@ -52,9 +55,20 @@ impl Search {
         }
     }
 
-    /// The highest rate at which most steps have passed.
+    /// For a complete search that has shown no bottleneck: a rate that may saturate something, unless one was tried.
+    pub(super) fn overload_rate(&self) -> Option<f64> {
+        let passed = self.highest_passed()?;
+        let highest_tried = self.rates().fold(passed, f64::max);
+        let rates = OVERLOADS.map(|times| round(passed * times).min(RATE_MAX));
+        rates.into_iter().find(|rate| *rate > highest_tried * PRECISION)
+    }
+
+    /// The highest rate at which most steps have passed, below every rate that was given up.
     pub(super) fn highest_passed(&self) -> Option<f64> {
-        self.rates().filter(|rate| self.count(*rate, true) > self.count(*rate, false)).reduce(f64::max)
+        let failed = self.lowest_failed().unwrap_or(f64::INFINITY);
+        self.rates()
+            .filter(|rate| *rate < failed && self.count(*rate, true) > self.count(*rate, false))
+            .reduce(f64::max)
     }
 
     fn lowest_failed(&self) -> Option<f64> {
@@ -102,6 +116,18 @@ mod tests {
                 assert!(found <= limit && found * PRECISION >= limit, "{found} for {limit}, step {noisy}");
             }
         }
+    }
+
+    #[test]
+    fn two_overloads_follow_a_search_and_leave_its_answer() {
+        let mut search = searched(19_900.0, None);
+        let answer = search.highest_passed().unwrap();
+        for (times, has_passed) in [(2.0, true), (4.0, false)] {
+            assert_eq!(search.overload_rate(), Some(answer * times));
+            search.note(answer * times, has_passed);
+            assert_eq!((search.next_rate(), search.highest_passed()), (None, Some(answer)));
+        }
+        assert_eq!(search.overload_rate(), None);
     }
 
     #[test]
