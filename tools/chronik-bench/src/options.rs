@@ -149,7 +149,8 @@ pub(crate) struct Options {
     /// Values that LZ4 and zstd shrink about so many times; 1 is random bytes [default: text like that of logs]
     #[arg(long, value_name = "RATIO", value_parser = values::number_within(1.0..=50.0), help_heading = "Records and batches")]
     pub compressibility: Option<f64>,
-    /// Your own values: a text file with one on each line, or a folder with one in each file
+    /// Your own values: a text file with one on each line, or a folder with one in each file. With --audit or --mode
+    /// end-to-end, 28 binary bytes that identify the record go before each
     #[arg(long, value_name = "PATH", conflicts_with_all = ["message_size", "compressibility"], help_heading = "Records and batches")]
     pub payload_file: Option<PayloadFile>,
     /// Give each record one of so many keys, which chooses its partition as in Java [default: no keys]

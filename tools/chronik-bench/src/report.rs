@@ -56,6 +56,9 @@ pub(crate) fn text(options: &Options, figures: &Figures) -> String {
     if let Some(Backlog { records, records_read, elapsed_s, mb_per_s }) = figures.backlog {
         let part = format!("{} of {} records", thousands(records_read), thousands(records));
         line("backlog", format!("{part} read in {elapsed_s:.2} s   {mb_per_s:.1} MB/s"));
+        if elapsed_s < figures.elapsed_s / 2.0 {
+            line("", "most latencies come from after that: raise --backlog to see its whole effect".to_owned());
+        }
     }
     for (name, what) in figures.traffic.iter().flat_map(|traffic| traffic_lines(traffic, options)) {
         line(name, what);

@@ -48,13 +48,15 @@ impl Answer {
         let median = |figure: fn(&Figures) -> Option<f64>| {
             Spread::of(passed.iter().filter_map(|run| figure(&run.figures))).map(|spread| spread.median)
         };
+        // A step that catches up on its warm-up receives more than its rate.
+        let mb_per_record = median(|figures| Some(figures.mb_per_s / figures.msgs_per_s));
         let verdicts = failed.iter().filter_map(|run| run.offered_per_s.zip(run.figures.bottleneck.clone()));
         let (bottleneck_rate, bottleneck) = verdicts.min_by_key(|(_, verdict)| verdict.cause.is_none()).unzip();
         Self {
             case: case.clone(),
             max_p99_ms,
             rate,
-            mb_per_s: median(|figures| Some(figures.mb_per_s)),
+            mb_per_s: rate.zip(mb_per_record).map(|(rate, mb)| rate * mb),
             p50_ms: median(|figures| figures.p50_ms),
             p99_ms: median(|figures| figures.p99_ms),
             steps: steps.len(),
