@@ -8,10 +8,12 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::support::broker::{Broker, Options};
+use operator::init_secure::PEER_OFFSET;
+
+use crate::support::broker::{Broker, Options, PORTS};
 use crate::support::clients::{self, Output, kafka_tool, kcat, program};
 use crate::support::load::LIMIT;
-use crate::support::{eventually, temporary_folder};
+use crate::support::{eventually, reserve, temporary_folder};
 
 /// A working directory, in which `init-secure` writes to `keys`.
 struct Site {
@@ -21,10 +23,11 @@ struct Site {
 
 impl Site {
     fn new(brokers: usize) -> Site {
-        Site {
-            folder: temporary_folder("secure-"),
-            brokers: (0..brokers).map(|_| Broker::new(Options::default())).collect(),
-        }
+        // `init-secure` derives a broker's peer port from its Kafka port, so no other test may have that one either.
+        let candidates = std::iter::repeat_with(|| Broker::new(Options::default()));
+        let is_ours = |port| PORTS.contains(&port) && reserve(port);
+        let brokers = candidates.filter(|broker| is_ours(broker.port() + PEER_OFFSET)).take(brokers).collect();
+        Site { folder: temporary_folder("secure-"), brokers }
     }
 
     fn path(&self, name: &str) -> PathBuf {

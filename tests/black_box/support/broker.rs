@@ -189,12 +189,15 @@ pub(crate) fn cli() -> PathBuf {
     path
 }
 
+/// The ports that tests reserve. Their admin ports follow directly.
+pub(crate) const PORTS: std::ops::Range<u16> = 20_000..24_000;
+
 /// Returns a free port whose corresponding admin port is also free. Ports are below the ephemeral range, and no other
 /// test gets the port while this process lives.
 pub(crate) fn free_port() -> u16 {
     let start = u16::try_from(std::process::id() % 200).expect("below 200") * 20;
     let is_free = |port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok();
-    let mut ports = (start..start + 4000).map(|number| 20_000 + number % 4000);
+    let mut ports = PORTS.cycle().skip(start.into()).take(PORTS.len());
     let port = ports.find(|port| super::reserve(port) && is_free(*port) && is_free(port + ADMIN_OFFSET));
     port.expect("a port from 20000 to 23999 is free")
 }
