@@ -1,11 +1,13 @@
 //! The bytes per second that clients produce to each topic on this broker, and consume from it.
 //!
-//! *Why* they are sampled while no page is open: the first page then has them. Topics without traffic take no memory.
+//! *Why* they are sampled while no page is open: the first page then has them. Replicas without traffic take no memory.
+//! *Invariants*: each replica is compared with itself. A sum over a topic would shrink when a replica leaves the broker.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use metrics::Lists;
+use foldhash::HashMap;
+use metrics::{Lists, PartitionMetrics};
 
 #[derive(Clone, Copy, Default, PartialEq)]
 pub(crate) struct Amounts {
@@ -14,55 +16,65 @@ pub(crate) struct Amounts {
     pub(crate) consumed_bytes: u64,
 }
 
-/// The amounts so far, by topic.
-type Totals = foldhash::HashMap<Arc<str>, Amounts>;
+impl Amounts {
+    fn of(replica: &PartitionMetrics) -> Amounts {
+        Amounts {
+            produced_bytes: replica.counters.bytes_in.get(),
+            produced_records: replica.counters.records_in.get(),
+            consumed_bytes: replica.counters.bytes_out.get(),
+        }
+    }
+}
 
 pub(crate) struct Rates {
     taken: Instant,
-    latest: Totals,
-    earlier: Totals,
-    /// The time between the two.
+    /// The amounts at the last sample, by the address of the counters: a replica that returns has new ones.
+    replicas: HashMap<usize, (Arc<PartitionMetrics>, Amounts)>,
+    /// The amounts between the last two samples.
+    topics: HashMap<Arc<str>, Amounts>,
     interval: Duration,
 }
 
 impl Rates {
     pub(crate) fn new(now: Instant) -> Rates {
-        Rates { taken: now, latest: Totals::default(), earlier: Totals::default(), interval: Duration::MAX }
+        Rates { taken: now, replicas: HashMap::default(), topics: HashMap::default(), interval: Duration::MAX }
     }
 
     pub(crate) fn sample(&mut self, lists: &Lists, now: Instant) {
         self.interval = now - std::mem::replace(&mut self.taken, now);
-        std::mem::swap(&mut self.earlier, &mut self.latest);
-        self.latest.clear();
-        for partition in lists.partitions() {
-            let counters = &partition.counters;
-            if counters.bytes_in.get() > 0 || counters.bytes_out.get() > 0 {
-                let sum = self.latest.entry(partition.topic.clone()).or_default();
-                sum.produced_bytes += counters.bytes_in.get();
-                sum.produced_records += counters.records_in.get();
-                sum.consumed_bytes += counters.bytes_out.get();
-            }
+        self.topics.clear();
+        let mut known = std::mem::take(&mut self.replicas);
+        for replica in lists.partitions().filter(|replica| Amounts::of(replica) != Amounts::default()) {
+            let address = Arc::as_ptr(replica).addr();
+            let earlier = known.remove(&address).map_or_else(Amounts::default, |(_, amounts)| amounts);
+            let latest = self.count(replica, earlier);
+            self.replicas.insert(address, (replica.clone(), latest));
         }
+        for (departed, earlier) in known.into_values() {
+            self.count(&departed, earlier);
+        }
+    }
+
+    /// Adds the replica's traffic since `earlier` to its topic, and returns the replica's present amounts.
+    fn count(&mut self, replica: &PartitionMetrics, earlier: Amounts) -> Amounts {
+        let latest = Amounts::of(replica);
+        if latest != earlier {
+            let sum = self.topics.entry(replica.topic.clone()).or_default();
+            sum.produced_bytes += latest.produced_bytes - earlier.produced_bytes;
+            sum.produced_records += latest.produced_records - earlier.produced_records;
+            sum.consumed_bytes += latest.consumed_bytes - earlier.consumed_bytes;
+        }
+        latest
     }
 
     /// Produced and consumed.
     pub(super) fn of(&self, topic: &str) -> [f64; 2] {
-        let Amounts { produced_bytes, consumed_bytes, .. } = self.in_interval(topic);
+        let Amounts { produced_bytes, consumed_bytes, .. } = self.topics.get(topic).copied().unwrap_or_default();
         [produced_bytes, consumed_bytes].map(|bytes| bytes as f64 / self.interval.as_secs_f64())
     }
 
     /// The topics that had traffic between the last two samples.
     pub(crate) fn active(&self) -> impl Iterator<Item = (Arc<str>, Amounts)> {
-        let all = self.latest.keys().map(|topic| (topic.clone(), self.in_interval(topic)));
-        all.filter(|(_, amounts)| *amounts != Amounts::default())
-    }
-
-    fn in_interval(&self, topic: &str) -> Amounts {
-        let [earlier, latest] = [&self.earlier, &self.latest].map(|it| it.get(topic).copied().unwrap_or_default());
-        Amounts {
-            produced_bytes: latest.produced_bytes.saturating_sub(earlier.produced_bytes),
-            produced_records: latest.produced_records.saturating_sub(earlier.produced_records),
-            consumed_bytes: latest.consumed_bytes.saturating_sub(earlier.consumed_bytes),
-        }
+        self.topics.iter().map(|(topic, amounts)| (topic.clone(), *amounts))
     }
 }
