@@ -1,4 +1,4 @@
-//! Counts what all threads but the client's do, by replacing the allocator and some functions of the C library.
+//! Counts what all threads but the tests' own do, by replacing the allocator and some functions of the C library.
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
@@ -13,19 +13,23 @@ static COPIED_BYTES: AtomicUsize = AtomicUsize::new(0);
 /// The calls on sockets, rings and futexes. A request needs no others.
 static SYSTEM_CALLS: AtomicUsize = AtomicUsize::new(0);
 
-thread_local!(static IS_CLIENT: Cell<bool> = const { Cell::new(false) });
+thread_local!(static IS_EXEMPT: Cell<bool> = const { Cell::new(false) });
+
+pub(crate) fn exempt_this_thread() {
+    IS_EXEMPT.set(true);
+}
 
 /// The allocations, copied bytes and system calls of other threads while this one does `work`.
 pub(crate) fn during(work: impl FnOnce()) -> [usize; 3] {
     let take = || [&ALLOCATIONS, &COPIED_BYTES, &SYSTEM_CALLS].map(|counter| counter.swap(0, Relaxed));
-    IS_CLIENT.set(true);
+    exempt_this_thread();
     take();
     work();
     take()
 }
 
 fn count(counter: &AtomicUsize, amount: usize) {
-    if !IS_CLIENT.get() {
+    if !IS_EXEMPT.get() {
         counter.fetch_add(amount, Relaxed);
     }
 }

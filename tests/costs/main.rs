@@ -1,95 +1,11 @@
-//! What a produce and a fetch request cost a real broker: allocations, copies of their records, and system calls.
-//! `cargo test --test costs -- --nocapture` prints the counts.
+//! Bounds what requests cost a broker, in counts. Unlike times, counts hold on every machine.
+//! `cargo test --test costs -- --nocapture` prints them.
 //!
-//! Why the least of several rounds counts: housekeeping and a busy machine only ever add to it.
+//! `one_shard` runs a real broker, whose allocations, copies and system calls `counters` counts. `many_shards` runs the
+//! requests of `clients` in a simulated `cluster`, which counts what happens between cores, brokers and drives.
 
+mod clients;
+mod cluster;
 mod counters;
-
-use std::net::TcpListener;
-use std::time::{Duration, Instant};
-
-use bytes::Bytes;
-use chronik::cli::{self, Action};
-use harness::requests::{create_topic, topic_name};
-use harness::wire::{Wire, encode};
-use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use kafka_protocol::messages::{FetchRequest, ProduceRequest};
-use kafka_protocol::protocol::Request;
-use records::batch::{BatchBuilder, NewRecord};
-
-const VERSION: i16 = 12;
-const LIMIT: Duration = Duration::from_secs(60);
-/// More than it takes until the shard has its journal.
-const ROUNDS: usize = 100;
-
-fn start(folder: &std::path::Path) -> Wire {
-    let port = TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr()).expect("a free port").port();
-    let words = format!("chronik-server --shards 1 --no-pin --bind-addr 127.0.0.1 --kafka-port {port} --admin-port 0");
-    let words = words.split(' ').chain(["--data-dir", folder.to_str().expect("it is text"), "standalone"]);
-    let Action::Run(config) = cli::parse(words.map(Into::into), [], &cli::machine()).expect("valid options") else {
-        panic!("it runs no broker")
-    };
-    std::thread::spawn(|| chronik::server::run(*config));
-    let begun = Instant::now();
-    loop {
-        match Wire::open(&format!("127.0.0.1:{port}"), "costs") {
-            Ok(wire) => return wire,
-            Err(error) => assert!(begun.elapsed() < LIMIT, "{error}"),
-        }
-        std::thread::sleep(Duration::from_millis(10));
-    }
-}
-
-fn batch(value_bytes: usize) -> Bytes {
-    BatchBuilder::new(0).with(NewRecord::value(&vec![7; value_bytes])).build().into()
-}
-
-/// The least cost of one of `count` requests that arrive together, with copies in multiples of `record_bytes`.
-fn cost<R: Request>(wire: &mut Wire, request: &R, count: usize, record_bytes: usize) -> [f64; 3] {
-    let frames = encode(request, VERSION, 0, "costs").expect("it is valid").repeat(count);
-    let rounds = (0..ROUNDS).map(|_| {
-        counters::during(|| {
-            wire.send_raw(&frames).expect("it is open");
-            (0..count).for_each(|_| drop(wire.receive_raw().expect("it is answered")));
-        })
-    });
-    let least = rounds.reduce(|least, round| std::array::from_fn(|index| least[index].min(round[index])));
-    let [allocations, copied, calls] = least.expect("there are rounds").map(|sum| sum as f64 / count as f64);
-    [allocations, copied / record_bytes as f64, calls]
-}
-
-#[test]
-fn requests_stay_cheap() {
-    let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a folder");
-    let (mut wire, mut too_high) = (start(folder.path()), Vec::new());
-    wire.set_limit(LIMIT);
-    let mut check = |what: String, found: [f64; 3], most: [f64; 3]| {
-        let line = format!("{what}: {:.1} allocations, {:.2} copies, {:.2} system calls", found[0], found[1], found[2]);
-        println!("{line}");
-        assert!(found[0] > 0.0 && found[2] > 0.0, "nothing is counted");
-        too_high.extend(found.iter().zip(most).any(|(found, most)| *found > most).then_some(line));
-    };
-    // The limits are for a produce request, a fetch from the tail, and a fetch of the log's first batch.
-    for (topic, bytes, count, [produced, newest, oldest]) in [
-        ("small", 200, 32, [[9.0, 0.0, 0.5], [14.0, 0.0, 1.5], [14.0, 0.0, 1.5]]),
-        ("large", 500_000, 1, [[36.0, 1.05, 16.0], [17.0, 0.0, 6.0], [26.0, 0.0, 12.0]]),
-    ] {
-        wire.ask(&create_topic(topic, 1, 1, &[("retention.ms", "-1")]), 7).expect("it is answered");
-        let partition = PartitionProduceData::default().with_records(Some(batch(bytes)));
-        let data = TopicProduceData::default().with_name(topic_name(topic)).with_partition_data(vec![partition]);
-        let produce = ProduceRequest::default().with_acks(-1).with_timeout_ms(60_000).with_topic_data(vec![data]);
-        check(format!("{topic} produce"), cost(&mut wire, &produce, count, bytes), produced);
-        for (age, offset, most) in [("newest", ROUNDS * count - 1, newest), ("oldest", 0, oldest)] {
-            let partition =
-                FetchPartition::default().with_fetch_offset(offset as i64).with_partition_max_bytes(bytes as i32 + 100);
-            let asked = FetchTopic::default().with_topic(topic_name(topic)).with_partitions(vec![partition]);
-            let fetch = FetchRequest::default().with_topics(vec![asked]);
-            let records =
-                wire.ask(&fetch, VERSION).expect("it is answered").responses.remove(0).partitions.remove(0).records;
-            assert!(records.is_some_and(|records| records.len() > bytes), "all batches were stored");
-            check(format!("{topic} fetch, {age}"), cost(&mut wire, &fetch, count, bytes), most);
-        }
-    }
-    assert!(too_high.is_empty(), "{too_high:#?}");
-}
+mod many_shards;
+mod one_shard;

@@ -138,6 +138,11 @@ impl SimNet {
         lock(&self.0).connection_count()
     }
 
+    /// Number of writes to all sockets. Each is a system call on a real one.
+    pub fn send_count(&self) -> u64 {
+        lock(&self.0).send_count
+    }
+
     /// When the next event is due, in ns of virtual time.
     pub fn next_due(&self) -> Option<u64> {
         lock(&self.0).next_due()

@@ -41,6 +41,13 @@ pub struct SimDisk {
     mounted: Option<Rc<(PathBuf, SimDisk)>>,
 }
 
+/// The numbers of reads and writes of file data that a disk has been given.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Transfers {
+    pub reads: u64,
+    pub writes: u64,
+}
+
 #[derive(Clone, Debug)]
 pub struct SimDiskOptions {
     /// Latency of a read, in ns, without the transfer of its bytes.
@@ -180,6 +187,9 @@ impl SimDisk {
     /// Number of operations that have failed, except those that failed for lack of space.
     pub fn error_count(&self) -> u64 {
         self.world.borrow().error_count
+    }
+    pub fn transfers(&self) -> Transfers {
+        self.world.borrow().transfers
     }
     pub fn set_capacity_bytes(&self, capacity_bytes: Option<u64>) {
         self.world.borrow_mut().options.capacity_bytes = capacity_bytes;

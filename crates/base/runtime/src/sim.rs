@@ -87,6 +87,7 @@ struct Executor {
     alive: bool,
     /// Nothing runs on this executor before this time, as if the kernel had descheduled its thread.
     stalled_until_ns: u64,
+    sleep_count: u64,
 }
 
 impl SimRuntime {
@@ -109,7 +110,7 @@ impl SimRuntime {
     pub fn new_executor(&self, name: &str) -> (SimExecutor, Rt) {
         let mut state = self.world.state.borrow_mut();
         let executor = SimExecutor(state.executors.len());
-        state.executors.push(Executor { name: name.into(), alive: true, stalled_until_ns: 0 });
+        state.executors.push(Executor { name: name.into(), alive: true, stalled_until_ns: 0, sleep_count: 0 });
         self.world.ready.add_executor();
         (executor, Rt::Sim(SimRt { world: self.world.clone(), executor }))
     }
@@ -134,6 +135,11 @@ impl SimRuntime {
 
     pub fn task_count(&self, executor: SimExecutor) -> usize {
         self.world.state.borrow().tasks.count_of(executor.0)
+    }
+
+    /// How often an executor has run out of runnable tasks. A real one then sleeps until it is woken.
+    pub fn sleep_count(&self, executor: SimExecutor) -> u64 {
+        self.world.state.borrow().executors[executor.0].sleep_count
     }
 
     /// Runs tasks, in an order derived from the seed, until none is runnable. Panics if a process dies.
@@ -176,6 +182,7 @@ impl SimRuntime {
         // Nothing is borrowed while the task runs, because it may spawn, wake or sleep.
         let polled = catch_unwind(AssertUnwindSafe(|| task.poll()));
         let mut state = self.world.state.borrow_mut();
+        state.executors[id.executor].sleep_count += u64::from(!self.world.ready.has_any(id.executor));
         match &polled {
             Ok(Poll::Pending) if state.executors[id.executor].alive => {
                 state.tasks.put_back(id, task);

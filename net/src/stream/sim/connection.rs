@@ -359,6 +359,7 @@ impl SimWriteHalf {
 
     async fn write_counting(&self, slices: &[&[u8]], sent: &mut usize) -> io::Result<()> {
         let Handle { shared, id, side, .. } = &*self.0;
+        lock(shared).send_count += u64::from(slices.iter().any(|slice| !slice.is_empty()));
         for slice in slices {
             let mut rest = *slice;
             while !rest.is_empty() {
