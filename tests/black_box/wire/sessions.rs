@@ -1,5 +1,6 @@
 //! Fetch sessions (KIP-227) on one broker: what the responses list, and how much work they take.
 
+mod deliveries;
 mod lifecycle;
 
 use std::collections::BTreeSet;

@@ -80,7 +80,7 @@ pub(crate) enum Checker {
     /// No read of a compacted topic, and no replica that may lead, has a value whose tombstone is gone.
     DeletedKeys,
     /// Fetches below the high watermark bring the reader forward. A fetch session returns nothing only if none of its
-    /// partitions has unread records.
+    /// partitions has unread records, and new records end its wait.
     ReaderEnds,
     /// An idle replica is compacted down to `min.cleanable.dirty.ratio`, and completely if `max.compaction.lag.ms` is
     /// set.

@@ -89,6 +89,8 @@ pub struct InjectedFaults {
     pub take_any_commit: bool,
     /// A fetch session stops reading a partition whose records did not fit into a response.
     pub session_drops_unread: bool,
+    /// New records do not wake a waiting fetch.
+    pub fetch_oversleeps: bool,
     /// A fetch does not give the memory for its records back.
     pub keep_fetched_memory: bool,
     /// A connection that moves to another shard is anonymous there.

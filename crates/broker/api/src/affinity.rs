@@ -16,7 +16,7 @@ pub(crate) struct Affinity {
     favourite: Cell<Option<ShardId>>,
     lead: Cell<u8>,
     has_changed: Cell<bool>,
-    /// The connection has had a fetch session or a share session, which cannot leave its shard.
+    /// The connection has had a named fetch session or a share session, which cannot leave its shard.
     pub(crate) is_bound: Cell<bool>,
 }
 

@@ -21,7 +21,7 @@ use futures_lite::future::or;
 use futures_util::future::join_all;
 use mesh::admin_link::Link;
 use mesh::message::{Call, Core, ShardRequest, SharedImage};
-use mesh::{Caller, Mesh, ReplyFuture};
+use mesh::{Caller, Mesh, ReplyFuture, Together};
 use metadata::image::{Image, Partition};
 use metadata::request::{ControllerCall, SubmitError};
 use metrics::ShardMetrics;
@@ -85,13 +85,23 @@ impl Broker {
     /// Calls a shard, which may be this one. Calls keep their order: when this returns, the call has begun here, or is
     /// queued for the other shard.
     pub(crate) fn ask<C: Call<To = ShardRequest>>(&self, shard: ShardId, call: C) -> ReplyFuture<C> {
+        self.ask_together(&self.mesh.together(1), shard, call)
+    }
+
+    /// As [`Broker::ask`], for one of several calls whose replies are all needed.
+    pub(crate) fn ask_together<C: Call<To = ShardRequest>>(
+        &self,
+        together: &Together<'_>,
+        shard: ShardId,
+        call: C,
+    ) -> ReplyFuture<C> {
         if shard == self.shard.cx.id {
             let (caller, reply) = Caller::here();
             self.shard.serve(call.into_request(), caller);
             return reply;
         }
         self.metrics.cross_shard_call();
-        self.mesh.call(Core::Shard(shard), call)
+        together.call(Core::Shard(shard), call, None)
     }
 
     /// Returns the time until which this broker redirects clients to other brokers, which may be in the past.
@@ -133,8 +143,9 @@ impl Broker {
             indices.push(slot);
             of_shard.push(part);
         }
-        let (indices, calls): (Vec<_>, Vec<_>) =
-            by_shard.into_iter().map(|(shard, (indices, parts))| (indices, self.ask(shard, call(parts)))).unzip();
+        let together = self.mesh.together(by_shard.len());
+        let ask = move |(shard, (indices, parts))| (indices, self.ask_together(&together, shard, call(parts)));
+        let (indices, calls): (Vec<Vec<usize>>, Vec<_>) = by_shard.into_iter().map(ask).unzip();
         for (indices, reply) in indices.into_iter().zip(join_all(calls).await) {
             for (slot, outcome) in indices.into_iter().zip(reply?) {
                 slots[slot] = Some(outcome);

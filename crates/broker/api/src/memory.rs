@@ -36,6 +36,11 @@ impl Held {
         self.decoded.borrow().is_none() && self.response.borrow().is_none()
     }
 
+    /// The request takes more than its entries were charged. A small one stays within its connection's memory.
+    pub(super) fn add_decoded(&self, bytes: usize) {
+        self.decoded.borrow_mut().iter_mut().for_each(|decoded| decoded.resize(decoded.bytes() + bytes));
+    }
+
     /// Keeps `response`, and at most `other_bytes` of what the request has taken.
     pub(super) fn keep(&self, response: Option<Permit>, other_bytes: usize) {
         self.response.replace(response);

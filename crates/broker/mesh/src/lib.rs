@@ -6,15 +6,17 @@
 //! the inboxes: a connection has one request in progress at a time, except for produce requests, which hold their part
 //! of a memory budget until the reply.
 //! *Modules*: `message` defines the calls, `meter` charges their time to a client's quota, and `admin_link` connects
-//! the executors to the admin thread.
+//! the executors to the admin thread. A `feed` carries new records to a consumer's connection without a call.
 //! *Why* not a queue for each pair of executors: memory and tasks would grow with the square of the cores.
 
 #![cfg_attr(not(test), warn(clippy::disallowed_methods))]
 
 pub mod admin_link;
 pub mod disk_status;
+pub mod feed;
 pub mod message;
 pub mod meter;
+mod queue;
 pub mod tally;
 
 use std::cell::RefCell;
@@ -28,7 +30,6 @@ use std::task::{Context, Poll, ready};
 use runtime::Rt;
 use runtime::local;
 use slab::Slab;
-use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 use crate::message::{Call, Core, Reply, Request};
 use meter::Payer;
@@ -40,23 +41,64 @@ enum Envelope {
         number: usize,
         request: Request,
         payer: Payer,
+        countdown: Option<Arc<Countdown>>,
     },
     Return {
         number: usize,
         reply: Reply,
     },
+    /// Wakes the executor for the replies that are already in its inbox.
+    AllReturned,
+}
+
+/// Calls whose replies wake the caller's executor once, when all have arrived. Drop this before awaiting them.
+pub struct Together<'a> {
+    mesh: &'a Mesh,
+    countdown: Option<Arc<Countdown>>,
+}
+
+/// Each call of a [`Together`] holds a reference until it has ended, in whatever way.
+struct Countdown {
+    inbox: queue::Sender<Envelope>,
+}
+
+impl Drop for Countdown {
+    fn drop(&mut self) {
+        self.inbox.send(Envelope::AllReturned, 1);
+    }
+}
+
+impl Together<'_> {
+    /// As [`Mesh::call`]. Keeps `held` until the reply, also if the caller stops waiting.
+    pub fn call<C: Call>(&self, to: Core, call: C, held: Option<Rc<local::Permit>>) -> ReplyFuture<C> {
+        let Inner { index, inboxes, calls } = &*self.mesh.0;
+        let (sender, receiver) = local::oneshot();
+        let envelope = Envelope::Call {
+            from: *index,
+            number: calls.borrow_mut().insert(OpenCall { sender, held }),
+            request: call.into_request().into(),
+            payer: meter::payer(),
+            countdown: self.countdown.clone(),
+        };
+        let to = match to {
+            Core::Metadata => 0,
+            Core::Shard(shard) => 1 + shard.0,
+        };
+        inboxes[to].send(envelope, 1);
+        ReplyFuture(receiver, PhantomData)
+    }
 }
 
 /// One executor's part of the mesh, before that executor has started.
 pub struct MeshEnds {
     index: usize,
-    inbox: UnboundedReceiver<Envelope>,
-    inboxes: Arc<[UnboundedSender<Envelope>]>,
+    inbox: queue::Receiver<Envelope>,
+    inboxes: Arc<[queue::Sender<Envelope>]>,
 }
 
 /// Connects the metadata executor and `shards` shard executors. Element 0 of the result is the metadata executor's.
 pub fn full_mesh(shards: usize) -> Vec<MeshEnds> {
-    let (senders, receivers): (Vec<_>, Vec<_>) = (0..=shards).map(|_| unbounded_channel()).unzip();
+    let (senders, receivers): (Vec<_>, Vec<_>) = (0..=shards).map(|_| queue::new()).unzip();
     let inboxes = Arc::<[_]>::from(senders);
     receivers
         .into_iter()
@@ -72,7 +114,7 @@ pub struct Mesh(Rc<Inner>);
 struct Inner {
     /// The index of this executor's inbox.
     index: usize,
-    inboxes: Arc<[UnboundedSender<Envelope>]>,
+    inboxes: Arc<[queue::Sender<Envelope>]>,
     calls: RefCell<Slab<OpenCall>>,
 }
 
@@ -88,7 +130,7 @@ enum ReplyTo {
     /// A task of this executor.
     Here(local::OneshotSender<Reply>),
     /// Another executor, with the index of its inbox and the number that it assigned to the call.
-    There { mesh: Mesh, from: usize, number: usize },
+    There { mesh: Mesh, from: usize, number: usize, countdown: Option<Arc<Countdown>> },
 }
 
 impl Caller {
@@ -102,7 +144,9 @@ impl Caller {
         let reply = C::into_reply(reply);
         match self.0 {
             ReplyTo::Here(sender) => sender.send(reply),
-            ReplyTo::There { mesh, from, number } => mesh.send(from, Envelope::Return { number, reply }),
+            ReplyTo::There { mesh, from, number, countdown } => {
+                mesh.0.inboxes[from].send(Envelope::Return { number, reply }, usize::from(countdown.is_none()));
+            }
         }
     }
 }
@@ -135,32 +179,21 @@ impl Mesh {
 
     /// Calls an executor, which may be this one. The message is queued when this returns, so calls keep their order.
     pub fn call<C: Call>(&self, to: Core, call: C) -> ReplyFuture<C> {
-        self.call_holding(to, call, None)
+        self.together(1).call(to, call, None)
     }
 
-    /// As [`Mesh::call`]. Keeps `held` until the reply, also if the caller stops waiting.
-    pub fn call_holding<C: Call>(&self, to: Core, call: C, held: Option<Rc<local::Permit>>) -> ReplyFuture<C> {
-        let (sender, receiver) = local::oneshot();
-        let (from, number) = (self.0.index, self.0.calls.borrow_mut().insert(OpenCall { sender, held }));
-        let to = match to {
-            Core::Metadata => 0,
-            Core::Shard(shard) => 1 + shard.0,
-        };
-        self.send(to, Envelope::Call { from, number, request: call.into_request().into(), payer: meter::payer() });
-        ReplyFuture(receiver, PhantomData)
+    /// Begins about `count` calls.
+    pub fn together(&self, count: usize) -> Together<'_> {
+        let countdown = (count > 1).then(|| Arc::new(Countdown { inbox: self.0.inboxes[self.0.index].clone() }));
+        Together { mesh: self, countdown }
     }
 
-    fn send(&self, to: usize, envelope: Envelope) {
-        // An error means that the other executor has ended: the broker is stopping.
-        let _ = self.0.inboxes[to].send(envelope);
-    }
-
-    async fn receive(self, rt: Rt, mut inbox: UnboundedReceiver<Envelope>, serve: impl Fn(Request, Caller)) {
+    async fn receive(self, rt: Rt, mut inbox: queue::Receiver<Envelope>, serve: impl Fn(Request, Caller)) {
         loop {
             for _ in 0..limits::MESSAGES_PER_YIELD {
-                match inbox.recv().await.expect("this mesh has a sender") {
-                    Envelope::Call { from, number, request, payer } => {
-                        let caller = Caller(ReplyTo::There { mesh: self.clone(), from, number });
+                match inbox.next().await {
+                    Envelope::Call { from, number, request, payer, countdown } => {
+                        let caller = Caller(ReplyTo::There { mesh: self.clone(), from, number, countdown });
                         meter::run(&rt, payer, || serve(request, caller));
                     }
                     Envelope::Return { number, reply } => {
@@ -169,6 +202,7 @@ impl Mesh {
                         drop(held);
                         sender.send(reply);
                     }
+                    Envelope::AllReturned => {}
                 }
             }
             rt.yield_now().await;

@@ -1,4 +1,4 @@
-//! All messages between cores. Cores exchange nothing else.
+//! All calls between cores. Cores exchange nothing else, except for the reports of a `feed`.
 //!
 //! *Which core*: made on one executor, consumed on another; all of it is `Send` and owned.
 //! *Invariants*: one message per shard for each step of a request, never one per partition.
@@ -111,12 +111,7 @@ calls! {
         Fetch(ShardFetch) -> Vec<FetchOutcome>,
         /// Reply when the replicas have everything that was acknowledged before the call. False: that is not proven.
         ConfirmReads(ConfirmReads) -> Vec<bool>,
-        /// Reply as soon as more can be read, or the caller has stopped waiting.
-        Watch(ShardWatch) -> (),
-        /// Note the changes of these partitions for a fetch session.
-        Subscribe(Subscribe) -> (),
-        /// Report the partitions that have changed since the last report.
-        TakeChanges(TakeChanges) -> Changes,
+        /// End subscriptions that the reads of a fetch session have begun.
         Unsubscribe(Unsubscribe) -> (),
         /// Apply a share session's acknowledgements, and reply when they are stored. One outcome for each part, in order.
         AcknowledgeShares(AcknowledgeShares) -> Vec<Result<(), ShareError>>,

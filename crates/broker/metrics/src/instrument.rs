@@ -49,6 +49,11 @@ impl Counter {
         self.0.store(self.0.load(Relaxed).wrapping_add(count), Relaxed);
     }
 
+    /// For a counter that several threads write. None of them may use [`Counter::add`].
+    pub fn add_from_any_thread(&self, count: u64) {
+        self.0.fetch_add(count, Relaxed);
+    }
+
     pub fn get(&self) -> u64 {
         self.0.load(Relaxed)
     }

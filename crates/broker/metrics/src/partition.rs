@@ -23,7 +23,7 @@ metric_set! {
         records_in: Counter = "chronik_topic_in_records_total";
         /// Bytes of record batches appended for producers of a topic.
         bytes_in: Counter = "chronik_topic_in_bytes_total";
-        /// Bytes of record batches read for consumers of a topic.
+        /// Bytes of record batches sent to consumers of a topic.
         bytes_out: Counter = "chronik_topic_out_bytes_total";
         /// The size of a topic's replicas on this broker, in bytes.
         topic_size: Gauge = "chronik_topic_size_bytes";
@@ -184,6 +184,12 @@ pub struct PartitionMetrics {
     pub leader: LeaderMetrics,
     pub tier: crate::TierMetrics,
     pub import: crate::ImportMetrics,
+}
+
+impl std::fmt::Debug for PartitionMetrics {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(formatter, "metrics of {}-{}", self.topic, self.partition)
+    }
 }
 
 impl PartitionMetrics {

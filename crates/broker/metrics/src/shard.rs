@@ -42,7 +42,7 @@ metric_set! {
         throttled_for_time: Counter = "chronik_request_time_throttled_total";
         /// Topics that were not created, enlarged or deleted because of `controller_mutation_rate`.
         mutations_refused: Counter = "chronik_mutations_refused_total";
-        /// Parts of clients' requests that were passed to another shard. Each takes two messages between cores.
+        /// Parts of clients' requests that were passed to another shard, and reports of new records to consumers there.
         cross_shard_calls: Counter = "chronik_cross_shard_calls_total";
         /// Connections of clients that have moved to the shard whose partitions they mostly use.
         connections_moved: Counter = "chronik_connections_moved_total";
@@ -58,9 +58,9 @@ metric_set! {
         fetch_records: Counter = "chronik_fetch_records_total";
         /// Bytes of record batches sent to consumers.
         fetch_bytes: Counter = "chronik_fetch_bytes_total";
-        /// Partitions that fetches have looked at. In a fetch session, only those that have changed count.
+        /// Partitions that fetches have looked at. On one connection, only those that have changed count.
         fetch_partitions: Counter = "chronik_fetch_partitions_total";
-        /// Open fetch sessions.
+        /// Open fetch sessions that clients have asked for.
         fetch_sessions: Gauge = "chronik_fetch_sessions";
         /// Fetch sessions that were declined or closed for lack of memory. Their consumers go on with full fetches.
         fetch_sessions_declined: Counter = "chronik_fetch_sessions_declined_total";

@@ -67,7 +67,7 @@ use mesh::Caller;
 use mesh::message::{
     AcknowledgeShares, AcquireShares, AwaitShares, Call, CheckDirectories, CloseShare, DescribeDamage, DescribeLogs,
     DescribeProducers, ListEnds, ListGroups, ListMembers, MetadataHealth, ProlongShares, ShardImport, ShardLoad,
-    ShardRequest, ShardStart, Subscribe, Unsubscribe,
+    ShardRequest, ShardStart, Unsubscribe,
 };
 use mesh::meter;
 use model::{BrokerId, Monotonic, PartitionId};
@@ -167,6 +167,7 @@ impl Shard {
         ));
         cx.rt.spawn(Cleaner::new(cx.clone(), replicas.clone(), logs.clone()).run());
         cx.rt.spawn(repairs.clone().run());
+        cx.rt.spawn(reads.clone().deliver());
         cx.rt.spawn(leaders.clone().propose());
         cx.rt.spawn(replicas.clone().report_failures());
         cx.rt.spawn(leaders.clone().send_offsets());
@@ -211,18 +212,8 @@ impl Shard {
             ShardRequest::ConfirmReads(call) => {
                 self.serve_in_task(caller, call, async |shard, call| shard.reads.confirm(&call.0).await)
             }
-            ShardRequest::Watch(call) => {
-                self.serve_in_task(caller, call, async |shard, call| shard.replicas.watch(call).await)
-            }
-            ShardRequest::Subscribe(call) => {
-                self.replicas.subscribe(call);
-                caller.reply::<Subscribe>(());
-            }
-            ShardRequest::TakeChanges(call) => {
-                self.serve_in_task(caller, call, async |shard, call| shard.replicas.take_changes(call).await);
-            }
             ShardRequest::Unsubscribe(call) => {
-                self.replicas.unsubscribe(call.0);
+                self.replicas.unsubscribe(call);
                 caller.reply::<Unsubscribe>(());
             }
             ShardRequest::AcknowledgeShares(call) => {

@@ -1,8 +1,9 @@
 //! Answers what consumers ask of the replicas on this shard: records, and offsets.
 //!
-//! *Not here*: waiting for more records (`replicas::watch`).
+//! *Not here*: which consumers wait for more records (`replicas::subscriptions`).
 
 mod confirm;
+mod deliver;
 mod fetch;
 mod lag;
 mod nearest;

@@ -30,7 +30,7 @@ use std::cell::{Cell, Ref, RefCell, RefMut};
 use std::rc::Rc;
 
 use limits::MemoryLeft;
-use mesh::message::{FetchError, Subscriber};
+use mesh::message::FetchError;
 use metadata::controller::{LogEnd, ReplicaLog, TierCommit};
 use model::{IsrProposal, LeaderEpoch, PartitionId};
 use replication::Effects;
@@ -39,7 +39,6 @@ use runtime::local::{Notify, OneshotSender};
 use slab::Slab;
 use storage::log::ReadCache;
 
-use super::Map;
 use super::context::Context;
 use super::outbox::Outbox;
 use super::remote::Remote;
@@ -67,7 +66,7 @@ pub(crate) struct Replicas {
     produces: RefCell<produce::Produces>,
     /// By the tickets that leaders know them by.
     watches: RefCell<Slab<Waiter>>,
-    subscriptions: RefCell<Map<Subscriber, subscriptions::Subscription>>,
+    pub(super) subscriptions: subscriptions::Subscriptions,
     /// The memory for the tails of all logs.
     tails: RefCell<tails::Tails>,
     /// Data that was read from disk, for all logs.
@@ -101,7 +100,7 @@ impl Replicas {
             damage: Default::default(),
             produces: RefCell::default(),
             watches: RefCell::default(),
-            subscriptions: RefCell::default(),
+            subscriptions: Default::default(),
             tails: RefCell::new(tails::Tails::new(cx.memory.tails)),
             read_cache: ReadCache::new(cx.memory.read_cache),
             remote: Remote::new(cx.clone(), log_memory.tier_bytes),

@@ -71,7 +71,7 @@ fn consumers_wait_behind_an_open_transaction_and_get_past_aborted_records() {
         assert_eq!(seen(&wire.ask(&committed(node, 1, 100), FETCH_VERSION)), (vec![], 1, vec![]));
         assert_eq!(seen(&session.response()), (vec![], 1, vec![]));
         let reads = total(broker, "chronik_fetch_partitions_total") - before;
-        assert!((4.0..=6.0).contains(&reads), "two fetches that wait until their end have read {reads} times");
+        assert!((1.0..=4.0).contains(&reads), "two fetches that wait until their end have read {reads} times");
         session.send(WAIT_MS);
         (wire.send(&committed(node, 1, WAIT_MS), FETCH_VERSION), wire, session)
     });

@@ -44,6 +44,9 @@ bugs! {
     "session-drops-unread": broker.session_drops_unread,
         Aim { features: &[FetchSessions], strikes: &[Kill], tune: with_time_to_recover },
         [ReaderEnds];
+    "fetch-oversleeps": broker.fetch_oversleeps,
+        Aim { features: &[FetchSessions], strikes: &[Kill], tune: with_time_to_recover },
+        [ReaderEnds];
     "confirm-without-read-index": broker.confirm_without_read_index,
         Aim { features: &[Cluster, FollowerReads], strikes: &[LongIsolate], tune: with_safe_reads },
         [FreshReads];

@@ -95,6 +95,18 @@ pub enum ForConsumers {
 }
 
 impl ForConsumers {
+    /// Joins the contents of two results of [`ForConsumers::of`], by the same rule.
+    pub fn join(mut earlier: SharedBatches, later: SharedBatches) -> SharedBatches {
+        let has_records = |batches: &SharedBatches| batches.headers().next().is_some_and(|it| it.record_count > 0);
+        if !has_records(&earlier) && !later.is_empty() {
+            return later;
+        }
+        if has_records(&later) {
+            earlier.append(later);
+        }
+        earlier
+    }
+
     /// `batches` must be whole and valid. They are copied only if some of them are left out.
     pub fn of(batches: SharedBatches) -> ForConsumers {
         if batches.headers().all(|header| header.record_count > 0) {

@@ -36,6 +36,12 @@ impl SharedBatches {
         self.pieces.push(piece);
     }
 
+    pub fn append(&mut self, later: SharedBatches) {
+        self.bytes += later.bytes;
+        self.held_bytes += later.held_bytes;
+        self.pieces.extend(later.pieces);
+    }
+
     pub fn len(&self) -> usize {
         self.bytes
     }

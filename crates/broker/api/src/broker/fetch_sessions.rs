@@ -1,7 +1,8 @@
 //! The memory budget for the fetch sessions and the share sessions of one shard's connections.
 //!
 //! *Why* no session is evicted for a new one: each session ends with its connection. An ordinary consumer works without
-//! a session. A share consumer does not, so fetch sessions leave an eighth of the budget free.
+//! a session. A share consumer does not, so fetch sessions leave an eighth of the budget free. What no client
+//! has asked for leaves half of it.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -21,6 +22,8 @@ struct Budget {
 pub(crate) enum SessionKind {
     Fetch,
     Share,
+    /// An unnamed fetch session, or the credit of a feed. Both only save processor time.
+    Optional,
 }
 
 /// One session's part of the budget.
@@ -44,6 +47,11 @@ impl FetchSessions {
         })
     }
 
+    /// What is left for [`SessionKind::Optional`].
+    pub(crate) fn spare_bytes(&self) -> usize {
+        self.bytes_max(SessionKind::Optional).saturating_sub(self.0.used_bytes.get())
+    }
+
     /// A number that this shard has not used before.
     pub(crate) fn next_number(&self) -> u64 {
         self.0.last_number.update(|last| last + 1);
@@ -55,28 +63,44 @@ impl FetchSessions {
         match kind {
             SessionKind::Fetch => metrics.fetch_sessions.add(change),
             SessionKind::Share => metrics.share_sessions.add(change),
+            SessionKind::Optional => {}
         }
     }
 
     fn exchange(&self, kind: SessionKind, returned_bytes: usize, taken_bytes: usize) -> bool {
-        let cx = &self.0.shard.cx;
-        let (used, max) = (self.0.used_bytes.get() - returned_bytes + taken_bytes, cx.memory.fetch_sessions);
-        let (name, room, result) = match kind {
-            SessionKind::Fetch => ("fetch", max - max / 8, "goes on with full fetches, which take more processor time"),
-            SessionKind::Share => ("share", max, "gets no records from this broker, and keeps trying"),
-        };
-        if used > room && taken_bytes > returned_bytes {
-            cx.metrics.fetch_sessions_declined.add((kind == SessionKind::Fetch).into());
-            let what = format_args!(
-                "a {name} session is declined: the memory budget \"fetch_sessions\" of {max} bytes has no room for it. \
-                 The consumer {result}. Give the broker more memory"
-            );
-            cx.budgets.on_refused("fetch_sessions", what);
+        let used = self.0.used_bytes.get() - returned_bytes + taken_bytes;
+        if used > self.bytes_max(kind) && taken_bytes > returned_bytes {
+            self.on_declined(kind);
             return false;
         }
         self.0.used_bytes.set(used);
-        cx.metrics.session_memory.set_size(used);
+        self.0.shard.cx.metrics.session_memory.set_size(used);
         true
+    }
+
+    fn bytes_max(&self, kind: SessionKind) -> usize {
+        let max = self.0.shard.cx.memory.fetch_sessions;
+        match kind {
+            SessionKind::Share => max,
+            SessionKind::Fetch => max - max / 8,
+            SessionKind::Optional => max / 2,
+        }
+    }
+
+    fn on_declined(&self, kind: SessionKind) {
+        let cx = &self.0.shard.cx;
+        let (name, result) = match kind {
+            SessionKind::Fetch => ("fetch", "goes on with full fetches, which take more processor time"),
+            SessionKind::Share => ("share", "gets no records from this broker, and keeps trying"),
+            SessionKind::Optional => return,
+        };
+        cx.metrics.fetch_sessions_declined.add((kind == SessionKind::Fetch).into());
+        let max = cx.memory.fetch_sessions;
+        let what = format_args!(
+            "a {name} session is declined: the memory budget \"fetch_sessions\" of {max} bytes has no room for it. \
+             The consumer {result}. Give the broker more memory"
+        );
+        cx.budgets.on_refused("fetch_sessions", what);
     }
 }
 

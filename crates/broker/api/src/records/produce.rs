@@ -161,13 +161,14 @@ pub(crate) async fn start(context: &RequestContext, request: Request) -> Result<
     let acks = check.acks().unwrap_or(Acks::Leader);
     let deadline = received.after(timeout(request.timeout_ms));
     let mut calls = SmallVec::with_capacity(parts.shards.len());
+    let together = broker.mesh.together(parts.shards.len());
     for (shard, slots, parts) in parts.shards {
         session.affinity.on_call(shard);
         if shard != broker.shard.cx.id {
             session.on_remote_produce();
         }
         let call = ShardProduce { acks, deadline, received, refused_at, parts };
-        calls.push(ShardCall { slots, call: broker.ask(shard, call) });
+        calls.push(ShardCall { slots, call: broker.ask_together(&together, shard, call) });
     }
     if acks == Acks::None && draft.has_failures() {
         return Err(Close::RefusedWithoutAcks);

@@ -26,15 +26,15 @@ pub(super) fn try_grant(broker: &Broker, wanted_bytes: usize) -> Option<Grant> {
 }
 
 /// Charges the `bytes` that records keep alive. If that is much more than was granted, and memory is short, `shrink`
-/// first copies the records into smaller buffers, and returns what those take.
-pub(super) fn settle(broker: &Broker, held: &mut Option<Permit>, bytes: usize, shrink: impl FnOnce() -> usize) {
-    let granted = held.as_ref().map_or(limits::FREE_RESPONSE_BYTES, Permit::bytes);
+/// first copies the records into smaller buffers, and returns what those take. Returns false if they need no permit.
+pub(super) fn settle(broker: &Broker, held: Option<&mut Permit>, bytes: usize, shrink: impl FnOnce() -> usize) -> bool {
+    let granted = held.as_deref().map_or(limits::FREE_RESPONSE_BYTES, Permit::bytes);
     let excess = bytes.saturating_sub(granted);
     let is_spare =
         || granted > limits::SMALL_AMOUNT_BYTES_MAX && broker.memory.records.try_acquire_spare(excess).is_some();
     let bytes = if excess > granted / 4 && !is_spare() { shrink() } else { bytes };
-    held.take_if(|_| bytes <= limits::FREE_RESPONSE_BYTES);
-    held.iter_mut().for_each(|held| held.resize(bytes));
+    held.into_iter().for_each(|held| held.resize(bytes));
+    bytes > limits::FREE_RESPONSE_BYTES
 }
 
 /// Gives up on `wait` if the broker stops, or if other requests need the memory of this fetch or of its `records`. The

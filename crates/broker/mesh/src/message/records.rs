@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use metrics::PartitionMetrics;
 use model::transaction::EnlistError;
 use model::{BrokerId, LeaderEpoch, Monotonic, PartitionId};
-use records::batch::{BatchHeader, SharedBatches};
+use records::batch::{BatchHeader, ForConsumers, SharedBatches};
 use replication::{AckError, Acknowledged, Acks};
 use storage::log::{Aborted, AppendError};
 use storage::producers::SequenceError;
@@ -90,6 +91,13 @@ pub struct ShardFetch {
     pub first_batch_bytes_max: Option<usize>,
     /// Whether parts wait for the disk at the same time. Their own limits must then keep them within `bytes_max`.
     pub is_concurrent: bool,
+    pub reader: Reader,
+    pub subscribe: Option<super::Subscribe>,
+}
+
+/// What a shard must know of a consumer.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Reader {
     pub isolation: Isolation,
     /// Set if the consumer may read from followers (KIP-392).
     pub location: Option<Location>,
@@ -154,6 +162,10 @@ pub struct Fetched {
     pub unread: Option<Unread>,
     /// The records are on their way from the store. Their arrival wakes the fetch.
     pub is_loading: bool,
+    /// The replica is a follower that is behind its leader. After a time it stops serving, and wakes nobody for that.
+    pub is_behind: bool,
+    /// Where the records count once they are sent.
+    pub metrics: Option<Arc<PartitionMetrics>>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -178,6 +190,24 @@ impl Fetched {
             withheld_bytes: None,
             unread: None,
             is_loading: false,
+            is_behind: false,
+            metrics: None,
+        }
+    }
+
+    /// Adds the result of a read that began where this one ended.
+    pub fn joined(mut self, later: Fetched) -> Fetched {
+        if !later.aborted.is_empty() {
+            self.aborted.extend(later.aborted);
+            self.aborted.sort_by_key(|aborted| (aborted.first_offset, aborted.producer_id));
+            self.aborted.dedup();
+        }
+        Fetched {
+            records: ForConsumers::join(self.records, later.records),
+            aborted: self.aborted,
+            is_backlog: self.is_backlog || later.is_backlog,
+            metrics: self.metrics.or(later.metrics),
+            ..later
         }
     }
 
@@ -202,6 +232,11 @@ impl Fetched {
     /// Whether another read would return more now.
     pub fn has_more(&self, isolation: Isolation) -> bool {
         self.next_offset < self.end_offset(isolation) && !self.is_loading
+    }
+
+    /// Whether the client can only wait for more.
+    pub fn is_at_end(&self, isolation: Isolation) -> bool {
+        !self.has_more(isolation) && !self.redirects()
     }
 
     /// Whether the client must go on at another offset, or with another replica.
@@ -236,23 +271,6 @@ pub enum FetchError {
     /// The log is offline, or the disk failed to read.
     #[error("storage error")]
     Storage,
-}
-
-/// Wait until partitions of one shard have more to read.
-pub struct ShardWatch {
-    pub watched: Watched,
-    /// Reply when the caller drops the other end, because it waits no longer.
-    pub is_over: tokio::sync::oneshot::Receiver<()>,
-}
-
-pub struct Watched {
-    /// The partitions to watch, each with the offset up to which it was read.
-    pub parts: Vec<(PartitionId, i64)>,
-    /// Reply as soon as this many more bytes can be read, over all parts.
-    pub bytes_min: usize,
-    pub isolation: Isolation,
-    /// Whether to wait for followers too. Otherwise the reply comes at once if a partition is not led here.
-    pub may_follow: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

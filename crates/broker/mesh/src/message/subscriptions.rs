@@ -1,8 +1,11 @@
-//! The calls with which a fetch session learns which of its partitions have changed.
+//! How a fetch session subscribes to its partitions. Their changes then arrive through its `feed`.
 
-use model::{LeaderEpoch, PartitionId, ShardId};
+use std::sync::Arc;
 
-use super::Isolation;
+use model::ShardId;
+use smallvec::SmallVec;
+
+use crate::feed::FeedSender;
 
 /// The shard of a session's connection, and a number that this shard uses only once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -12,52 +15,24 @@ pub struct Subscriber(pub ShardId, pub u64);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Slot(pub usize);
 
-/// Begins or changes a subscription. The first call sets `isolation` and `may_follow`.
+/// Tells a subscription from earlier ones of its slot, whose reports may still be on their way.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SubscriptionId {
+    pub slot: Slot,
+    /// The read that has begun the subscription.
+    pub read_number: u64,
+}
+
+/// Goes with a read. It ends the slots' subscriptions, and begins a new one for each part that reaches its log's end.
 pub struct Subscribe {
+    pub feed: Arc<FeedSender>,
+    pub read_number: u64,
+    /// One for each part of the read.
+    pub slots: SmallVec<[Slot; 2]>,
+}
+
+pub struct Unsubscribe {
     pub subscriber: Subscriber,
-    pub isolation: Isolation,
-    pub may_follow: bool,
-    /// Applied before `added`.
-    pub removed: Vec<Slot>,
-    pub added: Vec<SubscribedPart>,
-}
-
-/// A partition as the session has last read it. If it differs by now, that is its first change.
-#[derive(Clone, Copy, Debug)]
-pub struct SubscribedPart {
-    pub slot: Slot,
-    pub partition: PartitionId,
-    /// Where the read has ended.
-    pub offset: i64,
-    /// The leader epoch that the client knows, if it sent one.
-    pub current_leader_epoch: Option<LeaderEpoch>,
-    pub log_start_offset: i64,
-    pub high_watermark: i64,
-}
-
-pub struct TakeChanges {
-    pub subscriber: Subscriber,
-    /// Whether the reply waits for a change, or for the end of the subscription. One call may wait at a time.
-    pub waits: bool,
-}
-
-pub struct Unsubscribe(pub Subscriber);
-
-pub struct Changes {
-    pub shard: ShardId,
-    pub changes: Vec<Change>,
-}
-
-#[derive(Clone, Copy, Debug)]
-pub struct Change {
-    pub slot: Slot,
-    /// `None`: a read would fail, or send the client elsewhere.
-    pub readable: Option<Readable>,
-}
-
-/// The size of the records that can be read from the offset of a subscription.
-#[derive(Clone, Copy, Debug)]
-pub struct Readable {
-    pub offset: i64,
-    pub bytes: usize,
+    /// `None`: the session has ended.
+    pub slots: Option<Vec<Slot>>,
 }

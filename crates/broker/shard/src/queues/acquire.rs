@@ -68,7 +68,7 @@ impl Queues {
         self.update(share, |state| state.line.end_turn(demand.holder))?;
         let acquired: Acquired = outcome?.unwrap_or_default();
         if let Some(replica) = self.replicas.table().get(share.partition) {
-            replica.metrics.counters.bytes_out.add(acquired.records.len() as u64);
+            replica.metrics.counters.bytes_out.add_from_any_thread(acquired.records.len() as u64);
         }
         Ok(Acquired { withheld_bytes: acquired.withheld_bytes.filter(|_| demand.is_first), ..acquired })
     }

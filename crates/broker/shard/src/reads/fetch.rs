@@ -5,7 +5,7 @@
 use std::cell::Cell;
 
 use futures_util::{StreamExt, stream};
-use mesh::message::{FetchError, FetchOutcome, FetchPart, Fetched, Isolation, ShardFetch};
+use mesh::message::{FetchError, FetchOutcome, FetchPart, Fetched, Isolation, Reader, ShardFetch};
 use model::replication::ReadNotice;
 use records::batch::ForConsumers;
 use storage::log::ReadError;
@@ -17,15 +17,21 @@ use crate::replicas::{LocalReplica, Read, Role};
 const CONCURRENT_READS_MAX: usize = 16;
 
 impl Reads {
-    /// Reads the requested partitions, up to the byte limit of `call`.
+    /// Reads the requested partitions, up to the byte limit of `call`, and renews their subscriptions.
     pub async fn fetch(&self, call: ShardFetch) -> Vec<FetchOutcome> {
+        let outcomes = self.fetch_parts(&call).await;
+        self.replicas.subscribe(call, &outcomes);
+        outcomes
+    }
+
+    async fn fetch_parts(&self, call: &ShardFetch) -> Vec<FetchOutcome> {
         let limit = Cell::new(Limit { bytes: call.bytes_max, first_batch_bytes: call.first_batch_bytes_max });
         let read = async |(number, part): (usize, &FetchPart)| {
             if number.is_multiple_of(limits::MESSAGES_PER_YIELD) {
                 self.cx.rt.yield_if_needed().await;
             }
             let own = limit.replace(Limit { first_batch_bytes: None, ..limit.get() });
-            let fetched = self.fetch_records(*part, own, &call).await?;
+            let fetched = self.fetch_records(*part, own, &call.reader).await?;
             // The caller has kept room apart for what a first batch has beyond its part's limit.
             let taken = fetched
                 .withheld_bytes
@@ -45,15 +51,15 @@ impl Reads {
 
     /// Reads from one partition, and keeps reading while the result has only batches that compaction has emptied. The
     /// client gets such a batch only if no record follows that it may read.
-    async fn fetch_records(&self, mut part: FetchPart, limit: Limit, call: &ShardFetch) -> FetchOutcome {
+    pub(super) async fn fetch_records(&self, mut part: FetchPart, limit: Limit, reader: &Reader) -> FetchOutcome {
         loop {
-            let mut fetched = self.fetch_part(part, limit, call).await?;
+            let mut fetched = self.fetch_part(part, limit, reader).await?;
             if fetched.is_loading && self.cx.config.injected.await_store_in_fetch {
                 self.cx.rt.sleep(limits::FETCH_MEMORY_WAIT).await;
                 continue;
             }
             match ForConsumers::of(std::mem::take(&mut fetched.records)) {
-                ForConsumers::OnlyOffsets(_) if fetched.has_more(call.isolation) => {
+                ForConsumers::OnlyOffsets(_) if fetched.has_more(reader.isolation) => {
                     (part.offset, part.last_fetched_epoch) = (fetched.next_offset, None);
                 }
                 ForConsumers::Records(records) | ForConsumers::OnlyOffsets(records) => {
@@ -63,23 +69,20 @@ impl Reads {
         }
     }
 
-    async fn fetch_part(&self, part: FetchPart, limit: Limit, call: &ShardFetch) -> FetchOutcome {
-        if call.isolation == Isolation::ReadCommitted && limit.has_room() {
+    async fn fetch_part(&self, part: FetchPart, limit: Limit, reader: &Reader) -> FetchOutcome {
+        if reader.isolation == Isolation::ReadCommitted && limit.has_room() {
             self.replicas.load_aborts(part.partition, part.offset).await?;
         }
-        let (mut fetched, read) = self.plan(&part, limit, call)?;
+        let (mut fetched, read) = self.plan(&part, limit, reader)?;
         let Some(read) = read else { return Ok(fetched) };
-        let done = self.execute(read, (&part, limit), &mut fetched, |replica, bytes| {
-            replica.metrics.counters.bytes_out.add(bytes as u64);
-        });
-        let Err(error) = done.await else { return Ok(fetched) };
+        let Err(error) = self.execute(read, (&part, limit), &mut fetched).await else { return Ok(fetched) };
         let table = &mut *self.replicas.table_mut();
-        self.on_unread(table.get_mut(part.partition).filter(|_| call.location.is_some()), fetched, error)
+        self.on_unread(table.get_mut(part.partition).filter(|_| reader.location.is_some()), fetched, error)
     }
 
     /// Returns the result without its records, and the read for those if one is needed.
-    fn plan(&self, part: &FetchPart, limit: Limit, call: &ShardFetch) -> Result<(Fetched, Option<Read>), FetchError> {
-        let from = call.location.as_ref();
+    fn plan(&self, part: &FetchPart, limit: Limit, reader: &Reader) -> Result<(Fetched, Option<Read>), FetchError> {
+        let from = reader.location.as_ref();
         let may_follow = from.is_some_and(|from| self.is_near(&from.rack));
         let replica = &mut *match self.replicas.readable(part.partition, part.current_leader_epoch, may_follow) {
             // The consumer may have been sent to a follower here that has since been moved away, or has failed.
@@ -111,6 +114,7 @@ impl Reads {
             Role::Leader(leading) => from.and_then(|from| self.nearer_follower(leading, part, from, is_in_store)),
             Role::Follower(following) if diverging.is_none() && is_here && self.follower_serves(following, part) => {
                 following.readers(part.partition);
+                empty.is_behind = following.behind_since().is_some();
                 None
             }
             Role::Follower(_) => Some(self.leader_of(part.partition)?),
@@ -118,13 +122,8 @@ impl Reads {
         if preferred_replica.is_some() || part.offset > log_end {
             return Ok((Fetched { preferred_replica, ..empty }, None));
         }
-        match self.plan_range(replica, (part, limit, call.isolation), &mut empty) {
-            Ok(read) => {
-                if is_in_store {
-                    replica.metrics.counters.bytes_out.add(empty.records.len() as u64);
-                }
-                Ok((empty, read))
-            }
+        match self.plan_range(replica, (part, limit, reader.isolation), &mut empty) {
+            Ok(read) => Ok((Fetched { metrics: limit.has_room().then(|| replica.metrics.clone()), ..empty }, read)),
             Err(error) => Ok((self.on_unread(Some(replica), empty, error)?, None)),
         }
     }

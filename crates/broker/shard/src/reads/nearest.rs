@@ -14,8 +14,8 @@
 //! | With `safe`, the follower has waited more than 2 seconds for the leader's answer or records. | The leader makes its own check. |
 //!
 //! Clients also return to the leader when the follower's broker is down, and at intervals (`metadata.max.age.ms` in
-//! Java). The leader redirects a consumer again as soon as a nearer follower has caught up. In a fetch session, the
-//! redirection happens when the partition gets its next record.
+//! Java). The leader redirects a consumer again as soon as a nearer follower has caught up. A consumer at the end
+//! of the log is redirected when the partition gets its next record.
 
 use mesh::message::{FetchError, FetchPart, Location};
 use metadata::image::{Image, site_of};

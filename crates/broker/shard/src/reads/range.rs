@@ -28,7 +28,7 @@ impl Limit {
 }
 
 impl Reads {
-    /// Reads the batches of a leader as they are stored, also those without records. Counts no traffic.
+    /// Reads the batches of a leader as they are stored, also those without records.
     pub(crate) async fn read_led(
         &self,
         (partition, leader_epoch): (PartitionId, LeaderEpoch),
@@ -56,7 +56,7 @@ impl Reads {
         let Fetched { log_start_offset, high_watermark, .. } = fetched;
         let failed = |error| read_error(error, log_start_offset, high_watermark);
         if let Some(read) = planned.map_err(failed)? {
-            self.execute(read, (&part, limit), &mut fetched, |_, _| {}).await.map_err(failed)?;
+            self.execute(read, (&part, limit), &mut fetched).await.map_err(failed)?;
         }
         Ok(fetched)
     }
@@ -105,13 +105,12 @@ impl Reads {
         Ok(Some(read))
     }
 
-    /// Adds the records of a planned read to `fetched`, and passes their size to `count`.
+    /// Adds the records of a planned read to `fetched`.
     pub(super) async fn execute(
         &self,
         read: Read,
         (part, limit): (&FetchPart, Limit),
         fetched: &mut Fetched,
-        count: impl FnOnce(&LocalReplica, usize),
     ) -> Result<(), ReadError> {
         let (is_backlog, dir) = (read.is_backlog(), read.dir.clone());
         let done = match read.within(limit.first_batch_bytes.unwrap_or(usize::MAX), part.offset).execute_paced().await {
@@ -131,7 +130,6 @@ impl Reads {
         };
         if let Some(replica) = self.replicas.table_mut().get_mut(part.partition) {
             replica.log.apply_read(&done);
-            count(replica, done.records.len());
         }
         if let Some(ahead) = done.ahead {
             dir.read_ahead(ahead, false);

@@ -20,16 +20,20 @@ impl Replicas {
     /// Executes and clears `effects`, in order.
     fn run_effects(&self, effects: &mut Effects) {
         let now = LazyCell::new(|| self.cx.rt.now());
+        // Wake-ups go first: a client that gets an acknowledgement may fetch the record at once, on another core.
+        for effect in effects.iter() {
+            if let Effect::Wake(ticket) = effect
+                && let Some(watch) = self.watches.borrow().get(ticket.0 as usize)
+            {
+                watch.wake();
+            }
+        }
         for effect in effects.drain(..) {
             match effect {
                 Effect::Answer { ticket, outcome } => {
                     self.finish_part_at(*now, ticket, outcome.map_err(ProduceError::from))
                 }
-                Effect::Wake(ticket) => {
-                    if let Some(watch) = self.watches.borrow().get(ticket.0 as usize) {
-                        watch.wake();
-                    }
-                }
+                Effect::Wake(_) => {}
                 Effect::ProposeIsr(proposal) => self.proposals.push(*proposal),
                 Effect::ReportLost(replica) => {
                     let (name, broker) = (self.cx.name_of(replica.partition), replica.replica.0);

@@ -85,7 +85,7 @@ impl Following {
         self.wake_readers();
     }
 
-    pub(super) fn behind_since(&self) -> Option<Monotonic> {
+    pub(crate) fn behind_since(&self) -> Option<Monotonic> {
         let (offset, since) = self.readers.as_ref()?.chased.get()?;
         (self.follower.offsets().high_watermark().0 < offset).then_some(since)
     }

@@ -1,150 +1,191 @@
-//! Tells fetch sessions which of their partitions have changed. Unlike a watch, a subscription outlasts a request.
+//! Knows which fetch sessions have reached the ends of this shard's logs, and reports the changes to their feeds.
 //!
-//! *Invariants*: a subscribed partition is parked with the role of its replica, which wakes it when its offsets move or
-//! the role ends. Otherwise it is among the changed ones, or was reported as unreadable.
-//! *Not here*: the session (`api::records::fetch::session`), whose budget also covers this memory.
+//! *Invariants*: a subscription is parked with the role of its replica, which wakes it when its offsets move or the role
+//! ends. The next report then has a delivery for it, or ends it. A subscription lasts for one leader epoch at most.
+//! *Not here*: reading the records (`reads::deliver`); the session (`api::records::fetch`), which pays for this memory.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::rc::Rc;
+use std::sync::Arc;
 
-use mesh::message::{Change, Changes, Isolation, Readable, Slot, Subscribe, SubscribedPart, Subscriber, TakeChanges};
+use mesh::feed::{FeedSender, Report};
+use mesh::message::{
+    FetchOutcome, FetchPart, Fetched, Reader, ShardFetch, Slot, Subscribe, Subscriber, SubscriptionId, Unsubscribe,
+};
+use mesh::meter::{self, Payer};
+use model::ShardId;
 use replication::FetchTicket;
-use runtime::local::Notify;
 
 use super::watch::Waiter;
 use super::{Readers, Replicas, Role};
 use crate::Map;
+use crate::outbox::Outbox;
 
-pub(super) struct Subscription {
-    isolation: Isolation,
-    may_follow: bool,
-    parts: Map<Slot, Parked>,
+#[derive(Default)]
+pub(crate) struct Subscriptions {
+    sessions: RefCell<Map<Subscriber, Session>>,
+    /// The sessions to which a report has been announced.
+    pub(crate) announced: Rc<Outbox<Subscriber>>,
+}
+
+struct Session {
+    reader: Reader,
+    payer: Payer,
+    subscriptions: Map<Slot, Subscription>,
     changed: Rc<Changed>,
 }
 
-/// The partitions of a subscription that have been woken since its last report.
-#[derive(Default)]
-pub(crate) struct Changed {
-    slots: RefCell<BTreeSet<Slot>>,
-    added: Notify,
-}
-
-struct Parked {
-    part: SubscribedPart,
+struct Subscription {
+    id: SubscriptionId,
+    /// The read for the next delivery.
+    part: FetchPart,
     ticket: FetchTicket,
     on_follower: Option<Rc<Readers>>,
+}
+
+/// The subscriptions of a session that have been woken since its last report.
+pub(crate) struct Changed {
+    slots: RefCell<BTreeSet<Slot>>,
+    shard: ShardId,
+    feed: Arc<FeedSender>,
+    is_announced: Cell<bool>,
+    announced: Rc<Outbox<Subscriber>>,
 }
 
 impl Changed {
     pub(super) fn add(&self, slot: Slot) {
         self.slots.borrow_mut().insert(slot);
-        self.added.notify();
+        if !self.is_announced.replace(true) {
+            self.feed.announce(self.shard);
+            self.announced.push(self.feed.subscriber);
+        }
+    }
+
+    fn pop(&self) -> Option<Slot> {
+        self.slots.borrow_mut().pop_first()
     }
 }
 
 impl Replicas {
-    pub(crate) fn subscribe(&self, call: Subscribe) {
-        let Subscribe { subscriber, isolation, may_follow, removed, added } = call;
-        let mut all = self.subscriptions.borrow_mut();
-        let subscription = all.entry(subscriber).or_insert_with(|| Subscription {
-            isolation,
-            may_follow,
-            parts: Map::default(),
-            changed: Rc::default(),
-        });
-        let changed = &subscription.changed;
-        for slot in removed.into_iter().chain(added.iter().map(|part| part.slot)) {
-            if let Some(parked) = subscription.parts.remove(&slot) {
-                self.end_part(parked, changed);
-            }
-        }
-        for part in added {
-            let waiter = Waiter::Session(changed.clone(), part.slot);
-            let ticket = FetchTicket(self.watches.borrow_mut().insert(waiter) as u64);
-            let mut parked = Parked { part, ticket, on_follower: None };
-            if !self.park_part(&mut parked, changed, subscription.may_follow) || !self.is_as_read(&part) {
-                changed.add(part.slot);
-            }
-            subscription.parts.insert(part.slot, parked);
-        }
-    }
-
-    pub(crate) fn unsubscribe(&self, subscriber: Subscriber) {
-        let Some(Subscription { parts, changed, .. }) = self.subscriptions.borrow_mut().remove(&subscriber) else {
+    /// Renews the subscriptions of the partitions that `call` has read.
+    pub(crate) fn subscribe(&self, call: ShardFetch, outcomes: &[FetchOutcome]) {
+        // The session may have ended during the read.
+        let Some(Subscribe { feed, read_number, slots }) = call.subscribe.filter(|it| !it.feed.is_closed()) else {
             return;
         };
-        parts.into_values().for_each(|parked| self.end_part(parked, &changed));
-        changed.added.notify();
-    }
-
-    pub(crate) async fn take_changes(&self, call: TakeChanges) -> Changes {
-        loop {
-            let (changes, changed) = match self.subscriptions.borrow_mut().get_mut(&call.subscriber) {
-                Some(subscription) => (self.report(subscription), Some(subscription.changed.clone())),
-                None => (Vec::new(), None),
-            };
-            match changed.filter(|_| call.waits && changes.is_empty()) {
-                Some(changed) => changed.added.notified().await,
-                None => return Changes { shard: self.cx.id, changes },
+        let mut sessions = self.subscriptions.sessions.borrow_mut();
+        let session = sessions.entry(feed.subscriber).or_insert_with(|| {
+            let announced = self.subscriptions.announced.clone();
+            let changed =
+                Changed { slots: RefCell::default(), shard: self.cx.id, feed, is_announced: false.into(), announced };
+            Session {
+                reader: call.reader.clone(),
+                payer: None,
+                subscriptions: Map::default(),
+                changed: Rc::new(changed),
+            }
+        });
+        session.reader = call.reader;
+        session.payer = meter::payer();
+        for ((slot, part), outcome) in slots.into_iter().zip(call.parts).zip(outcomes) {
+            self.end_subscription(session, slot);
+            if let Some(fetched) = outcome.as_ref().ok().filter(|it| it.is_at_end(session.reader.isolation)) {
+                self.begin_subscription(session, SubscriptionId { slot, read_number }, part, fetched);
             }
         }
     }
 
-    fn report(&self, subscription: &mut Subscription) -> Vec<Change> {
-        let Subscription { isolation, may_follow, parts, changed } = subscription;
-        let changes = changed.slots.take().into_iter().filter_map(|slot| {
-            let parked = parts.get_mut(&slot)?;
-            // The replica may have a new role.
-            self.unpark_part(parked, changed);
-            let is_served = self.park_part(parked, changed, *may_follow);
-            let (table, offset) = (self.table(), parked.part.offset);
-            let replica = table.get(parked.part.partition).filter(|_| is_served);
-            let bytes = replica.and_then(|replica| self.readable_bytes(replica, offset, *isolation));
-            Some(Change { slot, readable: bytes.map(|bytes| Readable { offset, bytes }) })
-        });
-        changes.collect()
+    pub(crate) fn unsubscribe(&self, call: Unsubscribe) {
+        let mut sessions = self.subscriptions.sessions.borrow_mut();
+        let Some(session) = sessions.get_mut(&call.subscriber) else { return };
+        let has_ended = call.slots.is_none();
+        for slot in call.slots.unwrap_or_else(|| session.subscriptions.keys().copied().collect()) {
+            self.end_subscription(session, slot);
+        }
+        if has_ended {
+            sessions.remove(&call.subscriber);
+        }
     }
 
-    /// Whether the session may rely on its last read until the replica wakes it. A follower that is behind stops
-    /// serving after a time, without any event, and a download may have ended since the read.
-    fn is_as_read(&self, part: &SubscribedPart) -> bool {
+    /// Sends an announced report. `read` returns a partition's new records, if it can do that at once.
+    pub(crate) fn report_changes(
+        &self,
+        to: Subscriber,
+        read: impl Fn(FetchPart, &Reader, &FeedSender) -> Option<Fetched>,
+    ) {
+        let mut sessions = self.subscriptions.sessions.borrow_mut();
+        let Some(session) = sessions.get_mut(&to) else { return };
+        let changed = session.changed.clone();
+        let mut report = Report::default();
+        meter::run(&self.cx.rt, session.payer.clone(), || {
+            while let Some(slot) = changed.pop() {
+                let Some(subscription) = session.subscriptions.get_mut(&slot) else { continue };
+                // The replica may have been opened anew, or the follower may have another replication session.
+                let is_delivered = self.park(subscription, &changed, &session.reader)
+                    && read(subscription.part, &session.reader, &changed.feed).is_some_and(|fetched| {
+                        subscription.part.offset = fetched.next_offset;
+                        changed.feed.deliver(&mut report, subscription.id, fetched)
+                    });
+                if !is_delivered {
+                    report.ended.push(subscription.id);
+                    self.end_subscription(session, slot);
+                }
+            }
+        });
+        changed.is_announced.set(false);
+        changed.feed.send(self.cx.id, report);
+    }
+
+    fn begin_subscription(&self, session: &mut Session, id: SubscriptionId, read: FetchPart, fetched: &Fetched) {
+        let waiter = Waiter::Subscription(session.changed.clone(), id.slot);
+        let ticket = FetchTicket(self.watches.borrow_mut().insert(waiter) as u64);
+        let part = FetchPart { offset: fetched.next_offset, last_fetched_epoch: None, ..read };
+        let mut subscription = Subscription { id, part, ticket, on_follower: None };
+        if !self.park(&mut subscription, &session.changed, &session.reader) || !self.is_as_read(&part, fetched) {
+            session.changed.add(id.slot);
+        }
+        session.subscriptions.insert(id.slot, subscription);
+    }
+
+    /// Whether nothing has happened since the read, which may have waited for the disk or for other parts.
+    fn is_as_read(&self, part: &FetchPart, fetched: &Fetched) -> bool {
         self.table().get(part.partition).is_some_and(|replica| {
-            let offsets = replica.role.offsets();
-            let is_behind = matches!(&replica.role, Role::Follower(following) if following.behind_since().is_some());
-            (replica.reported_start_offset(), offsets.high_watermark().0)
-                == (part.log_start_offset, part.high_watermark)
-                && !is_behind
-                && !replica.is_only_in_store(part.offset)
+            replica.reported_start_offset() == fetched.log_start_offset
+                && replica.role.offsets().high_watermark().0 == fetched.high_watermark
+                && (!fetched.is_loading || self.remote.is_pending(part.partition, part.offset))
         })
     }
 
-    /// Returns false if the replica does not serve the session.
-    fn park_part(&self, parked: &mut Parked, changed: &Rc<Changed>, may_follow: bool) -> bool {
-        let SubscribedPart { slot, partition, current_leader_epoch, .. } = parked.part;
-        let Ok(mut replica) = self.readable(partition, current_leader_epoch, may_follow) else { return false };
+    /// Makes sure that the replica's present role wakes the subscription. Returns false if it does not serve the reader.
+    fn park(&self, subscription: &mut Subscription, changed: &Rc<Changed>, reader: &Reader) -> bool {
+        let FetchPart { partition, current_leader_epoch, .. } = subscription.part;
+        let Ok(mut replica) = self.readable(partition, current_leader_epoch, reader.location.is_some()) else {
+            return false;
+        };
+        subscription.part.current_leader_epoch = Some(replica.role.leader_epoch());
         match &mut replica.role {
-            // The client is told each new high watermark, also one below its offset.
-            Role::Leader(leading) => leading.leader.on_fetch_parked(parked.ticket, i64::MIN),
-            Role::Follower(following) if self.serves_readers(partition, following) => {
-                parked.on_follower.insert(following.readers(partition)).park(Waiter::Session(changed.clone(), slot));
+            Role::Leader(leading) => {
+                // The client is told each new high watermark, also one below its offset.
+                leading.leader.on_fetch_parked(subscription.ticket, i64::MIN);
+                true
             }
-            Role::Follower(_) => return false,
+            Role::Follower(following) if self.serves_readers(partition, following) => {
+                let readers = subscription.on_follower.get_or_insert_with(|| {
+                    let readers = following.readers(partition);
+                    readers.park(Waiter::Subscription(changed.clone(), subscription.id.slot));
+                    readers
+                });
+                following.has(readers)
+            }
+            Role::Follower(_) => false,
         }
-        true
     }
 
-    fn unpark_part(&self, parked: &mut Parked, changed: &Rc<Changed>) {
-        if let Some(readers) = parked.on_follower.take() {
-            readers.unpark(&Waiter::Session(changed.clone(), parked.part.slot));
-        } else if let Some(leading) = self.table_mut().leading(parked.part.partition) {
-            leading.leader.on_fetch_left(parked.ticket);
-        }
-    }
-
-    fn end_part(&self, mut parked: Parked, changed: &Rc<Changed>) {
-        self.unpark_part(&mut parked, changed);
-        self.watches.borrow_mut().remove(parked.ticket.0 as usize);
-        changed.slots.borrow_mut().remove(&parked.part.slot);
+    fn end_subscription(&self, session: &mut Session, slot: Slot) {
+        let Some(Subscription { part, ticket, on_follower, .. }) = session.subscriptions.remove(&slot) else { return };
+        let waiter = self.end_watch(part.partition, ticket);
+        on_follower.inspect(|readers| readers.unpark(&waiter));
+        session.changed.slots.borrow_mut().remove(&slot);
     }
 }

@@ -198,8 +198,8 @@ impl Rig {
             parts: vec![part],
             bytes_max,
             first_batch_bytes_max: Some(usize::MAX),
-            isolation: Isolation::ReadUncommitted,
-            location: None,
+            reader: mesh::message::Reader { isolation: Isolation::ReadUncommitted, location: None },
+            subscribe: None,
         };
         let shard = self.shard.clone();
         let outcome = self.run(async move { shard.reads.fetch(call).await }).pop().expect("one part, one outcome");

@@ -1,13 +1,15 @@
-//! Builds the response of a fetch from what was read.
+//! Builds the response of a fetch from its draft, and counts the records as sent.
 
 use bytes::Bytes;
-use kafka_protocol::ResponseError;
-use kafka_protocol::messages::fetch_response::{LeaderIdAndEpoch, NodeEndpoint};
-use mesh::message::{FetchError, FetchOutcome};
+use kafka_protocol::messages::fetch_response::LeaderIdAndEpoch;
+use mesh::message::{FetchError, Slot};
+use metadata::image::Image;
 use smallvec::SmallVec;
 
-use super::round::{Round, Target};
-use super::wire::{self, Head};
+use super::draft::{Draft, Failure};
+use super::partitions::{Partitions, Slots};
+use super::session::FetchSession;
+use super::wire::{self, Entry, Head, Listed, Offsets};
 use crate::records::leader_hint::{LeaderHints, redirects};
 use crate::wire::response::EncodedResponse;
 use crate::{Close, RequestContext};
@@ -15,66 +17,76 @@ use crate::{Close, RequestContext};
 /// First version whose responses name the leader if it is another broker.
 const LEADER_HINTS_SINCE: i16 = 16;
 
-/// The partitions of a round that the response lists.
-pub(super) enum Listed {
-    All,
-    /// One flag for each partition. Partitions with records or an error are always listed.
-    Only(Vec<bool>),
+/// Returns the size of the records.
+pub(super) fn count(context: &RequestContext, partitions: &Partitions, draft: &Draft) -> usize {
+    let mut records = 0;
+    let mut bytes = 0;
+    for (slot, outcome) in draft.outcomes() {
+        let Ok(fetched) = outcome else { continue };
+        records += u64::try_from(fetched.next_offset - partitions[*slot].wanted.offset).unwrap_or(0);
+        bytes += fetched.records.len();
+        fetched.metrics.iter().for_each(|it| it.counters.bytes_out.add_from_any_thread(fetched.records.len() as u64));
+    }
+    context.broker.metrics.fetched(records, bytes);
+    context.session.account.on_consumed(records, bytes);
+    bytes
 }
 
 pub(super) fn encode(
     context: &RequestContext,
-    head: Head,
-    round: Round,
-    listed: Listed,
+    session: &mut FetchSession,
+    mut draft: Draft,
 ) -> Result<EncodedResponse, Close> {
-    let (broker, header) = (&context.broker, context.header);
-    let close_after = redirects(broker, round.targets.iter().flatten().map(|part| part.partition));
-    let (leaders, endpoints) = leaders(context, &round.targets, &round.outcomes);
-    let is_backlog = round.fetched().any(|(_, fetched)| fetched.is_backlog);
-    let entry = |index: usize| {
-        let code = match (&round.targets[index], &round.outcomes[index]) {
-            _ if matches!(&listed, Listed::Only(flags) if !flags[index]) => return None,
-            (Ok(_), Some(Ok(fetched))) => return Some(Ok(fetched)),
-            (Err(code), _) => *code,
-            (Ok(_), None) => ResponseError::UnknownServerError.code(),
-            (Ok(_), Some(Err(error))) => header.code(error),
+    let broker = &context.broker;
+    let permit = draft.take_permit();
+    let changed = tell(&mut session.partitions, &draft);
+    let partitions = &session.partitions;
+    let image = broker.shard.cx.view.borrow_image();
+    let mut hints = LeaderHints::new(&image, broker, context.session.listener);
+    let list = |slot: &Slot| {
+        let known = &partitions[*slot];
+        let entry = match draft.outcome(*slot) {
+            Some(Ok(fetched)) => Entry::Fetched(fetched),
+            Some(Err(failure)) => failed(context, *failure, &image, &mut hints),
+            None => Entry::Unchanged(known.told.expect("a partition is due until the client has its offsets")),
         };
-        Some(Err((code, leaders.get(index))))
+        Listed { topic: &known.topic, index: known.index, entry }
     };
-    let entries = SmallVec::<[_; 4]>::from_iter((0..round.targets.len()).map(entry));
-    entries.iter().flatten().filter_map(|entry| entry.err()).for_each(|(code, _)| broker.metrics.error(code));
-    let frame = wire::write(header, head, &round.topics, &entries, &endpoints)?;
-    let other_bytes = frame.iter().map(Bytes::len).sum::<usize>().saturating_sub(round.records_and_bytes().1);
-    context.session.held.keep(round.held, other_bytes);
-    Ok(EncodedResponse { frame, close_after, is_backlog })
+    let slots = if session.is_named() { &changed[..] } else { partitions.requested() };
+    let listed = SmallVec::<[_; 4]>::from_iter(slots.iter().map(list));
+    let head = Head { pause_ms: context.pause_ms(), session_id: session.id };
+    let frame = wire::write(context.header, head, &listed, &hints.of_fetch())?;
+    context.session.held.keep(permit, frame.iter().map(Bytes::len).sum::<usize>().saturating_sub(draft.bytes()));
+    let is_backlog = draft.all_fetched().any(|fetched| fetched.is_backlog);
+    Ok(EncodedResponse { frame, close_after: redirects(broker, partitions.ids()), is_backlog })
 }
 
-/// Leader hints (KIP-951). The first list has an entry for each part, which names the current leader if the client
-/// asked the wrong broker or sent an outdated leader epoch. The second list has the addresses of those leaders.
-type Leaders = (Vec<LeaderIdAndEpoch>, Vec<NodeEndpoint>);
+/// Remembers the offsets that the client gets, and returns the partitions of which it learns anything new.
+fn tell(partitions: &mut Partitions, draft: &Draft) -> Slots {
+    let changed = draft.outcomes().iter().filter(|(slot, outcome)| {
+        let fetched = outcome.as_ref().ok().filter(|fetched| !fetched.redirects());
+        let before = std::mem::replace(&mut partitions[*slot].told, fetched.map(Offsets::of));
+        fetched.is_none_or(|fetched| !fetched.records.is_empty() || before != Some(Offsets::of(fetched)))
+    });
+    changed.map(|(slot, _)| *slot).collect()
+}
 
-fn leaders(context: &RequestContext, targets: &[Target], outcomes: &[Option<FetchOutcome>]) -> Leaders {
-    let (broker, header) = (&context.broker, context.header);
-    let error = |outcome: &Option<FetchOutcome>| outcome.as_ref().and_then(|outcome| outcome.as_ref().err().copied());
-    let wants_one = |error| matches!(error, Some(FetchError::NotLeader | FetchError::FencedLeaderEpoch));
-    if header.version < LEADER_HINTS_SINCE || !outcomes.iter().any(|outcome| wants_one(error(outcome))) {
-        return Leaders::default();
-    }
-    let image = broker.image();
-    let mut hints = LeaderHints::new(&image, broker, context.session.listener);
+/// The entry names the current leader if the client asked the wrong broker, or sent an outdated leader epoch (KIP-951).
+fn failed(context: &RequestContext, failure: Failure, image: &Image, hints: &mut LeaderHints<'_>) -> Entry<'static> {
+    let code = match failure {
+        Failure::Refused(code) => code,
+        Failure::Unread(_, error) => context.header.code(&error),
+    };
+    context.broker.metrics.error(code);
     // A client would apply the leader epoch of a hidden topic to the next topic of that name.
     let listed = |id: model::PartitionId| image.listed_topic(id.topic_id)?.partition(id.partition);
-    let each = targets.iter().zip(outcomes).map(|(target, outcome)| {
-        let hint = target.ok().and_then(|part| match error(outcome)? {
-            FetchError::NotLeader => hints.elsewhere(listed(part.partition)?),
-            // This broker may be the leader, in a later epoch than the client knows.
-            FetchError::FencedLeaderEpoch => hints.anywhere(listed(part.partition)?),
-            _ => None,
-        });
-        let named = |(leader, epoch)| LeaderIdAndEpoch::default().with_leader_id(leader).with_leader_epoch(epoch);
-        hint.map(named).unwrap_or_default()
-    });
-    let each = each.collect();
-    (each, hints.of_fetch())
+    let hint = match failure {
+        _ if context.header.version < LEADER_HINTS_SINCE => None,
+        Failure::Unread(id, FetchError::NotLeader) => listed(id).and_then(|it| hints.elsewhere(it)),
+        // This broker may be the leader, in a later epoch than the client knows.
+        Failure::Unread(id, FetchError::FencedLeaderEpoch) => listed(id).and_then(|it| hints.anywhere(it)),
+        Failure::Unread(..) | Failure::Refused(_) => None,
+    };
+    let named = |(leader, epoch)| LeaderIdAndEpoch::default().with_leader_id(leader).with_leader_epoch(epoch);
+    Entry::Failed(code, hint.map(named).unwrap_or_default())
 }

@@ -1,11 +1,12 @@
 //! Encodes a Fetch response. Partitions with an error or a tagged field are left to the crate `kafka-protocol`.
 
 use bytes::{BufMut, Bytes};
-use kafka_protocol::messages::fetch_request::FetchTopic;
+use kafka_protocol::messages::TopicName;
 use kafka_protocol::messages::fetch_response::{
     AbortedTransaction, EpochEndOffset, LeaderIdAndEpoch, NodeEndpoint, PartitionData,
 };
 use mesh::message::Fetched;
+use uuid::Uuid;
 
 use crate::wire::error::{self, Code};
 use crate::wire::frame::{Frame, FrameWriter, LARGE_FIELD_BYTES_MIN};
@@ -20,39 +21,68 @@ pub(super) struct Head {
     pub(super) session_id: i32,
 }
 
-/// What the response says of a partition.
-type Entry<'a> = Result<&'a Fetched, (Code, Option<&'a LeaderIdAndEpoch>)>;
+/// A topic's id and name. A request has only one of the two, depending on its version.
+pub(super) type TopicKey = (Uuid, TopicName);
 
-/// `entries` has an element for each partition of `topics`; `None`: it is not listed. Nor is a topic without entries.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) struct Offsets {
+    log_start_offset: i64,
+    last_stable_offset: i64,
+    high_watermark: i64,
+}
+
+impl Offsets {
+    pub(super) fn of(fetched: &Fetched) -> Offsets {
+        let Fetched { log_start_offset, last_stable_offset, high_watermark, .. } = *fetched;
+        Offsets { log_start_offset, last_stable_offset, high_watermark }
+    }
+
+    fn without_records(self) -> Fetched {
+        let Offsets { log_start_offset, last_stable_offset, high_watermark } = self;
+        Fetched { log_start_offset, last_stable_offset, high_watermark, ..Fetched::unknown(-1) }
+    }
+}
+
+pub(super) struct Listed<'a> {
+    /// Neighbours that point to the same key are listed under one topic.
+    pub(super) topic: &'a TopicKey,
+    pub(super) index: i32,
+    pub(super) entry: Entry<'a>,
+}
+
+/// What the response says of a partition.
+pub(super) enum Entry<'a> {
+    Fetched(&'a Fetched),
+    Unchanged(Offsets),
+    Failed(Code, LeaderIdAndEpoch),
+}
+
 pub(super) fn write(
     header: Header,
     head: Head,
-    topics: &[FetchTopic],
-    entries: &[Option<Entry<'_>>],
+    listed: &[Listed<'_>],
     endpoints: &[NodeEndpoint],
 ) -> Result<Frame, Close> {
-    let listed = topics.iter().scan(entries, |rest, topic| Some((topic, rest.split_off(..topic.partitions.len())?)));
-    let listed = listed.filter(|(_, entries)| entries.iter().any(Option::is_some));
-    let pieces = entries.iter().flatten().flatten().flat_map(|fetched| fetched.records.pieces());
+    let topics = || listed.chunk_by(|one, next| std::ptr::eq(one.topic, next.topic));
+    let pieces = listed.iter().flat_map(|it| if let Entry::Fetched(it) = it.entry { it.records.pieces() } else { &[] });
     let copied = pieces.map(Bytes::len).filter(|bytes| *bytes < LARGE_FIELD_BYTES_MIN);
-    let bytes: usize = copied.chain(listed.clone().map(|(topic, _)| topic.topic.len() + FIELDS_BYTES)).sum();
-    let mut writer = FrameWriter::new(header, bytes + FIELDS_BYTES * entries.iter().flatten().count().max(1));
+    let bytes: usize = copied.chain(topics().map(|of_topic| of_topic[0].topic.1.len() + FIELDS_BYTES)).sum();
+    let mut writer = FrameWriter::new(header, bytes + FIELDS_BYTES * listed.len().max(1));
     writer.out.put_i32(head.pause_ms);
     if header.version >= 7 {
         writer.out.put_i16(error::NONE);
         writer.out.put_i32(head.session_id);
     }
-    writer.length(listed.clone().count());
-    for (topic, entries) in listed {
-        writer.topic(&topic.topic, topic.topic_id);
-        writer.length(entries.iter().flatten().count());
-        for (partition, entry) in topic.partitions.iter().zip(entries) {
-            match *entry {
-                Some(Ok(fetched)) if fetched.diverging.is_none() => {
-                    write_records(&mut writer, partition.partition, fetched)
-                }
-                Some(entry) => writer.encode(&for_library(partition.partition, entry))?,
-                None => {}
+    writer.length(topics().count());
+    for of_topic in topics() {
+        let (id, name) = of_topic[0].topic;
+        writer.topic(name, *id);
+        writer.length(of_topic.len());
+        for Listed { index, entry, .. } in of_topic {
+            match entry {
+                Entry::Fetched(fetched) if fetched.diverging.is_none() => write_records(&mut writer, *index, fetched),
+                Entry::Unchanged(offsets) => write_records(&mut writer, *index, &offsets.without_records()),
+                Entry::Fetched(_) | Entry::Failed(..) => writer.encode(&for_library(*index, entry))?,
             }
         }
         writer.end_struct();
@@ -83,9 +113,12 @@ fn write_records(writer: &mut FrameWriter, index: i32, fetched: &Fetched) {
     writer.end_struct();
 }
 
-fn for_library(index: i32, entry: Entry<'_>) -> PartitionData {
-    let unknown = Fetched::unknown(-1);
-    let (fetched, (code, leader)) = (entry.unwrap_or(&unknown), entry.err().unwrap_or((error::NONE, None)));
+fn for_library(index: i32, entry: &Entry<'_>) -> PartitionData {
+    let (fetched, code, leader) = match entry {
+        Entry::Fetched(fetched) => (*fetched, error::NONE, None),
+        Entry::Unchanged(offsets) => (&offsets.without_records(), error::NONE, None),
+        Entry::Failed(code, leader) => (&Fetched::unknown(-1), *code, Some(leader)),
+    };
     let aborted = fetched.aborted.iter().map(|aborted| {
         AbortedTransaction::default()
             .with_producer_id(aborted.producer_id.0.into())
@@ -109,9 +142,8 @@ fn for_library(index: i32, entry: Entry<'_>) -> PartitionData {
 
 #[cfg(test)]
 mod tests {
-    use kafka_protocol::messages::fetch_request::FetchPartition;
     use kafka_protocol::messages::fetch_response::FetchableTopicResponse;
-    use kafka_protocol::messages::{ApiKey, FetchResponse, TopicName};
+    use kafka_protocol::messages::{ApiKey, FetchResponse};
     use model::{BrokerId, ProducerId};
     use proptest::collection::vec;
     use proptest::prelude::*;
@@ -136,25 +168,29 @@ mod tests {
                 ..Fetched::unknown(0)
             };
             let empty = Fetched { preferred_replica: (version >= 11).then_some(BrokerId(2)), ..Fetched::unknown(0) };
-            let entry = |kind: &i32| [None, Some(Ok(&full)), Some(Ok(&empty)), Some(Err((6, None)))][*kind as usize];
+            let entry = |kind: i32| match kind {
+                0 => Entry::Unchanged(Offsets::of(&full)),
+                1 => Entry::Fetched(&full),
+                2 => Entry::Fetched(&empty),
+                _ => Entry::Failed(6, LeaderIdAndEpoch::default()),
+            };
             let endpoints = vec![NodeEndpoint::default().with_port(9); if version >= 16 { leaders } else { 0 }];
             let head = Head { pause_ms: 3, session_id: if version >= 7 { 8 } else { 0 } };
             let mut expected = FetchResponse::default().with_throttle_time_ms(3).with_session_id(head.session_id);
-            let mut topics = Vec::new();
-            for (name, kinds) in &kinds {
-                let (name, id) = (TopicName(name.clone().into()), uuid::Uuid::from_u128(name.len() as u128));
-                let asked = kinds.iter().map(|kind| FetchPartition::default().with_partition(*kind)).collect();
-                topics.push(FetchTopic::default().with_topic(name.clone()).with_topic_id(id).with_partitions(asked));
-                let listed = Vec::from_iter(kinds.iter().filter_map(|kind| Some(for_library(*kind, entry(kind)?))));
-                let topic = FetchableTopicResponse::default().with_topic(name).with_topic_id(id);
-                expected.responses.extend((!listed.is_empty()).then(|| topic.with_partitions(listed)));
+            let key = |name: &String| (Uuid::from_u128(name.len() as u128), TopicName(name.clone().into()));
+            let topics = Vec::from_iter(kinds.iter().map(|(name, kinds)| (key(name), kinds)));
+            let mut listed = Vec::new();
+            for (topic, kinds) in topics.iter().filter(|(_, kinds)| !kinds.is_empty()) {
+                listed.extend(kinds.iter().map(|kind| Listed { topic, index: *kind, entry: entry(*kind) }));
+                let partitions = kinds.iter().map(|kind| for_library(*kind, &entry(*kind))).collect();
+                let named = FetchableTopicResponse::default().with_topic(topic.1.clone()).with_topic_id(topic.0);
+                expected.responses.push(named.with_partitions(partitions));
             }
             let header = Header { key: ApiKey::Fetch, version, correlation_id: 77 };
-            let kinds = Vec::from_iter(kinds.iter().flat_map(|(_, kinds)| kinds.clone()));
-            let frame = write(header, head, &topics, &Vec::from_iter(kinds.iter().map(entry)), &endpoints)?;
+            let frame = write(header, head, &listed, &endpoints)?;
             prop_assert_eq!(frame.concat(), by_library(header, &expected.with_node_endpoints(endpoints)));
             let is_shared = frame.iter().any(|piece| piece.len() == bytes && piece.as_ptr() == full.records.pieces()[0].as_ptr());
-            prop_assert!(is_shared || bytes < LARGE_FIELD_BYTES_MIN || !kinds.contains(&1));
+            prop_assert!(is_shared || bytes < LARGE_FIELD_BYTES_MIN || listed.iter().all(|it| it.index != 1));
         }
     }
 }

@@ -165,7 +165,8 @@ impl Acquisition {
                 broker.metrics.cross_shard_call();
             }
             // The read goes on if the client leaves, so its memory must stay charged.
-            let mut outcomes = broker.mesh.call_holding(Core::Shard(*shard), call, held.clone()).await?.into_iter();
+            let reply = broker.mesh.together(1).call(Core::Shard(*shard), call, held.clone());
+            let mut outcomes = reply.await?.into_iter();
             parts.retain(|&(key, _)| {
                 let outcome = outcomes.next().expect("each partition has an outcome");
                 session.withheld_bytes =
@@ -188,10 +189,11 @@ impl Acquisition {
         }
         self.shards.retain(|(_, parts)| !parts.is_empty());
         self.held = held.and_then(Rc::into_inner);
-        room::settle(broker, &mut self.held, held_bytes(&self.acquired), || {
+        let is_charged = room::settle(broker, self.held.as_mut(), held_bytes(&self.acquired), || {
             self.acquired.iter_mut().for_each(|(_, acquired)| acquired.records.shrink_to_fit());
             held_bytes(&self.acquired)
         });
+        self.held.take_if(|_| !is_charged);
         Ok(())
     }
 

@@ -1,0 +1,115 @@
+//! What a fetch has gathered for its response so far, and the memory for that.
+//!
+//! *Invariants*: a partition's records begin at the client's offset, and have no gap. One permit pays for all records,
+//! so that they count in the lane of the budget that fits their total size.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use mesh::message::{FetchError, Fetched, Slot};
+use model::PartitionId;
+use runtime::local::Permit;
+use smallvec::SmallVec;
+
+use crate::broker::Broker;
+use crate::records::room::{self, Grant};
+use crate::wire::error::Code;
+
+pub(super) type Outcome = Result<Fetched, Failure>;
+
+#[derive(Clone, Copy)]
+pub(super) enum Failure {
+    /// No shard was asked.
+    Refused(Code),
+    Unread(PartitionId, FetchError),
+}
+
+#[derive(Default)]
+pub(super) struct Draft {
+    /// The partitions that were read or have changed, in that order.
+    outcomes: SmallVec<[(Slot, Outcome); 1]>,
+    /// Indexes into `outcomes`.
+    places: BTreeMap<Slot, usize>,
+    /// The size of all outcomes in the response.
+    bytes: usize,
+    /// Reads on other shards share the permit, because they go on if the client leaves.
+    grant: Option<(usize, Rc<Permit>)>,
+}
+
+impl Draft {
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    pub(super) fn outcomes(&self) -> &[(Slot, Outcome)] {
+        &self.outcomes
+    }
+
+    pub(super) fn outcome(&self, slot: Slot) -> Option<&Outcome> {
+        self.places.get(&slot).map(|place| &self.outcomes[*place].1)
+    }
+
+    pub(super) fn fetched(&self, slot: Slot) -> Option<&Fetched> {
+        self.outcome(slot)?.as_ref().ok()
+    }
+
+    pub(super) fn all_fetched(&self) -> impl Iterator<Item = &Fetched> {
+        self.outcomes.iter().filter_map(|(_, outcome)| outcome.as_ref().ok())
+    }
+
+    pub(super) fn expect(&mut self, partitions: usize) {
+        self.outcomes.reserve(partitions);
+    }
+
+    /// Returns the partition's earlier outcome.
+    pub(super) fn set(&mut self, slot: Slot, outcome: Outcome) -> Option<Outcome> {
+        self.bytes += outcome.as_ref().map_or(0, Fetched::bytes);
+        let place = *self.places.entry(slot).or_insert(self.outcomes.len());
+        let Some((_, known)) = self.outcomes.get_mut(place) else {
+            self.outcomes.push((slot, outcome));
+            return None;
+        };
+        self.bytes -= known.as_ref().map_or(0, Fetched::bytes);
+        Some(std::mem::replace(known, outcome))
+    }
+
+    /// Makes room for up to `wanted_bytes` in all, if the budget has it now.
+    pub(super) fn try_reserve(&mut self, broker: &Broker, wanted_bytes: usize) {
+        if let Some(grant) = room::try_grant(broker, wanted_bytes) {
+            self.on_granted(grant);
+        }
+    }
+
+    pub(super) fn on_granted(&mut self, (bytes, permit): Grant) {
+        if bytes > self.room() {
+            self.grant = Some((bytes, Rc::new(permit)));
+        }
+    }
+
+    /// The size up to which the outcomes may grow.
+    pub(super) fn room(&self) -> usize {
+        self.grant.as_ref().map_or(limits::FREE_RESPONSE_BYTES, |(bytes, _)| *bytes)
+    }
+
+    pub(super) fn permit(&self) -> Option<&Rc<Permit>> {
+        self.grant.as_ref().map(|(_, permit)| permit)
+    }
+
+    pub(super) fn take_permit(&mut self) -> Option<Permit> {
+        Rc::into_inner(self.grant.take()?.1)
+    }
+
+    /// Keeps only the memory that the records need.
+    pub(super) fn settle(&mut self, broker: &Broker) {
+        if broker.config.injected.keep_fetched_memory {
+            std::mem::forget(self.grant.clone());
+        }
+        let (_, mut permit) = self.grant.take().unzip();
+        let bytes = self.all_fetched().map(Fetched::held_bytes).sum();
+        let is_charged = room::settle(broker, permit.as_mut().and_then(Rc::get_mut), bytes, || {
+            self.outcomes.iter_mut().flat_map(|(_, outcome)| outcome).for_each(|it| it.records.shrink_to_fit());
+            self.all_fetched().map(Fetched::held_bytes).sum()
+        });
+        self.grant = permit.filter(|_| is_charged).map(|permit| (permit.bytes(), permit));
+    }
+}

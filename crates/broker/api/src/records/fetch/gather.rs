@@ -1,0 +1,164 @@
+//! Gathers the records of one fetch: it reads the due partitions, takes what the feed has brought for the others, and
+//! waits for the feed until that is enough.
+//!
+//! *Invariants*: records are read once, and kept while the fetch waits. Due partitions get their room before deliveries,
+//! and a delivery that does not fit makes its partition due, so no partition starves.
+
+use futures_lite::future::or;
+use mesh::message::{Fetched, Slot, SubscriptionId};
+
+use super::Terms;
+use super::draft::{Draft, Outcome};
+use super::partitions::Partitions;
+use super::session::FetchSession;
+use super::subscriptions::Subscriptions;
+use crate::RequestContext;
+use crate::broker::Stopping;
+use crate::records::room;
+
+pub(super) struct Gathering<'a> {
+    pub(super) context: &'a RequestContext,
+    pub(super) terms: &'a Terms,
+    pub(super) partitions: &'a mut Partitions,
+    pub(super) subscriptions: &'a mut Subscriptions,
+    pub(super) draft: Draft,
+}
+
+pub(super) async fn gather(
+    context: &RequestContext,
+    terms: &Terms,
+    session: &mut FetchSession,
+) -> Result<Draft, Stopping> {
+    let FetchSession { partitions, subscriptions, .. } = session;
+    if terms.is_safe {
+        // Under this policy, a replica must also prove that it has nothing new.
+        partitions.make_all_due();
+    }
+    let mut gathering = Gathering { context, terms, partitions, subscriptions, draft: Draft::default() };
+    loop {
+        gathering.take_available().await?;
+        let Some(missing_bytes) = gathering.missing_bytes() else { break };
+        if gathering.wait_for(missing_bytes).await.is_none() {
+            break;
+        }
+    }
+    gathering.refuse_revoked();
+    gathering.prepare_next_fetch();
+    Ok(gathering.draft)
+}
+
+impl Gathering<'_> {
+    async fn take_available(&mut self) -> Result<(), Stopping> {
+        if self.subscriptions.are_outdated(&self.terms.reader) {
+            self.subscriptions.on_renewed(&self.terms.reader);
+            self.discard_draft();
+            self.partitions.make_all_due();
+        }
+        self.subscriptions.raise_credit();
+        self.read_due().await?;
+        self.take_reports().await;
+        self.read_due().await
+    }
+
+    async fn take_reports(&mut self) {
+        let RequestContext { broker, session, .. } = self.context;
+        let report = self.subscriptions.feed.take(|shard| session.affinity.on_call(shard)).await;
+        if !report.deliveries.is_empty() {
+            broker.metrics.fetch_partitions.add(report.deliveries.len() as u64);
+            let all = report.deliveries.iter().map(|(_, fetched)| fetched).chain(self.draft.all_fetched());
+            self.draft.try_reserve(broker, all.map(Fetched::held_bytes).sum());
+            self.draft.expect(report.deliveries.len());
+            report.deliveries.into_iter().for_each(|(id, fetched)| self.on_delivery(id, fetched));
+            self.draft.settle(broker);
+        }
+        for id in report.ended {
+            if self.partitions.is_subscribed(id) {
+                self.partitions.make_due(id.slot);
+            }
+        }
+    }
+
+    fn on_delivery(&mut self, id: SubscriptionId, fetched: Fetched) {
+        if !self.partitions.is_subscribed(id) {
+            return;
+        }
+        match fetched.records.len() <= self.room_of(id.slot) && fetched.bytes() <= self.room() {
+            true => self.add(id, Ok(fetched)),
+            false => self.partitions.make_due(id.slot),
+        }
+    }
+
+    /// What the response's limit and its memory leave.
+    pub(super) fn room(&self) -> usize {
+        self.draft.room().min(self.terms.bytes_max).saturating_sub(self.draft.bytes())
+    }
+
+    /// What the partition's own limit leaves.
+    pub(super) fn room_of(&self, slot: Slot) -> usize {
+        let used = self.draft.fetched(slot).map_or(0, |fetched| fetched.records.len());
+        self.partitions[slot].wanted.bytes_max.saturating_sub(used)
+    }
+
+    /// Adds a read or a delivery, which continues what the draft has of the partition.
+    pub(super) fn add(&mut self, id: SubscriptionId, outcome: Outcome) {
+        let offset = self.partitions[id.slot].wanted.offset;
+        let earlier = self.draft.set(id.slot, Ok(Fetched::unknown(offset))).and_then(Result::ok);
+        let outcome = match (earlier.filter(|earlier| earlier.next_offset != offset), outcome) {
+            (None, outcome) => outcome,
+            (Some(earlier), Ok(later)) if !later.redirects() && later.log_start_offset <= offset => {
+                Ok(earlier.joined(later))
+            }
+            // The client must get the answer for its own offset, and no records that have been deleted meanwhile.
+            (Some(_), _) => return self.partitions.make_due(id.slot),
+        };
+        if let Some(fetched) = outcome.as_ref().ok().filter(|it| it.is_at_end(self.terms.reader.isolation)) {
+            self.partitions.on_subscribed(id, fetched.next_offset);
+        }
+        self.draft.set(id.slot, outcome);
+    }
+
+    pub(super) fn discard_draft(&mut self) {
+        std::mem::take(&mut self.draft).outcomes().iter().for_each(|(slot, _)| self.partitions.make_due(*slot));
+    }
+
+    /// The number of bytes for which the fetch must still wait; `None`: it must be answered now.
+    fn missing_bytes(&self) -> Option<usize> {
+        let Terms { reader, bytes_min, bytes_max, deadline, .. } = self.terms;
+        let may_wait = |outcome: &Outcome| outcome.as_ref().is_ok_and(|it| it.is_at_end(reader.isolation));
+        let missing_bytes = bytes_min.min(bytes_max).saturating_sub(self.draft.bytes());
+        let waits = missing_bytes > 0
+            && !self.partitions.is_empty()
+            && self.draft.outcomes().iter().all(|(_, outcome)| may_wait(outcome))
+            && self.context.broker.rt.now() < *deadline;
+        waits.then_some(missing_bytes)
+    }
+
+    /// `None`: the fetch must be answered with what it has.
+    async fn wait_for(&self, bytes: usize) -> Option<()> {
+        let broker = &self.context.broker;
+        if broker.config.injected.fetch_oversleeps {
+            broker.rt.sleep_until(self.terms.deadline).await;
+        }
+        let changed = or(self.subscriptions.feed.until_it_has(bytes), broker.rt.sleep_until(self.terms.deadline));
+        room::unless_needed(self.context, self.draft.permit().map(AsRef::as_ref), changed).await
+    }
+
+    /// Makes the partitions due that no subscription covers. Those for which the response had no room go first.
+    fn prepare_next_fetch(&mut self) {
+        let isolation = self.terms.reader.isolation;
+        let lacked_room =
+            |outcome: &Outcome| outcome.as_ref().is_ok_and(|it| it.records.is_empty() && it.has_more(isolation));
+        let outcomes = self.draft.outcomes();
+        if !self.context.broker.config.injected.session_drops_unread {
+            outcomes.iter().filter(|(_, it)| lacked_room(it)).for_each(|(slot, _)| self.partitions.make_due(*slot));
+        }
+        for (slot, outcome) in outcomes.iter().filter(|(_, it)| !lacked_room(it)) {
+            match outcome {
+                Ok(fetched) if fetched.is_at_end(isolation) && !fetched.is_loading && !fetched.is_behind => {
+                    self.partitions.on_served(*slot);
+                }
+                Ok(_) | Err(_) => self.partitions.make_due(*slot),
+            }
+        }
+    }
+}

@@ -1,0 +1,224 @@
+//! Reads the due partitions of a fetch, on all their shards at the same time. A read that reaches the end of a log
+//! subscribes to it.
+
+use auth::acl::Operation;
+use kafka_protocol::ResponseError;
+use mesh::message::{ConfirmReads, Core, FetchOutcome, FetchPart, Fetched, ShardFetch, Slot, SubscriptionId, Unread};
+use model::{PartitionId, ShardId};
+use smallvec::SmallVec;
+
+use super::draft::Failure;
+use super::gather::Gathering;
+use super::partitions::Slots;
+use super::wave::{self, Wanted};
+use super::wire::TopicKey;
+use crate::RequestContext;
+use crate::broker::Stopping;
+use crate::records::room;
+use crate::wire::frame::TOPIC_IDS_SINCE;
+
+/// A due partition that exists, and that the client may read.
+struct Target {
+    slot: Slot,
+    shard: ShardId,
+    part: FetchPart,
+}
+
+type Targets = SmallVec<[Target; 1]>;
+/// The targets of one call.
+type Asked<'a> = SmallVec<[&'a Target; 4]>;
+
+impl Gathering<'_> {
+    pub(super) async fn read_due(&mut self) -> Result<(), Stopping> {
+        while self.partitions.has_due() {
+            // Boxed, so that a fetch that only waits has a small future.
+            Box::pin(self.read_within_memory()).await?;
+        }
+        Ok(())
+    }
+
+    async fn read_within_memory(&mut self) -> Result<(), Stopping> {
+        let broker = &self.context.broker;
+        let targets = self.take_targets().await?;
+        let wanted = targets.iter().fold(self.draft.bytes(), |sum, it| sum.saturating_add(it.part.bytes_max));
+        self.draft.try_reserve(broker, wanted.min(self.terms.bytes_max));
+        self.read(&targets).await?;
+        if let Some(bytes) = self.lacks_memory() {
+            self.discard_draft();
+            if let Some(grant) = room::await_grant(self.context, self.terms.deadline, bytes).await {
+                self.draft.on_granted(grant);
+            }
+            let targets = self.take_targets().await?;
+            self.read(&targets).await?;
+        }
+        self.draft.settle(broker);
+        Ok(())
+    }
+
+    /// If the read must be repeated with more memory, returns the bytes that it needs.
+    fn lacks_memory(&self) -> Option<usize> {
+        let withheld = self.draft.all_fetched().find_map(|fetched| fetched.withheld_bytes);
+        let lags = || self.draft.all_fetched().any(|fetched| fetched.has_more(self.terms.reader.isolation));
+        let lacks = withheld.is_some() || self.draft.permit().is_none() && lags();
+        lacks.then(|| withheld.unwrap_or(0).max(limits::SMALL_AMOUNT_BYTES_MAX))
+    }
+
+    /// Gives each due partition its place in the draft, and refuses those that no shard may be asked for.
+    async fn take_targets(&mut self) -> Result<Targets, Stopping> {
+        let broker = &self.context.broker;
+        let due = self.partitions.take_due();
+        broker.metrics.fetch_partitions.add(due.len() as u64);
+        self.draft.expect(due.len());
+        let mut targets = Targets::with_capacity(due.len());
+        for (slot, found) in due.iter().zip(self.look_up(&due)) {
+            match found {
+                Ok(partition) => targets.push(self.target(*slot, partition)),
+                Err(failure) => self.refuse(*slot, failure),
+            }
+        }
+        self.subscriptions.cancel(self.partitions.take_abandoned());
+        if self.terms.is_safe {
+            let ids = targets.iter().map(|it| (it.part.partition, it.part.partition)).collect();
+            let proven = broker.ask_each(ids, ConfirmReads).await?;
+            targets.iter_mut().zip(proven).for_each(|(target, is_proven)| target.part.is_in_doubt = !is_proven);
+        }
+        Ok(targets)
+    }
+
+    fn look_up(&self, slots: &[Slot]) -> SmallVec<[Result<PartitionId, Failure>; 1]> {
+        let image = self.context.broker.shard.cx.view.borrow_image();
+        let unknown = match self.context.header.version {
+            TOPIC_IDS_SINCE.. => ResponseError::UnknownTopicId,
+            _ => ResponseError::UnknownTopicOrPartition,
+        };
+        let key = |slot: &Slot| -> &TopicKey { &self.partitions[*slot].topic };
+        let all = slots.chunk_by(|one, next| std::ptr::eq(key(one), key(next))).flat_map(|of_topic| {
+            let (id, name) = key(&of_topic[0]);
+            let found = self.context.access().topic(&image, Operation::Read, name, *id);
+            of_topic.iter().map(move |slot| {
+                let topic = found?.ok_or(unknown)?;
+                let partition = self.partitions[*slot].index;
+                topic.partition(partition).ok_or(ResponseError::UnknownTopicOrPartition)?;
+                Ok(PartitionId { topic_id: topic.id, partition })
+            })
+        });
+        all.map(|found| found.map_err(|error: ResponseError| Failure::Refused(error.code()))).collect()
+    }
+
+    fn target(&mut self, slot: Slot, partition: PartitionId) -> Target {
+        let shard = self.context.broker.shard_of(partition);
+        let wanted = self.partitions[slot].wanted;
+        if self.partitions.set_home(slot, Some((shard, partition))) || self.draft.outcome(slot).is_none() {
+            self.draft.set(slot, Ok(Fetched::unknown(wanted.offset)));
+        }
+        let offset = self.draft.fetched(slot).map_or(wanted.offset, |fetched| fetched.next_offset);
+        let part = FetchPart {
+            partition,
+            offset,
+            bytes_max: self.room_of(slot),
+            current_leader_epoch: wanted.current_leader_epoch,
+            last_fetched_epoch: wanted.last_fetched_epoch.filter(|_| offset == wanted.offset),
+            is_in_doubt: false,
+        };
+        Target { slot, shard, part }
+    }
+
+    fn refuse(&mut self, slot: Slot, failure: Failure) {
+        self.partitions.set_home(slot, None);
+        self.draft.set(slot, Err(failure));
+    }
+
+    /// Checks the ACLs again, because one may have been deleted since the records were read.
+    pub(super) fn refuse_revoked(&mut self) {
+        if self.context.broker.security.watches_requests() && self.subscriptions.are_outdated(&self.terms.reader) {
+            let slots = Slots::from_iter(self.draft.outcomes().iter().map(|(slot, _)| *slot));
+            for (slot, found) in slots.iter().zip(self.look_up(&slots)) {
+                found.err().into_iter().for_each(|failure| self.refuse(*slot, failure));
+            }
+        }
+    }
+
+    /// Fills the draft's room. The shards first say what they have, and then read it in waves.
+    async fn read(&mut self, targets: &[Target]) -> Result<(), Stopping> {
+        let unread = Unread::OnDisk { bytes_max: usize::MAX };
+        let all = targets.iter().enumerate().map(|(index, it)| Wanted { index, bytes_max: it.part.bytes_max, unread });
+        let mut all = SmallVec::<[_; 4]>::from_iter(all);
+        if all.len() > 1 {
+            let without_room =
+                all.iter().map(|it| Wanted { bytes_max: 0, unread: Unread::InMemory { bytes: 0 }, ..*it });
+            self.ask_shards(targets, without_room, None).await?;
+            all.retain(|wanted| {
+                let unread = self.draft.fetched(targets[wanted.index].slot).and_then(|fetched| fetched.unread);
+                unread.map(|unread| wanted.unread = unread).is_some()
+            });
+        }
+        let mut waiting = &all[..];
+        while !waiting.is_empty() {
+            let left = self.room();
+            let first_batch_bytes_max = (self.draft.bytes() == 0).then(|| self.draft.room());
+            let wave = wave::next(&mut waiting, left, first_batch_bytes_max.is_some());
+            self.ask_shards(targets, wave.iter().copied(), first_batch_bytes_max).await?;
+            let Some(first) = self.draft.fetched(targets[wave[0].index].slot) else { continue };
+            let is_cut = first.has_more(self.terms.reader.isolation) && wave[0].bytes_max == left;
+            if first.withheld_bytes.is_some() || is_cut && self.draft.bytes() > 0 {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    async fn ask_shards(
+        &mut self,
+        targets: &[Target],
+        wave: impl Iterator<Item = Wanted>,
+        mut first_batch_bytes_max: Option<usize>,
+    ) -> Result<(), Stopping> {
+        let RequestContext { broker, session, .. } = self.context;
+        let mut calls = SmallVec::<[(ShardId, Asked<'_>, ShardFetch); 1]>::new();
+        for Wanted { index, bytes_max, unread } in wave {
+            let target = &targets[index];
+            let place = calls.binary_search_by_key(&target.shard, |(known, ..)| *known).unwrap_or_else(|place| {
+                calls.insert(place, (target.shard, Asked::new(), self.terms.call(first_batch_bytes_max.take())));
+                place
+            });
+            let (_, asked, call) = &mut calls[place];
+            call.is_concurrent |= matches!(unread, Unread::OnDisk { .. }) && !asked.is_empty();
+            call.bytes_max += bytes_max;
+            call.parts.push(FetchPart { bytes_max, ..target.part });
+            asked.push(target);
+        }
+        let mut local = None;
+        let mut replies = SmallVec::<[_; 1]>::new();
+        let together = broker.mesh.together(calls.len());
+        for (shard, asked, mut call) in calls {
+            session.affinity.on_call(shard);
+            let subscribe = self.subscriptions.subscribe(shard, asked.iter().map(|target| target.slot).collect());
+            let read_number = call.subscribe.insert(subscribe).read_number;
+            if shard == broker.shard.cx.id {
+                local = Some((asked, read_number, call));
+            } else {
+                broker.metrics.cross_shard_call();
+                replies.push((
+                    asked,
+                    read_number,
+                    together.call(Core::Shard(shard), call, self.draft.permit().cloned()),
+                ));
+            }
+        }
+        drop(together);
+        if let Some((asked, read_number, call)) = local {
+            self.add_all(&asked, read_number, broker.shard.reads.fetch(call).await);
+        }
+        for (asked, read_number, reply) in replies {
+            self.add_all(&asked, read_number, reply.await?);
+        }
+        Ok(())
+    }
+
+    fn add_all(&mut self, asked: &[&Target], read_number: u64, outcomes: Vec<FetchOutcome>) {
+        for (Target { slot, part, .. }, outcome) in asked.iter().zip(outcomes) {
+            let outcome = outcome.map_err(|error| Failure::Unread(part.partition, error));
+            self.add(SubscriptionId { slot: *slot, read_number }, outcome);
+        }
+    }
+}

@@ -1,0 +1,84 @@
+//! A fetch session's side of its subscriptions: the feed, its credit, and the shards that must learn of the session's end.
+//!
+//! *Not here*: which partitions are subscribed (`partitions`), the shard's side (`shard::replicas::subscriptions`).
+
+use std::collections::BTreeSet;
+use std::rc::Rc;
+
+use mesh::feed::{CREDIT_BYTES_MAX, Feed};
+use mesh::message::{Reader, Slot, Subscribe, Subscriber, Unsubscribe};
+use model::ShardId;
+use smallvec::SmallVec;
+
+use crate::broker::{Broker, SessionKind, SessionMemory};
+
+const CREDIT_BYTES_MIN: usize = 16 << 10;
+/// One feed takes at most this fraction of the spare memory, so that later consumers get a credit too.
+const CREDIT_FRACTION: usize = 16;
+
+pub(super) struct Subscriptions {
+    broker: Rc<Broker>,
+    pub(super) feed: Feed,
+    credit: Option<SessionMemory>,
+    shards: BTreeSet<ShardId>,
+    last_read_number: u64,
+    /// The reader, and the version of the metadata, for which the subscriptions hold.
+    made_for: Option<(Reader, u64)>,
+}
+
+impl Subscriptions {
+    pub(super) fn new(broker: Rc<Broker>) -> Subscriptions {
+        let feed = Feed::new(Subscriber(broker.shard.cx.id, broker.fetch_sessions.next_number()));
+        let credit = broker.fetch_sessions.admit(SessionKind::Optional, 0);
+        Subscriptions { broker, feed, credit, shards: BTreeSet::new(), last_read_number: 0, made_for: None }
+    }
+
+    /// Whether the reader or the metadata has changed, which may concern ACLs, topics or the nearest replica.
+    pub(super) fn are_outdated(&self, reader: &Reader) -> bool {
+        self.made_for.as_ref().is_none_or(|(known, version)| known != reader || *version != self.version())
+    }
+
+    /// All partitions are about to be read again.
+    pub(super) fn on_renewed(&mut self, reader: &Reader) {
+        self.made_for = Some((reader.clone(), self.version()));
+    }
+
+    fn version(&self) -> u64 {
+        self.broker.shard.cx.view.borrow_image().version_without_tiers()
+    }
+
+    /// Doubles a credit that has been too small, if memory is spare. Without credit, each change costs a read.
+    pub(super) fn raise_credit(&mut self) {
+        self.feed.raise_credit(|bytes| {
+            let doubled = (2 * bytes).clamp(CREDIT_BYTES_MIN, CREDIT_BYTES_MAX);
+            let is_fair = doubled <= self.broker.fetch_sessions.spare_bytes() / CREDIT_FRACTION;
+            (is_fair && self.credit.as_mut()?.resize(doubled)).then_some(doubled)
+        });
+    }
+
+    /// What goes with a read of these slots.
+    pub(super) fn subscribe(&mut self, shard: ShardId, slots: SmallVec<[Slot; 2]>) -> Subscribe {
+        self.shards.insert(shard);
+        self.last_read_number += 1;
+        Subscribe { feed: self.feed.sender().clone(), read_number: self.last_read_number, slots }
+    }
+
+    /// The calls are not awaited. They cannot pile up, because the shard has answered a read for each slot.
+    pub(super) fn cancel(&self, mut abandoned: Vec<(ShardId, Slot)>) {
+        abandoned.sort_unstable();
+        for of_shard in abandoned.chunk_by(|one, next| one.0 == next.0) {
+            self.unsubscribe(of_shard[0].0, Some(of_shard.iter().map(|(_, slot)| *slot).collect()));
+        }
+    }
+
+    fn unsubscribe(&self, shard: ShardId, slots: Option<Vec<Slot>>) {
+        drop(self.broker.ask(shard, Unsubscribe { subscriber: self.feed.sender().subscriber, slots }));
+    }
+}
+
+impl Drop for Subscriptions {
+    fn drop(&mut self) {
+        self.feed.close();
+        self.shards.iter().for_each(|shard| self.unsubscribe(*shard, None));
+    }
+}

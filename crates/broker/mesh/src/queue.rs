@@ -1,0 +1,126 @@
+//! A lock-free queue between executors that wakes its receiver only once enough has arrived. Each item has a *weight*,
+//! and the receiver says for how much weight it waits.
+//!
+//! *Invariants*: no wake-up is lost. A sender adds its weight and then reads `wake_at`; the receiver sets `wake_at` and
+//! then reads the weight. So at least one of them sees the other. The users of a queue bound its length.
+//! *Why*: waking a sleeping core costs far more than passing an item to it.
+
+use std::future::poll_fn;
+use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
+use std::sync::{Arc, mpsc};
+use std::task::Poll;
+
+use futures_util::task::AtomicWaker;
+
+pub(crate) struct Sender<T> {
+    items: mpsc::Sender<(T, u64)>,
+    scale: Arc<Scale>,
+}
+
+pub(crate) struct Receiver<T> {
+    items: mpsc::Receiver<(T, u64)>,
+    scale: Arc<Scale>,
+    taken_weight: u64,
+}
+
+#[derive(Default)]
+struct Scale {
+    sent_weight: AtomicU64,
+    wake_at: AtomicU64,
+    waker: AtomicWaker,
+}
+
+pub(crate) fn new<T>() -> (Sender<T>, Receiver<T>) {
+    let (sender, receiver) = mpsc::channel();
+    let scale = Arc::<Scale>::default();
+    (Sender { items: sender, scale: scale.clone() }, Receiver { items: receiver, scale, taken_weight: 0 })
+}
+
+impl<T> Sender<T> {
+    /// Drops the item if the receiver is gone.
+    pub(crate) fn send(&self, item: T, weight: usize) {
+        let Scale { sent_weight, wake_at, waker } = &*self.scale;
+        let weight = weight as u64;
+        let is_queued = self.items.send((item, weight)).is_ok();
+        if is_queued && weight > 0 && sent_weight.fetch_add(weight, SeqCst) + weight >= wake_at.load(SeqCst) {
+            waker.wake();
+        }
+    }
+}
+
+impl<T> Clone for Sender<T> {
+    fn clone(&self) -> Sender<T> {
+        Sender { items: self.items.clone(), scale: self.scale.clone() }
+    }
+}
+
+impl<T> Receiver<T> {
+    /// Items without weight do not end the wait.
+    pub(crate) async fn next(&mut self) -> T {
+        loop {
+            match self.take() {
+                Some(item) => return item,
+                None => self.until_it_weighs(1).await,
+            }
+        }
+    }
+
+    pub(crate) fn take(&mut self) -> Option<T> {
+        let (item, weight) = self.items.try_recv().ok()?;
+        self.taken_weight += weight;
+        Some(item)
+    }
+
+    /// Waits until the items in the queue weigh at least this much.
+    pub(crate) async fn until_it_weighs(&self, weight: usize) {
+        let Scale { sent_weight, wake_at, waker } = &*self.scale;
+        let awaited = self.taken_weight + weight as u64;
+        poll_fn(|context| {
+            waker.register(context.waker());
+            wake_at.store(awaited, SeqCst);
+            if sent_weight.load(SeqCst) >= awaited { Poll::Ready(()) } else { Poll::Pending }
+        })
+        .await;
+    }
+}
+
+impl<T> Drop for Receiver<T> {
+    fn drop(&mut self) {
+        // The waker would keep the receiver's task alive for as long as a sender lives.
+        self.scale.waker.take();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+    use std::task::{Context, Wake, Waker};
+
+    use super::*;
+
+    #[derive(Default)]
+    struct WakeUps(AtomicU64);
+
+    impl Wake for WakeUps {
+        fn wake(self: Arc<Self>) {
+            self.0.fetch_add(1, SeqCst);
+        }
+    }
+
+    #[test]
+    fn only_the_item_that_completes_the_weight_wakes_the_receiver() {
+        let (sender, mut receiver) = new();
+        sender.send((), 100);
+        assert_eq!(receiver.take(), Some(()));
+        let wake_ups = Arc::<WakeUps>::default();
+        let waker = Waker::from(wake_ups.clone());
+        let mut waiting = pin!(receiver.until_it_weighs(10));
+        assert!(waiting.as_mut().poll(&mut Context::from_waker(&waker)).is_pending());
+        let seen = [9, 0, 1, 5].map(|weight| {
+            sender.send((), weight);
+            wake_ups.0.load(SeqCst)
+        });
+        assert_eq!(seen, [0, 0, 1, 1]);
+        assert!(waiting.poll(&mut Context::from_waker(&waker)).is_ready());
+    }
+}

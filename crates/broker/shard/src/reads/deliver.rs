@@ -1,0 +1,44 @@
+//! Reads new records for the fetch sessions that have reached the end of a log, as soon as they may be served.
+//!
+//! *Invariants*: this never waits for a disk, a store or memory, because fetches wait for it. A delivery is what an
+//! ordinary read would return. Every other case ends the subscription, and is left to such a read.
+
+use futures_util::FutureExt;
+use mesh::feed::FeedSender;
+use mesh::message::{FetchPart, Fetched, Isolation, Reader};
+
+use super::{Limit, Reads};
+
+impl Reads {
+    pub(crate) async fn deliver(self) {
+        let announced = &self.replicas.subscriptions.announced;
+        loop {
+            announced.filled().await;
+            for subscriber in announced.take() {
+                self.replicas.report_changes(subscriber, |part, reader, feed| self.read_at_once(part, reader, feed));
+                if subscriber.0 != self.cx.id {
+                    self.cx.metrics.cross_shard_call();
+                }
+                self.cx.rt.yield_if_needed().await;
+            }
+        }
+    }
+
+    fn read_at_once(&self, part: FetchPart, reader: &Reader, feed: &FeedSender) -> Option<Fetched> {
+        let bytes = self.bytes_in_memory(&part, reader.isolation).filter(|bytes| feed.has_room_for(*bytes))?;
+        // The session applies the client's limits, which may have changed since the subscription began.
+        let limit = Limit { bytes, first_batch_bytes: None };
+        let outcome = self.fetch_records(FetchPart { bytes_max: bytes, ..part }, limit, reader).now_or_never()?;
+        outcome.ok().filter(|fetched| fetched.is_at_end(reader.isolation))
+    }
+
+    /// The size of the unread records, if all that a read needs is in memory.
+    fn bytes_in_memory(&self, part: &FetchPart, isolation: Isolation) -> Option<usize> {
+        let table = self.replicas.table();
+        let replica = table.get(part.partition)?;
+        let is_at_hand = part.offset >= replica.local_start_offset()
+            && replica.log.holds_in_memory(part.offset)
+            && (isolation == Isolation::ReadUncommitted || replica.log.aborts_plan(part.offset).is_none());
+        is_at_hand.then(|| replica.log.readable_bytes(part.offset, self.replicas.readable_end(replica, isolation)))
+    }
+}
