@@ -6,6 +6,7 @@
 use std::cell::{Cell, RefCell};
 
 use futures_lite::future::or;
+use futures_util::FutureExt;
 use model::{Monotonic, PartitionId};
 use runtime::Rt;
 use runtime::local::{Notify, Pulse};
@@ -135,6 +136,7 @@ impl FlushCycles {
     /// that arrive now could not be flushed any sooner, and waking a task for each request costs more than reading it.
     pub(crate) async fn until_open(&self) {
         if self.is_closed.get() {
+            self.wake();
             self.opening.next().await;
         }
     }
@@ -147,7 +149,7 @@ impl FlushCycles {
             let next = self.pacer.borrow().next_cycle(self.rt.now());
             match next {
                 NextCycle::Now => break,
-                NextCycle::At(due) => or(self.next_end(), self.rt.sleep_until(due)).await,
+                NextCycle::At(due) => or(self.next_end(), self.until_woken_and(due)).await,
                 NextCycle::AfterOldest => self.next_end().await,
             }
         }
@@ -155,6 +157,21 @@ impl FlushCycles {
         self.opening.beat();
         // Lets connections append the requests that they have read already.
         self.rt.yield_now().await;
+        // Without records there is no cycle to delay, and the timer would wake the shard once more for each request.
+        if self.dirty_logs() > 0 {
+            self.until_produces_arrive().await;
+        }
+        // The caller now looks at all work, so earlier wake-ups need no further round.
+        self.until_woken().now_or_never();
+    }
+
+    /// Sets the timer only once there may be work for the next cycle. Otherwise each slow cycle would wake the shard twice.
+    async fn until_woken_and(&self, due: Monotonic) {
+        self.until_woken().await;
+        self.rt.sleep_until(due).await;
+    }
+
+    async fn until_produces_arrive(&self) {
         let Some(delay_end) = self.pacer.borrow_mut().take_delay_end() else { return };
         let all_arrived = async {
             while self.pacer.borrow().expects_produces() {

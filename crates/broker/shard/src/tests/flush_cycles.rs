@@ -29,16 +29,27 @@ fn waited(answered: usize, coming: &[Duration]) -> Duration {
         shard.cx.rt.sleep(CYCLE_TIME).await;
         cycles.end(answered);
         let begun = shard.cx.rt.now();
-        for time in coming {
+        for &time in &coming {
             let (shard, cycles) = (shard.clone(), cycles.clone());
             shard.cx.rt.clone().spawn(async move {
                 shard.cx.rt.sleep(time).await;
+                cycles.add_dirty(id(0));
                 cycles.on_produce();
             });
         }
         cycles.until_next_may_begin().await;
+        // The flush loop has found no records, and waits for the first.
+        if !coming.is_empty() {
+            cycles.until_woken().await;
+            cycles.until_next_may_begin().await;
+        }
         shard.cx.rt.now().since(begun)
     })
+}
+
+#[test]
+fn a_flush_loop_without_records_sets_no_timer() {
+    assert_eq!(waited(3, &[]), Duration::ZERO);
 }
 
 #[test]
