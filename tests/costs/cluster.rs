@@ -111,6 +111,11 @@ impl Cluster {
         disks.for_each(|disk| disk.run_due(now_ns));
     }
 
+    /// From now on, a flush cycle takes some milliseconds.
+    pub(crate) fn slow_down_drives(&self) {
+        self.brokers.iter().for_each(|broker| broker.disk.slow_down(15));
+    }
+
     /// Connects to the first broker.
     pub(crate) async fn connect(&self) -> (ReadHalf, WriteHalf) {
         self.net.host(host(100).into()).connect(SocketAddr::from((host(1), 9092))).await.expect("the broker listens")

@@ -24,8 +24,8 @@ fn a_broker_works_only_on_the_shards_with_records() {
     let session = |batches_min| Some(Fetching { has_session: true, batches_min });
     let plain = |batches_min| Some(Fetching { has_session: false, batches_min });
     let loads = [
-        ("1 batch", 1, None, [1.0, 6.0, 2.0, 1.0, 0.0]),
-        ("32 batches", 32, None, [15.0, 70.0, 2.0, 16.0, 0.0]),
+        ("1 batch", 1, None, [1.0, 5.0, 2.0, 1.0, 0.0]),
+        ("32 batches", 32, None, [15.0, 53.0, 2.0, 16.0, 0.0]),
         ("1 batch, session", 1, session(1), [5.0, 14.0, 4.0, 1.0, 0.0]),
         ("1 batch, no session", 1, plain(1), [48.0, 65.0, 4.0, 1.0, 0.0]),
         ("1 batch, session, min bytes", 1, session(8), [6.0, 14.0, 2.5, 1.0, 0.0]),
@@ -39,7 +39,7 @@ fn a_broker_works_only_on_the_shards_with_records() {
 #[test]
 fn replication_takes_two_frames_for_each_shard_and_follower() {
     let loads =
-        [("1 batch", 1, None, [1.0, 17.0, 9.0, 3.0, 0.0]), ("16 batches", 16, None, [15.0, 210.0, 100.0, 48.0, 0.0])];
+        [("1 batch", 1, None, [1.0, 17.0, 9.0, 3.0, 0.0]), ("16 batches", 16, None, [15.0, 158.0, 68.0, 48.0, 0.0])];
     check(3, [0.0, 330.0, 70.0, 0.0, 9.0], &loads);
 }
 
@@ -63,13 +63,19 @@ fn check(brokers: u8, idle: Counts, loads: &[Load]) {
         cluster.rt.sleep(3 * limits::HOUSEKEEPING_INTERVAL).await;
 
         judge("an idle second", cluster.count(2, cluster.rt.sleep(Duration::from_secs(2))).await, idle);
-        for &(load, batches, fetching, bounds) in loads {
+        let mut run = async |(load, batches, fetching, bounds): Load| {
             let opening = fetching.map(|fetching| Consumer::open(cluster, &producer, fetching));
             let mut consumer = OptionFuture::from(opening).await;
             let first = round(cluster, &mut producer, consumer.as_mut(), batches).await;
             let second = round(cluster, &mut producer, consumer.as_mut(), batches).await;
             judge(load, std::array::from_fn(|index| first[index].min(second[index])), bounds);
+        };
+        for load in loads {
+            run(*load).await;
         }
+        cluster.slow_down_drives();
+        let (_, batches, fetching, bounds) = loads[1];
+        run(("the second load on slow drives", batches, fetching, bounds)).await;
         assert!(too_high.is_empty(), "{too_high:#?}");
     });
 }

@@ -8,8 +8,8 @@
 //!
 //! ```text
 //! append -> StreamToFollower::on_grown -> send: batches from memory, many partitions in a frame
-//! ack    -> Leader::on_replica_ack -> high watermark -> StreamToFollower::on_moved -> with the next data, or alone
-//!           a little later
+//! ack    -> Leader::on_replica_ack -> high watermark -> StreamToFollower::on_moved -> with the stream's next frame,
+//!           or alone if the stream stays quiet
 //! ```
 
 mod catch_up;
@@ -28,7 +28,7 @@ use cluster::peer::supported::Supported;
 use model::{BrokerEpoch, BrokerId};
 use net::peer_frame::PeerFrameReader;
 use net::stream::Accepted;
-use runtime::local::{Notify, Pulse};
+use runtime::local::Pulse;
 
 use super::context::Context;
 use super::logs::Logs;
@@ -42,8 +42,6 @@ pub(super) struct Leaders {
     logs: Rc<Logs>,
     /// Replication streams from leaders on this shard to followers on other brokers.
     streams: RefCell<Vec<Rc<StreamToFollower>>>,
-    /// Notified when offsets have moved that some follower does not know yet.
-    offsets_moved: Rc<Notify>,
     /// Beats when a follower has deleted records.
     log_starts_moved: Pulse,
     sources: RefCell<throttle::Sources>,
@@ -51,8 +49,8 @@ pub(super) struct Leaders {
 
 impl Leaders {
     pub(super) fn new(cx: Rc<Context>, replicas: Rc<Replicas>, logs: Rc<Logs>) -> Leaders {
-        let (streams, offsets_moved, log_starts_moved, sources) = Default::default();
-        Leaders { cx, replicas, logs, streams, offsets_moved, log_starts_moved, sources }
+        let (streams, log_starts_moved, sources) = Default::default();
+        Leaders { cx, replicas, logs, streams, log_starts_moved, sources }
     }
 
     /// Replicates to a follower's shard until its stream ends.
@@ -84,8 +82,7 @@ impl Leaders {
         let version = Supported::OURS.version_with(&hello.supports).unwrap_or(0);
         write.set_buffers(self.cx.config.broker.replica_socket_receive_buffer_bytes, -1);
         let window = Window::new(window_bytes, write.round_trip());
-        let moved = self.offsets_moved.clone();
-        let stream = Rc::new(StreamToFollower::new(hello.node, broker_epoch, version, window, serves_reads, moved));
+        let stream = Rc::new(StreamToFollower::new(hello.node, broker_epoch, version, window, serves_reads));
         self.streams.borrow_mut().push(stream.clone());
         self.cx.rt.spawn(send::run(self.clone(), stream.clone(), write));
         self.cx.rt.spawn(catch_up::run(self.clone(), stream.clone()));
@@ -112,16 +109,6 @@ impl Leaders {
             if stream.broker == broker && stream.broker_epoch < broker_epoch {
                 stream.end();
             }
-        }
-    }
-
-    /// Sends changed high watermarks and log start offsets to followers after a short delay, unless they have gone out
-    /// with data by then. Sleeps while no offsets change.
-    pub(crate) async fn send_offsets(self: Rc<Self>) {
-        loop {
-            self.offsets_moved.notified().await;
-            self.cx.rt.sleep(limits::REPLICA_QUIET).await;
-            self.streams.borrow().iter().for_each(|stream| stream.send_offsets());
         }
     }
 }

@@ -219,6 +219,7 @@ impl Followers {
         }
         let DataEntry { leader_epoch, session, high_watermark, log_start_offset, .. } = *entry;
         let data = Data { leader_epoch, session, high_watermark, log_start_offset, batches: &batches };
+        let high_watermark_before = following.follower.offsets().high_watermark();
         let has_batches = following.follower.on_data(&data)?;
         let now = self.cx.rt.now();
         following.on_leader_offsets(now);
@@ -253,6 +254,10 @@ impl Followers {
         }
         if replica.follow_log_start() {
             replica.dir.trimmed.push(id);
+        }
+        // A high watermark may arrive after the checkpoint that the flush of its records has caused.
+        if replica.role.offsets().high_watermark() != high_watermark_before {
+            replica.dir.recovery.on_moved();
         }
         // Otherwise the flush of the batches shows the new offsets.
         if batches.is_empty() {

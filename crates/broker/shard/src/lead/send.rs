@@ -25,7 +25,7 @@ type DiskChunk = (PartitionId, u32, ReadDone);
 pub(super) async fn run(leaders: Rc<Leaders>, stream: Rc<StreamToFollower>, mut writer: WriteHalf) {
     let (mut entries, mut unsent) = (EntryWriter::default(), Vec::new());
     while !stream.is_over.get() {
-        stream.wake_sender.notified().await;
+        stream.until_frame_is_due(&leaders.cx.rt).await;
         // Yield, so that batches that other tasks are about to append go into the same write.
         leaders.cx.rt.yield_now().await;
         while !stream.is_over.get() && leaders.send_frame(&stream, &mut entries, &mut writer, &mut unsent) {

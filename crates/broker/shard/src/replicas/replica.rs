@@ -352,8 +352,9 @@ impl Leading {
         }
         let is = (self.leader.offsets().high_watermark(), self.leader.offsets().log_start());
         if self.sent != is {
+            let is_trimmed = self.sent.1 != is.1;
             self.sent = is;
-            self.streams.iter().for_each(|stream| stream.on_moved(id));
+            self.streams.iter().for_each(|stream| stream.on_moved(id, is_trimmed));
             self.streams_to(true).for_each(|stream| stream.on_grown(id));
         }
     }

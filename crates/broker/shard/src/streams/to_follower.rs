@@ -7,12 +7,13 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
-use std::rc::Rc;
 use std::time::Duration;
 
 use cluster::peer::supported::{TELLS_PRODUCERS, TELLS_TOMBSTONES};
+use futures_lite::future::or;
 use model::replication::{Confirmation, ReadNotice, SessionAnswer, TombstoneOffsets};
 use model::{BrokerEpoch, BrokerId, LeaderEpoch, Monotonic, PartitionId};
+use runtime::Rt;
 use runtime::local::Notify;
 use storage::log::ReadDone;
 
@@ -38,8 +39,8 @@ pub(crate) struct StreamToFollower {
     /// Wakes the task that confirms `safe` reads: there are questions, or the stream has ended.
     pub(crate) wake_confirmer: Notify,
     pub(crate) is_over: Cell<bool>,
-    /// The shard's notification that offsets have moved. They are sent with the next data, or alone a little later.
-    offsets_moved: Rc<Notify>,
+    /// Tells the sender that offsets wait for a frame.
+    offsets_moved: Notify,
 }
 
 /// The limits on bytes sent but not yet acknowledged. A follower with little memory sends a lower limit in its hello.
@@ -140,7 +141,6 @@ impl StreamToFollower {
         version: u32,
         window: Window,
         serves_reads: bool,
-        offsets_moved: Rc<Notify>,
     ) -> StreamToFollower {
         StreamToFollower {
             broker,
@@ -155,7 +155,7 @@ impl StreamToFollower {
             acked: Notify::default(),
             wake_confirmer: Notify::default(),
             is_over: Cell::new(false),
-            offsets_moved,
+            offsets_moved: Notify::default(),
         }
     }
 
@@ -166,15 +166,19 @@ impl StreamToFollower {
         }
     }
 
-    /// A partition's high watermark or log start has moved.
-    pub(crate) fn on_moved(&self, id: PartitionId) {
+    /// A partition's high watermark or log start has moved. The follower is told at once if clients may wait for that:
+    /// its consumers, or the one whose DeleteRecords has trimmed the log.
+    pub(crate) fn on_moved(&self, id: PartitionId, is_trimmed: bool) {
         let state = &mut *self.state.borrow_mut();
-        if let Some(progress) = state.open.get_mut(&id)
-            && !std::mem::replace(&mut progress.has_moved, true)
-        {
+        let Some(progress) = state.open.get_mut(&id) else { return };
+        if is_trimmed || progress.has_readers {
+            self.wake_sender.notify();
+        }
+        if !std::mem::replace(&mut progress.has_moved, true) {
+            if state.moved.is_empty() {
+                self.offsets_moved.notify();
+            }
             state.moved.push(id);
-            let due = if progress.has_readers { &self.wake_sender } else { &*self.offsets_moved };
-            due.notify();
         }
     }
 
@@ -182,7 +186,10 @@ impl StreamToFollower {
         let state = &mut *self.state.borrow_mut();
         let Some(progress) = state.at(id, session) else { return };
         match notice {
-            ReadNotice::HasReaders => progress.has_readers = true,
+            ReadNotice::HasReaders => {
+                progress.has_readers = true;
+                self.wake_sender.notify();
+            }
             ReadNotice::Unreadable => progress.unreadable_until = now.after(limits::UNREADABLE_FOR),
             ReadNotice::Question(number) => {
                 state.questions.insert(id, (session, number));
@@ -201,11 +208,16 @@ impl StreamToFollower {
         self.wake_sender.notify();
     }
 
-    /// Wakes the sender if there are offset changes that have not been sent yet.
-    pub(crate) fn send_offsets(&self) {
-        if !self.state.borrow().moved.is_empty() {
-            self.wake_sender.notify();
-        }
+    /// Called only by the sender. Every frame carries the moved offsets of all partitions, so those get a frame of their
+    /// own only on a quiet stream. On a busy one the timer is dropped before it wakes the shard.
+    pub(crate) async fn until_frame_is_due(&self, rt: &Rt) {
+        let stays_quiet = async {
+            while self.state.borrow().moved.is_empty() {
+                self.offsets_moved.notified().await;
+            }
+            rt.sleep(limits::REPLICA_QUIET).await;
+        };
+        or(self.wake_sender.notified(), stays_quiet).await;
     }
 
     /// Ends the partition's session, and tells the follower.
@@ -425,7 +437,52 @@ impl Progress {
 
 #[cfg(test)]
 mod tests {
+    use std::pin::pin;
+
+    use futures_util::FutureExt;
+    use model::TopicId;
+    use runtime::sim::SimRuntime;
+
     use super::*;
+
+    const ID: PartitionId = PartitionId { topic_id: TopicId(uuid::Uuid::nil()), partition: 0 };
+
+    /// How long the sender of an idle stream waits after `events`; `None`: it has no timer.
+    fn wait_after(events: fn(&StreamToFollower)) -> Option<Duration> {
+        let runtime = SimRuntime::new(0);
+        let (_, rt) = runtime.new_executor("leader");
+        let stream = StreamToFollower::new(BrokerId(2), BrokerEpoch(1), 0, Window::new(None, Duration::ZERO), true);
+        let cursor = Cursor { session: 1, leader_epoch: LeaderEpoch(0), next_offset: 0, in_flight_bytes: 0 };
+        stream.on_answer(ID, Some(cursor), 1, SessionAnswer::Agreed);
+        send(&stream);
+        events(&stream);
+        let mut due = pin!(stream.until_frame_is_due(&rt));
+        while due.as_mut().now_or_never().is_none() {
+            runtime.run_due(runtime.next_due()?);
+        }
+        Some(Duration::from_nanos(runtime.now_ns()))
+    }
+
+    fn send(stream: &StreamToFollower) {
+        stream.wake_sender.notified().now_or_never();
+        stream.state.borrow_mut().next_moved();
+    }
+
+    #[test]
+    fn offsets_wait_for_a_frame_unless_a_client_waits_for_them() {
+        assert_eq!(wait_after(|stream| stream.on_moved(ID, false)), Some(limits::REPLICA_QUIET));
+        assert_eq!(wait_after(|stream| stream.on_moved(ID, true)), Some(Duration::ZERO));
+        let with_new_reader = wait_after(|stream| {
+            stream.on_moved(ID, false);
+            stream.on_read_notice(ID, 1, ReadNotice::HasReaders, Monotonic(0));
+        });
+        assert_eq!(with_new_reader, Some(Duration::ZERO));
+        let after_a_frame = wait_after(|stream| {
+            stream.on_moved(ID, false);
+            send(stream);
+        });
+        assert_eq!(after_a_frame, None);
+    }
 
     #[test]
     fn the_window_that_a_follower_requests_is_bounded() {
