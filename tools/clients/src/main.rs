@@ -55,6 +55,8 @@ const LONG_SESSIONS: &str = "broker.session.timeout.ms=9000";
 
 /// Holds the keys and the brokers' data. Runs of different suites share no folder, so they can go on at the same time.
 static RUN_FOLDER: OnceLock<PathBuf> = OnceLock::new();
+/// The shards of each broker. If this is not set, a broker chooses their number for the machine.
+static SHARDS: OnceLock<u32> = OnceLock::new();
 
 /// Runs the clients' own test suites, and updates the table in docs/reference/compatibility.md.
 #[derive(Parser)]
@@ -72,6 +74,10 @@ struct Options {
     /// Connect over SASL_SSL, with ACLs and with TLS between the brokers. The results get rows of their own.
     #[arg(long, conflicts_with = "quick")]
     secure: bool,
+    /// Shards of each broker. With several, requests cross between shards even on a small machine. With --quick, the
+    /// brokers choose their number.
+    #[arg(long, default_value_t = 8, conflicts_with = "quick", value_parser = clap::value_parser!(u32).range(1..=1024))]
+    shards: u32,
     #[command(subcommand)]
     task: Option<Task>,
 }
@@ -163,6 +169,7 @@ fn run(options: &Options) -> Result<()> {
     if options.quick {
         return run_quick();
     }
+    SHARDS.get_or_init(|| options.shards);
     let can_run = |client: &str| !options.secure || !ONLY_PLAIN.contains(&client);
     ensure!(options.only.iter().all(|name| can_run(name)), "{} run without --secure only", ONLY_PLAIN.join(" and "));
     let chosen =
@@ -273,6 +280,9 @@ fn brokers_with(
         options.settings.extend(protocol.settings(port));
         if protocol != Protocol::Plaintext && nodes > 1 {
             options.settings.extend(security::secrets().peer_settings());
+        }
+        if let Some(shards) = SHARDS.get() {
+            options = options.shards(*shards);
         }
         adapt(node, options)
     };
