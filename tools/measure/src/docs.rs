@@ -183,33 +183,48 @@ fn describe(shape: &Shape) -> Line {
     ]
 }
 
+/// The sections of the README, with their storage.
+const HEADLINE_SECTIONS: [(&str, &str); 3] =
+    [("fast", "fast device"), ("slow", "slow disk"), ("librdkafka-15", "fast device")];
 /// The loads of the README, with words for a reader who knows no other: the largest and the smallest requests, and
 /// ordinary ones.
-const HEADLINE: [(&str, &str); 3] = [
+const HEADLINE_LOADS: [(&str, &str); 5] = [
     ("bulk", "4 producers, batches of 500 KiB"),
     ("many-producers", "32 producers, batches of 15 KiB"),
     ("one-record", "one record of 256 bytes at a time"),
+    ("keyed-librdkafka", "librdkafka at a fixed rate: 8 producers with keys, 1 consumer group"),
+    ("fan-out-librdkafka", "librdkafka at a fixed rate: 2 producers with keys, 8 consumer groups"),
 ];
 
-/// One broker beside Kafka. The better figure of a pair is bold.
+/// One broker beside Kafka.
 fn headline(all: &[Stored]) -> String {
     let mut lines = Vec::new();
-    for (section, device) in [("fast", "fast device"), ("slow", "slow disk")] {
-        for (name, load) in HEADLINE {
-            let Some(stored) = all.iter().find(|stored| stored.row == format!("{section}/{name}")) else { continue };
-            let pair = |figure, is_better: fn(&f64, &f64) -> bool| {
-                let [ours, theirs] = [Side::Chronik, Side::Kafka].map(|side| stored.turns.median(side, figure));
-                [(ours, theirs), (theirs, ours)].map(|cell| match cell {
-                    (Some(own), other) => bold_if(other.is_some_and(|other| is_better(&own, &other)), number(own)),
-                    (None, _) => "failed".to_owned(),
-                })
-            };
-            let cells = [[device.to_owned(), load.to_owned()], pair(MB_PER_S, f64::gt), pair(P99, f64::lt)].concat();
-            let heads = ["Storage", "Load", "Chronik, MB/s", "Kafka, MB/s", "Chronik, p99 in ms", "Kafka, p99 in ms"];
-            lines.push(heads.into_iter().zip(cells).collect());
+    for section in table::sections() {
+        let Some((_, storage)) = HEADLINE_SECTIONS.iter().find(|(name, _)| *name == section.name) else { continue };
+        for (row, Stored { turns, .. }) in measured(&section, all) {
+            let Some((name, load)) = HEADLINE_LOADS.iter().find(|(name, _)| *name == short_name(row)) else { continue };
+            let is_rate_fixed = Shape::named(name).rates.is_some();
+            lines.push(vec![
+                ("Storage", storage.to_string()),
+                ("Shards", row.setup.shards.to_string()),
+                ("Load", load.to_string()),
+                ("MB/s: Chronik / Kafka", pair(turns, MB_PER_S, |own, other| !is_rate_fixed && own > other)),
+                ("p99 in ms: Chronik / Kafka", pair(turns, P99, f64::lt)),
+                ("CPU in s/GB: Chronik / Kafka", pair(turns, CPU, f64::lt)),
+            ]);
         }
     }
     markdown(lines)
+}
+
+/// A figure of Chronik and that of Kafka. The better one is bold.
+fn pair(turns: &Turns, figure: Figure, is_better: impl Fn(&f64, &f64) -> bool) -> String {
+    let [ours, theirs] = [Side::Chronik, Side::Kafka].map(|side| turns.median(side, figure));
+    let texts = [(ours, theirs), (theirs, ours)].map(|figures| match figures {
+        (Some(own), other) => bold_if(other.is_some_and(|other| is_better(&own, &other)), number(own)),
+        (None, _) => "failed".to_owned(),
+    });
+    texts.join(" / ")
 }
 
 fn spread(spread: Spread) -> String {

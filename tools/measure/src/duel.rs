@@ -83,8 +83,9 @@ pub(crate) struct Options {
     /// Also counts system calls, wake-ups and messages between cores. Needs perf, which adds to the CPU time.
     #[arg(long)]
     counts: bool,
-    /// Fails unless these hold: 'bulk:cpu<=0.8,rate>=0.97,written<=1.2'. `cpu`, `rate`, `sleeps` and `p99` are NEW over
-    /// OLD, and `written` is NEW's own figure. A bound without a load applies to each load, and `mean:` to their mean.
+    /// Fails unless these hold: 'bulk:cpu<=0.8,rate>=0.97,written<=1.2'. `cpu`, `rate`, `sleeps`, `p50` and `p99` are
+    /// NEW over OLD, and `written` is NEW's own figure. A bound without a load applies to each load, and `mean:` to their
+    /// mean.
     #[arg(long = "bound", value_name = "BOUND,..", value_delimiter = ',')]
     bounds: Vec<Bound>,
 }

@@ -48,8 +48,8 @@ pub(crate) struct Work {
     pub records: f64,
     pub fetched: f64,
     pub usage: Usage,
-    /// The p99 of each second, if the client has a fixed rate. That of a stopped client would measure its pauses.
-    pub p99s_ms: Vec<f64>,
+    /// The p50 and the p99 of each second, if the client has a fixed rate. Those of a stopped client would measure its pauses.
+    pub latencies_ms: Vec<(f64, f64)>,
 }
 
 impl Work {
@@ -60,7 +60,7 @@ impl Work {
             records: self.records - before.records,
             fetched: self.fetched - before.fetched,
             usage: self.usage.since(&before.usage),
-            p99s_ms: self.p99s_ms.into_iter().skip(before.p99s_ms.len()).collect(),
+            latencies_ms: self.latencies_ms.into_iter().skip(before.latencies_ms.len()).collect(),
         })
     }
 }
@@ -140,7 +140,7 @@ impl Loaded {
             usage: Usage::so_far(&self.cluster)?,
             records: metric(PRODUCED)?,
             fetched: metric("chronik_fetch_records_total")?,
-            p99s_ms: log.lines().filter_map(p99_ms).filter(|_| self.running_since.is_some()).collect(),
+            latencies_ms: log.lines().filter_map(latencies_ms).filter(|_| self.running_since.is_some()).collect(),
         })
     }
 }
@@ -152,6 +152,7 @@ impl Drop for Loaded {
 }
 
 /// Reads a progress line of chronik-bench.
-fn p99_ms(line: &str) -> Option<f64> {
-    line.split_once(" p99 ")?.1.split_once(" ms")?.0.parse().ok()
+fn latencies_ms(line: &str) -> Option<(f64, f64)> {
+    let after = |label: &str| line.split_once(label)?.1.split_once(" ms")?.0.parse().ok();
+    after(" p50 ").zip(after(" p99 "))
 }

@@ -151,12 +151,23 @@ pub(crate) static SHAPES: &[Shape] = &[
         client: Client::Bench("--mode end-to-end --idempotence"),
         record_bytes: 1024, partitions: 4, rates: Some([200, 200]), has_retention: false,
     },
-    workload("keyed", "8 producers with keys, and a group", 1000, 100, 4_000),
+    KEYED,
     workload("logs-lz4", "4 producers with LZ4, and 2 groups", 1000, 24, 20_000),
     workload("logs-zstd", "4 producers with zstd, and a group", 1000, 24, 15_000),
-    workload("fan-out", "2 producers with keys, and 8 groups", 1000, 24, 1_000),
+    FAN_OUT,
     workload("fleet", "200 producers with keys, and a group", 300, 24, 1_000),
+    Shape {
+        name: "keyed-librdkafka", about: "keyed with librdkafka, whose consumers have no fetch sessions",
+        client: Client::Bench("--workload keyed --client librdkafka"), ..KEYED
+    },
+    Shape {
+        name: "fan-out-librdkafka", about: "fan-out with librdkafka",
+        client: Client::Bench("--workload fan-out --client librdkafka"), ..FAN_OUT
+    },
 ];
+
+const KEYED: Shape = workload("keyed", "8 producers with keys, and a group", 1000, 100, 4_000);
+const FAN_OUT: Shape = workload("fan-out", "2 producers with keys, and 8 groups", 1000, 24, 1_000);
 
 /// A test compares the numbers with those of the workload's file.
 const fn workload(name: &'static str, about: &'static str, record_bytes: u64, partitions: i32, rate: u64) -> Shape {

@@ -26,6 +26,16 @@ fn the_docs_match_the_stored_results() {
 }
 
 #[test]
+fn the_readme_shows_the_shards_and_no_winner_of_a_fixed_rate() {
+    let side =
+        |side, value: f64| (side, vec![Turn::default().with(MB_PER_S, value).with(P99, value).with(CPU, 1.0 / value)]);
+    let turns = Turns([side(Side::Chronik, 4.0), side(Side::Kafka, 2.0)].into());
+    let row = "librdkafka-15/keyed-librdkafka".to_owned();
+    let text = headline(&[Stored { row, turns, ..stored::all().unwrap().remove(0) }]);
+    assert!(text.contains("| 15 |") && text.contains("| 4.00 / 2.00 | 4.00 / **2.00** | **0.25** / 0.50 |"), "{text}");
+}
+
+#[test]
 fn losses_stand_beside_wins() {
     assert!(text([[40.0, 50.0, 60.0], [100.0; 3]]).contains("| bulk | **0.50 (0.40–0.60)** |\n"));
     assert!(text([[120.0; 3], [10.0; 3]]).contains("| bulk | 12.0 |\n"));

@@ -17,19 +17,22 @@ pub(super) struct Outcome {
     pub sleeps_per_mb: f64,
     /// The median over the seconds, which one stall of the machine does not decide. It is 0 without a fixed rate.
     pub p99_ms: f64,
+    pub p50_ms: f64,
     pub counts: Option<Counts>,
 }
 
 impl Outcome {
     pub(super) fn of(work: Work, shape: &Shape, nodes: u16, counts: Option<Counts>) -> Self {
         let bytes = work.records * shape.record_bytes as f64;
+        let (p50s_ms, p99s_ms): (Vec<_>, Vec<_>) = work.latencies_ms.into_iter().unzip();
         Self {
             cpu_s_per_gb: work.usage.cpu_seconds / bytes * 1e9,
             mb_per_s: bytes / 1e6 / work.seconds,
             written: work.usage.written_bytes / bytes / f64::from(nodes),
             consumed: work.fetched / work.records,
             sleeps_per_mb: work.usage.sleeps() / bytes * 1e6,
-            p99_ms: median(work.p99s_ms).unwrap_or_default(),
+            p99_ms: median(p99s_ms).unwrap_or_default(),
+            p50_ms: median(p50s_ms).unwrap_or_default(),
             counts,
         }
     }
@@ -45,12 +48,14 @@ pub(super) const CPU: &str = "CPU, s/GB";
 pub(super) const RATE: &str = "rate, MB/s";
 pub(super) const WRITTEN: &str = "bytes written per byte";
 pub(super) const SLEEPS: &str = "sleeps per MB";
+pub(super) const P50: &str = "p50 of a second, ms";
 pub(super) const P99: &str = "p99 of a second, ms";
-const LINES: [(&str, Figure); 10] = [
+const LINES: [(&str, Figure); 11] = [
     (CPU, |it| it.cpu_s_per_gb),
     (RATE, |it| it.mb_per_s),
     (WRITTEN, |it| it.written),
     (SLEEPS, |it| it.sleeps_per_mb),
+    (P50, |it| it.p50_ms),
     (P99, |it| it.p99_ms),
     ("read over written", |it| it.consumed),
     ("system calls per request", |it| it.per_request(|counts| counts.system_calls)),

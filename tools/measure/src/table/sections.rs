@@ -40,6 +40,10 @@ pub(crate) fn sections() -> Vec<Section> {
             loads(EVERYDAY, &fast(&[Kafka]), 5)),
         section("everyday-15", "Everyday workloads on 15 shards, fast device", Some(PERFORMANCE),
             loads(EVERYDAY, &Setup { shards: 15, ..fast(&[Kafka]) }, 5)),
+        section("librdkafka-15", "Producers and consumers of librdkafka on 15 shards, fast device", Some(PERFORMANCE),
+            loads("keyed-librdkafka,fan-out-librdkafka", &Setup { shards: 15, ..fast(&[Kafka]) }, 5)),
+        section("three-4", "Three brokers with 4 shards each, fast device", Some(PERFORMANCE),
+            loads("keyed", &Setup { nodes: 3, shards: 4, ..fast(&[]) }, 5)),
         section("failover", "Failover with three brokers", Some(PERFORMANCE), vec![
             row("kill", "the leader is killed under load", three, failover::kill, &[PAUSE]).rounds(10),
             row("stop", "the leader is stopped (SIGTERM) under load", three, |rig| failover::stop(rig, 100), &[PAUSE]).rounds(7),
