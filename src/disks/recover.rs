@@ -113,6 +113,7 @@ impl Directories {
                 tracing::info!("replayed {bytes} bytes from the shards' journals into their logs");
             }
         }
+        journal::prune_spares(disk, path, self.setup.shards).await?;
         for (dir, disposal) in &unknown {
             data_dir.retire_unflushed(&dir.path, *disposal, self.unique()).await?;
         }

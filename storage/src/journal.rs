@@ -17,16 +17,19 @@
 //!
 //! ```text
 //! <data-dir>/journal/<shard>-<0|1>-<secret>   entries, each at the start of a block; then older entries, or zeros
+//! <data-dir>/journal/spare-<shard>-<0|1>      such a file between two runs, with nothing to replay
 //! <data-dir>/journal-reserve/<shard>          allocated and never written, so no copy shares its blocks
 //! ```
 
 mod entry;
 mod replay;
+mod spare;
 #[cfg(test)]
 mod tests;
 
 pub use entry::{ENTRY_ROOM_BYTES, Entry, SHARE_HEADER_BYTES};
 pub use replay::{Contents, ReplayError, replay};
+pub use spare::{is_spare, prune_spares};
 
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
@@ -40,6 +43,8 @@ use crate::disk::{BLOCK_BYTES, Disk, DiskError, File, IoBuffer, OpenMode};
 pub(crate) const ENTRY_BYTES_MAX: usize = 1 << 20;
 /// Maximum number of entries that are written, but not known to be durable. Any of them may be missing after a crash.
 pub const ENTRIES_IN_FLIGHT_MAX: usize = 4;
+/// The new journals of all shards take at most one of this many parts of the free space.
+pub const FREE_SPACE_PARTS: u64 = 16;
 
 const RESERVE_NAME: &str = "journal-reserve";
 
@@ -70,6 +75,8 @@ struct Half {
     file: File,
     /// Position of the next entry.
     end: u64,
+    /// Number of the entry at the start of the file; 0 if there is none.
+    first_number: u64,
     lease: Lease,
 }
 
@@ -95,11 +102,11 @@ impl Journal {
         );
         let dir = dir_of(data_dir);
         disk.create_dir_all(&dir).await?;
-        let paths = [0, 1].map(|half| dir.join(format!("{shard:04}-{half}-{secret:016x}")));
-        let mut halves = Vec::new();
+        let paths = paths_of(data_dir, shard, secret);
+        let mut files = Vec::new();
         for path in &paths {
             match zeroed_file(disk, path, bytes).await {
-                Ok(file) => halves.push(Half { file, end: 0, lease: Lease(Rc::new(())) }),
+                Ok(file) => files.push(file),
                 Err(error) => {
                     if error.is_shortage() {
                         for path in &paths {
@@ -111,11 +118,17 @@ impl Journal {
             }
         }
         disk.sync_dir(&dir).await?;
+        Ok(Journal::of_files(disk, data_dir, shard, files, bytes, secret).await)
+    }
+
+    /// An empty journal in two files whose blocks and names are durable.
+    async fn of_files(disk: &Disk, data_dir: &Path, shard: u32, files: Vec<File>, bytes: u64, secret: u64) -> Journal {
         if let Err(error) = reserve(disk, data_dir, shard, bytes / 2).await {
             tracing::debug!("the journal has no reserve for a start on a full disk: {error}");
         }
-        let halves = halves.try_into().unwrap_or_else(|_| unreachable!("there are two paths"));
-        Ok(Journal { halves, current: 0, secret, next_number: 1, file_bytes: bytes, entry_bytes: BLOCK_BYTES })
+        let files: [File; 2] = files.try_into().unwrap_or_else(|_| unreachable!("there are two paths"));
+        let halves = files.map(|file| Half { file, end: 0, first_number: 0, lease: Lease(Rc::new(())) });
+        Journal { halves, current: 0, secret, next_number: 1, file_bytes: bytes, entry_bytes: BLOCK_BYTES }
     }
 
     /// Starts the next entry. Returns `None` if the current file is full and logs still need the other file.
@@ -157,6 +170,12 @@ impl Journal {
     pub fn next_number(&self) -> u64 {
         self.next_number
     }
+    /// Entries with a lower number are never replayed, because their file was reused. This holds only while no entry
+    /// has failed.
+    pub fn overwritten_below(&self) -> u64 {
+        let is_durable = self.next_number - self.halves[self.current].first_number > ENTRIES_IN_FLIGHT_MAX as u64;
+        if is_durable { self.halves[1 - self.current].first_number } else { 0 }
+    }
     /// Durably invalidates all entries, as if the journal had never been used. All leases must have been released
     /// ([`Journal::is_free`]), and the caller must not begin an entry until the returned future has completed.
     pub fn clear(&mut self) -> impl Future<Output = Result<(), DiskError>> + use<> {
@@ -183,6 +202,9 @@ impl Journal {
     fn put(&mut self, half: usize, entry: Entry) -> EntryPlan {
         let half = &mut self.halves[half];
         let position = half.end;
+        if position == 0 {
+            half.first_number = self.next_number;
+        }
         half.end += entry.padded_bytes() as u64;
         let plan = EntryPlan { file: half.file.clone(), position, buffer: entry.into_buffer(self.secret) };
         self.next_number += 1;
@@ -236,6 +258,10 @@ async fn reserve(disk: &Disk, data_dir: &Path, shard: u32, bytes: u64) -> Result
     file.allocate(0..bytes).await?;
     file.flush().await?;
     disk.sync_dir(&dir).await
+}
+
+fn paths_of(data_dir: &Path, shard: u32, secret: u64) -> [PathBuf; 2] {
+    [0, 1].map(|half| dir_of(data_dir).join(format!("{shard:04}-{half}-{secret:016x}")))
 }
 
 pub fn dir_of(data_dir: &Path) -> PathBuf {

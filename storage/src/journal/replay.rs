@@ -1,8 +1,8 @@
-//! Replay after a crash: copies data from the previous run's journals to the segments that lack it, then removes the
-//! journals.
+//! Replay after a crash: copies data from the previous run's journals to the segments that lack it, then makes spares
+//! of their files.
 //!
 //! *Which core*: the executor that starts the process, before any log is opened.
-//! *Invariants*: replayed data is durable before a journal is removed. A replay that was interrupted begins again.
+//! *Invariants*: replayed data is durable before a journal is given up. An interrupted replay begins again.
 //! Regardless of an entry's contents, replay writes only to a log's last segment, and only if that segment exists.
 //! *Not here*: which of the replayed bytes are valid batches (log recovery, which comes after).
 //!
@@ -17,12 +17,12 @@ use futures_util::stream::{self, StreamExt, TryStreamExt};
 use model::PartitionId;
 
 use super::entry::{self, Share};
-use super::{ENTRIES_IN_FLIGHT_MAX, ENTRY_BYTES_MAX, RESERVE_NAME, dir_of};
+use super::{ENTRIES_IN_FLIGHT_MAX, ENTRY_BYTES_MAX, RESERVE_NAME, dir_of, spare};
 use crate::disk::{BLOCK_BYTES, DirEntry, Disk, DiskError, DiskErrorReason, IoBuffer, OpenMode};
 use crate::log::parse_segment_name;
 use crate::log::reuse::{self, Durable};
 
-/// The journal directory is renamed to this before it is removed, so that all files disappear atomically. A journal
+/// The journal directory is renamed to this after the replay, so that all files disappear atomically. A journal
 /// with only one of its two files left would look damaged.
 const REPLAYED_NAME: &str = "journal-replayed";
 
@@ -71,9 +71,9 @@ pub async fn replay(
     checkpointed: impl Fn(&PartitionId) -> i64,
 ) -> Result<u64, ReplayError> {
     let (dir, replayed) = (dir_of(data_dir), data_dir.join(REPLAYED_NAME));
-    for spare in [&replayed, &data_dir.join(RESERVE_NAME)] {
-        if disk.exists(spare).await? {
-            disk.remove_dir_all(spare).await?;
+    for leftover in [&replayed, &data_dir.join(RESERVE_NAME)] {
+        if disk.exists(leftover).await? {
+            disk.remove_dir_all(leftover).await?;
             disk.sync_dir(data_dir).await?;
         }
     }
@@ -95,12 +95,17 @@ pub async fn replay(
     if !names.is_empty() {
         disk.rename(&dir, &replayed).await?;
         disk.sync_dir(data_dir).await?;
+        match spare::keep_replayed(disk, &replayed, &dir).await {
+            Err(error) if !error.is_shortage() => return Err(error.into()),
+            // The spares must have left for good before they get entries, because the next start removes this directory.
+            Ok(()) | Err(_) => disk.sync_dir(&replayed).await?,
+        }
         disk.remove_dir_all(&replayed).await?;
     }
     Ok(written.into_iter().sum())
 }
 
-/// Extracts the shard number from a journal file name. Returns `None` for unrelated files, which other tools may leave.
+/// Extracts the shard number from a journal file name. Returns `None` for spares, and for files of other tools.
 fn shard_of(name: &str) -> Option<&str> {
     let (shard, rest) = name.split_once('-')?;
     let is_number = !shard.is_empty() && shard.bytes().all(|byte| byte.is_ascii_digit());

@@ -1,5 +1,7 @@
 //! A journal on a simulated disk, and the segments that its entries belong to.
 
+mod spares;
+
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
@@ -117,6 +119,18 @@ fn a_file_is_reused_once_no_log_needs_it_and_its_old_entries_are_ignored() {
     assert_eq!(rig.replay(), Ok((300 << 10) + 20));
     let segment = rig.segment(0);
     assert_eq!((segment[0], segment[10], segment[30]), (2, 3, 2));
+}
+
+#[test]
+fn entries_count_as_overwritten_once_the_first_entry_over_them_cannot_be_in_flight() {
+    let mut rig = Rig::new(1);
+    // A file takes 33 of these entries.
+    for _ in 0..=66 + ENTRIES_IN_FLIGHT_MAX {
+        assert!(rig.journal.overwritten_below() <= 1);
+        rig.enter(&[(0, 0, 1, 5000)]);
+    }
+    assert_eq!(rig.journal.overwritten_below(), 34);
+    assert_eq!(rig.replay(), Ok((rig.journal.next_number() - 34) * 5000));
 }
 
 #[test]

@@ -25,7 +25,8 @@ pub struct Unwritten {
     pub newest_entry: Option<u64>,
     /// The log holds up the journal's next file.
     pub is_awaited: bool,
-    /// The space for further shares runs out; or the recovery point waits, and with it retention and compaction.
+    /// The space for further shares runs out; or a rolled segment or the recovery point waits, and with them retention,
+    /// compaction and uploads.
     pub is_pressing: bool,
     /// Whether [`Log::write_back_plan`] has a plan now.
     pub can_write: bool,
@@ -120,11 +121,12 @@ impl Log {
         let active = self.active();
         let (lacking, allocated_end) = (active.bytes - active.flushed_bytes, active.file.allocated_end.get());
         let may_grow = allocated_end < self.config.segment_bytes;
+        let holds_up_maintenance = self.flushed_end_offset < active.base_offset || self.save_awaits_flush();
         Unwritten {
             bytes: (lacking.max(1) as usize).next_multiple_of(BLOCK_BYTES),
             newest_entry: self.is_owed(None).then_some(self.journalled.number),
             is_awaited: awaited.is_some() && self.is_owed(awaited),
-            is_pressing: (may_grow && active.bytes + lacking >= allocated_end) || self.save_awaits_flush(),
+            is_pressing: (may_grow && active.bytes + lacking >= allocated_end) || holds_up_maintenance,
             can_write: self.can_write() && !self.needs_flush() && self.shortage.is_none(),
         }
     }

@@ -443,8 +443,9 @@ impl<'a> Recovery<'a> {
             let kept = block.as_deref().unwrap_or_default();
             destroy::range(&handle, kept, end_position..rest.nonzero_end, DeleteReason::Uncommitted).await?;
         }
-        // If the scan found no batch above the recovery point, all batches are durable already.
-        let flushes = self.report.batches > 0 || self.report.cut_bytes > 0;
+        // If the scan found no batch above the recovery point and the high watermark, all batches are durable already.
+        let has_new_batches = self.report.batches > 0 && self.end_offset > self.known.high_watermark;
+        let flushes = has_new_batches || self.report.cut_bytes > 0;
         for segment in self.segments.iter_mut().filter(|segment| !segment.file.is_sealed.get()) {
             if flushes {
                 segment.file.open().await?.flush().await?;

@@ -97,7 +97,7 @@ impl Log {
         let Now { monotonic_ms, wall_ms } = now;
         self.producers.expire(wall_ms, self.config.producer_expiration_ms);
         self.on_high_watermark(high_watermark);
-        self.retention.limit_offset = high_watermark.min(self.flushed_end_offset);
+        self.retention.limit_offset = high_watermark.min(self.offsets().flushed_end_offset);
         self.retention.now_ms = wall_ms;
         self.has_chores = true;
         self.roll_if_due(wall_ms);

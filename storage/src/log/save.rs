@@ -25,6 +25,9 @@ const SAVE_INTERVAL_MS: i64 = 5_000;
 /// The active segment's index is saved only if the segment is at least this large: recovery can scan a smaller segment
 /// as fast as it could read the index.
 const INDEX_WORTH_BYTES: u64 = 96 << 10;
+/// An idle log with less than `INDEX_WORTH_BYTES` to scan is saved only after this time. A save takes about eight writes,
+/// and spares a start next to nothing; but a stop should not have to save all logs that were ever used.
+const DORMANT_MS: i64 = 3_600_000;
 const SNAPSHOTS_KEPT: usize = 2;
 pub(super) const EPOCHS_NAME: &str = "leader-epoch-checkpoint";
 
@@ -126,7 +129,8 @@ impl Log {
         let has_rolled = self.recovery_point < self.active().base_offset;
         let is_due = (has_rolled || self.saved.bytes_since >= SAVE_BYTES)
             && self.saved.at.is_none_or(|at| now.ms_since(at) >= SAVE_INTERVAL_MS);
-        let is_idle = self.is_idle(now);
+        let is_dormant = self.last_used.is_some_and(|at| now.ms_since(at) >= DORMANT_MS);
+        let is_idle = self.is_idle(now) && (has_rolled || is_dormant || self.saved.bytes_since >= INDEX_WORTH_BYTES);
         let mut closed = self.segments.iter().take(self.segments.len() - 1);
         (is_due || is_idle || self.saved.is_closing || self.saved.is_awaited)
             && self.active().file.place.get() != FileState::Prepared

@@ -52,8 +52,10 @@ fn files_with(id: PartitionId, journals: &Path) -> Result<Vec<Contents>> {
     };
     let mut files = Vec::new();
     for entry in entries {
-        let path = entry?.path();
-        if path.is_file() && SEEN.with_borrow(|seen| seen.get(&path).is_none_or(|ids| ids.contains(&id))) {
+        let entry = entry?;
+        let path = entry.path();
+        let is_journal = path.is_file() && !journal::is_spare(&entry.file_name().to_string_lossy());
+        if is_journal && SEEN.with_borrow(|seen| seen.get(&path).is_none_or(|ids| ids.contains(&id))) {
             let file = Contents::of(&path, fs::read(&path)?);
             let ids = BTreeSet::from_iter(file.pieces().map(|((id, _), _)| id));
             files.extend(ids.contains(&id).then_some(file));

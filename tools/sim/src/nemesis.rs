@@ -5,17 +5,21 @@
 
 mod disk;
 mod network;
+mod restart;
 mod restore;
 mod rot;
 mod store;
 
+use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use rand::Rng;
 use storage::disk::{Fault, SimDisk};
 
 use crate::mix::{Feature, Mix};
+use crate::process::Running;
 use crate::world::{Crash, MS, MachineId, SECOND, World};
+use restart::Stopping;
 use restore::Restore;
 pub(crate) use restore::Restored;
 
@@ -28,6 +32,8 @@ pub(crate) enum Strike {
     Power,
     /// All machines that may crash lose power at the same time.
     PowerOfAll,
+    /// A process is stopped in order and started again, and may crash at any step of that.
+    Restart,
     /// A process is killed, and stays down for longer than tombstones are kept.
     Absence,
     /// No packet gets from one machine to another; the other direction works.
@@ -84,7 +90,8 @@ pub(crate) enum Strike {
 }
 
 /// The faults for worlds with one broker. A fault that is listed more often is drawn more often.
-pub(crate) const OF_ONE_BROKER: [Strike; 14] = [
+pub(crate) const OF_ONE_BROKER: [Strike; 15] = [
+    Strike::Restart,
     Strike::Kill,
     Strike::Kill,
     Strike::Power,
@@ -101,7 +108,8 @@ pub(crate) const OF_ONE_BROKER: [Strike; 14] = [
     Strike::Clock,
 ];
 
-pub(crate) const OF_CLUSTERS: [Strike; 21] = [
+pub(crate) const OF_CLUSTERS: [Strike; 22] = [
+    Strike::Restart,
     Strike::BreakEpochJournals,
     Strike::Kill,
     Strike::Power,
@@ -137,6 +145,8 @@ const DAYS_OFF_MS: RangeInclusive<i64> = -12 * 3_600_000..=9 * 24 * 3_600_000;
 /// A repair that is planned for a later time.
 enum Mend {
     Restart(MachineId),
+    /// The machine loses power, and starts again.
+    PowerCycle(MachineId),
     /// The machine's disk works again, and its process is killed and restarted.
     ReplaceDisk(MachineId),
     GiveSpace(MachineId),
@@ -158,11 +168,19 @@ pub(crate) struct Nemesis {
     /// When a broker is killed that then stays down until the faults end.
     planned_kill: Option<(u64, MachineId)>,
     restore: Option<Restore>,
+    running: BTreeMap<MachineId, Running>,
+    stopping: Option<Stopping>,
 }
 
 impl Nemesis {
     /// Starts the brokers, and plans the faults of the mix.
-    pub(crate) fn new(world: &mut World, mix: &Mix, brokers: &[MachineId], clients: MachineId) -> Nemesis {
+    pub(crate) fn new(
+        world: &mut World,
+        mix: &Mix,
+        brokers: &[MachineId],
+        running: Vec<Running>,
+        clients: MachineId,
+    ) -> Nemesis {
         let mut nemesis = Nemesis {
             victims: brokers.to_vec(),
             all: [brokers, &[clients]].concat(),
@@ -170,6 +188,8 @@ impl Nemesis {
             next_strike_ns: mix.strike_pause_ms * MS,
             mends: Vec::new(),
             planned_kill: None,
+            running: brokers.iter().copied().zip(running).collect(),
+            stopping: None,
             restore: mix.loses_records().then(|| Restore::plan(world, mix, brokers)),
         };
         nemesis.separate_sites(world);
@@ -193,6 +213,7 @@ impl Nemesis {
 
     pub(crate) fn next_ns(&self) -> u64 {
         let plans = self.mends.iter().map(|(at_ns, _)| *at_ns).chain(self.restore.as_ref().map(Restore::next_ns));
+        let plans = plans.chain(self.stopping.map(|stopping| stopping.next_poll_ns));
         plans.chain(self.planned_kill.map(|(at_ns, _)| at_ns)).fold(self.next_strike_ns, u64::min)
     }
 
@@ -200,6 +221,7 @@ impl Nemesis {
     /// older copy of its data directories, or an empty disk.
     pub(crate) fn act(&mut self, world: &mut World) -> Option<Restored> {
         let now_ns = world.now_ns();
+        self.continue_restart(world);
         self.attend_to_the_dead(world);
         while let Some(due) = self.mends.iter().position(|(at_ns, _)| *at_ns <= now_ns) {
             let (_, mend) = self.mends.remove(due);
@@ -233,6 +255,9 @@ impl Nemesis {
     pub(crate) fn relent(mut self, world: &mut World) {
         world.log("nemesis", format_args!("relents"));
         self.mix.fails_after_restart = None;
+        if let Some(stopping) = self.stopping.take() {
+            self.crash(world, stopping.victim, Crash::Kill);
+        }
         self.attend_to_the_dead(world);
         while !self.mends.is_empty() {
             let (_, mend) = self.mends.remove(0);
@@ -269,6 +294,7 @@ impl Nemesis {
                     self.break_disk(world, id, Fault::next(on, path).after(skip_count));
                 }
             }
+            Mend::PowerCycle(id) => self.crash(world, id, Crash::Power),
             Mend::HealStore(fault) => fault.end(world),
             Mend::ShowNames => self.show_names(world),
             Mend::Heal(from, to) => {
@@ -284,6 +310,7 @@ impl Nemesis {
             Strike::Kill => self.crash(world, victim, Crash::Kill),
             Strike::Power => self.crash(world, victim, Crash::Power),
             Strike::PowerOfAll => self.crash_all(world, Crash::Power),
+            Strike::Restart => self.begin_restart(world, victim),
             Strike::Absence => self.redirect_clients(world, victim),
             Strike::CutOneWay => self.cut(world, false),
             Strike::Cut => self.cut(world, true),
@@ -342,9 +369,11 @@ impl Nemesis {
         }
     }
 
-    fn plan_restart(&mut self, world: &mut World, victim: MachineId) {
-        let down_ns = world.dice.random_range(MS..=self.mix.down_ms_max * MS);
-        self.mends.push((world.now_ns() + down_ns, Mend::Restart(victim)));
+    /// Returns when the process will start.
+    fn plan_restart(&mut self, world: &mut World, victim: MachineId) -> u64 {
+        let start_ns = world.now_ns() + world.dice.random_range(MS..=self.mix.down_ms_max * MS);
+        self.mends.push((start_ns, Mend::Restart(victim)));
+        start_ns
     }
 }
 

@@ -151,7 +151,8 @@ impl Run {
     }
 
     fn inject_faults(&mut self) -> Result<(), Ended> {
-        let mut nemesis = Nemesis::new(&mut self.world, &self.mix, &self.machines, self.clients);
+        let running = self.brokers.iter().map(|broker| broker.running.clone()).collect();
+        let mut nemesis = Nemesis::new(&mut self.world, &self.mix, &self.machines, running, self.clients);
         self.world.start(self.clients, 1);
         let audit_pause_ns = self.mix.audit_pause_ms * MS;
         let mut next_audit_ns = audit_pause_ns;

@@ -164,6 +164,8 @@ pub struct LogFaults {
     pub skip_replay: bool,
     /// A log lets the journal reuse a file before it has written its records back.
     pub release_journal_early: bool,
+    /// A journal writes to the files of the previous run before their new names are durable.
+    pub reuse_journal_early: bool,
     /// Records that were truncated from a log stay in the journal and are replayed.
     pub replay_what_was_cut: bool,
     /// Compaction also removes the newest record of a key.

@@ -21,8 +21,8 @@ impl JournalBounds {
     /// Maximum size of a journal file. The gain from a larger file would not justify the extra memory.
     pub const FILE_BYTES_MAX: usize = 32 << 20;
 
-    /// The largest journal file for each of this many shards. The journals of a broker are filled with zeros after each
-    /// start, and read at the next; and the more shards there are, the fewer logs each has.
+    /// The largest journal file for each of this many shards. The journals of a broker are all read after a
+    /// crash; and the more shards there are, the fewer logs each has.
     pub fn file_bytes_for(shards: usize) -> u64 {
         ((256 / shards as u64).max(4) << 20).min(JournalBounds::FILE_BYTES_MAX as u64)
     }

@@ -46,6 +46,16 @@ impl Housekeeping {
         or(self.keep_up(&assigner, &groups, &transactions, &queues), self.apply_retention()).await;
     }
 
+    fn tend_journals(&self) {
+        let table = self.replicas.table();
+        for dir in self.logs.dirs.working() {
+            dir.tend_journal(|id, awaited| {
+                let replica = table.get(id).filter(|replica| dir.holds(replica));
+                replica.map(|replica| replica.log.unwritten(awaited)).unwrap_or_default()
+            });
+        }
+    }
+
     async fn keep_up(
         &self,
         assigner: &Assigner,
@@ -60,7 +70,7 @@ impl Housekeeping {
             if !self.replicas.unopened().is_empty() {
                 assigner.assign_again().await;
             }
-            self.logs.dirs.working().for_each(|dir| dir.write_back_idle());
+            self.tend_journals();
             self.replicas.limit_aborts();
             self.log_refused();
             self.replicas.update_metrics(round);

@@ -49,6 +49,8 @@ pub(super) use planner::{Dirty, Route};
 /// check.
 const DIRECTORY_WAIT: Duration = Duration::from_secs(10);
 const DIRECTORY_CHECK_INTERVAL: Duration = Duration::from_millis(10);
+/// Each start reads and writes the epoch journals of all shards, so they share this size. A full one grows.
+const EPOCH_JOURNALS_BYTES: u64 = 16 << 20;
 
 pub struct LogDir {
     cx: Rc<Context>,
@@ -99,8 +101,8 @@ impl LogDir {
         let (generation, changes) = start.epochs;
         // Half of the free space stays for the checkpoints.
         let share = disk.space(path).await.map_or(u64::MAX, |space| space.free_bytes / (2 * cx.shards as u64));
-        let epochs =
-            EpochJournal::new(&disk, path, generation, number, limits::EPOCH_JOURNAL_BYTES.min(share), changes.clone());
+        let bytes = limits::EPOCH_JOURNAL_BYTES.min(EPOCH_JOURNALS_BYTES / cx.shards as u64).min(share);
+        let epochs = EpochJournal::new(&disk, path, generation, number, bytes, changes.clone());
         let (keep_ms, bytes_min) = (cx.config.broker.log_segment_reuse_ms, cx.config.journal.reused_bytes_min);
         let dir = LogDir {
             failure: OnceCell::new(),
@@ -126,8 +128,9 @@ impl LogDir {
             disk,
             data_dir,
         };
-        if let Err(error) = barrier {
-            dir.fail(error);
+        match barrier {
+            Ok(_) => dir.resume_journal().await,
+            Err(error) => dir.fail(error),
         }
         dir
     }

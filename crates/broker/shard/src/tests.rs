@@ -6,6 +6,7 @@ mod deletion;
 mod early;
 mod failures;
 mod flush_cycles;
+mod journal;
 mod memory;
 mod queues;
 mod reading;

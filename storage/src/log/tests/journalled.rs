@@ -88,6 +88,31 @@ fn a_log_is_rolled_by_time_before_it_has_written_back() {
 }
 
 #[test]
+fn expired_records_that_are_only_in_the_journal_go_without_a_second_check() {
+    let mut rig = Rig::new(1, LogConfig { retention_ms: Some(5_000), ..LogConfig::default() });
+    assert!(!rig.store(100) && rig.store(100));
+    rig.now_ms += 6_000;
+    rig.look_over(2);
+    rig.maintain();
+    assert!(rig.log().unwritten(None).is_pressing);
+    rig.flush_all();
+    rig.maintain();
+    assert_eq!(rig.log().offsets().log_start_offset, 2);
+}
+
+#[test]
+fn an_idle_log_is_saved_once_it_has_much_to_scan_or_after_an_hour() {
+    let mut rig = Rig::new(1, LogConfig::default());
+    for (bytes, idle_ms, recovery_point) in [(100, 300_000, 0), (100_000, 10_000, 2), (100, 3_600_000, 3)] {
+        rig.store(bytes);
+        rig.flush_all();
+        rig.now_ms += idle_ms;
+        rig.maintain();
+        assert_eq!(rig.log().recovery_point(), recovery_point);
+    }
+}
+
+#[test]
 fn a_small_batch_after_a_large_one_keeps_no_large_memory() {
     let mut rig = Rig::new(1, LogConfig::default());
     assert!(!rig.store(900_000) && rig.store(100));

@@ -86,6 +86,9 @@ bugs! {
     "release-journal-early": broker.log.release_journal_early,
         Aim { features: &[SlowFlushes], strikes: &[Power], tune: on_one_busy_shard },
         [InSync, OneValue, Sequence, NoFatalError, Offsets];
+    "reuse-journal-early": broker.log.reuse_journal_early,
+        Aim { features: &[], strikes: &[Restart], tune: on_one_busy_shard },
+        [InSync, OneValue, Sequence, NoFatalError, Offsets];
     "skip-end-marks": broker.log.skip_end_marks,
         Aim { features: &[crate::mix::Feature::Retention], strikes: &[Power, Kill], tune: reusing_segments },
         [InSync, OneValue, Sequence, NoFatalError, Offsets];

@@ -1,6 +1,7 @@
 //! Reads the durable bytes in the shards' journals, along with their positions in the partitions' segments.
 //!
-//! *Invariants*: in each journal file, only the initial run of consecutively numbered entries is valid.
+//! *Invariants*: in each journal file, only the initial run of consecutively numbered entries is valid, and only if
+//! they have the secret that ends the file's name.
 //! *Why* this does not use the broker's own reader: see `replicas`. The format is drawn in
 //! `storage/src/journal/entry.rs`.
 
@@ -54,6 +55,7 @@ impl Journal {
         for (path, file) in disk.durable_files(&data_dir.join("journal")) {
             let (mut at, mut last) = (0, None);
             while let Some((number, entry)) = file.get(at..).and_then(whole_entry)
+                && path.to_string_lossy().ends_with(&secret_of(entry))
                 && last.is_none_or(|last| number == last + 1)
             {
                 by_number.insert((number, path.clone()), pieces(entry));
@@ -76,6 +78,10 @@ impl Journal {
 
 fn number<const N: usize>(bytes: &[u8], at: usize) -> u64 {
     bytes[at..at + N].iter().fold(0, |number, byte| number << 8 | u64::from(*byte))
+}
+
+fn secret_of(entry: &[u8]) -> String {
+    format!("-{:016x}", number::<8>(entry, 8))
 }
 
 fn whole_entry(rest: &[u8]) -> Option<(u64, &[u8])> {

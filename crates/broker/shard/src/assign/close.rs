@@ -17,7 +17,6 @@ use storage::destroy::DeleteReason;
 
 use super::backlog::Retiree;
 use super::{Assigner, ROLE_CHANGES_MAX};
-use crate::log_dir::NotOpened;
 use crate::replicas::{LocalReplica, Role};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -75,17 +74,9 @@ impl Assigner {
         }
         if let Some(LocalReplica { log, at_work, .. }) = replica {
             at_work.emptied().await;
-            let journalled = log.last_journalled();
-            drop(log);
-            // The partition may be assigned to this broker again, and must not find its old batches in the journal. A
-            // deleted topic's id is never used again.
-            if why != Gone::TopicDeleted
-                && let Err(error) = dir.forget_journalled(journalled).await
-            {
-                match error {
-                    NotOpened::NoSpace => dir.on_given_up(id, journalled),
-                    NotOpened::Damaged { .. } | NotOpened::Failed(_) => self.replicas.on_not_opened(id, &error),
-                }
+            // A deleted topic's id is never used again.
+            if why != Gone::TopicDeleted {
+                dir.on_departed(id, log.last_journalled());
             }
         }
         self.backlog.borrow_mut().retire(Retiree { dir, topic: topic.clone(), id, disposal });

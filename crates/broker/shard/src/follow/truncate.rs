@@ -192,7 +192,7 @@ impl Followers {
                         return Ok(Some((plan, replica.at_work.enter())));
                     }
                     Err(TruncateError::Offline) => return Err(NotOpened::Failed("its disk has failed".into())),
-                    Err(TruncateError::Busy) => replica.dir.write_back_soon(&replica.log),
+                    Err(TruncateError::Busy) => replica.dir.write_back_soon(id),
                 }
             }
             self.cx.rt.sleep(backoff.pause()).await;

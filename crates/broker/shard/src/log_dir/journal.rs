@@ -1,24 +1,26 @@
-//! The shard's journal: when it is created and emptied.
+//! The shard's journal: when it is created, and how it passes from one run to the next.
 //!
-//! *Invariants*: no entry is begun while the journal is being emptied. Before a log is truncated, its batches are
-//! removed from the journal. If there is no journal, or no room in it, every log writes to its own file.
-//! *Not here*: its files (`storage::journal`), the flush cycle (`logs::flush`), which writes use it (`planner`).
+//! *Invariants*: if there is no journal, or no room in it, every log writes to its own file.
+//! *Not here*: its files (`storage::journal`), the flush cycle (`logs::flush`), which writes use it (`planner`),
+//! emptying it (`forget`).
 //!
-//! A shard creates its journal after 64 small writes. It divides its journal memory among its directories, with at
-//! least 4 MiB for each journal. If that is not enough for all, the first directories that receive small writes get
-//! the journals. Small writes are slower without a journal, or without `fallocate`.
+//! A shard takes over the journal files of the previous run at its start, or else creates them after 64 small writes.
+//! It divides its journal memory among its directories, with at least 4 MiB for each journal. If that is not enough
+//! for all, the first directories that receive small writes get the journals. Small writes are slower without a
+//! journal, or without `fallocate`.
+
+mod forget;
 
 use std::cell::Cell;
+use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use futures_lite::future::or;
-use storage::journal::{Entry, EntryPlan, Journal, Lease};
-use storage::log::Log;
+use model::PartitionId;
+use storage::journal::{Entry, EntryPlan, FREE_SPACE_PARTS, Journal, Lease};
+use storage::log::Unwritten;
 
-use super::{LogDir, NotOpened};
-
-/// The journals of all shards take at most one of this many parts of the free space.
-const FREE_SPACE_PARTS: u64 = 16;
+use super::LogDir;
+use super::planner::Allowance;
 
 /// Divides the memory for a shard's journals between its data directories. If it is too little for all, the first
 /// directories with small writes get a journal.
@@ -46,8 +48,10 @@ pub(super) struct Journalling {
     missed: usize,
     /// Nothing new goes into the journal: it is being emptied.
     is_closed: bool,
-    /// Entries with a lower number than this are never replayed.
-    first_number: u64,
+    /// The next entry's number when the journal was last cleared.
+    cleared_below: u64,
+    /// The replicas that have left, each with the number of its newest entry, for as long as that may be replayed.
+    departed: BTreeMap<PartitionId, u64>,
 }
 
 #[derive(Default)]
@@ -57,8 +61,8 @@ enum Stage {
     Missing,
     Making,
     Made(Journal),
-    /// Nothing is written to the journal any more, because either the journal or a log with batches in it has failed.
-    /// The next start must find the journal as it is.
+    /// Nothing is written to the journal any more, because the shard has stopped, or the journal or a log with batches
+    /// in it has failed. The next start must find the journal as it is.
     Kept,
 }
 
@@ -112,21 +116,28 @@ impl LogDir {
         self.journal.borrow().made()?.awaited().cloned()
     }
 
-    /// Asks the logs to write back that have added nothing to the journal since the last call.
-    pub(crate) fn write_back_idle(&self) {
-        if let Some(journal) = self.journal.borrow().made().filter(|journal| !journal.is_free()) {
-            self.planner.borrow_mut().write_backs.ask_idle(journal.next_number());
+    /// Called in each round of housekeeping: asks the quiet logs to write back whose turn has come. `unwritten` also gets
+    /// the [`LogDir::awaited_lease`].
+    pub(crate) fn tend_journal(&self, unwritten: impl Fn(PartitionId, Option<&Lease>) -> Unwritten) {
+        let journalling = &mut *self.journal.borrow_mut();
+        journalling.prune_departed();
+        let Some(journal) = journalling.made() else { return };
+        let allowance = Allowance::new(self.journal_budget.file_bytes, self.cx.shards);
+        let write_backs = &mut self.planner.borrow_mut().write_backs;
+        write_backs.on_round(journal.next_number(), allowance, |id| unwritten(id, journal.awaited()));
+        if !journal.is_free() {
             self.cycles.wake();
         }
     }
 
-    /// Asks a log to write back, because a task waits for that.
-    pub(crate) fn write_back_soon(&self, log: &Log) {
-        self.write_back_below(log.last_journalled() + 1);
+    /// Asks a log to write back, because a task waits for that. The task asks again while it waits.
+    pub(crate) fn write_back_soon(&self, id: PartitionId) {
+        self.planner.borrow_mut().write_backs.ask(id);
+        self.cycles.wake();
     }
 
-    fn write_back_below(&self, number: u64) {
-        self.planner.borrow_mut().write_backs.ask_below(number);
+    fn write_back_all(&self) {
+        self.planner.borrow_mut().write_backs.ask_all();
         self.cycles.wake();
     }
 
@@ -146,19 +157,16 @@ impl LogDir {
                 "the shard writes no more to its journal, which the next start must replay; small writes are slower until then"
             );
             journalling.stage = Stage::Kept;
-            self.write_back_below(u64::MAX);
+            self.write_back_all();
         }
     }
 
     async fn make_journal(self: Rc<Self>) {
         let (dir, secret) = (self.data_dir.path(), self.cx.rt.random_u64());
         let bytes = loop {
-            let free_bytes = self.space().await.map_or(u64::MAX, |space| space.free_bytes);
-            let share = free_bytes / FREE_SPACE_PARTS / (2 * self.cx.config.process.shards as u64);
-            // An entry may take 1 MiB, so a file needs more than that.
-            match share >> 20 {
-                ..2 => self.cx.rt.sleep(limits::JOURNAL_RETRY).await,
-                mebibytes => break self.journal_budget.file_bytes.min(mebibytes << 20),
+            match self.journal_file_bytes().await {
+                Some(bytes) => break bytes,
+                None => self.cx.rt.sleep(limits::JOURNAL_RETRY).await,
             }
         };
         let stage = match Journal::create(&self.disk, dir, self.cx.id.0 as u32, bytes, secret).await {
@@ -177,64 +185,41 @@ impl LogDir {
         self.journal.borrow_mut().stage = stage;
     }
 
-    /// Makes sure that no entry up to `number` is ever replayed. Called before a log whose newest entry has this number
-    /// is truncated or removed. Gives up if a full disk takes no write-backs, which happens where overwrites need space.
-    pub(crate) async fn forget_journalled(&self, number: u64) -> Result<(), NotOpened> {
-        let until = self.cx.rt.now().after(limits::DISK_TROUBLE_MAX);
-        let one_at_a_time = self.emptying.lock().await;
-        self.works()?;
-        let is_forgotten = number < self.journal.borrow().first_number.max(1);
-        if is_forgotten || self.cx.config.injected.log.replay_what_was_cut {
-            return Ok(());
-        }
-        self.journal.borrow_mut().is_closed = true;
-        loop {
-            self.works()?;
-            match self.journal.borrow().made() {
-                Some(journal) if journal.is_free() => break,
-                Some(_) => self.write_back_below(u64::MAX),
-                None => return Err(NotOpened::Failed("its shard's journal must be kept until the next start".into())),
-            }
-            if self.cx.rt.now() >= until && self.stays_full() {
-                self.journal.borrow_mut().is_closed = false;
-                return Err(NotOpened::NoSpace);
-            }
-            // The last log that needed the journal may be closed meanwhile, and then nothing is written back: check
-            // again after a while.
-            or(self.written_back.next(), self.cx.rt.sleep(limits::TRUNCATE_BACKOFF.longest())).await;
-            if self.cx.is_stopping() {
-                // The broker is stopping. This never returns, so that the caller truncates nothing.
-                drop(one_at_a_time);
-                return std::future::pending().await;
-            }
-        }
-        self.clear_journal().await;
-        self.journal.borrow_mut().is_closed = false;
-        drop(one_at_a_time);
-        self.works()
+    /// The size of each file of a new journal; `None` if the disk is too full.
+    async fn journal_file_bytes(&self) -> Option<u64> {
+        let free_bytes = self.space().await.map_or(u64::MAX, |space| space.free_bytes);
+        let mebibytes = (free_bytes / FREE_SPACE_PARTS / (2 * self.cx.config.process.shards as u64)) >> 20;
+        // An entry may take 1 MiB, so a file needs more than that.
+        (mebibytes >= 2).then(|| self.journal_budget.file_bytes.min(mebibytes << 20))
     }
 
-    /// Called when the shard has flushed everything, and stops.
+    /// Called at the start: takes over the files of the previous run's journal, unless new ones would be twice as large.
+    pub(super) async fn resume_journal(&self) {
+        let sizes = self.journal_file_bytes().await.unwrap_or(0) / 2 + 1..=self.journal_budget.file_bytes;
+        let secret = self.cx.rt.random_u64();
+        let injected = self.cx.config.injected.log;
+        match Journal::from_spares(&self.disk, self.path(), self.cx.id.0 as u32, sizes, secret, injected).await {
+            Ok(Some(journal)) if self.journal_budget.take() => self.journal.borrow_mut().stage = Stage::Made(journal),
+            Ok(Some(journal)) => self.leave_spares(journal).await,
+            Ok(None) => {}
+            Err(error) => tracing::warn!("cannot reuse the shard's journal, so it will create a new one: {error}"),
+        }
+    }
+
+    /// Called when the shard stops. If a log still needs the journal, the next start replays it.
     pub(crate) async fn close_journal(&self) {
         let _one_at_a_time = self.emptying.lock().await;
-        self.clear_journal().await;
+        if self.clear_journal().await {
+            let stage = std::mem::replace(&mut self.journal.borrow_mut().stage, Stage::Kept);
+            if let Stage::Made(journal) = stage {
+                self.leave_spares(journal).await;
+            }
+        }
     }
 
-    /// Clears the journal, if no log needs it, so that nothing in it is ever replayed.
-    async fn clear_journal(&self) {
-        let clearing = {
-            let journalling = &mut *self.journal.borrow_mut();
-            let Stage::Made(journal) = &mut journalling.stage else { return };
-            // The logs of a failed directory were closed without writing back.
-            if !journal.is_free() || self.failure().is_some() {
-                return;
-            }
-            let clearing = journal.clear();
-            journalling.first_number = journal.next_number();
-            clearing
-        };
-        if let Err(error) = clearing.await {
-            self.fail(format_args!("the journal could not be cleared: {error}"));
+    async fn leave_spares(&self, journal: Journal) {
+        if let Err(error) = journal.into_spares(&self.disk, self.path()).await {
+            tracing::warn!("the next start will read the shard's journal, although it is empty: {error}");
         }
     }
 }

@@ -17,6 +17,7 @@
 //! writes.
 
 mod deferred;
+mod quiet;
 #[cfg(test)]
 mod tests;
 mod write_backs;
@@ -26,6 +27,7 @@ use model::{Monotonic, PartitionId};
 use storage::journal::{ENTRY_ROOM_BYTES, SHARE_HEADER_BYTES};
 
 use deferred::{CREATIONS_MAX, Deferred};
+pub(super) use quiet::Allowance;
 use write_backs::WriteBacks;
 
 /// The most logs that write to their own files in one cycle, or in one group of deferred writes. Each takes a descriptor

@@ -159,7 +159,7 @@ impl Logs {
         let ids = {
             let (write_backs, awaited) = (&mut dir.planner.borrow_mut().write_backs, dir.awaited_lease());
             if self.cx.is_stopping() {
-                write_backs.ask_below(u64::MAX);
+                write_backs.ask_all();
             }
             write_backs.group(self.cx.rt.now(), grown, awaited.is_some(), |id| {
                 let replica = table.get(id).filter(|replica| dir.holds(replica));

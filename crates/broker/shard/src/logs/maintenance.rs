@@ -101,7 +101,7 @@ impl Logs {
             if self.cx.rt.now() >= until {
                 return tracing::warn!("{}: its newest records cannot be written to its files", self.cx.name_of(id));
             }
-            self.replicas.table().get(id).inspect(|replica| replica.dir.write_back_soon(&replica.log));
+            self.replicas.table().get(id).inspect(|replica| replica.dir.write_back_soon(id));
             self.cx.rt.sleep(COMPLETION_CHECK_INTERVAL).await;
         }
     }

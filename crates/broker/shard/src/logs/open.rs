@@ -25,6 +25,7 @@ impl Logs {
             return Err(NotOpened::Failed("its topic is gone".into()));
         };
         dir.write_owed(id).await?;
+        dir.forget_departed(id).await?;
         let home = dir.home(&topic.directory, id).await?;
         if !home.is_made() {
             self.forget_if_removed(dir, id, leader_epoch).await?;

@@ -130,7 +130,7 @@ impl Repairs {
         let table = &mut *self.replicas.table_mut();
         let replica = table.get_mut(id).filter(|_| !self.replicas.states.is_truncating(id))?;
         let Some(files) = replica.log.claim_for_repair(base_offset, self.cx.rt.wall_ms()) else {
-            replica.dir.write_back_soon(&replica.log);
+            replica.dir.write_back_soon(id);
             return None;
         };
         Some(Held { files, dir: replica.dir.clone(), is_open: true, _at_work: replica.at_work.enter() })

@@ -32,7 +32,7 @@ impl Repairs {
                 let start = offsets.start.max(known.log_start_offset);
                 let files = replica.log.files_at(start);
                 if files.is_empty() && start < known.log_end_offset {
-                    replica.dir.write_back_soon(&replica.log);
+                    replica.dir.write_back_soon(id);
                     return Err("it has yet to write the records to their segment".to_owned());
                 }
                 (files, replica.dir.clone(), replica.at_work.enter())

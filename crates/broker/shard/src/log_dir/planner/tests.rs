@@ -92,12 +92,27 @@ fn logs_that_are_due_together_write_back_as_the_journal_grows() {
 }
 
 #[test]
-fn small_logs_write_back_when_they_are_idle_or_hold_up_the_journal() {
+fn small_logs_write_back_when_they_are_asked_or_hold_up_the_journal() {
     let mut state = WriteBacks::default();
     state.on_entry(4 << 10);
     assert_eq!(write_back(&mut state, &[8; 4], Some(2)), [2]);
-    state.ask_idle(2);
     assert_eq!(write_back(&mut state, &[8; 4], None), [0; 0]);
-    state.ask_idle(4);
-    assert_eq!(write_back(&mut state, &[8; 4], None), [0, 1]);
+    state.ask(id(1, 3));
+    assert_eq!(write_back(&mut state, &[8; 4], None), [3]);
+}
+
+#[test]
+fn quiet_logs_wait_within_their_allowance_unless_they_are_needed() {
+    let due = |allowance, pressing| {
+        let log = |number| quiet::QuietLog {
+            id: id(1, number),
+            rounds: 10 - number as usize,
+            unwritten: Unwritten { bytes: 64 << 10, is_pressing: pressing == Some(number), ..Unwritten::default() },
+        };
+        numbers(quiet::Quiet::divide((0..7).map(log).collect(), allowance).due.into())
+    };
+    assert_eq!(due(Allowance::new(32 << 20, 1), None), [0]);
+    assert_eq!(due(Allowance::new(32 << 20, 1), Some(3)), [3, 0]);
+    assert_eq!(due(Allowance::new(1 << 20, 1), None), [0, 5, 6]);
+    assert_eq!(due(Allowance::new(32 << 20, 1024), None), [0, 5, 6]);
 }

@@ -1,0 +1,100 @@
+//! Removes a log's batches from the journal, before other batches can take their positions in its segments.
+//!
+//! *Invariants*: no entry is begun while the journal is being emptied. An entry counts as forgotten only once that is
+//! durable.
+//! *Why* a replica that leaves does not empty the journal: all other logs would have to write back. A replay skips a
+//! partition without a directory, so its batches matter only if it returns before the journal has overwritten them.
+
+use futures_lite::future::or;
+use model::PartitionId;
+use storage::journal::Journal;
+
+use super::{Journalling, Stage};
+use crate::log_dir::{LogDir, NotOpened};
+
+impl Journalling {
+    /// Entries with a lower number than this are never replayed.
+    fn forgotten_below(&self) -> u64 {
+        self.cleared_below.max(self.made().map_or(0, Journal::overwritten_below)).max(1)
+    }
+
+    pub(super) fn prune_departed(&mut self) {
+        let forgotten_below = self.forgotten_below();
+        self.departed.retain(|_, number| *number >= forgotten_below);
+    }
+}
+
+impl LogDir {
+    /// A log whose newest entry has this number is closed, and its directory is about to be given up.
+    pub(crate) fn on_departed(&self, id: PartitionId, number: u64) {
+        self.journal.borrow_mut().departed.insert(id, number);
+    }
+
+    /// Called before a log is opened: no batch of the partition's earlier replica may be replayed into it.
+    pub(crate) async fn forget_departed(&self, id: PartitionId) -> Result<(), NotOpened> {
+        let Some(number) = self.journal.borrow().departed.get(&id).copied() else { return Ok(()) };
+        self.forget_journalled(number).await
+    }
+
+    /// Makes sure that no entry up to `number` is ever replayed. Called before a log whose newest entry has this number
+    /// is truncated or replaced. Gives up if a full disk takes no write-backs, which happens where overwrites need space.
+    pub(crate) async fn forget_journalled(&self, number: u64) -> Result<(), NotOpened> {
+        let until = self.cx.rt.now().after(limits::DISK_TROUBLE_MAX);
+        let one_at_a_time = self.emptying.lock().await;
+        self.works()?;
+        let is_forgotten = number < self.journal.borrow().forgotten_below();
+        if is_forgotten || self.cx.config.injected.log.replay_what_was_cut {
+            return Ok(());
+        }
+        // The quiet logs may be thousands, so the busy ones keep the journal meanwhile.
+        while self.planner.borrow_mut().write_backs.ask_quiet() && self.cx.rt.now() < until && !self.cx.is_stopping() {
+            self.cycles.wake();
+            self.next_write_back().await;
+        }
+        self.journal.borrow_mut().is_closed = true;
+        loop {
+            if self.cx.is_stopping() {
+                // The broker is stopping. This never returns, so that the caller truncates nothing.
+                drop(one_at_a_time);
+                return std::future::pending().await;
+            }
+            self.works()?;
+            match self.journal.borrow().made() {
+                Some(journal) if journal.is_free() => break,
+                Some(_) => self.write_back_all(),
+                None => return Err(NotOpened::Failed("its shard's journal must be kept until the next start".into())),
+            }
+            if self.cx.rt.now() >= until && self.stays_full() {
+                self.journal.borrow_mut().is_closed = false;
+                return Err(NotOpened::NoSpace);
+            }
+            self.next_write_back().await;
+        }
+        self.clear_journal().await;
+        self.journal.borrow_mut().is_closed = false;
+        drop(one_at_a_time);
+        self.works()
+    }
+
+    /// Also returns after a while, because the last log that needed the journal may be closed without writing back.
+    async fn next_write_back(&self) {
+        or(self.written_back.next(), self.cx.rt.sleep(limits::TRUNCATE_BACKOFF.longest())).await;
+    }
+
+    /// Clears the journal, if no log needs it, so that nothing in it is ever replayed. Returns whether it did.
+    pub(super) async fn clear_journal(&self) -> bool {
+        let (clearing, next_number) = match &mut self.journal.borrow_mut().stage {
+            // The logs of a failed directory were closed without writing back.
+            Stage::Made(journal) if journal.is_free() && self.failure().is_none() => {
+                (journal.clear(), journal.next_number())
+            }
+            _ => return false,
+        };
+        if let Err(error) = clearing.await {
+            self.fail(format_args!("the journal could not be cleared: {error}"));
+            return false;
+        }
+        self.journal.borrow_mut().cleared_below = next_number;
+        true
+    }
+}
