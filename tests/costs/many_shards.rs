@@ -25,25 +25,27 @@ fn a_broker_works_only_on_the_shards_with_records() {
     let plain = |batches_min| Some(Fetching { has_session: false, batches_min });
     let loads = [
         ("1 batch", 1, None, [1.0, 5.0, 2.0, 1.0, 0.0]),
-        ("32 batches", 32, None, [15.0, 53.0, 2.0, 16.0, 0.0]),
-        ("1 batch, session", 1, session(1), [5.0, 14.0, 4.0, 1.0, 0.0]),
-        ("1 batch, no session", 1, plain(1), [48.0, 65.0, 4.0, 1.0, 0.0]),
-        ("1 batch, session, min bytes", 1, session(8), [6.0, 14.0, 2.5, 1.0, 0.0]),
-        ("1 batch, no session, min bytes", 1, plain(8), [40.0, 55.0, 2.5, 1.0, 0.0]),
-        ("16 batches, session", 16, session(1), [100.0, 180.0, 12.0, 16.0, 0.0]),
-        ("16 batches, no session", 16, plain(1), [135.0, 215.0, 12.0, 16.0, 0.0]),
+        ("32 batches", 32, None, [15.0, 38.0, 2.0, 16.0, 0.0]),
+        ("1 batch, session", 1, session(1), [2.0, 8.0, 4.0, 1.0, 0.0]),
+        ("1 batch, no session", 1, plain(1), [2.0, 8.0, 4.0, 1.0, 0.0]),
+        ("1 batch, session, min bytes", 1, session(8), [2.0, 8.0, 2.5, 1.0, 0.0]),
+        ("1 batch, no session, min bytes", 1, plain(8), [2.0, 8.0, 2.5, 1.0, 0.0]),
+        ("16 batches, session", 16, session(1), [30.0, 45.0, 12.0, 16.0, 0.0]),
+        ("16 batches, no session", 16, plain(1), [30.0, 45.0, 12.0, 16.0, 0.0]),
     ];
     check(1, [0.0, 110.0, 0.0, 0.0, 3.0], &loads);
 }
 
 #[test]
 fn replication_takes_two_frames_for_each_shard_and_follower() {
+    // A single batch leaves its streams quiet, so its high watermark takes a third frame.
     let loads =
-        [("1 batch", 1, None, [1.0, 17.0, 9.0, 3.0, 0.0]), ("16 batches", 16, None, [15.0, 158.0, 68.0, 48.0, 0.0])];
+        [("1 batch", 1, None, [1.0, 17.0, 9.0, 3.0, 0.0]), ("16 batches", 16, None, [15.0, 138.0, 68.0, 48.0, 0.0])];
     check(3, [0.0, 330.0, 70.0, 0.0, 9.0], &loads);
 }
 
-/// Every broker has a replica of each partition. `idle` bounds a second without requests.
+/// Every broker has a replica of each partition. `idle` bounds a second without requests. The second load must keep
+/// its bounds on slow drives too.
 fn check(brokers: u8, idle: Counts, loads: &[Load]) {
     Cluster::run(brokers, async |cluster| {
         let mut too_high = Vec::new();
