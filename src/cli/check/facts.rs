@@ -142,6 +142,8 @@ pub(super) enum DiskTest {
 
 pub(super) struct Speed {
     pub(super) bytes_per_second: f64,
+    /// Small writes, many at a time.
+    pub(super) operations_per_second: f64,
     /// Of a small durable write.
     pub(super) median: Duration,
     pub(super) p99: Duration,

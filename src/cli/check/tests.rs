@@ -64,7 +64,7 @@ fn good_machine() -> Facts {
 
 fn measured(bytes_per_second: f64, latency_us: u64) -> Option<DiskTest> {
     let median = Duration::from_micros(latency_us);
-    Some(DiskTest::Measured(Speed { bytes_per_second, median, p99: median * 2 }))
+    Some(DiskTest::Measured(Speed { bytes_per_second, operations_per_second: 3_000.0, median, p99: median * 2 }))
 }
 
 fn dir(facts: &mut Facts) -> &mut Directory {
@@ -160,6 +160,7 @@ fn a_drive_is_judged_by_its_speed_if_that_is_known() {
         dir(it).disk_test = None;
     });
     finds("flush latency", Warning, "8.00 ms", |it| dir(it).disk_test = measured(2e9, 8_000));
+    finds_with("shards = 32", ("operations", Warning, "16000 IOPS, or --shards 6"), |_| {});
     finds("flushed rate", Warning, "60 MB/s", |it| dir(it).disk_test = measured(6e7, 40));
     finds("file system", Warning, "ext4 or XFS", |it| disk(it).kind = "btrfs".into());
 }

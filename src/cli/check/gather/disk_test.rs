@@ -6,7 +6,7 @@
 //!
 //! For the rate, the test repeats eight parallel writes of 1 MiB and a flush, for 256 MiB or 2 seconds. Beside a
 //! running broker, its file takes at most 16 MiB. For the latency, it makes durable overwrites of 4 KiB for at most 1
-//! second.
+//! second. For the operations, 32 threads overwrite 4 KiB at a time, for 8,192 writes or half a second.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -31,6 +31,9 @@ const CYCLE_BYTES: u64 = (CYCLE_WRITES * WRITE_BYTES) as u64;
 const LARGE_TIME_MAX: Duration = Duration::from_secs(2);
 const SMALL_TIME_MAX: Duration = Duration::from_secs(1);
 const SMALL_WRITES_MAX: u64 = CYCLE_BYTES / BLOCK_BYTES as u64;
+const WRITERS: u64 = 32;
+const WRITES_PER_WRITER: usize = 256;
+const OPERATIONS_TIME_MAX: Duration = Duration::from_millis(500);
 
 /// Tests each file system once, one after the other.
 pub(super) fn run_all(directories: &mut [Directory], usage_max_percent: i32) {
@@ -66,7 +69,13 @@ fn measure(directory: &Path, cycles: u64, sync_writes: bool) -> io::Result<Speed
     let bytes_per_second = write_large(&file, aligned, cycles)?;
     let mut times = write_small(&file, &aligned[..BLOCK_BYTES], sync_writes)?;
     times.sort_unstable();
-    Ok(Speed { bytes_per_second, median: times[times.len() / 2], p99: times[times.len() * 99 / 100] })
+    let operations_per_second = count_operations(&file, &aligned[..BLOCK_BYTES])?;
+    Ok(Speed {
+        bytes_per_second,
+        operations_per_second,
+        median: times[times.len() / 2],
+        p99: times[times.len() * 99 / 100],
+    })
 }
 
 /// Returns the bytes per second. Writes at least one cycle.
@@ -104,6 +113,25 @@ fn write_small(file: &File, block: &[u8], sync_writes: bool) -> io::Result<Vec<D
         }
     }
     Ok(times)
+}
+
+/// Returns the overwrites per second. Each writer has its own part of the first cycle, as each shard has its own journal.
+fn count_operations(file: &File, block: &[u8]) -> io::Result<f64> {
+    const PART_BYTES: u64 = CYCLE_BYTES / WRITERS;
+    let begun = Instant::now();
+    let write_part = |part: u64| {
+        let positions = (part * PART_BYTES..(part + 1) * PART_BYTES).step_by(BLOCK_BYTES).cycle();
+        let in_time = positions.take(WRITES_PER_WRITER).take_while(|_| begun.elapsed() < OPERATIONS_TIME_MAX);
+        in_time.map(|at| file.write_all_at(block, at).map(|()| Instant::now())).collect::<io::Result<Vec<_>>>()
+    };
+    let ends = std::thread::scope(|scope| {
+        let start = |part| std::thread::Builder::new().spawn_scoped(scope, move || write_part(part));
+        let writers = (0..WRITERS).map(start).collect::<io::Result<Vec<_>>>()?;
+        writers.into_iter().map(|writer| writer.join().expect("a write does not panic")).collect::<io::Result<Vec<_>>>()
+    })?;
+    // Only the second half counts, because a cloud's drive allows a burst beyond its limit.
+    let half = begun.elapsed() / 2;
+    Ok(ends.iter().flatten().filter(|end| **end > begun + half).count() as f64 / half.as_secs_f64())
 }
 
 fn write_synchronously(file: &File, block: &[u8], position: u64) -> io::Result<()> {

@@ -6,7 +6,7 @@
 //! | File system | The file system may lose records, or is neither ext4 nor XFS. | The file system does not support direct I/O. |
 //! | Free space, counted up to a disk limit that refuses producers | Less than 1 GiB or a tenth of the disk is free. | Less than 64 MiB is free. |
 //! | Drive, with its write cache and FUA support | The drive is rotational and was not measured. | |
-//! | Disk test | The rate is below 100 MB/s, the median flush is above 5 ms, or the p99 is above 50 ms. | A write or flush fails. |
+//! | Disk test | The rate is below 100 MB/s, the median flush is above 5 ms, the p99 is above 50 ms, or the drive takes fewer than 500 writes a second for each shard. | A write or flush fails. |
 
 use std::path::Path;
 use std::time::Duration;
@@ -27,6 +27,9 @@ const FREE_PERCENT_WANTED: u64 = 10;
 const MEDIAN_MAX: Duration = Duration::from_millis(5);
 const P99_MAX: Duration = Duration::from_millis(50);
 const BYTES_PER_SECOND_MIN: f64 = 100e6;
+/// With fewer writes a second, keyed records wait noticeably for their shards' flush cycles.
+const OPERATIONS_PER_SHARD: usize = 500;
+const OPERATIONS_MEASURABLE: usize = 20_000;
 
 pub(super) fn judge(config: &Config, user: &User, directory: &Directory) -> Vec<Finding> {
     let mut findings = vec![access(user, directory)];
@@ -42,7 +45,12 @@ pub(super) fn judge(config: &Config, user: &User, directory: &Directory) -> Vec<
         Ok(()) => Finding::ok("direct I/O", "works"),
         Err(why) => Finding::failure("direct I/O", why, "use ext4 or XFS with free space, and blocks of at most 4 KiB"),
     }));
-    findings.extend(directory.disk_test.iter().flat_map(|test| disk_test(test, directory.broker_pid.is_some())));
+    findings.extend(
+        directory
+            .disk_test
+            .iter()
+            .flat_map(|test| disk_test(test, config.process.shards, directory.broker_pid.is_some())),
+    );
     findings
 }
 
@@ -145,9 +153,9 @@ fn drive(drive: &Drive, test: Option<&DiskTest>) -> Finding {
     }
 }
 
-fn disk_test(test: &DiskTest, has_broker: bool) -> Vec<Finding> {
+fn disk_test(test: &DiskTest, shards: usize, has_broker: bool) -> Vec<Finding> {
     let finding = match test {
-        DiskTest::Measured(speed) => return measured(speed, has_broker).into(),
+        DiskTest::Measured(speed) => return measured(speed, shards, has_broker).into(),
         DiskTest::SameAs(other) => Finding::ok("disk test", format!("the same file system as {}", other.display())),
         DiskTest::TooLittleSpace => Finding::warning("disk test", "left out: too little space", "free some space"),
         DiskTest::Failed(why) => {
@@ -157,7 +165,7 @@ fn disk_test(test: &DiskTest, has_broker: bool) -> Vec<Finding> {
     vec![finding]
 }
 
-fn measured(speed: &Speed, has_broker: bool) -> [Finding; 2] {
+fn measured(speed: &Speed, shards: usize, has_broker: bool) -> [Finding; 3] {
     let beside = if has_broker { ", beside the broker" } else { "" };
     let rate = format!("{:.0} MB/s in large writes{beside}", speed.bytes_per_second / 1e6);
     let latency = format!("{} for 4 KiB, p99 {}{beside}", milliseconds(speed.median), milliseconds(speed.p99));
@@ -174,5 +182,20 @@ fn measured(speed: &Speed, has_broker: bool) -> [Finding; 2] {
                 "use an SSD with power-loss protection that no other program writes to",
             ),
         },
+        operations(speed.operations_per_second as usize, shards, beside),
     ]
+}
+
+fn operations(per_second: usize, shards: usize, beside: &str) -> Finding {
+    let found = format!("{per_second} small writes a second{beside}");
+    let shards_max = (per_second / OPERATIONS_PER_SHARD).max(1);
+    // The test's few writers cannot saturate a fast drive, which may take many times what they have measured.
+    if shards <= shards_max || per_second >= OPERATIONS_MEASURABLE {
+        return Finding::ok("operations", found);
+    }
+    Finding::warning(
+        "operations",
+        format!("{found}: too few for {shards} shards, which each write their part of a request"),
+        format!("use a drive with {} IOPS, or --shards {shards_max}", shards * OPERATIONS_PER_SHARD),
+    )
 }
