@@ -75,6 +75,8 @@ impl Setup {
 /// Time limit for a graceful shutdown, after which the process exits regardless. It is below the 10 s after which
 /// supervisors kill a process.
 const STOP_TIME_MAX: Duration = Duration::from_millis(9_500);
+/// The part of that time in which shards begin optional work. The rest is for their checkpoints and the files' times.
+const STOP_OPTIONAL_WORK_MAX: Duration = Duration::from_millis(6_500);
 
 #[expect(clippy::disallowed_methods, reason = "the simulator has no main thread")]
 pub fn run(mut config: Config) -> ExitCode {

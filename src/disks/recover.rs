@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use futures_util::future::join_all;
 use mesh::message::DirectoryStart;
@@ -11,7 +12,8 @@ use model::PartitionId;
 use storage::checkpoints::{self, Loaded};
 use storage::data_dir::aside::Disposal;
 use storage::data_dir::{DataDir, DataDirError};
-use storage::disk::{DiskError, FsFacts};
+use storage::disk::{Device, DiskError, FsFacts};
+use storage::drive::Drive;
 use storage::epoch_journal::{self, Replayed};
 use storage::journal;
 use uuid::Uuid;
@@ -21,6 +23,7 @@ use super::{Directories, identify};
 pub(crate) struct Recovered {
     pub(crate) data_dir: DataDir,
     facts: FsFacts,
+    pub(crate) device: Device,
     /// The directories of partitions.
     pub(crate) homes: BTreeMap<PartitionId, PathBuf>,
     pub(crate) loaded: Loaded,
@@ -33,11 +36,12 @@ impl Recovered {
     }
 
     /// The directory, for a shard that has no partitions in it.
-    pub(crate) fn empty_start(&self) -> DirectoryStart {
+    pub(crate) fn empty_start(&self, drive: Arc<Drive>) -> DirectoryStart {
         DirectoryStart {
             path: self.data_dir.path().to_owned(),
             identity: self.data_dir.identity().clone(),
             facts: self.facts.clone(),
+            drive,
             found: Default::default(),
             checkpoints: (self.loaded.generation, Default::default()),
             epochs: (self.replayed.generation, Default::default()),
@@ -120,6 +124,7 @@ impl Directories {
         if !unknown.is_empty() {
             data_dir.flush_retired().await?;
         }
+        let device = self.world.disk.device(path).await?;
         let facts = disk.fs_facts(path).await?;
         tracing::info!("{}", facts.reason);
         if let Some(warning) = disk.fs_warning(path).await? {
@@ -128,7 +133,7 @@ impl Directories {
         for damage in loaded.damage.iter().chain(&replayed.damage) {
             tracing::warn!("{damage}");
         }
-        Ok(Recovered { data_dir: data_dir.clone(), facts, homes, loaded, replayed })
+        Ok(Recovered { data_dir: data_dir.clone(), facts, device, homes, loaded, replayed })
     }
 
     pub(super) async fn retire(&self, data_dir: &DataDir, path: &Path, disposal: Disposal) -> Result<(), DataDirError> {

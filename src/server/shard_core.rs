@@ -8,11 +8,11 @@ use cluster::peer::Dialer;
 use limits::ShardMemory;
 use mesh::message::{Request, ShardCoreRequest, ShardStart, Stop};
 use mesh::{Caller, Mesh, MeshEnds};
-use model::ShardId;
+use model::{Monotonic, ShardId};
 use runtime::local::Notify;
 use shard::{Host, Shard};
 
-use crate::server::{Setup, World, end_with_a_failed_flush};
+use crate::server::{STOP_OPTIONAL_WORK_MAX, Setup, World, end_with_a_failed_flush};
 
 struct ShardCore {
     world: World,
@@ -21,6 +21,7 @@ struct ShardCore {
     mesh: OnceCell<Mesh>,
     begun: OnceCell<Begun>,
     memory: ShardMemory,
+    stop_begun: OnceCell<Monotonic>,
     stopped: Notify,
 }
 
@@ -48,11 +49,14 @@ pub async fn run(world: World, setup: Setup, id: ShardId, ends: MeshEnds) {
         mesh: OnceCell::new(),
         begun: OnceCell::new(),
         memory,
+        stop_begun: OnceCell::new(),
         stopped: Notify::default(),
     });
     let serving = core.clone();
     let mesh = Mesh::start(&rt, ends, move |request, caller| serving.clone().serve(request, caller));
     assert!(core.mesh.set(mesh).is_ok(), "the mesh is started once");
+    core.setup.stop.raised().await;
+    core.stop_begun.get_or_init(|| rt.now());
     core.stopped.notified().await;
 }
 
@@ -70,8 +74,9 @@ impl ShardCore {
             Request::ShardCore(ShardCoreRequest::TakeTally(_)) => self.begun().clients.answer_with_tally(caller),
             Request::ShardCore(ShardCoreRequest::Stop(Stop)) => rt.spawn(async move {
                 if let Some(Begun { shard, clients }) = self.begun.get() {
+                    let begun = self.stop_begun.get_or_init(|| self.world.rt.now());
                     clients.stop().await;
-                    shard.stop().await;
+                    shard.stop(begun.after(STOP_OPTIONAL_WORK_MAX)).await;
                 }
                 caller.reply::<Stop>(());
                 self.stopped.notify();

@@ -111,6 +111,9 @@ pub async fn write(barrier: &Barrier, plans: Vec<FlushPlan>, entry: Option<Entry
 }
 
 impl Written {
+    pub fn bytes(&self) -> usize {
+        self.bytes as usize
+    }
     /// Makes the writes durable.
     pub async fn flush(self, barrier: &Barrier) -> CycleOutcome {
         let overwritten = || self.entry.iter().flatten().chain(self.tables.iter().map(|table| &table.file));

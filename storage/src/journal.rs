@@ -34,10 +34,11 @@ pub use spare::{is_spare, prune_spares};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
-use futures_util::future::join_all;
+use futures_util::stream::{self, StreamExt};
 
-use crate::append_file::write_zeros;
+use crate::append_file::{ZEROS_BYTES, write_zeros};
 use crate::disk::{BLOCK_BYTES, Disk, DiskError, File, IoBuffer, OpenMode};
+use crate::drive::{DriveShare, Lane};
 
 /// Largest size of an entry. If less than this is left in a file, the next entry goes to the other file.
 pub(crate) const ENTRY_BYTES_MAX: usize = 1 << 20;
@@ -91,6 +92,7 @@ impl Journal {
     /// producers cannot forge an entry. If the disk is full, removes the files again.
     pub async fn create(
         disk: &Disk,
+        drive: &DriveShare,
         data_dir: &Path,
         shard: u32,
         bytes: u64,
@@ -105,7 +107,7 @@ impl Journal {
         let paths = paths_of(data_dir, shard, secret);
         let mut files = Vec::new();
         for path in &paths {
-            match zeroed_file(disk, path, bytes).await {
+            match zeroed_file(disk, drive, path, bytes).await {
                 Ok(file) => files.push(file),
                 Err(error) => {
                     if error.is_shortage() {
@@ -236,13 +238,14 @@ impl EntryPlan {
 }
 
 /// Creates a file of zeros and flushes it, so that later writes to it need no commit of the file system's journal.
-async fn zeroed_file(disk: &Disk, path: &Path, bytes: u64) -> Result<File, DiskError> {
+async fn zeroed_file(disk: &Disk, drive: &DriveShare, path: &Path, bytes: u64) -> Result<File, DiskError> {
     let file = disk.open(path, OpenMode::CreateNew).await?;
-    // In several parts at once, because on a busy disk each write waits for a flush cycle.
-    let part_bytes = bytes.div_ceil(8).next_multiple_of(BLOCK_BYTES as u64);
     file.allocate(0..bytes).await?;
-    let parts = (0..bytes).step_by(part_bytes as usize).map(|at| write_zeros(&file, at..bytes.min(at + part_bytes)));
-    join_all(parts).await.into_iter().collect::<Result<(), _>>()?;
+    let write =
+        |at| drive.claim(Lane::Transfer, ZEROS_BYTES as usize).run(write_zeros(&file, at..bytes.min(at + ZEROS_BYTES)));
+    // Several at once, because on a busy disk each write waits for a flush cycle.
+    let writes = stream::iter((0..bytes).step_by(ZEROS_BYTES as usize)).map(write).buffer_unordered(8);
+    writes.collect::<Vec<_>>().await.into_iter().collect::<Result<(), _>>()?;
     file.flush().await?;
     Ok(file)
 }

@@ -32,6 +32,7 @@ const TARGETS: &[(&str, &str)] = &[
     ("shard::log_dir", "chronik::shard"),
     ("shard::logs::maintenance", "chronik::shard::housekeeping"),
     ("shard::logs::open", "chronik::shard::assign::open"),
+    ("shard::logs::stop", "chronik::shard::checkpoint"),
     ("shard::logs", "chronik::shard"),
     ("shard::reads", "chronik::shard"),
     ("shard::replicas", "chronik::shard"),

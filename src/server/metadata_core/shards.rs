@@ -2,6 +2,7 @@
 //!
 //! *Which core*: metadata.
 
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -16,6 +17,7 @@ use model::ShardId;
 use shard::placement::ShardMap;
 use storage::data_dir::DataDir;
 use storage::data_dir::places::Places;
+use storage::drive::Drive;
 use storage::{checkpoints, epoch_journal};
 
 use super::session::Session;
@@ -64,8 +66,10 @@ async fn begin_shards(
 ) -> Result<(), String> {
     let map = ShardMap::local(image, setup.config.process.node_id, setup.shards);
     let shard_of = |id| map.shard_of(id, image.partition(id)).0;
+    let drives = BTreeMap::from_iter(recovered.iter().map(|dir| (dir.device, Drive::new(setup.shards))));
+    let empty_start = |dir: &Recovered| dir.empty_start(drives[&dir.device].clone());
     let mut by_shard: Vec<Vec<DirectoryStart>> =
-        (0..setup.shards).map(|_| recovered.iter().map(Recovered::empty_start).collect()).collect();
+        (0..setup.shards).map(|_| recovered.iter().map(empty_start).collect()).collect();
     for (index, dir) in recovered.iter_mut().enumerate() {
         for id in std::mem::take(&mut dir.homes).into_keys() {
             by_shard[shard_of(id)][index].found.insert(id);

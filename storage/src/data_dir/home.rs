@@ -16,6 +16,7 @@ use model::{PartitionId, TopicId};
 use super::partitions::{is_of_other_tools, is_topic_name};
 use super::{DataDir, DataDirError, TEMPORARY_SUFFIX};
 use crate::disk::{Disk, DiskError, DiskErrorReason};
+use crate::drive::DriveShare;
 
 const METADATA: &str = "partition.metadata";
 
@@ -25,6 +26,7 @@ pub struct Home {
     path: PathBuf,
     /// The topic id to record when the directory is created; `None` if the directory already exists.
     awaits: Cell<Option<TopicId>>,
+    pub(crate) drive: DriveShare,
 }
 
 impl Deref for Home {
@@ -38,11 +40,16 @@ impl Deref for Home {
 impl Home {
     /// A directory that exists.
     pub fn at(path: &Path) -> Home {
-        Home { path: path.to_owned(), awaits: Cell::new(None) }
+        Home { path: path.to_owned(), awaits: Cell::new(None), drive: DriveShare::default() }
     }
     /// A directory that does not exist yet, or holds no data. It will belong to this topic.
     pub(crate) fn missing(path: &Path, topic_id: TopicId) -> Home {
-        Home { path: path.to_owned(), awaits: Cell::new(Some(topic_id)) }
+        Home { awaits: Cell::new(Some(topic_id)), ..Home::at(path) }
+    }
+    /// Makes background work on the directory's segments wait for this drive's budget.
+    #[must_use]
+    pub fn on(self, drive: DriveShare) -> Home {
+        Home { drive, ..self }
     }
     /// Whether the directory exists.
     pub fn is_made(&self) -> bool {

@@ -47,7 +47,7 @@ impl Rig {
                 file.flush().await?;
                 disk.sync_dir(home).await?;
             }
-            Journal::create(&disk, Path::new(DATA), 3, FILE_BYTES, 99).await
+            Journal::create(&disk, &Default::default(), Path::new(DATA), 3, FILE_BYTES, 99).await
         });
         Rig { journal: journal.expect("the disk works"), sim, disk, homes }
     }

@@ -28,6 +28,7 @@ use hashbrown::{HashMap, HashSet};
 use super::file::SegmentFile;
 use super::sparse::SparseIndex;
 use crate::disk::{BLOCK_BYTES, DiskError, IoBuffer};
+use crate::drive::{DriveShare, Lane};
 use growth::{Growth, Origin};
 
 /// Size of a page. A page is read as a whole.
@@ -92,12 +93,14 @@ pub(super) struct Source {
     pub(super) file: Rc<SegmentFile>,
     pub(super) key: u64,
     pub(super) end: u64,
+    /// The budget that reads wait for; by default none.
+    pub(super) drive: DriveShare,
 }
 
 impl Source {
     /// Captures the file's current key.
     pub(super) fn new(file: &Rc<SegmentFile>, end: u64) -> Source {
-        Source { file: Rc::clone(file), key: file.key.get(), end }
+        Source { file: Rc::clone(file), key: file.key.get(), end, drive: DriveShare::default() }
     }
 }
 
@@ -180,14 +183,20 @@ impl ReadCache {
     async fn load(&self, source: &Source, index: u64, used: Use) -> Result<Page, DiskError> {
         let (id, start) = ((source.key, index), index * PAGE_BYTES);
         let wanted = (source.end - start).min(PAGE_BYTES) as usize;
-        let ready = poll_fn(|context| self.state.borrow_mut().find(id, wanted, used, context.waker()));
-        if let Some(page) = ready.await {
+        let ready = || poll_fn(|context| self.state.borrow_mut().find(id, wanted, used, context.waker()));
+        if let Some(page) = ready().await {
+            return Ok(page);
+        }
+        // The page is not reserved during this wait, so that a reader that producers wait for can overtake.
+        let claim = source.drive.claim(Lane::Transfer, wanted);
+        claim.admitted().await;
+        if let Some(page) = ready().await {
             return Ok(page);
         }
         let loading = Loading::begin(self, id, used);
         let _admitted = source.file.admit_reader().await;
         let handle = source.file.open().await?;
-        let read = handle.read_at(start, wanted.next_multiple_of(BLOCK_BYTES)).await?;
+        let read = claim.run(handle.read_at(start, wanted.next_multiple_of(BLOCK_BYTES))).await?;
         let page = Page { stable_bytes: wanted.min(read.len()), buffer: read.freeze() };
         loading.done(page.clone());
         Ok(page)

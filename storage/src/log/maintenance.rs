@@ -117,6 +117,10 @@ pub enum MaintenanceError {
 }
 
 impl MaintenancePlan {
+    /// Whether the step saves the log's state. That frees no space, and no append waits for it.
+    pub fn is_save(&self) -> bool {
+        matches!(self.step, Step::Save(_))
+    }
     pub async fn execute(self) -> MaintenanceDone {
         let outcome = match self.step {
             Step::Name(step) => step.execute().await.map(|()| StepDone::Name),

@@ -93,6 +93,13 @@ impl ReadPlan {
         };
         ReadPlan { kind }
     }
+    /// Makes the read, and its read-ahead, wait for the drive's budget.
+    pub fn in_background(mut self) -> ReadPlan {
+        if let Kind::Disk(DiskRead { source, .. }) = &mut self.kind {
+            source.drive = source.file.dir.drive.clone();
+        }
+        self
+    }
     /// Executes the read. Batches in memory were taken when the plan was made, so such a read returns at once.
     pub async fn execute(self) -> Result<ReadDone, ReadError> {
         self.execute_gently(None).await

@@ -11,6 +11,7 @@ use model::transaction::Marker;
 use records::batch::{self, BatchHeader, CRC_START, HEADER_BYTES};
 
 use crate::disk::{BLOCK_BYTES, DiskError, File, IoBuffer};
+use crate::drive::{DriveShare, Lane};
 
 /// Minimum and maximum size of the read window. Each window is twice as large as the previous one. A rarely used log
 /// needs only small ones: it holds just a few batches and the least space that is allocated after them.
@@ -51,6 +52,8 @@ pub(super) struct Scanner {
     pub(super) epochs: EpochCache,
     /// Is this a search for damage? It reads less at a time, and takes blocks that the device cannot read for zeros.
     pub(super) seeks_damage: bool,
+    /// The budget that reads wait for; by default none.
+    pub(super) drive: DriveShare,
 }
 
 impl Scanner {
@@ -66,6 +69,7 @@ impl Scanner {
             newest_epoch: None,
             epochs: EpochCache::default(),
             seeks_damage: false,
+            drive: DriveShare::default(),
         }
     }
     pub(super) fn file_bytes(&self) -> u64 {
@@ -204,7 +208,7 @@ impl Scanner {
         let left = (self.file_bytes - start) as usize;
         let ahead = if left <= (2 * window_bytes).min(WINDOW_BYTES_MAX) { left } else { window_bytes };
         let wanted = ahead.max((end - start) as usize).next_multiple_of(BLOCK_BYTES);
-        let read = match self.file.read_at(start, wanted).await {
+        let read = match self.drive.claim(Lane::Upkeep, wanted).run(self.file.read_at(start, wanted)).await {
             Err(error) if self.seeks_damage && !error.is_shortage() => {
                 self.read_blocks(start, wanted).await.ok_or(error)
             }

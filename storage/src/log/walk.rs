@@ -118,6 +118,7 @@ pub(super) async fn scanner_near(
     let bytes = handle.size().await?.min(segment.bytes);
     let mut scanner = Scanner::new(handle, bytes, 0, segment.offsets.start);
     (scanner.epochs, scanner.seeks_damage) = (epochs.clone(), true);
+    scanner.drive = segment.file.dir.drive.clone();
     let place = match &segment.index {
         _ if offset <= segment.offsets.start => None,
         Some(index) => index.lookup(offset - 1),

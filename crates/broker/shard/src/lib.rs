@@ -364,11 +364,12 @@ impl Shard {
         .await
     }
 
-    /// Flushes and answers everything that was appended, then writes the checkpoint.
-    pub fn stop(&self) -> LocalBoxFuture<'_, ()> {
-        Box::pin(async {
+    /// Flushes and answers everything that was appended, then writes the checkpoint. Work that only shortens the next
+    /// start ends at `deadline`.
+    pub fn stop(&self, deadline: Monotonic) -> LocalBoxFuture<'_, ()> {
+        Box::pin(async move {
             self.cx.begin_stop();
-            self.logs.stop().await;
+            self.logs.stop(deadline).await;
         })
     }
 }

@@ -31,6 +31,7 @@ use storage::data_dir::aside::Disposal;
 use storage::data_dir::home::Home;
 use storage::data_dir::{DataDir, DataDirError};
 use storage::disk::{Disk, DiskError, DiskErrorReason, Space};
+use storage::drive::DriveShare;
 use storage::epoch_journal::EpochJournal;
 use storage::flush_cycle::Barrier;
 use storage::log::reuse::Reuse;
@@ -55,6 +56,7 @@ const EPOCH_JOURNALS_BYTES: u64 = 16 << 20;
 pub struct LogDir {
     cx: Rc<Context>,
     pub(super) disk: Disk,
+    pub(super) drive: DriveShare,
     data_dir: DataDir,
     failure: OnceCell<String>,
     failed: Flag,
@@ -104,6 +106,8 @@ impl LogDir {
         let bytes = limits::EPOCH_JOURNAL_BYTES.min(EPOCH_JOURNALS_BYTES / cx.shards as u64).min(share);
         let epochs = EpochJournal::new(&disk, path, generation, number, bytes, changes.clone());
         let (keep_ms, bytes_min) = (cx.config.broker.log_segment_reuse_ms, cx.config.journal.reused_bytes_min);
+        let rt = cx.rt.clone();
+        let drive = DriveShare::new(start.drive, cx.id, move || rt.now());
         let dir = LogDir {
             failure: OnceCell::new(),
             failed: Flag::default(),
@@ -111,7 +115,7 @@ impl LogDir {
             needs_space: Cell::new(false),
             barrier: barrier.clone().unwrap_or_default(),
             reuse: Reuse::new(&disk, path, keep_ms, bytes_min, cx.rt.random_u64()),
-            cycles: FlushCycles::new(cx.rt.clone()),
+            cycles: FlushCycles::new(cx.rt.clone(), drive.clone()),
             planner: RefCell::new(planner::Planner::new(cx.config.journal)),
             recovery: recovery::Recovery::new(checkpoints, epochs, changes),
             trimmed: Outbox::default(),
@@ -126,6 +130,7 @@ impl LogDir {
             all_flushed: Notify::default(),
             cx,
             disk,
+            drive,
             data_dir,
         };
         match barrier {
@@ -204,7 +209,7 @@ impl LogDir {
                 Err(DataDirError::Occupied(_)) if self.cx.rt.now() < until => {
                     self.cx.rt.sleep(DIRECTORY_CHECK_INTERVAL).await
                 }
-                home => return home,
+                home => return home.map(|home| home.on(self.drive.clone())),
             }
         }
     }

@@ -10,10 +10,12 @@ mod maintenance;
 mod open;
 mod replace;
 mod reuse;
+mod stop;
 
+use std::cell::Cell;
 use std::rc::Rc;
 
-use model::PartitionId;
+use model::{Monotonic, PartitionId};
 
 use super::context::Context;
 use super::log_dir::{LogDir, NotOpened};
@@ -24,11 +26,13 @@ pub(super) struct Logs {
     cx: Rc<Context>,
     pub(super) dirs: Rc<LogDirs>,
     replicas: Rc<Replicas>,
+    /// A stopping shard begins no optional work after this time.
+    stop_deadline: Cell<Option<Monotonic>>,
 }
 
 impl Logs {
     pub(super) fn new(cx: Rc<Context>, dirs: Rc<LogDirs>, replicas: Rc<Replicas>) -> Logs {
-        Logs { cx, dirs, replicas }
+        Logs { cx, dirs, replicas, stop_deadline: Cell::new(None) }
     }
 
     /// The directory of a replica, open or not. Returns an error if the directory has failed or is gone.

@@ -18,6 +18,7 @@ use runtime::sim::SimRuntime;
 use storage::data_dir::DataDir;
 use storage::data_dir::identity::Identity;
 use storage::disk::{Disk, SimDisk};
+use storage::drive::Drive;
 use storage::{checkpoints, epoch_journal};
 use uuid::Uuid;
 
@@ -57,6 +58,7 @@ pub async fn start_shard(host: Host, disk: Disk, net: Net, image: Arc<Image>) ->
         path: dir.to_owned(),
         identity,
         facts: disk.fs_facts(dir).await.expect("the disk works"),
+        drive: Drive::new(1),
         found: Default::default(),
         checkpoints: (loaded.generation, loaded.checkpoints.into_iter().collect()),
         epochs: (replayed.generation, replayed.changes.into_iter().collect()),

@@ -3,6 +3,7 @@
 mod bulk;
 mod corrupt;
 mod deletion;
+mod drive;
 mod early;
 mod failures;
 mod flush_cycles;

@@ -56,7 +56,9 @@ fn a_power_cut_at_any_step_of_a_restart_neither_loses_nor_revives_an_entry() {
                 replay(&disk, Path::new(DATA), &homes, |_| 0).await.expect("it is whole");
                 match from_spares(&disk, FILE_BYTES, 101).await {
                     Some(journal) => journal,
-                    None => Journal::create(&disk, Path::new(DATA), 3, FILE_BYTES, 101).await.expect("there is space"),
+                    None => Journal::create(&disk, &Default::default(), Path::new(DATA), 3, FILE_BYTES, 101)
+                        .await
+                        .expect("there is space"),
                 }
             });
             let mut rig = Rig { sim, disk, journal, homes };

@@ -278,7 +278,10 @@ impl Rig {
     fn plan_entry(&mut self) -> Option<(EntryPlan, Journalled)> {
         let log = self.log.as_mut().expect("the log is open");
         let (disk, dir, bytes) = (&self.disk, Path::new("/data"), ENTRY_BYTES_MAX as u64 + (256 << 10));
-        let make = || sim_block_on(&self.sim, Journal::create(disk, dir, 0, bytes, 7)).expect("there is space");
+        let make = || {
+            sim_block_on(&self.sim, Journal::create(disk, &Default::default(), dir, 0, bytes, 7))
+                .expect("there is space")
+        };
         let journal = self.journal.get_or_insert_with(make);
         let mut entry = journal.begin()?;
         let share = log.journal(PARTITION, &mut entry, self.now_ms)?;

@@ -9,6 +9,7 @@ use storage::checkpoints::Checkpoint;
 use storage::data_dir::identity::Identity;
 use storage::data_dir::places::Places;
 use storage::disk::FsFacts;
+use storage::drive::Drive;
 use storage::epoch_journal::EpochChanges;
 use storage::log::OldSegment;
 use uuid::Uuid;
@@ -20,6 +21,8 @@ pub struct DirectoryStart {
     pub identity: Identity,
     /// Properties of the data directory's file system, detected at startup.
     pub facts: FsFacts,
+    /// Shared by all shards, and by all data directories of the file system.
+    pub drive: Arc<Drive>,
     /// The shard's partitions that have a directory.
     pub found: BTreeSet<PartitionId>,
     /// The file number of this run's checkpoint file, and the last checkpoints of the shard's partitions.

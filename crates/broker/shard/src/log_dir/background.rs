@@ -114,7 +114,7 @@ impl LogDir {
     pub(crate) async fn read(&self, plan: ReadPlan) -> Result<ReadDone, ReadError> {
         let pause: Pause<'_> = &|| self.give_way().boxed_local();
         let is_gentle = !plan.is_ready() && self.has_producers();
-        plan.execute_gently(is_gentle.then_some(pause)).await
+        plan.in_background().execute_gently(is_gentle.then_some(pause)).await
     }
 
     /// Prefetches the data that a reader will request next, while the reader processes its last response. Does nothing

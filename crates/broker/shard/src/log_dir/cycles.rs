@@ -1,7 +1,7 @@
 //! Tracks a directory's flush cycles (group commits): the logs that wait for one, and the cycles in flight.
 //!
 //! *Invariants*: cycles end in the order in which they began.
-//! *Not here*: when a cycle may begin (`pacer`), what it does (`logs::flush`).
+//! *Not here*: when a cycle may begin (`pacer`, `storage::drive`), what it does (`logs::flush`).
 
 use std::cell::{Cell, RefCell};
 
@@ -10,12 +10,16 @@ use futures_util::FutureExt;
 use model::{Monotonic, PartitionId};
 use runtime::Rt;
 use runtime::local::{Notify, Pulse};
+use storage::drive::DriveShare;
 use storage::epoch_journal::EpochLsn;
 
 use super::pacer::{NextCycle, Pacer};
 
 pub(crate) struct FlushCycles {
     rt: Rt,
+    drive: DriveShare,
+    /// The drive is short of operations, so the next cycle waits until then.
+    interval_end: Cell<Option<Monotonic>>,
     pub(super) pacer: RefCell<Pacer>,
     /// The logs that have unflushed data, in the order in which they got it; each at most once.
     dirty: RefCell<Vec<PartitionId>>,
@@ -34,9 +38,11 @@ pub(crate) struct FlushCycles {
 }
 
 impl FlushCycles {
-    pub(crate) fn new(rt: Rt) -> FlushCycles {
+    pub(crate) fn new(rt: Rt, drive: DriveShare) -> FlushCycles {
         FlushCycles {
             rt,
+            drive,
+            interval_end: Cell::new(None),
             pacer: RefCell::default(),
             dirty: RefCell::default(),
             epochs: Cell::new(None),
@@ -89,7 +95,9 @@ impl FlushCycles {
     }
 
     pub(crate) fn begin(&self) {
-        self.pacer.borrow_mut().on_cycle_begun(self.rt.now());
+        let now = self.rt.now();
+        self.pacer.borrow_mut().on_cycle_begun(now);
+        self.interval_end.set(self.drive.on_cycle_begun(now));
     }
 
     /// Makes the next cycle wait until none is in flight.
@@ -143,6 +151,10 @@ impl FlushCycles {
 
     /// Called only by the flush loop.
     pub(crate) async fn until_next_may_begin(&self) {
+        // The sockets stay watched, because their records must reach the other shards before the interval ends.
+        if let Some(end) = self.interval_end.take() {
+            self.rt.sleep_until(end).await;
+        }
         // A cycle that must end first may take long. Meanwhile the shard reads the records of the next one.
         self.is_closed.set(!self.pacer.borrow().is_draining());
         loop {

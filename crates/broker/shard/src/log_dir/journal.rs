@@ -169,7 +169,7 @@ impl LogDir {
                 None => self.cx.rt.sleep(limits::JOURNAL_RETRY).await,
             }
         };
-        let stage = match Journal::create(&self.disk, dir, self.cx.id.0 as u32, bytes, secret).await {
+        let stage = match Journal::create(&self.disk, &self.drive, dir, self.cx.id.0 as u32, bytes, secret).await {
             Ok(journal) => Stage::Made(journal),
             Err(error) => {
                 tracing::warn!("cannot create the shard's journal, so small writes stay slow: {error}");

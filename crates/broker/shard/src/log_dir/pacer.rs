@@ -4,6 +4,7 @@
 //! *Which core*: a shard has one pacer for each of its disks. Pure: callers pass the time in, and do the waiting.
 //! *Invariants*: producers never wait for background work. Each class of background work keeps its share, however busy
 //! the producers are.
+//! *Not here*: the limits on what all shards together ask of a drive (`storage::drive`).
 //! *Why* flush cycles overlap: otherwise a record first waits for the cycle in flight, and then for its own. On a fast
 //! disk they do not, because the additional flushes and wake-ups cost more than that wait. Nor does a cycle begin
 //! during one that writes to the logs' own files: it would halve the writes of both, and add a commit.
@@ -12,7 +13,7 @@
 //! cost of a flush. (Databases call this commit siblings.) With large writes two groups are better: the shard reads the
 //! requests of one while the disk writes the other.
 //!
-//! Flush cycles have no fixed interval:
+//! Unless the drive is short of operations, flush cycles have no fixed interval:
 //!
 //! * If a cycle's own flush completes N produce requests, the next cycle waits for N new ones, but at most for a
 //!   third of the last cycle's time, and at most 1 ms. A transaction's first batch in a partition does not count,

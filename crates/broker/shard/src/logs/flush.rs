@@ -5,8 +5,11 @@
 //! *Not here*: when a cycle begins (`log_dir::pacer`), what is written where (`log_dir::planner`).
 //! *Why* the flush is not linked to its writes in the ring: that is no faster.
 
+mod write_back;
+
 use std::rc::Rc;
 
+use futures_lite::future::or;
 use futures_util::future::join;
 use model::PartitionId;
 use replication::{AckError, Effects};
@@ -46,6 +49,7 @@ impl Logs {
     pub(crate) async fn run_flush_cycles(self: Rc<Self>, dir: Rc<LogDir>) {
         dir.planner.borrow_mut().limit_files(self.replicas.log_memory.open_files / self.dirs.all().len());
         let cycles = &dir.cycles;
+        let mut due = None;
         loop {
             cycles.until_next_may_begin().await;
             if dir.is_journal_changing_file() && cycles.in_flight() > 0 {
@@ -61,7 +65,10 @@ impl Logs {
             if !plans.is_empty() {
                 cycles.drain();
             }
-            self.begin_write_backs(&dir, cycle.journalled.iter().map(|(id, ..)| *id));
+            due = due.or_else(|| self.due_write_backs(&dir, cycle.journalled.iter().map(|(id, ..)| *id)));
+            if let Some(group) = due.take_if(|group| group.is_admitted()) {
+                self.begin_write_backs(&dir, group);
+            }
             if is_any {
                 self.cx.rt.spawn(self.clone().run_cycle(
                     dir.clone(),
@@ -71,6 +78,8 @@ impl Logs {
                     entry,
                     cycles.take_epochs(),
                 ));
+            } else if let Some(group) = &due {
+                or(cycles.until_woken(), group.claim.admitted()).await;
             } else if self.cx.is_stopping() && dir.writes_since().is_none() {
                 return dir.all_flushed.notify();
             } else {
@@ -106,7 +115,9 @@ impl Logs {
         let begun = self.cx.rt.now();
         let durable = async {
             let written = flush_cycle::write(&dir.barrier, plans, entry).await;
-            self.cx.metrics.cycle_writes(self.cx.rt.now().since(begun));
+            let now = self.cx.rt.now();
+            self.cx.metrics.cycle_writes(now.since(begun));
+            dir.drive.on_cycle_written(now, now.since(begun), written.bytes());
             written.flush(&dir.barrier).await
         };
         let outcome = match epochs {
@@ -150,38 +161,6 @@ impl Logs {
             logs.apply_cycle(&dir, group, outcome);
             dir.planner.borrow_mut().deferred.on_written();
             dir.cycles.wake();
-        });
-    }
-
-    /// Lets the logs that are due write back, beside the next cycles.
-    fn begin_write_backs(self: &Rc<Self>, dir: &Rc<LogDir>, grown: impl Iterator<Item = PartitionId>) {
-        let table = &mut *self.replicas.table_mut();
-        let ids = {
-            let (write_backs, awaited) = (&mut dir.planner.borrow_mut().write_backs, dir.awaited_lease());
-            if self.cx.is_stopping() {
-                write_backs.ask_all();
-            }
-            write_backs.group(self.cx.rt.now(), grown, awaited.is_some(), |id| {
-                let replica = table.get(id).filter(|replica| dir.holds(replica));
-                replica.map(|replica| replica.log.unwritten(awaited.as_ref())).unwrap_or_default()
-            })
-        };
-        if ids.is_empty() {
-            return;
-        }
-        let mut group = FlushCycle::default();
-        let plans = Vec::from_iter(ids.into_iter().filter_map(|id| {
-            let replica = table.get_mut(id)?;
-            let plan = replica.log.write_back_plan(self.cx.monotonic_ms());
-            group.add(replica, plan)
-        }));
-        let (logs, dir, next_cycle) = (self.clone(), dir.clone(), dir.cycles.next_number());
-        self.cx.rt.spawn(async move {
-            dir.cycles.until_oldest(next_cycle).await;
-            let outcome = flush_cycle::flush(&dir.barrier, plans, None).await;
-            trust(&dir, &outcome);
-            logs.apply_cycle(&dir, group, outcome);
-            dir.on_written_back();
         });
     }
 

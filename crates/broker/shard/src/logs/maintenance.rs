@@ -1,14 +1,17 @@
 //! Runs the maintenance of logs: prepares, seals and deletes segments.
 //!
-//! *Invariants*: at most one maintenance step is in flight per log, and few per directory.
+//! *Invariants*: at most one maintenance step is in flight per log, and few per directory. Only saves wait for the
+//! drive's budget: the other steps free space, or make room for appends.
 
 use std::rc::Rc;
 use std::time::Duration;
 
+use futures_lite::future::or;
 use model::PartitionId;
 use replication::Effects;
 use replication::offsets::LogStartOffset;
 use runtime::local::{self, Pass};
+use storage::drive::{Claim, Lane, OPERATION_BYTES};
 use storage::log::{Log, MaintenanceDone, MaintenanceError, MaintenancePlan};
 
 use super::Logs;
@@ -18,12 +21,20 @@ use crate::replicas::LocalReplica;
 /// How long [`Logs::complete_files`] waits, and how often it checks.
 const COMPLETION_WAIT: Duration = Duration::from_secs(30);
 const COMPLETION_CHECK_INTERVAL: Duration = Duration::from_millis(5);
+/// A save replaces a few small files.
+const SAVE_COST_BYTES: usize = 8 * OPERATION_BYTES;
+/// How often a step that waits for the drive's budget checks whether it holds up other work.
+const URGENCY_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A planned step of a log's maintenance.
 struct Step {
     plan: MaintenancePlan,
     dir: Rc<LogDir>,
     at_work: Pass,
+}
+
+pub(super) fn claim_for(dir: &LogDir, plan: &MaintenancePlan) -> Claim {
+    if plan.is_save() { dir.drive.claim(Lane::Upkeep, SAVE_COST_BYTES) } else { Claim::default() }
 }
 
 impl Logs {
@@ -65,7 +76,8 @@ impl Logs {
     async fn maintain(self: &Rc<Self>, id: PartitionId, first: Step) {
         let mut next = Some(first);
         while let Some(Step { plan, dir, at_work }) = next.take() {
-            let done = plan.execute().await;
+            let claim = self.await_turn(id, claim_for(&dir, &plan)).await;
+            let done = claim.run(plan.execute()).await;
             if let Some(error) = done.flush_error() {
                 dir.fail(format_args!("a flush failed, so later flushes cannot be trusted: {error}"));
             }
@@ -74,6 +86,22 @@ impl Logs {
                 next = self.end_step(&dir, id, done);
             }
         }
+    }
+
+    /// Returns an admitted claim. A log that is being closed or truncated skips the queue, because a change of leaders may
+    /// wait for its step.
+    async fn await_turn(&self, id: PartitionId, claim: Claim) -> Claim {
+        let admitted = async {
+            claim.admitted().await;
+            claim
+        };
+        let urgent = async {
+            while self.replicas.table().get(id).is_some() && !self.replicas.states.is_truncating(id) {
+                self.cx.rt.sleep(URGENCY_CHECK_INTERVAL).await;
+            }
+            Claim::default()
+        };
+        or(admitted, urgent).await
     }
 
     /// Executes the steps that are due and waits for them, unless the log is in maintenance already. The log does not

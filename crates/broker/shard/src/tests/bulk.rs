@@ -82,8 +82,7 @@ fn the_first_records_of_many_logs_delay_no_other_and_are_no_stall() {
 
     // These are too large for the journal, and too many for one cycle.
     let replies = Vec::from_iter((0..251).map(|partition| rig.begin_produce(partition, 20_000)));
-    let shard = rig.shard.clone();
-    rig.run(async move { shard.stop().await });
+    rig.stop(Duration::MAX);
     assert!(replies.into_iter().all(|reply| rig.run(reply).unwrap()[0].is_ok()));
 }
 

@@ -24,7 +24,7 @@ fn waited(answered: usize, coming: &[Duration]) -> Duration {
     let shard = rig.shard.clone();
     let coming = coming.to_vec();
     rig.run(async move {
-        let cycles = Rc::new(FlushCycles::new(shard.cx.rt.clone()));
+        let cycles = Rc::new(FlushCycles::new(shard.cx.rt.clone(), Default::default()));
         cycles.begin();
         shard.cx.rt.sleep(CYCLE_TIME).await;
         cycles.end(answered);

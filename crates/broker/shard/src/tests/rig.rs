@@ -135,6 +135,11 @@ impl Rig {
         let rt = self.rt.clone();
         self.run(async move { rt.sleep(time).await });
     }
+    /// Stops the shard, with this much time for optional work.
+    pub(super) fn stop(&self, time: Duration) {
+        let shard = self.shard.clone();
+        self.run(async move { shard.stop(shard.cx.rt.now().after(time)).await });
+    }
     /// The simulated time, in ns.
     pub(super) fn now_ns(&self) -> u64 {
         self.runtime.now_ns()

@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use super::rig::Rig;
+use storage::disk::sim_block_on;
+use storage::drive::Lane;
+
+use super::rig::{Rig, id};
 
 #[test]
 fn a_shard_may_begin_to_stop_just_before_a_checkpoint() {
@@ -12,7 +15,37 @@ fn a_shard_may_begin_to_stop_just_before_a_checkpoint() {
         rig.create_topic(1, 1, 1 << 30);
         rig.produce(0, 100);
         rig.pass(Duration::from_nanos(checkpoint - 50_000 * step - rig.now_ns()));
-        let shard = rig.shard.clone();
-        rig.run(async move { shard.stop().await });
+        rig.stop(Duration::MAX);
     }
+}
+
+#[test]
+fn a_stop_on_a_slow_drive_ends_in_time_and_leaves_the_rest_to_the_journal() {
+    const PARTITIONS: i32 = 200;
+    let rig = Rig::new(PARTITIONS);
+    for _ in 0..3 {
+        let replies = Vec::from_iter((0..PARTITIONS).map(|partition| rig.begin_produce(partition, 10)));
+        assert!(replies.into_iter().all(|reply| rig.run(reply).unwrap()[0].is_ok()));
+        rig.pass(Duration::from_millis(200));
+    }
+    rig.disk.slow_down(100);
+    rig.stop(Duration::from_millis(200));
+    let owed = rig.shard.replicas.table().iter().filter(|replica| replica.log.is_owed(None)).count();
+    assert!((1..PARTITIONS as usize).contains(&owed), "{owed}");
+    rig.disk.crash(1);
+    let dir = &rig.shard.dirs.all()[0];
+    let homes = (0..PARTITIONS).map(|index| (id(index), dir.data_dir().partition_path("topic", index))).collect();
+    let replayed = sim_block_on(&rig.disk, storage::journal::replay(&dir.disk, dir.path(), &homes, |_| 0));
+    assert!(replayed.unwrap() > 0);
+}
+
+#[test]
+fn a_stop_writes_its_checkpoint_although_the_drive_has_no_room_for_saves() {
+    let rig = Rig::new(1);
+    rig.produce(0, 100);
+    let dir = &rig.shard.dirs.all()[0];
+    let _busy = dir.drive.claim(Lane::Upkeep, 1 << 40);
+    rig.stop(Duration::from_millis(100));
+    assert_eq!(dir.recovery.high_watermark_of(id(0)), 1);
+    assert_eq!(rig.shard.replicas.table().get(id(0)).unwrap().log.recovery_point(), 0);
 }

@@ -28,7 +28,7 @@ const GROUP_LOGS_MAX: usize = 32;
 #[derive(Default)]
 pub(crate) struct WriteBacks {
     /// When the group in flight was planned.
-    pub(super) begun: Option<Monotonic>,
+    pub(crate) begun: Option<Monotonic>,
     credit_bytes: isize,
     /// The logs whose own files lack records of the journal, or have lacked some since the last search; each with the
     /// round of housekeeping in which that began.

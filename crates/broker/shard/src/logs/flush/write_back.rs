@@ -1,0 +1,79 @@
+//! Writes back groups of logs beside the flush cycles, within the drive's budget.
+//!
+//! *Invariants*: a group's writes are planned only once the budget has admitted it. A log with a planned write can begin
+//! no other, so its producers would otherwise wait for the budget. That wait does not count as a stall of the disk.
+//! *Not here*: which logs are due (`log_dir::planner`).
+
+use std::rc::Rc;
+use std::task::Waker;
+
+use model::PartitionId;
+use storage::drive::{Claim, Lane, OPERATION_BYTES};
+use storage::flush_cycle;
+
+use super::{FlushCycle, trust};
+use crate::log_dir::LogDir;
+use crate::logs::Logs;
+
+/// The logs that write back next.
+pub(super) struct DueGroup {
+    ids: Vec<PartitionId>,
+    pub(super) claim: Claim,
+}
+
+impl DueGroup {
+    pub(super) fn is_admitted(&self) -> bool {
+        self.claim.poll_admitted(Waker::noop()).is_ready()
+    }
+}
+
+impl Logs {
+    /// Queues the next group for the budget, unless one is in flight.
+    pub(super) fn due_write_backs(&self, dir: &LogDir, grown: impl Iterator<Item = PartitionId>) -> Option<DueGroup> {
+        if self.is_out_of_time() {
+            return None;
+        }
+        let table = self.replicas.table();
+        let write_backs = &mut dir.planner.borrow_mut().write_backs;
+        if self.cx.is_stopping() {
+            write_backs.ask_all();
+        }
+        let awaited = dir.awaited_lease();
+        let unwritten = |id| {
+            let replica = table.get(id).filter(|replica| dir.holds(replica));
+            replica.map(|replica| replica.log.unwritten(awaited.as_ref())).unwrap_or_default()
+        };
+        let ids = write_backs.group(self.cx.rt.now(), grown, awaited.is_some(), unwritten);
+        if ids.is_empty() {
+            return None;
+        }
+        // The group is not in flight yet, and the flush loop asks for no other while it holds this one.
+        write_backs.begun = None;
+        let bytes = ids.iter().map(|id| unwritten(*id).bytes + OPERATION_BYTES).sum();
+        Some(DueGroup { ids, claim: dir.drive.claim(Lane::WriteBack, bytes) })
+    }
+
+    pub(super) fn begin_write_backs(self: &Rc<Self>, dir: &Rc<LogDir>, DueGroup { ids, claim }: DueGroup) {
+        if self.is_out_of_time() {
+            return;
+        }
+        let table = &mut *self.replicas.table_mut();
+        let mut group = FlushCycle::default();
+        let plans = Vec::from_iter(ids.into_iter().filter_map(|id| {
+            let replica = table.get_mut(id).filter(|replica| dir.holds(replica))?;
+            let plan = replica.log.write_back_plan(self.cx.monotonic_ms());
+            group.add(replica, plan)
+        }));
+        dir.planner.borrow_mut().write_backs.begun = Some(self.cx.rt.now());
+        let next_cycle = dir.cycles.next_number();
+        let logs = self.clone();
+        let dir = dir.clone();
+        self.cx.rt.spawn(async move {
+            dir.cycles.until_oldest(next_cycle).await;
+            let outcome = claim.run(flush_cycle::flush(&dir.barrier, plans, None)).await;
+            trust(&dir, &outcome);
+            logs.apply_cycle(&dir, group, outcome);
+            dir.on_written_back();
+        });
+    }
+}

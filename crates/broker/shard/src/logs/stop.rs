@@ -1,0 +1,82 @@
+//! Stops the logs of a shard, in time however slow the drive is.
+//!
+//! *Invariants*: everything that was appended is flushed, and a checkpoint is written. Write-backs and saves only shorten
+//! the next start, so they end at a deadline; the drive's budget keeps what is in flight then small.
+
+use std::time::Duration;
+
+use futures_lite::future::or;
+use futures_util::future::join_all;
+use futures_util::stream::{self, StreamExt};
+use model::{Monotonic, PartitionId};
+
+use super::Logs;
+use super::maintenance::claim_for;
+use crate::log_dir::LogDir;
+
+/// How long a stopping shard may spend on saving the state of its logs. The next start reads the ends of the others.
+const SAVE_TIME_MAX: Duration = Duration::from_secs(3);
+
+impl Logs {
+    /// Called once the shard is stopping.
+    pub(crate) async fn stop(&self, deadline: Monotonic) {
+        self.stop_deadline.set(Some(deadline));
+        join_all(self.dirs.working().map(|dir| self.stop_in(dir, deadline))).await;
+        self.dirs.all().iter().for_each(|dir| dir.drive.leave());
+    }
+
+    pub(super) fn is_out_of_time(&self) -> bool {
+        self.stop_deadline.get().is_some_and(|deadline| self.cx.rt.now() >= deadline)
+    }
+
+    async fn stop_in(&self, dir: &LogDir, deadline: Monotonic) {
+        dir.cycles.wake();
+        dir.all_flushed.notified().await;
+        dir.close_journal().await;
+        let owed =
+            self.replicas.table().iter().filter(|replica| dir.holds(replica) && replica.log.is_owed(None)).count();
+        if owed > 0 {
+            let path = dir.path().display();
+            tracing::info!(
+                "the newest records of {owed} partitions stay in the journal, which the next start replays ({path})"
+            );
+        }
+        // If a checkpoint fails, the next start just has to scan more of the logs.
+        let _saved = self.write_checkpoint(dir).await;
+        let until = self.cx.rt.now().after(SAVE_TIME_MAX).min(deadline);
+        let closing = self.replicas_in(dir).into_iter().map(|id| self.save_log(dir, id, until));
+        stream::iter(closing).buffer_unordered(limits::PARTITIONS_OPENING_MAX).collect::<Vec<()>>().await;
+        let _saved = self.write_checkpoint(dir).await;
+    }
+
+    /// Saves the state of a log, so that the next start need not read the log. Begins no step after `until`.
+    async fn save_log(&self, dir: &LogDir, id: PartitionId, until: Monotonic) {
+        let next = |closing: bool| {
+            if self.cx.rt.now() >= until {
+                return None;
+            }
+            let table = &mut *self.replicas.table_mut();
+            let log = &mut table.get_mut(id)?.log;
+            if closing {
+                log.start_closing();
+            }
+            log.maintenance_plan(self.cx.monotonic_ms())
+        };
+        let mut plan = next(true);
+        while let Some(step) = plan {
+            let claim = claim_for(dir, &step);
+            or(claim.admitted(), self.cx.rt.sleep_until(until)).await;
+            if self.cx.rt.now() >= until {
+                return;
+            }
+            let done = claim.run(step.execute()).await;
+            let applied = self.replicas.table_mut().get_mut(id).map(|replica| replica.log.apply_maintenance(done));
+            if let Some(Err(error)) = applied {
+                let name = self.cx.name_of(id);
+                tracing::warn!("{name}: the next start will scan the end of this log: {error}");
+                return;
+            }
+            plan = next(false);
+        }
+    }
+}
