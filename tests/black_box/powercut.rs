@@ -24,6 +24,12 @@ use mark::Marker;
 
 const TOPIC: &str = "powercut";
 const PARTITIONS: usize = 3;
+/// The records of this topic stay in the journal for long. Its partitions follow the others in the ledger.
+const QUIET_TOPIC: &str = "quiet";
+const QUIET_PARTITIONS: usize = 8;
+const QUIET_PAUSE: Duration = Duration::from_millis(4_500);
+/// The mark before and after a restart, which draws cuts to that part of the log.
+const RESTART_MARK: &str = "restart";
 
 /// The name of the dm-log-writes device, which logs all writes to the disk.
 const DEVICE: &str = "writes";
@@ -117,53 +123,63 @@ fn copy_data(disk: &Path, copy: u32) -> u32 {
 /// was found.
 fn find(broker: &Broker, ledger: &mut Ledger) {
     let bootstrap = broker.bootstrap();
+    let topics = [(TOPIC, PARTITIONS), (QUIET_TOPIC, QUIET_PARTITIONS)];
+    let topics = topics.map(|(topic, count)| (topic, i32::try_from(count).expect("few")));
     if ledger.partitions.is_empty() {
-        if !topic_exists(&bootstrap) {
-            let count = i32::try_from(PARTITIONS).expect("few");
-            create_topic(&bootstrap, TOPIC, count, &[("internal.segment.bytes", "524288"), ("retention.ms", "-1")]);
+        for (topic, count) in topics.into_iter().filter(|(topic, _)| !topic_exists(&bootstrap, topic)) {
+            create_topic(&bootstrap, topic, count, &[("internal.segment.bytes", "524288"), ("retention.ms", "-1")]);
         }
-        ledger.partitions = vec![Known::default(); PARTITIONS];
+        ledger.partitions = vec![Known::default(); PARTITIONS + QUIET_PARTITIONS];
     }
-    for (partition, known) in (0..).zip(&mut ledger.partitions) {
-        let (first, end) = offsets(&bootstrap, TOPIC, partition);
+    let partitions = topics.into_iter().flat_map(|(topic, count)| (0..count).map(move |partition| (topic, partition)));
+    for ((topic, partition), known) in partitions.zip(&mut ledger.partitions) {
+        let (first, end) = offsets(&bootstrap, topic, partition);
         let Known { trimmed, acknowledged } = *known;
-        println!("partition {partition}: {first} to {end}, known {trimmed} to {acknowledged}");
-        assert!(end >= acknowledged, "partition {partition} ends at {end}, but {acknowledged} were acknowledged");
-        assert!(first <= trimmed, "partition {partition} begins at {first}, but {trimmed} was the first to be kept");
-        audit(&bootstrap, TOPIC, partition, first, end);
+        println!("{topic}-{partition}: {first} to {end}, known {trimmed} to {acknowledged}");
+        assert!(end >= acknowledged, "{topic}-{partition} ends at {end}, but {acknowledged} were acknowledged");
+        assert!(first <= trimmed, "{topic}-{partition} begins at {first}, but {trimmed} was the first to be kept");
+        audit(&bootstrap, topic, partition, first, end);
         known.acknowledged = end;
     }
 }
 
-fn topic_exists(bootstrap: &str) -> bool {
+fn topic_exists(bootstrap: &str, name: &str) -> bool {
     let client: BaseConsumer = config(bootstrap).create().expect("the settings are valid");
     // This requests all topics, because a request for a single topic by its name would create it.
     let metadata = client.fetch_metadata(None, LIMIT).expect("an answer");
-    metadata.topics().iter().any(|topic| topic.name() == TOPIC)
+    metadata.topics().iter().any(|topic| topic.name() == name)
 }
 
-/// Produces for `time` and deletes old records, writing a mark for each change to the ledger. In about half of the
-/// runs, the broker is also killed and restarted once. A third of the runs have large batches.
+/// Produces for `time` and deletes old records, writing a mark for each change to the ledger. Midway, the broker is
+/// restarted cleanly in half of the runs, and killed in a quarter. A third of the runs have large batches.
 fn produce(broker: &mut Broker, mut ledger: Ledger, time: Duration) {
     let marker = Marker::open(DEVICE);
     let ends: Vec<i64> = ledger.partitions.iter().map(|known| known.acknowledged).collect();
     let seed = ends.iter().sum::<i64>().unsigned_abs();
     // Batches that fill for this long are too large for the shard's journal.
     let settings: &[_] = if seed % 3 == 0 { &[("linger.ms", "300")] } else { &[] };
-    let pump = Pump::start_with(&broker.bootstrap(), TOPIC, &ends, seed, settings);
+    let pump = Pump::start_with(&broker.bootstrap(), TOPIC, &ends[..PARTITIONS], seed, settings);
+    let quiet = Pump::go_on(&broker.bootstrap(), QUIET_TOPIC, &ends[PARTITIONS..], seed);
+    quiet.set_pause(QUIET_PAUSE);
     pump.advance(1);
-    let deadline = Instant::now() + time;
+    let mut deadline = Instant::now() + time;
     let mut next_trim = Instant::now();
-    let mut to_kill = seed % 2 == 0;
+    let mut restart_signal = match seed % 4 {
+        0 | 1 => Some(libc::SIGTERM),
+        2 => Some(libc::SIGKILL),
+        _ => None,
+    };
     let mut marked = Ledger::default();
     while Instant::now() < deadline {
         pump.assert_sound();
-        for (known, acknowledged) in ledger.partitions.iter_mut().zip(pump.acknowledged_each()) {
+        quiet.assert_sound();
+        let acknowledged_each = [pump.acknowledged_each(), quiet.acknowledged_each()].concat();
+        for (known, acknowledged) in ledger.partitions.iter_mut().zip(acknowledged_each) {
             known.acknowledged = acknowledged;
         }
         let trims = Instant::now() >= next_trim;
         if trims {
-            for known in &mut ledger.partitions {
+            for known in &mut ledger.partitions[..PARTITIONS] {
                 known.trimmed = known.trimmed.max(known.acknowledged - KEPT);
             }
         }
@@ -173,14 +189,17 @@ fn produce(broker: &mut Broker, mut ledger: Ledger, time: Duration) {
         }
         if trims {
             // The mark must come first, because the power may be cut right after the deletion.
-            let starts: Vec<i64> = ledger.partitions.iter().map(|known| known.trimmed).collect();
+            let starts: Vec<i64> = ledger.partitions[..PARTITIONS].iter().map(|known| known.trimmed).collect();
             assert_eq!(broker.connect().delete_records(TOPIC, &starts), 0);
             next_trim = Instant::now() + TRIM_INTERVAL;
         }
-        if to_kill && Instant::now() + time / 2 > deadline {
-            broker.kill();
+        if let Some(signal) = restart_signal.take_if(|_| Instant::now() + time / 2 > deadline) {
+            marker.mark(RESTART_MARK);
+            broker.signal(signal);
+            assert_eq!(broker.wait(LIMIT).success(), signal == libc::SIGTERM, "{}", broker.log());
             broker.launch();
-            to_kill = false;
+            marker.mark(RESTART_MARK);
+            deadline = Instant::now() + time / 2;
         }
         pump.wait_for_news(MARK_INTERVAL_MAX);
     }

@@ -19,6 +19,9 @@ use super::write_log::{Entry, WriteLog};
 
 /// The block size passed to mkfs for every file system.
 const FILE_SYSTEM_BLOCK_BYTES: usize = 4096;
+/// The test writes this mark before and after it restarts the broker. All other marks are ledgers.
+const RESTART_MARK: &str = "restart";
+const AFTER_RESTART_ENTRIES: usize = 200;
 
 /// The place of a power cut in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,12 +40,18 @@ impl fmt::Display for Crash {
     }
 }
 
-/// Chooses a random cut: half of the time from the whole log, and otherwise from the part written under load (after the
-/// first mark). This bias is needed because most of the log's writes may come from mounting.
+/// Chooses a random cut from one of these parts of the log: the whole, the load (from the first mark on), a restart, and
+/// the first writes after it. This bias is needed because most of the log's writes may come from mounting.
 pub(crate) fn choose(log: &WriteLog, random: &mut SmallRng) -> Crash {
+    let end = log.entries.len();
     let load = log.entries.iter().position(|entry| entry.mark.is_some()).unwrap_or(0);
-    let from = if random.random_bool(0.5) { load } else { 0 };
-    at(log, random.random_range(from..=log.entries.len()))
+    let mut parts = vec![0..=end, load..=end];
+    let mut restart = (0..end).filter(|index| log.entries[*index].mark.as_deref() == Some(RESTART_MARK));
+    if let Some((begun, ready)) = restart.next().zip(restart.next()) {
+        parts.extend([begun..=ready, ready..=end.min(ready + AFTER_RESTART_ENTRIES)]);
+    }
+    let part = parts.swap_remove(random.random_range(0..parts.len()));
+    at(log, random.random_range(part))
 }
 
 /// Returns the crash that results from cutting the power before entry `cut` completes.
@@ -56,9 +65,12 @@ fn at(log: &WriteLog, cut: usize) -> Crash {
 }
 
 impl Crash {
-    /// The last mark before the cut. It names the records that were acknowledged.
+    /// The last ledger before the cut. It names the records that were acknowledged.
     pub(crate) fn ledger<'a>(&self, log: &'a WriteLog) -> Option<&'a str> {
-        log.entries[..self.maybe_end].iter().rev().find_map(|entry| entry.mark.as_deref())
+        log.entries[..self.maybe_end]
+            .iter()
+            .rev()
+            .find_map(|entry| entry.mark.as_deref().filter(|mark| *mark != RESTART_MARK))
     }
 
     /// Creates the disk image `after` by copying the image `before` and applying the writes that survive the cut.
