@@ -14,7 +14,9 @@
 
 mod budget;
 mod clock;
+mod frozen;
 mod inherit;
+mod map;
 mod snapshot;
 #[cfg(test)]
 mod tests;
@@ -23,23 +25,22 @@ mod transactions;
 use std::cell::RefCell;
 use std::rc::Rc;
 
-use hashbrown::HashMap;
 use records::batch::BatchHeader;
 use smallvec::SmallVec;
 
 pub use budget::{BYTES_MAX, Usage, limit_memory, usage};
+pub(crate) use frozen::Frozen;
 pub use snapshot::SnapshotError;
 pub use transactions::ProducerState;
 
 use budget::Budget;
 use clock::Clock;
+use map::ChunkedMap;
 use model::ProducerId;
 use transactions::{NO_COORDINATOR_EPOCH, Transactional, Transactions};
 
 /// Number of batches remembered per producer, which equals the number that a client may have in flight.
 pub(crate) const BATCHES_REMEMBERED: usize = 5;
-/// The producer map is shrunk when its capacity exceeds its length by more than this factor.
-const ROOM_MAX: usize = 4;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Batch {
@@ -56,7 +57,7 @@ impl Batch {
     }
 }
 
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 struct Producer {
     epoch: i16,
     /// The table has missed or forgotten batches that may still be in flight, and those that it has may be retries. So
@@ -73,6 +74,15 @@ struct Producer {
     last_written_order: u64,
 }
 
+/// A copy has the same [`Producer::bytes`], because the map may put it in the original's place at any time.
+impl Clone for Producer {
+    fn clone(&self) -> Producer {
+        let mut batches = SmallVec::with_capacity(self.batches.capacity());
+        batches.extend_from_slice(&self.batches);
+        Producer { batches, transactional: self.transactional.clone(), ..*self }
+    }
+}
+
 impl Producer {
     fn new(epoch: i16) -> Producer {
         Producer {
@@ -84,6 +94,10 @@ impl Producer {
             last_written_ms: 0,
             last_written_order: 0,
         }
+    }
+
+    fn idle_ms(&self, clock: Clock) -> i64 {
+        clock.now_ms().saturating_sub(self.last_written_ms)
     }
 
     /// Sequence numbers begin anew with each epoch.
@@ -150,7 +164,7 @@ impl Producer {
 /// The contents of a table. Shared with the shard's budget, which may remove producers from any table.
 #[derive(Clone, Debug, Default)]
 struct Known {
-    producers: HashMap<i64, Producer, foldhash::fast::FixedState>,
+    producers: ChunkedMap<Producer>,
     bytes: usize,
     clock: Clock,
     transactions: Option<Box<Transactions>>,
@@ -164,20 +178,11 @@ struct Known {
 }
 
 impl Known {
-    fn idle_ms(&self, producer: &Producer) -> i64 {
-        self.clock.now_ms().saturating_sub(producer.last_written_ms)
-    }
-
-    /// Returns the producers that may be evicted when idle, with their ids.
-    fn forgettable(&self) -> impl Iterator<Item = (i64, &Producer)> {
-        self.producers.iter().filter(|(_, producer)| producer.open_since().is_none()).map(|(id, it)| (*id, it))
-    }
-
     /// Notes that a producer writes. Returns it, and the memory that it took before.
     fn touch(&mut self, id: i64, epoch: i16, order: u64) -> (&mut Producer, usize) {
         let before = self.producers.get(&id).map_or(0, Producer::bytes);
         let new = || Producer { is_partial: Some(id) <= self.evicted_id_max, ..Producer::new(epoch) };
-        let producer = self.producers.entry(id).or_insert_with(new);
+        let producer = self.producers.get_or_insert_with(id, new);
         (producer.last_written_ms, producer.last_written_order) = (self.clock.now_ms(), order);
         (producer, before)
     }
@@ -194,16 +199,25 @@ impl Known {
         }
     }
 
-    /// Removes these producers and returns the number of bytes freed.
-    fn forget(&mut self, ids: impl IntoIterator<Item = i64>) -> usize {
-        let forgotten = ids.into_iter().filter_map(|id| self.producers.remove(&id));
-        let bytes = forgotten.map(|producer| producer.bytes()).sum();
-        self.bytes -= bytes;
-        if self.producers.capacity() > ROOM_MAX * self.producers.len() {
-            self.producers.shrink_to_fit();
-        }
-        bytes
+    /// Removes the producers for which `goes` is true, unless they have an open transaction.
+    fn forget(&mut self, goes: impl Fn(i64, &Producer) -> bool) -> Forgotten {
+        let mut forgotten = Forgotten::default();
+        let note = |id, producer: Producer| {
+            forgotten.count += 1;
+            forgotten.bytes += producer.bytes();
+            forgotten.id_max = forgotten.id_max.max(Some(id));
+        };
+        self.producers.remove_if(|id, producer| goes(id, producer) && producer.open_since().is_none(), note);
+        self.bytes -= forgotten.bytes;
+        forgotten
     }
+}
+
+#[derive(Default)]
+struct Forgotten {
+    count: u64,
+    bytes: usize,
+    id_max: Option<i64>,
 }
 
 #[derive(Debug)]
@@ -295,9 +309,7 @@ pub fn sequence_distance(from: i32, to: i32) -> i32 {
 
 impl ProducerTable {
     fn within(budget: Rc<Budget>, known: Known) -> ProducerTable {
-        // A copy of a producer may take less memory than the original.
-        let bytes = known.producers.values().map(Producer::bytes).sum();
-        let known = Rc::new(RefCell::new(Known { bytes, ..known }));
+        let known = Rc::new(RefCell::new(known));
         let number = budget.admit(&known);
         ProducerTable { known, budget, number }
     }
@@ -312,19 +324,12 @@ impl ProducerTable {
     }
 
     pub fn is_empty(&self) -> bool {
-        self.len() == 0
+        self.known.borrow().producers.is_empty()
     }
 
     /// The offset after the producer's last batch; 0 for an unknown producer.
     pub fn seen_end(&self, producer_id: ProducerId) -> i64 {
         self.known.borrow().producers.get(&producer_id.0).map_or(0, Producer::seen_end)
-    }
-
-    /// The last offsets of each producer's remembered batches and last marker. Its state can be rebuilt from those.
-    pub(crate) fn last_offsets(&self) -> std::collections::HashSet<i64> {
-        let table = self.known.borrow();
-        let batches = table.producers.values().flat_map(|it| &it.batches).map(|batch| batch.last_offset);
-        batches.chain(table.producers.values().filter_map(Producer::last_marker_offset)).collect()
     }
 
     /// May this batch be appended? Changes nothing.
@@ -419,9 +424,9 @@ impl ProducerTable {
     pub fn expire(&mut self, now_ms: i64, expiration_ms: i64) {
         let known = &mut *self.known.borrow_mut();
         known.clock.look(now_ms);
-        let is_old = |(_, producer): &(i64, &Producer)| known.idle_ms(producer) >= expiration_ms;
-        let old: Vec<i64> = known.forgettable().filter(is_old).map(|(id, _)| id).collect();
-        self.budget.resize(known.forget(old), 0);
+        let clock = known.clock;
+        let forgotten = known.forget(|_, producer| producer.idle_ms(clock) >= expiration_ms);
+        self.budget.resize(forgotten.bytes, 0);
     }
 
     /// Call this when the log was truncated to `end_offset`: forgets the batches beyond it. Returns false if a producer
@@ -435,11 +440,12 @@ impl ProducerTable {
             return false;
         }
         known.gaps_end = known.gaps_end.min(end_offset);
-        known.producers.values_mut().for_each(|producer| producer.truncate_to(end_offset));
-        let is_gone = |(_, producer): &(&i64, &Producer)| producer.batches.is_empty();
-        let gone: Vec<i64> = known.producers.iter().filter(is_gone).map(|(id, _)| *id).collect();
-        let is_enough = gone.is_empty();
-        self.budget.resize(known.forget(gone), 0);
-        is_enough
+        let affected = known.producers.iter().filter(|(_, producer)| producer.seen_end() > end_offset);
+        for id in Vec::from_iter(affected.map(|(id, _)| *id)) {
+            known.producers.get_mut(&id).expect("it was just found").truncate_to(end_offset);
+        }
+        let forgotten = known.forget(|_, producer| producer.batches.is_empty());
+        self.budget.resize(forgotten.bytes, 0);
+        forgotten.count == 0
     }
 }

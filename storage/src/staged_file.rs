@@ -11,6 +11,8 @@ use crate::disk::{Disk, DiskError, File, IoBuffer, OpenMode};
 
 /// File name suffix for incomplete files, which are removed at startup.
 pub(crate) const TEMPORARY_SUFFIX: &str = ".tmp";
+/// Contents are copied and written in pieces of this size, so that a large file holds neither the core nor the disk.
+const PIECE_BYTES: usize = 512 << 10;
 
 pub struct StagedFile {
     disk: Disk,
@@ -39,8 +41,10 @@ impl StagedFile {
     /// Creates the temporary file with `contents`. The caller flushes it.
     pub(crate) async fn create_with(&self, contents: &[u8]) -> Result<File, DiskError> {
         let file = self.create().await?;
+        for (index, piece) in contents.chunks(PIECE_BYTES).enumerate() {
+            file.write_at(IoBuffer::padded(piece).into(), (index * PIECE_BYTES) as u64).await?;
+        }
         if !contents.is_empty() {
-            file.write_at(IoBuffer::padded(contents).into(), 0).await?;
             file.set_size(contents.len() as u64).await?;
         }
         Ok(file)

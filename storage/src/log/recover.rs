@@ -162,7 +162,7 @@ impl<'a> Recovery<'a> {
         while let Some(offset) = self.found.snapshots.last().copied().filter(|_| !self.config.injected.forget_producers)
         {
             let bytes = self.disk.read_small(&self.dir.join(segment_name(offset, "snapshot"))).await?;
-            match ProducerTable::from_bytes(&bytes) {
+            match ProducerTable::decode(self.disk, bytes).await {
                 Ok(table) => {
                     (self.producers, self.producers_from) = (table, offset);
                     break;
@@ -499,7 +499,7 @@ impl<'a> Recovery<'a> {
         let offsets = unsealed().zip(ends).filter(|(it, _)| it.aborts.is_loaded()).map(|(it, end)| it.base_offset..end);
         let files = AbortFiles::of(&self.aborts, &self.producers, offsets);
         files.write(self.disk, self.dir).await.map_err(StepError::into_disk_error)?;
-        let snapshot = (segment_name(self.end_offset, "snapshot"), self.producers.to_bytes());
+        let snapshot = (segment_name(self.end_offset, "snapshot"), self.producers.freeze().encode(self.disk).await);
         small::replace(self.disk, self.dir, vec![snapshot]).await.map_err(StepError::into_disk_error)?;
         self.saved.snapshots.retain(|offset| *offset < self.end_offset);
         self.saved.snapshots.push(self.end_offset);

@@ -18,6 +18,7 @@ use super::maintenance::StepError;
 use super::small::{self, Replacement};
 use crate::data_dir::home::Home;
 use crate::disk::Disk;
+use crate::producers::Frozen;
 
 /// Producers and epochs are saved after a roll or after `SAVE_BYTES`, but at most once per `SAVE_INTERVAL_MS`.
 const SAVE_BYTES: u64 = 32 << 20;
@@ -28,6 +29,9 @@ const INDEX_WORTH_BYTES: u64 = 96 << 10;
 /// An idle log with less than `INDEX_WORTH_BYTES` to scan is saved only after this time. A save takes about eight writes,
 /// and spares a start next to nothing; but a stop should not have to save all logs that were ever used.
 const DORMANT_MS: i64 = 3_600_000;
+/// A busy log spends one byte on snapshots for this many bytes of records, plus `SNAPSHOT_BYTES_PER_MS`.
+const RECORD_BYTES_PER_SNAPSHOT_BYTE: u64 = 32;
+const SNAPSHOT_BYTES_PER_MS: u64 = 50;
 const SNAPSHOTS_KEPT: usize = 2;
 pub(super) const EPOCHS_NAME: &str = "leader-epoch-checkpoint";
 
@@ -39,6 +43,8 @@ pub(super) struct Taken {
     at: Moment,
     files: Vec<Replacement>,
     has_snapshot: bool,
+    /// The producers for the snapshot, until they are encoded.
+    producers: Option<Box<Frozen>>,
     /// The epochs that `files` contains, if they have changed.
     epochs: Option<EpochCache>,
 }
@@ -78,6 +84,10 @@ impl Saved {
 
 impl Save {
     pub(super) async fn execute(&mut self) -> Result<(), StepError> {
+        if let Some(producers) = self.taken.producers.take() {
+            let snapshot = producers.encode(&self.disk).await;
+            self.taken.files.insert(0, (segment_name(self.taken.offset, "snapshot"), snapshot));
+        }
         self.abort_files.write(&self.disk, &self.dir).await?;
         small::replace(&self.disk, &self.dir, std::mem::take(&mut self.taken.files)).await?;
         for name in &self.outdated {
@@ -128,7 +138,7 @@ impl Log {
         }
         let has_rolled = self.recovery_point < self.active().base_offset;
         let is_due = (has_rolled || self.saved.bytes_since >= SAVE_BYTES)
-            && self.saved.at.is_none_or(|at| now.ms_since(at) >= SAVE_INTERVAL_MS);
+            && self.saved.at.is_none_or(|at| self.affords_save(now.ms_since(at)));
         let is_dormant = self.last_used.is_some_and(|at| now.ms_since(at) >= DORMANT_MS);
         let is_idle = self.is_idle(now) && (has_rolled || is_dormant || self.saved.bytes_since >= INDEX_WORTH_BYTES);
         let mut closed = self.segments.iter().take(self.segments.len() - 1);
@@ -137,15 +147,23 @@ impl Log {
             && closed.all(|segment| segment.has_files)
     }
 
+    /// Whether the records and the time since the last save pay for another. A deletion waits only for the interval.
+    fn affords_save(&self, passed_ms: i64) -> bool {
+        if passed_ms < SAVE_INTERVAL_MS {
+            return false;
+        }
+        let earned =
+            self.saved.bytes_since / RECORD_BYTES_PER_SNAPSHOT_BYTE + passed_ms.unsigned_abs() * SNAPSHOT_BYTES_PER_MS;
+        earned >= self.producers.snapshot_bytes_min() as u64 || self.why_delete_oldest().is_some()
+    }
+
     fn take_state(&self, now: Moment) -> Taken {
         let (offset, active) = (self.log_end_offset, self.active());
         let mut files = Vec::new();
         // If older snapshots exist, write a new snapshot even if it is empty: otherwise recovery would load stale
         // producers.
         let has_snapshot = self.producers.needs_snapshot() || !self.saved.snapshots.is_empty();
-        if has_snapshot {
-            files.push((segment_name(offset, "snapshot"), self.producers.to_bytes()));
-        }
+        let producers = has_snapshot.then(|| Box::new(self.producers.freeze()));
         let epochs = (self.saved.epochs.as_ref() != Some(&self.epochs)).then(|| self.epochs.clone());
         if let Some(epochs) = &epochs {
             files.push((EPOCHS_NAME.to_owned(), epochs.to_text().into_bytes()));
@@ -155,7 +173,7 @@ impl Log {
             files.push((segment_name(active.base_offset, "index"), offsets.to_bytes()));
             files.push((segment_name(active.base_offset, "timeindex"), times.to_bytes()));
         }
-        Taken { offset, position: active.bytes, at: now, files, has_snapshot, epochs }
+        Taken { offset, position: active.bytes, at: now, files, has_snapshot, producers, epochs }
     }
 
     pub(super) fn on_saved(&mut self, save: Save) {

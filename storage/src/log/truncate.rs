@@ -233,7 +233,7 @@ impl TruncatePlan {
         AbortFiles::of(&left.aborts, &left.producers, offsets).write(&self.disk, &self.dir).await?;
         let mut files = vec![(EPOCHS_NAME.to_owned(), left.epochs.to_text().into_bytes())];
         if left.producers.needs_snapshot() || !left.snapshots.is_empty() {
-            files.push((segment_name(end_offset, "snapshot"), left.producers.to_bytes()));
+            files.push((segment_name(end_offset, "snapshot"), left.producers.freeze().encode(&self.disk).await));
         }
         let has_snapshot = files.len() > 1;
         small::replace(&self.disk, &self.dir, files).await?;

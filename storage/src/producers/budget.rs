@@ -10,7 +10,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::rc::{Rc, Weak};
 
-use super::Known;
+use super::{Clock, Known, Producer};
 use crate::disk::SMALL_FILE_BYTES_MAX;
 
 /// The largest budget. It holds about 400,000 producers with one batch each, or 200,000 with several batches each.
@@ -19,6 +19,8 @@ pub const BYTES_MAX: usize = 64 << 20;
 const _: () = assert!(BYTES_MAX as u64 <= SMALL_FILE_BYTES_MAX);
 /// When the budget is used up, one in this many producers is forgotten.
 const FORGOTTEN_SHARE: usize = 8;
+/// Among more producers than this, a sample decides how long a producer must have been idle to be forgotten.
+const SAMPLE_MAX: usize = 4096;
 /// Minimum interval between warnings about evicted producers.
 const REPORT_INTERVAL_MS: u64 = 600_000;
 
@@ -113,28 +115,24 @@ impl Budget {
         }
     }
 
-    /// Evicts a fixed fraction of the producers, choosing those that have been idle longest. Returns the number
+    /// Evicts about a fixed share of the producers, choosing those that have been idle longest. Returns the number
     /// evicted.
     fn forget_idlest(&self) -> u64 {
         let tables: Vec<Rc<RefCell<Known>>> = self.tables.borrow().values().filter_map(Weak::upgrade).collect();
-        let mut idle = Vec::new();
+        let producers: usize = tables.iter().map(|known| known.borrow().producers.len()).sum();
+        // A sample may consist of open transactions alone.
+        let strides = [1 + producers / SAMPLE_MAX, 1];
+        let Some(last) = strides.into_iter().find_map(|stride| last_to_forget(&tables, stride)) else { return 0 };
+        let mut count = 0;
         for (table, known) in tables.iter().enumerate() {
-            let known = known.borrow();
-            let rank = |producer| (Reverse(known.idle_ms(producer)), producer.last_written_order);
-            idle.extend(known.forgettable().map(|(id, producer)| (rank(producer), table, id)));
+            let mut known = known.borrow_mut();
+            let clock = known.clock;
+            let forgotten = known.forget(|id, producer| rank(table, clock, id, producer) <= last);
+            known.evicted_id_max = known.evicted_id_max.max(forgotten.id_max);
+            self.bytes.set(self.bytes.get() - forgotten.bytes);
+            count += forgotten.count;
         }
-        let count = idle.len().div_ceil(FORGOTTEN_SHARE);
-        if count == 0 {
-            return 0;
-        }
-        idle.select_nth_unstable(count - 1);
-        for (_, table, id) in &idle[..count] {
-            let mut known = tables[*table].borrow_mut();
-            known.evicted_id_max = known.evicted_id_max.max(Some(*id));
-            let freed = known.forget([*id]);
-            self.bytes.set(self.bytes.get() - freed);
-        }
-        count as u64
+        count
     }
 
     /// Logs from time to time how many producers were forgotten. `now_ms` may come from any clock.
@@ -151,4 +149,21 @@ impl Budget {
             );
         }
     }
+}
+
+/// Producers are forgotten in this order. No two have the same rank.
+type Rank = (Reverse<i64>, u64, usize, i64);
+
+fn rank(table: usize, clock: Clock, id: i64, producer: &Producer) -> Rank {
+    (Reverse(producer.idle_ms(clock)), producer.last_written_order, table, id)
+}
+
+/// The rank that ends the idlest share of a sample, which has one in `stride` producers.
+fn last_to_forget(tables: &[Rc<RefCell<Known>>], stride: usize) -> Option<Rank> {
+    let tables = Vec::from_iter(tables.iter().map(|known| known.borrow()));
+    let all = tables.iter().enumerate().flat_map(|(table, known)| known.producers.iter().map(move |it| (table, it)));
+    let sample = all.step_by(stride).filter(|(_, (_, producer))| producer.open_since().is_none());
+    let mut ranks = Vec::from_iter(sample.map(|(table, (id, it))| rank(table, tables[table].clock, *id, it)));
+    let index = ranks.len().div_ceil(FORGOTTEN_SHARE).checked_sub(1)?;
+    Some(*ranks.select_nth_unstable(index).1)
 }

@@ -26,7 +26,7 @@ impl ProducerTable {
     pub fn with_deleted_batches(&self, log: Range<i64>) -> Option<Vec<u8>> {
         let known = self.known.borrow();
         let mut chosen = Vec::from_iter(known.producers.iter().filter(|(_, producer)| {
-            known.idle_ms(producer) < RETRIES_MS_MAX
+            producer.idle_ms(known.clock) < RETRIES_MS_MAX
                 && producer.batches.first().is_some_and(|batch| batch.last_offset < log.start)
         }));
         if chosen.len() > PRODUCERS_MAX {
@@ -37,7 +37,7 @@ impl ProducerTable {
             let (batches, is_partial) = (producer.batches.clone(), producer.is_partial);
             let mut producer = Producer { batches, is_partial, ..Producer::new(producer.epoch) };
             producer.truncate_to(log.end);
-            passed.producers.insert(*id, producer);
+            passed.producers.get_or_insert_with(*id, || producer);
         }
         passed.gaps_end = known.gaps_end.min(log.end);
         (!passed.producers.is_empty()).then(|| passed.encode())
@@ -46,12 +46,13 @@ impl ProducerTable {
     /// Adds a leader's [`ProducerTable::with_deleted_batches`] to a table as of `end_offset`. Returns whether any
     /// batch was new to it.
     pub(crate) fn inherit(&mut self, snapshot: &[u8], end_offset: i64) -> Result<bool, SnapshotError> {
-        let Known { mut producers, gaps_end, .. } = Known::decode(snapshot)?;
+        let Known { producers, gaps_end, .. } = Known::decode(snapshot)?;
         if producers.values().any(|producer| producer.batches.is_empty() || producer.seen_end() > end_offset) {
             return Err(SnapshotError::Content);
         }
         let extent = |producer: &Producer| (producer.epoch, producer.seen_end(), producer.batches.len());
-        producers.retain(|id, theirs| match self.known.borrow().producers.get(id) {
+        let mut producers = Vec::from_iter(producers.iter().map(|(id, producer)| (*id, producer.clone())));
+        producers.retain(|(id, theirs)| match self.known.borrow().producers.get(id) {
             Some(ours) if ours.batches.is_empty() => ours.epoch <= theirs.epoch,
             ours => ours.is_none_or(|ours| extent(ours) < extent(theirs)),
         });

@@ -40,7 +40,7 @@ const OURS_WITH_TRANSACTIONS: u8 = 2;
 /// Combined size of the version and the checksum.
 const PREFIX_BYTES: usize = 6;
 /// Minimum encoded size of one producer, counting both parts of the snapshot.
-const PRODUCER_BYTES_MIN: usize = 55;
+pub(super) const PRODUCER_BYTES_MIN: usize = 55;
 const GAPS_ID: i64 = i64::MAX;
 const GAPS_EPOCH: i16 = i16::MIN;
 const PARTIAL_COORDINATOR_EPOCH: i32 = -2;
@@ -122,7 +122,7 @@ impl Known {
     /// The entry that stands for [`Known::gaps_end`], if that matters to any producer.
     fn gaps_entry(&self, last_written_ms: i64) -> Option<Producer> {
         let matters = self.producers.values().any(|producer| producer.seen_end() < self.gaps_end);
-        (matters && !self.producers.contains_key(&GAPS_ID)).then(|| {
+        (matters && self.producers.get(&GAPS_ID).is_none()).then(|| {
             let batch = Batch { base_sequence: 0, last_offset: self.gaps_end - 1, offset_delta: 0, timestamp: -1 };
             Producer { batches: [batch].into(), last_written_ms, ..Producer::new(GAPS_EPOCH) }
         })
@@ -216,7 +216,8 @@ impl Known {
             if (id, producer.epoch) == (GAPS_ID, GAPS_EPOCH) {
                 known.gaps_end = producer.seen_end();
             } else {
-                known.producers.insert(id, producer);
+                known.bytes += producer.bytes();
+                known.producers.get_or_insert_with(id, || producer);
             }
         }
         if !reader.0.is_empty() {

@@ -351,6 +351,32 @@ fn over_the_memory_budget_the_longest_idle_producers_are_removed() {
     assert_eq!(budget.usage().bytes, 0, "closed logs take nothing");
 }
 
+#[test]
+fn among_many_producers_about_the_idlest_eighth_is_removed() {
+    let (budget, mut tables) = tables(3, 16_000 * Producer::new(0).bytes());
+    (0..=16_000).for_each(|id| tables[id as usize % 3].advance(&of(id, 0, 0, 1, id), 0));
+    let forgotten = budget.usage().forgotten as i64;
+    assert!((1_600..2_400).contains(&forgotten), "{forgotten}");
+    assert!((0..=16_000).all(|id| tables[id as usize % 3].state(ProducerId(id)).is_none() == (id < forgotten)));
+}
+
+#[test]
+fn a_large_table_may_change_while_another_thread_encodes_its_earlier_state() {
+    let (budget, mut tables) = tables(1, BYTES_MAX);
+    let table = &mut tables[0];
+    (0..6_000).for_each(|offset| table.advance(&of(offset / 2, 0, offset as i32 % 2, 1, offset), 0));
+    let expected = table.to_bytes();
+    let frozen = table.freeze();
+    table.advance(&of(7, 0, 2, 1, 6_000), 0);
+    table.expire(NOW, 0);
+    assert_eq!(budget.usage().bytes, 0);
+    reactor::block_on(async {
+        let disk = crate::disk::Disk::Ring;
+        let decoded = ProducerTable::decode(&disk, frozen.encode(&disk).await).await.unwrap();
+        assert!(decoded.to_bytes() == expected);
+    });
+}
+
 /// Truncating a log copies its producer table, which doubles the table's memory usage.
 #[test]
 fn a_copied_table_counts_against_the_budget_and_may_evict_producers() {
@@ -401,7 +427,9 @@ fn a_truncation_removes_later_batches_or_reports_that_a_rebuild_is_needed() {
 fn the_snapshot_has_these_bytes() {
     let table = table(&[of(2, 1, 0, 1, 4), of(2, 1, 1, 3, 5), of(1, 0, 9, 1, 8)]);
     let partial = table.to_bytes();
-    table.known.borrow_mut().producers.values_mut().for_each(|producer| producer.is_partial = false);
+    for state in table.states() {
+        table.known.borrow_mut().producers.get_mut(&state.id.0).unwrap().is_partial = false;
+    }
     let changed =
         (0..).zip(partial).zip(table.to_bytes()).filter_map(|(byte, whole)| (byte.1 != whole).then_some(byte));
     assert_eq!(

@@ -14,6 +14,7 @@
 
 use std::collections::{HashMap, HashSet};
 use std::ops::Range;
+use std::sync::OnceLock;
 
 use model::injected::LogFaults;
 use model::{LeaderEpoch, ProducerId};
@@ -23,6 +24,7 @@ use records::{Record, Records};
 
 use super::latest::{KeyHasher, LatestOffsets};
 use crate::index::AbortEntry;
+use crate::producers::Frozen;
 
 pub(super) struct Filter {
     pub(super) hasher: KeyHasher,
@@ -33,8 +35,9 @@ pub(super) struct Filter {
     /// Tombstones and markers at or above this offset stay, whatever their age.
     pub(super) tombstones_end: i64,
     pub(super) delete_retention_ms: i64,
-    /// The last offsets of each active producer's last batches and last marker.
-    pub(super) producers: HashSet<i64>,
+    pub(super) producers: Frozen,
+    /// [`Frozen::last_offsets`], which the filter's own thread collects.
+    pub(super) last_of_producers: OnceLock<HashSet<i64>>,
     pub(super) injected: LogFaults,
 }
 
@@ -158,7 +161,8 @@ impl Filter {
     fn rest_of(&self, header: &BatchHeader, batch: &[u8], now_ms: i64, keeps_tombstones: bool) -> Rest {
         let is_aborted = self.aborted.contain(header);
         let header = &if header.is_control() { *header } else { header.outside_transaction() };
-        let is_last_of_producer = self.producers.contains(&header.last_offset());
+        let last_of_producers = self.last_of_producers.get_or_init(|| self.producers.last_offsets());
+        let is_last_of_producer = last_of_producers.contains(&header.last_offset());
         if header.is_control() && is_last_of_producer {
             return Rest::All;
         }

@@ -102,7 +102,8 @@ impl Log {
             known_end,
             tombstones_end: if injected.expire_tombstones_alone { known_end } else { tombstones_end },
             delete_retention_ms: config.delete_retention_ms,
-            producers: self.producers.last_offsets(),
+            producers: self.producers.freeze(),
+            last_of_producers: Default::default(),
             injected,
         };
         // Only an injected fault plans a compaction during another change.

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use futures_util::future::{join_all, poll_fn};
 use model::log::LogLimits;
 
-use super::rig::{ROOMY, Rig, batch};
+use super::rig::{ROOMY, Rig, batch, producer_batch};
 use crate::disk::{DirEntry, DiskErrorReason, Fault, FaultOn, sim_block_on};
 use crate::log::file::segment_name;
 use crate::log::open::Found;
@@ -202,4 +202,30 @@ fn the_files_of_very_many_segments_are_sorted_out() {
         (1..100_000).map(|base| segment_name(base, "log")).chain((0..100_000).map(|base| segment_name(base, "index")));
     let entries = Vec::from_iter(names.map(|name| DirEntry { name, is_dir: false, bytes: 1 }));
     assert_eq!(Found::new(&entries).leftovers, [segment_name(0, "index")]);
+}
+
+#[test]
+fn a_large_snapshot_waits_for_time_or_for_a_deletion_and_is_read_back_whole() {
+    const PRODUCERS: i64 = 12_000;
+    const SEGMENT_BYTES: usize = 1 << 20;
+    let [mut rig] = rigs(ROOMY, SEGMENT_BYTES as u64);
+    for id in 0..PRODUCERS {
+        rig.append(&producer_batch(1, 70, 0, 1, (id, 0, 0))).expect("appended");
+    }
+    rig.flush_all();
+    for (pause_ms, is_saved) in [(0, true), (6_000, false), (8_000, true), (6_000, false)] {
+        rig.now_ms += pause_ms;
+        rig.write(2, SEGMENT_BYTES * 2 / 3);
+        rig.maintain();
+        assert_eq!(rig.log().recovery_point() == rig.log().log_end_offset, is_saved, "after {pause_ms} ms");
+    }
+    let end_offset = rig.log().log_end_offset;
+    rig.log().config.retention_bytes = Some(1);
+    rig.look_over(end_offset);
+    rig.maintain();
+    assert_eq!(rig.log().recovery_point(), end_offset);
+    rig.checkpoint();
+    rig.kill(1);
+    rig.try_open().expect("it opens");
+    assert_eq!(rig.log().producers().len(), PRODUCERS as usize);
 }

@@ -38,7 +38,7 @@ impl TruncatePlan {
     async fn snapshot_below(&self, end_offset: i64) -> Result<(ProducerTable, i64), DiskError> {
         for offset in self.left.snapshots.iter().rev().copied().filter(|offset| *offset <= end_offset) {
             let bytes = self.disk.read_small(&self.dir.join(segment_name(offset, "snapshot"))).await?;
-            if let Ok(table) = ProducerTable::from_bytes(&bytes) {
+            if let Ok(table) = ProducerTable::decode(&self.disk, bytes).await {
                 return Ok((table, offset));
             }
         }

@@ -1,0 +1,54 @@
+//! Moves the work on a whole producer table to another thread, so that a large table does not stall its shard.
+//!
+//! *Invariants*: a frozen table never changes. It shares its memory with the live table, which copies each chunk that it
+//! changes meanwhile (`map`). No budget pays for those copies, which end with the log's save or compaction.
+
+use std::collections::HashSet;
+
+use super::snapshot::PRODUCER_BYTES_MIN;
+use super::{Known, Producer, ProducerTable, SnapshotError, budget};
+use crate::disk::Disk;
+
+/// A snapshot up to this size takes a shard less time than a turn.
+const INLINE_BYTES_MAX: usize = 64 << 10;
+
+/// The producers of a log at one moment.
+pub(crate) struct Frozen(Known);
+
+impl ProducerTable {
+    pub(crate) fn freeze(&self) -> Frozen {
+        Frozen(self.known.borrow().clone())
+    }
+
+    pub(crate) fn snapshot_bytes_min(&self) -> usize {
+        self.len() * PRODUCER_BYTES_MIN
+    }
+
+    /// As [`ProducerTable::from_bytes`].
+    pub(crate) async fn decode(disk: &Disk, snapshot: Vec<u8>) -> Result<ProducerTable, SnapshotError> {
+        let known = unblock_if_large(disk, snapshot.len(), move || Known::decode(&snapshot)).await?;
+        Ok(ProducerTable::within(budget::of_this_thread(), known))
+    }
+}
+
+impl Frozen {
+    /// As [`ProducerTable::to_bytes`].
+    pub(crate) async fn encode(self, disk: &Disk) -> Vec<u8> {
+        unblock_if_large(disk, self.0.producers.len() * PRODUCER_BYTES_MIN, move || self.0.encode()).await
+    }
+
+    /// The last offsets of each producer's remembered batches and last marker. Its state can be rebuilt from those.
+    pub(crate) fn last_offsets(&self) -> HashSet<i64> {
+        let producers = &self.0.producers;
+        let batches = producers.values().flat_map(|it| &it.batches).map(|batch| batch.last_offset);
+        batches.chain(producers.values().filter_map(Producer::last_marker_offset)).collect()
+    }
+}
+
+async fn unblock_if_large<T: Send + 'static>(
+    disk: &Disk,
+    bytes: usize,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> T {
+    if bytes > INLINE_BYTES_MAX { disk.unblock(work).await } else { work() }
+}
