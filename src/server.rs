@@ -224,12 +224,16 @@ async fn end_with_a_failed_flush(world: World) {
 }
 
 fn metadata_main(setup: Setup, store: Option<RealStore>, ends: MeshEnds) -> runtime::Main {
-    Box::new(move |rt| metadata_core::run(world(rt, store), setup, ends))
+    Box::new(move |rt| {
+        runtime::log_stalls();
+        metadata_core::run(world(rt, store), setup, ends)
+    })
 }
 
 fn shard_main(setup: Setup, store: Option<RealStore>, id: ShardId, ends: MeshEnds) -> runtime::Main {
     Box::new(move |rt| {
         setup.metrics.shard(id.0).cpu.attach();
+        runtime::log_stalls();
         Box::pin(shard_core::run(world(rt, store), setup, id, ends))
     })
 }

@@ -3,54 +3,34 @@
 //!
 //! *Invariants*: the driver is always runnable, so glommio never sleeps. It blocks only while no other task is.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use futures_lite::future::yield_now;
 
 use crate::doorbell::{self, Listener};
-use crate::{FOREVER, Reactor};
+use crate::{Activity, FOREVER, Reactor};
 
 /// While tasks keep each other runnable, the turn ends after this time, once all have been polled.
 pub(crate) const TURN_MAX: Duration = Duration::from_micros(250);
 
-/// The processor time that an executor has spent polling for events, with nothing to do. Any thread may read it.
-#[derive(Clone, Debug, Default)]
-pub struct PollingTime(Arc<AtomicU64>);
-
-impl PollingTime {
-    pub fn of_this_thread() -> PollingTime {
-        thread_local!(static OWN: PollingTime = PollingTime::default());
-        OWN.with(Clone::clone)
-    }
-
-    pub fn read(&self) -> Duration {
-        Duration::from_nanos(self.0.load(Relaxed))
-    }
-
-    fn add(&self, idle_turn: Duration) {
-        // An idle turn takes about a microsecond. In a far longer one, the thread has lost its processor.
-        if idle_turn < Duration::from_micros(50) {
-            self.0.store(self.0.load(Relaxed) + u64::from(idle_turn.subsec_nanos()), Relaxed);
-        }
-    }
-}
-
 pub(crate) async fn drive(listener: Listener, spin: Duration) {
     let mut last_event = Instant::now();
-    let polling = PollingTime::of_this_thread();
+    let activity = Activity::of_this_thread();
     let mut is_idle = false;
     loop {
         let is_alone = let_others_run().await;
         doorbell::ring_others();
-        Reactor::with(|Reactor { ring, timers, turn_begun, .. }| {
+        Reactor::with(|Reactor { ring, timers, turn_begun, turns, .. }| {
+            turns.end(&activity);
             let now = Instant::now();
             let sleeps = is_alone && now - last_event >= spin && listener.may_sleep();
             ring.submit(if sleeps { timers.next(now).unwrap_or(FOREVER) } else { Duration::ZERO });
             let last_begun = std::mem::replace(turn_begun, Instant::now());
-            if is_idle && !sleeps {
-                polling.add(*turn_begun - last_begun);
+            turns.begin(*turn_begun);
+            if sleeps {
+                activity.on_sleep();
+            } else if is_idle {
+                activity.on_idle_turn(*turn_begun - last_begun);
             }
             let has_events = ring.wake_completed() | listener.on_awake();
             if has_events {

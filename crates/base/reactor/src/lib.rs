@@ -11,6 +11,7 @@
 
 #![allow(clippy::disallowed_methods, reason = "this is the interface to the real system")]
 
+mod activity;
 mod doorbell;
 mod driver;
 mod file;
@@ -23,6 +24,7 @@ mod task;
 #[cfg(test)]
 mod tests;
 mod timers;
+mod turns;
 
 use std::cell::RefCell;
 use std::io;
@@ -30,7 +32,7 @@ use std::time::{Duration, Instant};
 
 use glommio::{LocalExecutor, LocalExecutorBuilder, Placement};
 
-pub use driver::PollingTime;
+pub use activity::Activity;
 pub use file::DirectFile;
 pub use futures_lite::future::yield_now;
 pub use huge_pages::{HugePart, provide_huge_pages};
@@ -39,6 +41,7 @@ pub use operation::{fallocate, fdatasync, poll_io, read, readable, writable, wri
 pub use pool::unblock;
 pub use task::{spawn, uncancelled, yield_if_needed};
 pub use timers::sleep;
+pub use turns::{Turn, end_step, named, on_stall, thread_cpu_time};
 
 /// Size of the memory that glommio registers with its rings. No I/O uses it, and the kernel locks it three times.
 const GLOMMIO_MEMORY_BYTES: usize = 64 << 10;
@@ -51,6 +54,7 @@ struct Reactor {
     pool: pool::Pool,
     /// When the driver last looked at the ring.
     turn_begun: Instant,
+    turns: turns::Turns,
 }
 
 thread_local!(static REACTOR: RefCell<Option<Reactor>> = const { RefCell::new(None) });
@@ -92,7 +96,9 @@ impl Executor {
         let builder = LocalExecutorBuilder::new(Placement::Unbound).preempt_timer(FOREVER);
         let tasks = builder.io_memory(GLOMMIO_MEMORY_BYTES).make()?;
         let (ring, pool) = (ring::Ring::new()?, pool::Pool::start()?);
-        let reactor = Reactor { ring, timers: Default::default(), pool, turn_begun: Instant::now() };
+        let now = Instant::now();
+        let reactor =
+            Reactor { ring, timers: Default::default(), pool, turn_begun: now, turns: turns::Turns::new(now) };
         Ok(Executor { tasks, reactor, listener: doorbell::Listener::new()? })
     }
 
@@ -107,7 +113,7 @@ impl Executor {
         tasks.run(async move {
             let _listening = glommio::spawn_local(doorbell::relayed(doorbell::listen()));
             let _driving = glommio::spawn_local(driver::drive(listener, spin));
-            doorbell::relayed(main).await
+            doorbell::relayed(named("the main task", Box::pin(main))).await
         })
     }
 }

@@ -5,7 +5,7 @@ use std::pin::Pin;
 use futures_lite::future::yield_now;
 
 use crate::driver::TURN_MAX;
-use crate::{Reactor, doorbell};
+use crate::{Reactor, doorbell, named};
 
 /// Starts a task, which is polled once before this returns, and which goes on if the returned future is dropped.
 pub fn spawn<T: 'static>(task: impl Future<Output = T> + 'static) -> impl Future<Output = Option<T>> {
@@ -36,7 +36,7 @@ fn finish_apart(work: Pin<Box<dyn Future<Output = ()>>>) {
         drop(spawn(async move {
             // The destructor's caller may hold borrows.
             yield_now().await;
-            work.await;
+            named("abandoned disk work", work).await;
         }));
     }
 }

@@ -15,9 +15,11 @@ mod compute;
 pub mod local;
 mod log_limit;
 mod memory;
+mod pauses;
 mod process;
 pub mod shortage;
 pub mod sim;
+mod stalls;
 mod start;
 mod stop;
 pub mod topology;
@@ -33,9 +35,11 @@ pub use backoff::Backoff;
 pub use cgroup::{CpuLimit, cpu_limit};
 pub use compute::{Urgency, compute, start_compute_threads};
 pub use log_limit::{LeftOut, LogLimit};
+pub use pauses::Pauses;
 pub use process::block_stop_signals;
 pub use process::{Limits, allowed_cpus, raise_limits, usable_processors, wait_for_stop_signal};
-pub use reactor::{PollingTime, probe_io_uring};
+pub use reactor::{Activity, end_step, named, probe_io_uring};
+pub use stalls::log_stalls;
 pub use start::{ExecutorSpec, Main, Options, StartError, memlock_bytes_needed, run_alone, start};
 pub use stop::StopFlag;
 pub use stop::stop_pair;
@@ -79,17 +83,17 @@ impl Rt {
     /// may hold borrows. A panic in the task ends the process with a message. In the simulator, the panic unwinds into
     /// the driver.
     pub fn spawn(&self, task: impl Future<Output = ()> + 'static) {
-        self.spawn_boxed(Box::pin(task));
+        self.spawn_boxed(std::any::type_name_of_val(&task), Box::pin(task));
     }
 
     /// Not generic, so that the executor's code for tasks is compiled once and not for each type of task.
-    fn spawn_boxed(&self, task: Pin<Box<dyn Future<Output = ()>>>) {
+    fn spawn_boxed(&self, name: &'static str, task: Pin<Box<dyn Future<Output = ()>>>) {
         match self {
             Rt::Ring => {
                 // The reactor polls a new task immediately, on the stack of the spawning task.
                 let later = async move {
                     futures_lite::future::yield_now().await;
-                    task.await;
+                    named(name, task).await;
                 };
                 drop(reactor::spawn(later));
             }
@@ -171,7 +175,7 @@ impl Rt {
     /// The processor time of this executor's thread. Work takes none in simulations.
     pub fn cpu_time(&self) -> Duration {
         match self {
-            Rt::Ring => process::thread_cpu_time(),
+            Rt::Ring => reactor::thread_cpu_time(),
             Rt::Sim(_) => Duration::ZERO,
         }
     }

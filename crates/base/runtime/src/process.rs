@@ -12,7 +12,6 @@ use std::io::{self, Write};
 use rustix::io::Errno;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
-use rustix::time::{ClockId, clock_gettime};
 
 pub(super) const PANIC_EXIT_CODE: i32 = 101;
 
@@ -95,11 +94,6 @@ pub struct Limits {
 /// Raises the soft limits of locked memory and open files to the hard ones.
 pub fn raise_limits() -> Limits {
     Limits { memlock_bytes: raise(Resource::Memlock), open_files: raise(Resource::Nofile) }
-}
-
-pub(super) fn thread_cpu_time() -> std::time::Duration {
-    let time = clock_gettime(ClockId::ThreadCPUTime);
-    std::time::Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
 }
 
 /// The current RLIMIT_NOFILE. Other processes can change it.

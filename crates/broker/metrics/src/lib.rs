@@ -154,7 +154,7 @@ pub fn tables() -> [(&'static str, &'static str, &'static [Metric]); 17] {
         ("Keys and users", "These metrics have the label `store`.", StoreMetrics::TABLE),
         ("Audit log", "", SecurityMetrics::TABLE),
         ("Process", "", system::TABLE),
-        ("Shards", "", &[system::SHARD_CPU]),
+        ("Shards", "", &[system::SHARD_CPU, system::SHARD_LONGEST_TURN, system::SHARD_SLEEPS]),
         ("The metrics page", "", &OF_PAGE),
         ("State", "", &OF_PROCESS),
     ]

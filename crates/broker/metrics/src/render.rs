@@ -86,7 +86,11 @@ impl Renderer {
             }
         }
         for (number, shard) in metrics.shards.iter().enumerate() {
-            page.sample(&system::SHARD_CPU, &format!("shard=\"{number}\""), shard.cpu.read().as_secs_f64());
+            let label = format!("shard=\"{number}\"");
+            let activity = shard.cpu.activity();
+            page.sample(&system::SHARD_CPU, &label, shard.cpu.read().as_secs_f64());
+            page.sample(&system::SHARD_LONGEST_TURN, &label, activity.longest_turn().as_secs_f64());
+            page.sample(&system::SHARD_SLEEPS, &label, activity.sleeps());
         }
         let is_ready = metrics.process.health.state() == State::Ready;
         let version = format!(

@@ -4,10 +4,10 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use runtime::PollingTime;
+use runtime::Activity;
 
 use super::instrument::Type;
 use super::table::Metric;
@@ -54,6 +54,19 @@ pub(crate) const SHARD_CPU: Metric = Metric {
     help: "Processor time of each shard's thread, with the label `shard`. A shard whose rate nears 1 limits the broker.",
 };
 
+pub(crate) const SHARD_LONGEST_TURN: Metric = Metric {
+    name: "chronik_shard_longest_turn_seconds",
+    kind: Type::Gauge,
+    help: "The longest time for which each shard has worked without looking for new requests, in the last one to \
+           two minutes. Waiting for a processor does not count.",
+};
+
+pub(crate) const SHARD_SLEEPS: Metric = Metric {
+    name: "chronik_shard_sleeps_total",
+    kind: Type::Counter,
+    help: "How often each shard has run out of work and waited for an event. Each sleep costs processor time.",
+};
+
 /// The processor time of one thread. Other threads read it from the kernel, so it costs that thread nothing.
 #[derive(Debug, Default)]
 pub struct ThreadClock(OnceLock<Thread>);
@@ -63,7 +76,7 @@ struct Thread {
     clock: libc::clockid_t,
     /// Its directory, relative to /proc.
     dir: Option<PathBuf>,
-    polling: PollingTime,
+    activity: Arc<Activity>,
 }
 
 impl ThreadClock {
@@ -73,7 +86,7 @@ impl ThreadClock {
         // SAFETY: the calling thread exists, and `clock` can be written.
         if unsafe { libc::pthread_getcpuclockid(libc::pthread_self(), &raw mut clock) } == 0 {
             let dir = fs::read_link("/proc/thread-self").ok();
-            self.0.get_or_init(|| Thread { clock, dir, polling: PollingTime::of_this_thread() });
+            self.0.get_or_init(|| Thread { clock, dir, activity: Activity::of_this_thread() });
         }
     }
 
@@ -84,7 +97,12 @@ impl ThreadClock {
 
     /// As [`ThreadClock::read`], without the time in which the thread has only polled for events.
     pub fn working(&self) -> Duration {
-        self.0.get().map_or(Duration::ZERO, |thread| self.read().saturating_sub(thread.polling.read()))
+        self.0.get().map_or(Duration::ZERO, |thread| self.read().saturating_sub(thread.activity.polling_time()))
+    }
+
+    /// All zeros before the thread has begun.
+    pub fn activity(&self) -> Arc<Activity> {
+        self.0.get().map(|thread| thread.activity.clone()).unwrap_or_default()
     }
 
     /// For how long the thread could have run, but has waited for a processor.

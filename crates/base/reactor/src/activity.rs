@@ -1,0 +1,53 @@
+//! How an executor spends its time, for the metrics.
+//!
+//! *Which core*: only the executor writes its figures, and any thread may read them.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
+
+/// Aligned, so that two executors never write to one cache line.
+#[derive(Debug, Default)]
+#[repr(align(128))]
+pub struct Activity {
+    polling_ns: AtomicU64,
+    sleeps: AtomicU64,
+    longest_turn_ns: AtomicU64,
+}
+
+impl Activity {
+    pub fn of_this_thread() -> Arc<Activity> {
+        thread_local!(static OWN: Arc<Activity> = Arc::default());
+        OWN.with(Arc::clone)
+    }
+
+    /// The processor time that the executor has spent polling for events, with nothing to do.
+    pub fn polling_time(&self) -> Duration {
+        Duration::from_nanos(self.polling_ns.load(Relaxed))
+    }
+
+    /// How often the executor has run out of work, and has asked the kernel to wait for an event.
+    pub fn sleeps(&self) -> u64 {
+        self.sleeps.load(Relaxed)
+    }
+
+    /// The processor time of the longest turn in the last one to two minutes.
+    pub fn longest_turn(&self) -> Duration {
+        Duration::from_nanos(self.longest_turn_ns.load(Relaxed))
+    }
+
+    pub(crate) fn on_idle_turn(&self, time: Duration) {
+        // An idle turn takes about a microsecond. In a far longer one, the thread has lost its processor.
+        if time < Duration::from_micros(50) {
+            self.polling_ns.store(self.polling_ns.load(Relaxed) + u64::from(time.subsec_nanos()), Relaxed);
+        }
+    }
+
+    pub(crate) fn on_sleep(&self) {
+        self.sleeps.store(self.sleeps() + 1, Relaxed);
+    }
+
+    pub(crate) fn set_longest_turn(&self, time: Duration) {
+        self.longest_turn_ns.store(time.as_nanos() as u64, Relaxed);
+    }
+}

@@ -1,0 +1,27 @@
+//! Logs the work that has kept an executor from its other tasks.
+//!
+//! *Why* these lines are no warnings: they explain a peak of latency, but nothing has failed.
+
+use std::time::Duration;
+
+use crate::{LogLimit, clock, process};
+
+/// Each executor names the same work at most once in this time.
+const INTERVAL: Duration = Duration::from_secs(600);
+
+/// Logs the stalls of the calling executor, which must be a real one.
+pub fn log_stalls() {
+    let lines = LogLimit::new(1, INTERVAL);
+    reactor::on_stall(move |turn| {
+        let Some(left_out) = lines.admit_about(turn.longest_work, clock::now()) else { return };
+        tracing::info!(
+            "{} has worked for {} ms without a pause, which delays its requests. The longest of {} steps took {} ms, in {}{left_out}",
+            process::executor_name().unwrap_or("an executor"),
+            turn.time.as_millis(),
+            turn.steps,
+            turn.longest_step.as_millis(),
+            // Most names are those of futures' types.
+            turn.longest_work.replace("::{{closure}}", ""),
+        );
+    });
+}
