@@ -22,6 +22,7 @@ use std::sync::Arc;
 use auth::acl::{CLUSTER, Client, Operation, ResourceType};
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
+use kafka_protocol::messages::ApiKey;
 use kafka_protocol::protocol::{Decodable, StrBytes};
 use metadata::image::{Image, Topic};
 use model::TopicId;
@@ -68,7 +69,12 @@ pub(super) async fn serve<R: Authorize>(
     body: Bytes,
     handler: impl AsyncFnOnce(&RequestContext, R) -> R::Answer,
 ) -> Result<R::Answer, Close> {
+    // The bytes of a produce request are mostly records, which are not decoded.
+    let is_large = body.len() > limits::SMALL_AMOUNT_BYTES_MAX && context.header.key != ApiKey::Produce;
     let request = R::decode(body, context.header)?;
+    if is_large {
+        context.broker.rt.yield_if_needed().await;
+    }
     if !context.broker.security.watches_requests() {
         return Ok(handler(context, request).await);
     }

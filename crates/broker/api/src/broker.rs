@@ -138,10 +138,12 @@ impl Broker {
         let mut slots: Vec<Option<O>> = Vec::new();
         slots.resize_with(parts.len(), || None);
         let mut by_shard = BTreeMap::<ShardId, (Vec<usize>, Vec<P>)>::new();
+        let mut pauses = self.rt.pauses();
         for (slot, (partition, part)) in parts.into_iter().enumerate() {
             let (indices, of_shard) = by_shard.entry(self.shard_of(partition)).or_default();
             indices.push(slot);
             of_shard.push(part);
+            pauses.count().await;
         }
         let together = self.mesh.together(by_shard.len());
         let ask = move |(shard, (indices, parts))| (indices, self.ask_together(&together, shard, call(parts)));

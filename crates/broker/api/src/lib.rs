@@ -45,7 +45,7 @@ mod transactions;
 pub mod wire;
 
 use std::future::Future;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::rc::Rc;
 use std::task::{Context, Poll};
 
@@ -240,12 +240,16 @@ fn in_turn<R: Authorize<Answer: Response> + 'static>(
 ) -> Pending {
     Pending::InTurn(Box::pin(async move {
         let (broker, header) = (&context.broker, context.header);
+        let name = std::any::type_name_of_val(&handler);
         let begun = broker.rt.now();
         context.session.login.still_admits(begun)?;
         context.reserve_request(decoded_bytes).await;
         let mut answer = loop {
             let kept = memory::is_repeatable(header.key).then(|| body.clone());
-            let answer = authorize::serve(&context, body, handler).await?;
+            let answer = runtime::named(name, pin!(authorize::serve(&context, body, handler))).await?;
+            if decoded_bytes > limits::SMALL_AMOUNT_BYTES_MAX {
+                broker.rt.yield_if_needed().await;
+            }
             let Some(bytes) = answer.bytes_to_encode(header) else { break answer };
             let Some(kept) = kept.filter(|_| !context.try_cover_response(bytes)) else {
                 context.settle_response(bytes).await;
@@ -258,6 +262,7 @@ fn in_turn<R: Authorize<Answer: Response> + 'static>(
         };
         answer.name_pause(&context);
         let response = answer.into_encoded(broker, header);
+        runtime::end_step(name);
         broker.metrics.request_time.observe(header.key as i16, broker.rt.now().since(begun));
         response
     }))

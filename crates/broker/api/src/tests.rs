@@ -64,7 +64,7 @@ impl Rig {
         let context = self.context(ApiKey::Metadata, 8);
         let (response, took) =
             self.time(async move { metadata::run(&context, request).await.expect("it is answered") });
-        (response.topics.iter().map(|topic| topic.error_code).collect(), took)
+        (response.topics.iter().map(|topic| topic.errors.first().copied().unwrap_or(NONE)).collect(), took)
     }
 
     /// Sends an InitProducerId request. Returns the producer id or the error code, and the response time.

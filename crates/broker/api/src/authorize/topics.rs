@@ -20,31 +20,34 @@ use crate::tags;
 use crate::topics::{create_topics, describe_topic_partitions, metadata};
 
 impl Authorize for MetadataRequest {
-    type Answer = Result<MetadataResponse, Close>;
+    type Answer = Result<metadata::Listing, Close>;
 
     async fn guard(mut self, access: Access<'_>, serve: impl AsyncFnOnce(Self) -> Self::Answer) -> Self::Answer {
         let wants_all = self.topics.as_ref().is_none_or(|topics| topics.is_empty() && access.version() == 0);
         let may_create = metadata::may_create(access.0, &self);
-        let denied = self
-            .topics
-            .as_mut()
-            .map(|all| take_denied(all, |it| may_look_up(access, it, may_create)))
-            .unwrap_or_default();
+        let mut pauses = access.0.broker.rt.pauses();
+        let denied = match &mut self.topics {
+            Some(all) => pauses.retain(all, |it| may_look_up(access, it, may_create)).await,
+            None => Vec::new(),
+        };
         // Version 0 would take the emptied list for all topics.
         let wants_none = !wants_all && self.topics.as_ref().is_some_and(Vec::is_empty);
         let mut response = serve(self).await?;
         // An id may have become known meanwhile, so named topics pass the filter too.
         let is_visible = |name: &TopicName| name.is_empty() || access.sees(Operation::Describe, topic(name));
-        response.topics.retain(|it| !wants_none && it.name.as_ref().is_none_or(is_visible));
+        pauses.retain(&mut response.topics, |it| !wants_none && it.name.as_ref().is_none_or(is_visible)).await;
         for it in &mut response.topics {
-            access.restrict(&mut it.topic_authorized_operations, topic(it.name.as_deref().map_or("", |name| name)));
+            access.restrict(&mut it.authorized_operations, topic(it.name.as_deref().map_or("", |name| name)));
+            pauses.count().await;
         }
-        access.restrict(&mut response.cluster_authorized_operations, THE_CLUSTER);
-        response.topics.extend(denied.into_iter().map(|it| {
+        access.restrict(&mut response.cluster.cluster_authorized_operations, THE_CLUSTER);
+        for it in denied {
             // Before version 12, the name must not be null.
             let name = it.name.filter(|_| it.topic_id.is_nil()).or((access.version() < 12).then(TopicName::default));
-            MetadataResponseTopic::default().with_name(name).with_topic_id(it.topic_id).with_error_code(TOPIC_DENIED)
-        }));
+            let refused = MetadataResponseTopic::default().with_name(name).with_topic_id(it.topic_id);
+            response.add_topic(refused.with_error_code(TOPIC_DENIED), 0);
+            pauses.count().await;
+        }
         Ok(response)
     }
 }

@@ -24,6 +24,7 @@ use kafka_protocol::protocol::StrBytes;
 use mesh::message::{Core, DescribeDamage, DescribeLogs, DirectoryMove, ListMoves, LogSize};
 use metadata::image::Image;
 use model::{PartitionId, ShardId};
+use runtime::Pauses;
 use uuid::Uuid;
 
 use crate::RequestContext;
@@ -57,7 +58,7 @@ pub(crate) async fn run(context: &RequestContext, request: DescribeLogDirsReques
             listed.unknown_tagged_fields.extend(remote(&image, id).filter(|_| context.header.version >= 2));
             Some((id, listed))
         });
-        result.topics = topics(&image, logs, is_wanted);
+        result.topics = topics(&image, logs, is_wanted, broker.rt.pauses()).await;
         if context.header.version >= 2 && dir.is_at_limit() {
             result.unknown_tagged_fields.insert(AT_LIMIT_TAG, Bytes::new());
         }
@@ -108,13 +109,15 @@ fn listed(log: &LogSize, moving: Option<&DirectoryMove>, dir: Uuid) -> Option<(P
     [from, to].contains(&dir).then_some((log.partition, partition))
 }
 
-fn topics(
+async fn topics(
     image: &Image,
     logs: impl Iterator<Item = (PartitionId, DescribeLogDirsPartition)>,
     is_wanted: impl Fn(&str, i32) -> bool,
+    mut pauses: Pauses<'_>,
 ) -> Vec<DescribeLogDirsTopic> {
     let mut topics: BTreeMap<&str, Vec<DescribeLogDirsPartition>> = BTreeMap::new();
     for (id, partition) in logs {
+        pauses.count().await;
         if let Some(topic) = image.listed_topic(id.topic_id).filter(|topic| is_wanted(&topic.name, id.partition)) {
             topics.entry(&topic.name).or_default().push(partition);
         }
@@ -125,7 +128,7 @@ fn topics(
             .with_name(TopicName(StrBytes::from_string(name.to_owned())))
             .with_partitions(partitions)
     });
-    topics.collect()
+    pauses.collect(topics).await
 }
 
 fn signed(bytes: u64) -> i64 {

@@ -29,7 +29,7 @@ type Wanted = Option<Vec<(TopicName, Vec<i32>)>>;
 type Member = (StrBytes, i32);
 
 pub(crate) async fn run(context: &RequestContext, mut request: OffsetFetchRequest) -> OffsetFetchResponse {
-    drop_repetitions(&mut request);
+    drop_repetitions(&context.broker, &mut request).await;
     if request.topics.is_none() || request.groups.iter().any(|group| group.topics.is_none()) {
         context.reserve_listing().await;
     }
@@ -55,17 +55,23 @@ pub(crate) async fn run(context: &RequestContext, mut request: OffsetFetchReques
 }
 
 /// The metadata of an offset may be long, and a request must not multiply it.
-pub(crate) fn drop_repetitions(request: &mut OffsetFetchRequest) {
-    let (mut whole_groups, mut seen) = (BTreeSet::new(), BTreeMap::<_, BTreeSet<i32>>::new());
-    let mut keep_new = |group: &GroupId, topic: &TopicName, partitions: &mut Vec<i32>| {
+pub(crate) async fn drop_repetitions(broker: &Broker, request: &mut OffsetFetchRequest) {
+    let mut pauses = broker.rt.pauses();
+    let mut whole_groups = BTreeSet::new();
+    pauses.retain(&mut request.groups, |it| it.topics.is_some() || whole_groups.insert(it.group_id.clone())).await;
+    let mut seen = BTreeMap::<_, BTreeSet<i32>>::new();
+    let mut keep_new = async |group: &GroupId, topic: &TopicName, partitions: &mut Vec<i32>| {
         let seen = seen.entry((group.clone(), topic.clone())).or_default();
-        partitions.retain(|partition| seen.insert(*partition));
+        pauses.retain(partitions, |partition| seen.insert(*partition)).await;
     };
-    request.topics.iter_mut().flatten().for_each(|it| keep_new(&request.group_id, &it.name, &mut it.partition_indexes));
-    request.groups.retain_mut(|group| {
-        group.topics.iter_mut().flatten().for_each(|it| keep_new(&group.group_id, &it.name, &mut it.partition_indexes));
-        group.topics.is_some() || whole_groups.insert(group.group_id.clone())
-    });
+    for topic in request.topics.iter_mut().flatten() {
+        keep_new(&request.group_id, &topic.name, &mut topic.partition_indexes).await;
+    }
+    for group in &mut request.groups {
+        for topic in group.topics.iter_mut().flatten() {
+            keep_new(&group.group_id, &topic.name, &mut topic.partition_indexes).await;
+        }
+    }
 }
 
 async fn of_group(

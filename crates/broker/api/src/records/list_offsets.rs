@@ -14,6 +14,7 @@ use kafka_protocol::messages::list_offsets_response::{ListOffsetsPartitionRespon
 use kafka_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
 use mesh::message::{ListOffsets, ListOffsetsOutcome, ListOffsetsPart, OffsetQuery};
 use model::PartitionId;
+use runtime::Pauses;
 
 use crate::records::fetch::{epoch, isolation};
 use crate::wire::error::Code;
@@ -30,7 +31,8 @@ pub(crate) async fn run(context: &RequestContext, request: ListOffsetsRequest) -
     let mut parts = Vec::new();
     let image = broker.image();
     let isolation = isolation(request.isolation_level);
-    let twice = named_twice(&request);
+    let pauses = &mut broker.rt.pauses();
+    let twice = named_twice(&request, pauses).await;
     for topic in &request.topics {
         let found = image.topic_by_name(topic.name.as_str());
         for partition in &topic.partitions {
@@ -51,6 +53,7 @@ pub(crate) async fn run(context: &RequestContext, request: ListOffsetsRequest) -
                 }
             };
             slots.push(slot);
+            pauses.count().await;
         }
     }
     drop((image, twice));
@@ -59,7 +62,7 @@ pub(crate) async fn run(context: &RequestContext, request: ListOffsetsRequest) -
         Ok(outcomes) => outcomes.into_iter().map(Some).collect(),
         Err(_) => vec![None; asked],
     };
-    respond(header, request, slots, outcomes)
+    respond(header, request, slots, outcomes, pauses).await
 }
 
 /// Converts a request's timestamp to a query. Fails if this version does not support the value.
@@ -78,20 +81,27 @@ fn query(timestamp: i64, version: i16) -> Result<OffsetQuery, ResponseError> {
 }
 
 /// The partitions, by topic and index, that a request names more than once.
-fn named_twice(request: &ListOffsetsRequest) -> BTreeSet<(&str, i32)> {
-    let partitions = request
-        .topics
-        .iter()
-        .flat_map(|topic| topic.partitions.iter().map(|partition| (topic.name.as_str(), partition.partition_index)));
+async fn named_twice<'a>(request: &'a ListOffsetsRequest, pauses: &mut Pauses<'_>) -> BTreeSet<(&'a str, i32)> {
     let mut seen = BTreeSet::new();
-    partitions.filter(|partition| !seen.insert(*partition)).collect()
+    let mut twice = BTreeSet::new();
+    for topic in &request.topics {
+        for partition in &topic.partitions {
+            let key = (topic.name.as_str(), partition.partition_index);
+            if !seen.insert(key) {
+                twice.insert(key);
+            }
+            pauses.count().await;
+        }
+    }
+    twice
 }
 
-fn respond(
+async fn respond(
     header: Header,
     request: ListOffsetsRequest,
     slots: Vec<Slot>,
     outcomes: Vec<Option<ListOffsetsOutcome>>,
+    pauses: &mut Pauses<'_>,
 ) -> ListOffsetsResponse {
     let (mut slots, mut outcomes) = (slots.into_iter(), outcomes.into_iter());
     let mut topics = Vec::with_capacity(request.topics.len());
@@ -108,7 +118,9 @@ fn respond(
                 None => response,
             }
         });
-        topics.push(ListOffsetsTopicResponse::default().with_partitions(partitions.collect()).with_name(topic.name));
+        topics.push(
+            ListOffsetsTopicResponse::default().with_partitions(pauses.collect(partitions).await).with_name(topic.name),
+        );
     }
     ListOffsetsResponse::default().with_topics(topics)
 }

@@ -20,11 +20,13 @@ pub(crate) async fn run(
 ) -> OffsetForLeaderEpochResponse {
     let broker = &context.broker;
     let image = broker.image();
+    let mut pauses = broker.rt.pauses();
     let mut known = Vec::new();
     let mut parts = Vec::new();
     for topic in &request.topics {
         let found = image.topic_by_name(topic.topic.as_str());
         for wanted in &topic.partitions {
+            pauses.count().await;
             let found = found.filter(|found| found.partition(wanted.partition).is_some());
             known.push(found.is_some());
             if let Some(found) = found {
@@ -49,8 +51,11 @@ pub(crate) async fn run(
                 end.with_error_code(ResponseError::UnknownTopicOrPartition.code())
             }
         });
-        topics
-            .push(OffsetForLeaderTopicResult::default().with_partitions(partitions.collect()).with_topic(topic.topic));
+        topics.push(
+            OffsetForLeaderTopicResult::default()
+                .with_partitions(pauses.collect(partitions).await)
+                .with_topic(topic.topic),
+        );
     }
     OffsetForLeaderEpochResponse::default().with_topics(topics)
 }

@@ -5,12 +5,14 @@ use std::pin::pin;
 
 use bytes::BytesMut;
 use futures_util::future::{join_all, poll_fn};
-use kafka_protocol::messages::DescribeConfigsRequest;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use kafka_protocol::messages::{DescribeConfigsRequest, ListOffsetsRequest};
 use kafka_protocol::protocol::Encodable;
 
 use super::*;
 use crate::configs::describe_configs;
+use crate::records::list_offsets;
 
 const VERSION: i16 = 4;
 
@@ -48,18 +50,43 @@ fn unread_lists_stay_within_their_budget_unless_one_is_alone() {
     }
 }
 
-#[test]
-fn other_clients_get_turns_while_many_configs_are_described() {
-    let rig = Rig::new();
-    let context = rig.context(ApiKey::DescribeConfigs, VERSION);
-    let turns = rig.run(async move {
-        let (mut work, mut turns) = (pin!(describe_configs::run(&context, describe(4_000, 4))), 0);
+/// In how many steps `handler` serves `request`.
+fn steps<R: 'static, A>(
+    rig: &Rig,
+    key: ApiKey,
+    handler: impl AsyncFn(&RequestContext, R) -> A + 'static,
+    request: R,
+) -> usize {
+    let context = rig.context(key, VERSION);
+    rig.run(async move {
+        let mut work = pin!(handler(&context, request));
+        let mut steps = 0;
         let counted = poll_fn(|task| {
-            turns += 1;
+            steps += 1;
             work.as_mut().poll(task)
         });
         counted.await;
-        turns
-    });
-    assert!(turns > 20, "{turns}");
+        steps
+    })
+}
+
+#[test]
+fn other_clients_get_turns_while_many_configs_are_described() {
+    assert!(steps(&Rig::new(), ApiKey::DescribeConfigs, describe_configs::run, describe(4_000, 4)) > 20);
+}
+
+#[test]
+fn other_clients_get_turns_while_the_partitions_of_a_wide_topic_are_listed() {
+    const PARTITIONS: i32 = 800;
+    let rig = Rig::new();
+    let name = TopicName(text("wide"));
+    let topic = CreatableTopic::default().with_name(name.clone()).with_num_partitions(PARTITIONS);
+    let create = CreateTopicsRequest::default().with_topics(vec![topic.with_replication_factor(1)]);
+    steps(&rig, ApiKey::CreateTopics, create_topics::run, create);
+    assert!(steps(&rig, ApiKey::Metadata, metadata::run, MetadataRequest::default().with_topics(None)) > 10);
+
+    let partitions = (0..PARTITIONS).map(|index| ListOffsetsPartition::default().with_partition_index(index));
+    let topic = ListOffsetsTopic::default().with_name(name).with_partitions(partitions.collect());
+    let request = ListOffsetsRequest::default().with_topics(vec![topic]);
+    assert!(steps(&rig, ApiKey::ListOffsets, list_offsets::run, request) > 40);
 }

@@ -7,6 +7,8 @@
 //! new leader.
 //! *Versions*: 0 to 13. From 10 on topics may be named by id; 13 may answer with a top-level error.
 
+mod listing;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -20,58 +22,83 @@ use kafka_protocol::protocol::StrBytes;
 use metadata::controller::{is_internal_topic, topic_name_fault};
 use metadata::image::{Image, Partition, Topic};
 use model::{BrokerId, TopicId};
+use runtime::Pauses;
 
 use crate::access::authorized_operations::{NOT_ASKED, ON_CLUSTER, ON_TOPIC};
 use crate::broker::Broker;
 use crate::topics::create_topics;
 use crate::wire::error::{self, Code};
 use crate::{Close, RequestContext};
+pub(crate) use listing::Listing;
 
-pub(crate) async fn run(context: &RequestContext, request: MetadataRequest) -> Result<MetadataResponse, Close> {
+pub(crate) async fn run(context: &RequestContext, request: MetadataRequest) -> Result<Listing, Close> {
     let (broker, header) = (&context.broker, context.header);
     let may_create = may_create(context, &request);
     // In version 0 an empty list means all topics, in later versions null does.
-    let wanted = request.topics.filter(|topics| header.version > 0 || !topics.is_empty()).map(each_once);
-    let missing = wanted.as_ref().filter(|_| may_create).map_or(Vec::new(), |topics| missing(&broker.image(), topics));
+    let mut wanted = request.topics.filter(|topics| header.version > 0 || !topics.is_empty());
+    let pauses = &mut broker.rt.pauses();
+    let mut missing = Vec::new();
+    if let Some(topics) = &mut wanted {
+        drop_repetitions(topics, pauses).await;
+        for topic in topics.iter().filter(|_| may_create) {
+            missing.extend(name_to_create(&broker.image(), topic));
+            pauses.count().await;
+        }
+    }
     let refused = if missing.is_empty() { Vec::new() } else { create_topics::automatically(context, missing).await };
     let refused = BTreeMap::from_iter(refused);
     let leads = |topic: &Topic, leader| topic.partitions.iter().any(|(_, partition)| partition.leader == Some(leader));
-    let leads_any = |image: &Image, leader: BrokerId| match &wanted {
-        None => image.listed_topics().any(|topic| leads(topic, leader)),
-        Some(topics) => topics.iter().filter_map(|topic| named(image, topic)).any(|topic| leads(topic, leader)),
-    };
+    let leads_any =
+        |image: &Image, leader: BrokerId| look_up(image, wanted.as_deref()).flatten().any(|topic| leads(topic, leader));
     broker.shard.followers.await_successors(leads_any).await;
-    let bytes = estimate_bytes(&broker.image(), wanted.as_deref());
+    let bytes = estimate_bytes(&broker.image(), wanted.as_deref(), pauses).await;
     context.reserve_response(bytes).await;
     if is_stale(broker, wanted.as_deref().unwrap_or_default()) {
         return Err(Close::Stale);
     }
     let image = broker.image();
-    let mut topics: Vec<MetadataResponseTopic> = match wanted {
-        None => image.listed_topics().map(|topic| describe(context, &image, topic)).collect(),
-        Some(topics) => topics.into_iter().map(|topic| find(context, &image, topic, &refused)).collect(),
-    };
-    if request.include_topic_authorized_operations {
-        topics.iter_mut().for_each(|topic| topic.topic_authorized_operations = ON_TOPIC);
-    }
+    let on_topic = if request.include_topic_authorized_operations { ON_TOPIC } else { NOT_ASKED };
     let on_cluster = if request.include_cluster_authorized_operations { ON_CLUSTER } else { NOT_ASKED };
-    Ok(respond(context, &image, topics).with_cluster_authorized_operations(on_cluster))
+    let cluster = describe_cluster(context, &image).with_cluster_authorized_operations(on_cluster);
+    let mut listing = Listing::new(header, cluster, bytes);
+    let mut described = MetadataResponsePartition::default();
+    for found in look_up(&image, wanted.as_deref()) {
+        let topic = found.map_or_else(|wanted| describe_unknown(context, wanted, &refused), describe_topic);
+        listing.add_topic(topic.with_topic_authorized_operations(on_topic), found.map_or(0, |it| it.partitions.len()));
+        for (index, partition) in found.iter().flat_map(|topic| topic.partitions.iter()) {
+            describe_partition(context, &image, *index, partition, &mut described);
+            listing.add_partition(&described)?;
+            pauses.count().await;
+        }
+        pauses.count().await;
+    }
+    Ok(listing)
 }
 
 /// Leaves out repetitions, as Kafka does. A name beside an id is ignored.
-fn each_once(mut topics: Vec<MetadataRequestTopic>) -> Vec<MetadataRequestTopic> {
+async fn drop_repetitions(topics: &mut Vec<MetadataRequestTopic>, pauses: &mut Pauses<'_>) {
     let mut seen = BTreeSet::new();
-    topics.retain(|it| seen.insert((it.topic_id, it.name.clone().filter(|_| it.topic_id.is_nil()))));
-    topics
+    pauses.retain(topics, |it| seen.insert((it.topic_id, it.name.clone().filter(|_| it.topic_id.is_nil())))).await;
+}
+
+/// The topics of the response, which are all without `wanted`. An error has the request's entry for an unknown topic.
+fn look_up<'a>(
+    image: &'a Image,
+    wanted: Option<&'a [MetadataRequestTopic]>,
+) -> impl Iterator<Item = Result<&'a Topic, &'a MetadataRequestTopic>> {
+    let all = wanted.is_none().then(|| image.listed_topics()).into_iter().flatten().map(Ok);
+    let chosen = wanted.into_iter().flatten().map(|topic| named(image, topic).ok_or(topic));
+    all.chain(chosen).map(|found| found.map(Arc::as_ref))
 }
 
 /// The size of the topics in the response, with three replicas for each partition.
-fn estimate_bytes(image: &Image, wanted: Option<&[MetadataRequestTopic]>) -> usize {
-    let bytes = |topic: &Arc<Topic>| topic.name.len() + 50 * (1 + topic.partitions.len());
-    match wanted {
-        None => image.listed_topics().map(bytes).sum(),
-        Some(topics) => topics.iter().map(|topic| named(image, topic).map_or(50, bytes)).sum(),
+async fn estimate_bytes(image: &Image, wanted: Option<&[MetadataRequestTopic]>, pauses: &mut Pauses<'_>) -> usize {
+    let mut bytes = 0;
+    for found in look_up(image, wanted) {
+        bytes += found.map_or(50, |topic| topic.name.len() + 50 * (1 + topic.partitions.len()));
+        pauses.count().await;
     }
+    bytes
 }
 
 /// Whether the request creates missing topics. Versions before 4 always allow that.
@@ -91,16 +118,15 @@ fn is_stale(broker: &Broker, wanted: &[MetadataRequestTopic]) -> bool {
         && (wanted.is_empty() || !wanted.iter().all(stays))
 }
 
-/// The topics that do not exist and that may be created automatically.
-fn missing(image: &Image, topics: &[MetadataRequestTopic]) -> Vec<String> {
-    let names = topics.iter().filter(|topic| topic.topic_id.is_nil()).filter_map(|topic| topic.name.as_ref());
-    let may_be_created = |name: &&str| topic_name_fault(name).is_none() && !is_internal_topic(name);
-    let missing = names.map(|name| name.as_str()).filter(|name| image.topic_by_name(name).is_none());
-    missing.filter(may_be_created).map(String::from).collect()
+/// The topic's name, if it does not exist and may be created automatically.
+fn name_to_create(image: &Image, topic: &MetadataRequestTopic) -> Option<String> {
+    let name = topic.name.as_ref().filter(|_| topic.topic_id.is_nil())?.as_str();
+    let is_missing = image.topic_by_name(name).is_none();
+    (is_missing && topic_name_fault(name).is_none() && !is_internal_topic(name)).then(|| name.to_owned())
 }
 
 /// Brokers without the client's listener are left out.
-fn respond(context: &RequestContext, image: &Image, topics: Vec<MetadataResponseTopic>) -> MetadataResponse {
+fn describe_cluster(context: &RequestContext, image: &Image) -> MetadataResponse {
     let listener = &context.listener().name;
     let brokers = image.brokers().values().filter(|registered| !registered.fenced).filter_map(|registered| {
         let endpoint = registered.endpoint(listener)?;
@@ -119,7 +145,6 @@ fn respond(context: &RequestContext, image: &Image, topics: Vec<MetadataResponse
         .with_brokers(brokers)
         .with_cluster_id(Some(StrBytes::from_string(image.cluster_id().to_string())))
         .with_controller_id(controller.map_or_else(|| WireBrokerId(-1), wire))
-        .with_topics(topics)
 }
 
 /// Looks up a requested topic by name or by id.
@@ -130,17 +155,13 @@ pub(crate) fn named<'a>(image: &'a Image, wanted: &MetadataRequestTopic) -> Opti
     }
 }
 
-/// Builds the response for one topic. `refused`: names that the controller did not accept.
-fn find(
+/// `refused`: names that the controller did not accept.
+fn describe_unknown(
     context: &RequestContext,
-    image: &Image,
-    wanted: MetadataRequestTopic,
+    wanted: &MetadataRequestTopic,
     refused: &BTreeMap<String, Code>,
 ) -> MetadataResponseTopic {
-    if let Some(topic) = named(image, &wanted) {
-        return describe(context, image, topic);
-    }
-    let MetadataRequestTopic { topic_id: id, name, .. } = wanted;
+    let MetadataRequestTopic { topic_id: id, name, .. } = wanted.clone();
     let code = match &name {
         Some(name) if id.is_nil() => match refused.get(name.as_str()) {
             Some(code) => *code,
@@ -165,23 +186,31 @@ pub(crate) fn unknown_topic(name: &str) -> ResponseError {
     }
 }
 
-fn describe(context: &RequestContext, image: &Image, topic: &Topic) -> MetadataResponseTopic {
-    let partitions = topic.partitions.iter().map(|(index, partition)| {
-        let (code, leader) = leader(context, image, partition);
-        MetadataResponsePartition::default()
-            .with_error_code(code)
-            .with_partition_index(*index)
-            .with_leader_id(leader)
-            .with_leader_epoch(partition.leader_epoch.0)
-            .with_replica_nodes(wire_all(&partition.replicas))
-            .with_isr_nodes(wire_all(&partition.isr))
-            .with_offline_replicas(offline_replicas(image, partition).map(wire).collect())
-    });
+fn describe_topic(topic: &Topic) -> MetadataResponseTopic {
     MetadataResponseTopic::default()
         .with_name(Some(TopicName(StrBytes::from_string(topic.name.to_string()))))
         .with_is_internal(is_internal_topic(&topic.name))
         .with_topic_id(topic.public_id().0)
-        .with_partitions(partitions.collect())
+}
+
+/// Overwrites `described`, so that all partitions of a response use the memory of its lists.
+fn describe_partition(
+    context: &RequestContext,
+    image: &Image,
+    index: i32,
+    partition: &Partition,
+    described: &mut MetadataResponsePartition,
+) {
+    fn refill(list: &mut Vec<WireBrokerId>, ids: impl Iterator<Item = BrokerId>) {
+        list.clear();
+        list.extend(ids.map(wire));
+    }
+    (described.error_code, described.leader_id) = leader(context, image, partition);
+    described.partition_index = index;
+    described.leader_epoch = partition.leader_epoch.0;
+    refill(&mut described.replica_nodes, partition.replicas.iter().copied());
+    refill(&mut described.isr_nodes, partition.isr.iter().copied());
+    refill(&mut described.offline_replicas, offline_replicas(image, partition));
 }
 
 fn lacks_listener(context: &RequestContext, image: &Image, broker: BrokerId) -> bool {

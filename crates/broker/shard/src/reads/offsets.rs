@@ -28,8 +28,10 @@ impl Reads {
     /// Searches the logs one after the other, and then the store.
     pub(crate) async fn list_offsets(&self, parts: Vec<ListOffsetsPart>) -> Vec<ListOffsetsOutcome> {
         let mut partials = Vec::with_capacity(parts.len());
+        let mut pauses = self.cx.rt.pauses();
         for part in parts {
             partials.push((part.query, self.search_log(part).await));
+            pauses.count().await;
         }
         let deadline = self.cx.rt.now().after(STORE_WAIT_MAX);
         let outcomes = stream::iter(partials).map(|(query, partial)| async move {
@@ -41,7 +43,13 @@ impl Reads {
             };
             Ok(self.ask_store(deadline, search).await?.map(record).or(local))
         });
-        outcomes.buffered(STORE_SEARCHES_AT_ONCE).collect().await
+        let mut outcomes = outcomes.buffered(STORE_SEARCHES_AT_ONCE);
+        let mut found = Vec::new();
+        while let Some(outcome) = outcomes.next().await {
+            found.push(outcome);
+            pauses.count().await;
+        }
+        found
     }
 
     async fn search_log(&self, part: ListOffsetsPart) -> Result<Partial, ListOffsetsError> {
