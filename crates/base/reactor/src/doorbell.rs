@@ -1,5 +1,5 @@
-//! Lets any thread wake a task through its plain [`Waker`]. That takes a system call only if the task's executor is
-//! asleep.
+//! Lets any thread wake a task through its plain [`Waker`]. That involves the kernel only if the task's executor is
+//! asleep (`alarm`).
 //!
 //! *Invariants*: no wake-up is lost. The waking thread queues the waker and then reads `is_asleep`; the executor sets
 //! `is_asleep` and then reads the queue. Each has a fence in between, so at least one of them sees the other.
@@ -8,10 +8,7 @@
 //! *Why* not glommio's wakers alone: glommio notices a call from another thread only when it looks at its own rings.
 
 use std::cell::{Cell, RefCell};
-use std::fs::File;
 use std::future::poll_fn;
-use std::io::{self, Write};
-use std::os::fd::{AsRawFd, RawFd};
 use std::pin::pin;
 use std::ptr;
 use std::rc::Rc;
@@ -20,9 +17,8 @@ use std::sync::atomic::{AtomicBool, fence};
 use std::sync::{Arc, mpsc};
 use std::task::{Context, Wake, Waker};
 
-use rustix::event::{EventfdFlags, eventfd};
-
 use crate::OnDrop;
+use crate::alarm::Alarm;
 
 thread_local! {
     /// The doorbell of the executor that this thread runs.
@@ -38,7 +34,7 @@ struct Doorbell {
     /// glommio's wakers of the tasks that other threads have woken.
     woken: mpsc::Sender<Waker>,
     is_asleep: AtomicBool,
-    eventfd: File,
+    alarm: Arc<Alarm>,
 }
 
 impl Doorbell {
@@ -54,24 +50,17 @@ impl Doorbell {
     fn pass(self: &Arc<Self>, waker: Waker) {
         if self.woken.send(waker).is_err() {
             // The executor has ended.
-        } else if OWN_ADDRESS.get().is_null() {
-            self.ring();
-        } else {
+        } else if is_installed() {
             TO_RING.with_borrow_mut(|doorbells| doorbells.push(self.clone()));
+        } else if self.take_is_asleep() {
+            self.alarm.write_eventfd();
         }
     }
 
-    fn ring(&self) {
+    /// Whether the caller must end the executor's sleep. Only one caller is told so for each sleep.
+    fn take_is_asleep(&self) -> bool {
         fence(SeqCst);
-        if self.is_asleep.load(Relaxed) && self.is_asleep.swap(false, Relaxed) {
-            (&self.eventfd).write_all(&1_u64.to_ne_bytes()).expect("an eventfd counts up to 2^64");
-        }
-    }
-}
-
-impl AsRawFd for Doorbell {
-    fn as_raw_fd(&self) -> RawFd {
-        self.eventfd.as_raw_fd()
+        self.is_asleep.load(Relaxed) && self.is_asleep.swap(false, Relaxed)
     }
 }
 
@@ -127,8 +116,10 @@ pub(crate) fn take_has_woken() -> bool {
 }
 
 /// Rings the doorbells of the executors whose tasks this one has woken since the last call.
-pub(crate) fn ring_others() {
-    TO_RING.with_borrow_mut(|doorbells| doorbells.drain(..).for_each(|doorbell| doorbell.ring()));
+pub(crate) fn ring_others(mut wake: impl FnMut(&Arc<Alarm>)) {
+    TO_RING.with_borrow_mut(|doorbells| {
+        doorbells.drain(..).filter(|doorbell| doorbell.take_is_asleep()).for_each(|doorbell| wake(&doorbell.alarm));
+    });
 }
 
 /// An executor's side of its doorbell.
@@ -138,10 +129,9 @@ pub(crate) struct Listener {
 }
 
 impl Listener {
-    pub(crate) fn new() -> io::Result<Listener> {
-        let eventfd = File::from(eventfd(0, EventfdFlags::CLOEXEC)?);
+    pub(crate) fn new(alarm: Arc<Alarm>) -> Listener {
         let (sender, woken) = mpsc::channel();
-        Ok(Listener { doorbell: Arc::new(Doorbell { woken: sender, is_asleep: false.into(), eventfd }), woken })
+        Listener { doorbell: Arc::new(Doorbell { woken: sender, is_asleep: false.into(), alarm }), woken }
     }
 
     /// Makes this the doorbell of the calling thread, until the result is dropped.
@@ -151,7 +141,7 @@ impl Listener {
         OnDrop(|| {
             OWN_ADDRESS.set(ptr::null());
             OWN.set(None);
-            ring_others();
+            ring_others(|alarm| alarm.write_eventfd());
         })
     }
 
@@ -175,9 +165,9 @@ impl Listener {
 
 /// Keeps a read of the eventfd in the ring, so that a write to it ends the executor's sleep.
 pub(crate) async fn listen() {
-    let doorbell = Rc::new(Doorbell::own());
+    let alarm = Rc::new(Doorbell::own().alarm.clone());
     loop {
         // After an error, the next round finds the same state.
-        let _ = crate::read(&doorbell, vec![0; 8], 0, 0).await;
+        let _ = crate::read(&alarm, vec![0; 8], 0, 0).await;
     }
 }

@@ -19,9 +19,9 @@ pub(crate) async fn drive(listener: Listener, spin: Duration) {
     let mut is_idle = false;
     loop {
         let is_alone = let_others_run().await;
-        doorbell::ring_others();
         Reactor::with(|Reactor { ring, timers, turn_begun, turns, .. }| {
             turns.end(&activity);
+            doorbell::ring_others(|alarm| ring.wake(alarm));
             let now = Instant::now();
             let sleeps = is_alone && now - last_event >= spin && listener.may_sleep();
             ring.submit(if sleeps { timers.next(now).unwrap_or(FOREVER) } else { Duration::ZERO });

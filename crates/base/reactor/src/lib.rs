@@ -12,6 +12,7 @@
 #![allow(clippy::disallowed_methods, reason = "this is the interface to the real system")]
 
 mod activity;
+mod alarm;
 mod doorbell;
 mod driver;
 mod file;
@@ -96,10 +97,11 @@ impl Executor {
         let builder = LocalExecutorBuilder::new(Placement::Unbound).preempt_timer(FOREVER);
         let tasks = builder.io_memory(GLOMMIO_MEMORY_BYTES).make()?;
         let (ring, pool) = (ring::Ring::new()?, pool::Pool::start()?);
+        let listener = doorbell::Listener::new(ring.new_alarm()?);
         let now = Instant::now();
         let reactor =
             Reactor { ring, timers: Default::default(), pool, turn_begun: now, turns: turns::Turns::new(now) };
-        Ok(Executor { tasks, reactor, listener: doorbell::Listener::new()? })
+        Ok(Executor { tasks, reactor, listener })
     }
 
     /// Runs `main`, and polls for `spin` before each sleep. Operations that are still in flight when `main` ends may or

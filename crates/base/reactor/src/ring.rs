@@ -6,6 +6,8 @@
 use std::any::Any;
 use std::collections::VecDeque;
 use std::io;
+use std::os::fd::{AsRawFd, BorrowedFd, OwnedFd};
+use std::sync::Arc;
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
@@ -13,11 +15,13 @@ use hashbrown::HashMap;
 use io_uring::types::{SubmitArgs, Timespec};
 use io_uring::{IoUring, opcode, squeue};
 
+use crate::alarm::{Alarm, Recipients};
+
 /// Sizes of the kernel's queues. Further submissions wait in [`Ring::queued`], and further completions in the kernel.
 const SUBMISSIONS: u32 = 128;
 const COMPLETIONS: u32 = 1024;
-/// The id of all cancellations, whose results are ignored.
-const CANCELLATION: u64 = 0;
+/// The id of the completions that no task waits for: cancellations, and messages from other rings.
+pub(crate) const IGNORED: u64 = 0;
 /// Maximum number of kernel threads for the operations on files that block. They end after some idle seconds.
 const WORKERS_MAX: u32 = 64;
 
@@ -26,6 +30,9 @@ pub(crate) struct Ring {
     queued: VecDeque<squeue::Entry>,
     operations: HashMap<u64, State>,
     last_id: u64,
+    /// A second descriptor of the ring, for the executors that wake this one.
+    address: Arc<OwnedFd>,
+    recipients: Recipients,
 }
 
 enum State {
@@ -43,7 +50,27 @@ impl Ring {
         let uring = builder.build(SUBMISSIONS)?;
         // The flushes of a cycle share one commit only if each has a worker at once. The default is four for each core.
         uring.submitter().register_iowq_max_workers(&mut [WORKERS_MAX, 0])?;
-        Ok(Ring { uring, queued: VecDeque::new(), operations: HashMap::new(), last_id: CANCELLATION })
+        // SAFETY: `uring` keeps the descriptor open.
+        let address = Arc::new(unsafe { BorrowedFd::borrow_raw(uring.as_raw_fd()) }.try_clone_to_owned()?);
+        Ok(Ring {
+            uring,
+            queued: VecDeque::new(),
+            operations: HashMap::new(),
+            last_id: IGNORED,
+            address,
+            recipients: Recipients::default(),
+        })
+    }
+
+    pub(crate) fn new_alarm(&self) -> io::Result<Arc<Alarm>> {
+        Alarm::new(&self.address)
+    }
+
+    /// Wakes another executor at the next submission, ahead of the operations, which may take long to submit.
+    pub(crate) fn wake(&mut self, alarm: &Arc<Alarm>) {
+        if let Some(message) = self.recipients.message_to(alarm) {
+            self.queued.push_front(message);
+        }
     }
 
     /// Unlike [`Ring::submit`], this returns an error if the process may not enter the ring.
@@ -101,7 +128,7 @@ impl Ring {
     pub(crate) fn abandon(&mut self, id: u64, owned: Box<dyn Any>) {
         if let Some(State::Waiting(_)) = self.operations.remove(&id) {
             self.operations.insert(id, State::Abandoned(owned));
-            self.queued.push_back(opcode::AsyncCancel::new(id).build().user_data(CANCELLATION));
+            self.queued.push_back(opcode::AsyncCancel::new(id).build().user_data(IGNORED));
         }
     }
 
@@ -141,6 +168,8 @@ impl Ring {
                     self.operations.insert(id, State::Complete(completion.result()));
                     waker.wake();
                     has_woken = true;
+                } else {
+                    self.recipients.on_completion(id);
                 }
             }
             // The kernel keeps what did not fit into the queue. Timeouts must not overtake that either.
