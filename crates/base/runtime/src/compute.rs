@@ -13,8 +13,6 @@ use crate::Rt;
 
 /// Maximum number of jobs that wait in each queue.
 const JOBS_MAX: usize = 16 << 10;
-/// The threads give way to the executors, whose processors they share, but not so far that they starve.
-const NICENESS: i32 = 5;
 
 /// Whose work it is; the more urgent comes first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,8 +38,7 @@ pub fn start_compute_threads() {
 }
 
 fn serve() {
-    // On Linux this changes only the calling thread. A failure leaves its priority as it is.
-    _ = rustix::process::nice(NICENESS);
+    crate::give_way_to_executors();
     loop {
         let queues = QUEUES.lock().unwrap_or_else(PoisonError::into_inner);
         let filled = QUEUED.wait_while(queues, |queues| queues.iter().all(VecDeque::is_empty));

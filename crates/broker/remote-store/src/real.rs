@@ -20,8 +20,6 @@ use crate::{Change, Page, Part, StoreError};
 
 /// Maximum number of requests in progress in a directory; further ones wait. Each takes a thread.
 const DIRECTORY_REQUESTS_MAX: usize = 16;
-/// The store's threads have a lower priority than the executors, whose processors they share, but do not starve.
-const NICENESS: i32 = 5;
 
 #[derive(Clone)]
 pub struct Options {
@@ -168,13 +166,11 @@ struct Threads {
 
 impl Threads {
     fn start(count: usize) -> std::io::Result<Threads> {
-        let niceness = rustix::process::getpriority_process(None)? + NICENESS;
         let runtime = Builder::new_multi_thread()
             .worker_threads(count)
             .max_blocking_threads(DIRECTORY_REQUESTS_MAX)
             .thread_name("store")
-            // On Linux this changes only the calling thread. A failure leaves its priority as it is.
-            .on_thread_start(move || _ = rustix::process::setpriority_process(None, niceness))
+            .on_thread_start(runtime::give_way_to_executors)
             .enable_all()
             .build()?;
         Ok(Threads { handle: runtime.handle().clone(), runtime: Some(runtime) })
