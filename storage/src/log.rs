@@ -92,6 +92,7 @@ pub use read_disk::ReadAhead;
 pub use repair::{Donor, Obstacle, Repair, RepairError, Sources, Standing};
 pub use replace::Replacement;
 pub use retain::OldSegment;
+pub use tail::TailUsage;
 pub use times::{FoundOffset, TimePlan};
 pub use truncate::{CutTail, TruncateDone, TruncateError, TruncatePlan};
 pub use walk::Walk;

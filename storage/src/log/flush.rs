@@ -199,7 +199,7 @@ impl Log {
             self.cache.on_flushed(&segment.file, flushed, |page| self.tail.copy(&segment.file, page));
         }
         self.close_rolled();
-        self.tail.evict(self.flushed_end_offset, self.tail.useful_bytes(self.config.tail_cache_bytes));
+        self.limit_tail();
         self.assert_offsets();
         Ok(self.offsets().flushed_end_offset)
     }

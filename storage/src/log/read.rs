@@ -151,6 +151,7 @@ impl Log {
             let (records, next_offset) = self.tail.share(from_offset..limit_end, bytes_max, at_least_one);
             Kind::Done(ReadDone { records, next_offset, ..ReadDone::default() })
         } else {
+            self.on_tail_missed(from_offset, bytes_max);
             Kind::Disk(self.disk_read(from_offset, limit_end, bytes_max, at_least_one))
         };
         Ok(ReadPlan { kind })

@@ -1,5 +1,4 @@
-//! Frees nearly all memory of idle logs, so that a shard can have thousands of them, and limits the memory of busy
-//! logs.
+//! Frees nearly all memory of idle logs, so that a shard can have thousands of them.
 //!
 //! *Which core*: the log's.
 //! *Invariants*: whatever is freed is loaded again when it is next needed; an idle log keeps the partial last block of
@@ -8,7 +7,6 @@
 
 use super::Log;
 use super::clock::Moment;
-use crate::disk::BLOCK_BYTES;
 
 /// A log that has had nothing to flush for this long is idle.
 const IDLE_MS: i64 = 10_000;
@@ -36,18 +34,6 @@ impl Log {
                 index.shrink(INDEX_BYTES_IDLE_MAX);
             }
         }
-    }
-    /// Frees the oldest flushed chunks of the tail until it takes at most `bytes_max`. If that is not enough and
-    /// everything is flushed, only the partial last block stays.
-    pub fn shrink_tail(&mut self, bytes_max: usize) {
-        self.tail.evict(self.flushed_end_offset, bytes_max);
-        if self.tail.bytes() > bytes_max && self.flushed_end_offset == self.log_end_offset {
-            self.tail.shrink();
-        }
-    }
-    /// Memory used by the tail in bytes, not counting one block, because the partial last block cannot be freed.
-    pub fn tail_bytes(&self) -> usize {
-        self.tail.bytes().saturating_sub(BLOCK_BYTES)
     }
     pub fn open_files(&self) -> usize {
         self.segments.iter().filter(|segment| segment.file.is_open()).count()

@@ -5,12 +5,13 @@
 //! still be filled; memory that was given to a write or a reader never changes again: the next chunk begins with a copy of its partial
 //! last block. After the last batch, an open chunk may hold any bytes; sealing zeros them up to the end of the block,
 //! because a write takes whole blocks.
-//! *Not here*: files and flushing (flush), older batches (read).
+//! *Not here*: files and flushing (flush), older batches (read), which chunks stay (`eviction`).
 //! *Why* chunks are never enlarged: an append copies a batch once, and writes, followers and consumers all use that copy.
 //! One write takes several chunks.
 
+mod eviction;
+
 use std::borrow::Cow;
-use std::cell::Cell;
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::rc::Rc;
@@ -21,6 +22,8 @@ use smallvec::{SmallVec, smallvec};
 
 use super::file::SegmentFile;
 use crate::disk::{BLOCK_BYTES, Blocks, IoBuffer};
+use eviction::Demand;
+pub use eviction::TailUsage;
 
 /// Maximum number of bytes that one flush writes, unless a single batch is larger. A larger write would only make all
 /// clients of the flush cycle wait longer.
@@ -61,6 +64,10 @@ pub(super) struct Chunk {
     pub(super) end_offset: i64,
     /// Base offset and index of some of the batches, so that a search need not visit every batch.
     sparse_index: SmallVec<[(i64, usize); 4]>,
+    /// The sum of the capacities of all earlier chunks, including dropped ones. So any run of chunks is measured at once.
+    memory_before: usize,
+    /// When the chunk got its last batch; `None` until the next [`super::Log::stamp_tail`].
+    stamp: Option<u64>,
 }
 
 impl Chunk {
@@ -78,6 +85,8 @@ impl Chunk {
             base_offset: end_offset,
             end_offset,
             sparse_index: SmallVec::new(),
+            memory_before: 0,
+            stamp: Some(0),
         }
     }
     pub(super) fn end_position(&self) -> u64 {
@@ -107,6 +116,9 @@ impl Chunk {
     }
     fn capacity(&self) -> usize {
         self.memory.bytes().len()
+    }
+    fn memory_end(&self) -> usize {
+        self.memory_before + self.capacity()
     }
     fn holds_room_for(&self, bytes: usize) -> bool {
         // A chunk is written whole, and recovery allows a larger torn write only for a single batch.
@@ -159,18 +171,14 @@ enum Found {
 
 pub(super) struct Tail {
     chunks: VecDeque<Chunk>,
-    /// Memory that the chunks take, in bytes.
-    bytes: usize,
     /// What has been appended since the last write was planned.
     unwritten_bytes: usize,
-    /// The same since the log was last read.
-    unread_bytes: Cell<usize>,
+    demand: Demand,
 }
 
 impl Tail {
     pub(super) fn new(last: Option<Chunk>) -> Tail {
-        let bytes = last.iter().map(Chunk::capacity).sum();
-        Tail { chunks: last.into_iter().collect(), bytes, unwritten_bytes: 0, unread_bytes: Cell::new(0) }
+        Tail { chunks: last.into_iter().collect(), unwritten_bytes: 0, demand: Demand::default() }
     }
 
     /// First offset that is in memory; the log's end if none is.
@@ -202,7 +210,8 @@ impl Tail {
         let (at, end) = (last.used, last.used + batch.len());
         let Memory::Open(buffer) = &mut last.memory else { unreachable!("the last chunk is open") };
         self.unwritten_bytes += batch.len();
-        self.unread_bytes.update(|bytes| bytes + batch.len());
+        self.demand.on_appended(batch.len());
+        last.stamp = None;
         last.used = end;
         last.end_offset = header.end_offset();
         if last.sparse_index.last().is_none_or(|(_, indexed)| at - indexed >= INDEX_INTERVAL_BYTES) {
@@ -224,14 +233,13 @@ impl Tail {
             if last.first >= shift {
                 (first, base_offset) = (last.first - shift, last.base_offset);
                 sparse_index.extend(last.sparse_index.iter().map(|(offset, at)| (*offset, at - shift)));
-                let taken = self.chunks.pop_back().expect("it is there");
-                self.bytes -= taken.capacity();
+                self.chunks.pop_back();
             }
         }
         if let Some(last) = self.chunks.back_mut() {
             last.seal();
         }
-        self.bytes += buffer.len();
+        let memory_before = self.chunks.back().map_or(0, Chunk::memory_end);
         let (memory, file) = (Memory::Open(buffer), Rc::clone(file));
         self.chunks.push_back(Chunk {
             file,
@@ -242,6 +250,8 @@ impl Tail {
             base_offset,
             end_offset,
             sparse_index,
+            memory_before,
+            stamp: None,
         });
     }
 
@@ -260,61 +270,6 @@ impl Tail {
         });
         self.unwritten_bytes = 0;
         Some((start, blocks.collect(), &self.chunks[last]))
-    }
-
-    /// A consumer or a follower reads the log, at any offset.
-    pub(super) fn on_read(&self) {
-        self.unread_bytes.set(0);
-    }
-    /// How much of `bytes_max` is worth keeping. A log that has grown by twice that without a read, as most followers do,
-    /// leaves the memory to other logs, and reuses its buffers while they are still in the processor's cache.
-    pub(super) fn useful_bytes(&self, bytes_max: usize) -> usize {
-        if self.unread_bytes.get() > 2 * bytes_max { bytes_max / 16 } else { bytes_max }
-    }
-    /// Drops the oldest flushed chunks until the tail takes at most `bytes_max`. The last chunk always stays, because
-    /// the next one needs its partial last block.
-    pub(super) fn evict(&mut self, flushed_end_offset: i64, bytes_max: usize) {
-        while self.bytes > bytes_max && self.chunks.len() > 1 {
-            let first = self.chunks.front().expect("there is more than one");
-            if first.end_offset > flushed_end_offset {
-                return;
-            }
-            self.bytes -= first.capacity();
-            self.chunks.pop_front();
-        }
-    }
-    /// Drops the chunks of the sealed segments below `end_offset`, which a compaction has replaced. They would serve
-    /// removed records, and keep the old files open.
-    pub(super) fn forget_below(&mut self, end_offset: i64) {
-        while let Some(first) = self.chunks.front().filter(|first| first.end_offset <= end_offset) {
-            self.bytes -= first.capacity();
-            self.chunks.pop_front();
-        }
-    }
-    /// Drops everything except the partial last block. The log must be flushed to its end.
-    pub(super) fn shrink(&mut self) {
-        let Some(mut last) = self.chunks.pop_back() else { return };
-        self.chunks = VecDeque::new();
-        let (end_position, shift) = (last.end_position(), last.used - last.used % BLOCK_BYTES);
-        if end_position.is_multiple_of(BLOCK_BYTES as u64) {
-            self.bytes = 0;
-            return;
-        }
-        if last.capacity() > BLOCK_BYTES {
-            let block = IoBuffer::padded(&last.memory.bytes()[shift..last.used]);
-            last = Chunk::partial(&last.file, block, end_position, last.end_offset);
-        }
-        self.bytes = last.capacity();
-        self.chunks.push_back(last);
-    }
-    /// Memory that the tail takes, in bytes.
-    pub(super) fn bytes(&self) -> usize {
-        self.bytes
-    }
-    /// The same as [`Tail::bytes`], but summed up from the chunks.
-    #[cfg(test)]
-    pub(super) fn counted_bytes(&self) -> usize {
-        self.chunks.iter().map(Chunk::capacity).sum()
     }
 
     /// The whole batches from the one containing `offset` (which must be in memory) up to `limit_end`, and the offset at

@@ -103,7 +103,7 @@ pub(crate) struct Mix {
     pub first_producer_epoch: i16,
     /// A budget so small that brokers forget producers between their transactions. All brokers share it.
     pub producer_bytes_max: Option<usize>,
-    /// Whether shards keep one file open, and as little of indexes and abort entries as they can.
+    /// Whether shards keep one file open, and as little of tails, indexes and abort entries as they can.
     pub has_tiny_log_limits: bool,
     /// A budget so small that fetches wait for one another.
     pub fetched_bytes_max: Option<usize>,

@@ -21,9 +21,12 @@ pub struct LogLimits {
     pub abort_bytes: usize,
     /// For blocks on their way to and from the store.
     pub tier_bytes: usize,
+    /// For the newest records, before any growth.
+    pub tail_bytes: usize,
 }
 
 impl LogLimits {
-    /// For tests: files are closed, indexes thinned and abort entries dropped at every chance.
-    pub const TINY: LogLimits = LogLimits { open_files: 1, index_bytes: 0, abort_bytes: 0, tier_bytes: 32 << 10 };
+    /// For tests: files are closed, indexes thinned and abort entries and tails dropped at every chance.
+    pub const TINY: LogLimits =
+        LogLimits { open_files: 1, index_bytes: 0, abort_bytes: 0, tier_bytes: 32 << 10, tail_bytes: 32 << 10 };
 }

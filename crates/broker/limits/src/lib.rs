@@ -219,7 +219,7 @@ pub const CATCH_UP_ACK_MAX: Duration = Duration::from_millis(20);
 /// Caches shrink to a quarter while less than this fraction (1/16) of the memory is free.
 pub const SHORT_OF_MEMORY_PART: u64 = 16;
 
-/// Per-shard memory budget for flushed records. Each log keeps its newest records in memory, up to 4 MiB.
+/// Per-shard memory budget for the newest records of all logs, before it grows into free memory.
 pub const TAIL_BYTES_PER_SHARD_MAX: usize = 64 << 20;
 
 /// Memory for the keys of one compaction: about three million keys.

@@ -149,6 +149,10 @@ metric_set! {
         request_memory_max: Gauge = "chronik_memory_limit_bytes{budget=\"requests\"}";
         /// The memory that blocks of logs may hold now, in bytes. It grows with demand. A full cache is normal.
         cache_memory_max: Gauge = "chronik_memory_limit_bytes{budget=\"read_cache\"}";
+        /// The memory that holds the newest records of all logs, in bytes.
+        tail_memory: Gauge = "chronik_memory_used_bytes{budget=\"tails\"}";
+        /// The memory that the newest records may hold now, in bytes. It grows with demand. A full budget is normal.
+        tail_memory_max: Gauge = "chronik_memory_limit_bytes{budget=\"tails\"}";
         /// The memory that requests other than Produce are charged while they are handled, in bytes.
         decoded_memory: Gauge = "chronik_memory_used_bytes{budget=\"decoded_requests\"}";
         /// Further requests with many entries wait when the budget holds this many bytes.
@@ -437,6 +441,11 @@ impl ShardMetrics {
     pub fn set_cache_memory(&self, bytes: usize, bytes_max: usize) {
         self.cache_memory.set_size(bytes);
         self.cache_memory_max.set_size(bytes_max);
+    }
+
+    pub fn set_tail_memory(&self, bytes: usize, bytes_max: usize) {
+        self.tail_memory.set_size(bytes);
+        self.tail_memory_max.set_size(bytes_max);
     }
 
     pub fn set_index_memory(&self, bytes: usize, bytes_max: usize) {

@@ -101,7 +101,7 @@ impl Replicas {
             produces: RefCell::default(),
             watches: RefCell::default(),
             subscriptions: Default::default(),
-            tails: RefCell::new(tails::Tails::new(cx.memory.tails)),
+            tails: RefCell::new(tails::Tails::new(log_memory.tail_bytes)),
             read_cache: ReadCache::new(cx.memory.read_cache),
             remote: Remote::new(cx.clone(), log_memory.tier_bytes),
             tier_commits: Outbox::default(),
@@ -135,8 +135,8 @@ impl Replicas {
 
     /// Takes a replica out of the table. The caller ends its role.
     pub(super) fn remove(&self, id: PartitionId) -> Option<LocalReplica> {
-        let replica = self.table_mut().remove(id)?;
-        self.tails.borrow_mut().forget(&replica);
+        let mut replica = self.table_mut().remove(id)?;
+        self.tails.borrow_mut().forget(&mut replica);
         self.on_list_changed();
         Some(replica)
     }
@@ -198,11 +198,6 @@ impl Replicas {
         self.tails.borrow_mut().count(replica);
     }
 
-    /// A log's flush cycle has ended.
-    pub(super) fn limit_tail(&self, replica: &mut LocalReplica) {
-        self.tails.borrow_mut().on_cycle(replica);
-    }
-
     /// A flush cycle has ended for all its logs.
     pub(super) fn limit_tails(&self, table: &mut Table) {
         self.tails.borrow_mut().keep_within_budget(table);
@@ -210,16 +205,18 @@ impl Replicas {
     }
 
     /// Shrinks the caches while the process is short of memory, and lets them grow again afterwards. Returns the growth
-    /// of the read cache, in bytes.
+    /// of the tails and the read cache, in bytes.
     pub(super) fn on_memory_left(&self, memory: MemoryLeft) -> usize {
         let is_short = memory.is_short();
+        let spare = |grown_bytes| memory.spare_bytes(grown_bytes, self.cx.shards);
+        let tails = &mut *self.tails.borrow_mut();
+        let taken = tails.budget.resize(spare(tails.budget.grown_bytes()), is_short);
+        tails.keep_within_budget(&mut self.table_mut());
         let bytes_max = self.read_cache_bytes() / if is_short { 4 } else { 1 };
-        self.read_cache.resize(bytes_max, memory.spare_bytes(self.read_cache.grown_bytes(), self.cx.shards));
-        self.tails.borrow_mut().shrink_if(is_short, &mut self.table_mut());
-        self.read_cache.grown_bytes()
+        self.read_cache.resize(bytes_max, spare(self.read_cache.grown_bytes()).saturating_sub_unsigned(taken));
+        tails.budget.grown_bytes() + self.read_cache.grown_bytes()
     }
 
-    #[cfg(test)]
     pub(super) fn tail_bytes(&self) -> usize {
         self.tails.borrow().bytes()
     }

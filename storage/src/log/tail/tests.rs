@@ -134,6 +134,20 @@ fn only_a_log_that_is_read_keeps_a_long_tail() {
 }
 
 #[test]
+fn a_tail_reaches_below_a_high_watermark_that_lags() {
+    let config = crate::log::LogConfig { tail_cache_bytes: 128 << 10, ..Default::default() };
+    let mut rig = crate::log::tests::rig::Rig::new(1, config);
+    for offset in 0..30 {
+        rig.append(&batch(1, 28_000, 5, 7)).expect("it is stored");
+        // One follower keeps up, and the other stalls.
+        rig.log().read_memory(offset, offset + 1, 1);
+        rig.flush();
+        rig.log().stamp_tail(0, offset.min(10));
+    }
+    assert_eq!([5, 9].map(|offset| rig.log().holds_in_memory(offset)), [false, true]);
+}
+
+#[test]
 fn a_batch_that_is_larger_than_a_write_is_written_alone() {
     let mut rig = Rig::new();
     [BLOCK_BYTES, 660 * BLOCK_BYTES, BLOCK_BYTES].into_iter().for_each(|bytes| rig.push(bytes));

@@ -63,7 +63,7 @@ pub(crate) struct Stored {
 }
 
 pub(crate) const ROOMY: LogLimits =
-    LogLimits { open_files: 100, index_bytes: 1 << 30, abort_bytes: 1 << 30, tier_bytes: 0 };
+    LogLimits { open_files: 100, index_bytes: 1 << 30, abort_bytes: 1 << 30, tier_bytes: 0, tail_bytes: 0 };
 pub(crate) const REUSE_MS: i64 = 60_000;
 const PARTITION: PartitionId = PartitionId { topic_id: TopicId(Uuid::nil()), partition: 0 };
 

@@ -273,7 +273,7 @@ impl Logs {
             replica.mark_dirty();
         }
         replica.update_metrics();
-        self.replicas.limit_tail(replica);
+        self.replicas.count_tail(replica);
         self.maintain_if_due(replica, effects);
     }
 }

@@ -4,6 +4,7 @@
 //! shard's share: the cache gives way to what the others use.
 //! *Not here*: how a log keeps within them (`storage::log::LogBudgets`).
 
+use limits::ShardMemory;
 use mesh::message::FetchError;
 use model::PartitionId;
 use model::log::LogLimits;
@@ -24,6 +25,7 @@ pub(crate) struct LogMemory {
     /// For logs that are being opened, or that load abort entries.
     pub(crate) recovery: Budget,
     pub(super) tier_bytes: usize,
+    pub(super) tail_bytes: usize,
     /// For all of these, and the read cache.
     bytes_max: usize,
 }
@@ -35,6 +37,7 @@ impl LogMemory {
         LogMemory {
             open_files: limits.open_files,
             tier_bytes: limits.tier_bytes,
+            tail_bytes: limits.tail_bytes,
             budgets: LogBudgets::new(limits),
             recovery: Budget::new((share / 16).min(limits::PARTITIONS_OPENING_MAX * OPENING_BYTES)),
             bytes_max: share / 8,
@@ -52,6 +55,7 @@ fn log_limits(share: usize, open_files_max: u64, shards: usize) -> LogLimits {
         index_bytes: share / 32,
         abort_bytes: share / 32,
         tier_bytes: (share / 16).min(TIER_BYTES_MAX),
+        tail_bytes: ShardMemory::new(share as u64, 1).tails,
     }
 }
 

@@ -99,6 +99,7 @@ impl Replicas {
     pub(crate) fn update_metrics(&self, round: usize) {
         let (metrics, cache, table) = (&self.cx.metrics, &self.read_cache, self.table());
         metrics.set_cache_memory(cache.bytes(), self.read_cache_bytes() + cache.grown_bytes());
+        metrics.set_tail_memory(self.tail_bytes(), self.tails.borrow().bytes_max());
         let (budgets, recovery) = (&self.log_memory.budgets, &self.log_memory.recovery);
         metrics.set_index_memory(budgets.indexes.bytes(), budgets.indexes.bytes_max());
         metrics.set_abort_memory(budgets.aborts.bytes(), budgets.aborts.bytes_max());

@@ -21,7 +21,7 @@ use replication::{AckError, Effects, Follower, Leader};
 use runtime::local::{Gate, Pass};
 use smallvec::SmallVec;
 use storage::checkpoints::Checkpoint;
-use storage::log::{Log, ReadDone, ReadError, ReadPlan};
+use storage::log::{Log, ReadDone, ReadError, ReadPlan, TailUsage};
 
 use super::readers::Readers;
 use super::steps::LeaderTiering;
@@ -41,8 +41,8 @@ pub(crate) struct LocalReplica {
     pub(crate) tier: Option<Arc<Tier>>,
     pub(crate) metrics: Arc<PartitionMetrics>,
     pub(crate) is_dirty: bool,
-    /// Size in bytes of the log's tail when it was last counted.
-    pub(super) tail_bytes: usize,
+    /// The log's tail when it was last counted.
+    pub(super) tail: TailUsage,
     /// Held by tasks that work on the log's files. The files are set aside only after these tasks have ended: otherwise
     /// the tasks might reach the files of a new topic with the same name.
     pub(crate) at_work: Gate,
@@ -150,7 +150,7 @@ impl LocalReplica {
             tier: None,
             metrics,
             is_dirty: false,
-            tail_bytes: 0,
+            tail: TailUsage::default(),
             at_work,
             proof: Proof::default(),
             handovers: Handovers::default(),

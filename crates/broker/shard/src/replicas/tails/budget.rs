@@ -1,0 +1,81 @@
+//! How much memory a shard's cached records may take. Pure.
+//!
+//! *Invariants*: pinned records never take all the room, because the budgets for requests and for the journal pay for
+//! them too. The budget grows only into free memory, and only if readers miss records that it has evicted.
+//! *Why* not a fixed part of a large machine: consumers that keep up gain nothing from it, while each append would go to
+//! cold memory outside the pool of huge pages.
+
+/// After this many calls of [`Budget::resize`] without a miss, each further one releases a part of the growth.
+const CALM_CALLS: usize = 60;
+const DECAY_PART: usize = 16;
+
+#[derive(Default)]
+pub(in crate::replicas) struct Budget {
+    base_bytes: usize,
+    grown_bytes: usize,
+    /// The machine is short of memory.
+    is_short: bool,
+    /// Since the last resize.
+    missed_bytes: usize,
+    /// What logs with readers have lost, as far as no growth has made up for it.
+    evicted_bytes: usize,
+    calm_calls: usize,
+}
+
+impl Budget {
+    pub(super) fn new(base_bytes: usize) -> Budget {
+        Budget { base_bytes, ..Budget::default() }
+    }
+
+    /// One quarter of the base is left for records that are on their way in or out, and are not counted.
+    pub(super) fn cached_bytes_max(&self, pinned_bytes: usize) -> usize {
+        let quarter = self.base_bytes / if self.is_short { 16 } else { 4 };
+        (3 * quarter).saturating_sub(pinned_bytes).max(quarter) + self.grown_bytes
+    }
+
+    pub(in crate::replicas) fn grown_bytes(&self) -> usize {
+        self.grown_bytes
+    }
+
+    pub(super) fn on_missed(&mut self, bytes: usize) {
+        self.missed_bytes += bytes;
+    }
+
+    pub(super) fn on_evicted(&mut self, bytes: usize) {
+        self.evicted_bytes = (self.evicted_bytes + bytes).min(self.base_bytes + self.grown_bytes);
+    }
+
+    /// Call this regularly. The budget may grow by `spare_bytes` or, if that is negative, must release that much of its
+    /// growth. Returns how much of the spare memory it has taken.
+    pub(in crate::replicas) fn resize(&mut self, spare_bytes: isize, is_short: bool) -> usize {
+        let before = self.grown_bytes;
+        let lacking = std::mem::take(&mut self.missed_bytes).min(self.evicted_bytes);
+        self.evicted_bytes -= lacking;
+        self.calm_calls = if lacking == 0 { self.calm_calls + 1 } else { 0 };
+        let unneeded = if self.calm_calls > CALM_CALLS { before.div_ceil(DECAY_PART) } else { 0 };
+        self.grown_bytes = (before + lacking - unneeded).min(before.saturating_add_signed(spare_bytes));
+        self.is_short = is_short;
+        self.grown_bytes.saturating_sub(before)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pinned_records_leave_a_quarter_to_cached_ones() {
+        assert_eq!([0, 20, 200].map(|pinned| Budget::new(64).cached_bytes_max(pinned)), [48, 28, 16]);
+    }
+
+    #[test]
+    fn growth_needs_evictions_misses_and_free_memory() {
+        let grown = |(evicted, missed, spare)| {
+            let mut budget = Budget::new(64);
+            budget.on_evicted(evicted);
+            budget.on_missed(missed);
+            budget.resize(spare, false)
+        };
+        assert_eq!([(9, 9, 99), (0, 9, 99), (9, 0, 99), (9, 9, 4), (9, 9, -4)].map(grown), [9, 0, 0, 4, 0]);
+    }
+}
