@@ -12,9 +12,8 @@ use std::sync::Arc;
 use futures_util::future::join_all;
 use mesh::Mesh;
 use mesh::message::{Core, ReplaceLost};
-use metadata::image::{Image, Partition};
+use metadata::image::{Image, Partition, ShardMap};
 use model::{PartitionId, ShardId};
-use shard::placement::ShardMap;
 use storage::data_dir::places::Places;
 
 use super::Directories;

@@ -33,9 +33,8 @@ use futures_util::future::join_all;
 use mesh::Mesh;
 use mesh::message::{Core, DirectoryMove, MoveError, PauseFollowing, Paused, ResumeFollowing};
 use metadata::controller::can_do_without;
-use metadata::image::{Image, Partition};
+use metadata::image::{Image, Partition, ShardMap};
 use model::{PartitionId, level};
-use shard::placement::ShardMap;
 use storage::data_dir::places::Places;
 use uuid::Uuid;
 

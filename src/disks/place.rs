@@ -12,10 +12,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use cluster::publish::Publication;
-use metadata::image::{Image, Topic};
+use metadata::image::{Image, ShardMap, Topic};
 use model::{PartitionId, level};
 use runtime::shortage;
-use shard::placement::ShardMap;
 use storage::data_dir::places::Places;
 use storage::disk::{DiskError, DiskErrorReason};
 use uuid::Uuid;

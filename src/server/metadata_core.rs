@@ -35,13 +35,12 @@ use mesh::message::{
 };
 use mesh::{Caller, Mesh, MeshEnds};
 use metadata::controller::BrokerRegistration;
-use metadata::image::{Endpoint, Image, PeerAddress};
+use metadata::image::{Endpoint, Image, PeerAddress, ShardMap};
 use metadata::request as metadata_request;
 use metrics::State;
 use model::{BrokerId, ShardId};
 use net::stream::Listener;
 use runtime::Rt;
-use shard::placement::ShardMap;
 use storage::data_dir::DataDir;
 use storage::data_dir::identity::Identity;
 use uuid::Uuid;

@@ -10,8 +10,8 @@ use cluster::node::Node;
 use cluster::quorum::Control;
 use mesh::Mesh;
 use mesh::message::{Core, Isolation, ListOffsets, ListOffsetsOutcome, ListOffsetsPart, OffsetQuery};
+use metadata::image::ShardMap;
 use model::{PartitionId, ShardId};
-use shard::placement::ShardMap;
 
 pub(super) fn serve(control: &Control, mesh: Mesh, node: Rc<Node>, map: ShardMap) {
     _ = control.questions.readable.set(Box::new(move |partitions| {

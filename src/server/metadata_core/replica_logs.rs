@@ -10,9 +10,9 @@ use cluster::quorum::Control;
 use mesh::Mesh;
 use mesh::message::Core;
 use metadata::controller::ReplicaLog;
+use metadata::image::ShardMap;
 use metadata::request::DescribeReplicas;
 use model::{LeaderEpoch, PartitionId, ShardId};
-use shard::placement::ShardMap;
 
 use crate::disks::Directories;
 

@@ -13,14 +13,13 @@ use limits::{ShardMemory, StoredMemory};
 use mesh::disk_status::DiskStatus;
 use mesh::message::{AwaitCurrent, Call, Core, MetadataRequest, ShardRequest, SharedImage};
 use mesh::{Mesh, ReplyFuture};
-use metadata::image::{Image, Topic};
+use metadata::image::{Image, ShardMap, Topic};
 use metadata::request::ControllerCall;
 use metrics::ShardMetrics;
 use model::{BrokerEpoch, BrokerId, PartitionId, ShardId, level};
 use runtime::Rt;
 
 use super::budgets::Budgets;
-use super::placement::ShardMap;
 use super::view::View;
 
 /// What a shard gets from the executor that runs it.

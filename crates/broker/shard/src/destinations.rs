@@ -10,14 +10,13 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use config::topic::TopicConfig;
-use metadata::image::Topic;
+use metadata::image::{ShardMap, Topic};
 use model::{PartitionId, ShardId, TopicId};
 use records::batch::ProducedLimits;
 use records::compression::Codec;
 
 use crate::Map;
 use crate::context::Context;
-use crate::placement::ShardMap;
 
 /// How a request names a topic.
 #[derive(Clone, Copy)]

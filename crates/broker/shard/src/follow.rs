@@ -25,12 +25,11 @@ use cluster::peer::supported::Supported;
 use cluster::peer::{Connection, Dialer};
 use config::broker::ReadPolicy;
 use futures_lite::future::or;
-use metadata::image::Image;
+use metadata::image::{Image, ShardMap};
 use model::{BrokerId, Monotonic, PartitionId};
 
 use super::context::Context;
 use super::logs::Logs;
-use super::placement::ShardMap;
 use super::replicas::{ReplicaState, Replicas};
 use super::streams::StreamToLeader;
 use super::streams::to_leader::StreamToLeaderKey;

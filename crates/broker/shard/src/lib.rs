@@ -38,7 +38,6 @@ mod log_dirs;
 mod logs;
 mod outbox;
 mod peer;
-pub mod placement;
 mod queues;
 mod reads;
 mod remote;

@@ -33,6 +33,8 @@ mod names;
 mod ordered_map;
 mod quotas;
 mod recover;
+mod shard_map;
+mod shard_shares;
 mod sites;
 mod snapshot;
 mod store;
@@ -50,6 +52,8 @@ use members::Members;
 pub use names::Listing;
 pub(crate) use ordered_map::OrderedMap;
 pub use quotas::Quotas;
+pub use shard_map::ShardMap;
+pub(crate) use shard_shares::{BrokerShards, ShardShares};
 pub use sites::{ACTIVE_SITE, PLACEMENT, Placement, SiteReplicas, site_of};
 pub use snapshot::ImageError;
 pub use store::KnownStore;
@@ -238,6 +242,7 @@ pub struct Image {
     leader_counts: Arc<BTreeMap<BrokerId, usize>>,
     replica_counts: Arc<BTreeMap<BrokerId, usize>>,
     shares: Arc<Shares>,
+    shard_shares: Arc<ShardShares>,
     /// The prefix of each topic's directories. Derived from `topics`, too.
     directories: OrderedMap<(Arc<str>, TopicId), ()>,
     /// The partitions with a reassignment in progress. Derived from `topics`, too.
@@ -276,6 +281,7 @@ impl Image {
             leader_counts: Arc::default(),
             replica_counts: Arc::default(),
             shares: Arc::default(),
+            shard_shares: Arc::default(),
             directories: OrderedMap::default(),
             moving: OrderedMap::default(),
         }

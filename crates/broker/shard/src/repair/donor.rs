@@ -8,14 +8,13 @@ use cluster::peer::call::{CallError, Client};
 use cluster::peer::excerpt::{ExcerptCalls, ExcerptRequest};
 use cluster::peer::hello::Purpose;
 use futures_lite::future::or;
-use metadata::image::{Broker, Image};
+use metadata::image::{Broker, Image, ShardMap};
 use model::{BrokerId, PartitionId};
 use storage::log::{Donor, Excerpt, Standing};
 use tier::TierError;
 
 use super::{POLL_INTERVAL, Repairs};
 use crate::peer;
-use crate::placement::ShardMap;
 
 pub(super) struct Source<'a> {
     repairs: &'a Repairs,

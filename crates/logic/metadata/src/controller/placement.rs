@@ -1,4 +1,4 @@
-//! Chooses the brokers of new partitions: round robin, or as the client assigned them.
+//! Chooses the brokers of new partitions: round robin, or as the client assigned them. `spread` chooses their shards.
 //!
 //! *Which core*: metadata. Pure.
 //! *Invariants*: the replicas of a partition are on different brokers, and in different racks as far as possible; the
@@ -12,6 +12,7 @@
 //! deletion), or if the broker that must lead next already has the most replicas.
 
 mod ring;
+mod spread;
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -20,24 +21,29 @@ use model::{BrokerId, TopicId, level};
 
 use super::names::COORDINATED;
 use crate::change::PartitionRecord;
-use crate::image::{Broker, Image, PLACEMENT, Placement, Shares, Topic};
+use crate::image::{Broker, Image, PLACEMENT, Placement, ShardShares, Shares, Topic};
 use ring::Ring;
+pub(super) use spread::Freedom;
+use spread::Spreader;
 
 pub(super) struct Placer {
     image: Image,
     /// Includes the partitions that this request has already placed.
     shares: Shares,
+    pub(super) shards: Spreader,
 }
 
 impl Placer {
     /// Places the topics of users.
     pub(super) fn new(image: &Image) -> Placer {
-        Placer { image: image.clone(), shares: image.shares().clone().with(coordinated(image), -1) }
+        let shards = Spreader::new(image.shard_shares().clone().with(coordinated(image), -1));
+        Placer { image: image.clone(), shares: image.shares().clone().with(coordinated(image), -1), shards }
     }
 
     /// Places the topics of coordinators.
     pub(super) fn for_coordinators(image: &Image) -> Placer {
-        Placer { image: image.clone(), shares: Shares::default().with(coordinated(image), 1) }
+        let shards = Spreader::new(ShardShares::new(image.brokers().values()).with(coordinated(image), 1));
+        Placer { image: image.clone(), shares: Shares::default().with(coordinated(image), 1), shards }
     }
 
     /// Places `count` partitions, from index `first` on, with `replication_factor` replicas each.

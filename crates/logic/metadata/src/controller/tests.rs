@@ -42,12 +42,16 @@ pub(crate) fn register_and_unfence(mut image: Image, brokers: i32) -> Image {
     image
 }
 
-fn after(image: &Image, changes: Vec<Change>) -> Image {
+pub(super) fn after(image: &Image, changes: Vec<Change>) -> Image {
     let apply = |image: Image, change: &Change| image.apply(image.version() + 1, change).unwrap().0;
     changes.iter().fold(image.clone(), apply)
 }
 
-fn beat(image: &Image, broker: i32, wants_to_leave: bool) -> Decision<Result<HeartbeatReply, IncarnationError>> {
+pub(super) fn beat(
+    image: &Image,
+    broker: i32,
+    wants_to_leave: bool,
+) -> Decision<Result<HeartbeatReply, IncarnationError>> {
     let broker = BrokerId(broker);
     let epoch = image.brokers().get(&broker).map_or(BrokerEpoch(0), |broker| broker.epoch);
     let beat = crate::request::Heartbeat { broker, epoch, wants_to_leave, applied: image.version() };

@@ -143,7 +143,9 @@ impl Image {
 
     fn create_partitions(&mut self, new: &NewPartitions, delta: &mut Delta) -> Result<(), String> {
         let added: Vec<Partition> = new.partitions.iter().map(Partition::from).collect();
-        self.count_partitions([], &added);
+        let ids =
+            new.partitions.iter().map(|it| PartitionId { topic_id: new.topic_id.into(), partition: it.partition });
+        self.count_partitions([], ids.zip(&added));
         self.change_topic(new.topic_id.into(), |topic| {
             if new.partitions.first().is_some_and(|first| first.partition != topic.partition_count()) {
                 return Err(format!("topic {} has {} partitions already", topic.name, topic.partition_count()));
@@ -174,13 +176,16 @@ impl Image {
                         return Err(format!("partition {id:?} goes from {before:?} to {after:?}"));
                     }
                     delta.partitions.insert(id);
-                    gone.push(before);
-                    come.push(after);
+                    gone.push((id, before));
+                    come.push((id, after));
                 }
                 Ok(())
             })?;
             if self.listed_topic(topic_id).is_some() {
-                self.count_partitions(gone.iter().map(|it| &**it), come.iter().map(|it| &**it));
+                self.count_partitions(
+                    gone.iter().map(|(id, it)| (*id, &**it)),
+                    come.iter().map(|(id, it)| (*id, &**it)),
+                );
             }
             of_topic.iter().for_each(|change| self.note_move(topic_id, &change.partition));
             Ok(())
@@ -210,14 +215,15 @@ impl Image {
     /// Updates the counts of partitions, leaders and replicas: subtracts those in `gone`, and adds those in `come`.
     pub(super) fn count_partitions<'a>(
         &mut self,
-        gone: impl IntoIterator<Item = &'a Partition>,
-        come: impl IntoIterator<Item = &'a Partition>,
+        gone: impl IntoIterator<Item = (PartitionId, &'a Partition)>,
+        come: impl IntoIterator<Item = (PartitionId, &'a Partition)>,
     ) {
         let (leaders, replicas) = (Arc::make_mut(&mut self.leader_counts), Arc::make_mut(&mut self.replica_counts));
-        for (partition, step) in come.into_iter().map(|it| (it, 1)).chain(gone.into_iter().map(|it| (it, -1))) {
+        for ((id, partition), step) in come.into_iter().map(|it| (it, 1)).chain(gone.into_iter().map(|it| (it, -1))) {
             let count = |count: &mut usize| *count = count.saturating_add_signed(step);
             count(&mut self.partition_count);
             Arc::make_mut(&mut self.shares).count(partition.target(), step);
+            Arc::make_mut(&mut self.shard_shares).count(id, partition, step);
             partition.leader.iter().for_each(|broker| count(leaders.entry(*broker).or_default()));
             partition.replicas.iter().for_each(|broker| count(replicas.entry(*broker).or_default()));
         }
@@ -288,6 +294,7 @@ impl Image {
             self.set_feature(&SetFeature { name: CREATED_FEATURE.to_owned(), level: register.created_level }, delta)?;
         }
         Arc::make_mut(&mut self.brokers).insert(broker.id, Arc::new(broker));
+        self.recount_shards();
         self.change_partitions(&register.partitions, delta)
     }
 

@@ -57,7 +57,7 @@ impl Image {
         match topic.deleted_at_ms {
             Some(at_ms) => _ = self.hidden.insert((at_ms, topic.id), ()),
             None => {
-                self.count_partitions([], topic.partitions.values().map(|partition| &**partition));
+                self.count_partitions([], topic.partitions_by_id());
                 self.name_topic(topic.name.clone(), topic.id)?;
             }
         }
@@ -81,7 +81,7 @@ impl Image {
         match topic.deleted_at_ms {
             Some(at_ms) => _ = self.hidden.remove(&(at_ms, id)),
             None => {
-                self.count_partitions(topic.partitions.values().map(|partition| &**partition), []);
+                self.count_partitions(topic.partitions_by_id(), []);
                 self.raise_epoch_floor(&topic);
                 self.names.remove(&TopicName(topic.name.clone()));
             }

@@ -4,6 +4,7 @@
 //! So it stays the same while the broker runs, wherever replicas move, and followers can compute it. Brokers with the
 //! same number of shards agree on it, so that a shard needs one stream to each of them. No shard number is on disk:
 //! a restart with another map moves no data.
+//! *Not here*: the choice of a topic's id, which decides the shard of its first partition (`controller::placement`).
 //! *Why* strides: a broker leads every B-th partition of a topic. If the partitions only went round S shards, and B and
 //! S had a common factor, those leaders would miss most shards. So the round skips a shard whenever leaders and shards
 //! begin to repeat together, after lcm(B, S) partitions:
@@ -14,11 +15,13 @@
 //! shard       0 1 2 3 4 5   1 2 3 4  5  0    2  3  4  5  0  1
 //! ```
 
-use metadata::image::{Broker, Image, Partition};
-use model::{BrokerId, PartitionId, ShardId};
+use model::{BrokerId, PartitionId, ShardId, TopicId};
+use uuid::Uuid;
+
+use super::{Broker, Image, Partition};
 
 /// Maps partitions to the shards of one broker.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ShardMap {
     shards: u64,
     /// See [`Broker::default_stride`].
@@ -26,7 +29,7 @@ pub struct ShardMap {
 }
 
 impl ShardMap {
-    pub(crate) fn of(broker: &Broker) -> ShardMap {
+    pub fn of(broker: &Broker) -> ShardMap {
         ShardMap { shards: broker.shards.into(), default_stride: broker.default_stride }
     }
 
@@ -41,10 +44,22 @@ impl ShardMap {
         self.with_stride(id, partition.map_or(0, |partition| partition.stride))
     }
 
-    fn with_stride(&self, id: PartitionId, stride: u32) -> ShardId {
-        let (high, low) = id.topic_id.0.as_u64_pair();
-        // Topic ids are random except for a few fixed bits: folding the halves spreads them well enough.
-        let first = (high ^ low.rotate_left(32)) % self.shards;
+    /// Ids that differ from `id` in a few random bits, beginning with `id` itself. With up to `shards` shards, each shard
+    /// is the first one of some of them.
+    pub(crate) fn variants(id: TopicId, shards: u16) -> impl Iterator<Item = TopicId> {
+        let (high, low) = id.0.as_u64_pair();
+        (0..u64::from(shards).next_power_of_two())
+            .map(move |bits| TopicId(Uuid::from_u64_pair(high, low ^ (bits << 32))))
+    }
+
+    /// The shard of a topic's partition 0.
+    pub(crate) fn first_shard(id: TopicId, shards: usize) -> usize {
+        let (high, low) = id.0.as_u64_pair();
+        ((high ^ low.rotate_left(32)) % shards as u64) as usize
+    }
+
+    pub(crate) fn with_stride(&self, id: PartitionId, stride: u32) -> ShardId {
+        let first = ShardMap::first_shard(id.topic_id, self.shards as usize) as u64;
         let index = u64::from(id.partition.unsigned_abs());
         let skipped = match u64::from(if stride > 0 { stride } else { self.default_stride }) {
             0 => 0,
@@ -65,10 +80,9 @@ fn least_common_multiple(a: u64, b: u64) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use model::TopicId;
 
     fn id(partition: u32) -> PartitionId {
-        let topic_id = TopicId(uuid::Uuid::from_u128(0x1234_5678_9abc_def0_0fed_cba9_8765_4321));
+        let topic_id = TopicId(Uuid::from_u128(0x1234_5678_9abc_def0_0fed_cba9_8765_4321));
         PartitionId { topic_id, partition: partition as i32 }
     }
 
