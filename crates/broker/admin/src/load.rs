@@ -8,6 +8,7 @@
 //! *Which core*: the admin thread. *Invariants*: a question waits for no shard, and changes nothing.
 
 mod counters;
+pub(crate) mod saturation;
 pub(crate) mod window;
 
 use std::sync::Arc;

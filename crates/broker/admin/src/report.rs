@@ -229,7 +229,7 @@ impl Reporter {
             groups_of: question.groups_of.clone(),
             ..Report::default()
         };
-        report.troubles = troubles::find(self.me, &report, metrics, lists);
+        report.troubles = troubles::find(self.me, &report, &self.window, metrics, lists);
         report.troubles.extend(lag::show::troubles(&self.watch));
         report
     }

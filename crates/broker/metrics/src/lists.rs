@@ -37,6 +37,11 @@ impl Lists {
         self.0.iter().flat_map(|shard| &shard.partitions)
     }
 
+    /// The replicas of each shard.
+    pub fn partitions_by_shard(&self) -> impl Iterator<Item = &[Arc<PartitionMetrics>]> {
+        self.0.iter().map(|shard| &shard.partitions[..])
+    }
+
     /// Each comes with the number of its shard.
     pub fn queues(&self) -> impl Iterator<Item = (usize, &QueueFigures)> {
         self.0.iter().enumerate().flat_map(|(number, shard)| shard.queues.iter().map(move |it| (number, it)))

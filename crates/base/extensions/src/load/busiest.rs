@@ -8,6 +8,8 @@ use std::ops::{AddAssign, Div};
 
 use serde::{Deserialize, Serialize};
 
+use crate::trouble::Trouble;
+
 /// A broker lists at most so many clients, topics and shards.
 pub const ROWS_MAX: usize = 500;
 
@@ -44,6 +46,8 @@ pub struct Busiest {
     pub other_clients: Usage,
     pub topics: Vec<TopicRates>,
     pub shards: Vec<ShardRates>,
+    /// At most one for each broker: a shard is saturated beside idle ones.
+    pub troubles: Vec<Trouble>,
 }
 
 /// The connections that count as one client.
@@ -114,6 +118,7 @@ impl Busiest {
             sum.seconds = sum.seconds.max(part.seconds);
             sum.other_clients += part.other_clients;
             sum.shards.extend(part.shards);
+            sum.troubles.extend(part.troubles);
             for more in part.clients {
                 *clients.entry(more.client).or_default() += more.usage;
             }

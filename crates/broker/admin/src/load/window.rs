@@ -8,11 +8,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use extensions::load::{Busiest, ClientRates, Selection, Shard, ShardRates, Times, TopicRates};
+use extensions::trouble::Trouble;
 use mesh::tally::{BrokerTally, ShardTally};
 use metrics::{Lists, Metrics};
 use model::BrokerId;
 
-use super::counters;
+use super::{counters, saturation};
 use crate::report::rates::{Amounts, Rates};
 
 const ROUNDS: usize = 5;
@@ -99,7 +100,8 @@ impl Window {
             clients: clients.collect(),
             other_clients: tally.others() / seconds,
             topics: self.topics(seconds),
-            shards: (0..self.latest.shards.len()).filter_map(|shard| self.shard(shard, now)).collect(),
+            shards: self.shards(now),
+            troubles: self.saturation(now).into_iter().collect(),
         };
         Some(all.select(selection))
     }
@@ -113,6 +115,16 @@ impl Window {
             rates.consumed_bytes += amounts.consumed_bytes as f64 / seconds;
         }
         topics.into_iter().map(|(name, rates)| TopicRates { topic: name.to_owned(), ..rates }).collect()
+    }
+
+    /// The trouble of a shard that is saturated beside idle ones.
+    pub(crate) fn saturation(&self, now: Instant) -> Option<Trouble> {
+        // The first rounds cover the broker's start, and too little time.
+        saturation::beside_idle(&self.shards(now), self.topics.shards()).filter(|_| self.rounds.len() == ROUNDS)
+    }
+
+    fn shards(&self, now: Instant) -> Vec<ShardRates> {
+        (0..self.latest.shards.len()).filter_map(|shard| self.shard(shard, now)).collect()
     }
 
     pub(crate) fn shard(&self, shard: usize, now: Instant) -> Option<ShardRates> {

@@ -24,6 +24,28 @@ impl Amounts {
             consumed_bytes: replica.counters.bytes_out.get(),
         }
     }
+
+    fn bytes(&self) -> u64 {
+        self.produced_bytes + self.consumed_bytes
+    }
+}
+
+/// The bytes that clients have produced to the partitions of one shard, and consumed from them.
+#[derive(Default)]
+pub(crate) struct ShardTraffic {
+    pub(crate) bytes: u64,
+    pub(crate) busiest: Option<Arc<PartitionMetrics>>,
+    pub(crate) busiest_bytes: u64,
+}
+
+impl ShardTraffic {
+    pub(crate) fn add(&mut self, replica: &Arc<PartitionMetrics>, bytes: u64) {
+        self.bytes += bytes;
+        if bytes > self.busiest_bytes {
+            self.busiest = Some(replica.clone());
+            self.busiest_bytes = bytes;
+        }
+    }
 }
 
 pub(crate) struct Rates {
@@ -32,23 +54,36 @@ pub(crate) struct Rates {
     replicas: HashMap<usize, (Arc<PartitionMetrics>, Amounts)>,
     /// The amounts between the last two samples.
     topics: HashMap<Arc<str>, Amounts>,
+    shards: Vec<ShardTraffic>,
     interval: Duration,
 }
 
 impl Rates {
     pub(crate) fn new(now: Instant) -> Rates {
-        Rates { taken: now, replicas: HashMap::default(), topics: HashMap::default(), interval: Duration::MAX }
+        Rates {
+            taken: now,
+            replicas: HashMap::default(),
+            topics: HashMap::default(),
+            shards: Vec::new(),
+            interval: Duration::MAX,
+        }
     }
 
     pub(crate) fn sample(&mut self, lists: &Lists, now: Instant) {
         self.interval = now - std::mem::replace(&mut self.taken, now);
         self.topics.clear();
         let mut known = std::mem::take(&mut self.replicas);
-        for replica in lists.partitions().filter(|replica| Amounts::of(replica) != Amounts::default()) {
-            let address = Arc::as_ptr(replica).addr();
-            let earlier = known.remove(&address).map_or_else(Amounts::default, |(_, amounts)| amounts);
-            let latest = self.count(replica, earlier);
-            self.replicas.insert(address, (replica.clone(), latest));
+        self.shards.clear();
+        for replicas in lists.partitions_by_shard() {
+            let mut traffic = ShardTraffic::default();
+            for replica in replicas.iter().filter(|replica| Amounts::of(replica) != Amounts::default()) {
+                let address = Arc::as_ptr(replica).addr();
+                let earlier = known.remove(&address).map_or_else(Amounts::default, |(_, amounts)| amounts);
+                let latest = self.count(replica, earlier);
+                traffic.add(replica, latest.bytes() - earlier.bytes());
+                self.replicas.insert(address, (replica.clone(), latest));
+            }
+            self.shards.push(traffic);
         }
         for (departed, earlier) in known.into_values() {
             self.count(&departed, earlier);
@@ -71,6 +106,11 @@ impl Rates {
     pub(super) fn of(&self, topic: &str) -> [f64; 2] {
         let Amounts { produced_bytes, consumed_bytes, .. } = self.topics.get(topic).copied().unwrap_or_default();
         [produced_bytes, consumed_bytes].map(|bytes| bytes as f64 / self.interval.as_secs_f64())
+    }
+
+    /// Between the last two samples, by the shard's number.
+    pub(crate) fn shards(&self) -> &[ShardTraffic] {
+        &self.shards
     }
 
     /// The topics that had traffic between the last two samples.

@@ -8,12 +8,12 @@ use runtime::Rt;
 
 use super::{Report, copies, tiers};
 use crate::history::Sample;
+use crate::load::saturation::BUSY_SHARE;
+use crate::load::window::Window;
 use crate::page::units::{self, count};
 
 /// A disk or a memory budget is nearly full from this share on.
 pub(crate) const FULL_SHARE: f64 = 0.9;
-/// A shard is saturated from this share of a processor on.
-const BUSY_SHARE: f64 = 0.9;
 /// The disk is slow if flush cycles take longer than this, on average over the last few samples.
 const SLOW_FLUSH_MS: f64 = 100.0;
 const RECENT_SAMPLES: usize = 5;
@@ -25,7 +25,13 @@ const TRANSACTION_AGE_SECONDS: i64 = 900;
 const EXPIRY_WARNING_SECONDS: i64 = 14 * 86_400;
 const EXPIRY_CRITICAL_SECONDS: i64 = 86_400;
 
-pub(super) fn find(BrokerId(me): BrokerId, report: &Report, metrics: &Metrics, lists: &Lists) -> Vec<Trouble> {
+pub(super) fn find(
+    BrokerId(me): BrokerId,
+    report: &Report,
+    window: &Window,
+    metrics: &Metrics,
+    lists: &Lists,
+) -> Vec<Trouble> {
     let mut found = Vec::new();
     let sum = |gauge: fn(&ShardMetrics) -> &Gauge| metrics.shards.iter().map(|it| gauge(it).get()).sum::<i64>();
     let stored: i64 = lists.partitions().map(|it| it.counters.size.get()).sum();
@@ -80,7 +86,9 @@ pub(super) fn find(BrokerId(me): BrokerId, report: &Report, metrics: &Metrics, l
         let what = format!("Broker {me} has set aside {} whose records may exist nowhere else", count(aside, "log"));
         found.push(Kind::SetAside.found(what));
     }
-    if let busy @ 1.. = report.shards.iter().filter(|shard| shard.busy >= BUSY_SHARE).count() {
+    if let Some(beside_idle) = window.saturation(crate::now()) {
+        found.push(beside_idle);
+    } else if let busy @ 1.. = report.shards.iter().filter(|shard| shard.busy >= BUSY_SHARE).count() {
         let what =
             format!("Broker {me} has no processor time left on {busy} of {}", count(report.shards.len(), "shard"));
         found.push(Kind::ShardSaturated.found(what));

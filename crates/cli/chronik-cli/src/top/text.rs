@@ -9,6 +9,8 @@ use crate::terminal::table;
 
 /// Names are not cut below this length. The last columns are cut instead.
 const NAME_CHARS_MIN: usize = 16;
+/// A screen shows one trouble for this many of its lines, so that the tables keep their room.
+const LINES_PER_TROUBLE: usize = 20;
 
 pub(super) fn all(load: &Load) -> String {
     with_width(load, usize::MAX)
@@ -17,6 +19,7 @@ pub(super) fn all(load: &Load) -> String {
 /// Drops the least busy rows until the text fits, with a free line for the cursor.
 pub(super) fn fitted(mut load: Load, order: Order, width: usize, height: usize) -> String {
     let mut text = String::new();
+    load.busiest.troubles.truncate(height / LINES_PER_TROUBLE);
     for rows in (1..=height).rev() {
         load.busiest = load.busiest.select(Selection { order, rows });
         text = with_width(&load, width - 1);
@@ -31,6 +34,7 @@ fn with_width(Load { brokers, missing, busiest }: &Load, width: usize) -> String
     let mut head =
         format!("{}, rates per second over the last {:.0} s\n", count(brokers.len(), "broker"), busiest.seconds);
     head.extend(missing.iter().map(|broker| printable(&broker.line()) + "\n"));
+    head.extend(busiest.troubles.iter().map(|it| format!("{}\n  {}\n", printable(&it.what), printable(&it.remedy))));
     let clients = narrowed(width, |name_chars| clients(busiest, name_chars));
     let topics = narrowed(width, |name_chars| topics(&busiest.topics, name_chars));
     [head, clients, topics, narrowed(width, |_| shards(&busiest.shards))].join("\n")
@@ -121,6 +125,7 @@ fn number(amount: f64) -> String {
 
 #[cfg(test)]
 mod tests {
+    use extensions::trouble::Kind;
     use serde_json::json;
 
     use super::*;
@@ -128,11 +133,15 @@ mod tests {
     #[test]
     fn a_small_screen_has_all_three_tables_and_names_cannot_steer_it() {
         let client = |n| json!({"client_id": format!("\x1b[2J\n{n:0>150}"), "address": "::1", "requests": n});
-        let lists = json!({"clients": Vec::from_iter((0..50).map(client)), "shards": vec![json!({}); 128]});
+        let mut lists = json!({"clients": Vec::from_iter((0..50).map(client)), "shards": vec![json!({}); 128]});
+        lists["troubles"] = json!(vec![Kind::ShardSaturated.found("saturated".into()); 30]);
         let load = Load { brokers: vec![1], missing: Vec::new(), busiest: serde_json::from_value(lists).unwrap() };
         let text = fitted(load, Order::Requests, 80, 24);
         assert!(text.lines().count() < 24 && text.lines().all(|line| line.chars().count() < 80), "{text}");
-        assert!(["…0000049", "(all others)", "TOPIC", "SHARD"].iter().all(|part| text.contains(part)), "{text}");
+        assert!(
+            ["…0000049", "(all others)", "TOPIC", "SHARD", "saturated"].iter().all(|part| text.contains(part)),
+            "{text}"
+        );
         assert!(!text.contains('\x1b'));
     }
 }
