@@ -76,6 +76,8 @@ pub struct ShardMemory {
     pub huge_pages: usize,
     pub producers: usize,
     pub fetch_sessions: usize,
+    /// New records on their way to consumers, and the fetch sessions that no client has asked for.
+    pub fetch_feeds: usize,
     pub produce_request_max: usize,
     pub control_request_max: usize,
     /// Maximum number of connections; each has some memory of its own.
@@ -142,6 +144,7 @@ const LARGE: ShardMemory = ShardMemory {
     huge_pages: TAIL_BYTES_PER_SHARD_MAX,
     producers: storage::producers::BYTES_MAX,
     fetch_sessions: SESSION_BYTES_PER_SHARD_MAX,
+    fetch_feeds: SESSION_BYTES_PER_SHARD_MAX,
     // Only `socket.request.max.bytes` limits the request size. A request that is larger than the budget for produce
     // requests takes the whole budget.
     produce_request_max: usize::MAX,
@@ -176,6 +179,7 @@ impl ShardMemory {
             read_buffers: LARGE.read_buffers.min(share / 32),
             unsent: LARGE.unsent.min(share / 16),
             fetch_sessions: LARGE.fetch_sessions.min(share / 32),
+            fetch_feeds: LARGE.fetch_feeds.min(share / 64),
             produce_request_max: if memory == LARGE { LARGE.produce_request_max } else { memory.produces },
             control_request_max: memory.control,
             connections: LARGE.connections.min(share / 8 / CONNECTION_BYTES),

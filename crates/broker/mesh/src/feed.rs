@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 
 use model::ShardId;
+use records::batch::HEADER_BYTES;
 use smallvec::SmallVec;
 
 use crate::message::{Fetched, Subscriber, SubscriptionId};
@@ -43,6 +44,7 @@ enum Post {
 pub struct FeedSender {
     pub subscriber: Subscriber,
     posts: queue::Sender<Post>,
+    credit_bytes: AtomicUsize,
     free_bytes: AtomicUsize,
     has_lacked_credit: AtomicBool,
     is_closed: AtomicBool,
@@ -82,7 +84,12 @@ impl FeedSender {
     }
 
     pub fn send(&self, shard: ShardId, report: Report) {
-        let weight = if report.ended.is_empty() { report.charged_bytes.max(1) } else { CREDIT_BYTES_MAX };
+        let runs_low = self.free_bytes.load(Relaxed) < self.credit_bytes.load(Relaxed) / 2;
+        if runs_low {
+            self.has_lacked_credit.store(true, Relaxed);
+        }
+        let bytes: usize = report.deliveries.iter().map(|(_, fetched)| fetched.bytes()).sum();
+        let weight = if runs_low || !report.ended.is_empty() { CREDIT_BYTES_MAX } else { bytes.max(1) };
         self.posts.send(Post::Report(shard, report), weight);
     }
 }
@@ -91,7 +98,6 @@ impl FeedSender {
 pub struct Feed {
     sender: Arc<FeedSender>,
     posts: queue::Receiver<Post>,
-    credit_bytes: usize,
     /// The shards whose announced reports have not arrived.
     announced: SmallVec<[ShardId; 4]>,
 }
@@ -102,11 +108,12 @@ impl Feed {
         let sender = FeedSender {
             subscriber,
             posts: sender,
+            credit_bytes: 0.into(),
             free_bytes: 0.into(),
             has_lacked_credit: true.into(),
             is_closed: false.into(),
         };
-        Feed { sender: Arc::new(sender), posts, credit_bytes: 0, announced: SmallVec::new() }
+        Feed { sender: Arc::new(sender), posts, announced: SmallVec::new() }
     }
 
     pub fn sender(&self) -> &Arc<FeedSender> {
@@ -118,19 +125,27 @@ impl Feed {
         self.sender.is_closed.store(true, Relaxed);
     }
 
-    /// If the credit has been too small, lets `raise` turn its size into a larger one, which the caller pays for.
-    pub fn raise_credit(&mut self, raise: impl FnOnce(usize) -> Option<usize>) {
-        if self.sender.has_lacked_credit.swap(false, Relaxed)
-            && let Some(bytes) = raise(self.credit_bytes)
-        {
-            self.sender.free_bytes.fetch_add(bytes - self.credit_bytes, Relaxed);
-            self.credit_bytes = bytes;
+    pub fn credit_bytes(&self) -> usize {
+        self.sender.credit_bytes.load(Relaxed)
+    }
+
+    /// Whether the credit has run low since the last call.
+    pub fn take_has_lacked_credit(&self) -> bool {
+        self.sender.has_lacked_credit.swap(false, Relaxed)
+    }
+
+    /// Does nothing if more than `bytes` are in use. The caller pays for the credit.
+    pub fn resize_credit(&self, bytes: usize) {
+        let resized = |free: usize| (free + bytes).checked_sub(self.credit_bytes());
+        if self.sender.free_bytes.fetch_update(Relaxed, Relaxed, resized).is_ok() {
+            self.sender.credit_bytes.store(bytes, Relaxed);
         }
     }
 
     /// Waits until `bytes` of records may have arrived, a subscription has ended, or half of the credit is used.
     pub async fn until_it_has(&self, bytes: usize) {
-        self.posts.until_it_weighs(bytes.min(self.credit_bytes / 2).max(1)).await;
+        // No batch is smaller than its header, so reports without records rarely end the wait.
+        self.posts.until_it_weighs(bytes.clamp(HEADER_BYTES, CREDIT_BYTES_MAX)).await;
     }
 
     /// Joins the reports of all changes so far, and calls `on_report` for each. The caller pays for the records from now on.
@@ -187,13 +202,27 @@ mod tests {
     #[test]
     fn the_credit_bounds_what_a_consumer_has_not_taken() {
         let mut feed = Feed::new(Subscriber(ShardId(0), 1));
-        feed.raise_credit(|_| Some(10_000));
+        feed.resize_credit(10_000);
         assert_eq!(
             [4_000, 4_000, 4_000, 0, 0].map(|bytes| delivers(feed.sender(), bytes)),
             [true, true, false, true, false]
         );
         assert_eq!(feed.take(|_| {}).now_or_never().unwrap().deliveries.len(), 3);
         assert!(delivers(feed.sender(), 9_000));
+        feed.resize_credit(5_000);
+        assert_eq!(feed.credit_bytes(), 10_000, "the records still take the memory");
+    }
+
+    #[test]
+    fn only_enough_records_or_a_low_credit_end_a_wait() {
+        let feed = Feed::new(Subscriber(ShardId(0), 1));
+        feed.resize_credit(10_000);
+        let ends_wait =
+            |sent, awaited| delivers(feed.sender(), sent) && feed.until_it_has(awaited).now_or_never().is_some();
+        assert!(!ends_wait(0, 1));
+        assert!(!ends_wait(100, 200));
+        assert!(ends_wait(100, 200));
+        assert!(ends_wait(4_000, 50_000));
     }
 
     #[test]

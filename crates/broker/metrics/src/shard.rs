@@ -173,6 +173,10 @@ metric_set! {
         session_memory: Gauge = "chronik_memory_used_bytes{budget=\"fetch_sessions\"}";
         /// New share sessions are declined at this many bytes, and new fetch sessions at 7/8 of it.
         session_memory_max: Gauge = "chronik_memory_limit_bytes{budget=\"fetch_sessions\"}";
+        /// New records on their way to consumers, and for fetch sessions that no client has asked for, in bytes.
+        feed_memory: Gauge = "chronik_memory_used_bytes{budget=\"fetch_feeds\"}";
+        /// At this many bytes, further consumers take more processor time.
+        feed_memory_max: Gauge = "chronik_memory_limit_bytes{budget=\"fetch_feeds\"}";
         /// The memory that the state of idempotent producers takes, in bytes.
         producer_memory: Gauge = "chronik_memory_used_bytes{budget=\"producers\"}";
         /// The maximum memory that the state of idempotent producers may take, in bytes.

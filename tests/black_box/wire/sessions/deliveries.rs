@@ -57,6 +57,11 @@ fn delivered_records_give_way_to_deletions_limits_and_seeks() {
     (0..2).for_each(|_| produce(&mut wire, 0));
     assert_eq!(wire.delete_records("t", &[1]), 0);
     assert_eq!(session.fetch(0), [(0, Error(OffsetOutOfRange.code()))]);
+    session.seek(0, 1);
+    session.next.min_bytes = 100_000;
+    session.send(LONG_MS);
+    assert_eq!(wire.delete_records("t", &[2]), 0);
+    assert_eq!(session.receive(), [(0, Error(OffsetOutOfRange.code()))]);
     session.forget(0);
 
     (0..3).for_each(|_| produce(&mut wire, 1));

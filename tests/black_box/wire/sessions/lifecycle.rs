@@ -13,6 +13,7 @@ use crate::support::session::{Session, total};
 use crate::support::wire::{FETCH_VERSION, Wire, long_poll};
 
 const USED: &str = "chronik_memory_used_bytes{budget=\"fetch_sessions\"";
+const FEEDS: &str = "chronik_memory_used_bytes{budget=\"fetch_feeds\"";
 const BUDGET: &str = "chronik_memory_limit_bytes{budget=\"fetch_sessions\"";
 
 /// The error code and the session id.
@@ -87,4 +88,10 @@ fn a_session_beyond_the_budget_is_declined_and_its_fetch_is_served() {
     await_sessions(&broker, 1);
     drop(first);
     await_sessions(&broker, 0);
+
+    let mut unnamed = broker.connect();
+    unnamed.ask(&long_poll("t", 0..5_000, 0), FETCH_VERSION);
+    assert!(total(&broker, FEEDS) > 0.0 && total(&broker, USED) == 0.0, "it displaces no named session");
+    drop(unnamed);
+    eventually(LIMIT, "the feeds are gone", || (total(&broker, FEEDS) == 0.0).then_some(()));
 }

@@ -2,7 +2,7 @@
 //!
 //! *Why* no session is evicted for a new one: each session ends with its connection. An ordinary consumer works without
 //! a session. A share consumer does not, so fetch sessions leave an eighth of the budget free. What no client
-//! has asked for leaves half of it.
+//! has asked for has a budget of its own, `fetch_feeds`, so that it displaces neither.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -15,6 +15,7 @@ pub(crate) struct FetchSessions(Rc<Budget>);
 struct Budget {
     shard: Rc<Shard>,
     used_bytes: Cell<usize>,
+    optional_bytes: Cell<usize>,
     last_number: Cell<u64>,
 }
 
@@ -36,7 +37,13 @@ pub(crate) struct SessionMemory {
 impl FetchSessions {
     pub(crate) fn new(shard: Rc<Shard>) -> FetchSessions {
         shard.cx.metrics.session_memory_max.set_size(shard.cx.memory.fetch_sessions);
-        FetchSessions(Rc::new(Budget { shard, used_bytes: Cell::new(0), last_number: Cell::new(0) }))
+        shard.cx.metrics.feed_memory_max.set_size(shard.cx.memory.fetch_feeds);
+        FetchSessions(Rc::new(Budget {
+            shard,
+            used_bytes: Cell::new(0),
+            optional_bytes: Cell::new(0),
+            last_number: Cell::new(0),
+        }))
     }
 
     /// `None`: the budget has no room.
@@ -49,7 +56,7 @@ impl FetchSessions {
 
     /// What is left for [`SessionKind::Optional`].
     pub(crate) fn spare_bytes(&self) -> usize {
-        self.bytes_max(SessionKind::Optional).saturating_sub(self.0.used_bytes.get())
+        self.bytes_max(SessionKind::Optional).saturating_sub(self.0.optional_bytes.get())
     }
 
     /// A number that this shard has not used before.
@@ -68,13 +75,18 @@ impl FetchSessions {
     }
 
     fn exchange(&self, kind: SessionKind, returned_bytes: usize, taken_bytes: usize) -> bool {
-        let used = self.0.used_bytes.get() - returned_bytes + taken_bytes;
+        let metrics = &self.0.shard.cx.metrics;
+        let (used_bytes, gauge) = match kind {
+            SessionKind::Fetch | SessionKind::Share => (&self.0.used_bytes, &metrics.session_memory),
+            SessionKind::Optional => (&self.0.optional_bytes, &metrics.feed_memory),
+        };
+        let used = used_bytes.get() - returned_bytes + taken_bytes;
         if used > self.bytes_max(kind) && taken_bytes > returned_bytes {
             self.on_declined(kind);
             return false;
         }
-        self.0.used_bytes.set(used);
-        self.0.shard.cx.metrics.session_memory.set_size(used);
+        used_bytes.set(used);
+        gauge.set_size(used);
         true
     }
 
@@ -83,7 +95,7 @@ impl FetchSessions {
         match kind {
             SessionKind::Share => max,
             SessionKind::Fetch => max - max / 8,
-            SessionKind::Optional => max / 2,
+            SessionKind::Optional => self.0.shard.cx.memory.fetch_feeds,
         }
     }
 

@@ -72,7 +72,8 @@ impl Following {
     pub(crate) fn on_confirmation(&self, session: u32, confirmation: Confirmation) {
         if let Some(readers) = self.readers.as_ref().filter(|_| session == self.follower.session()) {
             readers.confirmed.set(confirmation);
-            self.wake_readers();
+            // No subscription waits for this.
+            readers.waiting.borrow().iter().filter(|it| matches!(it, Waiter::Task(_))).for_each(Waiter::wake);
         }
     }
 

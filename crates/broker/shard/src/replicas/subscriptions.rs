@@ -40,6 +40,8 @@ struct Subscription {
     id: SubscriptionId,
     /// The read for the next delivery.
     part: FetchPart,
+    /// A deletion ends the subscription, because it may concern records that are on their way.
+    log_start_offset: i64,
     ticket: FetchTicket,
     on_follower: Option<Rc<Readers>>,
 }
@@ -125,7 +127,8 @@ impl Replicas {
                 let is_delivered = self.park(subscription, &changed, &session.reader)
                     && read(subscription.part, &session.reader, &changed.feed).is_some_and(|fetched| {
                         subscription.part.offset = fetched.next_offset;
-                        changed.feed.deliver(&mut report, subscription.id, fetched)
+                        fetched.log_start_offset == subscription.log_start_offset
+                            && changed.feed.deliver(&mut report, subscription.id, fetched)
                     });
                 if !is_delivered {
                     report.ended.push(subscription.id);
@@ -141,7 +144,8 @@ impl Replicas {
         let waiter = Waiter::Subscription(session.changed.clone(), id.slot);
         let ticket = FetchTicket(self.watches.borrow_mut().insert(waiter) as u64);
         let part = FetchPart { offset: fetched.next_offset, last_fetched_epoch: None, ..read };
-        let mut subscription = Subscription { id, part, ticket, on_follower: None };
+        let mut subscription =
+            Subscription { id, part, log_start_offset: fetched.log_start_offset, ticket, on_follower: None };
         if !self.park(&mut subscription, &session.changed, &session.reader) || !self.is_as_read(&part, fetched) {
             session.changed.add(id.slot);
         }

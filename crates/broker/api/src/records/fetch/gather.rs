@@ -4,8 +4,11 @@
 //! *Invariants*: records are read once, and kept while the fetch waits. Due partitions get their room before deliveries,
 //! and a delivery that does not fit makes its partition due, so no partition starves.
 
+use std::collections::BTreeSet;
+
 use futures_lite::future::or;
 use mesh::message::{Fetched, Slot, SubscriptionId};
+use model::PartitionId;
 
 use super::Terms;
 use super::draft::{Draft, Outcome};
@@ -22,6 +25,8 @@ pub(super) struct Gathering<'a> {
     pub(super) partitions: &'a mut Partitions,
     pub(super) subscriptions: &'a mut Subscriptions,
     pub(super) draft: Draft,
+    /// Under the policy `safe`: the replicas that are proven to be current, once they have been asked.
+    pub(super) proven: Option<BTreeSet<PartitionId>>,
 }
 
 pub(super) async fn gather(
@@ -34,7 +39,7 @@ pub(super) async fn gather(
         // Under this policy, a replica must also prove that it has nothing new.
         partitions.make_all_due();
     }
-    let mut gathering = Gathering { context, terms, partitions, subscriptions, draft: Draft::default() };
+    let mut gathering = Gathering { context, terms, partitions, subscriptions, draft: Draft::default(), proven: None };
     loop {
         gathering.take_available().await?;
         let Some(missing_bytes) = gathering.missing_bytes() else { break };
@@ -54,7 +59,7 @@ impl Gathering<'_> {
             self.discard_draft();
             self.partitions.make_all_due();
         }
-        self.subscriptions.raise_credit();
+        self.subscriptions.adjust_credit();
         self.read_due().await?;
         self.take_reports().await;
         self.read_due().await

@@ -88,7 +88,7 @@ impl Size {
 
     /// The session's total memory, on the connection's shard and on the shards of its partitions.
     pub(super) fn bytes(self, shards: usize) -> usize {
-        let of_shards = (2 + shards.min(self.partitions)) * limits::SESSION_SHARD_BYTES;
+        let of_shards = (1 + shards.min(self.partitions)) * limits::SESSION_SHARD_BYTES;
         of_shards + self.partitions * limits::SESSION_ENTRY_BYTES + self.topic_bytes
     }
 }

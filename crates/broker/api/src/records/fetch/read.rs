@@ -77,10 +77,13 @@ impl Gathering<'_> {
             }
         }
         self.subscriptions.cancel(self.partitions.take_abandoned());
-        if self.terms.is_safe {
-            let ids = targets.iter().map(|it| (it.part.partition, it.part.partition)).collect();
-            let proven = broker.ask_each(ids, ConfirmReads).await?;
-            targets.iter_mut().zip(proven).for_each(|(target, is_proven)| target.part.is_in_doubt = !is_proven);
+        if self.terms.is_safe && self.proven.is_none() {
+            let ids = targets.iter().map(|target| target.part.partition);
+            let answers = broker.ask_each(ids.clone().map(|id| (id, id)).collect(), ConfirmReads).await?;
+            self.proven = Some(ids.zip(answers).filter_map(|(id, is_proven)| is_proven.then_some(id)).collect());
+        }
+        if let Some(proven) = &self.proven {
+            targets.iter_mut().for_each(|Target { part, .. }| part.is_in_doubt = !proven.contains(&part.partition));
         }
         Ok(targets)
     }

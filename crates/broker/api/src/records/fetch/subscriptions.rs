@@ -4,10 +4,11 @@
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
+use std::time::Duration;
 
 use mesh::feed::{CREDIT_BYTES_MAX, Feed};
 use mesh::message::{Reader, Slot, Subscribe, Subscriber, Unsubscribe};
-use model::ShardId;
+use model::{Monotonic, ShardId};
 use smallvec::SmallVec;
 
 use crate::broker::{Broker, SessionKind, SessionMemory};
@@ -15,11 +16,13 @@ use crate::broker::{Broker, SessionKind, SessionMemory};
 const CREDIT_BYTES_MIN: usize = 16 << 10;
 /// One feed takes at most this fraction of the spare memory, so that later consumers get a credit too.
 const CREDIT_FRACTION: usize = 16;
+const CREDIT_KEPT_FOR: Duration = Duration::from_secs(10);
 
 pub(super) struct Subscriptions {
     broker: Rc<Broker>,
     pub(super) feed: Feed,
     credit: Option<SessionMemory>,
+    credit_kept_until: Monotonic,
     shards: BTreeSet<ShardId>,
     last_read_number: u64,
     /// The reader, and the version of the metadata, for which the subscriptions hold.
@@ -30,7 +33,15 @@ impl Subscriptions {
     pub(super) fn new(broker: Rc<Broker>) -> Subscriptions {
         let feed = Feed::new(Subscriber(broker.shard.cx.id, broker.fetch_sessions.next_number()));
         let credit = broker.fetch_sessions.admit(SessionKind::Optional, 0);
-        Subscriptions { broker, feed, credit, shards: BTreeSet::new(), last_read_number: 0, made_for: None }
+        Subscriptions {
+            credit_kept_until: broker.rt.now(),
+            broker,
+            feed,
+            credit,
+            shards: BTreeSet::new(),
+            last_read_number: 0,
+            made_for: None,
+        }
     }
 
     /// Whether the reader or the metadata has changed, which may concern ACLs, topics or the nearest replica.
@@ -47,13 +58,24 @@ impl Subscriptions {
         self.broker.shard.cx.view.borrow_image().version_without_tiers()
     }
 
-    /// Doubles a credit that has been too small, if memory is spare. Without credit, each change costs a read.
-    pub(super) fn raise_credit(&mut self) {
-        self.feed.raise_credit(|bytes| {
+    /// Doubles a credit that runs low, and halves one that has not done so for a while. Without credit, each change
+    /// costs a read.
+    pub(super) fn adjust_credit(&mut self) {
+        let Some(memory) = &mut self.credit else { return };
+        let now = self.broker.rt.now();
+        let bytes = self.feed.credit_bytes();
+        if self.feed.take_has_lacked_credit() {
             let doubled = (2 * bytes).clamp(CREDIT_BYTES_MIN, CREDIT_BYTES_MAX);
-            let is_fair = doubled <= self.broker.fetch_sessions.spare_bytes() / CREDIT_FRACTION;
-            (is_fair && self.credit.as_mut()?.resize(doubled)).then_some(doubled)
-        });
+            if doubled <= self.broker.fetch_sessions.spare_bytes() / CREDIT_FRACTION && memory.resize(doubled) {
+                self.feed.resize_credit(doubled);
+            }
+        } else if now >= self.credit_kept_until {
+            self.feed.resize_credit(if bytes > CREDIT_BYTES_MIN { bytes / 2 } else { 0 });
+            memory.resize(self.feed.credit_bytes());
+        } else {
+            return;
+        }
+        self.credit_kept_until = now.after(CREDIT_KEPT_FOR);
     }
 
     /// What goes with a read of these slots.
