@@ -117,7 +117,7 @@ pub enum MaintenanceError {
 }
 
 impl MaintenancePlan {
-    /// Whether the step saves the log's state. That frees no space, and no append waits for it.
+    /// Whether the step saves the log's state. No append waits for that, but a deletion may.
     pub fn is_save(&self) -> bool {
         matches!(self.step, Step::Save(_))
     }
@@ -235,7 +235,7 @@ impl Log {
         self.has_chores = !closed.all(|segment| segment.has_files)
             || self.active().file.place.get() == FileState::Prepared
             || !self.compacted.is_stored()
-            || self.why_delete_oldest().is_some();
+            || self.awaits_deletion();
         None
     }
 

@@ -195,6 +195,10 @@ impl Log {
             self.move_log_start(next_base_offset);
         }
     }
+    /// Is a segment due for deletion? It stays until the log has saved a state beyond its end.
+    pub fn awaits_deletion(&self) -> bool {
+        self.why_delete_oldest().is_some()
+    }
     /// Why the oldest segment must be deleted; `None`: it stays.
     pub(super) fn why_delete_oldest(&self) -> Option<DeleteReason> {
         let (oldest, end_offset) = (&self.segments[0], self.segments.get(1)?.base_offset);

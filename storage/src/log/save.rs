@@ -154,7 +154,7 @@ impl Log {
         }
         let earned =
             self.saved.bytes_since / RECORD_BYTES_PER_SNAPSHOT_BYTE + passed_ms.unsigned_abs() * SNAPSHOT_BYTES_PER_MS;
-        earned >= self.producers.snapshot_bytes_min() as u64 || self.why_delete_oldest().is_some()
+        earned >= self.producers.snapshot_bytes_min() as u64 || self.awaits_deletion()
     }
 
     fn take_state(&self, now: Moment) -> Taken {

@@ -89,14 +89,16 @@ impl Logs {
     }
 
     /// Returns an admitted claim. A log that is being closed or truncated skips the queue, because a change of leaders may
-    /// wait for its step.
+    /// wait for its step. So does a log that must delete a segment, because the disk may be filling up.
     async fn await_turn(&self, id: PartitionId, claim: Claim) -> Claim {
         let admitted = async {
             claim.admitted().await;
             claim
         };
+        let may_wait =
+            |replica: &LocalReplica| !replica.log.awaits_deletion() && !self.replicas.states.is_truncating(id);
         let urgent = async {
-            while self.replicas.table().get(id).is_some() && !self.replicas.states.is_truncating(id) {
+            while self.replicas.table().get(id).is_some_and(may_wait) {
                 self.cx.rt.sleep(URGENCY_CHECK_INTERVAL).await;
             }
             Claim::default()
@@ -120,12 +122,14 @@ impl Logs {
     }
 
     /// Waits until a log that takes no more records has them all in its own files, because it is about to be set aside and
-    /// the journal is not replayed there. Gives up on a disk that does not take them.
+    /// the journal is not replayed there. Gives up on a disk that does not take them. A stop does not end the wait: the
+    /// log then stays open, and keeps the journal for the next start.
     pub(crate) async fn complete_files(&self, id: PartitionId) {
         let until = self.cx.rt.now().after(COMPLETION_WAIT);
         // Records that lack space, and are not in the journal, were never acknowledged by this replica.
         let is_awaited = |log: &Log| if log.shortage().is_some() { log.is_owed(None) } else { !log.is_flushed() };
-        while self.runs_with(id, |log| is_awaited(log) && log.is_offline().is_none()) {
+        let is_incomplete = |replica: &LocalReplica| is_awaited(&replica.log) && replica.log.is_offline().is_none();
+        while self.replicas.table().get(id).is_some_and(is_incomplete) {
             if self.cx.rt.now() >= until {
                 return tracing::warn!("{}: its newest records cannot be written to its files", self.cx.name_of(id));
             }

@@ -188,3 +188,18 @@ fn a_consumer_of_a_backlog_waits_for_the_budget_and_an_urgent_read_overtakes_it(
     rig.pass(100 * MS);
     assert!(has_read.get());
 }
+
+#[test]
+fn a_save_skips_the_budget_once_a_deletion_waits_for_it() {
+    let rig = Rig::empty(1);
+    rig.create_topic(1, 1, 1 << 20);
+    let dir = rig.shard.dirs.all()[0].clone();
+    let _busy = dir.drive.claim(Lane::Upkeep, 1 << 40);
+    (0..3).for_each(|_| rig.produce(0, 500_000));
+    rig.pass(200 * MS);
+    assert_eq!(rig.shard.replicas.table().get(id(0)).unwrap().log.recovery_point(), 0);
+    rig.shard.replicas.table_mut().get_mut(id(0)).unwrap().log.trim_for_space(2);
+    rig.pass(200 * MS);
+    let oldest = dir.data_dir().partition_path("topic", 0).join("00000000000000000000.log");
+    assert_eq!(rig.run(async move { dir.disk.exists(&oldest).await }), Ok(false));
+}

@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use metadata::change::{Action, ChangePartitions, PartitionChange, PartitionRecord};
 use model::Id;
+use runtime::local::OneshotReceiver;
+use storage::drive::Lane;
 use storage::journal::Contents;
 
 use super::rig::{Rig, id};
@@ -26,6 +28,10 @@ fn owed(rig: &Rig) -> i32 {
 }
 
 fn move_first_partition(rig: &Rig, broker: i32) {
+    rig.run(begin_move(rig, broker)).expect("it is not given up");
+}
+
+fn begin_move(rig: &Rig, broker: i32) -> OneshotReceiver<()> {
     let before = PartitionRecord::of(0, rig.shard.cx.image().partition(id(0)).expect("it exists"));
     let partition = PartitionRecord {
         replicas: vec![broker],
@@ -36,8 +42,7 @@ fn move_first_partition(rig: &Rig, broker: i32) {
         ..before
     };
     let partitions = vec![PartitionChange { topic_id: Id { high: 1, low: 1 }, partition }];
-    let changed = rig.change(Action::ChangePartitions(ChangePartitions { partitions, ..Default::default() }));
-    rig.run(changed).expect("it is not given up");
+    rig.change(Action::ChangePartitions(ChangePartitions { partitions, ..Default::default() }))
 }
 
 #[test]
@@ -65,4 +70,32 @@ fn the_journal_is_emptied_when_a_replica_returns_and_not_when_it_leaves() {
     for (path, bytes) in rig.disk.durable_files_trimmed(Path::new("/data/journal")) {
         assert_eq!(Contents::of(&path, bytes).pieces().count(), 0);
     }
+}
+
+#[test]
+fn logs_gather_records_again_once_the_journal_is_emptied() {
+    let rig = journalled_rig();
+    let produce = || (1..LOGS).for_each(|partition| rig.produce(partition, 100));
+    move_first_partition(&rig, 2);
+    let busy = rig.shard.dirs.all()[0].drive.claim(Lane::WriteBack, 1 << 40);
+    let returned = begin_move(&rig, 1);
+    rig.pass(Duration::from_millis(10));
+    // These records go to the logs' own files, which frees the journal while a group still waits for the budget.
+    produce();
+    rig.run(returned).expect("it is not given up");
+    produce();
+    drop(busy);
+    rig.pass(Duration::from_millis(200));
+    assert!(owed(&rig) > 0);
+}
+
+#[test]
+fn a_stop_lets_no_log_be_set_aside_without_its_newest_records() {
+    let rig = journalled_rig();
+    let shard = rig.shard.clone();
+    rig.run(async move {
+        shard.cx.begin_stop();
+        shard.logs.complete_files(id(0)).await;
+        assert!(shard.replicas.table().get(id(0)).unwrap().log.is_flushed());
+    });
 }

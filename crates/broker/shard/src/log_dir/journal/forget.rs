@@ -65,15 +65,20 @@ impl LogDir {
                 None => return Err(NotOpened::Failed("its shard's journal must be kept until the next start".into())),
             }
             if self.cx.rt.now() >= until && self.stays_full() {
-                self.journal.borrow_mut().is_closed = false;
+                self.reopen_journal();
                 return Err(NotOpened::NoSpace);
             }
             self.next_write_back().await;
         }
         self.clear_journal().await;
-        self.journal.borrow_mut().is_closed = false;
+        self.reopen_journal();
         drop(one_at_a_time);
         self.works()
+    }
+
+    fn reopen_journal(&self) {
+        self.journal.borrow_mut().is_closed = false;
+        self.planner.borrow_mut().write_backs.stop_asking_all();
     }
 
     /// Also returns after a while, because the last log that needed the journal may be closed without writing back.

@@ -63,6 +63,11 @@ impl WriteBacks {
         self.are_all_asked = true;
     }
 
+    /// Ends [`WriteBacks::ask_all`]. Once the journal takes entries again, some log may always lack records.
+    pub(crate) fn stop_asking_all(&mut self) {
+        self.are_all_asked = false;
+    }
+
     /// Makes all quiet logs due. Returns whether any has yet to join a group.
     pub(crate) fn ask_quiet(&mut self) -> bool {
         self.quiet.due.append(&mut self.quiet.waiting);
