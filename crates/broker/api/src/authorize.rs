@@ -248,6 +248,11 @@ impl<'a> Access<'a> {
         !self.0.broker.security.watches_requests() || self.sees(Operation::Read, group(id))
     }
 
+    /// Decides again for a Metadata request, whose topic may have been deleted since its rule has seen it.
+    pub(super) fn may_create(self, name: &str) -> bool {
+        [THE_CLUSTER, topic(name)].into_iter().any(|resource| self.sees(Operation::Create, resource))
+    }
+
     /// Whether the client may import into any topic that it may write to.
     pub(super) fn may_import(self) -> bool {
         !self.0.broker.security.watches_requests() || self.sees(IMPORTING, THE_CLUSTER)

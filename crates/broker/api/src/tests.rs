@@ -83,6 +83,14 @@ fn a_metadata_request_creates_a_missing_topic_before_it_is_answered() {
     assert_eq!(rig.controller.asked.get(), 1);
 }
 
+/// The rule passes a topic that exists, and the topic may be deleted during a pause.
+#[test]
+fn the_handler_of_metadata_creates_no_topic_without_the_right() {
+    let rig = Rig::denying_all();
+    assert_eq!(rig.metadata(&["deleted"], true).0, [UNKNOWN_TOPIC]);
+    assert_eq!(rig.controller.asked.get(), 0);
+}
+
 /// Any other error code makes librdkafka drop messages, and a delay would hold up the produce responses queued behind
 /// this response.
 #[test]

@@ -50,6 +50,17 @@ pub(super) struct Controller {
 impl Rig {
     /// A broker without topics.
     pub(super) fn new() -> Rig {
+        Rig::with_security_of(&config())
+    }
+
+    /// As [`Rig::new`], with an authorizer that has no ACLs.
+    pub(super) fn denying_all() -> Rig {
+        let mut secured = config();
+        secured.security.has_authorizer = true;
+        Rig::with_security_of(&secured)
+    }
+
+    fn with_security_of(secured: &config::Config) -> Rig {
         let runtime = SimRuntime::new(1);
         let (_, metadata_rt) = runtime.new_executor("metadata");
         let (_, rt) = runtime.new_executor("shard");
@@ -87,7 +98,7 @@ impl Rig {
         let broker = Rc::new(Broker {
             fetch_sessions: FetchSessions::new(shard.clone()),
             batch_checks: BatchChecks::new(true),
-            security: security::Security::start(&config, &Arc::default(), [0; 32]).expect("there are no files"),
+            security: security::Security::start(secured, &Arc::default(), [0; 32]).expect("there are no files"),
             admin: Default::default(),
             login_lines: limits::client_lines(),
             closing_lines: limits::client_lines(),

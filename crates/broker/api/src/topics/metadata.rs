@@ -41,7 +41,7 @@ pub(crate) async fn run(context: &RequestContext, request: MetadataRequest) -> R
     if let Some(topics) = &mut wanted {
         drop_repetitions(topics, pauses).await;
         for topic in topics.iter().filter(|_| may_create) {
-            missing.extend(name_to_create(&broker.image(), topic));
+            missing.extend(name_to_create(&broker.image(), topic).filter(|name| context.access().may_create(name)));
             pauses.count().await;
         }
     }
