@@ -14,25 +14,28 @@ pub(crate) const BUSY_SHARE: f64 = 0.9;
 const IDLE_SHARE: f64 = 0.3;
 /// A partition with this share of a shard's bytes would nearly saturate any other shard too.
 const DOMINANT_SHARE: f64 = 0.7;
+/// Fewer bytes between two samples saturate no shard, even in the smallest batches.
+const SATURATING_BYTES_MIN: u64 = 100_000;
 
 const ONE_PARTITION: &str = "A partition uses only one shard. Give the topic more partitions, use keys with less skew, \
     or let its producers batch more.";
 const SEVERAL_PARTITIONS: &str = "Several busy partitions share this shard. Give their topics more partitions, or let \
     another broker lead one of them.";
-const OTHER_WORK: &str = "The shard's partitions have no more traffic than others, so its connections or follower replicas \
-    are the likely cause. Find the client with `chronik top --sort requests`, and let it batch more or use more connections.";
+const OTHER_WORK: &str = "The shard's partitions have too little traffic to explain this, so its connections or \
+    follower replicas are the likely cause. Find the client with `chronik top --sort requests`, and let it batch more \
+    or use more connections.";
 
 /// Both lists have all shards of one broker.
 pub(super) fn beside_idle(shards: &[ShardRates], traffic: &[ShardTraffic]) -> Option<Trouble> {
     let saturated = shards.iter().filter(|it| it.working >= BUSY_SHARE);
     let ShardRates { broker, shard, .. } = saturated.clone().max_by(|a, b| a.working.total_cmp(&b.working))?;
-    let idle = shards.iter().filter(|it| it.working + it.waiting.unwrap_or(0.0) < IDLE_SHARE).count();
-    if idle == 0 {
-        return None;
-    }
+    let idle = shards.iter().filter(|it| it.working + it.waiting.unwrap_or(0.0) < IDLE_SHARE);
+    let idle_bytes: u64 = idle.clone().filter_map(|it| traffic.get(it.shard)).map(|it| it.bytes).sum();
+    let idle = idle.count();
+    let mean_idle_bytes = idle_bytes.checked_div(idle as u64)?;
     let own = traffic.get(*shard)?;
-    let mean_bytes = traffic.iter().map(|it| it.bytes).sum::<u64>() / traffic.len() as u64;
-    let (detail, remedy) = match own.busiest.as_ref().filter(|_| own.bytes > mean_bytes + mean_bytes / 4) {
+    let is_due_to_traffic = own.bytes > SATURATING_BYTES_MIN.max(2 * mean_idle_bytes);
+    let (detail, remedy) = match own.busiest.as_ref().filter(|_| is_due_to_traffic) {
         None => (String::new(), OTHER_WORK),
         Some(busiest) => {
             let share = own.busiest_bytes as f64 / own.bytes as f64;
@@ -54,13 +57,14 @@ mod tests {
 
     use super::*;
 
-    /// Each shard has its load, and the bytes of its partitions.
-    fn found(shards: [(f64, &[u64]); 2]) -> Option<Trouble> {
-        let rates = [0, 1].map(|shard| ShardRates { shard, working: shards[shard].0, ..ShardRates::default() });
+    /// Each shard has its load, and the traffic of its partitions in units of 64 KiB.
+    fn found<const N: usize>(shards: [(f64, &[u64]); N]) -> Option<Trouble> {
+        let rates: [_; N] =
+            std::array::from_fn(|shard| ShardRates { shard, working: shards[shard].0, ..ShardRates::default() });
         let traffic = shards.map(|(_, partitions)| {
             let mut traffic = ShardTraffic::default();
-            for (index, bytes) in (0..).zip(partitions) {
-                traffic.add(&Arc::new(PartitionMetrics::new("t".into(), index)), *bytes);
+            for (index, units) in (0..).zip(partitions) {
+                traffic.add(&Arc::new(PartitionMetrics::new("t".into(), index)), *units << 16);
             }
             traffic
         });
@@ -73,6 +77,18 @@ mod tests {
         assert!(beside_one(&[10, 90]).what.contains("shard 1, where t-1 has 90"));
         let remedies = [&[10, 90][..], &[50, 50], &[11], &[]].map(|partitions| beside_one(partitions).remedy);
         assert_eq!(remedies, [ONE_PARTITION, SEVERAL_PARTITIONS, OTHER_WORK, OTHER_WORK]);
+    }
+
+    #[test]
+    fn other_saturated_shards_do_not_excuse_a_partition() {
+        let mut shards = [(0.95, &[90_u64][..]); 16];
+        shards[0] = (0.0, &[]);
+        assert_eq!(found(shards).unwrap().remedy, ONE_PARTITION);
+    }
+
+    #[test]
+    fn a_trickle_of_records_is_not_blamed() {
+        assert_eq!(found([(0.0, &[]), (0.95, &[1])]).unwrap().remedy, OTHER_WORK);
     }
 
     #[test]
