@@ -1,4 +1,4 @@
-//! Finds the newest bytes of a log, which only the journals have unless the broker was stopped cleanly.
+//! Finds the newest bytes of a log, which only the journals may have.
 //!
 //! Invariants: as in the broker's replay, they belong only to the log's last segment, and only while that is not sealed.
 

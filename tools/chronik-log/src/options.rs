@@ -11,8 +11,8 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 /// may follow the last batch: space that was prepared for writing. Each command takes directories and single segment
 /// files.
 ///
-/// Use it on a stopped broker or on a copy: a batch that a running broker is still writing looks damaged. Unless
-/// the broker was stopped cleanly, the newest records may be only in its journals. The tool reads those too, so copy
+/// Use it on a stopped broker or on a copy: a batch that a running broker is still writing looks damaged. Even
+/// after a stop, the newest records may be only in the broker's journals. The tool reads those too, so copy
 /// the whole data directory, and not only a partition.
 #[derive(Debug, Parser)]
 #[command(name = "chronik-log", version = program::version::text(), after_help = EXAMPLES)]
