@@ -34,10 +34,22 @@ fn with_width(Load { brokers, missing, busiest }: &Load, width: usize) -> String
     let mut head =
         format!("{}, rates per second over the last {:.0} s\n", count(brokers.len(), "broker"), busiest.seconds);
     head.extend(missing.iter().map(|broker| printable(&broker.line()) + "\n"));
-    head.extend(busiest.troubles.iter().map(|it| format!("{}\n  {}\n", printable(&it.what), printable(&it.remedy))));
+    head.extend(busiest.troubles.iter().map(|it| wrapped("", &it.what, width) + &wrapped("  ", &it.remedy, width)));
     let clients = narrowed(width, |name_chars| clients(busiest, name_chars));
     let topics = narrowed(width, |name_chars| topics(&busiest.topics, name_chars));
     [head, clients, topics, narrowed(width, |_| shards(&busiest.shards))].join("\n")
+}
+
+/// Breaks a sentence into lines between its words.
+fn wrapped(indent: &str, sentence: &str, width: usize) -> String {
+    let mut lines = Vec::<String>::new();
+    for word in printable(sentence).split(' ') {
+        match lines.last_mut().filter(|line| line.chars().count() + word.chars().count() < width) {
+            Some(line) => line.extend([" ", word]),
+            None => lines.push([indent, word].concat()),
+        }
+    }
+    lines.join("\n") + "\n"
 }
 
 /// `table` takes the greatest length of a name.
