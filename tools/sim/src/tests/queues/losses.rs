@@ -95,10 +95,14 @@ fn a_replaced_leader_does_not_lower_a_reset_to_the_end_of_its_log() {
 
 #[test]
 fn after_a_failover_the_group_goes_on_where_the_other_sites_log_ends() {
-    let mut cluster = Cluster::ready_with(1, &[1, 1, 1], |broker| {
-        broker.rack = Some(if broker.number == 3 { "west" } else { "east" }.to_owned());
-        broker.settings.push(ONE_COORDINATOR);
-    });
+    let with_coordinator_in_east = |seed| {
+        let mut cluster = Cluster::ready_with(seed, &[1, 1, 1], |broker| {
+            broker.rack = Some(if broker.number == 3 { "west" } else { "east" }.to_owned());
+            broker.settings.push(ONE_COORDINATOR);
+        });
+        (cluster.coordinator() != 3).then_some(cluster)
+    };
+    let mut cluster = (1..20).find_map(with_coordinator_in_east).expect("the seed decides who coordinates");
     // The west goes on getting the group's progress, but not the records.
     let coordinator = cluster.coordinator();
     let leader = if coordinator == 1 { 2 } else { 1 };
