@@ -144,7 +144,7 @@ const LARGE: ShardMemory = ShardMemory {
     huge_pages: TAIL_BYTES_PER_SHARD_MAX,
     producers: storage::producers::BYTES_MAX,
     fetch_sessions: SESSION_BYTES_PER_SHARD_MAX,
-    fetch_feeds: SESSION_BYTES_PER_SHARD_MAX,
+    fetch_feeds: SESSION_BYTES_PER_SHARD_MAX / 2,
     // Only `socket.request.max.bytes` limits the request size. A request that is larger than the budget for produce
     // requests takes the whole budget.
     produce_request_max: usize::MAX,

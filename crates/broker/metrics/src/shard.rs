@@ -173,7 +173,7 @@ metric_set! {
         session_memory: Gauge = "chronik_memory_used_bytes{budget=\"fetch_sessions\"}";
         /// New share sessions are declined at this many bytes, and new fetch sessions at 7/8 of it.
         session_memory_max: Gauge = "chronik_memory_limit_bytes{budget=\"fetch_sessions\"}";
-        /// New records on their way to consumers, and for fetch sessions that no client has asked for, in bytes.
+        /// New records on their way to consumers, and the fetch sessions that no client has asked for, in bytes.
         feed_memory: Gauge = "chronik_memory_used_bytes{budget=\"fetch_feeds\"}";
         /// At this many bytes, further consumers take more processor time.
         feed_memory_max: Gauge = "chronik_memory_limit_bytes{budget=\"fetch_feeds\"}";
