@@ -18,14 +18,14 @@ struct Halted(libc::pid_t);
 
 impl Halted {
     fn new(broker: &Broker, name: &str) -> Halted {
-        let tasks = std::fs::read_dir(format!("/proc/{}/task", broker.pid().expect("it runs"))).expect("it runs");
-        let named = tasks.filter_map(|task| {
+        let mut tasks = std::fs::read_dir(format!("/proc/{}/task", broker.pid().expect("it runs"))).expect("it runs");
+        // An executor's blocking pool inherits its name. The kernel lists older threads first, also if their ids have wrapped.
+        let named = tasks.find_map(|task| {
             let task = task.ok()?;
             let is_it = std::fs::read_to_string(task.path().join("comm")).ok()?.starts_with(name);
             task.file_name().to_str()?.parse().ok().filter(|_| is_it)
         });
-        // An executor's blocking pool inherits its name, and starts later.
-        let halted = Halted(named.min().expect("a thread of this name"));
+        let halted = Halted(named.expect("a thread of this name"));
         assert!(halted.trace(libc::PTRACE_SEIZE), "{}", std::io::Error::last_os_error());
         assert!(halted.trace(libc::PTRACE_INTERRUPT));
         // SAFETY: the status may be null.
