@@ -130,6 +130,16 @@ impl Cluster {
         self.until_ready(&[broker]);
     }
 
+    /// Does what SIGTERM does.
+    pub(crate) fn begin_stop(&self, broker: i32) {
+        self.node(broker).running.begin_stop();
+    }
+
+    pub(crate) fn until_stopped(&mut self, broker: i32) {
+        self.until("the broker has stopped", |it| it.node(broker).running.has_stopped());
+        self.crash(broker, Crash::Kill);
+    }
+
     pub(crate) fn crash(&mut self, broker: i32, crash: Crash) {
         self.world.crash(self.machine(broker), crash);
     }

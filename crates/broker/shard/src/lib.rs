@@ -367,6 +367,7 @@ impl Shard {
     /// start ends at `deadline`.
     pub fn stop(&self, deadline: Monotonic) -> LocalBoxFuture<'_, ()> {
         Box::pin(async move {
+            self.followers.await_truncations(deadline).await;
             self.cx.begin_stop();
             self.logs.stop(deadline).await;
         })

@@ -96,3 +96,22 @@ fn a_follower_that_has_seen_the_failover_sets_nothing_aside() {
     assert_eq!(cluster.produce(successor, 0, b"other", ALL), Ok(1));
     assert!(cluster.offsets_aside(follower, 0).is_empty());
 }
+
+#[test]
+fn a_leader_that_is_stopped_drops_what_it_could_not_replicate() {
+    let mut cluster = Cluster::ready(1, &[1, 1, 1]);
+    let [follower, leader, successor] = cluster.controller_and_others();
+    cluster.create_topic(1, &[leader, successor, follower], &[]);
+    cluster.produce_batch(leader, 0, 1);
+    cluster.cut(leader, successor);
+    assert_eq!(cluster.produce(leader, 0, b"uncommitted", LEADER), Ok(1));
+    cluster.begin_stop(leader);
+    cluster.until("the leader may leave", |it| it.image().brokers()[&model::BrokerId(leader)].fenced);
+    cluster.pass(SECOND / 10);
+    cluster.heal();
+    cluster.until_stopped(leader);
+    assert_eq!(cluster.produce(successor, 0, b"other", ALL), Ok(1));
+    cluster.start(leader);
+    cluster.until_equal(0);
+    assert!(cluster.offsets_aside(leader, 0).is_empty());
+}

@@ -4,14 +4,19 @@
 //! that they were never committed. A clean election is no such proof: nothing shows that a disk was rolled back.
 //! *Not here*: the truncation (`truncate`), and how long records stay set aside (the server).
 
-use model::{BrokerId, LeaderEpoch, PartitionId};
+use std::time::Duration;
+
+use model::{BrokerId, LeaderEpoch, Monotonic, PartitionId};
 use replication::offsets::{LogEndOffset, LogStartOffset};
 use storage::data_dir::aside::{self, Cause, Disposal};
 use storage::destroy::DeleteReason;
 use storage::log::CutTail;
 
 use crate::follow::Followers;
-use crate::replicas::LocalReplica;
+use crate::replicas::{LocalReplica, Role};
+
+/// How long a stopping shard waits for its truncations. Its leaders may be stopping too.
+const STOP_WAIT_MAX: Duration = Duration::from_secs(2);
 
 impl Followers {
     /// Call this for each change of a partition's metadata, also on its leader.
@@ -21,6 +26,16 @@ impl Followers {
         let process = |broker: BrokerId| Some((broker, image.brokers().get(&broker)?.epoch));
         let in_sync = partition.isr.iter().copied().filter_map(process);
         replica.handovers.on_metadata(partition.leader_epoch, partition.leader.and_then(process), in_sync);
+    }
+
+    /// Lets a stopping shard drop the records that it could not replicate before it gave up its leaderships. A restart
+    /// loses the proof that they were never committed, so they would be set aside, and alarm the operator.
+    pub(crate) async fn await_truncations(&self, deadline: Monotonic) {
+        let deadline = deadline.min(self.cx.rt.now().after(STOP_WAIT_MAX));
+        let mut backoff = limits::TRUNCATE_BACKOFF;
+        while self.cx.rt.now() < deadline && self.replicas.table().iter().any(may_have_uncommitted_tail) {
+            self.cx.rt.sleep(backoff.pause()).await;
+        }
     }
 
     /// Whether, by the metadata, the leaders have inherited all that was committed up to a record of this leader epoch.
@@ -60,4 +75,16 @@ impl Followers {
             Disposal::Destroy(DeleteReason::LogStart)
         }
     }
+}
+
+/// Whether a follower has yet to compare its last records with its new leader's, and may destroy those that differ.
+fn may_have_uncommitted_tail(replica: &LocalReplica) -> bool {
+    let Role::Follower(following) = &replica.role else { return false };
+    let follower = &following.follower;
+    let end_offset = follower.offsets().log_end().0;
+    let is_proven = |epoch| replica.handovers.pass_on(epoch, follower.leader_epoch());
+    following.stream.is_some()
+        && !follower.is_following()
+        && follower.offsets().high_watermark().0 < end_offset
+        && replica.log.epochs().epoch_at(end_offset - 1).is_some_and(is_proven)
 }
