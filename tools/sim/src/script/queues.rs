@@ -92,7 +92,7 @@ impl Cluster {
     }
 
     /// An error of the whole request is given as both errors of the partition.
-    fn begin_call(&self, worker: &Worker, acks: Acks, then: Then) -> Pending<PartitionData> {
+    pub(crate) fn begin_call(&self, worker: &Worker, acks: Acks, then: Then) -> Pending<PartitionData> {
         let (mut session, slot) = (worker.session.take().expect("it has no other request"), worker.session.clone());
         self.console.begin(async move |_| {
             let answer = session.call(&acks, then).await.map_err(|error| error_of(error).code());

@@ -1,9 +1,10 @@
 //! ShareFetch (API 78).
 //!
 //! *Behaviour*: applies the request's acknowledgements, and locks records of the session's partitions for the consumer
-//! while those become durable. If there are no records, it waits for some. A request that renews locks, ends the
+//! once those are durable. If there are no records, it waits for some. A request that renews locks, ends the
 //! session or exceeds its quota acquires nothing.
 //! *Versions*: 1 and 2; renewals (KIP-1222) and a strict limit of records (KIP-1206) from 2 on.
+//! *Why* in this order: the coordinator may take seconds, in which the records would hold their locks and their memory.
 //! *Why* one record meets any `min_bytes`: its lock would run out during a wait for more, and keep it from other
 //! consumers. `batch_size` is ignored, because locks are not kept in batches.
 
@@ -31,6 +32,7 @@ pub(crate) async fn run(context: &RequestContext, request: ShareFetchRequest) ->
     let sent = acknowledgements(&request).send(context, &mut session);
     let mut acquisition = Acquisition::new(context, &session);
     acquisition.join_added(&context.broker, &mut session).await.map_err(|Stopping| Close::Stopping)?;
+    let mut outcomes = sent.outcomes().await.map_err(|Stopping| Close::Stopping)?;
     if terms.records_max > 0 {
         let quota = context.metered_fetch();
         if let Some(allowed_bytes) = quota.as_ref().map_or(Some(usize::MAX), Metered::readable_bytes) {
@@ -42,7 +44,6 @@ pub(crate) async fn run(context: &RequestContext, request: ShareFetchRequest) ->
         quota.inspect(|quota| session.on_pause(quota.charge(acquisition.bytes)));
     }
     context.session.share_session.put_back(session).await;
-    let mut outcomes = sent.outcomes().await.map_err(|Stopping| Close::Stopping)?;
     named(&request).for_each(|(key, _)| _ = outcomes.entry(key).or_default());
     respond::encode(context, share::group_id(request.group_id.as_ref()), outcomes, acquisition)
 }
