@@ -35,7 +35,8 @@ const BESIDE_PRODUCERS: Allowance = Allowance { delay: Duration::from_millis(4),
 const ALONE: Allowance = Allowance { delay: Duration::from_millis(50), bytes_min: 4 << 20 };
 /// An unused budget shrinks to this, because a drive that allows bursts may have earned it in one.
 const UNUSED_BYTES: usize = 2 << 20;
-/// Background work may have a byte in flight for this many of producers, who thus leave it a quarter of a full drive.
+/// The budget is at least the flush cycles' bytes in flight, divided by this. So background work gets a quarter of a
+/// saturated drive.
 const PRODUCER_PARTS: usize = 3;
 
 pub(super) const CYCLE_DELAY_MAX: Duration = Duration::from_millis(1);

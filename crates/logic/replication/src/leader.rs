@@ -7,6 +7,7 @@
 //! *Not here*: sequence numbers (the append checks and updates the log's producer table), and the bytes. The sender
 //! reads the log from each follower's position on: there is no queue here that could overflow.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use model::epochs::EpochCache;
@@ -17,13 +18,12 @@ use model::{
     StepDown,
 };
 
-use crate::fetch_waiters::{FetchTicket, FetchWaiters};
 use crate::isr::{Assignment, Isr, ReplicaStatus};
 use crate::offsets::{FlushedEndOffset, HighWatermark, LogEndOffset, LogStartOffset, ReplicaOffsets};
 use crate::probation::Probation;
 use crate::produce_waiters::{Acks, ProduceWaiters, Waiter};
 use crate::replica::{LagLimits, ReplicationSession};
-use crate::{AckError, Acknowledged, Effect, Effects, divergence};
+use crate::{AckError, Acknowledged, Effect, Effects, FetchTicket, divergence};
 
 /// Fewer replicas are in sync than `min.insync.replicas`: nothing was written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -65,7 +65,7 @@ pub struct Leader {
     probation: Option<Box<Probation>>,
     flushed_waiters: ProduceWaiters,
     replicated_waiters: ProduceWaiters,
-    fetches: FetchWaiters,
+    fetches: BTreeSet<FetchTicket>,
     /// Where the partition begins, if it has records in the store.
     tier_start: Option<LogStartOffset>,
     /// How long followers may take to acknowledge while no controller is known; `None`: a controller is known.
@@ -101,7 +101,7 @@ impl Leader {
             flushed_waiters: ProduceWaiters::default(),
             replicated_waiters: ProduceWaiters::default(),
             tier_start: None,
-            fetches: FetchWaiters::default(),
+            fetches: BTreeSet::new(),
             ack_timeout: None,
             is_deserted: false,
         };
@@ -307,7 +307,7 @@ impl Leader {
     }
 
     pub fn wake_fetches(&self, fx: &mut Effects) {
-        self.fetches.wake_all(|ticket| fx.push(Effect::Wake(ticket)));
+        fx.extend(self.fetches.iter().copied().map(Effect::Wake));
     }
 
     pub fn set_tier_start(&mut self, start: Option<LogStartOffset>) {
@@ -355,17 +355,17 @@ impl Leader {
     pub fn on_resigned(&mut self, reason: AckError, fx: &mut Effects) {
         self.flushed_waiters.drain(|w| fx.push(refuse(&w, reason)));
         self.replicated_waiters.drain(|w| fx.push(refuse(&w, reason)));
-        self.fetches.wake_all(|ticket| fx.push(Effect::Wake(ticket)));
+        self.wake_fetches(fx);
     }
 
-    /// A fetch waits for the high watermark to pass `offset`.
-    pub fn on_fetch_parked(&mut self, ticket: FetchTicket, offset: i64) {
-        self.fetches.park(ticket, offset);
+    /// Each move of the high watermark wakes this fetch, until it leaves.
+    pub fn on_fetch_parked(&mut self, ticket: FetchTicket) {
+        self.fetches.insert(ticket);
     }
 
     /// Unregisters a fetch that has stopped waiting.
     pub fn on_fetch_left(&mut self, ticket: FetchTicket) {
-        self.fetches.unpark(ticket);
+        self.fetches.remove(&ticket);
     }
 
     /// Whether ticks are needed: a produce waits, a replica lags or is awaited, or the leader has not noticed yet that
@@ -384,7 +384,7 @@ impl Leader {
         self.isr.look(&self.offsets, now);
         if self.probation.as_mut().is_some_and(|probation| probation.look(self.isr.others(), now)) {
             fx.push(Effect::BeginServing(self.leadership.partition));
-            self.fetches.wake_all(|ticket| fx.push(Effect::Wake(ticket)));
+            self.wake_fetches(fx);
         }
         if !self.serves() {
             return;
@@ -414,7 +414,7 @@ impl Leader {
         if self.offsets.raise_high_watermark(target) {
             let log_start = self.client_start();
             self.replicated_waiters.release(target.0, |waiter| fx.push(acknowledge(&waiter, log_start)));
-            self.fetches.on_high_watermark(target.0, |ticket| fx.push(Effect::Wake(ticket)));
+            self.wake_fetches(fx);
         }
     }
 }

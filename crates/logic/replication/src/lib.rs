@@ -11,7 +11,6 @@
 
 pub(crate) mod append_times;
 pub(crate) mod divergence;
-pub(crate) mod fetch_waiters;
 pub mod follower;
 pub mod isr;
 pub mod leader;
@@ -29,10 +28,13 @@ mod tests;
 
 use model::{IsrProposal, LostReplica, PartitionId, StepDown};
 
-pub use fetch_waiters::FetchTicket;
 pub use follower::Follower;
 pub use leader::Leader;
 pub use produce_waiters::{Acks, ProduceTicket};
+
+/// Identifies a waiting fetch within its shard.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct FetchTicket(pub u64);
 
 /// What the shard must do after an input to a leader.
 #[derive(Clone, Debug, PartialEq, Eq)]

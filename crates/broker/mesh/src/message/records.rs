@@ -162,7 +162,8 @@ pub struct Fetched {
     pub unread: Option<Unread>,
     /// The records are on their way from the store. Their arrival wakes the fetch.
     pub is_loading: bool,
-    /// The replica is a follower that is behind its leader. After a time it stops serving, and wakes nobody for that.
+    /// The replica is a follower that is behind its leader. Each fetch must read it again, because no subscription
+    /// learns when such a follower stops serving.
     pub is_behind: bool,
     /// Where the records count once they are sent.
     pub metrics: Option<Arc<PartitionMetrics>>,

@@ -170,8 +170,7 @@ impl Replicas {
         subscription.part.current_leader_epoch = Some(replica.role.leader_epoch());
         match &mut replica.role {
             Role::Leader(leading) => {
-                // The client is told each new high watermark, also one below its offset.
-                leading.leader.on_fetch_parked(subscription.ticket, i64::MIN);
+                leading.leader.on_fetch_parked(subscription.ticket);
                 true
             }
             Role::Follower(following) if self.serves_readers(partition, following) => {

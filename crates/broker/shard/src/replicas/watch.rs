@@ -53,7 +53,7 @@ impl Replicas {
     pub(crate) async fn watching<T>(&self, id: PartitionId, moved: Rc<Notify>, work: impl Future<Output = T>) -> T {
         let ticket = FetchTicket(self.watches.borrow_mut().insert(Waiter::Task(moved)) as u64);
         if let Some(leading) = self.table_mut().leading(id) {
-            leading.leader.on_fetch_parked(ticket, i64::MIN);
+            leading.leader.on_fetch_parked(ticket);
         }
         let _watch = Watch { replicas: self, partition: id, ticket };
         work.await

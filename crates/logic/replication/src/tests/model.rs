@@ -15,7 +15,7 @@ use model::replication::{ReplicaAck, SessionAnswer, SessionRequest};
 use model::{BrokerEpoch, BrokerId, LeaderEpoch, Monotonic, PartitionEpoch, PartitionId, TopicId};
 use proptest::prelude::*;
 
-use crate::fetch_waiters::FetchTicket;
+use crate::FetchTicket;
 use crate::isr::{AssignedReplica, Assignment};
 use crate::leader::Leadership;
 use crate::offsets::{FlushedEndOffset, HighWatermark, LogEndOffset, LogStartOffset, ReplicaOffsets};
@@ -39,7 +39,7 @@ enum Input {
     Trim { some: i64 },
     Time(u64),
     Resign,
-    Park { back: i64 },
+    Park,
     Leave { pick: usize },
 }
 
@@ -58,7 +58,7 @@ fn input() -> impl Strategy<Value = Input> {
         1 => (0..9i64).prop_map(|some| Input::Trim { some }),
         3 => (0..30u64).prop_map(Input::Time),
         1 => Just(Input::Resign),
-        2 => (-3..3i64).prop_map(|back| Input::Park { back }),
+        2 => Just(Input::Park),
         1 => (0..99usize).prop_map(|pick| Input::Leave { pick }),
     ]
 }
@@ -75,7 +75,7 @@ struct Model {
     now: u64,
     batches: Vec<(i64, i64)>,
     waiting: BTreeMap<u64, (Acks, i64, i64, u64)>,
-    parked: BTreeMap<u64, i64>,
+    parked: BTreeSet<u64>,
 }
 
 /// Answers by ticket, and the fetches that are woken.
@@ -118,9 +118,7 @@ impl Model {
             let members = self.acked.iter().zip(self.in_sync).filter(|(_, is)| *is).map(|(end, _)| *end);
             let high = members.fold(self.flushed, i64::min).max(self.high);
             if high > self.high {
-                outcome
-                    .wakes
-                    .extend(self.parked.iter().filter(|(_, offset)| **offset < high).map(|(ticket, _)| ticket));
+                outcome.wakes.extend(&self.parked);
             }
             self.high = high;
         }
@@ -163,7 +161,7 @@ impl Run {
             now: 0,
             batches: Vec::new(),
             waiting: BTreeMap::new(),
-            parked: BTreeMap::new(),
+            parked: BTreeSet::new(),
         };
         let leadership = Leadership {
             partition: PartitionId { topic_id: TopicId(uuid::Uuid::nil()), partition: 0 },
@@ -255,7 +253,7 @@ impl Run {
             }
             Input::Trim { some } => {
                 self.model.start = (self.model.start + some).min(self.model.high);
-                expected.wakes.extend(self.model.parked.keys());
+                expected.wakes.extend(self.model.parked.iter());
                 self.leader.on_trimmed(LogStartOffset(self.model.start), &mut fx);
             }
             Input::Time(passed) => {
@@ -273,16 +271,16 @@ impl Run {
             Input::Resign => {
                 let refused = std::mem::take(&mut self.model.waiting).into_keys();
                 expected.answers.extend(refused.map(|ticket| (ticket, Err(AckError::NotLeader))));
-                expected.wakes.extend(self.model.parked.keys());
+                expected.wakes.extend(self.model.parked.iter());
                 self.leader.on_resigned(AckError::NotLeader, &mut fx);
             }
-            Input::Park { back } => {
-                let (ticket, offset) = (self.ticket(), self.model.high - back);
-                self.model.parked.insert(ticket, offset);
-                self.leader.on_fetch_parked(FetchTicket(ticket), offset);
+            Input::Park => {
+                let ticket = self.ticket();
+                self.model.parked.insert(ticket);
+                self.leader.on_fetch_parked(FetchTicket(ticket));
             }
             Input::Leave { pick } => {
-                if let Some(ticket) = self.model.parked.keys().nth(pick % self.model.parked.len().max(1)).copied() {
+                if let Some(ticket) = self.model.parked.iter().nth(pick % self.model.parked.len().max(1)).copied() {
                     self.model.parked.remove(&ticket);
                     self.leader.on_fetch_left(FetchTicket(ticket));
                 }

@@ -102,7 +102,7 @@ fn after_a_failover_the_group_goes_on_where_the_other_sites_log_ends() {
         });
         (cluster.coordinator() != 3).then_some(cluster)
     };
-    let mut cluster = (1..20).find_map(with_coordinator_in_east).expect("the seed decides who coordinates");
+    let mut cluster = (1..20).find_map(with_coordinator_in_east).expect("some seed puts the coordinator in the east");
     // The west goes on getting the group's progress, but not the records.
     let coordinator = cluster.coordinator();
     let leader = if coordinator == 1 { 2 } else { 1 };

@@ -16,7 +16,7 @@
 //! > answer Committed | Refused | Superseded | Unknown [partition_epoch=0]     Committed: the metadata arrives first
 //! > answer Early                                   committed, but the metadata arrives later
 //! > time 100 patience=2000                        no controller is known
-//! > fence 2 | register 2 7 | min 1 | flush 7 | trim 3 | time 100 | resign NotLeader | park 1 5 | leave 1
+//! > fence 2 | register 2 7 | min 1 | flush 7 | trim 3 | time 100 | resign NotLeader | park 1 | leave 1
 //! ```
 
 use std::collections::BTreeMap;
@@ -31,7 +31,7 @@ use model::{
 };
 
 use super::{Input, ReplicaInput, offsets};
-use crate::fetch_waiters::FetchTicket;
+use crate::FetchTicket;
 use crate::isr::{AssignedReplica, Assignment};
 use crate::leader::Leadership;
 use crate::offsets::{FlushedEndOffset, LogEndOffset, LogStartOffset};
@@ -277,7 +277,7 @@ impl Stage {
             "flush" => leader.on_flushed(FlushedEndOffset(input.number(0)), fx),
             "trim" => leader.on_trimmed(LogStartOffset(input.number(0)), fx),
             "resign" => leader.on_resigned(reason(input.word(0)), fx),
-            "park" => leader.on_fetch_parked(FetchTicket(input.number(0) as u64), input.number(1)),
+            "park" => leader.on_fetch_parked(FetchTicket(input.number(0) as u64)),
             "leave" => leader.on_fetch_left(FetchTicket(input.number(0) as u64)),
             verb => panic!("what is {verb}?"),
         }
