@@ -9,6 +9,7 @@
 mod budget;
 mod gauge;
 
+use std::cell::Cell;
 use std::fmt;
 use std::future::poll_fn;
 use std::rc::Rc;
@@ -76,6 +77,11 @@ struct User {
     drive: Arc<Drive>,
     shard: ShardId,
     clock: Box<dyn Fn() -> Monotonic>,
+    /// The number of calls of [`DriveShare::count_delayed`].
+    round: Cell<u64>,
+    /// The unfinished claims of this round, and those of earlier rounds.
+    new_claims: Cell<usize>,
+    delayed_claims: Cell<usize>,
 }
 
 impl fmt::Debug for DriveShare {
@@ -86,7 +92,14 @@ impl fmt::Debug for DriveShare {
 
 impl DriveShare {
     pub fn new(drive: Arc<Drive>, shard: ShardId, clock: impl Fn() -> Monotonic + 'static) -> DriveShare {
-        DriveShare(Some(Rc::new(User { drive, shard, clock: Box::new(clock) })))
+        DriveShare(Some(Rc::new(User {
+            drive,
+            shard,
+            clock: Box::new(clock),
+            round: 0.into(),
+            new_claims: 0.into(),
+            delayed_claims: 0.into(),
+        })))
     }
 
     /// Queues background work that moves this many bytes.
@@ -95,7 +108,15 @@ impl DriveShare {
         let mut state = user.drive.lock();
         let ticket = state.budget.queue(user.shard, lane, bytes.max(OPERATION_BYTES));
         user.drive.settle(state);
-        Claim(Some((Rc::clone(user), ticket)))
+        user.new_claims.update(|count| count + 1);
+        Claim(Some(Queued { user: Rc::clone(user), ticket, round: user.round.get() }))
+    }
+
+    /// The number of unfinished claims that are older than the last call.
+    pub fn count_delayed(&self) -> usize {
+        let Some(user) = &self.0 else { return 0 };
+        user.round.update(|round| round + 1);
+        user.delayed_claims.replace(user.delayed_claims.get() + user.new_claims.take())
     }
 
     /// A flush cycle begins. If the drive is short of operations, returns when the shard's next one may begin. All shards
@@ -138,12 +159,20 @@ impl DriveShare {
 /// default is admitted at once.
 #[derive(Default)]
 #[must_use]
-pub struct Claim(Option<(Rc<User>, Ticket)>);
+pub struct Claim(Option<Queued>);
+
+struct Queued {
+    user: Rc<User>,
+    ticket: Ticket,
+    round: u64,
+}
 
 impl Claim {
     /// Ready once the work may begin.
     pub fn poll_admitted(&self, waker: &Waker) -> Poll<()> {
-        self.0.as_ref().map_or(Poll::Ready(()), |(user, ticket)| user.drive.lock().budget.poll(*ticket, waker))
+        self.0
+            .as_ref()
+            .map_or(Poll::Ready(()), |Queued { user, ticket, .. }| user.drive.lock().budget.poll(*ticket, waker))
     }
 
     pub async fn admitted(&self) {
@@ -152,7 +181,7 @@ impl Claim {
 
     /// Does the work once it is admitted.
     pub async fn run<T>(self, work: impl Future<Output = T>) -> T {
-        let Some((user, _)) = &self.0 else { return work.await };
+        let Some(Queued { user, .. }) = &self.0 else { return work.await };
         self.admitted().await;
         let begun = (user.clock)();
         let output = work.await;
@@ -164,7 +193,9 @@ impl Claim {
 
 impl Drop for Claim {
     fn drop(&mut self) {
-        let Some((user, ticket)) = &self.0 else { return };
+        let Some(Queued { user, ticket, round }) = &self.0 else { return };
+        let claims = if *round == user.round.get() { &user.new_claims } else { &user.delayed_claims };
+        claims.update(|count| count - 1);
         let mut state = user.drive.lock();
         state.budget.remove(*ticket);
         user.drive.settle(state);

@@ -143,6 +143,7 @@ const STILL: &[&str] = &[
     "chronik_recovery_scanned_bytes_total",
     "chronik_recovery_torn_tails_total",
     "chronik_flush_barrier",
+    "chronik_background_delayed_operations",
     "chronik_raft_leader_count",
     "chronik_partition_log_start_offset",
     // The tests of repairs check these metrics.

@@ -9,8 +9,10 @@ mod tiers;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::rc::Rc;
+use std::sync::Arc;
 
 use metadata::image::{self, Image, Tier};
+use metrics::Metrics;
 use model::{BrokerId, PartitionId, TopicId};
 
 use crate::check::availability::Availability;
@@ -164,7 +166,18 @@ impl Audit {
         Ok(damaged
             .map(|what| Checker::Repaired.breach(what))
             .or_else(|| replicas.and_then(|()| self.check_balanced()).err())
-            .or_else(|| self.check_tiers_settled(world, &all).err()))
+            .or_else(|| self.check_tiers_settled(world, &all).err())
+            .or_else(|| self.check_drive_budgets(world).err()))
+    }
+
+    fn check_drive_budgets(&self, world: &World) -> Result<(), Breach> {
+        for (id, running) in self.brokers.iter().zip(&self.running).filter(|(id, _)| world.is_up(**id)) {
+            let delayed = |metrics: Arc<Metrics>| metrics.shards().iter().map(|it| it.background_delayed.get()).sum();
+            if let count @ 1_i64.. = running.metrics().map_or(0, delayed) {
+                return Err(Checker::DriveBudget.breach(format_args!("{} has {count} old claims", world.name(*id))));
+            }
+        }
+        Ok(())
     }
 
     fn check_balanced(&self) -> Result<(), Breach> {

@@ -58,6 +58,8 @@ pub(crate) enum Checker {
     Placed,
     /// No damaged segment is left on an idle replica.
     Repaired,
+    /// On an idle broker, no background work keeps a part of a drive's budget, or waits for it, for seconds.
+    DriveBudget,
     /// An idempotent producer leaves no gap, and no duplicate of a batch that was not deleted.
     Sequence,
     /// A producer's oldest request never gets an error that ends a real client, such as OUT_OF_ORDER_SEQUENCE_NUMBER.

@@ -93,6 +93,8 @@ pub struct InjectedFaults {
     pub fetch_oversleeps: bool,
     /// A fetch does not give the memory for its records back.
     pub keep_fetched_memory: bool,
+    /// A save does not give its part of the drive's budget back.
+    pub keep_drive_budget: bool,
     /// A connection that moves to another shard is anonymous there.
     pub move_forgets_principal: bool,
     /// The first produce request of a connection waits for no quota.

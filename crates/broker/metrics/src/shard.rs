@@ -95,6 +95,9 @@ metric_set! {
         /// The value is 1 if one flush makes the journals of all shards durable on this file system, 0 if each needs
         /// its own.
         flush_barrier: Gauge = "chronik_flush_barrier";
+        /// Background operations, such as write-backs and reads of old records, that have waited for their drive for more
+        /// than 2 s. If the value stays above 0, the drive is overloaded.
+        background_delayed: Gauge = "chronik_background_delayed_operations";
         /// The time for which background work has paused for producers or to keep to a limit, in microseconds, by
         /// class: backlog, catch_up, compaction, scrub, repair or upload. The class `backlog` is reading and sending old
         /// records, and large requests.

@@ -77,6 +77,9 @@ impl Logs {
         let mut next = Some(first);
         while let Some(Step { plan, dir, at_work }) = next.take() {
             let claim = self.await_turn(id, claim_for(&dir, &plan)).await;
+            if self.cx.config.injected.keep_drive_budget {
+                std::mem::forget(claim_for(&dir, &plan));
+            }
             let done = claim.run(plan.execute()).await;
             if let Some(error) = done.flush_error() {
                 dir.fail(format_args!("a flush failed, so later flushes cannot be trusted: {error}"));
