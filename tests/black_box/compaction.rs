@@ -5,6 +5,7 @@ mod changes;
 mod kafka_go;
 mod large;
 mod replicas;
+mod sessions;
 mod shards;
 mod topic;
 

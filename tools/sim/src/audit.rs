@@ -172,7 +172,7 @@ impl Audit {
 
     fn check_drive_budgets(&self, world: &World) -> Result<(), Breach> {
         for (id, running) in self.brokers.iter().zip(&self.running).filter(|(id, _)| world.is_up(**id)) {
-            let delayed = |metrics: Arc<Metrics>| metrics.shards().iter().map(|it| it.background_delayed.get()).sum();
+            let delayed = |metrics: Arc<Metrics>| metrics.shards.iter().map(|it| it.background_delayed.get()).sum();
             if let count @ 1_i64.. = running.metrics().map_or(0, delayed) {
                 return Err(Checker::DriveBudget.breach(format_args!("{} has {count} old claims", world.name(*id))));
             }

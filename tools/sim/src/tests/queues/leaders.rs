@@ -5,6 +5,7 @@ use model::injected::ShareFaults;
 
 use super::{apart, holding, nth};
 use crate::client::queue::protocol::Ack::{Accept, Reject, Release};
+use crate::client::queue::protocol::Then;
 use crate::world::{Crash, MS, SECOND};
 
 /// KAFKA-19954.
@@ -82,7 +83,7 @@ fn a_fetch_holds_no_records_while_its_acknowledgements_wait_for_the_coordinator(
     let (mut cluster, [leader, _, coordinator]) = apart(ShareFaults::default());
     let waiting = holding(&mut cluster, leader, 0..1);
     cluster.cut(leader, coordinator);
-    let acks = [(0, [(0, Ack::Accept)].into())].into();
+    let acks = [(0, [(0, Accept)].into())].into();
     let fetch =
         cluster.begin_call(&waiting, acks, Then::Fetch { records: 9, is_exact: true, bytes: 1 << 20, wait_ms: 0 });
     cluster.pass(SECOND);

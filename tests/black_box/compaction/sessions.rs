@@ -1,0 +1,63 @@
+//! A fetch session whose records were delivered before a compaction, and are fetched after it.
+
+use kafka_protocol::messages::fetch_response::PartitionData;
+use records::batch::{self, BatchBuilder, NewRecord};
+
+use super::topic::{Topic, options};
+use crate::support::broker::Broker;
+use crate::support::eventually;
+use crate::support::load::LIMIT;
+use crate::support::session::Session;
+use crate::support::transactional_ids::{Instance, codes};
+use crate::support::wire::{FETCH_VERSION, Wire, fetch_request, produce_request};
+
+const TRANSACTIONAL: i16 = 0x10;
+
+fn keyed_batch(value_bytes: usize) -> BatchBuilder {
+    let now_ms = std::time::UNIX_EPOCH.elapsed().expect("it is past").as_millis() as i64;
+    BatchBuilder::new(now_ms).with(NewRecord { key: Some(b"key"), ..NewRecord::value(&vec![7; value_bytes]) })
+}
+
+fn write(wire: &mut Wire, producer: &Instance, sequence: i32, value_bytes: usize) {
+    eventually(LIMIT, "a transaction is open", || (codes(&wire.ask(&producer.add("t", &[0]), 3)) == [0]).then_some(()));
+    let batch = keyed_batch(value_bytes).attributes(TRANSACTIONAL);
+    let batch = batch.producer(model::ProducerId(producer.id.0), producer.epoch, sequence).build();
+    let request = produce_request("t", 0, -1, batch.into()).with_transactional_id(Some(producer.name.clone()));
+    assert_eq!(wire.ask(&request, 9).responses[0].partition_responses[0].error_code, 0);
+}
+
+fn has_marker_at(data: &PartitionData, offset: i64) -> bool {
+    let mut headers =
+        batch::batches(data.records.as_ref().expect("there are some")).map(|it| it.expect("it is valid").0);
+    headers.any(|header| header.is_control() && header.base_offset == offset)
+}
+
+/// A client drops a producer's records from an aborted transaction's first offset until it sees the marker.
+#[test]
+fn a_response_lists_no_aborted_transaction_whose_marker_is_gone() {
+    let broker = Broker::start_with(options(&[]));
+    Topic::create(&broker.bootstrap(), "t", &[("segment.ms", "100")]);
+    let mut wire = broker.connect();
+    let [aborting, blocking] = ["aborting", "blocking"].map(|name| wire.start_instance(name, 60_000));
+    let mut session = Session::new(broker.connect(), "t", [0]);
+    session.next.isolation_level = 1;
+    session.fetch(0);
+
+    // The open transaction at offset 1 lets the shard deliver the aborted record, but not its marker at offset 2.
+    write(&mut wire, &aborting, 0, 1);
+    write(&mut wire, &blocking, 0, 1);
+    assert_eq!(wire.ask(&aborting.end(false), 3).error_code, 0);
+    // These batches exceed the session's credit, and replace those that the producer's state keeps in the log.
+    (1..=5).for_each(|sequence| write(&mut wire, &aborting, sequence, 100_000));
+    [aborting, blocking].iter().for_each(|producer| assert_eq!(wire.ask(&producer.end(true), 3).error_code, 0));
+    eventually(LIMIT, "compaction removes the marker", || {
+        assert_eq!(wire.produce("t", 0, -1, keyed_batch(1).build().into()).error_code, 0);
+        let stored = wire.ask(&fetch_request("t", [0], 2, 1 << 20), FETCH_VERSION);
+        (!has_marker_at(&stored.responses[0].partitions[0], 2)).then_some(())
+    });
+
+    session.send(0);
+    let data = session.response().responses.remove(0).partitions.remove(0);
+    assert!(!has_marker_at(&data, 2));
+    assert_eq!(data.aborted_transactions.unwrap_or_default(), []);
+}
