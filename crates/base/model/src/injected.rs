@@ -93,7 +93,7 @@ pub struct InjectedFaults {
     pub fetch_oversleeps: bool,
     /// A fetch does not give the memory for its records back.
     pub keep_fetched_memory: bool,
-    /// A save does not give its part of the drive's budget back.
+    /// A step of a log's maintenance does not give its part of the drive's budget back.
     pub keep_drive_budget: bool,
     /// A connection that moves to another shard is anonymous there.
     pub move_forgets_principal: bool,

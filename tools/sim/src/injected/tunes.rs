@@ -169,6 +169,11 @@ pub(super) fn with_time_to_recover(mix: &mut Mix) {
     mix.records.set("segment.ms", &[i64::MAX]);
 }
 
+/// For leaks, which a restart repairs.
+pub(super) fn with_long_lives(mix: &mut Mix) {
+    mix.strike_pause_ms = mix.faults_ms / 2;
+}
+
 /// For bugs that the next flush repairs.
 pub(super) fn audited_between_flushes(mix: &mut Mix) {
     (mix.audit_pause_ms, mix.disk.flush_ns, mix.strike_pause_ms, mix.down_ms_max) = (50, 20 * MS..=40 * MS, 4_000, 200);

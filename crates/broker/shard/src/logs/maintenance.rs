@@ -78,7 +78,7 @@ impl Logs {
         while let Some(Step { plan, dir, at_work }) = next.take() {
             let claim = self.await_turn(id, claim_for(&dir, &plan)).await;
             if self.cx.config.injected.keep_drive_budget {
-                std::mem::forget(claim_for(&dir, &plan));
+                std::mem::forget(dir.drive.claim(Lane::Upkeep, OPERATION_BYTES));
             }
             let done = claim.run(plan.execute()).await;
             if let Some(error) = done.flush_error() {

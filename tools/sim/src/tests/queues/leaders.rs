@@ -82,12 +82,13 @@ fn a_replaced_leader_confirms_no_record_that_its_successor_has_delivered() {
 fn a_fetch_holds_no_records_while_its_acknowledgements_wait_for_the_coordinator() {
     let (mut cluster, [leader, _, coordinator]) = apart(ShareFaults::default());
     let waiting = holding(&mut cluster, leader, 0..1);
+    let other = holding(&mut cluster, leader, 1..2);
     cluster.cut(leader, coordinator);
     let acks = [(0, [(0, Accept)].into())].into();
     let fetch =
         cluster.begin_call(&waiting, acks, Then::Fetch { records: 9, is_exact: true, bytes: 1 << 20, wait_ms: 0 });
     cluster.pass(SECOND);
-    let _other = holding(&mut cluster, leader, 1..10);
+    assert_eq!(cluster.take(&other, 9), Ok(nth(1, 2..10)));
     cluster.heal();
     assert_eq!(cluster.finish(fetch).acknowledge_error_code, 0);
 }
