@@ -13,9 +13,22 @@ use crate::support::wire::{FETCH_VERSION, Wire, fetch_request, produce_request};
 
 const TRANSACTIONAL: i16 = 0x10;
 
-fn keyed_batch(value_bytes: usize) -> BatchBuilder {
+fn batch_of(record: NewRecord<'_>) -> BatchBuilder {
     let now_ms = std::time::UNIX_EPOCH.elapsed().expect("it is past").as_millis() as i64;
-    BatchBuilder::new(now_ms).with(NewRecord { key: Some(b"key"), ..NewRecord::value(&vec![7; value_bytes]) })
+    BatchBuilder::new(now_ms).with(record)
+}
+
+fn keyed_batch(value_bytes: usize) -> BatchBuilder {
+    batch_of(NewRecord { key: Some(b"key"), ..NewRecord::value(&vec![7; value_bytes]) })
+}
+
+/// Writes further records while a read at offset 2 satisfies `is_stored`.
+fn compact_while(wire: &mut Wire, is_stored: impl Fn(&PartitionData) -> bool) {
+    eventually(LIMIT, "compaction removes offset 2", || {
+        assert_eq!(wire.produce("t", 0, -1, keyed_batch(1).build().into()).error_code, 0);
+        let stored = wire.ask(&fetch_request("t", [0], 2, 1 << 20), FETCH_VERSION);
+        (!is_stored(&stored.responses[0].partitions[0])).then_some(())
+    });
 }
 
 fn write(wire: &mut Wire, producer: &Instance, sequence: i32, value_bytes: usize) {
@@ -50,14 +63,30 @@ fn a_response_lists_no_aborted_transaction_whose_marker_is_gone() {
     // These batches exceed the session's credit, and replace those that the producer's state keeps in the log.
     (1..=5).for_each(|sequence| write(&mut wire, &aborting, sequence, 100_000));
     [aborting, blocking].iter().for_each(|producer| assert_eq!(wire.ask(&producer.end(true), 3).error_code, 0));
-    eventually(LIMIT, "compaction removes the marker", || {
-        assert_eq!(wire.produce("t", 0, -1, keyed_batch(1).build().into()).error_code, 0);
-        let stored = wire.ask(&fetch_request("t", [0], 2, 1 << 20), FETCH_VERSION);
-        (!has_marker_at(&stored.responses[0].partitions[0], 2)).then_some(())
-    });
+    compact_while(&mut wire, |data| has_marker_at(data, 2));
 
     session.send(0);
     let data = session.response().responses.remove(0).partitions.remove(0);
     assert!(!has_marker_at(&data, 2));
     assert_eq!(data.aborted_transactions.unwrap_or_default(), []);
+}
+
+#[test]
+fn a_response_has_no_value_whose_tombstone_is_gone() {
+    let broker = Broker::start_with(options(&[]));
+    Topic::create(&broker.bootstrap(), "t", &[("segment.ms", "100")]);
+    let mut wire = broker.connect();
+    let mut session = Session::new(broker.connect(), "t", [0]);
+    session.fetch(0);
+
+    // The shard delivers the value. The next batch exceeds the session's credit.
+    let deleted = |value| batch_of(NewRecord { key: Some(b"deleted"), value, ..NewRecord::value(b"") });
+    for batch in [deleted(Some(b"value")), keyed_batch(100_000), deleted(None)] {
+        assert_eq!(wire.produce("t", 0, -1, batch.build().into()).error_code, 0);
+    }
+    let has_key = |data: &PartitionData| data.records.iter().flat_map(|it| it.windows(7)).any(|it| it == b"deleted");
+    compact_while(&mut wire, has_key);
+
+    session.send(0);
+    assert!(!has_key(&session.response().responses[0].partitions[0]));
 }

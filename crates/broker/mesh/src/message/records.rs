@@ -156,6 +156,8 @@ pub struct Fetched {
     pub preferred_replica: Option<BrokerId>,
     /// Whether the records are older than the log's tail in memory.
     pub is_backlog: bool,
+    /// Whether the requested offset was still in that tail. Then compaction has removed nothing from there on.
+    pub begins_in_tail: bool,
     /// The size of the next batch, if it was to be the first of the response and is too large for that.
     pub withheld_bytes: Option<usize>,
     /// Set by a call without room, if there are records to read.
@@ -188,6 +190,7 @@ impl Fetched {
             diverging: None,
             preferred_replica: None,
             is_backlog: false,
+            begins_in_tail: false,
             withheld_bytes: None,
             unread: None,
             is_loading: false,

@@ -52,8 +52,10 @@ impl Reads {
     /// Reads from one partition, and keeps reading while the result has only batches that compaction has emptied. The
     /// client gets such a batch only if no record follows that it may read.
     pub(super) async fn fetch_records(&self, mut part: FetchPart, limit: Limit, reader: &Reader) -> FetchOutcome {
+        let mut begins_in_tail = true;
         loop {
             let mut fetched = self.fetch_part(part, limit, reader).await?;
+            begins_in_tail &= fetched.begins_in_tail;
             if fetched.is_loading && self.cx.config.injected.await_store_in_fetch {
                 self.cx.rt.sleep(limits::FETCH_MEMORY_WAIT).await;
                 continue;
@@ -63,7 +65,7 @@ impl Reads {
                     (part.offset, part.last_fetched_epoch) = (fetched.next_offset, None);
                 }
                 ForConsumers::Records(records) | ForConsumers::OnlyOffsets(records) => {
-                    return Ok(Fetched { records, ..fetched });
+                    return Ok(Fetched { records, begins_in_tail, ..fetched });
                 }
             }
         }
@@ -122,6 +124,7 @@ impl Reads {
         if preferred_replica.is_some() || part.offset > log_end {
             return Ok((Fetched { preferred_replica, ..empty }, None));
         }
+        empty.begins_in_tail = replica.log.holds_in_memory(part.offset);
         match self.plan_range(replica, (part, limit, reader.isolation), &mut empty) {
             Ok(read) => Ok((Fetched { metrics: limit.has_room().then(|| replica.metrics.clone()), ..empty }, read)),
             Err(error) => Ok((self.on_unread(Some(replica), empty, error)?, None)),

@@ -1,8 +1,9 @@
 //! Gathers the records of one fetch: it reads the due partitions, takes what the feed has brought for the others, and
 //! waits for the feed until that is enough.
 //!
-//! *Invariants*: records are read once, and kept while the fetch waits. Due partitions get their room before deliveries,
-//! and a delivery that does not fit makes its partition due, so no partition starves.
+//! *Invariants*: records are read once, and kept while the fetch waits, unless the log may have lost some meanwhile. Due
+//! partitions get their room before deliveries, and a delivery that does not fit makes its partition due, so no partition
+//! starves.
 
 use std::collections::BTreeSet;
 
@@ -110,10 +111,7 @@ impl Gathering<'_> {
         let earlier = self.draft.set(id.slot, Ok(Fetched::unknown(offset))).and_then(Result::ok);
         let outcome = match (earlier.filter(|earlier| earlier.next_offset != offset), outcome) {
             (None, outcome) => outcome,
-            (Some(earlier), Ok(later)) if !later.redirects() && later.log_start_offset <= offset => {
-                Ok(earlier.joined(later))
-            }
-            // The client must get the answer for its own offset, and no records that have been deleted meanwhile.
+            (Some(earlier), Ok(later)) if may_continue(offset, &later) => Ok(earlier.joined(later)),
             (Some(_), _) => return self.partitions.make_due(id.slot),
         };
         if let Some(fetched) = outcome.as_ref().ok().filter(|it| it.is_at_end(self.terms.reader.isolation)) {
@@ -166,4 +164,12 @@ impl Gathering<'_> {
             }
         }
     }
+}
+
+/// Whether the records from `offset` on, which were read earlier, may go into one response with `later`.
+///
+/// The client must get the answer for its own offset, and no deleted records. Nor may it get a value whose tombstone
+/// compaction has removed meanwhile, or an aborted transaction whose marker is gone.
+fn may_continue(offset: i64, later: &Fetched) -> bool {
+    !later.redirects() && later.log_start_offset <= offset && later.begins_in_tail
 }

@@ -111,10 +111,7 @@ impl Gathering<'_> {
     fn target(&mut self, slot: Slot, partition: PartitionId) -> Target {
         let shard = self.context.broker.shard_of(partition);
         let wanted = self.partitions[slot].wanted;
-        // Compaction may have removed the marker of an aborted transaction that the draft lists. The client would then
-        // drop that producer's later, committed records.
-        let may_continue = self.draft.fetched(slot).is_some_and(|fetched| fetched.aborted.is_empty());
-        if self.partitions.set_home(slot, Some((shard, partition))) || !may_continue {
+        if self.partitions.set_home(slot, Some((shard, partition))) || self.draft.fetched(slot).is_none() {
             self.draft.set(slot, Ok(Fetched::unknown(wanted.offset)));
         }
         let offset = self.draft.fetched(slot).map_or(wanted.offset, |fetched| fetched.next_offset);
