@@ -230,11 +230,18 @@ impl Session {
         let gone = async {
             self.replied.until(|| self.last_reply.get().filter(|last_reply| last_reply.may_leave).map(|_| true)).await
         };
-        let late = async {
-            self.rt.sleep(limits::LEAVE_MAX).await;
+        // If all brokers stop at once, the controller may end before its reply arrives.
+        let fenced_or_late = async {
+            let deadline = self.rt.now().after(limits::LEAVE_MAX);
+            while self.rt.now() < deadline {
+                self.rt.sleep(limits::LEAVE_HEARTBEAT).await;
+                if self.node.image().brokers().get(&self.broker).is_some_and(|it| it.fenced && it.leaving.is_some()) {
+                    return true;
+                }
+            }
             false
         };
-        if !or(gone, late).await {
+        if !or(gone, fenced_or_late).await {
             tracing::warn!(
                 "the controller did not move this broker's leaderships within {} ms; stopping anyway",
                 limits::LEAVE_MAX.as_millis()
