@@ -12,11 +12,16 @@ use std::{io, iter, thread};
 use futures_channel::oneshot;
 use rustix::thread::{sched_getaffinity, sched_setaffinity};
 
+use super::write_cache::WriteCache;
+
 /// Gets the flush's error number, if it fails.
 type Request = oneshot::Sender<Result<(), i32>>;
 
 /// The thread ends once this is dropped.
-pub(super) struct Flusher(mpsc::Sender<Request>);
+pub(super) struct Flusher {
+    requests: mpsc::Sender<Request>,
+    pub(super) cache: WriteCache,
+}
 
 impl Flusher {
     /// The flusher of `device`. If there is none yet, it is started with the function that `prepare` returns.
@@ -31,7 +36,7 @@ impl Flusher {
         }
         let ((sender, requests), flush) = (mpsc::channel(), prepare()?);
         thread::Builder::new().name("flusher".to_owned()).spawn(move || serve(&requests, flush))?;
-        let flusher = Arc::new(Flusher(sender));
+        let flusher = Arc::new(Flusher { requests: sender, cache: WriteCache::of(device) });
         running.insert(device, Arc::downgrade(&flusher));
         Ok(flusher)
     }
@@ -39,7 +44,7 @@ impl Flusher {
     /// Asks for a flush at once, and returns its outcome later.
     pub(super) fn flush(&self) -> impl Future<Output = io::Result<()>> + use<> {
         let (request, outcome) = oneshot::channel();
-        self.0.send(request).expect("the thread runs until this is dropped");
+        self.requests.send(request).expect("the thread runs until this is dropped");
         async { outcome.await.expect("every request is answered").map_err(io::Error::from_raw_os_error) }
     }
 }

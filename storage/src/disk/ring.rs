@@ -9,7 +9,6 @@
 use super::flusher::Flusher;
 use super::fsync::{self, FsyncCovers};
 use super::pin::reach;
-use super::write_cache::WriteCache;
 use super::{
     BLOCK_BYTES, Blocks, DiskError, DiskErrorReason, IoBuffer, OpenMode, defragment, dir, extents, shrink, trust,
 };
@@ -37,7 +36,7 @@ pub struct RingFile {
     path: PathBuf,
     fsync_covers: FsyncCovers,
     /// Only for files that serve as a barrier.
-    device: OnceCell<(WriteCache, Arc<Flusher>)>,
+    flusher: OnceCell<Arc<Flusher>>,
 }
 
 impl AsRawFd for RingFile {
@@ -61,7 +60,7 @@ impl RingFile {
             Ok(move || if covers == FsyncCovers::Nothing { fsync::syncfs(file.as_raw_fd()) } else { file.sync_data() })
         });
         let flusher = flusher.map_err(|error| self.error("start the flusher of", error))?;
-        self.device.get_or_init(|| (WriteCache::of(self.device()), flusher));
+        self.flusher.get_or_init(|| flusher);
         Ok(())
     }
     pub(super) async fn free_removed(&self) {
@@ -113,7 +112,7 @@ pub(super) async fn open(path: PathBuf, mode: OpenMode) -> Result<RingFile, Disk
             let reason = format!("its device has blocks of {} bytes, {BLOCK_BYTES} is the most", file.alignment());
             return Err(DiskError::new("open", &path, DiskErrorReason::Io(reason)));
         }
-        Ok(RingFile { file, path, fsync_covers, device: OnceCell::new() })
+        Ok(RingFile { file, path, fsync_covers, flusher: OnceCell::new() })
     })
     .await
 }
@@ -213,8 +212,8 @@ pub(super) async fn flush(file: &Rc<RingFile>) -> Result<(), DiskError> {
 }
 
 pub(super) async fn flush_overwrites(file: &Rc<RingFile>) -> Result<(), DiskError> {
-    let (cache, flusher) = file.device.get().expect("the file shares its flushes");
-    if !cache.is_volatile() {
+    let flusher = file.flusher.get().expect("the file shares its flushes");
+    if !flusher.cache.is_volatile() {
         return file.trusted(Ok(()));
     }
     let (file, flushed) = (Rc::clone(file), flusher.flush());

@@ -8,10 +8,10 @@
 //!
 //! The broker notices within 10 ms if a cache is turned on.
 
-use std::cell::Cell;
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(10);
@@ -19,8 +19,9 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(10);
 pub(super) struct WriteCache {
     /// The open attribute `queue/write_cache`, if the device had no cache when it was opened.
     attribute: Option<File>,
-    /// Until then, the device counts as having no cache.
-    absent_until: Cell<Instant>,
+    opened: Instant,
+    /// Until this time after `opened`, the device counts as having no cache. One shard's check serves all.
+    absent_until_ns: AtomicU64,
 }
 
 impl WriteCache {
@@ -30,16 +31,20 @@ impl WriteCache {
 
     fn at(device: &Path) -> WriteCache {
         let attribute = File::open(queue(device).join("write_cache")).ok().filter(writes_through);
-        WriteCache { attribute, absent_until: Cell::new(Instant::now()) }
+        WriteCache { attribute, opened: Instant::now(), absent_until_ns: AtomicU64::new(0) }
     }
 
     pub(super) fn is_volatile(&self) -> bool {
         let Some(attribute) = &self.attribute else { return true };
-        let now = Instant::now();
-        if now >= self.absent_until.get() && writes_through(attribute) {
-            self.absent_until.set(now + CHECK_INTERVAL);
+        let now = self.opened.elapsed();
+        if now < Duration::from_nanos(self.absent_until_ns.load(Relaxed)) {
+            return false;
         }
-        now >= self.absent_until.get()
+        let is_absent = writes_through(attribute);
+        if is_absent {
+            self.absent_until_ns.store((now + CHECK_INTERVAL).as_nanos() as u64, Relaxed);
+        }
+        !is_absent
     }
 }
 

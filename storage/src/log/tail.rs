@@ -30,6 +30,8 @@ pub use eviction::TailUsage;
 pub(super) const FLUSH_BYTES_MAX: usize = (2 << 20) + (64 << 10);
 /// A chunk is larger than this only for a batch that needs it.
 const CHUNK_BYTES_MAX: usize = 128 << 10;
+/// A search tries this many of the newest chunks first.
+const RECENT_CHUNKS: usize = 8;
 /// Minimum distance between two entries of `Chunk::sparse_index`.
 const INDEX_INTERVAL_BYTES: usize = 4096;
 
@@ -185,6 +187,15 @@ impl Tail {
     pub(super) fn start_offset(&self, log_end_offset: i64) -> i64 {
         self.chunks.front().map_or(log_end_offset, |chunk| chunk.base_offset)
     }
+    /// The number of chunks that end at or below `offset`. Most offsets are near the end, and a binary search would read
+    /// older chunks, which have left the processor's cache.
+    fn chunks_below(&self, offset: i64) -> usize {
+        let is_below = |chunk: &Chunk| chunk.end_offset <= offset;
+        match self.chunks.iter().rev().take(RECENT_CHUNKS).position(is_below) {
+            Some(later) => self.chunks.len() - later,
+            None => self.chunks.partition_point(is_below),
+        }
+    }
     /// Copies a batch to the end of the log, which is at `end_position` of `file`. Returns the copy, in which the
     /// caller sets the offset. If the CRC is wrong, the tail stays as it is.
     pub(super) fn push(
@@ -296,7 +307,7 @@ impl Tail {
     }
     fn find(&self, offsets: Range<i64>, bytes_max: usize, at_least_one: bool) -> (SmallVec<[Found; 4]>, i64) {
         let (mut runs, mut next_offset, mut left) = (SmallVec::new(), offsets.start, bytes_max);
-        let first = self.chunks.partition_point(|chunk| chunk.end_offset <= offsets.start);
+        let first = self.chunks_below(offsets.start);
         for (chunk, index) in self.chunks.range(first..).take_while(|it| it.base_offset < offsets.end).zip(first..) {
             let (bytes, start) = (chunk.memory.bytes(), chunk.find(next_offset.max(chunk.base_offset)));
             let (end, end_offset) = chunk.run(start, offsets.end, left, at_least_one && runs.is_empty());
@@ -342,7 +353,7 @@ impl Tail {
     /// Number of bytes from the batch containing `offset` up to `limit_end`.
     pub(super) fn bytes_between(&self, offset: i64, limit_end: i64) -> usize {
         let mut bytes = 0;
-        let first = self.chunks.partition_point(|chunk| chunk.end_offset <= offset);
+        let first = self.chunks_below(offset);
         for chunk in self.chunks.range(first..).take_while(|chunk| chunk.base_offset < limit_end) {
             let start = chunk.find(offset.max(chunk.base_offset));
             bytes += chunk.run(start, limit_end, usize::MAX, false).0 - start;

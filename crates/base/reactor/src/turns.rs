@@ -14,8 +14,8 @@ use rustix::time::{ClockId, clock_gettime};
 
 use crate::{Activity, Reactor};
 
-/// The processor time is read after steps of this length together, which is about the precision of a long turn.
-const UNCHECKED_MAX: Duration = Duration::from_millis(1);
+/// The processor time is read after a step of this length, in which the thread may have lost its processor.
+const LONG_STEP: Duration = Duration::from_millis(1);
 /// It is also read after this many turns, because it includes the kernel's work between them.
 const UNCHECKED_TURNS_MAX: u32 = 64;
 /// The longest turn is remembered for one to two of these periods.
@@ -76,7 +76,7 @@ impl Turns {
         let now = Instant::now();
         let mut time = now - std::mem::replace(&mut self.step_begun, now);
         self.unchecked += time;
-        if self.unchecked >= UNCHECKED_MAX {
+        if time >= LONG_STEP {
             time = time.saturating_sub(self.take_lost_time());
         }
         let turn = &mut self.current;
@@ -144,7 +144,7 @@ mod tests {
         let absent = async || std::thread::sleep(3 * STALL);
         let busy = async {
             let begun = thread_cpu_time();
-            while thread_cpu_time() - begun < STALL + 2 * UNCHECKED_MAX {}
+            while thread_cpu_time() - begun < STALL + 2 * LONG_STEP {}
         };
         crate::block_on(async {
             on_stall(move |turn| report.send(turn).unwrap());

@@ -155,7 +155,4 @@ impl Tail {
         let ends = self.chunks.get(first_chunks).zip(self.chunks.back());
         ends.map_or(0, |(first, last)| last.memory_end() - first.memory_before)
     }
-    fn chunks_below(&self, offset: i64) -> usize {
-        self.chunks.partition_point(|chunk| chunk.end_offset <= offset)
-    }
 }
