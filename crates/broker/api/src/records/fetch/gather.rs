@@ -111,7 +111,7 @@ impl Gathering<'_> {
         let earlier = self.draft.set(id.slot, Ok(Fetched::unknown(offset))).and_then(Result::ok);
         let outcome = match (earlier.filter(|earlier| earlier.next_offset != offset), outcome) {
             (None, outcome) => outcome,
-            (Some(earlier), Ok(later)) if may_continue(offset, &later) => Ok(earlier.joined(later)),
+            (Some(earlier), Ok(later)) if may_continue(offset, &earlier, &later) => Ok(earlier.joined(later)),
             (Some(_), _) => return self.partitions.make_due(id.slot),
         };
         if let Some(fetched) = outcome.as_ref().ok().filter(|it| it.is_at_end(self.terms.reader.isolation)) {
@@ -166,10 +166,10 @@ impl Gathering<'_> {
     }
 }
 
-/// Whether the records from `offset` on, which were read earlier, may go into one response with `later`.
+/// Whether the `earlier` read, which began at `offset`, may go into one response with `later`.
 ///
 /// The client must get the answer for its own offset, and no deleted records. Nor may it get a value whose tombstone
 /// compaction has removed meanwhile, or an aborted transaction whose marker is gone.
-fn may_continue(offset: i64, later: &Fetched) -> bool {
-    !later.redirects() && later.log_start_offset <= offset && later.begins_in_tail
+fn may_continue(offset: i64, earlier: &Fetched, later: &Fetched) -> bool {
+    !later.redirects() && later.log_start_offset <= offset && (later.begins_in_tail || earlier.records.is_empty())
 }
