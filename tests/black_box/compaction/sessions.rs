@@ -7,11 +7,9 @@ use super::topic::{Topic, options};
 use crate::support::broker::Broker;
 use crate::support::eventually;
 use crate::support::load::LIMIT;
-use crate::support::session::Session;
+use crate::support::session::{LONG_MS, Session, Told, total};
 use crate::support::transactional_ids::{Instance, codes};
 use crate::support::wire::{FETCH_VERSION, Wire, fetch_request, produce_request};
-
-const TRANSACTIONAL: i16 = 0x10;
 
 fn batch_of(record: NewRecord<'_>) -> BatchBuilder {
     let now_ms = std::time::UNIX_EPOCH.elapsed().expect("it is past").as_millis() as i64;
@@ -33,9 +31,8 @@ fn compact_while(wire: &mut Wire, is_stored: impl Fn(&PartitionData) -> bool) {
 
 fn write(wire: &mut Wire, producer: &Instance, sequence: i32, value_bytes: usize) {
     eventually(LIMIT, "a transaction is open", || (codes(&wire.ask(&producer.add("t", &[0]), 3)) == [0]).then_some(()));
-    let batch = keyed_batch(value_bytes).attributes(TRANSACTIONAL);
-    let batch = batch.producer(model::ProducerId(producer.id.0), producer.epoch, sequence).build();
-    let request = produce_request("t", 0, -1, batch.into()).with_transactional_id(Some(producer.name.clone()));
+    let batch = producer.make_transactional(keyed_batch(value_bytes), sequence);
+    let request = produce_request("t", 0, -1, batch).with_transactional_id(Some(producer.name.clone()));
     assert_eq!(wire.ask(&request, 9).responses[0].partition_responses[0].error_code, 0);
 }
 
@@ -89,4 +86,33 @@ fn a_response_has_no_value_whose_tombstone_is_gone() {
 
     session.send(0);
     assert!(!has_key(&session.response().responses[0].partitions[0]));
+}
+
+#[test]
+fn a_fetch_that_waits_behind_an_open_transaction_keeps_what_it_has_read() {
+    const PRODUCES: u32 = 20;
+    let produce = |wire: &mut Wire| wire.produce("t", 0, -1, keyed_batch(1).build().into()).error_code;
+    let mut broker = Broker::start_with(options(&[]));
+    Topic::create(&broker.bootstrap(), "t", &[]);
+    let mut wire = broker.connect();
+    let producer = wire.start_instance("open", 600_000);
+    assert_eq!(produce(&mut wire), 0);
+    write(&mut wire, &producer, 0, 100_000);
+    // A restart empties the tail.
+    broker.stop(LIMIT);
+    broker.launch();
+    let mut wire = broker.connect();
+    eventually(LIMIT, "the partition has a leader", || (produce(&mut wire) == 0).then_some(()));
+
+    let mut session = Session::new(broker.connect(), "t", [0]);
+    session.next.isolation_level = 1;
+    session.next.min_bytes = 100_000;
+    session.send(LONG_MS);
+    let reads = || total(&broker, "chronik_fetch_partitions_total");
+    eventually(LIMIT, "the fetch has arrived", || (reads() > 0.0).then_some(()));
+    (0..PRODUCES).for_each(|_| assert_eq!(produce(&mut wire), 0));
+    assert!(reads() < 1.5 * f64::from(PRODUCES), "{} reads", reads());
+
+    eventually(LIMIT, "the transaction commits", || (wire.ask(&producer.end(true), 3).error_code == 0).then_some(()));
+    assert!(matches!(session.receive()[..], [(0, Told::Records(2..))]));
 }

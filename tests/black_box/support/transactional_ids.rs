@@ -55,10 +55,13 @@ impl Instance {
 
     /// A transactional batch of one record.
     pub(crate) fn batch(&self, sequence: i32, value: &[u8]) -> Bytes {
-        const TRANSACTIONAL: i16 = 0x10;
         let now_ms = std::time::UNIX_EPOCH.elapsed().expect("it is past").as_millis() as i64;
-        let batch = BatchBuilder::new(now_ms).attributes(TRANSACTIONAL).with(NewRecord::value(value));
-        batch.producer(model::ProducerId(self.id.0), self.epoch, sequence).build().into()
+        self.make_transactional(BatchBuilder::new(now_ms).with(NewRecord::value(value)), sequence)
+    }
+
+    pub(crate) fn make_transactional(&self, batch: BatchBuilder, sequence: i32) -> Bytes {
+        const TRANSACTIONAL: i16 = 0x10;
+        batch.attributes(TRANSACTIONAL).producer(model::ProducerId(self.id.0), self.epoch, sequence).build().into()
     }
 
     /// To partition 0.

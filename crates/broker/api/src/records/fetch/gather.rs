@@ -8,7 +8,7 @@
 use std::collections::BTreeSet;
 
 use futures_lite::future::or;
-use mesh::message::{Fetched, Slot, SubscriptionId};
+use mesh::message::{Fetched, Isolation, Slot, SubscriptionId};
 use model::PartitionId;
 
 use super::Terms;
@@ -108,13 +108,16 @@ impl Gathering<'_> {
     /// Adds a read or a delivery, which continues what the draft has of the partition.
     pub(super) fn add(&mut self, id: SubscriptionId, outcome: Outcome) {
         let offset = self.partitions[id.slot].wanted.offset;
+        let isolation = self.terms.reader.isolation;
         let earlier = self.draft.set(id.slot, Ok(Fetched::unknown(offset))).and_then(Result::ok);
         let outcome = match (earlier.filter(|earlier| earlier.next_offset != offset), outcome) {
             (None, outcome) => outcome,
-            (Some(earlier), Ok(later)) if may_continue(offset, &earlier, &later) => Ok(earlier.joined(later)),
+            (Some(earlier), Ok(later)) if may_continue(offset, isolation, &earlier, &later) => {
+                Ok(earlier.joined(later))
+            }
             (Some(_), _) => return self.partitions.make_due(id.slot),
         };
-        if let Some(fetched) = outcome.as_ref().ok().filter(|it| it.is_at_end(self.terms.reader.isolation)) {
+        if let Some(fetched) = outcome.as_ref().ok().filter(|it| it.is_at_end(isolation)) {
             self.partitions.on_subscribed(id, fetched.next_offset);
         }
         self.draft.set(id.slot, outcome);
@@ -170,6 +173,8 @@ impl Gathering<'_> {
 ///
 /// The client must get the answer for its own offset, and no deleted records. Nor may it get a value whose tombstone
 /// compaction has removed meanwhile, or an aborted transaction whose marker is gone.
-fn may_continue(offset: i64, earlier: &Fetched, later: &Fetched) -> bool {
-    !later.redirects() && later.log_start_offset <= offset && (later.begins_in_tail || earlier.records.is_empty())
+fn may_continue(offset: i64, isolation: Isolation, earlier: &Fetched, later: &Fetched) -> bool {
+    // Compaction reaches neither the tail nor the offsets that clients may not read yet.
+    let is_uncompacted = later.begins_in_tail || later.end_offset(isolation) <= earlier.next_offset;
+    !later.redirects() && later.log_start_offset <= offset && (is_uncompacted || earlier.records.is_empty())
 }
