@@ -77,8 +77,8 @@ impl Reads {
             let count = if done.next_offset < end_offset { 1 } else { BLOCKS_AHEAD_MAX };
             self.cx.rt.spawn(history.read_ahead(end_offset, count.min(self.replicas.remote.blocks_per_reader())));
         }
-        let lists_aborts = isolation == Isolation::ReadCommitted && !done.records.is_empty();
-        let mut aborted = if lists_aborts { block.aborted(offset..done.next_offset) } else { Vec::new() };
+        let aborted = (isolation == Isolation::ReadCommitted).then(|| block.aborted(offset..done.next_offset));
+        let mut aborted = aborted.unwrap_or_default();
         aborted.sort_unstable_by_key(|aborted| aborted.first_offset);
         let (records, next_offset, withheld_bytes) = (done.records, done.next_offset, done.withheld_bytes);
         Ok(Fetched { records, next_offset, withheld_bytes, aborted, is_backlog: true, ..empty })

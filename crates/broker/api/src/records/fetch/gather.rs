@@ -172,9 +172,9 @@ impl Gathering<'_> {
 /// Whether the `earlier` read, which began at `offset`, may go into one response with `later`.
 ///
 /// The client must get the answer for its own offset, and no deleted records. Nor may it get a value whose tombstone
-/// compaction has removed meanwhile, or an aborted transaction whose marker is gone.
+/// compaction has removed meanwhile, or an aborted transaction whose marker is gone. A read without records has neither.
 fn may_continue(offset: i64, isolation: Isolation, earlier: &Fetched, later: &Fetched) -> bool {
     // Compaction reaches neither the tail nor the offsets that clients may not read yet.
-    let is_uncompacted = later.begins_in_tail || later.end_offset(isolation) <= earlier.next_offset;
+    let is_uncompacted = later.begins_in_tail || later.end_offset(isolation) == earlier.next_offset;
     !later.redirects() && later.log_start_offset <= offset && (is_uncompacted || earlier.records.is_empty())
 }
