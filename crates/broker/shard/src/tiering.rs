@@ -87,10 +87,11 @@ impl Tiering {
         tiering.start_lanes();
         tiering.start_scrubbers();
         if tiering.cx.id.0 == 0 {
-            let (mut signed_at, mut seen) = (started_at, None);
+            let mut seen = None;
             let identify = async move |it: &Tiering| it.identify_store(&mut seen).await;
             rt.spawn(tiering.clone().repeat("use the store", identify));
-            let sign = async move |it: &Tiering| it.keep_signed(&mut signed_at).await;
+            let mut schedule = signs::SignSchedule { signed_at: started_at, checked_term_id: None };
+            let sign = async move |it: &Tiering| it.keep_signed(&mut schedule).await;
             rt.spawn(tiering.clone().repeat("write to the store", sign));
             rt.spawn(tiering.clone().repeat("remove the objects of a deleted topic", Tiering::purge_all));
         }

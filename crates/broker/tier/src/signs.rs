@@ -38,6 +38,11 @@ impl Signs {
         foreign.map_or(Ok(()), |change_id| Err(TierError::Twin(self.key(*change_id))))
     }
 
+    /// Whether this cluster should replace a sign now, before further terms make it look like another cluster's.
+    pub fn is_any_fading(&self, image: &Image) -> bool {
+        self.change_ids.iter().any(|change_id| image.history().is_fading(*change_id))
+    }
+
     pub(crate) fn key(&self, (term, index): (u32, u64)) -> String {
         format!("{}/{term:x}-{index:x}", self.folder)
     }

@@ -17,6 +17,12 @@ const BETWEEN_SIGNS_MAX: Duration = Duration::from_secs(60);
 /// Task intervals from the start to the first removal. By default, a little longer than [`BETWEEN_SIGNS_MAX`].
 const INTERVALS_BEFORE_REMOVALS: u32 = 15;
 
+pub(super) struct SignSchedule {
+    pub(super) signed_at: Monotonic,
+    /// The latest controller's term in which the age of the signs was checked.
+    pub(super) checked_term_id: Option<u64>,
+}
+
 impl Tiering {
     /// Whether this broker has run long enough to see a sign of an original cluster that started at the same time.
     pub(super) fn has_awaited_signs(&self) -> bool {
@@ -24,15 +30,21 @@ impl Tiering {
     }
 
     /// Leaves a sign if one is due, and notes its time.
-    pub(super) async fn keep_signed(&self, signed_at: &mut Monotonic) -> Result<(), TierError> {
+    pub(super) async fn keep_signed(&self, schedule: &mut SignSchedule) -> Result<(), TierError> {
         let between = Duration::from_millis(self.delay_ms().unsigned_abs() / 2).min(BETWEEN_SIGNS_MAX);
         let now = self.cx.rt.now();
-        if now.since(*signed_at) >= between
+        let is_due = now.since(schedule.signed_at) >= between;
+        let term_id = self.cx.image().history().latest_term_id();
+        if (is_due || term_id != schedule.checked_term_id)
             && self.is_keeper()
             && self.cx.image().tiers().any(|(_, tier)| tier.stored.is_some())
         {
-            Box::pin(self.sign()).await?;
-            *signed_at = now;
+            schedule.checked_term_id = term_id;
+            // A broker in a loop of crashes begins many terms, and never runs until a sign is due.
+            if is_due || self.signs().await.is_ok_and(|signs| signs.is_any_fading(&self.cx.image())) {
+                Box::pin(self.sign()).await?;
+                schedule.signed_at = now;
+            }
         }
         Ok(())
     }

@@ -85,6 +85,12 @@ impl History {
         (id, index) == (0, 0) || self.terms.iter().any(includes)
     }
 
+    /// Whether that change is this history's own, and has used up an eighth of the terms for which it is remembered.
+    pub fn is_fading(&self, change_id: (u32, u64)) -> bool {
+        let later_terms = self.terms.iter().filter(|term| term.first_index > change_id.1);
+        self.remembers(change_id) && later_terms.count() >= TERMS_MAX / 8
+    }
+
     /// Whether this history has gone past the last change of `other` without including it.
     fn excludes(&self, other: &History) -> bool {
         let (Some(oldest), Some(latest), Some(theirs)) = (self.terms.first(), self.terms.last(), other.terms.last())

@@ -4,9 +4,9 @@ use bytes::Bytes;
 use metadata::image::{DELETE_INHERITED, deletes_inherited};
 use tier::identity;
 
-use super::with_uploads;
+use super::{restart, with_uploads};
 use crate::script::Cluster;
-use crate::world::{Crash, SECOND};
+use crate::world::{Crash, MS, SECOND};
 
 const NONE: &[(&str, &str)] = &[("remote-storage", "")];
 const MISTYPED: &[(&str, &str)] = &[("remote-storage", "file:///mistyped")];
@@ -79,4 +79,19 @@ fn a_backup_does_not_inherit_the_right_to_remove_objects_and_says_that_they_stay
     cluster
         .until("a sweep has run", |it| it.partition_metrics(1, 0).is_some_and(|it| it.tier.keeps_inherited.get() > 0));
     assert_eq!(cluster.objects(), originals);
+}
+
+#[test]
+fn a_loop_of_crashes_does_not_make_a_cluster_take_its_own_sign_for_that_of_a_copy() {
+    let mut cluster = with_uploads(1, &[1], &[]);
+    cluster.pass(60 * SECOND);
+    cluster.until("there is a sign", |it| it.world.store.objects().keys().any(|key| key.contains("/signs-")));
+    for _ in 0..70 {
+        restart(&mut cluster, 1);
+        cluster.pass(300 * MS);
+    }
+    cluster.fill(1, 10..13);
+    cluster.until_evicted(12);
+    cluster.shorten_deletion_delay();
+    cluster.until_swept();
 }
