@@ -119,9 +119,21 @@ impl Draft {
             match EXAMPLES.iter().find(|(needed, _)| why.contains(needed) && !self.has(needed) && !why.contains("both"))
             {
                 Some((needed, example)) => self.gap(needed, why, Some(example)),
-                None => self.gap(&name, why, None),
+                None => self.gap(&name, why, self.example_for_cluster(&name).as_deref()),
             }
         }
+    }
+
+    /// An example for a refused setting whose default would not do for a broker of a cluster.
+    fn example_for_cluster(&self, name: &str) -> Option<String> {
+        let example = match name {
+            "raft-addr" => format!("0.0.0.0:{}", self.value(name)?.rsplit_once(':')?.1),
+            "bind-addr" => "0.0.0.0".to_owned(),
+            "advertised-addr" => "kafka1.example.com".to_owned(),
+            "peers" => "2@kafka2.example.com:9192,3@kafka3.example.com:9192".to_owned(),
+            _ => return None,
+        };
+        self.has("raft-addr").then_some(example)
     }
 
     /// The first refusal of a setting that is not a gap yet.

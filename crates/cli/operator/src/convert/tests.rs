@@ -83,6 +83,12 @@ fn a_combined_node_becomes_a_voter() {
 }
 
 #[test]
+fn a_listener_on_loopback_leaves_gaps_with_examples_in_a_cluster() {
+    let converted = Converted::with("zookeeper.connect=z:2181");
+    assert!(!converted.says("0.0.0.0:9192").file.contains("the default applies"), "{}", converted.file);
+}
+
+#[test]
 fn the_way_a_file_is_saved_changes_nothing() {
     let utf16 = |text: &str, bytes: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(bytes).collect::<Vec<u8>>();
     let marked = format!("\u{feff}{COMBINED}");
