@@ -6,6 +6,7 @@ pub(crate) mod description;
 pub(crate) mod kind;
 mod lag;
 mod list;
+mod offsets_file;
 mod seek;
 pub(crate) mod share;
 
@@ -89,7 +90,7 @@ fn config(group: &str, changes: &[Change], common: &Common) -> Outcome {
     match description::membership(cluster, group) {
         Ok(None) => note(format_args!("there is no group {group} yet: its configs will apply when it begins")),
         Ok(Some(it)) if it.protocol == "classic" => {
-            note("these configs apply only to consumers with group.protocol=consumer")
+            note("the configs consumer.* apply only to members with group.protocol=consumer")
         }
         // The right to a group's configs does not include the right to describe the group.
         Ok(Some(_)) | Err(_) => {}

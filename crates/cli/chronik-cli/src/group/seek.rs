@@ -1,15 +1,15 @@
 //! `chronik group seek`: replaces the offsets of a group.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-use kafka_client::cluster::{Cluster, Each, Partition, keys};
+use kafka_client::cluster::{Cluster, Each, keys};
 use operator::table::or_dash;
 use operator::{Common, Consent, Outcome, note};
 use serde_json::json;
 
-use super::check_stopped;
 use super::commits::Commit;
 use super::kind::Kind;
+use super::{check_stopped, offsets_file};
 use crate::Result;
 use crate::position::{self, FORMS, Isolation, Position};
 use crate::terminal::{say, show, table};
@@ -95,7 +95,7 @@ impl Seek {
     }
 
     fn plan(&self, cluster: &mut Cluster, old: &Each<i64>) -> Result<Each<i64>> {
-        let mut offsets = self.from_file.as_deref().map_or_else(|| Ok(old.clone()), read)?;
+        let mut offsets = self.from_file.as_deref().map_or_else(|| Ok(old.clone()), offsets_file::read)?;
         let source = self.from_file.as_ref().map_or(format!("group {}", self.group), |it| it.display().to_string());
         let topics = if self.topic.is_empty() {
             offsets.keys().map(|it| it.topic.clone()).collect()
@@ -138,24 +138,4 @@ impl Seek {
         }
         Ok(offsets)
     }
-}
-
-/// Kafka's `--export` writes this format too, and puts long names in quotes.
-fn read(path: &Path) -> Result<Each<i64>> {
-    let text = std::fs::read_to_string(path).map_err(|error| format!("cannot read {}: {error}", path.display()))?;
-    let parse = |line: &str| match Vec::from_iter(line.split(',').map(|it| it.trim().trim_matches('"')))[..] {
-        [topic, index, offset] => {
-            Some((Partition::new(topic, index.parse().ok()?), offset.parse().ok().filter(|it| *it >= 0)?))
-        }
-        _ => None,
-    };
-    let mut offsets = Each::new();
-    for (line, number) in text.lines().zip(1..).filter(|(line, _)| !line.trim().is_empty()) {
-        let refuse = |why| format!("line {number} of {} {why}", path.display());
-        let (partition, offset) = parse(line).ok_or_else(|| refuse("is not TOPIC,PARTITION,OFFSET"))?;
-        if offsets.insert(partition, offset).is_some() {
-            return Err(refuse("repeats a partition").into());
-        }
-    }
-    Ok(offsets)
 }
