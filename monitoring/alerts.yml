@@ -466,7 +466,7 @@ groups:
         expr: |
           sum by (cluster, kind, severity) (chronik_troubles{
             kind!~"no-controller|broker-down|broker-silent|broker-catching-up|mixed-builds",
-            kind!~"no-leader|under-min-isr|under-replicated|replicas-stuck|site-behind",
+            kind!~"no-leader|under-min-isr|under-replicated|min-isr-high|replicas-stuck|site-behind",
             kind!~"lost-offsets|logs-damaged|logs-failed",
             kind!~"disk-failed|disk-unusable|disk-refusing|disk-filling|disk-slow",
             kind!~"store-unreadable|store-failing|store-behind",

@@ -118,6 +118,10 @@ kinds! {
         "A replica is not in sync.",
         "Clients notice nothing. Do not stop another broker until it has caught up. If its broker runs, check the \
          disk, the network and the throttles.";
+    MinIsrHigh = "min-isr-high", Notice, ADVISES,
+        "A `min.insync.replicas` above 2 leaves a topic no replica to spare.",
+        "The topic refuses writes with acks=-1 whenever one of its brokers stops. Lower the value with `chronik topic \
+         alter` or `chronik config set`, or add replicas.";
     DeletedOffline = "deleted-offline", Warning, ADVISES,
         "A deleted topic's partition has no leader.",
         "Transactions that wrote to it cannot end. Start its broker, or run `chronik topic purge`.";

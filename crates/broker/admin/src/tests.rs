@@ -97,6 +97,10 @@ fn connections_that_read_no_responses_make_room_for_a_probe() {
 
 /// An image of three brokers and a topic with replicas on all of them; `isr` are its in-sync replicas.
 pub(super) fn image_of(isr: &[i32]) -> Arc<Image> {
+    image_with_min_isr(isr, 2)
+}
+
+pub(super) fn image_with_min_isr(isr: &[i32], minimum: usize) -> Arc<Image> {
     let broker = |broker: i32| {
         Action::RegisterBroker(RegisterBroker {
             broker,
@@ -107,7 +111,7 @@ pub(super) fn image_of(isr: &[i32]) -> Arc<Image> {
     };
     let partition =
         PartitionRecord { replicas: vec![1, 2, 3], isr: isr.to_vec(), leader: isr[0], ..Default::default() };
-    let configs = [("min.insync.replicas".to_owned(), "2".to_owned())].into();
+    let configs = [("min.insync.replicas".to_owned(), minimum.to_string())].into();
     let topic = TopicRecord {
         id: Id { high: 7, low: 7 },
         name: "orders".into(),

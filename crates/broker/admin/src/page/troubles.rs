@@ -4,12 +4,13 @@
 use std::collections::BTreeSet;
 
 use cluster::quorum::Unanswered;
+use config::broker::BrokerConfig;
 use config::deleting::Disagreement;
-use config::running::Throttles;
-use config::topic::is_importing;
+use config::running::{Running, Throttles};
+use config::topic::{effective, is_importing};
 use extensions::trouble::{Kind, Severity, Trouble};
 use maud::{Markup, html};
-use metadata::image::{Broker, Image};
+use metadata::image::{Broker, Image, Topic};
 
 use super::View;
 use super::query::Tab;
@@ -34,6 +35,7 @@ pub(super) fn find(view: &View<'_>) -> Vec<Trouble> {
         let number = view.rows.counts[state as usize];
         found.extend((number > 0).then(|| kind.found(format!("{} {what}", count(number, "partition")))));
     }
+    found.extend(of_min_isr(view.image, &Running::of(view.config, view.image, view.me).broker()));
     found.extend(of_deleted_topics(view.image));
     found.extend(of_copies(view.image));
     found.extend(of_throttles(view.image));
@@ -46,6 +48,21 @@ pub(super) fn find(view: &View<'_>) -> Vec<Trouble> {
     found.extend(view.disagreements.iter().map(of_disagreement));
     found.sort_by_key(Trouble::rank);
     found
+}
+
+/// A minimum of 2 is the default, and the least that keeps a second copy. A single replica has no spare with any value.
+fn of_min_isr(image: &Image, config: &BrokerConfig) -> Option<Trouble> {
+    let needs_all = |topic: &Topic| {
+        let minimum = effective(&topic.configs, config).min_insync_replicas;
+        minimum > 2 && topic.partitions.values().any(|it| (2..=minimum).contains(&it.established().len()))
+    };
+    let names = Vec::from_iter(image.listed_topics().filter(|topic| needs_all(topic)).map(|topic| &topic.name));
+    let example = names.iter().min_by_key(|name| name.starts_with("__"))?;
+    let topics = count(names.len(), "topic");
+    Some(
+        Kind::MinIsrHigh
+            .found(format!("Writes need every replica of {topics}, such as {example}, because of min.insync.replicas")),
+    )
 }
 
 fn of_deleted_topics(image: &Image) -> Option<Trouble> {
@@ -154,5 +171,18 @@ pub(super) fn section(view: &View<'_>, troubles: &[Trouble]) -> Markup {
             }
             @if troubles.len() > TROUBLES_MAX { p { span { "and " (troubles.len() - TROUBLES_MAX) " more" } } }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tests::image_with_min_isr;
+
+    #[test]
+    fn a_minimum_that_needs_every_replica_is_noted() {
+        let is_noted =
+            |minimum| of_min_isr(&image_with_min_isr(&[1, 2, 3], minimum), &BrokerConfig::default()).is_some();
+        assert_eq!([2, 3, 4].map(is_noted), [false, true, true]);
     }
 }
