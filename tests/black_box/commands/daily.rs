@@ -81,6 +81,26 @@ fn the_command_and_the_metrics_count_assigned_partitions_but_no_aborted_records(
 }
 
 #[test]
+fn a_group_stalls_after_its_own_timeout_and_a_restart_remembers_it() {
+    let mut broker = Broker::start_with(Options::with(&SETTINGS));
+    let cli = Cli(broker.bootstrap());
+    cli.run("topic create t");
+    cli.feed("produce t", "waits");
+    cli.run("group seek a -t t --to start --yes");
+    cli.refuses("group config a --set stall.timeout.ms=0", "", "from 1000");
+    cli.run("group config a --set stall.timeout.ms=1s");
+    let mut wire = crate::support::wire::Wire::to_coordinator(&cli.0, "a");
+    let join = crate::support::heartbeats::join("a", "m", &["t"]);
+    assert_eq!(wire.ask(&join, 1).error_code, 0);
+    cli.shows("group describe a", "/stalled_partitions", 1);
+    wire.ask(&join.with_member_epoch(-1), 1);
+    cli.shows("group describe a", "/state", "Empty");
+    broker.kill();
+    broker.launch();
+    cli.shows("group describe a", "/stalled_partitions", 1);
+}
+
+#[test]
 fn a_member_whose_output_blocks_still_sends_heartbeats() {
     let broker = Broker::start_with(Options::with(&SETTINGS));
     let cli = Cli(broker.bootstrap());

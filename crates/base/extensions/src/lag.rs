@@ -21,6 +21,8 @@ pub struct Ends {
     pub stable: Option<i64>,
     /// The high watermark.
     pub end: i64,
+    /// A count of the bytes that consumers have fetched. `None`: it is unknown, as when followers serve them too.
+    pub sent_bytes: Option<u64>,
 }
 
 impl Ends {
@@ -70,6 +72,7 @@ impl Next {
 /// A record has become readable between these two times.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Arrival {
+    /// 0 if the record was there before the coordinator first looked.
     pub after_ms: i64,
     pub by_ms: i64,
 }
@@ -126,7 +129,7 @@ impl Facts {
 
     pub fn lag(&self, now_ms: i64) -> Lag {
         let Some((ends, first)) = self.ends.zip(self.first_unread()) else {
-            return Lag { records: None, seconds: None, note: Some(Note::NoLeader) };
+            return Lag { note: Some(Note::NoLeader), ..Lag::default() };
         };
         let note = match self.committed {
             Some(offset) if offset > ends.end => Some(Note::BeyondEnd),
@@ -137,25 +140,30 @@ impl Facts {
         };
         let records = (ends.end - self.position(ends)).min(self.unfinished.unwrap_or(i64::MAX));
         if first == ends.end || records == 0 {
-            return Lag { records: Some(0), seconds: Some(Amount::ZERO), note };
+            return Lag { records: Some(0), seconds: Some(Amount::ZERO), note, ..Lag::default() };
         }
         let since = |ms: i64, is_exact| Amount { value: (now_ms - ms).max(0) / 1000, is_exact };
-        let seconds = match (self.found().and_then(|it| it.timestamp_ms), self.arrival) {
+        let timestamp_ms = self.found().and_then(|it| it.timestamp_ms);
+        let seconds = match (timestamp_ms, self.arrival) {
             // Producers choose the timestamps, so what the coordinator has seen overrules them.
             (Some(ms), Some(arrival)) => Some(since(ms.max(arrival.after_ms).min(arrival.by_ms), true)),
             (Some(ms), None) => Some(since(ms, true)),
             (None, arrival) => arrival.map(|it| since(it.by_ms, it.is_precise())),
         };
-        Lag { records: Some(records), seconds, note }
+        let is_by_timestamp = timestamp_ms.is_some() && self.arrival.is_none_or(|it| it.after_ms == 0);
+        Lag { records: Some(records), seconds, is_by_timestamp, note }
     }
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lag {
     /// It counts offsets, as Kafka's tools do, but is 0 if none of them has a record for the group.
     pub records: Option<i64>,
     /// For how long the oldest of those records has waited.
     pub seconds: Option<Amount>,
+    /// Nobody saw that record arrive, so the seconds are only the age that its producer has given it.
+    #[serde(default)]
+    pub is_by_timestamp: bool,
     pub note: Option<Note>,
 }
 

@@ -204,9 +204,9 @@ kinds! {
         "Consumers with read_committed wait for it. `chronik transaction list` finds it; see \
          docs/operate/topics.md#hung-transactions.";
     GroupStuck = "group-stuck", Warning, ADVISES,
-        "A member's offset in a partition has not moved for 150 seconds, although records wait.",
+        "A consumer makes no progress in a partition, although records wait.",
         "See the log of that consumer: it may hang, or fail at one record. `chronik group describe` shows its host \
-         and the offset.";
+         and the offset. If it only commits rarely, raise `stall.timeout.ms` with `chronik group config`.";
 
     CopyRunning = "copy-running", Notice, ADVISES,
         "Topics are being taken over from Kafka.",

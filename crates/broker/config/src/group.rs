@@ -1,9 +1,10 @@
-//! The configs of share groups and of those that use KIP-848: what the broker's settings allow, and what is in force.
+//! The configs of groups: what the broker's settings allow, and what is in force.
 //!
 //! *Which core*: any. *Not here*: checking and storing a client's change (`metadata::controller`).
 
 use metadata::controller::group_configs::{
-    Bounded, CHOICES, GroupBounds, HEARTBEAT_INTERVAL, NUMBERS, SESSION_TIMEOUT, WITHOUT_EFFECT, settings_of,
+    Bounded, CHOICES, GroupBounds, HEARTBEAT_INTERVAL, NUMBERS, SESSION_TIMEOUT, STALL_TIMEOUT, WITHOUT_EFFECT,
+    settings_of, stall_timeout_ms,
 };
 use metadata::image::Configs;
 use model::share::ShareConfig;
@@ -100,7 +101,13 @@ pub fn describe(stored: Option<&Configs>, running: &Running<'_>) -> Vec<Describe
         let doc = "It has no effect: the coordinator paces its assignors by the size of the group.";
         describe(name, own(name).unwrap_or_else(|| "0".to_owned()), Vec::new(), ConfigType::Int, doc)
     });
-    let mut all = Vec::from_iter(numbers.into_iter().chain(choices).chain(others));
+    let stall_timeout = {
+        let doc = "The time without progress after which a partition is reported as stalled, in milliseconds.";
+        let default =
+            Synonym { name: STALL_TIMEOUT, value: stall_timeout_ms(None).to_string(), source: Source::Default };
+        describe(STALL_TIMEOUT, stall_timeout_ms(stored).to_string(), vec![default], ConfigType::Int, doc)
+    };
+    let mut all = Vec::from_iter(numbers.into_iter().chain(choices).chain(others).chain([stall_timeout]));
     all.sort_unstable_by_key(|it| it.name);
     all
 }

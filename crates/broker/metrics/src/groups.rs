@@ -44,11 +44,11 @@ pub(super) const OF_GROUPS: [Metric; 9] = [
     ),
     gauge(
         "chronik_group_lag_seconds",
-        "For how long the oldest record of a topic has waited for a group. It is a lower bound if only the remote store has that record.",
+        "For how long the oldest record of a topic has waited for a group. A record that the coordinator has not seen arrive counts from its timestamp. The value is a lower bound if only the remote store has that record.",
     ),
     gauge(
         "chronik_group_stalled_partitions",
-        "Partitions in which records wait, and whose member has not moved the committed offset for 150 seconds. A share group must have finished no record in that time.",
+        "Partitions in which records wait, and whose consumer has made no progress for the group's stall.timeout.ms.",
     ),
     gauge(
         "chronik_group_commit_age_seconds",

@@ -85,6 +85,14 @@ impl Group {
         Some(group.empty_since_ms().map_or(UnusedSince::Commit, UnusedSince::CommitOr))
     }
 
+    /// When the last member left; `None` if the group has members, or never had any.
+    pub(crate) fn empty_since_ms(&self) -> Option<i64> {
+        match self.unused_since()? {
+            UnusedSince::Commit => None,
+            UnusedSince::CommitOr(ms) | UnusedSince::Timestamp(ms) => Some(ms),
+        }
+    }
+
     pub(crate) fn heartbeat(&mut self, cx: &mut Context<'_>, request: &Heartbeat<'_>) -> Result<(), Error> {
         match self.consumer_mut() {
             Some(group) => group.classic_heartbeat(cx, request),

@@ -1,5 +1,6 @@
 //! The committed offsets of one group, and the names of topics, which all groups share.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -15,6 +16,9 @@ pub(crate) struct CommittedOffset {
     pub(crate) leader_epoch: i32,
     pub(crate) topic_id: TopicId,
     pub(crate) commit_timestamp_ms: i64,
+    /// For how long before that the group has committed this same offset. No record stores it: it follows from the
+    /// earlier records, so it is too low after loading a log from which compaction has removed them.
+    repeated_seconds: u32,
     /// The offset of its record in `__consumer_offsets`.
     pub(crate) record_offset: i64,
     extras: Option<Box<Extras>>,
@@ -34,7 +38,29 @@ impl CommittedOffset {
         let has_extras = !metadata.is_empty() || expire_timestamp_ms.is_some();
         let extras = has_extras.then(|| Box::new(Extras { metadata: metadata.into(), expire_timestamp_ms }));
         let topic_id = topic_id.unwrap_or_else(owner);
-        CommittedOffset { offset, leader_epoch, topic_id, commit_timestamp_ms, record_offset, extras }
+        CommittedOffset {
+            offset,
+            leader_epoch,
+            topic_id,
+            commit_timestamp_ms,
+            repeated_seconds: 0,
+            record_offset,
+            extras,
+        }
+    }
+
+    /// When the group first committed this offset, to the second.
+    pub(crate) fn moved_timestamp_ms(&self) -> i64 {
+        self.commit_timestamp_ms.saturating_sub(i64::from(self.repeated_seconds) * 1000)
+    }
+
+    /// Returns the earlier commit.
+    fn replace(&mut self, mut next: CommittedOffset) -> CommittedOffset {
+        if (next.offset, next.topic_id) == (self.offset, self.topic_id) {
+            let seconds = next.commit_timestamp_ms / 1000 - self.moved_timestamp_ms() / 1000;
+            next.repeated_seconds = seconds.try_into().unwrap_or(0);
+        }
+        std::mem::replace(self, next)
     }
 
     pub(crate) fn metadata(&self) -> &str {
@@ -71,9 +97,13 @@ impl Offsets {
         partition: i32,
         offset: Option<CommittedOffset>,
     ) -> Option<CommittedOffset> {
-        match offset {
-            Some(offset) => self.0.insert((topic, partition), offset),
-            None => self.0.remove(&(topic, partition)),
+        let Some(offset) = offset else { return self.0.remove(&(topic, partition)) };
+        match self.0.entry((topic, partition)) {
+            Entry::Occupied(entry) => Some(entry.into_mut().replace(offset)),
+            Entry::Vacant(entry) => {
+                entry.insert(offset);
+                None
+            }
         }
     }
 
@@ -160,5 +190,29 @@ impl TopicNames {
     /// Forgets the names that no group uses.
     pub(crate) fn trim(&mut self) {
         self.0.retain(|topic| Arc::strong_count(topic) > 1);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn committing_the_same_offset_again_does_not_move_it() {
+        let mut offsets = Offsets::default();
+        let moved_seconds =
+            [(5, 1000), (5, 1700), (5, 2400), (5, 9100), (6, 9800)].map(|(offset, commit_timestamp_ms)| {
+                let value = OffsetValue {
+                    offset,
+                    leader_epoch: -1,
+                    metadata: "",
+                    commit_timestamp_ms,
+                    expire_timestamp_ms: None,
+                    topic_id: None,
+                };
+                offsets.set("t".into(), 0, Some(CommittedOffset::new(&value, 0, || TopicId([1; 16]))));
+                offsets.get("t".into(), 0).unwrap().moved_timestamp_ms() / 1000
+            });
+        assert_eq!(moved_seconds, [1, 1, 1, 1, 9]);
     }
 }

@@ -6,9 +6,11 @@ use std::collections::BTreeMap;
 
 use groups::{GroupState, GroupStatus, GroupType, MemberStatus};
 use mesh::message::GroupStatuses;
+use metadata::controller::group_configs::stall_timeout_ms;
 use metadata::image::{Image, Topic};
 use model::PartitionId;
 
+use super::stall::Timeout;
 use super::watch::{Group, Groups, Row, Watch};
 
 /// How much of a group's assignments is decoded. This thread also serves the metrics and the health routes.
@@ -23,6 +25,8 @@ pub(super) fn groups(image: &Image, statuses: &GroupStatuses, watch: &Watch, mut
         let mut group =
             Group { state: status.state, members: status.members.len(), is_skipped: true, ..Group::default() };
         group.is_share = status.group_type == GroupType::Share;
+        group.empty_since_ms = status.empty_since_ms;
+        group.timeout = Timeout(stall_timeout_ms(image.group_configs(&status.group_id)).into());
         if status.offsets.len() + status.progress.len() + HISTORY_ROWS < rows_left {
             let rows = rows(image, status, watch.groups.get(&status.group_id));
             if let Some(left) = rows_left.checked_sub(rows.len() + HISTORY_ROWS) {
@@ -40,8 +44,11 @@ fn rows(image: &Image, status: &GroupStatus, before: Option<&Group>) -> Vec<Row>
         if let Some(topic) = image.topic_known_as(offset.topic_id).filter(|it| !it.is_hidden()) {
             let row = row_of(&mut rows, topic, offset.partition);
             // Clients commit -1 for "no offset".
-            (row.facts.committed, row.commit_ms) =
-                (offset.offset >= 0).then_some((offset.offset, offset.commit_timestamp_ms)).unzip();
+            if offset.offset >= 0 {
+                row.facts.committed = Some(offset.offset);
+                row.commit_ms = Some(offset.commit_timestamp_ms);
+                row.moved_ms = Some(offset.moved_timestamp_ms);
+            }
         }
     }
     for stored in &status.progress {

@@ -71,7 +71,7 @@ async fn ends_on(
     let replicas = ask(shared, leader, &question).await?.replicas;
     let ends = question.partitions.iter().map(|(topic, index)| {
         let replica = replicas.get(&format!("{topic}-{index}"))?;
-        Some(Ends { start: replica.log_start, stable: None, end: replica.high_watermark })
+        Some(Ends { start: replica.log_start, stable: None, end: replica.high_watermark, sent_bytes: None })
     });
     Some(answered(ids, ends.collect()))
 }

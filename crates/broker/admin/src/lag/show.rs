@@ -48,8 +48,10 @@ pub(crate) fn troubles(watch: &Watch) -> Vec<Trouble> {
         let who = row
             .member
             .as_deref()
-            .map_or("its member has left, and it".to_owned(), |id| format!("member “{}”", label(id)));
+            .map_or("it has no member there, and".to_owned(), |id| format!("member “{}”", label(id)));
         let who = if group.is_share { "it finishes no records, and" } else { &who };
+        let commits = group.commit_age_seconds().is_some();
+        let who = if commits { who } else { "it neither commits nor fetches, and" };
         let (id, time, lag) = (label(id), duration(seconds), count(row.lag().records.unwrap_or(0), "record"));
         let mut what = format!("Group “{id}” has been stalled in {topic}-{index} for {time}: {who} is {lag} behind");
         if let others @ 1.. = group.total().stalled - 1 {

@@ -7,6 +7,7 @@ use model::share::{Progress, Unfinished};
 use model::{PartitionId, TopicId};
 
 use super::show;
+use super::stall::Timeout;
 use super::watch::{Group, Row, Watch};
 
 const START_MS: i64 = 1_800_000_000_000;
@@ -18,6 +19,13 @@ struct Rig {
     topic: u8,
     has_member: bool,
     commits: bool,
+    /// Whether a consumer commits in each round. By default a member does.
+    is_committing: Option<bool>,
+    commit_ms: i64,
+    /// The committed offset of the last round, and when it moved there.
+    moved: (Option<i64>, i64),
+    member_seen_ms: Option<i64>,
+    timeout: Timeout,
     committed: Option<i64>,
     progress: Option<Progress>,
     ends: Option<Ends>,
@@ -28,7 +36,7 @@ struct Rig {
 }
 
 fn ends(start: i64, end: i64) -> Option<Ends> {
-    Some(Ends { start, stable: None, end })
+    Some(Ends { start, stable: None, end, sent_bytes: None })
 }
 
 fn rig(committed: Option<i64>, ends: Option<Ends>) -> Rig {
@@ -39,6 +47,11 @@ fn rig(committed: Option<i64>, ends: Option<Ends>) -> Rig {
         topic: 1,
         has_member: true,
         commits: true,
+        is_committing: None,
+        commit_ms: now_ms,
+        moved: (None, now_ms),
+        member_seen_ms: None,
+        timeout: Timeout(150_000),
         committed,
         progress: None,
         ends,
@@ -54,10 +67,14 @@ impl Rig {
         for _ in 0..seconds / 2 {
             self.now_ms += 2000;
             let (mut group, mut known) = (Group::default(), BTreeMap::new());
+            self.note_times();
+            group.timeout = self.timeout;
+            group.empty_since_ms = self.member_seen_ms.filter(|_| !self.has_member);
             let busy = (self.commits.then_some(self.now_ms), ends(0, self.now_ms));
             for (partition, (committed, ends)) in (0..).zip([busy, (self.committed, self.ends)]) {
                 let mut row = Row::new(PartitionId { topic_id, partition }, "t".into());
-                (row.facts.committed, row.commit_ms) = (committed, committed.map(|_| self.now_ms));
+                (row.facts.committed, row.commit_ms) = (committed, committed.map(|_| self.commit_ms));
+                row.moved_ms = committed.map(|_| self.moved.1);
                 row.member = self.has_member.then(|| "m".into());
                 row.members = usize::from(self.has_member);
                 if let Some(progress) = self.progress.clone().filter(|_| partition == 1) {
@@ -76,6 +93,24 @@ impl Rig {
             self.watch.on_searched(&found.collect());
         }
         self.row().lag()
+    }
+
+    fn note_times(&mut self) {
+        if self.is_committing.unwrap_or(self.has_member) {
+            self.commit_ms = self.now_ms;
+        }
+        if self.has_member {
+            self.member_seen_ms = Some(self.now_ms);
+        }
+        if self.moved.0 != self.committed {
+            self.moved = (self.committed, self.now_ms);
+        }
+    }
+
+    /// The coordinator is down for so long, and then knows only what is stored.
+    fn restart(&mut self, seconds: i64) {
+        self.watch = Watch::default();
+        self.now_ms += seconds * 1000;
     }
 
     fn row(&self) -> &Row {
@@ -125,7 +160,7 @@ fn a_stall_outlasts_its_member_until_the_offset_moves_or_the_group_is_idle() {
         let mut rig = rig(Some(5), ends(0, 9));
         assert!(rig.stalls_within(300));
         rig.has_member = false;
-        assert!(rig.stalls_within(3000) && show::troubles(&rig.watch)[0].what.contains("member has left"));
+        assert!(rig.stalls_within(3000) && show::troubles(&rig.watch)[0].what.contains("has no member"));
         rig.committed = Some(committed);
         assert!(!rig.stalls_within(seconds));
     }
@@ -193,11 +228,12 @@ fn a_stall_of_an_idle_group_ends_for_good_when_its_records_are_deleted() {
 
 #[test]
 fn markers_are_no_lag_and_an_open_transaction_is_no_stall() {
-    let mut rig = Rig { records_end: 5, ..rig(Some(5), Some(Ends { start: 0, stable: Some(6), end: 6 })) };
+    let mut rig =
+        Rig { records_end: 5, ..rig(Some(5), Some(Ends { start: 0, stable: Some(6), end: 6, sent_bytes: None })) };
     assert_eq!(rig.run(600).records, Some(0));
-    rig.ends = Some(Ends { start: 0, stable: Some(6), end: 20 });
+    rig.ends = Some(Ends { start: 0, stable: Some(6), end: 20, sent_bytes: None });
     assert_eq!(rig.run(600).note, Some(Note::OpenTransaction));
-    (rig.ends, rig.records_end) = (Some(Ends { start: 0, stable: Some(21), end: 21 }), 20);
+    (rig.ends, rig.records_end) = (Some(Ends { start: 0, stable: Some(21), end: 21, sent_bytes: None }), 20);
     assert!(!rig.stalls_within(100) && rig.stalls_within(60));
 }
 
@@ -228,6 +264,7 @@ fn the_seconds_count_from_a_records_arrival_or_else_from_its_timestamp() {
     assert_eq!((rare.run(12).seconds, rare.searches), (Some(Amount { value: 10, is_exact: true }), 0));
     assert_eq!(rare.run(100).seconds.and_then(Amount::exact), Some(112), "its timestamp is too old to be true");
     assert_eq!(rig(Some(5), ends(0, 6)).run(2).seconds.and_then(Amount::exact), Some(3602));
+    assert!(rig(Some(5), ends(0, 6)).run(2).is_by_timestamp && !rare.run(2).is_by_timestamp);
     let mut tiered = Rig { timestamp_ms: None, ..rig(Some(5), ends(0, 6)) };
     assert_eq!(tiered.run(62).seconds, Some(Amount { value: 60, is_exact: false }));
 }
@@ -259,4 +296,95 @@ fn a_share_group_stalls_when_it_finishes_nothing_but_not_for_one_held_record() {
         assert!(!rig.stalls_within(100));
     }
     assert!(rig.stalls_within(60) && rig.row().lag().records == Some(21));
+}
+
+#[test]
+fn commits_show_a_consumer_that_is_no_member_unless_they_are_far_apart() {
+    for (pause_seconds, stalls) in [(58, true), (600, false)] {
+        let mut rig = Rig { has_member: false, ..rig(Some(5), ends(0, 9)) };
+        for commit in 0..6 {
+            rig.is_committing = Some(true);
+            rig.run(2);
+            rig.is_committing = Some(false);
+            assert_eq!(rig.stalls_within(pause_seconds), stalls && commit >= 4, "{commit}");
+        }
+    }
+}
+
+#[test]
+fn a_member_that_falls_silent_and_then_leaves_has_failed() {
+    for (silent_seconds, has_failed) in [(60, true), (10, false)] {
+        let mut rig = Rig { is_committing: Some(false), ..rig(Some(5), ends(0, 9)) };
+        rig.run(silent_seconds);
+        rig.has_member = false;
+        assert!(!rig.stalls_within(80));
+        assert_eq!(rig.stalls_within(100), has_failed);
+        rig.restart(10);
+        assert_eq!(rig.stalls_within(2), has_failed);
+        rig.has_member = true;
+        assert_eq!(rig.stalls_within(2), has_failed);
+    }
+}
+
+#[test]
+fn a_stall_keeps_its_age_over_a_restart() {
+    for (has_member, is_committing) in [(true, true), (true, false), (false, true)] {
+        let mut rig = Rig { has_member, is_committing: Some(is_committing), ..rig(Some(5), ends(0, 9)) };
+        assert!(rig.stalls_within(902));
+        rig.restart(10);
+        rig.ends = None;
+        rig.run(10);
+        rig.ends = ends(0, 9);
+        rig.run(20);
+        assert_eq!(rig.row().stalled_seconds(), Some(940));
+    }
+}
+
+#[test]
+fn a_member_has_time_to_move_on_after_an_outage() {
+    let mut rig = rig(Some(5), ends(0, 9));
+    rig.run(2);
+    rig.restart(1000);
+    assert!(!rig.stalls_within(14));
+}
+
+#[test]
+fn a_new_coordinator_does_not_count_the_time_before_a_record_arrived() {
+    for has_member in [true, false] {
+        let mut rig = Rig { is_committing: Some(false), ..rig(Some(5), ends(0, 5)) };
+        rig.run(1000);
+        rig.has_member = has_member;
+        rig.ends = ends(0, 6);
+        rig.timestamp_ms = Some(rig.now_ms);
+        rig.restart(10);
+        assert!(!rig.stalls_within(130));
+        assert_eq!(rig.stalls_within(300), has_member);
+    }
+}
+
+#[test]
+fn a_group_has_its_own_timeout() {
+    for seconds in [10, 900] {
+        let mut rig = Rig { timeout: Timeout(seconds * 1000), ..rig(Some(5), ends(0, 5)) };
+        rig.run(2);
+        rig.ends = ends(0, 9);
+        assert!(!rig.stalls_within(seconds) && rig.stalls_within(2));
+    }
+}
+
+#[test]
+fn a_group_that_never_commits_stalls_only_while_nobody_fetches_new_records() {
+    let mut rig = Rig { commits: false, ..rig(None, None) };
+    let rounds = [
+        (5, Some(50), false),
+        (6, Some(60), false),
+        (7, Some(60), true),
+        (8, Some(70), false),
+        (9, None, false),
+        (10, None, false),
+    ];
+    for (end, sent_bytes, stalls) in rounds {
+        rig.ends = Some(Ends { start: 0, stable: None, end, sent_bytes });
+        assert_eq!(rig.stalls_within(200), stalls, "{end}");
+    }
 }

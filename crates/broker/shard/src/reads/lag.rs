@@ -7,9 +7,9 @@ use std::time::Duration;
 use extensions::lag::{Batch, Ends, Next, SEARCH_BYTES};
 use mesh::message::Isolation;
 use model::PartitionId;
-use replication::Leader;
 
 use super::Reads;
+use crate::replicas::Role;
 
 /// No search of a request begins later than this, so that a slow disk answers some of them in time.
 const SEARCHES_TIME_MAX: Duration = Duration::from_millis(250);
@@ -27,7 +27,10 @@ impl Reads {
                 .producers()
                 .transactions_start()
                 .map(|_| self.replicas.readable_end(&replica, Isolation::ReadCommitted));
-            replica.role.leader().is_some_and(Leader::knows_high_watermark).then_some(Ends { start, stable, end })
+            let Role::Leader(leading) = &replica.role else { return None };
+            let serves_alone = !leading.streams.iter().any(|stream| stream.has_readers(*id));
+            let sent_bytes = serves_alone.then(|| replica.metrics.counters.bytes_out.get());
+            leading.leader.knows_high_watermark().then_some(Ends { start, stable, end, sent_bytes })
         };
         partitions.iter().map(ends).collect()
     }

@@ -203,6 +203,11 @@ impl StreamToFollower {
         self.serves_reads && self.state.borrow().open.get(&id).is_some_and(|progress| progress.unreadable_until <= now)
     }
 
+    /// Whether the follower has served a consumer of this partition in the current session.
+    pub(crate) fn has_readers(&self, id: PartitionId) -> bool {
+        self.state.borrow().open.get(&id).is_some_and(|progress| progress.has_readers)
+    }
+
     pub(crate) fn queue_confirmation(&self, id: PartitionId, session: u32, confirmation: Confirmation) {
         self.state.borrow_mut().notices.push_back((id, Notice::Confirmed(session, confirmation)));
         self.wake_sender.notify();

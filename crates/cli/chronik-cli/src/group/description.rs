@@ -20,6 +20,8 @@ use crate::consume::membership::assigned;
 use crate::position::Isolation;
 
 const WHAT: &str = "cannot describe the group";
+const NEVER_COMMITTED: &str =
+    "The group has never committed an offset, so its members may have read more, and a stall may go unseen.";
 
 #[derive(Serialize)]
 pub(super) struct Description {
@@ -102,6 +104,8 @@ struct Progress {
     lag: Option<i64>,
     #[serde(serialize_with = "exact")]
     lag_seconds: Amount,
+    #[serde(skip)]
+    is_by_timestamp: bool,
     commit_age_seconds: Option<u64>,
     note: Option<Note>,
     /// In a share group, the first of several.
@@ -154,6 +158,7 @@ impl Description {
                     end_offset: facts.ends.map(|it| it.end),
                     lag: lag.records,
                     lag_seconds: lag.seconds.unwrap_or_default(),
+                    is_by_timestamp: lag.is_by_timestamp,
                     commit_age_seconds,
                     note: lag.note,
                     member: readers.get(&partition).map(|ids| ids[0].clone()),
@@ -167,7 +172,11 @@ impl Description {
     /// The sentences below the first line.
     fn findings(&self) -> impl Iterator<Item = String> {
         let (summary, lags) = (&self.summary, self.summary.lag.value > 0);
-        let behind = summary.behind().filter(|_| lags).map(|time| format!("The oldest record has waited for {time}."));
+        let oldest = self.partitions.iter().max_by_key(|it| it.lag_seconds.value);
+        let behind = summary.behind().filter(|_| lags).map(|time| match oldest.is_some_and(|it| it.is_by_timestamp) {
+            true => format!("The oldest unread record has a timestamp of {time} ago."),
+            false => format!("The oldest record has waited for {time}."),
+        });
         let trend = summary.lag_growth_per_minute.filter(|_| lags).map(|growth| match growth {
             0 => "The lag is steady.".to_owned(),
             1.. => format!("The lag grows by {growth} a minute."),
@@ -178,7 +187,7 @@ impl Description {
         let never = (lags
             && self.membership.kind() == Kind::Consumer
             && self.partitions.iter().all(|it| it.committed_offset.is_none()))
-        .then(|| "The group has committed nothing, so its members may have read more.".to_owned());
+        .then(|| NEVER_COMMITTED.to_owned());
         [behind, trend, stalled, never].into_iter().flatten()
     }
 }

@@ -52,6 +52,7 @@ pub(super) fn measure(
             start: it.start,
             stable: stable.filter(|end| *end < it.end),
             end: it.end,
+            sent_bytes: None,
         });
         let facts = Facts { ends, next: seen.and_then(|it| it.next), ..*commit };
         (partition.clone(), Measured::of(facts, seen))
@@ -70,7 +71,9 @@ impl Measured {
         let Some(seen) = seen else { return Measured { facts, lag, commit_age_seconds: None } };
         let has_moved = seen.committed != facts.committed;
         if lag.records > Some(0) {
-            lag.seconds = seen.lag.seconds.filter(|it| it.is_exact).or(lag.seconds).or(seen.lag.seconds);
+            if lag.seconds.is_none() || seen.lag.seconds.is_some_and(|it| it.is_exact) {
+                lag = Lag { records: lag.records, note: lag.note, ..seen.lag };
+            }
             lag.note = seen.lag.note.filter(|note| *note == Note::Stalled && !has_moved).or(lag.note);
         }
         Measured { facts, lag, commit_age_seconds: if has_moved { Some(0) } else { seen.commit_age_seconds } }

@@ -34,6 +34,8 @@ pub struct GroupStatus {
     pub group_type: GroupType,
     pub state: GroupState,
     pub members: Vec<MemberStatus>,
+    /// When the last member left a consumer group.
+    pub empty_since_ms: Option<i64>,
     pub offsets: Vec<OffsetStatus>,
     /// What a share group has in place of offsets. It includes hidden topics, whose undeletion changes no record.
     pub progress: Vec<ProgressStatus>,
@@ -54,6 +56,8 @@ pub struct OffsetStatus {
     pub partition: i32,
     pub offset: i64,
     pub commit_timestamp_ms: i64,
+    /// The first known commit of this offset. Java clients commit an unchanged offset again and again.
+    pub moved_timestamp_ms: i64,
 }
 
 /// A member of any protocol. Every field is shared with the group, so its cost does not depend on the assignment.
@@ -171,12 +175,14 @@ impl Groups {
             partition,
             offset: it.offset,
             commit_timestamp_ms: it.commit_timestamp_ms,
+            moved_timestamp_ms: it.moved_timestamp_ms(),
         });
         GroupStatus {
             group_id: group.id().clone(),
             group_type: group.consumer().map_or(GroupType::Classic, |_| GroupType::Consumer),
             state: group.state(),
             members: self.member_statuses(group.id()).unwrap_or_default(),
+            empty_since_ms: group.empty_since_ms(),
             offsets: offsets.collect(),
             progress: Vec::new(),
         }

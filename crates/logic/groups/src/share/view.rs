@@ -54,6 +54,7 @@ impl Group {
             group_type: GroupType::Share,
             state: self.state(),
             members: self.member_statuses(),
+            empty_since_ms: None,
             offsets: Vec::new(),
             progress: self.progress(|_| true),
         }

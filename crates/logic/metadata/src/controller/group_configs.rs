@@ -1,4 +1,4 @@
-//! The configs of consumer groups (KIP-848) and share groups, and the bounds that the operator has set for them.
+//! The configs of consumer groups and share groups, and the bounds that the operator has set for them.
 //!
 //! *Which core*: any. Pure.
 //! *Why* they do not end with their group: as in Kafka, they may be set before it exists, and apply when it returns.
@@ -59,6 +59,11 @@ pub const CHOICES: [Choice; 3] = [OFFSET_RESET, ISOLATION, RENEWAL];
 /// Numbers that are only stored, so that what is written for Kafka works. Assignors here are paced by their work.
 pub const WITHOUT_EFFECT: [&str; 2] = ["consumer.assignment.interval.ms", "share.assignment.interval.ms"];
 
+/// Chronik's own config, for groups of every protocol. It only decides what is reported, so its bounds are fixed.
+pub const STALL_TIMEOUT: &str = "stall.timeout.ms";
+/// The default leaves room for Kafka Connect, which commits every minute.
+const STALL_TIMEOUT_MS: Bounded = Bounded { min: 1_000, default: 150_000, max: i32::MAX };
+
 /// Longest value, which may have spaces around its number.
 const VALUE_BYTES_MAX: usize = 64;
 
@@ -77,6 +82,11 @@ pub struct GroupBounds(pub [Bounded; NUMBERS.len()]);
 /// The broker's settings with the least, the default and the greatest value of one of [`NUMBERS`].
 pub fn settings_of(name: &str) -> [String; 3] {
     [".min.", ".", ".max."].map(|infix| format!("group.{}", name.replacen('.', infix, 1)))
+}
+
+/// `stored` is what clients have set.
+pub fn stall_timeout_ms(stored: Option<&Configs>) -> i32 {
+    STALL_TIMEOUT_MS.in_force(stored.and_then(|configs| configs.get(STALL_TIMEOUT)))
 }
 
 impl GroupBounds {
@@ -136,8 +146,13 @@ impl GroupBounds {
             let is_valid = number(value).is_some_and(|number| number >= 0);
             return is_valid.then_some(()).ok_or_else(|| format!("{name} must be a number from 0"));
         }
+        if name == STALL_TIMEOUT {
+            let Bounded { min, max, .. } = STALL_TIMEOUT_MS;
+            let is_valid = number(value).is_some_and(|number| number >= min);
+            return is_valid.then_some(()).ok_or_else(|| format!("{name} must be a number from {min} to {max}"));
+        }
         if !NUMBERS.contains(&name) {
-            let known = [&NUMBERS[..], &CHOICES.map(|choice| choice.name)].concat().join(", ");
+            let known = [&NUMBERS[..], &CHOICES.map(|choice| choice.name), &[STALL_TIMEOUT]].concat().join(", ");
             return Err(format!("Unknown group config name: {name}. Groups here have: {known}"));
         }
         let (Bounded { min, max, .. }, [lower, _, upper]) = (self.of(name), settings_of(name));
