@@ -37,6 +37,7 @@ use model::TopicId;
 pub(crate) use heartbeat::validate;
 
 use crate::assignor::Assignment;
+use crate::membership::SessionTimeout;
 use crate::record::consumer::{AssignmentEpoch, Change, GroupEpoch};
 use crate::{Catalog, Error, GroupState, Record};
 use member::Member;
@@ -44,10 +45,6 @@ use regex::Regex;
 
 /// The epochs of a group without records. A member epoch of 0 would mean that the member joins.
 const FIRST_EPOCH: i32 = 1;
-/// The member epoch with which a member joins.
-pub(crate) const JOINS: i32 = 0;
-/// The member epoch with which a member leaves.
-pub(crate) const LEAVES: i32 = -1;
 /// The member epoch of a static member that has left and will return.
 const AWAY: i32 = -2;
 
@@ -69,8 +66,7 @@ pub(crate) struct Group {
     /// The charge for members and regular expressions.
     bytes: usize,
 
-    /// From the group's config; `None` until a heartbeat has brought it.
-    session_timeout_ms: Option<i32>,
+    session_timeout: SessionTimeout,
     /// Members whose records were replayed, and whose timers [`Group::settle`] has yet to start.
     unsettled: BTreeSet<Arc<str>>,
     /// The version of the catalog for which the hash of the topics is known to be right.

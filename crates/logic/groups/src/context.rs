@@ -8,7 +8,7 @@ use model::transaction::Producer;
 use crate::classic::StaticJoin;
 use crate::coordinator::ShareWrite;
 use crate::{
-    Effects, Memory, Missed, Now, Rebalances, Record, Response, Settings, Ticket, TopicResult, WriteId, limits,
+    Effects, Memory, Missed, Now, Rebalances, Record, Response, Settings, Ticket, TopicResult, WriteId, membership,
 };
 
 /// The current time, the settings, and the buffers that collect the call's effects.
@@ -33,7 +33,7 @@ impl Context<'_> {
     }
 
     pub(crate) fn max_members(&self) -> usize {
-        usize::try_from(self.settings.max_group_size).unwrap_or(0).min(limits::MEMBERS)
+        membership::size_max(self.settings.max_group_size)
     }
 
     pub(crate) fn answer(&mut self, ticket: Ticket, response: Response) {

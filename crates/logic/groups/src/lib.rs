@@ -32,6 +32,7 @@ mod effects;
 mod error;
 mod group;
 mod limits;
+mod membership;
 mod memory;
 mod offsets;
 pub mod pattern;

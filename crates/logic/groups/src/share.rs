@@ -22,6 +22,7 @@ pub(crate) use heartbeat::validate;
 pub(crate) use progress::after_store;
 
 use crate::assignor::Assignment;
+use crate::membership::{Session, SessionTimeout};
 use crate::memory::GROUP_BYTES;
 use crate::record::share::{Change, Current, GroupEpoch, Profile};
 use crate::{Budget, Catalog, Error, Memory, Record, Refusal, Settings, Topics};
@@ -42,8 +43,7 @@ pub(crate) struct Group {
     memory: Memory,
     ranges_bytes: usize,
 
-    /// From the config of the last heartbeat. It applies to all members, because a dead one brings no config.
-    session_timeout_ms: i32,
+    session_timeout: SessionTimeout,
     /// The version of the catalog for which the members' targets are right.
     assigned_version: Option<i64>,
     /// The assignor does not run before this time.
@@ -55,8 +55,7 @@ struct Member {
     profile: Arc<Profile>,
     /// `None`: the member keeps what it has.
     target: Option<Arc<Assignment>>,
-    /// `u64::MAX` until the session has begun: a replay has no clock.
-    seen_at: u64,
+    session: Session,
 }
 
 impl Group {

@@ -9,7 +9,7 @@ use crate::assignor::Assignment;
 use crate::context::Context;
 use crate::effects::Notices;
 use crate::record::consumer::{Change, MemberState, Resolved};
-use crate::{Budget, Error, Refusal, limits};
+use crate::{Budget, Error, Refusal, limits, membership};
 
 /// The sender of a request, as it will be once the batch is replayed.
 pub(super) struct Draft {
@@ -68,7 +68,7 @@ impl Group {
 
     /// Checks the limits of the group and the budget. Returns the room that is left for targets.
     fn afford(&self, cx: &mut Context<'_>, room: usize, draft: &Draft) -> Result<usize, Refusal> {
-        let max_members = usize::try_from(cx.settings.consumer_max_size).unwrap_or(0).min(limits::MEMBERS);
+        let max_members = membership::size_max(cx.settings.consumer_max_size);
         if draft.before.is_none() && self.members.len() >= max_members {
             return Err(Refusal::new(Error::GroupMaxSizeReached, format!("the group may have {max_members} members")));
         }

@@ -15,7 +15,7 @@ impl Group {
             if member.current.state == MemberState::Unrevoked && member.due.is_none() {
                 member.due = Some((member.rebalance_deadline(cx), Missed::Revocation));
             }
-            if member.seen_at.is_none() {
+            if !member.session.has_begun() {
                 self.touch(cx, &id);
             }
         }
@@ -39,7 +39,7 @@ impl Group {
 
     /// Takes the session timeout from the group's config. It applies to the sessions that are running, too.
     pub(crate) fn set_session_timeout(&mut self, cx: &mut Context<'_>, timeout_ms: i32) {
-        if self.session_timeout_ms.replace(timeout_ms) != Some(timeout_ms) {
+        if self.session_timeout.set(timeout_ms) {
             cx.deadline_in(0);
         }
     }
@@ -48,13 +48,13 @@ impl Group {
     pub(super) fn touch(&mut self, cx: &mut Context<'_>, member_id: &str) {
         let usual_ms = self.usual_session_ms(cx.settings);
         if let Some(member) = self.members.get_mut(member_id) {
-            member.seen_at = Some(cx.now.monotonic_ms);
+            member.session.renew(cx.now);
             cx.deadline_in(member.session_ms(usual_ms));
         }
     }
 
     fn usual_session_ms(&self, settings: &Settings) -> i32 {
-        self.session_timeout_ms.unwrap_or(settings.consumer_max_session_timeout_ms)
+        self.session_timeout.ms(settings.consumer_max_session_timeout_ms)
     }
 
     /// The time at which [`Group::on_deadline`] must next run; `u64::MAX` if there is no deadline.
@@ -105,8 +105,7 @@ impl Member {
     }
 
     fn deadline(&self, usual_session_ms: i32) -> Option<(u64, Missed)> {
-        let session_ms = self.session_ms(usual_session_ms).max(0).into();
-        let session = self.seen_at.map(|seen_at| (seen_at.saturating_add_signed(session_ms), Missed::Heartbeat));
+        let session = self.session.ends_at(self.session_ms(usual_session_ms)).map(|at| (at, Missed::Heartbeat));
         session.into_iter().chain(self.due).min_by_key(|(deadline, _)| *deadline)
     }
 }

@@ -5,9 +5,10 @@ use std::sync::Arc;
 
 use super::advance::Draft;
 use super::member::{Member, places, without_epochs};
-use super::{AWAY, Batch, Group, JOINS, LEAVES, Surroundings};
+use super::{AWAY, Batch, Group, Surroundings};
 use crate::assignor::Assignor;
 use crate::context::Context;
+use crate::membership::{self, JOINS, LEAVES};
 use crate::record::consumer::{Change, Current, Held, MemberState, Profile};
 use crate::{ConsumerBeat, ConsumerHeartbeat, Error, GroupConfig, Refusal, limits};
 
@@ -20,15 +21,15 @@ pub(crate) fn validate(request: &ConsumerHeartbeat<'_>) -> Result<(), Refusal> {
     if joins && request.rebalance_timeout_ms < 0 && request.owned.is_none() && request.topics.is_some() {
         return Err(Error::FencedMemberEpoch.into());
     }
-    let mut texts = [group_id, member_id, request.client_id, request.client_host, request.fresh_uuid]
+    let texts = [group_id, member_id, request.client_id, request.client_host, request.fresh_uuid]
         .into_iter()
         .chain([instance_id, rack_id, assignor].into_iter().flatten())
         .chain(request.topics.iter().flatten().copied());
-    let faults = [
+    membership::refuse_first_fault(&[
         (group_id.is_empty(), "the group id is empty"),
         (member_id.is_empty() && (request.must_name_member || !joins), "the member id is empty"),
         (instance_id == Some(""), "the instance id is empty"),
-        (texts.any(|text| text.len() > limits::TEXT_BYTES), "an id or a name is too long"),
+        membership::check_lengths(texts),
         (member_epoch < AWAY, "the member epoch is below -2"),
         (member_epoch == AWAY && instance_id.is_none(), "only a member with an instance id can leave with epoch -2"),
         (joins && request.rebalance_timeout_ms < 0, "a member that joins must send its rebalance timeout"),
@@ -37,10 +38,7 @@ pub(crate) fn validate(request: &ConsumerHeartbeat<'_>) -> Result<(), Refusal> {
             joins && request.owned.as_ref().is_none_or(|owned| places(owned).next().is_some()),
             "a member that joins must send an empty list of partitions",
         ),
-    ];
-    if let Some((_, fault)) = faults.into_iter().find(|(is_found, _)| *is_found) {
-        return Err(Refusal::new(Error::InvalidRequest, fault));
-    }
+    ])?;
     if assignor.is_some_and(|name| Assignor::named(name).is_none()) {
         return Err(Refusal::new(Error::UnsupportedAssignor, "the assignor is unknown: use uniform or range"));
     }
@@ -149,7 +147,7 @@ impl Group {
             batch.push(&Change::Current(&member_id, Some(Arc::new(away))));
             self.touch(cx, &member_id);
         }
-        Ok(ConsumerBeat { member_id, member_epoch: request.member_epoch, heartbeat_interval_ms: 0, assignment: None })
+        Ok(membership::left(member_id, request.member_epoch))
     }
 }
 

@@ -7,6 +7,7 @@ use model::TopicId;
 
 use crate::Missed;
 use crate::assignor::Assignment;
+use crate::membership::Session;
 use crate::memory::{NAME_BYTES, assignment_bytes, member_bytes};
 use crate::record::consumer::{Current, Held, Profile};
 
@@ -20,8 +21,7 @@ pub(super) struct Member {
     /// The member exists while the log has any of its three records.
     pub(super) recorded: Recorded,
 
-    /// When the member's session last began anew; `None` until its first records are settled.
-    pub(super) seen_at: Option<u64>,
+    pub(super) session: Session,
     /// When the member must have revoked its partitions, or rejoined.
     pub(super) due: Option<(u64, Missed)>,
 }

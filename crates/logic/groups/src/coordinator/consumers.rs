@@ -4,9 +4,10 @@
 //! that is refused writes nothing.
 
 use super::Groups;
-use crate::consumer::{self, Batch, JOINS, Surroundings};
+use crate::consumer::{self, Batch, Surroundings};
 use crate::context::{Purpose, Written};
 use crate::effects::Notices;
+use crate::membership::JOINS;
 use crate::memory::GROUP_BYTES;
 use crate::{
     Budget, Catalog, ConsumerBeat, ConsumerHeartbeat, Effects, Error, FetchOffsets, GroupConfig, Join, JoinRefused,

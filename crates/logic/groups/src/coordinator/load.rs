@@ -113,7 +113,7 @@ impl Groups {
         if !self.entries.is_empty() {
             self.cleanup.look_for_strays();
         }
-        self.shares.on_loaded(now, self.settings.share_max_session_timeout_ms);
+        self.shares.on_loaded(now);
         let group_ids: Vec<_> = self.entries.keys().cloned().collect();
         for group_id in group_ids {
             self.call(&group_id, now, effects, |group, cx| group.on_loaded(cx));

@@ -5,30 +5,28 @@ use std::sync::Arc;
 use model::share::ShareConfig;
 
 use super::{Group, Surroundings};
-use crate::consumer::{JOINS, LEAVES};
+use crate::membership::{self, JOINS, LEAVES};
 use crate::record::share::{Change, Current, Profile};
 use crate::{Budget, ConsumerBeat, Error, Now, Refusal, Settings, ShareHeartbeat, limits};
 
 /// The checks that need no group.
 pub(crate) fn validate(request: &ShareHeartbeat<'_>) -> Result<(), Refusal> {
     let ShareHeartbeat { group_id, member_id, member_epoch, rack_id, client_id, client_host, ref topics } = *request;
-    let mut texts = [group_id, member_id, client_id, client_host]
+    let texts = [group_id, member_id, client_id, client_host]
         .into_iter()
         .chain(rack_id)
         .chain(topics.iter().flatten().copied());
-    let faults = [
+    membership::refuse_first_fault(&[
         (group_id.trim().is_empty(), "the group id is empty"),
         (member_id.trim().is_empty(), "the member id is empty"),
         (rack_id.is_some_and(|id| id.trim().is_empty()), "the rack id is empty"),
-        (texts.any(|text| text.len() > limits::TEXT_BYTES), "an id or a name is too long"),
+        membership::check_lengths(texts),
         (member_epoch < LEAVES, "the member epoch is below -1"),
         (
             member_epoch == JOINS && topics.as_ref().is_none_or(Vec::is_empty),
             "a member that joins must send its topics",
         ),
-    ];
-    let fault = faults.into_iter().find(|(is_found, _)| *is_found);
-    fault.map_or(Ok(()), |(_, fault)| Err(Refusal::new(Error::InvalidRequest, fault)))
+    ])
 }
 
 impl Group {
@@ -43,7 +41,7 @@ impl Group {
         let (id, member_id) = (request.member_id, Arc::<str>::from(request.member_id));
         if request.member_epoch == LEAVES {
             around.records = self.remove(std::slice::from_ref(&member_id));
-            return Ok(ConsumerBeat { member_id, member_epoch: LEAVES, heartbeat_interval_ms: 0, assignment: None });
+            return Ok(membership::left(member_id, LEAVES));
         }
         let before = self.members.get(id).map(|member| &member.profile);
         let profile = updated(before, request);
@@ -76,7 +74,7 @@ impl Group {
     }
 
     fn admit(&self, settings: &Settings, request: &ShareHeartbeat<'_>) -> Result<(), Refusal> {
-        let members_max = usize::try_from(settings.share_max_size).unwrap_or(0).min(limits::MEMBERS);
+        let members_max = membership::size_max(settings.share_max_size);
         let current = self.current(request.member_id);
         match (request.member_epoch, self.members.contains_key(request.member_id)) {
             (JOINS, false) if self.members.len() >= members_max => Err(Refusal::new(

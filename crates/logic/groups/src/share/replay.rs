@@ -22,8 +22,8 @@ impl Group {
                 self.memory.members -= before.as_ref().map_or(0, |member| member.profile.bytes(id));
                 if let Some(profile) = profile {
                     self.memory.members += profile.bytes(id);
-                    let seen_at = before.map_or(u64::MAX, |member| member.seen_at);
-                    self.members.insert(id.into(), Member { profile, target: None, seen_at });
+                    let session = before.map(|member| member.session).unwrap_or_default();
+                    self.members.insert(id.into(), Member { profile, target: None, session });
                 }
                 self.assigned_version = None;
             }

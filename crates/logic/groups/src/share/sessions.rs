@@ -3,34 +3,33 @@
 use std::sync::Arc;
 
 use super::Group;
-use crate::Record;
 use crate::record::share::Change;
+use crate::{Now, Record, Settings};
 
 impl Group {
-    /// Returns whether the timeout has changed.
-    pub(crate) fn set_session_timeout(&mut self, timeout_ms: i32) -> bool {
-        std::mem::replace(&mut self.session_timeout_ms, timeout_ms) != timeout_ms
+    /// Returns the time by which the group's sessions must next be checked.
+    pub(crate) fn renew_session(&mut self, now: Now, member_id: &str, timeout_ms: i32) -> u64 {
+        self.members.get_mut(member_id).into_iter().for_each(|member| member.session.renew(now));
+        let wait_ms = if self.session_timeout.set(timeout_ms) { 0 } else { timeout_ms };
+        now.monotonic_ms.saturating_add_signed(wait_ms.into())
     }
 
-    pub(crate) fn renew_session(&mut self, member_id: &str, now_ms: u64) {
-        self.members.get_mut(member_id).into_iter().for_each(|member| member.seen_at = now_ms);
+    pub(crate) fn renew_all_sessions(&mut self, now: Now) {
+        self.members.values_mut().for_each(|member| member.session.renew(now));
     }
 
-    pub(crate) fn renew_all_sessions(&mut self, now_ms: u64) {
-        self.members.values_mut().for_each(|member| member.seen_at = now_ms);
-    }
-
-    pub(crate) fn expired(&self, now_ms: u64) -> Vec<Arc<str>> {
-        self.members.iter().filter(|(_, it)| self.expiry(it.seen_at) <= now_ms).map(|(id, _)| id.clone()).collect()
+    pub(crate) fn expired(&self, now_ms: u64, settings: &Settings) -> Vec<Arc<str>> {
+        self.session_ends(settings).filter(|(_, at)| *at <= now_ms).map(|(id, _)| id.clone()).collect()
     }
 
     /// When the next session ends that is still running; `u64::MAX` if there is none.
-    pub(crate) fn next_expiry(&self, now_ms: u64) -> u64 {
-        self.members.values().map(|it| self.expiry(it.seen_at)).filter(|at| *at > now_ms).fold(u64::MAX, u64::min)
+    pub(crate) fn next_expiry(&self, now_ms: u64, settings: &Settings) -> u64 {
+        self.session_ends(settings).map(|(_, at)| at).filter(|at| *at > now_ms).fold(u64::MAX, u64::min)
     }
 
-    pub(crate) fn expiry(&self, seen_at: u64) -> u64 {
-        seen_at.saturating_add_signed(self.session_timeout_ms.into())
+    fn session_ends(&self, settings: &Settings) -> impl Iterator<Item = (&Arc<str>, u64)> {
+        let timeout_ms = self.session_timeout.ms(settings.share_max_session_timeout_ms);
+        self.members.iter().filter_map(move |(id, member)| Some((id, member.session.ends_at(timeout_ms)?)))
     }
 
     pub(crate) fn remove(&self, member_ids: &[Arc<str>]) -> Vec<Record> {

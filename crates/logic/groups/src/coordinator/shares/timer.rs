@@ -23,10 +23,9 @@ impl Shares {
         self.deadlines.first().unwrap_or(u64::MAX)
     }
 
-    pub(in crate::coordinator) fn on_loaded(&mut self, now: Now, session_timeout_ms: i32) {
+    pub(in crate::coordinator) fn on_loaded(&mut self, now: Now) {
         for entry in self.entries.values_mut() {
-            entry.group.set_session_timeout(session_timeout_ms);
-            entry.group.renew_all_sessions(now.monotonic_ms);
+            entry.group.renew_all_sessions(now);
             // Topics may have grown or been purged while no broker had this partition loaded.
             entry.wake_by(&mut self.deadlines, now.monotonic_ms);
         }
@@ -40,9 +39,7 @@ impl Shares {
 
     pub(super) fn renew(&mut self, now: Now, session: &Session) {
         let Some(entry) = self.entries.get_mut(&session.group_id) else { return };
-        let (group, now_ms) = (&mut entry.group, now.monotonic_ms);
-        group.renew_session(&session.member_id, now_ms);
-        let due = if group.set_session_timeout(session.timeout_ms) { now_ms } else { group.expiry(now_ms) };
+        let due = entry.group.renew_session(now, &session.member_id, session.timeout_ms);
         entry.wake_by(&mut self.deadlines, due);
     }
 }
@@ -70,7 +67,7 @@ impl Groups {
         for _ in 0..limits::GROUPS_PER_TIMER {
             let Some(group_id) = self.shares.deadlines.due(now_ms) else { break };
             let Entry { group, armed_at } = &mut **self.shares.entries.get_mut(&group_id).expect("it has a deadline");
-            let member_ids = group.expired(now_ms);
+            let member_ids = group.expired(now_ms, &self.settings);
             let mut records = group.remove(&member_ids);
             records.extend(group.delete_topics(|id| self.topics.find(id.into()).is_none()));
             let growths = group.growths(&self.settings, &*self.topics);
@@ -82,7 +79,7 @@ impl Groups {
                 room = left;
             }
             let retry_at = if is_done { u64::MAX } else { now_ms.saturating_add_signed(limits::RETRY_MS) };
-            self.shares.deadlines.set(&group_id, armed_at, group.next_expiry(now_ms).min(retry_at));
+            self.shares.deadlines.set(&group_id, armed_at, group.next_expiry(now_ms, &self.settings).min(retry_at));
             self.write_removal(Removal { group_id, missed: Missed::Heartbeat, member_ids }, records, effects);
         }
     }
