@@ -67,6 +67,26 @@ proptest! {
     }
 
     #[test]
+    fn sharing_fills_the_partitions_of_a_pool_equally_and_is_stable(mut group in groups(), most in 1..6_i32) {
+        group.counts.values_mut().for_each(|count| *count = most.min(*count));
+        let ids = Vec::from_iter((0..group.owned.len()).map(|at| at.to_string()));
+        let mut members: Vec<Member> = (ids.iter().zip(&group.subscriptions).zip(&group.owned))
+            .map(|((id, topics), owned)| Member { id, instance_id: None, topics, owned })
+            .collect();
+        let assignments = sharing::assign(&members, &group.counts);
+        for Pool { subscribers, topics } in pools(&members, &group.counts) {
+            let all = partitions(&topics.into_iter().map(|(topic, count)| (topic, (0..count).collect())).collect());
+            for partition in &all {
+                let sharers = subscribers.iter().filter(|at| partitions(&assignments[**at]).contains(partition));
+                prop_assert_eq!(sharers.count(), subscribers.len().div_ceil(all.len()));
+            }
+            prop_assert!(subscribers.iter().all(|at| !assignments[*at].is_empty()));
+        }
+        members.iter_mut().zip(&assignments).for_each(|(member, owned)| member.owned = owned);
+        prop_assert_eq!(&sharing::assign(&members, &group.counts), &assignments);
+    }
+
+    #[test]
     fn uniform_leaves_no_move_that_improves_the_balance(group in groups()) {
         let assignments = group.assign(Assignor::Uniform);
         for giver in &assignments {

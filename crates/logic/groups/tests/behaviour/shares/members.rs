@@ -39,13 +39,16 @@ fn assignments_are_even_and_few_partitions_move() {
             } else {
                 members.insert(id.clone(), (0, Vec::new()));
             }
+            let is_shared = members.len() >= partitions as usize;
             let mut moved = 0;
             for round in 0..3 {
                 for (id, (member_epoch, owned)) in &mut members {
                     let beat = broker.share(id, *member_epoch);
                     if beat.assignment.is_some() {
                         assert!(round < 2, "a new coordinator changes nothing");
-                        moved += owned.iter().filter(|it| !assigned(&beat).contains(it)).count();
+                        let lost = owned.iter().filter(|it| !assigned(&beat).contains(it)).count();
+                        // A second partition that is shared comes and goes with the number of members.
+                        moved += if is_shared { usize::from(lost > 0 && lost == owned.len()) } else { lost };
                         (*member_epoch, *owned) = (beat.member_epoch, assigned(&beat));
                     }
                 }
@@ -55,11 +58,11 @@ fn assignments_are_even_and_few_partitions_move() {
                 }
             }
             let loads: Vec<_> = members.values().map(|(_, owned)| owned.len()).collect();
-            let sharers = (0..partitions).map(|it| members.values().filter(|(_, owned)| owned.contains(&it)).count());
-            for counts in [loads, sharers.collect()] {
-                let fewest = *counts.iter().min().unwrap();
-                assert!(fewest > 0 && counts.iter().all(|count| *count <= fewest + 1), "{members:?}");
-            }
+            let mut sharers =
+                (0..partitions).map(|it| members.values().filter(|(_, owned)| owned.contains(&it)).count());
+            assert!(sharers.all(|count| count == members.len().div_ceil(partitions as usize)), "{members:?}");
+            let fewest = *loads.iter().min().unwrap();
+            assert!(fewest > 0 && loads.iter().all(|count| *count <= fewest + 1), "{members:?}");
             assert!(moved <= (partitions as usize).div_ceil(members.len()), "{moved}: {members:?}");
         }
     }
