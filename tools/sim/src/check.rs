@@ -101,6 +101,8 @@ pub(crate) enum Checker {
     QueueOnce,
     /// Every record that a share group has passed was accepted, rejected, deleted, or delivered as often as it may be.
     QueueAll,
+    /// A share group that begins at the end has a stored start in each partition that a member has been assigned.
+    QueueStart,
     /// In a leader epoch, two share sessions never hold a record at once.
     OneLock,
     /// In a leader epoch, each delivery raises a record's count by one, up to the limit. The last attempt comes alone,

@@ -218,6 +218,8 @@ pub struct ShareFaults {
     pub skip_cut: bool,
     /// A partition that is added to a known topic starts where `share.auto.offset.reset` says.
     pub start_added_at_latest: bool,
+    /// A coordinator assigns a partition in which the group has no start yet.
+    pub assign_before_start: bool,
     /// A leader hands out the records that were available before its read.
     pub acquire_before_read: bool,
     /// A released delivery does not count.

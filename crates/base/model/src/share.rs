@@ -4,6 +4,7 @@
 //! a deletion is one append.
 //! *Invariants*: the encoding of these types is part of the protocol between brokers.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
@@ -49,6 +50,11 @@ impl Progress {
     /// A start at `offset` in the log that the leader of `leader_epoch` has.
     pub fn reset_to(offset: i64, leader_epoch: LeaderEpoch) -> Progress {
         Progress { lineage: vec![Ancestor { leader_epoch, end_offset: offset }], ..Progress::starting_at(offset) }
+    }
+
+    /// That of the leader whose log the offsets belong to.
+    pub fn leader_epoch(&self) -> Option<LeaderEpoch> {
+        self.lineage.first().map(|latest| latest.leader_epoch)
     }
 
     /// How many of the log's offsets are not finished.
@@ -101,6 +107,28 @@ pub enum ProgressError {
     Fenced,
 }
 
+/// Asks leaders where a group begins in their logs. They keep nothing of this call.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FindStarts(pub Vec<(PartitionId, StartQuery)>);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum StartQuery {
+    /// The partition is new to the group.
+    First { first_offset: FirstOffset, reads_committed: bool },
+    /// A reset has its offset, and needs only the lineage.
+    Reset { offset: i64 },
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Start {
+    Found(Progress),
+    /// The leader decides at the first fetch, because it runs an earlier release or its search by time is slow.
+    Deferred,
+}
+
+/// A partition is left out if its leader has not answered, or does not know its end yet.
+pub type Starts = BTreeMap<PartitionId, Start>;
+
 /// The configs that are in force for a share group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ShareConfig {
@@ -116,7 +144,7 @@ pub struct ShareConfig {
 }
 
 /// Where a group begins in a topic that is new to it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum FirstOffset {
     Earliest,
     Latest,

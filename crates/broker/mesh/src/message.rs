@@ -24,6 +24,7 @@ use limits::MemoryLeft;
 use metadata::controller::balancer::{DiskSpace, PartitionLoad};
 use metadata::image::Image;
 use metadata::request as metadata_request;
+use model::share::{FindStarts, Starts};
 use model::{BrokerId, PartitionId, ShardId};
 use storage::data_dir::places::Places;
 use storage::log::OldSegment;
@@ -134,6 +135,8 @@ calls! {
         ListGroups(ListGroups) -> GroupStatuses,
         /// Report the offsets of partitions; `None` for one that this shard does not lead.
         ListEnds(ListEnds) -> Vec<Option<extensions::lag::Ends>>,
+        /// Find where a share group begins in partitions that this shard leads.
+        FindStarts(FindStarts) -> Starts,
         /// Find the first record that a consumer would get from each offset on.
         FindNext(FindNext) -> Vec<Option<extensions::lag::Next>>,
         /// Pass a commit of offsets to the coordinator of a group, once its partition belongs to the open transaction.

@@ -69,6 +69,7 @@ use mesh::message::{
     ShardRequest, ShardStart, Unsubscribe,
 };
 use mesh::meter;
+use model::share::{FindStarts, Starts};
 use model::{BrokerId, Monotonic, PartitionId};
 use replication::Leader;
 use runtime::local::Flag;
@@ -246,6 +247,9 @@ impl Shard {
             ShardRequest::ListMembers(call) => caller.reply::<ListMembers>(self.coordinators.members(&call)),
             ShardRequest::ListGroups(_) => caller.reply::<ListGroups>(self.coordinators.statuses()),
             ShardRequest::ListEnds(call) => caller.reply::<ListEnds>(self.reads.ends(&call.0)),
+            ShardRequest::FindStarts(call) => {
+                self.serve_in_task(caller, call, async |shard, call| shard.queues.find_starts(call).await);
+            }
             ShardRequest::FindNext(call) => {
                 self.serve_in_task(caller, call, async |shard, call| shard.reads.find_next(call.0).await);
             }
@@ -347,6 +351,11 @@ impl Shard {
     /// Asks the leaders of the partitions, on whichever brokers they are.
     pub fn log_offsets(&self, partitions: Vec<PartitionId>, until: Monotonic) -> LocalBoxFuture<'_, LogOffsets> {
         Box::pin(self.calls.log_offsets(partitions, until))
+    }
+
+    /// Asks the leaders of the partitions, on whichever brokers they are.
+    pub fn find_starts(&self, call: FindStarts) -> LocalBoxFuture<'_, Starts> {
+        Box::pin(self.calls.find_starts(call))
     }
 
     /// From now on, clients that wait for records are answered at once.

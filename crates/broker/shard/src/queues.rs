@@ -14,6 +14,7 @@ mod lineage;
 mod load;
 mod reset;
 mod share;
+mod start;
 mod stock;
 mod store;
 

@@ -1,5 +1,7 @@
 //! Requests, independent of protocol versions: where the version matters, a field says what the client supports.
 
+use model::share::Starts;
+
 use crate::assignor::Assignment;
 use crate::record::TopicId;
 
@@ -117,6 +119,8 @@ pub struct ShareHeartbeat<'a> {
     pub client_host: &'a str,
     /// The caller has checked that the member may describe them.
     pub topics: Option<Vec<&'a str>>,
+    /// What the leaders have answered about [`crate::ShareBeat::withheld`].
+    pub starts: Starts,
 }
 
 #[derive(Clone, Debug)]

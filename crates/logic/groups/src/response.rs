@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use model::TopicId;
 use model::share::{Loaded, ProgressError};
+use model::{PartitionId, TopicId};
 
 use crate::assignor::{Assignment, Assignor};
 use crate::record::consumer::Profile;
@@ -36,7 +36,7 @@ pub enum Response {
     ConsumerHeartbeat(Result<ConsumerBeat, Refusal>),
     /// ConsumerGroupDescribe, for one group.
     DescribeConsumerGroup(Result<DescribedConsumerGroup, Error>),
-    ShareHeartbeat(Result<ConsumerBeat, Refusal>),
+    ShareHeartbeat(Result<ShareBeat, Refusal>),
     /// ShareGroupDescribe, for one group.
     DescribeShareGroup(Result<DescribedShareGroup, Error>),
     /// DescribeShareGroupOffsets, for one group: sorted by topic id and partition.
@@ -197,6 +197,13 @@ pub struct ConsumerBeat {
     pub heartbeat_interval_ms: i32,
     /// `None` if the member knows its assignment.
     pub assignment: Option<Assignment>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ShareBeat {
+    pub beat: ConsumerBeat,
+    /// The member gets these partitions once a heartbeat brings their starts. Topics go by their first ids.
+    pub withheld: Vec<PartitionId>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -9,11 +9,12 @@ mod work;
 use std::cell::Cell;
 use std::rc::Rc;
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, anyhow, ensure};
 use kafka_protocol::ResponseError;
 
 use super::Client;
 use super::reconfigure::{self, GROUP_RESOURCE};
+use crate::check::Checker;
 use crate::status::Phase;
 
 /// A reset without an answer may take effect at any later time, so the members then go on in the second group.
@@ -46,8 +47,14 @@ async fn administer(client: &Client, team: &Team) {
         group
     };
     let (partitions, zeros) = (0..client.topic.mix.partitions, vec![0; client.topic.mix.partitions as usize]);
-    configure(client, GROUPS[0]).await;
-    let mut group = begin(GROUPS[0], &zeros);
+    let begins_at_end = client.mix.queue.begins_at_end;
+    configure(client, GROUPS[0], if begins_at_end { "latest" } else { "earliest" }).await;
+    let mut group = if begins_at_end {
+        client.pause(client.mix.faults_ms / 2).await;
+        begin(GROUPS[0], &insist(client, async || assigned_starts(client, GROUPS[0]).await).await)
+    } else {
+        begin(GROUPS[0], &zeros)
+    };
     client.pause(client.mix.faults_ms).await;
     if client.mix.queue.is_reset && client.status.phase() == Phase::Faults {
         team.group.set(None);
@@ -64,7 +71,7 @@ async fn administer(client: &Client, team: &Team) {
         group = if reset(client, group, &starts).await {
             begin(group, &starts)
         } else {
-            configure(client, GROUPS[1]).await;
+            configure(client, GROUPS[1], "earliest").await;
             begin(GROUPS[1], &zeros)
         };
     }
@@ -91,10 +98,30 @@ async fn insist<T>(client: &Client, attempt: impl AsyncFn() -> Result<T>) -> T {
     }
 }
 
-async fn configure(client: &Client, group: &str) {
+/// Joins the group, reads its starts before any fetch, and leaves. `queue-all` then holds the group to them.
+async fn assigned_starts(client: &Client, group: &str) -> Result<Vec<i64>> {
+    let topic = &client.topic.mix;
+    let wire = &mut client.connect_to_coordinator(group).await?;
+    let joined = wire.ask(&protocol::heartbeat(group, "admin", 0, topic.name), 1).await?;
+    protocol::succeeded(joined.error_code)?;
+    let assigned = joined.assignment.into_iter().flat_map(|it| it.topic_partitions).flat_map(|it| it.partitions);
+    let mut starts = Vec::new();
+    for partition in assigned.filter(|partition| *partition < topic.partitions) {
+        let (start, _) = protocol::progress(wire, group, topic.name, partition).await?;
+        if start < 0 {
+            client.check(Checker::QueueStart, partition, Err(anyhow!("it is assigned, but has no start")));
+        }
+        starts.push(start);
+    }
+    ensure!(starts.len() == topic.partitions as usize, "some partitions are not assigned yet");
+    wire.ask(&protocol::heartbeat(group, "admin", protocol::LAST_EPOCH, topic.name), 1).await?;
+    Ok(starts)
+}
+
+async fn configure(client: &Client, group: &str, first_offset: &str) {
     let limit = client.mix.queue.delivery_limit.to_string();
     let configs = [
-        ("share.auto.offset.reset", "earliest"),
+        ("share.auto.offset.reset", first_offset),
         ("share.delivery.count.limit", &limit),
         (
             "share.isolation.level",

@@ -339,6 +339,9 @@ bugs! {
     "start-added-at-latest": broker.shares.start_added_at_latest,
         Aim { features: &[Cluster, Queues, CarelessOperator], strikes: &[Kill], tune: losing_queued_records },
         [QueueAll];
+    "assign-before-start": broker.shares.assign_before_start,
+        Aim { features: &[Queues], strikes: &[Kill], tune: queueing_from_the_end },
+        [QueueStart];
     "acquire-before-read": broker.shares.acquire_before_read,
         Aim { features: &[Queues], strikes: &[Kill], tune: queueing },
         [OneLock, QueueOnce];

@@ -400,6 +400,13 @@ pub(super) fn queueing(mix: &mut Mix) {
     (mix.records.partitions, mix.records.idempotent_producers, mix.records.consumers) = (1, 1, 0);
     (mix.faults_ms, mix.strike_pause_ms, mix.down_ms_max, mix.queue.is_reset) = (10_000, 2_000, 50, false);
     mix.queue.is_slow = false;
+    mix.queue.begins_at_end = false;
+}
+
+pub(super) fn queueing_from_the_end(mix: &mut Mix) {
+    queueing(mix);
+    mix.faults_ms = 3_000;
+    mix.queue.begins_at_end = true;
 }
 
 pub(super) fn queueing_before_slow_flushes(mix: &mut Mix) {

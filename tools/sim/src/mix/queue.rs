@@ -18,6 +18,8 @@ pub(crate) struct QueueMix {
     pub is_reset: bool,
     /// Whether many slow members take one record at a time. A replaced leader then still has some to deliver.
     pub is_slow: bool,
+    /// Whether the group is created during the faults, and begins at the end of the topic.
+    pub begins_at_end: bool,
 }
 
 impl Mix {
@@ -28,6 +30,7 @@ impl Mix {
             delivery_limit: pick(dice, &[2, 5, 10]),
             is_reset: dice.random(),
             is_slow: dice.random_ratio(1, 4),
+            begins_at_end: dice.random_ratio(1, 3),
         };
         self.settings.extend([
             ("group.share.min.record.lock.duration.ms", "1000"),

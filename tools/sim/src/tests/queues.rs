@@ -4,6 +4,7 @@ mod leaders;
 mod logs;
 mod losses;
 mod members;
+mod starts;
 
 use kafka_protocol::messages::AlterPartitionReassignmentsRequest;
 use kafka_protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};

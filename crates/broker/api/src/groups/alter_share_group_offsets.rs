@@ -13,6 +13,7 @@ use kafka_protocol::messages::alter_share_group_offsets_response::{
 use kafka_protocol::messages::{AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse, GroupId};
 use kafka_protocol::protocol::StrBytes;
 use model::PartitionId;
+use model::share::{FindStarts, StartQuery};
 
 use crate::broker::Broker;
 use crate::groups::catalog::Topics;
@@ -45,9 +46,11 @@ pub(crate) async fn run(
 
 async fn alter(broker: &Broker, group_id: &GroupId, offsets: Vec<(PartitionId, i64)>) -> Result<(), Refusal> {
     check_share_level(broker)?;
+    let queries = offsets.iter().map(|&(id, offset)| (id, StartQuery::Reset { offset }));
+    let starts = broker.shard.find_starts(FindStarts(queries.collect())).await;
     let id = group_id.clone();
     let set = ask_with_image::<kind::AlterShareOffsets>(broker, group_id, move |groups, image, _, ticket, effects| {
-        groups.alter_share_offsets(ticket, &id, &offsets, &Topics::of(image), effects);
+        groups.alter_share_offsets(ticket, &id, &offsets, &starts, &Topics::of(image), effects);
     });
     set.await
 }

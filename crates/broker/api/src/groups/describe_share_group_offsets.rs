@@ -100,7 +100,7 @@ fn describe(image: &Image, wanted: WantedTopic, found: &Found, logs: &LogOffsets
         let described = Partition::default()
             .with_partition_index(partition)
             .with_start_offset(progress.start_offset)
-            .with_leader_epoch(progress.lineage.first().map_or(0, |it| it.leader_epoch.0));
+            .with_leader_epoch(progress.leader_epoch().map_or(0, |it| it.0));
         Some(described.with_lag(logs.get(&id).map_or(-1, |log| progress.lag(log.clone()))))
     };
     let partitions =

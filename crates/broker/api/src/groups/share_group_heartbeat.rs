@@ -1,14 +1,16 @@
 //! ShareGroupHeartbeat (API 76, KIP-932).
 //!
 //! *Behaviour*: a member of a share group joins, gets its assignment and leaves with this one request. The response
-//! waits until what it says is replicated.
+//! waits until what it says is replicated. If the coordinator withholds partitions for lack of a start, the handler asks
+//! their leaders, and repeats the heartbeat with the answers.
 //! *Versions*: 1.
 
 use groups::assignor::Assignment;
-use groups::{ConsumerBeat, Refusal, ShareHeartbeat};
+use groups::{ConsumerBeat, Refusal, ShareBeat, ShareHeartbeat};
 use kafka_protocol::messages::share_group_heartbeat_response::{Assignment as Assigned, TopicPartitions};
 use kafka_protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
 use kafka_protocol::protocol::StrBytes;
+use model::share::{FindStarts, ShareConfig, StartQuery, Starts};
 
 use crate::groups::catalog::Topics;
 use crate::groups::{ask_with_image, check_share_level, text};
@@ -27,10 +29,31 @@ pub(crate) async fn run(context: &RequestContext, request: ShareGroupHeartbeatRe
     }
 }
 
-async fn beat(context: &RequestContext, request: ShareGroupHeartbeatRequest) -> Result<ConsumerBeat, Refusal> {
-    let (broker, group_id) = (&context.broker, request.group_id.clone());
+async fn beat(context: &RequestContext, mut request: ShareGroupHeartbeatRequest) -> Result<ConsumerBeat, Refusal> {
+    let broker = &context.broker;
     check_share_level(broker)?;
-    let config = broker.config.broker.share_config(broker.image().group_configs(&group_id));
+    let config = broker.config.broker.share_config(broker.image().group_configs(&request.group_id));
+    let ShareBeat { beat, withheld } = send(context, request.clone(), config, Starts::new()).await?;
+    let query = StartQuery::First { first_offset: config.first_offset, reads_committed: config.reads_committed };
+    let starts = broker.shard.find_starts(FindStarts(withheld.into_iter().map(|id| (id, query)).collect())).await;
+    if starts.is_empty() {
+        return Ok(beat);
+    }
+    // A second join would bring back a member that has left meanwhile.
+    if request.member_epoch == 0 {
+        request.member_epoch = beat.member_epoch;
+    }
+    Ok(send(context, request, config, starts).await?.beat)
+}
+
+async fn send(
+    context: &RequestContext,
+    request: ShareGroupHeartbeatRequest,
+    config: ShareConfig,
+    starts: Starts,
+) -> Result<ShareBeat, Refusal> {
+    let broker = &context.broker;
+    let group_id = request.group_id.clone();
     let client_id = context.client_id.clone().unwrap_or_default();
     let client_host = format!("/{}", context.session.ip());
     let heard =
@@ -44,6 +67,7 @@ async fn beat(context: &RequestContext, request: ShareGroupHeartbeatRequest) -> 
                 client_id: &client_id,
                 client_host: &client_host,
                 topics: topics.map(|names| names.iter().map(|name| name.as_str()).collect()),
+                starts,
             };
             groups.share_heartbeat(now, ticket, &heartbeat, &Topics::of(image), &config, effects);
         });

@@ -16,6 +16,7 @@
 //! | 8 | a leader's frame leaves large batches to their own CRCs; the requests and fields of tiered storage |
 //! | 9 | the requests and fields of metadata level 10 |
 //! | 10 | leaders load and store the progress of share groups, and tell coordinators the offsets of their logs |
+//! | 11 | leaders tell coordinators where a share group begins |
 
 use model::level;
 
@@ -36,7 +37,7 @@ pub const TELLS_PRODUCERS: u32 = 7;
 /// The first protocol version in which the CRC of a leader's frame leaves out the records of large batches.
 pub(crate) const TRUSTS_BATCH_CRCS: u32 = 8;
 
-const NEWEST_VERSION: u32 = 10;
+const NEWEST_VERSION: u32 = 11;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Supported {

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use cluster::peer::call::{Decoded, Protocol};
+use cluster::peer::call::{CallError, Decoded, Protocol};
 use cluster::peer::hello::{Hello, Purpose};
 use metadata::image::{Broker, Image};
 use metadata::request::wire;
@@ -46,7 +46,10 @@ impl Calls {
         let shard = self.cx.id.0 as u32;
         let purpose = move |other: &Broker, _: &Image| Purpose::Calls { to_shard: shard % other.shards.max(1) };
         let dial = || peer::dial(self.cx.clone(), self.dialer.clone(), broker, purpose, LeaderCalls::BYTES_MAX);
-        self.client.call(broker, dial, question).await.ok()
+        match self.client.call(broker, dial, question).await {
+            Err(CallError::EarlierBuild) => question.answer_of_earlier_build(),
+            outcome => outcome.ok(),
+        }
     }
 
     /// Answers another broker's questions until the connection ends.

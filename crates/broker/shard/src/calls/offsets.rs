@@ -1,15 +1,20 @@
-//! Asks leaders for the offsets of their logs, from which the lag of a share group follows.
+//! Asks leaders for the offsets of their logs, from which the start and the lag of a share group follow.
 //!
 //! *Invariants*: one call for each broker, and there one message for each shard.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use mesh::message::ListEnds;
+use model::share::{FindStarts, Starts};
 use model::{Monotonic, PartitionId};
 
 use super::{Calls, leader_of};
+
+/// How long a heartbeat or a reset waits for leaders.
+pub(crate) const STARTS_WAIT: Duration = Duration::from_secs(2);
 
 /// From the log start to the high watermark. A partition is left out if its leader has not answered.
 pub type LogOffsets = BTreeMap<PartitionId, Range<i64>>;
@@ -28,10 +33,23 @@ impl Calls {
         });
         join_all(calls).await.into_iter().flatten().collect()
     }
+
+    pub(crate) async fn find_starts(&self, FindStarts(parts): FindStarts) -> Starts {
+        let until = self.cx.rt.now().after(STARTS_WAIT);
+        let by_broker = grouped(parts, |(id, _)| leader_of(&self.cx.view.borrow_image(), id).map(|(broker, _)| broker));
+        let calls = by_broker.into_values().map(|led| self.ask_leader(led[0].0, until, |_| FindStarts(led)));
+        join_all(calls).await.into_iter().flatten().flatten().collect()
+    }
+
+    pub(super) async fn serve_starts(&self, FindStarts(parts): FindStarts) -> Starts {
+        let by_shard = grouped(parts, |(id, _)| self.cx.shard_of(id));
+        let calls = by_shard.into_values().map(|owned| self.cx.ask_owner(owned[0].0, FindStarts(owned)));
+        join_all(calls).await.into_iter().flatten().flatten().collect()
+    }
 }
 
-fn grouped<K: Ord>(partitions: Vec<PartitionId>, key: impl Fn(PartitionId) -> K) -> BTreeMap<K, Vec<PartitionId>> {
+fn grouped<T: Copy, K: Ord>(parts: Vec<T>, key: impl Fn(T) -> K) -> BTreeMap<K, Vec<T>> {
     let mut groups = BTreeMap::<_, Vec<_>>::new();
-    partitions.into_iter().for_each(|id| groups.entry(key(id)).or_default().push(id));
+    parts.into_iter().for_each(|part| groups.entry(key(part)).or_default().push(part));
     groups
 }

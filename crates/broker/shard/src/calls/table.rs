@@ -5,7 +5,7 @@
 
 use mesh::message::WriteMarker;
 use model::PartitionId;
-use model::share::{LoadProgress, Loaded, ProgressError, StoreProgress};
+use model::share::{FindStarts, LoadProgress, Loaded, ProgressError, Start, Starts, StoreProgress};
 use model::transaction::{Enlist, EnlistError, Enlisted};
 use serde::{Deserialize, Serialize};
 
@@ -69,6 +69,15 @@ calls! {
     LoadProgress((PartitionId, LoadProgress)) -> Result<Loaded, ProgressError> = serve_load, since 10;
     StoreProgress((PartitionId, Vec<StoreProgress>)) -> Option<Stored> = serve_store, since 10;
     LogOffsets(Vec<PartitionId>) -> LogOffsets = serve_offsets, since 10;
+    FindStarts(FindStarts) -> Starts = serve_starts, since 11;
+}
+
+impl Question {
+    /// What stands for the answer of a broker that lacks this call.
+    pub(super) fn answer_of_earlier_build(&self) -> Option<Answer> {
+        let Question::FindStarts(FindStarts(parts)) = self else { return None };
+        Some(Answer::FindStarts(parts.iter().map(|(id, _)| (*id, Start::Deferred)).collect()))
+    }
 }
 
 #[cfg(test)]

@@ -10,15 +10,15 @@ use std::time::Duration;
 
 use futures_lite::future::or;
 use futures_util::FutureExt;
-use mesh::message::{ListOffsetsError, ListOffsetsPart, OffsetQuery, ShareError};
+use mesh::message::ShareError;
 use metadata::controller::offsets_topic;
-use model::share::{FirstOffset, LoadProgress, Loaded};
+use model::share::{LoadProgress, Loaded, Progress};
 use queues::Queue;
 
 use super::reset::Mark;
 use super::share::{Share, ranges_bytes};
 use super::store::{Writer, refusal};
-use super::{ATTEMPT_MAX, BACKOFF, Queues};
+use super::{ATTEMPT_MAX, BACKOFF, Queues, lineage};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -71,14 +71,25 @@ impl Queues {
         let memory = self.take_memory(ranges_bytes(loaded.progress.as_ref().map_or(0, |it| it.unfinished.len())))?;
         let queue = match &loaded.progress {
             Some(progress) => {
-                let mut queue = Queue::new(progress, config, injected);
+                let mut queue = if self.can_complete(share, progress)? {
+                    Queue::starting_at(progress.end_offset, config, injected)
+                } else {
+                    Queue::new(progress, config, injected)
+                };
                 queue.truncate(self.common_end(share, &progress.lineage).await?);
+                if queue.end_offset() < progress.end_offset {
+                    tracing::warn!(
+                        "{}: share group {:?} goes back from offset {} to {}, because the log may have other records \
+                         there than those that the group has passed",
+                        self.cx.name_of(share.partition),
+                        share.group_id,
+                        progress.end_offset,
+                        queue.end_offset()
+                    );
+                }
                 queue
             }
-            None => {
-                let first = self.first_offset(share, config.first_offset).await?;
-                Queue::starting_at(first.min(share.state.borrow().start_max.unwrap_or(first)), config, injected)
-            }
+            None => Queue::starting_at(self.choose_start(share).await?, config, injected),
         };
         share.confirmed.set(Mark { delivered_end_offset: queue.end_offset(), ..mark });
         let coordinator =
@@ -91,26 +102,10 @@ impl Queues {
         share.stored(change).await
     }
 
-    async fn first_offset(&self, share: &Share, first: FirstOffset) -> Result<i64, ShareError> {
-        let query = match first {
-            FirstOffset::Earliest => OffsetQuery::Earliest,
-            FirstOffset::Latest => OffsetQuery::Latest,
-            FirstOffset::Age { ms } => OffsetQuery::AtOrAfter(self.cx.rt.wall_ms().saturating_sub(ms).max(0)),
-        };
-        // The end is found first, so that no record is skipped that arrives during a search without a result.
-        let end = self.find_offset(share, OffsetQuery::Latest).await?;
-        Ok(self.find_offset(share, query).await?.or(end).expect("a log has an end"))
-    }
-
-    async fn find_offset(&self, share: &Share, query: OffsetQuery) -> Result<Option<i64>, ShareError> {
-        let (isolation, mut backoff) = (share.state.borrow().isolation(), BACKOFF);
-        let part = ListOffsetsPart { partition: share.partition, query, isolation, current_leader_epoch: None };
-        loop {
-            match self.reads.list_offsets(vec![part]).await.remove(0) {
-                Ok(found) => return Ok(found.map(|found| found.offset)),
-                Err(ListOffsetsError::Fetch(error)) => return Err(error.into()),
-                Err(ListOffsetsError::OffsetNotAvailable) => self.cx.rt.sleep(backoff.pause()).await,
-            }
-        }
+    /// Whether the progress is that of a reset for which no leader has answered, and this log can add to its lineage.
+    fn can_complete(&self, share: &Share, progress: &Progress) -> Result<bool, ShareError> {
+        let replica = self.replicas.led(share.partition, None)?;
+        let ([only], []) = (&progress.lineage[..], &progress.unfinished[..]) else { return Ok(false) };
+        Ok(lineage::of(&replica, progress.end_offset).iter().any(|it| it.leader_epoch < only.leader_epoch))
     }
 }

@@ -62,8 +62,10 @@ pub(super) fn run(args: &Args, group: &str) -> Outcome {
     let mut cluster = args.common.cluster()?;
     let partitions = cluster.partitions(&args.topics, &[])?;
     let (stop, mut progress) = (Stop::on_signals(), Progress::beside(&io::stdout()));
+    // Joining gives the group a start in new topics.
+    let starts = stop.at_once_during(|| share::read(&mut cluster, group))?;
     let member = stop.at_once_during(|| Member::join(&cluster, group, &args.topics))?;
-    let backlog = Backlog::of(&mut cluster, group, &partitions)?;
+    let backlog = Backlog::of(&mut cluster, group, &partitions, &starts)?;
     let printer = Printer { args, printed: 0, records_max: 1, is_closed: false };
     let mut consumer =
         Consumer { cluster, sessions: BTreeMap::new(), member, printer, is_idle: false, has_fetched: false };
@@ -197,13 +199,18 @@ impl Printer<'_> {
 }
 
 impl Backlog {
-    fn of(cluster: &mut Cluster, group: &str, partitions: &[Partition]) -> Result<Backlog> {
+    fn of(
+        cluster: &mut Cluster,
+        group: &str,
+        partitions: &[Partition],
+        starts: &Each<share::Start>,
+    ) -> Result<Backlog> {
         // A member needs no right to the group's configs.
         let configs = Resource::Group(group).describe(cluster).unwrap_or_default();
         let has = |name: &str, value| configs.iter().any(|it| it.name == name && it.value.as_deref() == Some(value));
         let isolation =
             if has("share.isolation.level", "read_committed") { Isolation::Committed } else { Isolation::Uncommitted };
-        let (ranges, starts) = (position::ranges(cluster, partitions, isolation)?, share::read(cluster, group)?);
+        let ranges = position::ranges(cluster, partitions, isolation)?;
         let begins_at_end = has("share.auto.offset.reset", "latest");
         let skipped =
             ranges.iter().find(|(it, range)| !range.is_empty() && starts.get(it).is_none_or(|it| it.offset < 0));
@@ -222,7 +229,7 @@ impl Backlog {
             Some(start) if start.offset >= 0 => {
                 range.is_empty() || start.offset >= range.end || start.unfinished == Some(0)
             }
-            // Only a fetch decides the start. Without one, the next run would skip the records that arrive until then.
+            // A fetch may decide the start. Without one, the next run would skip the records that arrive until then.
             undecided => has_fetched && (range.is_empty() || undecided.is_some() && self.begins_at_end),
         }))
     }

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
 
-use model::share::ShareConfig;
+use model::share::{ShareConfig, Starts};
 use model::{PartitionId, TopicId};
 
 pub(crate) use writes::ShareWrite;
@@ -79,7 +79,7 @@ impl Groups {
         };
         let session = Session {
             group_id: group_id.into(),
-            member_id: beat.member_id.clone(),
+            member_id: request.member_id.into(),
             timeout_ms: config.session_timeout_ms,
         };
         self.shares.renew(now, &session);
@@ -105,17 +105,19 @@ impl Groups {
         effects.answer_after(ticket, Response::DescribeShareOffsets(progress), self.shown_at(None));
     }
 
-    /// Sets start offsets of an empty group, which is created if necessary. Topics go by their first ids.
+    /// Sets start offsets of an empty group, which is created if necessary. Topics go by their first ids. `starts` has
+    /// the same offsets with their lineages, as far as the leaders have answered.
     pub fn alter_share_offsets(
         &mut self,
         ticket: Ticket,
         group_id: &str,
         offsets: &[(PartitionId, i64)],
+        starts: &Starts,
         catalog: &dyn Catalog,
         effects: &mut Effects,
     ) {
         let (result, records) =
-            split(self.plan_share(group_id, catalog, effects, |group, around| group.reset(around, offsets)));
+            split(self.plan_share(group_id, catalog, effects, |group, around| group.reset(around, offsets, starts)));
         self.write_shares(ticket, Response::AlterShareOffsets(result), records, effects);
     }
 

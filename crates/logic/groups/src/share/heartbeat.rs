@@ -7,11 +7,12 @@ use model::share::ShareConfig;
 use super::{Group, Surroundings};
 use crate::membership::{self, JOINS, LEAVES};
 use crate::record::share::{Change, Current, Profile};
-use crate::{Budget, ConsumerBeat, Error, Now, Refusal, Settings, ShareHeartbeat, limits};
+use crate::{Budget, ConsumerBeat, Error, Now, Refusal, Settings, ShareBeat, ShareHeartbeat, limits};
 
 /// The checks that need no group.
 pub(crate) fn validate(request: &ShareHeartbeat<'_>) -> Result<(), Refusal> {
-    let ShareHeartbeat { group_id, member_id, member_epoch, rack_id, client_id, client_host, ref topics } = *request;
+    let ShareHeartbeat { group_id, member_id, member_epoch, rack_id, client_id, client_host, ref topics, .. } =
+        *request;
     let texts = [group_id, member_id, client_id, client_host]
         .into_iter()
         .chain(rack_id)
@@ -36,12 +37,12 @@ impl Group {
         around: &mut Surroundings<'_>,
         request: &ShareHeartbeat<'_>,
         config: &ShareConfig,
-    ) -> Result<ConsumerBeat, Refusal> {
+    ) -> Result<ShareBeat, Refusal> {
         self.admit(around.settings, request)?;
         let (id, member_id) = (request.member_id, Arc::<str>::from(request.member_id));
         if request.member_epoch == LEAVES {
             around.records = self.remove(std::slice::from_ref(&member_id));
-            return Ok(membership::left(member_id, LEAVES));
+            return Ok(ShareBeat { beat: membership::left(member_id, LEAVES), withheld: Vec::new() });
         }
         let before = self.members.get(id).map(|member| &member.profile);
         let profile = updated(before, request);
@@ -51,7 +52,8 @@ impl Group {
             around.records.push(Change::Member(id, Some(profile.clone())).write(&self.id));
             has_new_topics = before.is_none_or(|before| before.topics != profile.topics);
         }
-        let (assigned, is_final) = self.target_for(now, around, id, has_new_topics.then_some(&profile))?;
+        let (mut assigned, is_final) = self.target_for(now, around, id, has_new_topics.then_some(&profile))?;
+        let withheld = self.withhold_unstarted(around, request, config, &mut assigned);
         let (current, mut member_epoch) = (self.current(id), self.group_epoch());
         // A new assignment needs a new member epoch, which shows later whether the member has received it.
         if has_new_topics || assigned != current.assigned && current.member_epoch == member_epoch {
@@ -64,13 +66,14 @@ impl Group {
         }
         // A client sends its topics again after an error, when it may have missed an assignment.
         let is_news = request.member_epoch != member_epoch || request.topics.is_some();
-        let longest_ms = if is_final { i32::MAX } else { limits::SHORT_HEARTBEAT_MS };
-        Ok(ConsumerBeat {
+        let longest_ms = if is_final && withheld.is_empty() { i32::MAX } else { limits::SHORT_HEARTBEAT_MS };
+        let beat = ConsumerBeat {
             member_id,
             member_epoch,
             heartbeat_interval_ms: config.heartbeat_interval_ms.min(longest_ms),
             assignment: is_news.then(|| Arc::unwrap_or_clone(assigned)),
-        })
+        };
+        Ok(ShareBeat { beat, withheld })
     }
 
     fn admit(&self, settings: &Settings, request: &ShareHeartbeat<'_>) -> Result<(), Refusal> {

@@ -1,12 +1,12 @@
 //! A share group's progress in its topics: where each partition begins, who may change it, resets and deletions.
 //!
-//! *Why* a record for each topic: it gives all partitions their start at once, however many they are. A partition gets
-//! a record of its own when a leader first loads it.
+//! *Why* a record for each topic: it counts all partitions at once, however many they are. A partition gets a record of
+//! its own with its start, or when a leader first loads it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use model::share::{ANCESTORS_MAX, Progress, ProgressError, StateEpoch, StoreProgress};
+use model::share::{ANCESTORS_MAX, Progress, ProgressError, Start, Starts, StateEpoch, StoreProgress};
 use model::{PartitionId, TopicId};
 
 use super::{Group, Surroundings};
@@ -96,7 +96,12 @@ impl Group {
     }
 
     /// Plans new starts, each in a new state epoch. The offset -1 leaves a start undecided.
-    pub(crate) fn reset(&self, around: &mut Surroundings<'_>, offsets: &[(PartitionId, i64)]) -> Result<(), Refusal> {
+    pub(crate) fn reset(
+        &self,
+        around: &mut Surroundings<'_>,
+        offsets: &[(PartitionId, i64)],
+        starts: &Starts,
+    ) -> Result<(), Refusal> {
         self.check_empty()?;
         // A request with only misspelt or denied topics must not leave a new group behind.
         if self.epoch.is_none() && !offsets.is_empty() {
@@ -114,7 +119,13 @@ impl Group {
             if counted.insert(id.topic_id) {
                 self.count_partitions(around, id.topic_id, count)?;
             }
-            let progress = (offset >= 0).then(|| Progress::reset_to(offset, leader_epoch).into());
+            let progress = match starts.get(&id) {
+                Some(Start::Found(found)) if found.leader_epoch() == Some(leader_epoch) && is_sound(found) => {
+                    found.clone()
+                }
+                _ => Progress::reset_to(offset, leader_epoch),
+            };
+            let progress = (offset >= 0).then(|| progress.into());
             // This fences earlier leaders, which would lower the start to fit their logs.
             let state = PartitionState { progress, leader_epoch: Some(leader_epoch), ..PartitionState::default() };
             around.records.push(Change::Partition(id, Some(state)).write(&self.id));
@@ -155,7 +166,7 @@ pub(crate) fn after_store(
     Ok(PartitionState { leader_epoch, number: write.number, progress, ..*before })
 }
 
-fn is_sound(progress: &Progress) -> bool {
+pub(super) fn is_sound(progress: &Progress) -> bool {
     let bounds = progress.unfinished.iter().flat_map(|range| [range.offsets.start, range.offsets.end]);
     progress.unfinished.len() <= limits::UNFINISHED_RANGES_MAX
         && progress.lineage.len() <= ANCESTORS_MAX

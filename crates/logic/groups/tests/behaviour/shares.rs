@@ -2,10 +2,11 @@
 
 mod members;
 mod progress;
+mod starts;
 
 use groups::{ConsumerBeat, Error, Groups, Settings, ShareHeartbeat};
 use model::share::{
-    FirstOffset, LoadProgress, Loaded, Progress, ProgressError, ShareConfig, StoreProgress, Unfinished,
+    FirstOffset, LoadProgress, Loaded, Progress, ProgressError, ShareConfig, Starts, StoreProgress, Unfinished,
 };
 use model::{LeaderEpoch, PartitionId};
 
@@ -19,7 +20,7 @@ const CONFIG: ShareConfig = ShareConfig {
     lock_duration_ms: 30_000,
     delivery_limit: 5,
     locks_max: 2_000,
-    first_offset: FirstOffset::Latest,
+    first_offset: FirstOffset::Earliest,
     reads_committed: false,
     allows_renewal: true,
 };
@@ -39,7 +40,16 @@ fn partition(partition: i32) -> PartitionId {
 /// A join subscribes to "t".
 fn heartbeat(member_id: &str, member_epoch: i32) -> ShareHeartbeat<'_> {
     let topics = (member_epoch == 0).then(|| vec!["t"]);
-    ShareHeartbeat { group_id: "g", member_id, member_epoch, rack_id: None, client_id: "c", client_host: "/h", topics }
+    ShareHeartbeat {
+        group_id: "g",
+        member_id,
+        member_epoch,
+        rack_id: None,
+        client_id: "c",
+        client_host: "/h",
+        topics,
+        starts: Starts::new(),
+    }
 }
 
 fn load(index: i32, leader_epoch: i32) -> LoadProgress {
@@ -75,7 +85,7 @@ impl Broker {
     fn send(&mut self, request: &ShareHeartbeat<'_>) -> Result<ConsumerBeat, Error> {
         let topics = self.topics.clone();
         let response = self.ask(|it, now, ticket, fx| it.share_heartbeat(now, ticket, request, &topics, &CONFIG, fx));
-        contents!(ShareHeartbeat, response).map_err(|refusal| refusal.error)
+        contents!(ShareHeartbeat, response).map(|it| it.beat).map_err(|refusal| refusal.error)
     }
 
     fn share(&mut self, member_id: &str, member_epoch: i32) -> ConsumerBeat {
@@ -115,7 +125,8 @@ impl Broker {
 
     fn seek(&mut self, index: i32, offset: i64) -> Result<(), Error> {
         let (topics, offsets) = (&self.topics.clone(), [(partition(index), offset)]);
-        let response = self.ask(|it, _, ticket, fx| it.alter_share_offsets(ticket, "g", &offsets, topics, fx));
+        let response =
+            self.ask(|it, _, ticket, fx| it.alter_share_offsets(ticket, "g", &offsets, &Starts::new(), topics, fx));
         contents!(AlterShareOffsets, response).map_err(|refusal| refusal.error)
     }
 

@@ -162,7 +162,8 @@ pub(crate) async fn progress(wire: &mut Wire, group: &str, topic: &str, partitio
     let answer = wire.ask(&DescribeShareGroupOffsetsRequest::default().with_groups(vec![group]), 1).await?;
     let group = answer.groups.first().context("no group")?;
     succeeded(group.error_code)?;
-    let part = group.topics.iter().flat_map(|topic| &topic.partitions).next().context("no partition")?;
+    let known = group.topics.iter().filter(|topic| !topic.topic_id.is_nil());
+    let part = known.flat_map(|topic| &topic.partitions).next().context("no partition")?;
     succeeded(part.error_code).map(|()| (part.start_offset, part.lag))
 }
 

@@ -8,7 +8,7 @@ use super::{ONE_COORDINATOR, apart, join_at_earliest, nth};
 use crate::client::queue::protocol::LAST_EPOCH;
 use crate::client::reconfigure::ALL_BROKERS;
 use crate::script::{ALL, Cluster};
-use crate::world::{Crash, MS};
+use crate::world::{Crash, MS, SECOND};
 
 fn elect_uncleanly(cluster: &mut Cluster, broker: i32) {
     cluster.until("the stale replica leads", |it| {
@@ -79,6 +79,29 @@ fn a_reset_in_a_leader_epoch_without_records_outlasts_a_clean_election() {
     leave_and_seek(&mut cluster, 7);
     cluster.elect(0, leader);
     assert_eq!(cluster.drain(leader, 0), nth(1, 7..10));
+}
+
+/// After a restore, too, the metadata no longer vouches for that leader epoch.
+#[test]
+fn a_reset_in_a_leader_epoch_without_records_outlasts_an_unclean_election() {
+    for reaches_leader in [true, false] {
+        let (mut cluster, [leader, follower, coordinator]) = apart(ShareFaults::default());
+        cluster.elect(0, follower);
+        cluster.elect(0, leader);
+        if reaches_leader {
+            leave_and_seek(&mut cluster, 10);
+        } else {
+            cluster.cut(leader, coordinator);
+            leave_and_seek(&mut cluster, 10);
+            cluster.heal();
+            cluster.pass(15 * SECOND);
+            assert_eq!(cluster.drain(leader, 0), []);
+        }
+        cluster.crash(follower, Crash::Kill);
+        cluster.until("the leader is alone", |it| it.isr(0) == [leader]);
+        replace(&mut cluster, leader, follower, 2);
+        assert_eq!(cluster.drain(follower, 0), nth(1, 10..12));
+    }
 }
 
 #[test]

@@ -1,0 +1,77 @@
+//! Stores where a group begins in a new partition, before any member is assigned that partition.
+//!
+//! *Why*: `latest` and `by_duration` name a place that moves. If the first fetch chose it, a full budget or a change of
+//! leader would make the group skip records that were written while its members waited for them.
+//! *Invariants*: a heartbeat never replaces a start. A partition whose leader does not answer holds up no other.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use model::PartitionId;
+use model::share::{FirstOffset, ShareConfig, Start, Starts};
+
+use super::progress::is_sound;
+use super::{Group, Surroundings};
+use crate::assignor::Assignment;
+use crate::record::share::{Change, PartitionState};
+use crate::{Record, ShareHeartbeat, limits};
+
+impl Group {
+    /// Plans the records of the request's starts. Then takes the partitions that still lack one out of the sender's
+    /// `target`, and returns them.
+    pub(super) fn withhold_unstarted(
+        &self,
+        around: &mut Surroundings<'_>,
+        request: &ShareHeartbeat<'_>,
+        config: &ShareConfig,
+        target: &mut Arc<Assignment>,
+    ) -> Vec<PartitionId> {
+        let started = self.plan_starts(&request.starts, &mut around.records);
+        let owned = self.current(request.member_id).assigned;
+        let can_skip = config.first_offset != FirstOffset::Earliest;
+        let mut withheld = Vec::new();
+        if !can_skip || *target == owned || around.settings.share_faults.assign_before_start {
+            return withheld;
+        }
+        Arc::make_mut(target).retain(|public_id, partitions| {
+            let Some(topic) = around.topics.find((*public_id).into()) else { return false };
+            partitions.retain(|&partition| {
+                let id = PartitionId { topic_id: topic.id.into(), partition };
+                let is_owned = owned.get(public_id).is_some_and(|owned| owned.contains(&partition));
+                let must_wait = !is_owned && !started.contains(&id) && self.lacks_start(id);
+                withheld.extend(must_wait.then_some(id));
+                !must_wait
+            });
+            !partitions.is_empty()
+        });
+        withheld
+    }
+
+    /// A partition beyond those that are counted has been added, and so starts at 0.
+    fn lacks_start(&self, id: PartitionId) -> bool {
+        self.counts(id.topic_id).is_none() || self.partition_state(id).is_some_and(|state| state.progress.is_none())
+    }
+
+    /// Takes as many starts as fit into the batch, and returns their partitions.
+    fn plan_starts(&self, starts: &Starts, records: &mut Vec<Record>) -> BTreeSet<PartitionId> {
+        let size = |record: &Record| record.key.len() + record.value.as_ref().map_or(0, |value| value.len());
+        let mut bytes: usize = records.iter().map(size).sum();
+        let mut started = BTreeSet::new();
+        for (&id, start) in starts {
+            let Some(before) = self.partition_state(id).filter(|state| state.progress.is_none()) else { continue };
+            if let Start::Found(progress) = start {
+                if bytes >= limits::SHARE_BATCH_BYTES || !is_sound(progress) {
+                    continue;
+                }
+                // This fences earlier leaders, which would lower the start to fit their logs.
+                let leader_epoch = before.leader_epoch.max(progress.leader_epoch());
+                let state = PartitionState { leader_epoch, progress: Some(progress.clone().into()), ..before };
+                let record = Change::Partition(id, Some(state)).write(&self.id);
+                bytes += size(&record);
+                records.push(record);
+            }
+            started.insert(id);
+        }
+        started
+    }
+}

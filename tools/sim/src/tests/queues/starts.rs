@@ -1,0 +1,51 @@
+//! Where a share group begins, and what its start outlasts.
+
+use model::injected::ShareFaults;
+
+use super::{alone, apart, nth};
+use crate::client::queue::protocol::LAST_EPOCH;
+use crate::script::Cluster;
+use crate::tests::transactions::init_producer;
+use crate::world::Crash;
+
+/// The member leaves before its first fetch, so the start is still undecided.
+fn rejoin_with(cluster: &mut Cluster, first_offset: &str) {
+    let coordinator = cluster.coordinator();
+    cluster.heartbeat(coordinator, LAST_EPOCH);
+    cluster.configure_group(&[("share.auto.offset.reset", first_offset)]);
+    cluster.join(0);
+}
+
+#[test]
+fn records_after_the_assignment_arrive_although_the_leader_moves_while_the_coordinator_is_away() {
+    for (assign_before_start, expected) in [(false, 10..30), (true, 0..0)] {
+        let (mut cluster, [leader, follower, coordinator]) =
+            apart(ShareFaults { assign_before_start, ..ShareFaults::default() });
+        rejoin_with(&mut cluster, "latest");
+        cluster.crash(coordinator, Crash::Power);
+        let worker = cluster.worker(leader, 0);
+        assert_eq!(cluster.take(&worker, 1).unwrap_or_default(), []);
+        cluster.produce_batch(leader, 0, 20);
+        cluster.elect(0, follower);
+        cluster.start(coordinator);
+        cluster.until_ready(&[coordinator]);
+        assert_eq!(cluster.drain(follower, 0), nth(1, expected));
+    }
+}
+
+#[test]
+fn the_start_follows_the_groups_configs() {
+    for (first_offset, level, start) in [
+        ("latest", "read_uncommitted", 4),
+        ("latest", "read_committed", 3),
+        ("by_duration:P36500D", "read_committed", 0),
+    ] {
+        let mut cluster = alone(&[]);
+        cluster.produce_batch(1, 0, 3);
+        let producer = init_producer(&mut cluster, "id", 60_000).0;
+        assert_eq!(cluster.finish(cluster.begin_transaction(1, "id", producer)), Ok(3));
+        cluster.configure_group(&[("share.isolation.level", level)]);
+        rejoin_with(&mut cluster, first_offset);
+        assert_eq!(cluster.progress(0), Ok((start, 4 - start)));
+    }
+}
