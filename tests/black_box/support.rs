@@ -30,6 +30,7 @@ pub(crate) mod reused;
 pub(crate) mod session;
 pub(crate) mod share_groups;
 pub(crate) mod share_sessions;
+pub(crate) mod share_workers;
 pub(crate) mod shared;
 pub(crate) mod store;
 pub(crate) mod transactional_ids;

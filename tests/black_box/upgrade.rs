@@ -1,7 +1,8 @@
 //! A loaded cluster is upgraded from an earlier build, one broker at a time: no record and no committed offset is lost,
 //! and no client gets an error. The upgrade is first held and rolled back, and then done again. Transactions
 //! go on meanwhile; after a build without them, they begin to work when it is finished. If the earlier build has tiered
-//! storage, uploads go on at each step, and the whole history is read back at the end.
+//! storage, uploads go on at each step, and the whole history is read back at the end. If it has share groups, one
+//! works throughout, and a new one begins at each step.
 //!
 //! Invariants: the next broker is stopped only when the upgraded one is ready, which implies that its replicas are in
 //! sync. Operators upgrade in the same way.
@@ -23,6 +24,7 @@ use crate::support::load::create_topic;
 use crate::support::manual::Manual;
 use crate::support::members::{Group, Member};
 use crate::support::pump::Pump;
+use crate::support::share_workers::Workers;
 use crate::support::store::Store;
 use crate::support::{eventually, number_from_environment};
 use crate::tiering::flow::Flow;
@@ -53,11 +55,17 @@ fn a_rolling_upgrade_loses_nothing_and_no_client_gets_an_error() {
     let has_transactions = old_level >= f64::from(model::level::TRANSACTIONS);
     let (mut steady, mut errors) = (has_transactions.then(|| Steady::start(&cluster)), Vec::new());
     let mut tiered = (old_level >= f64::from(model::level::TIERING)).then(|| Flow::start(&cluster));
+    let workers =
+        (old_level >= f64::from(model::level::SHARE_GROUPS)).then(|| Workers::start(&bootstrap, "upgraded", 3));
     let mut go_on = |step: &str, cluster: &Cluster, groups: &mut [(Group, Vec<Member>)]| {
         std::thread::sleep(phase);
         pump.advance_each(500);
         steady.iter_mut().for_each(Steady::advance);
         tiered.iter_mut().for_each(|tiered| tiered.advance(cluster));
+        if let Some(workers) = &workers {
+            workers
+                .advance_with(|| _ = workers.chronik(&format!("consume upgraded -g '{step}' --share -n 1 >/dev/null")));
+        }
         for (group, members) in groups {
             if !members.is_empty() {
                 group.advance_each(1000);
@@ -106,6 +114,7 @@ fn a_rolling_upgrade_loses_nothing_and_no_client_gets_an_error() {
         group.check_committed();
     }
     let (records, transactions) = (ends.iter().sum::<i64>(), steady.map_or(0, |it| it.finish(&cluster)));
+    workers.into_iter().for_each(|workers| workers.finish(records));
     let tiered = tiered.map_or(0, Flow::finish);
     println!(
         "{records} local and {tiered} tiered records, {transactions} transactions and {} groups: nothing is lost",

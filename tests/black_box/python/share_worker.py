@@ -2,6 +2,7 @@
 
 import os
 import sys
+import time
 
 from confluent_kafka import AcknowledgeType, ShareConsumer
 
@@ -18,15 +19,21 @@ def verdict(record):
     return AcknowledgeType.REJECT if record.offset() % 89 == 0 else AcknowledgeType.ACCEPT
 
 
-def tell(word, records):
+def tell(word, at_ns, records):
     # A kill can cut a line, so each one ends with a mark.
-    os.write(1, "".join(f"\n{word} {it.partition()} {it.offset()} {it.delivery_count()} ." for it in records).encode())
+    lines = (f"\n{word} {it.partition()} {it.offset()} {it.delivery_count()} {at_ns} ." for it in records)
+    os.write(1, "".join(lines).encode())
 
 
+polled_ns = time.monotonic_ns()
 while True:
+    # A poll can return the records for which the poll before it has asked.
+    asked_ns = polled_ns
+    polled_ns = time.monotonic_ns()
     records = [it for it in consumer.poll(0.5) if it.error() is None]
-    tell("got", records)
+    tell("got", asked_ns, records)
     for it in records:
         consumer.acknowledge(it, verdict(it))
     confirmed = {partition.partition for partition, error in consumer.commit_sync(10).items() if error is None}
-    tell("finished", [it for it in records if it.partition() in confirmed and verdict(it) != AcknowledgeType.RELEASE])
+    finished = [it for it in records if it.partition() in confirmed and verdict(it) != AcknowledgeType.RELEASE]
+    tell("finished", time.monotonic_ns(), finished)

@@ -28,7 +28,7 @@ pub(crate) enum LongTest {
         #[arg(long, alias = "hands", default_value_t = 10)]
         rounds: u32,
     },
-    /// Kills share consumers and brokers, and moves partitions: every record is delivered, and none is finished twice.
+    /// Kills share consumers and brokers, and moves partitions: every record is delivered, and none after its confirmation.
     ShareGroups {
         /// Number of faults.
         #[arg(long, default_value_t = 1_000)]
@@ -182,7 +182,7 @@ impl Tests {
         self.env(variable, number.to_string())
     }
 
-    fn with_clients(self) -> Self {
+    pub(crate) fn with_clients(self) -> Self {
         Self { needs_clients: true, ..self }
     }
 

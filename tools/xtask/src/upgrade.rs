@@ -42,7 +42,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     if options.without_groups {
         tests = tests.set("CHRONIK_UPGRADE_WITHOUT_GROUPS", 1);
     }
-    tests.run()
+    tests.with_clients().run()
 }
 
 /// Builds the server of an earlier commit, in a git worktree that is kept for the next run.

@@ -1,0 +1,108 @@
+//! A share group of confluent-kafka's consumers, each in a process of its own, and the checks of what they have got.
+
+use std::collections::BTreeMap;
+
+use harness::process::Process;
+use serde_json::Value;
+use tempfile::TempDir;
+
+use super::clients::python_command;
+use super::cluster::LIMIT;
+use super::manual::Manual;
+use super::{eventually, temporary_folder};
+
+const GROUP: &str = "workers";
+const DELIVERY_LIMIT: i64 = 5;
+
+pub(crate) struct Workers {
+    bootstrap: String,
+    topic: &'static str,
+    shell: Manual,
+    running: Vec<Process>,
+    killed: Vec<Process>,
+    folder: TempDir,
+}
+
+/// What the members have reported of one record, by the monotonic clock that they share.
+#[derive(Default)]
+struct Fate {
+    last_asked_ns: i64,
+    confirmed_ns: Option<i64>,
+}
+
+impl Workers {
+    /// The group begins at the start of the topic.
+    pub(crate) fn start(bootstrap: &str, topic: &'static str, members: usize) -> Workers {
+        let mut workers = Workers {
+            bootstrap: bootstrap.to_owned(),
+            topic,
+            shell: Manual::open(bootstrap),
+            running: Vec::new(),
+            killed: Vec::new(),
+            folder: temporary_folder("workers-"),
+        };
+        workers.chronik(&format!("group config {GROUP} --set share.auto.offset.reset=earliest"));
+        (0..members).for_each(|_| workers.add());
+        workers
+    }
+
+    /// Runs the command against the group's cluster, and returns what it prints.
+    pub(crate) fn chronik(&self, line: &str) -> String {
+        let output = self.shell.shell(&format!("chronik -b $BROKERS {line}"));
+        assert!(output.status.success(), "{line}: {}", output.stderr);
+        output.stdout
+    }
+
+    fn add(&mut self) {
+        let command = python_command("share_worker.py", &[&self.bootstrap, self.topic, GROUP]);
+        let number = self.running.len() + self.killed.len();
+        let mut worker = Process::new(command, self.folder.path().join(number.to_string())).expect("a log");
+        worker.start().expect("it runs");
+        self.running.push(worker);
+    }
+
+    pub(crate) fn replace_oldest(&mut self) {
+        self.add();
+        let mut victim = self.running.remove(0);
+        assert!(victim.is_running(), "{}", victim.log_tail());
+        victim.kill_if_running();
+        self.killed.push(victim);
+    }
+
+    /// Runs `step`, and waits until a member has worked since it began.
+    pub(crate) fn advance_with(&self, step: impl FnOnce()) {
+        let told = || self.running.iter().map(|it| it.log().len()).sum::<usize>();
+        let before = told();
+        step();
+        eventually(LIMIT, "the members work", || (told() > before).then_some(()));
+    }
+
+    /// Waits until the group has no lag. It must have got all `records`, and none of them after its confirmation.
+    pub(crate) fn finish(mut self, records: i64) {
+        eventually(2 * LIMIT, "all records are finished", || {
+            let described = self.chronik(&format!("group describe {GROUP} --json"));
+            (serde_json::from_str::<Value>(&described).unwrap()["lag"] == 0).then_some(())
+        });
+        self.running.iter_mut().for_each(|worker| assert!(worker.is_running(), "{}", worker.log_tail()));
+        let mut fates = BTreeMap::<_, Fate>::new();
+        for line in String::from_iter(self.running.iter().chain(&self.killed).map(Process::log)).lines() {
+            let [word, index, offset, count, at_ns, "."] = Vec::from_iter(line.split(' '))[..] else { continue };
+            let [index, offset, count, at_ns] = [index, offset, count, at_ns].map(|it| it.parse::<i64>().unwrap());
+            assert!((1..=DELIVERY_LIMIT).contains(&count), "{line}");
+            let fate = fates.entry((index, offset)).or_default();
+            if word == "finished" {
+                assert!(fate.confirmed_ns.replace(at_ns).is_none(), "a second time: {line}");
+            } else {
+                fate.last_asked_ns = fate.last_asked_ns.max(at_ns);
+            }
+            assert!(
+                fate.confirmed_ns.is_none_or(|it| fate.last_asked_ns < it),
+                "delivered after its confirmation: {line}"
+            );
+        }
+        let confirmed = fates.values().filter(|fate| fate.confirmed_ns.is_some()).count();
+        assert_eq!(fates.len() as i64, records);
+        assert!(confirmed > fates.len() / 2, "only {confirmed} were confirmed");
+        println!("{records} records delivered to a share group, {confirmed} confirmed as finished");
+    }
+}
