@@ -3,8 +3,10 @@
 //! Invariants: each test runs in a separate process, because the test program ends at the first failure. Tests against
 //! librdkafka's mock broker are left out: they do not test our broker.
 
+mod partial;
 pub(crate) mod quick;
 mod security;
+pub(crate) mod share;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -45,6 +47,20 @@ const KIP_848: &str = " KIP-848";
 /// again if it refreshes its metadata while it deletes them.
 const ALONE: &str = "0033 KIP-848";
 
+/// A build of the test program.
+struct Program {
+    suite: &'static str,
+    home: PathBuf,
+    /// The tests choose what they try and expect by the broker's release of Kafka.
+    kafka_version: &'static str,
+}
+
+impl Program {
+    fn at(home: PathBuf) -> Self {
+        Self { suite: NAME, home, kafka_version: "4.0.0" }
+    }
+}
+
 /// One invocation of the test program. It runs either all tests with a given number, or a single subtest.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Job {
@@ -70,21 +86,31 @@ pub(crate) fn install(_client: &str) -> Result<String> {
     ensure_packages(Need::Clients)?;
     ensure_packages(Need::Suites)?;
     kafka::install()?;
-    let (version, sources) = sources()?;
+    let (version, sources) = sources(&workspace::root())?;
     once(&home(), &version, || {
-        quietly(command("cp", ["-rT"]).arg(sources).arg(home()))?;
-        // Cargo unpacks scripts without execute permission.
-        quietly(command("sh", ["-c", "chmod +x configure mklove/* && ./configure"]).current_dir(home()))?;
-        let jobs = format!("-j{}", std::thread::available_parallelism()?);
-        quietly(command("make", [&jobs, "libs"]).current_dir(home()))?;
-        quietly(command("make", [&jobs, "-C", "tests", "build"]).current_dir(home()))
+        configure(&sources, &home())?;
+        make(&home(), &["libs"])?;
+        make(&home().join("tests"), &["build"])
     })?;
     quietly(command("chmod", ["+x", "tests/java/run-class.sh"]).current_dir(home()))?;
     Ok(version)
 }
 
+/// Copies the sources into a folder, and prepares their build there.
+fn configure(sources: &Path, folder: &Path) -> Result<()> {
+    quietly(command("cp", ["-rT"]).arg(sources).arg(folder))?;
+    // Cargo unpacks scripts without execute permission.
+    quietly(command("sh", ["-c", "chmod +x configure mklove/* && ./configure"]).current_dir(folder))
+}
+
+fn make(folder: &Path, arguments: &[&str]) -> Result<()> {
+    let jobs = format!("-j{}", std::thread::available_parallelism()?);
+    quietly(command("make", [jobs]).args(arguments).current_dir(folder))
+}
+
 /// Runs every test that needs a broker and is not skipped.
 pub(crate) fn run(_client: &str, skips: &[Skip]) -> Result<Vec<Test>> {
+    let program = Program::at(home());
     let tests = home().join("tests");
     let listed = fs::read_to_string(tests.join("test.c")).context("the list of tests")?;
     let mut results = Vec::new();
@@ -103,7 +129,7 @@ pub(crate) fn run(_client: &str, skips: &[Skip]) -> Result<Vec<Test>> {
             let cluster = brokers_with(protocol, 3, &settings, |node, options| {
                 options.arguments(&["--set", &format!("broker.rack=RACK{node}")])
             })?;
-            results.extend(run_all(jobs, &home(), scenario, &cluster.bootstrap(), &Access::to(protocol)?)?);
+            results.extend(run_all(jobs, &program, scenario, &cluster.bootstrap(), &Access::to(protocol)?)?);
         }
     }
     Ok(results)
@@ -113,11 +139,11 @@ fn home() -> PathBuf {
     workspace::target().join(NAME)
 }
 
-/// librdkafka's version, and the folder that cargo has unpacked its sources into.
-fn sources() -> Result<(String, PathBuf)> {
+/// The version of librdkafka that a workspace depends on, and the folder that cargo has unpacked its sources into.
+fn sources(workspace: &Path) -> Result<(String, PathBuf)> {
     let platform = format!("{}-unknown-linux-gnu", std::env::consts::ARCH);
-    let metadata = output(&mut cargo(["metadata", "--format-version", "1", "--filter-platform", &platform]))?;
-    let metadata: Value = serde_json::from_str(&metadata)?;
+    let mut cargo = cargo(["metadata", "--format-version", "1", "--filter-platform", &platform]);
+    let metadata: Value = serde_json::from_str(&output(cargo.current_dir(workspace))?)?;
     let packages = metadata["packages"].as_array().context("no packages")?;
     let package = packages.iter().find(|package| package["name"] == CRATE).context(CRATE)?;
     let (version, manifest) = package["version"].as_str().zip(package["manifest_path"].as_str()).context(CRATE)?;
@@ -192,9 +218,10 @@ fn parts_in(source: &str) -> Vec<String> {
     parts
 }
 
-/// Runs the test program of this build, with a process for each job.
-fn run_all(jobs: Vec<Job>, build: &Path, scenario: &str, bootstrap: &str, access: &Access) -> Result<Vec<Test>> {
-    let configuration = logs(NAME)?.join("test.conf");
+/// Runs the test program, with a process for each job.
+fn run_all(jobs: Vec<Job>, program: &Program, scenario: &str, bootstrap: &str, access: &Access) -> Result<Vec<Test>> {
+    let suite = program.suite;
+    let configuration = logs(suite)?.join("test.conf");
     fs::write(&configuration, format!("bootstrap.servers={bootstrap}\n{PROPERTIES}{}", access.properties))?;
     let scripts = kafka::scripts()?;
     let run_one = |job: &Job, attempt: &str| -> Result<Option<Test>> {
@@ -202,10 +229,10 @@ fn run_all(jobs: Vec<Job>, build: &Path, scenario: &str, bootstrap: &str, access
         if scenario != "default" {
             name = format!("{name} {scenario}");
         }
-        let log = logs(NAME)?.join(format!("{}{attempt}.log", name.replace(['/', ' '], "-")));
+        let log = logs(suite)?.join(format!("{}{attempt}.log", name.replace(['/', ' '], "-")));
         let mut test = command("timeout", ["-k", "2", SECONDS_MAX, "./test-runner", "-L", "-p1", "-s", scenario]);
-        test.current_dir(build.join("tests")).env("LD_LIBRARY_PATH", "../src:../src-cpp");
-        test.env("RDKAFKA_TEST_CONF", &configuration).env("TEST_KAFKA_VERSION", "4.0.0");
+        test.current_dir(program.home.join("tests")).env("LD_LIBRARY_PATH", "../src:../src-cpp");
+        test.env("RDKAFKA_TEST_CONF", &configuration).env("TEST_KAFKA_VERSION", program.kafka_version);
         test.env("KAFKA_PATH", &scripts).env("BROKERS", bootstrap).env("TESTS", &job.number);
         test.env("TEST_CONSUMER_GROUP_PROTOCOL", if job.uses_kip_848 { "consumer" } else { "classic" });
         test.envs(access.variables.iter().cloned());
@@ -226,10 +253,10 @@ fn run_all(jobs: Vec<Job>, build: &Path, scenario: &str, bootstrap: &str, access
         while let Some(job) = { left.lock().expect("no test panics").next() } {
             let Some(mut test) = run_one(&job, "")? else { continue };
             if test.outcome == Outcome::Failed && TRIED_TWICE.contains(&job.number.as_str()) {
-                println!("librdkafka {}: failed, once more", test.name);
+                println!("{suite} {}: failed, once more", test.name);
                 test = run_one(&job, "-again")?.unwrap_or(test);
             }
-            println!("{NAME} {test}");
+            println!("{suite} {test}");
             done.lock().expect("no test panics").push(test);
         }
         Ok(())

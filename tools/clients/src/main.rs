@@ -43,6 +43,7 @@ use harness::cluster::{Cluster, ports};
 use project::build::{self, SERVER};
 use project::workspace;
 
+use librdkafka::share;
 use security::Protocol;
 use skips::Skip;
 
@@ -106,8 +107,9 @@ struct Suite {
 const OWN: &str = "own tests";
 const OURS: &str = "what applications do";
 
-const SUITES: [Suite; 13] = [
+const SUITES: [Suite; 14] = [
     Suite { client: "librdkafka", about: OWN, install: librdkafka::install, run: librdkafka::run },
+    Suite { client: share::NAME, about: "own tests of share groups", install: share::install, run: share::run },
     Suite { client: "kafka-tools", about: OURS, install: kafka_tools::install, run: kafka_tools::run },
     Suite { client: "kafka-streams", about: OURS, install: java::install, run: streams::run },
     Suite { client: "kafka-connect", about: OURS, install: java::install, run: connect::run },
