@@ -1,5 +1,5 @@
 // A file system with one file, "disk", whose contents lie in BACKING. What the first byte of CONTROL says happens to every operation on it:
-// w: it works; s: it waits until CONTROL says something else; r: reads fail; f: everything fails; l: flushes take 50 ms longer.
+// w: it works; s: it waits until CONTROL says something else; r: reads fail; f: everything fails; l: flushes take SLOW_FLUSH_MS longer.
 // Usage: bad_disk MOUNTPOINT BACKING CONTROL
 #define FUSE_USE_VERSION 31
 #define _GNU_SOURCE
@@ -9,6 +9,10 @@
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
+
+#ifndef SLOW_FLUSH_MS
+#define SLOW_FLUSH_MS 50
+#endif
 
 static int backing, control;
 
@@ -38,7 +42,8 @@ static int open_disk(const char *path, struct fuse_file_info *info) {
 
 static int read_disk(const char *path, char *bytes, size_t size, off_t at, struct fuse_file_info *info) {
   (void)path, (void)info;
-  if (behaviour() != 'w') return -EIO;
+  char says = behaviour();
+  if (says == 'r' || says == 'f') return -EIO;
   ssize_t done = pread(backing, bytes, size, at);
   return done < 0 ? -errno : (int)done;
 }
@@ -52,7 +57,7 @@ static int write_disk(const char *path, const char *bytes, size_t size, off_t at
 
 static int flush_disk(const char *path, int data_only, struct fuse_file_info *info) {
   (void)path, (void)data_only, (void)info;
-  if (behaviour() == 'l') usleep(50000);
+  if (behaviour() == 'l') usleep(SLOW_FLUSH_MS * 1000);
   return behaviour() == 'f' ? -EIO : 0;
 }
 
