@@ -1,5 +1,6 @@
 //! Runs the clients' own test suites and our tests with other clients against this broker, and updates the table in
-//! docs/reference/compatibility.md. `cargo xtask clients`, `exactly-once` and `take-over` forward to this program.
+//! docs/reference/compatibility.md. `cargo xtask clients`, `compare`, `exactly-once` and `take-over` forward to this
+//! program.
 //!
 //! Owns: the list of suites, and the verdict. Each suite has a module, which installs and runs it.
 //! Invariants: every test must pass, unless `tests/clients/skips.txt` says why it is left out; only a suite that passed
@@ -7,6 +8,7 @@
 //! Why the gate runs only a few of these tests: running all suites takes half an hour.
 
 mod checks;
+mod compare;
 mod connect;
 mod exactly_once;
 mod flink;
@@ -85,6 +87,9 @@ struct Options {
 
 #[derive(Subcommand)]
 enum Task {
+    /// Runs the common patterns of applications against Kafka and Chronik, and marks what is twice as bad here.
+    #[command(hide = true, override_usage = "cargo xtask compare [OPTIONS]")]
+    Compare(compare::Options),
     /// Kills brokers and transactional applications again and again: each input must be in the output exactly once.
     #[command(hide = true, override_usage = "cargo xtask exactly-once [OPTIONS]")]
     ExactlyOnce(exactly_once::Options),
@@ -163,6 +168,9 @@ fn run(options: &Options) -> Result<()> {
         return take_over::run(options);
     }
     build::binaries(&[SERVER])?;
+    if let Some(Task::Compare(options)) = &options.task {
+        return compare::run(options);
+    }
     if let Some(Task::ExactlyOnce(options)) = &options.task {
         return exactly_once::run(options);
     }

@@ -13,7 +13,7 @@ mod old;
 mod readers;
 mod release;
 mod secure;
-mod topics;
+pub(crate) mod topics;
 
 use std::path::PathBuf;
 use std::process::Command;

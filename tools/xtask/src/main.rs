@@ -56,6 +56,8 @@ enum Task {
     Package(package::Options),
     /// Runs the clients' own test suites, and updates the table in docs/reference/compatibility.md.
     Clients(Forwarded),
+    /// Runs the common patterns of applications against Kafka and Chronik, and marks what is twice as bad here.
+    Compare(Forwarded),
     /// Kills brokers, Kafka Streams, Flink and Kafka's transactional copier again and again: each input must be in the
     /// output exactly once.
     ExactlyOnce(Forwarded),
@@ -103,7 +105,7 @@ fn main() -> std::process::ExitCode {
         Task::Tools => install::all(),
         Task::Package(options) => package::run(&options),
         Task::Clients(_) => clients(2),
-        Task::ExactlyOnce(_) | Task::TakeOver(_) => clients(1),
+        Task::Compare(_) | Task::ExactlyOnce(_) | Task::TakeOver(_) => clients(1),
         Task::Sim(options) => search::sim(&options),
         Task::Fuzz(options) => search::fuzz(&options),
         Task::Long(test) => test.run(),

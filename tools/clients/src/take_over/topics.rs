@@ -18,7 +18,7 @@ const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
 
 /// Creates a topic with the default replication, and waits for its leaders.
-pub(super) fn create(bootstrap: &str, topic: &str, partitions: i32, configs: &[(&str, &str)]) -> Result<()> {
+pub(crate) fn create(bootstrap: &str, topic: &str, partitions: i32, configs: &[(&str, &str)]) -> Result<()> {
     // Kafka listens before its brokers have registered.
     eventually(|| {
         let created = Wire::greet(bootstrap, NAME)?.call(&create_topic(topic, partitions, -1, configs), 7)?;

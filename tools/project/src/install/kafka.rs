@@ -14,8 +14,11 @@ use crate::command::{command, exists, quietly};
 use crate::workspace;
 
 const POM: &str = "tests/kafka-tools/pom.xml";
-const LOADS: [&str; 2] =
-    ["tools/measure/src/rows/transactions/Loads.java", "tools/measure/src/rows/queues/Workers.java"];
+const LOADS: [&str; 3] = [
+    "tools/measure/src/rows/transactions/Loads.java",
+    "tools/measure/src/rows/queues/Workers.java",
+    "tests/clients/compare/Patterns.java",
+];
 const COPY: &str = "org.apache.maven.plugins:maven-dependency-plugin:3.6.1:copy-dependencies";
 
 /// Kafka's tools log only warnings and errors, to standard error.
@@ -88,12 +91,17 @@ pub fn java(flags: &[&str], first: &str) -> Result<Command> {
     Ok(java)
 }
 
+/// The folder that [`compile_loads`] fills.
+pub fn loads() -> PathBuf {
+    workspace::target().join("java-loads")
+}
+
 /// Compiles the Java clients of the measurements, and returns the folder with their classes. A warning of the
 /// compiler's lints is an error.
 pub fn compile_loads() -> Result<PathBuf> {
     super::ensure_packages(super::Need::Clients)?;
     install()?;
-    let classes = workspace::empty_folder(workspace::target().join("java-loads"))?;
+    let classes = workspace::empty_folder(loads())?;
     // Two lints are off because they are about the manifests and annotations of the jars.
     let mut compiler = command("javac", ["-proc:none", "-Xlint:all,-path,-classfile", "-Werror", "-d"]);
     quietly(compiler.arg(&classes).arg("-cp").arg(jars().join("*")).args(LOADS))?;

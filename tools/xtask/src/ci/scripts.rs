@@ -1,5 +1,6 @@
 //! Checks the status page's script with TypeScript's compiler, which reads its JSDoc types, and with a linter.
-//! Checks the Java clients of the benchmarks with the lints of their compiler.
+//! Checks the Java clients of the benchmarks with the lints of their compiler, and lints the other clients of
+//! `cargo xtask compare`.
 
 use std::fs;
 
@@ -9,10 +10,14 @@ use project::install::{Need, ensure_packages, kafka, once};
 use project::workspace;
 
 const FOLDER: &str = "crates/broker/admin/src/page";
+const PATTERNS: &str = "tests/clients/compare";
 
 pub(super) fn check() -> Result<()> {
     ensure_packages(Need::Clients)?;
     kafka::compile_loads()?;
+    run(&mut command("go", ["vet", "-C", PATTERNS]))?;
+    let mut ruff = command(workspace::target().join("clients/bin/ruff"), ["check", "--quiet", "--no-cache"]);
+    run(ruff.args(["--isolated", "--select", "ANN,B,E,F,I", "--line-length", "120", PATTERNS]))?;
     let (home, wanted) =
         (workspace::target().join("script-checkers"), workspace::read(format!("{FOLDER}/package.json"))?);
     once(&home, &wanted, || {

@@ -25,7 +25,7 @@ pub(crate) enum Step {
     Tools,
     /// Check the licenses and sources of the dependencies, by deny.toml.
     Deny,
-    /// Check the types of the status page's script and of the benchmarks' Java clients, and lint them.
+    /// Check the types of the status page's script and of the benchmarks' clients, and lint them.
     Scripts,
     /// Build the programs and the black-box tests.
     Build,

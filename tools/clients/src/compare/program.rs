@@ -1,0 +1,95 @@
+//! The program with a client's patterns. One process runs them all, so that no measurement includes its start.
+//!
+//! The program reads lines of `PATTERN BOOTSTRAP GROUP RECORDS`. A pattern may read the topic `GROUP-in`, which has that
+//! many records, and write `GROUP-out`. The answer is a line with the number of records that the pattern has handled,
+//! and the milliseconds from the first of them to the last. Any error ends the program.
+
+use std::fs::File;
+use std::io::{BufRead, BufReader, Write};
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixStream;
+use std::process::{Child, Command};
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use project::command::{command, quietly};
+use project::install::kafka;
+use project::workspace;
+
+use super::NAME;
+use super::patterns::Pattern;
+use crate::{go, java, logs, python};
+
+const SOURCES: &str = "tests/clients/compare";
+const LIMIT: Duration = Duration::from_secs(90);
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Client {
+    Java,
+    Librdkafka,
+    FranzGo,
+}
+
+pub(super) fn install() -> Result<()> {
+    kafka::compile_loads()?;
+    python::install("confluent-kafka")?;
+    quietly(command("go", ["build", "-C", SOURCES, "-buildvcs=false", "-o"]).arg(go::home().join(NAME)))
+}
+
+impl Client {
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::Java => "java",
+            Self::Librdkafka => "librdkafka",
+            Self::FranzGo => "franz-go",
+        }
+    }
+
+    fn command(self) -> Result<Command> {
+        Ok(match self {
+            Self::Java => {
+                let mut java = kafka::java(&java::FLAGS, &format!("{}:", kafka::loads().display()))?;
+                java.arg("Patterns");
+                java
+            }
+            Self::Librdkafka => command(python::python(), [workspace::root().join(SOURCES).join("patterns.py")]),
+            Self::FranzGo => Command::new(go::home().join(NAME)),
+        })
+    }
+}
+
+pub(super) struct Program {
+    child: Child,
+    /// The program's input and output. Unlike a pipe, a socket can limit the wait for an answer.
+    socket: BufReader<UnixStream>,
+}
+
+pub(super) struct Answer {
+    pub handled: u64,
+    pub work_ms: u64,
+}
+
+impl Program {
+    pub(super) fn start(client: Client) -> Result<Self> {
+        let log = File::options().create(true).append(true).open(logs(NAME)?.join(format!("{}.log", client.name())))?;
+        let (ours, theirs) = UnixStream::pair()?;
+        ours.set_read_timeout(Some(LIMIT))?;
+        let theirs = OwnedFd::from(theirs);
+        let child = harness::process::spawn(client.command()?.stdin(theirs.try_clone()?).stdout(theirs).stderr(log))?;
+        Ok(Self { child, socket: BufReader::new(ours) })
+    }
+
+    pub(super) fn run(&mut self, pattern: &Pattern, bootstrap: &str, group: &str) -> Result<Answer> {
+        writeln!(self.socket.get_mut(), "{} {bootstrap} {group} {}", pattern.name, pattern.records)?;
+        let mut line = String::new();
+        self.socket.read_line(&mut line).with_context(|| format!("the pattern has not ended within {LIMIT:?}"))?;
+        let (handled, work_ms) = line.trim().split_once(' ').context("the client has ended with an error")?;
+        Ok(Answer { handled: handled.parse()?, work_ms: work_ms.parse()? })
+    }
+}
+
+impl Drop for Program {
+    fn drop(&mut self) {
+        let _ended = self.child.kill().and_then(|()| self.child.wait());
+    }
+}
