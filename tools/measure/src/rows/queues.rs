@@ -3,8 +3,8 @@
 //! Owns: the backlog, and what is measured in a turn.
 //! Not here: the consumers (`workers`).
 //!
-//! Each side has one broker, and one partition with a backlog of records of 100 bytes, in batches of 16 KiB. Each turn
-//! has a new group, with the default locks. Only `failover` has three brokers, and no Kafka beside them.
+//! Each side has one broker, and a backlog of records of 100 bytes. Each turn has a new group, with the default locks.
+//! Only `failover` has three brokers, and no Kafka beside them.
 
 mod workers;
 
@@ -16,34 +16,63 @@ use crate::topics::{LIMIT, Topics};
 use crate::turns::{PAUSE, Turn, Turns};
 use workers::{Group, Workers};
 
-const TOPIC: &str = "jobs";
-const BACKLOG: u32 = 20_000_000;
+/// A topic, and how it is filled.
+#[derive(Clone, Copy)]
+struct Backlog {
+    topic: &'static str,
+    partitions: i32,
+    records: u32,
+    /// Flags of `chronik-bench`.
+    batches: &'static str,
+}
+
+/// In batches of 16 KiB, like those of Java's producer.
+const PLAIN: Backlog = Backlog {
+    topic: "jobs",
+    partitions: 1,
+    records: 20_000_000,
+    batches: "--client raw --batch-records 148 --in-flight 64",
+};
+/// In batches of 1 MB before compression, which is librdkafka's default.
+const COMPRESSED: Backlog =
+    Backlog { topic: "compressed-jobs", batches: "--compression lz4 --linger-ms 100 --concurrency 100000", ..PLAIN };
+const SPREAD: Backlog = Backlog { topic: "spread-jobs", partitions: 24, ..PLAIN };
+
 /// The default duration of a lock.
 const HOLD_SECONDS: u32 = 30;
 
 /// Polls as with the client's defaults.
-const QUICK: Group = Group { consumers: 4, work_ms: 0, poll_records: 500, acquire_mode: "batch_optimized" };
+const QUICK: Group =
+    Group { consumers: 4, work_ms: 0, poll_records: 500, acquire_mode: "batch_optimized", failing_percent: 0 };
 /// With the client's defaults, Kafka would give all locks of the partition to four of these consumers.
-const SLOW: Group = Group { consumers: 16, work_ms: 5, poll_records: 100, acquire_mode: "record_limit" };
+const SLOW: Group = Group { consumers: 16, work_ms: 5, poll_records: 100, acquire_mode: "record_limit", ..QUICK };
 /// It has so few records in hand that its pause begins with the failure.
-const PROBE: Group = Group { consumers: 1, work_ms: 1, poll_records: 10, acquire_mode: "record_limit" };
+const PROBE: Group = Group { consumers: 1, work_ms: 1, poll_records: 10, acquire_mode: "record_limit", ..QUICK };
 
 pub(crate) fn rate(rig: &mut Rig) -> Result<Turns> {
-    compare(rig, QUICK)
+    compare(rig, PLAIN, QUICK)
 }
 
 pub(crate) fn work(rig: &mut Rig) -> Result<Turns> {
-    compare(rig, SLOW)
+    compare(rig, PLAIN, SLOW)
 }
 
-fn compare(rig: &mut Rig, group: Group) -> Result<Turns> {
-    let mut workers = warm_workers(rig)?;
+pub(crate) fn compressed(rig: &mut Rig) -> Result<Turns> {
+    compare(rig, COMPRESSED, Group { consumers: 16, ..QUICK })
+}
+
+pub(crate) fn spread(rig: &mut Rig, failing_percent: u32) -> Result<Turns> {
+    compare(rig, SPREAD, Group { failing_percent, ..QUICK })
+}
+
+fn compare(rig: &mut Rig, backlog: Backlog, group: Group) -> Result<Turns> {
+    let mut workers = warm_workers(rig, backlog)?;
     let seconds = rig.row.seconds;
     Ok(rig.rounds(|brokers| turn(&mut workers, brokers, group, seconds)))
 }
 
 pub(crate) fn held(rig: &mut Rig) -> Result<Turns> {
-    let mut workers = warm_workers(rig)?;
+    let mut workers = warm_workers(rig, PLAIN)?;
     Ok(rig.rounds(|Brokers { cluster, .. }| {
         workers.with(&cluster.bootstrap(), SLOW, |workers| {
             workers.ask("hold")?;
@@ -53,10 +82,10 @@ pub(crate) fn held(rig: &mut Rig) -> Result<Turns> {
 }
 
 pub(crate) fn failover(rig: &mut Rig) -> Result<Turns> {
-    let mut workers = fill(rig, BACKLOG / 100)?;
+    let mut workers = fill(rig, Backlog { records: PLAIN.records / 100, ..PLAIN })?;
     Ok(rig.rounds(|Brokers { cluster, .. }| {
         workers.with(&cluster.bootstrap(), PROBE, |workers| {
-            let (victim, was_controller) = failover::leader(&cluster.brokers, TOPIC)?;
+            let (victim, was_controller) = failover::leader(&cluster.brokers, PLAIN.topic)?;
             cluster.brokers[victim].kill_if_running();
             let beyond_fetched = workers.ask("count")?.records + 10 * PROBE.poll_records;
             let pause_ms = workers.count_until(LIMIT, |tally| tally.records > beyond_fetched)?.longest_pause_ms;
@@ -72,8 +101,8 @@ fn turn(workers: &mut Workers, brokers: &Brokers, group: Group, seconds: u32) ->
 }
 
 /// Warms Kafka, and the JVM of the consumers with it.
-fn warm_workers(rig: &mut Rig) -> Result<Workers> {
-    let mut workers = fill(rig, rig.scaled(BACKLOG))?;
+fn warm_workers(rig: &mut Rig, backlog: Backlog) -> Result<Workers> {
+    let mut workers = fill(rig, Backlog { records: rig.scaled(backlog.records), ..backlog })?;
     // Long turns, because Kafka is idle for seconds while a group forms.
     let seconds = 4 * rig.row.seconds;
     rig.warm(|brokers| turn(&mut workers, brokers, QUICK, seconds))?;
@@ -81,15 +110,16 @@ fn warm_workers(rig: &mut Rig) -> Result<Workers> {
 }
 
 /// Writes each side's backlog, unless an earlier row has left it. Returns the consumers for it.
-fn fill(rig: &Rig, records: u32) -> Result<Workers> {
+fn fill(rig: &Rig, backlog: Backlog) -> Result<Workers> {
+    let Backlog { topic, partitions, records, batches } = backlog;
     for brokers in rig.running.brokers.values() {
-        if Topics::at(&brokers.cluster.brokers[0])?.leaders(TOPIC)?.is_empty() {
-            brokers.create_topic(TOPIC, 1, &[])?;
-            let load = "--client raw --message-size 100 --batch-records 148 --in-flight 64 --warm-up 0s";
-            brokers.load(&format!("{load} --topic {TOPIC} --records {records}"))?;
+        if Topics::at(&brokers.cluster.brokers[0])?.leaders(topic)?.is_empty() {
+            brokers.create_topic(topic, partitions, &[])?;
+            let load = "--message-size 100 --warm-up 0s";
+            brokers.load(&format!("{load} {batches} --topic {topic} --records {records}"))?;
         }
     }
     // Kafka's records would otherwise go to the disk during a turn.
     project::workspace::sync(&rig.running.folder)?;
-    Workers::start(records)
+    Workers::start(backlog)
 }

@@ -54,6 +54,10 @@ pub(crate) fn sections() -> Vec<Section> {
             row("work", "16 consumers that need 5 ms for a record, so at most 3,200 records/s", &fast(&[Kafka]),
                 queues::work, &[RATE, CPU_EACH]),
             row("held", "the same, while another consumer holds one record for 30 s", &fast(&[Kafka]), queues::held, &[RATE]).rounds(1),
+            row("lz4", "16 consumers that only acknowledge, and LZ4 batches of 9,000 records", &fast(&[Kafka]),
+                queues::compressed, &[RATE, CPU_EACH]),
+            row("spread", "4 consumers that only acknowledge, on 24 partitions", &fast(&[Kafka]), |rig| queues::spread(rig, 0), &[RATE, CPU_EACH]),
+            row("failing", "the same, and 1 % of the jobs fail in every delivery", &fast(&[Kafka]), |rig| queues::spread(rig, 1), &[RATE, CPU_EACH]),
             row("failover", "the leader among three brokers is killed", three_fast, queues::failover, &[PAUSE]),
         ]),
         section("clients", "Backlogs, compression and groups", Some(MEASURING), vec![

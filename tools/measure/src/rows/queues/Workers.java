@@ -14,6 +14,7 @@ import java.util.concurrent.locks.LockSupport;
 import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.admin.AlterConfigOp;
 import org.apache.kafka.clients.admin.ConfigEntry;
+import org.apache.kafka.clients.consumer.AcknowledgeType;
 import org.apache.kafka.clients.consumer.KafkaShareConsumer;
 import org.apache.kafka.common.config.ConfigResource;
 import org.apache.kafka.common.serialization.ByteArrayDeserializer;
@@ -24,10 +25,11 @@ import org.apache.logging.log4j.core.config.Configurator;
  * The share consumers of `cargo xtask measure queues`. Each line of the standard input is a command:
  *
  * <pre>
- * join BOOTSTRAP TOPIC CONSUMERS WORK_MS POLL_RECORDS ACQUIRE_MODE   starts a new group at the topic's beginning
- * hold                                                               adds a consumer that keeps one record
- * count                                                              only asks for the answer
- * leave                                                              closes all consumers
+ * join BOOTSTRAP TOPIC CONSUMERS WORK_MS POLL_RECORDS ACQUIRE_MODE FAILING_PERCENT
+ *         starts a new group at the topic's beginning
+ * hold    adds a consumer that keeps one record
+ * count   only asks for the answer
+ * leave   closes all consumers
  * </pre>
  *
  * The answer is the group's tally in JSON. Any error ends the program.
@@ -40,6 +42,7 @@ public final class Workers {
 
     private final String bootstrap;
     private final String topic;
+    private final int failingPercent;
     private final String group = UUID.randomUUID().toString();
     private final List<Thread> threads = new ArrayList<>();
     private volatile boolean isOver;
@@ -52,6 +55,7 @@ public final class Workers {
     private Workers(String[] words) throws Exception {
         bootstrap = words[1];
         topic = words[2];
+        failingPercent = Integer.parseInt(words[7]);
         try (Admin admin = Admin.create(Map.of("bootstrap.servers", bootstrap))) {
             var earliest = new ConfigEntry("share.auto.offset.reset", "earliest");
             var changes = List.of(new AlterConfigOp(earliest, AlterConfigOp.OpType.SET));
@@ -86,6 +90,7 @@ public final class Workers {
     private void join(int consumers, Duration work, String pollRecords, String acquireMode) throws Exception {
         Map<String, Object> settings = Map.of(
             "bootstrap.servers", bootstrap, "group.id", group, "enable.metrics.push", false,
+            "share.acknowledgement.mode", failingPercent == 0 ? "implicit" : "explicit",
             "max.poll.records", pollRecords, "share.acquire.mode", acquireMode, "fetch.max.bytes", FETCH_BYTES);
         var joining = new CountDownLatch(consumers);
         for (int number = 0; number < consumers; number++) {
@@ -104,7 +109,7 @@ public final class Workers {
             consumer.setAcknowledgementCommitCallback((offsets, error) -> noteAnswer(error));
             consumer.subscribe(List.of(topic));
             for (boolean isNew = true; !isOver; ) {
-                int count = consumer.poll(POLL).count();
+                int count = poll(consumer);
                 if (count == 0) {
                     continue;
                 }
@@ -119,6 +124,21 @@ public final class Workers {
                 }
             }
         }
+    }
+
+    /** Returns the number of records that are accepted. */
+    private int poll(KafkaShareConsumer<byte[], byte[]> consumer) {
+        var polled = consumer.poll(POLL);
+        if (failingPercent == 0) {
+            return polled.count();
+        }
+        int accepted = 0;
+        for (var job : polled) {
+            boolean fails = job.offset() % 100 < failingPercent;
+            consumer.acknowledge(job, fails ? AcknowledgeType.RELEASE : AcknowledgeType.ACCEPT);
+            accepted += fails ? 0 : 1;
+        }
+        return accepted;
     }
 
     /** The times count from the poll, so that late wake-ups do not add up. */

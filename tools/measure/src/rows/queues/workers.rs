@@ -9,7 +9,7 @@ use harness::cluster::Cluster;
 use harness::poll;
 use serde::Deserialize;
 
-use super::TOPIC;
+use super::Backlog;
 use crate::clusters::Usage;
 use crate::jvm::Jvm;
 use crate::topics::LIMIT;
@@ -26,6 +26,8 @@ pub(super) struct Group {
     pub work_ms: u32,
     pub poll_records: u32,
     pub acquire_mode: &'static str,
+    /// These records are released in each delivery, until the group gives them up.
+    pub failing_percent: u32,
 }
 
 /// What a group has done since it began.
@@ -39,12 +41,11 @@ pub(super) struct Tally {
 
 pub(super) struct Workers {
     jvm: Jvm,
-    /// The records in the topic.
-    backlog: u32,
+    backlog: Backlog,
 }
 
 impl Workers {
-    pub(super) fn start(backlog: u32) -> Result<Workers> {
+    pub(super) fn start(backlog: Backlog) -> Result<Workers> {
         Ok(Workers { jvm: Jvm::start("Workers")?, backlog })
     }
 
@@ -55,8 +56,11 @@ impl Workers {
         group: Group,
         observe: impl FnOnce(&mut Self) -> Result<T>,
     ) -> Result<T> {
-        let Group { consumers, work_ms, poll_records, acquire_mode } = group;
-        self.ask(&format!("join {bootstrap} {TOPIC} {consumers} {work_ms} {poll_records} {acquire_mode}"))?;
+        let Group { consumers, work_ms, poll_records, acquire_mode, failing_percent } = group;
+        let topic = self.backlog.topic;
+        self.ask(&format!(
+            "join {bootstrap} {topic} {consumers} {work_ms} {poll_records} {acquire_mode} {failing_percent}"
+        ))?;
         std::thread::sleep(RUN_UP);
         let observed = observe(self);
         self.ask("leave")?;
@@ -65,7 +69,7 @@ impl Workers {
 
     /// Ends early if the backlog is about to run out.
     pub(super) fn measure(&mut self, cluster: &Cluster, seconds: u32) -> Result<Turn> {
-        let backlog = self.backlog;
+        let backlog = self.backlog.records;
         let first = self.ask("count")?;
         let is_over = |it: &Tally| it.clock_s - first.clock_s >= seconds.into() || it.records > backlog / 10 * 9;
         let limit = LIMIT + Duration::from_secs(seconds.into());
