@@ -159,12 +159,13 @@ fn limits_span_shards(broker: &Broker, topic: Uuid) {
     consumer.gather(4);
     (0..5).for_each(|_| assert_eq!(producer.produce_to_all("limits", 4, &batch(&[b"job"])), Some(4)));
     assert_eq!(consumer.fetch(renewing), []);
+    assert_eq!(consumer.fetch(|it| it.with_max_bytes(0).with_max_wait_ms(1)), []);
     for limit in [ShareFetchRequest::with_max_records, ShareFetchRequest::with_max_bytes] {
         let turns = Vec::from_iter((0..4).flat_map(|_| consumer.fetch(|it| limit(it, 1))));
         assert_eq!((turns.len(), BTreeSet::from_iter(turns.iter().map(|it| it.0)).len()), (4, 4), "{turns:?}");
     }
     let forgotten = vec![ForgottenTopic::default().with_topic_id(topic).with_partitions(vec![3])];
-    assert_eq!(consumer.fetch(|it| it.with_max_records(7).with_forgotten_topics_data(forgotten)).len(), 7);
+    assert_eq!(consumer.fetch(|it| it.with_max_records(7).with_forgotten_topics_data(forgotten.clone())).len(), 7);
     assert_eq!(consumer.fetch(|it| it).len(), 2);
     let of_forgotten = consumer.wire.ask(&consumer.session.acknowledge(3, &[(0, ACCEPT)]), 2);
     assert_eq!(of_forgotten.responses[0].partitions[0].error_code, 0);
@@ -178,4 +179,11 @@ fn limits_span_shards(broker: &Broker, topic: Uuid) {
         assert_eq!(producer.produce("limits", partition, -1, batch(&[&[7; 200_000]])).error_code, 0);
         assert_eq!(delivered(&consumer.wire.receive::<ShareFetchRequest>(2, waiting)), [(partition, 6, 1)]);
     }
+
+    // A partition that is both named and forgotten stays, unless it is named for its acknowledgements.
+    let both = consumer.session.fetch(3..4, 1).with_forgotten_topics_data(forgotten.clone());
+    assert_eq!(delivered(&consumer.wire.ask(&both, 2)), [(3, 3, 1)]);
+    let last = accepting(consumer.session.fetch(3..4, 0)).with_forgotten_topics_data(forgotten);
+    assert_eq!(consumer.wire.ask(&last, 2).error_code, 0);
+    assert_eq!(consumer.fetch(|it| it.with_max_wait_ms(1)), []);
 }

@@ -120,6 +120,8 @@ calls! {
         AcquireShares(AcquireShares) -> Vec<Result<Acquired, ShareError>>,
         /// Reply when the session may acquire records or would get an error, or when the caller has stopped waiting.
         AwaitShares(AwaitShares) -> (),
+        /// `None`: a partition has an error, which [`AcquireShares`] reports.
+        MeasureShares(MeasureShares) -> Option<usize>,
         ProlongShares(ProlongShares) -> (),
         /// Release a share session's records, and reply when that is stored or has failed.
         CloseShare(CloseShare) -> (),

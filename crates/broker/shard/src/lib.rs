@@ -59,14 +59,15 @@ use std::sync::Arc;
 use cluster::peer::Dialer;
 use cluster::peer::hello::Purpose;
 use futures_lite::future::or;
+use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
 use hashbrown::HashMap;
 use limits::MemoryLeft;
 use mesh::Caller;
 use mesh::message::{
     AcknowledgeShares, AcquireShares, AwaitShares, Call, CheckDirectories, CloseShare, DescribeDamage, DescribeLogs,
-    DescribeProducers, ListEnds, ListGroups, ListMembers, MetadataHealth, ProlongShares, ShardImport, ShardLoad,
-    ShardRequest, ShardStart, Unsubscribe,
+    DescribeProducers, ListEnds, ListGroups, ListMembers, MeasureShares, MetadataHealth, ProlongShares, ShardImport,
+    ShardLoad, ShardRequest, ShardStart, Unsubscribe,
 };
 use mesh::meter;
 use model::share::{FindStarts, Starts};
@@ -221,6 +222,7 @@ impl Shard {
             ShardRequest::AcquireShares(call) => {
                 self.finish_in_task::<AcquireShares>(caller, self.queues.clone().acquire(call))
             }
+            ShardRequest::MeasureShares(call) => caller.reply::<MeasureShares>(self.queues.measure(&call)),
             ShardRequest::AwaitShares(call) => {
                 self.finish_in_task::<AwaitShares>(caller, self.queues.clone().wait(call))
             }
@@ -361,6 +363,11 @@ impl Shard {
     /// From now on, clients that wait for records are answered at once.
     pub fn stop_waiting(&self) {
         self.waiting_is_over.raise();
+    }
+
+    /// Whether the broker is ending its clients' connections, because it is about to stop.
+    pub fn dismisses_clients(&self) -> bool {
+        self.waiting_is_over.raised().now_or_never().is_some()
     }
 
     /// Waits for `wait` on behalf of a client. Returns `None` if the broker begins to stop first.

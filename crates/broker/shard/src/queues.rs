@@ -10,6 +10,7 @@
 
 mod acquire;
 mod counts;
+mod cut;
 mod lineage;
 mod load;
 mod reset;

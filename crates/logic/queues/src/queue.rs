@@ -6,6 +6,7 @@
 //! stop its partition.
 
 mod acquire;
+mod suspects;
 
 use std::ops::Range;
 use std::time::Duration;
@@ -16,6 +17,7 @@ use model::share::{Ancestor, Progress, ShareConfig, Unfinished};
 
 use crate::{Acknowledgement, Holder, Verdict};
 pub use acquire::{Demand, Grant};
+use suspects::Habits;
 
 /// How many pauses prolong a lock. A client that fetches ahead acknowledges only after several. But one that is always
 /// throttled must not hold a record for ever.
@@ -29,6 +31,7 @@ pub struct Queue {
     log_start_offset: i64,
     changes: u64,
     tally: Tally,
+    habits: Habits,
     config: ShareConfig,
     injected: ShareFaults,
 }
@@ -39,7 +42,18 @@ struct Span {
     offsets: Range<i64>,
     /// Those that have ended.
     deliveries: u16,
+    ending: Ending,
     lock: Option<Lock>,
+}
+
+/// How the latest delivery of a record has ended. It is not stored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Ending {
+    /// This leader has got no verdict, so the record may have crashed its consumer.
+    Unanswered,
+    Released,
+    /// It was the last one that the limit allowed at that time.
+    Exhausted,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,8 +81,15 @@ fn count(offsets: &Range<i64>) -> usize {
 }
 
 impl Span {
-    fn release(&mut self, is_counted: bool) {
-        (self.lock, self.deliveries) = (None, self.deliveries.saturating_add(is_counted.into()));
+    fn new(offsets: Range<i64>, deliveries: u16) -> Span {
+        Span { offsets, deliveries, ending: Ending::Unanswered, lock: None }
+    }
+
+    /// Only this applies the limit, so a record that waits while the limit is lowered gets one more delivery.
+    fn end_delivery(&mut self, ending: Ending, delivery_limit: u16) {
+        self.lock = None;
+        self.deliveries = self.deliveries.saturating_add(1);
+        self.ending = if self.deliveries < delivery_limit { ending } else { Ending::Exhausted };
     }
 
     /// [`Queue::normalize`] then removes the span.
@@ -81,9 +102,16 @@ impl Span {
 
 impl Queue {
     pub fn new(progress: &Progress, config: ShareConfig, injected: ShareFaults) -> Queue {
-        let span = |it: &Unfinished| Span { offsets: it.offsets.clone(), deliveries: it.deliveries, lock: None };
-        let (spans, end_offset) = (progress.unfinished.iter().map(span).collect(), progress.end_offset);
-        Queue { spans, end_offset, log_start_offset: 0, changes: 0, tally: Tally::default(), config, injected }
+        Queue {
+            spans: progress.unfinished.iter().map(|it| Span::new(it.offsets.clone(), it.deliveries)).collect(),
+            end_offset: progress.end_offset,
+            log_start_offset: 0,
+            changes: 0,
+            tally: Tally::default(),
+            habits: Habits::default(),
+            config,
+            injected,
+        }
     }
 
     /// A queue whose start has just been chosen, and must be stored.
@@ -118,11 +146,13 @@ impl Queue {
         for Acknowledgement { offsets, verdict } in all {
             let indexes = self.isolate(offsets);
             for span in &mut self.spans[indexes] {
+                self.habits.observe(span.lock, *verdict);
                 match verdict {
                     Verdict::Gap => _ = span.finish(),
                     Verdict::Accept => self.tally.accepted += span.finish(),
                     Verdict::Reject => self.tally.rejected += span.finish(),
-                    Verdict::Release => span.release(!self.injected.release_uncounted),
+                    Verdict::Release if self.injected.release_uncounted => span.lock = None,
+                    Verdict::Release => span.end_delivery(Ending::Released, self.config.delivery_limit),
                     Verdict::Renew => span.lock = Some(renewed),
                 }
             }
@@ -202,7 +232,7 @@ impl Queue {
     fn release_if(&mut self, ends: impl Fn(Lock) -> bool) -> usize {
         let mut released = 0;
         for span in self.spans.iter_mut().filter(|span| span.lock.is_some_and(&ends)) {
-            span.release(true);
+            span.end_delivery(Ending::Unanswered, self.config.delivery_limit);
             released += count(&span.offsets);
         }
         self.changes += u64::from(released > 0);
@@ -242,7 +272,7 @@ impl Queue {
             if span.lock.is_none() {
                 let before = span.offsets.start;
                 span.offsets.start = before.max(self.log_start_offset);
-                if span.deliveries >= self.config.delivery_limit && !span.offsets.is_empty() {
+                if span.ending == Ending::Exhausted && !span.offsets.is_empty() {
                     self.tally.given_up.push(span.offsets.clone());
                     span.finish();
                 }
@@ -251,7 +281,8 @@ impl Queue {
             !span.offsets.is_empty()
         });
         self.spans.dedup_by(|next, one| {
-            (one.deliveries, one.lock) == (next.deliveries, next.lock) && join(&mut one.offsets, &next.offsets)
+            (one.deliveries, one.ending, one.lock) == (next.deliveries, next.ending, next.lock)
+                && join(&mut one.offsets, &next.offsets)
         });
         self.spans.shrink_to(2 * self.spans.len() + 16);
     }

@@ -5,6 +5,7 @@
 mod cases;
 mod line;
 mod random;
+mod suspects;
 
 use model::ShardId;
 use model::share::{FirstOffset, ShareConfig};

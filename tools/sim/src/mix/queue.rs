@@ -27,7 +27,7 @@ impl Mix {
         let topics = Vec::from_iter(self.topics().filter(|it| it.import.is_none()).map(|it| it.name));
         self.queue = QueueMix {
             topic: pick(dice, &topics),
-            delivery_limit: pick(dice, &[2, 5, 10]),
+            delivery_limit: pick(dice, &[2, 3, 5, 10]),
             is_reset: dice.random(),
             is_slow: dice.random_ratio(1, 4),
             begins_at_end: dice.random_ratio(1, 3),

@@ -149,7 +149,8 @@ impl Jobs {
         let (coordinator, member) = (&mut coordinator(console, leader).await?, "operator");
         coordinator.ask(&protocol::heartbeat(NAME, member, 0, NAME), 1).await?;
         let (wire, group, member) = (console.connect(leader).await?, text(NAME), text(member));
-        let mut session = Session { wire, group, member, topic_id, partitions: vec![partition], session_epoch: 0 };
+        let mut session =
+            Session { wire, group, member, topic_id, partitions: vec![partition], bytes_min: 1, session_epoch: 0 };
         let mut counts = BTreeMap::new();
         while !counts.contains_key(&last_offset) {
             let fetch = Then::Fetch { records: 500, is_exact: false, bytes: 1 << 20, wait_ms: 1_000 };

@@ -80,12 +80,17 @@ impl Cluster {
     }
 
     pub(crate) fn worker(&mut self, broker: i32, partition: i32) -> Worker {
+        self.batching_worker(broker, partition, 1)
+    }
+
+    pub(crate) fn batching_worker(&mut self, broker: i32, partition: i32, bytes_min: i32) -> Worker {
         let session = Session {
             wire: self.run(async move |console| console.connect(broker).await).expect("the broker listens"),
             group: text(GROUP),
             member: text(&self.console.rt.random_uuid().to_string()),
             topic_id: self.id(partition).topic_id,
             partitions: vec![partition],
+            bytes_min,
             session_epoch: 0,
         };
         Worker { session: Rc::new(Cell::new(Some(session))), partition }

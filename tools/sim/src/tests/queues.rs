@@ -1,5 +1,6 @@
 //! Tests of share groups. Some repeat a fault that Kafka has had, and name its ticket.
 
+mod fetches;
 mod leaders;
 mod logs;
 mod losses;

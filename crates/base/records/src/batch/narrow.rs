@@ -4,21 +4,44 @@
 
 use std::ops::Range;
 
-use super::{BatchHeader, Compression, HEADER_BYTES};
+use super::{BatchHeader, CODEC, Compression, HEADER_BYTES};
+use crate::compression::{Codec, compress, decompress};
 use crate::{take_varint, take_varlong};
 
-/// Returns `None` if the batch is compressed or malformed, or if all or none of its records are among `offsets`.
-pub fn narrowed(batch: &[u8], offsets: Range<i64>) -> Option<Vec<u8>> {
+/// `offsets` must ascend. Returns `None` if the batch is compressed or malformed, or has no record among them.
+pub fn narrowed(batch: &[u8], offsets: &[Range<i64>]) -> Option<Vec<u8>> {
     let header = BatchHeader::parse(batch).ok().filter(|it| matches!(it.compression(), Ok(Compression::None)))?;
-    if offsets.start <= header.base_offset && header.end_offset() <= offsets.end {
-        return None;
+    let mut rest = batch.get(HEADER_BYTES..)?;
+    let mut records = Vec::new();
+    let mut record_count = 0;
+    for range in offsets {
+        let (_, from_first) = skip_below(rest, range.start - header.base_offset)?;
+        let (count, after) = skip_below(from_first, range.end - header.base_offset)?;
+        records.extend_from_slice(&from_first[..from_first.len() - after.len()]);
+        record_count += count;
+        rest = after;
     }
-    let (_, from_first) = skip_below(batch.get(HEADER_BYTES..)?, offsets.start - header.base_offset)?;
-    let (record_count, after) = skip_below(from_first, offsets.end - header.base_offset)?;
-    let records = &from_first[..from_first.len() - after.len()];
-    let mut narrowed = Vec::with_capacity(HEADER_BYTES + records.len());
-    BatchHeader { record_count, ..header }.write(records, &mut narrowed);
-    (record_count > 0).then_some(narrowed)
+    (record_count > 0).then(|| written(BatchHeader { record_count, ..header }, Compression::None, &records))
+}
+
+/// The batch without its compression; `None` if it is malformed, or its records take more than `bytes_max`.
+pub fn unpacked(batch: &[u8], bytes_max: usize) -> Option<Vec<u8>> {
+    let header = BatchHeader::parse(batch).ok()?;
+    let records = decompress(header.compression().ok()?, batch.get(HEADER_BYTES..)?, bytes_max).ok()?;
+    Some(written(header, Compression::None, &records))
+}
+
+/// Compresses an uncompressed batch at a fast level, because the result is sent only once.
+pub fn packed(batch: &[u8], compression: Compression) -> Option<Vec<u8>> {
+    let header = BatchHeader::parse(batch).ok()?;
+    let records = compress(Codec { compression, level: Some(1) }, batch.get(HEADER_BYTES..)?);
+    Some(written(header, compression, &records))
+}
+
+fn written(header: BatchHeader, compression: Compression, records: &[u8]) -> Vec<u8> {
+    let mut batch = Vec::with_capacity(HEADER_BYTES + records.len());
+    BatchHeader { attributes: header.attributes & !CODEC | compression as i16, ..header }.write(records, &mut batch);
+    batch
 }
 
 /// Returns the number of records below `offset_delta`, and the bytes after them.

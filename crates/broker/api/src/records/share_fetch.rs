@@ -1,15 +1,16 @@
 //! ShareFetch (API 78).
 //!
 //! *Behaviour*: applies the request's acknowledgements, and locks records of the session's partitions for the consumer
-//! once those are durable. If there are no records, it waits for some. A request that renews locks, ends the
-//! session or exceeds its quota acquires nothing.
+//! once those are durable. It first waits for `min_bytes` of them. A request that renews locks, ends the
+//! session, asks for no bytes or exceeds its quota acquires nothing.
 //! *Versions*: 1 and 2; renewals (KIP-1222) and a strict limit of records (KIP-1206) from 2 on.
 //! *Why* in this order: the coordinator may take seconds, in which the records would hold their locks and their memory.
-//! *Why* one record meets any `min_bytes`: its lock would run out during a wait for more, and keep it from other
-//! consumers. `batch_size` is ignored, because locks are not kept in batches.
+//! *Why* `batch_size` is ignored: locks are not kept in batches.
 
 mod acquire;
 mod respond;
+
+use std::collections::BTreeSet;
 
 use kafka_protocol::ResponseError::{CoordinatorNotAvailable, ShareSessionLimitReached};
 use kafka_protocol::messages::share_fetch_request::FetchPartition;
@@ -33,7 +34,10 @@ pub(crate) async fn run(context: &RequestContext, request: ShareFetchRequest) ->
     let mut acquisition = Acquisition::new(context, &session);
     acquisition.join_added(&context.broker, &mut session).await.map_err(|Stopping| Close::Stopping)?;
     let mut outcomes = sent.outcomes().await.map_err(|Stopping| Close::Stopping)?;
-    if terms.records_max > 0 {
+    if terms.records_max > 0 && terms.bytes_max == 0 {
+        // The consumer would ask again without a pause.
+        room::unless_needed(context, None, context.broker.rt.sleep_until(terms.deadline)).await;
+    } else if terms.records_max > 0 {
         let quota = context.metered_fetch();
         if let Some(allowed_bytes) = quota.as_ref().map_or(Some(usize::MAX), Metered::readable_bytes) {
             terms.bytes_max = terms.bytes_max.min(allowed_bytes);
@@ -66,6 +70,7 @@ fn terms(context: &RequestContext, request: &ShareFetchRequest) -> Result<Terms,
             _ => return Err(Refusal::invalid("the acquire mode must be 0 or 1")),
         },
         records_max: if request.share_session_epoch == FINAL_EPOCH { 0 } else { size(request.max_records) },
+        bytes_min: size(request.min_bytes),
         bytes_max: size(request.max_bytes).min(broker.config.broker.fetch_max_bytes),
         deadline: room::deadline(broker, if request.min_bytes > 0 { request.max_wait_ms } else { 0 }),
     })
@@ -82,10 +87,19 @@ fn session(context: &RequestContext, request: &ShareFetchRequest) -> Result<Box<
         FINAL_EPOCH => return place.resume(claim),
         _ => place.resume(claim)?,
     };
-    let forgotten = request.forgotten_topics_data.iter();
-    let forgotten = forgotten.flat_map(|topic| topic.partitions.iter().map(|index| (topic.topic_id, *index)));
-    session.update(named(request).map(|(key, _)| key), forgotten)?;
+    session.update(named(request).map(|(key, _)| key), forgotten(request).into_iter())?;
     Ok(session)
+}
+
+/// A request may name a partition that it forgets, to acknowledge its last records. Without acknowledgements it adds the
+/// partition again: librdkafka does that when a deleted topic returns with its id.
+fn forgotten(request: &ShareFetchRequest) -> BTreeSet<Key> {
+    let topics = request.forgotten_topics_data.iter();
+    let mut keys = BTreeSet::from_iter(topics.flat_map(|it| it.partitions.iter().map(|index| (it.topic_id, *index))));
+    for (key, _) in named(request).filter(|(_, it)| it.acknowledgement_batches.is_empty()) {
+        keys.remove(&key);
+    }
+    keys
 }
 
 fn acknowledgements(request: &ShareFetchRequest) -> Acknowledgements {

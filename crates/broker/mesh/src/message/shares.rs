@@ -55,6 +55,12 @@ impl Acquired {
     }
 }
 
+/// Estimates the bytes that wait for the group in these partitions, and locks nothing.
+pub struct MeasureShares {
+    pub session: ShareSession,
+    pub partitions: Vec<PartitionId>,
+}
+
 /// Waits in line after [`AcquireShares`] has found nothing. The reply keeps records for the session only briefly.
 pub struct AwaitShares {
     pub session: ShareSession,

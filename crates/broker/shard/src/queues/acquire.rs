@@ -1,26 +1,78 @@
 //! Reads records for a share session, and locks them.
 //!
 //! *Invariants*: records are chosen and locked after the read, in one step. So a read that fails or still waits for the
-//! store counts no delivery, and a session that has closed meanwhile gets nothing.
+//! store counts no delivery, and a session that has closed meanwhile gets nothing. What is locked is sent, even
+//! if a later read fails. The batches of a partition ascend in a response, and none comes twice.
 
+use std::ops::ControlFlow::{self, Break, Continue};
 use std::rc::Rc;
 use std::time::Duration;
 
-use mesh::message::{AcquireShares, Acquired, FetchError, ShareError};
+use mesh::message::{AcquireShares, Acquired, FetchError, Isolation, MeasureShares, ShareError};
 use queues::{Demand, Grant, Queue};
+use records::batch::SharedBatches;
 
 use super::Queues;
 use super::share::{Share, State};
-use super::stock::Stock;
+use super::stock::{Portion, Stock};
 use crate::reads::Limit;
 
 /// The size of a read that is kept for the next fetches, and of any other.
 const STOCK_BYTES: usize = 1 << 20;
 const READ_BYTES: usize = 128 << 10;
 /// After this many reads without a record to deliver, the next partition has its turn.
-const READS_MAX: usize = 4;
+const EMPTY_READS_MAX: usize = 4;
+
+/// One fetch's turn at one partition.
+struct Turn {
+    demand: Demand,
+    /// What is left of the response's bytes.
+    limit: Limit,
+    grant: Grant,
+    records: SharedBatches,
+    /// The end of the last batch in `records`.
+    end_offset: i64,
+    /// The size of the batch that did not fit.
+    withheld_bytes: Option<usize>,
+}
+
+impl Turn {
+    /// The allowance never rises during a turn, so several reads take no more than one could.
+    fn follow_allowance(&mut self, state: &State) {
+        self.demand.allowance = self.demand.allowance.min(self.grant.records() + state.allowance(self.demand.holder));
+    }
+
+    fn next_read(&self, queue: &Queue) -> Option<i64> {
+        queue.next_read(self.demand, &self.grant).filter(|offset| *offset >= self.end_offset)
+    }
+
+    fn add(&mut self, batches: SharedBatches) {
+        let Some(last) = batches.headers().last() else { return };
+        self.end_offset = last.end_offset();
+        self.limit = Limit { bytes: self.limit.bytes.saturating_sub(batches.len()), first_batch_bytes: None };
+        self.records.append(batches);
+    }
+}
 
 impl Queues {
+    /// Counts from each partition's first available record to its end, as Kafka does.
+    pub(crate) fn measure(self: &Rc<Self>, call: &MeasureShares) -> Option<usize> {
+        call.partitions.iter().try_fold(0, |sum: usize, id| {
+            let share = self.join(&call.session, *id, None).ok()?;
+            let first = |state: &mut State| {
+                let offset = state.queue.as_ref()?.next_offset()?;
+                (state.available > 0).then_some((offset, state.isolation()))
+            };
+            let Some((offset, isolation)) = self.update(&share, first).ok()? else { return Some(sum) };
+            let replica = self.replicas.led(*id, None).ok()?;
+            let bytes = match replica.is_only_in_store(offset) {
+                true => usize::MAX,
+                false => replica.log.readable_bytes(offset, self.replicas.readable_end(&replica, isolation)),
+            };
+            Some(sum.saturating_add(bytes.max(1)))
+        })
+    }
+
     pub(crate) fn acquire(
         self: Rc<Self>,
         call: AcquireShares,
@@ -32,8 +84,13 @@ impl Queues {
         async move {
             let mut outcomes = Vec::with_capacity(shares.len());
             for share in shares {
-                let demand =
-                    Demand { holder, mode, records_max, allowance: 0, is_first: limit.first_batch_bytes.is_some() };
+                let demand = Demand {
+                    holder,
+                    mode,
+                    records_max,
+                    allowance: usize::MAX,
+                    is_first: limit.first_batch_bytes.is_some(),
+                };
                 let outcome = async { self.take_turn(&share?, demand, limit).await }.await;
                 match &outcome {
                     Ok(acquired) if acquired.is_alone || acquired.withheld_bytes.is_some() => records_max = 0,
@@ -59,89 +116,123 @@ impl Queues {
         demand: Demand,
         limit: Limit,
     ) -> Result<Acquired, ShareError> {
-        let mut outcome = Ok(None);
-        for _ in 0..READS_MAX {
-            if matches!(outcome, Ok(None)) && demand.records_max > 0 && limit.has_room() {
-                outcome = self.read_and_lock(share, demand, limit).await;
-            }
-        }
+        let mut turn = Turn {
+            demand,
+            limit,
+            grant: Grant::default(),
+            records: SharedBatches::default(),
+            end_offset: 0,
+            withheld_bytes: None,
+        };
+        let outcome = self.fill(share, &mut turn).await;
         self.update(share, |state| state.line.end_turn(demand.holder))?;
-        let acquired: Acquired = outcome?.unwrap_or_default();
-        if let Some(replica) = self.replicas.table().get(share.partition) {
-            replica.metrics.counters.bytes_out.add_from_any_thread(acquired.records.len() as u64);
+        let Turn { grant, records, withheld_bytes, .. } = turn;
+        if records.is_empty() {
+            outcome?;
+            return Ok(Acquired { withheld_bytes: withheld_bytes.filter(|_| demand.is_first), ..Acquired::default() });
         }
-        Ok(Acquired { withheld_bytes: acquired.withheld_bytes.filter(|_| demand.is_first), ..acquired })
+        if let Some(replica) = self.replicas.table().get(share.partition) {
+            replica.metrics.counters.bytes_out.add_from_any_thread(records.len() as u64);
+        }
+        Ok(Acquired { records, is_alone: grant.is_alone(), deliveries: grant.deliveries, withheld_bytes: None })
     }
 
-    /// Returns `None` if another read may find records.
-    async fn read_and_lock(
-        self: &Rc<Self>,
-        share: &Rc<Share>,
-        demand: Demand,
-        limit: Limit,
-    ) -> Result<Option<Acquired>, ShareError> {
+    async fn fill(self: &Rc<Self>, share: &Rc<Share>, turn: &mut Turn) -> Result<(), ShareError> {
+        let mut empty_reads = 0;
+        while empty_reads < EMPTY_READS_MAX && turn.grant.records() < turn.demand.records_max && turn.limit.has_room() {
+            let before = turn.grant.records();
+            if self.read_and_lock(share, turn).await?.is_break() {
+                break;
+            }
+            empty_reads += usize::from(turn.grant.records() == before);
+            self.cx.rt.yield_if_needed().await;
+        }
+        Ok(())
+    }
+
+    /// Continues if another read may find records.
+    async fn read_and_lock(self: &Rc<Self>, share: &Rc<Share>, turn: &mut Turn) -> Result<ControlFlow<()>, ShareError> {
         let plan = self.update(share, |state| {
-            let (queue, isolation) = (state.queue.as_ref()?, state.isolation());
-            let offset = queue.next_offset().filter(|_| state.allowance(demand.holder) > 0)?;
+            turn.follow_allowance(state);
+            let queue = state.queue.as_ref()?;
+            let offset = turn.next_read(queue)?;
+            let isolation = state.isolation();
             let stock = state.stock.clone().filter(|it| it.offsets.contains(&offset) && it.isolation == isolation);
             Some((offset, offset == queue.end_offset(), isolation, stock))
         })?;
-        let Some((offset, is_new, isolation, stock)) = plan else { return Ok(Some(Acquired::default())) };
-        let (injected, mut outdated) = (self.cx.config.injected.shares, None);
-        if injected.acquire_before_read {
+        let Some((offset, is_new, isolation, stock)) = plan else { return Ok(Break(())) };
+        let mut outdated = None;
+        if self.cx.config.injected.shares.acquire_before_read {
             outdated = share.state.borrow().queue.clone();
             self.cx.rt.sleep(Duration::from_millis(20)).await;
         }
         let stock = match stock {
             Some(stock) => stock,
-            None => {
-                let bytes =
-                    limit.bytes.min(if is_new && self.may_keep(STOCK_BYTES) { STOCK_BYTES } else { READ_BYTES });
-                let first_batch_bytes = limit.first_batch_bytes.max(Some(limit.bytes));
-                let (leadership, limit) = ((share.partition, share.leader_epoch), Limit { bytes, first_batch_bytes });
-                let mut fetched = match self.reads.read_led(leadership, offset, limit, isolation).await {
-                    // The log start has moved during the read, and the queue follows it.
-                    Err(FetchError::OffsetOutOfRange { .. }) => return Ok(None),
-                    outcome => outcome?,
-                };
-                if fetched.records.is_empty() {
-                    return Ok(Some(Acquired { withheld_bytes: fetched.withheld_bytes, ..Acquired::default() }));
-                }
-                fetched.aborted.retain(|_| !injected.deliver_aborted);
-                let pause = async || self.cx.rt.yield_if_needed().await;
-                Rc::new(Stock::new(offset, isolation, &fetched, &self.decoders, pause).await)
-            }
+            None => match self.read(share, turn, offset, is_new, isolation).await {
+                Ok(Some(stock)) => Rc::new(stock),
+                Ok(None) => return Ok(Break(())),
+                // The log start has moved during the read, and the queue follows it.
+                Err(FetchError::OffsetOutOfRange { .. }) => return Ok(Continue(())),
+                Err(error) => return Err(error.into()),
+            },
         };
-        self.update(share, |state| self.lock(state, &stock, (demand, limit), outdated))
+        let Some(portions) = self.update(share, |state| self.lock(state, &stock, turn, outdated))? else {
+            return Ok(Break(()));
+        };
+        turn.add(self.batches_of(&stock, &portions).await);
+        Ok(Continue(()))
     }
 
+    /// Returns `None` if the log has no batch for the turn now.
+    async fn read(
+        &self,
+        share: &Share,
+        turn: &mut Turn,
+        offset: i64,
+        is_new: bool,
+        isolation: Isolation,
+    ) -> Result<Option<Stock>, FetchError> {
+        let limit = Limit {
+            bytes: turn.limit.bytes.min(if is_new && self.may_keep(STOCK_BYTES) { STOCK_BYTES } else { READ_BYTES }),
+            first_batch_bytes: turn.limit.first_batch_bytes.max(Some(turn.limit.bytes)),
+        };
+        let mut fetched = self.reads.read_led((share.partition, share.leader_epoch), offset, limit, isolation).await?;
+        if fetched.records.is_empty() {
+            turn.withheld_bytes = fetched.withheld_bytes;
+            return Ok(None);
+        }
+        fetched.aborted.retain(|_| !self.cx.config.injected.shares.deliver_aborted);
+        let pause = async || self.cx.rt.yield_if_needed().await;
+        Ok(Some(Stock::new(offset, isolation, &fetched, &self.decoders, pause).await))
+    }
+
+    /// Returns what it has added to the grant; `None`: the turn is over.
     fn lock(
         &self,
         state: &mut State,
         stock: &Rc<Stock>,
-        (demand, limit): (Demand, Limit),
-        outdated: Option<Queue>,
-    ) -> Option<Acquired> {
-        let (now, demand) = (self.cx.rt.now(), Demand { allowance: state.allowance(demand.holder), ..demand });
+        turn: &mut Turn,
+        mut outdated: Option<Queue>,
+    ) -> Option<Vec<Portion>> {
+        if outdated.is_none() {
+            turn.follow_allowance(state);
+        }
+        let now = self.cx.rt.now();
         let queue = state.queue.as_mut()?;
-        let offset = outdated.as_ref().unwrap_or(queue).next_offset()?;
-        let read = match stock.within(offset.max(stock.offsets.start), limit) {
-            Ok(read) => read,
-            Err(bytes) => return Some(Acquired { withheld_bytes: Some(bytes), ..Acquired::default() }),
-        };
-        let grant = queue.acquire(now, demand, read.clone(), &stock.batches);
-        let Grant { deliveries, is_alone } = outdated.map_or(grant, |mut queue| {
-            queue.acquire(now, Demand { allowance: demand.allowance.max(1), ..demand }, read, &stock.batches)
-        });
-        if stock.offsets.contains(&queue.end_offset()) && self.may_keep(stock.held_bytes) {
+        let offset = turn.next_read(outdated.as_ref().unwrap_or(queue))?.max(stock.offsets.start);
+        let read = stock.within(offset, turn.limit).inspect_err(|bytes| turn.withheld_bytes = Some(*bytes)).ok()?;
+        if outdated.is_some() {
+            queue.acquire(now, turn.demand, read.clone(), &stock.batches, &mut turn.grant.clone());
+        }
+        outdated.as_mut().unwrap_or(queue).acquire(now, turn.demand, read, &stock.batches, &mut turn.grant);
+        if stock.offsets.contains(&queue.end_offset()) && self.may_keep(stock.held_bytes()) {
             state.stock = Some(stock.clone());
         }
-        let is_done = !deliveries.is_empty() || queue.next_offset() == Some(offset);
-        is_done.then(|| Acquired { records: stock.records(&deliveries), deliveries, is_alone, withheld_bytes: None })
+        Some(stock.portions(&turn.grant.deliveries, offset))
     }
 
     /// Kept reads leave half of the budget to locks and sessions.
-    fn may_keep(&self, bytes: usize) -> bool {
+    pub(super) fn may_keep(&self, bytes: usize) -> bool {
         self.memory.used() + bytes <= self.memory.total() / 2
     }
 }

@@ -62,7 +62,7 @@ pub(super) struct State {
     /// That of the image from which `config` comes.
     image_version: u64,
     /// The number of offsets that could be locked now.
-    available: usize,
+    pub(super) available: usize,
     /// As counted in the shard's metric.
     locked: usize,
     timer: Monotonic,
@@ -284,7 +284,7 @@ impl Queues {
             share_bytes(&share.group_id)
                 + state.line.sessions() * SESSION_BYTES
                 + ranges_bytes(queue.map_or(0, Queue::spans_max))
-                + state.stock.as_ref().map_or(0, |stock| stock.held_bytes),
+                + state.stock.as_ref().map_or(0, |stock| stock.held_bytes()),
         );
         metrics.queue_memory.set_size(self.memory.used());
         let locked = queue.map_or(0, Queue::locked);

@@ -5,20 +5,20 @@
 //! *Why* the broker drops aborted batches: a share fetch has no list of aborted transactions.
 //! *Why* it looks into compacted batches: librdkafka never acknowledges a response whose offsets all lack records.
 
+use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::ops::Range;
 
 use bytes::Bytes;
 use mesh::message::{Fetched, Isolation};
 use queues::Delivery;
-use records::batch::{self, RecordRuns, SharedBatches};
+use records::batch::RecordRuns;
 use records::compression::Decoder;
 use runtime::local::Budget;
 
+use super::cut::Unpacked;
 use crate::reads::Limit;
 
-/// A larger batch is sent without the records before and after the locked ones.
-const WHOLE_BATCH_BYTES_MAX: usize = 32 << 10;
 /// A stock ends after the batch with which it has decompressed this much, and within one that has too many runs.
 const DECOMPRESSED_BYTES_MAX: usize = 4 << 20;
 const RUNS_MAX: usize = 8_192;
@@ -30,8 +30,18 @@ pub(super) struct Stock {
     pub(super) batches: Vec<Range<i64>>,
     /// Where each of these is in `bytes`.
     positions: Vec<Range<usize>>,
-    bytes: Bytes,
-    pub(super) held_bytes: usize,
+    pub(super) bytes: Bytes,
+    /// The latest compressed batch that was cut. The next fetches take its other records.
+    pub(super) unpacked: RefCell<Option<Unpacked>>,
+    held_bytes: usize,
+}
+
+/// The records of one batch that a fetch has locked.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Portion {
+    /// Where the batch is in [`Stock::bytes`].
+    pub(super) positions: Range<usize>,
+    pub(super) offsets: Vec<Range<i64>>,
 }
 
 impl Stock {
@@ -89,7 +99,11 @@ impl Stock {
             position += header.batch_bytes;
         }
         let held_bytes = fetched.records.held_bytes() + 2 * batches.capacity() * size_of::<Range<i64>>();
-        Stock { offsets, isolation, batches, positions, bytes, held_bytes }
+        Stock { offsets, isolation, batches, positions, bytes, unpacked: RefCell::default(), held_bytes }
+    }
+
+    pub(super) fn held_bytes(&self) -> usize {
+        self.held_bytes + self.unpacked.borrow().as_ref().map_or(0, Unpacked::held_bytes)
     }
 
     /// The offsets from `offset` on whose batches fit into `limit`. The error is the size of a first batch that does not.
@@ -104,26 +118,21 @@ impl Stock {
         Ok(offset..self.batches.get(index + fitting).map_or(self.offsets.end, |next| next.start))
     }
 
-    /// The batches that have the records of `deliveries`.
-    pub(super) fn records(&self, deliveries: &[Delivery]) -> SharedBatches {
-        let mut records = SharedBatches::default();
-        let Some((first, last)) = deliveries.first().zip(deliveries.last()) else { return records };
-        let indexes = |it: &Delivery| self.index_of(it.offsets.start)..=self.index_of(it.offsets.end - 1);
-        let mut indexes = Vec::from_iter(deliveries.iter().flat_map(indexes));
-        indexes.dedup_by_key(|index| self.positions[*index].start);
-        let is_small = |index: usize| self.positions[index].len() <= WHOLE_BATCH_BYTES_MAX;
-        let are_joined = |one: &usize, next: &usize| {
-            is_small(*one) && is_small(*next) && self.positions[*one].end == self.positions[*next].start
-        };
-        for run in indexes.chunk_by(are_joined) {
-            let part = self.positions[run[0]].start..self.positions[run[run.len() - 1]].end;
-            let large = (!is_small(run[0])).then(|| &self.bytes[part.clone()]);
-            match large.and_then(|batch| batch::narrowed(batch, first.offsets.start..last.offsets.end)) {
-                Some(narrowed) => records.push_copy(&narrowed),
-                None => records.push_part(&self.bytes, part),
+    /// Divides the offsets of `deliveries` from `from_offset` on by their batches.
+    pub(super) fn portions(&self, deliveries: &[Delivery], from_offset: i64) -> Vec<Portion> {
+        let mut portions = Vec::<Portion>::new();
+        for Delivery { offsets, .. } in deliveries.iter().filter(|it| it.offsets.end > from_offset) {
+            let start = offsets.start.max(from_offset);
+            for index in self.index_of(start)..=self.index_of(offsets.end - 1) {
+                let positions = self.positions[index].clone();
+                let locked = start.max(self.batches[index].start)..offsets.end.min(self.batches[index].end);
+                match portions.last_mut().filter(|last| last.positions == positions) {
+                    Some(last) => last.offsets.push(locked),
+                    None => portions.push(Portion { positions, offsets: Vec::from([locked]) }),
+                }
             }
         }
-        records
+        portions
     }
 
     fn index_of(&self, offset: i64) -> usize {
@@ -136,7 +145,7 @@ mod tests {
     use futures_lite::future::block_on;
     use model::transaction::{Marker, Outcome, Producer};
     use model::{LeaderEpoch, ProducerId};
-    use records::batch::{BatchBuilder, BatchHeader, Compression, NewRecord};
+    use records::batch::{self, BatchBuilder, BatchHeader, Compression, NewRecord};
     use records::compression::compress;
     use storage::log::Aborted;
 
@@ -174,7 +183,8 @@ mod tests {
         let fetched = compacted(2, &vec![0; DECOMPRESSED_BYTES_MAX]);
         let stock = stock(0, Isolation::ReadUncommitted, &fetched);
         assert_eq!(stock.batches, [0..1, 2..3]);
-        assert_eq!(stock.records(&[0..1, 2..3].map(|offsets| Delivery { offsets, count: 1 })), fetched.records);
+        let portions = stock.portions(&[0..1, 2..3].map(|offsets| Delivery { offsets, count: 1 }), 0);
+        assert_eq!(portions, [Portion { positions: 0..fetched.records.len(), offsets: vec![0..1, 2..3] }]);
     }
 
     #[test]
@@ -198,7 +208,7 @@ mod tests {
         let stock = stock(0, Isolation::ReadCommitted, &fetched);
         assert_eq!(stock.batches, [0..1, 3..4, 7..8]);
         assert_eq!(stock.within(1, Limit { bytes: 100, first_batch_bytes: None }), Ok(1..7));
-        let sent = stock.records(&[0..1, 7..8].map(|offsets| Delivery { offsets, count: 1 }));
-        assert_eq!(sent.joined(), [&log[0][..], &log[7]].concat());
+        let portions = stock.portions(&[0..1, 7..8].map(|offsets| Delivery { offsets, count: 1 }), 0);
+        assert!(portions.into_iter().map(|it| &stock.bytes[it.positions]).eq([&log[0][..], &log[7]]));
     }
 }

@@ -14,7 +14,7 @@ use model::share::{Loaded, Progress, ProgressError, StateEpoch, Unfinished};
 use model::transaction::{Marker, Outcome, Producer};
 use model::{Id, LeaderEpoch, ProducerId, ShardId};
 use records::Records;
-use records::batch::{self, BatchBuilder, NewRecord};
+use records::batch::{self, BatchBuilder, Compression, NewRecord};
 
 use super::rig::{Rig, id};
 
@@ -326,5 +326,49 @@ fn a_large_batch_is_sent_with_only_the_locked_records_and_withheld_without_room(
         let records = Records::of(&bytes, usize::MAX).unwrap();
         let got = records.iter().map(Result::unwrap).map(|it| (it.offset, it.value.unwrap()[0]));
         assert!(got.eq((start..start + 3).map(|offset| (offset, offset as u8))));
+    }
+}
+
+#[test]
+fn a_compressed_batch_is_sent_about_once_and_a_retry_has_only_its_records() {
+    let value = |offset: i64| format!("job {} of the batch", offset.wrapping_mul(0x1e37_79b9_7f4a_7c15));
+    for codec in [Compression::Gzip, Compression::Snappy, Compression::Lz4, Compression::Zstd] {
+        let rig = Rig::with_sessions(1);
+        rig.take(0, 99);
+        let whole = || {
+            let empty = BatchBuilder::new(rig.shard.cx.rt.wall_ms()).compression(codec);
+            (10..1_010).fold(empty, |batch, offset| batch.with(NewRecord::value(value(offset).as_bytes())))
+        };
+        rig.run(rig.begin_append(0, whole())).unwrap();
+        let fetch = |offsets: Vec<i64>| {
+            let bytes = rig.run(rig.send(acquire(0, 125))).unwrap().remove(0).unwrap().records.joined();
+            batch::validate(&bytes).unwrap();
+            let records = Records::of(&bytes, usize::MAX).unwrap();
+            let got = records.iter().map(Result::unwrap).map(|it| (it.offset, it.value.unwrap().to_vec()));
+            assert!(got.eq(offsets.into_iter().map(|offset| (offset, value(offset).into_bytes()))), "{codec:?}");
+            bytes.len()
+        };
+        let sent: usize = (10..1_010).step_by(125).map(|start| fetch((start..start + 125).collect())).sum();
+        assert!(sent < 2 * whole().build().len(), "{codec:?}: {sent} bytes");
+        for offset in [20, 900] {
+            drop(rig.send(acknowledge(0, offset..offset + 1, Verdict::Release)));
+        }
+        fetch(vec![20, 900]);
+    }
+}
+
+#[test]
+fn a_fetch_reads_on_until_it_has_its_bytes() {
+    let rig = Rig::with_sessions(1);
+    for _ in 0..8 {
+        let batch = BatchBuilder::new(rig.shard.cx.rt.wall_ms()).with(NewRecord::value(&vec![7; 400_000]));
+        rig.run(rig.begin_append(0, batch)).unwrap();
+    }
+    for count in [1, 2] {
+        let call = AcquireShares { bytes_max: 2_500_000, ..acquire(0, 99) };
+        let acquired = rig.run(rig.send(call)).unwrap().remove(0).unwrap();
+        assert_eq!(acquired.deliveries, [Delivery { offsets: 0..16, count }]);
+        assert!(acquired.records.headers().map(|it| it.end_offset()).eq(10..=16));
+        drop(rig.send(acknowledge(0, 0..16, Verdict::Release)));
     }
 }

@@ -1,16 +1,17 @@
 //! Locks records that have been read, the lowest offsets first.
 //!
 //! *Invariants*: only offsets of the read are locked or finished, whatever has changed since the read began.
-//! *Why* records that have failed often are delivered apart, and alone the last time: a record that crashes its consumer
-//! would otherwise take its neighbours to the delivery limit.
+//! *Not here*: which records are delivered apart (`suspects`).
 
 use std::ops::Range;
 
 use model::Monotonic;
 
+use super::suspects::Suspicion;
 use super::{Queue, Span, count, join};
 use crate::{AcquireMode, Delivery, Holder};
 
+/// The limits of a whole [`Grant`].
 #[derive(Clone, Copy, Debug)]
 pub struct Demand {
     pub holder: Holder,
@@ -19,87 +20,135 @@ pub struct Demand {
     pub records_max: usize,
     /// The broker's limit, which holds in both modes.
     pub allowance: usize,
-    /// Whether the response has no other records so far.
+    /// Whether the response has no records of other partitions so far.
     pub is_first: bool,
 }
 
+/// What one fetch gets from a queue, in one read or several.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Grant {
+    /// In the order of their offsets.
     pub deliveries: Vec<Delivery>,
-    /// The response must get no further records.
-    pub is_alone: bool,
+    records: usize,
+    /// The first record decides both.
+    suspicion: Option<Suspicion>,
+    suspects_max: usize,
+}
+
+impl Grant {
+    pub fn records(&self) -> usize {
+        self.records
+    }
+
+    /// Whether the response must get no records of other partitions.
+    pub fn is_alone(&self) -> bool {
+        self.suspicion.is_some_and(|it| it.is_alone)
+    }
+
+    fn end_offset(&self) -> i64 {
+        self.deliveries.last().map_or(i64::MIN, |last| last.offsets.end)
+    }
 }
 
 impl Queue {
-    /// Where the next read begins; `None`: all locks are taken.
+    /// The first offset that can be locked; `None`: all locks are taken.
     pub fn next_offset(&self) -> Option<i64> {
-        self.available_from(i64::MIN, self.free_locks()).next().map(|(offsets, _)| offsets.start)
+        self.available_from(i64::MIN, self.free_locks()).next().map(|span| span.offsets.start)
+    }
+
+    /// Where the next read for `grant` begins; `None`: the grant is complete.
+    pub fn next_read(&self, demand: Demand, grant: &Grant) -> Option<i64> {
+        let next = self.available_from(grant.end_offset(), self.free_locks()).next()?;
+        (self.room(demand, grant, &next) > 0).then_some(next.offsets.start)
     }
 
     /// How many offsets below `end_offset` could be locked now.
     pub fn available(&self, end_offset: i64) -> usize {
-        self.available_from(i64::MIN, self.free_locks()).map(|(it, _)| count(&(it.start..it.end.min(end_offset)))).sum()
+        let below_end = |span: Span| count(&(span.offsets.start..span.offsets.end.min(end_offset)));
+        self.available_from(i64::MIN, self.free_locks()).map(below_end).sum()
     }
 
-    /// `batches` are the offsets of the batches in `read` that consumers may get, in order. The other offsets of `read`
-    /// are finished without a delivery.
-    pub fn acquire(&mut self, now: Monotonic, demand: Demand, read: Range<i64>, batches: &[Range<i64>]) -> Grant {
-        let (mut grant, mut taken, mut free_locks, mut from) = (Grant::default(), 0, self.free_locks(), read.start);
+    /// Adds to `grant`. `batches` are the offsets of the batches in `read` that consumers may get, in order. The other
+    /// offsets of `read` are finished without a delivery.
+    pub fn acquire(
+        &mut self,
+        now: Monotonic,
+        demand: Demand,
+        read: Range<i64>,
+        batches: &[Range<i64>],
+        grant: &mut Grant,
+    ) {
         let lock = Some(self.lock_for(demand.holder, now));
-        while !grant.is_alone {
+        let mut free_locks = self.free_locks();
+        let mut from = read.start.max(grant.end_offset());
+        loop {
             let next = self.available_from(from, free_locks).next();
-            let Some((available, deliveries)) = next.filter(|(it, _)| it.start < read.end) else { break };
-            let start = available.start;
+            let Some(next) = next.filter(|it| it.offsets.start < read.end) else { break };
+            let start = next.offsets.start;
             let batch = batches.get(batches.partition_point(|batch| batch.end <= start));
             let Some(batch) = batch.filter(|batch| batch.start <= start) else {
                 from = batch.map_or(read.end, |batch| batch.start.min(read.end));
                 self.skip(start..from);
                 continue;
             };
-            let wanted = demand.records_max.min(demand.allowance).saturating_sub(taken);
-            let suspects_max = self.suspects_max(deliveries, count(&available).min(wanted));
-            if wanted == 0 || suspects_max.is_some() && (taken > 0 || !demand.is_first) {
+            let room = self.room(demand, grant, &next);
+            if room == 0 {
                 break;
             }
-            let room = suspects_max.unwrap_or(match demand.mode {
-                AcquireMode::BatchOptimized => demand.allowance - taken,
-                AcquireMode::RecordLimit => wanted,
-            });
-            let records = room.min(count(&(start..available.end.min(batch.end).min(read.end))));
+            if grant.records == 0 {
+                grant.suspicion = self.suspicion(&next);
+                grant.suspects_max = room;
+            }
+            let records = room.min(count(&(start..next.offsets.end.min(batch.end).min(read.end))));
             let offsets = start..start + records as i64;
+            let locked = Span { lock, ..Span::new(offsets.clone(), next.deliveries) };
             if start == self.end_offset {
-                self.spans.push(Span { offsets: offsets.clone(), deliveries, lock });
-                (self.end_offset, free_locks) = (offsets.end, free_locks - records);
+                self.spans.push(locked);
+                self.end_offset = offsets.end;
+                free_locks -= records;
             } else {
                 let index = self.isolate(&offsets).start;
-                self.spans[index].lock = lock;
+                self.spans[index] = locked;
             }
-            (from, taken, grant.is_alone) = (offsets.end, taken + records, suspects_max.is_some());
-            grant.deliveries.push(Delivery { offsets, count: deliveries + 1 });
+            from = offsets.end;
+            grant.records += records;
+            grant.deliveries.push(Delivery { offsets, count: next.deliveries.saturating_add(1) });
         }
         grant.deliveries.dedup_by(|next, one| one.count == next.count && join(&mut one.offsets, &next.offsets));
         self.normalize();
-        grant
+    }
+
+    /// How many records like those of `next` the grant can still take from one batch.
+    fn room(&self, demand: Demand, grant: &Grant, next: &Span) -> usize {
+        let wanted = demand.records_max.min(demand.allowance).saturating_sub(grant.records);
+        let suspicion = self.suspicion(next);
+        if wanted == 0 || grant.records > 0 && suspicion != grant.suspicion {
+            return 0;
+        }
+        match suspicion {
+            None if demand.mode == AcquireMode::BatchOptimized => demand.allowance - grant.records,
+            None => wanted,
+            Some(_) if grant.records > 0 => wanted.min(grant.suspects_max - grant.records),
+            Some(Suspicion { is_alone: true, .. }) if !demand.is_first => 0,
+            Some(Suspicion { halvings, .. }) => {
+                let alike = self.available_from(next.offsets.start, 0).take_while(|it| self.suspicion(it) == suspicion);
+                let suspects: usize = alike.map(|span| count(&span.offsets)).sum();
+                suspects.min(wanted).unbounded_shr(halvings).max(1)
+            }
+        }
     }
 
     fn free_locks(&self) -> usize {
         self.config.locks_max.saturating_sub(self.unfinished())
     }
 
-    /// The offsets that can be locked, with their numbers of deliveries. New offsets are taken only in order.
-    fn available_from(&self, from: i64, free_locks: usize) -> impl Iterator<Item = (Range<i64>, u16)> {
+    /// The records that can be locked. New offsets are taken only in order.
+    fn available_from(&self, from: i64, free_locks: usize) -> impl Iterator<Item = Span> {
         let released = self.spans[self.index_of(from)..].iter().filter(|span| span.lock.is_none());
         let new = self.end_offset..self.end_offset.saturating_add(free_locks as i64);
         released
-            .map(move |span| (span.offsets.start.max(from)..span.offsets.end, span.deliveries))
-            .chain((from <= new.start && !new.is_empty()).then_some((new, 0)))
-    }
-
-    /// How many of `records` are delivered together, if they have failed so often that they are delivered apart.
-    fn suspects_max(&self, deliveries: u16, records: usize) -> Option<usize> {
-        let halvings = deliveries.checked_sub(self.config.delivery_limit.div_ceil(2))? + 1;
-        let is_last = deliveries + 1 >= self.config.delivery_limit;
-        Some(if is_last { 1 } else { records.unbounded_shr(halvings.into()).max(1) })
+            .map(move |span| Span { offsets: span.offsets.start.max(from)..span.offsets.end, ..*span })
+            .chain((from <= new.start && !new.is_empty()).then_some(Span::new(new, 0)))
     }
 
     /// Finishes offsets that have no record to deliver. Locked ones stay with their holders.

@@ -3,10 +3,10 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use model::share::{Progress, Unfinished};
+use model::share::{Progress, ShareConfig, Unfinished};
 
 use super::{CONFIG, holder, ms};
-use crate::{Acknowledgement, AcquireMode, Demand, NotHeld, Queue, Verdict};
+use crate::{Acknowledgement, AcquireMode, Demand, Grant, NotHeld, Queue, Verdict};
 
 fn progress(unfinished: &[(Range<i64>, u16)], end_offset: i64) -> Progress {
     let start_offset = unfinished.first().map_or(end_offset, |(offsets, _)| offsets.start);
@@ -24,7 +24,8 @@ fn demand(by: u64, records_max: usize) -> Demand {
 }
 
 fn take(queue: &mut Queue, demand: Demand, batches: &[Range<i64>]) -> Vec<(Range<i64>, u16)> {
-    let grant = queue.acquire(ms(0), demand, 0..batches.last().unwrap().end, batches);
+    let mut grant = Grant::default();
+    queue.acquire(ms(0), demand, 0..batches.last().unwrap().end, batches, &mut grant);
     grant.deliveries.into_iter().map(|it| (it.offsets, it.count)).collect()
 }
 
@@ -128,4 +129,24 @@ fn a_batch_is_completed_only_within_the_allowance() {
 fn a_gap_of_any_size_takes_no_lock() {
     let far = 1 << 40;
     assert_eq!(take(&mut loaded(&[(0..5, 1)], 5), demand(1, 90), &[far..far + 500]), [(far..far + 90, 1)]);
+}
+
+#[test]
+fn a_record_that_waits_while_the_limit_is_lowered_is_delivered_once_more() {
+    let queue = &mut loaded(&[(0..1, 3)], 1);
+    queue.advance(ms(0), 0, ShareConfig { delivery_limit: 2, ..CONFIG });
+    assert_eq!(take(queue, demand(1, 9), &[0..1]), [(0..1, 4)]);
+    queue.close(holder(1));
+    assert_eq!(queue.take_tally().given_up, [0..1]);
+}
+
+#[test]
+fn a_later_read_neither_goes_back_nor_adds_to_a_last_delivery() {
+    for (unfinished, expected) in [(0..1, 1), (0..1, 4)].into_iter().zip([Some(1), None]) {
+        let queue = &mut loaded(&[unfinished], 1);
+        let mut grant = Grant::default();
+        queue.acquire(ms(0), demand(1, 9), 0..1, &[0..1], &mut grant);
+        queue.advance(ms(30), 0, CONFIG);
+        assert_eq!(queue.next_read(demand(1, 9), &grant), expected);
+    }
 }

@@ -8,13 +8,19 @@ use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 
 use super::{CONFIG, holder, ms};
-use crate::{Acknowledgement, AcquireMode, Demand, Queue, Verdict};
+use crate::{Acknowledgement, AcquireMode, Demand, Grant, Queue, Verdict};
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Record {
-    Available(u16),
+    Available { ended: u16, is_released: bool },
     Locked { ended: u16, by: u64, until_ms: u64 },
     Finished,
+}
+
+impl Record {
+    fn after_delivery(ended: u16, is_released: bool, config: ShareConfig) -> Record {
+        if ended < config.delivery_limit { Record::Available { ended, is_released } } else { Record::Finished }
+    }
 }
 
 struct Run {
@@ -26,12 +32,15 @@ struct Run {
     injected: ShareFaults,
     now_ms: u64,
     log_start: usize,
+    /// The holder and the expiry of the lock that was released last.
+    released: Option<(u64, u64)>,
+    judges_each_record: bool,
 }
 
 impl Run {
     fn unfinished(&self) -> Vec<(i64, u16)> {
         let entry = |(offset, record): (i64, &Record)| match *record {
-            Record::Available(ended) | Record::Locked { ended, .. } => Some((offset, ended)),
+            Record::Available { ended, .. } | Record::Locked { ended, .. } => Some((offset, ended)),
             Record::Finished => None,
         };
         (0..).zip(&self.records).filter_map(entry).collect()
@@ -39,15 +48,15 @@ impl Run {
 
     fn next_offset(&self) -> Option<i64> {
         let new = (self.unfinished().len() < self.config.locks_max).then_some(self.records.len());
-        self.records.iter().position(|it| matches!(it, Record::Available(_))).or(new).map(|it| it as i64)
+        self.records.iter().position(|it| matches!(it, Record::Available { .. })).or(new).map(|it| it as i64)
     }
 
-    fn end_locks(&mut self, counted: u16, ends: impl Fn(u64, u64) -> bool) {
+    fn end_locks(&mut self, ends: impl Fn(u64, u64) -> bool) {
         for record in &mut self.records {
             if let Record::Locked { ended, by, until_ms } = *record
                 && ends(by, until_ms)
             {
-                *record = Record::Available(ended + counted);
+                *record = Record::after_delivery(ended + 1, false, self.config);
             }
         }
     }
@@ -55,14 +64,21 @@ impl Run {
     fn advance(&mut self) {
         let now_ms = self.now_ms;
         self.queue.advance(ms(now_ms), self.log_start as i64, self.config);
-        self.end_locks(1, |_, until_ms| until_ms <= now_ms);
+        self.end_locks(|_, until_ms| until_ms <= now_ms);
         self.records.resize(self.records.len().max(self.log_start), Record::Finished);
         for (offset, record) in self.records.iter_mut().enumerate() {
-            if matches!(*record, Record::Available(ended) if ended >= self.config.delivery_limit || offset < self.log_start)
-            {
+            if matches!(*record, Record::Available { .. }) && offset < self.log_start {
                 *record = Record::Finished;
             }
         }
+    }
+
+    /// For a record that comes apart: the deliveries that it has left, and whether it has the response to itself.
+    fn apart(&self, ended: u16, is_released: bool) -> Option<(u16, bool)> {
+        let left = self.config.delivery_limit.saturating_sub(ended).max(1);
+        let is_excused = is_released && (ended == 1 || self.judges_each_record && left > 1);
+        let is_alone = !is_released || left == 1 && !self.judges_each_record;
+        (2 * ended >= self.config.delivery_limit && !is_excused).then_some((left, is_alone))
     }
 
     /// The read may be outdated, and compaction may have removed any batch.
@@ -82,24 +98,25 @@ impl Run {
             is_first: self.random.random_bool(0.8),
         };
         let mut free = self.config.locks_max.saturating_sub(self.unfinished().len());
-        let grant = self.queue.acquire(ms(self.now_ms), demand, start..end, &batches);
+        let mut grant = Grant::default();
+        self.queue.acquire(ms(self.now_ms), demand, start..end, &batches, &mut grant);
         let got =
             Vec::from_iter(grant.deliveries.iter().flat_map(|it| it.offsets.clone().map(|offset| (offset, it.count))));
         let limit = if demand.mode == AcquireMode::RecordLimit { demand.records_max } else { usize::MAX };
         assert!(got.len() <= limit.min(demand.allowance));
         let (mut left, mut is_skipping) = (got.iter(), false);
+        let mut first_apart = None;
         for offset in start..end {
             let (index, exists) = (offset as usize, batches.iter().any(|batch| batch.contains(&offset)));
             is_skipping &= !exists;
-            let ended = match self.records.get(index) {
-                _ if grant.is_alone && left.len() == 0 => break,
-                Some(Record::Available(ended)) => *ended,
-                None if index == self.records.len() && (free > 0 || is_skipping) => 0,
+            let (ended, apart) = match self.records.get(index) {
+                Some(&Record::Available { ended, is_released }) => (ended, self.apart(ended, is_released)),
+                None if index == self.records.len() && (free > 0 || is_skipping) => (0, None),
                 _ => continue,
             };
-            let is_suspect = 2 * ended >= self.config.delivery_limit;
+            let is_alone = apart.is_some_and(|(_, is_alone)| is_alone);
             if exists && left.len() == 0 {
-                let must_wait = is_suspect && (!got.is_empty() || !demand.is_first);
+                let must_wait = first_apart.map_or(is_alone && !demand.is_first, |first| apart.or(first).is_some());
                 assert!(must_wait || got.len() >= demand.records_max.min(demand.allowance), "{offset} is withheld");
                 break;
             }
@@ -109,8 +126,10 @@ impl Run {
             }
             (self.records[index], is_skipping) = (Record::Finished, !exists);
             if exists {
-                assert_eq!((left.next(), grant.is_alone), (Some(&(offset, ended + 1)), is_suspect));
-                assert!(ended == 0 || ended + 1 < self.config.delivery_limit || got.len() == 1);
+                assert_eq!((left.next(), grant.is_alone()), (Some(&(offset, ended + 1)), is_alone));
+                assert_eq!(*first_apart.get_or_insert(apart), apart);
+                assert!(!matches!(apart, Some((1, _))) || got.len() == 1);
+                assert!(demand.is_first || !is_alone);
                 self.records[index] = Record::Locked { ended, by, until_ms: self.now_ms + 30 };
             }
         }
@@ -133,10 +152,14 @@ impl Run {
             && each.iter().all(|(offset, _)| self.records.get(*offset).is_some_and(is_held));
         assert_eq!(self.queue.acknowledge(ms(self.now_ms), holder(by), &all).is_ok(), is_valid);
         for (offset, verdict) in each.into_iter().filter(|_| is_valid) {
-            let Record::Locked { ended, .. } = self.records[offset] else { unreachable!() };
+            let Record::Locked { ended, until_ms, .. } = self.records[offset] else { unreachable!() };
+            self.judges_each_record |= verdict == Accept && self.released == Some((by, until_ms));
+            if verdict == Release {
+                self.released = Some((by, until_ms));
+            }
             self.records[offset] = match verdict {
                 Gap | Accept | Reject => Record::Finished,
-                Release => Record::Available(ended + 1),
+                Release => Record::after_delivery(ended + 1, true, self.config),
                 Renew => Record::Locked { ended, by, until_ms: self.now_ms + 30 },
             };
         }
@@ -147,7 +170,11 @@ impl Run {
         self.queue = Queue::new(&self.queue.progress(Vec::new()), self.config, self.injected);
         self.queue.truncate(log_end as i64);
         self.records.truncate(log_end);
-        self.end_locks(0, |_, _| true);
+        for (offset, ended) in self.unfinished() {
+            self.records[offset as usize] = Record::Available { ended, is_released: false };
+        }
+        self.released = None;
+        self.judges_each_record = false;
     }
 
     fn step(&mut self) {
@@ -160,7 +187,7 @@ impl Run {
             3 => self.config.locks_max = self.random.random_range(1..40),
             4..6 => {
                 self.queue.close(holder(by));
-                self.end_locks(1, |holder, _| holder == by);
+                self.end_locks(|holder, _| holder == by);
             }
             6..10 => self.now_ms += self.random.random_range(0..20),
             10..22 => self.acquire(by),
@@ -180,7 +207,17 @@ fn run(seeds: Range<u64>, injected: ShareFaults) {
     for seed in seeds {
         println!("seed {seed}");
         let (random, queue) = (SmallRng::seed_from_u64(seed), Queue::new(&Progress::default(), CONFIG, injected));
-        let mut run = Run { random, queue, records: Vec::new(), config: CONFIG, injected, now_ms: 0, log_start: 0 };
+        let mut run = Run {
+            random,
+            queue,
+            records: Vec::new(),
+            config: CONFIG,
+            injected,
+            now_ms: 0,
+            log_start: 0,
+            released: None,
+            judges_each_record: false,
+        };
         (0..150).for_each(|_| run.step());
     }
 }

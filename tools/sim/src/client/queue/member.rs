@@ -84,7 +84,8 @@ impl Member<'_> {
         let has_configs = leader.image().is_some_and(|image| image.group_configs(self.group).is_some());
         ensure!(has_configs, "the leader lacks the group's configs");
         let (group, member, topic_id) = (text(self.group), text(&self.id), TopicId(self.assigned.topic_id));
-        let session = Session { wire, group, member, topic_id, partitions, session_epoch: 0 };
+        let bytes_min = if client.status.is_busy() && client.random(8) == 0 { 2_000 } else { 1 };
+        let session = Session { wire, group, member, topic_id, partitions, bytes_min, session_epoch: 0 };
         work::run(client, session, leader.started_ns(), goes_on).await
     }
 }

@@ -59,6 +59,8 @@ pub(crate) struct Session {
     pub member: StrBytes,
     pub topic_id: TopicId,
     pub partitions: Vec<i32>,
+    /// What each fetch waits for.
+    pub bytes_min: i32,
     /// That of the next request.
     pub session_epoch: i32,
 }
@@ -82,7 +84,7 @@ impl Session {
             .with_member_id(Some(self.member.clone()))
             .with_share_session_epoch(session_epoch)
             .with_max_wait_ms(wait_ms)
-            .with_min_bytes(1)
+            .with_min_bytes(self.bytes_min)
             .with_max_bytes(bytes)
             .with_max_records(records)
             .with_batch_size(records)

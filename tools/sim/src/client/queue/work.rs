@@ -101,7 +101,9 @@ impl Work<'_> {
             _ if !self.client.status.is_busy() => Some(Ack::Accept),
             0 => None,
             1 => Some(Ack::Reject),
-            2 | 3 => Some(Ack::Release),
+            // With a limit of 2, released records have their last delivery together. The checkers know only the rule for
+            // all other records.
+            2 | 3 if self.client.mix.queue.delivery_limit > 2 => Some(Ack::Release),
             _ => Some(Ack::Accept),
         })
     }

@@ -6,10 +6,12 @@
 //! | -1 | the last acknowledgements; ends the session |
 //! | other | one higher than in the request before, and 1 after `i32::MAX` |
 //!
-//! *Invariants*: however a session ends, its records are released. A request owns the session while it runs, so a
+//! *Invariants*: a session that ends releases its records. A request owns the session while it runs, so a
 //! connection that closes during a fetch drops both. A connection with a session stays on its shard, which keeps the
 //! session's calls in order.
 //! *Why* a forgotten partition keeps its locks: the application may still be working on those records.
+//! *Why* a broker that stops releases nothing: that would count a delivery, although the record is not to blame. The
+//! locks end with the process.
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -162,7 +164,7 @@ impl Session {
         self.id.clone()
     }
 
-    /// A partition in both lists is forgotten: the client has named it only to acknowledge its records.
+    /// A partition in both lists is forgotten.
     ///
     /// # Errors
     /// The session has outgrown the budget, and must be dropped.
@@ -211,7 +213,9 @@ impl Session {
 
 impl Drop for Session {
     fn drop(&mut self) {
-        drop(self.release());
+        if !self.broker.shard.dismisses_clients() {
+            drop(self.release());
+        }
         self.broker.security.share_sessions.fetch_sub(1, Relaxed);
     }
 }

@@ -1,4 +1,4 @@
-//! Acquires the records of one share fetch, and waits if there are none.
+//! Acquires the records of one share fetch, and waits if there are too few.
 //!
 //! *Invariants*: whatever is acquired is sent, because its delivery counts. So memory and ACLs come first, and the
 //! shards are asked one after the other, each for what the earlier ones have left of the limits.
@@ -13,8 +13,9 @@ use futures_lite::future::or;
 use futures_util::FutureExt;
 use futures_util::future::try_join_all;
 use futures_util::stream::{FuturesUnordered, StreamExt};
-use mesh::message::{AcquireMode, AcquireShares, Acquired, AwaitShares, Core, Delivery};
+use mesh::message::{AcquireMode, AcquireShares, Acquired, AwaitShares, Core, Delivery, MeasureShares};
 use model::{Monotonic, PartitionId, ShardId};
+use runtime::Backoff;
 use runtime::local::Permit;
 use tokio::sync::oneshot;
 
@@ -25,10 +26,13 @@ use crate::records::share::{Key, Lookup, Refusal, Session};
 
 /// The longest wait of a fetch with an error, if the fetch before had one too. Java's consumer makes no pause itself.
 const REPEATED_ERROR_WAIT: Duration = Duration::from_millis(50);
+/// The pauses of a fetch that has found records, but fewer bytes than it wants.
+const MEASURING: Backoff = Backoff::from_millis(2, 50);
 
 pub(super) struct Terms {
     pub(super) mode: AcquireMode,
     pub(super) records_max: usize,
+    pub(super) bytes_min: usize,
     pub(super) bytes_max: usize,
     pub(super) deadline: Monotonic,
 }
@@ -110,6 +114,9 @@ impl Acquisition {
     ) -> Result<(), Stopping> {
         let (broker, mut deadline) = (&context.broker, terms.deadline);
         while !self.shards.is_empty() || !self.refused.is_empty() {
+            if terms.bytes_min > 1 && self.refused.is_empty() {
+                Box::pin(self.await_bytes(context, session, terms.bytes_min.min(terms.bytes_max), deadline)).await?;
+            }
             let lacked_bytes = session.withheld_bytes.take();
             let granted = match lacked_bytes {
                 Some(bytes) => Box::pin(room::await_grant(context, deadline, bytes)).await,
@@ -137,6 +144,40 @@ impl Acquisition {
         }
         session.had_error = !self.refused.is_empty();
         Ok(())
+    }
+
+    /// Waits until the partitions together have `bytes_min`, or one has an error. It locks nothing meanwhile: the locks
+    /// would run out, and keep the records from consumers that want them at once.
+    async fn await_bytes(
+        &mut self,
+        context: &RequestContext,
+        session: &mut Session,
+        bytes_min: usize,
+        deadline: Monotonic,
+    ) -> Result<(), Stopping> {
+        let broker = &context.broker;
+        let measuring = async {
+            let mut backoff = MEASURING;
+            while broker.rt.now() < deadline {
+                match self.measure(broker, session).await? {
+                    Some(0) if self.wait(context, session, deadline).await => {}
+                    Some(bytes) if (1..bytes_min).contains(&bytes) => {
+                        broker.rt.sleep_until(deadline.min(broker.rt.now().after(backoff.pause()))).await;
+                    }
+                    _ => break,
+                }
+            }
+            Ok(())
+        };
+        room::unless_needed(context, None, measuring).await.unwrap_or(Ok(()))
+    }
+
+    async fn measure(&self, broker: &Broker, session: &mut Session) -> Result<Option<usize>, Stopping> {
+        let calls = self.shards.iter().map(|(shard, parts)| {
+            let partitions = parts.iter().map(|(_, id)| *id).collect();
+            broker.ask(*shard, MeasureShares { session: session.id_for(*shard), partitions })
+        });
+        Ok(try_join_all(calls).await?.into_iter().try_fold(0, |sum: usize, bytes| Some(sum.saturating_add(bytes?))))
     }
 
     async fn ask_shards(
