@@ -8,8 +8,8 @@ mod early;
 mod enlisting;
 mod import;
 mod own;
+mod sequence;
 mod skipped;
-mod undeleted;
 
 use std::ops::Range;
 use std::time::Duration;
@@ -23,14 +23,14 @@ use replication::produce_waiters::Waiter;
 use replication::{Acks, Effects, ProduceTicket};
 use slab::Slab;
 use smallvec::{SmallVec, smallvec};
-use storage::producers::{ProducerVerdict, SequenceError};
 
 use super::{LocalReplica, Replicas, Role, Table};
 use early::Early;
 use enlisting::Enlisting;
 pub(crate) use enlisting::Newcomer;
 pub(crate) use own::Awaited;
-use skipped::{FORMER_LEADER_WAIT, Skipped};
+use sequence::{Decision, Question};
+use skipped::Skipped;
 
 /// Number of low bits of a ticket that hold the index of a part within its [`ShardProduce`]. The other bits hold the
 /// call's key.
@@ -150,16 +150,19 @@ impl Replicas {
     fn place(
         &self,
         table: &mut Table,
-        (mut part, ticket, options): (ProducePart, ProduceTicket, AppendOptions),
+        (part, ticket, options): (ProducePart, ProduceTicket, AppendOptions),
         confirmed: Option<&Newcomer>,
         effects: &mut Effects,
     ) {
-        if part.transaction.is_some() {
-            let Some(free) = self.hold_back(table, (part, ticket, options), confirmed) else { return };
-            part = free;
+        if part.transaction.is_some()
+            && let Some(waiting) =
+                self.produces.borrow_mut().enlisting.get_mut(&(part.partition, part.header.producer_id))
+        {
+            return waiting.push((part, ticket, options));
         }
-        match self.append_batch(table, &part, ticket, options, effects) {
-            Ok(()) => {}
+        match self.append_batch(table, (&part, ticket, options), confirmed, effects) {
+            Ok(None) => {}
+            Ok(Some(Question::Enlisted)) => self.enlist(table, (part, ticket, options)),
             Err(ProduceError::NotLeader) if self.is_about_to_lead(table, part.partition) => {
                 self.produces.borrow_mut().early.push(Early::new(part, ticket, options));
             }
@@ -167,27 +170,42 @@ impl Replicas {
         }
     }
 
-    /// Appends one part, which is finished when its `acks` are met.
+    /// Appends one part, which is finished when its `acks` are met, or returns the question that it must wait for.
     fn append_batch(
         &self,
         table: &mut Table,
-        part: &ProducePart,
-        ticket: ProduceTicket,
-        options: AppendOptions,
+        (part, ticket, options): (&ProducePart, ProduceTicket, AppendOptions),
+        confirmed: Option<&Newcomer>,
         effects: &mut Effects,
-    ) -> Result<(), ProduceError> {
+    ) -> Result<Option<Question>, ProduceError> {
         let AppendOptions { acks, deadline, now, .. } = options;
         let replica = table.get_mut(part.partition).ok_or_else(|| self.not_led(part.partition))?;
         if replica.log.config().is_importing && !self.cx.config.injected.check_import_in_handler {
             return Err(if replica.role.serves() { ProduceError::Importing } else { self.not_led(replica.id) });
         }
-        self.admit(replica, acks, now)?;
-        let Appended { base_offset, end_offset, log_append_time_ms } = self.append(replica, part, options)?;
+        let decision = self.check_sequence(replica, part, options, confirmed);
+        // A leader that takes no batch now may take one when the answer has come.
+        if !(matches!(decision, Decision::Ask(_)) && replica.role.serves()) {
+            self.admit(replica, acks, now)?;
+        }
+        let (Range { start: base_offset, end: end_offset }, time_ms) = match decision {
+            Decision::Append => (self.append(replica, part, options)?, options.now_ms),
+            Decision::Duplicate { base_offset, last_offset, timestamp } => {
+                // The log checks the CRC of what it appends. No other answer may rest on a damaged header either.
+                batch::validate(&part.batch).map_err(|_| ProduceError::Corrupt)?;
+                let end_offset =
+                    if self.cx.config.injected.answer_duplicates_at_once { base_offset } else { last_offset + 1 };
+                (base_offset..end_offset, timestamp)
+            }
+            Decision::Ask(question) => return Ok(Some(question)),
+            Decision::Retry(error) | Decision::Refuse(error) => return Err(error),
+        };
+        let log_append_time_ms = part.header.is_log_append_time().then_some(time_ms);
         let leader = replica.role.leader_mut().expect("only a leader's log is appended to here");
         let flush_deadline = now.after(FLUSH_WAIT).max(deadline);
         let waiter = Waiter { ticket, base_offset, end_offset, log_append_time_ms, deadline, flush_deadline };
         leader.on_waiter(acks, waiter, effects);
-        Ok(())
+        Ok(None)
     }
 
     /// Whether the replica takes a batch now.
@@ -203,51 +221,20 @@ impl Replicas {
         }
     }
 
-    /// Appends a producer's batch. For a duplicate, returns where the original batch is.
+    /// Appends a producer's new batch, and returns its offsets.
     fn append(
         &self,
         replica: &mut LocalReplica,
         part: &ProducePart,
         options: AppendOptions,
-    ) -> Result<Appended, ProduceError> {
-        let (AppendOptions { now, now_ms, .. }, skipped) = (options, &mut self.produces.borrow_mut().skipped);
-        let of_append = |time_ms: i64| part.header.is_log_append_time().then_some(time_ms);
-        let verdict = self.check_sequence(replica, &part.header);
-        // The log checks the CRC of what it appends. No other answer may rest on a damaged header either.
-        if !matches!(verdict, Ok(ProducerVerdict::Append | ProducerVerdict::NotIdempotent)) {
-            batch::validate(&part.batch).map_err(|_| ProduceError::Corrupt)?;
-        }
-        let is_uncertain = matches!(verdict, Ok(ProducerVerdict::First) | Err(SequenceError::Uncertain { .. }));
-        if (is_uncertain || matches!(verdict, Err(SequenceError::OutOfOrderSequence { .. })))
-            && !self.cx.config.injected.append_overtaking_batches
-        {
-            let is_new = matches!(&replica.role, Role::Leader(it) if it.has_taken_over_within(FORMER_LEADER_WAIT, now));
-            let follows_corrupt =
-                skipped.follows_corrupt(part.partition, now) && !self.cx.config.injected.overtake_corrupt_batches;
-            let may_overtake = is_new || (is_uncertain && (options.refused_at.is_some() || follows_corrupt));
-            let refusal = match skipped.error_of_skipped(part.partition, &part.header, now) {
-                None if may_overtake => skipped.ask_for_retry(part.partition, &part.header, options.refused_at, now),
-                refusal => refusal,
-            };
-            refusal.map_or(Ok(()), Err)?;
-        }
-        // Each transaction of version 2 begins at 0, so an earlier batch is still on its way, or has been deleted.
-        let is_v2 = part.transaction.as_ref().is_some_and(|transaction| transaction.is_v2);
-        if is_v2 && verdict == Ok(ProducerVerdict::First) && part.header.base_sequence != 0 {
-            let is_whole = replica.log.offsets().log_start_offset == 0;
-            return Err(if is_whole { ProduceError::OutOfOrderSequence } else { ProduceError::UncertainSequence });
-        }
-        if let ProducerVerdict::Duplicate { base_offset, last_offset, timestamp } = verdict? {
-            let end_offset =
-                if self.cx.config.injected.answer_duplicates_at_once { base_offset } else { last_offset + 1 };
-            return Ok(Appended { base_offset, end_offset, log_append_time_ms: of_append(timestamp) });
-        }
+    ) -> Result<Range<i64>, ProduceError> {
+        let AppendOptions { now, now_ms, .. } = options;
         if replica.is_at_disk_limit(now) {
             return Err(ProduceError::Storage);
         }
         let offsets = self.write(replica, &part.batch, &part.header.appended_at(&part.batch, now_ms), now, now_ms)?;
-        skipped.on_appended(part.partition, &part.header);
-        Ok(Appended { base_offset: offsets.start, end_offset: offsets.end, log_append_time_ms: of_append(now_ms) })
+        self.produces.borrow_mut().skipped.on_appended(part.partition, &part.header);
+        Ok(offsets)
     }
 
     /// Gives an admitted batch its offsets, and wakes the flush cycles and the followers' streams.
@@ -326,12 +313,4 @@ impl LocalReplica {
         let is_topic_late = since.is_some_and(|since| now.since(since) >= time);
         self.dir.has_stalled(now, time) || (is_topic_late && (self.is_dirty || !self.log.has_directory()))
     }
-}
-
-/// Where a batch is in the log.
-struct Appended {
-    base_offset: i64,
-    end_offset: i64,
-    /// The timestamp that the broker gave the records; `None`: they keep those of their producer.
-    log_append_time_ms: Option<i64>,
 }

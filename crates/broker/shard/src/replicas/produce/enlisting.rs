@@ -9,7 +9,6 @@ use mesh::message::{InTransaction, ProduceError, ProducePart};
 use model::transaction::{EnlistError, Producer};
 use model::{Monotonic, PartitionId, ProducerId};
 use replication::ProduceTicket;
-use storage::producers::ProducerVerdict;
 
 use super::AppendOptions;
 use crate::replicas::{Guard, LocalReplica, Replicas, Table};
@@ -30,44 +29,32 @@ fn producer_of(part: &ProducePart) -> Producer {
     Producer { id: part.header.producer_id, epoch: part.header.producer_epoch }
 }
 
+impl LocalReplica {
+    /// Whether the batch would begin a transaction here that its coordinator has not just `confirmed`.
+    pub(super) fn needs_enlisting(&self, part: &ProducePart, confirmed: Option<&Newcomer>) -> bool {
+        let producer = producer_of(part);
+        let is_confirmed = |guard| confirmed.is_some_and(|it| (it.producer, it.guard) == (producer, guard));
+        part.transaction.is_some() && !self.guard(producer).is_ok_and(|guard| guard.is_none_or(is_confirmed))
+    }
+}
+
 impl Replicas {
-    /// Keeps or refuses a transactional batch that may not be appended now. Returns any other batch.
-    pub(super) fn hold_back(
-        &self,
-        table: &Table,
-        (part, ticket, options): (ProducePart, ProduceTicket, AppendOptions),
-        confirmed: Option<&Newcomer>,
-    ) -> Option<ProducePart> {
-        let Some(transaction) = part.transaction.clone() else { return Some(part) };
-        let (partition, producer) = (part.partition, producer_of(&part));
-        if let Some(waiting) = self.produces.borrow_mut().enlisting.get_mut(&(partition, producer.id)) {
-            waiting.push((part, ticket, options));
-            return None;
-        }
-        // The append finds out what is wrong with these, or that the log has the batch already.
-        let takes_batches = |replica: &&LocalReplica| replica.role.serves() && !replica.log.config().is_importing;
-        let Some(replica) = table.get(partition).filter(takes_batches) else { return Some(part) };
-        if !matches!(self.check_sequence(replica, &part.header), Ok(ProducerVerdict::Append | ProducerVerdict::First)) {
-            return Some(part);
-        }
+    /// Keeps a batch that needs enlisting and has its coordinator asked, or refuses the batch.
+    pub(super) fn enlist(&self, table: &Table, (part, ticket, options): (ProducePart, ProduceTicket, AppendOptions)) {
+        let partition = part.partition;
+        let producer = producer_of(&part);
         let [earliest, latest] = [limits::ENLISTING_MIN, limits::ENLISTING_MAX].map(|it| options.received.after(it));
         let until = options.deadline.clamp(earliest, latest);
-        let error = match replica.guard(producer) {
-            Ok(None) => return Some(part),
-            Ok(Some(guard)) if confirmed.is_some_and(|it| (it.producer, it.guard) == (producer, guard)) => {
-                return Some(part);
-            }
-            Ok(Some(guard)) if options.now < until => {
+        let guard = table.get(partition).ok_or(ProduceError::NotLeader).and_then(|replica| replica.guard(producer));
+        match guard.map(|guard| guard.zip(part.transaction.clone())) {
+            Ok(Some((guard, transaction))) if options.now < until => {
                 self.produces.borrow_mut().expect_commit_after(ticket);
                 self.produces.borrow_mut().enlisting.insert((partition, producer.id), vec![(part, ticket, options)]);
                 self.newcomers.push(Newcomer { partition, transaction, producer, guard, until });
-                return None;
             }
-            Ok(Some(_)) => ProduceError::NotEnlisted(EnlistError::Unavailable),
-            Err(error) => error,
-        };
-        self.refuse_part(&part, ticket, error);
-        None
+            Ok(_) => self.refuse_part(&part, ticket, ProduceError::NotEnlisted(EnlistError::Unavailable)),
+            Err(error) => self.refuse_part(&part, ticket, error),
+        }
     }
 
     /// The coordinator has answered. If a marker has come meanwhile, it is asked again.

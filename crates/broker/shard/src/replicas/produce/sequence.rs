@@ -1,0 +1,164 @@
+//! Decides what a leader does with a producer's batch, given its sequence number. [`decide`] is pure.
+//!
+//! The log's producer table judges by the batches that it has seen. These rules add what the table cannot know:
+//!
+//! 1. *The topic was undeleted.* A producer counts its sequence numbers by the topic's name. While this topic was hidden,
+//!    another one of that name may have taken some of them, or the producer may have begun again at 0, as franz-go does
+//!    for a topic that is gone.
+//! 2. *The batch begins a transaction.* The coordinator is asked first, so that a fenced producer is told that it is.
+//! 3. *The batch may have overtaken another.* A producer has up to five requests in flight, and the first may have got a
+//!    transient error. The usual error for a gap would make librdkafka begin a new producer epoch for all its partitions,
+//!    and duplicate the batches that other brokers have written. And if the log does not know the producer, the second
+//!    batch would be appended before the first. So the second gets the same error, and the producer sends both again.
+//!
+//!    The first request may also have gone to a former leader. Java's client does not wait for its answer before it sends
+//!    the second to the new leader. librdkafka does, but one of its threads may send the second while another has yet to
+//!    queue the first again. So a new leader asks for retries before it believes a gap, or a first batch in mid-sequence.
+//!    Every leader does so for such a first batch if its connection has refused an earlier one, for example as too
+//!    large, or if its partition has refused a corrupt one.
+//!
+//! *Invariants*: a batch with the sequence number that the log expects is never refused here. Retries end after some
+//! seconds, so that a producer that has really lost a batch gets the error for a gap. If the missing batch of an unknown
+//! producer comes later than that, it is stored after the batch that overtook it.
+
+mod facts;
+#[cfg(test)]
+mod tests;
+
+use std::time::Duration;
+
+use mesh::message::ProduceError;
+use records::batch::BatchHeader;
+use storage::producers::{ProducerVerdict, SequenceError, sequence_distance};
+
+use super::skipped::{REMEMBERED, Refusals};
+
+/// How long a leader waits for the batch that fills a gap. A client's thread on a busy machine has run by then.
+const GAP_WAIT: Duration = Duration::from_secs(2);
+
+/// What the log's producer table says about a batch.
+type Verdict = Result<ProducerVerdict, SequenceError>;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Decision {
+    Append,
+    /// The log has the batch already.
+    Duplicate {
+        base_offset: i64,
+        last_offset: i64,
+        timestamp: i64,
+    },
+    /// The batch waits for the answer, and is then decided again.
+    Ask(Question),
+    /// The producer sends the batch again after this error, behind its earlier ones.
+    Retry(ProduceError),
+    Refuse(ProduceError),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Question {
+    /// Does the partition belong to the producer's transaction?
+    Enlisted,
+}
+
+/// What a leader knows beside the table's verdict.
+#[derive(Clone, Copy, Debug, Default)]
+struct Facts {
+    /// The batch's transaction is not open in this partition, and its coordinator has not just confirmed it.
+    needs_enlisting: bool,
+    /// The batch belongs to a transaction of protocol version 2.
+    is_v2: bool,
+    is_log_trimmed: bool,
+    undeletion: Option<Undeletion>,
+    overtaking: Overtaking,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Undeletion {
+    /// The log's end offset when its topic was last undeleted.
+    end_offset: i64,
+    has_producer_written_since: bool,
+    has_open_transaction: bool,
+}
+
+/// The signs that an earlier batch of the producer will be sent again.
+#[derive(Clone, Copy, Debug, Default)]
+struct Overtaking {
+    is_leader_new: bool,
+    /// The time since the connection refused a batch that no shard has seen, if it has lately done so.
+    since_connection_refused: Option<Duration>,
+    refusals: Refusals,
+}
+
+fn decide(batch: &BatchHeader, verdict: Verdict, facts: &Facts) -> Decision {
+    let verdict = facts.undeletion.map_or(verdict, |undeletion| undeletion.revise(batch, verdict));
+    let retry = |is_uncertain| facts.overtaking.retry_error(batch, is_uncertain).map(Decision::Retry);
+    match verdict {
+        Ok(ProducerVerdict::Append | ProducerVerdict::First) if facts.needs_enlisting => {
+            Decision::Ask(Question::Enlisted)
+        }
+        Ok(ProducerVerdict::Append | ProducerVerdict::NotIdempotent) => Decision::Append,
+        // Each transaction of version 2 begins at 0, so an earlier batch is still on its way, or has been deleted.
+        Ok(ProducerVerdict::First) if facts.is_v2 && batch.base_sequence != 0 => {
+            let error =
+                if facts.is_log_trimmed { ProduceError::UncertainSequence } else { ProduceError::OutOfOrderSequence };
+            retry(true).unwrap_or(Decision::Refuse(error))
+        }
+        Ok(ProducerVerdict::First) => retry(true).unwrap_or(Decision::Append),
+        Ok(ProducerVerdict::Duplicate { base_offset, last_offset, timestamp }) => {
+            Decision::Duplicate { base_offset, last_offset, timestamp }
+        }
+        Err(error @ SequenceError::Uncertain { .. }) => retry(true).unwrap_or(Decision::Refuse(error.into())),
+        Err(error @ SequenceError::OutOfOrderSequence { .. }) => retry(false).unwrap_or(Decision::Refuse(error.into())),
+        Err(error @ (SequenceError::InvalidProducerEpoch { .. } | SequenceError::InTransaction { .. })) => {
+            Decision::Refuse(error.into())
+        }
+    }
+}
+
+impl Undeletion {
+    /// Takes a producer for a new one if the verdict rests only on batches from before the undeletion.
+    fn revise(self, batch: &BatchHeader, verdict: Verdict) -> Verdict {
+        match verdict {
+            Err(SequenceError::OutOfOrderSequence { found, expected, .. })
+                if !self.has_producer_written_since && (found == 0 || sequence_distance(expected, found) > 0) =>
+            {
+                Ok(ProducerVerdict::First)
+            }
+            Ok(ProducerVerdict::Duplicate { base_offset, timestamp, .. })
+                if base_offset < self.end_offset && may_be_new(batch, timestamp) =>
+            {
+                // A duplicate is better than a loss, except within a transaction.
+                match self.has_open_transaction {
+                    true => Err(SequenceError::Uncertain { producer_id: batch.producer_id }),
+                    false => Ok(ProducerVerdict::First),
+                }
+            }
+            Ok(_) | Err(_) => verdict,
+        }
+    }
+}
+
+/// Equal timestamps prove nothing, because an application may set them.
+fn may_be_new(batch: &BatchHeader, stored_ms: i64) -> bool {
+    batch.base_sequence == 0 || !batch.is_log_append_time() && batch.max_timestamp != stored_ms
+}
+
+impl Overtaking {
+    /// The error for a batch that should wait for an earlier one. `is_uncertain`: the table cannot tell which comes next.
+    fn retry_error(&self, batch: &BatchHeader, is_uncertain: bool) -> Option<ProduceError> {
+        let Refusals { of_producer, since_corrupt, is_full } = self.refusals;
+        if let Some(earlier) = of_producer.filter(|refusal| refusal.precedes(batch)) {
+            return Some(earlier.error);
+        }
+        let since_refused = since_corrupt.into_iter().chain(self.since_connection_refused).min();
+        let may_overtake = self.is_leader_new || (is_uncertain && since_refused.is_some());
+        // The awaited batch may just have been refused again. Other producers must not prolong the wait for ever.
+        let wait = if since_refused.is_some_and(|time| time < GAP_WAIT) { REMEMBERED } else { GAP_WAIT };
+        if !may_overtake || batch.base_sequence == 0 || of_producer.is_some_and(|refusal| refusal.waited >= wait) {
+            return None;
+        }
+        // Without room to remember a first refusal, every retry would be refused too.
+        if is_full { of_producer.map(|refusal| refusal.error) } else { Some(ProduceError::NotLeader) }
+    }
+}

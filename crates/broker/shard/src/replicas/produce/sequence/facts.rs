@@ -1,0 +1,63 @@
+//! Gathers the facts for the decision about a batch.
+
+use std::time::Duration;
+
+use mesh::message::ProducePart;
+use model::{LeaderEpoch, ProducerId};
+use storage::producers::ProducerVerdict;
+
+use super::{Decision, Facts, Overtaking, Undeletion, decide};
+use crate::replicas::produce::{AppendOptions, Newcomer};
+use crate::replicas::{LocalReplica, Replicas, Role};
+
+/// How long a request to a former leader may stay unanswered, by the clients' default timeouts.
+const FORMER_LEADER_WAIT: Duration = Duration::from_secs(60);
+
+impl Replicas {
+    pub(in crate::replicas::produce) fn check_sequence(
+        &self,
+        replica: &LocalReplica,
+        part: &ProducePart,
+        options: AppendOptions,
+        confirmed: Option<&Newcomer>,
+    ) -> Decision {
+        let verdict = replica.log.producers().check(&part.header);
+        let mut facts = Facts { needs_enlisting: replica.needs_enlisting(part, confirmed), ..Facts::default() };
+        // Nearly every batch is in order, and its decision needs none of these lookups.
+        if !matches!(verdict, Ok(ProducerVerdict::Append | ProducerVerdict::NotIdempotent)) {
+            facts.is_v2 = part.transaction.as_ref().is_some_and(|transaction| transaction.is_v2);
+            facts.is_log_trimmed = replica.log.offsets().log_start_offset != 0;
+            facts.undeletion = self.undeletion(replica, part.header.producer_id);
+            facts.overtaking = self.overtaking(replica, part, options);
+        }
+        decide(&part.header, verdict, &facts)
+    }
+
+    fn undeletion(&self, replica: &LocalReplica, producer_id: ProducerId) -> Option<Undeletion> {
+        if self.cx.config.injected.undelete_with_old_sequences {
+            return None;
+        }
+        let log = &replica.log;
+        let hidden_in = LeaderEpoch(self.cx.image().topic(replica.id.topic_id)?.undeleted_in()?.0 - 1);
+        let (_, end_offset) = log.epochs().end_offset_for(hidden_in, log.offsets().log_end_offset)?;
+        Some(Undeletion {
+            end_offset,
+            has_producer_written_since: log.producers().seen_end(producer_id) > end_offset,
+            has_open_transaction: log.producers().state(producer_id)?.open_since.is_some(),
+        })
+    }
+
+    fn overtaking(&self, replica: &LocalReplica, part: &ProducePart, options: AppendOptions) -> Overtaking {
+        let AppendOptions { now, refused_at, .. } = options;
+        if self.cx.config.injected.append_overtaking_batches {
+            return Overtaking::default();
+        }
+        let mut refusals = self.produces.borrow_mut().skipped.recall(part.partition, &part.header, now);
+        if self.cx.config.injected.overtake_corrupt_batches {
+            refusals.since_corrupt = None;
+        }
+        let is_leader_new =
+            matches!(&replica.role, Role::Leader(it) if it.has_taken_over_within(FORMER_LEADER_WAIT, now));
+        Overtaking { is_leader_new, since_connection_refused: refused_at.map(|at| now.since(at)), refusals }
+    }
+}

@@ -1,0 +1,116 @@
+//! The decision as tables. A row has its case, the batch's sequence number, the table's verdict, facts and a decision.
+
+use mesh::message::ProduceError::{InvalidProducerEpoch, NotLeader, OutOfOrderSequence, Storage, UncertainSequence};
+use model::{LeaderEpoch, ProducerId};
+
+use super::Decision::{Append, Ask, Refuse, Retry};
+use super::*;
+use crate::replicas::produce::skipped::Refusal;
+
+const ID: ProducerId = ProducerId(1);
+const TIME_MS: i64 = 1_000;
+const NEXT: Verdict = Ok(ProducerVerdict::Append);
+const FIRST: Verdict = Ok(ProducerVerdict::First);
+const UNCERTAIN: Verdict = Err(SequenceError::Uncertain { producer_id: ID });
+const FENCED: Verdict = Err(SequenceError::InvalidProducerEpoch { producer_id: ID, found: 0, current: 1 });
+const SEEN: Verdict = Ok(ProducerVerdict::Duplicate { base_offset: 7, last_offset: 7, timestamp: TIME_MS });
+const SEEN_AT_OTHER_TIME: Verdict = Ok(ProducerVerdict::Duplicate { base_offset: 7, last_offset: 7, timestamp: 0 });
+const DUPLICATE: Decision = Decision::Duplicate { base_offset: 7, last_offset: 7, timestamp: TIME_MS };
+
+fn instead_of_5(found: i32) -> Verdict {
+    Err(SequenceError::OutOfOrderSequence { producer_id: ID, found, expected: 5 })
+}
+
+fn batch(base_sequence: i32) -> BatchHeader {
+    BatchHeader { producer_id: ID, base_sequence, max_timestamp: TIME_MS, ..BatchHeader::gap(0..1, LeaderEpoch(0)) }
+}
+
+fn check(rows: &[(&str, i32, Verdict, Facts, Decision)]) {
+    for (case, sequence, verdict, facts, decision) in rows {
+        assert_eq!(decide(&batch(*sequence), *verdict, facts), *decision, "{case}");
+    }
+}
+
+fn with(mut facts: Facts, change: impl FnOnce(&mut Facts)) -> Facts {
+    change(&mut facts);
+    facts
+}
+
+#[test]
+fn without_other_facts_the_table_decides() {
+    let none = Facts::default();
+    check(&[
+        ("no producer id", -1, Ok(ProducerVerdict::NotIdempotent), none, Append),
+        ("in order", 5, NEXT, none, Append),
+        ("unknown producer", 9, FIRST, none, Append),
+        ("retry", 4, SEEN, none, DUPLICATE),
+        ("gap", 9, instead_of_5(9), none, Refuse(OutOfOrderSequence)),
+        ("uncertain", 9, UNCERTAIN, none, Refuse(UncertainSequence)),
+        ("fenced", 5, FENCED, none, Refuse(InvalidProducerEpoch)),
+    ]);
+}
+
+#[test]
+fn a_transaction_begins_with_its_coordinator_and_in_version_2_at_0() {
+    let v2 = Facts { is_v2: true, ..Facts::default() };
+    let beginning = Facts { needs_enlisting: true, ..v2 };
+    check(&[
+        ("in order", 0, NEXT, beginning, Ask(Question::Enlisted)),
+        ("perhaps fenced", 9, FIRST, beginning, Ask(Question::Enlisted)),
+        ("retry after the marker", 4, SEEN, beginning, DUPLICATE),
+        ("confirmed", 0, FIRST, v2, Append),
+        ("first batch missing", 9, FIRST, v2, Refuse(OutOfOrderSequence)),
+        ("first batch deleted", 9, FIRST, Facts { is_log_trimmed: true, ..v2 }, Refuse(UncertainSequence)),
+    ]);
+}
+
+#[test]
+fn a_batch_waits_for_one_that_it_may_have_overtaken_but_not_for_ever() {
+    let none = Facts::default();
+    let new_leader = with(none, |it| it.overtaking.is_leader_new = true);
+    let too_large = with(none, |it| it.overtaking.since_connection_refused = Some(Duration::ZERO));
+    let corrupt = |seconds| with(none, |it| it.overtaking.refusals.since_corrupt = Some(Duration::from_secs(seconds)));
+    let refused = |facts, base_sequence, seconds| {
+        let refusal = Refusal { base_sequence, error: Storage, waited: Duration::from_secs(seconds) };
+        with(facts, |it| it.overtaking.refusals.of_producer = Some(refusal))
+    };
+    check(&[
+        ("gap behind a refusal", 9, instead_of_5(9), refused(none, 5, 9), Retry(Storage)),
+        ("unknown behind a refusal", 9, FIRST, refused(none, 5, 9), Retry(Storage)),
+        ("the refused batch itself", 5, FIRST, refused(none, 5, 0), Append),
+        ("in order behind a refusal", 5, NEXT, refused(new_leader, 4, 0), Append),
+        ("new leader, gap", 9, instead_of_5(9), new_leader, Retry(NotLeader)),
+        ("new leader, uncertain", 9, UNCERTAIN, new_leader, Retry(NotLeader)),
+        ("new leader, fenced", 9, FENCED, new_leader, Refuse(InvalidProducerEpoch)),
+        ("nothing precedes 0", 0, FIRST, new_leader, Append),
+        ("still waiting", 9, FIRST, refused(new_leader, 9, 1), Retry(NotLeader)),
+        ("waited in vain", 9, FIRST, refused(new_leader, 9, 2), Append),
+        ("no room", 9, FIRST, with(new_leader, |it| it.overtaking.refusals.is_full = true), Append),
+        ("too large, unknown", 9, FIRST, refused(too_large, 9, 9), Retry(NotLeader)),
+        ("too large, gap", 9, instead_of_5(9), too_large, Refuse(OutOfOrderSequence)),
+        ("corrupt", 9, FIRST, corrupt(3), Retry(NotLeader)),
+        ("corrupt once", 9, FIRST, refused(corrupt(3), 9, 3), Append),
+        ("corrupt again", 9, FIRST, refused(corrupt(0), 9, 9), Retry(NotLeader)),
+        ("corrupt for ever", 9, FIRST, refused(corrupt(0), 9, 10), Append),
+    ]);
+}
+
+#[test]
+fn batches_from_before_an_undeletion_do_not_bind_their_producer() {
+    let facts = |undeletion| Facts { undeletion: Some(undeletion), ..Facts::default() };
+    let at_8 = Undeletion { end_offset: 8, ..Undeletion::default() };
+    let undeleted = facts(at_8);
+    let resumed = facts(Undeletion { end_offset: 7, has_producer_written_since: true, ..at_8 });
+    let open = facts(Undeletion { has_open_transaction: true, ..at_8 });
+    check(&[
+        ("gap", 9, instead_of_5(9), undeleted, Append),
+        ("again at 0", 0, instead_of_5(0), undeleted, Append),
+        ("again at a remembered 0", 0, SEEN, undeleted, Append),
+        ("backwards", 2, instead_of_5(2), undeleted, Refuse(OutOfOrderSequence)),
+        ("other timestamp", 4, SEEN_AT_OTHER_TIME, undeleted, Append),
+        ("same timestamp", 4, SEEN, undeleted, DUPLICATE),
+        ("open transaction", 0, SEEN, open, Refuse(UncertainSequence)),
+        ("later gap", 9, instead_of_5(9), resumed, Refuse(OutOfOrderSequence)),
+        ("later retry", 0, SEEN, resumed, DUPLICATE),
+    ]);
+}
