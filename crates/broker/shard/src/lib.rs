@@ -171,6 +171,7 @@ impl Shard {
         cx.rt.spawn(reads.clone().deliver());
         cx.rt.spawn(leaders.clone().propose());
         cx.rt.spawn(replicas.clone().report_failures());
+        cx.rt.spawn(replicas.clone().compare_originals());
         cx.rt.spawn(logs.clone().watch_disks());
         cx.rt.spawn(track_leaderships(replicas.clone(), coordinators.clone(), transactions.clone()));
         cx.rt.spawn(transactions.clone().keep_time());

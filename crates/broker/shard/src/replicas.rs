@@ -85,6 +85,8 @@ pub(crate) struct Replicas {
     pub(super) proposals: Outbox<IsrProposal>,
     /// Partitions for the coordinators of transactions to confirm.
     pub(super) newcomers: Outbox<Newcomer>,
+    /// Batches to compare with stored ones.
+    comparisons: Outbox<produce::Comparison>,
     /// Notified when this shard may have begun or stopped leading partitions.
     pub(super) leaderships_changed: Notify,
 }
@@ -112,6 +114,7 @@ impl Replicas {
             timer: Notify::default(),
             proposals: Outbox::default(),
             newcomers: Outbox::default(),
+            comparisons: Outbox::default(),
             leaderships_changed: Notify::default(),
             cx,
         }

@@ -11,7 +11,7 @@ use records::batch::{BatchBuilder, NewRecord};
 use super::transactions::init_producer;
 use crate::client::requests::{self, text, topic_name};
 use crate::script::{ALL, Cluster, TOPIC};
-use crate::world::SECOND;
+use crate::world::{Crash, SECOND};
 
 fn alone(settings: &[(&'static str, &'static str)]) -> Cluster {
     let mut cluster = Cluster::ready_with(1, &[1], |broker| broker.settings.extend(settings));
@@ -50,6 +50,46 @@ fn a_producer_that_begins_again_at_0_loses_no_record_and_a_retry_adds_none() {
             assert_eq!(send(&mut cluster, count - 1, 1), Ok(-1));
         }
         assert_eq!([0, 0, 1, 2].map(|nth| send(&mut cluster, first + nth, timestamp_ms)), [0, 0, 1, 2].map(Ok));
+    }
+}
+
+/// Sends records with consecutive sequence numbers and equal timestamps, and returns their offsets.
+fn send_from(cluster: &mut Cluster, first: i32, values: &[&str]) -> Vec<i64> {
+    let send = |(sequence, value): (i32, &&str)| {
+        let batch = BatchBuilder::new(-1).producer(ProducerId(1), 0, sequence).with(NewRecord::value(value.as_bytes()));
+        let mut offset = None;
+        cluster.until("the batch is acknowledged", |it| {
+            let pending = it.begin_batch(1, 0, batch.clone(), ALL);
+            offset = it.finish(pending).ok();
+            offset.is_some()
+        });
+        offset
+    };
+    (first..).zip(values).filter_map(send).collect()
+}
+
+#[test]
+fn new_records_with_old_sequence_numbers_are_stored_and_a_retry_is_not() {
+    for (timestamps, value, is_trimmed) in
+        [("LogAppendTime", "new", false), ("CreateTime", "n", false), ("LogAppendTime", "new", true)]
+    {
+        let mut cluster = Cluster::ready(1, &[2]);
+        cluster.create_topic(1, &[1], &[("message.timestamp.type", timestamps)]);
+        assert_eq!(send_from(&mut cluster, 0, &["old"; 3]), [0, 1, 2]);
+        let id = delete(&mut cluster);
+        cluster.create_topic(1, &[1], &[]);
+        delete(&mut cluster);
+        undelete(&mut cluster, id);
+        assert_eq!(send_from(&mut cluster, 1, &["old"; 2]), [1, 2]);
+        cluster.crash(1, Crash::Power);
+        cluster.start(1);
+        cluster.until_led(1, 0);
+        assert_eq!(send_from(&mut cluster, 1, &["old"; 2]), [1, 2], "compared with the disk");
+        if is_trimmed {
+            assert_eq!(cluster.delete_records(1, 0, 3), Ok(3));
+        }
+        assert_eq!(send_from(&mut cluster, 1, &[value; 3]), [3, 4, 5]);
+        assert_eq!(send_from(&mut cluster, 1, &[value; 3]), [3, 4, 5]);
     }
 }
 

@@ -1,22 +1,24 @@
 //! Appends producers' batches, and answers each request when its `acks` are met.
 //!
 //! *Invariants*: when [`Replicas::produce`] returns, each batch has its offsets, unless it was refused or is queued
-//! until this shard becomes leader (`early`), or until a transaction's coordinator has answered (`enlisting`).
-//! Each batch of a [`ShardProduce`] gets exactly one outcome.
+//! until this shard becomes leader (`early`), until a transaction's coordinator has answered (`enlisting`), or until a
+//! stored batch is read (`original`). Each batch of a [`ShardProduce`] gets exactly one outcome.
 
 mod early;
 mod enlisting;
 mod import;
+mod original;
 mod own;
 mod sequence;
 mod skipped;
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
 use mesh::Caller;
 use mesh::message::{ProduceError, ProduceOutcome, ProducePart, ShardProduce};
-use model::{Monotonic, PartitionId};
+use model::{LeaderEpoch, Monotonic, PartitionId, ProducerId};
 use records::batch::{self, BatchHeader};
 use replication::offsets::LogEndOffset;
 use replication::produce_waiters::Waiter;
@@ -26,10 +28,10 @@ use smallvec::{SmallVec, smallvec};
 
 use super::{LocalReplica, Replicas, Role, Table};
 use early::Early;
-use enlisting::Enlisting;
 pub(crate) use enlisting::Newcomer;
+pub(super) use original::Comparison;
 pub(crate) use own::Awaited;
-use sequence::{Decision, Question};
+use sequence::{Decision, Original, Question};
 use skipped::Skipped;
 
 /// Number of low bits of a ticket that hold the index of a part within its [`ShardProduce`]. The other bits hold the
@@ -41,7 +43,7 @@ const PART_BITS: u32 = limits::PRODUCE_PARTS_MAX.trailing_zeros();
 /// this may never answer.
 const FLUSH_WAIT: Duration = Duration::from_secs(30);
 
-/// The parameters shared by all parts of a produce call, and the time at which they are appended.
+/// The parameters of a part's produce call, and what is known when the part is appended.
 #[derive(Clone, Copy)]
 struct AppendOptions {
     acks: Acks,
@@ -50,7 +52,12 @@ struct AppendOptions {
     deadline: Monotonic,
     now: Monotonic,
     now_ms: i64,
+    /// The answer to the part's [`Question::Original`], and the leader epoch in which it holds.
+    original: Option<(LeaderEpoch, Original)>,
 }
+
+/// A batch that waits for the answer to a [`Question`], and behind it the later batches of its producer.
+type Held = Vec<(ProducePart, ProduceTicket, AppendOptions)>;
 
 #[derive(Default)]
 pub(super) struct Produces {
@@ -59,7 +66,7 @@ pub(super) struct Produces {
     others: usize,
     /// Batches for partitions that this shard is about to lead.
     early: Vec<Early>,
-    enlisting: Enlisting,
+    held: BTreeMap<(PartitionId, ProducerId), Held>,
     skipped: Skipped,
 }
 
@@ -124,6 +131,7 @@ impl Replicas {
             deadline: call.deadline,
             now: begun,
             now_ms: self.cx.rt.wall_ms_since(begun),
+            original: None,
         };
         let (key, mut dir) = (self.produces.borrow_mut().insert(pending), None);
         self.update(|table, effects| {
@@ -154,15 +162,15 @@ impl Replicas {
         confirmed: Option<&Newcomer>,
         effects: &mut Effects,
     ) {
-        if part.transaction.is_some()
-            && let Some(waiting) =
-                self.produces.borrow_mut().enlisting.get_mut(&(part.partition, part.header.producer_id))
-        {
+        if let Some(waiting) = self.produces.borrow_mut().held.get_mut(&(part.partition, part.header.producer_id)) {
             return waiting.push((part, ticket, options));
         }
         match self.append_batch(table, (&part, ticket, options), confirmed, effects) {
             Ok(None) => {}
             Ok(Some(Question::Enlisted)) => self.enlist(table, (part, ticket, options)),
+            Ok(Some(Question::Original { base_offset, last_offset })) => {
+                self.hold_for_comparison((part, ticket, options), base_offset..last_offset + 1)
+            }
             Err(ProduceError::NotLeader) if self.is_about_to_lead(table, part.partition) => {
                 self.produces.borrow_mut().early.push(Early::new(part, ticket, options));
             }

@@ -3,17 +3,13 @@
 //! *Invariants*: a producer's later batches wait behind them. Each waiting producer has one [`Newcomer`] under way, and
 //! each newcomer is answered. Waiting batches count towards the memory budget of requests.
 
-use std::collections::BTreeMap;
-
 use mesh::message::{InTransaction, ProduceError, ProducePart};
 use model::transaction::{EnlistError, Producer};
-use model::{Monotonic, PartitionId, ProducerId};
+use model::{Monotonic, PartitionId};
 use replication::ProduceTicket;
 
 use super::AppendOptions;
 use crate::replicas::{Guard, LocalReplica, Replicas, Table};
-
-pub(super) type Enlisting = BTreeMap<(PartitionId, ProducerId), Vec<(ProducePart, ProduceTicket, AppendOptions)>>;
 
 /// A partition that a coordinator must be asked about.
 pub(crate) struct Newcomer {
@@ -49,7 +45,7 @@ impl Replicas {
         match guard.map(|guard| guard.zip(part.transaction.clone())) {
             Ok(Some((guard, transaction))) if options.now < until => {
                 self.produces.borrow_mut().expect_commit_after(ticket);
-                self.produces.borrow_mut().enlisting.insert((partition, producer.id), vec![(part, ticket, options)]);
+                self.produces.borrow_mut().held.insert((partition, producer.id), vec![(part, ticket, options)]);
                 self.newcomers.push(Newcomer { partition, transaction, producer, guard, until });
             }
             Ok(_) => self.refuse_part(&part, ticket, ProduceError::NotEnlisted(EnlistError::Unavailable)),
@@ -59,7 +55,7 @@ impl Replicas {
 
     /// The coordinator has answered. If a marker has come meanwhile, it is asked again.
     pub(crate) fn on_enlisted(&self, newcomer: &Newcomer, answer: Result<(), EnlistError>) {
-        let waiting = self.produces.borrow_mut().enlisting.remove(&(newcomer.partition, newcomer.producer.id));
+        let waiting = self.produces.borrow_mut().held.remove(&(newcomer.partition, newcomer.producer.id));
         let (now, now_ms) = (self.cx.rt.now(), self.cx.rt.wall_ms());
         self.update(|table, effects| {
             for (part, ticket, options) in waiting.into_iter().flatten() {

@@ -4,7 +4,8 @@
 //!
 //! 1. *The topic was undeleted.* A producer counts its sequence numbers by the topic's name. While this topic was hidden,
 //!    another one of that name may have taken some of them, or the producer may have begun again at 0, as franz-go does
-//!    for a topic that is gone.
+//!    for a topic that is gone. So a sequence number from before the undeletion does not prove a retry, and the records
+//!    are compared.
 //! 2. *The batch begins a transaction.* The coordinator is asked first, so that a fenced producer is told that it is.
 //! 3. *The batch may have overtaken another.* A producer has up to five requests in flight, and the first may have got a
 //!    transient error. The usual error for a gap would make librdkafka begin a new producer epoch for all its partitions,
@@ -59,6 +60,17 @@ pub(super) enum Decision {
 pub(super) enum Question {
     /// Does the partition belong to the producer's transaction?
     Enlisted,
+    /// Does the stored batch at these offsets have the same records?
+    Original { base_offset: i64, last_offset: i64 },
+}
+
+/// How the stored batch with the same sequence numbers compares with a producer's batch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Original {
+    Same,
+    Different,
+    /// The local log no longer has the batch as it was written.
+    Gone,
 }
 
 /// What a leader knows beside the table's verdict.
@@ -79,6 +91,10 @@ struct Undeletion {
     end_offset: i64,
     has_producer_written_since: bool,
     has_open_transaction: bool,
+    /// Another topic has had this one's name, or this one has had another name.
+    has_shared_name: bool,
+    /// The answer to [`Question::Original`].
+    original: Option<Original>,
 }
 
 /// The signs that an earlier batch of the producer will be sent again.
@@ -91,7 +107,10 @@ struct Overtaking {
 }
 
 fn decide(batch: &BatchHeader, verdict: Verdict, facts: &Facts) -> Decision {
-    let verdict = facts.undeletion.map_or(verdict, |undeletion| undeletion.revise(batch, verdict));
+    let verdict = match facts.undeletion.map_or(Ok(verdict), |undeletion| undeletion.revise(batch, verdict)) {
+        Ok(verdict) => verdict,
+        Err(question) => return Decision::Ask(question),
+    };
     let retry = |is_uncertain| facts.overtaking.retry_error(batch, is_uncertain).map(Decision::Retry);
     match verdict {
         Ok(ProducerVerdict::Append | ProducerVerdict::First) if facts.needs_enlisting => {
@@ -118,30 +137,40 @@ fn decide(batch: &BatchHeader, verdict: Verdict, facts: &Facts) -> Decision {
 
 impl Undeletion {
     /// Takes a producer for a new one if the verdict rests only on batches from before the undeletion.
-    fn revise(self, batch: &BatchHeader, verdict: Verdict) -> Verdict {
-        match verdict {
+    fn revise(self, batch: &BatchHeader, verdict: Verdict) -> Result<Verdict, Question> {
+        Ok(match verdict {
             Err(SequenceError::OutOfOrderSequence { found, expected, .. })
                 if !self.has_producer_written_since && (found == 0 || sequence_distance(expected, found) > 0) =>
             {
                 Ok(ProducerVerdict::First)
             }
-            Ok(ProducerVerdict::Duplicate { base_offset, timestamp, .. })
-                if base_offset < self.end_offset && may_be_new(batch, timestamp) =>
-            {
-                // A duplicate is better than a loss, except within a transaction.
-                match self.has_open_transaction {
-                    true => Err(SequenceError::Uncertain { producer_id: batch.producer_id }),
+            Ok(ProducerVerdict::Duplicate { base_offset, last_offset, timestamp }) if base_offset < self.end_offset => {
+                match self.is_retry(batch, timestamp).ok_or(Question::Original { base_offset, last_offset })? {
+                    true => verdict,
+                    // A duplicate is better than a loss, except within a transaction.
+                    false if self.has_open_transaction => {
+                        Err(SequenceError::Uncertain { producer_id: batch.producer_id })
+                    }
                     false => Ok(ProducerVerdict::First),
                 }
             }
             Ok(_) | Err(_) => verdict,
-        }
+        })
     }
-}
 
-/// Equal timestamps prove nothing, because an application may set them.
-fn may_be_new(batch: &BatchHeader, stored_ms: i64) -> bool {
-    batch.base_sequence == 0 || !batch.is_log_append_time() && batch.max_timestamp != stored_ms
+    /// `None` if only the stored batch can tell. Equal timestamps prove nothing, because an application may set them.
+    fn is_retry(self, batch: &BatchHeader, stored_ms: i64) -> Option<bool> {
+        // A producer that begins again may well send the same records as the first time.
+        if batch.base_sequence == 0 || !batch.is_log_append_time() && batch.max_timestamp != stored_ms {
+            return Some(false);
+        }
+        Some(match self.original? {
+            Original::Same => true,
+            Original::Different => false,
+            // With no other topic, a producer that has begun again has sent its batch 0 to this log.
+            Original::Gone => !self.has_shared_name,
+        })
+    }
 }
 
 impl Overtaking {

@@ -27,23 +27,33 @@ impl Replicas {
         if !matches!(verdict, Ok(ProducerVerdict::Append | ProducerVerdict::NotIdempotent)) {
             facts.is_v2 = part.transaction.as_ref().is_some_and(|transaction| transaction.is_v2);
             facts.is_log_trimmed = replica.log.offsets().log_start_offset != 0;
-            facts.undeletion = self.undeletion(replica, part.header.producer_id);
+            facts.undeletion = self.undeletion(replica, part.header.producer_id, options);
             facts.overtaking = self.overtaking(replica, part, options);
         }
         decide(&part.header, verdict, &facts)
     }
 
-    fn undeletion(&self, replica: &LocalReplica, producer_id: ProducerId) -> Option<Undeletion> {
+    fn undeletion(
+        &self,
+        replica: &LocalReplica,
+        producer_id: ProducerId,
+        options: AppendOptions,
+    ) -> Option<Undeletion> {
         if self.cx.config.injected.undelete_with_old_sequences {
             return None;
         }
         let log = &replica.log;
-        let hidden_in = LeaderEpoch(self.cx.image().topic(replica.id.topic_id)?.undeleted_in()?.0 - 1);
+        let image = self.cx.image();
+        let topic = image.topic(replica.id.topic_id)?;
+        let leader_epoch = replica.role.leader()?.leader_epoch();
+        let hidden_in = LeaderEpoch(topic.undeleted_in()?.0 - 1);
         let (_, end_offset) = log.epochs().end_offset_for(hidden_in, log.offsets().log_end_offset)?;
         Some(Undeletion {
             end_offset,
             has_producer_written_since: log.producers().seen_end(producer_id) > end_offset,
             has_open_transaction: log.producers().state(producer_id)?.open_since.is_some(),
+            has_shared_name: topic.has_shared_name(),
+            original: options.original.filter(|(read_in, _)| *read_in == leader_epoch).map(|(_, original)| original),
         })
     }
 
