@@ -8,6 +8,7 @@ mod consume;
 mod drain;
 pub(crate) mod import;
 mod inspect;
+mod late;
 mod leaders;
 mod member;
 mod nearby;

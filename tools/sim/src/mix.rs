@@ -297,6 +297,10 @@ impl Mix {
         self.faults_ms = self.faults_ms.max(28_000);
     }
 
+    pub(crate) fn may_delete_records(&self) -> bool {
+        [Feature::Retention, Feature::DeleteRecords, Feature::Tiering].into_iter().any(|it| self.has(it))
+    }
+
     pub(crate) fn has(&self, feature: Feature) -> bool {
         self.features.contains(&feature)
     }

@@ -125,6 +125,8 @@ pub struct InjectedFaults {
     pub send_markers_early: bool,
     /// The end of a transaction of version 2 does not raise the producer's epoch.
     pub keep_producer_epoch: bool,
+    /// A refused AddPartitionsToTxn makes a committed transaction count as aborted.
+    pub abort_on_refused_add: bool,
     /// A leader appends a batch of version 1 without asking whether its transaction is still open.
     pub skip_verification: bool,
     /// OffsetFetch returns an offset that an open transaction may replace, even with `require_stable`.

@@ -1,10 +1,11 @@
 //! Producers: idempotent ones with acks=-1 that have several requests in flight and retry them after every error, and
-//! plain ones with acks=1 that never retry.
+//! plain ones with acks=1 that never retry. Copies of some idempotent batches arrive again later.
 //!
 //! *Not here*: how a producer finds the leader (`client`).
 
 use std::collections::VecDeque;
 use std::ops::Range;
+use std::rc::Rc;
 
 use anyhow::{Result, bail, ensure};
 use bytes::Bytes;
@@ -36,7 +37,7 @@ struct Batch {
 
 /// A producer and its unacknowledged batches.
 struct Producer {
-    client: Client,
+    client: Rc<Client>,
     number: i32,
     is_idempotent: bool,
     partition: i32,
@@ -64,7 +65,7 @@ pub(super) async fn run(client: Client, number: i32) {
         is_idempotent: number < client.topic.mix.idempotent_producers,
         partition: number % client.topic.mix.partitions,
         epoch_ms: client.rt.wall_ms() - client.topic.mix.record_age_ms(),
-        client,
+        client: Rc::new(client),
         producer: None,
         pending: VecDeque::new(),
         sent: 0,
@@ -84,7 +85,7 @@ pub(super) async fn run(client: Client, number: i32) {
         producer.client.on_lost(producer.partition);
         producer.client.back_off(&error).await;
         // Being refused all the time is dear, and finds nothing until the promotion is near.
-        let Client { topic, rt, .. } = &producer.client;
+        let Client { topic, rt, .. } = &*producer.client;
         if topic.stage() == Stage::Copying && topic.mix.import.is_some_and(|it| rt.now().0 + SECOND < it.source_ms * MS)
         {
             producer.client.pause(1_000).await;
@@ -148,9 +149,22 @@ impl Producer {
         if self.is_idempotent || self.client.mix.brokers == 1 {
             self.client.check(Checker::OneValue, self.partition, history.on_acknowledged(base_offset, records));
         }
+        if self.is_always_remembered() && self.client.draws_late_copy() {
+            let partition = self.partition;
+            let copy = self.request(&self.pending[0], false);
+            self.client.send_late(copy, PRODUCE_VERSION, async move |client| client.connect(partition).await);
+        }
         self.pending.pop_front();
         self.sent -= 1;
         Ok(())
+    }
+
+    /// Whether every leader knows this producer's sequence. One that has forgotten the producer, or has copied a log
+    /// without its batches, rightly stores a late copy again.
+    fn is_always_remembered(&self) -> bool {
+        let Client { mix, topic, .. } = &*self.client;
+        let removes_batches = mix.may_delete_records() || topic.mix.is_compacted || topic.mix.import.is_some();
+        self.is_idempotent && !removes_batches && mix.producer_bytes_max.is_none()
     }
 
     fn make_batch(&mut self) {

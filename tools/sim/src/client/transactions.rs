@@ -21,6 +21,7 @@ use anyhow::Result;
 use model::transaction::{Outcome, Producer};
 
 use super::Client;
+use super::late::LATE_MS_MAX;
 use crate::check::Checker;
 use crate::check::transactions::{BatchId, Number};
 use crate::record::Record;
@@ -44,6 +45,8 @@ enum Plan {
     Commit,
     /// Commit at about the time of the timeout.
     CommitLate,
+    /// Commit, and then act as if the answer had been lost.
+    CommitAndDoubt,
     Abort,
     /// Abort while a batch is still on its way.
     AbortEarly,
@@ -126,6 +129,7 @@ impl Application {
             1 => Plan::CommitLate,
             2..4 => Plan::AbortEarly,
             4..8 => Plan::Abort,
+            8..10 => Plan::CommitAndDoubt,
             _ => Plan::Commit,
         }
     }
@@ -162,6 +166,7 @@ impl Application {
                 self.client.pause(60).await;
                 return self.commit(producer, number).await;
             }
+            Plan::CommitAndDoubt => self.commit_and_doubt(producer, number).await?,
             Plan::Abort | Plan::AbortEarly => self.end(producer, number, Outcome::Abort).await?,
             Plan::Vanish => {
                 self.producer = None;
@@ -251,6 +256,26 @@ impl Application {
             }
             ended => ended.map(|()| true),
         }
+    }
+
+    /// Commits, lets late requests arrive, and then commits again or aborts. The outcome must stand.
+    async fn commit_and_doubt(&mut self, producer: Producer, number: Number) -> Result<()> {
+        if !self.calls.is_v2 {
+            self.calls.add_unknown_partition_late(producer);
+        }
+        self.end(producer, number, Outcome::Commit).await?;
+        // In version 1, a late add that succeeds begins another transaction, and the answer would be about that one.
+        if !self.calls.is_v2 && self.calls.link.has_strays {
+            return Ok(());
+        }
+        self.client.pause(LATE_MS_MAX).await;
+        let asked = if self.client.random(2) == 0 { Outcome::Commit } else { Outcome::Abort };
+        if self.calls.is_called_aborted(producer, asked).await? {
+            let topic = &self.client.topic;
+            let witness = format_args!("a further {asked:?} of its producer");
+            self.client.status.note(topic.ledger.borrow_mut().on_outcome(topic, number, Outcome::Abort, witness));
+        }
+        Ok(())
     }
 
     async fn end(&mut self, producer: Producer, number: Number, outcome: Outcome) -> Result<()> {

@@ -229,6 +229,9 @@ bugs! {
     "keep-producer-epoch": broker.keep_producer_epoch,
         Aim { features: &[Transactions], strikes: &[Reset], tune: in_version::<2> },
         [AbortedReads, WholeTransactions, CommittedView];
+    "abort-on-refused-add": broker.abort_on_refused_add,
+        Aim { features: &[Transactions], strikes: &[Reset], tune: in_version::<1> },
+        [WholeTransactions];
     "skip-verification": broker.skip_verification,
         Aim { features: &[Transactions], strikes: &[Reset], tune: in_version::<1> },
         [AbortedReads, CommittedView, TransactionsEnd];

@@ -79,7 +79,7 @@ impl Nemesis {
         let damage = Damage::Bit { position, batch };
         let rot = Rot { machine: victim, path: path.clone(), intact: intact.into(), damage };
         // The leader epochs of deleted batches are forgotten, so the broker cannot check them.
-        let may_be_deleted = self.may_delete_records();
+        let may_be_deleted = self.mix.may_delete_records();
         let is_current = world.disk(victim).at(path).1.file_bytes(path).as_ref() == Some(&files[path]);
         if !is_current || may_be_deleted && (12..16).contains(&index) || !self.is_harmless(world, &rot, &header) {
             return;
@@ -112,7 +112,7 @@ impl Nemesis {
         // A compaction may be about to replace the segment, and a deletion would look like the damage.
         let is_settled = !files.keys().any(|other| other.parent() == path.parent() && is_temporary(other));
         let is_whole = !world.rots.iter().any(|other| other.machine == victim && other.is_left(world));
-        if self.may_delete_records() || !is_settled || !is_whole {
+        if self.mix.may_delete_records() || !is_settled || !is_whole {
             return;
         }
         if self.is_harmless(world, &rot, &last) {
@@ -122,10 +122,6 @@ impl Nemesis {
                 world.rots.push(rot);
             }
         }
-    }
-
-    fn may_delete_records(&self) -> bool {
-        [Feature::Retention, Feature::DeleteRecords, Feature::Tiering].into_iter().any(|it| self.mix.has(it))
     }
 
     fn is_harmless(&self, world: &World, rot: &Rot, header: &BatchHeader) -> bool {

@@ -1,6 +1,7 @@
 //! The requests of a transactional producer. Their versions select the version of the transaction protocol.
 
 use anyhow::{Context, Result};
+use kafka_protocol::ResponseError;
 use kafka_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
 use kafka_protocol::messages::txn_offset_commit_request::{
@@ -52,13 +53,21 @@ impl Calls {
         Ok(Producer { id: ProducerId(answer.producer_id.0), epoch: answer.producer_epoch })
     }
 
-    pub(super) async fn add_partition(&mut self, producer: Producer, partition: i32) -> Result<()> {
+    fn add_request(&self, producer: Producer, partition: i32) -> AddPartitionsToTxnRequest {
         let topic = AddPartitionsToTxnTopic::default().with_name(self.link.client.topic_name());
-        let request = AddPartitionsToTxnRequest::default()
+        AddPartitionsToTxnRequest::default()
             .with_v3_and_below_transactional_id(self.id())
             .with_v3_and_below_producer_id(producer.id.0.into())
             .with_v3_and_below_producer_epoch(producer.epoch)
-            .with_v3_and_below_topics(vec![topic.with_partitions(vec![partition])]);
+            .with_v3_and_below_topics(vec![topic.with_partitions(vec![partition])])
+    }
+
+    pub(super) fn add_unknown_partition_late(&self, producer: Producer) {
+        self.link.send_late_in_vain(Peer::Coordinator, self.add_request(producer, i32::MAX), 3);
+    }
+
+    pub(super) async fn add_partition(&mut self, producer: Producer, partition: i32) -> Result<()> {
+        let request = self.add_request(producer, partition);
         let code_of = |it: &AddPartitionsToTxnResponse| {
             Some(it.results_by_topic_v3_and_below.first()?.results_by_partition.first()?.partition_error_code)
         };
@@ -133,13 +142,27 @@ impl Calls {
         Ok(offset)
     }
 
-    /// Returns the id and epoch for the next transaction.
-    pub(super) async fn end(&mut self, producer: Producer, outcome: Outcome) -> Result<Producer> {
-        let request = EndTxnRequest::default()
+    fn end_request(&self, producer: Producer, outcome: Outcome) -> EndTxnRequest {
+        EndTxnRequest::default()
             .with_transactional_id(self.id())
             .with_producer_id(producer.id.0.into())
             .with_producer_epoch(producer.epoch)
-            .with_committed(outcome == Outcome::Commit);
+            .with_committed(outcome == Outcome::Commit)
+    }
+
+    /// Ends a transaction once more. Returns whether the answer says that the transaction was aborted.
+    pub(super) async fn is_called_aborted(&mut self, producer: Producer, asked: Outcome) -> Result<bool> {
+        let request = self.end_request(producer, asked);
+        let code = self.link.ask_again(Peer::Coordinator, &request, self.version(3, 5)).await?.error_code;
+        Ok(match asked {
+            Outcome::Abort => code == 0,
+            Outcome::Commit => code == ResponseError::InvalidTxnState.code(),
+        })
+    }
+
+    /// Returns the id and epoch for the next transaction.
+    pub(super) async fn end(&mut self, producer: Producer, outcome: Outcome) -> Result<Producer> {
+        let request = self.end_request(producer, outcome);
         let answer = self.link.ask(Peer::Coordinator, request, self.version(3, 5), |it| Some(it.error_code)).await?;
         let next = Producer { id: ProducerId(answer.producer_id.0), epoch: answer.producer_epoch };
         Ok(if self.is_v2 { next } else { producer })

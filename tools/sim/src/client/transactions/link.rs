@@ -16,15 +16,11 @@ use kafka_protocol::protocol::Request;
 use crate::check::{Checker, no_fatal_error};
 use crate::client::Client;
 use crate::client::requests::{self, OFFSET_COMMIT_VERSION};
-use crate::status::Phase;
 use crate::wire::Wire;
 
 /// The copier's group.
 pub(super) const GROUP: &str = "copiers";
 const ATTEMPTS_MAX: u32 = 12;
-/// One in this many requests arrives again.
-const REPEATED_ONE_IN: u64 = 12;
-const LATE_MS_MAX: u64 = 400;
 const TRANSACTION_KEY: i8 = 1;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -37,7 +33,7 @@ pub(super) enum Peer {
 pub(super) struct Link {
     pub client: Rc<Client>,
     pub transactional_id: &'static str,
-    /// Whether a request may still be on its way.
+    /// Whether a request that can change a transaction may still be on its way.
     pub has_strays: bool,
     wires: BTreeMap<Peer, Wire>,
 }
@@ -88,7 +84,7 @@ impl Link {
         // In version 1, a late copy of this request begins a transaction, and only a partition that remembers the
         // producer then refuses late copies of its batches.
         let is_indefensible = R::KEY == AddPartitionsToTxnRequest::KEY && self.client.mix.producer_bytes_max.is_some();
-        if self.client.status.phase() == Phase::Faults && self.client.random(REPEATED_ONE_IN) == 0 && !is_indefensible {
+        if self.client.draws_late_copy() && !is_indefensible {
             self.send_late(peer, requests[0].clone(), version);
         }
         Ok(answers)
@@ -125,17 +121,25 @@ impl Link {
         self.client.status.note(Checker::NoFatalError.of(&subject, no_fatal_error::check(error.code(), true)));
     }
 
-    /// Sends a request a little later, on a connection of its own, and ignores the answer.
+    /// Asks once, on the connection of the peer's last answer. Another might lead to a coordinator that was replaced.
+    pub(super) async fn ask_again<R: Request>(&mut self, peer: Peer, request: &R, version: i16) -> Result<R::Response> {
+        let answer = self.wires.get_mut(&peer).context("no connection")?.ask(request, version).await;
+        if answer.is_err() {
+            self.has_strays = true;
+            self.disconnect(peer);
+        }
+        answer
+    }
+
     pub(super) fn send_late<R: Request + 'static>(&mut self, peer: Peer, request: R, version: i16) {
         self.has_strays = true;
-        let (client, transactional_id) = (self.client.clone(), self.transactional_id);
-        self.client.rt.spawn(async move {
-            client.pause(LATE_MS_MAX).await;
-            if let Ok(mut wire) = connect(&client, transactional_id, peer).await {
-                client.log(format_args!("API {} to {peer:?} arrives late", R::KEY));
-                _ = wire.ask(&request, version).await;
-            }
-        });
+        self.send_late_in_vain(peer, request, version);
+    }
+
+    /// For a request that the broker must refuse, so that the producer need not guard against it.
+    pub(super) fn send_late_in_vain<R: Request + 'static>(&self, peer: Peer, request: R, version: i16) {
+        let transactional_id = self.transactional_id;
+        self.client.send_late(request, version, async move |client| connect(client, transactional_id, peer).await);
     }
 }
 

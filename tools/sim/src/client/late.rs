@@ -1,0 +1,38 @@
+//! Delivers requests late, as the network does with those of a connection that their client has abandoned.
+
+use std::rc::Rc;
+
+use anyhow::Result;
+use kafka_protocol::protocol::Request;
+
+use super::Client;
+use crate::status::Phase;
+use crate::wire::Wire;
+
+/// One in this many requests arrives again.
+const REPEATED_ONE_IN: u64 = 12;
+pub(super) const LATE_MS_MAX: u64 = 400;
+
+impl Client {
+    /// Draws whether a copy of the request that was just answered is still on its way.
+    pub(super) fn draws_late_copy(&self) -> bool {
+        self.status.phase() == Phase::Faults && self.random(REPEATED_ONE_IN) == 0
+    }
+
+    /// Sends a request a little later, on a connection of its own, and ignores the answer.
+    pub(super) fn send_late<R: Request + 'static>(
+        self: &Rc<Self>,
+        request: R,
+        version: i16,
+        connect: impl AsyncFnOnce(&Client) -> Result<Wire> + 'static,
+    ) {
+        let client = self.clone();
+        self.rt.spawn(async move {
+            client.pause(LATE_MS_MAX).await;
+            if let Ok(mut wire) = connect(&client).await {
+                client.log(format_args!("API {} arrives late", R::KEY));
+                _ = wire.ask(&request, version).await;
+            }
+        });
+    }
+}
