@@ -212,6 +212,7 @@ impl Transactions {
             free_bytes: self.memory_limit.saturating_sub(self.table.memory()),
             exceeded: None,
             is_changed: false,
+            bug_abort_on_refused_add: self.settings.bug_abort_on_refused_add,
         };
         match entry {
             Some(entry) if entry.has_markers => draft.complete(),

@@ -7,7 +7,8 @@
 //! ```
 //!
 //! The value is [flexible](model::fields). Kafka's tags are 0 (the previous producer id), 1 (the next one) and
-//! 2 (i16 version of the protocol). Ours, which Kafka skips, are the predecessor (i64 id, i16 epoch) and a topic's id.
+//! 2 (i16 version of the protocol). Ours, which Kafka skips, are the predecessor (i64 id, i16 epoch), an empty
+//! one for a refused add, and a topic's id.
 //!
 //! | state | meaning |
 //! |---|---|
@@ -30,6 +31,7 @@ const PREVIOUS_ID_TAG: u32 = 0;
 const NEXT_ID_TAG: u32 = 1;
 const PROTOCOL_TAG: u32 = 2;
 const PREDECESSOR_TAG: u32 = 10_000;
+const REFUSED_ADD_TAG: u32 = 10_001;
 const TOPIC_ID_TAG: u32 = 10_000;
 
 /// `None` gives a tombstone.
@@ -61,6 +63,7 @@ fn encode_value(state: &State) -> Vec<u8> {
         (NEXT_ID_TAG, next_id.as_ref().map(|bytes| &bytes[..])),
         (PROTOCOL_TAG, state.is_v2.then_some(&[0, 2][..])),
         (PREDECESSOR_TAG, predecessor.as_ref().map(|bytes| &bytes[..])),
+        (REFUSED_ADD_TAG, state.has_refused_add.then_some(&[][..])),
     ];
     put_tags(&mut out, &tags);
     out
@@ -94,12 +97,24 @@ pub fn decode_value(value: &[u8]) -> Result<State, Malformed> {
     let status = *Status::ALL.get(usize::from(status)).ok_or(Malformed("the status is unknown"))?;
     let partitions = Partitions(reader.nullable_list(read_topic)?);
     let (updated_ms, started_ms) = (reader.i64()?, reader.i64()?);
-    let [next_id, protocol, predecessor] =
-        reader.some_tagged_fields([NEXT_ID_TAG, PROTOCOL_TAG, PREDECESSOR_TAG])?.map(|it| it.map(Reader::flexible));
+    let [next_id, protocol, predecessor, refused_add] = reader
+        .some_tagged_fields([NEXT_ID_TAG, PROTOCOL_TAG, PREDECESSOR_TAG, REFUSED_ADD_TAG])?
+        .map(|it| it.map(Reader::flexible));
     let next_id = next_id.map(|mut it| it.i64()).transpose()?.filter(|id| *id >= 0).map(ProducerId);
     let is_v2 = protocol.map(|mut it| it.i16()).transpose()? >= Some(2);
     let predecessor = predecessor.map(|mut it| read_producer(&mut it)).transpose()?;
-    Ok(State { producer, next_id, predecessor, timeout_ms, status, partitions, is_v2, updated_ms, started_ms })
+    Ok(State {
+        producer,
+        next_id,
+        predecessor,
+        timeout_ms,
+        status,
+        partitions,
+        is_v2,
+        has_refused_add: refused_add.is_some(),
+        updated_ms,
+        started_ms,
+    })
 }
 
 fn read_producer(reader: &mut Reader<'_>) -> Result<Producer, Malformed> {

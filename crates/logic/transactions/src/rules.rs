@@ -11,7 +11,8 @@
 //! "mapping" is INVALID_PRODUCER_ID_MAPPING, and "state" is INVALID_TXN_STATE. A retry succeeds if it has the same
 //! outcome, and gets "state" otherwise. A request that waits is tried again when the markers are written.
 //!
-//! *Invariants*: the rules change a [`Draft`], never the coordinator; a request that fails changes nothing.
+//! *Invariants*: the rules change a [`Draft`], never the coordinator; a request that fails changes nothing; an outcome
+//! stands until the next transaction or the next epoch begins.
 
 use std::mem;
 use std::task::Poll;
@@ -37,6 +38,7 @@ pub(crate) struct Draft {
     /// The limit that a request has exceeded.
     pub(crate) exceeded: Option<Limit>,
     pub(crate) is_changed: bool,
+    pub(crate) bug_abort_on_refused_add: bool,
 }
 
 impl Draft {
@@ -74,6 +76,7 @@ impl Draft {
             status: Status::Empty,
             partitions: Partitions::default(),
             is_v2: false,
+            has_refused_add: false,
             updated_ms: self.wall_ms,
             started_ms: -1,
         });
@@ -107,11 +110,14 @@ impl Draft {
         Ok(Poll::Ready(()))
     }
 
-    /// A transaction whose first add is refused counts as aborted. librdkafka then sends an abort, and ends the producer
-    /// if that fails. Java's client sends none, so a transaction that stayed open would time out and fence it.
+    /// Lets the producer abort a transaction whose first add is refused. librdkafka then sends an abort, and ends the
+    /// producer after INVALID_TXN_STATE. Java's client sends none, so a transaction that stayed open would time out and
+    /// fence it.
     pub(crate) fn refuse_add(&mut self, producer: Producer) -> Verdict<()> {
         match self.state_of(producer)?.status {
             Status::Prepare(Outcome::Commit) => return Ok(Poll::Pending),
+            // The add may be a late copy from the committed transaction.
+            Status::Complete(Outcome::Commit) if !self.bug_abort_on_refused_add => self.note_refused_add(true),
             Status::Empty | Status::Complete(Outcome::Commit) => self.change(|state| {
                 (state.started_ms, state.predecessor, state.is_v2) = (state.updated_ms, None, false);
                 state.status = Status::Complete(Outcome::Abort);
@@ -119,6 +125,12 @@ impl Draft {
             Status::Ongoing | Status::Prepare(Outcome::Abort) | Status::Complete(Outcome::Abort) => {}
         }
         Ok(Poll::Ready(()))
+    }
+
+    fn note_refused_add(&mut self, has_refused_add: bool) {
+        if self.state.as_ref().is_some_and(|state| state.has_refused_add != has_refused_add) {
+            self.change(|state| state.has_refused_add = has_refused_add);
+        }
     }
 
     /// Whether the open transaction has partitions with these names. A client of TV1 adds a name once, even if another
@@ -153,11 +165,18 @@ impl Draft {
         if request.outcome == Outcome::Commit && self.state.as_ref().is_some_and(has_committed) {
             return Ok(Poll::Ready(request.producer));
         }
-        match self.state_of(request.producer)?.status {
+        let state = self.state_of(request.producer)?;
+        match state.status {
             Status::Ongoing => {
                 self.change(|state| (state.status, state.is_v2) = (Status::Prepare(request.outcome), false));
             }
-            Status::Prepare(outcome) | Status::Complete(outcome) if outcome == request.outcome => {}
+            // A producer that repeats its commit has begun no other transaction.
+            Status::Prepare(outcome) | Status::Complete(outcome) if outcome == request.outcome => {
+                self.note_refused_add(false)
+            }
+            // This abort may mean the committed transaction, so it must fail. If it means the refused one, this error
+            // makes the client go on with a new epoch (KIP-360).
+            Status::Complete(_) if state.has_refused_add => return Err(Error::InvalidProducerIdMapping),
             Status::Empty | Status::Prepare(_) | Status::Complete(_) => return Err(Error::InvalidTxnState),
         }
         Ok(Poll::Ready(request.producer))
@@ -238,6 +257,7 @@ impl Draft {
         let state = self.state.as_mut().expect("only InitProducerId changes an unknown id");
         state.updated_ms = self.wall_ms;
         change(state);
+        state.has_refused_add &= state.status == Status::Complete(Outcome::Commit);
         self.is_changed = true;
     }
 

@@ -15,6 +15,8 @@ pub struct Settings {
     pub bug_send_markers_early: bool,
     /// Injected fault: EndTxn of TV2 does not raise the epoch.
     pub bug_keep_epoch: bool,
+    /// Injected fault: a refused add makes a committed transaction count as aborted.
+    pub bug_abort_on_refused_add: bool,
 }
 
 impl Default for Settings {
@@ -27,6 +29,7 @@ impl Default for Settings {
             bug_no_markers_after_load: false,
             bug_send_markers_early: false,
             bug_keep_epoch: false,
+            bug_abort_on_refused_add: false,
         }
     }
 }

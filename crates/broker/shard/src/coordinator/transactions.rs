@@ -53,6 +53,7 @@ impl Machine for Transactions {
             bug_no_markers_after_load: cx.config.injected.no_markers_after_load,
             bug_send_markers_early: cx.config.injected.send_markers_early,
             bug_keep_epoch: cx.config.injected.keep_producer_epoch,
+            bug_abort_on_refused_add: cx.config.injected.abort_on_refused_add,
             ..cx.config.broker.transactions()
         };
         Transactions::new(settings, leader_epoch.0)
