@@ -43,6 +43,9 @@ impl Tiering {
             // A broker in a loop of crashes begins many terms, and never runs until a sign is due.
             if is_due || self.signs().await.is_ok_and(|signs| signs.is_any_fading(&self.cx.image())) {
                 Box::pin(self.sign()).await?;
+            }
+            // An early attempt must not postpone the regular sign, for which a copy waits only so long.
+            if is_due {
                 schedule.signed_at = now;
             }
         }

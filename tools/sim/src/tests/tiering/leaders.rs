@@ -10,13 +10,13 @@ use crate::world::{Crash, SECOND};
 
 /// KAFKA-15351.
 #[test]
-fn the_last_replica_keeps_its_start_in_a_restart_and_only_asks_which_store_it_has() {
+fn the_last_replica_keeps_its_start_in_a_restart_and_only_asks_for_the_stores_id_and_signs() {
     let mut cluster = with_uploads(1, &[1], &[]);
     let requests = cluster.world.store.requests();
     restart(&mut cluster, 1);
     assert_eq!([-2, -4, -5].map(|query| cluster.list_offset(1, query)), [Ok(0), Ok(9), Ok(8)]);
     cluster.pass(5 * SECOND);
-    assert_eq!(cluster.world.store.requests(), requests + 1);
+    assert_eq!(cluster.world.store.requests(), requests + 2);
     cluster.assert_has(1, 0..10);
 }
 
