@@ -219,6 +219,8 @@ impl Assigner {
     async fn lead(&self, id: PartitionId, partition: &Partition) -> Result<(), NotOpened> {
         let leader_epoch = partition.leader_epoch;
         let assignment = assignment(id, partition, &self.cx.image());
+        let passes_on = |leader: &Leader| leader.passes_high_watermark_to(leader_epoch, partition.partition_epoch);
+        let keeps_high_watermark = self.replicas.table().leader(id).is_some_and(passes_on);
         let goes_on = self.with_role(id, |role, effects| match role {
             Role::Leader(leading) if leading.leader.leader_epoch() == leader_epoch => {
                 leading.on_assignment(id, &assignment, self.cx.rt.now(), effects);
@@ -248,11 +250,17 @@ impl Assigner {
             let lsn = dir.recovery.note_epoch(id, EpochChange::Begin { epoch: leader_epoch, start_offset });
             dir.recovery.durable(lsn).await?;
         }
-        self.begin_leadership(id, partition, begin);
+        self.begin_leadership(id, partition, begin, keeps_high_watermark);
         Ok(())
     }
 
-    fn begin_leadership(&self, id: PartitionId, partition: &Partition, epoch_starts_at: Option<i64>) {
+    fn begin_leadership(
+        &self,
+        id: PartitionId,
+        partition: &Partition,
+        epoch_starts_at: Option<i64>,
+        keeps_high_watermark: bool,
+    ) {
         let Some(config) = self.cx.view.topic_config(id.topic_id) else { return };
         let assignment = assignment(id, partition, &self.cx.image());
         let mut table = self.replicas.table_mut();
@@ -283,6 +291,9 @@ impl Assigner {
         };
         let offsets = *replica.role.offsets();
         let mut leader = Leader::new(leadership, offsets, &assignment, config.min_insync_replicas, self.cx.rt.now());
+        if keeps_high_watermark {
+            leader.keep_high_watermark();
+        }
         leader.set_tier_start(replica.tier_start());
         replica.role = Role::Leader(Leading::new(leader, self.cx.rt.now()));
         self.replicas.on_open(id);

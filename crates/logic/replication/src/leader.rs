@@ -59,6 +59,8 @@ pub struct Leader {
     leadership: Leadership,
     /// Log end offset when this leadership began: earlier leaders wrote all records below it.
     epoch_start_offset: i64,
+    /// No earlier leader has had a higher high watermark than the one with which this leadership began.
+    has_kept_high_watermark: bool,
     offsets: ReplicaOffsets,
     isr: Isr,
     /// Boxed, because few leaders have one.
@@ -95,6 +97,7 @@ impl Leader {
         let mut leader = Leader {
             leadership,
             epoch_start_offset,
+            has_kept_high_watermark: false,
             offsets,
             isr: Isr::new(broker, assignment, offsets.log_start(), min_insync, lag_limits, injected, now),
             probation,
@@ -133,7 +136,25 @@ impl Leader {
     /// Whether consumers may be told the latest offset. A new leader's high watermark may at first be below its
     /// predecessor's (KIP-207).
     pub fn knows_high_watermark(&self) -> bool {
+        self.has_committed_earlier_epochs() || self.serves() && self.has_kept_high_watermark
+    }
+
+    /// Whether all records from before this leadership are below the high watermark.
+    pub fn has_committed_earlier_epochs(&self) -> bool {
         self.serves() && self.offsets.high_watermark().0 >= self.epoch_start_offset
+    }
+
+    /// Whether this broker still knows the high watermark if it leads again with these epochs. A broker may miss
+    /// states of the metadata, so one of the epochs must prove that no other broker has led in between.
+    pub fn passes_high_watermark_to(&self, leader_epoch: LeaderEpoch, partition_epoch: PartitionEpoch) -> bool {
+        let is_next =
+            leader_epoch.0 - 1 == self.leader_epoch().0 || partition_epoch.0 - 1 == self.isr.partition_epoch().0;
+        is_next && self.knows_high_watermark()
+    }
+
+    /// The previous leadership has [passed its high watermark](Leader::passes_high_watermark_to) to this one.
+    pub fn keep_high_watermark(&mut self) {
+        self.has_kept_high_watermark = true;
     }
 
     pub fn admit(&self, acks: Acks) -> Result<(), NotEnoughReplicas> {

@@ -120,7 +120,7 @@ impl<M: Machine> Coordinator<M> {
         loop {
             match coordinators.replicas.table().leader_in(self.partition, self.leader_epoch) {
                 None => return Ok(None),
-                Some(leader) if leader.knows_high_watermark() => break,
+                Some(leader) if leader.has_committed_earlier_epochs() => break,
                 Some(_) => {}
             }
             coordinators.cx.rt.sleep(HIGH_WATERMARK_POLL).await;

@@ -117,3 +117,16 @@ fn recovered_metadata_whose_tier_ends_below_the_log_finds_the_later_uploads() {
     cluster.until_swept();
     cluster.assert_has(1, 0..22);
 }
+
+#[test]
+fn a_leader_without_its_follower_still_tells_the_end_after_tiering_is_switched_on() {
+    let mut cluster =
+        Cluster::tiered(3, 1, &[1, 2], &[("remote.storage.enable", "false"), ("min.insync.replicas", "2")]);
+    cluster.fill(1, 0..2);
+    cluster.crash(2, Crash::Kill);
+    cluster.until("the follower is out", |it| it.isr(0) == [1]);
+    assert_eq!(cluster.produce(1, 0, b"uncommitted", LEADER), Ok(2));
+    cluster.configure(&[("remote.storage.enable", "true")]);
+    cluster.pass(SECOND);
+    assert_eq!(cluster.list_offset(1, -1), Ok(2));
+}

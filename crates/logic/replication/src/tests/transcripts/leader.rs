@@ -11,6 +11,7 @@
 //! > ack 2 7 session=1 incarnation=1 leader_epoch=5   options default to the current values; opens a session first
 //! > deleted 2 7 session=1                          broker 2 reports its log start
 //! > confirm 7                                      may a deletion of the records below 7 be answered?
+//! > passes 6 1                                     is the high watermark kept in this leader and partition epoch?
 //! > close 2
 //! > isr 1,2,3 [elr=3]                              new metadata with this committed ISR
 //! > answer Committed | Refused | Superseded | Unknown [partition_epoch=0]     Committed: the metadata arrives first
@@ -73,6 +74,11 @@ impl super::Stage for Stage {
             "ack" => self.ack(input, &mut fx),
             "deleted" => self.deleted(input, &mut fx),
             "confirm" => format!("confirmed: {}\n", self.leader.as_mut().unwrap().confirm_deletion(input.number(0))),
+            "passes" => {
+                let leader_epoch = LeaderEpoch(input.number(0) as i32);
+                let partition_epoch = PartitionEpoch(input.number(1) as i32);
+                format!("{}\n", self.leader.as_ref().unwrap().passes_high_watermark_to(leader_epoch, partition_epoch))
+            }
             "isr" => {
                 self.isr = brokers(input.word(0));
                 self.elr = input.text("elr").map_or(Vec::new(), brokers);
