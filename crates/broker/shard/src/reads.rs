@@ -4,6 +4,7 @@
 
 mod confirm;
 mod deliver;
+mod epochs;
 mod fetch;
 mod lag;
 mod nearest;

@@ -4,6 +4,7 @@
 
 mod blocks;
 mod confirm;
+mod epoch_ends;
 mod throttle;
 
 use std::cell::{Cell, RefCell};
@@ -22,6 +23,8 @@ use tier::{Folder, ListCache, TierError};
 use super::context::Context;
 use blocks::Blocks;
 pub(super) use blocks::{Claim, Need};
+use epoch_ends::EpochEnds;
+pub(super) use epoch_ends::EpochSearch;
 use throttle::Throttle;
 
 /// The size of a block. Starting a request to the store takes about as long as sending this many bytes.
@@ -41,6 +44,7 @@ pub(crate) struct Remote {
     pub(super) blocks: Blocks,
     /// The offsets that fetches have asked for, and not got.
     pub(super) wanted: RefCell<BTreeMap<(PartitionId, i64), Wanted>>,
+    pub(super) epoch_ends: EpochEnds,
     /// Limits the searches through lists, each of which holds a list that the cache may not have room for.
     pub(super) searches: Budget,
     /// Also for the checks of uploads.
@@ -73,6 +77,7 @@ impl Remote {
             upload_memory: Budget::new(bytes_max / 4),
             upload_turn: Budget::new(1),
             wanted: RefCell::default(),
+            epoch_ends: EpochEnds::default(),
             searches: Budget::new((bytes_max >> 22).clamp(2, 32)),
             upload_rate: Throttle::new(|config| config.remote_log_manager_copy_max_bytes_per_second),
             download_rate: Throttle::new(|config| config.remote_log_manager_fetch_max_bytes_per_second),

@@ -37,6 +37,7 @@ impl Reads {
         let table = self.replicas.table();
         let replica = table.get(part.partition)?;
         let is_at_hand = part.offset >= replica.local_start_offset()
+            && part.last_fetched_epoch.is_none()
             && replica.log.holds_in_memory(part.offset)
             && (isolation == Isolation::ReadUncommitted || replica.log.aborts_plan(part.offset).is_none());
         is_at_hand.then(|| replica.log.readable_bytes(part.offset, self.replicas.readable_end(replica, isolation)))

@@ -11,6 +11,7 @@ use records::batch::ForConsumers;
 use storage::log::ReadError;
 
 use super::Reads;
+use super::epochs::Comparison;
 use super::range::Limit;
 use crate::replicas::{LocalReplica, Read, Role};
 
@@ -96,11 +97,8 @@ impl Reads {
         };
         let (mut empty, log_end) = (self.offsets_of(replica, part.offset), replica.role.offsets().log_end().0);
         let Fetched { log_start_offset, high_watermark, .. } = empty;
-        // KIP-595: the client's last record may be one that this log does not have.
-        let diverging = part.last_fetched_epoch.and_then(|last_fetched| {
-            let known = replica.log.epochs().end_offset_for(last_fetched, log_end);
-            known.filter(|(epoch, end)| *epoch < last_fetched || *end < part.offset)
-        });
+        let comparison = self.compare_epochs(replica, part);
+        let diverges = matches!(comparison, Comparison::Diverges(..));
         let is_in_store = replica.is_only_in_store(part.offset);
         // A follower may learn of a tier later than of the local start that it allows.
         let is_here = match &replica.tier {
@@ -109,20 +107,25 @@ impl Reads {
         };
         let preferred_replica = match &mut replica.role {
             Role::Leader(_) if part.is_in_doubt => return Err(FetchError::NotLeader),
-            Role::Leader(_) if diverging.is_some() => return Ok((Fetched { diverging, ..empty }, None)),
+            Role::Leader(_) if comparison != Comparison::Agrees => None,
             Role::Leader(_) if part.offset < log_start_offset || part.offset > log_end => {
                 return Err(FetchError::OffsetOutOfRange { log_start_offset, high_watermark });
             }
             Role::Leader(leading) => from.and_then(|from| self.nearer_follower(leading, part, from, is_in_store)),
-            Role::Follower(following) if diverging.is_none() && is_here && self.follower_serves(following, part) => {
+            Role::Follower(following) if !diverges && is_here && self.follower_serves(following, part) => {
                 following.readers(part.partition);
                 empty.is_behind = following.behind_since().is_some();
                 None
             }
             Role::Follower(_) => Some(self.leader_of(part.partition)?),
         };
-        if preferred_replica.is_some() || part.offset > log_end {
-            return Ok((Fetched { preferred_replica, ..empty }, None));
+        match comparison {
+            _ if preferred_replica.is_some() => return Ok((Fetched { preferred_replica, ..empty }, None)),
+            Comparison::Diverges(epoch, end) => return Ok((Fetched { diverging: Some((epoch, end)), ..empty }, None)),
+            Comparison::AwaitsStore => return Ok((Fetched { is_loading: true, ..empty }, None)),
+            Comparison::StoreFailed => return Ok((self.on_unread(Some(replica), empty, ReadError::Offline)?, None)),
+            Comparison::Agrees if part.offset > log_end => return Ok((empty, None)),
+            Comparison::Agrees => {}
         }
         empty.begins_in_tail = replica.log.holds_in_memory(part.offset);
         match self.plan_range(replica, (part, limit, reader.isolation), &mut empty) {

@@ -13,6 +13,7 @@ use replication::Leader;
 use storage::log::ReadError;
 
 use super::Reads;
+use super::epochs::EpochEnd;
 use super::fetch::read_error;
 use super::tiered::History;
 use crate::replicas::LocalReplica;
@@ -97,24 +98,13 @@ impl Reads {
         stream::iter(parts).map(|part| self.epoch_end(part, deadline)).buffered(STORE_SEARCHES_AT_ONCE).collect().await
     }
 
-    /// A log knows the leader epochs only from its local start on, so an earlier one is looked up in the store.
     async fn epoch_end(&self, part: EpochEndPart, deadline: Monotonic) -> EpochEndOutcome {
         let epoch = part.leader_epoch;
-        let history = {
-            let replica = self.replicas.led(part.partition, part.current_leader_epoch)?;
-            if self.cx.image().topic(replica.id.topic_id).is_some_and(|topic| topic.has_skipped(epoch)) {
-                // The consumer's position is from another log, so it has read nothing that is known to be in this one.
-                let start = end_of(&replica, replica.start_offset());
-                return Ok(Some((start.leader_epoch.unwrap_or(LeaderEpoch(0)), start.offset)));
-            }
-            let local = replica.log.epochs().end_offset_for(epoch, replica.role.offsets().log_end().0);
-            let stored = replica.tier.as_ref().and_then(|tier| tier.stored.as_ref());
-            let may_end_earlier = local.is_some_and(|(_, end)| end <= replica.local_start_offset())
-                && stored.is_some_and(|stored| stored.last_epoch > epoch.0);
-            let Some(history) = self.history(&replica).filter(|_| may_end_earlier) else { return Ok(local) };
-            history
-        };
-        self.ask_store(deadline, history.epoch_end(epoch)).await.map(Some)
+        let located = self.locate_epoch_end(&*self.replicas.led(part.partition, part.current_leader_epoch)?, epoch);
+        match located {
+            EpochEnd::Known(end) => Ok(end),
+            EpochEnd::InStore(history) => self.ask_store(deadline, history.epoch_end(epoch)).await.map(Some),
+        }
     }
 
     async fn ask_store<T>(

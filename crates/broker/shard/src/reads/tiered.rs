@@ -18,7 +18,7 @@ use tier::{Place, TierError};
 
 use super::Reads;
 use super::range::Limit;
-use crate::remote::{Claim, Need, WANTED_MAX, Wanted};
+use crate::remote::{Claim, EpochSearch, Need, WANTED_MAX, Wanted};
 use crate::replicas::LocalReplica;
 
 /// Several parts of an upload, because one connection to a store is far slower than a consumer.
@@ -215,6 +215,26 @@ impl History {
         let search =
             async { remote.folder(self.id)?.epoch_end(&self.manifest, self.offsets.clone(), epoch, &load).await };
         self.reported(Box::pin(search).await)
+    }
+
+    /// As [`History::epoch_end`], without waiting. The end of the search wakes the fetches.
+    pub(super) fn poll_epoch_end(self, epoch: LeaderEpoch) -> EpochSearch {
+        self.reads.replicas.remote.epoch_ends.poll((self.id, epoch)).unwrap_or_else(|| {
+            let rt = self.reads.cx.rt.clone();
+            rt.spawn(self.supply_epoch_end(epoch));
+            EpochSearch::Pending
+        })
+    }
+
+    async fn supply_epoch_end(self, epoch: LeaderEpoch) {
+        let Reads { cx, replicas } = &self.reads;
+        let reported_at = cx.rt.now().after(FAILURE_DELAY);
+        let found = self.epoch_end(epoch).await;
+        if found.is_none() {
+            cx.rt.sleep_until(reported_at).await;
+        }
+        replicas.remote.epoch_ends.finish((self.id, epoch), found);
+        replicas.wake_fetches(self.id);
     }
 
     /// Loads a block that the cache need not keep for a consumer.

@@ -143,7 +143,9 @@ impl Replicas {
     fn begin_subscription(&self, session: &mut Session, id: SubscriptionId, read: FetchPart, fetched: &Fetched) {
         let waiter = Waiter::Subscription(session.changed.clone(), id.slot);
         let ticket = FetchTicket(self.watches.borrow_mut().insert(waiter) as u64);
-        let part = FetchPart { offset: fetched.next_offset, last_fetched_epoch: None, ..read };
+        // A read that waits for the store has yet to compare the leader epoch, so nothing may be delivered after it.
+        let last_fetched_epoch = read.last_fetched_epoch.filter(|_| fetched.is_loading);
+        let part = FetchPart { offset: fetched.next_offset, last_fetched_epoch, ..read };
         let mut subscription =
             Subscription { id, part, log_start_offset: fetched.log_start_offset, ticket, on_follower: None };
         if !self.park(&mut subscription, &session.changed, &session.reader) || !self.is_as_read(&part, fetched) {
@@ -157,8 +159,13 @@ impl Replicas {
         self.table().get(part.partition).is_some_and(|replica| {
             replica.reported_start_offset() == fetched.log_start_offset
                 && replica.role.offsets().high_watermark().0 == fetched.high_watermark
-                && (!fetched.is_loading || self.remote.is_pending(part.partition, part.offset))
+                && (!fetched.is_loading || self.awaits_store(part))
         })
+    }
+
+    fn awaits_store(&self, part: &FetchPart) -> bool {
+        self.remote.is_pending(part.partition, part.offset)
+            || part.last_fetched_epoch.is_some_and(|epoch| self.remote.epoch_ends.is_pending((part.partition, epoch)))
     }
 
     /// Makes sure that the replica's present role wakes the subscription. Returns false if it does not serve the reader.

@@ -1,12 +1,14 @@
 //! The ends of leader epochs whose records have left the disks.
 
 use kafka_protocol::ResponseError::KafkaStorageError;
-use kafka_protocol::messages::OffsetForLeaderEpochRequest;
+use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
+use kafka_protocol::messages::{FetchRequest, OffsetForLeaderEpochRequest};
 
 use super::{restart, set_store_down};
 use crate::client::requests::topic_name;
 use crate::script::{ALL, Cluster, TOPIC};
+use crate::world::SECOND;
 
 fn end_of(cluster: &mut Cluster, broker: i32, epoch: i32) -> Result<(i32, i64), i16> {
     let wanted = OffsetForLeaderPartition::default().with_leader_epoch(epoch);
@@ -16,8 +18,24 @@ fn end_of(cluster: &mut Cluster, broker: i32, epoch: i32) -> Result<(i32, i64), 
     if end.error_code == 0 { Ok((end.leader_epoch, end.end_offset)) } else { Err(end.error_code) }
 }
 
-#[test]
-fn leader_epochs_end_where_they_did_also_for_a_leader_that_never_had_their_records() {
+/// Where a consumer is told that its log has diverged; `None` if it gets records instead.
+fn divergence(cluster: &mut Cluster, broker: i32, last_epoch: i32, offset: i64) -> Result<Option<(i32, i64)>, i16> {
+    let wanted = FetchPartition::default().with_fetch_offset(offset).with_last_fetched_epoch(last_epoch);
+    let wanted = vec![wanted.with_partition_max_bytes(1 << 20)];
+    let topic = FetchTopic::default().with_topic(topic_name(TOPIC)).with_partitions(wanted);
+    let request = FetchRequest::default().with_topics(vec![topic]).with_min_bytes(1).with_max_wait_ms(10_000);
+    let asked_ns = cluster.now_ns();
+    let part = cluster.ask(broker, request, 12).responses.remove(0).partitions.remove(0);
+    assert!(cluster.now_ns() - asked_ns < 9 * SECOND, "nothing has woken the fetch");
+    let end = (part.diverging_epoch.epoch, part.diverging_epoch.end_offset);
+    match part.error_code {
+        0 => Ok(part.records.unwrap_or_default().is_empty().then_some(end)),
+        code => Err(code),
+    }
+}
+
+/// Broker 1 has 16 records on its disk. Also returns their latest leader epoch.
+fn with_several_epochs() -> (Cluster, i32) {
     let mut cluster = Cluster::tiered(3, 1, &[1], &[("local.retention.bytes", "-2")]);
     // The first leader epoch ends within a block, and the third has no records.
     for (offsets, bytes) in [(0..1, 1), (1..2, 1), (2..2, 1), (2..6, 1000)] {
@@ -27,7 +45,35 @@ fn leader_epochs_end_where_they_did_also_for_a_leader_that_never_had_their_recor
         restart(&mut cluster, 1);
     }
     cluster.fill(1, 6..16);
-    let latest = end_of(&mut cluster, 1, i32::MAX).unwrap().0;
+    let latest = end_of(&mut cluster, 1, i32::MAX).expect("the broker leads").0;
+    (cluster, latest)
+}
+
+#[test]
+fn a_fetch_learns_of_the_same_divergences_after_the_records_have_left_the_disk() {
+    let (mut cluster, latest) = with_several_epochs();
+    let all = |cluster: &mut Cluster, broker| {
+        let positions = (0..=latest).flat_map(|epoch| (1..16).rev().map(move |offset| (epoch, offset)));
+        Vec::from_iter(positions.map(|(epoch, offset)| (epoch, offset, divergence(cluster, broker, epoch, offset))))
+    };
+    let before = all(&mut cluster, 1);
+    cluster.configure(&[("local.retention.bytes", "1")]);
+    cluster.until_evicted(12);
+    let local_start = cluster.tier().local_start_offset;
+    assert_eq!(divergence(&mut cluster, 1, 0, local_start), Ok(Some((0, 1))));
+    assert_eq!(all(&mut cluster, 1), before);
+
+    set_store_down(&cluster, true);
+    cluster.move_to(2);
+    assert_eq!(divergence(&mut cluster, 2, latest, local_start), Ok(None));
+    assert_eq!(divergence(&mut cluster, 2, 0, local_start), Err(KafkaStorageError.code()));
+    set_store_down(&cluster, false);
+    cluster.until("the broker tries the store again", |it| divergence(it, 2, 0, 3) == Ok(Some((0, 1))));
+}
+
+#[test]
+fn leader_epochs_end_where_they_did_also_for_a_leader_that_never_had_their_records() {
+    let (mut cluster, latest) = with_several_epochs();
     let ends = |cluster: &mut Cluster, broker| Vec::from_iter((0..=latest).map(|it| end_of(cluster, broker, it)));
     let before = ends(&mut cluster, 1);
     cluster.configure(&[("local.retention.bytes", "1")]);
