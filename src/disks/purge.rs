@@ -96,22 +96,23 @@ impl Directories {
 #[derive(Default)]
 pub(super) struct Hidden {
     pub(super) in_the_way: Vec<TopicId>,
-    /// The space that the others take.
-    pub(super) kept_bytes: u64,
+    /// The space that the others take. `None` if that is unknown.
+    pub(super) kept_bytes: Option<u64>,
 }
 
 impl Hidden {
-    /// Keeps the smallest topics.
+    /// Keeps the smallest topics. A topic is in the way only by the space that it is known to take.
     fn of(mut sizes: Sizes, free_bytes: u64) -> Hidden {
-        let mut hidden = Hidden::default();
-        sizes.sort_unstable();
-        for (bytes, id) in sizes {
-            match fit(hidden.kept_bytes + bytes, free_bytes) {
-                true => hidden.kept_bytes += bytes,
-                false => hidden.in_the_way.push(id),
+        let mut in_the_way = Vec::new();
+        let mut kept_bytes = 0;
+        sizes.of_topics.sort_unstable();
+        for (bytes, id) in sizes.of_topics {
+            match fit(kept_bytes + bytes, free_bytes) {
+                true => kept_bytes += bytes,
+                false => in_the_way.push(id),
             }
         }
-        hidden
+        Hidden { in_the_way, kept_bytes: (!sizes.is_partial).then_some(kept_bytes) }
     }
 }
 
@@ -135,7 +136,7 @@ mod tests {
     fn the_smallest_topics_stay_while_their_purge_would_be_no_help() {
         let sizes = || [6, 5, 0].into_iter().zip((0..).map(|it| TopicId(Uuid::from_u128(it))));
         let purged = |free_bytes| {
-            let hidden = Hidden::of(sizes().collect(), free_bytes);
+            let hidden = Hidden::of(Sizes { of_topics: sizes().collect(), is_partial: false }, free_bytes);
             Vec::from_iter(hidden.in_the_way.iter().map(|id| id.0.as_u128()))
         };
         assert_eq!([1200, 1000, 0].map(purged), [&[][..], &[0], &[2, 1, 0]]);

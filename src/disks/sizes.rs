@@ -16,11 +16,16 @@ use storage::disk::DiskErrorReason;
 
 use super::{Directories, Directory};
 
-/// The space that each topic takes.
-pub(super) type Sizes = Vec<(u64, TopicId)>;
+#[derive(Default)]
+pub(super) struct Sizes {
+    /// The space that each topic is known to take.
+    pub(super) of_topics: Vec<(u64, TopicId)>,
+    /// Some replica's directory cannot be listed, so its topic may take more.
+    pub(super) is_partial: bool,
+}
 
 impl Directories {
-    /// The sizes of those of the topics that have a replica in this directory. `None` if the disk cannot tell.
+    /// The sizes of those of the topics that have a replica in this directory. `None` if the directory has failed.
     pub(super) async fn sizes_in(
         &self,
         mesh: &Mesh,
@@ -30,16 +35,18 @@ impl Directories {
         let mut topics = Vec::from_iter(topics.map(|topic| (topic, self.replicas_in(dir, topic))));
         topics.retain(|(_, replicas)| !replicas.is_empty());
         let open = if topics.is_empty() { BTreeMap::new() } else { self.sizes_of_open_logs(mesh).await };
-        let mut sizes = Sizes::new();
+        let mut sizes = Sizes::default();
         for (topic, replicas) in topics {
             let mut bytes = 0;
             for id in replicas {
-                bytes += match open.get(&id) {
-                    Some(bytes) => *bytes,
-                    None => size_of_files(dir.working()?, topic, id.partition).await?,
+                let measured = match open.get(&id) {
+                    Some(bytes) => Some(*bytes),
+                    None => size_of_files(dir.working()?, topic, id.partition).await,
                 };
+                bytes += measured.unwrap_or(0);
+                sizes.is_partial |= measured.is_none();
             }
-            sizes.push((bytes, topic.id));
+            sizes.of_topics.push((bytes, topic.id));
         }
         Some(sizes)
     }

@@ -5,7 +5,7 @@ use std::path::Path;
 use kafka_protocol::messages::DeleteTopicsRequest;
 use storage::disk::{DiskErrorReason, Fault, FaultOn};
 
-use crate::client::requests::topic_name;
+use crate::client::requests::{create_on, topic_name};
 use crate::script::{ALL, Cluster, LEADER, TOPIC};
 use crate::world::{Crash, SECOND};
 
@@ -113,6 +113,27 @@ fn a_small_deleted_topic_stays_although_no_shard_knows_its_size() {
     });
     cluster.pass(5 * SECOND);
     assert_eq!(cluster.image().hidden_topics().count(), 1);
+}
+
+#[test]
+fn a_directory_that_cannot_be_listed_does_not_stop_the_early_purge_of_other_topics() {
+    let mut cluster = alone_with_records();
+    assert_eq!(cluster.produce(1, 0, &vec![b'.'; 500_000], ALL), Ok(5));
+    assert_eq!(cluster.ask(1, create_on("unlisted", 1, &[1], &[]).with_timeout_ms(30_000), 4).topics[0].error_code, 0);
+    let request = DeleteTopicsRequest::default().with_topic_names(vec![topic_name(TOPIC), topic_name("unlisted")]);
+    cluster.ask(1, request.with_timeout_ms(30_000), 5);
+    cluster.crash(1, Crash::Kill);
+    cluster.disk(1).set_file_bytes(Path::new("/data/partitions/unlisted-0/file"), b"1");
+    cluster.disk(1).fail(Fault::every(FaultOn::Read, "unlisted-0"));
+    cluster.start(1);
+    cluster.until("its log is offline", |it| {
+        it.metrics(1).is_some_and(|it| it.shards.iter().any(|it| it.logs_offline.get() == 1))
+    });
+    cluster.disk(1).set_file_bytes(Path::new("/data/other"), &vec![1; 160 << 20]);
+    cluster.disk(1).set_capacity_bytes(Some(cluster.disk(1).used_bytes() + (16 << 20)));
+    cluster.until("only the topic of unknown size is left", |it| {
+        it.image().hidden_topics().map(|topic| &*topic.name).eq(["unlisted"])
+    });
 }
 
 #[test]
