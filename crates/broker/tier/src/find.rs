@@ -1,7 +1,7 @@
 //! Finds topics and their tiers in the store, for a cluster whose metadata does not have them.
 //!
 //! *Invariants*: a restore takes the records of one *writer*, and of the writers from which that one has inherited.
-//! A long history is listed only in a partition without heads, which a build of metadata level 9 has written last.
+//! A long history is listed only in a partition whose heads are outdated or missing.
 //! *Why* a writer's newest manifest will do, even if it was never committed: a leader uploads only committed records.
 
 mod partition;

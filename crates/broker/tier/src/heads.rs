@@ -8,7 +8,8 @@
 //! *Why* not one object that is overwritten: a late write of an earlier leader would set it back.
 //!
 //! Volumes, heads and the store's id begin with metadata level 10. A restore lists all uploads of a partition without
-//! heads, and with `--allow-missing`. Otherwise it reads one page of the listing, and trusts the heads for the rest.
+//! heads, and with `--allow-missing`. Otherwise it lists the names around the newest head, and all names only if a newer
+//! manifest is among them: a replicated bucket may get the heads last.
 
 use model::TopicId;
 use remote_store::{Cursor, Store};
