@@ -35,8 +35,25 @@ fn an_old_backup_reads_its_history_and_cannot_remove_the_originals_objects() {
     copy.launch();
     audit(&copy.bootstrap(), "t", 0, 0, 15);
     assert!(Manual::open(&copy.bootstrap()).shell("chronik topic delete t --yes -b $BROKERS").status.success());
-    copy.await_logged("has no more objects in the store");
+    copy.await_logged("objects of a deleted topic stay in the store");
     audit(&original.bootstrap(), "t", 0, 0, 25);
+}
+
+#[test]
+fn a_moved_broker_says_how_to_remove_the_objects_of_a_deleted_topic() {
+    let store = Store::directory();
+    let (_original, mut moved) = original_and_copy(&store);
+    moved.launch();
+    let run = |command: &str| Manual::open(&moved.bootstrap()).shell(&format!("{command} -b $BROKERS"));
+    let is_noticed = || run("chronik health").stdout.contains("objects of a deleted topic stay");
+    assert!(run("chronik topic delete t --yes").status.success());
+    eventually(LIMIT, "the health has a notice", || is_noticed().then_some(()));
+    for words in ["restore t --as old", "alter old --set remote.log.delete.inherited=true", "delete old"] {
+        let output = run(&format!("chronik topic {words} --yes"));
+        assert!(output.status.success(), "{}", output.stderr);
+    }
+    eventually(LIMIT, "the objects are gone", || store.objects().keys().all(|key| !key.contains("/0/")).then_some(()));
+    eventually(LIMIT, "the notice ends", || (!is_noticed()).then_some(()));
 }
 
 #[test]

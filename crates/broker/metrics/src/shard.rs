@@ -282,6 +282,8 @@ metric_set! {
         store_error: LastError;
         /// Why this broker's store is not that of its cluster. Only shard 0 sets it.
         wrong_store: LastError;
+        /// What to do about the inherited objects of purged topics, if some stay in the store. Only shard 0 sets it.
+        inherited_leftovers: LastError;
         /// The processor time of the shard's thread.
         cpu: ThreadClock;
         /// The time with a flush cycle in flight.

@@ -11,6 +11,7 @@ mod identity;
 mod inherit;
 mod job;
 mod lanes;
+mod leftovers;
 mod mend;
 mod presence;
 mod publish;
@@ -93,7 +94,9 @@ impl Tiering {
             let mut schedule = signs::SignSchedule { signed_at: started_at, checked_term_id: None };
             let sign = async move |it: &Tiering| it.keep_signed(&mut schedule).await;
             rt.spawn(tiering.clone().repeat("write to the store", sign));
-            rt.spawn(tiering.clone().repeat("remove the objects of a deleted topic", Tiering::purge_all));
+            let mut leftovers = leftovers::Leftovers::default();
+            let purge = async move |it: &Tiering| it.purge_all(&mut leftovers).await;
+            rt.spawn(tiering.clone().repeat("remove the objects of a deleted topic", purge));
         }
         rt.spawn(tiering.check_regularly());
     }

@@ -32,7 +32,9 @@ impl Owners {
         let parents = tiers.flat_map(|(_, tier)| {
             tier.forks.iter().map(|fork| fork.owner).chain(Name::of(tier).map(|name| name.attempt.owner))
         });
-        let parents = parents.chain([owner_of(image.cluster_id(), 0, topic)]).collect();
+        // A restored topic may be purged before it has entered itself, and then has no tiers that name its parents.
+        let originals = [topic].into_iter().chain(image.purged_tier(topic).map(|_| folder));
+        let parents = parents.chain(originals.map(|original| owner_of(image.cluster_id(), 0, original))).collect();
         Owners::enter_as(store, folder, owner(image, topic), parents).await
     }
 

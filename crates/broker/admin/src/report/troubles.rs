@@ -131,6 +131,7 @@ pub(super) fn find(
     }
     found.extend(tiers::troubles(me, lists.partitions(), report.disks.iter().map(|disk| disk.size).sum()));
     found.extend(tiers::of_broker(me, metrics));
+    found.extend(tiers::of_purged_topics(metrics));
     found.extend(of_late_transactions(me, lists));
     found.extend(copies::trouble(me, lists.partitions()));
     found.extend(metrics.security.stores.get().into_iter().flatten().flat_map(|store| of_store(me, store)));

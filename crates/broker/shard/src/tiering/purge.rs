@@ -11,22 +11,40 @@ use tier::destroy::Remover;
 use tier::{Folder, ListCache, Owners, TierError};
 
 use super::Tiering;
+use super::leftovers::{self, Leftovers};
+
+enum Removal {
+    Complete,
+    KeptInherited,
+    /// The topic may have been restored meanwhile, or the store is not confirmed.
+    Interrupted,
+}
 
 impl Tiering {
     /// Removes the objects of each purged topic whose deletion delay is over. One failure does not hold up the others.
-    pub(super) async fn purge_all(&self) -> Result<(), TierError> {
-        let due = Vec::from_iter(self.cx.image().purged_tiers().filter(|it| it.at_ms <= self.delayed_ms()).cloned());
-        let mut outcome = Ok(());
+    pub(super) async fn purge_all(&self, leftovers: &mut Leftovers) -> Result<(), TierError> {
+        let mut outcome = self.review_leftovers(leftovers).await;
+        let is_due = |it: &&PurgedTier| it.at_ms <= self.delayed_ms() && !leftovers.has(it.topic_id);
+        let due = Vec::from_iter(self.cx.image().purged_tiers().filter(is_due).cloned());
         for purged in due.into_iter().filter(|_| self.is_keeper()) {
-            outcome = outcome.and(Box::pin(self.purge(&purged)).await);
+            outcome = outcome.and(Box::pin(self.purge(&purged, leftovers)).await);
         }
+        self.report_leftovers(leftovers);
         outcome
     }
 
-    async fn purge(&self, purged: &PurgedTier) -> Result<(), TierError> {
+    async fn purge(&self, purged: &PurgedTier, leftovers: &mut Leftovers) -> Result<(), TierError> {
         let topic_id = purged.topic_id;
         match self.remove_objects(purged).await {
-            Ok(true) => {}
+            Ok(Removal::Complete) => {}
+            Ok(Removal::KeptInherited) => {
+                tracing::warn!(
+                    "objects of a deleted topic stay in the store, because an earlier cluster has written them. {}",
+                    leftovers::remedy(purged.folder)
+                );
+                leftovers.add(topic_id, purged.folder, self.cx.rt.now());
+                return Ok(());
+            }
             Err(TierError::Shared(key)) => {
                 tracing::warn!("the objects of a deleted topic stay, because a copy of this cluster has written {key}");
             }
@@ -37,12 +55,11 @@ impl Tiering {
         Ok(())
     }
 
-    /// Returns false if the topic may have been restored meanwhile, or the store is not confirmed.
-    async fn remove_objects(&self, purged: &PurgedTier) -> Result<bool, TierError> {
+    async fn remove_objects(&self, purged: &PurgedTier) -> Result<Removal, TierError> {
         let (cx, store) = (&self.cx, self.replicas.remote.store()?);
         let is_purged = async || cx.await_current().await && cx.image().purged_tier(purged.topic_id).is_some();
         if !self.replicas.remote.confirm_store().await? {
-            return Ok(false);
+            return Ok(Removal::Interrupted);
         }
         let owners = &Owners::enter(store, &cx.image(), purged.topic_id, purged.folder).await?;
         let (signs, deletes_inherited) = (&self.signs().await?, purged.deletes_inherited);
@@ -51,16 +68,10 @@ impl Tiering {
         for partition in (0..purged.partitions).filter(|_| !cx.config.injected.forget_purged_tier) {
             let folder = Folder::new(store.clone(), ListCache::default(), purged.folder, partition);
             if !folder.purge(&by, &is_purged).await? {
-                return Ok(false);
+                return Ok(Removal::Interrupted);
             }
         }
-        if by.has_kept_inherited.get() {
-            tracing::warn!(
-                "objects of a deleted topic stay in the store, because an earlier cluster has written them. If no \
-                 cluster needs them, delete the folder {}",
-                purged.folder.0
-            );
-        }
-        by.forget_owners(store, purged.folder).await.map(|()| true)
+        by.forget_owners(store, purged.folder).await?;
+        Ok(if by.has_kept_inherited.get() { Removal::KeptInherited } else { Removal::Complete })
     }
 }

@@ -80,6 +80,32 @@ fn the_objects_of_a_deleted_topic_go_although_the_store_was_down_and_the_broker_
     assert_eq!(cluster.objects(), [""; 0]);
 }
 
+#[test]
+fn a_copy_reports_the_inherited_objects_of_a_deleted_topic_until_they_are_gone() {
+    let mut cluster = with_uploads(1, &[1], &[]);
+    cluster.crash(1, Crash::Power);
+    cluster.restore(1, &cluster.copy(1));
+    cluster.start(1);
+    cluster.until_led(1, 0);
+    cluster.shorten_deletion_delay();
+    let originals = cluster.objects();
+    let request = DeleteTopicsRequest::default().with_topic_names(vec![topic_name(TOPIC)]);
+    assert_eq!(cluster.ask(1, request.with_timeout_ms(TIMEOUT_MS), 4).responses[0].error_code, 0);
+    let reports = |it: &mut Cluster| it.metrics(1).is_some_and(|it| it.shards[0].inherited_leftovers.get().is_some());
+    cluster.until("the objects are reported", reports);
+    cluster.crash(1, Crash::Power);
+    cluster.start(1);
+    cluster.until_ready(&[1]);
+    cluster.until("they are reported again", reports);
+
+    let requests = cluster.world.store.requests();
+    cluster.pass(5 * SECOND);
+    assert!(cluster.world.store.requests() - requests <= 10, "the purge is repeated");
+    assert_eq!(cluster.objects(), originals);
+    originals.iter().for_each(|key| _ = cluster.world.store.set_object(key, None));
+    cluster.until("the folder is forgotten", |it| it.image().purged_tiers().count() == 0 && !reports(it));
+}
+
 /// KAFKA-20609.
 #[test]
 fn a_timestamp_in_the_future_keeps_no_uploaded_segment_on_the_disk() {
