@@ -85,6 +85,8 @@ pub struct InjectedFaults {
     pub await_space_in_metadata: bool,
     /// Group coordinators treat records as replicated as soon as they are appended.
     pub answer_commits_early: bool,
+    /// A connection starts a commit before the one in front of it has reached the coordinator.
+    pub overtake_commits: bool,
     /// Group coordinators accept commits from members that have left the group.
     pub take_any_commit: bool,
     /// A fetch session stops reading a partition whose records did not fit into a response.

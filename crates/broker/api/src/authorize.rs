@@ -191,7 +191,7 @@ impl<'a> Access<'a> {
         affected: Resource<'_>,
         is_notable: bool,
     ) -> bool {
-        let RequestContext { broker, session, header, client_id, denials } = self.0;
+        let RequestContext { broker, session, header, client_id, denials, .. } = self.0;
         let image = broker.shard.cx.view.borrow_image();
         let decision = broker.security.decide(&image, self.client(), operation, deciding);
         broker.metrics.denials.add((!decision.is_allowed).into());

@@ -7,6 +7,7 @@
 //! *Why* two tasks: the reader dispatches produce requests while earlier ones are still being flushed. Kafka handles
 //! one request at a time per connection.
 
+mod ahead;
 mod authenticate;
 mod body;
 mod moves;
@@ -58,6 +59,8 @@ pub(crate) struct Connections {
 struct Connection {
     session: Rc<Session>,
     request_bytes: Budget,
+    /// Its part of `decoded_requests`, for requests that overlap.
+    overlap_bytes: Budget,
     responses: Responses,
     end: Notify,
     /// The client has closed its side, so it will not read the responses in flight.
@@ -177,6 +180,7 @@ impl Connection {
             session,
             // One connection must leave room for the others.
             request_bytes: Budget::new(limits::REQUEST_BYTES_PER_CONNECTION_MAX.min(memory.produces / 2)),
+            overlap_bytes: Budget::new(memory.decoded / 8),
             responses: Responses::default(),
             end: Notify::default(),
             client_left: Cell::new(false),

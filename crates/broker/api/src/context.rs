@@ -12,6 +12,7 @@ use model::TopicId;
 use uuid::Uuid;
 
 use crate::broker::Broker;
+use crate::overlap::Stage;
 use crate::wire::error::ErrorCodes;
 use crate::wire::response::{CloseAfter, EncodedResponse};
 use crate::{Close, Pending, Session};
@@ -24,6 +25,8 @@ pub(super) struct RequestContext {
     pub(super) client_id: Option<StrBytes>,
     /// How many of its parts the ACLs have denied.
     pub(super) denials: Cell<usize>,
+    /// `None`: the requests of this API never overlap.
+    pub(super) stage: Option<Rc<Cell<Stage>>>,
 }
 
 impl RequestContext {

@@ -11,6 +11,7 @@
 //! clients                         the entry point for the server
 //! connection, session, affinity   a client's socket and state, the order of its responses, its move to another shard
 //! this file, context              the table of APIs, and the dispatch of a request to its handler
+//! overlap                         the requests of a connection that wait for a flush together
 //! authorize, throttle, memory     the ACLs, quotas and memory budgets that apply to a request
 //! records, groups, transactions   the handlers of those APIs, one file for each
 //! topics, configs, cluster        the handlers of the admin APIs
@@ -36,6 +37,7 @@ mod groups;
 mod kind;
 pub mod log_levels;
 mod memory;
+mod overlap;
 mod records;
 mod session;
 mod tags;
@@ -57,6 +59,7 @@ use crate::broker::Broker;
 use authorize::Authorize;
 pub use clients::Clients;
 use context::{Header, RequestContext};
+use overlap::Overlapping;
 pub(crate) use session::{Carried, Session};
 pub(crate) use throttle::Arrival;
 use wire::response::Response;
@@ -71,23 +74,34 @@ pub struct Api {
 }
 
 /// Declares the served APIs. A handler is `async fn(&RequestContext, XRequest) -> impl Response`, and runs
-/// [`in_turn`]. Only a pipelined API starts as soon as its request is read, and returns its own [`Pending`].
+/// [`in_turn`]. That of an [`Overlapping`] API passes the turn on before it waits for a flush. Only a pipelined API
+/// starts as soon as its request is read, and returns its own [`Pending`].
 macro_rules! apis {
     (
         pipelined { $($early:ident $first:literal..=$last:literal => $start:path,)* }
+        overlapping { $($shared:ident $from:literal..=$to:literal => $overlap:path,)* }
         in_turn { $($key:ident $min:literal..=$max:literal => $run:path,)* }
     ) => {
         /// All APIs that are served and advertised.
         pub const TABLE: &[Api] = &[
             $(Api { key: ApiKey::$early, min: $first, max: $last },)*
+            $(Api { key: ApiKey::$shared, min: $from, max: $to },)*
             $(Api { key: ApiKey::$key, min: $min, max: $max },)*
         ];
+
+        fn may_overlap(key: i16) -> bool {
+            [$(ApiKey::$shared as i16),*].contains(&key)
+        }
 
         async fn call_handler(context: RequestContext, body: Bytes, decoded_bytes: usize) -> Result<Pending, Close> {
             let header = context.header;
             match header.key {
                 $(ApiKey::$early => authorize::serve(&context, body, $start).await?,)*
-                $(ApiKey::$key => Ok(in_turn(context, body, decoded_bytes, $run)),)*
+                $(ApiKey::$shared => {
+                    let handle = |context| in_turn(context, body, decoded_bytes, $overlap);
+                    Ok(Overlapping::queue(context, decoded_bytes, handle))
+                })*
+                $(ApiKey::$key => Ok(Pending::InTurn(in_turn(context, body, decoded_bytes, $run))),)*
                 key => Err(Close::NotServed { key: key as i16, version: header.version }),
             }
         }
@@ -101,15 +115,19 @@ apis! {
         SaslHandshake 0..=1 => access::sasl_handshake::start,
         SaslAuthenticate 0..=2 => access::sasl_authenticate::start,
     }
+    overlapping {
+        OffsetCommit 2..=9 => groups::offset_commit::run,
+        Heartbeat 0..=4 => groups::heartbeat::run,
+        TxnOffsetCommit 0..=5 => transactions::txn_offset_commit::run,
+        ShareAcknowledge 1..=2 => records::share_acknowledge::run,
+    }
     in_turn {
         Fetch 4..=18 => records::fetch::run,
         ListOffsets 1..=11 => records::list_offsets::run,
         Metadata 0..=13 => topics::metadata::run,
-        OffsetCommit 2..=9 => groups::offset_commit::run,
         OffsetFetch 1..=9 => groups::offset_fetch::run,
         FindCoordinator 0..=6 => groups::find_coordinator::run,
         JoinGroup 0..=9 => groups::join_group::run,
-        Heartbeat 0..=4 => groups::heartbeat::run,
         LeaveGroup 0..=5 => groups::leave_group::run,
         SyncGroup 0..=5 => groups::sync_group::run,
         DescribeGroups 0..=6 => groups::describe_groups::run,
@@ -124,7 +142,6 @@ apis! {
         AddOffsetsToTxn 0..=4 => transactions::add_offsets_to_txn::run,
         EndTxn 0..=5 => transactions::end_txn::run,
         WriteTxnMarkers 1..=1 => transactions::write_txn_markers::run,
-        TxnOffsetCommit 0..=5 => transactions::txn_offset_commit::run,
         DescribeAcls 1..=3 => access::describe_acls::run,
         CreateAcls 1..=3 => access::create_acls::run,
         DeleteAcls 1..=3 => access::delete_acls::run,
@@ -157,7 +174,6 @@ apis! {
         ShareGroupHeartbeat 1..=1 => groups::share_group_heartbeat::run,
         ShareGroupDescribe 1..=1 => groups::share_group_describe::run,
         ShareFetch 1..=2 => records::share_fetch::run,
-        ShareAcknowledge 1..=2 => records::share_acknowledge::run,
         AddRaftVoter 0..=0 => cluster::add_raft_voter::run,
         RemoveRaftVoter 0..=0 => cluster::remove_raft_voter::run,
         DescribeShareGroupOffsets 0..=1 => groups::describe_share_group_offsets::run,
@@ -220,7 +236,7 @@ impl Checked {
         let client_id =
             RequestHeader::decode(&mut frame, header_version).map_err(|error| header.malformed(error))?.client_id;
         let (broker, session) = (broker.clone(), session.clone());
-        let context = RequestContext { broker, session, header, client_id, denials: 0.into() };
+        let context = RequestContext { broker, session, header, client_id, denials: 0.into(), stage: None };
         call_handler(context, frame, decoded_bytes).await
     }
 }
@@ -230,15 +246,15 @@ pub(crate) async fn dispatch(broker: &Rc<Broker>, session: &Rc<Session>, frame: 
     check(broker, session, &frame)?.dispatch(broker, session, frame).await
 }
 
-/// Decodes and handles a request once all earlier responses on its connection are ready, so that these requests run one
-/// at a time, as in Kafka.
+/// Decodes and handles a request when its connection gives it the turn, so that these requests take effect one at a
+/// time, as in Kafka.
 fn in_turn<R: Authorize<Answer: Response> + 'static>(
     context: RequestContext,
     mut body: Bytes,
     decoded_bytes: usize,
     handler: impl AsyncFnOnce(&RequestContext, R) -> R::Answer + Copy + 'static,
-) -> Pending {
-    Pending::InTurn(Box::pin(async move {
+) -> Handling {
+    Box::pin(async move {
         let (broker, header) = (&context.broker, context.header);
         let name = std::any::type_name_of_val(&handler);
         let begun = broker.rt.now();
@@ -249,6 +265,9 @@ fn in_turn<R: Authorize<Answer: Response> + 'static>(
             let answer = runtime::named(name, pin!(authorize::serve(&context, body, handler))).await?;
             if decoded_bytes > limits::SMALL_AMOUNT_BYTES_MAX {
                 broker.rt.yield_if_needed().await;
+            }
+            if context.overlaps() {
+                break answer;
             }
             let Some(bytes) = answer.bytes_to_encode(header) else { break answer };
             let Some(kept) = kept.filter(|_| !context.try_cover_response(bytes)) else {
@@ -265,8 +284,10 @@ fn in_turn<R: Authorize<Answer: Response> + 'static>(
         runtime::end_step(name);
         broker.metrics.request_time.observe(header.key as i16, broker.rt.now().since(begun));
         response
-    }))
+    })
 }
+
+type Handling = Pin<Box<dyn Future<Output = Result<EncodedResponse, Close>>>>;
 
 pub(crate) enum Pending {
     Ready(EncodedResponse),
@@ -274,9 +295,21 @@ pub(crate) enum Pending {
     /// still be queued and have no offsets yet.
     Produce(Box<records::produce::Pending>),
     /// The same for an import.
-    Import(Pin<Box<dyn Future<Output = Result<EncodedResponse, Close>>>>),
+    Import(Handling),
+    Overlapping(Box<Overlapping>),
     /// Any other request. It starts when it is first polled.
-    InTurn(Pin<Box<dyn Future<Output = Result<EncodedResponse, Close>>>>),
+    InTurn(Handling),
+}
+
+impl Pending {
+    /// Whether the request runs without the session's memory, which belongs to one request at a time.
+    pub(crate) fn has_own_memory(&self) -> bool {
+        match self {
+            Pending::Ready(_) | Pending::Produce(_) | Pending::Import(_) => true,
+            Pending::Overlapping(request) => request.has_started(),
+            Pending::InTurn(_) => false,
+        }
+    }
 }
 
 impl Future for Pending {
@@ -286,6 +319,7 @@ impl Future for Pending {
         match &mut *self {
             Pending::Ready(response) => Poll::Ready(Ok(std::mem::take(response))),
             Pending::Produce(produce) => produce.poll_response(context),
+            Pending::Overlapping(request) => request.poll_response(context),
             Pending::Import(response) | Pending::InTurn(response) => response.as_mut().poll(context),
         }
     }

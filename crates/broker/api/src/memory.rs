@@ -4,9 +4,9 @@
 //! pay for those of its response. A handler whose response grows with what the broker stores reserves memory before it
 //! builds that, and answers a repeated name once.
 //! *Not here*: the budgets (`broker::memory`), fetched records (`records::room`), produce requests
-//! (`connection::body`).
-//! *Why* small amounts are free: a connection handles one request at a time, so its own share covers them. Heartbeats
-//! and commits therefore never wait for memory.
+//! (`connection::body`), requests that overlap (`connection::ahead`).
+//! *Why* small amounts are free: only one request of a connection is charged here at a time, so its own share covers
+//! them. Heartbeats and commits therefore never wait for memory.
 
 use std::cell::{Cell, RefCell};
 
@@ -107,8 +107,10 @@ impl RequestContext {
     /// Waits until the request may be decoded and handled.
     pub(super) async fn reserve_request(&self, charge: usize) {
         if charge > limits::FREE_DECODED_BYTES {
-            let permit = self.broker.memory.decoded.acquire(charge).await;
-            self.session.held.decoded.replace(Some(permit));
+            if !self.overlaps() {
+                let permit = self.broker.memory.decoded.acquire(charge).await;
+                self.session.held.decoded.replace(Some(permit));
+            }
             self.give_way(charge).await;
         }
         if is_listing(self.header.key) {

@@ -52,7 +52,7 @@ impl Rig {
     fn context(&self, key: ApiKey, version: i16) -> RequestContext {
         let session = Rc::new(Session::new(0, ([127, 0, 0, 1], 1).into()));
         let header = Header { key, version, correlation_id: 1 };
-        RequestContext { broker: self.broker.clone(), session, header, client_id: None, denials: 0.into() }
+        RequestContext { broker: self.broker.clone(), session, header, client_id: None, denials: 0.into(), stage: None }
     }
 
     /// Sends a Metadata request. Returns each topic's error code and the response time.

@@ -152,7 +152,7 @@ impl Throttle {
 }
 
 impl Arrival<'_> {
-    /// Whether it must wait for the earlier responses. A client could otherwise queue many requests before the first
+    /// Whether it must wait for the earlier requests. A client could otherwise queue many requests before the first
     /// one is charged.
     pub(crate) fn goes_alone(&self) -> bool {
         !self.is_produce() && self.charged_afterwards().next().is_some()

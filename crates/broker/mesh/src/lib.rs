@@ -3,7 +3,7 @@
 //!
 //! *Which core*: each executor has its own [`Mesh`].
 //! *Invariants*: messages between two executors keep their order. Callers limit their outstanding calls, which bounds
-//! the inboxes: a connection has one request in progress at a time, except for produce requests, which hold their part
+//! the inboxes: a connection has one request in progress at a time, except for those that hold their part
 //! of a memory budget until the reply.
 //! *Modules*: `message` defines the calls, `meter` charges their time to a client's quota, and `admin_link` connects
 //! the executors to the admin thread. A `feed` carries new records to a consumer's connection without a call.

@@ -49,7 +49,10 @@ async fn wait(connection: &Connection, frames: &mut FrameReader, arrival: Arriva
         yield_now().await;
     }
     let admitted = async {
-        if arrival.goes_alone() {
+        if arrival.goes_alone() && crate::may_overlap(arrival.key) {
+            // Requests that have passed the turn on have done most of their work, and were charged for it.
+            connection.responses.all_passed().await;
+        } else if arrival.goes_alone() {
             connection.responses.all_written().await;
         }
         arrival.admit().await;

@@ -122,7 +122,7 @@ async fn read_one(
         memory.admit_other(connection, bytes, arrived).await
     };
     let pending = checked.dispatch(broker, session, frame).await?;
-    let held = RequestPermits { _of_connection: connection_permit, of_shard };
+    let held = RequestPermits { _of_connection: connection_permit, of_shard, overlap: None };
     connection.responses.push(InFlight { pending, held });
     Ok(true)
 }

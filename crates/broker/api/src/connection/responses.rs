@@ -19,11 +19,13 @@ pub(super) struct InFlight {
 pub(super) struct RequestPermits {
     pub(super) _of_connection: Permit,
     pub(super) of_shard: Option<Permit>,
+    /// For a request that runs beside others: its parts of the connection's budget and of the shard's.
+    pub(super) overlap: Option<[Permit; 2]>,
 }
 
 impl RequestPermits {
     pub(super) fn wanted_bytes(&self) -> usize {
-        self.of_shard.as_ref().map_or(0, Permit::wanted_bytes)
+        self.of_shard.iter().chain(self.overlap.iter().flatten()).map(Permit::wanted_bytes).sum()
     }
 }
 
@@ -33,7 +35,10 @@ pub(super) struct Responses {
     queue: RefCell<VecDeque<InFlight>>,
     /// Number of responses that are not written yet: those in the queue and those that the writer has taken.
     unwritten: Cell<usize>,
-    all_written: Notify,
+    /// How many of those, from the oldest on, have passed the turn to their successors.
+    passed: Cell<usize>,
+    /// No request has the turn or waits for it.
+    caught_up: Notify,
     filled: Notify,
     room: Notify,
     /// The reader has ended: no more responses will be queued.
@@ -84,18 +89,49 @@ impl Responses {
         in_flight
     }
 
+    /// Waits until the queue has a request at this index. Called by the writer.
+    pub(super) async fn until_queued(&self, index: usize) {
+        while self.queue.borrow().len() <= index {
+            self.filled.notified().await;
+        }
+    }
+
+    pub(super) fn with_queued<T>(&self, index: usize, work: impl FnOnce(&mut InFlight) -> T) -> T {
+        work(&mut self.queue.borrow_mut()[index])
+    }
+
     /// To be called when the writer has written the `count` oldest responses.
     pub(super) fn on_written(&self, count: usize) {
         self.unwritten.set(self.unwritten.get() - count);
-        if self.unwritten.get() == 0 {
-            self.all_written.notify();
+        self.set_passed(self.passed.get().saturating_sub(count));
+    }
+
+    pub(super) fn passed(&self) -> usize {
+        self.passed.get()
+    }
+
+    pub(super) fn on_passed(&self) {
+        self.set_passed(self.passed.get() + 1);
+    }
+
+    fn set_passed(&self, count: usize) {
+        self.passed.set(count);
+        if count == self.unwritten.get() {
+            self.caught_up.notify();
+        }
+    }
+
+    /// Waits until all dispatched requests are answered or have passed the turn on. Called by the reader.
+    pub(super) async fn all_passed(&self) {
+        while self.unwritten.get() > self.passed.get() {
+            self.caught_up.notified().await;
         }
     }
 
     /// Waits until the responses to all dispatched requests are written. Called by the reader.
     pub(super) async fn all_written(&self) {
         while self.unwritten.get() > 0 {
-            self.all_written.notified().await;
+            self.caught_up.notified().await;
         }
     }
 

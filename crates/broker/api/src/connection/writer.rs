@@ -10,7 +10,7 @@ use smallvec::SmallVec;
 use crate::broker::Broker;
 use crate::connection::patience::{Delay, Patience};
 use crate::connection::responses::{InFlight, RequestPermits};
-use crate::connection::{Closed, Connection};
+use crate::connection::{Closed, Connection, ahead};
 use crate::{EncodedResponse, Pending};
 
 const RESPONSES_PER_WRITE_MAX: usize = 32;
@@ -45,14 +45,14 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// Drops the requests that are not answered. Batches that other shards have yet to store keep their memory until then:
+    /// Drops the requests that are not answered. Those that other shards have yet to store keep their memory until then:
     /// otherwise a client could escape the budget by reconnecting. Returns whether the connection could go on elsewhere.
     pub(super) fn close(self) -> bool {
         let unanswered = self.next.into_iter().chain(self.connection.responses.close());
-        for mut produce in unanswered.filter(|it| matches!(it.pending, Pending::Produce(_) | Pending::Import(_))) {
+        for mut request in unanswered.filter(|it| it.pending.has_own_memory()) {
             self.broker.rt.spawn(async move {
-                drop((&mut produce.pending).await);
-                drop(produce);
+                drop((&mut request.pending).await);
+                drop(request);
             });
         }
         self.connection.session.held.release();
@@ -66,18 +66,20 @@ impl<'a> Writer<'a> {
         if self.next.is_none() {
             self.next = connection.responses.next().await;
         }
-        let Some(InFlight { pending, held }) = &mut self.next else {
+        let Some(oldest) = &mut self.next else {
             self.has_answered_all = true;
             return Ok(false);
         };
-        let mut outcome = if let Pending::InTurn(handler) = pending {
+        ahead::try_start(self.broker, connection, oldest);
+        let InFlight { pending, held } = oldest;
+        let mut outcome = if matches!(pending, Pending::InTurn(_) | Pending::Overlapping(_)) {
             self.broker.rt.yield_if_needed().await;
             let is_wanted = || {
                 connection.session.held.wanted_bytes() > 0
                     || held.wanted_bytes() + connection.wanted_bytes() > limits::SMALL_AMOUNT_BYTES_MAX
             };
-            or(async { Ok(handler.await) }, self.patience.ends(&self.broker.rt, Delay::Handling, is_wanted, || 0))
-                .await?
+            let handled = async { Ok(ahead::respond(self.broker, connection, pending).await) };
+            or(handled, self.patience.ends(&self.broker.rt, Delay::Handling, is_wanted, || 0)).await?
         } else {
             pending.await
         };
@@ -96,7 +98,7 @@ impl<'a> Writer<'a> {
             }
             self.next = connection.responses.take();
             // A handler takes memory, so it begins only when the responses before it have given theirs back.
-            let begun = self.next.as_mut().filter(|it| !matches!(it.pending, Pending::InTurn(_)));
+            let begun = self.next.as_mut().filter(|it| it.pending.has_own_memory());
             let Some(behind) = begun else { return Ok(true) };
             let Some(ready) = poll_once(&mut behind.pending).await else { return Ok(true) };
             outcome = ready;

@@ -18,5 +18,6 @@ pub(crate) async fn run(context: &RequestContext, request: HeartbeatRequest) -> 
         };
         groups.heartbeat(now, ticket, &heartbeat, effects);
     });
+    context.pass_turn();
     HeartbeatResponse::default().with_error_code(code(&heard.await))
 }

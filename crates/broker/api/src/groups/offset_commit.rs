@@ -11,14 +11,12 @@ use kafka_protocol::messages::offset_commit_response::{OffsetCommitResponseParti
 use kafka_protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
 use metadata::image::Image;
 
-use crate::broker::Broker;
 use crate::groups::{ask_with_image, code};
 use crate::wire::error::{self, Code};
 use crate::{RequestContext, kind};
 
 pub(crate) async fn run(context: &RequestContext, mut request: OffsetCommitRequest) -> OffsetCommitResponse {
-    let broker = &context.broker;
-    let image = broker.image();
+    let image = context.broker.image();
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in &mut request.topics {
         let known = image.topic_by_name(topic.name.as_str());
@@ -34,7 +32,7 @@ pub(crate) async fn run(context: &RequestContext, mut request: OffsetCommitReque
         topic.partitions.retain(is_there);
     }
     request.topics.retain(|topic| !topic.partitions.is_empty());
-    let mut committed = commit(broker, context.header.version, request).await.into_iter();
+    let mut committed = commit(context, request).await.into_iter();
     let partitions = topics.iter_mut().flat_map(|topic| &mut topic.partitions);
     for partition in partitions.filter(|partition| partition.error_code == error::NONE) {
         partition.error_code = committed.next().unwrap_or(ResponseError::NotCoordinator.code());
@@ -43,11 +41,13 @@ pub(crate) async fn run(context: &RequestContext, mut request: OffsetCommitReque
 }
 
 /// Commits the offsets and returns the error code of each partition, in request order.
-async fn commit(broker: &Broker, version: i16, request: OffsetCommitRequest) -> Vec<Code> {
+async fn commit(context: &RequestContext, request: OffsetCommitRequest) -> Vec<Code> {
     let count = request.topics.iter().map(|topic| topic.partitions.len()).sum();
     if count == 0 {
         return Vec::new();
     }
+    let broker = &context.broker;
+    let version = context.header.version;
     let group_id = request.group_id.to_string();
     let committed =
         ask_with_image::<kind::CommitOffsets>(broker, &group_id, move |groups, image, now, ticket, effects| {
@@ -62,6 +62,7 @@ async fn commit(broker: &Broker, version: i16, request: OffsetCommitRequest) -> 
             };
             groups.commit_offsets(now, ticket, &commit, effects);
         });
+    context.pass_turn();
     match committed.await {
         Ok(topics) => {
             topics.iter().flat_map(|topic| &topic.partitions).map(|partition| code(&partition.result)).collect()

@@ -36,6 +36,7 @@ pub(crate) async fn run(
     }
     let sent = acknowledgements.send(context, &mut session);
     place.put_back(session).await;
+    context.pass_turn();
     let outcomes = sent.outcomes().await.map_err(|Stopping| Close::Stopping)?;
     Ok(respond(context, share::group_id(group), &Vec::from_iter(outcomes)))
 }

@@ -4,6 +4,7 @@
 //! has the transaction's coordinator confirm its partition, and checks the member afterwards.
 //! *Versions*: 0 to 5. From 5 on, the request itself adds the group to the transaction (KIP-890).
 
+use futures_channel::oneshot;
 use groups::{CommitOffsets, Error, OffsetToCommit, TopicOffsets};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::txn_offset_commit_request::TxnOffsetCommitRequestTopic;
@@ -61,6 +62,7 @@ async fn commit(context: &RequestContext, image: &Image, request: TxnOffsetCommi
     if !transaction.has_valid_id() {
         return Err(ResponseError::InvalidRequest.code());
     }
+    let (on_applied, applied) = oneshot::channel();
     let ask: GroupRequest = Box::new(move |groups, image, now, ticket, effects| {
         let commit = CommitOffsets {
             group_id: &request.group_id,
@@ -72,6 +74,7 @@ async fn commit(context: &RequestContext, image: &Image, request: TxnOffsetCommi
             topics: request.topics.iter().map(|topic| topic_offsets(image, topic)).collect(),
         };
         groups.commit_in_transaction(now, ticket, (&commit, producer), effects);
+        _ = on_applied.send(());
     });
     let call = CommitInTransaction { commit: CoordinateGroup { partition, ask }, transaction, producer };
     let known = |code: Code| match code == Error::CoordinatorLoadInProgress.code() && header.version < AWAITS_LOAD_SINCE
@@ -79,7 +82,12 @@ async fn commit(context: &RequestContext, image: &Image, request: TxnOffsetCommi
         true => Error::CoordinatorNotAvailable.code(),
         false => code,
     };
-    match broker.ask(broker.shard_of(partition), call).await {
+    let reply = broker.ask(broker.shard_of(partition), call);
+    // A later call could overtake this one while it waits for the transaction's coordinator.
+    if applied.await.is_ok() {
+        context.pass_turn();
+    }
+    match reply.await {
         Ok(Ok(reply)) => {
             let topics = kind::CommitOffsets::outcome(reply).map_err(|error| known(error.code()))?;
             Ok(topics.iter().flat_map(|topic| &topic.partitions).map(|it| known(code(&it.result))).collect())

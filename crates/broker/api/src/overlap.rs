@@ -1,0 +1,95 @@
+//! Lets the requests of one connection wait for the same flush. Clients send commits without awaiting the responses,
+//! and would otherwise get only one commit for each flush cycle.
+//!
+//! ```text
+//! Queued ─ its memory is granted ─► HasTurn ─ `pass_turn`, or its response ─► Passed: the next request may start
+//! ```
+//!
+//! *Invariants*: requests take effect in their order, because only one has the turn. A request of any other API starts
+//! when all earlier ones are answered. So does a request that gets no memory here: it stays `Queued`, and runs alone.
+//! *Which APIs*: those whose response the entries of the request pay for, and whose outcome does not depend on whether
+//! earlier requests are durable yet.
+//! *Not here*: the queue and its budget (`connection::ahead`).
+
+use std::cell::Cell;
+use std::rc::Rc;
+use std::task::{Context, Poll};
+
+use futures_util::FutureExt;
+
+use crate::{Close, EncodedResponse, Handling, Pending, RequestContext};
+
+/// What a call takes on the shard that serves it, while it waits for its flush.
+const CALL_BYTES: usize = 2 << 10;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Stage {
+    Queued,
+    HasTurn,
+    Passed,
+}
+
+/// A request that may start before the earlier ones are answered.
+pub(crate) struct Overlapping {
+    stage: Rc<Cell<Stage>>,
+    handling: Handling,
+    /// An outcome that was ready before those of earlier requests.
+    early: Option<Result<EncodedResponse, Close>>,
+    /// The memory that it takes from its start until its response is written.
+    pub(crate) bytes: usize,
+}
+
+impl Overlapping {
+    pub(crate) fn queue(
+        context: RequestContext,
+        decoded_bytes: usize,
+        handle: impl FnOnce(RequestContext) -> Handling,
+    ) -> Pending {
+        let stage = Rc::new(Cell::new(Stage::Queued));
+        let handling = handle(RequestContext { stage: Some(stage.clone()), ..context });
+        let bytes = decoded_bytes + size_of_val(&*handling) + CALL_BYTES;
+        Pending::Overlapping(Box::new(Overlapping { stage, handling, early: None, bytes }))
+    }
+
+    pub(crate) fn has_started(&self) -> bool {
+        self.stage.get() != Stage::Queued
+    }
+
+    /// The caller has taken [`Overlapping::bytes`] from the budgets.
+    pub(crate) fn give_turn(&self) {
+        self.stage.set(Stage::HasTurn);
+    }
+
+    /// Runs the handler until the next request may start. Returns false if the connection closes instead.
+    pub(crate) fn poll_turn(&mut self, context: &mut Context<'_>) -> Poll<bool> {
+        if self.stage.get() == Stage::HasTurn
+            && let Poll::Ready(outcome) = self.handling.poll_unpin(context)
+        {
+            self.early = Some(outcome);
+            self.stage.set(Stage::Passed);
+        }
+        match self.stage.get() {
+            Stage::Passed => Poll::Ready(self.early.as_ref().is_none_or(Result::is_ok)),
+            Stage::Queued | Stage::HasTurn => Poll::Pending,
+        }
+    }
+
+    pub(crate) fn poll_response(&mut self, context: &mut Context<'_>) -> Poll<Result<EncodedResponse, Close>> {
+        self.early.take().map_or_else(|| self.handling.poll_unpin(context), Poll::Ready)
+    }
+}
+
+impl RequestContext {
+    /// Whether the request runs beside others, with memory of its own instead of the session's.
+    pub(crate) fn overlaps(&self) -> bool {
+        self.stage.as_ref().is_some_and(|stage| stage.get() != Stage::Queued)
+    }
+
+    /// Lets the next request start as soon as this handler waits. By then, the handler must have sent all its calls,
+    /// and no later call may be able to overtake them.
+    pub(crate) fn pass_turn(&self) {
+        if let Some(stage) = self.stage.as_ref().filter(|stage| stage.get() == Stage::HasTurn) {
+            stage.set(Stage::Passed);
+        }
+    }
+}
