@@ -5,6 +5,7 @@
 //! connection to a shard is answered when the connection ends or moves; that is how open connections are counted.
 //! A limit that was changed at run time never refuses the first few connections from the broker's own machine, so that
 //! an operator can undo it there. An override for that address, given at the start, makes this reserve larger.
+//! Before a connection is refused, the shards close connections that delay their logins, to make room for it.
 //! *Why* not SO_REUSEPORT: the kernel would distribute connections by hash, and could put a few large producers on the
 //! same core.
 
@@ -19,15 +20,24 @@ use cluster::node::Node;
 use config::Config;
 use config::connections::ConnectionLimits;
 use config::running::Running;
+use futures_lite::future::or;
+use futures_util::future::join_all;
 use limits::ShardMemory;
 use mesh::Mesh;
-use mesh::message::{ClientConnection, Core, CoreLoad};
+use mesh::message::{ClientConnection, Core, CoreLoad, MakeRoom};
+use metrics::RefusalReason;
 use model::{BrokerId, Monotonic, ShardId};
 use net::stream::{Accepted, Listener};
+use runtime::local::Pulse;
 use runtime::{LogLimit, Rt};
 
 use crate::server::metadata_core::BlockedShards;
 use crate::server::{Setup, World};
+
+/// How long a new connection waits for the shards to make room.
+const ROOM_WAIT: Duration = Duration::from_secs(1);
+/// For how long a listener refuses connections without asking, after the shards have made no room.
+const ROOM_PAUSE: Duration = Duration::from_millis(100);
 
 struct Bounds {
     rt: Rt,
@@ -93,6 +103,27 @@ enum Bound {
     Memory,
 }
 
+impl Bound {
+    fn reason(&self) -> RefusalReason {
+        match self {
+            Bound::Configured => RefusalReason::BrokerLimit,
+            Bound::Listener => RefusalReason::ListenerLimit,
+            Bound::Address => RefusalReason::AddressLimit,
+            Bound::OpenFiles(_) => RefusalReason::OpenFiles,
+            Bound::Memory => RefusalReason::Memory,
+        }
+    }
+
+    /// The call that makes room within this bound for a connection.
+    fn room_for(&self, listener: usize, accepted: &Accepted) -> MakeRoom {
+        match self {
+            Bound::Configured | Bound::OpenFiles(_) | Bound::Memory => MakeRoom::InBroker,
+            Bound::Listener => MakeRoom::AtListener(listener),
+            Bound::Address => MakeRoom::ForAddress(accepted.peer_address().ip()),
+        }
+    }
+}
+
 struct Open {
     by_shard: Vec<usize>,
     by_listener: Vec<usize>,
@@ -109,6 +140,9 @@ struct Acceptor {
     open: RefCell<Open>,
     /// The time by which `max.connection.creation.rate` allows for the connections so far.
     paced_until: Cell<Monotonic>,
+    /// How many connections have left their shards.
+    ended: Cell<usize>,
+    on_ended: Pulse,
 }
 
 /// Accepts client connections for as long as the broker runs. `listeners` are in the order of the settings.
@@ -131,7 +165,17 @@ pub(crate) fn start(
         by_ip: BTreeMap::new(),
     });
     let (setup, mesh, paced_until) = (setup.clone(), mesh.clone(), Cell::new(Monotonic(0)));
-    let acceptor = Rc::new(Acceptor { world: world.clone(), setup, mesh, blocked, bounds, open, paced_until });
+    let acceptor = Rc::new(Acceptor {
+        world: world.clone(),
+        setup,
+        mesh,
+        blocked,
+        bounds,
+        open,
+        paced_until,
+        ended: Cell::new(0),
+        on_ended: Pulse::default(),
+    });
     for (index, listener) in listeners.into_iter().enumerate() {
         world.rt.spawn(acceptor.clone().run(index, listener));
     }
@@ -142,6 +186,7 @@ impl Acceptor {
         let (rt, metrics) = (&self.world.rt, &self.setup.metrics.process);
         let lines = LogLimit::new(1, limits::REFUSALS_LOGGED);
         let mut backoff = limits::ACCEPT_BACKOFF;
+        let mut full_until = Monotonic(0);
         while !self.setup.stop.is_raised() {
             // `accept` does not wait while connections are queued, and raft runs on this core too.
             rt.yield_if_needed().await;
@@ -158,6 +203,12 @@ impl Acceptor {
                 }
             };
             backoff = limits::ACCEPT_BACKOFF;
+            if let Some((_, bound)) = self.refusal(index, &accepted)
+                && rt.now() >= full_until
+                && !self.make_room(bound.room_for(index, &accepted)).await
+            {
+                full_until = rt.now().after(ROOM_PAUSE);
+            }
             // Refused connections do not count, or a banned client could use up the rate.
             if self.refusal(index, &accepted).is_none() {
                 self.keep_pace().await;
@@ -166,13 +217,32 @@ impl Acceptor {
             match self.refusal(index, &accepted) {
                 None => self.hand_on(ClientConnection { accepted, listener: index, moving: None }),
                 Some((open_count, why)) => {
-                    metrics.connection_refused();
+                    metrics.connection_refused(why.reason());
                     if lines.admit_about("refusal", rt.now()).is_some() {
                         tracing::warn!("refused the connection of {client}, {open_count} are open: {why}");
                     }
                 }
             }
         }
+    }
+
+    /// Has the shards close connections that delay their logins. Returns whether any have ended.
+    async fn make_room(&self, call: MakeRoom) -> bool {
+        let made = async {
+            let ended_before = self.ended.get();
+            let shards = (0..self.setup.shards).map(ShardId).filter(|shard| !self.blocked.contains(*shard));
+            let replies = join_all(shards.map(|shard| self.mesh.call(Core::Shard(shard), call))).await;
+            let closed: usize = replies.into_iter().flatten().sum();
+            while self.ended.get() < ended_before + closed {
+                self.on_ended.next().await;
+            }
+            closed > 0
+        };
+        let late = async {
+            self.world.rt.sleep(ROOM_WAIT).await;
+            false
+        };
+        or(made, late).await
     }
 
     /// Waits as long as `max.connection.creation.rate` demands. A second's worth may come at once.
@@ -208,7 +278,7 @@ impl Acceptor {
         let (metrics, shard) = (&self.setup.metrics.process, fewest(&self.open.borrow().by_shard, &self.blocked));
         if self.blocked.contains(ShardId(shard)) && self.setup.config.process.cluster.is_some() {
             // The client would wait for its timeout. Without the connection, it asks another broker at once.
-            return metrics.connection_refused();
+            return metrics.connection_refused(RefusalReason::ShardsBlocked);
         }
         metrics.connection_accepted();
         self.hand_to(ShardId(shard), client);
@@ -228,6 +298,8 @@ impl Acceptor {
                 acceptor.hand_to(if has_room { wanted } else { ShardId(shard) }, client);
             }
             acceptor.open.borrow_mut().count(place, -1);
+            acceptor.ended.update(|count| count + 1);
+            acceptor.on_ended.beat();
         });
     }
 }

@@ -16,7 +16,7 @@ use std::io;
 use std::ops::Deref;
 use std::rc::Rc;
 
-pub use handshake::{HandshakeError, accept, connect, is_offered};
+pub use handshake::{HandshakeError, Step, accept, connect, is_offered};
 pub(super) use read::TlsRead;
 use session::Session;
 pub(super) use write::TlsWrite;

@@ -12,7 +12,7 @@ use crate::support::wire::{BROKER, DELETE, SET, Wire, batch};
 
 /// The default of `sasl.server.max.receive.size`.
 const REQUEST_BYTES_MAX: i32 = 524_288;
-/// For TLS and SASL together.
+/// For each step of TLS and SASL.
 const LOGIN_TIME: Duration = Duration::from_secs(10);
 
 fn is_served(wire: &mut Wire) -> bool {
@@ -74,6 +74,23 @@ fn a_connection_that_does_not_log_in_in_time_is_closed() {
     assert!(since.elapsed() >= LOGIN_TIME * 9 / 10, "slow clients had only {:?}", since.elapsed());
     assert!(silent.into_iter().chain([begun]).all(|mut wire| wire.is_closed()));
     assert!(is_served(&mut alice) && is_served(&mut anonymous) && with_tls.is_served());
+}
+
+#[test]
+#[ignore = "needs cargo xtask tools"]
+fn unfinished_handshakes_give_up_their_memory_and_delay_no_others() {
+    const DISPLACED: &str = r#"chronik_connections_closed_total{reason="login_displaced"}"#;
+    let broker = Secured::new(&[("TLS", "SSL")]).shards(1).started();
+    // Three records of 16,000 bytes, with the beginning of a ClientHello of 60,000.
+    let record = [&b"\x16\x03\x01\x3e\x80\x01\x00\xea\x60"[..], &[0; 15_996]].concat();
+    let begin = |_| {
+        let mut wire = Wire::connect(&broker.address("TLS"));
+        let _displaced = wire.send_raw(&record.repeat(3));
+        wire
+    };
+    let _stalled: Vec<Wire> = (0..120).map(begin).collect();
+    eventually(LIMIT, "some are closed", || broker.metric(DISPLACED).filter(|count| *count > 0.0));
+    assert!(Link::tls(&broker.address("TLS"), &broker.files, None).is_served());
 }
 
 #[test]

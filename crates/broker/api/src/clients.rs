@@ -10,12 +10,13 @@ use futures_util::future::{LocalBoxFuture, join_all};
 use limits::ShardMemory;
 use mesh::Caller;
 use mesh::admin_link::Link;
-use mesh::message::{ClientConnection, Core, CoreLoad, TakeTally};
+use mesh::message::{ClientConnection, Core, CoreLoad, MakeRoom, TakeTally};
 use model::ShardId;
 use runtime::StopFlag;
 use security::Security;
 use shard::{Host, Shard};
 
+use crate::Close;
 use crate::broker::{BatchChecks, Broker, FetchSessions, HandlerMemory, ProducerIds};
 use crate::connection::{self, Connections};
 
@@ -76,6 +77,11 @@ impl Clients {
         self.broker.rt.spawn(async move { caller.reply::<CoreLoad>(connections.has_room(&rt, other).await) });
     }
 
+    /// Closes connections that delay their logins, and replies with their number.
+    pub fn make_room(&self, among: MakeRoom, caller: Caller) {
+        caller.reply::<MakeRoom>(self.connections.make_room(&self.broker, among));
+    }
+
     /// Replies with what this shard's clients have done since the last call.
     pub fn answer_with_tally(&self, caller: Caller) {
         let rt = self.broker.rt.clone();
@@ -95,7 +101,7 @@ impl Clients {
             while self.connections.count() > 0 && rt.now() < deadline && !is_in_vain() {
                 rt.sleep(limits::DRAIN_POLL).await;
             }
-            self.connections.end_all();
+            self.connections.end_all(&self.broker, Close::Stopping);
         })
     }
 }
@@ -115,7 +121,7 @@ async fn redirect_clients(broker: Rc<Broker>, connections: Rc<Connections>, stop
     loop {
         broker.rt.sleep(limits::DISK_CHECK_INTERVAL).await;
         if broker.shard.redirects_clients(stop.is_raised()) {
-            connections.end_all();
+            connections.end_all(&broker, Close::Redirected);
         }
     }
 }
@@ -131,7 +137,7 @@ async fn sweep(broker: Rc<Broker>, connections: Rc<Connections>) {
         connections.show_memory(&broker.metrics);
         broker.memory.show(&broker.metrics);
         let Ok(idle_max) = idle_max else { continue };
-        let ended = connections.end_idle(broker.rt.now().before(idle_max));
+        let ended = connections.end_idle(&broker, broker.rt.now().before(idle_max));
         broker.metrics.connections_idle_ended(ended);
     }
 }

@@ -10,7 +10,9 @@
 mod ahead;
 mod authenticate;
 mod body;
+mod closed;
 mod moves;
+mod newcomers;
 mod patience;
 mod quota;
 mod reader;
@@ -20,16 +22,15 @@ mod writer;
 use std::cell::{Cell, RefCell};
 use std::pin::pin;
 use std::rc::Rc;
-use std::time::Duration;
 
 use futures_lite::future::or;
 use limits::ShardMemory;
-use mesh::message::ClientConnection;
+use mesh::message::{ClientConnection, MakeRoom};
 use mesh::meter;
 use mesh::tally::ShardTally;
 use metrics::ShardMetrics;
 use model::{Monotonic, ShardId};
-use net::frame::{FrameError, FrameReader};
+use net::frame::FrameReader;
 use runtime::Rt;
 use runtime::local::{Budget, Notify};
 use slab::Slab;
@@ -37,10 +38,10 @@ use slab::Slab;
 use crate::account::Ledger;
 use crate::broker::Broker;
 use crate::{Close, Session};
-use authenticate::Newcomers;
 use body::RequestMemory;
+use closed::Closed;
 use moves::Moving;
-use patience::Delay;
+use newcomers::Newcomers;
 use responses::Responses;
 
 /// The open connections of one shard, and the memory budgets that they share.
@@ -65,34 +66,11 @@ struct Connection {
     end: Notify,
     /// The client has closed its side, so it will not read the responses in flight.
     client_left: Cell<bool>,
+    /// The reason for its end is known.
+    is_closing: Cell<bool>,
     departure: moves::Departure,
     opened: Monotonic,
     last_progress: Cell<Monotonic>,
-}
-
-/// Why the broker closes a connection before the client disconnects.
-#[derive(Debug, thiserror::Error)]
-enum Closed {
-    /// The socket failed, or the received bytes are not a valid frame.
-    #[error(transparent)]
-    Frame(#[from] FrameError),
-    #[error(transparent)]
-    Request(#[from] Close),
-    #[error("its request has {bytes} bytes, but {limit} allows {max}. Send smaller requests, or raise that limit")]
-    TooLarge { bytes: usize, max: usize, limit: &'static str },
-    #[error(
-        "its request arrived too slowly: {} bytes took longer than {} ms",
-        limits::REQUEST_PIECE_BYTES,
-        limits::REQUEST_PIECE_MAX.as_millis()
-    )]
-    TooSlow,
-    #[error(
-        "{0}, while other clients wait for its part of the memory budgets \"requests\", \"decoded_requests\", \
-         \"fetched_records\" or \"responses\""
-    )]
-    HoldsMemory(Delay),
-    #[error("it has not finished its handshake and login within {} s", .0.as_secs())]
-    NoLoginInTime(Duration),
 }
 
 /// Closes a connection whose next request exceeds `socket.request.max.bytes`, or a further limit with its name.
@@ -155,22 +133,21 @@ impl Connections {
     }
 
     /// Ends connections that have made no progress since `before`.
-    pub(crate) fn end_idle(&self, before: Monotonic) -> usize {
+    pub(crate) fn end_idle(&self, broker: &Broker, before: Monotonic) -> usize {
         let open = self.open.borrow();
         let idle = open.iter().filter(|(_, connection)| connection.last_progress.get() < before);
-        let end = |connection: &Connection| {
-            tracing::debug!(
-                "the connection of {} is closed: it was idle for connections.max.idle.ms",
-                connection.session
-            );
-            connection.end();
-        };
-        idle.map(|(_, connection)| end(connection)).count()
+        idle.map(|(_, connection)| connection.close(broker, &Closed::Idle)).count()
+    }
+
+    /// Ends connections that delay their logins. Returns how many.
+    pub(crate) fn make_room(&self, broker: &Broker, among: MakeRoom) -> usize {
+        self.newcomers.make_room(broker, among)
     }
 
     /// Ends all connections, whatever they are doing.
-    pub(crate) fn end_all(&self) {
-        self.open.borrow().iter().for_each(|(_, connection)| connection.end());
+    pub(crate) fn end_all(&self, broker: &Broker, why: Close) {
+        let why = why.into();
+        self.open.borrow().iter().for_each(|(_, connection)| connection.close(broker, &why));
     }
 }
 
@@ -184,6 +161,7 @@ impl Connection {
             responses: Responses::default(),
             end: Notify::default(),
             client_left: Cell::new(false),
+            is_closing: Cell::new(false),
             departure: moves::Departure::new(now),
             opened: now,
             last_progress: Cell::new(now),
@@ -201,29 +179,6 @@ impl Connection {
 
     fn on_progress(&self, rt: &Rt) {
         self.last_progress.set(rt.now());
-    }
-
-    /// Logs why the connection was closed. Uses debug level unless the operator or the client's owner can act on it.
-    fn on_closed(&self, broker: &Broker, why: &Closed) {
-        match why {
-            Closed::Frame(FrameError::Io(_)) | Closed::Request(Close::Stopping | Close::Stale | Close::LoginFailed) => {
-                tracing::debug!("closed the connection of {}: {why}", self.session);
-            }
-            Closed::Request(Close::Encode(_)) => {
-                tracing::error!("closed the connection of {}: {why}", self.session);
-            }
-            Closed::Frame(_)
-            | Closed::Request(_)
-            | Closed::TooLarge { .. }
-            | Closed::TooSlow
-            | Closed::HoldsMemory(_)
-            | Closed::NoLoginInTime(_) => {
-                broker.metrics.connection_refused_request();
-                if let Some(left_out) = broker.closing_lines.admit(broker.rt.now()) {
-                    tracing::info!("closed the connection of {}: {why}{left_out}", self.session);
-                }
-            }
-        }
     }
 }
 
@@ -256,7 +211,7 @@ pub(crate) async fn serve(
     }
     let admitted = match received {
         Some(received) => Some((FrameReader::new(read, usize::MAX).after(received), write)),
-        None => connections.newcomers.admit(&broker, &connection, (read, write)).await,
+        None => authenticate::admit(&broker, &connections.newcomers, &connection, (read, write)).await,
     };
     let mut answered = None;
     if let Some((frames, mut write)) = admitted {
@@ -268,6 +223,9 @@ pub(crate) async fn serve(
         or(meter::task(&broker.rt, payer, pin!(writer.run(&mut write))), connection.end.notified()).await;
         connection.end();
         if writer.close() { answered = Some(write) } else { write.shutdown() }
+    }
+    if connections.closing.get() && !connection.client_left.get() {
+        connection.on_closed(&broker, &Close::Stopping.into());
     }
     connections.open.borrow_mut().remove(key);
     connections.ledger.settle(&connection.session, broker.rt.now());

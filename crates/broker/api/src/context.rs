@@ -38,9 +38,9 @@ impl RequestContext {
     pub(super) fn answer_now(
         &self,
         response: &(impl Encodable + HeaderVersion + ErrorCodes),
-        closes: bool,
+        login_has_failed: bool,
     ) -> Result<Pending, Close> {
-        let close_after = if closes { CloseAfter::Yes } else { CloseAfter::No };
+        let close_after = if login_has_failed { CloseAfter::FailedLogin } else { CloseAfter::No };
         Ok(Pending::Ready(EncodedResponse {
             close_after,
             ..EncodedResponse::new(&self.broker, self.header, response)?

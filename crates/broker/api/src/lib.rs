@@ -361,6 +361,8 @@ pub(crate) enum Close {
     /// This broker's metadata is probably outdated, so the client must ask another broker.
     #[error("no controller is known here")]
     Stale,
+    #[error("other brokers may have taken over its partitions")]
+    Redirected,
 }
 
 fn not_served(key: i16, version: i16) -> String {

@@ -275,8 +275,9 @@ pub const DRAIN_POLL: Duration = Duration::from_millis(5);
 /// The pauses after a failed accept.
 pub const ACCEPT_BACKOFF: Backoff = Backoff::from_millis(10, 1_000);
 
-/// Maximum number of connections that the kernel queues until the acceptor takes them.
-pub const LISTEN_BACKLOG: i32 = 1024;
+/// Maximum number of connections that the kernel queues until the acceptor takes them. All clients connect at once
+/// after a restart. `net.core.somaxconn` may allow fewer.
+pub const LISTEN_BACKLOG: i32 = 16 << 10;
 
 /// Maximum number of concurrent connections from peers. Each peer opens a few for metadata, and one from each of its
 /// shards to each of this broker's shards.

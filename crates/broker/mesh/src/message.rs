@@ -12,6 +12,7 @@ mod subscriptions;
 mod transactions;
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -197,6 +198,8 @@ calls! {
         Connection(ClientConnection) -> Option<(model::ShardId, ClientConnection)>,
         /// Whether the shard has room for a connection of a shard with this load.
         HasRoom(CoreLoad) -> bool,
+        /// Close connections that delay their logins, and report how many.
+        MakeRoom(MakeRoom) -> usize,
         /// Report what the shard's clients have done since the last such request.
         TakeTally(TakeTally) -> crate::tally::ShardTally,
         /// Finish what is in flight, flush, write checkpoints, then reply.
@@ -316,6 +319,14 @@ pub type GroupRequest =
 
 /// See [`ShardRequest::ListGroups`].
 pub struct ListGroups;
+
+/// See [`ShardCoreRequest::MakeRoom`]. It names the connections that have reached their limit.
+#[derive(Clone, Copy)]
+pub enum MakeRoom {
+    InBroker,
+    AtListener(usize),
+    ForAddress(IpAddr),
+}
 
 /// See [`ShardCoreRequest::TakeTally`].
 pub struct TakeTally;

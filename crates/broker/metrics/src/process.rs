@@ -7,6 +7,7 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU8, Ordering};
 
 use super::instrument::{Counter, Gauge};
+use super::reasons::{ByRefusalReason, RefusalReason};
 use super::table::metric_set;
 
 metric_set! {
@@ -17,6 +18,8 @@ metric_set! {
         connections_accepted: Counter = "chronik_connections_accepted_total";
         /// Connections refused because of a configured limit, or because descriptors or memory would not suffice.
         connections_refused: Counter = "chronik_connections_refused_total";
+        /// Connections refused, by `reason`.
+        refusals: ByRefusalReason = "chronik_connection_refusals_total";
         /// Failures to accept, such as too many open files.
         accept_errors: Counter = "chronik_connections_accept_errors_total";
         /// Open connections that other brokers have made to this one, without and with TLS.
@@ -35,7 +38,8 @@ impl ProcessMetrics {
         self.connections_accepted.add(1);
     }
 
-    pub fn connection_refused(&self) {
+    pub fn connection_refused(&self, reason: RefusalReason) {
+        self.refusals.of(reason).add(1);
         self.connections_refused.add(1);
     }
 

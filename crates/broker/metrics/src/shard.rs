@@ -12,6 +12,7 @@ use super::instrument::{Amount, ByApi, ByError, Counter, CoveredTime, Gauge, Lat
 use super::latest::Latest;
 use super::partition::PartitionMetrics;
 use super::queue::QueueFigures;
+use super::reasons::ByCloseReason;
 use super::system::ThreadClock;
 use super::table::metric_set;
 use super::tier::LastError;
@@ -142,6 +143,8 @@ metric_set! {
         replication_lag: LatencyMs = "chronik_replication_lag_ms";
         /// Open connections.
         connections_open: Gauge = "chronik_connections_open";
+        /// Connections of clients that the broker has closed, by `reason`.
+        connections_closed: ByCloseReason = "chronik_connections_closed_total";
         /// Connections closed because they were idle for too long.
         connections_idle_closed: Counter = "chronik_connections_idle_closed_total";
         /// The memory that requests hold, in bytes.

@@ -7,6 +7,7 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::BytesMut;
+use futures_lite::future::{or, pending};
 use runtime::{Rt, Urgency};
 use rustls::client::UnbufferedClientConnection;
 use rustls::pki_types::{CertificateDer, ServerName};
@@ -18,6 +19,15 @@ use super::{PlainRead, PlainWrite, ReadHalf, ReadSide, WriteHalf, plain};
 
 /// Size of a receive. Most flights of a handshake fit.
 const RECEIVE_BYTES: usize = 8 << 10;
+
+/// A step of a handshake that is about to be computed.
+#[derive(Clone, Copy, Debug)]
+pub struct Step {
+    /// Whether nothing has been sent to the peer yet.
+    pub is_hello: bool,
+    /// The memory for the peer's unprocessed messages.
+    pub buffer_bytes: usize,
+}
 
 /// Why a handshake has failed, unless the socket has. [`HandshakeError::of`] finds it in an [`io::Error`].
 #[derive(Debug, thiserror::Error)]
@@ -60,20 +70,22 @@ pub async fn is_offered(read: &mut ReadHalf) -> io::Result<Option<bool>> {
 }
 
 /// Does the server's handshake. Also returns the client's certificate, if `config` has asked for one and verified it.
+/// Each step waits for `admit`, and keeps its result until the step is computed.
 ///
 /// # Errors
 /// The socket's, or a [`HandshakeError`]; the connection is closed.
-pub async fn accept(
+pub async fn accept<T>(
     rt: &Rt,
     halves: (ReadHalf, WriteHalf),
     config: Arc<ServerConfig>,
     urgency: Urgency,
+    admit: impl AsyncFn(Step) -> T,
 ) -> io::Result<(ReadHalf, WriteHalf, Option<CertificateDer<'static>>)> {
     let (mut read, write) = plain::parts(halves);
     let connection = UnbufferedServerConnection::new(config).map_err(HandshakeError::Tls)?;
     let session = Session::new(Side::Server(Box::new(connection)));
     // Boxed, so that the task of an established connection does not keep the handshake's memory.
-    let session = Box::pin(complete(rt, &mut read, &write, session, urgency)).await?;
+    let session = Box::pin(complete(rt, &mut read, &write, session, urgency, admit)).await?;
     let certificate = session.state().peer_certificates().and_then(<[_]>::first).cloned();
     let (read, write) = super::halves(read, write, session);
     Ok((read, write, certificate))
@@ -100,19 +112,22 @@ pub async fn connect(
         session.process(&mut [], &mut BytesMut::new()).map(|()| session)
     };
     let session = rt.compute(urgency, begin).await.ok_or(HandshakeError::Busy)?.map_err(HandshakeError::Tls)?;
-    let session = Box::pin(complete(rt, &mut read, &write, session, urgency)).await?;
+    let session = Box::pin(complete(rt, &mut read, &write, session, urgency, async |_| ())).await?;
     Ok(super::halves(read, write, session))
 }
 
-async fn complete(
+async fn complete<T>(
     rt: &Rt,
     read: &mut PlainRead,
     write: &PlainWrite,
     mut session: Session,
     urgency: Urgency,
+    admit: impl AsyncFn(Step) -> T,
 ) -> io::Result<Session> {
+    let mut is_hello = true;
     let mut is_first = true;
     loop {
+        is_hello &= session.output.is_empty();
         write.write_all_vectored(&[&std::mem::take(&mut session.output)]).await?;
         if !session.state().is_handshaking() {
             return Ok(session);
@@ -125,6 +140,8 @@ async fn complete(
         if std::mem::take(&mut is_first) && !matches!(received[0].into(), ContentType::Handshake | ContentType::Alert) {
             return Err(HandshakeError::PlainText.into());
         }
+        let admitted = admit(Step { is_hello, buffer_bytes: received.capacity() });
+        let _admitted = or(async { Ok(admitted.await) }, read_on(read, &mut received)).await?;
         let step = move || (session.process(&mut received, &mut BytesMut::new()), session);
         let outcome;
         (outcome, session) = rt.compute(urgency, step).await.ok_or(HandshakeError::Busy)?;
@@ -133,4 +150,14 @@ async fn complete(
             return Err(HandshakeError::Tls(error).into());
         }
     }
+}
+
+/// Fills the buffer while a step waits. Fails if the peer gives up, so that no work is spent on it.
+async fn read_on<T>(read: &mut PlainRead, received: &mut BytesMut) -> io::Result<T> {
+    while received.len() < received.capacity() {
+        if read.read_buf(received).await? == 0 {
+            return Err(HandshakeError::Closed.into());
+        }
+    }
+    pending().await
 }

@@ -13,6 +13,8 @@ use rustls::unbuffered::{ConnectionState, EncodeError, EncodeTlsData, Unbuffered
 
 /// The most input that rustls may leave unprocessed: a handshake message of 64 KiB, in records of a reasonable size.
 pub(super) const INPUT_BYTES_MAX: usize = 96 << 10;
+/// The same for a server after the handshake: its client has no message left that needs more than one record.
+const SERVED_INPUT_BYTES_MAX: usize = 20 << 10;
 /// Room for an alert, or for key updates, in front of records with data.
 pub(super) const CONTROL_BYTES_MAX: usize = 256;
 
@@ -94,7 +96,7 @@ impl Session {
                 Ok(Progress::Continues) => {}
                 Ok(Progress::PeerClosed) => self.has_ended = true,
                 Ok(Progress::NeedsInput) if self.has_ended => return Ok(()),
-                Ok(Progress::NeedsInput) if received.len() <= INPUT_BYTES_MAX => {
+                Ok(Progress::NeedsInput) if received.len() <= self.input_bytes_max() => {
                     self.input = received.to_vec();
                     return Ok(());
                 }
@@ -103,6 +105,13 @@ impl Session {
                 }
                 Err(error) => return Err(self.fail(error)),
             }
+        }
+    }
+
+    fn input_bytes_max(&self) -> usize {
+        match &self.side {
+            Side::Server(connection) if !connection.is_handshaking() => SERVED_INPUT_BYTES_MAX,
+            Side::Server(_) | Side::Client(_) => INPUT_BYTES_MAX,
         }
     }
 

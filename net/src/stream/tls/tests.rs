@@ -45,7 +45,8 @@ impl Configs {
     }
 
     async fn accept(&self, halves: Halves) -> io::Result<Halves> {
-        let (read, write, certificate) = accept(&Rt::Ring, halves, self.server.clone(), Urgency::Client).await?;
+        let (read, write, certificate) =
+            accept(&Rt::Ring, halves, self.server.clone(), Urgency::Client, async |_| ()).await?;
         assert_eq!(certificate.as_ref(), Some(&self.certificate));
         Ok((read, write))
     }

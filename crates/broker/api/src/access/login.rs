@@ -33,6 +33,7 @@ const QUEUED_GRACE: Duration = Duration::from_secs(5);
 pub(crate) struct Login {
     phase: RefCell<Phase>,
     grant: Cell<Option<Grant>>,
+    was_rejected: Cell<bool>,
 }
 
 #[derive(Default)]
@@ -73,6 +74,11 @@ const INVALID: Refusal = (ResponseError::SaslAuthenticationFailed, "Authenticati
 impl Login {
     pub(crate) fn is_granted(&self) -> bool {
         self.grant.get().is_some()
+    }
+
+    /// Whether its credentials were found to be wrong. The client learns that only after a delay.
+    pub(crate) fn was_rejected(&self) -> bool {
+        self.was_rejected.get()
     }
 
     pub(crate) fn expects_bare_token(&self) -> bool {
@@ -162,6 +168,7 @@ pub(crate) async fn step(
         Step::Failed { user, reason, notice } => (user, reason, notice),
     };
     session.on_failed_login(broker, user.as_deref(), &format!("{}: {reason}", mechanism.name()));
+    login.was_rejected.set(true);
     broker.rt.sleep(broker.config.security.failed_login_delay).await;
     let Some(notice) = notice else { return Ok(Err(INVALID)) };
     login.phase.replace(Phase::Refused { is_bare });

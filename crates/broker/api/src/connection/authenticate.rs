@@ -1,151 +1,112 @@
 //! Authenticates a new connection: the TLS handshake and the SASL login, before the first ordinary request.
 //!
-//! *Invariants*: a client that is not known yet gets little: ten seconds, a few small requests one at a time, and a
-//! budget that known clients do not depend on. When too many wait, the oldest is closed, so that connections which stay
-//! silent cannot keep new ones out. Large requests that stay incomplete make room in the same way.
+//! *Invariants*: a client that is not known yet gets little: a few small requests one at a time, ten seconds for each,
+//! and a budget that known clients do not depend on.
+//! *Not here*: how that time is counted, and which connections give way to others (`newcomers`).
 
-use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
 use std::io;
 use std::rc::Rc;
-use std::time::Duration;
 
 use auth::settings::Sasl;
 use bytes::{Buf, Bytes};
-use futures_lite::future::or;
+use futures_lite::future::{or, pending};
 use net::frame::{FrameError, FrameReader};
 use net::stream::{ReadHalf, WriteHalf, tls};
 use runtime::Urgency;
-use runtime::local::{Budget, Permit};
+use runtime::local::Permit;
 
+use super::newcomers::{Newcomer, Newcomers};
 use super::{Closed, Connection};
 use crate::access::login;
 use crate::broker::Broker;
 use crate::{Close, CloseAfter, Session};
 
-const TIME_MAX: Duration = Duration::from_secs(10);
 const REQUESTS_MAX: usize = 8;
-/// Maximum number of connections of a shard that have not logged in.
-const WAITING_MAX: usize = 1024;
-/// A request up to this size fits the buffer that every connection has. Larger ones share [`LARGE_BYTES_MAX`].
+/// A request up to this size fits the buffer that every connection has.
 const SMALL_BYTES_MAX: usize = 4 << 10;
-const LARGE_BYTES_MAX: usize = 4 << 20;
 
-/// The connections of a shard that have not logged in yet.
-pub(super) struct Newcomers {
-    /// In the order of their arrival.
-    waiting: RefCell<BTreeMap<u64, Rc<Connection>>>,
-    arrivals: Cell<u64>,
-    /// The sizes of the large requests that have begun to arrive, by the keys of `waiting`.
-    incomplete: RefCell<BTreeMap<u64, usize>>,
-    large_bytes: Budget,
+/// Returns the connection's streams once its client is known; `None`: it must be closed.
+pub(super) async fn admit(
+    broker: &Rc<Broker>,
+    newcomers: &Newcomers,
+    connection: &Rc<Connection>,
+    halves: (ReadHalf, WriteHalf),
+) -> Option<(FrameReader, WriteHalf)> {
+    let session = &connection.session;
+    let listener = &broker.config.process.listeners[session.listener];
+    if listener.tls.is_none() && listener.sasl.is_none() {
+        return Some(framed(halves));
+    }
+    let newcomer = newcomers.enter(broker, connection.clone());
+    let admitted = async {
+        let (mut frames, mut write) = framed(shake_hands(broker, &newcomer, session, halves).await?);
+        if let Some(sasl) = &listener.sasl {
+            log_in(broker, &newcomer, session, sasl, &mut frames, &mut write).await?;
+        }
+        Ok(Some((frames, write)))
+    };
+    let late = async { Err(newcomer.until_late().await) };
+    let ended = async {
+        or(connection.end.notified(), connection.responses.reading_stopped()).await;
+        Ok(None)
+    };
+    // Boxed, so that a connection does not keep this much state for its whole life.
+    let outcome = Box::pin(or(ended, or(admitted, late))).await;
+    outcome.inspect_err(|why| connection.on_closed(broker, why)).ok()?
 }
 
-impl Newcomers {
-    pub(super) fn new() -> Newcomers {
-        let (waiting, arrivals, incomplete) = Default::default();
-        Newcomers { waiting, arrivals, incomplete, large_bytes: Budget::new(LARGE_BYTES_MAX) }
-    }
-
-    /// Returns the connection's streams once its client is known; `None`: it must be closed.
-    pub(super) async fn admit(
-        &self,
-        broker: &Rc<Broker>,
-        connection: &Rc<Connection>,
-        halves: (ReadHalf, WriteHalf),
-    ) -> Option<(FrameReader, WriteHalf)> {
-        let listener = &broker.config.process.listeners[connection.session.listener];
-        if listener.tls.is_none() && listener.sasl.is_none() {
-            return Some(framed(halves));
+async fn log_in(
+    broker: &Rc<Broker>,
+    newcomer: &Newcomer<'_>,
+    session: &Rc<Session>,
+    sasl: &Sasl,
+    frames: &mut FrameReader,
+    write: &mut WriteHalf,
+) -> Result<(), Closed> {
+    let client_left = || FrameError::Io(io::ErrorKind::UnexpectedEof.into());
+    for _ in 0..REQUESTS_MAX {
+        let bytes = frames.next_length().await?.ok_or_else(client_left)?;
+        super::check_size(broker, bytes, (sasl.request_bytes_max, "sasl.server.max.receive.size"))?;
+        if !session.login.expects_bare_token() && bytes >= 2 {
+            session.login.admits(frames.peek(2).await?.get_i16(), &broker.rt)?;
         }
-        let number = self.arrivals.replace(self.arrivals.get() + 1);
-        self.waiting.borrow_mut().insert(number, connection.clone());
-        if self.waiting.borrow().len() > WAITING_MAX {
-            self.waiting.borrow_mut().pop_first().inspect(|(_, oldest)| oldest.end());
-        }
-        let admitted = async {
-            let (mut frames, mut write) = framed(shake_hands(broker, &connection.session, halves).await?);
-            if let Some(sasl) = &listener.sasl {
-                self.log_in(broker, number, &connection.session, sasl, &mut frames, &mut write).await?;
-            }
-            Ok((frames, write))
+        let (frame, held) = read_body(newcomer, frames, bytes).await?;
+        let excuse = newcomer.excuse();
+        let answered = async { Some(respond(broker, session, sasl, frame).await) };
+        // A client that has given up must keep neither its place, nor its job in front of those of other clients.
+        let abandoned = async {
+            frames.until_ended(SMALL_BYTES_MAX).await;
+            // Leaving must not let a client guess passwords faster.
+            if session.login.was_rejected() { pending().await } else { None }
         };
-        let late = async {
-            broker.rt.sleep(TIME_MAX).await;
-            Err(Closed::NoLoginInTime(TIME_MAX))
-        };
-        let ended = async {
-            or(connection.end.notified(), connection.responses.reading_stopped()).await;
-            Err(Close::Stopping.into())
-        };
-        // Boxed, so that a connection does not keep this much state for its whole life.
-        let outcome = Box::pin(or(admitted, or(late, ended))).await;
-        self.waiting.borrow_mut().remove(&number);
-        self.incomplete.borrow_mut().remove(&number);
-        outcome.inspect_err(|why| connection.on_closed(broker, why)).ok()
-    }
-
-    async fn log_in(
-        &self,
-        broker: &Rc<Broker>,
-        number: u64,
-        session: &Rc<Session>,
-        sasl: &Sasl,
-        frames: &mut FrameReader,
-        write: &mut WriteHalf,
-    ) -> Result<(), Closed> {
-        for _ in 0..REQUESTS_MAX {
-            let bytes = frames.next_length().await?.ok_or(FrameError::Io(io::ErrorKind::UnexpectedEof.into()))?;
-            super::check_size(broker, bytes, (sasl.request_bytes_max, "sasl.server.max.receive.size"))?;
-            if !session.login.expects_bare_token() && bytes >= 2 {
-                session.login.admits(frames.peek(2).await?.get_i16(), &broker.rt)?;
-            }
-            let (frame, held) = self.read_body(number, frames, bytes).await?;
-            let (response, close_after) = respond(broker, session, sasl, frame).await?;
-            drop(held);
-            let slices = Vec::from_iter(response.iter().map(|piece| &piece[..]));
-            write.write_all_vectored(&slices).await.map_err(FrameError::Io)?;
-            if close_after != CloseAfter::No {
-                return Err(Close::LoginFailed.into());
-            }
-            if session.login.is_granted() {
-                return Ok(());
-            }
+        let (response, close_after) = or(answered, abandoned).await.ok_or_else(client_left)??;
+        drop((held, excuse));
+        let slices = Vec::from_iter(response.iter().map(|piece| &piece[..]));
+        write.write_all_vectored(&slices).await.map_err(FrameError::Io)?;
+        if close_after != CloseAfter::No {
+            return Err(Close::LoginFailed.into());
         }
-        Err(Close::NoLogin.into())
-    }
-
-    /// A large request waits for memory only behind complete ones, which do not depend on their clients.
-    async fn read_body(
-        &self,
-        number: u64,
-        frames: &mut FrameReader,
-        bytes: usize,
-    ) -> Result<(Bytes, Option<Permit>), FrameError> {
-        if bytes <= SMALL_BYTES_MAX {
-            return Ok((frames.body(bytes).await?, None));
+        if session.login.is_granted() {
+            return Ok(());
         }
-        // A length alone claims nothing.
-        frames.peek(SMALL_BYTES_MAX).await?;
-        self.make_room(number, bytes);
-        let held = self.large_bytes.acquire(bytes).await;
-        let frame = frames.body(bytes).await?;
-        self.incomplete.borrow_mut().remove(&number);
-        Ok((frame, Some(held)))
     }
+    Err(Close::NoLogin.into())
+}
 
-    /// Closes other connections until all incomplete requests fit the budget. The largest goes first, so that a usual
-    /// token is the last to suffer.
-    fn make_room(&self, number: u64, bytes: usize) {
-        let mut incomplete = self.incomplete.borrow_mut();
-        while incomplete.values().sum::<usize>() + bytes > LARGE_BYTES_MAX
-            && let Some((&largest, _)) = incomplete.iter().rev().max_by_key(|(_, bytes)| **bytes)
-        {
-            incomplete.remove(&largest);
-            self.waiting.borrow().get(&largest).inspect(|connection| connection.end());
-        }
-        incomplete.insert(number, bytes);
+async fn read_body(
+    newcomer: &Newcomer<'_>,
+    frames: &mut FrameReader,
+    bytes: usize,
+) -> Result<(Bytes, Option<Permit>), FrameError> {
+    if bytes <= SMALL_BYTES_MAX {
+        return Ok((frames.body(bytes).await?, None));
     }
+    // A length alone claims nothing.
+    frames.peek(SMALL_BYTES_MAX).await?;
+    let held = newcomer.admit_large(bytes).await;
+    let frame = frames.body(bytes).await?;
+    newcomer.on_complete();
+    Ok((frame, Some(held)))
 }
 
 /// The reader has no size limit: `log_in` and `read_one` call `check_size`, whose error names the limit.
@@ -156,6 +117,7 @@ fn framed((read, write): (ReadHalf, WriteHalf)) -> (FrameReader, WriteHalf) {
 /// Does nothing on a listener without TLS. On one without SASL, the client's certificate names its user.
 async fn shake_hands(
     broker: &Broker,
+    newcomer: &Newcomer<'_>,
     session: &Session,
     halves: (ReadHalf, WriteHalf),
 ) -> Result<(ReadHalf, WriteHalf), Closed> {
@@ -164,8 +126,9 @@ async fn shake_hands(
         session.on_failed_login(broker, user, reason);
         Closed::from(Close::LoginFailed)
     };
+    let admit = async |step| newcomer.admit_step(step).await;
     let (read, write, certificate) =
-        tls::accept(&broker.rt, halves, config, Urgency::Client).await.map_err(|error| {
+        tls::accept(&broker.rt, halves, config, Urgency::Client, admit).await.map_err(|error| {
             // A load balancer's check connects and leaves.
             if error.kind() == io::ErrorKind::InvalidData {
                 let words = match tls::HandshakeError::of(&error) {
@@ -173,10 +136,13 @@ async fn shake_hands(
                     _ => None,
                 };
                 fail(None, &format!("TLS: {}", words.map_or_else(|| error.to_string(), str::to_owned)))
+            } else if error.kind() == io::ErrorKind::ResourceBusy {
+                Close::TooManyLogins.into()
             } else {
                 FrameError::Io(error).into()
             }
         })?;
+    newcomer.on_complete();
     if let Some(certificate) = certificate.filter(|_| broker.config.process.listeners[session.listener].sasl.is_none())
     {
         let subject =

@@ -19,6 +19,7 @@ use std::time::Duration;
 use futures_lite::future::or;
 use futures_util::FutureExt;
 use mesh::message::{ClientConnection, Core, CoreLoad};
+use metrics::CloseReason;
 use model::{Monotonic, ShardId};
 use net::frame::{FrameReader, READ_BYTES_MIN};
 use net::stream::{Accepted, WriteHalf};
@@ -132,16 +133,29 @@ pub(super) fn pack(
     connection: Rc<Connection>,
     write: WriteHalf,
 ) -> Option<(ShardId, ClientConnection)> {
-    let (Stage::Leaves(shard), Some(frames)) = (connection.departure.stage.get(), connection.departure.frames.take())
-    else {
+    let frames = connection.departure.frames.take().filter(|_| !connection.is_closing.get());
+    let (Stage::Leaves(shard), Some(frames)) = (connection.departure.stage.get(), frames) else {
         write.shutdown();
         return None;
     };
+    let client = unbind(broker, connection, *frames, write);
+    if client.is_none() {
+        broker.metrics.connections_closed.of(CloseReason::InternalError).add(1);
+    }
+    Some((shard, client?))
+}
+
+fn unbind(
+    broker: &Broker,
+    connection: Rc<Connection>,
+    frames: FrameReader,
+    write: WriteHalf,
+) -> Option<ClientConnection> {
     let Connection { session, opened, .. } = Rc::into_inner(connection)?;
     let (session, (read, received)) = (Rc::into_inner(session)?, frames.into_parts());
     let (accepted, listener) = (Accepted::unbind(read, write).ok()?, session.listener);
     let moving = Moving { session: session.carry(broker.config.injected), received, opened, from: broker.shard.cx.id };
-    Some((shard, ClientConnection { accepted, listener, moving: Some(Box::new(moving)) }))
+    Some(ClientConnection { accepted, listener, moving: Some(Box::new(moving)) })
 }
 
 #[cfg(test)]

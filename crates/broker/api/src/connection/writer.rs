@@ -90,9 +90,7 @@ impl<'a> Writer<'a> {
             out.bytes += frame.iter().map(Bytes::len).sum::<usize>();
             out.has_backlog |= is_backlog;
             out.frames.extend(frame);
-            if close_after.applies(connection.opened) {
-                return Ok(false);
-            }
+            close_after.check(connection.opened)?;
             if out.held.len() >= RESPONSES_PER_WRITE_MAX || out.bytes >= limits::RESPONSE_BYTES_PER_WRITE {
                 return Ok(true);
             }

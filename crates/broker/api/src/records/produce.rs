@@ -208,7 +208,7 @@ impl Pending {
         };
         let endpoints = if self.errors.is_empty() { Vec::new() } else { self.describe_errors(&mut draft) };
         draft.error_codes().for_each(|code| self.broker.metrics.error(code));
-        let close_after = if self.redirects() { CloseAfter::Yes } else { CloseAfter::No };
+        let close_after = if self.redirects() { CloseAfter::Redirect } else { CloseAfter::No };
         Poll::Ready(Ok(EncodedResponse {
             frame: draft.finish(self.pause_ms, &endpoints)?,
             close_after,

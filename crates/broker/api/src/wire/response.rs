@@ -81,21 +81,25 @@ impl EncodedResponse {
     }
 }
 
-/// Whether to close the connection after a response, which makes the client look for another broker.
+/// Whether to close the connection after a response.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum CloseAfter {
     #[default]
     No,
-    Yes,
+    FailedLogin,
+    /// Makes the client look for another broker.
+    Redirect,
+    /// The same, but not for a client that has come back.
     IfOpenedBefore(Monotonic),
 }
 
 impl CloseAfter {
-    pub(crate) fn applies(self, opened: Monotonic) -> bool {
+    pub(crate) fn check(self, opened: Monotonic) -> Result<(), Close> {
         match self {
-            CloseAfter::No => false,
-            CloseAfter::Yes => true,
-            CloseAfter::IfOpenedBefore(time) => opened < time,
+            CloseAfter::No => Ok(()),
+            CloseAfter::IfOpenedBefore(time) if opened >= time => Ok(()),
+            CloseAfter::Redirect | CloseAfter::IfOpenedBefore(_) => Err(Close::Redirected),
+            CloseAfter::FailedLogin => Err(Close::LoginFailed),
         }
     }
 }

@@ -104,7 +104,7 @@ async fn read_hello(
     let (mut read, mut write) = accepted.bind()?;
     if net::stream::tls::is_offered(&mut read).await?.ok_or(IncomingError::Silent)? {
         let config = (tls.ok_or(IncomingError::TlsIsOff)?.server)();
-        let secured = net::stream::tls::accept(rt, (read, write), config, Urgency::Peer).await;
+        let secured = net::stream::tls::accept(rt, (read, write), config, Urgency::Peer, async |_| ()).await;
         (read, write, _) = secured.map_err(|error| match tls::cause_of(&error) {
             Some(_) => IncomingError::Tls(tls::explain(&error)),
             None => error.into(),
