@@ -96,6 +96,8 @@ pub(crate) enum Checker {
     OneOwner,
     /// A committed offset stays until the next commit.
     CommittedOffsets,
+    /// Commits that a connection sends without waiting take effect in their order, and before a later OffsetFetch.
+    CommitOrder,
     /// A share group does not get a record again, in that or a later leader epoch, if its acceptance or rejection was
     /// confirmed. A reset begins anew.
     QueueOnce,

@@ -2,7 +2,7 @@
 //!
 //! *Not here*: what each kind of client does (the submodules).
 
-mod access;
+pub(crate) mod access;
 mod commit;
 mod consume;
 mod drain;

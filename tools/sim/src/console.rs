@@ -67,7 +67,11 @@ impl Console {
 
     /// Opens a connection that no other request uses.
     pub(crate) async fn connect(&self, broker: i32) -> anyhow::Result<Wire> {
-        let address = SocketAddr::from(([10, 0, 0, broker as u8], KAFKA_PORT));
+        self.connect_at(broker, KAFKA_PORT).await
+    }
+
+    pub(crate) async fn connect_at(&self, broker: i32, port: u16) -> anyhow::Result<Wire> {
+        let address = SocketAddr::from(([10, 0, 0, broker as u8], port));
         let mut wire = Wire::connect(&self.rt, &self.net, address).await?;
         wire.answer_time = self.answer_time;
         Ok(wire)

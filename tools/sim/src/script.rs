@@ -219,7 +219,7 @@ impl Cluster {
         pending.take().expect("the work ends in time")
     }
 
-    fn run<T: 'static>(&mut self, work: impl AsyncFnOnce(Console) -> T + 'static) -> T {
+    pub(crate) fn run<T: 'static>(&mut self, work: impl AsyncFnOnce(Console) -> T + 'static) -> T {
         let pending = self.console.begin(work);
         self.finish(pending)
     }

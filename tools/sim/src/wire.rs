@@ -61,8 +61,12 @@ impl Wire {
         let length = i32::try_from(bytes.len() - 4)?;
         bytes[..4].copy_from_slice(&length.to_be_bytes());
         self.waiting.push_back(correlation_id);
+        self.send_raw(&bytes).await
+    }
+
+    pub(crate) async fn send_raw(&mut self, bytes: &[u8]) -> Result<()> {
         let write = &mut self.write;
-        in_time(&self.rt, self.answer_time, async { Ok(write.write_all_vectored(&[&bytes]).await?) }).await
+        in_time(&self.rt, self.answer_time, async { Ok(write.write_all_vectored(&[bytes]).await?) }).await
     }
 
     /// Receives the response to the oldest request, which must have been an `R`.

@@ -3,7 +3,7 @@
 //! *Invariants*: a user has one credential, and one ACL that lets it read the plain topic.
 //! *Not here*: what the brokers must answer (`check::access`).
 
-mod requests;
+pub(crate) mod requests;
 
 use std::cell::{Cell, RefCell};
 use std::net::SocketAddr;

@@ -1,17 +1,20 @@
 //! A client that commits offsets for several groups without being a member, and checks that they survive
-//! (`committed-offsets`).
+//! (`committed-offsets`). It also sends several commits at once, and checks that the last one wins (`commit-order`).
 //!
 //! *Why* some groups commit rarely: their only record must outlast many compactions of the offsets topic.
 
 use std::collections::BTreeSet;
 
 use anyhow::{Context, Result, anyhow, ensure};
+use kafka_protocol::messages::OffsetCommitRequest;
 
 use super::Client;
 use super::requests::{self, OFFSET_COMMIT_VERSION};
 use crate::check::Checker;
+use crate::wire::Wire;
 
 const GROUPS: u64 = 8;
+const PIPELINED_MAX: u64 = 6;
 
 /// What a group's offset of partition 0 may be.
 struct Group {
@@ -43,23 +46,60 @@ pub(super) async fn run(client: Client) {
 
 impl Group {
     async fn check_and_commit(&mut self, client: &Client) -> Result<()> {
-        let (topic, mut wire) = (client.topic.mix.name, client.connect_to_coordinator(&self.name).await?);
+        let mut wire = client.connect_to_coordinator(&self.name).await?;
         let (_, found) = *client.committed(&mut wire, &self.name, &[0]).await?.first().context("no partition")?;
         let is_right = found == self.acknowledged || self.uncertain.contains(&found);
-        self.last_sent += 1;
-        self.uncertain.insert(self.last_sent);
-        let answer =
-            wire.ask(&requests::commit(&self.name, topic, &[(0, self.last_sent)]), OFFSET_COMMIT_VERSION).await?;
-        let code = answer.topics.iter().flat_map(|topic| &topic.partitions).next().context("no partition")?.error_code;
-        ensure!(code == 0, "OffsetCommit of {}: error {code}", self.name);
+        let offset = self.send_commit(client, &mut wire).await?;
+        let before = self.acknowledged;
+        self.await_commit(client, &mut wire, offset).await?;
         // Only the accepted commit shows that the offset did not come from a coordinator that was replaced.
         if !is_right {
-            let breach = anyhow!("{} has committed {}, but its offset is {found}", self.name, self.acknowledged);
+            let breach = anyhow!("{} has committed {before}, but its offset is {found}", self.name);
             client.check(Checker::CommittedOffsets, 0, Err(breach));
         }
-        client.log(format_args!("{} commits {}", self.name, self.last_sent));
-        self.uncertain.remove(&self.last_sent);
-        self.acknowledged = self.last_sent;
+        if client.random(4) == 0 {
+            self.commit_pipelined(client, &mut wire).await?;
+        }
+        Ok(())
+    }
+
+    async fn commit_pipelined(&mut self, client: &Client, wire: &mut Wire) -> Result<()> {
+        let first = self.last_sent + 1;
+        let exchange = async {
+            for _ in 0..=client.random(PIPELINED_MAX) {
+                self.send_commit(client, wire).await?;
+            }
+            requests::send_offset_fetch(wire, &self.name, client.topic.mix.name, &[0]).await?;
+            for offset in first..=self.last_sent {
+                self.await_commit(client, wire, offset).await?;
+            }
+            requests::receive_committed(wire).await
+        };
+        let (_, found) = *client.while_listed(exchange).await?.first().context("no partition")?;
+        let last = self.last_sent;
+        if found != last && !self.uncertain.contains(&found) {
+            let breach = anyhow!("{} has committed {first} to {last} in order, but its offset is {found}", self.name);
+            client.check(Checker::CommitOrder, 0, Err(breach));
+        }
+        Ok(())
+    }
+
+    /// Returns the offset that it has sent.
+    async fn send_commit(&mut self, client: &Client, wire: &mut Wire) -> Result<i64> {
+        self.last_sent += 1;
+        self.uncertain.insert(self.last_sent);
+        let request = requests::commit(&self.name, client.topic.mix.name, &[(0, self.last_sent)]);
+        wire.send(&request, OFFSET_COMMIT_VERSION).await?;
+        Ok(self.last_sent)
+    }
+
+    async fn await_commit(&mut self, client: &Client, wire: &mut Wire, offset: i64) -> Result<()> {
+        let answer = wire.receive::<OffsetCommitRequest>(OFFSET_COMMIT_VERSION).await?;
+        let code = answer.topics.iter().flat_map(|topic| &topic.partitions).next().context("no partition")?.error_code;
+        ensure!(code == 0, "OffsetCommit of {}: error {code}", self.name);
+        client.log(format_args!("{} commits {offset}", self.name));
+        self.uncertain.remove(&offset);
+        self.acknowledged = offset;
         Ok(())
     }
 }

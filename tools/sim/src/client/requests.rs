@@ -21,7 +21,8 @@ use crate::mix::Mix;
 use crate::wire::Wire;
 
 pub(crate) const PRODUCE_VERSION: i16 = 8;
-pub(super) const OFFSET_COMMIT_VERSION: i16 = 7;
+const OFFSET_FETCH_VERSION: i16 = 5;
+pub(crate) const OFFSET_COMMIT_VERSION: i16 = 7;
 pub(crate) const TIMEOUT_MS: i32 = 2_000;
 pub(crate) const READ_COMMITTED: i8 = 1;
 const UNKNOWN_TOPIC_OR_PARTITION: i16 = 3;
@@ -145,7 +146,7 @@ pub(crate) async fn fetch(
 }
 
 /// A commit of (partition, offset) pairs, from a client that is not a member of the group.
-pub(super) fn commit(group: &str, topic: &str, offsets: &[(i32, i64)]) -> OffsetCommitRequest {
+pub(crate) fn commit(group: &str, topic: &str, offsets: &[(i32, i64)]) -> OffsetCommitRequest {
     let partitions = offsets.iter().map(|(partition, offset)| {
         OffsetCommitRequestPartition::default().with_partition_index(*partition).with_committed_offset(*offset)
     });
@@ -154,16 +155,25 @@ pub(super) fn commit(group: &str, topic: &str, offsets: &[(i32, i64)]) -> Offset
 }
 
 /// A group's committed offsets, as (partition, offset); -1 if there is none.
-pub(super) async fn committed(
+pub(crate) async fn committed(
     wire: &mut Wire,
     group: &str,
     topic: &str,
     partitions: &[i32],
 ) -> Result<Vec<(i32, i64)>> {
+    send_offset_fetch(wire, group, topic, partitions).await?;
+    receive_committed(wire).await
+}
+
+pub(crate) async fn send_offset_fetch(wire: &mut Wire, group: &str, topic: &str, partitions: &[i32]) -> Result<()> {
     let topic =
         OffsetFetchRequestTopic::default().with_name(topic_name(topic)).with_partition_indexes(partitions.to_vec());
     let request = OffsetFetchRequest::default().with_group_id(GroupId(text(group))).with_topics(Some(vec![topic]));
-    let answer = wire.ask(&request, 5).await?;
+    wire.send(&request, OFFSET_FETCH_VERSION).await
+}
+
+pub(crate) async fn receive_committed(wire: &mut Wire) -> Result<Vec<(i32, i64)>> {
+    let answer = wire.receive::<OffsetFetchRequest>(OFFSET_FETCH_VERSION).await?;
     ensure!(answer.error_code == 0, "OffsetFetch: error {}", answer.error_code);
     let fetched = answer.topics.into_iter().flat_map(|topic| topic.partitions).map(|it| {
         ensure!(it.error_code == 0, "OffsetFetch: error {} of partition {}", it.error_code, it.partition_index);

@@ -170,6 +170,9 @@ bugs! {
     "answer-commits-early": broker.answer_commits_early,
         Aim { features: &[Cluster, Groups], strikes: &[Isolate], tune: every_second },
         [CommittedOffsets, OneOwner];
+    "overtake-commits": broker.overtake_commits,
+        Aim { features: &[Groups], strikes: &[Reset], tune: as_drawn },
+        [CommitOrder];
     "take-any-commit": broker.take_any_commit,
         Aim { features: &[Groups], strikes: &[Reset], tune: as_drawn },
         [CommittedOffsets];

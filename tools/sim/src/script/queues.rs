@@ -20,7 +20,7 @@ const GROUP: &str = "queue";
 /// A session with one partition. Dropping it closes its connection.
 pub(crate) struct Worker {
     /// `None` during a request.
-    session: Rc<Cell<Option<Session>>>,
+    pub session: Rc<Cell<Option<Session>>>,
     partition: i32,
 }
 

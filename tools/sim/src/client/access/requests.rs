@@ -30,7 +30,7 @@ fn salted_password(user: &str) -> Vec<u8> {
     HASH.digest(user.as_bytes())
 }
 
-pub(super) async fn create_user(wire: &mut Wire, user: &str) -> Result<()> {
+pub(crate) async fn create_user(wire: &mut Wire, user: &str) -> Result<()> {
     let upsertion = ScramCredentialUpsertion::default()
         .with_name(text(user))
         .with_mechanism(HASH as i8)
@@ -90,7 +90,7 @@ pub(super) async fn delete_acls(wire: &mut Wire, user: &str) -> Result<()> {
 }
 
 /// Returns whether the broker admits the user.
-pub(super) async fn log_in(wire: &mut Wire, user: &str) -> Result<bool> {
+pub(crate) async fn log_in(wire: &mut Wire, user: &str) -> Result<bool> {
     let code = wire.ask(&SaslHandshakeRequest::default().with_mechanism(text("SCRAM-SHA-256")), 1).await?.error_code;
     ensure!(code == 0, "SaslHandshake: error {code}");
     let first = format!("n={user},r=simulated");
