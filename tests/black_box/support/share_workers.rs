@@ -81,13 +81,14 @@ impl Workers {
     pub(crate) fn finish(mut self, records: i64) {
         eventually(2 * LIMIT, "all records are finished", || {
             let described = self.chronik(&format!("group describe {GROUP} --json"));
-            (serde_json::from_str::<Value>(&described).unwrap()["lag"] == 0).then_some(())
+            (serde_json::from_str::<Value>(&described).expect("it is JSON")["lag"] == 0).then_some(())
         });
         self.running.iter_mut().for_each(|worker| assert!(worker.is_running(), "{}", worker.log_tail()));
         let mut fates = BTreeMap::<_, Fate>::new();
         for line in String::from_iter(self.running.iter().chain(&self.killed).map(Process::log)).lines() {
             let [word, index, offset, count, at_ns, "."] = Vec::from_iter(line.split(' '))[..] else { continue };
-            let [index, offset, count, at_ns] = [index, offset, count, at_ns].map(|it| it.parse::<i64>().unwrap());
+            let [index, offset, count, at_ns] =
+                [index, offset, count, at_ns].map(|it| it.parse::<i64>().expect("a number"));
             assert!((1..=DELIVERY_LIMIT).contains(&count), "{line}");
             let fate = fates.entry((index, offset)).or_default();
             if word == "finished" {
