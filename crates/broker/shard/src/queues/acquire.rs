@@ -225,7 +225,7 @@ impl Queues {
             queue.acquire(now, turn.demand, read.clone(), &stock.batches, &mut turn.grant.clone());
         }
         outdated.as_mut().unwrap_or(queue).acquire(now, turn.demand, read, &stock.batches, &mut turn.grant);
-        if stock.offsets.contains(&queue.end_offset()) && self.may_keep(stock.held_bytes()) {
+        if stock.offsets.contains(&queue.end_offset()) && self.may_keep(stock.held_bytes) {
             state.stock = Some(stock.clone());
         }
         Some(stock.portions(&turn.grant.deliveries, offset))

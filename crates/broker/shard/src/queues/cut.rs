@@ -8,6 +8,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use records::batch::{self, BatchHeader, Compression, SharedBatches};
+use runtime::local::Permit;
 
 use super::Queues;
 use super::stock::{Portion, Stock};
@@ -23,12 +24,8 @@ pub(super) struct Unpacked {
     position: usize,
     /// `None`: it is malformed or too large, and another attempt would be in vain.
     batch: Option<Bytes>,
-}
-
-impl Unpacked {
-    pub(super) fn held_bytes(&self) -> usize {
-        self.batch.as_ref().map_or(0, Bytes::len)
-    }
+    /// The batch has its own charge, because no share pays for the stock of a retry.
+    _memory: Permit,
 }
 
 impl Queues {
@@ -71,11 +68,13 @@ impl Queues {
         }
         let packed = stock.bytes.slice(positions);
         let batch = self.cx.rt.unblock(move || batch::unpacked(&packed, UNPACKED_BYTES_MAX)).await.map(Bytes::from);
-        let unpacked = Unpacked { position, batch: batch.clone() };
         // A retry from an earlier batch must not displace the batch with the new records.
         let is_latest = stock.unpacked.borrow().as_ref().is_none_or(|kept| kept.position < position);
         if is_latest {
-            stock.unpacked.replace(self.may_keep(unpacked.held_bytes()).then_some(unpacked));
+            drop(stock.unpacked.take());
+            let bytes = batch.as_ref().map_or(0, Bytes::len);
+            let memory = self.may_keep(bytes).then(|| self.memory.try_acquire(bytes)).flatten();
+            stock.unpacked.replace(memory.map(|memory| Unpacked { position, batch: batch.clone(), _memory: memory }));
         }
         batch
     }

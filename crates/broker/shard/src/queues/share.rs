@@ -284,7 +284,7 @@ impl Queues {
             share_bytes(&share.group_id)
                 + state.line.sessions() * SESSION_BYTES
                 + ranges_bytes(queue.map_or(0, Queue::spans_max))
-                + state.stock.as_ref().map_or(0, |stock| stock.held_bytes()),
+                + state.stock.as_ref().map_or(0, |stock| stock.held_bytes),
         );
         metrics.queue_memory.set_size(self.memory.used());
         let locked = queue.map_or(0, Queue::locked);

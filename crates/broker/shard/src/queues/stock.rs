@@ -33,7 +33,7 @@ pub(super) struct Stock {
     pub(super) bytes: Bytes,
     /// The latest compressed batch that was cut. The next fetches take its other records.
     pub(super) unpacked: RefCell<Option<Unpacked>>,
-    held_bytes: usize,
+    pub(super) held_bytes: usize,
 }
 
 /// The records of one batch that a fetch has locked.
@@ -100,10 +100,6 @@ impl Stock {
         }
         let held_bytes = fetched.records.held_bytes() + 2 * batches.capacity() * size_of::<Range<i64>>();
         Stock { offsets, isolation, batches, positions, bytes, unpacked: RefCell::default(), held_bytes }
-    }
-
-    pub(super) fn held_bytes(&self) -> usize {
-        self.held_bytes + self.unpacked.borrow().as_ref().map_or(0, Unpacked::held_bytes)
     }
 
     /// The offsets from `offset` on whose batches fit into `limit`. The error is the size of a first batch that does not.

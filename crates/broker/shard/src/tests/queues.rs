@@ -358,6 +358,32 @@ fn a_compressed_batch_is_sent_about_once_and_a_retry_has_only_its_records() {
 }
 
 #[test]
+fn a_batch_that_a_retry_keeps_decompressed_is_charged() {
+    let rig = Rig::with_sessions(1);
+    let value = Vec::from_iter((0..2_000u32).flat_map(|number| number.wrapping_mul(0x9e37_79b9).to_be_bytes()));
+    for _ in 0..4 {
+        let empty = BatchBuilder::new(rig.shard.cx.rt.wall_ms()).compression(Compression::Zstd);
+        rig.run(rig.begin_append(0, (0..10).fold(empty, |batch, _| batch.with(NewRecord::value(&value))))).unwrap();
+    }
+    assert_eq!(rig.take(0, 99), [(0..50, 1)]);
+    for offset in [10, 20, 30, 40] {
+        drop(rig.send(acknowledge(0, offset..offset + 1, Verdict::Release)));
+    }
+    let is_charged = || {
+        // Any call brings the metric up to date.
+        drop(rig.send(MeasureShares { session: session(0), partitions: vec![id(0)] }));
+        rig.shard.cx.metrics.queue_memory.get() > 80_000
+    };
+    let mut retry = rig.send(acquire(0, 99));
+    while !is_charged() {
+        assert!(block_on(poll_once(&mut retry)).is_none(), "the retry has ended without a charge");
+        rig.pass(MOMENT / 100);
+    }
+    rig.run(retry).unwrap();
+    assert!(!is_charged());
+}
+
+#[test]
 fn a_fetch_reads_on_until_it_has_its_bytes() {
     let rig = Rig::with_sessions(1);
     for _ in 0..8 {

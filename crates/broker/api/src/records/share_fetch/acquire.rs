@@ -82,8 +82,8 @@ impl Acquisition {
         self.shards.iter().flat_map(|(_, parts)| parts).map(|(_, id)| *id)
     }
 
-    /// Asks the added partitions for no records. The first fetch decides where a group begins, so their shards
-    /// must learn of it even if a full response or a quota keeps it from reading them.
+    /// Asks the added partitions for no records. Their shards then load the group's progress, and choose a start that
+    /// the coordinator has left open, even if a full response or a quota keeps this fetch from reading them.
     pub(super) async fn join_added(&self, broker: &Broker, session: &mut Session) -> Result<(), Stopping> {
         let calls = self.added.iter().map(|(shard, parts)| {
             let call = AcquireShares {
