@@ -146,7 +146,7 @@ impl Queue {
         for Acknowledgement { offsets, verdict } in all {
             let indexes = self.isolate(offsets);
             for span in &mut self.spans[indexes] {
-                self.habits.observe(span.lock, *verdict);
+                self.habits.observe(span, *verdict);
                 match verdict {
                     Verdict::Gap => _ = span.finish(),
                     Verdict::Accept => self.tally.accepted += span.finish(),

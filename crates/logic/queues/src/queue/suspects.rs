@@ -29,15 +29,24 @@ pub(super) struct Suspicion {
 pub(super) struct Habits {
     /// Identifies the fetch whose record was released last.
     released: Option<Lock>,
-    /// A consumer has released a record, and gone on to accept another one of the same fetch.
+    /// Identifies the fetch whose record was accepted last.
+    accepted: Option<Lock>,
+    /// A consumer has released a record, and gone on to accept another one of the same fetch. This ends when one releases
+    /// new records without accepting any, because its whole poll may have failed.
     judges_each_record: bool,
 }
 
 impl Habits {
-    pub(super) fn observe(&mut self, lock: Option<Lock>, verdict: Verdict) {
+    pub(super) fn observe(&mut self, span: &Span, verdict: Verdict) {
         match verdict {
-            Verdict::Release => self.released = lock,
-            Verdict::Accept => self.judges_each_record |= self.released == lock,
+            Verdict::Release => {
+                self.released = span.lock;
+                self.judges_each_record &= span.deliveries > 0 || self.accepted == span.lock;
+            }
+            Verdict::Accept => {
+                self.accepted = span.lock;
+                self.judges_each_record |= self.released == span.lock;
+            }
             Verdict::Gap | Verdict::Reject | Verdict::Renew => {}
         }
     }

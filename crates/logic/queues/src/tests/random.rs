@@ -34,6 +34,7 @@ struct Run {
     log_start: usize,
     /// The holder and the expiry of the lock that was released last.
     released: Option<(u64, u64)>,
+    accepted: Option<(u64, u64)>,
     judges_each_record: bool,
 }
 
@@ -156,6 +157,9 @@ impl Run {
             self.judges_each_record |= verdict == Accept && self.released == Some((by, until_ms));
             if verdict == Release {
                 self.released = Some((by, until_ms));
+                self.judges_each_record &= ended > 0 || self.accepted == self.released;
+            } else if verdict == Accept {
+                self.accepted = Some((by, until_ms));
             }
             self.records[offset] = match verdict {
                 Gap | Accept | Reject => Record::Finished,
@@ -174,6 +178,7 @@ impl Run {
             self.records[offset as usize] = Record::Available { ended, is_released: false };
         }
         self.released = None;
+        self.accepted = None;
         self.judges_each_record = false;
     }
 
@@ -216,6 +221,7 @@ fn run(seeds: Range<u64>, injected: ShareFaults) {
             now_ms: 0,
             log_start: 0,
             released: None,
+            accepted: None,
             judges_each_record: false,
         };
         (0..150).for_each(|_| run.step());

@@ -105,3 +105,14 @@ fn a_job_that_fails_its_poll_takes_no_job_of_any_partition_with_it() {
         }
     }
 }
+
+#[test]
+fn a_failed_poll_loses_only_its_poison_although_single_jobs_were_released_before() {
+    let jobs = POLL_RECORDS as i64 + 3;
+    let is_poison = |job: &Job| (job.partition, job.offset) == (1, jobs - 2);
+    let work = |poll: &[Job]| match poll.iter().any(is_poison) {
+        true => vec![Release; poll.len()],
+        false => releasing(|job| job.offset == 0 && job.delivery == 1)(poll),
+    };
+    assert_eq!(Backlog { partitions: 8, jobs, delivery_limit: 5 }.drain(work).1, 1);
+}
