@@ -35,7 +35,8 @@ pub(super) fn undelete(cluster: &mut Cluster, id: TopicId) {
 fn a_producer_that_begins_again_at_0_loses_no_record_and_a_retry_adds_none() {
     // In the last case, another topic has taken the sequence number 0.
     for (count, first, timestamp_ms) in [(1, 0, 1), (3, 0, 1), (9, 0, 1), (3, 1, 2)] {
-        let mut cluster = alone(&[]);
+        // Retention would delete records with these timestamps, and a retry is recognised by its stored records.
+        let mut cluster = alone(&[("log.retention.ms", "-1")]);
         let send = |cluster: &mut Cluster, sequence, timestamp_ms| {
             let batch = BatchBuilder::new(timestamp_ms).producer(ProducerId(1), 0, sequence);
             let pending = cluster.begin_batch(1, 0, batch.with(NewRecord::value(b"record")), ALL);
@@ -91,6 +92,36 @@ fn new_records_with_old_sequence_numbers_are_stored_and_a_retry_is_not() {
         assert_eq!(send_from(&mut cluster, 1, &[value; 3]), [3, 4, 5]);
         assert_eq!(send_from(&mut cluster, 1, &[value; 3]), [3, 4, 5]);
     }
+}
+
+fn send_once(cluster: &mut Cluster, sequence: i32, value: &str) -> Option<i64> {
+    let batch = BatchBuilder::new(-1).producer(ProducerId(1), 0, sequence).with(NewRecord::value(value.as_bytes()));
+    let pending = cluster.begin_batch(1, 0, batch, ALL);
+    cluster.finish(pending).ok()
+}
+
+#[test]
+fn batches_that_overtake_a_new_batch_0_are_stored_behind_it() {
+    for start_offset in [0, 3] {
+        let mut cluster = alone(&[]);
+        send_from(&mut cluster, 0, &["old"; 3]);
+        assert_eq!(cluster.delete_records(1, 0, start_offset), Ok(start_offset));
+        let id = delete(&mut cluster);
+        undelete(&mut cluster, id);
+        assert_eq!([1, 2, 3].map(|sequence| send_once(&mut cluster, sequence, "new")), [None; 3]);
+        assert_eq!(send_from(&mut cluster, 0, &["new"; 4]), [3, 4, 5, 6]);
+    }
+}
+
+#[test]
+fn a_refused_sequence_number_delays_no_batch_once_it_is_acknowledged() {
+    let mut cluster = alone(&[]);
+    send_from(&mut cluster, 0, &["old"; 3]);
+    let id = delete(&mut cluster);
+    undelete(&mut cluster, id);
+    assert_eq!(send_once(&mut cluster, 2, "refused"), None);
+    assert_eq!(send_once(&mut cluster, 2, "old"), Some(2));
+    assert_eq!(send_once(&mut cluster, 3, "new"), Some(3));
 }
 
 /// No coordinator would ever end that transaction.

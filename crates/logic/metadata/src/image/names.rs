@@ -65,11 +65,6 @@ impl Topic {
         (!self.listing.skipped_epochs.is_empty()).then_some(LeaderEpoch(self.listing.first_epoch))
     }
 
-    /// Whether another topic may have had the name while this one was hidden, or this one has had another name.
-    pub fn has_shared_name(&self) -> bool {
-        !self.listing.aliases.is_empty() || self.listing.skipped_epochs.iter().any(|(start, end)| start < end)
-    }
-
     /// Whether a partition in this leader epoch has had no earlier one.
     pub fn begins_with(&self, epoch: LeaderEpoch) -> bool {
         epoch.0 == self.listing.first_epoch && self.undeleted_in().is_none()

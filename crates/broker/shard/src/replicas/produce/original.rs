@@ -81,6 +81,9 @@ impl Replicas {
         let waiting = self.produces.borrow_mut().held.remove(&(comparison.partition, comparison.header.producer_id));
         let now = self.cx.rt.now();
         let now_ms = self.cx.rt.wall_ms();
+        if let Ok((_, Original::Same)) = answer {
+            self.produces.borrow_mut().skipped.on_found(comparison.partition, &comparison.header, now);
+        }
         // The answer is about the first batch alone.
         let mut original = answer.ok();
         self.update(|table, effects| {

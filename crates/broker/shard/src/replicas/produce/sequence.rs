@@ -18,9 +18,10 @@
 //!    Every leader does so for such a first batch if its connection has refused an earlier one, for example as too
 //!    large, or if its partition has refused a corrupt one.
 //!
-//! *Invariants*: a batch with the sequence number that the log expects is never refused here. Retries end after some
-//! seconds, so that a producer that has really lost a batch gets the error for a gap. If the missing batch of an unknown
-//! producer comes later than that, it is stored after the batch that overtook it.
+//! *Invariants*: a batch with the sequence number that the log expects is refused here only if it is its producer's
+//! first since an undeletion. Retries end after some seconds, so that a producer that has really lost a batch gets the
+//! error for a gap. If the missing batch of an unknown producer comes later than that, it is stored after the batch that
+//! overtook it.
 
 mod facts;
 #[cfg(test)]
@@ -91,8 +92,6 @@ struct Undeletion {
     end_offset: i64,
     has_producer_written_since: bool,
     has_open_transaction: bool,
-    /// Another topic has had this one's name, or this one has had another name.
-    has_shared_name: bool,
     /// The answer to [`Question::Original`].
     original: Option<Original>,
 }
@@ -115,6 +114,10 @@ fn decide(batch: &BatchHeader, verdict: Verdict, facts: &Facts) -> Decision {
     match verdict {
         Ok(ProducerVerdict::Append | ProducerVerdict::First) if facts.needs_enlisting => {
             Decision::Ask(Question::Enlisted)
+        }
+        // A producer that has begun again may have reached the expected sequence number by chance.
+        Ok(ProducerVerdict::Append) if facts.undeletion.is_some_and(|it| !it.has_producer_written_since) => {
+            facts.overtaking.earlier_error(batch).map_or(Decision::Append, Decision::Retry)
         }
         Ok(ProducerVerdict::Append | ProducerVerdict::NotIdempotent) => Decision::Append,
         // Each transaction of version 2 begins at 0, so an earlier batch is still on its way, or has been deleted.
@@ -164,21 +167,21 @@ impl Undeletion {
         if batch.base_sequence == 0 || !batch.is_log_append_time() && batch.max_timestamp != stored_ms {
             return Some(false);
         }
-        Some(match self.original? {
-            Original::Same => true,
-            Original::Different => false,
-            // With no other topic, a producer that has begun again has sent its batch 0 to this log.
-            Original::Gone => !self.has_shared_name,
-        })
+        self.original.map(|original| original == Original::Same)
     }
 }
 
 impl Overtaking {
+    /// The error of an earlier batch that the producer has yet to send again.
+    fn earlier_error(&self, batch: &BatchHeader) -> Option<ProduceError> {
+        self.refusals.of_producer.filter(|refusal| refusal.precedes(batch)).map(|refusal| refusal.error)
+    }
+
     /// The error for a batch that should wait for an earlier one. `is_uncertain`: the table cannot tell which comes next.
     fn retry_error(&self, batch: &BatchHeader, is_uncertain: bool) -> Option<ProduceError> {
         let Refusals { of_producer, since_corrupt, is_full } = self.refusals;
-        if let Some(earlier) = of_producer.filter(|refusal| refusal.precedes(batch)) {
-            return Some(earlier.error);
+        if let Some(error) = self.earlier_error(batch) {
+            return Some(error);
         }
         let since_refused = since_corrupt.into_iter().chain(self.since_connection_refused).min();
         let may_overtake = self.is_leader_new || (is_uncertain && since_refused.is_some());

@@ -107,6 +107,18 @@ impl Skipped {
         }
     }
 
+    /// Whether a refusal of the batch's producer is remembered.
+    pub(super) fn has_refused(&self, id: PartitionId, batch: &BatchHeader, now: Monotonic) -> bool {
+        !self.refused.is_empty() && self.recent(id, batch, now).is_some()
+    }
+
+    /// A batch has proved to be in the log already, so later ones need not wait for it.
+    pub(super) fn on_found(&mut self, id: PartitionId, batch: &BatchHeader, now: Monotonic) {
+        if self.recent(id, batch, now).is_some_and(|it| sequence_distance(it.base_sequence, batch.base_sequence) >= 0) {
+            self.refused.remove(&(id, batch.producer_id.0));
+        }
+    }
+
     /// A batch was appended, so the refused ones before it have been sent again.
     pub(super) fn on_appended(&mut self, id: PartitionId, batch: &BatchHeader) {
         if !self.refused.is_empty() {

@@ -24,7 +24,8 @@ impl Replicas {
         let verdict = replica.log.producers().check(&part.header);
         let mut facts = Facts { needs_enlisting: replica.needs_enlisting(part, confirmed), ..Facts::default() };
         // Nearly every batch is in order, and its decision needs none of these lookups.
-        if !matches!(verdict, Ok(ProducerVerdict::Append | ProducerVerdict::NotIdempotent)) {
+        let is_in_order = matches!(verdict, Ok(ProducerVerdict::Append | ProducerVerdict::NotIdempotent));
+        if !is_in_order || self.produces.borrow().skipped.has_refused(part.partition, &part.header, options.now) {
             facts.is_v2 = part.transaction.as_ref().is_some_and(|transaction| transaction.is_v2);
             facts.is_log_trimmed = replica.log.offsets().log_start_offset != 0;
             facts.undeletion = self.undeletion(replica, part.header.producer_id, options);
@@ -52,7 +53,6 @@ impl Replicas {
             end_offset,
             has_producer_written_since: log.producers().seen_end(producer_id) > end_offset,
             has_open_transaction: log.producers().state(producer_id)?.open_since.is_some(),
-            has_shared_name: topic.has_shared_name(),
             original: options.original.filter(|(read_in, _)| *read_in == leader_epoch).map(|(_, original)| original),
         })
     }

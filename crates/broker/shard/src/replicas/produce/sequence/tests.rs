@@ -101,7 +101,7 @@ fn batches_from_before_an_undeletion_do_not_bind_their_producer() {
     let at_8 = Undeletion { end_offset: 8, ..Undeletion::default() };
     let undeleted = facts(at_8);
     let resumed = facts(Undeletion { end_offset: 7, has_producer_written_since: true, ..at_8 });
-    let compared = |original, has_shared_name| facts(Undeletion { original: Some(original), has_shared_name, ..at_8 });
+    let compared = |original| facts(Undeletion { original: Some(original), ..at_8 });
     let open = facts(Undeletion { has_open_transaction: true, ..at_8 });
     check(&[
         ("gap", 9, instead_of_5(9), undeleted, Append),
@@ -110,10 +110,9 @@ fn batches_from_before_an_undeletion_do_not_bind_their_producer() {
         ("backwards", 2, instead_of_5(2), undeleted, Refuse(OutOfOrderSequence)),
         ("other timestamp", 4, SEEN_AT_OTHER_TIME, undeleted, Append),
         ("same timestamp", 4, SEEN, undeleted, Ask(Question::Original { base_offset: 7, last_offset: 7 })),
-        ("same records", 4, SEEN, compared(Original::Same, true), DUPLICATE),
-        ("other records", 4, SEEN, compared(Original::Different, false), Append),
-        ("records gone", 4, SEEN, compared(Original::Gone, false), DUPLICATE),
-        ("records gone, and another topic", 4, SEEN, compared(Original::Gone, true), Append),
+        ("same records", 4, SEEN, compared(Original::Same), DUPLICATE),
+        ("other records", 4, SEEN, compared(Original::Different), Append),
+        ("records gone", 4, SEEN, compared(Original::Gone), Append),
         ("open transaction", 0, SEEN, open, Refuse(UncertainSequence)),
         ("later gap", 9, instead_of_5(9), resumed, Refuse(OutOfOrderSequence)),
         ("later retry", 0, SEEN, resumed, DUPLICATE),
