@@ -1,10 +1,11 @@
 //! The threads that do TLS handshakes and check passwords and tokens, for all executors.
 //!
 //! *Invariants*: the queues are bounded, and the jobs of peers go first: a flood of clients must not keep brokers apart.
-//! A job whose caller has left is skipped.
+//! A waiting job is dropped as soon as its caller leaves, because the caller's budget pays for what the job holds.
 //! *Why* not [`Rt::unblock`]: its few threads also serve the disk.
 
-use std::collections::VecDeque;
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Condvar, Mutex, Once, PoisonError};
 
 use futures_channel::oneshot;
@@ -23,8 +24,23 @@ pub enum Urgency {
 
 type Job = Box<dyn FnOnce() + Send>;
 
-static QUEUES: Mutex<[VecDeque<Job>; 2]> = Mutex::new([VecDeque::new(), VecDeque::new()]);
+/// The waiting jobs of each urgency, by the number of their arrival.
+static QUEUES: Mutex<[BTreeMap<u64, Job>; 2]> = Mutex::new([BTreeMap::new(), BTreeMap::new()]);
+static ARRIVALS: AtomicU64 = AtomicU64::new(0);
 static QUEUED: Condvar = Condvar::new();
+
+/// A job's place in its queue. Dropping it withdraws the job, unless that has begun.
+struct Place {
+    urgency: Urgency,
+    number: u64,
+}
+
+impl Drop for Place {
+    fn drop(&mut self) {
+        // The binding lets the job outlive the lock.
+        let _job = QUEUES.lock().unwrap_or_else(PoisonError::into_inner)[self.urgency as usize].remove(&self.number);
+    }
+}
 
 /// Starts the threads: one for every eight processors, at least one. Call it before the executors start, because threads
 /// inherit the processors that their parent is pinned to.
@@ -41,9 +57,9 @@ fn serve() {
     crate::give_way_to_executors();
     loop {
         let queues = QUEUES.lock().unwrap_or_else(PoisonError::into_inner);
-        let filled = QUEUED.wait_while(queues, |queues| queues.iter().all(VecDeque::is_empty));
-        let job = filled.unwrap_or_else(PoisonError::into_inner).iter_mut().find_map(VecDeque::pop_front);
-        job.into_iter().for_each(|job| job());
+        let filled = QUEUED.wait_while(queues, |queues| queues.iter().all(BTreeMap::is_empty));
+        let job = filled.unwrap_or_else(PoisonError::into_inner).iter_mut().find_map(BTreeMap::pop_first);
+        job.into_iter().for_each(|(_, job)| job());
     }
 }
 
@@ -51,14 +67,11 @@ fn serve() {
 pub async fn compute<T: Send + 'static>(urgency: Urgency, work: impl FnOnce() -> T + Send + 'static) -> Option<T> {
     start_compute_threads();
     let (sender, outcome) = oneshot::channel();
-    let job = Box::new(move || {
-        if !sender.is_canceled() {
-            _ = sender.send(work());
-        }
-    });
+    let job = Box::new(move || _ = sender.send(work()));
+    let place = Place { urgency, number: ARRIVALS.fetch_add(1, Ordering::Relaxed) };
     {
         let queue = &mut QUEUES.lock().unwrap_or_else(PoisonError::into_inner)[urgency as usize];
-        (queue.len() < JOBS_MAX).then(|| queue.push_back(job))?;
+        (queue.len() < JOBS_MAX).then(|| queue.insert(place.number, job))?;
     }
     QUEUED.notify_one();
     outcome.await.ok()
@@ -75,5 +88,31 @@ impl Rt {
             Rt::Ring => compute(urgency, work).await,
             Rt::Sim(sim) => Some(sim.unblock(work).await),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use futures_lite::future::poll_once;
+
+    use super::*;
+
+    #[test]
+    fn a_waiting_job_holds_nothing_once_its_caller_has_left() {
+        static GATE: Mutex<()> = Mutex::new(());
+        let _closed = GATE.lock().unwrap();
+        reactor::block_on(async {
+            let block_a_thread = |_| Box::pin(compute(Urgency::Client, || drop(GATE.lock())));
+            let mut earlier = Vec::from_iter((0..crate::usable_processors()).map(block_a_thread));
+            for job in &mut earlier {
+                assert_eq!(poll_once(job).await, None);
+            }
+            let token = Arc::new(());
+            let watched = Arc::downgrade(&token);
+            assert_eq!(poll_once(compute(Urgency::Client, move || drop(token))).await, None);
+            assert_eq!(watched.strong_count(), 0);
+        });
     }
 }
