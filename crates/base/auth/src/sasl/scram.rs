@@ -16,6 +16,8 @@ use crate::credential::{Credential, ScramHash};
 
 /// Bounds what a connection keeps between the two steps. The longest name fits twice, with every byte escaped.
 const FIRST_MESSAGE_BYTES_MAX: usize = 8192;
+/// The nonce is kept four times. Those of clients have a few dozen bytes.
+const NONCE_BYTES_MAX: usize = 512;
 const MALFORMED: &str = "the SCRAM message is malformed";
 
 /// An exchange that waits for the client's proof.
@@ -51,6 +53,9 @@ pub(super) fn challenge(
     let client_nonce = value(attributes.next(), "r=")?;
     if client_nonce.is_empty() || !client_nonce.bytes().all(|byte| byte.is_ascii_graphic()) {
         return Err(Failure::of(&user, "the nonce is empty or not printable"));
+    }
+    if client_nonce.len() > NONCE_BYTES_MAX {
+        return Err(Failure::of(&user, "the nonce is too long"));
     }
     if attributes.any(|extension| extension.eq_ignore_ascii_case("tokenauth=true")) {
         return Err(Failure::of(&user, "delegation tokens are not supported"));

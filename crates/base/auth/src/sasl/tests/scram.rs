@@ -134,6 +134,7 @@ fn a_faulty_first_message_fails() {
         ("n,,n=a,r=abc,tokenauth=true", "delegation"),
         ("\0a\0right", "GS2"),
         (&format!("n,,n=a,r={}", "x".repeat(9000)), "too long"),
+        (&format!("n,,n=a,r={}", "x".repeat(513)), "nonce is too long"),
     ] {
         let mut exchange = Exchange::new(Mechanism::Scram(ScramHash::Sha512), [0; 24]);
         assert_fails(outcome(exchange.step(first.as_bytes(), &broker.known())), cause);
