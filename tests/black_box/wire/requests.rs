@@ -22,10 +22,12 @@ fn assert_it_serves(bootstrap: &str) {
 }
 
 #[test]
-fn the_log_names_the_limit_that_a_request_exceeds() {
+fn the_log_names_the_limit_that_a_request_exceeds_or_its_wrong_protocol() {
     let broker = Broker::start_with(Options::with(&["socket.request.max.bytes=2000000"]));
     broker.connect().send_raw(&2_000_001_i32.to_be_bytes()).expect("open");
     broker.await_logged("its request has 2000001 bytes, but socket.request.max.bytes allows 2000000");
+    broker.connect().send_raw(b"\x16\x03\x01\x02").expect("open");
+    broker.await_logged("it speaks TLS, but this listener does not");
 }
 
 #[test]

@@ -77,7 +77,13 @@ struct Connection {
 fn check_size(broker: &Broker, bytes: usize, further: (usize, &'static str)) -> Result<(), Closed> {
     let setting = (broker.config.broker.socket_request_max_bytes, "socket.request.max.bytes");
     let (max, limit) = if further.0 < setting.0 { further } else { setting };
-    if bytes > max { Err(Closed::TooLarge { bytes, max, limit }) } else { Ok(()) }
+    match (bytes as u32).to_be_bytes() {
+        _ if bytes <= max => Ok(()),
+        // The first bytes of other protocols look like a huge size.
+        [0x16, 0x03, ..] => Err(Closed::OtherProtocol("TLS")),
+        [b'G', b'E', b'T', b' '] => Err(Closed::OtherProtocol("HTTP")),
+        _ => Err(Closed::TooLarge { bytes, max, limit }),
+    }
 }
 
 impl Connections {

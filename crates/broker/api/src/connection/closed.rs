@@ -23,6 +23,8 @@ pub(super) enum Closed {
     Request(#[from] Close),
     #[error("its request has {bytes} bytes, but {limit} allows {max}. Send smaller requests, or raise that limit")]
     TooLarge { bytes: usize, max: usize, limit: &'static str },
+    #[error("it speaks {0}, but this listener does not. Check the client's port and security.protocol")]
+    OtherProtocol(&'static str),
     #[error(
         "its request arrived too slowly: {} bytes took longer than {} ms",
         limits::REQUEST_PIECE_BYTES,
@@ -49,6 +51,7 @@ impl Closed {
             // TLS reports a bad record as invalid data.
             Closed::Frame(FrameError::Io(error)) if error.kind() != ErrorKind::InvalidData => return None,
             Closed::Frame(FrameError::Io(_) | FrameError::Negative(_))
+            | Closed::OtherProtocol(_)
             | Closed::Request(Close::Malformed { .. } | Close::NoHeader(_) | Close::NotServed { .. }) => {
                 CloseReason::InvalidRequest
             }
@@ -93,6 +96,7 @@ impl Connection {
             Closed::Frame(_)
             | Closed::Request(_)
             | Closed::TooLarge { .. }
+            | Closed::OtherProtocol(_)
             | Closed::TooSlow
             | Closed::HoldsMemory(_)
             | Closed::NoLoginInTime(_)
