@@ -35,10 +35,10 @@ pub(super) fn undelete(cluster: &mut Cluster, id: TopicId) {
 fn a_producer_that_begins_again_at_0_loses_no_record_and_a_retry_adds_none() {
     // In the last case, another topic has taken the sequence number 0.
     for (count, first, timestamp_ms) in [(1, 0, 1), (3, 0, 1), (9, 0, 1), (3, 1, 2)] {
-        // Retention would delete records with these timestamps, and a retry is recognised by its stored records.
-        let mut cluster = alone(&[("log.retention.ms", "-1")]);
-        let send = |cluster: &mut Cluster, sequence, timestamp_ms| {
-            let batch = BatchBuilder::new(timestamp_ms).producer(ProducerId(1), 0, sequence);
+        let mut cluster = alone(&[]);
+        let begun_ms = cluster.world.latest_wall_ms();
+        let send = |cluster: &mut Cluster, sequence, later_ms: i64| {
+            let batch = BatchBuilder::new(begun_ms + later_ms).producer(ProducerId(1), 0, sequence);
             let pending = cluster.begin_batch(1, 0, batch.with(NewRecord::value(b"record")), ALL);
             cluster.finish(pending).map(|offset| offset - i64::from(count))
         };
