@@ -186,7 +186,9 @@ impl Acceptor {
         let (rt, metrics) = (&self.world.rt, &self.setup.metrics.process);
         let lines = LogLimit::new(1, limits::REFUSALS_LOGGED);
         let mut backoff = limits::ACCEPT_BACKOFF;
-        let mut full_until = Monotonic(0);
+        // Two pauses, so that a banned address that keeps reconnecting does not keep other clients from getting room.
+        let mut address_full_until = Monotonic(0);
+        let mut shared_full_until = Monotonic(0);
         while !self.setup.stop.is_raised() {
             // `accept` does not wait while connections are queued, and raft runs on this core too.
             rt.yield_if_needed().await;
@@ -203,11 +205,12 @@ impl Acceptor {
                 }
             };
             backoff = limits::ACCEPT_BACKOFF;
-            if let Some((_, bound)) = self.refusal(index, &accepted)
-                && rt.now() >= full_until
-                && !self.make_room(bound.room_for(index, &accepted)).await
-            {
-                full_until = rt.now().after(ROOM_PAUSE);
+            if let Some((_, bound)) = self.refusal(index, &accepted) {
+                let full_until =
+                    if matches!(bound, Bound::Address) { &mut address_full_until } else { &mut shared_full_until };
+                if rt.now() >= *full_until && !self.make_room(bound.room_for(index, &accepted)).await {
+                    *full_until = rt.now().after(ROOM_PAUSE);
+                }
             }
             // Refused connections do not count, or a banned client could use up the rate.
             if self.refusal(index, &accepted).is_none() {
