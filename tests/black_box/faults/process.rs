@@ -106,6 +106,7 @@ const STILL: &[&str] = &[
     "chronik_balancer_planned_moves",
     "chronik_balancer_stuck_replicas",
     "chronik_connections_refused_total",
+    "chronik_connection_refusals_total",
     "chronik_connections_accept_errors_total",
     "chronik_connections_idle_closed_total",
     "chronik_cross_shard_calls_total",
