@@ -1,7 +1,7 @@
 //! Finds topics and their tiers in the store, for a cluster whose metadata does not have them.
 //!
 //! *Invariants*: a restore takes the records of one *writer*, and of the writers from which that one has inherited.
-//! A long history is listed only in a partition whose heads are outdated or missing.
+//! *Why* it lists every name: a replicated bucket may get the newest heads last, and a store does not sort by offset.
 //! *Why* a writer's newest manifest will do, even if it was never committed: a leader uploads only committed records.
 
 mod partition;
@@ -39,15 +39,13 @@ pub struct Found {
     pub tiers: BTreeMap<i32, Tier>,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Scope {
     /// Enough partitions to name the writers.
     Writers,
-    /// All partitions, with as few requests as can be.
+    /// All partitions, as far as their heads tell. That is enough to validate a request.
     Heads,
-    /// Also compares the heads with the folders.
-    Partitions,
-    /// Also lists the uploads of the partitions with heads.
+    /// Every name in every partition.
     Objects,
 }
 
@@ -61,7 +59,7 @@ impl Survey {
         let (owners, lists) = (&heads::owners(store, topic).await?, ListCache::new(CACHE_BYTES));
         let mut names = store.list(&topic.0.to_string()).await?;
         // A head proves that a partition has records, also if its whole folder is missing.
-        for owner in owners.iter().filter(|_| scope > Scope::Heads) {
+        for owner in owners.iter().filter(|_| scope == Scope::Objects) {
             names.extend(store.list(&heads::folder_of(topic, *owner)).await?);
         }
         let indexes = BTreeSet::from_iter(names.iter().filter_map(|name| name.parse().ok()).filter(|it| *it >= 0));
@@ -70,8 +68,6 @@ impl Survey {
                 Partition::by_heads(Folder::new(store.clone(), lists.clone(), topic, index), owners).await?;
             if partition.manifests.is_empty() || scope == Scope::Objects {
                 partition.scan().await?;
-            } else if scope > Scope::Heads {
-                partition.glance().await?;
             }
             let mut origins = Vec::new();
             for owner in partition.manifests.keys() {

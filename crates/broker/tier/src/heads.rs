@@ -1,5 +1,5 @@
-//! Each manifest has a *head*: an empty object outside its partition's folder. Through the heads, a restore and a sweep
-//! find the manifests without listing the uploads.
+//! Each manifest has a *head*: an empty object outside its partition's folder. Through the heads, a sweep and the list
+//! of stored topics find the manifests without listing the uploads.
 //!
 //! ```text
 //! TOPIC-ID/heads/OWNER/PARTITION/RANK.MANIFEST.head      RANK falls as the manifest's number rises
@@ -7,9 +7,7 @@
 //!
 //! *Why* not one object that is overwritten: a late write of an earlier leader would set it back.
 //!
-//! Volumes, heads and the store's id begin with metadata level 10. A restore lists all uploads of a partition without
-//! heads, and with `--allow-missing`. Otherwise it lists the names around the newest head, and all names only if a newer
-//! manifest is among them: a replicated bucket may get the heads last.
+//! Volumes, heads and the store's id begin with metadata level 10.
 
 use model::TopicId;
 use remote_store::{Cursor, Store};

@@ -111,7 +111,7 @@ impl Rig {
     }
 
     async fn restore(&self, cluster: &str, allows_missing: bool) -> Result<Found, TierError> {
-        let survey = Survey::take(&self.folder.store, topic(), Scope::Partitions).await?;
+        let survey = Survey::take(&self.folder.store, topic(), Scope::Objects).await?;
         let line = survey.line(name::owner_of(cluster, 0, topic()));
         survey.restore(&line, allows_missing, true).await.map(Option::unwrap)
     }

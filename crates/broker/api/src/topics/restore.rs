@@ -160,13 +160,9 @@ async fn find_topic(
 ) -> Result<(TopicId, Found, Vec<Writer>), RestoreError> {
     let folder = parse_id(source.id.as_bytes())?;
     let (found, writers) = search(broker, async |store| {
-        let scope = match checks_uploads {
-            _ if source.allows_missing => Scope::Objects,
-            true => Scope::Partitions,
-            false => Scope::Heads,
-        };
+        let scope = if checks_uploads || source.allows_missing { Scope::Objects } else { Scope::Heads };
         let mut survey = Survey::take(store, folder, scope).await?;
-        if candidates(&survey, source.writer).is_empty() {
+        if scope == Scope::Heads && candidates(&survey, source.writer).is_empty() {
             survey = Survey::take(store, folder, Scope::Objects).await?;
         }
         let writers = writers(&survey);

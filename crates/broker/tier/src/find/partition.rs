@@ -63,28 +63,6 @@ impl Partition {
         Ok(())
     }
 
-    /// Finds the manifests that lack their heads. Lists a long history only if it goes on beyond the heads.
-    pub(super) async fn glance(&mut self) -> Result<(), TierError> {
-        let (names, more) = self.folder.names(None).await?;
-        if more.is_none() {
-            self.is_scanned = true;
-            names.into_iter().for_each(|name| self.add(name));
-            return Ok(());
-        }
-        for end_offset in BTreeSet::from_iter(self.manifests.values().map(|names| names[0].end_offset)) {
-            let near = self.folder.names_near(end_offset).await?;
-            if names.iter().chain(&near).any(|name| name.end_offset >= end_offset && self.is_newer_manifest(name)) {
-                return self.scan().await;
-            }
-        }
-        Ok(())
-    }
-
-    fn is_newer_manifest(&self, name: &Name) -> bool {
-        let known = self.manifests.get(&name.attempt.owner);
-        name.kind == Kind::Manifest && known.is_none_or(|names| name.attempt.number > names[0].attempt.number)
-    }
-
     pub(super) async fn scan(&mut self) -> Result<(), TierError> {
         if std::mem::replace(&mut self.is_scanned, true) {
             return Ok(());
@@ -132,21 +110,6 @@ impl Partition {
 }
 
 impl Folder {
-    /// The names that end around `offset`. A store lists only by prefix, so this takes the fewest leading digits of
-    /// `offset` whose names fit a page, and the next such digits. At a steady rate, those reach a hundred names further.
-    async fn names_near(&self, offset: i64) -> Result<Vec<Name>, TierError> {
-        let list = async |digits: i64| self.store.list_page(&self.path, &digits.to_string(), None).await;
-        let mut scale = 10_i64.pow(offset.max(1).ilog10());
-        loop {
-            let page = list(offset / scale).await?;
-            if page.next.is_none() || scale == 1 {
-                let following = list((offset / scale).saturating_add(1)).await?;
-                return Ok(page.names.iter().chain(&following.names).filter_map(|name| Name::parse(name)).collect());
-            }
-            scale /= 10;
-        }
-    }
-
     /// Summarizes a lost manifest from the index of its last upload. The leader then makes the manifest again.
     async fn summarize_lost(&self, manifest: Name) -> Result<Option<Stored>, TierError> {
         let names = self.names_ending_at(manifest.end_offset).await?.into_iter();

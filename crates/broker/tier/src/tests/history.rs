@@ -46,13 +46,10 @@ fn without_failed_uploads_a_sweep_needs_no_listing() {
 fn missing_heads_do_not_shorten_the_restore_of_a_long_history() {
     with_rig(async |rig| {
         rig.tier = rig.attempt(999).await;
-        let before = rig.store.requests();
-        rig.restore("ours", false).await.unwrap();
-        assert!(rig.store.requests() - before <= 24, "{} requests", rig.store.requests() - before);
-        // The first manifest without a head has other leading digits, and the second has another owner.
-        for cluster in ["ours", "copy"] {
+        // The first manifest without a head is far from the last one with a head. The second has another owner.
+        for (cluster, uploads) in [("ours", 1_000), ("copy", 1)] {
             rig.image = Image::empty(cluster, []);
-            rig.tier = rig.attempt(200).await;
+            rig.tier = rig.attempt(uploads).await;
             rig.lose(|key| key.ends_with(&format!("{}.head", rig.manifest())));
             assert_eq!(rig.restore(cluster, false).await.unwrap().tiers[&0].end_offset, rig.tier.end_offset);
         }

@@ -14,12 +14,12 @@ fn a_restore_takes_only_what_its_writer_has_written_or_inherited() {
                 rig.image = Image::empty("rehearsal", []);
                 rig.upload(rehearsals).await;
             }
-            let survey = Survey::take(&rig.folder.store, topic(), Scope::Partitions).await.unwrap();
+            let survey = Survey::take(&rig.folder.store, topic(), Scope::Objects).await.unwrap();
             assert_eq!(survey.writers.len(), 2);
             let [ours, rehearsal] = ["ours", "rehearsal"].map(|cluster| name::owner_of(cluster, 0, topic()));
             for (line, ends) in [(&[ours][..], &[(1, 4), (2, 8)][..]), (&[rehearsal, ours], &[(0, 4), (1, 12), (2, 8)])]
             {
-                let survey = Survey::take(&rig.folder.store, topic(), Scope::Partitions).await.unwrap();
+                let survey = Survey::take(&rig.folder.store, topic(), Scope::Objects).await.unwrap();
                 let tiers = survey.restore(line, false, true).await.unwrap().unwrap().tiers;
                 assert_eq!(Vec::from_iter(tiers.iter().map(|(index, tier)| (*index, tier.end_offset))), ends);
             }
