@@ -1,9 +1,13 @@
 //! What a client can take from a broker without a login: little memory, little time, and few connections.
 
+use std::io::Read;
+use std::net::TcpStream;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use kafka_protocol::messages::ApiVersionsRequest;
+use rustls::{ClientConfig, ClientConnection, ContentType, RootCertStore};
 
 use super::rig::{Files, Link, SASL, Secured, plain, start_cluster};
 use crate::support::cluster::{LIMIT, NODES};
@@ -91,6 +95,33 @@ fn unfinished_handshakes_give_up_their_memory_and_delay_no_others() {
     let _stalled: Vec<Wire> = (0..120).map(begin).collect();
     eventually(LIMIT, "some are closed", || broker.metric(DISPLACED).filter(|count| *count > 0.0));
     assert!(Link::tls(&broker.address("TLS"), &broker.files, None).is_served());
+}
+
+/// The handshakes exceed both the memory for large messages and the number of turns.
+#[test]
+#[ignore = "needs cargo xtask tools"]
+fn large_handshakes_that_arrive_at_once_are_all_answered() {
+    let broker = Secured::new(&[("TLS", "SSL")]).shards(1).started();
+    let mut config = ClientConfig::builder().with_root_certificates(RootCertStore::empty()).with_no_client_auth();
+    config.alpn_protocols = vec![vec![b'x'; 200]; 200];
+    let config = Arc::new(config);
+    let say_hello = |_| {
+        let mut socket = TcpStream::connect(broker.address("TLS")).expect("it listens");
+        let mut client = ClientConnection::new(config.clone(), "localhost".try_into().expect("a name")).expect("valid");
+        while client.wants_write() {
+            client.write_tls(&mut socket).expect("open");
+        }
+        socket
+    };
+    broker.signal(libc::SIGSTOP);
+    let sockets = Vec::from_iter((0..200).map(say_hello));
+    broker.signal(libc::SIGCONT);
+    for mut socket in &sockets {
+        let mut first = [0];
+        socket.set_read_timeout(Some(LIMIT)).expect("open");
+        socket.read_exact(&mut first).expect("an answer");
+        assert_eq!(ContentType::from(first[0]), ContentType::Handshake);
+    }
 }
 
 #[test]

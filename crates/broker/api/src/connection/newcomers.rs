@@ -34,6 +34,10 @@ const EXCUSES_MAX: usize = 16;
 const NEW_HANDSHAKES_MAX: usize = 16;
 /// The memory for messages that exceed their connections' own.
 const LARGE_BYTES_MAX: usize = 4 << 20;
+/// A large handshake claims the most that it can need. If claims grew, their holders could all wait for each other.
+const LARGE_HANDSHAKE_BYTES: usize = 104 << 10;
+/// How often the next large message looks for memory while all holders wait for the broker.
+const CLAIM_INTERVAL: Duration = Duration::from_millis(2);
 
 pub(super) struct Newcomers {
     /// By the number of their arrival.
@@ -43,7 +47,7 @@ pub(super) struct Newcomers {
     /// The sizes of the large messages that have memory and are still arriving, by the keys of `entries`.
     incomplete: RefCell<BTreeMap<u64, usize>>,
     large_bytes: Budget,
-    /// Only one request at a time waits for `large_bytes`, so that those behind it displace nobody.
+    /// Only one large message at a time waits for memory, so that those behind it displace no connection.
     large_turn: Budget,
 }
 
@@ -120,7 +124,18 @@ impl Newcomers {
         delays.len()
     }
 
+    /// Among the incomplete messages that wait for their clients, the oldest of the largest. So a usual token is the
+    /// last to give way.
+    fn largest_stalled(&self) -> Option<u64> {
+        let entries = self.entries.borrow();
+        let awaits_client = |number| entries.get(number).is_none_or(|entry| entry.excused_since.get().is_none());
+        let incomplete = self.incomplete.borrow();
+        let stalled = incomplete.iter().rev().filter(|(number, _)| awaits_client(*number));
+        stalled.max_by_key(|(_, bytes)| **bytes).map(|(number, _)| *number)
+    }
+
     fn displace(&self, broker: &Broker, number: u64, needed: &'static str) {
+        self.incomplete.borrow_mut().remove(&number);
         if let Some(entry) = self.entries.borrow_mut().remove(&number) {
             entry.connection.close(broker, &Closed::Displaced(needed));
         }
@@ -154,8 +169,9 @@ impl Newcomer<'_> {
     pub(super) async fn admit_step(&self, step: Step) -> (Excuse<'_>, Option<Permit>) {
         let excuse = self.excuse();
         // The limits of connections allow this much for the state of TLS.
-        if step.buffer_bytes > limits::CONNECTION_BYTES {
-            self.on_incomplete(step.buffer_bytes);
+        if step.buffer_bytes > limits::CONNECTION_BYTES && !self.all.incomplete.borrow().contains_key(&self.number) {
+            let _turn = self.all.large_turn.acquire(1).await;
+            self.claim(LARGE_HANDSHAKE_BYTES).await;
         }
         let place = if step.is_hello { Some(self.all.new_handshakes.acquire(1).await) } else { None };
         (excuse, place)
@@ -165,22 +181,21 @@ impl Newcomer<'_> {
     pub(super) async fn admit_large(&self, bytes: usize) -> Permit {
         let _excuse = self.excuse();
         let _turn = self.all.large_turn.acquire(1).await;
-        self.on_incomplete(bytes);
+        self.claim(bytes).await;
         self.all.large_bytes.acquire(bytes).await
     }
 
-    /// Closes other connections until all incomplete messages fit the budget. The largest goes first, so that a usual
-    /// token is the last to suffer.
-    fn on_incomplete(&self, bytes: usize) {
-        let mut incomplete = self.all.incomplete.borrow_mut();
-        incomplete.remove(&self.number);
-        while incomplete.values().sum::<usize>() + bytes > LARGE_BYTES_MAX
-            && let Some((&largest, _)) = incomplete.iter().rev().max_by_key(|(_, bytes)| **bytes)
-        {
-            incomplete.remove(&largest);
-            self.all.displace(self.broker, largest, "memory");
+    /// Makes room among the incomplete messages. Waits for those that depend on the broker, and displaces the others.
+    async fn claim(&self, bytes: usize) {
+        let Newcomer { broker, all, .. } = self;
+        let others_max = LARGE_BYTES_MAX.saturating_sub(bytes);
+        while all.incomplete.borrow().values().sum::<usize>() > others_max {
+            match all.largest_stalled() {
+                Some(number) => all.displace(broker, number, "memory"),
+                None => broker.rt.sleep(CLAIM_INTERVAL).await,
+            }
         }
-        incomplete.insert(self.number, bytes);
+        all.incomplete.borrow_mut().insert(self.number, bytes);
     }
 
     /// The large request or the handshake has arrived in full.
