@@ -435,6 +435,8 @@ tests:
       - *scraped
       - {series: 'chronik_memory_used_bytes{cluster="groups", instance="1", budget="groups", shard="0"}', values: 65x20}
       - {series: 'chronik_memory_limit_bytes{cluster="groups", instance="1", budget="groups", shard="0"}', values: 100x20}
+      - {series: 'chronik_memory_used_bytes{cluster="queues", instance="1", budget="queues", shard="0"}', values: 85x20}
+      - {series: 'chronik_memory_limit_bytes{cluster="queues", instance="1", budget="queues", shard="0"}', values: 100x20}
       - {series: 'chronik_memory_used_bytes{cluster="partitions", instance="1", budget="partitions", shard="0"}', values: 85x20}
       - {series: 'chronik_memory_limit_bytes{cluster="partitions", instance="1", budget="partitions", shard="0"}', values: 100x20}
       - {series: 'chronik_memory_used_bytes{cluster="good", instance="1", budget="partitions", shard="0"}', values: 95x20}
@@ -448,6 +450,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="ChronikMemoryBudget", cluster="groups"}', value: 1}
           - {labels: '{alertname="ChronikMemoryBudget", cluster="partitions"}', value: 1}
+          - {labels: '{alertname="ChronikMemoryBudget", cluster="queues"}', value: 1}
 
   - name: a transaction stays open beyond every timeout
     interval: 1m

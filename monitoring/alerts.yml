@@ -314,6 +314,8 @@ groups:
         expr: |
           max by (cluster, instance, budget)
             (chronik_memory_used_bytes{budget=~"groups|group_members|transactions"} / (chronik_memory_limit_bytes > 0)) > 0.6
+          or max by (cluster, instance, budget)
+            (chronik_memory_used_bytes{budget="queues"} / (chronik_memory_limit_bytes > 0)) > 0.8
           or sum by (cluster, instance, budget) (chronik_memory_used_bytes{budget="partitions"})
             / sum by (cluster, instance, budget) (chronik_memory_limit_bytes) > 0.8
         for: 15m

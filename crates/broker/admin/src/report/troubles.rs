@@ -102,6 +102,7 @@ pub(super) fn find(
         ("partitions", is_full(sum(|it| &it.partition_memory), sum(|it| &it.partition_memory_max))),
         ("consumer groups", is_any_full(|it| [&it.group_memory, &it.group_memory_max])),
         ("members of groups", is_any_full(|it| [&it.member_memory, &it.member_memory_max])),
+        ("share groups", metrics.shards.iter().any(|it| is_full(it.queue_memory.get(), it.queue_memory_max.get()))),
         ("transactional ids", is_any_full(|it| [&it.transaction_memory, &it.transaction_memory_max])),
     ];
     for (name, _) in budgets.iter().filter(|(_, is_full)| *is_full) {

@@ -67,7 +67,8 @@ impl Queues {
             return kept.batch.clone();
         }
         let packed = stock.bytes.slice(positions);
-        let batch = self.cx.rt.unblock(move || batch::unpacked(&packed, UNPACKED_BYTES_MAX)).await.map(Bytes::from);
+        let bytes_max = UNPACKED_BYTES_MAX.min(self.memory.total());
+        let batch = self.cx.rt.unblock(move || batch::unpacked(&packed, bytes_max)).await.map(Bytes::from);
         // A retry from an earlier batch must not displace the batch with the new records.
         let is_latest = stock.unpacked.borrow().as_ref().is_none_or(|kept| kept.position < position);
         if is_latest {
