@@ -39,6 +39,7 @@ use crate::reads::Reads;
 use crate::replicas::Replicas;
 use counts::Counts;
 use share::Share;
+use start::SlowSearch;
 
 /// How long a client waits for a write. Clients give up after 30 seconds by default.
 const STORE_WAIT: Duration = Duration::from_secs(10);
@@ -60,6 +61,7 @@ pub(crate) struct Queues {
     unstored: RefCell<Map<PartitionId, VecDeque<Rc<Share>>>>,
     /// That of the last write of any share, so that a late write of an ended share is below those of its successor.
     write_number: Cell<u64>,
+    slow_searches: RefCell<Vec<SlowSearch>>,
     memory: Budget,
     given_up_lines: LogLimit,
     counts: RefCell<Counts>,
@@ -79,6 +81,7 @@ impl Queues {
             groups: RefCell::default(),
             unstored: RefCell::default(),
             write_number: Cell::new(0),
+            slow_searches: RefCell::default(),
             memory,
             given_up_lines,
             counts: RefCell::default(),

@@ -83,7 +83,7 @@ impl State {
     }
 
     pub(super) fn isolation(&self) -> Isolation {
-        if self.config.reads_committed { Isolation::ReadCommitted } else { Isolation::ReadUncommitted }
+        isolation(self.config.reads_committed)
     }
 
     pub(super) fn allowance(&self, holder: Holder) -> usize {
@@ -329,6 +329,10 @@ impl Queues {
             ShareError::OverBudget
         })
     }
+}
+
+pub(super) fn isolation(reads_committed: bool) -> Isolation {
+    if reads_committed { Isolation::ReadCommitted } else { Isolation::ReadUncommitted }
 }
 
 pub(super) fn ranges_bytes(ranges: usize) -> usize {

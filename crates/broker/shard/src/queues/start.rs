@@ -2,39 +2,76 @@
 //!
 //! The coordinator asks before it assigns a new partition, and for a reset. The answer needs no share, so a full budget
 //! does not delay it. A share chooses the start only if it loads an undecided one, as under `earliest`.
+//! A search by time may need the remote store. One that outlasts its call goes on, and a later heartbeat gets the answer.
+
+use std::rc::Rc;
+use std::time::Duration;
 
 use futures_lite::future::or;
 use futures_util::FutureExt;
-use mesh::message::{Isolation, ListOffsetsError, ListOffsetsPart, OffsetQuery, ShareError};
+use futures_util::future::{LocalBoxFuture, Shared};
+use mesh::message::{ListOffsetsError, ListOffsetsPart, OffsetQuery, ShareError};
 use model::share::{FindStarts, FirstOffset, Progress, Start, StartQuery, Starts};
 use model::{Monotonic, PartitionId};
 
-use super::share::Share;
+use super::share::{Share, isolation};
 use super::{BACKOFF, Queues, lineage};
 use crate::calls::STARTS_WAIT;
 
+const SLOW_SEARCHES_MAX: usize = 64;
+/// For how long the answer of a slow search waits for the next heartbeat.
+const ANSWER_KEPT: Duration = Duration::from_secs(60);
+
+type Search = Shared<LocalBoxFuture<'static, Option<Start>>>;
+
+/// A search that has outlasted its call.
+pub(super) struct SlowSearch {
+    question: (PartitionId, StartQuery),
+    search: Search,
+}
+
 impl Queues {
-    pub(crate) async fn find_starts(&self, FindStarts(parts): FindStarts) -> Starts {
+    pub(crate) async fn find_starts(self: &Rc<Self>, FindStarts(parts): FindStarts) -> Starts {
         let until = self.cx.rt.now().after(STARTS_WAIT / 2);
         let mut starts = Starts::new();
         for (id, query) in parts {
-            starts.extend(self.find_start(id, query, until).await.map(|start| (id, start)));
+            let start = match query {
+                StartQuery::First { first_offset: FirstOffset::Age { .. }, .. } => self.search(id, query, until).await,
+                StartQuery::First { .. } | StartQuery::Reset { .. } => self.clone().find_start(id, query).await,
+            };
+            starts.extend(start.map(|start| (id, start)));
             self.cx.rt.yield_if_needed().await;
         }
         starts
     }
 
-    /// `until` limits a search by time, which may need the remote store.
-    async fn find_start(&self, id: PartitionId, query: StartQuery, until: Monotonic) -> Option<Start> {
+    async fn search(self: &Rc<Self>, id: PartitionId, query: StartQuery, until: Monotonic) -> Option<Start> {
+        let question = (id, query);
+        let begun = self.slow_searches.borrow().iter().find(|it| it.question == question).map(|it| it.search.clone());
+        let search = begun.unwrap_or_else(|| self.clone().find_start(id, query).boxed_local().shared());
+        let answer = or(search.clone().map(Some), self.cx.rt.sleep_until(until).map(|()| None)).await;
+        let mut slow = self.slow_searches.borrow_mut();
+        if answer.is_some() {
+            slow.retain(|it| it.question != question);
+        } else if slow.len() < SLOW_SEARCHES_MAX && slow.iter().all(|it| it.question != question) {
+            slow.push(SlowSearch { question, search: search.clone() });
+            drop(slow);
+            self.cx.rt.spawn(self.clone().finish_search(search));
+        }
+        answer?
+    }
+
+    async fn finish_search(self: Rc<Self>, search: Search) {
+        if search.clone().await.is_some() {
+            self.cx.rt.sleep(ANSWER_KEPT).await;
+        }
+        self.slow_searches.borrow_mut().retain(|it| !it.search.ptr_eq(&search));
+    }
+
+    async fn find_start(self: Rc<Self>, id: PartitionId, query: StartQuery) -> Option<Start> {
         let leader_epoch = self.replicas.led(id, None).ok()?.role.leader_epoch();
         let offset = match query {
             StartQuery::Reset { offset } => offset,
-            StartQuery::First { first_offset: first @ FirstOffset::Age { .. }, reads_committed } => {
-                let late = self.cx.rt.sleep_until(until).map(|()| None);
-                let search = self.first_offset(id, first, reads_committed).map(Some);
-                let Some(found) = or(late, search).await else { return Some(Start::Deferred) };
-                found.ok()?
-            }
             StartQuery::First { first_offset, reads_committed } => {
                 self.first_offset(id, first_offset, reads_committed).await.ok()?
             }
@@ -61,7 +98,7 @@ impl Queues {
         first: FirstOffset,
         reads_committed: bool,
     ) -> Result<i64, ListOffsetsError> {
-        let isolation = if reads_committed { Isolation::ReadCommitted } else { Isolation::ReadUncommitted };
+        let isolation = isolation(reads_committed);
         let find = async |query| {
             let part = ListOffsetsPart { partition, query, isolation, current_leader_epoch: None };
             self.reads.list_offsets(vec![part]).await.remove(0)

@@ -126,7 +126,7 @@ fn reads_of_a_damaged_segment_count_no_delivery() {
 }
 
 /// Of ten records, nine are only in the store.
-fn tiered() -> Cluster {
+pub(super) fn tiered() -> Cluster {
     let mut cluster = Cluster::tiered(1, 1, &[1], &[]);
     cluster.fill(1, 0..10);
     cluster.until_evicted(9);

@@ -1,7 +1,11 @@
 //! Where a share group begins, and what its start outlasts.
 
-use model::injected::ShareFaults;
+use std::time::Duration;
 
+use model::injected::ShareFaults;
+use remote_store::sim::Faults;
+
+use super::logs::tiered;
 use super::{alone, apart, nth};
 use crate::client::queue::protocol::LAST_EPOCH;
 use crate::script::Cluster;
@@ -48,4 +52,12 @@ fn the_start_follows_the_groups_configs() {
         rejoin_with(&mut cluster, first_offset);
         assert_eq!(cluster.progress(0), Ok((start, 4 - start)));
     }
+}
+
+#[test]
+fn a_start_that_takes_long_to_find_in_the_store_is_stored_before_the_assignment() {
+    let mut cluster = tiered();
+    cluster.world.store.set_faults(Faults { slow_by: Duration::from_secs(3), ..Faults::default() });
+    rejoin_with(&mut cluster, "by_duration:P36500D");
+    assert_eq!(cluster.progress(0), Ok((0, 10)));
 }
