@@ -4,7 +4,7 @@
 //! may still deliver. A fetch whose response is lost may have used up one delivery of any record, but the last
 //! delivery of only one.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use anyhow::{Result, ensure};
@@ -37,6 +37,8 @@ struct Pass {
     /// The offsets that the group must have finished.
     offsets: Range<i64>,
     deliveries: BTreeMap<i64, Vec<Delivery>>,
+    /// The offsets for which a member has sent a release.
+    released: BTreeSet<i64>,
 }
 
 #[derive(Default)]
@@ -51,7 +53,11 @@ pub(crate) type Finding = (Checker, String);
 
 impl Queue {
     pub(crate) fn begin_pass(&mut self, start_offset: i64) {
-        self.passes.push(Pass { offsets: start_offset..i64::MAX, deliveries: BTreeMap::new() });
+        self.passes.push(Pass {
+            offsets: start_offset..i64::MAX,
+            deliveries: BTreeMap::new(),
+            released: BTreeSet::new(),
+        });
     }
 
     /// The group is about to be reset, and has finished all records below this offset.
@@ -66,6 +72,19 @@ impl Queue {
     /// The deliveries of a record in the current pass. Whoever changes them calls [`Queue::check`].
     pub(crate) fn deliveries(&mut self, offset: i64) -> &mut Vec<Delivery> {
         self.pass().deliveries.entry(offset).or_default()
+    }
+
+    pub(crate) fn on_released(&mut self, offsets: impl Iterator<Item = i64>) {
+        self.pass().released.extend(offsets);
+    }
+
+    /// A last delivery is alone in its partition, unless it follows nothing but one release. `counts` is by offset.
+    pub(crate) fn check_company(&mut self, counts: &BTreeMap<i64, i16>, delivery_limit: i16) -> Result<()> {
+        for (offset, count) in counts.iter().filter(|(_, count)| **count == delivery_limit) {
+            let follows_one_release = *count == 2 && self.pass().released.contains(offset);
+            ensure!(counts.len() == 1 || follows_one_release, "a last attempt is not alone in {counts:?}");
+        }
+        Ok(())
     }
 
     pub(crate) fn check(&mut self, offset: i64, delivery_limit: i16) -> Result<(), Finding> {

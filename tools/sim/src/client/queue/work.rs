@@ -101,9 +101,7 @@ impl Work<'_> {
             _ if !self.client.status.is_busy() => Some(Ack::Accept),
             0 => None,
             1 => Some(Ack::Reject),
-            // With a limit of 2, released records have their last delivery together. The checkers know only the rule for
-            // all other records.
-            2 | 3 if self.client.mix.queue.delivery_limit > 2 => Some(Ack::Release),
+            2 | 3 => Some(Ack::Release),
             _ => Some(Ack::Accept),
         })
     }
@@ -119,7 +117,11 @@ impl Work<'_> {
     async fn call(&mut self, acks: Acks, then: Then) -> Result<()> {
         let (sent_ns, fetches) = (self.client.rt.now().0, usize::from(matches!(then, Then::Fetch { .. })));
         self.each_queue(|queue| queue.unanswered += fetches);
-        acks.iter().for_each(|(partition, acks)| self.set_verdicts(*partition, acks, Verdict::Sent));
+        for (partition, acks) in &acks {
+            self.set_verdicts(*partition, acks, Verdict::Sent);
+            let released = acks.iter().filter(|(_, ack)| **ack == Ack::Release).map(|(offset, _)| *offset);
+            self.client.topic.history(*partition).borrow_mut().queue.on_released(released);
+        }
         let answer = self.session.call(&acks, then).await;
         if answer.as_ref().is_err_and(|error| error.is::<ResponseError>()) {
             self.each_queue(|queue| queue.unanswered -= fetches);
@@ -182,9 +184,9 @@ impl Work<'_> {
         let (client, partition, counts) = (self.client, part.partition_index, BTreeMap::from_iter(acquired(part)));
         let (leadership, held_until_ns) = ((client.leader_epoch(partition), self.leader_started_ns), fetched_ns.start);
         client.log(format_args!("{partition}: gets {counts:?} in {leadership:?}"));
-        if counts.len() > 1 && counts.values().any(|count| *count == client.mix.queue.delivery_limit) {
-            client.check(Checker::DeliveryCount, partition, Err(anyhow!("a last attempt is not alone in {counts:?}")));
-        }
+        let limit = client.mix.queue.delivery_limit;
+        let company = client.topic.history(partition).borrow_mut().queue.check_company(&counts, limit);
+        client.check(Checker::DeliveryCount, partition, company);
         for (offset, count) in acquired(part) {
             let new =
                 Delivery { leadership, count, fetched_ns: fetched_ns.clone(), held_until_ns, verdict: Verdict::None };
