@@ -217,6 +217,7 @@ impl Acceptor {
                 self.keep_pace().await;
             }
             let client = accepted.peer_address();
+            // Other listeners may have taken the room during either wait.
             match self.refusal(index, &accepted) {
                 None => self.hand_on(ClientConnection { accepted, listener: index, moving: None }),
                 Some((open_count, why)) => {
