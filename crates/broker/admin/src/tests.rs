@@ -148,6 +148,20 @@ fn a_broker_is_stoppable_while_enough_others_are_in_sync() {
 }
 
 #[test]
+fn a_single_shard_without_memory_for_share_groups_is_a_trouble() {
+    let metrics = Arc::new(Metrics::new(2));
+    let reporter = report::Reporter::new(metrics.clone(), BrokerId(1));
+    let mut renderer = Renderer::new(metrics.clone(), false, usize::MAX);
+    metrics.shards.iter().for_each(|shard| shard.queue_memory_max.set(100));
+    let is_reported = |used| {
+        metrics.shard(1).queue_memory.set(used);
+        let troubles = reporter.report(&Default::default(), renderer.lists()).troubles;
+        troubles.iter().any(|trouble| trouble.what == "Broker 1 has little memory left for share groups")
+    };
+    assert_eq!([89, 90].map(is_reported), [false, true]);
+}
+
+#[test]
 fn the_page_warns_of_a_transaction_that_stays_open() {
     let metrics = Arc::new(Metrics::new(2));
     let reporter = report::Reporter::new(metrics.clone(), BrokerId(1));
