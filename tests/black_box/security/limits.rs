@@ -102,7 +102,10 @@ fn unfinished_handshakes_give_up_their_memory_and_delay_no_others() {
 #[ignore = "needs cargo xtask tools"]
 fn large_handshakes_that_arrive_at_once_are_all_answered() {
     let broker = Secured::new(&[("TLS", "SSL")]).shards(1).started();
-    let mut config = ClientConfig::builder().with_root_certificates(RootCertStore::empty()).with_no_client_auth();
+    #[allow(deprecated, reason = "the broker uses ring too")]
+    let builder = ClientConfig::builder_with_provider(rustls::crypto::ring::default_provider().into());
+    let builder = builder.with_safe_default_protocol_versions().expect("ring has them");
+    let mut config = builder.with_root_certificates(RootCertStore::empty()).with_no_client_auth();
     config.alpn_protocols = vec![vec![b'x'; 200]; 200];
     let config = Arc::new(config);
     let say_hello = |_| {

@@ -190,9 +190,14 @@ impl Newcomer<'_> {
         let Newcomer { broker, all, .. } = self;
         let others_max = LARGE_BYTES_MAX.saturating_sub(bytes);
         while all.incomplete.borrow().values().sum::<usize>() > others_max {
-            match all.largest_stalled() {
-                Some(number) => all.displace(broker, number, "memory"),
-                None => broker.rt.sleep(CLAIM_INTERVAL).await,
+            let Some(number) = all.largest_stalled() else {
+                broker.rt.sleep(CLAIM_INTERVAL).await;
+                continue;
+            };
+            // Its task may only have yielded, with the next bytes in its socket.
+            broker.rt.yield_now().await;
+            if all.largest_stalled() == Some(number) {
+                all.displace(broker, number, "memory");
             }
         }
         all.incomplete.borrow_mut().insert(self.number, bytes);
