@@ -39,8 +39,13 @@ impl Cluster {
         coordinator
     }
 
-    pub(crate) fn configure_group(&mut self, configs: &[(&str, &str)]) {
+    pub(crate) fn alter_group(&mut self, configs: &[(&str, &str)]) {
         self.alter((GROUP_RESOURCE, GROUP), configs);
+    }
+
+    /// Also waits until every broker has the configs.
+    pub(crate) fn configure_group(&mut self, configs: &[(&str, &str)]) {
+        self.alter_group(configs);
         let version = self.image().version();
         self.until("every broker has the configs", |it| {
             it.brokers().into_iter().filter_map(|broker| it.image_of(broker)).all(|image| image.version() >= version)

@@ -32,8 +32,13 @@ pub(crate) async fn run(context: &RequestContext, request: ShareGroupHeartbeatRe
 async fn beat(context: &RequestContext, mut request: ShareGroupHeartbeatRequest) -> Result<ConsumerBeat, Refusal> {
     let broker = &context.broker;
     check_share_level(broker)?;
-    let config = broker.config.broker.share_config(broker.image().group_configs(&request.group_id));
-    let ShareBeat { beat, withheld } = send(context, request.clone(), config, Starts::new()).await?;
+    let read_config = || broker.config.broker.share_config(broker.image().group_configs(&request.group_id));
+    let ShareBeat { beat, withheld } = send(context, request.clone(), read_config(), Starts::new()).await?;
+    // Applications set `earliest` through any broker, and join at once. A start by the former config would skip records.
+    if withheld.is_empty() || !broker.shard.cx.await_current().await {
+        return Ok(beat);
+    }
+    let config = read_config();
     let query = StartQuery::First { first_offset: config.first_offset, reads_committed: config.reads_committed };
     let starts = broker.shard.find_starts(FindStarts(withheld.into_iter().map(|id| (id, query)).collect())).await;
     if starts.is_empty() {

@@ -81,8 +81,13 @@ impl Queues {
     }
 
     pub(super) async fn choose_start(&self, share: &Share) -> Result<i64, ShareError> {
-        let config = share.state.borrow().config;
+        let read_config = || self.cx.config.broker.share_config(self.cx.image().group_configs(&share.group_id));
         let mut backoff = BACKOFF;
+        // Only a config that is known to be current may skip records.
+        while read_config().first_offset != FirstOffset::Earliest && !self.cx.await_current().await {
+            self.cx.rt.sleep(backoff.pause()).await;
+        }
+        let config = read_config();
         loop {
             match self.first_offset(share.partition, config.first_offset, config.reads_committed).await {
                 Ok(first) => return Ok(first.min(share.state.borrow().start_max.unwrap_or(first))),

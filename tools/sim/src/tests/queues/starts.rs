@@ -61,3 +61,22 @@ fn a_start_that_takes_long_to_find_in_the_store_is_stored_before_the_assignment(
     rejoin_with(&mut cluster, "by_duration:P36500D");
     assert_eq!(cluster.progress(0), Ok((0, 10)));
 }
+
+#[test]
+fn a_broker_that_has_not_yet_heard_of_earliest_skips_nothing() {
+    for leader_lags in [false, true] {
+        let (mut cluster, [leader, controller, coordinator]) = apart(ShareFaults::default());
+        cluster.heartbeat(coordinator, LAST_EPOCH);
+        cluster.configure_group(&[("share.auto.offset.reset", "latest")]);
+        cluster.cut(controller, if leader_lags { leader } else { coordinator });
+        cluster.alter_group(&[("share.auto.offset.reset", "earliest")]);
+        cluster.heartbeat(coordinator, 0);
+        if leader_lags {
+            let worker = cluster.worker(leader, 0);
+            assert_eq!(cluster.take(&worker, 1).unwrap_or_default(), []);
+        }
+        cluster.heal();
+        cluster.join(0);
+        assert_eq!(cluster.drain(leader, 0), nth(1, 0..10));
+    }
+}
