@@ -33,6 +33,7 @@ const SHORT_LOCKS: &str = "group.share.min.record.lock.duration.ms=1000";
 pub(crate) fn install(_client: &str) -> Result<String> {
     ensure_packages(Need::Build)?;
     ensure_packages(Need::Clients)?;
+    ensure_packages(Need::Suites)?;
     kafka::install()?;
     once(&home(), &format!("{MANIFEST}{NUMBERS:?}"), || {
         fs::write(home().join("Cargo.toml"), MANIFEST)?;

@@ -72,6 +72,7 @@ const PACKAGES: &[(Need, &str, Probe)] = &[
     (Need::Containers, "podman", Probe::Program("podman")),
     (Need::Containers, "runc", Probe::Package("runc")),
     (Need::Profiles, "linux-perf", Probe::Program("perf")),
+    (Need::Suites, "libzstd-dev", Probe::File("/usr/include/zstd.h")),
     (Need::Suites, "rapidjson-dev", Probe::File("/usr/include/rapidjson/rapidjson.h")),
     (Need::Clients, "default-jdk-headless", Probe::Program("javac")),
     (Need::Clients, "golang-go", Probe::Program("go")),
