@@ -118,6 +118,19 @@ fn large_requests_that_stay_incomplete_give_up_their_memory() {
 }
 
 #[test]
+fn large_requests_on_a_slow_network_do_not_displace_each_other() {
+    const BYTES: usize = 512 << 10;
+    let mut cluster = secured(1, &[]);
+    let beginning = [&(BYTES as i32).to_be_bytes()[..], &[0, 18], &[0; 4_998]].concat();
+    let wires = connect(&mut cluster, 9);
+    let mut begun = Vec::from_iter(wires.into_iter().map(|wire| send_raw(&mut cluster, wire, beginning.clone())));
+    cluster.pass(300 * MS);
+    let _complete = send_raw(&mut cluster, begun.remove(0), vec![0; BYTES - 5_000]);
+    cluster.pass(3 * SECOND);
+    assert_eq!(closed(&cluster, CloseReason::LoginDisplaced), 0);
+}
+
+#[test]
 fn each_step_has_its_own_time_and_waits_for_the_broker_do_not_count() {
     let mut cluster = secured(1, &[("connection.failed.authentication.delay.ms", "3000")]);
     let mut late = connect(&mut cluster, 1);

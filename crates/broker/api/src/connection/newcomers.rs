@@ -36,7 +36,7 @@ const NEW_HANDSHAKES_MAX: usize = 16;
 const LARGE_BYTES_MAX: usize = 4 << 20;
 /// A large handshake claims the most that it can need. If claims grew, their holders could all wait for each other.
 const LARGE_HANDSHAKE_BYTES: usize = 104 << 10;
-/// How often the next large message looks for memory while all holders wait for the broker.
+/// How often the next large message looks for memory.
 const CLAIM_INTERVAL: Duration = Duration::from_millis(2);
 
 pub(super) struct Newcomers {
@@ -170,27 +170,28 @@ impl Newcomer<'_> {
         let excuse = self.excuse();
         // The limits of connections allow this much for the state of TLS.
         if step.buffer_bytes > limits::CONNECTION_BYTES && !self.all.incomplete.borrow().contains_key(&self.number) {
-            let _turn = self.all.large_turn.acquire(1).await;
-            self.claim(LARGE_HANDSHAKE_BYTES).await;
+            drop(self.claim(LARGE_HANDSHAKE_BYTES).await);
         }
         let place = if step.is_hello { Some(self.all.new_handshakes.acquire(1).await) } else { None };
         (excuse, place)
     }
 
-    /// A large request waits for memory only behind complete ones, which do not depend on their clients.
+    /// Beyond [`STALLED_DELAY`], a large request waits only for messages that do not depend on their clients.
     pub(super) async fn admit_large(&self, bytes: usize) -> Permit {
         let _excuse = self.excuse();
-        let _turn = self.all.large_turn.acquire(1).await;
-        self.claim(bytes).await;
+        let _turn = self.claim(bytes).await;
         self.all.large_bytes.acquire(bytes).await
     }
 
-    /// Makes room among the incomplete messages. Waits for those that depend on the broker, and displaces the others.
-    async fn claim(&self, bytes: usize) {
+    /// Waits for room among the incomplete messages, and returns the turn.
+    async fn claim(&self, bytes: usize) -> Permit {
         let Newcomer { broker, all, .. } = self;
+        // The holders have asked earlier, so by then each has had this long to send its message.
+        let patient_until = broker.rt.now().after(STALLED_DELAY);
+        let turn = all.large_turn.acquire(1).await;
         let others_max = LARGE_BYTES_MAX.saturating_sub(bytes);
         while all.incomplete.borrow().values().sum::<usize>() > others_max {
-            let Some(number) = all.largest_stalled() else {
+            let Some(number) = all.largest_stalled().filter(|_| broker.rt.now() >= patient_until) else {
                 broker.rt.sleep(CLAIM_INTERVAL).await;
                 continue;
             };
@@ -201,6 +202,7 @@ impl Newcomer<'_> {
             }
         }
         all.incomplete.borrow_mut().insert(self.number, bytes);
+        turn
     }
 
     /// The large request or the handshake has arrived in full.
