@@ -3,6 +3,7 @@
 use std::process::Command;
 
 use super::*;
+use crate::restore_topic::restore;
 use crate::support::manual::Manual;
 use crate::support::pump::audit;
 use crate::support::store::{Store, await_reported};
@@ -54,6 +55,24 @@ fn a_moved_broker_says_how_to_remove_the_objects_of_a_deleted_topic() {
     }
     eventually(LIMIT, "the objects are gone", || store.objects().keys().all(|key| !key.contains("/0/")).then_some(()));
     eventually(LIMIT, "the notice ends", || (!is_noticed()).then_some(()));
+}
+
+#[test]
+fn the_inherited_objects_of_a_restored_and_deleted_topic_are_reported_after_a_restart_too() {
+    let store = Store::directory();
+    drop(original_and_copy(&store));
+    let mut other = Broker::start_with(store.attach(prompt(&["remote.log.delete.delay.ms=200"])));
+    await_reported(&other);
+    restore(&other, "t --yes").expect("it is restored");
+    fill(&other, "t", 15);
+    eventually(LIMIT, "it has uploads of its own", || (offset(&other, "t", LATEST_TIERED) > 9).then_some(()));
+    let manual = Manual::open(&other.bootstrap());
+    assert!(manual.shell("chronik topic delete t --yes -b $BROKERS").status.success());
+    other.await_logged("objects of a deleted topic stay in the store");
+    other.stop(LIMIT);
+    other.launch();
+    let health = || manual.shell("chronik health -b $BROKERS").stdout;
+    eventually(LIMIT, "the health has a notice", || health().find("objects of a deleted topic stay"));
 }
 
 #[test]

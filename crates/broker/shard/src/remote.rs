@@ -125,7 +125,11 @@ impl Remote {
     }
 
     pub(super) fn folder(&self, id: PartitionId) -> Result<Folder, TierError> {
-        Ok(Folder::new(self.store()?.clone(), self.lists.clone(), self.topic_folder(id), id.partition))
+        self.folder_in(self.topic_folder(id), id.partition)
+    }
+
+    pub(super) fn folder_in(&self, topic_folder: TopicId, partition: i32) -> Result<Folder, TierError> {
+        Ok(Folder::new(self.store()?.clone(), self.lists.clone(), topic_folder, partition))
     }
 
     /// As [`Remote::folder`], with a small cache of its own, for a check or a sweep. The shared cache would hide that a

@@ -9,7 +9,7 @@ use std::time::Duration;
 use mesh::message::Isolation;
 use metadata::image::Tier;
 use metrics::PartitionMetrics;
-use model::{BrokerId, LeaderEpoch, PartitionId, level};
+use model::{BrokerId, LeaderEpoch, PartitionId, TopicId, level};
 use storage::log::{ClosedSegment, Outline, ReadError};
 use tier::retain::{self, Limits};
 use tier::{Folder, Owners, TierError};
@@ -26,6 +26,8 @@ pub(super) struct Job<'a> {
     pub(super) tiering: &'a Tiering,
     pub(super) remote: &'a Remote,
     pub(super) id: PartitionId,
+    /// The metadata no longer has it if the topic is purged during the step.
+    topic_folder: TopicId,
     pub(super) leader_epoch: LeaderEpoch,
     /// The partition's tier. Its number is 0 if the partition has none yet.
     pub(super) tier: Arc<Tier>,
@@ -86,6 +88,7 @@ impl<'a> Job<'a> {
             tiering,
             remote: &tiering.replicas.remote,
             id,
+            topic_folder: tiering.replicas.remote.topic_folder(id),
             leader_epoch: replica.role.leader_epoch(),
             log: limits.map(|_| replica.log.outline(offsets.high_watermark().0, now_ms)).unwrap_or_default(),
             log_start_offset: offsets.log_start().0,
@@ -239,7 +242,7 @@ impl<'a> Job<'a> {
     }
 
     pub(super) fn folder(&self) -> Result<Folder, TierError> {
-        self.remote.folder(self.id)
+        self.remote.folder_in(self.topic_folder, self.id.partition)
     }
 
     pub(super) fn owner(&self) -> u64 {
@@ -247,8 +250,8 @@ impl<'a> Job<'a> {
     }
 
     pub(super) async fn owners(&self) -> Result<Owners, Failure> {
-        let (image, folder) = (self.tiering.cx.image(), self.remote.topic_folder(self.id));
-        let owners = Owners::enter(self.remote.store()?, &image, self.id.topic_id, folder).await?;
+        let image = self.tiering.cx.image();
+        let owners = Owners::enter(self.remote.store()?, &image, self.id.topic_id, self.topic_folder).await?;
         self.state(|it| it.is_owner = true).map(|()| owners)
     }
 

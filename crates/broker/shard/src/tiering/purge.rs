@@ -71,7 +71,11 @@ impl Tiering {
                 return Ok(Removal::Interrupted);
             }
         }
+        // The next purge needs the owners, to tell again which objects are inherited.
+        if by.has_kept_inherited.get() {
+            return Ok(Removal::KeptInherited);
+        }
         by.forget_owners(store, purged.folder).await?;
-        Ok(if by.has_kept_inherited.get() { Removal::KeptInherited } else { Removal::Complete })
+        Ok(Removal::Complete)
     }
 }
