@@ -9,7 +9,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use cluster::publish::Publication;
 use mesh::message::{
-    FetchPart, Fetched, InTransaction, Isolation, ProducePart, Request, ShardFetch, ShardProduce, ShardRequest,
+    AwaitCurrent, FetchPart, Fetched, InTransaction, Isolation, MetadataRequest, ProducePart, Request, ShardFetch,
+    ShardProduce, ShardRequest,
 };
 use mesh::{Caller, Mesh, ReplyFuture};
 use metadata::change::{
@@ -37,6 +38,7 @@ pub(super) struct Rig {
     pub(super) shard: Rc<Shard>,
     /// The shard's calls to the coordinators of groups, for the test to answer.
     pub(super) group_calls: Rc<Outbox<Caller>>,
+    _metadata_mesh: Mesh,
 }
 
 impl Rig {
@@ -56,15 +58,21 @@ impl Rig {
         let net = SimNet::new(seed, SimNetOptions::default()).host(Ipv4Addr::LOCALHOST.into());
         let group_calls = Rc::new(Outbox::default());
         let callers = group_calls.clone();
-        // No other core calls the shard, or answers its calls.
-        let mesh = Mesh::start(&rt, mesh::full_mesh(1).pop().expect("the shard's"), move |request, caller| {
+        let mut ends = mesh::full_mesh(1);
+        // The metadata core only confirms that the shard's metadata is current.
+        let unanswered = Outbox::default();
+        let metadata_mesh = Mesh::start(&rt, ends.remove(0), move |request, caller| match request {
+            Request::Metadata(MetadataRequest::AwaitCurrent(_)) => caller.reply::<AwaitCurrent>(true),
+            _ => unanswered.push(caller),
+        });
+        let mesh = Mesh::start(&rt, ends.pop().expect("the shard's"), move |request, caller| {
             if let Request::Shard(ShardRequest::CoordinateGroup(_)) = request {
                 callers.push(caller);
             }
         });
         let (host, image) = (host(rt.clone(), mesh), Arc::new(Image::empty("cluster", [])));
         let shard = run(&runtime, &rt, &sim, start_shard(host, Disk::Sim(sim.clone()), net, image));
-        Rig { runtime, rt, disk: sim, shard, group_calls }
+        Rig { runtime, rt, disk: sim, shard, group_calls, _metadata_mesh: metadata_mesh }
     }
     /// Creates the topic, with `low` as the lower half of its id.
     pub(super) fn create_topic(&self, low: u64, partitions: i32, segment_bytes: u64) {
