@@ -4,6 +4,7 @@
 //! several features together, and others need many faults of the same two kinds, which a run with everything would
 //! dilute.
 
+mod display;
 mod feature;
 mod import;
 mod queue;
@@ -17,7 +18,6 @@ pub(crate) use tiering::Tiered;
 pub(crate) use topic::{RECORD_AGE_MS, Sizes, TopicMix};
 
 use std::collections::BTreeSet;
-use std::fmt;
 use std::ops::RangeInclusive;
 
 use clap::ValueEnum;
@@ -25,6 +25,7 @@ use metadata::image::PLACEMENT;
 use rand::rngs::SmallRng;
 use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{Rng, SeedableRng};
+use records::batch::Compression;
 use storage::disk::{FaultOn, SimDiskOptions};
 
 use crate::nemesis::{self, Strike};
@@ -128,6 +129,8 @@ pub(crate) struct Mix {
     pub group_protocol: GroupProtocol,
     /// With [`Feature::Queues`].
     pub queue: QueueMix,
+    /// The codec of the producers' batches.
+    pub compression: Compression,
     /// How long a packet takes from one site to the other.
     pub distance_ms: u64,
     /// The time between two examinations of the disks.
@@ -185,6 +188,7 @@ impl Mix {
             moves_between_dirs: false,
             group_protocol: GroupProtocol::Classic,
             queue: QueueMix::default(),
+            compression: Compression::None,
             distance_ms: 0,
             audit_pause_ms: 2_000,
             payments: TopicMix::transactional(dice, &features),
@@ -256,6 +260,9 @@ impl Mix {
         if mix.has(Feature::Queues) {
             mix.draw_queue(queue_dice);
         }
+        if mix.has(Feature::Compression) {
+            mix.draw_compression(queue_dice);
+        }
         if let Some(aim) = constraints.aim {
             mix.strikes = aim.strikes.to_vec();
             // The least load: an aim adds what it needs.
@@ -283,6 +290,11 @@ impl Mix {
             mix.set("replica.lag.slow.ms", "20");
         }
         mix
+    }
+
+    fn draw_compression(&mut self, dice: &mut SmallRng) {
+        self.compression = pick(dice, &[Compression::Gzip, Compression::Snappy, Compression::Lz4, Compression::Zstd]);
+        self.records.set("compression.type", &[pick(dice, &["producer", "producer", "zstd", "uncompressed"])]);
     }
 
     /// Leaves out whatever rightly takes a slow follower out of the ISR: producers that do not wait for it, a lag limit
@@ -419,47 +431,6 @@ fn draw_slips(dice: &mut SmallRng, features: &BTreeSet<Feature>, forced: &[Slip]
 
 fn pick<T: Clone>(dice: &mut SmallRng, choices: &[T]) -> T {
     choices.choose(dice).expect("there is a choice").clone()
-}
-
-/// Several lines, each indented.
-impl fmt::Display for Mix {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Mix { brokers, shards, min_insync_replicas, strikes, faults_ms, strike_pause_ms, down_ms_max, .. } = self;
-        write!(f, "  features:")?;
-        self.features.iter().try_for_each(|feature| write!(f, " {feature}"))?;
-        write!(f, "\n  brokers: {brokers}, shards {shards:?}, min.insync.replicas={min_insync_replicas}")?;
-        self.settings.iter().try_for_each(|(name, value)| write!(f, " {name}={value}"))?;
-        if let Some(broker) = self.odd_broker {
-            write!(f, "\n  broker {broker} gets {OTHER_SETTINGS:?}")?;
-        }
-        if !self.slips.is_empty() {
-            write!(f, "\n  slips: {:?}", self.slips)?;
-        }
-        if self.has(Feature::Groups) {
-            write!(f, "\n  group protocol: {:?}", self.group_protocol)?;
-        }
-        if self.has(Feature::Queues) {
-            write!(f, "\n  {:?}", self.queue)?;
-        }
-        if let Some(bytes) = self.fetched_bytes_max {
-            write!(f, "\n  memory for fetched records: {bytes} bytes")?;
-        }
-        if self.has_tiny_log_limits {
-            write!(f, "\n  tiny limits for open files, indexes and abort entries")?;
-        }
-        if let Some(bytes) = self.producer_bytes_max {
-            write!(f, "\n  memory for producers: {bytes} bytes")?;
-        }
-        self.topics().try_for_each(|topic| write!(f, "\n  {topic}"))?;
-        let SimDiskOptions { sector_bytes, has_fua, write_ns, flush_ns, sync_dir_ns, .. } = &self.disk;
-        let [write, flush, directory] = [write_ns, flush_ns, sync_dir_ns].map(|ns| *ns.end() as f64 / MS as f64);
-        write!(f, "\n  disks: sectors of {sector_bytes} bytes, FUA {has_fua}, ")?;
-        writeln!(f, "ms at most: write {write}, flush {flush}, directory flush {directory}")?;
-        write!(
-            f,
-            "  faults: {strikes:?} every {strike_pause_ms} ms for {faults_ms} ms, down for up to {down_ms_max} ms"
-        )
-    }
 }
 
 #[cfg(test)]

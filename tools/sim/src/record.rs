@@ -1,11 +1,13 @@
 //! A record as the checkers compare it, whether a producer made it, a consumer read it or a disk holds it.
 
+use std::borrow::Cow;
 use std::fmt;
 
 use anyhow::Result;
 use bytes::Bytes;
 use kafka_protocol::records::RecordBatchDecoder;
 use records::batch::BatchHeader;
+use records::compression::decompress;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Record {
@@ -21,13 +23,18 @@ impl Record {
         std::str::from_utf8(self.value.as_ref()?.split(|byte| *byte == b' ').next()?).ok()
     }
 
-    /// The records of one batch, with their offsets. The broker's own decoder is not used: it could share an error with
-    /// the broker's encoder.
+    /// The records of one batch, with their offsets. Only the codecs are the broker's own: its decoder of records could
+    /// share an error with its encoder.
     pub(crate) fn all_of(header: &BatchHeader, mut batch: Bytes) -> Result<Vec<(i64, Record)>> {
         if header.record_count == 0 {
             return Ok(Vec::new());
         }
-        let records = RecordBatchDecoder::decode(&mut batch)?.records.into_iter();
+        let codec = header.compression()?;
+        let unpack = |packed: &mut Bytes, _| match decompress(codec, packed, usize::MAX)? {
+            Cow::Borrowed(_) => Ok(packed.clone()),
+            Cow::Owned(unpacked) => Ok(unpacked.into()),
+        };
+        let records = RecordBatchDecoder::decode_with_custom_compression(&mut batch, Some(unpack))?.records.into_iter();
         Ok(records.map(|it| (it.offset, Record { key: it.key, value: it.value, timestamp_ms: it.timestamp })).collect())
     }
 

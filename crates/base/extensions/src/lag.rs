@@ -161,7 +161,7 @@ pub struct Lag {
     pub records: Option<i64>,
     /// For how long the oldest of those records has waited.
     pub seconds: Option<Amount>,
-    /// Nobody saw that record arrive, so the seconds are only the age that its producer has given it.
+    /// No broker saw that record arrive, so the seconds are only the age that its producer has given it.
     #[serde(default)]
     pub is_by_timestamp: bool,
     pub note: Option<Note>,

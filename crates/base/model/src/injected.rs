@@ -230,4 +230,6 @@ pub struct ShareFaults {
     pub release_uncounted: bool,
     /// Under `read_committed`, a leader delivers aborted batches.
     pub deliver_aborted: bool,
+    /// A leader that has cut a compressed batch down to the locked records does not send it.
+    pub drop_cut_batch: bool,
 }

@@ -11,13 +11,15 @@ use anyhow::{Result, bail, ensure};
 use bytes::Bytes;
 use kafka_protocol::messages::{InitProducerIdRequest, ProduceRequest};
 use model::ProducerId;
+use rand::rngs::SmallRng;
+use rand::{Rng, SeedableRng};
 use records::batch::{BatchBuilder, NewRecord};
 
 use super::Client;
 use super::requests::{self, PRODUCE_VERSION};
 use crate::check::import::Stage;
 use crate::check::{Checker, no_fatal_error};
-use crate::mix::Sizes;
+use crate::mix::{Feature, Sizes};
 use crate::record::Record;
 use crate::world::{MS, SECOND};
 
@@ -209,13 +211,17 @@ impl Producer {
             Sizes::Blocks => BLOCK_VALUE_BYTES,
         };
         let mut value = vec![b'.'; value_bytes];
+        if self.client.mix.has(Feature::Compression) {
+            // A batch of nothing but dots would shrink to a few bytes.
+            SmallRng::seed_from_u64(self.client.rt.random_u64()).fill(&mut value[..value_bytes / 4]);
+        }
         value[..name.len()].copy_from_slice(name.as_bytes());
         value.into()
     }
 
     fn request(&self, batch: &Batch, is_garbled: bool) -> ProduceRequest {
         let base_ms = batch.records.first().map_or(-1, |first| first.timestamp_ms);
-        let mut builder = BatchBuilder::new(base_ms);
+        let mut builder = BatchBuilder::new(base_ms).compression(self.client.mix.compression);
         if let Some((id, epoch)) = self.producer {
             builder = builder.producer(ProducerId(id), epoch, batch.base_sequence);
         }

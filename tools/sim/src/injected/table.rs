@@ -357,4 +357,7 @@ bugs! {
     "deliver-aborted": broker.shares.deliver_aborted,
         Aim { features: &[Queues, Transactions], strikes: &[Kill], tune: queueing_transactions },
         [AbortedReads];
+    "drop-cut-batch": broker.shares.drop_cut_batch,
+        Aim { features: &[Queues, Compression], strikes: &[Kill], tune: queueing_large_batches },
+        [Offsets];
 }

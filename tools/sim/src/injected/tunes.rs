@@ -400,9 +400,12 @@ pub(super) fn queueing(mix: &mut Mix) {
     (mix.records.partitions, mix.records.idempotent_producers, mix.records.consumers) = (1, 1, 0);
     (mix.faults_ms, mix.strike_pause_ms, mix.down_ms_max, mix.queue.is_reset) = (10_000, 2_000, 50, false);
     mix.queue.is_slow = false;
-    // With a lower limit, members release nothing.
-    mix.queue.delivery_limit = mix.queue.delivery_limit.max(3);
     mix.queue.begins_at_end = false;
+}
+
+pub(super) fn queueing_large_batches(mix: &mut Mix) {
+    queueing(mix);
+    (mix.faults_ms, mix.records.sizes, mix.queue.is_slow) = (3_000, Sizes::Mixed, true);
 }
 
 pub(super) fn queueing_from_the_end(mix: &mut Mix) {

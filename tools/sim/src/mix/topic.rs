@@ -83,6 +83,10 @@ impl TopicMix {
             deleted_at_once_max: i64::MAX,
             configs: BTreeMap::new(),
         };
+        // A leader cuts only large batches for share consumers.
+        if features.contains(&Feature::Queues) && features.contains(&Feature::Compression) {
+            topic.sizes = Sizes::Mixed;
+        }
         topic.draw_segments(dice, features, &[500, 3_000, WEEK_MS, WEEK_MS, WEEK_MS, WEEK_MS]);
         topic.settle(features)
     }

@@ -97,6 +97,28 @@ fn at_each_limit_silent_and_trickling_connections_give_way_but_no_others() {
 }
 
 #[test]
+fn an_address_at_its_limit_does_not_keep_other_clients_from_getting_room() {
+    let mut cluster = secured(1, &[("max.connections", "7")]);
+    cluster.alter(ALL_BROKERS, &[("max.connections.per.ip", "4")]);
+    cluster.reset_clients(1);
+    cluster.pass(100 * MS);
+    let neighbour = Console::new(&mut cluster.world, Duration::from_secs(60));
+    let try_as_neighbour = |cluster: &mut Cluster| {
+        cluster.finish(neighbour.begin(async |console| {
+            let mut wire = console.connect_at(1, SASL_PORT).await.ok()?;
+            log_in(&mut wire, USER).await.ok()?.then_some(wire)
+        }))
+    };
+    let _inside = [(); 4].map(|()| try_as_neighbour(&mut cluster).expect("there is room"));
+    let _silent = connect(&mut cluster, 2);
+    cluster.pass(2 * SECOND);
+    assert!(try_as_neighbour(&mut cluster).is_none());
+    let prompt = connect(&mut cluster, 2);
+    assert_eq!(log_in_all(&mut cluster, prompt, USER).len(), 2);
+    assert_eq!(closed(&cluster, CloseReason::LoginDisplaced), 2);
+}
+
+#[test]
 fn a_flood_of_silent_connections_gives_way_at_once() {
     let mut cluster = secured(1, &[("max.connections", "1100")]);
     let _flood = connect(&mut cluster, CROWD);

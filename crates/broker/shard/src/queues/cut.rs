@@ -2,7 +2,8 @@
 //!
 //! *Why*: a producer's batch can have more records than a partition has locks. Each of dozens of fetches would otherwise
 //! get all of it, and so would each retry. Locking whole batches instead would leave most consumers idle.
-//! *Invariants*: a batch keeps its codec, and never grows. One that cannot be cut is sent whole.
+//! *Invariants*: a batch keeps its codec, and never grows. One that cannot be cut is sent whole. A shard cuts one
+//! compressed batch at a time, so the disk keeps a thread of the blocking pool.
 
 use std::ops::Range;
 
@@ -56,6 +57,7 @@ impl Queues {
         let _decoder = self.decoders.acquire(1).await;
         let narrowed = batch::narrowed(&self.unpack(stock, portion.positions.clone()).await?, &portion.offsets)?;
         match narrowed.len() {
+            _ if self.cx.config.injected.shares.drop_cut_batch => Some(Vec::new()),
             ..=PACKED_HERE_BYTES_MAX => batch::packed(&narrowed, codec),
             _ => self.cx.rt.unblock(move || batch::packed(&narrowed, codec)).await,
         }

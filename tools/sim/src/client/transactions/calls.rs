@@ -89,8 +89,10 @@ impl Calls {
     fn produce_request(&self, (id, records): &(BatchId, Vec<Record>)) -> ProduceRequest {
         let BatchId { partition, producer, base_sequence } = *id;
         let base_ms = records.first().map_or(-1, |first| first.timestamp_ms);
-        let mut builder =
-            BatchBuilder::new(base_ms).producer(producer.id, producer.epoch, base_sequence).attributes(TRANSACTIONAL);
+        let mut builder = BatchBuilder::new(base_ms)
+            .producer(producer.id, producer.epoch, base_sequence)
+            .attributes(TRANSACTIONAL)
+            .compression(self.link.client.mix.compression);
         for Record { key, value, timestamp_ms } in records {
             let (key, value) = (key.as_deref(), value.as_deref());
             builder.push(NewRecord { timestamp_delta: timestamp_ms - base_ms, key, value, ..NewRecord::default() });
