@@ -64,6 +64,14 @@ impl Wire {
         self.send_raw(&bytes).await
     }
 
+    /// Sends a request that gets no response.
+    #[cfg(test)]
+    pub(crate) async fn tell<R: Request>(&mut self, request: &R, version: i16) -> Result<()> {
+        self.send(request, version).await?;
+        self.waiting.pop_back();
+        Ok(())
+    }
+
     pub(crate) async fn send_raw(&mut self, bytes: &[u8]) -> Result<()> {
         let write = &mut self.write;
         in_time(&self.rt, self.answer_time, async { Ok(write.write_all_vectored(&[bytes]).await?) }).await

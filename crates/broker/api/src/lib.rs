@@ -341,9 +341,9 @@ pub(crate) enum Close {
     /// This API or version is not served. Kafka closes the connection, too.
     #[error("{}", not_served(*.key, *.version))]
     NotServed { key: i16, version: i16 },
-    /// A batch with acks=0 was refused. There is no response, so closing is the only way to report it.
-    #[error("an acks=0 batch was refused")]
-    RefusedWithoutAcks,
+    /// Without a response, only the end of its connection makes a producer look for another leader.
+    #[error("a batch with acks=0 was refused: {0}")]
+    RefusedWithoutAcks(String),
     #[error("it has sent a request before logging in: this listener needs SASL")]
     NoLogin,
     /// The client has been told, or the log has a line of its own.

@@ -102,7 +102,7 @@ impl Context {
     }
 
     /// The name of a partition in log lines: `TOPIC-N`.
-    pub(crate) fn name_of(&self, id: PartitionId) -> String {
+    pub fn name_of(&self, id: PartitionId) -> String {
         match self.image().topic(id.topic_id) {
             Some(topic) => format!("{}-{}", topic.name, id.partition),
             None => format!("{id:?}"),

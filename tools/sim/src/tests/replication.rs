@@ -3,8 +3,11 @@
 use kafka_protocol::ResponseError::{
     NetworkException, NotEnoughReplicas, NotEnoughReplicasAfterAppend, NotLeaderOrFollower,
 };
+use kafka_protocol::messages::ApiVersionsRequest;
+use records::batch::{BatchBuilder, NewRecord};
 
-use crate::script::{ALL, Cluster, LEADER};
+use crate::client::requests::{self, PRODUCE_VERSION};
+use crate::script::{ALL, Cluster, LEADER, TOPIC};
 use crate::world::{Crash, DATA_DIRS, MS, SECOND};
 
 const US: u64 = 1_000;
@@ -330,4 +333,23 @@ fn a_follower_ignores_an_answer_from_an_earlier_leader_epoch() {
     let page = metrics::Renderer::new(cluster.metrics(follower).unwrap(), false, 1 << 20).render();
     let errors = page.lines().find(|line| line.starts_with("chronik_replication_errors_total"));
     assert_eq!(errors, Some("chronik_replication_errors_total 0"));
+}
+
+/// Otherwise the producer would lose every record until it next reads the metadata, which may take five minutes.
+#[test]
+fn a_former_leader_closes_the_connection_of_a_producer_without_acks() {
+    let mut cluster = Cluster::ready(1, &[2, 2, 2]);
+    cluster.create_topic(1, &[1, 2, 3], &[]);
+    let stays_open = |cluster: &mut Cluster| {
+        cluster.run(async |console| {
+            let mut wire = console.connect(1).await.expect("it listens");
+            let batch = BatchBuilder::new(0).with(NewRecord::value(b"record")).build();
+            wire.tell(&requests::produce(TOPIC, 0, batch, 0), PRODUCE_VERSION).await.expect("it is open");
+            wire.ask(&ApiVersionsRequest::default(), 0).await.is_ok()
+        })
+    };
+    assert!(stays_open(&mut cluster));
+    cluster.elect(0, 2);
+    cluster.until("the former leader knows", |it| !it.leads(1, 0));
+    assert!(!stays_open(&mut cluster));
 }

@@ -54,7 +54,7 @@ impl Authorize for produce::Request {
             return serve(self).await;
         }
         if self.acks == 0 {
-            return Err(Close::RefusedWithoutAcks);
+            return Err(Close::RefusedWithoutAcks("no ACL allows writing with its transactional id".to_owned()));
         }
         let refuse = |index| {
             PartitionProduceResponse::default()

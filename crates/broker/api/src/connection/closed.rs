@@ -58,7 +58,7 @@ impl Closed {
             Closed::Frame(FrameError::TooLarge { .. })
             | Closed::Request(Close::TooManyEntries { .. })
             | Closed::TooLarge { .. } => CloseReason::RequestTooLarge,
-            Closed::Request(Close::RefusedWithoutAcks) => CloseReason::BatchRefused,
+            Closed::Request(Close::RefusedWithoutAcks(_)) => CloseReason::BatchRefused,
             Closed::Request(Close::NoLogin | Close::LoginFailed) => CloseReason::LoginFailed,
             Closed::Request(Close::LoginExpired) => CloseReason::LoginExpired,
             Closed::Request(Close::TooManyLogins) => CloseReason::TooManyLogins,

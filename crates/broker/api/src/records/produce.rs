@@ -33,7 +33,7 @@ use crate::tags;
 use crate::wire::error::{Code, KafkaCode};
 use crate::wire::response::{CloseAfter, EncodedResponse};
 use crate::{Close, Header, RequestContext};
-use check::Check;
+use check::{Check, Found};
 use draft::{Blank, Draft};
 pub(crate) use request::Request;
 
@@ -137,6 +137,7 @@ pub(crate) async fn start(context: &RequestContext, request: Request) -> Result<
     let metadata_deadline = session.awaits_topics_until(received);
     let mut parts = PartsByShard { shards: SmallVec::new(), share: request.counts.partitions.div_ceil(broker.shards) };
     let (mut draft, mut entries) = (Draft::new(header, request.counts), request.entries());
+    let mut close = None;
     for _ in 0..request.counts.topics {
         let (key, partitions) = entries.begin_topic();
         draft.begin_topic(key, partitions);
@@ -152,6 +153,9 @@ pub(crate) async fn start(context: &RequestContext, request: Request) -> Result<
                 // The entry of a record is twenty times its least size, so only one batch gets many.
                 refusal.records.truncate(if draft.has_failures() { 1 } else { usize::MAX });
                 session.on_batch_refused(received);
+                if request.acks == 0 {
+                    close = Some(refused_without_acks(&topic, index, &refusal));
+                }
                 draft.fail(blank, refusal.entry(index));
             }
         }
@@ -170,8 +174,8 @@ pub(crate) async fn start(context: &RequestContext, request: Request) -> Result<
         let call = ShardProduce { acks, deadline, received, refused_at, parts };
         calls.push(ShardCall { slots, call: broker.ask_together(&together, shard, call) });
     }
-    if acks == Acks::None && draft.has_failures() {
-        return Err(Close::RefusedWithoutAcks);
+    if let Some(close) = close {
+        return Err(*close);
     }
     Ok(crate::Pending::Produce(Box::new(Pending {
         broker: broker.clone(),
@@ -183,6 +187,15 @@ pub(crate) async fn start(context: &RequestContext, request: Request) -> Result<
         errors: Vec::new(),
         calls,
     })))
+}
+
+/// Boxed, so that the future of each request has no room for it.
+#[cold]
+fn refused_without_acks(topic: &Found, index: i32, refusal: &Refusal) -> Box<Close> {
+    Box::new(Close::RefusedWithoutAcks(match topic {
+        Some(Ok(destination)) => format!("{}-{index}: {}", destination.topic.name, refusal.message),
+        Some(Err(_)) | None => refusal.message.escape_debug().to_string(),
+    }))
 }
 
 impl Pending {
@@ -204,7 +217,9 @@ impl Pending {
             self.calls.pop();
         }
         let Some(mut draft) = self.draft.take().filter(|_| self.acks != Acks::None) else {
-            return Poll::Ready(Ok(EncodedResponse::default()));
+            return Poll::Ready(self.errors.first().map_or(Ok(EncodedResponse::default()), |((_, id), error)| {
+                Err(Close::RefusedWithoutAcks(format!("{}: {error}", self.broker.shard.cx.name_of(*id))))
+            }));
         };
         let endpoints = if self.errors.is_empty() { Vec::new() } else { self.describe_errors(&mut draft) };
         draft.error_codes().for_each(|code| self.broker.metrics.error(code));

@@ -44,7 +44,7 @@ struct Check<'a> {
 pub(super) async fn start(context: &RequestContext, request: ProduceRequest) -> Result<Pending, Close> {
     let (broker, header) = (context.broker.clone(), context.header);
     if request.acks == 0 {
-        return Err(Close::RefusedWithoutAcks);
+        return Err(Close::RefusedWithoutAcks("a take-over needs acknowledgements".to_owned()));
     }
     if context.access().may_import() {
         context.session.throttle.waive_produce();
