@@ -295,7 +295,8 @@ impl Assigner {
             leader.keep_high_watermark();
         }
         leader.set_tier_start(replica.tier_start());
-        replica.role = Role::Leader(Leading::new(leader, self.cx.rt.now()));
+        let end_at_undeletion = replica.end_at_undeletion(&self.cx.image());
+        replica.role = Role::Leader(Leading::new(leader, end_at_undeletion, self.cx.rt.now()));
         self.replicas.on_open(id);
         replica.update_metrics();
         let serves = replica.role.serves();

@@ -94,6 +94,18 @@ fn new_records_with_old_sequence_numbers_are_stored_and_a_retry_is_not() {
     }
 }
 
+#[test]
+fn retries_of_later_batches_are_recognised_although_those_are_deleted() {
+    let mut cluster = alone(&[]);
+    send_from(&mut cluster, 0, &["old"; 3]);
+    let id = delete(&mut cluster);
+    undelete(&mut cluster, id);
+    assert_eq!(send_from(&mut cluster, 3, &["new"; 3]), [3, 4, 5]);
+    assert_eq!(cluster.delete_records(1, 0, 5), Ok(5));
+    cluster.pass(10 * SECOND);
+    assert_eq!(send_from(&mut cluster, 4, &["new"; 2]), [4, 5]);
+}
+
 fn send_once(cluster: &mut Cluster, sequence: i32, value: &str) -> Option<i64> {
     let batch = BatchBuilder::new(-1).producer(ProducerId(1), 0, sequence).with(NewRecord::value(value.as_bytes()));
     let pending = cluster.begin_batch(1, 0, batch, ALL);

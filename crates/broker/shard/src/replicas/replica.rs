@@ -63,6 +63,8 @@ pub(crate) enum Role {
 pub(crate) struct Leading {
     pub(crate) leader: Leader,
     since: Monotonic,
+    /// [`LocalReplica::end_at_undeletion`] when the leadership began.
+    pub(super) end_at_undeletion: Option<i64>,
     /// Streams on which a follower has a session with this leader.
     pub(crate) streams: SmallVec<[Rc<StreamToFollower>; 2]>,
     /// The high watermark and log start that the streams were last told.
@@ -272,11 +274,12 @@ impl Leading {
         self.leader.leader_epoch() > LeaderEpoch(0) && now.since(self.since) < time
     }
 
-    pub(crate) fn new(leader: Leader, now: Monotonic) -> Leading {
+    pub(crate) fn new(leader: Leader, end_at_undeletion: Option<i64>, now: Monotonic) -> Leading {
         let sent = (leader.offsets().high_watermark(), leader.offsets().log_start());
         Leading {
             leader,
             since: now,
+            end_at_undeletion,
             streams: SmallVec::new(),
             sent,
             logged_proposal: None,

@@ -116,7 +116,7 @@ fn decide(batch: &BatchHeader, verdict: Verdict, facts: &Facts) -> Decision {
             Decision::Ask(Question::Enlisted)
         }
         // A producer that has begun again may have reached the expected sequence number by chance. Only this
-        // leader's refusals matter: franz-go, which begins again, never has batches on their way to two leaders.
+        // leader's refusals matter: franz-go, which begins again, has one batch in flight until that is acknowledged.
         Ok(ProducerVerdict::Append) if facts.undeletion.is_some_and(|it| !it.has_producer_written_since) => {
             facts.overtaking.earlier_error(batch).map_or(Decision::Append, Decision::Retry)
         }

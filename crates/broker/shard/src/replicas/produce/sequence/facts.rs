@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use mesh::message::ProducePart;
+use metadata::image::Image;
 use model::{LeaderEpoch, ProducerId};
 use storage::producers::ProducerVerdict;
 
@@ -12,6 +13,15 @@ use crate::replicas::{LocalReplica, Replicas, Role};
 
 /// How long a request to a former leader may stay unanswered, by the clients' default timeouts.
 const FORMER_LEADER_WAIT: Duration = Duration::from_secs(60);
+
+impl LocalReplica {
+    /// The log's end offset when its topic was last undeleted, or the log's start if that has passed it since.
+    pub(crate) fn end_at_undeletion(&self, image: &Image) -> Option<i64> {
+        let hidden_in = LeaderEpoch(image.topic(self.id.topic_id)?.undeleted_in()?.0 - 1);
+        let (_, end_offset) = self.log.epochs().end_offset_for(hidden_in, self.log.offsets().log_end_offset)?;
+        Some(end_offset)
+    }
+}
 
 impl Replicas {
     pub(in crate::replicas::produce) fn check_sequence(
@@ -45,10 +55,12 @@ impl Replicas {
         }
         let log = &replica.log;
         let image = self.cx.image();
-        let topic = image.topic(replica.id.topic_id)?;
-        let leader_epoch = replica.role.leader()?.leader_epoch();
-        let hidden_in = LeaderEpoch(topic.undeleted_in()?.0 - 1);
-        let (_, end_offset) = log.epochs().end_offset_for(hidden_in, log.offsets().log_end_offset)?;
+        let Role::Leader(leading) = &replica.role else { return None };
+        let leader_epoch = leading.leader.leader_epoch();
+        let has_led_since = image.topic(replica.id.topic_id)?.undeleted_in()? <= leader_epoch;
+        // The earlier figure keeps batches that were deleted meanwhile from counting as older than the undeletion.
+        let end_offset =
+            leading.end_at_undeletion.filter(|_| has_led_since).or_else(|| replica.end_at_undeletion(&image))?;
         Some(Undeletion {
             end_offset,
             has_producer_written_since: log.producers().seen_end(producer_id) > end_offset,
