@@ -70,7 +70,6 @@ struct Connection {
     is_closing: Cell<bool>,
     departure: moves::Departure,
     opened: Monotonic,
-    last_progress: Cell<Monotonic>,
 }
 
 /// Closes a connection whose next request exceeds `socket.request.max.bytes`, or a further limit with its name.
@@ -141,7 +140,7 @@ impl Connections {
     /// Ends connections that have made no progress since `before`.
     pub(crate) fn end_idle(&self, broker: &Broker, before: Monotonic) -> usize {
         let open = self.open.borrow();
-        let idle = open.iter().filter(|(_, connection)| connection.last_progress.get() < before);
+        let idle = open.iter().filter(|(_, connection)| connection.session.last_progress() < before);
         idle.map(|(_, connection)| connection.close(broker, &Closed::Idle)).count()
     }
 
@@ -159,6 +158,7 @@ impl Connections {
 
 impl Connection {
     fn new(session: Rc<Session>, memory: &ShardMemory, now: Monotonic) -> Connection {
+        session.on_progress(now);
         Connection {
             session,
             // One connection must leave room for the others.
@@ -170,7 +170,6 @@ impl Connection {
             is_closing: Cell::new(false),
             departure: moves::Departure::new(now),
             opened: now,
-            last_progress: Cell::new(now),
         }
     }
 
@@ -184,7 +183,7 @@ impl Connection {
     }
 
     fn on_progress(&self, rt: &Rt) {
-        self.last_progress.set(rt.now());
+        self.session.on_progress(rt.now());
     }
 }
 

@@ -3,9 +3,12 @@
 use std::cell::{Cell, OnceCell};
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
 
+use futures_lite::future::or;
 use model::Monotonic;
 use model::injected::InjectedFaults;
+use runtime::Rt;
 use security::audit::Event;
 
 use super::account::Account;
@@ -44,6 +47,8 @@ pub(crate) struct Session {
     missed_topic_at: Cell<Option<Monotonic>>,
     /// When one of its batches was last refused before any shard saw it.
     refused_batch_at: Cell<Option<Monotonic>>,
+    /// The connection has been idle since then.
+    last_progress: Cell<Monotonic>,
 }
 
 /// What a connection takes along to another shard. Nothing else of a [`Session`] outlasts a request, or else it is a cache.
@@ -81,6 +86,7 @@ impl Session {
             produces_remotely,
             missed_topic_at,
             refused_batch_at,
+            last_progress: Cell::new(Monotonic(0)),
         }
     }
 
@@ -88,6 +94,26 @@ impl Session {
         let Session { principal, login, throttle, account, id, refused_batch_at, .. } = self;
         let principal = if injected.move_forgets_principal { OnceCell::new() } else { principal };
         Carried { principal, login, throttle, account, id, refused_batch_at }
+    }
+
+    pub(crate) fn last_progress(&self) -> Monotonic {
+        self.last_progress.get()
+    }
+
+    pub(crate) fn on_progress(&self, now: Monotonic) {
+        self.last_progress.set(now);
+    }
+
+    /// Awaits work that may outlast `connections.max.idle.ms`. It must fail by itself if it makes no progress.
+    pub(crate) async fn stay_open_during<T>(&self, rt: &Rt, work: impl Future<Output = T>) -> T {
+        const INTERVAL: Duration = Duration::from_millis(100);
+        let show_progress = async {
+            loop {
+                rt.sleep(INTERVAL).await;
+                self.on_progress(rt.now());
+            }
+        };
+        or(work, show_progress).await
     }
 
     /// Until when a produce request may wait for the metadata of an unknown topic. The connection reads nothing meanwhile,
@@ -109,7 +135,7 @@ impl Session {
 
     /// When a batch was refused, if the client may have sent its present request before it learned of that.
     pub(super) fn refused_at(&self, now: Monotonic) -> Option<Monotonic> {
-        const IN_FLIGHT_MAX: std::time::Duration = std::time::Duration::from_secs(10);
+        const IN_FLIGHT_MAX: Duration = Duration::from_secs(10);
         self.refused_batch_at.get().filter(|at| now.since(*at) < IN_FLIGHT_MAX)
     }
 

@@ -98,7 +98,7 @@ impl Connections {
 
 /// Called after each request. Returns whether another shard has agreed to take the connection.
 pub(super) fn is_due(broker: &Rc<Broker>, connections: &Rc<Connections>, connection: &Rc<Connection>) -> bool {
-    let (stage, now) = (&connection.departure.stage, connection.last_progress.get());
+    let (stage, now) = (&connection.departure.stage, connection.session.last_progress());
     match stage.get() {
         Stage::StaysUntil(time) if now >= time => stage.set(Stage::StaysUntil(now.after(FAVOURITE_TIME))),
         stage => return matches!(stage, Stage::Leaves(_)),
@@ -122,7 +122,7 @@ pub(super) async fn drain(connection: &Connection, frames: &mut FrameReader) -> 
     let (answered, left) = (connection.responses.all_written(), frames.until_ended(READ_BYTES_MIN));
     let moves = or(answered.map(|()| true), left.map(|()| false)).await && !connection.session.affinity.is_bound.get();
     if !moves {
-        connection.departure.stage.set(Stage::StaysUntil(connection.last_progress.get().after(FAVOURITE_TIME)));
+        connection.departure.stage.set(Stage::StaysUntil(connection.session.last_progress().after(FAVOURITE_TIME)));
     }
     moves
 }

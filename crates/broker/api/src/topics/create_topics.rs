@@ -47,7 +47,7 @@ pub(crate) async fn run(context: &RequestContext, request: CreateTopicsRequest) 
     let mut topics: Vec<NewTopic> = request.topics.into_iter().map(change).collect();
     let name = |topic: &NewTopic| TopicName(topic.name.clone().into());
     if let Some(folder) = folder
-        && let Err(error) = restore::fill(broker, &mut topics, &folder, request.validate_only).await
+        && let Err(error) = restore::fill(context, &mut topics, &folder, request.validate_only).await
     {
         let refusals = topics.iter().map(|topic| refusal(name(topic), error.code(), error.to_string()));
         return CreateTopicsResponse::default().with_topics(refusals.collect());

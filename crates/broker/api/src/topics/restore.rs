@@ -76,7 +76,8 @@ impl KafkaCode for RestoreError {
 }
 
 pub(crate) async fn answer(context: &RequestContext, question: &[u8]) -> Result<Bytes, Refusal> {
-    look_up(&context.broker, question).await.map_err(Refusal::of)
+    let broker = &context.broker;
+    context.session.stay_open_during(&broker.rt, look_up(broker, question)).await.map_err(Refusal::of)
 }
 
 async fn look_up(broker: &Broker, question: &[u8]) -> Result<Bytes, RestoreError> {
@@ -91,13 +92,15 @@ async fn look_up(broker: &Broker, question: &[u8]) -> Result<Bytes, RestoreError
 
 /// Gives the only topic of a request what the store has in the folder with this id.
 pub(crate) async fn fill(
-    broker: &Broker,
+    context: &RequestContext,
     topics: &mut [NewTopic],
     id: &[u8],
     validate_only: bool,
 ) -> Result<(), RestoreError> {
     let ([topic], Ok(id)) = (topics, str::from_utf8(id)) else { return Err(RestoreError::Malformed) };
-    let (folder, Found { origin, mut tiers }, _) = find_topic(broker, Source::parse(id), !validate_only).await?;
+    let broker = &context.broker;
+    let search = find_topic(broker, Source::parse(id), !validate_only);
+    let (folder, Found { origin, mut tiers }, _) = context.session.stay_open_during(&broker.rt, search).await?;
     if broker.image().level() < model::level::KNOWN_STORE {
         tiers.values_mut().for_each(|tier| (tier.flaws, tier.forks) = Default::default());
     }

@@ -95,3 +95,19 @@ fn a_loop_of_crashes_does_not_make_a_cluster_take_its_own_sign_for_that_of_a_cop
     cluster.shorten_deletion_delay();
     cluster.until_swept();
 }
+
+#[test]
+fn a_restore_from_a_slow_store_is_not_taken_for_an_idle_connection() {
+    let mut cluster = Cluster::tiered(1, 1, &[1], &[]);
+    cluster.fill(1, 0..10);
+    cluster.until_evicted(9);
+    cluster.restart_with(1, &[("connections.max.idle.ms", "500")]);
+    cluster.pass(5 * SECOND);
+    cluster.world.store.set_faults(Faults { slow_by: Duration::from_secs(3), ..Faults::default() });
+    let id = kafka_id::to_text(cluster.image().topic_by_name(TOPIC).expect("it exists").id.0);
+    let mut request = requests::create_on("restored", 1, &[1], &[]).with_validate_only(true);
+    request.topics[0].unknown_tagged_fields.insert(RESTORE_TAG, id.into());
+    let began_ns = cluster.now_ns();
+    cluster.run(async move |console| console.connect(1).await?.ask(&request, 7).await).expect("it stays open");
+    assert!(cluster.now_ns() - began_ns > SECOND);
+}
