@@ -9,6 +9,8 @@
 //! *Why* not SO_REUSEPORT: the kernel would distribute connections by hash, and could put a few large producers on the
 //! same core.
 
+mod pauses;
+
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -33,11 +35,10 @@ use runtime::{LogLimit, Rt};
 
 use crate::server::metadata_core::BlockedShards;
 use crate::server::{Setup, World};
+use pauses::RoomPauses;
 
 /// How long a new connection waits for the shards to make room.
 const ROOM_WAIT: Duration = Duration::from_secs(1);
-/// For how long a listener refuses connections without asking, after the shards have made no room.
-const ROOM_PAUSE: Duration = Duration::from_millis(100);
 
 struct Bounds {
     rt: Rt,
@@ -186,9 +187,7 @@ impl Acceptor {
         let (rt, metrics) = (&self.world.rt, &self.setup.metrics.process);
         let lines = LogLimit::new(1, limits::REFUSALS_LOGGED);
         let mut backoff = limits::ACCEPT_BACKOFF;
-        // Two pauses, so that a banned address that keeps reconnecting does not keep other clients from getting room.
-        let mut address_full_until = Monotonic(0);
-        let mut shared_full_until = Monotonic(0);
+        let mut pauses = RoomPauses::default();
         while !self.setup.stop.is_raised() {
             // `accept` does not wait while connections are queued, and raft runs on this core too.
             rt.yield_if_needed().await;
@@ -205,11 +204,10 @@ impl Acceptor {
                 }
             };
             backoff = limits::ACCEPT_BACKOFF;
-            if let Some((_, bound)) = self.refusal(index, &accepted) {
-                let full_until =
-                    if matches!(bound, Bound::Address) { &mut address_full_until } else { &mut shared_full_until };
-                if rt.now() >= *full_until && !self.make_room(bound.room_for(index, &accepted)).await {
-                    *full_until = rt.now().after(ROOM_PAUSE);
+            if let Some((1.., bound)) = self.refusal(index, &accepted) {
+                let call = bound.room_for(index, &accepted);
+                if pauses.allow(call, rt.now()) && !self.make_room(call).await {
+                    pauses.on_no_room(call, rt.now());
                 }
             }
             // Refused connections do not count, or a banned client could use up the rate.
@@ -222,8 +220,8 @@ impl Acceptor {
                 None => self.hand_on(ClientConnection { accepted, listener: index, moving: None }),
                 Some((open_count, why)) => {
                     metrics.connection_refused(why.reason());
-                    if lines.admit_about("refusal", rt.now()).is_some() {
-                        tracing::warn!("refused the connection of {client}, {open_count} are open: {why}");
+                    if let Some(left_out) = lines.admit_about(&why.to_string(), rt.now()) {
+                        tracing::warn!("refused the connection of {client}, {open_count} are open: {why}{left_out}");
                     }
                 }
             }
@@ -267,13 +265,14 @@ impl Acceptor {
         if has_few && accepted.is_local() { self.exceeded(&self.bounds.at_start, listener, ip) } else { Some(exceeded) }
     }
 
-    /// The bound that another connection would exceed, and how many count against it.
+    /// The narrowest bound that another connection would exceed, and how many count against it. Room within a wider one
+    /// would not help.
     fn exceeded(&self, configured: &ConnectionLimits, listener: usize, ip: IpAddr) -> Option<(usize, Bound)> {
         let (open, config) = (self.open.borrow(), &self.setup.config);
         let all = [
-            (open.by_shard.iter().sum(), self.bounds.smallest(configured)),
-            (open.by_listener[listener], (config.process.listeners[listener].max_connections, Bound::Listener)),
             (open.by_ip.get(&ip).copied().unwrap_or(0), (configured.of_address(ip), Bound::Address)),
+            (open.by_listener[listener], (config.process.listeners[listener].max_connections, Bound::Listener)),
+            (open.by_shard.iter().sum(), self.bounds.smallest(configured)),
         ];
         all.into_iter().find(|(count, (max, _))| count >= max).map(|(count, (_, why))| (count, why))
     }

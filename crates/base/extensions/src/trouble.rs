@@ -191,8 +191,8 @@ kinds! {
 
     ConnectionsRefused = "connections-refused", Critical, FAILS,
         "A broker refuses connections.",
-        "Its log names the limit: `max.connections`, open files, or memory. Raise it, unless `ss -tn` shows a client \
-         that leaks connections.";
+        "Its log names the limit: `max.connections`, `max.connections.per.ip`, open files, or memory. Raise it, unless \
+         `ss -tn` shows a client that leaks connections, or you have blocked the address.";
     ShardSaturated = "shard-saturated", Warning, ADVISES,
         "A shard uses 90 % of its processor, including the polling of `spin-us`.",
         "Spread the load over more partitions, let producers batch more, or add brokers.";

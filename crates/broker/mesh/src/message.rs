@@ -321,7 +321,7 @@ pub type GroupRequest =
 pub struct ListGroups;
 
 /// See [`ShardCoreRequest::MakeRoom`]. It names the connections that have reached their limit.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum MakeRoom {
     InBroker,
     AtListener(usize),

@@ -186,7 +186,7 @@ impl Newcomer<'_> {
     /// Waits for room among the incomplete messages, and returns the turn.
     async fn claim(&self, bytes: usize) -> Permit {
         let Newcomer { broker, all, .. } = self;
-        // The holders have asked earlier, so by then each has had this long to send its message.
+        // The time counts from the request, and not for each holder: a queue of silent ones would add up their delays.
         let patient_until = broker.rt.now().after(STALLED_DELAY);
         let turn = all.large_turn.acquire(1).await;
         let others_max = LARGE_BYTES_MAX.saturating_sub(bytes);
