@@ -186,8 +186,8 @@ kinds! {
          transactions.";
     StoreInherited = "store-inherited", Notice, ADVISES,
         "Unused objects of an earlier cluster stay in the store.",
-        "If that cluster is gone for good, set `remote.log.delete.inherited=true` on the topic; see \
-         docs/operate/rare-cases.md#copies-of-a-cluster.";
+        "If that cluster is gone for good, and no other has restored the topic, set \
+         `remote.log.delete.inherited=true` on the topic; see docs/operate/rare-cases.md#copies-of-a-cluster.";
 
     ConnectionsRefused = "connections-refused", Critical, FAILS,
         "A broker refuses connections.",

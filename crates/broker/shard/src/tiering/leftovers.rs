@@ -33,8 +33,9 @@ impl Leftovers {
 
 pub(super) fn remedy(folder: TopicId) -> String {
     format!(
-        "If that cluster is gone for good, delete the folder {} from the store. Or restore the topic that \
-         `chronik topic restore` lists with the id {}, set `remote.log.delete.inherited=true`, and delete it again.",
+        "Keep them while that cluster exists, or any other that has restored the topic. Then delete the folder {} from \
+         the store. Or restore the topic that `chronik topic restore` lists with the id {}, set \
+         `remote.log.delete.inherited=true`, and delete it again.",
         folder.0,
         kafka_id::to_text(folder.0)
     )
