@@ -87,9 +87,10 @@ pub(crate) fn listed(broker: &mut Client) -> Result<Vec<ListedGroup>> {
 
 fn config(group: &str, changes: &[Change], common: &Common) -> Outcome {
     let (cluster, resource) = (&mut common.cluster()?, Resource::Group(group));
+    let concerns_consumers = changes.is_empty() || changes.iter().any(|(name, _)| name.starts_with("consumer."));
     match description::membership(cluster, group) {
         Ok(None) => note(format_args!("there is no group {group} yet: its configs will apply when it begins")),
-        Ok(Some(it)) if it.protocol == "classic" => {
+        Ok(Some(it)) if it.protocol == "classic" && concerns_consumers => {
             note("the configs consumer.* apply only to members with group.protocol=consumer")
         }
         // The right to a group's configs does not include the right to describe the group.

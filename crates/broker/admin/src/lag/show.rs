@@ -36,13 +36,17 @@ pub(crate) fn figures(watch: &Watch) -> Vec<GroupFigures> {
     groups.collect()
 }
 
-/// One for each group, about its longest stall, and one for the groups that are not watched.
+/// One for each of the groups with the longest stalls, one for the other stalled groups, and one for those not watched.
 pub(crate) fn troubles(watch: &Watch) -> Vec<Trouble> {
     let mut worst = Vec::from_iter(watch.groups.iter().filter_map(|(id, group)| {
         let stalled = group.rows.iter().filter_map(|row| Some((Reverse(row.stalled_seconds()?), row)));
         Some((stalled.min_by_key(|(seconds, _)| *seconds)?, id, group))
     }));
     worst.sort_by_key(|((seconds, _), ..)| *seconds);
+    let unnamed = Some(worst.len().saturating_sub(TROUBLES_MAX)).filter(|groups| *groups > 0).map(|groups| {
+        let groups = count(groups, "further group");
+        Kind::GroupStuck.found(format!("A broker sees stalls in {groups}, which `chronik group list` names"))
+    });
     let troubles = worst.into_iter().take(TROUBLES_MAX).map(|((Reverse(seconds), row), id, group)| {
         let (topic, index) = row.name();
         let who = row
@@ -66,7 +70,7 @@ pub(crate) fn troubles(watch: &Watch) -> Vec<Trouble> {
             "Only `chronik group` shows their lag. Delete unused groups, or give the brokers more memory.",
         )
     });
-    troubles.chain(unmeasured).collect()
+    troubles.chain(unnamed).chain(unmeasured).collect()
 }
 
 pub(super) fn answer(watch: &Watch, question: &Question) -> Answer {

@@ -155,6 +155,18 @@ fn one_partition_stalls_although_its_offset_is_committed_again_and_others_move()
 }
 
 #[test]
+fn stalled_groups_beyond_the_named_ones_are_counted() {
+    let mut all = Watch::default();
+    for name in ["a", "b", "c", "d", "e"] {
+        let mut rig = rig(Some(5), ends(0, 9));
+        assert!(rig.stalls_within(300));
+        all.groups.extend(rig.watch.groups.into_values().map(|group| (name.into(), group)));
+    }
+    let troubles = show::troubles(&all);
+    assert!(troubles.len() == 4 && troubles[3].what.contains("2 further groups"));
+}
+
+#[test]
 fn a_stall_outlasts_its_member_until_the_offset_moves_or_the_group_is_idle() {
     for (committed, seconds) in [(6, 2), (5, 602)] {
         let mut rig = rig(Some(5), ends(0, 9));

@@ -306,8 +306,8 @@ impl Queues {
             metrics.share_given_up.add(offsets.end.abs_diff(offsets.start));
             if let Some(left_out) = self.given_up_lines.admit(self.cx.rt.now()) {
                 tracing::warn!(
-                    "{}: share group {:?} gives up the offsets {} to {}, which no consumer has accepted in {} \
-                     deliveries. The records stay in the topic{left_out}",
+                    "{}: share group {:?} gives up the offsets {} to {}, which no consumer has accepted within \
+                     the limit of {} deliveries. The records stay in the topic{left_out}",
                     self.cx.name_of(share.partition),
                     share.group_id,
                     offsets.start,

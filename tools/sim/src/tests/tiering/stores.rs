@@ -1,11 +1,17 @@
 //! Brokers with the wrong store, a store that moves, and copies of a cluster.
 
+use std::time::Duration;
+
 use bytes::Bytes;
+use extensions::RESTORE_TAG;
 use metadata::image::{DELETE_INHERITED, deletes_inherited};
+use model::kafka_id;
+use remote_store::sim::Faults;
 use tier::identity;
 
 use super::{restart, with_uploads};
-use crate::script::Cluster;
+use crate::client::requests;
+use crate::script::{Cluster, TOPIC};
 use crate::world::{Crash, MS, SECOND};
 
 const NONE: &[(&str, &str)] = &[("remote-storage", "")];
