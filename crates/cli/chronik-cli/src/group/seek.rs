@@ -24,7 +24,7 @@ pub(crate) struct Seek {
     /// Moves each committed offset forward by N, or back if N is negative
     #[arg(long, value_name = "N", allow_negative_numbers = true, group = "target")]
     by: Option<i64>,
-    /// Takes the offsets from lines of TOPIC,PARTITION,OFFSET
+    /// Takes the offsets from lines of TOPIC,PARTITION,OFFSET, also with semicolons, tabs or a header
     #[arg(long, value_name = "FILE", group = "target")]
     from_file: Option<PathBuf>,
     /// Only these topics, which the group need not have read yet [default: all that it has offsets for]
