@@ -4,8 +4,8 @@
 
 use std::ops::Range;
 
-use super::{BatchHeader, CODEC, Compression, HEADER_BYTES};
-use crate::compression::{Codec, compress, decompress};
+use super::{BatchHeader, CODEC, Compression, DECOMPRESSED_BYTES_MAX, HEADER_BYTES};
+use crate::compression::{Codec, Decoder, Stream, compress};
 use crate::{take_varint, take_varlong};
 
 /// `offsets` must ascend. Returns `None` if the batch is compressed or malformed, or has no record among them.
@@ -24,11 +24,53 @@ pub fn narrowed(batch: &[u8], offsets: &[Range<i64>]) -> Option<Vec<u8>> {
     (record_count > 0).then(|| written(BatchHeader { record_count, ..header }, Compression::None, &records))
 }
 
-/// The batch without its compression; `None` if it is malformed, or its records take more than `bytes_max`.
-pub fn unpacked(batch: &[u8], bytes_max: usize) -> Option<Vec<u8>> {
-    let header = BatchHeader::parse(batch).ok()?;
-    let records = decompress(header.compression().ok()?, batch.get(HEADER_BYTES..)?, bytes_max).ok()?;
-    Some(written(header, Compression::None, &records))
+/// Some of a batch's records, without compression.
+pub struct Unpacked {
+    pub batch: Vec<u8>,
+    /// No record in this range is left out.
+    pub complete: Range<i64>,
+}
+
+/// Decompresses the records at `offsets`, which must ascend, and about `ahead_bytes` of those after them. Holds no others.
+/// Returns `None` if the batch is malformed, or if those at `offsets`, one record or the codec need more than `bytes_max`.
+pub fn unpacked(batch: &[u8], offsets: &[Range<i64>], ahead_bytes: usize, bytes_max: usize) -> Option<Unpacked> {
+    let (header, last) = (BatchHeader::parse(batch).ok()?, offsets.last()?);
+    let mut decoder = Decoder::default();
+    let compressed = batch.get(HEADER_BYTES..)?;
+    let stream = Stream::new(&mut decoder, header.compression().ok()?, compressed, DECOMPRESSED_BYTES_MAX).ok()?;
+    let mut stream = stream.holding_at_most(bytes_max);
+    let mut complete = last.start..header.end_offset();
+    let mut ahead_left = ahead_bytes;
+    let mut unparsed = Vec::new();
+    let mut records = Vec::new();
+    let mut record_count = 0;
+    'pieces: while let Some(piece) = stream.next_piece().ok()? {
+        unparsed.extend_from_slice(piece);
+        let mut rest = &unparsed[..];
+        while let Some((offset_delta, record)) = take_record(&mut rest) {
+            let offset = header.base_offset + offset_delta;
+            if offset >= last.end {
+                let Some(left) = ahead_left.checked_sub(record.len()) else {
+                    complete.end = offset;
+                    unparsed.clear();
+                    break 'pieces;
+                };
+                ahead_left = left;
+            } else if !offsets[offsets.partition_point(|it| it.end <= offset)].contains(&offset) {
+                continue;
+            } else if records.len() + record.len() > bytes_max {
+                return None;
+            }
+            records.extend_from_slice(record);
+            record_count += 1;
+        }
+        unparsed.drain(..unparsed.len() - rest.len());
+        if unparsed.len() > bytes_max {
+            return None;
+        }
+    }
+    let batch = written(BatchHeader { record_count, ..header }, Compression::None, &records);
+    unparsed.is_empty().then_some(Unpacked { batch, complete })
 }
 
 /// Compresses an uncompressed batch at a fast level, because the result is sent only once.
@@ -49,13 +91,64 @@ fn skip_below(mut records: &[u8], offset_delta: i64) -> Option<(i32, &[u8])> {
     let mut skipped = 0;
     while !records.is_empty() {
         let mut rest = records;
-        let length = usize::try_from(take_varint(&mut rest).ok()?).ok()?;
-        let mut after_attributes = rest.get(1..length)?;
-        let _timestamp_delta = take_varlong(&mut after_attributes).ok()?;
-        if i64::from(take_varint(&mut after_attributes).ok()?) >= offset_delta {
+        if take_record(&mut rest)?.0 >= offset_delta {
             break;
         }
-        (records, skipped) = (&rest[length..], skipped + 1);
+        records = rest;
+        skipped += 1;
     }
     Some((skipped, records))
+}
+
+/// Splits the first record off, and returns its offset delta and its bytes; `None`: it is incomplete or malformed.
+fn take_record<'a>(records: &mut &'a [u8]) -> Option<(i64, &'a [u8])> {
+    let mut rest = *records;
+    let length = usize::try_from(take_varint(&mut rest).ok()?).ok()?;
+    let mut after_attributes = rest.get(1..length)?;
+    let _timestamp_delta = take_varlong(&mut after_attributes).ok()?;
+    let offset_delta = take_varint(&mut after_attributes).ok()?;
+    Some((offset_delta.into(), records.split_off(..records.len() - rest.len() + length)?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Records;
+    use crate::batch::{BatchBuilder, NewRecord, validate};
+
+    const RECORD_BYTES: usize = 1_000;
+
+    fn of_1000_records(codec: Compression) -> Vec<u8> {
+        let add = |batch: BatchBuilder, offset: usize| batch.with(NewRecord::value(&[offset as u8; RECORD_BYTES]));
+        (0..1_000).fold(BatchBuilder::new(0).compression(codec), add).build()
+    }
+
+    fn offsets_in(batch: &[u8]) -> Vec<i64> {
+        validate(batch).unwrap();
+        let records = Records::of(batch, usize::MAX).unwrap();
+        let intact = records.iter().flatten().filter(|it| it.value == Some(&[it.offset as u8; RECORD_BYTES][..]));
+        intact.map(|it| it.offset).collect()
+    }
+
+    #[test]
+    fn a_batch_beyond_the_limit_yields_the_wanted_records_and_some_after_them() {
+        for codec in [Compression::Gzip, Compression::Lz4] {
+            let batch = of_1000_records(codec);
+            let part = unpacked(&batch, &[3..4, 700..702], 2_500, 10_000).unwrap();
+            assert_eq!((offsets_in(&part.batch), part.complete), (vec![3, 700, 701, 702, 703], 700..704));
+            let end = unpacked(&batch, &[1..2, 997..998], usize::MAX, 10_000).unwrap();
+            assert_eq!((offsets_in(&end.batch), end.complete), (vec![1, 997, 998, 999], 997..1_000));
+            assert!(unpacked(&batch, &[0..5, 10..20], 0, 10_000).is_none());
+            assert!(unpacked(&batch[..batch.len() / 2], &[0..1, 999..1_000], 0, 10_000).is_none());
+        }
+    }
+
+    #[test]
+    fn a_block_or_window_of_the_codec_counts_against_the_limit() {
+        for codec in [Compression::Snappy, Compression::Zstd] {
+            let cut = |bytes_max| unpacked(&of_1000_records(codec), &[3..4, 700..701], 0, bytes_max);
+            assert_eq!(offsets_in(&cut(4 << 20).unwrap().batch), [3, 700]);
+            assert!(cut(10_000).is_none(), "{codec:?}");
+        }
+    }
 }

@@ -28,6 +28,8 @@ pub(crate) struct Stream<'a> {
     ready: Range<usize>,
     decompressed_bytes: usize,
     bytes_max: usize,
+    /// The largest snappy block or zstd window.
+    held_bytes_max: usize,
 }
 
 enum Source<'a> {
@@ -64,7 +66,20 @@ impl<'a> Stream<'a> {
                 Source::Zstd(ZstdFrames { context, rest: input, is_in_frame: false })
             }
         };
-        Ok(Stream { source, buffer: &mut decoder.buffer, ready: 0..0, decompressed_bytes: 0, bytes_max })
+        let held_bytes_max = bytes_max.min(DECOMPRESSED_BYTES_MAX);
+        Ok(Stream {
+            source,
+            buffer: &mut decoder.buffer,
+            ready: 0..0,
+            decompressed_bytes: 0,
+            bytes_max,
+            held_bytes_max,
+        })
+    }
+
+    /// Makes the stream fail rather than use much more memory than this.
+    pub(crate) fn holding_at_most(self, bytes: usize) -> Self {
+        Stream { held_bytes_max: self.held_bytes_max.min(bytes), ..self }
     }
 
     /// The next piece, which may be empty. `None`: the input has ended where its format allows that.
@@ -96,7 +111,7 @@ impl<'a> Stream<'a> {
             Source::Zstd(frames) => frames.read(first_of(self.buffer, PIECE_BYTES)),
             Source::Snappy(blocks) => {
                 let Some(block) = blocks.next_block()? else { return Ok(None) };
-                at_most(block.bytes, self.bytes_max.min(DECOMPRESSED_BYTES_MAX))?;
+                at_most(block.bytes, self.held_bytes_max)?;
                 block.decompress(first_of(self.buffer, block.bytes))?;
                 Ok(Some(block.bytes))
             }
@@ -105,8 +120,8 @@ impl<'a> Stream<'a> {
 
     fn check_size(&self, bytes: usize) -> Result<(), DecompressError> {
         // zstd reserves the window that a frame asks for, up to 128 MiB, but touches only as much as it has decompressed.
-        if matches!(&self.source, Source::Zstd(frames) if frames.context.sizeof() > DECOMPRESSED_BYTES_MAX) {
-            at_most(bytes, DECOMPRESSED_BYTES_MAX)?;
+        if matches!(&self.source, Source::Zstd(frames) if frames.context.sizeof() > self.held_bytes_max) {
+            at_most(bytes, self.held_bytes_max)?;
         }
         at_most(bytes, self.bytes_max)
     }

@@ -232,7 +232,11 @@ impl Queues {
     }
 
     /// Kept reads leave half of the budget to locks and sessions.
+    pub(super) fn room_to_keep(&self) -> usize {
+        (self.memory.total() / 2).saturating_sub(self.memory.used())
+    }
+
     pub(super) fn may_keep(&self, bytes: usize) -> bool {
-        self.memory.used() + bytes <= self.memory.total() / 2
+        bytes <= self.room_to_keep()
     }
 }

@@ -16,15 +16,16 @@ use super::stock::{Portion, Stock};
 
 /// Cutting a batch up to this size saves too little.
 const WHOLE_BATCH_BYTES_MAX: usize = 2 << 10;
+/// For the locked records of one batch, and again for those after them.
 const UNPACKED_BYTES_MAX: usize = 16 << 20;
 /// More than this is compressed on another thread.
 const PACKED_HERE_BYTES_MAX: usize = 32 << 10;
 
-/// A batch of a stock without its compression.
+/// Records of a stock's batch that were decompressed for the next fetches.
 pub(super) struct Unpacked {
-    position: usize,
-    /// `None`: it is malformed or too large, and another attempt would be in vain.
-    batch: Option<Bytes>,
+    batch: Bytes,
+    /// No record in this range is left out.
+    complete: Range<i64>,
     /// The batch has its own charge, because no share pays for the stock of a retry.
     _memory: Permit,
 }
@@ -55,7 +56,15 @@ impl Queues {
 
     async fn cut_compressed(&self, stock: &Stock, portion: &Portion, codec: Compression) -> Option<Vec<u8>> {
         let _decoder = self.decoders.acquire(1).await;
-        let narrowed = batch::narrowed(&self.unpack(stock, portion.positions.clone()).await?, &portion.offsets)?;
+        let position = Some(portion.positions.start);
+        if stock.uncut_position.get() == position {
+            return None;
+        }
+        let Some(unpacked) = self.unpack(stock, portion).await else {
+            stock.uncut_position.set(position);
+            return None;
+        };
+        let narrowed = batch::narrowed(&unpacked, &portion.offsets)?;
         match narrowed.len() {
             _ if self.cx.config.injected.shares.drop_cut_batch => Some(Vec::new()),
             ..=PACKED_HERE_BYTES_MAX => batch::packed(&narrowed, codec),
@@ -63,23 +72,30 @@ impl Queues {
         }
     }
 
-    async fn unpack(&self, stock: &Stock, positions: Range<usize>) -> Option<Bytes> {
-        let position = positions.start;
-        if let Some(kept) = stock.unpacked.borrow().as_ref().filter(|kept| kept.position == position) {
-            return kept.batch.clone();
+    /// Returns an uncompressed batch with at least the portion's records.
+    async fn unpack(&self, stock: &Stock, portion: &Portion) -> Option<Bytes> {
+        let wanted = portion.offsets.first()?.start..portion.offsets.last()?.end;
+        let has_all = |kept: &&Unpacked| kept.complete.start <= wanted.start && wanted.end <= kept.complete.end;
+        if let Some(kept) = stock.unpacked.borrow().as_ref().filter(has_all) {
+            return Some(kept.batch.clone());
         }
-        let packed = stock.bytes.slice(positions);
+        // A retry must not displace the new records.
+        stock.unpacked.borrow_mut().take_if(|kept| kept.complete.end < wanted.end);
+        let keeps = stock.unpacked.borrow().is_none();
         let bytes_max = UNPACKED_BYTES_MAX.min(self.memory.total());
-        let batch = self.cx.rt.unblock(move || batch::unpacked(&packed, bytes_max)).await.map(Bytes::from);
-        // A retry from an earlier batch must not displace the batch with the new records.
-        let is_latest = stock.unpacked.borrow().as_ref().is_none_or(|kept| kept.position < position);
-        if is_latest {
-            drop(stock.unpacked.take());
-            let bytes = batch.as_ref().map_or(0, Bytes::len);
-            let memory = self.may_keep(bytes).then(|| self.memory.try_acquire(bytes)).flatten();
-            stock.unpacked.replace(memory.map(|memory| Unpacked { position, batch: batch.clone(), _memory: memory }));
+        // The other half of the room is for other partitions.
+        let ahead_bytes = if keeps { bytes_max.min(self.room_to_keep() / 2) } else { 0 };
+        let packed = stock.bytes.slice(portion.positions.clone());
+        let offsets = portion.offsets.clone();
+        let unpacked = self.cx.rt.unblock(move || batch::unpacked(&packed, &offsets, ahead_bytes, bytes_max)).await?;
+        let batch = Bytes::from(unpacked.batch);
+        if keeps
+            && self.may_keep(batch.len())
+            && let Some(memory) = self.memory.try_acquire(batch.len())
+        {
+            stock.unpacked.replace(Some(Unpacked { batch: batch.clone(), complete: unpacked.complete, _memory: memory }));
         }
-        batch
+        Some(batch)
     }
 }
 

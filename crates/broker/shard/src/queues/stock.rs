@@ -5,7 +5,7 @@
 //! *Why* the broker drops aborted batches: a share fetch has no list of aborted transactions.
 //! *Why* it looks into compacted batches: librdkafka never acknowledges a response whose offsets all lack records.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::ops::Range;
 
@@ -31,8 +31,10 @@ pub(super) struct Stock {
     /// Where each of these is in `bytes`.
     positions: Vec<Range<usize>>,
     pub(super) bytes: Bytes,
-    /// The latest compressed batch that was cut. The next fetches take its other records.
+    /// From the latest compressed batch that was cut.
     pub(super) unpacked: RefCell<Option<Unpacked>>,
+    /// The position of a batch that has proved too large to cut.
+    pub(super) uncut_position: Cell<Option<usize>>,
     pub(super) held_bytes: usize,
 }
 
@@ -99,7 +101,16 @@ impl Stock {
             position += header.batch_bytes;
         }
         let held_bytes = fetched.records.held_bytes() + 2 * batches.capacity() * size_of::<Range<i64>>();
-        Stock { offsets, isolation, batches, positions, bytes, unpacked: RefCell::default(), held_bytes }
+        Stock {
+            offsets,
+            isolation,
+            batches,
+            positions,
+            bytes,
+            unpacked: RefCell::default(),
+            uncut_position: Cell::new(None),
+            held_bytes,
+        }
     }
 
     /// The offsets from `offset` on whose batches fit into `limit`. The error is the size of a first batch that does not.

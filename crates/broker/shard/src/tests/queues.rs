@@ -358,6 +358,21 @@ fn a_compressed_batch_is_sent_about_once_and_a_retry_has_only_its_records() {
 }
 
 #[test]
+fn a_batch_that_exceeds_the_budget_without_its_compression_is_cut_too() {
+    let rig = Rig::with_sessions(1);
+    rig.take(0, 99);
+    let padding = "-".repeat(20_000);
+    let value = |offset: i64| format!("{}{padding}", offset.wrapping_mul(0x1e37_79b9_7f4a_7c15));
+    let empty = BatchBuilder::new(rig.shard.cx.rt.wall_ms()).compression(Compression::Zstd);
+    let whole = (10..1_010).fold(empty, |batch, offset| batch.with(NewRecord::value(value(offset).as_bytes())));
+    rig.run(rig.begin_append(0, whole)).unwrap();
+    for _ in 0..10 {
+        let acquired = rig.run(rig.send(acquire(0, 100))).unwrap().remove(0).unwrap();
+        assert!(acquired.records.headers().map(|it| it.record_count).eq([100]));
+    }
+}
+
+#[test]
 fn a_batch_that_a_retry_keeps_decompressed_is_charged() {
     let rig = Rig::with_sessions(1);
     let value = Vec::from_iter((0..2_000u32).flat_map(|number| number.wrapping_mul(0x9e37_79b9).to_be_bytes()));
@@ -366,8 +381,9 @@ fn a_batch_that_a_retry_keeps_decompressed_is_charged() {
         rig.run(rig.begin_append(0, (0..10).fold(empty, |batch, _| batch.with(NewRecord::value(&value))))).unwrap();
     }
     assert_eq!(rig.take(0, 99), [(0..50, 1)]);
+    // So many records are compressed on another thread, which gives the test a moment to look.
     for offset in [10, 20, 30, 40] {
-        drop(rig.send(acknowledge(0, offset..offset + 1, Verdict::Release)));
+        drop(rig.send(acknowledge(0, offset..offset + 5, Verdict::Release)));
     }
     let is_charged = || {
         // Any call brings the metric up to date.
