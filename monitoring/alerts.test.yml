@@ -435,7 +435,7 @@ tests:
       - *scraped
       - {series: 'chronik_memory_used_bytes{cluster="groups", instance="1", budget="groups", shard="0"}', values: 65x20}
       - {series: 'chronik_memory_limit_bytes{cluster="groups", instance="1", budget="groups", shard="0"}', values: 100x20}
-      - {series: 'chronik_memory_used_bytes{cluster="queues", instance="1", budget="queues", shard="0"}', values: 85x20}
+      - {series: 'chronik_memory_used_bytes{cluster="queues", instance="1", budget="queues", shard="0"}', values: 72x20}
       - {series: 'chronik_memory_limit_bytes{cluster="queues", instance="1", budget="queues", shard="0"}', values: 100x20}
       - {series: 'chronik_memory_used_bytes{cluster="partitions", instance="1", budget="partitions", shard="0"}', values: 85x20}
       - {series: 'chronik_memory_limit_bytes{cluster="partitions", instance="1", budget="partitions", shard="0"}', values: 100x20}

@@ -315,7 +315,7 @@ groups:
           max by (cluster, instance, budget)
             (chronik_memory_used_bytes{budget=~"groups|group_members|transactions"} / (chronik_memory_limit_bytes > 0)) > 0.6
           or max by (cluster, instance, budget)
-            (chronik_memory_used_bytes{budget="queues"} / (chronik_memory_limit_bytes > 0)) > 0.8
+            (chronik_memory_used_bytes{budget="queues"} / (chronik_memory_limit_bytes > 0)) > 0.7
           or sum by (cluster, instance, budget) (chronik_memory_used_bytes{budget="partitions"})
             / sum by (cluster, instance, budget) (chronik_memory_limit_bytes) > 0.8
         for: 15m

@@ -158,7 +158,7 @@ fn a_single_shard_without_memory_for_share_groups_is_a_trouble() {
         let troubles = reporter.report(&Default::default(), renderer.lists()).troubles;
         troubles.iter().any(|trouble| trouble.what == "Broker 1 has little memory left for share groups")
     };
-    assert_eq!([89, 90].map(is_reported), [false, true]);
+    assert_eq!([67, 68].map(is_reported), [false, true]);
 }
 
 #[test]

@@ -102,11 +102,18 @@ pub(super) fn find(
         ("partitions", is_full(sum(|it| &it.partition_memory), sum(|it| &it.partition_memory_max))),
         ("consumer groups", is_any_full(|it| [&it.group_memory, &it.group_memory_max])),
         ("members of groups", is_any_full(|it| [&it.member_memory, &it.member_memory_max])),
-        ("share groups", metrics.shards.iter().any(|it| is_full(it.queue_memory.get(), it.queue_memory_max.get()))),
         ("transactional ids", is_any_full(|it| [&it.transaction_memory, &it.transaction_memory_max])),
     ];
     for (name, _) in budgets.iter().filter(|(_, is_full)| *is_full) {
         found.push(Kind::MemoryBudget.found(format!("Broker {me} has little memory left for {name}")));
+    }
+    // Locks get three quarters of this budget.
+    if is_any_full(|it| [&it.queue_memory, &it.queue_memory_max]) {
+        found.push(Kind::MemoryBudget.trouble(
+            format!("Broker {me} has little memory left for share groups"),
+            "Their members get only a few records at a time. Stop share consumers that you do not need, lower \
+             `share.partition.max.record.locks`, or give the broker more memory.",
+        ));
     }
     let (now, led) = (Rt::Ring.now(), lists.partitions().filter(|it| it.leader.leads()));
     if let Some(ms @ FAILOVER_LOSS_MS..) = led.map(|it| it.leader.failover_loss_ms(now)).max() {
