@@ -93,7 +93,11 @@ impl Queues {
             && self.may_keep(batch.len())
             && let Some(memory) = self.memory.try_acquire(batch.len())
         {
-            stock.unpacked.replace(Some(Unpacked { batch: batch.clone(), complete: unpacked.complete, _memory: memory }));
+            stock.unpacked.replace(Some(Unpacked {
+                batch: batch.clone(),
+                complete: unpacked.complete,
+                _memory: memory,
+            }));
         }
         Some(batch)
     }
