@@ -87,15 +87,17 @@ fn a_topic_returns_from_the_store_alone_and_goes_on() {
 #[test]
 fn after_the_rehearsal_of_a_backup_a_restore_asks_for_the_writer_and_never_mixes_records() {
     let store = Store::directory();
-    let heads = || store.objects().keys().filter(|key| key.ends_with(".head")).count();
     // Each record closes the segment of the one before it, which is then uploaded.
     let write = |broker: &Broker, partition, marks: &[u8]| {
         for mark in marks {
-            let before = heads();
+            let before = store.objects();
             let response = broker.connect().produce("orders", partition, -1, batch(&[&[*mark; 3000]]));
             assert_eq!(response.error_code, 0);
+            // A copy also writes heads for the partitions that it adopts.
+            let parts = [format!("/{partition}/"), format!(".{}-", response.base_offset), ".head".to_owned()];
+            let is_its_head = |key: &String| parts.iter().all(|part| key.contains(part)) && !before.contains_key(key);
             eventually(LIMIT, "a segment is uploaded", || {
-                (response.base_offset == 0 || heads() > before).then_some(())
+                (response.base_offset == 0 || store.objects().keys().any(is_its_head)).then_some(())
             });
         }
     };
