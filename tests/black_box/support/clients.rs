@@ -62,13 +62,11 @@ pub(crate) fn python_command(script: &str, arguments: &[&str]) -> Command {
 /// Checks the Go program in `sources`, builds it into `folder`, and returns its path. Relative `sources` lie in
 /// tests/black_box.
 pub(crate) fn build_go(sources: impl AsRef<Path>, folder: &Path) -> PathBuf {
-    // On a new machine Go first compiles its standard library, which takes far longer than the program runs.
-    const QUICKLY: [(&str, &str); 3] =
-        [("GOFLAGS", "-buildvcs=false '-gcflags=all=-N -l -dwarf=false'"), ("CGO_ENABLED", "0"), ("GOGC", "800")];
     let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/black_box").join(sources);
     let binary = folder.join("reader");
     for arguments in [&["vet"][..], &["build", "-o", binary.to_str().expect("a path in UTF-8")]] {
-        let output = run(program("go").args(arguments).envs(QUICKLY).current_dir(&sources), b"", 7 * LIMIT);
+        let output =
+            run(program("go").args(arguments).envs(project::build::QUICK_GO).current_dir(&sources), b"", 7 * LIMIT);
         assert!(output.status.success(), "go {arguments:?}: {}", output.stderr);
     }
     binary

@@ -20,6 +20,11 @@ pub const SERVER: Binary = Binary { name: "chronik-server", variable: "CHRONIK_T
 pub const BENCH: Binary = Binary { name: "chronik-bench", variable: "CHRONIK_TEST_BENCH" };
 pub const COMMAND: Binary = Binary { name: "chronik", variable: "CHRONIK_TEST_COMMAND" };
 
+/// The environment of the gate's Go commands. On a new machine Go first compiles its standard library, which takes far
+/// longer than any program runs. With the same flags everywhere, it does so once.
+pub const QUICK_GO: [(&str, &str); 3] =
+    [("GOFLAGS", "-buildvcs=false '-gcflags=all=-N -l -dwarf=false'"), ("CGO_ENABLED", "0"), ("GOGC", "800")];
+
 /// The profile of the packages and of stored figures.
 const DIST: &str = "dist";
 

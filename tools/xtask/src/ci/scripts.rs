@@ -5,6 +5,7 @@
 use std::fs;
 
 use anyhow::Result;
+use project::build::QUICK_GO;
 use project::command::{command, quietly, run};
 use project::install::{Need, ensure_packages, kafka, once};
 use project::workspace;
@@ -15,7 +16,7 @@ const PATTERNS: &str = "tests/clients/compare";
 pub(super) fn check() -> Result<()> {
     ensure_packages(Need::Clients)?;
     kafka::compile_loads()?;
-    run(&mut command("go", ["vet", "-C", PATTERNS]))?;
+    run(command("go", ["vet", "-C", PATTERNS]).envs(QUICK_GO))?;
     let mut ruff = command(workspace::target().join("clients/bin/ruff"), ["check", "--quiet", "--no-cache"]);
     run(ruff.args(["--isolated", "--select", "ANN,B,E,F,I", "--line-length", "120", PATTERNS]))?;
     let (home, wanted) =
