@@ -392,10 +392,10 @@ fn a_second_recovery_scan_finds_the_segment_without_a_name() {
 }
 
 /// How many runs it takes to find an injected fault; `None` if it was not found.
-fn runs_until_found(options: &SimDiskOptions, injected: LogFaults) -> Option<u64> {
+fn runs_until_found(options: &SimDiskOptions, injected: LogFaults, runs_max: u64) -> Option<u64> {
     let mut runner = TestRunner::deterministic();
     let ops = prop::collection::vec(op(), 1..120);
-    (0..500).find(|seed| {
+    (0..runs_max).find(|seed| {
         let ops = ops.new_tree(&mut runner).expect("a strategy without filters").current();
         let (options, config) = (options.clone(), LogConfig { injected, ..config(None) });
         catch_unwind(AssertUnwindSafe(|| run(*seed, options, config, ops))).is_err()
@@ -415,15 +415,20 @@ fn the_model_finds_every_deliberate_fault() {
         (SimDiskOptions { bug_skip_flush: true, ..healthy.clone() }, LogFaults::default()),
         (SimDiskOptions { bug_forget_barrier: true, ..healthy.clone() }, LogFaults::default()),
     ];
+    let mut runs_needed = 0;
     for (options, injected) in faults {
-        let runs = runs_until_found(&options, injected);
+        let runs = runs_until_found(&options, injected, 500);
         println!(
             "found after {runs:?} runs: {injected:?} skip {} forget {}",
             options.bug_skip_flush, options.bug_forget_barrier
         );
-        assert!(runs.is_some(), "{injected:?}, {options:?}");
+        runs_needed = runs_needed.max(1 + runs.unwrap_or_else(|| panic!("{injected:?}, {options:?}")));
     }
-    assert_eq!(runs_until_found(&healthy, LogFaults::default()), None, "and no other");
+    assert_eq!(
+        runs_until_found(&healthy, LogFaults::default(), runs_needed),
+        None,
+        "the same runs pass without a fault"
+    );
 }
 
 #[test]
