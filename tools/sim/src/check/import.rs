@@ -77,6 +77,10 @@ impl TakeOver {
             Kind::Ended(_, marker) => marker < end,
             Kind::Plain | Kind::Marker => it.header.end_offset() <= end,
         };
+        // A transaction whose batches only the source has deleted is still open in the copy, and hides what follows.
+        if (1..source.offsets.start).contains(&told_end.get()) && history.deleted.asked_end() < source.offsets.start {
+            return Ok(());
+        }
         let start = told_end.get().max(source.offsets.start);
         for batch in source.batches.iter().filter(|it| it.header.end_offset() > start).take_while(is_stable) {
             let is_new = |offset: &i64| batch.is_committed() && *offset >= start && batch.kept.contains(offset);
