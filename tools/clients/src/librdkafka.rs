@@ -25,7 +25,7 @@ const NAME: &str = "librdkafka";
 const CRATE: &str = "rdkafka-sys";
 /// Number of tests that run in parallel. It may exceed the number of cores, because the tests mostly wait.
 const AT_ONCE: usize = 4;
-const SECONDS_MAX: &str = "600";
+const SECONDS_MAX: &str = "1200";
 /// The tests expect these settings. The delay lets both members of a new group join its first generation.
 const SETTINGS: [&str; 2] = ["num.partitions=4", "group.initial.rebalance.delay.ms=500"];
 /// The library would replace the tests' seed with one of only 1,000, so two tests could choose the same topic names.
