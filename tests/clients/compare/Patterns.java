@@ -61,7 +61,7 @@ public final class Patterns {
                 case "streams-new-topics" -> run.useNewTopics();
                 case "connect-source" -> run.sendOneRequestAtATime();
                 case "flink-checkpoints" -> run.copyWithCheckpoints();
-                case "share-failing-jobs" -> inThreads(4, run::workWithFailures);
+                case "share-failing-jobs" -> run.workWithFailures();
                 default -> throw new IllegalArgumentException(line);
             }
             System.out.println(run.handled + " " + (run.lastNs - run.firstNs) / 1_000_000);
@@ -149,6 +149,7 @@ public final class Patterns {
     }
 
     /** One job in a hundred succeeds only at its last delivery. */
+    /** One member, because the client itself fails the acknowledgements of a partition that another member takes. */
     private void workWithFailures() {
         var settings = settings(Map.of("group.id", group, "share.acknowledgement.mode", "explicit"));
         try (var consumer = new KafkaShareConsumer<>(settings, new StringDeserializer(), new StringDeserializer())) {
@@ -211,14 +212,6 @@ public final class Patterns {
 
     private static ConsumerRecords<String, String> next(KafkaConsumer<String, String> consumer) {
         return Stream.generate(() -> consumer.poll(POLL)).filter(polled -> !polled.isEmpty()).findFirst().orElseThrow();
-    }
-
-    private static void inThreads(int count, Runnable work) throws InterruptedException {
-        var threads = Stream.generate(() -> new Thread(work)).limit(count).toList();
-        threads.forEach(Thread::start);
-        for (Thread thread : threads) {
-            thread.join();
-        }
     }
 
     /** The clients would only log an exception that a callback throws. */
