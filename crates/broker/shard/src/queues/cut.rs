@@ -18,6 +18,8 @@ use super::stock::{Portion, Stock};
 const WHOLE_BATCH_BYTES_MAX: usize = 2 << 10;
 /// For the locked records of one batch, and again for those after them.
 const UNPACKED_BYTES_MAX: usize = 16 << 20;
+/// Even a shard with little memory decompresses what producers send by default: zstd's window alone takes 2 MiB.
+const UNPACKED_BYTES_MIN: usize = 4 << 20;
 /// More than this is compressed on another thread.
 const PACKED_HERE_BYTES_MAX: usize = 32 << 10;
 
@@ -82,7 +84,7 @@ impl Queues {
         // A retry must not displace the new records.
         stock.unpacked.borrow_mut().take_if(|kept| kept.complete.end < wanted.end);
         let keeps = stock.unpacked.borrow().is_none();
-        let bytes_max = UNPACKED_BYTES_MAX.min(self.memory.total());
+        let bytes_max = unpacked_bytes_max(self.memory.total());
         // The other half of the room is for other partitions.
         let ahead_bytes = if keeps { bytes_max.min(self.room_to_keep() / 2) } else { 0 };
         let packed = stock.bytes.slice(portion.positions.clone());
@@ -103,6 +105,10 @@ impl Queues {
     }
 }
 
+fn unpacked_bytes_max(budget_bytes: usize) -> usize {
+    budget_bytes.clamp(UNPACKED_BYTES_MIN, UNPACKED_BYTES_MAX)
+}
+
 /// The codec of the portion's batch; `None`: the batch is small, or the portion has two thirds of its records.
 fn codec_to_cut(stock: &Stock, portion: &Portion) -> Option<Compression> {
     if portion.positions.len() <= WHOLE_BATCH_BYTES_MAX {
@@ -111,4 +117,20 @@ fn codec_to_cut(stock: &Stock, portion: &Portion) -> Option<Compression> {
     let header = BatchHeader::parse(&stock.bytes[portion.positions.clone()]).ok()?;
     let locked: i64 = portion.offsets.iter().map(|it| it.end - it.start).sum();
     header.compression().ok().filter(|_| 3 * locked < 2 * i64::from(header.record_count))
+}
+
+#[cfg(test)]
+mod tests {
+    use records::batch::{BatchBuilder, NewRecord};
+
+    use super::*;
+
+    #[test]
+    fn a_small_budget_has_room_for_the_default_window_of_zstd() {
+        let empty = BatchBuilder::new(0).compression(Compression::Zstd);
+        let large = (0..800).fold(empty, |batch, _| batch.with(NewRecord::value(&[7; 10_000]))).build();
+        let cut = |bytes_max| batch::unpacked(&large, &[0..1, 700..701], 0, bytes_max);
+        let budget_bytes = 2 << 20;
+        assert!(cut(budget_bytes).is_none() && cut(unpacked_bytes_max(budget_bytes)).is_some());
+    }
 }
