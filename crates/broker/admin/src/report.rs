@@ -230,7 +230,7 @@ impl Reporter {
             ..Report::default()
         };
         report.troubles = troubles::find(self.me, &report, &self.window, metrics, lists);
-        report.troubles.extend(lag::show::troubles(&self.watch));
+        report.troubles.extend(lag::show::troubles(self.me.0, &self.watch));
         report
     }
 

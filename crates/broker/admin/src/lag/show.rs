@@ -37,7 +37,7 @@ pub(crate) fn figures(watch: &Watch) -> Vec<GroupFigures> {
 }
 
 /// One for each of the groups with the longest stalls, one for the other stalled groups, and one for those not watched.
-pub(crate) fn troubles(watch: &Watch) -> Vec<Trouble> {
+pub(crate) fn troubles(me: i32, watch: &Watch) -> Vec<Trouble> {
     let mut worst = Vec::from_iter(watch.groups.iter().filter_map(|(id, group)| {
         let stalled = group.rows.iter().filter_map(|row| Some((Reverse(row.stalled_seconds()?), row)));
         Some((stalled.min_by_key(|(seconds, _)| *seconds)?, id, group))
@@ -45,7 +45,7 @@ pub(crate) fn troubles(watch: &Watch) -> Vec<Trouble> {
     worst.sort_by_key(|((seconds, _), ..)| *seconds);
     let unnamed = Some(worst.len().saturating_sub(TROUBLES_MAX)).filter(|groups| *groups > 0).map(|groups| {
         let groups = count(groups, "further group");
-        Kind::GroupStuck.found(format!("A broker sees stalls in {groups}, which `chronik group list` names"))
+        Kind::GroupStuck.found(format!("Broker {me} sees stalls in {groups}, which `chronik group list` names"))
     });
     let troubles = worst.into_iter().take(TROUBLES_MAX).map(|((Reverse(seconds), row), id, group)| {
         let (topic, index) = row.name();
@@ -66,7 +66,7 @@ pub(crate) fn troubles(watch: &Watch) -> Vec<Trouble> {
     let skipped = Some(watch.groups.values().filter(|it| it.is_skipped).count()).filter(|groups| *groups > 0);
     let unmeasured = skipped.map(|groups| {
         Kind::MemoryBudget.trouble(
-            format!("A coordinator lacks the memory to measure the lag of {}", count(groups, "group")),
+            format!("Broker {me} lacks the memory to measure the lag of {}", count(groups, "group")),
             "Only `chronik group` shows their lag. Delete unused groups, or give the brokers more memory.",
         )
     });

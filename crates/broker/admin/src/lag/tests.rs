@@ -143,7 +143,7 @@ fn the_lag_is_what_the_group_can_still_read() {
 fn one_partition_stalls_although_its_offset_is_committed_again_and_others_move() {
     let mut rig = rig(Some(5), ends(0, 9));
     assert!(!rig.stalls_within(150) && rig.stalls_within(2));
-    let what = &show::troubles(&rig.watch)[0].what;
+    let what = &show::troubles(1, &rig.watch)[0].what;
     assert!(what.contains("in t-1") && what.contains("“m” is 4 records behind"), "{what}");
     assert_eq!(rig.searches, 1);
     rig.ends = ends(7, 9);
@@ -162,8 +162,8 @@ fn stalled_groups_beyond_the_named_ones_are_counted() {
         assert!(rig.stalls_within(300));
         all.groups.extend(rig.watch.groups.into_values().map(|group| (name.into(), group)));
     }
-    let troubles = show::troubles(&all);
-    assert!(troubles.len() == 4 && troubles[3].what.contains("2 further groups"));
+    let troubles = show::troubles(1, &all);
+    assert!(troubles.len() == 4 && troubles[3].what.contains("Broker 1 sees stalls in 2 further groups"));
 }
 
 #[test]
@@ -172,7 +172,7 @@ fn a_stall_outlasts_its_member_until_the_offset_moves_or_the_group_is_idle() {
         let mut rig = rig(Some(5), ends(0, 9));
         assert!(rig.stalls_within(300));
         rig.has_member = false;
-        assert!(rig.stalls_within(3000) && show::troubles(&rig.watch)[0].what.contains("has no member"));
+        assert!(rig.stalls_within(3000) && show::troubles(1, &rig.watch)[0].what.contains("has no member"));
         rig.committed = Some(committed);
         assert!(!rig.stalls_within(seconds));
     }
