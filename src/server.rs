@@ -131,6 +131,10 @@ pub fn run(mut config: Config) -> ExitCode {
         Ok(executors) => executors,
         Err(error) => return fail(&error.to_string()),
     };
+    if let Some(why) = &executors.without_io_uring {
+        tracing::warn!("the broker runs in the slower mode without io_uring, because {}. {}", why.cause, why.remedy);
+        setup.metrics.without_io_uring.get_or_init(|| why.clone());
+    }
     setup.config.notices().iter().for_each(|notice| tracing::warn!("{notice}"));
     setup.config.doubts().iter().for_each(|doubt| tracing::warn!("{doubt}"));
     let signal = runtime::wait_for_stop_signal();

@@ -38,6 +38,7 @@ pub(super) fn command() -> Command {
                 .help("Checks whether a client with this certificate and chain gets in; may be given many times"),
         )
         .arg(flag("json", "Prints the result as JSON"))
+        .arg(flag("script", "Prints the advice as a shell script, and does not run it").conflicts_with("json"))
 }
 
 #[derive(Debug)]
@@ -47,6 +48,7 @@ pub struct Check {
     client_certificates: Vec<PathBuf>,
     tests_disks: bool,
     as_json: bool,
+    as_script: bool,
 }
 
 impl Check {
@@ -58,6 +60,7 @@ impl Check {
             client_certificates: client_certificates.map(PathBuf::from).collect(),
             tests_disks: !matches.get_flag("no-disk-test"),
             as_json: matches.get_flag("json"),
+            as_script: matches.get_flag("script"),
         }
     }
 
@@ -65,7 +68,10 @@ impl Check {
         let facts = gather::all(&self);
         let mut report = judge::all(&self.config, &facts);
         report.is_coloured = std::io::stdout().is_terminal() && std::env::var_os("NO_COLOR").is_none();
-        operator::print(&report, self.as_json);
+        match self.as_script {
+            true => operator::print(&report.script(), false),
+            false => operator::print(&report, self.as_json),
+        }
         operator::exit_code("chronik-server", Ok(operator::Verdict::fine_if(report.failures == 0)))
     }
 }

@@ -1,4 +1,4 @@
-//! The disk: io_uring with O_DIRECT, or a simulated one.
+//! The disk: a real one with O_DIRECT, or a simulated one.
 //!
 //! *Which core*: any executor; a file belongs to the executor that opened it.
 //! *Invariants*: an operation that changes the disk completes even if its future is dropped; positions, lengths and
@@ -443,13 +443,6 @@ impl File {
 /// Runs a future that uses the real disk on a new executor on this thread, and returns its output. Meant for tests and
 /// offline tools; the server's executors are in `runtime`. Blocks the thread, and must not be called on an executor.
 pub fn ring_block_on<T>(future: impl Future<Output = T>) -> T {
-    // The kernel limits the worker pool of a process's first executor to one or two threads for its whole life, so the
-    // first executor is a throwaway.
-    static WARM_UP: std::sync::Once = std::sync::Once::new();
-    WARM_UP.call_once(|| {
-        let warmed = std::thread::spawn(|| reactor::block_on(async {}));
-        warmed.join().expect("an empty task does not panic");
-    });
     reactor::block_on(async {
         let output = future.await;
         ring::drained().await;

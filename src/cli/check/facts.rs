@@ -41,9 +41,6 @@ pub(super) struct Host {
     pub(super) kernel: String,
     pub(super) user: User,
     pub(super) io_uring: IoUring,
-    /// `kernel.io_uring_disabled`.
-    pub(super) io_uring_disabled: u8,
-    pub(super) has_seccomp_filter: bool,
     /// The hard limits, to which a broker raises its own.
     pub(super) open_files: u64,
     pub(super) memlock_bytes: u64,
@@ -53,6 +50,17 @@ pub(super) struct Host {
     /// `None`: the kernel does not tell this process.
     pub(super) is_clock_synchronised: Option<bool>,
     pub(super) clock_source: Option<String>,
+    pub(super) devices: Vec<Device>,
+}
+
+/// A network card, or a drive's controller.
+pub(super) struct Device {
+    /// Such as `eth0` or `nvme0`, or else its PCI address.
+    pub(super) name: String,
+    /// The number of each interrupt, and the processors that get it.
+    pub(super) interrupts: Vec<(usize, Vec<usize>)>,
+    /// The processors of the device's NUMA node.
+    pub(super) near: Vec<usize>,
 }
 
 #[derive(Clone, PartialEq, Eq)]
@@ -63,12 +71,10 @@ pub(super) struct User {
 }
 
 pub(super) enum IoUring {
-    /// All executors of the broker have started.
+    /// All executors of the broker have started with it.
     Works,
-    /// The kernel does not let this process set up or use a ring.
-    Refused(String),
-    /// The executors need more locked memory than the limit allows.
-    LacksLockedMemory,
+    Missing(runtime::NoIoUring),
+    /// The executors start in neither mode.
     Failed(String),
 }
 

@@ -5,6 +5,7 @@
 mod directory;
 mod disk_test;
 mod host;
+mod interrupts;
 mod keys;
 mod network;
 mod remote;
@@ -16,7 +17,7 @@ use super::facts::Facts;
 use crate::server::data_dirs;
 
 pub(super) fn all(Check { config, settings_file, client_certificates, tests_disks, .. }: &Check) -> Facts {
-    let host = host::gather(config.process.shards + 1);
+    let host = host::gather(config);
     let mut process = config.process.clone();
     let layout_error = data_dirs::resolve(&mut process).err();
     let mut directories: Vec<_> = process.data_dirs().map(|path| directory::gather(path, &process)).collect();

@@ -16,8 +16,9 @@ use super::report::{Finding, Report, Section};
 
 pub(super) fn all(config: &Config, facts: &Facts) -> Report {
     let section = |title: &str, findings| Section { title: title.to_owned(), findings };
-    let mut sections =
-        vec![section("Settings", settings(config, facts)), section("Machine", host::judge(config, &facts.host))];
+    let broker_pid = facts.directories.iter().find_map(|directory| directory.broker_pid);
+    let machine = host::judge(config, &facts.host, broker_pid.is_some());
+    let mut sections = vec![section("Settings", settings(config, facts)), section("Machine", machine)];
     for directory in &facts.directories {
         let findings = directory::judge(config, &facts.host.user, directory);
         sections.push(section(&format!("Data directory {}", directory.path.display()), findings));
@@ -25,7 +26,6 @@ pub(super) fn all(config: &Config, facts: &Facts) -> Report {
     if let Some((url, trial)) = config.process.remote_storage.as_ref().zip(facts.remote.as_ref()) {
         sections.push(section(&format!("Remote storage {url}"), vec![remote(trial)]));
     }
-    let broker_pid = facts.directories.iter().find_map(|directory| directory.broker_pid);
     sections.push(section("Network", network::judge(config, &facts.network, broker_pid)));
     sections.extend(Some(section("Keys and users", keys::judge(&facts.keys))).filter(|it| !it.findings.is_empty()));
     Report::of(sections)

@@ -1,6 +1,7 @@
-//! The findings of a check, as text for a terminal and as JSON.
+//! The findings of a check, as text for a terminal, as JSON, and as a script.
 //!
-//! *Invariants*: every warning and every failure has a remedy. Paths and names cannot steer the terminal.
+//! *Invariants*: every warning and every failure has a remedy. Paths and names cannot steer the terminal, and
+//! are no part of a script's commands.
 //!
 //! With `--json`, the check prints the fields `failures`, `warnings` and `sections`. Each section has a `title` and a
 //! list of `findings`. Each finding has the fields `level`, `subject`, `found` and `remedy`.
@@ -27,11 +28,14 @@ pub(super) struct Finding {
     pub(super) subject: String,
     pub(super) found: String,
     pub(super) remedy: Option<String>,
+    /// The remedy as commands for root, if it needs no decision and touches no data.
+    #[serde(skip)]
+    commands: Vec<String>,
 }
 
 impl Finding {
     pub(super) fn ok(subject: &str, found: impl Into<String>) -> Finding {
-        Finding { level: Level::Ok, subject: subject.into(), found: found.into(), remedy: None }
+        Finding { level: Level::Ok, subject: subject.into(), found: found.into(), remedy: None, commands: Vec::new() }
     }
 
     pub(super) fn warning(subject: &str, found: impl Into<String>, remedy: impl Into<String>) -> Finding {
@@ -40,6 +44,10 @@ impl Finding {
 
     pub(super) fn failure(subject: &str, found: impl Into<String>, remedy: impl Into<String>) -> Finding {
         Finding { level: Level::Failure, ..Finding::warning(subject, found, remedy) }
+    }
+
+    pub(super) fn mended_by(self, commands: impl IntoIterator<Item = String>) -> Finding {
+        Finding { commands: commands.into_iter().collect(), ..self }
     }
 }
 
@@ -64,6 +72,22 @@ impl Report {
         Report { failures: number(Level::Failure), warnings: number(Level::Warning), sections, is_coloured: false }
     }
 
+    /// All advice as comments, each followed by its commands.
+    pub(super) fn script(&self) -> String {
+        let mut script = "#!/bin/sh\n# The advice of chronik-server check. Read it, then run it as root.\n\
+                          # A reboot undoes what it writes to /proc and /sys.\n"
+            .to_owned();
+        for Finding { subject, found, remedy, commands, .. } in self.sections.iter().flat_map(|it| &it.findings) {
+            let Some(remedy) = remedy else { continue };
+            script += &format!("\n# {}: {}\n", printable(subject), printable(found));
+            if commands.is_empty() {
+                script += &format!("# By hand: {}\n", printable(remedy));
+            }
+            script.extend(commands.iter().flat_map(|command| [command, "\n"]));
+        }
+        script
+    }
+
     /// `style` is a parameter of the terminal's "select graphic rendition".
     fn styled(&self, style: &str, text: &str) -> String {
         if self.is_coloured { format!("\x1b[{style}m{text}\x1b[0m") } else { text.to_owned() }
@@ -76,7 +100,7 @@ impl fmt::Display for Report {
         let width = self.sections.iter().flat_map(|it| &it.findings).map(|it| it.subject.len()).max().unwrap_or(0);
         for Section { title, findings } in &self.sections {
             writeln!(f, "{}", self.styled(BOLD, &printable(title)))?;
-            for Finding { level, subject, found, remedy } in findings {
+            for Finding { level, subject, found, remedy, .. } in findings {
                 let level = match level {
                     Level::Ok => self.styled("32", "ok     "),
                     Level::Warning => self.styled("33", "warning"),

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use config::process::Machine;
 use config::{Config, Sources};
+use runtime::NoIoUring;
 
 use super::facts::*;
 use super::judge;
@@ -23,14 +24,13 @@ fn good_machine() -> Facts {
         kernel: "6.12.9-amd64".into(),
         user: user.clone(),
         io_uring: IoUring::Works,
-        io_uring_disabled: 0,
-        has_seccomp_filter: false,
         open_files: 524_288,
         memlock_bytes: 8 << 20,
         memory_bytes: 64 * GIB,
         governors: vec!["performance".into()],
         is_clock_synchronised: Some(true),
         clock_source: Some("tsc".into()),
+        devices: vec![card(|queue| queue)],
     };
     let file_system = FileSystem {
         kind: "xfs".into(),
@@ -60,6 +60,12 @@ fn good_machine() -> Facts {
         peers: vec![Peer { id: Some(2), address: "b:9192".into(), reach: Reach::Connected(Duration::ZERO) }],
     };
     Facts { host, layout_error: None, directories: vec![directory], network, keys: Keys::default(), remote: None }
+}
+
+/// A network card with 16 queues, near 8 processors.
+fn card(processor_of: fn(usize) -> usize) -> Device {
+    let interrupts = (0..16).map(|queue| (100 + queue, vec![8 + processor_of(queue) % 8])).collect();
+    Device { name: "eth0".into(), interrupts, near: (8..16).collect() }
 }
 
 fn measured(bytes_per_second: f64, latency_us: u64) -> Option<DiskTest> {
@@ -98,21 +104,39 @@ fn a_good_machine_is_ready() {
 }
 
 #[test]
-fn a_refused_io_uring_is_traced_to_its_cause() {
-    let refuse = |facts: &mut Facts| facts.host.io_uring = IoUring::Refused("not permitted".into());
-    finds("io_uring", Failure, "CONFIG_IO_URING", refuse);
-    for (disabled, id, says) in [(2, 0, "sysctl"), (1, 900, "sysctl"), (1, 0, "seccomp"), (0, 900, "seccomp")] {
-        finds("io_uring", Failure, says, |it| {
-            refuse(it);
-            (it.host.io_uring_disabled, it.host.user.id, it.host.has_seccomp_filter) = (disabled, id, true);
-        });
-    }
-    finds("kernel", Warning, "older than 6.1", |it| it.host.kernel = "5.14.0-503.el9".into());
-    finds("kernel", Failure, "older than 6.1", |it| {
-        refuse(it);
-        it.host.kernel = "6.0".into();
+fn a_missing_io_uring_fails_only_where_it_is_required() {
+    let missing = |is_crowded_out, broker_pid| {
+        move |facts: &mut Facts| {
+            facts.host.io_uring = IoUring::Missing(NoIoUring { cause: "why".into(), remedy: "how", is_crowded_out });
+            dir(facts).broker_pid = broker_pid;
+        }
+    };
+    finds("io_uring", Warning, "slower mode without io_uring, because why how", missing(false, None));
+    let required = "io-uring = 'required'";
+    finds_with(required, ("io_uring", Failure, "why how"), missing(false, Some(7)));
+    finds_with(required, ("io_uring", Failure, "why how"), missing(true, None));
+    finds_with(required, ("io_uring", Fine, "in use"), missing(true, Some(7)));
+}
+
+#[test]
+fn interrupts_on_few_processors_are_warned_of() {
+    finds("interrupts", Fine, "on 3 processors", |it| it.host.devices = vec![card(|queue| queue % 3)]);
+    finds("interrupts", Warning, "on 2 processors", |it| it.host.devices = vec![card(|queue| queue % 2)]);
+    finds("interrupts", Fine, "3 interrupts on 1 processor", |it| {
+        it.host.devices = vec![card(|_| 0)];
+        it.host.devices[0].interrupts.truncate(3);
     });
-    finds("kernel", Fine, "", |it| it.host.kernel = "10.0-rc1".into());
+}
+
+#[test]
+fn the_script_runs_only_our_own_commands() {
+    let mut facts = good_machine();
+    facts.host.devices = vec![Device { name: "eth0\nreboot".into(), ..card(|_| 0) }];
+    dir(&mut facts).entry_of_root = Some("/data/\nreboot".into());
+    let script = judge::all(&config(""), &facts).script();
+    let commands = script.lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
+    let spread = (0..16).map(|queue| format!("echo {} > /proc/irq/{}/smp_affinity_list", 8 + queue % 8, 100 + queue));
+    assert!(commands.eq(spread) && script.contains("# By hand: chown"), "{script}");
 }
 
 #[test]
@@ -120,9 +144,6 @@ fn limits_are_measured_against_the_shards() {
     finds("open files", Warning, "LimitNOFILE=65536", |it| it.host.open_files = 1024);
     finds_with("shards = 8", ("open files", Failure, "shards alone"), |it| it.host.open_files = 1024);
     finds("locked memory", Warning, "LimitMEMLOCK", |it| it.host.memlock_bytes = 65_536);
-    finds("locked memory", Failure, "need up to 1.0 MiB", |it| {
-        (it.host.memlock_bytes, it.host.io_uring) = (65_536, IoUring::LacksLockedMemory);
-    });
     finds("memory", Warning, "requests above 16.0 MiB", |it| it.host.memory_bytes = 3 * (128 << 20));
 }
 

@@ -1,4 +1,4 @@
-//! Files on the real disk, read and written through io_uring.
+//! Files on the real disk, read and written through the reactor.
 //!
 //! *Which core*: the executor that opened the file.
 //! *Invariants*: an operation that changes the disk is [`detached`], because dropping a future cancels its

@@ -14,7 +14,7 @@ pub enum Severity {
     /// Clients get errors, or records are lost.
     Critical,
     Warning,
-    /// Expected during planned work.
+    /// Expected during planned work, or chosen on purpose.
     Notice,
 }
 
@@ -196,6 +196,10 @@ kinds! {
     ShardSaturated = "shard-saturated", Warning, ADVISES,
         "A shard uses 90 % of its processor, including the polling of `spin-us`.",
         "Spread the load over more partitions, let producers batch more, or add brokers.";
+    WithoutIoUring = "without-io-uring", Notice, ADVISES,
+        "A broker runs in the slower mode without io_uring.",
+        "Its records are as safe. `chronik health` shows the cause with its remedy; see \
+         docs/operate/systems.md#without-io_uring.";
     MemoryBudget = "memory-budget", Warning, ADVISES,
         "A broker has little memory left for partitions, groups or transactional ids.",
         "It refuses new ones at the limit. Delete unused ones, or give the broker more memory.";

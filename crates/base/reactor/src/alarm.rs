@@ -1,7 +1,7 @@
 //! Ends the sleep of an executor, from another thread.
 //!
 //! Another executor posts a completion to the sleeper's ring, along with its own operations. That takes no further
-//! system call, and the sleeper has nothing to arm again. Other threads write to an eventfd, which the sleeper reads.
+//! system call, and the sleeper has nothing to arm again. Without a ring on either side, the caller writes to an eventfd.
 //!
 //! *Invariants*: if the kernel refuses to post the completion, the eventfd takes its place.
 
@@ -19,17 +19,21 @@ use rustix::event::{EventfdFlags, eventfd};
 use crate::ring::IGNORED;
 
 /// The ids of messages begin here, beyond those of all operations.
-const FIRST_MESSAGE_ID: u64 = 1 << 63;
+pub(crate) const FIRST_MESSAGE_ID: u64 = 1 << 63;
 
 pub(crate) struct Alarm {
     eventfd: File,
-    /// Weak, because wakers outlive their executor, and must not keep its ring open.
+    /// Weak, because wakers outlive their executor, and must not keep its ring open. Empty with epoll.
     ring: Weak<OwnedFd>,
 }
 
 impl Alarm {
-    pub(crate) fn new(ring: &Arc<OwnedFd>) -> io::Result<Arc<Alarm>> {
-        Ok(Arc::new(Alarm { eventfd: eventfd(0, EventfdFlags::CLOEXEC)?.into(), ring: Arc::downgrade(ring) }))
+    pub(crate) fn new(ring: Weak<OwnedFd>) -> io::Result<Arc<Alarm>> {
+        Ok(Arc::new(Alarm { eventfd: eventfd(0, EventfdFlags::CLOEXEC)?.into(), ring }))
+    }
+
+    pub(crate) fn eventfd(&self) -> &File {
+        &self.eventfd
     }
 
     pub(crate) fn write_eventfd(&self) {
@@ -49,7 +53,7 @@ impl AsRawFd for Alarm {
 pub(crate) struct Recipients(HashMap<u64, (Arc<Alarm>, Arc<OwnedFd>)>);
 
 impl Recipients {
-    /// The operation that wakes the executor of `alarm`; `None` if that has ended.
+    /// The operation that wakes the executor of `alarm`; `None` if that has no ring.
     pub(crate) fn message_to(&mut self, alarm: &Arc<Alarm>) -> Option<squeue::Entry> {
         let id = FIRST_MESSAGE_ID + alarm.as_raw_fd() as u64;
         let (_, ring) = match self.0.entry(id) {
@@ -60,38 +64,9 @@ impl Recipients {
         Some(message.build().flags(squeue::Flags::SKIP_SUCCESS).user_data(id))
     }
 
-    /// Does nothing unless `id` is that of a message.
-    pub(crate) fn on_completion(&self, id: u64) {
+    pub(crate) fn on_refused(&self, id: u64) {
         if let Some((alarm, _)) = self.0.get(&id) {
             alarm.write_eventfd();
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::io::Read;
-
-    use super::*;
-    use crate::FOREVER;
-    use crate::ring::Ring;
-
-    #[test]
-    fn a_message_ends_the_sleep_of_another_ring() {
-        let [mut sender, mut sleeper] = [(); 2].map(|()| Ring::new().unwrap());
-        sender.wake(&sleeper.new_alarm().unwrap());
-        drop(sender);
-        sleeper.submit(FOREVER);
-    }
-
-    #[test]
-    fn a_refused_message_is_replaced_by_a_write_to_the_eventfd() {
-        let no_ring = Arc::new(eventfd(0, EventfdFlags::CLOEXEC).unwrap());
-        let alarm = Alarm::new(&no_ring).unwrap();
-        let mut sender = Ring::new().unwrap();
-        sender.wake(&alarm);
-        sender.submit(FOREVER);
-        sender.wake_completed();
-        (&alarm.eventfd).read_exact(&mut [0; 8]).unwrap();
     }
 }

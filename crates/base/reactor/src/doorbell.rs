@@ -11,7 +11,6 @@ use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
 use std::pin::pin;
 use std::ptr;
-use std::rc::Rc;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::sync::atomic::{AtomicBool, fence};
 use std::sync::{Arc, mpsc};
@@ -31,7 +30,7 @@ thread_local! {
 }
 
 struct Doorbell {
-    /// glommio's wakers of the tasks that other threads have woken.
+    /// The scheduler's wakers of the tasks that other threads have woken.
     woken: mpsc::Sender<Waker>,
     is_asleep: AtomicBool,
     alarm: Arc<Alarm>,
@@ -64,7 +63,7 @@ impl Doorbell {
     }
 }
 
-/// The waker that a task sees. It calls glommio's waker, always on the task's own thread.
+/// The waker that a task sees. It calls the scheduler's waker, always on the task's own thread.
 struct Relay {
     doorbell: Arc<Doorbell>,
     waker: Waker,
@@ -160,14 +159,5 @@ impl Listener {
 
     fn wake_passed(&self) -> bool {
         self.woken.try_iter().map(Waker::wake).count() > 0
-    }
-}
-
-/// Keeps a read of the eventfd in the ring, so that a write to it ends the executor's sleep.
-pub(crate) async fn listen() {
-    let alarm = Rc::new(Doorbell::own().alarm.clone());
-    loop {
-        // After an error, the next round finds the same state.
-        let _ = crate::read(&alarm, vec![0; 8], 0, 0).await;
     }
 }

@@ -1,7 +1,7 @@
-//! The task that drives the ring. In each turn it lets the other tasks run until none is runnable, submits their
-//! operations, and blocks the thread in the ring until the next event.
+//! The task that drives the I/O. In each turn it lets the other tasks run until none is runnable, submits their
+//! operations, and blocks the thread until the next event.
 //!
-//! *Invariants*: the driver is always runnable, so glommio never sleeps. It blocks only while no other task is.
+//! *Invariants*: the driver is always runnable, so the scheduler never sleeps. It blocks only while no other task is.
 
 use std::time::{Duration, Instant};
 
@@ -19,12 +19,12 @@ pub(crate) async fn drive(listener: Listener, spin: Duration) {
     let mut is_idle = false;
     loop {
         let is_alone = let_others_run().await;
-        Reactor::with(|Reactor { ring, timers, turn_begun, turns, .. }| {
+        Reactor::with(|Reactor { in_flight, timers, turn_begun, turns, .. }| {
             turns.end(&activity);
-            doorbell::ring_others(|alarm| ring.wake(alarm));
+            doorbell::ring_others(|alarm| in_flight.wake(alarm));
             let now = Instant::now();
             let sleeps = is_alone && now - last_event >= spin && listener.may_sleep();
-            ring.submit(if sleeps { timers.next(now).unwrap_or(FOREVER) } else { Duration::ZERO });
+            in_flight.submit(if sleeps { timers.next(now).unwrap_or(FOREVER) } else { Duration::ZERO });
             let last_begun = std::mem::replace(turn_begun, Instant::now());
             turns.begin(*turn_begun);
             if sleeps {
@@ -32,7 +32,7 @@ pub(crate) async fn drive(listener: Listener, spin: Duration) {
             } else if is_idle {
                 activity.on_idle_turn(*turn_begun - last_begun);
             }
-            let has_events = ring.wake_completed() | listener.on_awake();
+            let has_events = in_flight.wake_completed() | listener.on_awake();
             if has_events {
                 last_event = *turn_begun;
             }
@@ -45,7 +45,7 @@ pub(crate) async fn drive(listener: Listener, spin: Duration) {
 /// Yields until no other task is runnable. Returns `false` if that takes too long.
 async fn let_others_run() -> bool {
     loop {
-        // glommio polls tasks in the order in which they were woken. So after a yield, only the tasks that were woken
+        // Tasks are polled in the order in which they were woken. So after a yield, only the tasks that were woken
         // during it are runnable.
         doorbell::take_has_woken();
         yield_now().await;

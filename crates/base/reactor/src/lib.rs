@@ -3,6 +3,14 @@
 //! glommio runs the tasks. All waiting is done in one io_uring of our own: for sockets, files, timers and other
 //! threads. So a single system call submits work and waits for the next event.
 //!
+//! Where io_uring is missing, an executor runs in the slower [`Mode::Epoll`]. Only `in_flight` and `scheduler` tell the
+//! two modes apart, and the kernel gets the same reads, writes and flushes in both.
+//!
+//! ```text
+//! task ── operation ── in_flight ─┬─ ring               Mode::IoUring, with glommio
+//!                                 └─ epoll ── workers   Mode::Epoll, with a plain queue of tasks
+//! ```
+//!
 //! *Which core*: each executor has its own reactor.
 //! *Invariants*: glommio never runs out of tasks (`driver`), so it never sleeps and never looks at its own rings. Its
 //! files, sockets, timers, channels and blocking pool must not be used: they would wait forever.
@@ -13,25 +21,29 @@
 
 mod activity;
 mod alarm;
+mod call;
 mod doorbell;
 mod driver;
+mod epoll;
 mod file;
 mod huge_pages;
+mod in_flight;
 mod memory;
 mod operation;
 mod pool;
+mod processors;
 mod ring;
+mod scheduler;
 mod task;
 #[cfg(test)]
 mod tests;
 mod timers;
 mod turns;
+mod workers;
 
 use std::cell::RefCell;
 use std::io;
 use std::time::{Duration, Instant};
-
-use glommio::{LocalExecutor, LocalExecutorBuilder, Placement};
 
 pub use activity::Activity;
 pub use file::DirectFile;
@@ -40,20 +52,27 @@ pub use huge_pages::{HugePart, provide_huge_pages};
 pub use memory::AlignedMemory;
 pub use operation::{fallocate, fdatasync, poll_io, read, readable, writable, write};
 pub use pool::unblock;
+pub use processors::Processors;
 pub use task::{spawn, uncancelled, yield_if_needed};
 pub use timers::sleep;
 pub use turns::{Turn, end_step, named, on_stall, thread_cpu_time};
 
-/// Size of the memory that glommio registers with its rings. No I/O uses it, and the kernel locks it three times.
-const GLOMMIO_MEMORY_BYTES: usize = 64 << 10;
 /// Longer than any process runs. Timers are cut to this, so that their deadlines do not overflow.
 const FOREVER: Duration = Duration::from_secs(100 * 365 * 86_400);
 
+/// How an executor does its I/O.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mode {
+    IoUring,
+    /// epoll for sockets, and threads for files.
+    Epoll,
+}
+
 struct Reactor {
-    ring: ring::Ring,
+    in_flight: in_flight::InFlight,
     timers: timers::Timers,
     pool: pool::Pool,
-    /// When the driver last looked at the ring.
+    /// When the driver last looked for events.
     turn_begun: Instant,
     turns: turns::Turns,
 }
@@ -77,55 +96,45 @@ pub fn prepare_process() {
     huge_pages::reserve_for_pools();
 }
 
-/// Sets up a ring as an executor does, and checks that it runs operations and knows all that the executors use.
-pub fn probe_io_uring() -> io::Result<()> {
-    ring::Ring::new()?.probe()
-}
-
-/// An executor for the thread that creates it. The threads of its blocking pool inherit that thread's name and
-/// processors.
+/// An executor for the thread that creates it.
 pub struct Executor {
-    tasks: LocalExecutor,
+    scheduler: scheduler::Scheduler,
     reactor: Reactor,
     listener: doorbell::Listener,
 }
 
 impl Executor {
-    pub fn new() -> io::Result<Executor> {
-        // glommio's preempt timer is off: if it expires while the thread is descheduled, glommio goes to sleep although
-        // tasks are runnable.
-        let builder = LocalExecutorBuilder::new(Placement::Unbound).preempt_timer(FOREVER);
-        let tasks = builder.io_memory(GLOMMIO_MEMORY_BYTES).make()?;
-        let (ring, pool) = (ring::Ring::new()?, pool::Pool::start()?);
-        let listener = doorbell::Listener::new(ring.new_alarm()?);
+    /// The executor's blocking pool and its workers for files run on `helpers`, or else on this thread's processors.
+    /// They inherit its name.
+    pub fn new(mode: Mode, helpers: Option<Processors>) -> io::Result<Executor> {
+        // Our ring comes first, because it has the plain error. glommio blames the kernel's version for every refusal.
+        let in_flight = in_flight::InFlight::new(mode, helpers)?;
+        let scheduler = scheduler::Scheduler::new(mode)?;
+        let pool = pool::Pool::start(helpers)?;
+        let listener = doorbell::Listener::new(in_flight.alarm().clone());
         let now = Instant::now();
         let reactor =
-            Reactor { ring, timers: Default::default(), pool, turn_begun: now, turns: turns::Turns::new(now) };
-        Ok(Executor { tasks, reactor, listener })
+            Reactor { in_flight, timers: Default::default(), pool, turn_begun: now, turns: turns::Turns::new(now) };
+        Ok(Executor { scheduler, reactor, listener })
     }
 
     /// Runs `main`, and polls for `spin` before each sleep. Operations that are still in flight when `main` ends may or
     /// may not take effect.
     pub fn run<T>(self, spin: Duration, main: impl Future<Output = T>) -> T {
-        let Executor { tasks, reactor, listener } = self;
+        let Executor { scheduler, reactor, listener } = self;
         REACTOR.set(Some(reactor));
-        // Not before glommio has returned, because it polls other tasks once more after `main`.
+        // Not before the scheduler has returned, because it polls other tasks once more after `main`.
         let _ends = OnDrop(|| drop(REACTOR.take()));
         let _installed = listener.install();
-        tasks.run(async move {
-            let _listening = glommio::spawn_local(doorbell::relayed(doorbell::listen()));
-            let _driving = glommio::spawn_local(driver::drive(listener, spin));
-            doorbell::relayed(named("the main task", Box::pin(main))).await
-        })
+        scheduler.run(driver::drive(listener, spin), doorbell::relayed(named("the main task", Box::pin(main))))
     }
 }
 
-/// Runs `main` on a new executor on this thread. For tests and offline tools.
+/// Runs `main` on a new executor on this thread, with io_uring if that works. For tests and offline tools.
 pub fn block_on<T>(main: impl Future<Output = T>) -> T {
-    let executor = Executor::new();
-    executor
-        .expect("io_uring is available (Linux 6.1 or later, not forbidden by seccomp or sysctl)")
-        .run(Duration::ZERO, main)
+    let create = |mode| Executor::new(mode, None);
+    let executor = create(Mode::IoUring).or_else(|_| create(Mode::Epoll));
+    executor.expect("the process has descriptors and threads for an executor").run(Duration::ZERO, main)
 }
 
 struct OnDrop<F: Fn()>(F);

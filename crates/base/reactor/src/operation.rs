@@ -1,4 +1,4 @@
-//! The operations of the ring, as futures.
+//! The operations on sockets and files, as futures.
 //!
 //! *Invariants*: an operation owns the memory and the file that it uses, so its future may be dropped at any time. The
 //! operation is then cancelled, but may still take effect.
@@ -6,16 +6,15 @@
 use std::io;
 use std::mem::ManuallyDrop;
 use std::ops::DerefMut;
-use std::os::fd::{AsRawFd, IntoRawFd, OwnedFd};
+use std::os::fd::{AsRawFd, IntoRawFd, OwnedFd, RawFd};
 use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
-use io_uring::types::{Fd, FsyncFlags};
-use io_uring::{opcode, squeue};
 
+use crate::call::{Call, FileCall};
 use crate::{Reactor, sleep};
 
 /// The pause before an operation is submitted again for which the kernel had no worker.
@@ -32,8 +31,8 @@ pub async fn writable(socket: &impl AsRawFd) -> io::Result<()> {
 }
 
 fn ready_for(socket: &impl AsRawFd, events: libc::c_short) -> Operation<()> {
-    // SAFETY: a poll uses no memory, and does no harm if its descriptor is closed or reused.
-    unsafe { Operation::begin(opcode::PollAdd::new(Fd(socket.as_raw_fd()), events as u32).build(), ()) }
+    // SAFETY: a poll uses no memory, and is cancelled before the caller's borrow of the socket ends.
+    unsafe { Operation::begin(Call::Poll { socket: socket.as_raw_fd(), events }, ()) }
 }
 
 /// Reads into `buffer`, from index `from` to its end. Returns the buffer and the number of bytes read.
@@ -44,9 +43,9 @@ where
 {
     let mut buffer = Rc::new(buffer);
     let room = &mut Rc::get_mut(&mut buffer).expect("it is new")[from..];
-    let entry = opcode::Read::new(Fd(file.as_raw_fd()), room.as_mut_ptr(), length(room)).offset(position);
+    let call = FileCall::Read { bytes: length(room), room: room.as_mut_ptr(), position };
     // SAFETY: the operation has the only reference to the buffer.
-    let (read, (_, buffer)) = unsafe { run(entry.build(), (file.clone(), buffer)) }.await;
+    let (read, (_, buffer)) = unsafe { run(file.as_raw_fd(), call, (file.clone(), buffer)) }.await;
     Ok((Rc::into_inner(buffer).expect("it was not shared"), read?))
 }
 
@@ -57,56 +56,49 @@ pub async fn write<F: AsRawFd + 'static>(
     position: u64,
     flags: i32,
 ) -> io::Result<usize> {
-    let descriptor = Fd(file.as_raw_fd());
     if let [piece] = pieces {
-        let entry = opcode::Write::new(descriptor, piece.as_ptr(), length(piece)).offset(position).rw_flags(flags);
+        let call = FileCall::Write { data: piece.as_ptr(), bytes: length(piece), position, flags };
         // SAFETY: the operation shares the bytes, which cannot change.
-        return unsafe { run(entry.build(), (file.clone(), piece.clone())) }.await.0;
+        return unsafe { run(file.as_raw_fd(), call, (file.clone(), piece.clone())) }.await.0;
     }
     let vector = |piece: &Bytes| libc::iovec { iov_base: piece.as_ptr().cast_mut().cast(), iov_len: piece.len() };
     let vectors = Vec::from_iter(pieces.iter().take(libc::UIO_MAXIOV as usize).map(vector));
-    let entry =
-        opcode::Writev::new(descriptor, vectors.as_ptr(), vectors.len() as u32).offset(position).rw_flags(flags);
+    let call = FileCall::WritePieces { pieces: vectors.as_ptr(), count: vectors.len() as u32, position, flags };
     // SAFETY: as above, and it owns the vectors.
-    unsafe { run(entry.build(), (file.clone(), pieces.to_vec(), vectors)) }.await.0
+    unsafe { run(file.as_raw_fd(), call, (file.clone(), pieces.to_vec(), vectors)) }.await.0
 }
 
 pub async fn fdatasync<F: AsRawFd + 'static>(file: &Rc<F>) -> io::Result<()> {
-    let entry = opcode::Fsync::new(Fd(file.as_raw_fd())).flags(FsyncFlags::DATASYNC);
     // SAFETY: the operation uses no memory.
-    unsafe { run(entry.build(), file.clone()) }.await.0.map(drop)
+    unsafe { run(file.as_raw_fd(), FileCall::Flush, file.clone()) }.await.0.map(drop)
 }
 
 /// Reserves blocks for `bytes` from `position` on, and makes the file at least long enough for them.
 pub async fn fallocate<F: AsRawFd + 'static>(file: &Rc<F>, position: u64, bytes: u64) -> io::Result<()> {
-    let entry = opcode::Fallocate::new(Fd(file.as_raw_fd()), bytes).offset(position);
     // SAFETY: the operation uses no memory.
-    unsafe { run(entry.build(), file.clone()) }.await.0.map(drop)
+    unsafe { run(file.as_raw_fd(), FileCall::Allocate { position, bytes }, file.clone()) }.await.0.map(drop)
 }
 
 /// Lets the reactor submit operations and collect completions, and lets the tasks that waited for them run.
 pub async fn poll_io() {
     // SAFETY: the operation uses no memory.
-    let _cannot_fail = unsafe { Operation::begin(opcode::Nop::new().build(), ()) }.await;
+    let _cannot_fail = unsafe { Operation::begin(Call::Nothing, ()) }.await;
     futures_lite::future::yield_now().await;
 }
 
 pub(crate) async fn size(file: impl AsRawFd + Unpin + 'static) -> io::Result<u64> {
     // SAFETY: all zeros are a valid statx.
     let mut status: Rc<libc::statx> = Rc::new(unsafe { std::mem::zeroed() });
-    let room = std::ptr::from_mut(Rc::get_mut(&mut status).expect("it is new"));
-    let entry = opcode::Statx::new(Fd(file.as_raw_fd()), c"".as_ptr(), room.cast());
-    let entry = entry.flags(libc::AT_EMPTY_PATH).mask(libc::STATX_SIZE);
+    let call = FileCall::Size { status: Rc::get_mut(&mut status).expect("it is new") };
     // SAFETY: the operation has the only reference to `status`.
-    let (result, (_, status)) = unsafe { run(entry.build(), (file, status)) }.await;
+    let (result, (_, status)) = unsafe { run(file.as_raw_fd(), call, (file, status)) }.await;
     result.map(|_| status.stx_size)
 }
 
-/// Closes a file on a worker of the kernel. The descriptor may leak if the future is dropped.
+/// Closes a file on a worker. The descriptor may leak if the future is dropped.
 pub(crate) async fn close(file: OwnedFd) -> io::Result<()> {
-    let entry = opcode::Close::new(Fd(file.into_raw_fd())).build().flags(squeue::Flags::ASYNC);
     // SAFETY: the operation uses no memory.
-    unsafe { run(entry, ()) }.await.0.map(drop)
+    unsafe { run(file.into_raw_fd(), FileCall::Close, ()) }.await.0.map(drop)
 }
 
 fn length(bytes: &[u8]) -> u32 {
@@ -117,9 +109,9 @@ fn length(bytes: &[u8]) -> u32 {
 ///
 /// # Safety
 /// As for [`Operation::begin`].
-async unsafe fn run<T: Unpin + 'static>(entry: squeue::Entry, owned: T) -> (io::Result<usize>, T) {
+async unsafe fn run<T: Unpin + 'static>(file: RawFd, call: FileCall, owned: T) -> (io::Result<usize>, T) {
     // SAFETY: each attempt gets the same `owned`.
-    until_begun(owned, move |owned| unsafe { Operation::begin(entry.clone(), owned) }).await
+    until_begun(owned, move |owned| unsafe { Operation::begin(Call::File(file, call), owned) }).await
 }
 
 /// Repeats an operation that the kernel has cancelled. It does so if it cannot start a thread's first worker, because of
@@ -146,10 +138,10 @@ struct Operation<T: 'static> {
 
 impl<T> Operation<T> {
     /// # Safety
-    /// `owned` must keep the memory that `entry` points to valid, and in place when `owned` is moved.
-    unsafe fn begin(entry: squeue::Entry, owned: T) -> Operation<T> {
+    /// `owned` must keep the call's file open, and its memory valid and in place when `owned` is moved.
+    unsafe fn begin(call: Call, owned: T) -> Operation<T> {
         // SAFETY: `owned` is kept until the operation is complete or abandoned.
-        let id = Reactor::with(|reactor| unsafe { reactor.ring.begin(entry) });
+        let id = Reactor::with(|reactor| unsafe { reactor.in_flight.begin(call) });
         Operation { id, owned: Some(owned) }
     }
 }
@@ -158,7 +150,7 @@ impl<T: Unpin> Future for Operation<T> {
     type Output = (io::Result<usize>, T);
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        let result = ready!(Reactor::with(|reactor| reactor.ring.poll(self.id, context.waker())));
+        let result = ready!(Reactor::with(|reactor| reactor.in_flight.poll(self.id, context.waker())));
         let result = usize::try_from(result).map_err(|_| io::Error::from_raw_os_error(-result));
         Poll::Ready((result, self.owned.take().expect("an operation completes once")))
     }
@@ -168,6 +160,6 @@ impl<T> Drop for Operation<T> {
     fn drop(&mut self) {
         // Without a reactor, the memory leaks: the kernel may still use it.
         let Some(owned) = self.owned.take().map(ManuallyDrop::new) else { return };
-        Reactor::if_running(|reactor| reactor.ring.abandon(self.id, Box::new(ManuallyDrop::into_inner(owned))));
+        Reactor::if_running(|reactor| reactor.in_flight.abandon(self.id, Box::new(ManuallyDrop::into_inner(owned))));
     }
 }

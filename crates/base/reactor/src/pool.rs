@@ -7,7 +7,7 @@ use std::{io, thread};
 use crossbeam_channel::Sender;
 use futures_channel::oneshot;
 
-use crate::{REACTOR, Reactor};
+use crate::{Processors, REACTOR, Reactor};
 
 const THREADS: usize = 2;
 
@@ -17,10 +17,13 @@ type Job = Box<dyn FnOnce() + Send>;
 pub(crate) struct Pool(Sender<Job>);
 
 impl Pool {
-    pub(crate) fn start() -> io::Result<Pool> {
+    pub(crate) fn start(processors: Option<Processors>) -> io::Result<Pool> {
         let (sender, jobs) = crossbeam_channel::unbounded::<Job>();
         for jobs in std::iter::repeat_n(jobs, THREADS) {
-            thread::Builder::new().spawn(move || jobs.iter().for_each(|job| job()))?;
+            thread::Builder::new().spawn(move || {
+                let _runs_anyway = processors.as_ref().map(Processors::bind_this_thread);
+                jobs.iter().for_each(|job| job());
+            })?;
         }
         Ok(Pool(sender))
     }

@@ -1,139 +1,94 @@
-//! The io_uring of one executor, and the state of its operations.
+//! The io_uring of one executor.
 //!
-//! *Invariants*: an operation's id is never used again. What an abandoned operation owns is kept until the kernel has
-//! completed the operation, and is leaked if the ring ends first.
+//! *Invariants*: a read of the alarm's eventfd is always pending. The kernel counts the executor's sleep as iowait only
+//! while a call on a file is in flight.
 
-use std::any::Any;
 use std::collections::VecDeque;
 use std::io;
 use std::os::fd::{AsRawFd, BorrowedFd, OwnedFd};
 use std::sync::Arc;
-use std::task::{Poll, Waker};
+use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
-use hashbrown::HashMap;
-use io_uring::types::{SubmitArgs, Timespec};
-use io_uring::{IoUring, opcode, squeue};
+use io_uring::types::{Fd, SubmitArgs, Timespec};
+use io_uring::{EnterFlags, IoUring, opcode, squeue};
 
-use crate::alarm::{Alarm, Recipients};
+use crate::Processors;
+use crate::alarm::{self, Alarm, Recipients};
+use crate::call::Call;
+use crate::epoll::await_readable;
+use crate::workers::WORKERS_MAX;
 
 /// Sizes of the kernel's queues. Further submissions wait in [`Ring::queued`], and further completions in the kernel.
 const SUBMISSIONS: u32 = 128;
 const COMPLETIONS: u32 = 1024;
 /// The id of the completions that no task waits for: cancellations, and messages from other rings.
 pub(crate) const IGNORED: u64 = 0;
-/// Maximum number of kernel threads for the operations on files that block. They end after some idle seconds.
-const WORKERS_MAX: u32 = 64;
+/// The id of the eventfd's read.
+const ALARM: u64 = 1;
+pub(crate) const LAST_RESERVED_ID: u64 = ALARM;
 
 pub(crate) struct Ring {
     uring: IoUring,
     queued: VecDeque<squeue::Entry>,
-    operations: HashMap<u64, State>,
-    last_id: u64,
     /// A second descriptor of the ring, for the executors that wake this one.
     address: Arc<OwnedFd>,
+    alarm: Arc<Alarm>,
     recipients: Recipients,
-}
-
-enum State {
-    Waiting(Waker),
-    Complete(i32),
-    /// The future was dropped. This is the memory and the file that the kernel may still use.
-    Abandoned(#[expect(dead_code, reason = "it is only kept alive")] Box<dyn Any>),
+    /// Linux 6.15 has added `NO_IOWAIT`.
+    can_wait_idly: bool,
 }
 
 impl Ring {
-    pub(crate) fn new() -> io::Result<Ring> {
+    /// Fails if the kernel lacks a feature, or does not let this process use it.
+    pub(crate) fn new(workers: Option<Processors>) -> io::Result<Ring> {
         // With these flags, a completion does not interrupt the core: it is posted at the thread's next system call.
         let mut builder = IoUring::builder();
         builder.setup_coop_taskrun().setup_taskrun_flag().setup_submit_all().setup_cqsize(COMPLETIONS);
         let uring = builder.build(SUBMISSIONS)?;
-        // The flushes of a cycle share one commit only if each has a worker at once. The default is four for each core.
-        uring.submitter().register_iowq_max_workers(&mut [WORKERS_MAX, 0])?;
+        probe(&uring)?;
+        // The kernel's default is four workers for each core.
+        uring.submitter().register_iowq_max_workers(&mut [WORKERS_MAX as u32, 0])?;
+        // By default, some kernels let the workers leave the process's processors. After a refusal they still run.
+        let workers = workers.unwrap_or_else(Processors::of_this_thread);
+        let _refused = uring.submitter().register_iowq_aff(workers.as_set());
         // SAFETY: `uring` keeps the descriptor open.
         let address = Arc::new(unsafe { BorrowedFd::borrow_raw(uring.as_raw_fd()) }.try_clone_to_owned()?);
+        let alarm = Alarm::new(Arc::downgrade(&address))?;
         Ok(Ring {
+            can_wait_idly: uring.params().is_feature_no_iowait(),
             uring,
-            queued: VecDeque::new(),
-            operations: HashMap::new(),
-            last_id: IGNORED,
+            queued: VecDeque::from([read_of(&alarm)]),
             address,
+            alarm,
             recipients: Recipients::default(),
         })
     }
 
-    pub(crate) fn new_alarm(&self) -> io::Result<Arc<Alarm>> {
-        Alarm::new(&self.address)
+    pub(crate) fn alarm(&self) -> &Arc<Alarm> {
+        &self.alarm
     }
 
     /// Wakes another executor at the next submission, ahead of the operations, which may take long to submit.
     pub(crate) fn wake(&mut self, alarm: &Arc<Alarm>) {
-        if let Some(message) = self.recipients.message_to(alarm) {
-            self.queued.push_front(message);
+        match self.recipients.message_to(alarm) {
+            Some(message) => self.queued.push_front(message),
+            None => alarm.write_eventfd(),
         }
     }
 
-    /// Unlike [`Ring::submit`], this returns an error if the process may not enter the ring.
-    pub(crate) fn probe(mut self) -> io::Result<()> {
-        const OPERATIONS: [(&str, u8); 9] = [
-            ("poll", opcode::PollAdd::CODE),
-            ("read", opcode::Read::CODE),
-            ("write", opcode::Write::CODE),
-            ("writev", opcode::Writev::CODE),
-            ("fsync", opcode::Fsync::CODE),
-            ("fallocate", opcode::Fallocate::CODE),
-            ("statx", opcode::Statx::CODE),
-            ("close", opcode::Close::CODE),
-            ("cancel", opcode::AsyncCancel::CODE),
-        ];
-        let mut known = io_uring::Probe::new();
-        self.uring.submitter().register_probe(&mut known)?;
-        if let Some((name, _)) = OPERATIONS.iter().find(|(_, code)| !known.is_supported(*code)) {
-            return Err(io::Error::other(format!("the kernel lacks the operation {name}")));
-        }
-        // While nothing is queued, the drop does not enter the ring again.
-        self.uring.submit()?;
-        // SAFETY: a no-op points to no memory.
-        unsafe { self.uring.submission().push(&opcode::Nop::new().build()) }.map_err(io::Error::other)?;
-        self.uring.submit_and_wait(1).map(drop)
-    }
-
-    /// Queues an operation, and returns its id.
-    ///
     /// # Safety
-    /// The memory that `entry` points to must stay valid until [`Ring::poll`] is ready, or go to [`Ring::abandon`].
-    pub(crate) unsafe fn begin(&mut self, entry: squeue::Entry) -> u64 {
-        self.last_id += 1;
-        self.queued.push_back(entry.user_data(self.last_id));
-        self.operations.insert(self.last_id, State::Waiting(Waker::noop().clone()));
-        self.last_id
+    /// The call's memory must stay valid until its completion.
+    pub(crate) unsafe fn begin(&mut self, id: u64, call: Call) {
+        self.queued.push_back(call.to_entry().user_data(id));
     }
 
-    /// Takes an operation's result: a count, or a negated errno.
-    pub(crate) fn poll(&mut self, id: u64, waker: &Waker) -> Poll<i32> {
-        match self.operations.get_mut(&id) {
-            Some(State::Waiting(known)) => {
-                known.clone_from(waker);
-                Poll::Pending
-            }
-            Some(&mut State::Complete(result)) => {
-                self.operations.remove(&id);
-                Poll::Ready(result)
-            }
-            Some(State::Abandoned(_)) | None => unreachable!("operation {id} is polled after its end"),
-        }
-    }
-
-    /// Cancels an operation if that is still possible.
-    pub(crate) fn abandon(&mut self, id: u64, owned: Box<dyn Any>) {
-        if let Some(State::Waiting(_)) = self.operations.remove(&id) {
-            self.operations.insert(id, State::Abandoned(owned));
-            self.queued.push_back(opcode::AsyncCancel::new(id).build().user_data(IGNORED));
-        }
+    pub(crate) fn cancel(&mut self, id: u64) {
+        self.queued.push_back(opcode::AsyncCancel::new(id).build().user_data(IGNORED));
     }
 
     /// Submits the queued operations, and waits up to `timeout` for a completion.
-    pub(crate) fn submit(&mut self, timeout: Duration) {
+    pub(crate) fn submit(&mut self, timeout: Duration, awaits_disk: bool) {
         while let Some(entry) = self.queued.front() {
             // SAFETY: see `begin`.
             if unsafe { self.uring.submission().push(entry) }.is_ok() {
@@ -142,15 +97,14 @@ impl Ring {
                 break;
             }
         }
-        let submission = self.uring.submission();
-        let needs_kernel = !submission.is_empty() || submission.taskrun() || submission.cq_overflow();
-        drop(submission);
-        let entered = if !timeout.is_zero() && self.queued.is_empty() {
-            self.uring.submitter().submit_with_args(1, &SubmitArgs::new().timespec(&Timespec::from(timeout)))
-        } else if needs_kernel {
-            self.uring.submit()
+        let entered = if timeout.is_zero() || !self.queued.is_empty() {
+            self.submit_only()
+        } else if awaits_disk {
+            self.submit_and_wait(timeout, EnterFlags::empty())
+        } else if self.can_wait_idly {
+            self.submit_and_wait(timeout, EnterFlags::NO_IOWAIT)
         } else {
-            Ok(0)
+            self.submit_and_poll(timeout)
         };
         if let Err(error) = entered {
             const PASSING: [i32; 5] = [libc::ETIME, libc::EINTR, libc::EBUSY, libc::EAGAIN, libc::ENOMEM];
@@ -158,33 +112,77 @@ impl Ring {
         }
     }
 
-    /// Wakes the tasks whose operations are complete. Returns whether there were any.
-    pub(crate) fn wake_completed(&mut self) -> bool {
-        let mut has_woken = false;
+    fn submit_only(&mut self) -> io::Result<()> {
+        let submission = self.uring.submission();
+        let needs_kernel = !submission.is_empty() || submission.taskrun() || submission.cq_overflow();
+        drop(submission);
+        if needs_kernel { self.uring.submit().map(drop) } else { Ok(()) }
+    }
+
+    fn submit_and_wait(&mut self, timeout: Duration, flags: EnterFlags) -> io::Result<()> {
+        let entries = self.uring.submission().len() as u32;
+        let flags = flags | EnterFlags::GETEVENTS | EnterFlags::EXT_ARG;
+        let timeout = Timespec::from(timeout);
+        let arguments = SubmitArgs::new().timespec(&timeout);
+        // SAFETY: `SubmitArgs` has the layout that `EXT_ARG` announces.
+        unsafe { self.uring.submitter().enter(entries, 1, flags.bits(), Some(&arguments)) }.map(drop)
+    }
+
+    /// Costs a further system call, but does not count as iowait.
+    fn submit_and_poll(&mut self, timeout: Duration) -> io::Result<()> {
+        self.submit_only()?;
+        let is_submitted = self.uring.submission().is_empty();
+        if is_submitted && self.uring.completion().is_empty() {
+            await_readable(&self.address, timeout);
+        }
+        Ok(())
+    }
+
+    /// Passes the id and the result of each completed operation to `complete`.
+    pub(crate) fn take_completions(&mut self, mut complete: impl FnMut(u64, i32)) {
         loop {
             for completion in self.uring.completion() {
-                let id = completion.user_data();
-                if let Some(State::Waiting(waker)) = self.operations.remove(&id) {
-                    self.operations.insert(id, State::Complete(completion.result()));
-                    waker.wake();
-                    has_woken = true;
-                } else {
-                    self.recipients.on_completion(id);
+                match completion.user_data() {
+                    IGNORED => {}
+                    ALARM => self.queued.push_back(read_of(&self.alarm)),
+                    message @ alarm::FIRST_MESSAGE_ID.. => self.recipients.on_refused(message),
+                    id => complete(id, completion.result()),
                 }
             }
             // The kernel keeps what did not fit into the queue. Timeouts must not overtake that either.
             if !self.uring.submission().cq_overflow() || self.uring.submit().is_err() {
-                return has_woken;
+                return;
             }
         }
     }
 }
 
-impl Drop for Ring {
-    fn drop(&mut self) {
-        // Submits the last cancellations: a pending poll keeps a closed listener's port bound.
-        self.submit(Duration::ZERO);
-        let abandoned = self.operations.drain().filter(|(_, state)| matches!(state, State::Abandoned(_)));
-        abandoned.for_each(std::mem::forget);
-    }
+fn read_of(alarm: &Alarm) -> squeue::Entry {
+    /// Outlives every ring. Only the kernel uses it.
+    static DISCARDED: AtomicU64 = AtomicU64::new(0);
+    opcode::Read::new(Fd(alarm.as_raw_fd()), DISCARDED.as_ptr().cast(), 8).build().user_data(ALARM)
 }
+
+/// Checks that the kernel knows all operations of an executor, and that this process may enter the ring.
+fn probe(uring: &IoUring) -> io::Result<()> {
+    const OPERATIONS: [(&str, u8); 9] = [
+        ("poll", opcode::PollAdd::CODE),
+        ("read", opcode::Read::CODE),
+        ("write", opcode::Write::CODE),
+        ("writev", opcode::Writev::CODE),
+        ("fsync", opcode::Fsync::CODE),
+        ("fallocate", opcode::Fallocate::CODE),
+        ("statx", opcode::Statx::CODE),
+        ("close", opcode::Close::CODE),
+        ("cancel", opcode::AsyncCancel::CODE),
+    ];
+    let mut known = io_uring::Probe::new();
+    uring.submitter().register_probe(&mut known)?;
+    if let Some((name, _)) = OPERATIONS.iter().find(|(_, code)| !known.is_supported(*code)) {
+        return Err(io::Error::new(io::ErrorKind::InvalidInput, format!("it lacks the operation {name}")));
+    }
+    uring.submit().map(drop)
+}
+
+#[cfg(test)]
+mod tests;

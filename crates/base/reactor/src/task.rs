@@ -5,11 +5,11 @@ use std::pin::Pin;
 use futures_lite::future::yield_now;
 
 use crate::driver::TURN_MAX;
-use crate::{Reactor, doorbell, named};
+use crate::{Reactor, doorbell, named, scheduler};
 
 /// Starts a task, which is polled once before this returns, and which goes on if the returned future is dropped.
 pub fn spawn<T: 'static>(task: impl Future<Output = T> + 'static) -> impl Future<Output = Option<T>> {
-    glommio::spawn_local(doorbell::relayed(task)).detach()
+    scheduler::spawn(doorbell::relayed(task))
 }
 
 /// Runs `work` as a part of the calling task. If the caller stops waiting, `work` goes on in a task of its own.

@@ -12,6 +12,7 @@ mod backoff;
 mod cgroup;
 mod clock;
 mod compute;
+mod io_uring;
 pub mod local;
 mod log_limit;
 mod memory;
@@ -35,21 +36,22 @@ use uuid::Uuid;
 pub use backoff::Backoff;
 pub use cgroup::{CpuLimit, cpu_limit};
 pub use compute::{Urgency, compute, start_compute_threads};
+pub use io_uring::{IoUringUse, NoIoUring, memlock_bytes_needed};
 pub use log_limit::{LeftOut, LogLimit};
 pub use pauses::Pauses;
 pub use priority::give_way_to_executors;
 pub use process::block_stop_signals;
 pub use process::{Limits, allowed_cpus, raise_limits, usable_processors, wait_for_stop_signal};
-pub use reactor::{Activity, end_step, named, probe_io_uring};
+pub use reactor::{Activity, end_step, named};
 pub use stalls::log_stalls;
-pub use start::{ExecutorSpec, Main, Options, StartError, memlock_bytes_needed, run_alone, start};
+pub use start::{ExecutorSpec, Main, Options, StartError, run_alone, start};
 pub use stop::StopFlag;
 pub use stop::stop_pair;
 
 /// The runtime of an executor. Cheap to clone; not `Send`.
 #[derive(Clone)]
 pub enum Rt {
-    /// An executor with io_uring.
+    /// A real executor, with io_uring or without it.
     Ring,
     Sim(sim::SimRt),
 }

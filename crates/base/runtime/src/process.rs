@@ -9,9 +9,8 @@
 use std::cell::Cell;
 use std::io::{self, Write};
 
-use rustix::io::Errno;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
+use rustix::thread::{CpuSet, sched_getaffinity};
 
 pub(super) const PANIC_EXIT_CODE: i32 = 101;
 
@@ -70,16 +69,6 @@ pub fn allowed_cpus() -> Vec<usize> {
 /// Number of processors that this process can keep busy, given its affinity and its cgroup's CPU quota.
 pub fn usable_processors() -> usize {
     std::thread::available_parallelism().map_or(1, std::num::NonZero::get)
-}
-
-/// Binds this thread to these processors. The threads that it starts inherit that.
-pub(super) fn bind_thread(cpus: &[usize]) -> io::Result<()> {
-    if cpus.iter().any(|cpu| *cpu >= CpuSet::MAX_CPU) {
-        return Err(Errno::INVAL.into());
-    }
-    let mut set = CpuSet::new();
-    cpus.iter().for_each(|cpu| set.set(*cpu));
-    Ok(sched_setaffinity(None, &set)?)
 }
 
 /// The limits after [`raise_limits`]; `u64::MAX` means unlimited.

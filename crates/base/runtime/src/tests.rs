@@ -35,7 +35,7 @@ fn tasks_sleep_yield_and_unblock_on_a_real_executor() {
         assert!(rt.wall_ms() > 1_600_000_000_000);
         receiver.try_iter().collect::<Vec<_>>()
     })
-    .expect("io_uring works here");
+    .expect("it starts");
     assert_eq!(order, ["first", "second"]);
 }
 
@@ -48,21 +48,21 @@ fn a_raised_flag_ends_waiting_executors() {
         flag.raised().await;
         assert!(flag.is_raised());
     });
-    let executors = start(vec![spec("waiting", waiting)], &Options::default()).expect("io_uring works here");
+    let executors = start(vec![spec("waiting", waiting)], &Options::default()).expect("it starts");
     stop.raise();
     executors.join();
 }
 
 #[test]
-fn the_blocking_pool_of_a_pinned_executor_may_use_its_whole_node() {
+fn the_blocking_pool_of_a_pinned_executor_runs_on_the_processors_for_helpers() {
     let cpu = allowed_cpus()[0];
     let (result, results) = mpsc::channel();
     let main = main_of(move |rt| async move { result.send(rt.unblock(allowed_cpus).await).expect("it listens") });
     let spec = ExecutorSpec { name: "pinned".into(), placement: Some(cpu), main };
-    start(vec![spec], &Options::default()).expect("io_uring works here").join();
-    let mut node = topology::Topology::of_this_process().node_of(cpu);
-    node.sort_unstable();
-    assert_eq!(results.recv().expect("it ran"), node);
+    start(vec![spec], &Options::default()).expect("it starts").join();
+    let mut helpers = topology::Topology::of_this_process().helpers_of(cpu);
+    helpers.sort_unstable();
+    assert_eq!(results.recv().expect("it ran"), helpers);
 }
 
 #[test]
@@ -71,7 +71,7 @@ fn pinning_to_a_processor_that_is_not_ours_runs_unpinned() {
         let (result, results) = mpsc::channel();
         let main = main_of(move |_| async move { result.send(allowed_cpus()).expect("it listens") });
         let spec = ExecutorSpec { name: "pinned".into(), placement, main };
-        start(vec![spec], &Options::default()).expect("io_uring works here").join();
+        start(vec![spec], &Options::default()).expect("it starts").join();
         let cpus = results.recv().expect("it ran");
         match placement {
             Some(4000) => assert_eq!(cpus, allowed_cpus()),
@@ -93,7 +93,7 @@ fn a_busy_executor_never_stalls_for_long() {
         }
         longest
     })
-    .expect("io_uring works here");
+    .expect("it starts");
     assert!(longest < Duration::from_secs(2), "stalled for {longest:?}");
 }
 
@@ -126,12 +126,12 @@ fn panics_in_a_task() {
         rt.spawn(async { panic!("the offsets is broken") });
         rt.sleep(Duration::from_secs(60)).await;
     });
-    start(vec![spec("shard-7", main)], &Options::default()).expect("io_uring works here").join();
+    start(vec![spec("shard-7", main)], &Options::default()).expect("it starts").join();
 }
 
 fn panics_in_handed_off_work() {
     let main = main_of(|rt| async move { rt.unblock(|| panic!("cannot decompress")).await });
-    start(vec![spec("shard-8", main)], &Options::default()).expect("io_uring works here").join();
+    start(vec![spec("shard-8", main)], &Options::default()).expect("it starts").join();
 }
 
 #[test]
@@ -164,7 +164,7 @@ fn waits_for_a_signal() {
         println!("ready");
         flag.raised().await;
     });
-    let executors = start(vec![spec("waiting", main)], &Options::default()).expect("io_uring works here");
+    let executors = start(vec![spec("waiting", main)], &Options::default()).expect("it starts");
     let signal = wait_for_stop_signal();
     stop.raise();
     executors.join();

@@ -23,12 +23,15 @@ use super::process::allowed_cpus;
 
 const CPUS: &str = "/sys/devices/system/cpu";
 const NODES: &str = "/sys/devices/system/node";
+const ISOLATED_CPUS: &str = "/sys/devices/system/cpu/isolated";
 const SLOW_CPUS: &str = "/sys/devices/cpu_atom/cpus";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Topology {
     /// In the order of their first processors.
     cores: Vec<Core>,
+    /// The kernel never moves a thread to or from these processors by itself (`isolcpus=`).
+    isolated: Vec<usize>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -68,7 +71,12 @@ impl Topology {
                 }
             }
         }
-        Topology { cores }
+        let isolated = list(ISOLATED_CPUS).into_iter().filter(|cpu| allowed.contains(cpu)).collect();
+        Topology { cores, isolated }
+    }
+
+    pub fn isolated_processors(&self) -> usize {
+        self.isolated.len()
     }
 
     pub fn processors(&self) -> usize {
@@ -96,8 +104,21 @@ impl Topology {
         Placement { metadata: Some(own.cpus[0]), shards: cpus.into_iter().map(Some).cycle().take(shards).collect() }
     }
 
+    /// The processors for the blocking pool and the workers of the executor that is pinned to `cpu`: the others of its
+    /// node. They must exclude `cpu`, because the kernel would confine io_uring's workers to that one.
+    pub(super) fn helpers_of(&self, cpu: usize) -> Vec<usize> {
+        let node = self.node_of(cpu);
+        let near = if node.len() > 1 { node } else { self.cores.iter().flat_map(|core| core.cpus.clone()).collect() };
+        let Some(own) = near.iter().position(|other| *other == cpu).filter(|_| near.len() > 1) else { return near };
+        match self.isolated.contains(&cpu) {
+            // Given a choice, the helpers of all executors would stay together on the first processor.
+            true => vec![near[(own + 1) % near.len()]],
+            false => near.into_iter().filter(|other| *other != cpu).collect(),
+        }
+    }
+
     /// The processors on the same NUMA node as `cpu`; none if the process may not use `cpu`.
-    pub(super) fn node_of(&self, cpu: usize) -> Vec<usize> {
+    fn node_of(&self, cpu: usize) -> Vec<usize> {
         let node = self.cores.iter().find(|core| core.cpus.contains(&cpu)).map(|core| core.node);
         self.cores.iter().filter(|core| Some(core.node) == node).flat_map(|core| core.cpus.clone()).collect()
     }
@@ -122,7 +143,7 @@ fn spread<'a>(cores: impl Iterator<Item = &'a Core>) -> Vec<usize> {
 }
 
 /// Parses a list such as `0-3,8`: see cpuset(7).
-fn parse_list(text: &str) -> Option<Vec<usize>> {
+pub fn parse_list(text: &str) -> Option<Vec<usize>> {
     let mut numbers = Vec::new();
     for range in text.trim().split_terminator(',') {
         let (first, last) = range.split_once('-').unwrap_or((range, range));

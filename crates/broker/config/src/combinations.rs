@@ -22,7 +22,7 @@ use metadata::controller::group_configs::{Bounded, HEARTBEATS, NUMBERS};
 use super::address::Advertised;
 use super::broker::{BrokerConfig, ReadPolicy};
 use super::cluster::Peer;
-use super::process::{Conflict, ProcessConfig};
+use super::process::{Conflict, Machine, ProcessConfig};
 use super::security::Listener;
 
 /// A setting that probably does not do what the operator wants.
@@ -31,6 +31,18 @@ pub struct Doubt {
     pub name: &'static str,
     pub why: String,
     pub remedy: String,
+}
+
+impl Doubt {
+    pub(super) fn of_placement(process: &ProcessConfig, machine: &Machine) -> Option<Doubt> {
+        let isolated = machine.topology.isolated_processors();
+        let is_left_to_kernel = process.placement.metadata.is_none() && machine.topology.processors() > 1;
+        (isolated > 0 && is_left_to_kernel).then(|| Doubt {
+            name: "pin",
+            why: format!("it is off, and the kernel spreads no shards over isolated processors, of which this broker has {isolated}"),
+            remedy: "set it to true, or give the broker other processors".into(),
+        })
+    }
 }
 
 impl fmt::Display for Doubt {
@@ -238,6 +250,8 @@ fn overlap(one: SocketAddr, other: SocketAddr) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use runtime::topology::Topology;
+
     use crate::process::Machine;
     use crate::{Config, Sources};
 
@@ -266,6 +280,17 @@ mod tests {
             ("group.max.session.timeout.ms = 5000", "c.toml:1: group.max.session.timeout.ms: no consumer can join"),
         ] {
             assert!(review(lines).is_err_and(|why| why.contains(says)), "{lines}: {:?}", review(lines));
+        }
+    }
+
+    #[test]
+    fn unpinned_shards_on_isolated_processors_are_doubted() {
+        let topology = Topology::read(&[1, 2, 3], |path| path.ends_with("/isolated").then(|| "1-3".into()));
+        let machine = Machine { topology, ..Machine::with_processors(3) };
+        for (settings, doubts) in [("", 1), ("pin = true", 0)] {
+            let sources = Sources { file: Some(("c.toml".into(), settings.into())), ..Sources::default() };
+            let config = Config::load(&sources, &machine).unwrap();
+            assert_eq!(config.doubts().iter().filter(|doubt| doubt.why.contains("isolated")).count(), doubts);
         }
     }
 

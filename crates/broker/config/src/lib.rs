@@ -225,7 +225,7 @@ impl Config {
     }
 
     pub fn executor_options(&self) -> Options {
-        Options { spin_before_park: self.process.spin_before_park }
+        Options { spin_before_park: self.process.spin_before_park, io_uring: self.process.io_uring }
     }
 
     /// The value of a setting, if the operator gave it or it was derived from other settings; `None` if it has its
@@ -400,6 +400,7 @@ impl Layers {
         if !conflicts.is_empty() {
             return Err(self.refuse(conflicts.into_iter().map(Refusal::from)));
         }
+        let of_machine = Vec::from_iter(Doubt::of_placement(&process, machine));
         let settings = ProcessSettings::TABLE.iter().chain(broker::table());
         let mut lines: Vec<Line> = settings.map(|setting| line(setting, &self.origins, &derived)).collect();
         self.origins.retain(|name, _| lines.iter().all(|line| line.name != *name));
@@ -415,7 +416,7 @@ impl Layers {
             fetched_bytes_max: None,
             log_limits: None,
             lines,
-            doubts: [self.doubts, doubts, open_doors].concat(),
+            doubts: [self.doubts, doubts, of_machine, open_doors].concat(),
             notices: self.notices,
         })
     }

@@ -10,6 +10,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use model::BrokerId;
+use runtime::IoUringUse;
 use runtime::topology::{Placement, Topology};
 use url::Url;
 
@@ -99,6 +100,9 @@ settings! {
         /// A pinned shard polls for work for this many microseconds before it sleeps. This lowers latency and costs
         /// processor time.
         spin_us: u64 = "spin-us", Kind::Long(between(0, 1_000_000)), Some("0");
+        /// With `auto`, the broker runs in a slower mode where io_uring is forbidden or too old. With `required`, it
+        /// refuses to start there. With `off`, it never asks for io_uring.
+        io_uring: String = "io-uring", Kind::OneOf(&["auto", "required", "off"]), Some("auto");
         /// The level of the log on standard error: off, error, warn, info, debug or trace. You can add levels for the
         /// targets that log lines show, as in `info,chronik::shard=debug`. If you name only targets, nothing else is
         /// logged. `chronik broker log-level` changes levels while the broker runs.
@@ -150,6 +154,7 @@ pub struct ProcessConfig {
     pub placement: Placement,
     /// How long an executor polls for work before it sleeps; zero unless it is pinned.
     pub spin_before_park: Duration,
+    pub io_uring: IoUringUse,
     /// Log levels, as for `--log-level`.
     pub log_level: String,
     /// Are metrics shown for each partition?
@@ -271,6 +276,11 @@ pub(crate) fn resolve(
         shards,
         placement: if pin { machine.topology.place(shards) } else { Placement::unpinned(shards) },
         spin_before_park: Duration::from_micros(given.spin_us),
+        io_uring: match given.io_uring.as_str() {
+            "required" => IoUringUse::Required,
+            "off" => IoUringUse::Off,
+            _ => IoUringUse::Auto,
+        },
         log_level: given.log_level.clone(),
         partition_metrics: given.partition_metrics,
     };

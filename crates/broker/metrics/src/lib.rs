@@ -62,6 +62,8 @@ pub struct Metrics {
     pub security: Arc<SecurityMetrics>,
     /// Set once the data directories are open.
     pub directories: OnceLock<Vec<Arc<DirectoryMetrics>>>,
+    /// Set once the executors run, unless they use io_uring.
+    pub without_io_uring: OnceLock<runtime::NoIoUring>,
 }
 
 impl Metrics {
@@ -73,6 +75,7 @@ impl Metrics {
             process: Arc::default(),
             security: Arc::default(),
             directories: OnceLock::new(),
+            without_io_uring: OnceLock::new(),
         }
     }
 

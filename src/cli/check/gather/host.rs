@@ -3,50 +3,45 @@
 use std::collections::BTreeSet;
 use std::ffi::CStr;
 
-use runtime::{ExecutorSpec, Options, Rt, StartError};
+use config::Config;
+use runtime::{ExecutorSpec, Rt, StartError};
 
 use super::read;
 use crate::cli::check::facts::{Host, IoUring, User};
 
-pub(super) fn gather(executors: usize) -> Host {
+pub(super) fn gather(config: &Config) -> Host {
     let limits = runtime::raise_limits();
-    let status = read("/proc/self/status").unwrap_or_default();
     let governor = |cpu| read(format!("/sys/devices/system/cpu/cpu{cpu}/cpufreq/scaling_governor"));
     let governors: BTreeSet<String> = runtime::allowed_cpus().into_iter().filter_map(governor).collect();
     Host {
         kernel: read("/proc/sys/kernel/osrelease").unwrap_or_default(),
         user: user(rustix::process::geteuid().as_raw()),
-        io_uring_disabled: read("/proc/sys/kernel/io_uring_disabled").and_then(|it| it.parse().ok()).unwrap_or(0),
-        has_seccomp_filter: status.lines().any(|line| line.split_whitespace().eq(["Seccomp:", "2"])),
         open_files: limits.open_files,
         memlock_bytes: limits.memlock_bytes,
         memory_bytes: Rt::Ring.memory_bytes(),
         governors: governors.into_iter().collect(),
         is_clock_synchronised: is_clock_synchronised(),
         clock_source: read("/sys/devices/system/clocksource/clocksource0/current_clocksource"),
-        io_uring: try_io_uring(executors),
+        devices: super::interrupts::gather(),
+        io_uring: try_io_uring(config),
     }
 }
 
 /// Starts as many executors as the broker has, and lets them end at once.
-fn try_io_uring(executors: usize) -> IoUring {
-    // An executor ends the process if it can set up a ring but not use it, so a single ring is tried first.
-    if let Err(error) = runtime::probe_io_uring()
-        && !matches!(error.raw_os_error(), Some(libc::ENOMEM | libc::EMFILE))
-    {
-        return IoUring::Refused(error.to_string());
-    }
+fn try_io_uring(config: &Config) -> IoUring {
     let idle = |index: usize| ExecutorSpec {
         name: index.to_string(),
         placement: None,
         main: Box::new(|rt| Box::pin(async move { rt.poll_io().await })),
     };
-    match runtime::start((0..executors).map(idle).collect(), &Options::default()).map(|started| started.join()) {
-        Ok(()) => IoUring::Works,
-        Err(StartError::Memlock { .. }) => IoUring::LacksLockedMemory,
-        Err(StartError::IoUring(reason) | StartError::Executor { reason, .. } | StartError::Thread(reason)) => {
-            IoUring::Failed(reason.to_string())
+    match runtime::start((0..=config.process.shards).map(idle).collect(), &config.executor_options()) {
+        Ok(mut executors) => {
+            let missing = executors.without_io_uring.take();
+            executors.join();
+            missing.map_or(IoUring::Works, IoUring::Missing)
         }
+        Err(StartError::IoUring(why)) => IoUring::Missing(why),
+        Err(StartError::Executor(error)) => IoUring::Failed(error.to_string()),
     }
 }
 

@@ -1,32 +1,35 @@
-//! Judges the kernel, the limits, the memory, the processors and the clock.
+//! Judges the kernel, the limits, the memory, the processors, the clock and the interrupts.
 //!
 //! | Subject | Warning | Failure |
 //! |---|---|---|
-//! | Kernel | The kernel is older than 6.1. | The kernel is older than 6.1, and io_uring does not work. |
-//! | io_uring | | `kernel.io_uring_disabled` or seccomp forbids io_uring, or the kernel lacks an operation. |
+//! | io_uring | The broker would run in the slower mode without it. | The setting `io-uring` requires it, or no executors start. |
 //! | User | The check runs as root, so it cannot test permissions. | |
 //! | Open files | The limit is below twice the broker's reserve. | The limit is too low even for the shards alone. |
-//! | Locked memory | The limit is below what the io_uring rings need. | The kernel refuses to create the rings. |
+//! | Locked memory | The limit is below what the io_uring rings need. | |
 //! | Memory | The memory is too small for `socket.request.max.bytes`. | |
 //! | CPU governor | The governor is not `performance`. | |
 //! | Clock | The clock is not synchronised, or has a slow source such as `hpet`. | |
+//! | Interrupts | A device's interrupts reach at most a quarter of the processors that they could. | |
+
+use std::collections::BTreeSet;
 
 use config::Config;
 use limits::ShardMemory;
+use runtime::IoUringUse;
 use units::{count, size};
 
-use crate::cli::check::facts::{Host, IoUring};
+use crate::cli::check::facts::{Device, Host, IoUring};
 use crate::cli::check::report::Finding;
 
-const KERNEL_MIN: (u32, u32) = (6, 1);
 /// Reading these takes a system call and microseconds, and the broker reads the clock for every request.
 const SLOW_CLOCK_SOURCES: [&str; 3] = ["hpet", "acpi_pm", "jiffies"];
 
-pub(super) fn judge(config: &Config, host: &Host) -> Vec<Finding> {
+/// `has_broker`: a broker already runs on the data directory.
+pub(super) fn judge(config: &Config, host: &Host, has_broker: bool) -> Vec<Finding> {
     let executors = config.process.shards + 1;
     let findings = [
-        kernel(host),
-        io_uring(host, executors),
+        Finding::ok("kernel", format!("Linux {}", host.kernel)),
+        io_uring(config, host, has_broker),
         user(host),
         open_files(config, host),
         locked_memory(host, executors),
@@ -34,49 +37,32 @@ pub(super) fn judge(config: &Config, host: &Host) -> Vec<Finding> {
         governor(host),
         clock(host),
     ];
-    findings.into_iter().chain(host.clock_source.as_deref().map(clock_source)).collect()
+    let findings = findings.into_iter().chain(host.clock_source.as_deref().map(clock_source));
+    findings.chain(host.devices.iter().map(interrupts)).collect()
 }
 
-fn kernel(host: &Host) -> Finding {
-    let mut numbers = host.kernel.split(|it: char| !it.is_ascii_digit()).map(|it| it.parse().unwrap_or(0));
-    let version = (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0));
-    if version >= KERNEL_MIN {
-        return Finding::ok("kernel", format!("Linux {}", host.kernel));
-    }
-    // Some distributions add a newer io_uring to an old kernel.
-    let finding = if matches!(host.io_uring, IoUring::Works) { Finding::warning } else { Finding::failure };
-    let wanted = format!("{}.{}", KERNEL_MIN.0, KERNEL_MIN.1);
-    finding(
-        "kernel",
-        format!("Linux {} is older than {wanted}", host.kernel),
-        format!("install Linux {wanted} or later"),
-    )
-}
-
-fn io_uring(host: &Host, executors: usize) -> Finding {
-    let failure = |found: String, remedy: &str| Finding::failure("io_uring", found, remedy);
+fn io_uring(config: &Config, host: &Host, has_broker: bool) -> Finding {
+    const SUBJECT: &str = "io_uring";
+    let executors = config.process.shards + 1;
     match &host.io_uring {
-        IoUring::Works => Finding::ok("io_uring", format!("{executors} executors start, with all operations")),
-        IoUring::Refused(_) if host.io_uring_disabled == 2 || host.io_uring_disabled == 1 && host.user.id != 0 => {
-            failure(
-                format!("forbidden by kernel.io_uring_disabled = {}", host.io_uring_disabled),
-                "sysctl kernel.io_uring_disabled=0, and the same in /etc/sysctl.d",
-            )
-        }
-        IoUring::Refused(why) if host.has_seccomp_filter => failure(
-            format!("refused under a seccomp filter: {why}"),
-            "allow io_uring_setup, io_uring_enter and io_uring_register in the container's profile or the unit",
+        IoUring::Works => Finding::ok(SUBJECT, format!("{executors} executors start, with all operations")),
+        IoUring::Missing(why) if why.is_crowded_out && has_broker => Finding::ok(
+            SUBJECT,
+            "allowed, but the locked memory is in use; `chronik health` tells of the broker's mode",
         ),
-        IoUring::Refused(why) => failure(
-            format!("refused: {why}"),
-            "use a current kernel with CONFIG_IO_URING, and let SELinux or AppArmor allow io_uring",
+        IoUring::Missing(why) if config.process.io_uring == IoUringUse::Required => Finding::failure(
+            SUBJECT,
+            format!("required, but the broker cannot use it, because {}", why.cause),
+            why.remedy,
         ),
-        IoUring::LacksLockedMemory => {
-            failure(format!("{executors} executors cannot lock their rings"), "raise the limit of locked memory")
+        IoUring::Missing(why) => {
+            let found = format!("the broker runs in the slower mode without io_uring, because {}", why.cause);
+            Finding::warning(SUBJECT, found, why.remedy)
         }
-        IoUring::Failed(why) => failure(
+        IoUring::Failed(why) => Finding::failure(
+            SUBJECT,
             format!("{executors} executors do not start: {why}"),
-            "raise the limits of open files, locked memory and tasks, or lower --shards",
+            "raise the limits of open files and tasks, or lower --shards",
         ),
     }
 }
@@ -124,10 +110,8 @@ fn locked_memory(host: &Host, executors: usize) -> Finding {
     if host.memlock_bytes >= needed {
         return Finding::ok("locked memory", format!("{limit}; the rings need {}", size(needed)));
     }
-    // Root is exempt, and some kernels do not count the rings.
-    let finding = if matches!(host.io_uring, IoUring::LacksLockedMemory) { Finding::failure } else { Finding::warning };
     let remedy = "ulimit -l unlimited; a systemd unit has its own limit, LimitMEMLOCK=infinity";
-    finding("locked memory", format!("{limit}, but the rings need up to {}", size(needed)), remedy)
+    Finding::warning("locked memory", format!("{limit}, but the rings need up to {}", size(needed)), remedy)
 }
 
 fn memory(config: &Config, host: &Host) -> Finding {
@@ -149,7 +133,8 @@ fn governor(host: &Host) -> Finding {
             "CPU governor",
             format!("{others}: processors slow down when idle, which adds latency"),
             "cpupower frequency-set --governor performance",
-        ),
+        )
+        .mended_by(["echo performance | tee /sys/devices/system/cpu/cpufreq/policy*/scaling_governor".into()]),
     }
 }
 
@@ -160,7 +145,8 @@ fn clock(host: &Host) -> Finding {
             "clock",
             "not synchronised: a wrong clock refuses records, or deletes them too early",
             "timedatectl set-ntp true, or install chrony",
-        ),
+        )
+        .mended_by(["timedatectl set-ntp true".into()]),
         None => Finding::warning("clock", "this process may not ask whether it is synchronised", "see timedatectl"),
     }
 }
@@ -171,4 +157,19 @@ fn clock_source(source: &str) -> Finding {
     }
     let remedy = "use tsc; `dmesg | grep -i clocksource` says why the kernel does not";
     Finding::warning("clock source", format!("{source} is slow to read, and every request reads it"), remedy)
+}
+
+fn interrupts(Device { name, interrupts, near }: &Device) -> Finding {
+    let reached: BTreeSet<&usize> = interrupts.iter().flat_map(|(_, processors)| processors).collect();
+    let found = format!("{name} has {} on {}", count(interrupts.len(), "interrupt"), count(reached.len(), "processor"));
+    if 4 * reached.len() > interrupts.len().min(near.len()) {
+        return Finding::ok("interrupts", found);
+    }
+    let spread = interrupts.iter().zip(near.iter().cycle());
+    Finding::warning(
+        "interrupts",
+        format!("{found}, so the work of its queues piles up there"),
+        "install irqbalance, or spread them with the commands that `check --script` prints",
+    )
+    .mended_by(spread.map(|((number, _), cpu)| format!("echo {cpu} > /proc/irq/{number}/smp_affinity_list")))
 }

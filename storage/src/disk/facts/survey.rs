@@ -1,6 +1,6 @@
 //! What `chronik-server check` asks about a directory's file system and drive.
 //!
-//! *Which core*: any thread; the calls block. They need no executor, so they work where io_uring does not.
+//! *Which core*: any thread; the calls block. They need no executor.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};

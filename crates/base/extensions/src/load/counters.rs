@@ -42,7 +42,7 @@ pub struct Processors {
     /// The kernel's numbers, ascending. Processes on one machine compete only where their numbers overlap.
     pub allowed: Vec<usize>,
     pub busy_ns: u64,
-    /// It includes iowait, as which the kernel counts a thread that sleeps in io_uring.
+    /// It includes iowait.
     pub idle_ns: u64,
     /// The hypervisor ran something else, although there was work.
     pub steal_ns: u64,

@@ -129,3 +129,18 @@ fn without_a_readable_sysfs_the_processors_are_taken_in_order() {
 fn this_machine_has_the_processors_that_the_process_may_use() {
     assert_eq!(Topology::of_this_process().processors(), allowed_cpus().len());
 }
+
+#[test]
+fn helper_threads_stay_on_their_node_and_off_their_executors_processor() {
+    let topology = EPYC.topology("14-17,79-80,100");
+    assert_eq!(topology.helpers_of(16), [80, 17]);
+    assert_eq!(topology.helpers_of(100), [14, 15, 79, 16, 80, 17], "the node has no other");
+    assert_eq!(EPYC.topology("3").helpers_of(3), [3]);
+}
+
+#[test]
+fn the_helper_threads_of_isolated_executors_each_get_another_processor() {
+    let topology = Topology::read(&[1, 2, 3], |path| (path == ISOLATED_CPUS).then(|| "1-7\n".into()));
+    assert_eq!(topology.isolated_processors(), 3);
+    assert_eq!([1, 2, 3].map(|cpu| topology.helpers_of(cpu)), [[2], [3], [1]]);
+}

@@ -93,6 +93,10 @@ pub(super) fn find(
             format!("Broker {me} has no processor time left on {busy} of {}", count(report.shards.len(), "shard"));
         found.push(Kind::ShardSaturated.found(what));
     }
+    if let Some(why) = metrics.without_io_uring.get() {
+        let what = format!("Broker {me} runs in the slower mode without io_uring, because {}", why.cause);
+        found.push(Kind::WithoutIoUring.trouble(what, why.remedy));
+    }
     let is_full = |used: i64, max: i64| max > 0 && used as f64 >= FULL_SHARE * max as f64;
     // Each shard has its own budgets for groups and transactions, and refuses new ones from three quarters on.
     let is_any_full = |budget: fn(&ShardMetrics) -> [&Gauge; 2]| {

@@ -1,0 +1,106 @@
+//! What an operation asks of the kernel, and how that becomes an entry of a ring or a system call.
+
+use std::io;
+use std::os::fd::RawFd;
+
+use io_uring::types::{Fd, FsyncFlags};
+use io_uring::{opcode, squeue};
+
+#[derive(Clone, Copy)]
+pub(crate) enum Call {
+    /// Completes at the next submission.
+    Nothing,
+    /// Completes when the socket has one of these events of poll(2), or has ended.
+    Poll {
+        socket: RawFd,
+        events: libc::c_short,
+    },
+    File(RawFd, FileCall),
+}
+
+/// The `flags` of writes are those of pwritev2(2).
+#[derive(Clone, Copy)]
+pub(crate) enum FileCall {
+    Read { room: *mut u8, bytes: u32, position: u64 },
+    Write { data: *const u8, bytes: u32, position: u64, flags: i32 },
+    WritePieces { pieces: *const libc::iovec, count: u32, position: u64, flags: i32 },
+    Flush,
+    Allocate { position: u64, bytes: u64 },
+    Size { status: *mut libc::statx },
+    Close,
+}
+
+// SAFETY: the operation's owner leaves the memory alone until the call is complete, whichever thread makes the call.
+unsafe impl Send for FileCall {}
+
+impl Call {
+    pub(crate) fn uses_disk(self) -> bool {
+        matches!(self, Call::File(..))
+    }
+
+    #[inline]
+    pub(crate) fn to_entry(self) -> squeue::Entry {
+        match self {
+            Call::Nothing => opcode::Nop::new().build(),
+            Call::Poll { socket, events } => opcode::PollAdd::new(Fd(socket), events as u32).build(),
+            Call::File(file, call) => call.to_entry(Fd(file)),
+        }
+    }
+}
+
+impl FileCall {
+    fn to_entry(self, file: Fd) -> squeue::Entry {
+        match self {
+            FileCall::Read { room, bytes, position } => opcode::Read::new(file, room, bytes).offset(position).build(),
+            FileCall::Write { data, bytes, position, flags } => {
+                opcode::Write::new(file, data, bytes).offset(position).rw_flags(flags).build()
+            }
+            FileCall::WritePieces { pieces, count, position, flags } => {
+                opcode::Writev::new(file, pieces, count).offset(position).rw_flags(flags).build()
+            }
+            FileCall::Flush => opcode::Fsync::new(file).flags(FsyncFlags::DATASYNC).build(),
+            FileCall::Allocate { position, bytes } => opcode::Fallocate::new(file, bytes).offset(position).build(),
+            FileCall::Size { status } => {
+                let entry = opcode::Statx::new(file, c"".as_ptr(), status.cast());
+                entry.flags(libc::AT_EMPTY_PATH).mask(libc::STATX_SIZE).build()
+            }
+            // A close may free a removed file's blocks, so a worker of the kernel does it.
+            FileCall::Close => opcode::Close::new(file).build().flags(squeue::Flags::ASYNC),
+        }
+    }
+
+    /// Blocks this thread, and returns what a ring would: a count, or a negated errno. Like a ring, it never repeats a
+    /// call: a second flush could hide the failure of the first.
+    ///
+    /// # Safety
+    /// The call's memory must be valid, and `file` must be open.
+    pub(crate) unsafe fn make(self, file: RawFd) -> i32 {
+        // SAFETY: the caller's promise.
+        let result = unsafe {
+            match self {
+                FileCall::Read { room, bytes, position } => {
+                    libc::pread(file, room.cast(), bytes as usize, position.cast_signed())
+                }
+                FileCall::Write { data, bytes, position, flags } => {
+                    let piece = libc::iovec { iov_base: data.cast_mut().cast(), iov_len: bytes as usize };
+                    libc::pwritev2(file, &raw const piece, 1, position.cast_signed(), flags)
+                }
+                FileCall::WritePieces { pieces, count, position, flags } => {
+                    libc::pwritev2(file, pieces, count.cast_signed(), position.cast_signed(), flags)
+                }
+                FileCall::Flush => libc::fdatasync(file) as isize,
+                FileCall::Allocate { position, bytes } => {
+                    libc::fallocate(file, 0, position.cast_signed(), bytes.cast_signed()) as isize
+                }
+                FileCall::Size { status } => {
+                    libc::statx(file, c"".as_ptr(), libc::AT_EMPTY_PATH, libc::STATX_SIZE, status) as isize
+                }
+                FileCall::Close => libc::close(file) as isize,
+            }
+        };
+        match result {
+            0.. => i32::try_from(result).expect("Linux moves less than 2 GiB in one call"),
+            _ => -io::Error::last_os_error().raw_os_error().unwrap_or(libc::EIO),
+        }
+    }
+}

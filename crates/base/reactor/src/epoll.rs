@@ -1,0 +1,152 @@
+//! Stands in for the ring where there is no io_uring: epoll watches the sockets, and `workers` make the calls on files.
+//!
+//! *Invariants*: a socket is armed for one event at a time, and anew for each wait. So a registration that outlasts its
+//! wait does no harm, even if the socket moves to another executor or its descriptor is used again.
+
+use std::io;
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd, RawFd};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use hashbrown::HashMap;
+use rustix::buffer::spare_capacity;
+use rustix::event::epoll::{self, CreateFlags, Event, EventData, EventFlags};
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::io::Errno;
+use smallvec::SmallVec;
+
+use crate::Processors;
+use crate::alarm::Alarm;
+use crate::call::Call;
+use crate::workers::Workers;
+
+/// The number of events that one system call takes.
+const EVENTS_MAX: usize = 256;
+/// No descriptor has this number.
+const ALARM: RawFd = -1;
+
+pub(crate) struct Epoll {
+    epoll: OwnedFd,
+    alarm: Arc<Alarm>,
+    /// The operations that wait for each socket: usually a reader, and at times a writer.
+    waiting: HashMap<RawFd, SmallVec<[Waiter; 2]>>,
+    /// The ids and results of operations that are complete.
+    completed: Vec<(u64, i32)>,
+    events: Vec<Event>,
+    workers: Workers,
+}
+
+struct Waiter {
+    id: u64,
+    events: EventFlags,
+}
+
+impl Epoll {
+    pub(crate) fn new(workers: Option<Processors>) -> io::Result<Epoll> {
+        let epoll = epoll::create(CreateFlags::CLOEXEC)?;
+        let alarm = Alarm::new(Weak::new())?;
+        // Each write to the eventfd is an edge, so the eventfd need never be read.
+        epoll::add(&epoll, alarm.eventfd(), data_of(ALARM), EventFlags::IN | EventFlags::ET)?;
+        Ok(Epoll {
+            epoll,
+            workers: Workers::start(workers, alarm.clone())?,
+            alarm,
+            waiting: HashMap::new(),
+            completed: Vec::new(),
+            events: Vec::with_capacity(EVENTS_MAX),
+        })
+    }
+
+    pub(crate) fn alarm(&self) -> &Arc<Alarm> {
+        &self.alarm
+    }
+
+    /// # Safety
+    /// The call's memory and file must stay valid until its completion.
+    pub(crate) unsafe fn begin(&mut self, id: u64, call: Call) {
+        match call {
+            Call::Nothing => self.completed.push((id, 0)),
+            Call::Poll { socket, events } => {
+                // poll(2) and epoll give their events the same bits.
+                let events = EventFlags::from_bits_truncate(events as u32);
+                self.waiting.entry(socket).or_default().push(Waiter { id, events });
+                self.arm(socket);
+            }
+            // SAFETY: the caller's promise.
+            Call::File(file, call) => unsafe { self.workers.begin(id, file, call) },
+        }
+    }
+
+    /// A call on a file cannot be cancelled.
+    pub(crate) fn cancel(&mut self, id: u64, call: Call) {
+        if let Call::Poll { socket, .. } = call {
+            self.complete(socket, -libc::ECANCELED, |waiter| waiter.id == id);
+        }
+    }
+
+    /// Waits up to `timeout` for a completion or the alarm.
+    pub(crate) fn wait(&self, timeout: Duration) {
+        if !timeout.is_zero() && self.completed.is_empty() {
+            // Before Linux 5.11, epoll's own wait counts only whole milliseconds.
+            await_readable(&self.epoll, timeout);
+        }
+    }
+
+    /// Passes the id and the result of each completed operation to `complete`.
+    pub(crate) fn take_completions(&mut self, mut complete: impl FnMut(u64, i32)) {
+        // All events are taken, so that no timeout overtakes a socket that was ready before it.
+        while self.take_events() == EVENTS_MAX {}
+        self.completed.drain(..).for_each(|(id, result)| complete(id, result));
+        // After the events: a worker that completes later rings the alarm again.
+        self.workers.take_completions(complete);
+    }
+
+    fn take_events(&mut self) -> usize {
+        let mut events = std::mem::take(&mut self.events);
+        let taken = epoll::wait(&self.epoll, spare_capacity(&mut events), Some(&Timespec::default()));
+        assert!(matches!(taken, Ok(_) | Err(Errno::INTR)), "epoll_wait: {taken:?}");
+        for Event { flags, data, .. } in events.drain(..) {
+            let socket = data.u64() as RawFd;
+            let has_ended = flags.intersects(EventFlags::ERR | EventFlags::HUP);
+            self.complete(socket, 0, |waiter| has_ended || flags.intersects(waiter.events));
+            self.arm(socket);
+        }
+        self.events = events;
+        taken.unwrap_or(0)
+    }
+
+    /// Asks for the next event that an operation on `socket` waits for.
+    fn arm(&mut self, socket: RawFd) {
+        let Some(waiters) = self.waiting.get(&socket) else { return };
+        let events = waiters.iter().fold(EventFlags::ONESHOT, |all, waiter| all | waiter.events);
+        // SAFETY: the futures that wait for the socket borrow it.
+        let descriptor = unsafe { BorrowedFd::borrow_raw(socket) };
+        let armed = match epoll::modify(&self.epoll, descriptor, data_of(socket), events) {
+            Err(Errno::NOENT) => epoll::add(&self.epoll, descriptor, data_of(socket), events),
+            modified => modified,
+        };
+        if let Err(error) = armed {
+            self.complete(socket, -error.raw_os_error(), |_| true);
+        }
+    }
+
+    fn complete(&mut self, socket: RawFd, result: i32, is_meant: impl Fn(&Waiter) -> bool) {
+        let Some(waiters) = self.waiting.get_mut(&socket) else { return };
+        self.completed.extend(waiters.iter().filter(|waiter| is_meant(waiter)).map(|waiter| (waiter.id, result)));
+        waiters.retain(|waiter| !is_meant(waiter));
+        if waiters.is_empty() {
+            self.waiting.remove(&socket);
+        }
+    }
+}
+
+fn data_of(socket: RawFd) -> EventData {
+    EventData::new_u64(socket as u64)
+}
+
+/// Blocks this thread until `descriptor` is readable, for at most `timeout`. It may return early.
+pub(crate) fn await_readable(descriptor: &impl AsFd, timeout: Duration) {
+    let timeout = Timespec::try_from(timeout).ok();
+    let polled = poll(&mut [PollFd::new(descriptor, PollFlags::IN)], timeout.as_ref());
+    assert!(matches!(polled, Ok(_) | Err(Errno::INTR | Errno::NOMEM)), "ppoll: {polled:?}");
+}

@@ -1,0 +1,148 @@
+//! The operations of one executor, from their beginning until their task takes the result.
+//!
+//! *Invariants*: an operation's id is never used again. What an abandoned operation owns is kept until its call is
+//! complete, and is leaked if the executor ends first.
+//! *Not here*: making the calls, which is the job of a `Ring` or of an `Epoll`.
+
+use std::any::Any;
+use std::io;
+use std::sync::Arc;
+use std::task::{Poll, Waker};
+use std::time::Duration;
+
+use hashbrown::HashMap;
+
+use crate::alarm::Alarm;
+use crate::call::Call;
+use crate::epoll::Epoll;
+use crate::ring::{self, Ring};
+use crate::{Mode, Processors};
+
+pub(crate) struct InFlight {
+    backend: Backend,
+    operations: HashMap<u64, State>,
+    last_id: u64,
+    /// The number of incomplete calls on files.
+    on_disk: usize,
+}
+
+#[expect(clippy::large_enum_variant, reason = "an executor has one, and the large one is the usual one")]
+enum Backend {
+    Ring(Ring),
+    Epoll(Epoll),
+}
+
+enum State {
+    Waiting(Call, Waker),
+    Complete(i32),
+    /// The future was dropped. The box has the memory and the file that the call may still use.
+    Abandoned(Call, #[expect(dead_code, reason = "it is only kept alive")] Box<dyn Any>),
+}
+
+impl InFlight {
+    /// Threads on the processors `helpers` make the calls that block.
+    pub(crate) fn new(mode: Mode, helpers: Option<Processors>) -> io::Result<InFlight> {
+        let backend = match mode {
+            Mode::IoUring => Backend::Ring(Ring::new(helpers)?),
+            Mode::Epoll => Backend::Epoll(Epoll::new(helpers)?),
+        };
+        Ok(InFlight { backend, operations: HashMap::new(), last_id: ring::LAST_RESERVED_ID, on_disk: 0 })
+    }
+
+    /// Ends the wait in [`InFlight::submit`].
+    pub(crate) fn alarm(&self) -> &Arc<Alarm> {
+        match &self.backend {
+            Backend::Ring(ring) => ring.alarm(),
+            Backend::Epoll(epoll) => epoll.alarm(),
+        }
+    }
+
+    /// Wakes another executor, at the latest with the next submission.
+    pub(crate) fn wake(&mut self, alarm: &Arc<Alarm>) {
+        match &mut self.backend {
+            Backend::Ring(ring) => ring.wake(alarm),
+            Backend::Epoll(_) => alarm.write_eventfd(),
+        }
+    }
+
+    /// Begins an operation, at the latest with the next submission, and returns its id.
+    ///
+    /// # Safety
+    /// The call's memory and file must stay valid until [`InFlight::poll`] is ready, or go to [`InFlight::abandon`].
+    pub(crate) unsafe fn begin(&mut self, call: Call) -> u64 {
+        self.last_id += 1;
+        self.operations.insert(self.last_id, State::Waiting(call, Waker::noop().clone()));
+        self.on_disk += usize::from(call.uses_disk());
+        // SAFETY: the caller's promise.
+        unsafe {
+            match &mut self.backend {
+                Backend::Ring(ring) => ring.begin(self.last_id, call),
+                Backend::Epoll(epoll) => epoll.begin(self.last_id, call),
+            }
+        }
+        self.last_id
+    }
+
+    /// Takes an operation's result: a count, or a negated errno.
+    pub(crate) fn poll(&mut self, id: u64, waker: &Waker) -> Poll<i32> {
+        match self.operations.get_mut(&id) {
+            Some(State::Waiting(_, known)) => {
+                known.clone_from(waker);
+                Poll::Pending
+            }
+            Some(&mut State::Complete(result)) => {
+                self.operations.remove(&id);
+                Poll::Ready(result)
+            }
+            Some(State::Abandoned(..)) | None => unreachable!("operation {id} is polled after its end"),
+        }
+    }
+
+    /// Cancels an operation if that is still possible.
+    pub(crate) fn abandon(&mut self, id: u64, owned: Box<dyn Any>) {
+        if let Some(State::Waiting(call, _)) = self.operations.remove(&id) {
+            self.operations.insert(id, State::Abandoned(call, owned));
+            match &mut self.backend {
+                Backend::Ring(ring) => ring.cancel(id),
+                Backend::Epoll(epoll) => epoll.cancel(id, call),
+            }
+        }
+    }
+
+    /// Submits the new operations, and waits up to `timeout` for a completion or the alarm.
+    pub(crate) fn submit(&mut self, timeout: Duration) {
+        match &mut self.backend {
+            Backend::Ring(ring) => ring.submit(timeout, self.on_disk > 0),
+            Backend::Epoll(epoll) => epoll.wait(timeout),
+        }
+    }
+
+    /// Wakes the tasks whose operations are complete. Returns whether there were any.
+    pub(crate) fn wake_completed(&mut self) -> bool {
+        let mut has_woken = false;
+        let complete = |id, result| match self.operations.remove(&id) {
+            Some(State::Waiting(call, waker)) => {
+                self.on_disk -= usize::from(call.uses_disk());
+                self.operations.insert(id, State::Complete(result));
+                waker.wake();
+                has_woken = true;
+            }
+            Some(State::Abandoned(call, _)) => self.on_disk -= usize::from(call.uses_disk()),
+            Some(State::Complete(_)) | None => unreachable!("operation {id} completes twice"),
+        };
+        match &mut self.backend {
+            Backend::Ring(ring) => ring.take_completions(complete),
+            Backend::Epoll(epoll) => epoll.take_completions(complete),
+        }
+        has_woken
+    }
+}
+
+impl Drop for InFlight {
+    fn drop(&mut self) {
+        // Submits the last cancellations: a pending poll keeps a closed listener's port bound.
+        self.submit(Duration::ZERO);
+        let abandoned = self.operations.drain().filter(|(_, state)| matches!(state, State::Abandoned(..)));
+        abandoned.for_each(std::mem::forget);
+    }
+}

@@ -1,0 +1,40 @@
+//! A set of processors, to which threads can be bound.
+
+use std::io;
+
+#[derive(Clone, Copy)]
+pub struct Processors(libc::cpu_set_t);
+
+impl Processors {
+    /// Leaves out the numbers that are too large for the C library's set.
+    pub fn of(cpus: &[usize]) -> Processors {
+        // SAFETY: all zeros are the empty set, and only numbers that fit are added.
+        unsafe {
+            let mut set = std::mem::zeroed();
+            let fitting = cpus.iter().filter(|cpu| **cpu < libc::CPU_SETSIZE as usize);
+            fitting.for_each(|cpu| libc::CPU_SET(*cpu, &mut set));
+            Processors(set)
+        }
+    }
+
+    /// Empty if the machine has too many processors for the set. No thread can be bound to an empty set.
+    pub(crate) fn of_this_thread() -> Processors {
+        let mut own = Processors::of(&[]);
+        // SAFETY: the call writes only to the set, whose size it is told.
+        unsafe { libc::sched_getaffinity(0, size_of_val(&own.0), &raw mut own.0) };
+        own
+    }
+
+    /// The threads that this thread starts inherit the set.
+    pub fn bind_this_thread(&self) -> io::Result<()> {
+        // SAFETY: the call only reads the set, whose size it is told.
+        match unsafe { libc::sched_setaffinity(0, size_of_val(&self.0), &raw const self.0) } {
+            0 => Ok(()),
+            _ => Err(io::Error::last_os_error()),
+        }
+    }
+
+    pub(crate) fn as_set(&self) -> &libc::cpu_set_t {
+        &self.0
+    }
+}

@@ -1,0 +1,59 @@
+//! Creates glommio's executor, and shrinks its three rings, which no I/O uses.
+//!
+//! *Why*: rings and their registered buffers count as locked memory, of which an ordinary user has 8 MiB for all
+//! processes together. As glommio makes them, they take five times as much as the rest of an executor.
+
+use std::io;
+use std::ops::Range;
+use std::os::fd::{AsRawFd, RawFd};
+use std::sync::{Mutex, PoisonError};
+
+use glommio::{LocalExecutor, LocalExecutorBuilder, Placement};
+use rustix::event::{EventfdFlags, eventfd};
+
+use crate::FOREVER;
+
+/// The least that glommio accepts. It registers this memory with each ring.
+const BUFFER_BYTES: usize = 64 << 10;
+/// With this many entries, each queue of a ring fits into one page.
+const RING_ENTRIES: usize = 32;
+const RINGS: usize = 3;
+/// More than glommio opens for an executor.
+const DESCRIPTORS_MAX: RawFd = 16;
+
+/// Held while glommio registers buffers: it panics if they vanish before it has finished.
+static CREATING: Mutex<()> = Mutex::new(());
+
+pub(super) fn create() -> io::Result<LocalExecutor> {
+    // glommio's preempt timer is off: if it expires while the thread is descheduled, glommio goes to sleep although
+    // tasks are runnable.
+    let builder = LocalExecutorBuilder::new(Placement::Unbound).preempt_timer(FOREVER);
+    let lock = || CREATING.lock().unwrap_or_else(PoisonError::into_inner);
+    // glommio keeps its descriptors to itself, but a new descriptor is always the lowest free one.
+    let creating = lock();
+    let first = lowest_free_descriptor()?;
+    let tasks = builder.io_memory(BUFFER_BYTES).ring_depth(RING_ENTRIES).make()?;
+    let end = lowest_free_descriptor()?;
+    // Before Linux 6.4, each release waits for some milliseconds, so the executors do that side by side.
+    drop(creating);
+    if release_buffers(first..end) < RINGS {
+        // Another thread has closed a descriptor meanwhile.
+        let _creating = lock();
+        release_buffers(0..first.max(end) + DESCRIPTORS_MAX);
+    }
+    Ok(tasks)
+}
+
+/// Returns the number of `descriptors` that are rings with buffers. Only glommio's rings have any.
+fn release_buffers(descriptors: Range<RawFd>) -> usize {
+    const UNREGISTER_BUFFERS: libc::c_uint = 1;
+    // SAFETY: the call takes no memory, and fails for every other descriptor.
+    let release = |ring: &RawFd| unsafe {
+        libc::syscall(libc::SYS_io_uring_register, *ring, UNREGISTER_BUFFERS, 0_usize, 0) == 0
+    };
+    descriptors.filter(release).count()
+}
+
+fn lowest_free_descriptor() -> io::Result<RawFd> {
+    Ok(eventfd(0, EventfdFlags::CLOEXEC)?.as_raw_fd())
+}

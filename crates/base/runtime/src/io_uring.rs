@@ -1,0 +1,147 @@
+//! Why executors run without io_uring, and how an operator gets it. The log, `check` and `health` all show these words.
+
+use std::{fs, io};
+
+/// The values of the setting `io-uring`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum IoUringUse {
+    /// Executors use epoll if they cannot all have io_uring.
+    #[default]
+    Auto,
+    Required,
+    Off,
+}
+
+#[derive(Clone, Debug)]
+pub struct NoIoUring {
+    /// A clause that can follow "because".
+    pub cause: String,
+    /// An instruction. Text between backticks is a command or a setting.
+    pub remedy: &'static str,
+    /// The limit of locked memory suits these executors, but other processes of the user hold too much of it.
+    pub is_crowded_out: bool,
+}
+
+/// What may explain the kernel's refusal.
+pub(super) struct Circumstances {
+    /// `kernel.io_uring_disabled`.
+    disabled: u8,
+    is_root: bool,
+    has_seccomp_filter: bool,
+    memlock_bytes: u64,
+    executors: usize,
+}
+
+/// The locked memory for the rings of `executors` executors, with a margin. Kernels before 6.14 need less.
+pub fn memlock_bytes_needed(executors: usize) -> u64 {
+    /// glommio refuses a lower limit.
+    const MIN: u64 = 512 << 10;
+    // The queues of an executor's four rings take at least a page each.
+    let each = (8 * rustix::param::page_size() as u64).max(64 << 10);
+    (executors as u64 * each).max(MIN)
+}
+
+impl Circumstances {
+    pub(super) fn of_this_process(memlock_bytes: u64, executors: usize) -> Circumstances {
+        let read = |path| fs::read_to_string(path).unwrap_or_default();
+        let is_filter = |line: &str| line.split_whitespace().eq(["Seccomp:", "2"]);
+        Circumstances {
+            disabled: read("/proc/sys/kernel/io_uring_disabled").trim().parse().unwrap_or(0),
+            is_root: rustix::process::geteuid().is_root(),
+            has_seccomp_filter: read("/proc/self/status").lines().any(is_filter),
+            memlock_bytes,
+            executors,
+        }
+    }
+
+    /// Explains the error with which an executor with io_uring has failed.
+    pub(super) fn explain(&self, error: &io::Error) -> NoIoUring {
+        // glommio's own check of the limit returns an error without a kind.
+        let lacks_memory = error.kind() == io::ErrorKind::OutOfMemory || error.to_string().contains("MemLockLimit");
+        let is_forbidden = matches!(error.raw_os_error(), Some(libc::EPERM | libc::EACCES | libc::ENOSYS));
+        if lacks_memory && self.memlock_bytes != u64::MAX {
+            self.explain_locked_memory()
+        } else if is_forbidden && (self.disabled == 2 || self.disabled == 1 && !self.is_root) {
+            NoIoUring::new(
+                format!("kernel.io_uring_disabled is {}", self.disabled),
+                "Run `sysctl kernel.io_uring_disabled=0`, and put the same into /etc/sysctl.d.",
+            )
+        } else if is_forbidden && self.has_seccomp_filter {
+            NoIoUring::new(
+                "a seccomp filter forbids it".into(),
+                "Allow io_uring_setup, io_uring_enter and io_uring_register in the container's profile or the unit, as \
+                 Chronik's seccomp.json does.",
+            )
+        } else if is_forbidden {
+            NoIoUring::new(
+                format!("the kernel refuses it: {error}"),
+                "Use a kernel with CONFIG_IO_URING, and let SELinux or AppArmor allow io_uring.",
+            )
+        } else if error.kind() == io::ErrorKind::InvalidInput {
+            NoIoUring::new("the kernel's io_uring is too old".into(), "Install Linux 6.1 or later.")
+        } else {
+            NoIoUring::new(
+                format!("its rings cannot be set up: {error}"),
+                "Raise the limits of open files, memory and tasks, or lower `shards`.",
+            )
+        }
+    }
+
+    fn explain_locked_memory(&self) -> NoIoUring {
+        let needed = memlock_bytes_needed(self.executors);
+        NoIoUring {
+            cause: format!(
+                "it needs {} KiB of locked memory, and all processes of this user together may lock {} KiB",
+                needed >> 10,
+                self.memlock_bytes >> 10
+            ),
+            remedy: "Raise the limit: `LimitMEMLOCK=infinity` in a systemd unit, `--ulimit memlock=-1` for Docker, or \
+                     `ulimit -l unlimited` in a shell. Fewer `shards` need less.",
+            is_crowded_out: needed <= self.memlock_bytes,
+        }
+    }
+}
+
+impl NoIoUring {
+    fn new(cause: String, remedy: &'static str) -> NoIoUring {
+        NoIoUring { cause, remedy, is_crowded_out: false }
+    }
+
+    pub(super) fn by_setting() -> NoIoUring {
+        NoIoUring::new("the setting io-uring is off".into(), "Remove the setting `io-uring`.")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const PLAIN: Circumstances =
+        Circumstances { disabled: 0, is_root: false, has_seccomp_filter: false, memlock_bytes: 8 << 20, executors: 9 };
+
+    #[test]
+    fn a_refusal_is_traced_to_its_cause() {
+        let filtered = |disabled, is_root| Circumstances { disabled, is_root, has_seccomp_filter: true, ..PLAIN };
+        for (circumstances, errno, remedy) in [
+            (filtered(2, true), libc::EPERM, "sysctl"),
+            (filtered(1, false), libc::EPERM, "sysctl"),
+            (filtered(1, true), libc::EPERM, "seccomp"),
+            (filtered(0, false), libc::ENOSYS, "seccomp"),
+            (filtered(0, false), libc::EINVAL, "Linux 6.1"),
+            (filtered(0, false), libc::EMFILE, "open files"),
+            (PLAIN, libc::EACCES, "SELinux"),
+            (PLAIN, libc::ENOMEM, "LimitMEMLOCK"),
+            (Circumstances { memlock_bytes: u64::MAX, ..PLAIN }, libc::ENOMEM, "limits of open files, memory"),
+        ] {
+            let explained = circumstances.explain(&io::Error::from_raw_os_error(errno));
+            assert!(explained.remedy.contains(remedy), "{errno}: {explained:?}");
+        }
+    }
+
+    #[test]
+    fn a_limit_of_locked_memory_is_too_low_or_used_up_by_others() {
+        let low = Circumstances { memlock_bytes: 64 << 10, ..PLAIN }.explain(&io::Error::other("MemLockLimit(1/2)"));
+        assert!(low.cause.ends_with("may lock 64 KiB") && !low.is_crowded_out, "{low:?}");
+        assert!(PLAIN.explain(&io::ErrorKind::OutOfMemory.into()).is_crowded_out);
+    }
+}
