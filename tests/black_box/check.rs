@@ -82,7 +82,6 @@ fn a_check_beside_a_broker_passes_and_measures_the_disk() {
     produce(&broker.bootstrap(), "t", 0, &[], &[Record::of("kept")]);
     let checked = Checked::run(Options::default(), broker.port(), &broker.data_dir());
     assert_eq!(checked.0["failures"], 0, "{:#}", checked.0);
-    checked.has("io_uring", "ok", "executors start");
     checked.has("directory", "ok", &format!("process {}", broker.pid().expect("it runs")));
     checked.has("Kafka port", "ok", "held by the running broker");
     assert!(checked.finding("flushed rate").to_string().contains("MB/s in large writes, beside the broker"));
@@ -114,6 +113,13 @@ fn the_disk_test_creates_no_name_that_a_kill_could_leave_behind() {
     });
     check.kill().and_then(|()| check.wait()).expect("our child");
     assert_eq!(names_in(folder.path()), [""; 0]);
+}
+
+#[test]
+#[ignore = "needs io_uring"]
+fn io_uring_is_found_unless_too_little_memory_may_be_locked() {
+    Checked::after(&[], "true").has("io_uring", "ok", "executors start");
+    Checked::after(&[], "ulimit -l 64").has("io_uring", "warning", "may lock 64 KiB");
 }
 
 #[test]

@@ -22,6 +22,7 @@ mod groups;
 mod import;
 mod keys;
 mod log;
+mod machine;
 mod migration;
 mod monitoring;
 mod package;

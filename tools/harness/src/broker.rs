@@ -1,8 +1,9 @@
 //! One broker: its command line, its process, and its admin listener.
 
-use std::io::{Read, Write};
+use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::ops::{Deref, DerefMut};
+use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
@@ -31,6 +32,8 @@ pub struct Options {
     pub launcher: Vec<String>,
     /// Another build, instead of the server under test.
     pub server: Option<PathBuf>,
+    /// Restricts the new process before its `exec`. It may only make system calls.
+    pub confinement: Option<fn() -> io::Result<()>>,
 }
 
 impl Options {
@@ -91,6 +94,10 @@ impl Options {
             command.args(["--advertised-addr", &host.to_string(), "--admin-bind-addr", &host.to_string()]);
         }
         command.args(self.settings.iter().flat_map(|setting| ["--set", setting])).args(&self.arguments);
+        if let Some(confine) = self.confinement {
+            // SAFETY: system calls are safe between `fork` and `exec`.
+            unsafe { command.pre_exec(confine) };
+        }
         command
     }
 }

@@ -6,4 +6,5 @@
 pub mod build;
 pub mod command;
 pub mod install;
+pub mod io_uring;
 pub mod workspace;

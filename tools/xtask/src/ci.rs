@@ -39,6 +39,9 @@ pub(crate) struct Options {
     /// Run only the steps and tests that have failed since the last whole run.
     #[arg(long, conflicts_with = "only")]
     failed: bool,
+    /// Forbid io_uring with a seccomp filter, as a container does.
+    #[arg(long)]
+    without_io_uring: bool,
 }
 
 const LANES: [&[Step]; 2] = {
@@ -61,6 +64,9 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     let wanted = Step::value_variants().iter().filter(is_wanted).flat_map(|step| step.needs().iter().chain([step]));
     let outcomes: BTreeMap<Step, OnceLock<Outcome>> = wanted.map(|step| (*step, OnceLock::new())).collect();
     install::ensure_packages(install::Need::Build)?;
+    if options.without_io_uring {
+        project::io_uring::forbid().context("installing the seccomp filter")?;
+    }
     let has_two_lanes = LANES.iter().all(|lane| lane.iter().any(|step| outcomes.contains_key(step)));
     let run_lane = |lane: &[Step]| {
         for (step, outcome) in lane.iter().filter_map(|step| outcomes.get_key_value(step)) {

@@ -26,12 +26,13 @@ pub(crate) enum Need {
     Cgroups,
     Ipv6,
     LockedMemory,
+    IoUring,
     SeaweedFs,
     /// The clients and other programs that the step `tools` installs.
     Tools,
 }
 
-const NAMES: [(&str, Need); 9] = [
+const NAMES: [(&str, Need); 10] = [
     ("mounts", Need::Mounts),
     ("FUSE", Need::Fuse),
     ("network namespaces", Need::NetworkNamespaces),
@@ -39,6 +40,7 @@ const NAMES: [(&str, Need); 9] = [
     ("cgroups", Need::Cgroups),
     ("IPv6", Need::Ipv6),
     ("8 MiB of locked memory", Need::LockedMemory),
+    ("io_uring", Need::IoUring),
     ("SeaweedFS", Need::SeaweedFs),
     ("cargo xtask tools", Need::Tools),
 ];
@@ -64,6 +66,7 @@ impl Need {
                 .or_else(|_| probe_cgroup("/sys/fs/cgroup", "memory.max")),
             Need::Ipv6 => TcpListener::bind((Ipv6Addr::LOCALHOST, 0)).map(drop).context("listening on ::1"),
             Need::LockedMemory => probe_locked_memory(),
+            Need::IoUring => project::io_uring::probe(),
             Need::SeaweedFs => seaweedfs::path_with_weed().map(drop),
             // A missing program fails the test.
             Need::Tools => Ok(()),
