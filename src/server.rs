@@ -19,7 +19,7 @@ pub mod shard_core;
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::process::ExitCode;
 use std::rc::Rc;
-use std::sync::Arc;
+use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
 use cluster::peer::PeerTls;
@@ -127,6 +127,7 @@ pub fn run(mut config: Config) -> ExitCode {
         Ok(admin) => admin,
         Err(error) => return fail(&error.to_string()),
     };
+    let has_begun_to_stop = start_watchdog();
     let executors = match runtime::start(executors(&setup, store), &setup.config.executor_options()) {
         Ok(executors) => executors,
         Err(error) => return fail(&error.to_string()),
@@ -141,11 +142,7 @@ pub fn run(mut config: Config) -> ExitCode {
     tracing::info!("{signal:?}: stopping");
     let stop_begun = Instant::now();
     stop.raise();
-    std::thread::spawn(|| {
-        std::thread::sleep(STOP_TIME_MAX);
-        eprintln!("FATAL: the stop took too long; what was not flushed was not acknowledged");
-        std::process::exit(1);
-    });
+    let _watchdog_runs = has_begun_to_stop.send(());
     executors.join();
     admin.stop();
     setup.security.audit.iter().for_each(|audit| audit.flush());
@@ -153,6 +150,20 @@ pub fn run(mut config: Config) -> ExitCode {
     file_times::advance(data_dirs, STOP_TIME_MAX.saturating_sub(stop_begun.elapsed()) * 3 / 4);
     tracing::info!("stopped");
     ExitCode::SUCCESS
+}
+
+/// Ends the process [`STOP_TIME_MAX`] after a message. It starts early, because workers may use up the limit on threads.
+#[expect(clippy::disallowed_methods, reason = "the simulator has no main thread")]
+fn start_watchdog() -> mpsc::Sender<()> {
+    let (sender, stop) = mpsc::channel();
+    std::thread::spawn(move || {
+        if stop.recv().is_ok() {
+            std::thread::sleep(STOP_TIME_MAX);
+            eprintln!("FATAL: the stop took too long; what was not flushed was not acknowledged");
+            std::process::exit(1);
+        }
+    });
+    sender
 }
 
 /// Limits the size of journal files according to the available memory. Warns the operator if there is too little memory

@@ -74,7 +74,11 @@ async fn on_own_thread<T: Send + 'static>(
     rt: &Rt,
     work: impl FnOnce() -> Result<T, ArchiveError> + Send + 'static,
 ) -> Result<T, String> {
-    let thread = thread::Builder::new().name("archive".into()).spawn(work).map_err(|error| error.to_string())?;
+    let unpinned = move || {
+        runtime::unpin_this_thread();
+        work()
+    };
+    let thread = thread::Builder::new().name("archive".into()).spawn(unpinned).map_err(|error| error.to_string())?;
     while !thread.is_finished() {
         rt.sleep(POLL).await;
     }

@@ -10,7 +10,6 @@ use std::sync::{Arc, Mutex, PoisonError, Weak, mpsc};
 use std::{io, iter, thread};
 
 use futures_channel::oneshot;
-use rustix::thread::{sched_getaffinity, sched_setaffinity};
 
 use super::write_cache::WriteCache;
 
@@ -50,7 +49,7 @@ impl Flusher {
 }
 
 fn serve(requests: &mpsc::Receiver<Request>, mut flush: impl FnMut() -> io::Result<()>) {
-    unpin();
+    reactor::unpin_this_thread();
     while let Ok(first) = requests.recv() {
         let served: Vec<Request> = iter::once(first).chain(requests.try_iter()).collect();
         let flushed = flush().map_err(|error| error.raw_os_error().unwrap_or(libc::EIO));
@@ -58,12 +57,6 @@ fn serve(requests: &mpsc::Receiver<Request>, mut flush: impl FnMut() -> io::Resu
             let _caller_is_gone = request.send(flushed);
         }
     }
-}
-
-/// Lets this thread run wherever the process's first thread may. It has inherited the one core of a shard.
-fn unpin() {
-    // If a call fails, the thread stays pinned.
-    _ = sched_getaffinity(Some(rustix::process::getpid())).and_then(|cores| sched_setaffinity(None, &cores));
 }
 
 #[cfg(test)]

@@ -17,7 +17,7 @@ use smallvec::SmallVec;
 
 use crate::Processors;
 use crate::alarm::Alarm;
-use crate::call::Call;
+use crate::call::{Call, FileCall};
 use crate::workers::Workers;
 
 /// The number of events that one system call takes.
@@ -33,7 +33,9 @@ pub(crate) struct Epoll {
     /// The ids and results of operations that are complete.
     completed: Vec<(u64, i32)>,
     events: Vec<Event>,
-    workers: Workers,
+    /// Reads have threads of their own, so that consumers of a slow drive cannot delay writes and flushes.
+    readers: Workers,
+    writers: Workers,
 }
 
 struct Waiter {
@@ -49,7 +51,8 @@ impl Epoll {
         epoll::add(&epoll, alarm.eventfd(), data_of(ALARM), EventFlags::IN | EventFlags::ET)?;
         Ok(Epoll {
             epoll,
-            workers: Workers::start(workers, alarm.clone())?,
+            readers: Workers::start(workers, alarm.clone())?,
+            writers: Workers::start(workers, alarm.clone())?,
             alarm,
             waiting: HashMap::new(),
             completed: Vec::new(),
@@ -73,7 +76,9 @@ impl Epoll {
                 self.arm(socket);
             }
             // SAFETY: the caller's promise.
-            Call::File(file, call) => unsafe { self.workers.begin(id, file, call) },
+            Call::File(file, call @ FileCall::Read { .. }) => unsafe { self.readers.begin(id, file, call) },
+            // SAFETY: the caller's promise.
+            Call::File(file, call) => unsafe { self.writers.begin(id, file, call) },
         }
     }
 
@@ -98,7 +103,8 @@ impl Epoll {
         while self.take_events() == EVENTS_MAX {}
         self.completed.drain(..).for_each(|(id, result)| complete(id, result));
         // After the events: a worker that completes later rings the alarm again.
-        self.workers.take_completions(complete);
+        self.readers.take_completions(&mut complete);
+        self.writers.take_completions(&mut complete);
     }
 
     fn take_events(&mut self) -> usize {

@@ -17,11 +17,15 @@ impl Processors {
         }
     }
 
-    /// Empty if the machine has too many processors for the set. No thread can be bound to an empty set.
     pub(crate) fn of_this_thread() -> Processors {
+        Processors::of_thread(0)
+    }
+
+    /// Empty if the machine has too many processors for the set. No thread can be bound to an empty set.
+    fn of_thread(id: libc::pid_t) -> Processors {
         let mut own = Processors::of(&[]);
         // SAFETY: the call writes only to the set, whose size it is told.
-        unsafe { libc::sched_getaffinity(0, size_of_val(&own.0), &raw mut own.0) };
+        unsafe { libc::sched_getaffinity(id, size_of_val(&own.0), &raw mut own.0) };
         own
     }
 
@@ -37,4 +41,10 @@ impl Processors {
     pub(crate) fn as_set(&self) -> &libc::cpu_set_t {
         &self.0
     }
+}
+
+/// Lets this thread run wherever the process's first thread may. A thread that a pinned executor starts must call this,
+/// because it inherits the executor's one processor.
+pub fn unpin_this_thread() {
+    let _stays_pinned = Processors::of_thread(std::process::id().cast_signed()).bind_this_thread();
 }

@@ -1,14 +1,15 @@
-//! The threads that make an executor's calls on files where there is no io_uring. They come and go as its workers do.
+//! The threads that make an executor's calls on files where there is no io_uring. They come and go with the load.
 //!
 //! *Invariants*: one thread stays as long as the executor, so every call completes even if no further thread can start.
 //! *Why* not the blocking pool: a write must not wait behind a computation, and a drive needs many calls at once.
 
 use std::os::fd::RawFd;
 use std::sync::Arc;
-use std::time::Duration;
+use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
+use std::time::{Duration, Instant};
 use std::{io, thread};
 
-use crossbeam_channel::{Receiver, Sender, unbounded};
+use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, unbounded};
 
 use crate::alarm::Alarm;
 use crate::call::FileCall;
@@ -16,8 +17,9 @@ use crate::{FOREVER, Processors};
 
 /// The flushes of a cycle share one commit of the file system only if each has a worker at once.
 pub(crate) const WORKERS_MAX: usize = 64;
-/// A further thread ends after this time without a call.
-const IDLE_MAX: Duration = Duration::from_secs(5);
+/// After this time, a further thread ends as soon as no call waits. Its idle time would not do as a measure: the channel
+/// gives each call to the thread that has waited longest, so a trickle of calls would keep all threads.
+const LIFE: Duration = Duration::from_secs(5);
 /// A worker makes only system calls. The C library also takes the thread's variables from this.
 const STACK_BYTES: usize = 256 << 10;
 
@@ -25,7 +27,6 @@ pub(crate) struct Workers {
     jobs: Sender<Job>,
     /// The id and the result of each job that is done.
     results: Receiver<(u64, i32)>,
-    /// Each thread has one further reference.
     shared: Arc<Shared>,
     in_flight: usize,
 }
@@ -39,6 +40,8 @@ struct Job {
 struct Shared {
     jobs: Receiver<Job>,
     results: Sender<(u64, i32)>,
+    /// The number of threads that will look at `jobs` again.
+    threads: AtomicUsize,
     alarm: Arc<Alarm>,
     processors: Option<Processors>,
 }
@@ -48,7 +51,7 @@ impl Workers {
     pub(crate) fn start(processors: Option<Processors>, alarm: Arc<Alarm>) -> io::Result<Workers> {
         let (jobs, waiting) = unbounded();
         let (done, results) = unbounded();
-        let shared = Arc::new(Shared { jobs: waiting, results: done, alarm, processors });
+        let shared = Arc::new(Shared { jobs: waiting, results: done, threads: AtomicUsize::new(0), alarm, processors });
         let workers = Workers { jobs, results, shared, in_flight: 0 };
         workers.add_thread(FOREVER)?;
         Ok(workers)
@@ -60,9 +63,8 @@ impl Workers {
         self.jobs.send(Job { id, file, call }).expect("`shared` has the receiver");
         self.in_flight += 1;
         let unfinished = self.in_flight - self.results.len();
-        let threads = Arc::strong_count(&self.shared) - 1;
-        if threads < unfinished.min(WORKERS_MAX) {
-            let _job_waits = self.add_thread(IDLE_MAX);
+        if self.shared.threads.load(SeqCst) < unfinished.min(WORKERS_MAX) {
+            let _job_waits = self.add_thread(LIFE);
         }
     }
 
@@ -73,18 +75,58 @@ impl Workers {
         }
     }
 
-    fn add_thread(&self, idle_max: Duration) -> io::Result<()> {
+    fn add_thread(&self, life: Duration) -> io::Result<()> {
         let shared = self.shared.clone();
-        thread::Builder::new().stack_size(STACK_BYTES).spawn(move || work(&shared, idle_max)).map(drop)
+        thread::Builder::new().stack_size(STACK_BYTES).spawn(move || shared.work(Instant::now() + life))?;
+        self.shared.threads.fetch_add(1, SeqCst);
+        Ok(())
     }
 }
 
-fn work(shared: &Shared, idle_max: Duration) {
-    let _runs_anyway = shared.processors.as_ref().map(Processors::bind_this_thread);
-    while let Ok(Job { id, file, call }) = shared.jobs.recv_timeout(idle_max) {
-        // SAFETY: see `Workers::begin`.
-        let result = unsafe { call.make(file) };
-        let _executor_has_ended = shared.results.send((id, result));
-        shared.alarm.write_eventfd();
+impl Shared {
+    fn work(&self, end: Instant) {
+        let _runs_anyway = self.processors.as_ref().map(Processors::bind_this_thread);
+        while let Some(Job { id, file, call }) = self.next_job(end) {
+            // SAFETY: see `Workers::begin`.
+            let result = unsafe { call.make(file) };
+            let _executor_has_ended = self.results.send((id, result));
+            self.alarm.write_eventfd();
+        }
+    }
+
+    /// `None`: the calling thread must end.
+    fn next_job(&self, end: Instant) -> Option<Job> {
+        match self.jobs.recv_deadline(end) {
+            Ok(job) => Some(job),
+            Err(RecvTimeoutError::Disconnected) => None,
+            Err(RecvTimeoutError::Timeout) => {
+                self.threads.fetch_sub(1, SeqCst);
+                // The executor may just have sent a job, and counted on this thread.
+                self.jobs.try_recv().ok().inspect(|_| _ = self.threads.fetch_add(1, SeqCst))
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::fd::AsRawFd;
+    use std::sync::Weak;
+
+    use super::*;
+
+    #[test]
+    fn further_threads_end_although_calls_keep_coming() {
+        let mut workers = Workers::start(None, Alarm::new(Weak::new()).unwrap()).unwrap();
+        (0..8).for_each(|_| workers.add_thread(Duration::from_millis(200)).unwrap());
+        let file = tempfile::tempfile().unwrap();
+        while workers.shared.threads.load(SeqCst) > 1 {
+            // SAFETY: a flush uses no memory, and is complete before the file is closed.
+            unsafe { workers.begin(7, file.as_raw_fd(), FileCall::Flush) };
+            while workers.in_flight > 0 {
+                workers.take_completions(|id, result| assert_eq!((id, result), (7, 0)));
+                thread::yield_now();
+            }
+        }
     }
 }

@@ -56,8 +56,9 @@ impl Circumstances {
 
     /// Explains the error with which an executor with io_uring has failed.
     pub(super) fn explain(&self, error: &io::Error) -> NoIoUring {
-        // glommio's own check of the limit returns an error without a kind.
-        let lacks_memory = error.kind() == io::ErrorKind::OutOfMemory || error.to_string().contains("MemLockLimit");
+        // glommio's own checks name the cause only in their text.
+        let says_so = ["MemLockLimit", "os error 12)"].iter().any(|words| error.to_string().contains(words));
+        let lacks_memory = error.kind() == io::ErrorKind::OutOfMemory || says_so;
         let is_forbidden = matches!(error.raw_os_error(), Some(libc::EPERM | libc::EACCES | libc::ENOSYS));
         if lacks_memory && self.memlock_bytes != u64::MAX {
             self.explain_locked_memory()

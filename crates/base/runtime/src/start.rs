@@ -169,19 +169,26 @@ impl Waiting {
 
 /// After an error, no executor is left: the next attempt may need their descriptors and threads.
 fn create_all(places: &[Place], mode: Mode) -> io::Result<Vec<Waiting>> {
-    let (created, outcomes) = mpsc::channel();
     let mut waiting = Vec::new();
-    let begun =
-        places.iter().try_for_each(|place| Waiting::begin(*place, mode, created.clone()).map(|it| waiting.push(it)));
-    drop(created);
-    let next_outcome = |_| outcomes.recv().unwrap_or_else(|_| Err(io::Error::other("a thread has panicked")));
-    match begun.and_then(|()| places.iter().try_for_each(next_outcome)) {
+    // glommio probes the kernel once, with a ring of its own, and keeps the answer. So the first executor must not
+    // compete with the others for locked memory.
+    let (first, others) = places.split_at(places.len().min(1));
+    match [first, others].into_iter().try_for_each(|places| create_side_by_side(places, mode, &mut waiting)) {
         Ok(()) => Ok(waiting),
         Err(error) => {
             waiting.into_iter().for_each(Waiting::dismiss);
             Err(error)
         }
     }
+}
+
+fn create_side_by_side(places: &[Place], mode: Mode, waiting: &mut Vec<Waiting>) -> io::Result<()> {
+    let (created, outcomes) = mpsc::channel();
+    for place in places {
+        waiting.push(Waiting::begin(*place, mode, created.clone())?);
+    }
+    drop(created);
+    places.iter().try_for_each(|_| outcomes.recv().unwrap_or_else(|_| Err(io::Error::other("a thread has panicked"))))
 }
 
 /// Runs `main` on an executor of its own and returns its result. For tools and tests.
