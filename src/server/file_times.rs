@@ -17,11 +17,12 @@ const FOLDERS: [&str; 5] = ["metadata", "journal", "ends", "epochs", "checkpoint
 const FILES: [&str; 2] = ["replica-directories", "replica-directories.added"];
 
 /// Waits for at most `time_max`, because a disk may hang.
-#[expect(clippy::disallowed_methods, reason = "the simulator has no main thread")]
 pub(super) fn advance(data_dirs: Vec<PathBuf>, time_max: Duration) {
     let (sender, done) = mpsc::channel();
-    std::thread::spawn(move || sender.send(Vec::from_iter(data_dirs.iter().filter_map(|dir| in_data_dir(dir).err()))));
-    for error in done.recv_timeout(time_max).unwrap_or_else(|_| vec![io::ErrorKind::TimedOut.into()]) {
+    let work = move || sender.send(Vec::from_iter(data_dirs.iter().filter_map(|dir| in_data_dir(dir).err())));
+    let started = std::thread::Builder::new().spawn(work);
+    let errors = started.and_then(|_| done.recv_timeout(time_max).map_err(|_| io::ErrorKind::TimedOut.into()));
+    for error in errors.unwrap_or_else(|error| vec![error]) {
         tracing::warn!(
             "cannot update the times of the files ({error}): update a copy of them only with rsync --checksum"
         );
