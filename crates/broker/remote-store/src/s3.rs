@@ -8,6 +8,7 @@ mod download;
 mod explain;
 mod pace;
 mod retry;
+mod role;
 mod transport;
 
 use std::sync::Arc;
@@ -16,7 +17,7 @@ use futures_util::{StreamExt, TryFutureExt, stream};
 use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey as Key};
 use object_store::list::{PaginatedListOptions, PaginatedListResult, PaginatedListStore};
 use object_store::path::Path;
-use object_store::{ClientConfigKey, GetOptions, ObjectMeta, ObjectStore, ObjectStoreExt, PutPayload, RetryConfig};
+use object_store::{GetOptions, ObjectMeta, ObjectStore, ObjectStoreExt, PutPayload, RetryConfig};
 use url::Url;
 
 use crate::progress::Progress;
@@ -53,9 +54,7 @@ impl S3 {
             let retry = RetryConfig { max_retries, retry_timeout: limit / 5, ..RetryConfig::default() };
             builder.with_retry(retry).build().map_err(|error| account.explain_setup(&error))
         };
-        // A role's credentials are small and come from another server, so the library's own client fetches them.
-        let timeout = format!("{}ms", limit.as_millis() / 2);
-        let plain = build(builder.clone().with_config(Key::Client(ClientConfigKey::Timeout), timeout), 3)?;
+        let plain = build(builder.clone().with_http_connector(role::Connector { limit: limit / 2 }), 3)?;
         let builder = builder.with_credentials(plain.credentials().clone());
         let client = build(builder.with_http_connector(Connector { connect_limit: limit / 2 }), 0)?;
         Ok(S3 { client, root, account, reads: Lane::new(limit), writes: Lane::new(limit) })

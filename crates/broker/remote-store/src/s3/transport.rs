@@ -15,7 +15,7 @@ use object_store::client::{
     HttpService,
 };
 use object_store::{ClientConfigKey as Key, ClientOptions};
-use reqwest::{Body, Certificate, Client, NoProxy, Proxy};
+use reqwest::{Body, Certificate, Client, ClientBuilder, NoProxy, Proxy};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 
@@ -111,32 +111,30 @@ pub(super) struct Connector {
     pub(super) connect_limit: Duration,
 }
 
-impl Connector {
-    fn client(&self, options: &ClientOptions) -> reqwest::Result<Client> {
-        let value = |key| options.get_config_value(&key);
-        let mut builder = Client::builder()
-            .http1_only()
-            .user_agent(value(Key::UserAgent).unwrap_or_else(|| "chronik".to_owned()))
-            .https_only(!is_true(value(Key::AllowHttp)))
-            .danger_accept_invalid_certs(is_true(value(Key::AllowInvalidCertificates)))
-            .connect_timeout(self.connect_limit)
-            .tcp_user_timeout(UNACKNOWLEDGED_MAX);
-        if let Some(url) = value(Key::ProxyUrl) {
-            let excluded = value(Key::ProxyExcludes).and_then(|hosts| NoProxy::from_string(&hosts));
-            builder = builder.proxy(Proxy::all(url)?.no_proxy(excluded));
-            if let Some(authority) = value(Key::ProxyCaCertificate) {
-                builder = builder.add_root_certificate(Certificate::from_pem(authority.as_bytes())?);
-            }
-        }
-        builder.build()
+impl HttpConnector for Connector {
+    fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
+        let builder = Client::builder().connect_timeout(self.connect_limit).tcp_user_timeout(UNACKNOWLEDGED_MAX);
+        Ok(HttpClient::new(Transport(client(builder, options)?)))
     }
 }
 
-impl HttpConnector for Connector {
-    fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
-        let client = self.client(options).map(|client| HttpClient::new(Transport(client)));
-        client.map_err(|error| object_store::Error::Generic { store: "S3", source: error.into() })
+/// Applies the settings of the `AWS_` variables.
+pub(super) fn client(builder: ClientBuilder, options: &ClientOptions) -> object_store::Result<Client> {
+    let value = |key| options.get_config_value(&key);
+    let failed = |error: reqwest::Error| object_store::Error::Generic { store: "S3", source: error.into() };
+    let mut builder = builder
+        .http1_only()
+        .user_agent(value(Key::UserAgent).unwrap_or_else(|| "chronik".to_owned()))
+        .https_only(!is_true(value(Key::AllowHttp)))
+        .danger_accept_invalid_certs(is_true(value(Key::AllowInvalidCertificates)));
+    if let Some(url) = value(Key::ProxyUrl) {
+        let excluded = value(Key::ProxyExcludes).and_then(|hosts| NoProxy::from_string(&hosts));
+        builder = builder.proxy(Proxy::all(url).map_err(failed)?.no_proxy(excluded));
+        if let Some(authority) = value(Key::ProxyCaCertificate) {
+            builder = builder.add_root_certificate(Certificate::from_pem(authority.as_bytes()).map_err(failed)?);
+        }
     }
+    builder.build().map_err(failed)
 }
 
 #[derive(Debug)]
