@@ -1,4 +1,4 @@
-# An image with the four programs. docs/operate/install.md says how to run it: it needs packaging/seccomp.json.
+# An image with the four programs. docs/operate/install.md says how to run it.
 #
 #   docker build --build-arg BUILD_COMMIT=$(git rev-parse --short=8 HEAD) -t chronik .
 
@@ -7,6 +7,7 @@ WORKDIR /source
 COPY . .
 ARG BUILD_COMMIT
 RUN cargo build --profile dist --locked --bin chronik --bin chronik-server --bin chronik-bench --bin chronik-log
+RUN cargo xtask package --notices-only target/notices
 
 FROM debian:bookworm-slim
 # The certificates are for a metadata archive behind TLS. libssl is for librdkafka in chronik-bench.
@@ -18,7 +19,8 @@ RUN apt-get update \
     && install -d -o chronik -g chronik -m 0750 /var/lib/chronik
 COPY --from=build /source/target/dist/chronik-server /source/target/dist/chronik-bench \
     /source/target/dist/chronik-log /source/target/dist/chronik /usr/bin/
-COPY LICENSE packaging/LICENSE.inferno /usr/share/doc/chronik/
+COPY --from=build /source/target/notices /usr/share/doc/chronik/
+COPY LICENSE /usr/share/doc/chronik/
 USER 10001:10001
 # Published ports do not reach the container's loopback interface.
 ENV CHRONIK_DATA_DIR=/var/lib/chronik CHRONIK_BIND_ADDR=0.0.0.0 CHRONIK_ADMIN_BIND_ADDR=0.0.0.0

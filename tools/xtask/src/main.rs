@@ -52,7 +52,7 @@ enum Task {
     Schemas,
     /// Installs the foreign clients and tools that the tests use (Debian packages, Kafka's jars, Python clients).
     Tools,
-    /// Builds a .deb and a tarball in target/packages.
+    /// Builds a .deb, an .rpm and a tarball in target/packages.
     Package(package::Options),
     /// Runs the clients' own test suites, and updates the table in docs/reference/compatibility.md.
     Clients(Forwarded),

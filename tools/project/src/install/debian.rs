@@ -68,6 +68,7 @@ const PACKAGES: &[(Need, &str, Probe)] = &[
     (Need::Packages, "debootstrap", Probe::File("/usr/sbin/debootstrap")),
     (Need::Packages, "systemd-container", Probe::Program("systemd-nspawn")),
     (Need::Packages, "dpkg-dev", Probe::Program("dpkg-shlibdeps")),
+    (Need::Packages, "rpm", Probe::Program("rpmbuild")),
     (Need::Packages, "xz-utils", Probe::Program("xz")),
     (Need::Containers, "podman", Probe::Program("podman")),
     (Need::Containers, "runc", Probe::Package("runc")),

@@ -14,12 +14,13 @@ use project::command::{capture, command, quietly};
 use project::install::{Need, ensure_packages};
 use project::workspace;
 
-use super::{PROGRAMS, machine};
+use super::{PROGRAMS, machine, notices};
 
 /// By default podman raises the two limits, which not every machine permits.
 const RUN: &str =
     "run --pull=never --network=none --cap-drop=ALL --timeout=120 --ulimit=nofile=4096 --ulimit=nproc=4096";
 const PROFILE: &str = "--security-opt=seccomp=packaging/seccomp.json";
+const FALLBACK: &str = "without io_uring";
 
 pub(super) fn run(binaries: &Path) -> Result<()> {
     ensure_packages(Need::Containers)?;
@@ -28,28 +29,18 @@ pub(super) fn run(binaries: &Path) -> Result<()> {
     for program in PROGRAMS {
         podman.call(&format!("{RUN} {PROFILE} --rm --entrypoint={program} chronik --version"))?;
     }
-    println!("ok: the image's last stage builds, and its programs start");
+    podman.call(&format!("{RUN} --rm --entrypoint=grep chronik librdkafka/LICENSE /usr/share/doc/chronik/NOTICES"))?;
+    println!("ok: the image's last stage builds, has the license notices, and its programs start");
 
-    let refusal = podman.call(&format!("{RUN} --rm chronik")).err().context("the broker has not failed")?;
-    let says = |text| refusal.to_string().contains(text);
-    ensure!(
-        says("needs a seccomp profile") && !says("kernel does not implement"),
-        "under the default profile: {refusal}"
-    );
-    println!("ok: under the default seccomp profile, the broker says what it needs");
+    let log = podman.main_job("--volume=default:/var/lib/chronik")?;
+    let warns = log.lines().any(|line| line.contains("WARN") && line.contains(FALLBACK));
+    ensure!(warns, "under the default profile, the broker does not warn that it runs {FALLBACK}:\n{log}");
+    println!("ok: under the default seccomp profile, a record survives a restart, and the broker warns");
 
-    podman.with_broker(|| {
-        podman.call("exec broker chronik topic create kept")?;
-        let input = podman.folder.join("input");
-        fs::write(&input, "hello\n")?;
-        quietly(podman.command("exec --interactive broker chronik produce kept").stdin(File::open(input)?))
-    })?;
-    podman.with_broker(|| {
-        let read = podman.call("exec broker chronik consume kept --group readers --until-end")?;
-        ensure!(read == "hello\n", "the second container has read {read:?}");
-        Ok(())
-    })?;
-    println!("ok: with seccomp.json, a container takes a record and stops cleanly, and the next one reads it");
+    let log = podman.main_job(&format!("--volume=confined:/var/lib/chronik {PROFILE}"))?;
+    ensure!(!log.contains(FALLBACK), "with seccomp.json, the broker runs {FALLBACK}:\n{log}");
+    ensure!(!log.contains("Function not implemented"), "seccomp.json lacks a system call:\n{log}");
+    println!("ok: with seccomp.json, a record survives a restart, and the broker uses io_uring");
     Ok(())
 }
 
@@ -78,21 +69,36 @@ impl Podman {
         quietly(self.command("import").arg(base).arg("debian:bookworm-slim"))?;
         let programs = workspace::empty_folder(stage.join("source/target/dist"))?;
         quietly(command("cp", PROGRAMS.map(|program| binaries.join(program))).arg(programs))?;
+        notices::write(&stage.join("source/target/notices"))?;
         let mut build = self.command("build --pull-never --network=host --layers=false --tag=chronik");
         quietly(build.arg(format!("--build-context=build={}", stage.display())).arg("."))
     }
 
-    /// Does some work while a new container runs on the volume `data`.
-    fn with_broker(&self, work: impl FnOnce() -> Result<()>) -> Result<()> {
-        let flags = "--detach --name=broker --replace --volume=data:/var/lib/chronik";
-        self.call(&format!("{RUN} {PROFILE} {flags} chronik"))?;
+    /// One container takes a record, and the next one reads it. Returns the logs of both.
+    fn main_job(&self, flags: &str) -> Result<String> {
+        let first = self.with_broker(flags, || {
+            self.call("exec broker chronik topic create kept")?;
+            let input = self.folder.join("input");
+            fs::write(&input, "hello\n")?;
+            quietly(self.command("exec --interactive broker chronik produce kept").stdin(File::open(input)?))
+        })?;
+        let second = self.with_broker(flags, || {
+            let read = self.call("exec broker chronik consume kept --group readers --until-end")?;
+            ensure!(read == "hello\n", "the second container has read {read:?}");
+            Ok(())
+        })?;
+        Ok(first + &second)
+    }
+
+    /// Does some work while a new container runs, and returns the broker's log.
+    fn with_broker(&self, flags: &str, work: impl FnOnce() -> Result<()>) -> Result<String> {
+        self.call(&format!("{RUN} {flags} --detach --name=broker --replace chronik"))?;
         let worked = self.await_health().and_then(|()| work());
         self.call("stop broker")?;
         let log = String::from_utf8(self.command("logs broker").output()?.stderr)?;
         worked.with_context(|| log.clone())?;
         ensure!(self.call("wait broker")?.trim() == "0", "the broker has not stopped cleanly:\n{log}");
-        ensure!(!log.contains("Function not implemented"), "seccomp.json lacks a system call:\n{log}");
-        Ok(())
+        Ok(log)
     }
 
     /// The container's timeout ends the wait.

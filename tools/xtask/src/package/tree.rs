@@ -1,4 +1,4 @@
-//! The files that the .deb installs below `/usr`, and the tarball below `/usr/local`.
+//! The files that the .deb and the .rpm install below `/usr`, and the tarball below `/usr/local`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -7,13 +7,19 @@ use anyhow::{Context, Result};
 use project::command::{capture, command};
 use project::workspace;
 
-use super::PROGRAMS;
+use super::{PROGRAMS, notices};
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Format {
+    Deb,
+    Rpm,
+    Tarball,
+}
 
 /// Files and folders of the repository, and where they go.
-const COPIED: [(&str, &str); 7] = [
+const COPIED: [(&str, &str); 6] = [
     ("README.md", "share/doc/chronik/README.md"),
     ("LICENSE", "share/doc/chronik/LICENSE"),
-    ("packaging/LICENSE.inferno", "share/doc/chronik/LICENSE.inferno"),
     ("docs", "share/doc/chronik/docs"),
     ("monitoring", "share/chronik/monitoring"),
     ("packaging/seccomp.json", "share/chronik/seccomp.json"),
@@ -26,8 +32,8 @@ const RELOCATED: [(&str, &str); 2] = [
     ("packaging/chronik.toml", "share/chronik/chronik.toml"),
 ];
 
-/// Fills the folder `tree`, which will be installed as `prefix`.
-pub(super) fn lay_out(binaries: &Path, tree: &Path, prefix: &str) -> Result<()> {
+pub(super) fn lay_out(binaries: &Path, tree: &Path, format: Format) -> Result<()> {
+    notices::write(&tree.join("share/doc/chronik"))?;
     let files = workspace::files()?;
     for (source, place) in COPIED {
         for file in &files {
@@ -38,11 +44,12 @@ pub(super) fn lay_out(binaries: &Path, tree: &Path, prefix: &str) -> Result<()> 
             }
         }
     }
+    let prefix = if format == Format::Tarball { "/usr/local/" } else { "/usr/" };
     for (source, place) in RELOCATED {
-        write(&tree.join(place), &workspace::read(source)?.replace("/usr/", &format!("{prefix}/")))?;
+        write(&tree.join(place), &workspace::read(source)?.replace("/usr/", prefix))?;
     }
     // Debian's zsh looks in another folder for the completions of packages than for local ones.
-    let zsh = if prefix == "/usr" { "vendor-completions" } else { "site-functions" };
+    let zsh = if format == Format::Deb { "vendor-completions" } else { "site-functions" };
     for program in PROGRAMS {
         copy(&binaries.join(program), &tree.join("bin").join(program))?;
         for (flag, place) in [
@@ -69,19 +76,4 @@ fn write(path: &Path, text: &str) -> Result<()> {
 
 fn create_parent(path: &Path) -> Result<()> {
     fs::create_dir_all(path.parent().expect("it lies in the tree")).with_context(|| path.display().to_string())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_notice_of_inferno_names_the_version_in_use_and_is_shipped() {
-        let notice = "packaging/LICENSE.inferno";
-        let lock = workspace::read("Cargo.lock").unwrap();
-        let version = lock.split_once("name = \"inferno\"").unwrap().1.split('"').nth(1).unwrap();
-        assert!(workspace::read(notice).unwrap().contains(&format!("inferno {version},")), "update {notice}");
-        assert!(COPIED.iter().any(|(source, _)| *source == notice));
-        assert!(workspace::read("Dockerfile").unwrap().contains(notice));
-    }
 }

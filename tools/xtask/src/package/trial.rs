@@ -1,5 +1,7 @@
 //! Takes the packages through their life on a fresh Debian system, with the commands of docs/operate/install.md.
 //!
+//! Debian's rpm installs the .rpm. It knows no installed package, so it cannot check the dependencies.
+//!
 //! Not here: the checks of single files, which are quick enough for the gate (tests/black_box/package.rs).
 
 use std::fs;
@@ -14,26 +16,36 @@ use super::machine::Machine;
 const READY: &str = "curl -sf localhost:13092/ready";
 const READ: &str = "kcat -b localhost:9092 -C -t kept -o beginning -e -q";
 const PID: &str = "systemctl show --value --property MainPID chronik";
+/// Its number of commits is higher than ours, which must not outweigh the release.
+const EARLIER: &str = "0.1.0+r99999.ffffffff";
+const RPM: &str = "rpm --force-debian --nodeps";
 
 type Step = fn(&Machine) -> Result<()>;
 
-const STEPS: [(&str, Step); 7] = [
+const STEPS: [(&str, Step); 10] = [
     ("the unit runs a broker as its own user, which takes a record", start),
     ("systemd restarts a killed broker", crash),
     ("apt upgrades release 0.1.0, keeps the settings and restarts nothing", upgrade),
     ("invalid settings are not retried", invalid_settings),
     ("a broker of a cluster runs with only the system calls of seccomp.json, on a further drive", confined),
     ("removing and purging stop the broker and keep its data", remove),
+    ("the .rpm creates the user and starts nothing, and its broker reads that data and takes more", rpm_install),
+    ("rpm upgrades release 0.1.0, keeps the settings and restarts nothing", rpm_upgrade),
+    ("erasing stops the broker and keeps its data and settings, which the next installation uses", rpm_erase),
     ("the tarball's broker reads that data", from_tarball),
 ];
 
-pub(super) fn run(deb: &Path, tarball: &Path) -> Result<()> {
+pub(super) fn run(binaries: &Path, deb: &Path, rpm: &Path, tarball: &Path) -> Result<()> {
     let mut machine = Machine::fresh()?;
+    let earlier = super::rpm(binaries, &machine.root.join("opt"), EARLIER)?;
+    fs::rename(earlier, machine.root.join("opt/earlier.rpm"))?;
+    fs::copy(rpm, machine.root.join("opt/chronik.rpm"))?;
     fs::copy(deb, machine.root.join("opt/chronik.deb"))?;
     fs::copy(tarball, machine.root.join("opt/chronik.tar.gz"))?;
     machine.shell("unshare --net apt-get install --yes /opt/chronik.deb")?;
     machine.expect("command -v cargo rustc || stat -c %U /var/lib/chronik", "chronik")?;
     println!("ok: the .deb installs in a chroot without Rust or a network");
+    machine.shell("apt-get update; apt-get install --yes --no-install-recommends rpm")?;
     machine.boot()?;
     for (what, step) in STEPS {
         step(&machine).with_context(|| format!("failed: {what}"))?;
@@ -44,6 +56,7 @@ pub(super) fn run(deb: &Path, tarball: &Path) -> Result<()> {
 
 fn start(machine: &Machine) -> Result<()> {
     machine.expect("systemd-analyze verify --man=no chronik.service 2>&1", "")?;
+    expect_notices(machine, "/usr")?;
     machine.expect(PID, "0")?;
     machine.shell("systemctl enable --now chronik")?;
     machine.wait_for(READY)?;
@@ -62,15 +75,15 @@ fn crash(machine: &Machine) -> Result<()> {
 fn upgrade(machine: &Machine) -> Result<()> {
     let pid = machine.shell(PID)?;
     // With only `--yes`, apt refuses a downgrade.
-    machine.shell(
+    machine.shell(&format!(
         "dpkg-deb --raw-extract /opt/chronik.deb /opt/earlier
-         sed -i 's/^Version: .*/Version: 0.1.0+r99999.ffffffff/' /opt/earlier/DEBIAN/control
+         sed -i 's/^Version: .*/Version: {EARLIER}/' /opt/earlier/DEBIAN/control
          dpkg-deb -Znone --build /opt/earlier
          dpkg --install /opt/earlier.deb
          rm -r /opt/earlier /opt/earlier.deb
          echo '# mine' >> /etc/chronik/chronik.toml
-         apt-get install --yes /opt/chronik.deb",
-    )?;
+         apt-get install --yes /opt/chronik.deb"
+    ))?;
     machine.expect("dpkg-query --show --showformat '${Version}' chronik | cut -d + -f 1", RELEASE)?;
     machine.expect("tail -n 1 /etc/chronik/chronik.toml", "# mine")?;
     machine.expect(PID, &pid)
@@ -116,6 +129,43 @@ fn remove(machine: &Machine) -> Result<()> {
     machine.expect("stat -c %U /var/lib/chronik/meta.properties", "chronik")
 }
 
+fn rpm_install(machine: &Machine) -> Result<()> {
+    machine.shell(&format!("userdel chronik; {RPM} --install /opt/chronik.rpm; chown -R chronik: /var/lib/chronik"))?;
+    expect_notices(machine, "/usr")?;
+    machine.expect("systemctl is-enabled chronik || true", "disabled")?;
+    machine.expect(PID, "0")?;
+    machine.shell("systemctl enable --now chronik")?;
+    machine.wait_for(READY)?;
+    machine.expect(READ, "hello")?;
+    machine.shell("chronik topic create more; echo again | chronik produce more")?;
+    machine.expect("chronik consume more --until-end", "again")
+}
+
+fn rpm_upgrade(machine: &Machine) -> Result<()> {
+    let pid = machine.shell(PID)?;
+    machine.shell(&format!(
+        "{RPM} --upgrade --oldpackage /opt/earlier.rpm
+         echo '# mine' >> /etc/chronik/chronik.toml
+         {RPM} --upgrade /opt/chronik.rpm"
+    ))?;
+    machine.expect("rpm --query --queryformat '%{VERSION}' chronik | cut -d + -f 1", RELEASE)?;
+    // The flags c and n keep the edited file even when a release changes the packaged one.
+    let flags = "rpm --query --queryformat '[%{FILEFLAGS:fflags} %{FILENAMES}\\n]' chronik | grep /etc/chronik/";
+    machine.expect(flags, "cn /etc/chronik/chronik.toml")?;
+    machine.expect("tail -n 1 /etc/chronik/chronik.toml; systemctl is-enabled chronik", "# mine\nenabled")?;
+    machine.expect(PID, &pid)
+}
+
+fn rpm_erase(machine: &Machine) -> Result<()> {
+    machine.shell(&format!("{RPM} --erase chronik"))?;
+    machine.expect(PID, "0")?;
+    machine.expect("find /etc /usr -name '*chronik*'", "/etc/chronik\n/etc/chronik/chronik.toml")?;
+    machine.expect("stat -c %U /var/lib/chronik/meta.properties", "chronik")?;
+    machine.shell(&format!("{RPM} --install /opt/chronik.rpm"))?;
+    machine.expect("tail -n 1 /etc/chronik/chronik.toml", "# mine")?;
+    machine.shell(&format!("{RPM} --erase chronik; rm -r /etc/chronik")).map(drop)
+}
+
 fn from_tarball(machine: &Machine) -> Result<()> {
     machine.shell(
         "userdel chronik
@@ -127,6 +177,11 @@ fn from_tarball(machine: &Machine) -> Result<()> {
          systemctl daemon-reload
          systemctl enable --now chronik",
     )?;
+    expect_notices(machine, "/usr/local")?;
     machine.wait_for(READY)?;
     machine.expect(READ, "hello")
+}
+
+fn expect_notices(machine: &Machine, prefix: &str) -> Result<()> {
+    machine.shell(&format!("grep -q librdkafka/LICENSE {prefix}/share/doc/chronik/NOTICES")).map(drop)
 }
