@@ -14,6 +14,7 @@ mod scripts;
 pub(crate) mod steps;
 mod tally;
 mod timed;
+mod workflows;
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -11,7 +11,7 @@ use project::{install, workspace};
 
 use super::programs::{self, BLACK_BOX, BLACK_BOX_TARGETS, Program};
 use super::tally::{Skip, Tally};
-use super::{needs, scripts};
+use super::{needs, scripts, workflows};
 use crate::{search, tidy};
 
 /// One step of the gate.
@@ -25,7 +25,7 @@ pub(crate) enum Step {
     Tools,
     /// Check the licenses and sources of the dependencies, by deny.toml.
     Deny,
-    /// Check the types of the status page's script and of the benchmarks' clients, and lint them.
+    /// Check the types of the status page's script and of the benchmarks' clients, and lint them and the workflows.
     Scripts,
     /// Build the programs and the black-box tests.
     Build,
@@ -74,7 +74,7 @@ impl Step {
             Step::Tidy => tidy::run(),
             Step::Tools => install::all(),
             Step::Deny => run_deny(tally),
-            Step::Scripts => scripts::check(),
+            Step::Scripts => scripts::check().and(workflows::check(tally)),
             Step::Build => Program::build_for(self, test_cargo("build").args(BLACK_BOX_TARGETS).arg("--bin=clients")),
             Step::BuildTests => Program::build_for(self, test_cargo("build").args(build::TESTS_AND_SIMULATOR)),
             Step::Clippy => run(test_cargo("clippy").args(["--all-targets", "--", "-D", "warnings"])),

@@ -1,0 +1,42 @@
+name: gate
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: gate-${{ github.ref }}
+  cancel-in-progress: true
+
+jobs:
+  gate:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    container:
+      # The gate installs Debian's packages. The compiler is pinned, because a new lint of clippy fails the gate.
+      image: rust:1.95-bookworm
+      # The tests use io_uring, mounts, cgroups and network namespaces.
+      options: --privileged --init --ulimit memlock=-1
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      # Debian's Go is too old for the test clients.
+      - uses: actions/setup-go@v6
+        with:
+          go-version: stable
+          cache: false
+      # Without it, the gate skips cargo-deny, actionlint and SeaweedFS.
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          micromamba-binary-path: /usr/local/bin/micromamba
+          init-shell: none
+      - run: rustup component add clippy rustfmt
+      # The checkout belongs to the runner's user, and the container runs as root.
+      - run: git config --global --add safe.directory "$PWD"
+      # The container's own /tmp is an overlay, but the tests need ext4 or XFS.
+      - run: TMPDIR="$RUNNER_TEMP" .ci/run
