@@ -141,7 +141,8 @@ pub fn tables() -> [(&'static str, &'static str, &'static [Metric]); 17] {
         (
             "Share groups, by the leaders of their partitions",
             "The labels are `group`, `topic` and `shard`. A broker shows up to 1,000 series of each metric, first those of\n\
-             groups that give up records. A series ends after a day without deliveries. `chronik_share_*` has the totals.",
+             groups that give up records. A series ends after a day without deliveries, or after `offsets.retention.minutes`\n\
+             if that is shorter. `chronik_share_*` has the totals.",
             &queue::OF_QUEUES,
         ),
         ("Tiered storage", "These metrics have the label `topic`. Only tiered topics have them.", TierMetrics::TABLE),

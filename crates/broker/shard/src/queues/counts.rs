@@ -13,7 +13,7 @@ use model::{Monotonic, TopicId};
 
 use super::Queues;
 
-const IDLE_KEPT: Duration = Duration::from_secs(24 * 3600);
+const IDLE_KEPT_MAX: Duration = Duration::from_secs(24 * 3600);
 const IDLE_BYTES_MAX: usize = 256 << 10;
 /// With its published copy, but without the group's id.
 const ENTRY_BYTES: usize = 256;
@@ -31,13 +31,14 @@ impl Counts {
         }
     }
 
-    fn forget_idle(&mut self, now: Monotonic) {
+    /// A leader does not learn that a group was deleted, so its counts end no later than a consumer group's offsets do.
+    fn forget_idle(&mut self, now: Monotonic, offsets_retention: Duration) {
         let mut idle = Vec::from_iter(self.0.iter().filter(|(_, (counts, _))| counts.locked == 0));
         idle.sort_by_key(|(_, (counts, changed))| (counts.given_up == 0, Reverse(*changed)));
         let mut bytes = 0;
         let forgotten = idle.into_iter().filter(|((_, group_id), (_, changed))| {
             bytes += ENTRY_BYTES + group_id.len();
-            bytes > IDLE_BYTES_MAX || now.since(*changed) >= IDLE_KEPT
+            bytes > IDLE_BYTES_MAX || now.since(*changed) >= offsets_retention.min(IDLE_KEPT_MAX)
         });
         for key in Vec::from_iter(forgotten.map(|(key, _)| key.clone())) {
             self.0.remove(&key);
@@ -51,7 +52,8 @@ impl Queues {
         if all.0.is_empty() {
             return;
         }
-        all.forget_idle(self.cx.rt.now());
+        let minutes = self.cx.running(&image).broker().offsets_retention_minutes;
+        all.forget_idle(self.cx.rt.now(), Duration::from_secs(60) * minutes.unsigned_abs());
         let figures = all.0.iter().filter_map(|((topic_id, group_id), (counts, _))| {
             let topic = image.listed_topic(*topic_id)?.name.clone();
             Some(QueueFigures { group_id: group_id.clone(), topic, counts: *counts })
@@ -72,9 +74,20 @@ mod tests {
         for number in 0..2_000 {
             all.add(Monotonic(1), &number.to_string().into(), topic_id, QueueCounts { accepted: 1, ..none });
         }
-        all.forget_idle(Monotonic(1));
+        all.forget_idle(Monotonic(1), Duration::MAX);
         assert!(all.0.len() <= IDLE_BYTES_MAX / ENTRY_BYTES && all.0.contains_key(&(topic_id, "fails".into())));
-        all.forget_idle(Monotonic(1).after(IDLE_KEPT));
+        all.forget_idle(Monotonic(1).after(IDLE_KEPT_MAX), Duration::MAX);
         assert_eq!(Vec::from_iter(all.0.keys().map(|(_, group_id)| &**group_id)), ["holds"]);
+    }
+
+    #[test]
+    fn idle_counts_end_with_a_short_retention_of_offsets() {
+        let (mut all, retention) = (Counts::default(), Duration::from_secs(120));
+        let accepted = QueueCounts { accepted: 1, ..QueueCounts::default() };
+        all.add(Monotonic(0), &"gone".into(), TopicId(Default::default()), accepted);
+        all.forget_idle(Monotonic(0).after(retention / 2), retention);
+        assert_eq!(all.0.len(), 1);
+        all.forget_idle(Monotonic(0).after(retention), retention);
+        assert!(all.0.is_empty());
     }
 }
