@@ -2,11 +2,13 @@
 //!
 //! Map: `wire` is a blocking Kafka client, and `requests` builds common requests. `process` runs a program in the
 //! background, `broker` adds a broker's command line and admin listener, and `cluster` starts several on fixed ports.
-//! `kafka` starts Apache Kafka likewise. `secrets` makes the keys and the user of a secure cluster.
+//! `kafka` starts Apache Kafka likewise. `secrets` makes the keys and the user of a secure cluster. `cgroup` limits a
+//! broker's memory.
 //! Invariants: every wait has a time limit; no process outlives the one that started it.
 //! Not here: the broker's own crates, and librdkafka.
 
 pub mod broker;
+pub mod cgroup;
 pub mod cluster;
 pub mod kafka;
 pub mod process;

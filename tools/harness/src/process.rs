@@ -162,6 +162,10 @@ impl Process {
         Ok(self.number("status", "VmHWM:")? / 1024.0)
     }
 
+    pub fn threads(&self) -> Result<f64> {
+        self.number("status", "Threads:")
+    }
+
     /// What each open descriptor refers to: a path, or a name such as `socket:[7]`.
     pub fn descriptors(&self) -> Result<Vec<PathBuf>> {
         // A descriptor that was closed meanwhile is skipped.
