@@ -43,7 +43,7 @@ enum Task {
     Duel(duel::Options),
     /// Draws a flame graph of a loaded broker.
     Flamegraph(flamegraph::Options),
-    /// Loads a broker while clients and topics come and go: memory, open files and disk space must not grow.
+    /// Runs three brokers while topics, groups and clients come and go: their use of resources must level off.
     Soak(soak::Options),
     /// The training load of `cargo xtask package --guided`.
     #[command(hide = true)]

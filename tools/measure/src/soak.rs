@@ -1,134 +1,138 @@
-//! Checks that a broker's use of resources does not grow: it runs under mixed load for a long time, while clients and
-//! topics come and go.
+//! Checks that a cluster's use of resources levels off: three brokers run for a long time without a restart, while
+//! topics, groups, producers and connections come and go.
 //!
-//! Owns: the rounds, and the verdict on memory, open files and disk space.
-//! Invariants: every round is audited; the run fails if the broker uses more at the end than after its warm-up.
-//! Not here: the load (chronik-bench).
-//! Why medians over a quarter of the run: a single round may coincide with a checkpoint or a retention pass.
+//! Owns: the cluster, the pace of the rounds, and the files of a run.
+//! Map: `churn` is one round, and `audit` has the topic that outlives all rounds. `sample` measures a broker after each
+//!   round, and `verdict` judges the samples.
+//! Invariants: no broker is restarted. The run fails if a broker ends, a round fails, or a resource grows.
+//! Why a light load at a fixed pace: a leak grows with the number of names and ids, not with the bytes. So the run can
+//!   share a machine with other work.
 
-use std::fs;
-use std::io::ErrorKind;
-use std::os::unix::fs::MetadataExt;
+mod audit;
+mod churn;
+mod sample;
+mod verdict;
+
+use std::fs::{self, File};
+use std::io::Write;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use clap::Args;
-use harness::process::Process;
-use project::build::{self, BENCH, SERVER};
+use harness::broker;
+use harness::cgroup::Cgroup;
+use harness::cluster::Cluster;
+use project::build::{self, BENCH, COMMAND, SERVER};
+use project::workspace;
 
-use crate::statistics::median;
-use crate::{chronik_bench, clusters};
+use crate::{disk, interrupt};
+use churn::Churn;
+use verdict::{RESOURCES, Sample, Thirds};
 
-const PORT: u16 = 27_892;
-/// Uses short intervals and small segments, so that each round triggers housekeeping that would normally take a week.
-const SETTINGS: [&str; 6] = [
-    "delete.topic.undo.ms=2000",
-    "log.retention.check.interval.ms=1000",
+const PORT: u16 = 23_892;
+const BROKERS: u16 = 3;
+const SHARDS: u32 = 8;
+const MEMORY_MIB: usize = 1024;
+/// The time from the start of one round to that of the next, unless the round takes longer.
+const PERIOD: Duration = Duration::from_secs(25);
+/// The brokers rest at least so long before a sample, so that a late round does not leave them fuller than another.
+const REST_MIN: Duration = Duration::from_secs(3);
+/// How long a client waits for anything.
+const PATIENCE: Duration = Duration::from_secs(120);
+/// With fewer rounds, a third has no meaningful median.
+const ROUNDS_MIN: usize = 9;
+/// The run goes on after a failed round, because its samples are still of use.
+const FAILURES_MAX: usize = 10;
+
+/// Housekeeping that would normally take a week happens within minutes.
+const SHORT_LIVES: [&str; 15] = [
+    "delete.topic.undo.ms=20000",
+    "group.initial.rebalance.delay.ms=0",
+    "log.cleaner.delete.retention.ms=30000",
+    "log.cleaner.min.cleanable.ratio=0.1",
+    "log.retention.check.interval.ms=10000",
+    "log.retention.ms=300000",
+    "log.roll.ms=30000",
+    "log.scrub.interval.ms=300000",
     "log.segment.bytes=1048576",
-    "log.retention.bytes=4194304",
-    "log.roll.ms=5000",
-    "producer.id.expiration.ms=60000",
+    "log.segment.reuse.ms=60000",
+    "metadata.log.max.entries.between.snapshots=20",
+    "offsets.retention.check.interval.ms=10000",
+    "offsets.retention.minutes=2",
+    "producer.id.expiration.ms=180000",
+    "transactional.id.expiration.ms=180000",
 ];
-/// Minimum number of rounds needed to distinguish growth from noise.
-const ROUNDS_MIN: usize = 12;
-/// Maximum ratio of resource use in the last quarter of the run to that in the second quarter. The margin allows for
-/// allocator overhead and for caches that are still filling.
-const GROWTH_MAX: f64 = 1.15;
+/// Keeps the load light, and keeps a busy machine from looking like a failed broker.
+const CALM: [&str; 6] = [
+    "broker.heartbeat.interval.ms=1000",
+    "broker.session.timeout.ms=30000",
+    "offsets.commit.timeout.ms=30000",
+    "offsets.topic.num.partitions=6",
+    "replica.lag.time.max.ms=60000",
+    "transaction.state.log.num.partitions=6",
+];
 
 /// Arguments of `cargo xtask soak`.
 #[derive(Args)]
 pub(crate) struct Options {
-    /// Duration of the run.
-    #[arg(long, default_value_t = 60)]
+    /// Duration of the run. The first third is the warm-up, so a run of a few minutes reports growth.
+    #[arg(long, default_value_t = 90)]
     minutes: u64,
 }
 
-/// The broker's resource usage, sampled between two rounds.
-struct Usage {
-    resident_mib: f64,
-    open_files: f64,
-    disk_mib: f64,
-}
-
-type Measure = (&'static str, fn(&Usage) -> f64);
-
-const MEASURES: [Measure; 3] = [
-    ("MiB of memory", |usage| usage.resident_mib),
-    ("open files", |usage| usage.open_files),
-    ("MiB of disk", |usage| usage.disk_mib),
-];
-
-/// Runs all rounds, and fails if a resource has grown.
 pub(crate) fn run(options: &Options) -> Result<()> {
-    build::binaries(&[SERVER, BENCH])?;
-    let cluster = clusters::under_test(PORT, 1, &SETTINGS)?;
-    let deadline = Instant::now() + Duration::from_secs(options.minutes * 60);
-    let mut rounds = Vec::new();
-    while Instant::now() < deadline || rounds.len() < ROUNDS_MIN {
-        round(&cluster.bootstrap(), rounds.len())?;
-        let usage = Usage {
-            resident_mib: cluster.sum(Process::resident_mib)?,
-            open_files: cluster.brokers[0].descriptors()?.len() as f64,
-            disk_mib: space_bytes(cluster.folder())? as f64 / f64::from(1 << 20),
-        };
-        let [memory, files, disk] = MEASURES.map(|(name, of)| format!("{:.0} {name}", of(&usage)));
-        println!("{:>4}: {memory}, {files}, {disk}", rounds.len() + 1);
-        rounds.push(usage);
-    }
-    let grown: Vec<String> = MEASURES.iter().filter_map(|measure| growth(&rounds, measure)).collect();
-    ensure!(grown.is_empty(), "the broker's use of resources grows: {}", grown.join(", "));
-    println!("{} rounds, nothing grew", rounds.len());
-    Ok(())
-}
-
-/// Runs new clients on a permanent topic, and on one that is deleted afterwards.
-fn round(bootstrap: &str, number: usize) -> Result<()> {
-    let run = |arguments: &str| chronik_bench::run(bootstrap, &format!("--warm-up 0s {arguments}"));
-    run("--topic steady --partitions 16 --idempotence --duration 3s --message-size 100-2000")?;
-    run("--topic steady --client raw --connections 50 --duration 1s")?;
-    let topic = format!("--topic passing-{number} --partitions {} --topic-config retention.bytes=-1", 1 + number % 40);
-    run(&format!("{topic} --duration 2s --idempotence --audit --delete-topic"))?;
-    Ok(())
-}
-
-/// Describes the growth of a resource between the second and the last quarter of the rounds. Returns `None` if the
-/// growth is within `GROWTH_MAX`.
-fn growth(rounds: &[Usage], (name, of): &Measure) -> Option<String> {
-    let quarter = rounds.len() / 4;
-    let typical = |rounds: &[Usage]| median(rounds.iter().map(of).collect());
-    let (before, after) = (typical(&rounds[quarter..2 * quarter])?, typical(&rounds[3 * quarter..])?);
-    (after > before * GROWTH_MAX).then(|| format!("{before:.0} {name} became {after:.0}"))
-}
-
-/// Space that a file or folder takes. Files that disappear meanwhile count as 0.
-fn space_bytes(path: &Path) -> Result<u64> {
-    let metadata = match fs::symlink_metadata(path) {
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(0),
-        metadata => metadata.with_context(|| path.display().to_string())?,
+    let cgroup = |node| Cgroup::new(&format!("chronik-soak-{}-{node}", std::process::id()), MEMORY_MIB);
+    let cgroups: Vec<Cgroup> = (1..=BROKERS).map(cgroup).collect::<Result<_>>()?;
+    interrupt::catch();
+    build::binaries(&[SERVER, BENCH, COMMAND])?;
+    let of_node = |node: i32| {
+        let options = broker::Options::with(&[&SHORT_LIVES[..], &CALM].concat()).shards(SHARDS);
+        cgroups[node as usize - 1].confine(options)
     };
-    let mut bytes = metadata.blocks() * 512;
-    if metadata.is_dir() {
-        for entry in fs::read_dir(path).into_iter().flatten() {
-            bytes += space_bytes(&entry?.path())?;
+    let mut cluster = Cluster::chronik(&SERVER.path(), &disk::folder("soak")?, PORT, BROKERS, of_node)?;
+    let results = workspace::empty_folder(workspace::target().join("soak"))?;
+    println!("The samples, and at the end the brokers' logs, go to {}", results.display());
+    let outcome = soak(&mut cluster, Duration::from_secs(options.minutes * 60), &results);
+    for (node, broker) in (1..).zip(&cluster.brokers) {
+        fs::write(results.join(format!("broker-{node}.log")), broker.log())?;
+    }
+    outcome
+}
+
+fn soak(cluster: &mut Cluster, duration: Duration, results: &Path) -> Result<()> {
+    let mut file = File::create(results.join("samples.tsv"))?;
+    writeln!(file, "seconds\tbroker\t{}", RESOURCES.map(|resource| resource.name).join("\t"))?;
+    let mut churn = Churn::start(cluster.bootstrap())?;
+    let mut samples = vec![Vec::<Sample>::new(); cluster.brokers.len()];
+    let (started, mut rounds, mut faults) = (Instant::now(), 0, Vec::new());
+    while (started.elapsed() < duration || rounds < ROUNDS_MIN) && faults.len() < FAILURES_MAX {
+        let round_started = Instant::now();
+        rounds += 1;
+        match churn.round(rounds) {
+            Ok(()) => println!("round {rounds} took {:.1?}", round_started.elapsed()),
+            Err(error) => {
+                println!("round {rounds} failed: {error:#}");
+                faults.push(format!("round {rounds} failed"));
+            }
+        }
+        interrupt::check()?;
+        std::thread::sleep(PERIOD.saturating_sub(round_started.elapsed()).max(REST_MIN));
+        let folder = cluster.folder().to_owned();
+        for ((node, broker), samples) in (1..).zip(&mut cluster.brokers).zip(&mut samples) {
+            ensure!(broker.is_running(), "broker {node} has ended:\n{}", broker.log_tail());
+            let sample = sample::take(broker, &folder.join(format!("data-{node}")))?;
+            let values = sample.map(|value| format!("{value:.1}")).join("\t");
+            writeln!(file, "{}\t{node}\t{values}", started.elapsed().as_secs())?;
+            samples.push(sample);
         }
     }
-    Ok(bytes)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn rounds(memory: impl Fn(usize) -> f64) -> Vec<Usage> {
-        (0..40).map(|round| Usage { resident_mib: memory(round), open_files: 100.0, disk_mib: 50.0 }).collect()
+    for (node, samples) in (1..).zip(&samples) {
+        let thirds = Thirds::of(samples);
+        println!("\nbroker {node}\n{thirds}");
+        faults.extend(thirds.grown().map(|resource| format!("{resource} grew on broker {node}")));
     }
-
-    #[test]
-    fn growth_differs_from_warm_up_and_noise() {
-        let grown =
-            |rounds: &[Usage]| MEASURES.iter().filter_map(|measure| growth(rounds, measure)).collect::<Vec<_>>();
-        assert_eq!(grown(&rounds(|round| 100.0 + 2.0 * round as f64)), ["129 MiB of memory became 169"]);
-        assert!(grown(&rounds(|round| if round < 8 { 20.0 } else { 100.0 + (round % 3) as f64 })).is_empty());
-    }
+    ensure!(faults.is_empty(), "the soak failed: {}", faults.join(", "));
+    println!("The soak passed: {rounds} rounds with the same processes, every audit is clean, and nothing grew.");
+    Ok(())
 }

@@ -75,8 +75,8 @@ enum Task {
     Duel(Forwarded),
     /// Draws a flame graph of a loaded broker.
     Flamegraph(Forwarded),
-    /// Loads a broker for an hour while clients and topics come and go: memory, open files and disk space must not
-    /// grow.
+    /// Runs three brokers for 90 minutes while topics, groups and clients come and go: their use of resources must
+    /// level off. Needs root, to limit their memory.
     Soak(Forwarded),
     /// Upgrades a loaded cluster from an earlier commit, one broker at a time: no record and no committed offset is
     /// lost, and no client gets an error.
