@@ -9,15 +9,20 @@ use project::command::{capture, command};
 
 const ENCODED: &str = "CARGO_ENCODED_RUSTFLAGS";
 const SEPARATOR: &str = "\x1f";
+/// The flags that `.cargo/config.toml` has for this architecture.
+const CONFIGURED: &[&str] = match cfg!(target_arch = "aarch64") {
+    true => &["-Ctarget-feature=+crc", "-Cforce-frame-pointers=yes"],
+    false => &["-Cforce-frame-pointers=yes"],
+};
 
 /// Gives the compiler the flags of the environment, and `further` ones. Either kind replaces the flags of
-/// `.cargo/config.toml`, so this asks for frame pointers again.
+/// `.cargo/config.toml`, so this adds those again.
 pub(super) fn set_flags(cargo: &mut Command, further: &[&str]) {
     let plain = env::var("RUSTFLAGS").map(|flags| flags.replace(char::is_whitespace, SEPARATOR));
     let given = env::var(ENCODED).or(plain).ok();
     if given.is_some() || !further.is_empty() {
         let given = given.iter().flat_map(|flags| flags.split(SEPARATOR)).filter(|flag| !flag.is_empty());
-        let flags = given.chain(further.iter().copied()).chain(["-Cforce-frame-pointers=yes"]);
+        let flags = given.chain(further.iter().chain(CONFIGURED).copied());
         cargo.env(ENCODED, Vec::from_iter(flags).join(SEPARATOR));
     }
 }
@@ -59,6 +64,7 @@ mod tests {
         let mut cargo = Command::new("cargo");
         set_flags(&mut cargo, &["-Cprofile-use=a b"]);
         let flags = cargo.get_envs().find_map(|(_, value)| value?.to_str()).unwrap();
-        assert!(flags.ends_with("-Cprofile-use=a b\x1f-Cforce-frame-pointers=yes"), "{flags}");
+        assert!(flags.contains("-Cprofile-use=a b\x1f") && flags.ends_with("-Cforce-frame-pointers=yes"), "{flags}");
+        assert_eq!(flags.contains("+crc"), cfg!(target_arch = "aarch64"), "{flags}");
     }
 }
