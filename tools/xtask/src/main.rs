@@ -7,6 +7,7 @@
 
 mod check;
 mod ci;
+mod kernels;
 mod long_tests;
 mod package;
 mod powercut;
@@ -85,6 +86,8 @@ enum Task {
     Powercut(powercut::Options),
     #[command(hide = true)]
     PowercutGuest(powercut::GuestOptions),
+    /// Runs the broker under QEMU on Linux 5.10 to 6.18, on two NUMA nodes and on ARM, with a kill and an audit.
+    Kernels(kernels::Options),
 }
 
 #[derive(Args)]
@@ -113,6 +116,7 @@ fn main() -> std::process::ExitCode {
         Task::Upgrade(options) => upgrade::run(&options),
         Task::Powercut(options) => powercut::run(&options),
         Task::PowercutGuest(options) => powercut::run_guest(&options),
+        Task::Kernels(options) => kernels::run(&options),
     };
     match outcome {
         Ok(()) => std::process::ExitCode::SUCCESS,

@@ -19,6 +19,10 @@ pub enum Need {
     Suites,
     /// To run a virtual machine whose power can be cut.
     PowerCut,
+    /// To boot other kernels under QEMU.
+    Kernels,
+    /// To build for aarch64, and to emulate it.
+    Arm,
     FileSystems,
     /// To install the packages into a fresh system.
     Packages,
@@ -79,6 +83,13 @@ const PACKAGES: &[(Need, &str, Probe)] = &[
     (Need::Clients, "npm", Probe::Program("npm")),
     (Need::PowerCut, "user-mode-linux", Probe::Program("linux.uml")),
     (Need::PowerCut, "dmsetup", Probe::File("/sbin/dmsetup")),
+    (Need::Kernels, "qemu-system-x86", Probe::Program("qemu-system-x86_64")),
+    (Need::Kernels, "cpio", Probe::Program("cpio")),
+    (Need::Kernels, "kmod", Probe::File("/sbin/depmod")),
+    (Need::Kernels, "e2fsprogs", Probe::File("/sbin/mkfs.ext4")),
+    (Need::Arm, "qemu-system-arm", Probe::Program("qemu-system-aarch64")),
+    (Need::Arm, "gcc-aarch64-linux-gnu", Probe::Program("aarch64-linux-gnu-gcc")),
+    (Need::Arm, "libc6-dev-arm64-cross", Probe::Package("libc6-dev-arm64-cross")),
     (Need::FileSystems, "xfsprogs", Probe::File("/sbin/mkfs.xfs")),
 ];
 
