@@ -62,6 +62,8 @@ pub struct Metrics {
     pub security: Arc<SecurityMetrics>,
     /// Set once the data directories are open.
     pub directories: OnceLock<Vec<Arc<DirectoryMetrics>>>,
+    /// Set once the executors run, unless they use io_uring.
+    pub without_io_uring: OnceLock<runtime::NoIoUring>,
 }
 
 impl Metrics {
@@ -73,6 +75,7 @@ impl Metrics {
             process: Arc::default(),
             security: Arc::default(),
             directories: OnceLock::new(),
+            without_io_uring: OnceLock::new(),
         }
     }
 
@@ -141,7 +144,8 @@ pub fn tables() -> [(&'static str, &'static str, &'static [Metric]); 17] {
         (
             "Share groups, by the leaders of their partitions",
             "The labels are `group`, `topic` and `shard`. A broker shows up to 1,000 series of each metric, first those of\n\
-             groups that give up records. A series ends after a day without deliveries. `chronik_share_*` has the totals.",
+             groups that give up records. A series ends after a day without deliveries, or after `offsets.retention.minutes`\n\
+             if that is shorter. `chronik_share_*` has the totals.",
             &queue::OF_QUEUES,
         ),
         ("Tiered storage", "These metrics have the label `topic`. Only tiered topics have them.", TierMetrics::TABLE),
