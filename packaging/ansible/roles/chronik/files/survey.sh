@@ -1,0 +1,31 @@
+#!/bin/sh
+# Prints what this host knows about its broker, as JSON. It changes nothing, and prints no secret.
+set -eu
+
+settings=/etc/chronik/chronik.toml
+identity=/var/lib/chronik/meta.properties
+
+# The value of a key in a file, if the file exists.
+value() {
+    [ ! -e "$2" ] || sed -n "s/^\"\?$1\"\? *= *\"\?\([A-Za-z0-9_-]*\).*/\1/p" "$2"
+}
+
+# Whether the role would overwrite the settings of a broker that was set up in another way.
+is_foreign() {
+    [ -e $settings ] && ! grep -q '^# Ansible writes' $settings &&
+        { [ -e $identity ] || grep -Eqv '^(#|$|data-dir = "/var/lib/chronik"$)' $settings; }
+}
+
+unmounted() {
+    for path; do mountpoint -q "$path" || printf '%s ' "$path"; done
+}
+
+cat <<END
+{
+  "data": {"node": "$(value node.id $identity)", "cluster": "$(value cluster.id $identity)"},
+  "settings": {"node": "$(value node-id $settings)", "cluster": "$(value cluster-id $settings)"},
+  "foreign": $(is_foreign && echo true || echo false),
+  "active": $(systemctl is-active --quiet chronik && echo true || echo false),
+  "unmounted": "$(unmounted "$@")"
+}
+END
