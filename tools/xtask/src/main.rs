@@ -54,6 +54,8 @@ enum Task {
     Tools,
     /// Builds a .deb and a tarball in target/packages.
     Package(package::Options),
+    /// Runs the Ansible role on fresh Debian systems: installs a cluster, and restarts and upgrades it under load.
+    Ansible(package::ansible::Options),
     /// Runs the clients' own test suites, and updates the table in docs/reference/compatibility.md.
     Clients(Forwarded),
     /// Runs the common patterns of applications against Kafka and Chronik, and marks what is twice as bad here.
@@ -104,6 +106,7 @@ fn main() -> std::process::ExitCode {
         Task::Schemas => schemas::run(),
         Task::Tools => install::all(),
         Task::Package(options) => package::run(&options),
+        Task::Ansible(options) => package::ansible::run(&options),
         Task::Clients(_) => clients(2),
         Task::Compare(_) | Task::ExactlyOnce(_) | Task::TakeOver(_) => clients(1),
         Task::Sim(options) => search::sim(&options),

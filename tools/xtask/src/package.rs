@@ -4,6 +4,7 @@
 //! Not here: which file goes where (`tree`), the .deb's control fields (Cargo.toml) and scripts (packaging/debian), and
 //!   the tests of the installed packages (`trial`) and of the image (`container`).
 
+pub(crate) mod ansible;
 mod container;
 mod frames;
 mod guided;

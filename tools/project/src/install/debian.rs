@@ -67,6 +67,8 @@ const PACKAGES: &[(Need, &str, Probe)] = &[
     (Need::Clients, "systemd", Probe::Program("systemd-analyze")),
     (Need::Packages, "debootstrap", Probe::File("/usr/sbin/debootstrap")),
     (Need::Packages, "systemd-container", Probe::Program("systemd-nspawn")),
+    (Need::Packages, "iproute2", Probe::File("/sbin/ip")),
+    (Need::Packages, "openssh-client", Probe::Program("ssh")),
     (Need::Packages, "dpkg-dev", Probe::Program("dpkg-shlibdeps")),
     (Need::Packages, "xz-utils", Probe::Program("xz")),
     (Need::Containers, "podman", Probe::Program("podman")),

@@ -1,6 +1,6 @@
 //! Checks the status page's script with TypeScript's compiler, which reads its JSDoc types, and with a linter.
 //! Checks the Java clients of the benchmarks with the lints of their compiler, and lints the other clients of
-//! `cargo xtask compare`.
+//! `cargo xtask compare` and the Ansible role.
 
 use std::fs;
 
@@ -19,6 +19,7 @@ pub(super) fn check() -> Result<()> {
     run(command("go", ["vet", "-C", PATTERNS]).envs(QUICK_GO))?;
     let mut ruff = command(workspace::target().join("clients/bin/ruff"), ["check", "--quiet", "--no-cache"]);
     run(ruff.args(["--isolated", "--select", "ANN,B,E,F,I", "--line-length", "120", PATTERNS]))?;
+    crate::package::ansible::lint()?;
     let (home, wanted) =
         (workspace::target().join("script-checkers"), workspace::read(format!("{FOLDER}/package.json"))?);
     once(&home, &wanted, || {

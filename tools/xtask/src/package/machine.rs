@@ -1,6 +1,7 @@
-//! A fresh Debian system in a folder, which can be booted with its own systemd and no network but loopback.
+//! A fresh Debian system in a folder, which can be booted with its own systemd, alone or on a bridge.
 //!
-//! Owns: `target/debian-base`, which debootstrap fills once, and its copy `target/debian-trial`.
+//! Owns: `target/debian-base`, which debootstrap fills once, its copies such as `target/debian-trial`, and the control
+//!   groups of machines on a bridge.
 //! Invariants: dropping a machine shuts it down.
 
 use std::fs::{self, File};
@@ -13,7 +14,8 @@ use project::command::{capture, command, quietly};
 use project::{install, workspace};
 use rustix::process::{Pid, Signal, geteuid, kill_process};
 
-const BOOTSTRAP: [&str; 3] = ["--variant=minbase", "--include=systemd,dbus,kcat,curl", "bookworm"];
+const BOOTSTRAP: [&str; 3] =
+    ["--variant=minbase", "--include=systemd,dbus,kcat,curl,openssh-server,python3-apt,sudo", "bookworm"];
 const WAIT_MAX: Duration = Duration::from_secs(120);
 const PAUSE: Duration = Duration::from_millis(200);
 
@@ -29,23 +31,54 @@ pub(super) struct Machine {
     pub root: PathBuf,
     /// systemd-nspawn, once the machine is booted.
     supervisor: Option<Child>,
+    control_groups: Vec<PathBuf>,
 }
 
 impl Machine {
     pub(super) fn fresh() -> Result<Self> {
-        let base = base()?;
-        let root = workspace::empty_folder(workspace::target().join("debian-trial"))?;
-        quietly(command("cp", ["--archive", "--no-target-directory"]).arg(base).arg(&root))?;
-        // Debian's installer writes this file, but debootstrap does not.
-        fs::write(root.join("etc/hosts"), "127.0.0.1 localhost\n")?;
-        Ok(Self { root, supervisor: None })
+        Self::named("debian-trial")
     }
 
+    /// The name is that of the folder, and the host name.
+    pub(super) fn named(name: &str) -> Result<Self> {
+        let base = base()?;
+        let root = workspace::empty_folder(workspace::target().join(name))?;
+        quietly(command("cp", ["--archive", "--no-target-directory"]).arg(base).arg(&root))?;
+        // Debian's installer writes this file, but debootstrap does not.
+        fs::write(root.join("etc/hosts"), format!("127.0.0.1 localhost {name}\n"))?;
+        fs::write(root.join("etc/hostname"), name)?;
+        Ok(Self { root, supervisor: None, control_groups: Vec::new() })
+    }
+
+    /// Boots the machine with no network but loopback.
     pub(super) fn boot(&mut self) -> Result<()> {
+        self.start(command("systemd-nspawn", ["--private-network"]))
+    }
+
+    /// Boots the machine as one of several on a bridge, with an address such as `192.0.2.1/24`.
+    pub(super) fn boot_on(&mut self, bridge: &str, address: &str) -> Result<()> {
+        let mut script = String::new();
+        if !host_has_systemd() {
+            // Two systemds in one control group would take each other's services for their own.
+            self.control_groups = control_groups(&self.root)?;
+            for group in &self.control_groups {
+                fs::create_dir_all(group).with_context(|| group.display().to_string())?;
+                script += &format!("echo $$ > '{}/cgroup.procs'\n", group.display());
+            }
+        }
+        script += r#"exec systemd-nspawn "$@""#;
+        self.start(command("sh", ["-ec", &script, "sh", "--network-bridge", bridge]))?;
+        let init = self.init()?;
+        let ip = |line: &str| quietly(command("nsenter", ["--net", "--target", &init, "ip"]).args(line.split(' ')));
+        ip(&format!("address add {address} dev host0"))?;
+        ip("link set host0 up")
+    }
+
+    fn start(&mut self, mut nspawn: Command) -> Result<()> {
         let log = File::create(self.root.with_extension("log"))?;
-        let mut nspawn = command("systemd-nspawn", ["--boot", "--private-network", "--register=no"]);
-        if !Path::new("/run/systemd/system").exists() {
-            // The host has no systemd that could give the machine a scope.
+        nspawn.args(["--boot", "--register=no"]);
+        if !host_has_systemd() {
+            // Nothing could give the machine a scope.
             nspawn.arg("--keep-unit");
         }
         // The unit's own filter is under test, so the container's must not be the narrower one.
@@ -82,13 +115,40 @@ impl Machine {
     }
 
     fn entry(&self) -> Result<Command> {
-        let Some(id) = self.supervisor.as_ref().map(Child::id) else { return Ok(command("chroot", [&self.root])) };
+        Ok(match self.supervisor {
+            Some(_) => command("nsenter", ["--all", "--target", &self.init()?]),
+            None => command("chroot", [&self.root]),
+        })
+    }
+
+    /// The process id of the machine's systemd.
+    fn init(&self) -> Result<String> {
+        let id = self.supervisor.as_ref().context("the machine is not booted")?.id();
         let init = fs::read_to_string(format!("/proc/{id}/task/{id}/children"))?;
         let init = init.split_whitespace().next().context("the machine does not run")?;
         // While nspawn sets the machine up, its child still has the files of the host.
         ensure!(fs::read_to_string(format!("/proc/{init}/comm"))?.trim() == "systemd", "systemd does not run yet");
-        Ok(command("nsenter", ["--all", "--target", init]))
+        Ok(init.to_owned())
     }
+}
+
+fn host_has_systemd() -> bool {
+    Path::new("/run/systemd/system").exists()
+}
+
+/// Names a control group for a machine below that of this process, in each hierarchy in which systemd tracks services.
+fn control_groups(root: &Path) -> Result<Vec<PathBuf>> {
+    let name = root.file_name().context("the machine has no name")?;
+    let unified = if Path::new("/sys/fs/cgroup/unified").exists() { "/unified" } else { "" };
+    let below = |line: &str| {
+        let own = match line.split_once(':')?.1.split_once(':')? {
+            ("", path) => format!("/sys/fs/cgroup{unified}{path}"),
+            ("name=systemd", path) => format!("/sys/fs/cgroup/systemd{path}"),
+            _ => return None,
+        };
+        Some(Path::new(&own).join(name))
+    };
+    Ok(fs::read_to_string("/proc/self/cgroup")?.lines().filter_map(below).collect())
 }
 
 impl Drop for Machine {
@@ -97,6 +157,9 @@ impl Drop for Machine {
             // SIGTERM makes nspawn power the machine off.
             let _gone = kill_process(Pid::from_child(supervisor), Signal::TERM);
             let _ended = supervisor.wait();
+        }
+        for group in &self.control_groups {
+            let _removed = quietly(command("find", [group]).args(["-type", "d", "-delete"]));
         }
     }
 }

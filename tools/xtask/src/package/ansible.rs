@@ -1,0 +1,91 @@
+//! Lints the Ansible role, and tries it on machines with their own systemd, sshd and sudo.
+//!
+//! Owns: `target/ansible` (a Python environment) and `target/ansible-trial` (inventories, keys, and each run's output).
+//! Invariants: the trial runs in a network namespace of its own, so it reaches only its machines.
+//! Not here: the machines and the playbook's runs (`site`), what is demanded of them (`steps`), and the load (`load`).
+
+mod load;
+mod site;
+mod steps;
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context, Result};
+use clap::{Args, ValueEnum};
+use project::command::{command, quietly, run as run_command};
+use project::install::{Need, ensure_packages, python};
+use project::workspace;
+
+use super::machine;
+use site::Site;
+
+const FOLDER: &str = "packaging/ansible";
+
+/// Arguments of `cargo xtask ansible`.
+#[derive(Args)]
+pub(crate) struct Options {
+    /// The package that `cargo xtask package` has built. The trial needs root.
+    deb: PathBuf,
+    /// Tries only this kind of cluster.
+    #[arg(long)]
+    only: Option<Security>,
+    /// The process already has its own network namespace.
+    #[arg(long, hide = true)]
+    isolated: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Security {
+    Plain,
+    Tls,
+}
+
+pub(crate) fn lint() -> Result<()> {
+    install()?;
+    run_command(ansible("ansible-lint")?.args(["--offline", "--strict", "--profile=production", "-qq"]))?;
+    let scripts = Path::new(FOLDER).join("roles/chronik/files");
+    run_command(&mut command("shellcheck", ["survey.sh", "compare.sh"].map(|name| scripts.join(name))))
+}
+
+pub(crate) fn run(options: &Options) -> Result<()> {
+    let deb = options.deb.canonicalize().with_context(|| options.deb.display().to_string())?;
+    if !options.isolated {
+        ensure_packages(Need::Packages)?;
+        install()?;
+        machine::base()?;
+        let mut again = Command::new("unshare");
+        again.arg("--net").arg(std::env::current_exe()?).args(std::env::args_os().skip(1));
+        return run_command(again.arg("--isolated"));
+    }
+    let folder = workspace::empty_folder(workspace::target().join("ansible-trial"))?;
+    fs::copy(deb, folder.join("chronik.deb"))?;
+    // The same programs in a package with a higher version. The trial also runs the unpacked ones.
+    let repack = "dpkg-deb --raw-extract chronik.deb later
+                  sed -i 's/^Version: .*/&.later/' later/DEBIAN/control
+                  dpkg-deb -Znone --build later";
+    quietly(command("sh", ["-ec", repack]).current_dir(&folder))?;
+    site::create_bridge()?;
+    for security in options.only.map_or(vec![Security::Plain, Security::Tls], |only| vec![only]) {
+        steps::run(&mut Site::new(&folder, security)?)?;
+    }
+    Ok(())
+}
+
+fn install() -> Result<()> {
+    python::environment("ansible", &format!("{FOLDER}/requirements.txt"))
+}
+
+/// One of Ansible's programs, in the folder whose ansible.cfg it must read.
+fn ansible(program: &str) -> Result<Command> {
+    let home = workspace::target().join("ansible");
+    let inherited = std::env::var_os("PATH").unwrap_or_default();
+    let path = std::env::join_paths([home.join("bin")].into_iter().chain(std::env::split_paths(&inherited)))?;
+    let mut ansible = command(home.join("bin").join(program), None::<&str>);
+    ansible.current_dir(workspace::root().join(FOLDER));
+    ansible.env("PATH", path).env("ANSIBLE_HOME", home.join("state")).env("LC_ALL", "C.UTF-8");
+    // Ansible's own libraries warn of their deprecations.
+    ansible.env("PYTHONWARNINGS", "ignore");
+    Ok(ansible)
+}
