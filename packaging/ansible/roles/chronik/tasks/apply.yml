@@ -38,7 +38,7 @@
       ansible.builtin.fail:
         msg: |-
           Broker {{ chronik_node_id }} is not stoppable, so it keeps running with its old settings:
-          {{ ansible_failed_result.stderr_lines | default([]) | reject('match', 'waiting') | join('\n') }}
+          {{ ansible_failed_result.stderr | default('') | regex_replace('(?m)^waiting.*\n', '') }}
           If a broker runs but does not work, stop its service. The next run then repairs that broker first.
 
 # A rename replaces each file, because the broker may read it at any moment.
