@@ -5,6 +5,7 @@
 //!   (packaging/chronik.spec), the scripts of both (packaging/debian), and the tests of the installed packages (`trial`)
 //!   and of the image (`container`).
 
+pub(crate) mod ansible;
 mod container;
 mod frames;
 mod guided;
