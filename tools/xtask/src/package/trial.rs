@@ -74,16 +74,14 @@ fn crash(machine: &Machine) -> Result<()> {
 
 fn upgrade(machine: &Machine) -> Result<()> {
     let pid = machine.shell(PID)?;
-    // With only `--yes`, apt refuses a downgrade.
     machine.shell(&format!(
         "dpkg-deb --raw-extract /opt/chronik.deb /opt/earlier
          sed -i 's/^Version: .*/Version: {EARLIER}/' /opt/earlier/DEBIAN/control
-         dpkg-deb -Znone --build /opt/earlier
-         dpkg --install /opt/earlier.deb
-         rm -r /opt/earlier /opt/earlier.deb
-         echo '# mine' >> /etc/chronik/chronik.toml
-         apt-get install --yes /opt/chronik.deb"
+         dpkg-deb -Znone --build /opt/earlier"
     ))?;
+    machine.shell("dpkg --install /opt/earlier.deb; rm -r /opt/earlier /opt/earlier.deb")?;
+    // With only `--yes`, apt refuses a downgrade.
+    machine.shell("echo '# mine' >> /etc/chronik/chronik.toml; apt-get install --yes /opt/chronik.deb")?;
     machine.expect("dpkg-query --show --showformat '${Version}' chronik | cut -d + -f 1", RELEASE)?;
     machine.expect("tail -n 1 /etc/chronik/chronik.toml", "# mine")?;
     machine.expect(PID, &pid)
