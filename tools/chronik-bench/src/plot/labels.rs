@@ -42,7 +42,9 @@ impl Labels {
 
     /// Keeps labels off a straight line.
     pub(super) fn avoid_line(&mut self, from: (f64, f64), to: (f64, f64)) {
-        let pieces = (2.0 * (to.0 - from.0).hypot(to.1 - from.1) / RADIUS).ceil();
+        // `hypot` would make the packages need glibc 2.35, which RHEL 9 lacks.
+        let length = ((to.0 - from.0).powi(2) + (to.1 - from.1).powi(2)).sqrt();
+        let pieces = (2.0 * length / RADIUS).ceil();
         for share in (0..pieces as u32).map(|piece| f64::from(piece) / pieces) {
             let x = from.0 + (to.0 - from.0) * share;
             let y = from.1 + (to.1 - from.1) * share;
