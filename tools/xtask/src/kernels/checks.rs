@@ -135,19 +135,21 @@ fn locked_memory(trial: &mut Trial) -> Result<()> {
 
 /// The last worker of a ring stays after the load. Its name has the id of the ring's thread.
 fn placement(trial: &mut Trial) -> Result<()> {
-    let (threads, hardware) = (trial.broker.threads()?, trial.machine.hardware);
+    let (mut threads, hardware) = (trial.broker.threads()?, trial.machine.hardware);
+    threads.sort_by_key(|thread| thread.id);
+    let named = |name: String| Vec::from_iter(threads.iter().filter(|thread| thread.name == name));
     let (mut taken, mut nodes_with_workers) = (BTreeSet::new(), BTreeSet::new());
-    // A blocking pool inherits the name of its shard, which is the oldest thread of that name.
-    let first_of = |index| threads.iter().filter(|it| it.name == format!("shard-{index}")).min_by_key(|it| it.id);
-    for shard in (0..).map_while(first_of) {
+    for family in (0..).map(|index| named(format!("shard-{index}"))).take_while(|family| !family.is_empty()) {
+        // The threads that a shard starts inherit its name. The first belongs to glommio, and never gets work.
+        let [shard, _of_glommio, ref pool @ ..] = family[..] else { bail!("too few threads: {family:?}") };
         let [own] = shard.processors[..] else { bail!("not pinned: {shard:?}") };
         ensure!(taken.insert(own), "two shards are pinned to processor {own}");
-        let worker_name = format!("iou-wrk-{}", shard.id);
-        for helper in threads.iter().filter(|it| it.id != shard.id && [&worker_name, &shard.name].contains(&&it.name)) {
-            let is_near = |other: &usize| *other != own && hardware.node_of(*other) == hardware.node_of(own);
+        let workers = named(format!("iou-wrk-{}", shard.id));
+        let is_near = |other: &usize| *other != own && hardware.node_of(*other) == hardware.node_of(own);
+        for helper in workers.iter().chain(pool) {
             ensure!(helper.processors.iter().all(is_near), "{helper:?} works for {shard:?}");
-            nodes_with_workers.extend((helper.name == worker_name).then_some(hardware.node_of(own)));
         }
+        nodes_with_workers.extend(workers.first().map(|_| hardware.node_of(own)));
     }
     ensure!(nodes_with_workers.len() == hardware.nodes, "only the nodes {nodes_with_workers:?} have workers");
     Ok(())
