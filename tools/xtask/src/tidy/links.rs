@@ -13,7 +13,7 @@ pub(super) fn in_text(file: &Path, text: &str) -> Vec<Finding> {
         let links = links.filter(|link| is_page && !link.contains("://")).map(|link| (file, link));
         let mentions = line
             .match_indices("docs/")
-            .filter_map(|(at, _)| line[at..].split(|it: char| !it.is_alphanumeric() && !"/.#-".contains(it)).next());
+            .filter_map(|(at, _)| line[at..].split(|it: char| !it.is_alphanumeric() && !"/.#-_".contains(it)).next());
         let mentions =
             mentions.filter(|it| it.contains(".md")).map(|it| (Path::new("README.md"), it.trim_end_matches('.')));
         let broken = links.chain(mentions).filter(|(from, link)| !leads_somewhere(&workspace::root().join(from), link));
