@@ -26,7 +26,6 @@ pub(crate) struct InFlight {
     on_disk: usize,
 }
 
-#[expect(clippy::large_enum_variant, reason = "an executor has one, and the large one is the usual one")]
 enum Backend {
     Ring(Ring),
     Epoll(Epoll),
