@@ -46,7 +46,10 @@ fn the_reference_has_every_metric() {
         let names = code(text).filter(|it| it.starts_with("chronik_"));
         names.filter_map(|it| it.split('{').next()).map(str::to_owned).collect()
     };
-    let named = metrics(&texts().concat());
+    let mut named = metrics(&texts().concat());
+    // The variables of the Ansible role have the same prefix.
+    let variables = include_str!("../../../packaging/ansible/roles/chronik/defaults/main.yml");
+    named.retain(|name| !variables.split([' ', ':', '\n']).any(|word| word == name));
     assert!(!named.is_empty());
     assert_eq!(&named - &metrics(&reference), BTreeSet::new());
 }
