@@ -463,7 +463,7 @@ groups:
           runbook: docs/operate/troubleshooting.md#chronikmixedbuilds
 
       # Every other trouble of the status page and of `chronik health`, also those that a later build adds.
-      # The kinds that are left out have a rule above.
+      # The kinds that are left out have a rule above, or are no cause for alarm.
       - alert: ChronikTrouble
         expr: |
           sum by (cluster, kind, severity) (chronik_troubles{
@@ -472,7 +472,7 @@ groups:
             kind!~"lost-offsets|logs-damaged|logs-failed",
             kind!~"disk-failed|disk-unusable|disk-refusing|disk-filling|disk-slow",
             kind!~"store-unreadable|store-failing|store-behind",
-            kind!~"connections-refused|shard-saturated|memory-budget|transaction-open",
+            kind!~"connections-refused|shard-saturated|without-io-uring|memory-budget|transaction-open",
             kind!~"copy-running|copy-stalled",
             kind!~"certificate-expired|certificate-expiring|reload-failed"
           }) > 0
