@@ -169,20 +169,28 @@ fn a_dropped_operation_keeps_what_it_owns_until_it_has_ended() {
     }
 }
 
+/// The kernel adds sleeps of its own: for page faults, and for each closed ring that the thread has used. A timer that
+/// ticks would show in every wait, so the quietest wait counts.
 #[test]
 fn an_idle_executor_sleeps_once_until_its_next_event() {
-    for mode in modes() {
-        fn sleeps() -> i64 {
-            // SAFETY: all zeros are a valid rusage, and the call writes only to it.
-            let mut usage: libc::rusage = unsafe { std::mem::zeroed() };
-            assert_eq!(unsafe { libc::getrusage(libc::RUSAGE_THREAD, &raw mut usage) }, 0);
+    fn sleeps() -> i64 {
+        // SAFETY: all zeros are a valid rusage, and the call writes only to it.
+        unsafe {
+            let mut usage: libc::rusage = std::mem::zeroed();
+            assert_eq!(libc::getrusage(libc::RUSAGE_THREAD, &raw mut usage), 0);
             usage.ru_nvcsw
         }
+    }
+    for mode in modes() {
         run(mode, async {
-            let before = sleeps();
-            unblock(|| thread::sleep(50 * MS)).await;
-            sleep(50 * MS).await;
-            assert!((1..8).contains(&(sleeps() - before)), "{} sleeps", sleeps() - before);
+            let mut counts = Vec::new();
+            for _ in 0..8 {
+                let before = sleeps();
+                unblock(|| thread::sleep(50 * MS)).await;
+                sleep(50 * MS).await;
+                counts.push(sleeps() - before);
+            }
+            assert!(counts.iter().any(|count| (1..=2).contains(count)), "{mode:?}: {counts:?}");
         });
     }
 }
