@@ -19,11 +19,11 @@ use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::ops::Range;
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 use std::task::{Poll, Waker};
 
 use bytes::Bytes;
-use hashbrown::{HashMap, HashSet};
+use hashbrown::HashMap;
 
 use super::file::SegmentFile;
 use super::sparse::SparseIndex;
@@ -46,7 +46,7 @@ pub struct ReadCache {
 
 /// (key of the file, index of the page).
 type PageId = (u64, u64);
-type PageSet = HashSet<PageId, foldhash::fast::FixedState>;
+type ByPage<T> = HashMap<PageId, T, foldhash::fast::FixedState>;
 
 #[derive(Default)]
 struct State {
@@ -57,9 +57,10 @@ struct State {
     bytes: usize,
     /// Bytes that were read ahead, or are being read ahead, and are not used yet.
     ahead_bytes: usize,
-    pages: HashMap<PageId, Entry, foldhash::fast::FixedState>,
+    pages: ByPage<Entry>,
     order: VecDeque<PageId>,
-    in_order: PageSet,
+    /// The file of each page in `order`.
+    files: ByPage<Weak<SegmentFile>>,
 }
 
 enum Entry {
@@ -123,11 +124,12 @@ impl ReadCache {
     }
     /// Sets the base size to `bytes_max`. The cache grows beyond its base size for pages that readers have missed:
     /// `spare_bytes` is how much further it may grow or, if negative, how much of the growth it must release. Call this
-    /// regularly: a cache without readers shrinks a little on each call.
+    /// regularly: a cache without readers shrinks a little on each call, and the pages of deleted files leave.
     pub fn resize(&self, bytes_max: usize, spare_bytes: isize) {
         let state = &mut *self.state.borrow_mut();
         state.bytes_max = bytes_max;
         state.growth.limit(spare_bytes);
+        state.remove_unreachable();
         state.shrink();
     }
     /// Number of bytes by which the cache has grown beyond its base size.
@@ -143,7 +145,7 @@ impl ReadCache {
     /// bytes if they are still in memory.
     pub(super) fn on_flushed(
         &self,
-        file: &SegmentFile,
+        file: &Rc<SegmentFile>,
         positions: Range<u64>,
         copy: impl Fn(Range<u64>) -> Option<IoBuffer>,
     ) {
@@ -157,7 +159,7 @@ impl ReadCache {
             {
                 state.growth.on_kept_written();
                 let page = Page { stable_bytes: buffer.len(), buffer: buffer.freeze() };
-                state.insert(id, page, Use::Written);
+                state.insert(id, file, page, Use::Written);
             }
         }
     }
@@ -198,7 +200,7 @@ impl ReadCache {
         let handle = source.file.open().await?;
         let read = claim.run(handle.read_at(start, wanted.next_multiple_of(BLOCK_BYTES))).await?;
         let page = Page { stable_bytes: wanted.min(read.len()), buffer: read.freeze() };
-        loading.done(page.clone());
+        loading.done(&source.file, page.clone());
         Ok(page)
     }
     /// The index of a sealed segment, from its files; `None` if they are missing or not valid.
@@ -254,7 +256,7 @@ impl State {
             Some(Entry::Ready(..)) | None => Poll::Ready(None),
         }
     }
-    fn insert(&mut self, id: PageId, page: Page, used: Use) {
+    fn insert(&mut self, id: PageId, file: &Rc<SegmentFile>, page: Page, used: Use) {
         self.bytes += page.buffer.len();
         if used.is_ahead() {
             self.ahead_bytes += page.buffer.len();
@@ -262,7 +264,7 @@ impl State {
         if let Some(Entry::Loading(waiting)) = self.pages.insert(id, Entry::Ready(page, used)) {
             waiting.into_iter().for_each(Waker::wake);
         }
-        if self.in_order.insert(id) {
+        if self.files.insert(id, Rc::downgrade(file)).is_none() {
             self.order.push_back(id);
         }
         self.shrink();
@@ -281,6 +283,15 @@ impl State {
             None => {}
         }
     }
+    /// Removes the pages that no new read can ask for, because their file was deleted, closed or truncated.
+    fn remove_unreachable(&mut self) {
+        let gone = self.files.extract_if(|(key, _), file| file.upgrade().is_none_or(|file| file.key.get() != *key));
+        let gone = Vec::from_iter(gone.map(|(id, _)| id));
+        if !gone.is_empty() {
+            self.order.retain(|id| self.files.contains_key(id));
+            gone.into_iter().for_each(|id| self.remove(id));
+        }
+    }
     fn shrink(&mut self) {
         let index_bytes = self.index_bytes();
         while self.bytes + index_bytes > self.bytes_max + self.growth.bytes()
@@ -293,7 +304,7 @@ impl State {
                 }
                 entry => {
                     let is_unread = matches!(entry, Some(Entry::Ready(_, Use::Written)));
-                    self.in_order.remove(&id);
+                    self.files.remove(&id);
                     self.growth.on_dropped(id, if is_unread { Origin::Written } else { Origin::Read });
                     self.remove(id);
                 }
@@ -320,8 +331,8 @@ impl Loading<'_> {
         }
         Loading { cache, id, used }
     }
-    fn done(self, page: Page) {
-        self.cache.state.borrow_mut().insert(self.id, page, self.used);
+    fn done(self, file: &Rc<SegmentFile>, page: Page) {
+        self.cache.state.borrow_mut().insert(self.id, file, page, self.used);
     }
 }
 

@@ -70,6 +70,25 @@ fn the_cache_grows_for_pages_that_are_read_again_and_gives_memory_back() {
 }
 
 #[test]
+fn the_pages_of_a_deleted_or_truncated_file_leave_the_cache() {
+    const PAGE: usize = PAGE_BYTES as usize;
+    let (sim, cache, [deleted, truncated]) = rig();
+    sim_block_on(&sim, cache.read_ahead(&deleted, 0));
+    sim_block_on(&sim, cache.page(&truncated, 0)).expect("read");
+    let pages_kept = || {
+        cache.resize(8 * PAGE, 0);
+        cache.bytes() / PAGE
+    };
+    assert_eq!(pages_kept(), 2);
+    drop(deleted);
+    assert_eq!(pages_kept(), 1);
+    truncated.file.key.set(3);
+    assert_eq!(pages_kept(), 0);
+    let state = cache.state.borrow();
+    assert_eq!((state.ahead_bytes, state.order.len()), (0, 0));
+}
+
+#[test]
 fn alternating_readers_find_their_read_ahead_pages_in_the_cache() {
     let (sim, cache, files) = rig();
     let mut waits = 0;
