@@ -55,7 +55,7 @@ fn a_raised_flag_ends_waiting_executors() {
 
 #[test]
 fn the_blocking_pool_of_a_pinned_executor_runs_on_the_processors_for_helpers() {
-    let cpu = allowed_cpus()[0];
+    let cpu = *allowed_cpus().last().expect("there is a processor");
     let (result, results) = mpsc::channel();
     let main = main_of(move |rt| async move { result.send(rt.unblock(allowed_cpus).await).expect("it listens") });
     let spec = ExecutorSpec { name: "pinned".into(), placement: Some(cpu), main };

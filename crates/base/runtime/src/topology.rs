@@ -106,7 +106,12 @@ impl Topology {
 
     /// The processors for the blocking pool and the workers of the executor that is pinned to `cpu`: the others of its
     /// node. They must exclude `cpu`, because the kernel would confine io_uring's workers to that one.
+    ///
+    /// The metadata executor's helpers stay on its core, so that raft's flushes never wait behind a busy shard.
     pub(super) fn helpers_of(&self, cpu: usize) -> Vec<usize> {
+        if let Some(core) = self.metadata_core().filter(|core| core.cpus[0] == cpu) {
+            return core.cpus.clone();
+        }
         let node = self.node_of(cpu);
         let near = if node.len() > 1 { node } else { self.cores.iter().flat_map(|core| core.cpus.clone()).collect() };
         let Some(own) = near.iter().position(|other| *other == cpu).filter(|_| near.len() > 1) else { return near };

@@ -139,8 +139,14 @@ fn helper_threads_stay_on_their_node_and_off_their_executors_processor() {
 }
 
 #[test]
-fn the_helper_threads_of_isolated_executors_each_get_another_processor() {
+fn the_helper_threads_of_the_metadata_executor_stay_on_its_core() {
+    assert_eq!(EPYC.topology("0-3,64-67").helpers_of(0), [0, 64]);
+    assert_eq!([0, 1].map(|cpu| EPYC.topology("0-1").helpers_of(cpu)), [[0], [0]]);
+}
+
+#[test]
+fn the_helper_threads_of_isolated_shards_each_get_another_processor() {
     let topology = Topology::read(&[1, 2, 3], |path| (path == ISOLATED_CPUS).then(|| "1-7\n".into()));
     assert_eq!(topology.isolated_processors(), 3);
-    assert_eq!([1, 2, 3].map(|cpu| topology.helpers_of(cpu)), [[2], [3], [1]]);
+    assert_eq!([1, 2, 3].map(|cpu| topology.helpers_of(cpu)), [[1], [3], [1]]);
 }
