@@ -56,6 +56,9 @@ pub(crate) struct Options {
     /// Start the broker on a copy of its data directory each time, as after a restore.
     #[arg(long)]
     copied: bool,
+    /// Forbid io_uring with a seccomp filter, so that threads make the broker's writes and flushes.
+    #[arg(long)]
+    without_io_uring: bool,
     /// Use this broker instead of building one.
     #[arg(long, value_name = "FILE", conflicts_with = "broken")]
     server: Option<PathBuf>,
@@ -159,6 +162,7 @@ fn prepare(options: &Options) -> Result<Boot> {
         home,
         ledger: String::new(),
         copied: options.copied,
+        without_io_uring: options.without_io_uring,
         seconds: options.seconds,
     };
     make_file_system(options.fs, &boot.disk())?;

@@ -74,6 +74,9 @@ fn run_test(boot: &Boot, disk: &Path) -> Result<()> {
     if boot.copied {
         test.env("CHRONIK_POWERCUT_COPIED", "1");
     }
+    if boot.without_io_uring {
+        project::io_uring::forbid().context("installing the seccomp filter")?;
+    }
     let (succeeded, said) = watched(&mut test)?;
     ensure!(succeeded, "the test failed");
     ensure!(said.iter().any(|line| line.contains("1 passed")), "the test did not run");

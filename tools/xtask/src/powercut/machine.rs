@@ -38,6 +38,7 @@ pub(crate) struct Boot {
     pub ledger: String,
     /// Whether the broker starts on a copy of its data directory.
     pub copied: bool,
+    pub without_io_uring: bool,
     pub seconds: u32,
 }
 
