@@ -141,9 +141,13 @@ fn secrets(site: &mut Site) -> Result<()> {
             let is_leaked = path.extension() == Some("log".as_ref()) && fs::read_to_string(&path)?.contains(&secret);
             ensure!(!is_leaked, "{} shows a secret", path.display());
         }
-        let search = format!("grep -Fe '{secret}'");
+        // grep also fails for each file that it may not read. So only a planted copy shows that the search has run.
         let places = "/etc/chronik /etc/systemd/system /run/chronik-started /tmp /var/tmp ~deploy";
-        machine.expect(&format!("journalctl | {search} || runuser -u nobody -- {search} -rls {places} || true"), "")?;
+        let search = format!(
+            "umask 022; journalctl > /var/tmp/journal; echo '{secret}' > /var/tmp/planted
+             runuser -u nobody -- grep -rlsFe '{secret}' {places} | sort"
+        );
+        machine.expect(&search, "/var/tmp/planted")?;
     }
     Ok(())
 }
