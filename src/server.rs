@@ -99,8 +99,10 @@ pub fn run(mut config: Config) -> ExitCode {
         Ok(security) => security,
         Err(reason) => return fail(&reason),
     };
-    if config.is_protected() {
-        runtime::start_compute_threads();
+    if config.is_protected()
+        && let Err(error) = runtime::start_compute_threads()
+    {
+        return fail(&no_thread(&error));
     }
     let open = |url| RealStore::open(url, &remote_store::Options::from_environment());
     let store = match config.process.remote_storage.as_ref().map(open).transpose() {
@@ -127,13 +129,16 @@ pub fn run(mut config: Config) -> ExitCode {
         Ok(admin) => admin,
         Err(error) => return fail(&error.to_string()),
     };
-    let has_begun_to_stop = start_watchdog();
+    let has_begun_to_stop = match start_watchdog() {
+        Ok(sender) => sender,
+        Err(error) => return fail(&no_thread(&error)),
+    };
     let executors = match runtime::start(executors(&setup, store), &setup.config.executor_options()) {
         Ok(executors) => executors,
         Err(error) => return fail(&error.to_string()),
     };
     if let Some(why) = &executors.without_io_uring {
-        tracing::warn!("the broker runs in the slower mode without io_uring, because {}. {}", why.cause, why.remedy);
+        tracing::warn!("{}. {}", why.describe("the broker"), why.remedy);
         setup.metrics.without_io_uring.get_or_init(|| why.clone());
     }
     setup.config.notices().iter().for_each(|notice| tracing::warn!("{notice}"));
@@ -154,16 +159,20 @@ pub fn run(mut config: Config) -> ExitCode {
 
 /// Ends the process [`STOP_TIME_MAX`] after a message. It starts early, because workers may use up the limit on threads.
 #[expect(clippy::disallowed_methods, reason = "the simulator has no main thread")]
-fn start_watchdog() -> mpsc::Sender<()> {
+fn start_watchdog() -> std::io::Result<mpsc::Sender<()>> {
     let (sender, stop) = mpsc::channel();
-    std::thread::spawn(move || {
+    runtime::spawn_unpinned("watchdog", move || {
         if stop.recv().is_ok() {
             std::thread::sleep(STOP_TIME_MAX);
             eprintln!("FATAL: the stop took too long; what was not flushed was not acknowledged");
             std::process::exit(1);
         }
-    });
-    sender
+    })?;
+    Ok(sender)
+}
+
+fn no_thread(error: &std::io::Error) -> String {
+    format!("cannot start a thread: {error}. Raise the limit on tasks: `ulimit -u`, or `TasksMax` in a systemd unit")
 }
 
 /// Limits the size of journal files according to the available memory. Warns the operator if there is too little memory

@@ -158,10 +158,7 @@ fn thread() -> io::Result<Handle> {
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().max_blocking_threads(8).build()?;
     let handle = runtime.handle().clone();
-    std::thread::Builder::new().name("dns".into()).spawn(move || {
-        reactor::unpin_this_thread();
-        runtime.block_on(std::future::pending::<()>());
-    })?;
+    reactor::spawn_unpinned("dns", move || runtime.block_on(std::future::pending::<()>()))?;
     Ok(thread.insert(handle).clone())
 }
 

@@ -8,7 +8,6 @@
 
 use std::path::Path;
 use std::rc::Rc;
-use std::thread;
 use std::time::Duration;
 
 use cluster::archive::{Archive, ArchiveError};
@@ -74,11 +73,7 @@ async fn on_own_thread<T: Send + 'static>(
     rt: &Rt,
     work: impl FnOnce() -> Result<T, ArchiveError> + Send + 'static,
 ) -> Result<T, String> {
-    let unpinned = move || {
-        runtime::unpin_this_thread();
-        work()
-    };
-    let thread = thread::Builder::new().name("archive".into()).spawn(unpinned).map_err(|error| error.to_string())?;
+    let thread = runtime::spawn_unpinned("archive", work).map_err(|error| error.to_string())?;
     while !thread.is_finished() {
         rt.sleep(POLL).await;
     }

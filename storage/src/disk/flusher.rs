@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError, Weak, mpsc};
-use std::{io, iter, thread};
+use std::{io, iter};
 
 use futures_channel::oneshot;
 
@@ -34,7 +34,7 @@ impl Flusher {
             return Ok(flusher);
         }
         let ((sender, requests), flush) = (mpsc::channel(), prepare()?);
-        thread::Builder::new().name("flusher".to_owned()).spawn(move || serve(&requests, flush))?;
+        reactor::spawn_unpinned("flusher", move || serve(&requests, flush))?;
         let flusher = Arc::new(Flusher { requests: sender, cache: WriteCache::of(device) });
         running.insert(device, Arc::downgrade(&flusher));
         Ok(flusher)
@@ -49,7 +49,6 @@ impl Flusher {
 }
 
 fn serve(requests: &mpsc::Receiver<Request>, mut flush: impl FnMut() -> io::Result<()>) {
-    reactor::unpin_this_thread();
     while let Ok(first) = requests.recv() {
         let served: Vec<Request> = iter::once(first).chain(requests.try_iter()).collect();
         let flushed = flush().map_err(|error| error.raw_os_error().unwrap_or(libc::EIO));

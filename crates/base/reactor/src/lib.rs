@@ -52,7 +52,7 @@ pub use huge_pages::{HugePart, provide_huge_pages};
 pub use memory::AlignedMemory;
 pub use operation::{fallocate, fdatasync, poll_io, read, readable, writable, write};
 pub use pool::unblock;
-pub use processors::{Processors, unpin_this_thread};
+pub use processors::{Processors, spawn_unpinned};
 pub use task::{spawn, uncancelled, yield_if_needed};
 pub use timers::sleep;
 pub use turns::{Turn, end_step, named, on_stall, thread_cpu_time};

@@ -1,6 +1,9 @@
 //! A set of processors, to which threads can be bound.
+//!
+//! *Why* not the set of rustix: io_uring takes the C library's type.
 
 use std::io;
+use std::thread::{self, JoinHandle};
 
 #[derive(Clone, Copy)]
 pub struct Processors(libc::cpu_set_t);
@@ -43,8 +46,14 @@ impl Processors {
     }
 }
 
-/// Lets this thread run wherever the process's first thread may. A thread that a pinned executor starts must call this,
-/// because it inherits the executor's one processor.
-pub fn unpin_this_thread() {
-    let _stays_pinned = Processors::of_thread(std::process::id().cast_signed()).bind_this_thread();
+/// Starts a thread that may run wherever the process's first thread may. A plain thread would inherit the one processor of
+/// a pinned executor that starts it.
+pub fn spawn_unpinned<T: Send + 'static>(
+    name: &str,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> io::Result<JoinHandle<T>> {
+    thread::Builder::new().name(name.to_owned()).spawn(|| {
+        let _stays_pinned = Processors::of_thread(std::process::id().cast_signed()).bind_this_thread();
+        work()
+    })
 }

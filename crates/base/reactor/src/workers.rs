@@ -62,17 +62,25 @@ impl Workers {
     pub(crate) unsafe fn begin(&mut self, id: u64, file: RawFd, call: FileCall) {
         self.jobs.send(Job { id, file, call }).expect("`shared` has the receiver");
         self.in_flight += 1;
-        let unfinished = self.in_flight - self.results.len();
-        if self.shared.threads.load(SeqCst) < unfinished.min(WORKERS_MAX) {
-            let _job_waits = self.add_thread(LIFE);
-        }
+        self.match_backlog();
     }
 
     pub(crate) fn take_completions(&mut self, mut complete: impl FnMut(u64, i32)) {
+        let before = self.in_flight;
         for (id, result) in self.results.try_iter() {
             self.in_flight -= 1;
             complete(id, result);
         }
+        if self.in_flight < before {
+            // The limit on tasks may have refused threads when the waiting calls began.
+            self.match_backlog();
+        }
+    }
+
+    /// Starts threads until each unfinished call has one, or the system refuses.
+    fn match_backlog(&self) {
+        let wanted = || (self.in_flight - self.results.len()).min(WORKERS_MAX);
+        while self.shared.threads.load(SeqCst) < wanted() && self.add_thread(LIFE).is_ok() {}
     }
 
     fn add_thread(&self, life: Duration) -> io::Result<()> {

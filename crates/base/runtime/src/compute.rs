@@ -5,8 +5,9 @@
 //! *Why* not [`Rt::unblock`]: its few threads also serve the disk.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Condvar, Mutex, Once, PoisonError};
+use std::sync::{Condvar, Mutex, PoisonError};
 
 use futures_channel::oneshot;
 
@@ -42,15 +43,17 @@ impl Drop for Place {
     }
 }
 
-/// Starts the threads: one for every eight processors, at least one. Call it before the executors start, because threads
-/// inherit the processors that their parent is pinned to.
-pub fn start_compute_threads() {
-    static STARTED: Once = Once::new();
-    STARTED.call_once(|| {
-        for _ in 0..crate::usable_processors().div_ceil(8) {
-            std::thread::Builder::new().name("compute".into()).spawn(serve).expect("a thread can be started");
-        }
-    });
+/// Starts the threads that do not run yet: one for every eight processors, at least one. Call it before the executors
+/// start, because their workers may use up the limit on threads.
+pub fn start_compute_threads() -> io::Result<()> {
+    static MISSING: Mutex<Option<usize>> = Mutex::new(None);
+    let mut missing = MISSING.lock().unwrap_or_else(PoisonError::into_inner);
+    let missing = missing.get_or_insert_with(|| crate::usable_processors().div_ceil(8));
+    while *missing > 0 {
+        reactor::spawn_unpinned("compute", serve)?;
+        *missing -= 1;
+    }
+    Ok(())
 }
 
 fn serve() {
@@ -63,9 +66,10 @@ fn serve() {
     }
 }
 
-/// Runs `work` on one of the threads. Returns `None` if too many jobs wait. Any kind of executor may call it.
+/// Runs `work` on one of the threads. Returns `None` if too many jobs wait, or the threads cannot start. Any kind of
+/// executor may call it.
 pub async fn compute<T: Send + 'static>(urgency: Urgency, work: impl FnOnce() -> T + Send + 'static) -> Option<T> {
-    start_compute_threads();
+    start_compute_threads().ok()?;
     let (sender, outcome) = oneshot::channel();
     let job = Box::new(move || _ = sender.send(work()));
     let place = Place { urgency, number: ARRIVALS.fetch_add(1, Ordering::Relaxed) };

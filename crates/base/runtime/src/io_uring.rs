@@ -108,8 +108,16 @@ impl NoIoUring {
         NoIoUring { cause, remedy, is_crowded_out: false }
     }
 
+    /// Says what this means for `broker`, which is the sentence's subject.
+    pub fn describe(&self, broker: &str) -> String {
+        format!("{broker} runs in the slower mode without io_uring, because {}", self.cause)
+    }
+
     pub(super) fn by_setting() -> NoIoUring {
-        NoIoUring::new("the setting io-uring is off".into(), "Remove the setting `io-uring`.")
+        NoIoUring::new(
+            "the setting io-uring is off".into(),
+            "Remove the setting `io-uring`, unless a seccomp filter would kill the broker for using io_uring.",
+        )
     }
 }
 

@@ -42,7 +42,7 @@ pub use pauses::Pauses;
 pub use priority::give_way_to_executors;
 pub use process::block_stop_signals;
 pub use process::{Limits, allowed_cpus, raise_limits, usable_processors, wait_for_stop_signal};
-pub use reactor::{Activity, end_step, named, unpin_this_thread};
+pub use reactor::{Activity, end_step, named, spawn_unpinned};
 pub use stalls::log_stalls;
 pub use start::{ExecutorSpec, Main, Options, StartError, run_alone, start};
 pub use stop::StopFlag;

@@ -97,8 +97,12 @@ fn peers(cluster: &ClusterConfig) -> Vec<Peer> {
         let reach = resolve(&host).map_or_else(Reach::Unresolved, |addresses| connect(&addresses, port));
         Peer { id, address: Advertised { host, port: Some(port) }.to_string(), reach }
     };
-    let tries: Vec<_> = targets.into_iter().map(|target| std::thread::spawn(move || try_peer(target))).collect();
-    tries.into_iter().map(|tried| tried.join().expect("a connect does not panic")).chain(unresolved).collect()
+    let threads = targets.iter().cloned().map(|target| runtime::spawn_unpinned("connect", move || try_peer(target)));
+    let tried = Vec::from_iter(threads).into_iter().zip(targets).map(|(thread, target)| match thread {
+        Ok(thread) => thread.join().expect("a connect does not panic"),
+        Err(_no_thread) => try_peer(target),
+    });
+    tried.chain(unresolved).collect()
 }
 
 /// The best outcome among the addresses: a refusal shows at least that the machine is there.

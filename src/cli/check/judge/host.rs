@@ -55,10 +55,7 @@ fn io_uring(config: &Config, host: &Host, has_broker: bool) -> Finding {
             format!("required, but the broker cannot use it, because {}", why.cause),
             why.remedy,
         ),
-        IoUring::Missing(why) => {
-            let found = format!("the broker runs in the slower mode without io_uring, because {}", why.cause);
-            Finding::warning(SUBJECT, found, why.remedy)
-        }
+        IoUring::Missing(why) => Finding::warning(SUBJECT, why.describe("the broker"), why.remedy),
         IoUring::Failed(why) => Finding::failure(
             SUBJECT,
             format!("{executors} executors do not start: {why}"),
@@ -110,7 +107,8 @@ fn locked_memory(host: &Host, executors: usize) -> Finding {
     if host.memlock_bytes >= needed {
         return Finding::ok("locked memory", format!("{limit}; the rings need {}", size(needed)));
     }
-    let remedy = "ulimit -l unlimited; a systemd unit has its own limit, LimitMEMLOCK=infinity";
+    let kib = needed >> 10;
+    let remedy = format!("ulimit -l {kib}; a systemd unit has its own limit, LimitMEMLOCK={kib}K");
     Finding::warning("locked memory", format!("{limit}, but the rings need up to {}", size(needed)), remedy)
 }
 

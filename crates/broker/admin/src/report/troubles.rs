@@ -94,7 +94,7 @@ pub(super) fn find(
         found.push(Kind::ShardSaturated.found(what));
     }
     if let Some(why) = metrics.without_io_uring.get() {
-        let what = format!("Broker {me} runs in the slower mode without io_uring, because {}", why.cause);
+        let what = why.describe(&format!("Broker {me}"));
         found.push(Kind::WithoutIoUring.trouble(what, why.remedy));
     }
     let is_full = |used: i64, max: i64| max > 0 && used as f64 >= FULL_SHARE * max as f64;
