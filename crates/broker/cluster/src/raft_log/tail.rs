@@ -84,7 +84,7 @@ impl Tail {
     /// # Errors
     /// The entries would leave a gap, start at or before `truncated`, or have decreasing terms.
     pub fn append(&mut self, entries: impl IntoIterator<Item = Entry>) -> Result<(), String> {
-        for entry in entries {
+        for mut entry in entries {
             let (index, term) = (entry.index, entry.term);
             if index <= self.truncated.0 || index > self.last_index() + 1 {
                 return Err(format!("entry {index} after entries {} to {}", self.truncated.0 + 1, self.last_index()));
@@ -95,6 +95,9 @@ impl Tail {
             if term < self.last_term() {
                 return Err(format!("entry {index} of term {term} after one of term {}", self.last_term()));
             }
+            // A small slice would keep the whole buffer alive into which it was read, and no limit counts that.
+            entry.data = Bytes::copy_from_slice(&entry.data);
+            entry.context = Bytes::copy_from_slice(&entry.context);
             self.bytes += entry_bytes(&entry);
             self.entries.push_back(entry);
         }
@@ -216,5 +219,20 @@ impl Storage for Tail {
         (metadata.index, metadata.term) = (held.index, held.term);
         *metadata.mut_conf_state() = held.conf_state.clone();
         Ok(snapshot)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_entry_does_not_keep_the_buffer_that_it_came_in() {
+        let buffer = Bytes::from(vec![7; 16 << 10]);
+        let entry = Entry { index: 1, data: buffer.slice(..2), context: buffer.slice(2..3), ..Entry::default() };
+        let mut tail = Tail::new(HardState::default(), ConfState::default(), (0, 0));
+        tail.append([entry]).unwrap();
+        assert!(buffer.is_unique());
+        assert_eq!([&tail.entries[0].data[..], &tail.entries[0].context[..]], [&[7, 7][..], &[7]]);
     }
 }
