@@ -15,7 +15,7 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
 use smallvec::SmallVec;
 
-use crate::Processors;
+use crate::Helpers;
 use crate::alarm::Alarm;
 use crate::call::{Call, FileCall};
 use crate::workers::Workers;
@@ -44,15 +44,16 @@ struct Waiter {
 }
 
 impl Epoll {
-    pub(crate) fn new(workers: Option<Processors>) -> io::Result<Epoll> {
+    pub(crate) fn new(helpers: Helpers) -> io::Result<Epoll> {
         let epoll = epoll::create(CreateFlags::CLOEXEC)?;
         let alarm = Alarm::new(Weak::new())?;
         // Each write to the eventfd is an edge, so the eventfd need never be read.
         epoll::add(&epoll, alarm.eventfd(), data_of(ALARM), EventFlags::IN | EventFlags::ET)?;
+        let workers = || Workers::start(helpers.processors, helpers.workers_max(2), alarm.clone());
         Ok(Epoll {
             epoll,
-            readers: Workers::start(workers, alarm.clone())?,
-            writers: Workers::start(workers, alarm.clone())?,
+            readers: workers()?,
+            writers: workers()?,
             alarm,
             waiting: HashMap::new(),
             completed: Vec::new(),

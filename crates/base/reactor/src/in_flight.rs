@@ -16,7 +16,7 @@ use crate::alarm::Alarm;
 use crate::call::Call;
 use crate::epoll::Epoll;
 use crate::ring::{self, Ring};
-use crate::{Mode, Processors};
+use crate::{Helpers, Mode};
 
 pub(crate) struct InFlight {
     backend: Backend,
@@ -39,8 +39,7 @@ enum State {
 }
 
 impl InFlight {
-    /// Threads on the processors `helpers` make the calls that block.
-    pub(crate) fn new(mode: Mode, helpers: Option<Processors>) -> io::Result<InFlight> {
+    pub(crate) fn new(mode: Mode, helpers: Helpers) -> io::Result<InFlight> {
         let backend = match mode {
             Mode::IoUring => Backend::Ring(Ring::new(helpers)?),
             Mode::Epoll => Backend::Epoll(Epoll::new(helpers)?),

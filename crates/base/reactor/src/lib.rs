@@ -26,6 +26,7 @@ mod doorbell;
 mod driver;
 mod epoll;
 mod file;
+mod helpers;
 mod huge_pages;
 mod in_flight;
 mod memory;
@@ -48,6 +49,7 @@ use std::time::{Duration, Instant};
 pub use activity::Activity;
 pub use file::DirectFile;
 pub use futures_lite::future::yield_now;
+pub use helpers::{Helpers, THREADS_MIN};
 pub use huge_pages::{HugePart, provide_huge_pages};
 pub use memory::AlignedMemory;
 pub use operation::{fallocate, fdatasync, poll_io, read, readable, writable, write};
@@ -104,13 +106,11 @@ pub struct Executor {
 }
 
 impl Executor {
-    /// The executor's blocking pool and its workers for files run on `helpers`, or else on this thread's processors.
-    /// They inherit its name.
-    pub fn new(mode: Mode, helpers: Option<Processors>) -> io::Result<Executor> {
+    pub fn new(mode: Mode, helpers: Helpers) -> io::Result<Executor> {
         // Our ring comes first, because it has the plain error. glommio blames the kernel's version for every refusal.
         let in_flight = in_flight::InFlight::new(mode, helpers)?;
         let scheduler = scheduler::Scheduler::new(mode)?;
-        let pool = pool::Pool::start(helpers)?;
+        let pool = pool::Pool::start(helpers.processors)?;
         let listener = doorbell::Listener::new(in_flight.alarm().clone());
         let now = Instant::now();
         let reactor =
@@ -132,7 +132,7 @@ impl Executor {
 
 /// Runs `main` on a new executor on this thread, with io_uring if that works. For tests and offline tools.
 pub fn block_on<T>(main: impl Future<Output = T>) -> T {
-    let create = |mode| Executor::new(mode, None);
+    let create = |mode| Executor::new(mode, Helpers::UNCONFINED);
     let executor = create(Mode::IoUring).or_else(|_| create(Mode::Epoll));
     executor.expect("the process has descriptors and threads for an executor").run(Duration::ZERO, main)
 }

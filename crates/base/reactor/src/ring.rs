@@ -13,11 +13,10 @@ use std::time::Duration;
 use io_uring::types::{Fd, SubmitArgs, Timespec};
 use io_uring::{EnterFlags, IoUring, opcode, squeue};
 
-use crate::Processors;
 use crate::alarm::{self, Alarm, Recipients};
 use crate::call::Call;
 use crate::epoll::await_readable;
-use crate::workers::WORKERS_MAX;
+use crate::{Helpers, Processors};
 
 /// Sizes of the kernel's queues. Further submissions wait in [`Ring::queued`], and further completions in the kernel.
 const SUBMISSIONS: u32 = 128;
@@ -41,16 +40,16 @@ pub(crate) struct Ring {
 
 impl Ring {
     /// Fails if the kernel lacks a feature, or does not let this process use it.
-    pub(crate) fn new(workers: Option<Processors>) -> io::Result<Ring> {
+    pub(crate) fn new(helpers: Helpers) -> io::Result<Ring> {
         // With these flags, a completion does not interrupt the core: it is posted at the thread's next system call.
         let mut builder = IoUring::builder();
         builder.setup_coop_taskrun().setup_taskrun_flag().setup_submit_all().setup_cqsize(COMPLETIONS);
         let uring = builder.build(SUBMISSIONS)?;
         probe(&uring)?;
         // The kernel's default is four workers for each core.
-        uring.submitter().register_iowq_max_workers(&mut [WORKERS_MAX as u32, 0])?;
+        uring.submitter().register_iowq_max_workers(&mut [helpers.workers_max(1) as u32, 0])?;
         // By default, some kernels let the workers leave the process's processors. After a refusal they still run.
-        let workers = workers.unwrap_or_else(Processors::of_this_thread);
+        let workers = helpers.processors.unwrap_or_else(Processors::of_this_thread);
         let _refused = uring.submitter().register_iowq_aff(workers.as_set());
         // SAFETY: `uring` keeps the descriptor open.
         let address = Arc::new(unsafe { BorrowedFd::borrow_raw(uring.as_raw_fd()) }.try_clone_to_owned()?);

@@ -18,12 +18,12 @@ const MS: Duration = Duration::from_millis(1);
 
 /// The mode that this machine would use, and the one that every machine has.
 fn modes() -> [Mode; 2] {
-    let has_ring = Executor::new(Mode::IoUring, None).is_ok();
+    let has_ring = Executor::new(Mode::IoUring, Helpers::UNCONFINED).is_ok();
     [if has_ring { Mode::IoUring } else { Mode::Epoll }, Mode::Epoll]
 }
 
 fn run<T>(mode: Mode, main: impl Future<Output = T>) -> T {
-    Executor::new(mode, None).unwrap().run(Duration::ZERO, main)
+    Executor::new(mode, Helpers::UNCONFINED).unwrap().run(Duration::ZERO, main)
 }
 
 /// Pauses that find an executor running, about to sleep, and asleep.

@@ -15,8 +15,6 @@ use crate::alarm::Alarm;
 use crate::call::FileCall;
 use crate::{FOREVER, Processors};
 
-/// The flushes of a cycle share one commit of the file system only if each has a worker at once.
-pub(crate) const WORKERS_MAX: usize = 64;
 /// After this time, a further thread ends as soon as no call waits. Its idle time would not do as a measure: the channel
 /// gives each call to the thread that has waited longest, so a trickle of calls would keep all threads.
 const LIFE: Duration = Duration::from_secs(5);
@@ -29,6 +27,7 @@ pub(crate) struct Workers {
     results: Receiver<(u64, i32)>,
     shared: Arc<Shared>,
     in_flight: usize,
+    threads_max: usize,
 }
 
 struct Job {
@@ -48,11 +47,11 @@ struct Shared {
 
 impl Workers {
     /// The workers ring `alarm` after each call.
-    pub(crate) fn start(processors: Option<Processors>, alarm: Arc<Alarm>) -> io::Result<Workers> {
+    pub(crate) fn start(processors: Option<Processors>, threads_max: usize, alarm: Arc<Alarm>) -> io::Result<Workers> {
         let (jobs, waiting) = unbounded();
         let (done, results) = unbounded();
         let shared = Arc::new(Shared { jobs: waiting, results: done, threads: AtomicUsize::new(0), alarm, processors });
-        let workers = Workers { jobs, results, shared, in_flight: 0 };
+        let workers = Workers { jobs, results, shared, in_flight: 0, threads_max };
         workers.add_thread(FOREVER)?;
         Ok(workers)
     }
@@ -79,7 +78,7 @@ impl Workers {
 
     /// Starts threads until each unfinished call has one, or the system refuses.
     fn match_backlog(&self) {
-        let wanted = || (self.in_flight - self.results.len()).min(WORKERS_MAX);
+        let wanted = || (self.in_flight - self.results.len()).min(self.threads_max);
         while self.shared.threads.load(SeqCst) < wanted() && self.add_thread(LIFE).is_ok() {}
     }
 
@@ -124,8 +123,18 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_backlog_gains_threads_up_to_their_limit() {
+        let mut workers = Workers::start(None, 4, Alarm::new(Weak::new()).unwrap()).unwrap();
+        // As if the system had refused a thread for each of these calls.
+        workers.in_flight = 10;
+        workers.shared.results.send((7, 0)).unwrap();
+        workers.take_completions(|_, _| {});
+        assert_eq!(workers.shared.threads.load(SeqCst), 4);
+    }
+
+    #[test]
     fn further_threads_end_although_calls_keep_coming() {
-        let mut workers = Workers::start(None, Alarm::new(Weak::new()).unwrap()).unwrap();
+        let mut workers = Workers::start(None, 64, Alarm::new(Weak::new()).unwrap()).unwrap();
         (0..8).for_each(|_| workers.add_thread(Duration::from_millis(200)).unwrap());
         let file = tempfile::tempfile().unwrap();
         while workers.shared.threads.load(SeqCst) > 1 {

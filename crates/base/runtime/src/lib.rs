@@ -24,6 +24,7 @@ pub mod sim;
 mod stalls;
 mod start;
 mod stop;
+mod task_limit;
 pub mod topology;
 
 use std::future::Future;

@@ -12,10 +12,11 @@ use std::sync::mpsc;
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use reactor::{Executor, Mode, Processors};
+use reactor::{Executor, Helpers, Mode, Processors};
 
 use super::io_uring::{Circumstances, IoUringUse, NoIoUring};
 use super::process::{self, allowed_cpus};
+use super::task_limit::FreeTasks;
 use super::topology::Topology;
 use super::{Rt, clock};
 
@@ -36,7 +37,7 @@ pub struct ExecutorSpec {
 
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Options {
-    /// How long a pinned executor polls for work before it sleeps; zero: not at all.
+    /// How long a pinned shard polls for work before it sleeps; zero: not at all.
     pub spin_before_park: Duration,
     pub io_uring: IoUringUse,
 }
@@ -76,20 +77,33 @@ pub fn start(specs: Vec<ExecutorSpec>, options: &Options) -> Result<Executors, S
         "limits of this process"
     );
     process::end_process_on_panic();
+    let tasks = FreeTasks::of_this_process();
+    if let shortfall @ 1.. = tasks.shortfall(specs.len()) {
+        let why = format!("the limit on tasks (TasksMax, pids.max or ulimit -u) is too low by at least {shortfall}");
+        return Err(StartError::Executor(io::Error::other(why)));
+    }
     let topology = Topology::of_this_process();
     let places = Vec::from_iter(specs.iter().map(|spec| Place::of(spec, options, &topology)));
+    let create = |mode| create_all(&places, Setup { mode, spare_threads: tasks.spare_for_each(places.len(), mode) });
     let explain = |error| Circumstances::of_this_process(limits.memlock_bytes, specs.len()).explain(&error);
     let with_io_uring = match options.io_uring {
         IoUringUse::Off => Err(NoIoUring::by_setting()),
-        IoUringUse::Auto | IoUringUse::Required => create_all(&places, Mode::IoUring).map_err(explain),
+        IoUringUse::Auto | IoUringUse::Required => create(Mode::IoUring).map_err(explain),
     };
     let (waiting, without_io_uring) = match with_io_uring {
         Ok(waiting) => (waiting, None),
         Err(why) if options.io_uring == IoUringUse::Required => return Err(StartError::IoUring(why)),
-        Err(why) => (create_all(&places, Mode::Epoll).map_err(StartError::Executor)?, Some(why)),
+        Err(why) => (create(Mode::Epoll).map_err(StartError::Executor)?, Some(why)),
     };
     let running = waiting.into_iter().zip(specs).map(|(executor, spec)| executor.run(spec.main)).collect();
     Ok(Executors { without_io_uring, running })
+}
+
+/// What all executors have in common.
+#[derive(Clone, Copy)]
+struct Setup {
+    mode: Mode,
+    spare_threads: usize,
 }
 
 /// Where an executor and its helper threads run.
@@ -110,24 +124,27 @@ impl Place {
             tracing::warn!(executor = name, ?cpu, "the process may not use this processor: running unpinned");
         }
         let helpers = pinned.map(|cpu| Processors::of(&topology.helpers_of(cpu)));
-        let spin = if pinned.is_some() { options.spin_before_park } else { Duration::ZERO };
+        // An executor that polls would delay the helpers on its own processor.
+        let is_alone = pinned.is_some_and(|cpu| !topology.helpers_of(cpu).contains(&cpu));
+        let spin = if is_alone { options.spin_before_park } else { Duration::ZERO };
         Place { name, pinned, helpers, spin }
     }
 
     /// Makes the calling thread this executor.
-    fn create(&self, mode: Mode) -> io::Result<Executor> {
+    fn create(&self, Setup { mode, spare_threads }: Setup) -> io::Result<Executor> {
         if let Some(cpu) = self.pinned
             && let Err(error) = Processors::of(&[cpu]).bind_this_thread()
         {
             tracing::warn!(executor = self.name, cpu, %error, "cannot pin: running unpinned");
         }
+        let helpers = Helpers { processors: self.helpers, spare_threads };
         for _ in 1..MEMORY_TRIES {
-            match Executor::new(mode, self.helpers) {
+            match Executor::new(mode, helpers) {
                 Err(error) if error.kind() == io::ErrorKind::OutOfMemory => thread::sleep(MEMORY_PAUSE),
                 created => return created,
             }
         }
-        Executor::new(mode, self.helpers)
+        Executor::new(mode, helpers)
     }
 }
 
@@ -139,10 +156,10 @@ struct Waiting {
 
 impl Waiting {
     /// The thread tells `created` whether it has become an executor.
-    fn begin(place: Place, mode: Mode, created: mpsc::Sender<io::Result<()>>) -> io::Result<Waiting> {
+    fn begin(place: Place, setup: Setup, created: mpsc::Sender<io::Result<()>>) -> io::Result<Waiting> {
         let (main, given) = mpsc::channel::<Main>();
         let run = move || {
-            let executor = match place.create(mode) {
+            let executor = match place.create(setup) {
                 Ok(executor) => executor,
                 Err(error) => return drop(created.send(Err(error))),
             };
@@ -168,12 +185,12 @@ impl Waiting {
 }
 
 /// After an error, no executor is left: the next attempt may need their descriptors and threads.
-fn create_all(places: &[Place], mode: Mode) -> io::Result<Vec<Waiting>> {
+fn create_all(places: &[Place], setup: Setup) -> io::Result<Vec<Waiting>> {
     let mut waiting = Vec::new();
     // glommio probes the kernel once, with a ring of its own, and keeps the answer. So the first executor must not
     // compete with the others for locked memory.
     let (first, others) = places.split_at(places.len().min(1));
-    match [first, others].into_iter().try_for_each(|places| create_side_by_side(places, mode, &mut waiting)) {
+    match [first, others].into_iter().try_for_each(|places| create_side_by_side(places, setup, &mut waiting)) {
         Ok(()) => Ok(waiting),
         Err(error) => {
             waiting.into_iter().for_each(Waiting::dismiss);
@@ -182,10 +199,10 @@ fn create_all(places: &[Place], mode: Mode) -> io::Result<Vec<Waiting>> {
     }
 }
 
-fn create_side_by_side(places: &[Place], mode: Mode, waiting: &mut Vec<Waiting>) -> io::Result<()> {
+fn create_side_by_side(places: &[Place], setup: Setup, waiting: &mut Vec<Waiting>) -> io::Result<()> {
     let (created, outcomes) = mpsc::channel();
     for place in places {
-        waiting.push(Waiting::begin(*place, mode, created.clone())?);
+        waiting.push(Waiting::begin(*place, setup, created.clone())?);
     }
     drop(created);
     places.iter().try_for_each(|_| outcomes.recv().unwrap_or_else(|_| Err(io::Error::other("a thread has panicked"))))

@@ -10,7 +10,7 @@ use super::*;
 use crate::FOREVER;
 
 fn ring() -> Ring {
-    Ring::new(None).unwrap()
+    Ring::new(Helpers::UNCONFINED).unwrap()
 }
 
 #[test]
