@@ -4,6 +4,7 @@ chronik:
   hosts:
     kafka1.example.com:
       chronik_node_id: 1
+      # chronik_host_settings: {broker.rack: rack-1}
     kafka2.example.com:
       chronik_node_id: 2
     kafka3.example.com:

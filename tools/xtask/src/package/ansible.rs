@@ -46,7 +46,7 @@ pub(crate) fn lint() -> Result<()> {
     install()?;
     run_command(ansible("ansible-lint")?.args(["--offline", "--strict", "--profile=production", "-qq"]))?;
     let scripts = Path::new(FOLDER).join("roles/chronik/files");
-    run_command(&mut command("shellcheck", ["survey.sh", "compare.sh"].map(|name| scripts.join(name))))
+    run_command(&mut command("shellcheck", ["survey.sh", "compare.sh", "dropped.sh"].map(|name| scripts.join(name))))
 }
 
 pub(crate) fn run(options: &Options) -> Result<()> {

@@ -68,10 +68,17 @@ impl Machine {
         }
         script += r#"exec systemd-nspawn "$@""#;
         self.start(command("sh", ["-ec", &script, "sh", "--network-bridge", bridge]))?;
-        let init = self.init()?;
-        let ip = |line: &str| quietly(command("nsenter", ["--net", "--target", &init, "ip"]).args(line.split(' ')));
-        ip(&format!("address add {address} dev host0"))?;
-        ip("link set host0 up")
+        self.ip(&format!("address add {address} dev host0"))?;
+        self.set_link("up")
+    }
+
+    /// Sets the machine's link to its bridge `up` or `down`.
+    pub(super) fn set_link(&self, state: &str) -> Result<()> {
+        self.ip(&format!("link set host0 {state}"))
+    }
+
+    fn ip(&self, arguments: &str) -> Result<()> {
+        quietly(command("nsenter", ["--net", "--target", &self.init()?, "ip"]).args(arguments.split(' ')))
     }
 
     fn start(&mut self, mut nspawn: Command) -> Result<()> {

@@ -11,14 +11,23 @@ chronik_port: 9092
 # The folder of `chronik init-secure` on the control machine. Without it, the cluster has no TLS, logins or ACLs.
 chronik_secure: ""
 
-# The mount points of the data drives. The broker does not start without them. Use [] for data on the system's drive.
+# The mount points of all data drives. The playbook does not run without them. Use / for data on the system's drive.
 chronik_mounts: [/var/lib/chronik]
 
-# Further lines of chronik.toml. Name files by absolute paths.
+# Further lines of chronik.toml, the same for all hosts. Name files by absolute paths.
 chronik_settings: {}
+
+# Settings of one host, such as broker.rack. They are added to chronik_settings.
+chronik_host_settings: {}
 
 # The lines of /etc/chronik/environment, such as AWS_SECRET_ACCESS_KEY.
 chronik_environment: {}
+
+# The settings and variables that the run may remove from a broker, with commas between them.
+chronik_drop: ""
+
+# Takes over brokers that were set up by hand.
+chronik_adopt: false
 
 # A new cluster has this many voters. They are the brokers with the lowest ids.
 chronik_voters: 3

@@ -16,6 +16,15 @@ is_foreign() {
         { [ -e $identity ] || grep -Eqv '^(#|$|data-dir = "/var/lib/chronik"$)' $settings; }
 }
 
+# Whether the broker's data is elsewhere than the role would look for it.
+has_other_data_dir() {
+    [ -e $settings ] && ! grep -Eq '^[^#]*data-dir.*= *./var/lib/chronik/?.[[:space:]]*(#|$)' $settings
+}
+
+mount_units() {
+    for path; do systemd-escape --path --suffix=mount "$path"; done | sed 's/\\/&&/g' | tr '\n' ' '
+}
+
 unmounted() {
     for path; do mountpoint -q "$path" || printf '%s ' "$path"; done
 }
@@ -25,6 +34,8 @@ cat <<END
   "data": {"node": "$(value node.id $identity)", "cluster": "$(value cluster.id $identity)"},
   "settings": {"node": "$(value node-id $settings)", "cluster": "$(value cluster-id $settings)"},
   "foreign": $(is_foreign && echo true || echo false),
+  "other_data_dir": $(has_other_data_dir && echo true || echo false),
+  "mount_units": "$(mount_units "$@")",
   "active": $(systemctl is-active --quiet chronik && echo true || echo false),
   "unmounted": "$(unmounted "$@")"
 }

@@ -1,5 +1,21 @@
 # The broker's own files change only after the check has passed, and the broker is stoppable.
 
+- name: Find what the broker would lose
+  ansible.builtin.script: dropped.sh {{ chronik_staged }}
+  register: chronik_dropped
+  changed_when: false
+
+# A missing line in the inventory must not shorten the retention, or turn security off.
+- name: Refuse to drop settings or keys without consent
+  ansible.builtin.fail:
+    msg: >-
+      The inventory lacks what broker {{ chronik_node_id }} has now: {{ dropped | join(', ') }}.
+      Defaults may delete records, or let everyone in. Check the settings and chronik_secure.
+      If you mean to drop these, run once with `-e chronik_drop={{ dropped | join(',') }}`.
+  vars:
+    dropped: "{{ chronik_dropped.stdout | split | reject('in', chronik_reserved) }}"
+  when: dropped | difference([chronik_drop] | flatten | join(',') | split(',') | map('trim')) | length > 0
+
 # The properties give the check the user, variables, limits and view of the files that the service has.
 - name: Check the machine and the staged settings
   ansible.builtin.command: >-
@@ -12,18 +28,22 @@
   changed_when: false
   failed_when: false
 
+# A cluster with a dead machine must still be able to repair or add another broker.
 - name: Stop if the check has failed
   ansible.builtin.fail:
     msg: |-
-      The check of broker {{ chronik_node_id }} has failed, so the broker and its settings stay as they are:
+      The check of broker {{ chronik_node_id }} has failed, so it keeps its settings and is not restarted:
       {{ chronik_check.stdout ~ chronik_check.stderr }}
-  when: chronik_check.rc != 0
+  vars:
+    failures: "{{ chronik_check.stdout | regex_findall('(?m)^ +FAILURE +(.*)') }}"
+    only_peers: "{{ failures | length > 0 and failures | reject('match', 'peer [0-9]') | length == 0 }}"
+  when: chronik_check.rc != 0 and not (only_peers and chronik_cluster_id != '')
 
 - name: Show the warnings of the check
   ansible.builtin.debug:
     msg: "{{ warnings | join('\n') }}"
   vars:
-    warnings: "{{ chronik_check.stdout | regex_findall('(?m)^ +(warning .*(?:\n +->.*)?)') }}"
+    warnings: "{{ chronik_check.stdout | regex_findall('(?m)^ +((?:warning|FAILURE) .*(?:\n +->.*)?)') }}"
   when: warnings | length > 0
 
 - name: Make sure that the cluster can do without the broker

@@ -18,20 +18,26 @@
     msg: chronik_package must name a .deb or an .rpm on the control machine.
   when: chronik_package | default('') is not search('[.](deb|rpm)$') or chronik_package is not file
 
+# Ansible does not merge variables: a host's chronik_settings would replace all of the group's.
+- name: Refuse settings that differ between hosts
+  ansible.builtin.fail:
+    msg: chronik_settings must be the same for all hosts. Put the settings of one host into chronik_host_settings.
+  when: groups.chronik | map('extract', hostvars, 'chronik_settings') | map('default', {}) | unique | length > 1
+
 - name: Refuse settings that belong to the role
   ansible.builtin.fail:
     msg: The role sets {{ reserved | join(', ') }} itself. Remove that from the inventory.
   vars:
     variables: "{{ chronik_environment | map('lower') | map('replace', 'chronik_', '') | map('replace', '_', '-') }}"
-    reserved: "{{ chronik_settings | list | union(variables) | intersect(chronik_reserved) }}"
+    reserved: "{{ chronik_all_settings | list | union(variables) | intersect(chronik_reserved) }}"
   when: reserved | length > 0
 
 - name: Refuse a data directory on an unlisted drive
   ansible.builtin.fail:
-    msg: Add the mount point of {{ unlisted | join(', ') }} to chronik_mounts.
+    msg: Add the mount point of {{ unlisted | join(', ') }} to chronik_mounts. For the system's drive, that is /.
   vars:
     pattern: "({{ chronik_mounts | map('regex_replace', '/$', '') | map('regex_escape') | join('|') }})(/|$)"
-    unlisted: "{{ chronik_log_dirs | reject('match', pattern) | reject('eq', '/var/lib/chronik') }}"
+    unlisted: "{{ chronik_log_dirs | union(['/var/lib/chronik']) | reject('match', pattern) }}"
   when: unlisted | length > 0
 
 - name: Refuse the keys of another broker
@@ -60,12 +66,20 @@
     msg: Nothing is mounted at {{ chronik_found.unmounted | trim }}. Mount the drive, or correct chronik_mounts.
   when: chronik_found.unmounted != ''
 
+- name: Refuse a broker with another data directory
+  ansible.builtin.fail:
+    msg: >-
+      The data-dir in /etc/chronik/chronik.toml is not /var/lib/chronik, so the role would start an empty broker.
+      Stop the broker, mount its data at /var/lib/chronik, and correct that setting.
+  when: chronik_found.other_data_dir
+
 - name: Refuse a broker that was set up in another way
   ansible.builtin.fail:
     msg: >-
       This host has a broker whose settings the role did not write.
-      Copy them from /etc/chronik/chronik.toml and /etc/chronik/environment to the inventory, and move both files away.
-  when: chronik_found.foreign
+      Copy them from /etc/chronik/chronik.toml and /etc/chronik/environment to the inventory,
+      and run once with `-e chronik_adopt=true`.
+  when: chronik_found.foreign and not chronik_adopt | bool
 
 - name: Refuse a changed id
   ansible.builtin.fail:

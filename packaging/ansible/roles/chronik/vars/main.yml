@@ -6,8 +6,9 @@ chronik_package_copy: /var/cache/chronik{{ chronik_package | splitext | last }}
 
 # The role derives these settings from the inventory, and its refusals rely on them.
 chronik_reserved: [node-id, cluster-id, data-dir, raft-addr, peers, bootstrap]
+chronik_all_settings: "{{ chronik_settings | combine(chronik_host_settings) }}"
 chronik_log_dirs: >-
-  {{ [chronik_settings['log.dirs'] | default([])] | flatten | join(',') | split(',') | map('trim') | select }}
+  {{ [chronik_all_settings['log.dirs'] | default([])] | flatten | join(',') | split(',') | map('trim') | select }}
 chronik_plain_settings:
   advertised-addr: "{{ chronik_address }}"
   kafka-port: "{{ chronik_port | int }}"

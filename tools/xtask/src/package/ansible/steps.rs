@@ -1,4 +1,4 @@
-//! What docs/operate/ansible.md promises, step by step. Each step leaves a whole cluster and a correct inventory.
+//! What docs/operate/ansible.md promises, step by step. Each but the last leaves a whole cluster and a correct inventory.
 
 use std::fs;
 
@@ -14,16 +14,20 @@ type Step = fn(&mut Site) -> Result<()>;
 const BOTH: &[Security] = &[Security::Plain, Security::Tls];
 const PLAIN: &[Security] = &[Security::Plain];
 
-const STEPS: [(&str, &[Security], Step); 9] = [
+const STEPS: [(&str, &[Security], Step); 13] = [
     ("--limit creates no cluster", PLAIN, limited_creation),
     ("one command creates a cluster", BOTH, create),
     ("a second run changes nothing, even in another order", BOTH, repeat),
     ("swapped ids, a host that is down, a missing drive and an invalid setting are refused", PLAIN, slips),
+    ("a setting leaves only with consent", PLAIN, dropped_setting),
+    ("a stopped broker keeps its security and its keys", &[Security::Tls], dropped_security),
+    ("a broker that was set up by hand is adopted while another machine is down", PLAIN, adoption),
     ("a rolling restart and a rolling upgrade lose no record", BOTH, loaded_rollouts),
     ("a run that ends before the restart is made up for", PLAIN, interrupted),
     ("a rollout stops at a broker that does not come back", PLAIN, broken_broker),
     ("a broker that is added with --limit joins", BOTH, add_broker),
     ("secrets reach the broker, but no log and no other user", BOTH, secrets),
+    ("a cluster of one broker starts again", PLAIN, single_broker),
 ];
 
 const RESTART: &str = "--extra-vars=chronik_restart=true";
@@ -69,15 +73,67 @@ fn slips(site: &mut Site) -> Result<()> {
     }
     site.hosts = hosts;
 
-    let invalid = json!({"chronik_settings": {"num.partitions": "many"}}).to_string();
+    let invalid = json!({"chronik_host_settings": {"num.partitions": "many"}}).to_string();
     restarting(site, &[], |site| site.fail(&["--extra-vars", &invalid], "The check of broker 1 has failed"))?;
     site.machines[0].shell("! grep many /etc/chronik/chronik.toml")?;
 
     let third = &site.machines[2];
-    third.shell("systemctl stop chronik; umount /disk2; ! systemctl start chronik")?;
+    third.shell("systemctl stop chronik; umount /var/lib/chronik; ! systemctl start chronik")?;
+    third.shell("mount --bind /srv/disk1 /var/lib/chronik; umount /disk2; systemctl start chronik")?;
+    third.wait_for("chronik broker list")?;
     restarting(site, &[], |site| site.fail(&[RESTART], "Nothing is mounted at /disk2"))?;
-    third.expect("ls -A /disk2; mount --bind /srv/disk2 /disk2; systemctl start chronik", "")?;
+    third.expect("ls -A /disk2; mount --bind /srv/disk2 /disk2; systemctl restart chronik", "")?;
     site.ask("broker wait 3 --until ready").map(drop)
+}
+
+fn dropped_setting(site: &mut Site) -> Result<()> {
+    let file = site.folder.join("host_vars").join(address(1) + ".yml");
+    fs::create_dir(site.folder.join("host_vars"))?;
+    fs::write(&file, "chronik_settings: {broker.rack: a}")?;
+    restarting(site, &[], |site| site.fail(&[], "chronik_settings must be the same for all hosts"))?;
+    fs::write(&file, "chronik_host_settings: {log.retention.hours: -1}")?;
+    restarting(site, &[1], |site| site.play(&["--limit", &address(1)]))?;
+    fs::remove_file(file)?;
+    let consent = "chronik_drop=log.retention.hours";
+    restarting(site, &[], |site| site.fail(&[], consent))?;
+    restarting(site, &[1], |site| site.play(&["--limit", &address(1), "-e", consent])).map(drop)
+}
+
+fn dropped_security(site: &mut Site) -> Result<()> {
+    site.machines[0].shell("systemctl stop chronik")?;
+    restarting(site, &[], |site| site.fail(&["-e", "chronik_secure="], "The inventory lacks what broker 1 has now"))?;
+    let keys = site.folder.join("secure");
+    fs::rename(&keys, keys.with_extension("kept"))?;
+    site.init_secure()?;
+    restarting(site, &[], |site| site.fail(&[], "chronik_drop=peer-ca.pem"))?;
+    fs::remove_dir_all(&keys)?;
+    fs::rename(keys.with_extension("kept"), keys)?;
+    restarting(site, &[1], |site| site.play(&["--limit", &address(1)])).map(drop)
+}
+
+fn adoption(site: &mut Site) -> Result<()> {
+    let cluster = healthy_cluster(site)?;
+    let adopt = ["--limit", &address(1), "-e", "chronik_adopt=true"];
+    let first = &site.machines[0];
+    first.shell("systemctl stop chronik; sed -i '1d; /data-dir/s/lib/opt/' /etc/chronik/chronik.toml")?;
+    site.fail(&adopt, "the role would start an empty broker")?;
+    first.shell("sed -i /data-dir/s/opt/lib/ /etc/chronik/chronik.toml")?;
+    site.fail(&adopt[..2], "whose settings the role did not write")?;
+    site.machines[2].shell("systemctl stop chronik")?;
+    site.machines[2].set_link("down")?;
+    restarting(site, &[1], |site| site.play(&adopt))?;
+    site.machines[2].set_link("up")?;
+    site.machines[2].shell("systemctl start chronik")?;
+    site.ask("broker wait 3 --until ready")?;
+    ensure!(healthy_cluster(site)? == cluster, "the cluster has another id");
+    Ok(())
+}
+
+fn single_broker(site: &mut Site) -> Result<()> {
+    site.hosts.clear();
+    site.add_machine()?;
+    site.play(&[])?;
+    restarting(site, &[site.machines.len()], |site| site.play(&[RESTART])).map(drop)
 }
 
 fn loaded_rollouts(site: &mut Site) -> Result<()> {
