@@ -14,7 +14,8 @@ pub fn environment(name: &str, requirements: &str) -> Result<()> {
     let folder = workspace::target().join(name);
     super::once(&folder, &workspace::read(requirements)?, || {
         quietly(command("python3", ["-m", "venv"]).arg(&folder))?;
-        quietly(pip(&folder.join("bin/python"), "install").args(["-r", requirements]))
+        // Python compiles a module when it is first imported, and most never are.
+        quietly(pip(&folder.join("bin/python"), "install").args(["--no-compile", "-r", requirements]))
     })
 }
 
