@@ -10,6 +10,8 @@ use project::command::{command, quietly, run};
 use project::install::{Need, ensure_packages, kafka, once};
 use project::workspace;
 
+use crate::package::ansible;
+
 const FOLDER: &str = "crates/broker/admin/src/page";
 const PATTERNS: &str = "tests/clients/compare";
 
@@ -18,8 +20,8 @@ pub(super) fn check() -> Result<()> {
     kafka::compile_loads()?;
     run(command("go", ["vet", "-C", PATTERNS]).envs(QUICK_GO))?;
     let mut ruff = command(workspace::target().join("clients/bin/ruff"), ["check", "--quiet", "--no-cache"]);
-    run(ruff.args(["--isolated", "--select", "ANN,B,E,F,I", "--line-length", "120", PATTERNS]))?;
-    crate::package::ansible::lint()?;
+    run(ruff.args(["--isolated", "--select", "ANN,B,E,F,I", "--line-length", "120", PATTERNS, ansible::FOLDER]))?;
+    ansible::lint()?;
     let (home, wanted) =
         (workspace::target().join("script-checkers"), workspace::read(format!("{FOLDER}/package.json"))?);
     once(&home, &wanted, || {

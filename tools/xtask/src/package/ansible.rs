@@ -21,7 +21,7 @@ use project::workspace;
 use super::machine;
 use site::Site;
 
-const FOLDER: &str = "packaging/ansible";
+pub(crate) const FOLDER: &str = "packaging/ansible";
 
 /// Arguments of `cargo xtask ansible`.
 #[derive(Args)]
@@ -45,8 +45,11 @@ enum Security {
 pub(crate) fn lint() -> Result<()> {
     install()?;
     run_command(ansible("ansible-lint")?.args(["--offline", "--strict", "--profile=production", "-qq"]))?;
+    let filter = "roles/chronik/filter_plugins/losses.py";
+    run_command(ansible("mypy")?.args(["--strict", "--no-error-summary", "--cache-dir=/dev/null", filter]))?;
+    run_command(ansible("python")?.args(["-B", "-m", "doctest", filter]))?;
     let scripts = Path::new(FOLDER).join("roles/chronik/files");
-    run_command(&mut command("shellcheck", ["survey.sh", "compare.sh", "dropped.sh"].map(|name| scripts.join(name))))
+    run_command(&mut command("shellcheck", ["survey.sh", "compare.sh"].map(|name| scripts.join(name))))
 }
 
 pub(crate) fn run(options: &Options) -> Result<()> {

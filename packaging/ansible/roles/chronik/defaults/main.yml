@@ -14,7 +14,7 @@ chronik_secure: ""
 # The mount points of all data drives. The playbook does not run without them. Use / for data on the system's drive.
 chronik_mounts: [/var/lib/chronik]
 
-# Further lines of chronik.toml, the same for all hosts. Name files by absolute paths.
+# Further lines of chronik.toml, the same for all hosts. Name files by absolute paths, and quote the word "off".
 chronik_settings: {}
 
 # Settings of one host, such as broker.rack. They are added to chronik_settings.
@@ -23,10 +23,10 @@ chronik_host_settings: {}
 # The lines of /etc/chronik/environment, such as AWS_SECRET_ACCESS_KEY.
 chronik_environment: {}
 
-# The settings and variables that the run may remove from a broker, with commas between them.
+# The settings, variables and logins that the run may remove from a broker, with commas between them.
 chronik_drop: ""
 
-# Takes over brokers that were set up by hand.
+# Takes over brokers that were set up by hand. Their old files stay in /etc/chronik.adopted.
 chronik_adopt: false
 
 # A new cluster has this many voters. They are the brokers with the lowest ids.

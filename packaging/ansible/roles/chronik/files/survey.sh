@@ -7,7 +7,7 @@ identity=/var/lib/chronik/meta.properties
 
 # The value of a key in a file, if the file exists.
 value() {
-    [ ! -e "$2" ] || sed -n "s/^\"\?$1\"\? *= *\"\?\([A-Za-z0-9_-]*\).*/\1/p" "$2"
+    [ ! -e "$2" ] || sed -n "s/^[^#A-Za-z]*${1}[\"' \t]*=[\"' \t]*\([A-Za-z0-9_-]*\).*/\1/p" "$2"
 }
 
 # Whether the role would overwrite the settings of a broker that was set up in another way.
@@ -18,7 +18,12 @@ is_foreign() {
 
 # Whether the broker's data is elsewhere than the role would look for it.
 has_other_data_dir() {
+    grep -qs '^[^#]*CHRONIK_DATA_DIR' /etc/chronik/environment && return
     [ -e $settings ] && ! grep -Eq '^[^#]*data-dir.*= *./var/lib/chronik/?.[[:space:]]*(#|$)' $settings
+}
+
+existing() {
+    for name; do [ ! -e "/etc/chronik/$name" ] || printf '%s ' "$name"; done
 }
 
 mount_units() {
@@ -35,6 +40,7 @@ cat <<END
   "settings": {"node": "$(value node-id $settings)", "cluster": "$(value cluster-id $settings)"},
   "foreign": $(is_foreign && echo true || echo false),
   "other_data_dir": $(has_other_data_dir && echo true || echo false),
+  "files": "$(existing chronik.toml environment users peer-ca.pem)",
   "mount_units": "$(mount_units "$@")",
   "active": $(systemctl is-active --quiet chronik && echo true || echo false),
   "unmounted": "$(unmounted "$@")"

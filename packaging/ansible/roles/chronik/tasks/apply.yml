@@ -1,21 +1,5 @@
 # The broker's own files change only after the check has passed, and the broker is stoppable.
 
-- name: Find what the broker would lose
-  ansible.builtin.script: dropped.sh {{ chronik_staged }}
-  register: chronik_dropped
-  changed_when: false
-
-# A missing line in the inventory must not shorten the retention, or turn security off.
-- name: Refuse to drop settings or keys without consent
-  ansible.builtin.fail:
-    msg: >-
-      The inventory lacks what broker {{ chronik_node_id }} has now: {{ dropped | join(', ') }}.
-      Defaults may delete records, or let everyone in. Check the settings and chronik_secure.
-      If you mean to drop these, run once with `-e chronik_drop={{ dropped | join(',') }}`.
-  vars:
-    dropped: "{{ chronik_dropped.stdout | split | reject('in', chronik_reserved) }}"
-  when: dropped | difference([chronik_drop] | flatten | join(',') | split(',') | map('trim')) | length > 0
-
 # The properties give the check the user, variables, limits and view of the files that the service has.
 - name: Check the machine and the staged settings
   ansible.builtin.command: >-
@@ -66,6 +50,9 @@
   ansible.builtin.shell: |
     set -eu
     put() { cp -p "$1" "$2/$1.new"; sync "$2/$1.new"; mv "$2/$1.new" "$2/$1"; }
+    {% if chronik_found.foreign %}
+    [ -e /etc/chronik.adopted ] || cp -a /etc/chronik /etc/chronik.adopted
+    {% endif %}
     mkdir -p /etc/systemd/system/chronik.service.d
     put ansible.conf /etc/systemd/system/chronik.service.d
     for file in {{ chronik_keys | join(' ') }} environment chronik.toml; do put $file /etc/chronik; done

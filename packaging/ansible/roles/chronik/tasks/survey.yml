@@ -34,9 +34,10 @@
 
 - name: Refuse a data directory on an unlisted drive
   ansible.builtin.fail:
-    msg: Add the mount point of {{ unlisted | join(', ') }} to chronik_mounts. For the system's drive, that is /.
+    msg: Add the mount point of {{ unlisted | join(', ') }} to chronik_mounts. Only /var/lib/chronik may be on /.
   vars:
-    pattern: "({{ chronik_mounts | map('regex_replace', '/$', '') | map('regex_escape') | join('|') }})(/|$)"
+    drives: "{{ chronik_mounts | map('regex_replace', '^/+$', '/var/lib/chronik') | map('regex_replace', '/$', '') }}"
+    pattern: "({{ drives | map('regex_escape') | join('|') or '/var/lib/chronik' }})(/|$)"
     unlisted: "{{ chronik_log_dirs | union(['/var/lib/chronik']) | reject('match', pattern) }}"
   when: unlisted | length > 0
 
@@ -69,7 +70,7 @@
 - name: Refuse a broker with another data directory
   ansible.builtin.fail:
     msg: >-
-      The data-dir in /etc/chronik/chronik.toml is not /var/lib/chronik, so the role would start an empty broker.
+      The data-dir in /etc/chronik is not /var/lib/chronik, so the role would start an empty broker.
       Stop the broker, mount its data at /var/lib/chronik, and correct that setting.
   when: chronik_found.other_data_dir
 
@@ -118,3 +119,6 @@
     - name: Keep the cluster's id
       ansible.builtin.set_fact:
         chronik_cluster_id: "{{ clusters | join }}"
+
+- name: Compare the inventory with what the broker has
+  ansible.builtin.import_tasks: consent.yml
