@@ -97,7 +97,7 @@ impl Circumstances {
                 self.memlock_bytes >> 10
             ),
             remedy: "Raise the limit: `LimitMEMLOCK=infinity` in a systemd unit, `--ulimit memlock=-1` for Docker, or \
-                     `ulimit -l unlimited` in a shell. Fewer `shards` need less.",
+                     `memlock` in /etc/security/limits.conf for a shell.",
             is_crowded_out: needed <= self.memlock_bytes,
         }
     }

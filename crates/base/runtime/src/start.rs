@@ -79,8 +79,11 @@ pub fn start(specs: Vec<ExecutorSpec>, options: &Options) -> Result<Executors, S
     process::end_process_on_panic();
     let tasks = FreeTasks::of_this_process();
     if let shortfall @ 1.. = tasks.shortfall(specs.len()) {
-        let why = format!("the limit on tasks (TasksMax, pids.max or ulimit -u) is too low by at least {shortfall}");
-        return Err(StartError::Executor(io::Error::other(why)));
+        let why = format!("the limit on tasks (TasksMax, pids.max or ulimit -u) is too low by about {shortfall}");
+        if !tasks.suffice_for(specs.len()) {
+            return Err(StartError::Executor(io::Error::other(why)));
+        }
+        tracing::warn!("{why}, so reads and writes wait for each other");
     }
     let topology = Topology::of_this_process();
     let places = Vec::from_iter(specs.iter().map(|spec| Place::of(spec, options, &topology)));

@@ -16,6 +16,7 @@ use crate::cgroup::{self, ReadFile, field, read_file};
 const RESERVE: usize = 48;
 /// With fewer, those threads could not even take turns.
 const RESERVE_MIN: usize = 4;
+const SPARE_WANTED: usize = 8;
 /// Unlike the kernel's workers, each of ours takes four of the process's usual 65,530 memory mappings.
 const OWN_WORKERS_MAX: usize = 8_192;
 
@@ -39,9 +40,13 @@ impl FreeTasks {
         FreeTasks(free.map_or(usize::MAX, |free| free as usize))
     }
 
-    /// By how much the limit is too low for so many executors.
+    pub(super) fn suffice_for(self, executors: usize) -> bool {
+        self.0 >= executors * THREADS_MIN + RESERVE_MIN
+    }
+
+    /// By how much the limit should rise, so that each of so many executors can make several calls at once.
     pub(super) fn shortfall(self, executors: usize) -> usize {
-        (executors * THREADS_MIN + RESERVE_MIN).saturating_sub(self.0)
+        (executors * (THREADS_MIN + SPARE_WANTED) + RESERVE).saturating_sub(self.0)
     }
 
     /// The number of workers that each of so many executors may add under load.
@@ -76,7 +81,8 @@ mod tests {
 
     #[test]
     fn workers_share_what_the_executors_and_the_reserve_leave() {
-        assert_eq!([80, 89].map(|free| FreeTasks(free).shortfall(17)), [9, 0]);
+        assert_eq!([88, 89].map(|free| FreeTasks(free).suffice_for(17)), [false, true]);
+        assert_eq!([89, 269].map(|free| FreeTasks(free).shortfall(17)), [180, 0]);
         assert_eq!([89, 149, 150].map(|free| FreeTasks(free).spare_for_each(17, Mode::IoUring)), [0, 0, 1]);
         assert_eq!(FreeTasks(usize::MAX).spare_for_each(128, Mode::Epoll), 64);
     }

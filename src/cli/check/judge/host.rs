@@ -56,6 +56,11 @@ fn io_uring(config: &Config, host: &Host, has_broker: bool) -> Finding {
             why.remedy,
         ),
         IoUring::Missing(why) => Finding::warning(SUBJECT, why.describe("the broker"), why.remedy),
+        IoUring::Failed(why) if has_broker => Finding::warning(
+            SUBJECT,
+            format!("not tested, because no further executors start beside the running broker: {why}"),
+            "check again while the broker is stopped",
+        ),
         IoUring::Failed(why) => Finding::failure(
             SUBJECT,
             format!("{executors} executors do not start: {why}"),
@@ -107,8 +112,7 @@ fn locked_memory(host: &Host, executors: usize) -> Finding {
     if host.memlock_bytes >= needed {
         return Finding::ok("locked memory", format!("{limit}; the rings need {}", size(needed)));
     }
-    let kib = needed >> 10;
-    let remedy = format!("ulimit -l {kib}; a systemd unit has its own limit, LimitMEMLOCK={kib}K");
+    let remedy = "raise memlock in /etc/security/limits.conf; a systemd unit has its own limit, LimitMEMLOCK=infinity";
     Finding::warning("locked memory", format!("{limit}, but the rings need up to {}", size(needed)), remedy)
 }
 
