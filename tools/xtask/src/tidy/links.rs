@@ -8,8 +8,11 @@ use project::workspace;
 
 pub(super) fn in_text(file: &Path, text: &str) -> Vec<Finding> {
     let (is_page, mut findings) = (file.extension().is_some_and(|it| it == "md"), Vec::new());
+    let mut is_in_block = false;
     for (line, number) in text.lines().zip(1..) {
-        let links = line.split("](").skip(1).filter_map(|rest| Some(rest.split_once(')')?.0));
+        is_in_block ^= line.starts_with("```");
+        let prose = String::from_iter(line.split('`').step_by(2).filter(|_| !is_in_block));
+        let links = prose.split("](").skip(1).filter_map(|rest| Some(rest.split_once(')')?.0));
         let links = links.filter(|link| is_page && !link.contains("://")).map(|link| (file, link));
         let mentions = line
             .match_indices("docs/")
@@ -44,6 +47,12 @@ fn anchors(page: &str) -> impl Iterator<Item = String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn code_has_no_links() {
+        let text = "```\n[a](none)\n```\n`[a](none)`\n[`a`](none)";
+        assert_eq!(Vec::from_iter(in_text(Path::new("README.md"), text).iter().map(|it| it.line)), [5]);
+    }
 
     #[test]
     fn a_missing_file_or_heading_is_found() {
