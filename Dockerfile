@@ -11,8 +11,9 @@ RUN cargo xtask package --notices-only target/notices
 
 FROM debian:bookworm-slim
 # The certificates are for a metadata archive behind TLS. libssl is for librdkafka in chronik-bench.
+# libgssapi is loaded only for Kerberos.
 RUN apt-get update \
-    && apt-get install -y --no-install-recommends ca-certificates libssl3 \
+    && apt-get install -y --no-install-recommends ca-certificates libgssapi-krb5-2 libssl3 \
     && rm -rf /var/lib/apt/lists/* \
     && groupadd --gid 10001 chronik \
     && useradd --uid 10001 --gid chronik --home-dir /var/lib/chronik --shell /usr/sbin/nologin chronik \

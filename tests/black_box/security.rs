@@ -10,6 +10,7 @@ mod certificates;
 mod changes;
 mod imported_users;
 mod imports;
+mod kerberos;
 mod limits;
 mod listeners;
 mod moves;

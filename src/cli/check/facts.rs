@@ -24,6 +24,9 @@ pub(super) struct Keys {
     pub(super) signing_clients: Vec<PathBuf>,
     /// Each file of users, or why it cannot be used.
     pub(super) users: Vec<Result<PathBuf, String>>,
+    /// Each keytab, or why it cannot be used.
+    pub(super) keytabs: Vec<Result<PathBuf, String>>,
+    pub(super) kerberos_doubts: Vec<String>,
     /// The files with keys or passwords that every user may read.
     pub(super) exposed: Vec<PathBuf>,
 }

@@ -9,11 +9,15 @@
 //! As in Kafka, the rule then replaces every match that a search finds, which need not be the match of the whole subject:
 //! `.*` also matches the empty end, so `RULE:.*/a/` gives `aa`. ACLs that users bring name such principals.
 
+mod java;
+pub mod kerberos;
 #[cfg(test)]
 mod tests;
 
 use regex::Regex;
 use regex_syntax::hir::Look;
+
+use java::{Case, Part, compile, parse_replacement, replace};
 
 #[derive(Clone, Debug)]
 pub struct Rules(Vec<Rule>);
@@ -22,19 +26,6 @@ pub struct Rules(Vec<Rule>);
 enum Rule {
     Default,
     Replace { whole: Regex, pattern: Regex, replacement: Vec<Part>, case: Case },
-}
-
-#[derive(Clone, Copy, Debug)]
-enum Part {
-    Literal(char),
-    Group(usize),
-}
-
-#[derive(Clone, Copy, Debug)]
-enum Case {
-    Same,
-    Lower,
-    Upper,
 }
 
 const SYNTAX: &str = "write DEFAULT or RULE:pattern/replacement/, perhaps followed by L or U, and \\/ for a slash";
@@ -83,12 +74,7 @@ impl Rule {
         let (pattern, rest) = split_at_slash(rest).ok_or(SYNTAX)?;
         let (replacement, rest) = split_at_slash(rest).ok_or(SYNTAX)?;
         let (flag, rest) = rest.split_once(',').unwrap_or((rest, ""));
-        let case = match flag.trim_end() {
-            "" => Case::Same,
-            "L" => Case::Lower,
-            "U" => Case::Upper,
-            _ => return Err(SYNTAX.into()),
-        };
+        let case = Case::of_flag(flag.trim_end()).ok_or(SYNTAX)?;
         let (pattern, whole) = compile(pattern)?;
         let replacement = parse_replacement(replacement, &pattern)?;
         Ok((Rule::Replace { whole, pattern, replacement, case }, rest))
@@ -96,12 +82,8 @@ impl Rule {
 
     fn apply(&self, subject: &str) -> Option<String> {
         let Rule::Replace { whole, pattern, replacement, case } = self else { return Some(subject.into()) };
-        let name = whole.is_match(subject).then(|| replace_all(subject, pattern, replacement))?;
-        Some(match case {
-            Case::Same => name,
-            Case::Lower => name.to_lowercase(),
-            Case::Upper => name.to_uppercase(),
-        })
+        let name = whole.is_match(subject).then(|| replace(subject, pattern, replacement, usize::MAX))?;
+        Some(case.apply(name))
     }
 }
 
@@ -110,25 +92,6 @@ fn is_anchored(pattern: &str) -> bool {
     regex_syntax::parse(pattern).is_ok_and(|it| {
         it.properties().look_set_prefix().contains(Look::Start) && it.properties().look_set_suffix().contains(Look::End)
     })
-}
-
-/// Java's `replaceAll`. Unlike that of `regex`, it also replaces an empty match that directly follows another match.
-fn replace_all(subject: &str, pattern: &Regex, replacement: &[Part]) -> String {
-    let (mut name, mut copied, mut next) = (String::new(), 0, Some(0));
-    while let Some(groups) = next.and_then(|start| pattern.captures_at(subject, start)) {
-        let found = groups.get_match();
-        name += &subject[copied..found.start()];
-        for part in replacement {
-            match *part {
-                Part::Literal(c) => name.push(c),
-                Part::Group(index) => name.extend(groups.get(index).map(|group| group.as_str())),
-            }
-        }
-        copied = found.end();
-        let skipped = if found.is_empty() { subject[copied..].chars().next().map(char::len_utf8) } else { Some(0) };
-        next = skipped.map(|bytes| copied + bytes);
-    }
-    name + &subject[copied..]
 }
 
 /// Splits at the first slash that no backslash escapes.
@@ -140,72 +103,4 @@ fn split_at_slash(text: &str) -> Option<(&str, &str)> {
         ends
     })?;
     Some((&text[..position], &text[position + 1..]))
-}
-
-/// Rewrites the escapes that mean something else to `regex` than to Java, so that a rule admits the same subjects.
-/// Returns the pattern, and one that matches only a whole subject.
-fn compile(java: &str) -> Result<(Regex, Regex), String> {
-    let mut pattern = String::new();
-    let mut chars = java.chars();
-    while let Some(c) = chars.next() {
-        if c != '\\' {
-            pattern.push(c);
-            continue;
-        }
-        match chars.next().ok_or(SYNTAX)? {
-            'd' => pattern += "[[:digit:]]",
-            'D' => pattern += "[[:^digit:]]",
-            's' => pattern += "[[:space:]]",
-            'S' => pattern += "[[:^space:]]",
-            'w' => pattern += "[[:word:]]",
-            'W' => pattern += "[[:^word:]]",
-            'Q' => {
-                let (quoted, rest) = chars.as_str().split_once("\\E").unwrap_or((chars.as_str(), ""));
-                pattern += &regex::escape(quoted);
-                chars = rest.chars();
-            }
-            literal @ ('<' | '>') => pattern.push(literal),
-            other => pattern.extend(['\\', other]),
-        }
-    }
-    // First alone: `a)|(b` would pass between the anchors, and escape them.
-    Regex::new(&pattern).and_then(|alone| Ok((alone, Regex::new(&format!("\\A(?:{pattern})\\z"))?))).map_err(|error| {
-        let error = error.to_string();
-        let cause = error.lines().last().unwrap_or_default().trim_start_matches("error: ");
-        format!("cannot use the pattern {java:?}: {cause}")
-    })
-}
-
-fn parse_replacement(text: &str, pattern: &Regex) -> Result<Vec<Part>, String> {
-    let mut parts = Vec::new();
-    let mut chars = text.chars();
-    while let Some(c) = chars.next() {
-        parts.push(match c {
-            '\\' => Part::Literal(chars.next().ok_or(SYNTAX)?),
-            '$' => {
-                let (part, rest) = parse_reference(chars.as_str(), pattern)?;
-                chars = rest.chars();
-                part
-            }
-            _ => Part::Literal(c),
-        });
-    }
-    Ok(parts)
-}
-
-/// What follows a `$`. A number takes as many digits as name a group; as in Kafka, it stays text if no group has it.
-fn parse_reference<'a>(text: &'a str, pattern: &Regex) -> Result<(Part, &'a str), String> {
-    if let Some((name, rest)) = text.strip_prefix('{').and_then(|rest| rest.split_once('}')) {
-        let index = pattern.capture_names().position(|known| known == Some(name));
-        return Ok((Part::Group(index.ok_or_else(|| format!("the pattern has no group named {name:?}"))?), rest));
-    }
-    let digits = text.bytes().take_while(u8::is_ascii_digit).count();
-    if digits == 0 {
-        return Err("a $ in the replacement must name a group, as in $1; write \\$ for the character".into());
-    }
-    let group = (1..=digits).rev().find_map(|length| {
-        let index = text[..length].parse().ok().filter(|index| *index < pattern.captures_len())?;
-        Some((Part::Group(index), &text[length..]))
-    });
-    Ok(group.unwrap_or((Part::Literal('$'), text)))
 }

@@ -1,9 +1,10 @@
-//! The broker's side of a SASL login: PLAIN, SCRAM and OAUTHBEARER.
+//! The broker's side of a SASL login: PLAIN, SCRAM, OAUTHBEARER and GSSAPI.
 //!
 //! *Invariants*: a client cannot tell an unknown user from a wrong password. Nobody logs in on behalf of another user.
 //! A reason for a failure repeats no password and no token. A user name that leaves this module is fit for a log line.
 //! *Not here*: Kafka's requests around the messages, and the limits of a connection.
 
+pub mod gssapi;
 mod jwt;
 mod key_set;
 mod oauth_bearer;
@@ -22,6 +23,7 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 
 use crate::credential::ScramHash;
 use crate::settings::{Mechanism, OAuth};
+use gssapi::{Negotiation, Tickets};
 
 pub const USER_NAME_BYTES_MAX: usize = 1024;
 
@@ -30,6 +32,7 @@ pub struct Known<'a> {
     pub users: &'a dyn Users,
     pub passwords: &'a Passwords,
     pub tokens: Option<(&'a OAuth, &'a KeySet)>,
+    pub tickets: Option<&'a dyn Tickets>,
     pub now_ms: i64,
 }
 
@@ -57,6 +60,7 @@ pub enum Step {
 pub struct Exchange {
     state: State,
     lacks_key: bool,
+    has_failed_transiently: bool,
 }
 
 enum State {
@@ -65,23 +69,26 @@ enum State {
     ScramFirst(ScramHash, String),
     ScramFinal(Box<scram::Challenged>),
     Token,
+    Ticket,
+    Negotiating(Negotiation),
     Ended,
 }
 
 struct Failure {
     user: Option<String>,
     reason: String,
+    is_transient: bool,
 }
 
 impl Failure {
     fn of(user: &str, reason: &str) -> Failure {
-        Failure { user: Some(user.into()), reason: reason.into() }
+        Failure { user: Some(user.into()), ..reason.into() }
     }
 }
 
 impl From<&str> for Failure {
     fn from(reason: &str) -> Failure {
-        Failure { user: None, reason: reason.into() }
+        Failure { user: None, reason: reason.into(), is_transient: false }
     }
 }
 
@@ -92,17 +99,22 @@ impl Exchange {
             Mechanism::Plain => State::Plain,
             Mechanism::Scram(hash) => State::ScramFirst(hash, BASE64_STANDARD.encode(nonce)),
             Mechanism::OAuthBearer => State::Token,
+            Mechanism::Gssapi => State::Ticket,
         };
-        Exchange { state, lacks_key: false }
+        Exchange { state, lacks_key: false, has_failed_transiently: false }
     }
 
     /// May take milliseconds. After `Done` or `Failed`, every message fails.
     pub fn step(&mut self, token: &[u8], known: &Known) -> Step {
-        self.advance(token, known).unwrap_or_else(|Failure { user, reason }| Step::Failed {
-            user,
-            reason,
-            notice: None,
+        self.advance(token, known).unwrap_or_else(|Failure { user, reason, is_transient }| {
+            self.has_failed_transiently = is_transient;
+            Step::Failed { user, reason, notice: None }
         })
+    }
+
+    /// Whether the client's next attempt may succeed with the same credentials.
+    pub fn has_failed_transiently(&self) -> bool {
+        self.has_failed_transiently
     }
 
     /// Whether a token has named a key that the key set lacks: the provider may have rotated its keys.
@@ -112,6 +124,7 @@ impl Exchange {
 
     fn advance(&mut self, token: &[u8], known: &Known) -> Result<Step, Failure> {
         let message = str::from_utf8(token).map_err(|_| "the message is not UTF-8");
+        let tickets = known.tickets.ok_or("the listener has no keytab");
         match std::mem::replace(&mut self.state, State::Ended) {
             State::Plain => plain::check(message?, known),
             State::ScramFirst(hash, nonce) => {
@@ -124,6 +137,16 @@ impl Exchange {
                 self.lacks_key = refusal.lacks_key;
                 Ok(Step::Failed { user: None, reason: refusal.reason, notice: Some(oauth_bearer::INVALID_TOKEN) })
             }),
+            State::Ticket => {
+                let (negotiation, challenge) = Negotiation::begin(token, tickets?)?;
+                self.state = State::Negotiating(negotiation);
+                Ok(Step::Challenge(challenge))
+            }
+            State::Negotiating(mut negotiation) => {
+                let Some(offer) = negotiation.take_offer() else { return negotiation.finish(token, tickets?) };
+                self.state = State::Negotiating(negotiation);
+                Ok(Step::Challenge(offer))
+            }
             State::Ended => Err("the exchange has already ended".into()),
         }
     }

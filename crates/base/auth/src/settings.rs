@@ -120,15 +120,17 @@ pub enum Mechanism {
     Plain,
     Scram(ScramHash),
     OAuthBearer,
+    Gssapi,
 }
 
 impl Mechanism {
-    pub const NAMES: [&str; 4] = ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER"];
-    const ALL: [Mechanism; 4] = [
+    pub const NAMES: [&str; 5] = ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER", "GSSAPI"];
+    const ALL: [Mechanism; 5] = [
         Mechanism::Plain,
         Mechanism::Scram(ScramHash::Sha256),
         Mechanism::Scram(ScramHash::Sha512),
         Mechanism::OAuthBearer,
+        Mechanism::Gssapi,
     ];
 
     pub fn named(name: &str) -> Option<Mechanism> {
@@ -146,10 +148,22 @@ pub struct Sasl {
     pub users_file: Option<File>,
     /// Set if OAUTHBEARER is among the mechanisms.
     pub oauth: Option<OAuth>,
+    /// Set if GSSAPI is among the mechanisms.
+    pub kerberos: Option<Kerberos>,
     /// The longest time for which a login holds; 0: no limit.
     pub reauth_ms: u64,
     /// The largest request before a login.
     pub request_bytes_max: usize,
+}
+
+/// Which tickets GSSAPI accepts.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Kerberos {
+    /// `None`: the library's default.
+    pub keytab: Option<File>,
+    /// The first component of the broker's principals.
+    pub service: String,
+    pub name_rules: String,
 }
 
 /// Which tokens OAUTHBEARER accepts.

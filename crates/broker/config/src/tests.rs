@@ -189,7 +189,7 @@ fn every_flag_and_setting_that_a_reason_names_is_there() {
     let reasons = broker::without_effect().map(|(_, why)| why);
     let mut named = 0;
     for why in reasons {
-        for word in why.split([' ', ',', '(', ')']) {
+        for word in why.split([' ', ',', ';', '(', ')']) {
             if let Some(flag) = word.strip_prefix("--") {
                 assert!(ProcessSettings::TABLE.iter().any(|setting| setting.name == flag), "{why}");
                 named += 1;

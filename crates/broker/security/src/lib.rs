@@ -21,9 +21,11 @@ use std::sync::atomic::AtomicI32;
 use auth::acl::{CLUSTER, Client, Operation, ResourceType, Verdict};
 use auth::credential::{Credential, ScramHash};
 use auth::principal::Rules;
+use auth::sasl::gssapi::Tickets;
 use auth::sasl::{Exchange, FileUsers, Known, Passwords, Step, Users};
 use auth::settings::{OAuth, Secret};
 use config::Config;
+use kerberos::Acceptor;
 use metadata::image::Image;
 use metrics::SecurityMetrics;
 use runtime::Urgency;
@@ -54,6 +56,7 @@ struct ListenerGuard {
     tls: Option<(Arc<Reloaded<ServerConfig>>, Rules)>,
     users: Option<Arc<Reloaded<FileUsers>>>,
     tokens: Option<(OAuth, Arc<Jwks>)>,
+    tickets: Option<Acceptor>,
 }
 
 /// Whether an operation is allowed, and why.
@@ -106,10 +109,16 @@ impl Security {
         for (listener, ListenerStores { tls, users }) in config.process.listeners.iter().zip(files) {
             let rules = listener.tls.as_ref().map(|tls| Rules::parse(&tls.principal_rules)).transpose()?;
             let oauth = listener.sasl.as_ref().and_then(|sasl| sasl.oauth.clone());
+            let kerberos = listener.sasl.as_ref().and_then(|sasl| sasl.kerberos.as_ref());
+            let tickets = kerberos.map(Acceptor::new).transpose()?;
+            for doubt in tickets.iter().flat_map(|acceptor| acceptor.doubts(&listener.advertised.host)) {
+                tracing::warn!("listener {}: {doubt}", listener.name);
+            }
             listeners.push(ListenerGuard {
                 tls: tls.zip(rules),
                 users,
                 tokens: oauth.map(|oauth| Jwks::start(&oauth).map(|jwks| (oauth, jwks))).transpose()?,
+                tickets,
             });
         }
         let security = Security {
@@ -139,11 +148,13 @@ impl Security {
 
     /// One step of a login. It may take milliseconds, so it must not run on an executor.
     pub fn step(&self, listener: usize, exchange: &mut Exchange, token: &[u8], image: &Image, now_ms: i64) -> Step {
-        let ListenerGuard { users, tokens, .. } = &self.listeners[listener];
+        let ListenerGuard { users, tokens, tickets, .. } = &self.listeners[listener];
         let (users, keys) =
             (AllUsers(users.as_ref().map(|file| file.get()), Some(image)), tokens.as_ref().map(|it| it.1.keys()));
         let rules = tokens.as_ref().map(|it| &it.0).zip(keys.as_deref());
-        let step = exchange.step(token, &Known { users: &users, passwords: &self.passwords, tokens: rules, now_ms });
+        let tickets = tickets.as_ref().map(|acceptor| acceptor as &dyn Tickets);
+        let step =
+            exchange.step(token, &Known { users: &users, passwords: &self.passwords, tokens: rules, tickets, now_ms });
         tokens.iter().filter(|_| exchange.lacks_key()).for_each(|(_, jwks)| jwks.on_unknown_key());
         step
     }

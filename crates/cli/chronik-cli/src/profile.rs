@@ -178,6 +178,7 @@ fn list(as_json: bool) -> Outcome {
             (settings.bootstrap_servers(), settings.protocol(), current.as_deref() == Some(name));
         let user = match settings.credentials() {
             Some(Credentials::Plain { user, .. } | Credentials::Scram { user, .. }) => Some(user),
+            Some(Credentials::Kerberos(initiator)) => initiator.principal.as_ref(),
             Some(Credentials::Bearer(_)) | None => None,
         };
         json.push(json!({"name": name, "current": is_current, "brokers": brokers, "protocol": protocol, "user": user}));

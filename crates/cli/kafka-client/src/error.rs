@@ -50,6 +50,13 @@ impl From<Error> for io::Error {
     }
 }
 
+impl From<kerberos::Error> for Error {
+    fn from(error: kerberos::Error) -> Error {
+        let text = format!("the login with Kerberos has failed: {error}");
+        if error.is_transient() { Error::Io(io::Error::other(text)) } else { Error::Refused(text) }
+    }
+}
+
 impl From<rustls::Error> for Error {
     fn from(error: rustls::Error) -> Error {
         use AlertDescription::{

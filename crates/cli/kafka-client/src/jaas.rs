@@ -3,11 +3,12 @@
 //! *Invariants*: no error quotes the text, because it holds a password.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 
 const FLAGS: [&str; 4] = ["required", "requisite", "sufficient", "optional"];
 
 /// The options of the login module. Its class is not checked: `sasl.mechanism` says how to log in.
-pub(crate) fn options(text: &str) -> Result<BTreeMap<String, String>, &'static str> {
+pub fn options(text: &str) -> Result<BTreeMap<String, String>, &'static str> {
     let mut rest = Rest(text);
     rest.word().ok_or("it does not begin with a login module; quotes around the whole value must go")?;
     let flag = rest.word().filter(|flag| FLAGS.iter().any(|known| known.eq_ignore_ascii_case(flag)));
@@ -19,6 +20,23 @@ pub(crate) fn options(text: &str) -> Result<BTreeMap<String, String>, &'static s
         options.insert(name.to_owned(), rest.value()?);
     }
     if rest.is_empty() { Ok(options) } else { Err("text follows the semicolon; a client has one login module") }
+}
+
+/// The same text, in which `change` has replaced the paths of Kerberos. `None`: it has replaced none.
+pub(crate) fn with_paths(text: &str, change: impl Fn(&str) -> Option<PathBuf>) -> Option<String> {
+    let given = options(text).ok()?;
+    let mut changed = given.clone();
+    for name in ["keyTab", "ticketCache"] {
+        let path = given.get(name).and_then(|path| change(path));
+        changed.extend(path.map(|path| (name.to_owned(), path.display().to_string())));
+    }
+    let written = String::from_iter(changed.iter().map(|(name, value)| format!(" {name}={}", quoted(value))));
+    let module = Rest(text).word()?;
+    (changed != given).then(|| format!("{module} required{written};"))
+}
+
+pub(crate) fn quoted(value: &str) -> String {
+    format!("\"{}\"", value.replace('\\', r"\\").replace('"', "\\\""))
 }
 
 /// The text that has not been read yet.

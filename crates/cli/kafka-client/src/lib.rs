@@ -8,8 +8,9 @@
 //!
 //! [`group`] builds the requests of a consumer group's member, for any of these layers to send.
 //!
-//! *Invariants*: no secret shows in a `Debug` or an error. Every wait is bounded by the socket's timeouts.
-//! *Not here*: the formats of keys and certificates (`tls`), fetching tokens from an identity provider, Kerberos.
+//! *Invariants*: no secret shows in a `Debug` or an error. Every wait is bounded by the socket's timeouts, or by
+//! those of the Kerberos library.
+//! *Not here*: the formats of keys and certificates (`tls`), fetching tokens from an identity provider.
 
 mod client;
 pub mod cluster;
@@ -17,7 +18,7 @@ pub mod encoding;
 mod error;
 mod failure;
 pub mod group;
-mod jaas;
+pub mod jaas;
 mod librdkafka;
 mod mechanism;
 mod partitioner;

@@ -29,6 +29,9 @@ impl Settings {
                 Credentials::Plain { user, password } | Credentials::Scram { user, password, .. } => {
                     pairs.extend([("sasl.username", Secret::new(user)), ("sasl.password", password.clone())]);
                 }
+                Credentials::Kerberos(_) => {
+                    return Err(Error::Settings("the built-in librdkafka has no Kerberos".into()));
+                }
                 Credentials::Bearer(Token::Given(token)) => pairs.push(("sasl.oauthbearer.config", token.clone())),
                 Credentials::Bearer(Token::File(path)) => {
                     pairs.push(("sasl.oauthbearer.config", Secret::new(format!("{FILE}{}", path.display()))));

@@ -1,7 +1,7 @@
 //! The client's messages in PLAIN (RFC 4616), SCRAM (RFC 5802) and OAUTHBEARER (RFC 7628).
 //!
 //! *Invariants*: a SCRAM login succeeds only after the broker has proved that it knows the user's credential.
-//! *Not here*: how the messages travel (`session`).
+//! *Not here*: how the messages travel (`session`), and those of GSSAPI (the crate `kerberos`).
 
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -23,6 +23,7 @@ pub enum Credentials {
     Plain { user: String, password: Secret },
     Scram { hash: ScramHash, user: String, password: Secret, last: LastSalted },
     Bearer(Token),
+    Kerberos(kerberos::Initiator),
 }
 
 #[derive(Clone, Debug)]
@@ -64,6 +65,7 @@ impl Credentials {
             Credentials::Plain { .. } => Mechanism::Plain,
             Credentials::Scram { hash, .. } => Mechanism::Scram(*hash),
             Credentials::Bearer(_) => Mechanism::OAuthBearer,
+            Credentials::Kerberos(_) => Mechanism::Gssapi,
         }
     }
 }
@@ -85,11 +87,12 @@ pub struct Conversation<'a> {
     nonce: String,
     /// SCRAM's last message from the broker, once it is known what it must be.
     expected: Option<String>,
+    kerberos: Option<kerberos::Login>,
 }
 
 impl<'a> Conversation<'a> {
-    /// Returns the first message too.
-    pub fn start(credentials: &'a Credentials) -> Result<(Conversation<'a>, Vec<u8>), Error> {
+    /// Returns the first message too. `host` is the broker's.
+    pub fn start(credentials: &'a Credentials, host: &str) -> Result<(Conversation<'a>, Vec<u8>), Error> {
         let mut random = [0; 24];
         SystemRandom::new().fill(&mut random).map_err(|_| std::io::Error::other("the system gives no random bytes"))?;
         let nonce = BASE64.encode(random);
@@ -97,8 +100,12 @@ impl<'a> Conversation<'a> {
             Credentials::Plain { user, password } => format!("\0{user}\0{}", password.expose()),
             Credentials::Scram { user, .. } => format!("n,,{}", scram_first(user, &nonce)),
             Credentials::Bearer(token) => format!("n,,\x01auth=Bearer {}\x01\x01", token.read()?.expose()),
+            Credentials::Kerberos(initiator) => {
+                let (login, ticket) = initiator.begin(host)?;
+                return Ok((Conversation { credentials, nonce, expected: None, kerberos: Some(login) }, ticket));
+            }
         };
-        Ok((Conversation { credentials, nonce, expected: None }, first.into_bytes()))
+        Ok((Conversation { credentials, nonce, expected: None, kerberos: None }, first.into_bytes()))
     }
 
     /// The answer to the broker's message; `None` if the login has succeeded.
@@ -108,6 +115,9 @@ impl<'a> Conversation<'a> {
             Credentials::Plain { .. } => return Ok(None),
             // A message describes an error. The broker reports it once the client has confirmed it.
             Credentials::Bearer(_) => return Ok((!message.is_empty()).then(|| vec![1])),
+            Credentials::Kerberos(_) => {
+                return Ok(self.kerberos.as_mut().expect("`start` has begun it").answer(message)?);
+            }
             Credentials::Scram { hash, user, password, last } => (*hash, user, password, last),
         };
         let message = str::from_utf8(message).map_err(|_| refuse("has not sent text"))?;
@@ -152,7 +162,7 @@ mod tests {
     }
 
     fn started(credentials: &Credentials) -> Conversation<'_> {
-        Conversation { credentials, nonce: NONCE.to_owned(), expected: None }
+        Conversation { credentials, nonce: NONCE.to_owned(), expected: None, kerberos: None }
     }
 
     #[test]

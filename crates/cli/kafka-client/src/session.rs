@@ -16,8 +16,8 @@ use crate::{Conversation, Credentials, Error, Stream, wire};
 const VERSION: i16 = 1;
 /// Java's client reserves the highest ids for SASL too.
 const CORRELATION_ID: i32 = i32::MAX;
-/// SCRAM and a refused token take two.
-const MESSAGES_MAX: usize = 2;
+/// GSSAPI takes the most.
+const MESSAGES_MAX: usize = 3;
 /// The share of a session's lifetime after which it is renewed.
 const RENEW_AFTER: f64 = 0.8;
 /// Brokers refuse to renew a session more often.
@@ -25,6 +25,7 @@ const RENEW_PAUSE_MIN: Duration = Duration::from_secs(1);
 
 pub(crate) struct Session {
     credentials: Credentials,
+    host: String,
     client_id: &'static str,
     lifetime: Option<Duration>,
     /// The broker has started the session between these two times.
@@ -33,7 +34,12 @@ pub(crate) struct Session {
 }
 
 impl Stream {
-    pub(crate) fn log_in(&mut self, credentials: Credentials, client_id: &'static str) -> Result<(), Error> {
+    pub(crate) fn log_in(
+        &mut self,
+        credentials: Credentials,
+        host: String,
+        client_id: &'static str,
+    ) -> Result<(), Error> {
         let (asked, name) = (Instant::now(), credentials.mechanism().name());
         match self.handshake(name, client_id)? {
             Some(offered) if offered.iter().any(|it| it == name) => {}
@@ -47,17 +53,19 @@ impl Stream {
                 return Err(Error::Refused("the listener has no SASL: check the port and security.protocol".into()));
             }
         }
-        let (mut conversation, mut message) = Conversation::start(&credentials)?;
+        let (mut conversation, mut message) = Conversation::start(&credentials, &host)?;
         for _ in 0..MESSAGES_MAX {
             let response = self.ask(&SaslAuthenticateRequest::default().with_auth_bytes(message.into()), client_id)?;
             if let Some(error) = ResponseError::try_from_code(response.error_code) {
                 let why = reason(error, response.error_message.as_deref());
-                return Err(Error::Refused(format!("the broker refuses the login with {name}: {why}")));
+                return Err(Error::Refused(format!(
+                    "the broker refuses the login with {name}: {why}; its log has the cause"
+                )));
             }
             let Some(next) = conversation.answer(&response.auth_bytes)? else {
                 let lifetime = u64::try_from(response.session_lifetime_ms).ok().filter(|ms| *ms > 0);
                 let lifetime = lifetime.map(Duration::from_millis);
-                self.session = Some(Session { credentials, client_id, lifetime, asked, granted: Instant::now() });
+                self.session = Some(Session { credentials, host, client_id, lifetime, asked, granted: Instant::now() });
                 return Ok(());
             };
             message = next;
@@ -75,7 +83,7 @@ impl Stream {
     pub fn renew(&mut self) -> Result<(), Error> {
         let Some(session) = &self.session else { return Ok(()) };
         std::thread::sleep(RENEW_PAUSE_MIN.saturating_sub(session.granted.elapsed()));
-        self.log_in(session.credentials.clone(), session.client_id)
+        self.log_in(session.credentials.clone(), session.host.clone(), session.client_id)
     }
 
     /// A listener with SASL closes the connection of a client that has not logged in, and gives no reason. This asks
@@ -86,7 +94,7 @@ impl Stream {
         let (protocol, offered) = (if self.is_encrypted() { "SASL_SSL" } else { "SASL_PLAINTEXT" }, offered.join(", "));
         Some(Error::Refused(format!(
             "the listener expects a login: give --command-config a file with security.protocol={protocol}, a \
-             sasl.mechanism ({offered}) and sasl.jaas.config"
+             sasl.mechanism ({offered}) and sasl.jaas.config, which GSSAPI does not need after `kinit`"
         )))
     }
 

@@ -1,6 +1,6 @@
 //! How a client connects: the security settings of Kafka's Java client and of librdkafka, under either's names.
 //!
-//! *Invariants*: all files have been read and checked, except that a token's is read again for each login. Settings
+//! *Invariants*: all files have been read and checked, except that tokens and keytabs are read again for each login. Settings
 //! that have nothing to do with security are ignored, except `bootstrap.servers`, because the file is shared with other
 //! programs. As in Kafka's tools, a relative path starts at the working directory; if nothing is there, at the directory
 //! of the file.
@@ -15,6 +15,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use auth::settings::{File, KeyStore, Mechanism, Secret, TrustStore};
+use kerberos::Initiator;
 use rustls::ClientConfig;
 
 use crate::{Credentials, Error, Token, jaas, properties};
@@ -170,11 +171,15 @@ impl<'a> Given<'a> {
     }
 
     fn credentials(&self) -> Result<Credentials, String> {
-        let name = self.text(&["sasl.mechanism", "sasl.mechanisms"]).unwrap_or_default().to_ascii_uppercase();
-        let mechanism = Mechanism::named(&name);
-        let mechanism = mechanism.ok_or(format!("sasl.mechanism must be one of {}", Mechanism::NAMES.join(", ")))?;
         let options = self.text(&["sasl.jaas.config"]).map(jaas::options).transpose();
         let options = options.map_err(|why| format!("sasl.jaas.config: {why}"))?.unwrap_or_default();
+        // GSSAPI is the default of both clients, but a file with a password or a token has only forgotten its mechanism.
+        let is_for_another = |name: &String| name == "sasl.password" || name.starts_with("sasl.oauthbearer.");
+        let has_forgotten = options.contains_key("password") || self.values.keys().any(is_for_another);
+        let default = if has_forgotten { "" } else { Mechanism::Gssapi.name() };
+        let name = self.text(&["sasl.mechanism", "sasl.mechanisms"]).unwrap_or(default).to_ascii_uppercase();
+        let mechanism = Mechanism::named(&name);
+        let mechanism = mechanism.ok_or(format!("sasl.mechanism must be one of {}", Mechanism::NAMES.join(", ")))?;
         let get = |option: &str| {
             let value = options.get(option).map(String::as_str).or_else(|| self.text(&[&format!("sasl.{option}")]));
             value.ok_or(format!("{name} needs a {option}: set it in sasl.jaas.config, or as sasl.{option}"))
@@ -186,7 +191,27 @@ impl<'a> Given<'a> {
                 user().map(|(user, password)| Credentials::Scram { hash, user, password, last: Default::default() })
             }
             Mechanism::OAuthBearer => self.token().map(Credentials::Bearer),
+            Mechanism::Gssapi => self.kerberos(&options).map(Credentials::Kerberos),
         }
+    }
+
+    fn kerberos(&self, jaas: &BTreeMap<String, String>) -> Result<Initiator, String> {
+        let option = |name: &str| jaas.get(name).map(String::as_str);
+        let uses_keytab = option("useKeyTab").is_some_and(|value| value.eq_ignore_ascii_case("true"));
+        let keytab = option("keyTab").filter(|_| uses_keytab).or(self.text(&["sasl.kerberos.keytab"]));
+        if uses_keytab && keytab.is_none() {
+            return Err("sasl.jaas.config has useKeyTab=true: name the file as keyTab=\"PATH\"".to_owned());
+        }
+        // Without a keytab, librdkafka takes the cache's tickets, whichever principal its file names.
+        let principal = option("principal").or(keytab.and(self.text(&["sasl.kerberos.principal"])));
+        let keytab = keytab.map(|path| self.path(path.trim_start_matches("FILE:").trim_start_matches("file:")));
+        keytab.as_deref().map(kerberos::check_readable).transpose()?;
+        Ok(Initiator {
+            service: option("serviceName").or(self.text(&["sasl.kerberos.service.name"])).unwrap_or("kafka").to_owned(),
+            principal: principal.map(str::to_owned),
+            keytab,
+            ticket_cache: option("ticketCache").map(|path| self.path(path)),
+        })
     }
 
     fn token(&self) -> Result<Token, String> {

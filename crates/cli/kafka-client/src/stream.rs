@@ -44,8 +44,8 @@ impl Stream {
         settings: &Settings,
     ) -> Result<Stream, Error> {
         let mut stream = Stream::plain(socket);
+        let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
         if let Some(tls) = &settings.tls {
-            let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
             let name = ServerName::try_from(host.to_owned()).map_err(|_| {
                 Error::Settings(format!("TLS needs a host name or an IP address, and {host} is neither"))
             })?;
@@ -58,7 +58,7 @@ impl Stream {
             stream.unheard = stream.socket().peer_addr().ok();
         }
         if let Some(credentials) = settings.credentials() {
-            stream.log_in(credentials.clone(), client_id)?;
+            stream.log_in(credentials.clone(), host.to_owned(), client_id)?;
         }
         Ok(stream)
     }

@@ -8,6 +8,7 @@
 
 mod directories;
 mod draft;
+mod kerberos;
 mod listeners;
 mod properties;
 mod quorum;

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use auth::principal::Rules;
 use auth::settings::{File, KeyStore};
 use config::Config;
+use kerberos::Acceptor;
 use runtime::Rt;
 use security::stores::{Store, Stores};
 
@@ -30,9 +31,22 @@ pub(super) fn gather(config: &Config, settings_file: Option<&Path>, of_clients: 
         }
     }
     keys.users.dedup();
+    try_keytabs(config, &mut keys);
+    secrets.extend(keys.keytabs.iter().flatten().cloned());
     of_clients.iter().for_each(|path| try_client(config, path, now_ms, &mut keys));
     keys.exposed = secrets.into_iter().filter(|path| is_readable_by_all(path)).collect();
     keys
+}
+
+fn try_keytabs(config: &Config, keys: &mut Keys) {
+    for listener in &config.process.listeners {
+        let Some(settings) = listener.sasl.as_ref().and_then(|sasl| sasl.kerberos.as_ref()) else { continue };
+        let acceptor = Acceptor::new(settings);
+        keys.kerberos_doubts.extend(acceptor.iter().flat_map(|acceptor| acceptor.doubts(&listener.advertised.host)));
+        keys.keytabs.push(acceptor.map(|acceptor| acceptor.keytab().to_owned()));
+    }
+    keys.keytabs.dedup();
+    keys.kerberos_doubts.dedup();
 }
 
 /// Notes the listeners that admit a client's certificate; if none does, the reason of each.

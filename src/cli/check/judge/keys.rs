@@ -9,7 +9,10 @@
 //! | Each `--client-certificate FILE` | | No listener accepts the certificate. |
 //! | The peers' CA | | A client listener trusts this CA or the peer certificate, and `peer.ssl.allowed.names` is not set. |
 //! | Users | | `sasl.users.file` is unreadable or has a malformed line. |
+//! | Kerberos | The keytab lacks the advertised host, or the replay cache cannot be written. | The Kerberos library is missing, or the keytab is unreadable or has no key of the service. |
 //! | Secrets | Every user can read a key file, the users file, or a settings file that contains a secret. | |
+
+use std::path::PathBuf;
 
 use tls::{Flaw, FlawKind};
 use units::count;
@@ -22,10 +25,16 @@ const DAY_MS: u64 = 86_400_000;
 const WARNING_DAYS: u64 = 30;
 
 pub(super) fn judge(keys: &Keys) -> Vec<Finding> {
-    let users = keys.users.iter().map(|read| match read {
-        Ok(path) => Finding::ok("users", path.display().to_string()),
-        Err(why) => failure("users", why),
+    let file = |subject, read: &Result<PathBuf, String>| match read {
+        Ok(path) => Finding::ok(subject, path.display().to_string()),
+        Err(why) => failure(subject, why),
+    };
+    let users = keys.users.iter().map(|read| file("users", read));
+    let doubts = keys.kerberos_doubts.iter().map(|doubt| {
+        let (found, remedy) = split(doubt);
+        Finding::warning("Kerberos", found, remedy)
     });
+    let logins = users.chain(keys.keytabs.iter().map(|read| file("keytab", read))).chain(doubts);
     let clients = keys.clients.iter().map(|tried| match tried {
         Ok(how) => Finding::ok("client", how.clone()),
         Err(why) => failure("client", why),
@@ -40,7 +49,7 @@ pub(super) fn judge(keys: &Keys) -> Vec<Finding> {
     });
     let flaws =
         keys.certificates.iter().rev().flat_map(|it| it.flaws.iter().filter_map(|flaw| of_flaw(&it.owner, flaw)));
-    keys.certificates.iter().map(certificate).chain(flaws).chain(clients).chain(users).chain(exposed).collect()
+    keys.certificates.iter().map(certificate).chain(flaws).chain(clients).chain(logins).chain(exposed).collect()
 }
 
 fn of_flaw(owner: &str, Flaw { kind, why }: &Flaw) -> Option<Finding> {

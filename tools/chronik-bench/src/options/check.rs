@@ -26,6 +26,7 @@ impl Options {
     pub(crate) fn check(&self) -> Result<()> {
         target::check(&self.targets)?;
         self.check_mode()?;
+        self.check_login()?;
         if let Some(Unused { flag, needs }) = self.unused().first() {
             bail!("--{flag} would have no effect: it needs {needs}");
         }
@@ -85,6 +86,15 @@ impl Options {
             self.mode != Mode::Rebalance || self.concurrency() > 1,
             "--mode rebalance needs two members at least: --concurrency 2"
         );
+        Ok(())
+    }
+
+    fn check_login(&self) -> Result<()> {
+        if matches!(self.login().credentials(), Some(kafka_client::Credentials::Kerberos(_))) {
+            let why = "the built-in librdkafka cannot log in with Kerberos";
+            ensure!(self.client != ClientKind::Librdkafka, "{why}: give --client java-like, or raw to only produce");
+            ensure!(!self.audit, "{why}, and --audit reads with it: use a listener with another mechanism");
+        }
         Ok(())
     }
 

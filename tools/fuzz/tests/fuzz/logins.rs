@@ -3,6 +3,7 @@
 
 use auth::credential::{Credential, ScramHash};
 use auth::principal::Rules;
+use auth::principal::kerberos::NameRules;
 use auth::sasl::{Exchange, FileUsers, KeySet, Known, Passwords, Step, Users, check_user_name};
 use auth::settings::{Mechanism, OAuth};
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD as BASE64, Engine};
@@ -52,7 +53,7 @@ impl Broker {
     /// Whether these messages log a client in.
     fn admits(&self, mechanism: Mechanism, keys: &KeySet, messages: &[&[u8]]) -> bool {
         let tokens = Some((&self.oauth, keys));
-        let known = Known { users: &self.users, passwords: &self.passwords, tokens, now_ms: 1_000_000 };
+        let known = Known { users: &self.users, passwords: &self.passwords, tokens, tickets: None, now_ms: 1_000_000 };
         let mut exchange = Exchange::new(mechanism, [0; 24]);
         messages.iter().any(|message| match exchange.step(message, &known) {
             Step::Challenge(_) => false,
@@ -129,6 +130,19 @@ fn fuzz_a_users_file_is_read_or_refused_without_its_text() {
         match FileUsers::parse(input, [7; 32]) {
             Ok(users) => assert!(users.names().all(|name| check_user_name(name).is_ok())),
             Err(error) => assert!(!error.contains("Sesame")),
+        }
+    });
+}
+
+#[test]
+fn fuzz_kerberos_rules_give_a_simple_name_or_none() {
+    let samples = [r"RULE:[2:$1@$0](.*@A\.ORG)s/@.*//L, DEFAULT", r"RULE:[1:ä$1]s/(?<n>[a-zö])/${n}$1/g/U"];
+    crate::run_with_memory(32 << 20, &samples.map(Vec::from), |input| {
+        let text = String::from_utf8_lossy(input);
+        let rules = NameRules::parse(&text);
+        for principal in ["jörg@A.ORG", "kafka/host@A.ORG", "@"] {
+            let user = rules.as_ref().ok().and_then(|rules| rules.apply(principal, Some("A.ORG")).ok());
+            assert!(user.is_none_or(|user| !user.contains(['/', '@'])));
         }
     });
 }

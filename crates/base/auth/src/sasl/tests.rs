@@ -2,6 +2,7 @@
 
 mod passwords;
 mod scram;
+mod tickets;
 mod tokens;
 
 use super::*;
@@ -19,7 +20,7 @@ impl Broker {
     }
 
     fn known(&self) -> Known<'_> {
-        Known { users: &self.users, passwords: &self.passwords, tokens: None, now_ms: 0 }
+        Known { users: &self.users, passwords: &self.passwords, tokens: None, tickets: None, now_ms: 0 }
     }
 }
 

@@ -76,6 +76,10 @@ impl Login {
         self.grant.get().is_some()
     }
 
+    pub(crate) fn is_granted_by(&self, mechanism: Mechanism) -> bool {
+        self.grant.get().is_some_and(|grant| grant.mechanism == mechanism)
+    }
+
     /// Whether its credentials were found to be wrong. The client learns that only after a delay.
     pub(crate) fn was_rejected(&self) -> bool {
         self.was_rejected.get()
@@ -170,6 +174,10 @@ pub(crate) async fn step(
     session.on_failed_login(broker, user.as_deref(), &format!("{}: {reason}", mechanism.name()));
     login.was_rejected.set(true);
     broker.rt.sleep(broker.config.security.failed_login_delay).await;
+    if exchange.has_failed_transiently() {
+        // An error would end Java's application, whereas it connects again after a close.
+        return Err(Close::LoginFailed);
+    }
     let Some(notice) = notice else { return Ok(Err(INVALID)) };
     login.phase.replace(Phase::Refused { is_bare });
     Ok(Ok(Reply { token: notice.to_vec(), lifetime: Duration::ZERO }))

@@ -7,7 +7,8 @@
 use std::io;
 use std::rc::Rc;
 
-use auth::settings::Sasl;
+use auth::sasl::gssapi;
+use auth::settings::{Mechanism, Sasl};
 use bytes::{Buf, Bytes};
 use futures_lite::future::{or, pending};
 use net::frame::{FrameError, FrameReader};
@@ -68,7 +69,13 @@ async fn log_in(
         let bytes = frames.next_length().await?.ok_or_else(client_left)?;
         super::check_size(broker, bytes, (sasl.request_bytes_max, "sasl.server.max.receive.size"))?;
         if !session.login.expects_bare_token() && bytes >= 2 {
-            session.login.admits(frames.peek(2).await?.get_i16(), &broker.rt)?;
+            let key = frames.peek(2).await?.get_i16();
+            if sasl.kerberos.is_some() && key.to_be_bytes()[0] == gssapi::FIRST_BYTE {
+                // Kafka before 4.0 takes a ticket without SaslHandshake, and Sarama relies on that.
+                session.login.begin(&broker.rt, sasl, Mechanism::Gssapi.name(), true).map_err(|_| Close::NoLogin)?;
+            } else {
+                session.login.admits(key, &broker.rt)?;
+            }
         }
         let (frame, held) = read_body(newcomer, frames, bytes).await?;
         let excuse = newcomer.excuse();
@@ -164,6 +171,10 @@ async fn respond(
 ) -> Result<(Vec<Bytes>, CloseAfter), Close> {
     if session.login.expects_bare_token() {
         let token = login::step(broker, session, sasl, frame).await?.map_err(|_| Close::LoginFailed)?.token;
+        if session.login.is_granted_by(Mechanism::Gssapi) {
+            // The client would take even an empty token for the response to its first request.
+            return Ok((Vec::new(), CloseAfter::No));
+        }
         return Ok((vec![Bytes::copy_from_slice(&(token.len() as u32).to_be_bytes()), token.into()], CloseAfter::No));
     }
     session.on_request(&frame);

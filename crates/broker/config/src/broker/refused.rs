@@ -45,16 +45,19 @@ pub(crate) const GROUPS: &[(&str, &[&str])] = &[
         ],
     ),
     (
-        "users come from sasl.users.file and the admin API; there is no JAAS and no Kerberos, and brokers know each other by peer.tls",
+        "the broker only checks tickets against sasl.kerberos.keytab, so it has no ticket of its own to renew",
+        &[
+            "sasl.kerberos.kinit.cmd",
+            "sasl.kerberos.min.time.before.relogin",
+            "sasl.kerberos.ticket.renew.jitter",
+            "sasl.kerberos.ticket.renew.window.factor",
+        ],
+    ),
+    (
+        "users come from sasl.users.file and the admin API, and Kerberos keys from sasl.kerberos.keytab; there is no JAAS, and brokers know each other by peer.tls",
         &[
             "sasl.client.callback.handler.class",
             "sasl.jaas.config",
-            "sasl.kerberos.kinit.cmd",
-            "sasl.kerberos.min.time.before.relogin",
-            "sasl.kerberos.principal.to.local.rules",
-            "sasl.kerberos.service.name",
-            "sasl.kerberos.ticket.renew.jitter",
-            "sasl.kerberos.ticket.renew.window.factor",
             "sasl.login.callback.handler.class",
             "sasl.login.class",
             "sasl.login.connect.timeout.ms",

@@ -6,7 +6,7 @@ use super::*;
 
 /// Settings that are not in Kafka's configuration file: it lacks them, or takes them only at run time or in
 /// its authorizer.
-const OURS: [&str; 33] = [
+const OURS: [&str; 34] = [
     "active.site",
     "admin.authentication",
     "allow.everyone.if.no.acl.found",
@@ -37,6 +37,7 @@ const OURS: [&str; 33] = [
     "replica.lag.max.messages",
     "replica.lag.slow.ms",
     "replica.placement",
+    "sasl.kerberos.keytab",
     "sasl.users.file",
     "ssl.key.location",
     "super.users",

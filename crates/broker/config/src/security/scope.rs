@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use auth::settings::{ClientAuth, File, KeyStore, Mechanism, OAuth, Sasl, Secret, Tls, TrustStore};
+use auth::settings::{ClientAuth, File, Kerberos, KeyStore, Mechanism, OAuth, Sasl, Secret, Tls, TrustStore};
 
 use super::table::{ListenerSettings, SecuritySettings, words};
 use super::{Refusal, Values};
@@ -191,6 +191,7 @@ impl<'a> Scope<'a> {
             mechanisms: vec![Mechanism::Plain],
             users_file: self.file("sasl.users.file", &self.settings.sasl_users_file),
             oauth: None,
+            kerberos: None,
             reauth_ms: self.settings.connections_max_reauth_ms,
             request_bytes_max: self.settings.sasl_server_max_receive_size,
         }
@@ -204,7 +205,12 @@ impl<'a> Scope<'a> {
             return Err(refused("it is empty, so no client could log in".into()));
         }
         let oauth = mechanisms.contains(&Mechanism::OAuthBearer).then(|| self.oauth().map_err(refused)).transpose()?;
-        Ok(Sasl { mechanisms, oauth, ..self.passwords() })
+        let kerberos = mechanisms.contains(&Mechanism::Gssapi).then(|| Kerberos {
+            keytab: self.file("sasl.kerberos.keytab", &self.settings.sasl_kerberos_keytab),
+            service: self.settings.sasl_kerberos_service_name.clone(),
+            name_rules: self.settings.sasl_kerberos_principal_to_local_rules.clone(),
+        });
+        Ok(Sasl { mechanisms, oauth, kerberos, ..self.passwords() })
     }
 
     fn oauth(&self) -> Result<OAuth, String> {

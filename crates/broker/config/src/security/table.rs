@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use auth::principal::Rules;
+use auth::principal::kerberos::NameRules;
 use auth::settings::{Mechanism, Secret};
 
 use crate::setting::settings;
@@ -109,6 +110,14 @@ settings! {
         sasl_users_file: Option<String> = "sasl.users.file", PATH, None;
         /// The largest request before a login, in bytes.
         sasl_server_max_receive_size: usize = "sasl.server.max.receive.size", Kind::Int(between(1024, 1 << 20)), Some("524288");
+        /// The file with the broker's keys for GSSAPI. The default is that of the Kerberos library, which `KRB5_KTNAME` sets.
+        sasl_kerberos_keytab: Option<String> = "sasl.kerberos.keytab", PATH, None;
+        /// The first component of the broker's Kerberos principals, as in `kafka/HOST@REALM`.
+        sasl_kerberos_service_name: String = "sasl.kerberos.service.name", Kind::Text(check_service), Some("kafka");
+        /// How a Kerberos principal becomes a user's name: `RULE:[N:format](regex)s/regex/replacement/[g][LU]` or
+        /// `DEFAULT`, separated by commas.
+        sasl_kerberos_principal_to_local_rules: String =
+            "sasl.kerberos.principal.to.local.rules", Kind::Text(|text| NameRules::parse(text).map(drop)), Some("DEFAULT");
         /// Where the keys for tokens come from: `https://` or `file://`.
         sasl_oauthbearer_jwks_endpoint_url: Option<String> = "sasl.oauthbearer.jwks.endpoint.url", Kind::Text(check_jwks_url), None;
         /// The broker reloads the keys for tokens after this many milliseconds.
@@ -157,6 +166,13 @@ fn check_authorizer(text: &str) -> Result<(), String> {
 fn check_store_type(text: &str) -> Result<(), String> {
     let is_known = ["PEM", "PKCS12", "JKS"].iter().any(|known| known.eq_ignore_ascii_case(text));
     if is_known { Ok(()) } else { Err("give PEM, PKCS12 or JKS".into()) }
+}
+
+fn check_service(text: &str) -> Result<(), String> {
+    if text.is_empty() || text.contains(['/', '@']) {
+        return Err("give only the part of the principal before its slash, such as kafka".into());
+    }
+    Ok(())
 }
 
 fn check_jwks_url(text: &str) -> Result<(), String> {

@@ -57,7 +57,7 @@ fn get(address: SocketAddr, certified: &str, settings: &Settings) -> Result<Stri
         Some(Credentials::Plain { user, password } | Credentials::Scram { user, password, .. }) => {
             format!("Authorization: Basic {}\r\n", BASE64_STANDARD.encode(format!("{user}:{}", password.expose())))
         }
-        Some(Credentials::Bearer(_)) | None => String::new(),
+        Some(Credentials::Bearer(_) | Credentials::Kerberos(_)) | None => String::new(),
     };
     // In HTTP/1.0 the body has no chunks, and ends with the connection.
     stream.write_all(format!("GET /metrics HTTP/1.0\r\n{login}\r\n").as_bytes())?;

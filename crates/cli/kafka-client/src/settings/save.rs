@@ -6,7 +6,7 @@ use auth::credential::ScramHash;
 use auth::settings::{Mechanism, Secret};
 
 use super::{Given, Settings};
-use crate::{Credentials, Error, properties};
+use crate::{Credentials, Error, jaas, properties};
 
 impl Settings {
     /// The text of the file. `login` is a user and a password that replace those of these settings.
@@ -27,11 +27,13 @@ impl Settings {
             let (mechanism, module) = match self.credentials().map(Credentials::mechanism) {
                 Some(plain @ Mechanism::Plain) => (plain, "plain.Plain"),
                 Some(scram @ Mechanism::Scram(_)) => (scram, "scram.Scram"),
-                Some(Mechanism::OAuthBearer) | None => (Mechanism::Scram(ScramHash::Sha512), "scram.Scram"),
+                Some(Mechanism::OAuthBearer | Mechanism::Gssapi) | None => {
+                    (Mechanism::Scram(ScramHash::Sha512), "scram.Scram")
+                }
             };
-            let [user, password] = [user, password.expose()].map(|it| it.replace('\\', r"\\").replace('"', "\\\""));
+            let [user, password] = [user, password.expose()].map(jaas::quoted);
             let module = format!("org.apache.kafka.common.security.{module}LoginModule");
-            let jaas = format!(r#"{module} required username="{user}" password="{password}";"#);
+            let jaas = format!("{module} required username={user} password={password};");
             let protocol = if self.tls.is_some() { "SASL_SSL" } else { "SASL_PLAINTEXT" };
             let new =
                 [("security.protocol", protocol), ("sasl.mechanism", mechanism.name()), ("sasl.jaas.config", &jaas)];
@@ -50,7 +52,10 @@ impl Given<'_> {
             Some(path) if name.ends_with(".url") => {
                 Some(format!("file:{}", absolute(path.trim_start_matches("//"))?.display()))
             }
-            _ if name.ends_with(".location") && !value.is_empty() => Some(absolute(value)?.display().to_string()),
+            _ if name == "sasl.jaas.config" => jaas::with_paths(value, absolute),
+            _ if (name.ends_with(".location") || name.ends_with(".keytab")) && !value.is_empty() => {
+                Some(absolute(value)?.display().to_string())
+            }
             _ => None,
         };
         let pairs = self.values.iter();

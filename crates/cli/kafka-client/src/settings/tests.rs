@@ -10,7 +10,7 @@ fn read(text: &str) -> Result<Settings, Error> {
 }
 
 fn first_message(settings: &Settings) -> String {
-    String::from_utf8(Conversation::start(settings.credentials().unwrap()).unwrap().1).unwrap()
+    String::from_utf8(Conversation::start(settings.credentials().unwrap(), "host").unwrap().1).unwrap()
 }
 
 #[test]
@@ -26,6 +26,24 @@ fn kafkas_and_librdkafkas_files_mean_the_same() {
         assert!(!format!("{settings:?}").contains("hunter"));
     }
     assert_eq!(read("bootstrap.servers=a:1").unwrap().protocol(), "PLAINTEXT");
+}
+
+#[test]
+fn kerberos_is_the_default_and_a_saved_file_finds_its_keytab() {
+    let directory = tempfile::tempdir().unwrap();
+    let keytab = directory.path().join("a.keytab");
+    std::fs::write(&keytab, "").unwrap();
+    let expected =
+        Initiator { service: "bus".into(), principal: Some("a@B".into()), keytab: Some(keytab), ticket_cache: None };
+    for lines in [
+        r#"sasl.jaas.config=M required useKeyTab=true keyTab=a.keytab principal="a@B" serviceName=bus;"#,
+        "sasl.kerberos.keytab=a.keytab\r\nsasl.kerberos.principal=a@B\r\nsasl.kerberos.service.name=bus",
+    ] {
+        let file = directory.path().join("client.properties");
+        std::fs::write(&file, format!("security.protocol=SASL_PLAINTEXT\n{lines}")).unwrap();
+        let saved = Settings::read(&file).unwrap().as_saved(&[], None).unwrap();
+        assert!(matches!(saved.credentials(), Some(Credentials::Kerberos(found)) if *found == expected), "{saved:?}");
+    }
 }
 
 #[test]
@@ -50,7 +68,7 @@ fn errors_name_the_file_and_the_setting_but_no_secret() {
     for (text, expected) in [
         ("sasl.password=hunter2".to_owned(), "security.protocol is missing"),
         ("security.protocol=TLS \\\nsasl.password=hunter2".to_owned(), "security.protocol must be"),
-        (format!("{sasl}=GSSAPI"), "sasl.mechanism must be one of PLAIN, "),
+        (format!("{sasl}=\nsasl.password=hunter2"), "sasl.mechanism must be one of PLAIN, "),
         (format!("{sasl}=PLAIN\nsasl.password=hunter2"), "PLAIN needs a username"),
         (format!("{sasl}=PLAIN\nsasl.jaas.config=M required password=\"hunter2;"), "a quote is not closed"),
         (format!("{sasl}=OAUTHBEARER\nsasl.oauthbearer.token.endpoint.url=https://a:hunter2@b"), "needs a token"),

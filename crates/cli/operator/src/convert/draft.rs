@@ -25,7 +25,6 @@ pub(super) struct Draft {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Loss {
-    Kerberos,
     Users,
     Acls,
     Peers,

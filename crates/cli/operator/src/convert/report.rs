@@ -65,7 +65,6 @@ fn warning(draft: &Draft) -> Vec<String> {
     }
     let losses = draft.lost.iter().flat_map(|(loss, evidence)| {
         let loss = match loss {
-            Loss::Kerberos => "NO KERBEROS: its clients must change to SCRAM, OAUTHBEARER or certificates. See:",
             Loss::Users => {
                 "NO USERS: put those of JAAS into sasl.users.file, and import SCRAM users with `chronik take-over users`. See:"
             }

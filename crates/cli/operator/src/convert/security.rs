@@ -3,16 +3,19 @@
 //! *Invariants*: the broker admits no client that Kafka refused for its settings. A protection that cannot be carried over
 //! becomes a gap or a [`Loss`]. A setting that no listener uses is dropped, because the broker would refuse it.
 
+use auth::principal::kerberos::NameRules;
 use auth::settings::Mechanism;
 use config::broker;
 use config::value::Kind;
 
 use super::draft::{Draft, Loss};
+use super::kerberos;
 use super::listeners::Listeners;
 use super::properties::{Properties, Property, items};
 
 const OF_LISTENER: &str = "listener.name.";
 const MECHANISMS: &str = "sasl.enabled.mechanisms";
+const NAME_RULES: &str = "sasl.kerberos.principal.to.local.rules";
 const AUTHORIZER: &str = "authorizer.class.name";
 const STANDARD_AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 /// They have the same rules.
@@ -25,7 +28,8 @@ const WORDS: [&str; 8] =
     ["sasl", "ssl", "authorizer", "acl", "super.users", "delegation.token", "principal.builder", "max.reauth"];
 
 /// Endings of settings that others depend on, each with a value that stands in for it in a gap.
-pub(super) const EXAMPLES: [(&str, &str); 9] = [
+pub(super) const EXAMPLES: [(&str, &str); 10] = [
+    (NAME_RULES, "RULE:[1:$1@$0](.*@EXAMPLE.COM)s/@.*//"),
     ("ssl.keystore.location", "/etc/chronik/broker.pem"),
     ("ssl.truststore.location", "/etc/chronik/ca.pem"),
     ("ssl.keystore.key", "-----BEGIN PRIVATE KEY----- ..."),
@@ -48,7 +52,8 @@ pub(super) fn is_about_security(property: &Property) -> bool {
 pub(super) fn convert(properties: &mut Properties, listeners: &Listeners, draft: &mut Draft) {
     let is_ours = |it: &&Property| is_about_security(it) || it.name.starts_with(OF_LISTENER);
     let mut names: Vec<_> = properties.iter().filter(is_ours).map(|it| (it.line, it.name.clone())).collect();
-    names.sort();
+    // The principal of Kerberos overrides a setting for the service.
+    names.sort_by_key(|(line, name)| (name.ends_with(kerberos::JAAS), *line));
     for property in names.iter().filter_map(|(_, name)| properties.take(name)) {
         // Kafka takes these with or without the mechanism's name.
         let name = property.name.replace(".oauthbearer.sasl.oauthbearer.", ".sasl.oauthbearer.");
@@ -58,6 +63,9 @@ pub(super) fn convert(properties: &mut Properties, listeners: &Listeners, draft:
         };
         let needs = ["SSL", "SASL"].into_iter().find(|it| plain.starts_with(&format!("{}.", it.to_lowercase())));
         match broker::setting(&name) {
+            None if plain == kerberos::JAAS && listeners.may_have(owner, "SASL") => {
+                kerberos::convert_jaas(&property, draft)
+            }
             None => drop_unsupported(&property, plain, draft),
             Some(_) if !listeners.may_have(owner, needs.unwrap_or_default()) => {
                 draft.discard(&property, "no listener for clients uses it");
@@ -95,9 +103,7 @@ pub(super) fn protect_peers(listeners: &Listeners, draft: &mut Draft) {
 fn drop_unsupported(property: &Property, plain: &str, draft: &mut Draft) {
     let refusal = broker::without_effect().find(|(refused, _)| *refused == plain).map(|(_, why)| why);
     match refusal {
-        _ if plain.contains("kerberos") || plain.starts_with("gssapi.") => {
-            draft.lose(Loss::Kerberos, property.origin())
-        }
+        _ if plain == kerberos::JAAS => draft.discard(property, "no listener for clients uses it"),
         _ if plain.ends_with("sasl.jaas.config") => draft.lose(Loss::Users, property.origin()),
         _ if !is_about_security(property) => draft.discard(property, "a listener has no such setting of its own"),
         Some(why) if !plain.ends_with(".class") && !plain.starts_with("delegation.") => draft.discard(property, why),
@@ -139,7 +145,9 @@ fn translate(name: &str, text: &str, origin: &str, draft: &mut Draft) -> Result<
     };
     if name.ends_with(MECHANISMS) {
         let (kept, others) = only(&Mechanism::NAMES);
-        others.iter().for_each(|it| draft.lose(if *it == "GSSAPI" { Loss::Kerberos } else { Loss::Other }, origin));
+        if !others.is_empty() {
+            draft.lose(Loss::Other, origin);
+        }
         kept
     } else if name.ends_with("ssl.enabled.protocols") {
         let (kept, others) = only(&["TLSv1.2", "TLSv1.3"]);
@@ -150,6 +158,8 @@ fn translate(name: &str, text: &str, origin: &str, draft: &mut Draft) -> Result<
         is_kafkas
             .then(|| STANDARD_AUTHORIZER.into())
             .ok_or(format!("{origin} is a plugin; only Kafka's ACLs are built in"))
+    } else if name.ends_with(NAME_RULES) {
+        NameRules::parse(text).map(|_| text.to_owned()).map_err(|why| format!("{origin}: {why}"))
     } else if name.ends_with("ssl.client.auth") {
         Ok(text.to_lowercase())
     } else {
@@ -159,15 +169,19 @@ fn translate(name: &str, text: &str, origin: &str, draft: &mut Draft) -> Result<
 
 /// Kafka keeps its users in JAAS files and in its metadata, so a listener with passwords starts without any.
 fn require_users(listener: &str, draft: &mut Draft) {
-    let own = format!("{OF_LISTENER}{}.{MECHANISMS}", listener.to_lowercase());
+    let prefix = format!("{OF_LISTENER}{}.", listener.to_lowercase());
+    let own = format!("{prefix}{MECHANISMS}");
     let name = if draft.has(&own) { &own } else { MECHANISMS };
-    let evidence = format!("listener {listener}");
     if !draft.has(name) {
-        draft.lose(Loss::Kerberos, &evidence);
-        draft.gap(name, "Kafka's default is GSSAPI, which this broker lacks", example(name));
+        draft.set(name, Mechanism::Gssapi.name(), "Kafka's default");
     }
-    if draft.value(name) != Some("OAUTHBEARER") {
-        draft.lose(Loss::Users, evidence);
+    let mechanisms =
+        Vec::from_iter(items(draft.value(name).or(example(name)).unwrap_or_default()).filter_map(Mechanism::named));
+    if mechanisms.contains(&Mechanism::Gssapi) {
+        kerberos::require_keytab(&prefix, draft);
+    }
+    if mechanisms.iter().any(|it| matches!(it, Mechanism::Plain | Mechanism::Scram(_))) {
+        draft.lose(Loss::Users, format!("listener {listener}"));
         if !draft.has("sasl.users.file") {
             let why = "a file with lines name:password, at least for an administrator";
             draft.gap("sasl.users.file", why, Some("/etc/chronik/users"));

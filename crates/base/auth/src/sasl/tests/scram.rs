@@ -57,8 +57,11 @@ fn the_example_of_rfc_7677_passes() {
     let (salt, nonce) = ("W22ZaJ0SNY7soEsUEjb6gQ==", "rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0");
     let hash = ScramHash::Sha256;
     let users = Example(Credential::from_password(hash, BASE64_STANDARD.decode(salt).unwrap(), 4096, b"pencil"));
-    let known = Known { users: &users, passwords: &Passwords::new(SECRET), tokens: None, now_ms: 0 };
-    let mut exchange = Exchange { state: State::ScramFirst(hash, nonce[20..].into()), lacks_key: false };
+    let known = Known { users: &users, passwords: &Passwords::new(SECRET), tokens: None, tickets: None, now_ms: 0 };
+    let mut exchange = Exchange {
+        state: State::ScramFirst(hash, nonce[20..].into()),
+        ..Exchange::new(Mechanism::Scram(hash), [0; 24])
+    };
     let challenge = exchange.step(b"n,,n=user,r=rOprNGfwEbeRWgbNEkqO", &known);
     assert_eq!(challenge, Step::Challenge(format!("r={nonce},s={salt},i=4096").into()));
     let last = format!("c=biws,r={nonce},p=dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ=");

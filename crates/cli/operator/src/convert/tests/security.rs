@@ -16,15 +16,33 @@ fn listeners_keys_and_the_authorizer_are_carried_over() {
         r#""listener.name.inside.ssl.client.auth" = "required""#,
         r#""ssl.enabled.protocols" = "TLSv1.2""#,
         r#""ssl.principal.mapping.rules" = "RULE:^CN=(.*?),.*$/$1/L,DEFAULT""#,
-        r#""sasl.enabled.mechanisms" = "PLAIN""#,
+        r#""sasl.enabled.mechanisms" = "GSSAPI,PLAIN""#,
         r#""authorizer.class.name" = "org.apache.kafka.metadata.authorizer.StandardAuthorizer""#,
         r#""super.users" = "User:admin""#,
         r#""max.connections.per.ip" = 100"#,
     ]);
-    converted.says("NO KERBEROS").says("NO USERS").says("NO ACLs").says("PEER PORT").says("sasl.jaas.config (line 10)");
-    let gaps = "sasl.users.file peers bootstrap peer.tls peer.ssl.keystore.location peer.ssl.truststore.location";
+    converted.says("NO USERS").says("NO ACLs").says("PEER PORT").says("sasl.jaas.config (line 10)");
+    let gaps = "sasl.kerberos.keytab sasl.users.file peers bootstrap peer.tls \
+                peer.ssl.keystore.location peer.ssl.truststore.location";
     assert_eq!(converted.gaps.join(" "), gaps);
     assert!(converted.summary.ends_with("!!!\n") && converted.file.lines().nth(3).unwrap().contains("WARNING"));
+}
+
+#[test]
+fn kerberos_is_carried_over_with_the_keytab_and_service_of_jaas() {
+    let converted = Converted::with(&format!(
+        "{SASL}\nsasl.kerberos.principal.to.local.rules=RULE:[1:$1@$0](.*@A)s/@.*//L,DEFAULT\n\
+         sasl.kerberos.kinit.cmd=/bin/kinit\nlistener.name.sasl_plaintext.gssapi.sasl.jaas.config=\
+         M required useKeyTab=true keyTab=\"/etc/bus.keytab\" principal=\"bus/one@A\";\n\
+         listener.name.sasl_plaintext.sasl.kerberos.service.name=kafka"
+    ));
+    converted.has(&[
+        r#""sasl.enabled.mechanisms" = "GSSAPI""#,
+        r#""sasl.kerberos.principal.to.local.rules" = "RULE:[1:$1@$0](.*@A)s/@.*//L,DEFAULT""#,
+        r#""listener.name.sasl_plaintext.sasl.kerberos.keytab" = "/etc/bus.keytab""#,
+        r#""listener.name.sasl_plaintext.sasl.kerberos.service.name" = "bus""#,
+    ]);
+    assert!(converted.says("sasl.kerberos.kinit.cmd").gaps.is_empty() && !converted.summary.contains("WARNING"));
 }
 
 #[test]
@@ -40,8 +58,8 @@ fn a_protection_that_is_not_known_keeps_the_broker_from_starting() {
         ("listeners=${ALL}\nssl.keystore.location=/a", "listeners"),
         ("authorizer.class.name=a.B", "authorizer.class.name"),
         ("listener.security.protocol.map=${MAP}", "listener.security.protocol.map ssl.keystore.location"),
-        (SASL, "sasl.enabled.mechanisms sasl.users.file"),
-        (&format!("{SASL}\nsasl.enabled.mechanisms=GSSAPI"), "sasl.enabled.mechanisms sasl.users.file"),
+        (SASL, "sasl.kerberos.keytab"),
+        (&format!("{SASL}\nsasl.enabled.mechanisms=NTLM"), "sasl.enabled.mechanisms sasl.users.file"),
         (&format!("{SASL}\n{oauth}"), "sasl.oauthbearer.expected.issuer"),
     ] {
         assert_eq!(Converted::with(lines).gaps.join(" "), gaps, "{lines}");

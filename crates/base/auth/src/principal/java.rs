@@ -1,0 +1,136 @@
+//! Patterns and replacements as Java reads them, for the rules that users bring from Kafka.
+
+use regex::Regex;
+
+const LAST_BACKSLASH: &str = "a pattern or replacement ends with a backslash";
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Part {
+    Literal(char),
+    Group(usize),
+    /// A `$` before a number that no group has.
+    MissingGroup,
+}
+
+impl Part {
+    pub(super) fn join<'a>(parts: &[Part], group: impl Fn(usize) -> &'a str) -> String {
+        let mut text = String::new();
+        for part in parts {
+            match *part {
+                Part::Literal(c) => text.push(c),
+                Part::Group(index) => text += group(index),
+                Part::MissingGroup => text.push('$'),
+            }
+        }
+        text
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Case {
+    Same,
+    Lower,
+    Upper,
+}
+
+impl Case {
+    pub(super) fn of_flag(flag: &str) -> Option<Case> {
+        match flag {
+            "" => Some(Case::Same),
+            "L" => Some(Case::Lower),
+            "U" => Some(Case::Upper),
+            _ => None,
+        }
+    }
+
+    pub(super) fn apply(self, name: String) -> String {
+        match self {
+            Case::Same => name,
+            Case::Lower => name.to_lowercase(),
+            Case::Upper => name.to_uppercase(),
+        }
+    }
+}
+
+/// Unlike `regex`, Java also replaces an empty match that directly follows another match.
+pub(super) fn replace(subject: &str, pattern: &Regex, replacement: &[Part], matches_max: usize) -> String {
+    let (mut name, mut copied, mut next) = (String::new(), 0, Some(0));
+    for _ in 0..matches_max {
+        let Some(groups) = next.and_then(|start| pattern.captures_at(subject, start)) else { break };
+        let found = groups.get_match();
+        name += &subject[copied..found.start()];
+        name += &Part::join(replacement, |index| groups.get(index).map_or("", |group| group.as_str()));
+        copied = found.end();
+        let skipped = if found.is_empty() { subject[copied..].chars().next().map(char::len_utf8) } else { Some(0) };
+        next = skipped.map(|bytes| copied + bytes);
+    }
+    name + &subject[copied..]
+}
+
+/// Rewrites the escapes that mean something else to `regex` than to Java, so that a rule admits the same subjects.
+/// Returns the pattern, and one that matches only a whole subject.
+pub(super) fn compile(java: &str) -> Result<(Regex, Regex), String> {
+    let mut pattern = String::new();
+    let mut chars = java.chars();
+    while let Some(c) = chars.next() {
+        if c != '\\' {
+            pattern.push(c);
+            continue;
+        }
+        match chars.next().ok_or(LAST_BACKSLASH)? {
+            'd' => pattern += "[[:digit:]]",
+            'D' => pattern += "[[:^digit:]]",
+            's' => pattern += "[[:space:]]",
+            'S' => pattern += "[[:^space:]]",
+            'w' => pattern += "[[:word:]]",
+            'W' => pattern += "[[:^word:]]",
+            'Q' => {
+                let (quoted, rest) = chars.as_str().split_once("\\E").unwrap_or((chars.as_str(), ""));
+                pattern += &regex::escape(quoted);
+                chars = rest.chars();
+            }
+            literal @ ('<' | '>') => pattern.push(literal),
+            other => pattern.extend(['\\', other]),
+        }
+    }
+    // First alone: `a)|(b` would pass between the anchors, and escape them.
+    Regex::new(&pattern).and_then(|alone| Ok((alone, Regex::new(&format!("\\A(?:{pattern})\\z"))?))).map_err(|error| {
+        let error = error.to_string();
+        let cause = error.lines().last().unwrap_or_default().trim_start_matches("error: ");
+        format!("cannot use the pattern {java:?}: {cause}")
+    })
+}
+
+pub(super) fn parse_replacement(text: &str, pattern: &Regex) -> Result<Vec<Part>, String> {
+    let mut parts = Vec::new();
+    let mut chars = text.chars();
+    while let Some(c) = chars.next() {
+        parts.push(match c {
+            '\\' => Part::Literal(chars.next().ok_or(LAST_BACKSLASH)?),
+            '$' => {
+                let (part, rest) = parse_reference(chars.as_str(), pattern)?;
+                chars = rest.chars();
+                part
+            }
+            _ => Part::Literal(c),
+        });
+    }
+    Ok(parts)
+}
+
+/// What follows a `$`. A number takes as many digits as name a group; as in Kafka, it stays text if no group has it.
+fn parse_reference<'a>(text: &'a str, pattern: &Regex) -> Result<(Part, &'a str), String> {
+    if let Some((name, rest)) = text.strip_prefix('{').and_then(|rest| rest.split_once('}')) {
+        let index = pattern.capture_names().position(|known| known == Some(name));
+        return Ok((Part::Group(index.ok_or_else(|| format!("the pattern has no group named {name:?}"))?), rest));
+    }
+    let digits = text.bytes().take_while(u8::is_ascii_digit).count();
+    if digits == 0 {
+        return Err("a $ in the replacement must name a group, as in $1; write \\$ for the character".into());
+    }
+    let group = (1..=digits).rev().find_map(|length| {
+        let index = text[..length].parse().ok().filter(|index| *index < pattern.captures_len())?;
+        Some((Part::Group(index), &text[length..]))
+    });
+    Ok(group.unwrap_or((Part::MissingGroup, text)))
+}

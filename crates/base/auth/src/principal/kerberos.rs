@@ -1,0 +1,144 @@
+//! Turns a Kerberos principal into a user name, by `sasl.kerberos.principal.to.local.rules`.
+//!
+//! ```text
+//! RULE:[2:$1@$0](.*@EXAMPLE.COM)s/@.*//L, DEFAULT
+//!       | |      |              |       '- the result in lower or upper case
+//!       | |      |              '- a replacement of the first match, or with g of all
+//!       | |      '- a pattern that the whole text must match
+//!       | '- makes a text from the realm ($0) and the components
+//!       '- the number of components: kafka/host@EXAMPLE.COM has two
+//! ```
+//! The first rule that applies decides. `DEFAULT` applies to the default realm, and gives the first component.
+
+use regex::Regex;
+
+use super::java::{self, Case, Part, parse_replacement, replace};
+
+const SYNTAX: &str = "write DEFAULT or RULE:[N:format](pattern)s/pattern/replacement/, perhaps followed by g and by L or \
+                      U. As in Kafka, a rule cannot contain a comma, nor its first pattern a bracket that closes a group";
+
+#[derive(Debug)]
+pub struct NameRules(Vec<Rule>);
+
+#[derive(Debug)]
+enum Rule {
+    Default,
+    Format { components: usize, format: Vec<Part>, filter: Option<Regex>, edit: Option<Edit>, case: Case },
+}
+
+#[derive(Debug)]
+struct Edit {
+    pattern: Regex,
+    replacement: Vec<Part>,
+    matches_max: usize,
+}
+
+impl NameRules {
+    pub fn parse(text: &str) -> Result<NameRules, String> {
+        let parse =
+            |(rule, number): (&str, usize)| Rule::parse(rule.trim()).map_err(|why| format!("rule {number}: {why}"));
+        text.split(',').zip(1..).map(parse).collect::<Result<_, _>>().map(NameRules)
+    }
+
+    /// Whether no rule could apply without one.
+    pub fn needs_default_realm(&self) -> bool {
+        self.0.iter().all(|rule| matches!(rule, Rule::Default))
+    }
+
+    pub fn apply(&self, principal: &str, default_realm: Option<&str>) -> Result<String, &'static str> {
+        const MALFORMED: &str = "the principal is neither NAME@REALM nor NAME/HOST@REALM";
+        let (name, realm) = principal.split_once('@').ok_or(MALFORMED)?;
+        let fields = Vec::from_iter([realm].into_iter().chain(name.split('/')));
+        // After a backslash, a / or @ would be part of a component.
+        if fields.len() > 3 || realm.contains(['/', '@']) || principal.contains('\\') {
+            return Err(MALFORMED);
+        }
+        match self.0.iter().find_map(|rule| rule.apply(&fields, default_realm)) {
+            None => {
+                Err("no rule of sasl.kerberos.principal.to.local.rules matches; DEFAULT admits only the default realm")
+            }
+            Some(user) if user.contains(['/', '@']) => {
+                Err("a rule of sasl.kerberos.principal.to.local.rules leaves a / or @ in the name")
+            }
+            Some(user) => Ok(user),
+        }
+    }
+}
+
+impl Rule {
+    fn parse(mut rest: &str) -> Result<Rule, String> {
+        if rest == "DEFAULT" {
+            return Ok(Rule::Default);
+        }
+        let components = take(&mut rest, "RULE:[", ':').and_then(|count| count.parse().ok()).ok_or(SYNTAX)?;
+        let format = parse_format(take(&mut rest, "", ']').ok_or(SYNTAX)?, components)?;
+        let filter = take(&mut rest, "(", ')').map(compile).transpose()?.map(|(_, whole)| whole);
+        let edit = take(&mut rest, "s/", '/').map(|pattern| Edit::parse(pattern, &mut rest)).transpose()?;
+        let case = Case::of_flag(rest.strip_prefix('/').unwrap_or(rest)).ok_or(SYNTAX)?;
+        Ok(Rule::Format { components, format, filter, edit, case })
+    }
+
+    /// `fields` has the realm, and then the components.
+    fn apply(&self, fields: &[&str], default_realm: Option<&str>) -> Option<String> {
+        let Rule::Format { components, format, filter, edit, case } = self else {
+            return (Some(fields[0]) == default_realm).then(|| fields[1].to_owned());
+        };
+        if *components != fields.len() - 1 {
+            return None;
+        }
+        let text = Part::join(format, |index| fields[index]);
+        if filter.as_ref().is_some_and(|filter| !filter.is_match(&text)) {
+            return None;
+        }
+        Some(case.apply(match edit {
+            Some(Edit { pattern, replacement, matches_max }) => replace(&text, pattern, replacement, *matches_max),
+            None => text,
+        }))
+    }
+}
+
+impl Edit {
+    fn parse(pattern: &str, rest: &mut &str) -> Result<Edit, String> {
+        let (pattern, _) = compile(pattern)?;
+        let replacement = parse_replacement(take(rest, "", '/').ok_or(SYNTAX)?, &pattern)?;
+        if replacement.iter().any(|part| matches!(part, Part::MissingGroup)) {
+            return Err("the replacement names a group that the pattern lacks".into());
+        }
+        let matches_max = if rest.starts_with('g') { usize::MAX } else { 1 };
+        *rest = rest.strip_prefix('g').unwrap_or(rest);
+        Ok(Edit { pattern, replacement, matches_max })
+    }
+}
+
+/// In Java, these classes have only ASCII characters.
+fn compile(pattern: &str) -> Result<(Regex, Regex), String> {
+    let mut pattern = pattern.to_owned();
+    for class in
+        ["Alnum", "Alpha", "Blank", "Cntrl", "Digit", "Graph", "Lower", "Print", "Punct", "Space", "Upper", "XDigit"]
+    {
+        for (letter, negation) in [('p', ""), ('P', "^")] {
+            pattern = pattern
+                .replace(&format!("\\{letter}{{{class}}}"), &format!("[[:{negation}{}:]]", class.to_lowercase()));
+        }
+    }
+    java::compile(&pattern)
+}
+
+/// If `rest` begins with `opening`, takes the text from there to the first `closing`.
+fn take<'a>(rest: &mut &'a str, opening: &str, closing: char) -> Option<&'a str> {
+    let (taken, after) = rest.strip_prefix(opening)?.split_once(closing)?;
+    *rest = after;
+    Some(taken)
+}
+
+fn parse_format(text: &str, components: usize) -> Result<Vec<Part>, String> {
+    let mut pieces = text.split('$');
+    let mut parts = Vec::from_iter(pieces.next().unwrap_or_default().chars().map(Part::Literal));
+    for piece in pieces {
+        let (digits, literal) = piece.split_at(piece.bytes().take_while(u8::is_ascii_digit).count());
+        let index = digits.parse().ok().filter(|index| *index <= components);
+        parts.push(Part::Group(index.ok_or_else(|| format!("the format can name only $0 to ${components}"))?));
+        parts.extend(literal.chars().map(Part::Literal));
+    }
+    Ok(parts)
+}

@@ -1,0 +1,53 @@
+//! The order of GSSAPI's messages. Real tickets are in tests/black_box/security.
+
+use super::*;
+use crate::sasl::gssapi::{Accepted, NO_SECURITY_LAYER, Refused};
+
+/// A ticket is its first byte, which is a backtick, and a name. Nothing is signed.
+struct Unsigned {
+    proof: &'static [u8],
+}
+
+impl Tickets for Unsigned {
+    fn accept(&self, token: &[u8], offer: &[u8]) -> Result<Accepted, Refused> {
+        let principal = String::from_utf8_lossy(&token[1..]).into();
+        Ok(Accepted { principal, proof: self.proof.into(), offer: offer.into(), context: Vec::new().into() })
+    }
+
+    fn user(&self, principal: &str) -> Result<String, &'static str> {
+        Ok(principal.replace("@A", ""))
+    }
+
+    fn verify(&self, _: &[u8], token: &[u8]) -> Result<Vec<u8>, String> {
+        Ok(token.into())
+    }
+}
+
+fn last_step(proof: &'static [u8], messages: &[&str]) -> Step {
+    let broker = Broker::with("");
+    let known = Known { tickets: Some(&Unsigned { proof }), ..broker.known() };
+    let mut exchange = Exchange::new(Mechanism::Gssapi, [0; 24]);
+    Vec::from_iter(messages.iter().map(|message| exchange.step(message.as_bytes(), &known))).pop().unwrap()
+}
+
+#[test]
+fn the_offer_follows_the_proof_if_there_is_one() {
+    assert_eq!(last_step(b"", &["`alice@A"]), Step::Challenge(NO_SECURITY_LAYER.into()));
+    assert_eq!(last_step(b"proof", &["`alice@A"]), Step::Challenge(b"proof".into()));
+    assert_eq!(last_step(b"proof", &["`alice@A", ""]), Step::Challenge(NO_SECURITY_LAYER.into()));
+    assert_eq!(outcome(last_step(b"proof", &["`alice@A", "", "\x01\0\0\0admin"])).unwrap(), "alice");
+}
+
+#[test]
+fn unfit_names_and_choices_are_refused() {
+    for (messages, reason) in [
+        (&[""][..], "no Kerberos ticket"),
+        (&["`WELLKNOWN/ANONYMOUS@A"], "anonymous"),
+        (&["`@A"], "empty"),
+        (&["`a\nb@A"], "control character"),
+        (&["`alice@A", "\x04\0\0\0"], "not offered"),
+        (&["`alice@A", "\x01"], "not offered"),
+    ] {
+        assert!(outcome(last_step(b"", messages)).unwrap_err().contains(reason), "{messages:?}");
+    }
+}

@@ -1,0 +1,121 @@
+//! Checks clients' tickets against a keytab.
+//!
+//! *Invariants*: no login asks the KDC or DNS. The library reads the keytab for each login, so a new key needs no restart.
+//! Its replay cache refuses a token that was used before.
+
+use std::path::{Path, PathBuf};
+use std::{env, fs};
+
+use auth::misplaced::shown;
+use auth::principal::kerberos::NameRules;
+use auth::sasl::gssapi::{Accepted, Refused, Tickets};
+use auth::settings::Kerberos;
+use rustix::fs::{Access, access};
+
+use crate::Error;
+use crate::gss::{Context, Credential, Defaults, Name, Usage};
+
+pub struct Acceptor {
+    credential: Credential,
+    keytab: PathBuf,
+    service: String,
+    rules: NameRules,
+    default_realm: Option<String>,
+}
+
+impl Acceptor {
+    /// # Errors
+    /// The library is missing, or the keytab has no key of the service. The text ends with a remedy.
+    pub fn new(Kerberos { keytab, service, name_rules }: &Kerberos) -> Result<Acceptor, String> {
+        let defaults = Defaults::read().map_err(|error| error.to_string())?;
+        let default_keytab = defaults.keytab.trim_start_matches("WRFILE:").trim_start_matches("FILE:");
+        let keytab = keytab.as_ref().map_or_else(|| default_keytab.into(), |file| file.path.clone());
+        check_readable(&keytab)?;
+        let credential = Name::of_service(service).and_then(|name| acquire(&keytab, &name)).map_err(|error| {
+            format!(
+                "the keytab {} has no key for {service}/HOST: {error}; compare `klist -k` with sasl.kerberos.service.name",
+                shown(&keytab)
+            )
+        })?;
+        let rules = NameRules::parse(name_rules)?;
+        if rules.needs_default_realm() && defaults.realm.is_none() {
+            return Err("Kerberos has no default realm, so the rule DEFAULT admits no client; set default_realm in \
+                        krb5.conf, or write sasl.kerberos.principal.to.local.rules"
+                .into());
+        }
+        Ok(Acceptor { credential, keytab, service: service.clone(), rules, default_realm: defaults.realm })
+    }
+
+    pub fn keytab(&self) -> &Path {
+        &self.keytab
+    }
+
+    /// What will probably keep clients out that reach the broker as `host`. Each text ends with a remedy.
+    pub fn doubts(&self, host: &str) -> Vec<String> {
+        let Acceptor { service, keytab, .. } = self;
+        let mut doubts = Vec::new();
+        if Name::of_exact_host(service, host).and_then(|name| acquire(keytab, &name)).is_err() {
+            let keytab = shown(keytab);
+            doubts
+                .push(format!("the keytab {keytab} has no key for {service}/{host}; add one for this advertised host"));
+        }
+        let folder = ["KRB5RCACHEDIR", "TMPDIR"].into_iter().find_map(|name| env::var(name).ok());
+        let folder = folder.as_deref().unwrap_or("/var/tmp");
+        if let Err(error) = access(folder, Access::WRITE_OK)
+            && env::var("KRB5RCACHETYPE").as_deref() != Ok("none")
+        {
+            doubts.push(format!(
+                "Kerberos cannot write its replay cache in {folder}: {error}; set KRB5RCACHEDIR to a writable folder"
+            ));
+        }
+        doubts
+    }
+
+    fn establish(&self, token: &[u8], offer: &[u8]) -> Result<Accepted, Error> {
+        let mut context = Context::new();
+        let (client, proof) = context.accept(&self.credential, token)?;
+        Ok(Accepted {
+            principal: client.to_text()?,
+            proof,
+            offer: context.sign(offer)?,
+            context: context.export()?.into(),
+        })
+    }
+}
+
+impl Tickets for Acceptor {
+    fn accept(&self, token: &[u8], offer: &[u8]) -> Result<Accepted, Refused> {
+        check_readable(&self.keytab).map_err(|reason| Refused { reason, is_transient: true })?;
+        self.establish(token, offer).map_err(|error| {
+            let is_transient = error.is_transient();
+            let reason = match error.code() {
+                None if !is_transient => format!("the token is malformed, or not one of Kerberos 5 ({error})"),
+                _ => error.to_string(),
+            };
+            Refused { reason, is_transient }
+        })
+    }
+
+    fn user(&self, principal: &str) -> Result<String, &'static str> {
+        self.rules.apply(principal, self.default_realm.as_deref())
+    }
+
+    fn verify(&self, context: &[u8], token: &[u8]) -> Result<Vec<u8>, String> {
+        Context::import(context).and_then(|mut context| context.verify(token)).map_err(|error| error.to_string())
+    }
+}
+
+fn acquire(keytab: &Path, name: &Name) -> Result<Credential, Error> {
+    let store = [(c"keytab", format!("FILE:{}", keytab.display()))];
+    Credential::acquire(Some(name), Usage::Accept, &store)
+}
+
+/// The library would only say that it finds no key, and would wait for ever on a pipe.
+pub fn check_readable(keytab: &Path) -> Result<(), String> {
+    let opened = fs::metadata(keytab).and_then(|metadata| match metadata.is_file() {
+        true => fs::File::open(keytab),
+        false => Err(std::io::Error::other("it is not a file")),
+    });
+    let remedy = "sasl.kerberos.keytab must name a file that this user can read";
+    opened.map(drop).map_err(|error| format!("the keytab {} cannot be read: {error}; {remedy}", shown(keytab)))
+}

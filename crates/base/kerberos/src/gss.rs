@@ -1,0 +1,272 @@
+//! The library's names, credentials and contexts, as safe types that free themselves.
+//!
+//! *Invariants*: each handle is null or comes from the library, and has one owner. The library keeps no pointer to an
+//! argument. Only the mechanism Kerberos 5 is used, so no other that the system has installed can admit a client.
+
+use std::ffi::{CStr, CString, c_int};
+use std::ptr::null_mut;
+
+use crate::Error;
+use crate::library::{Buffer, Handle, Library, Minor, Output, Short, UNUSED};
+
+/// The OIDs of the mechanism and of two forms of names (RFC 1964).
+const KERBEROS_5: &[u8] = b"\x2a\x86\x48\x86\xf7\x12\x01\x02\x02";
+const PRINCIPAL_NAME: &[u8] = b"\x2a\x86\x48\x86\xf7\x12\x01\x02\x02\x01";
+const SERVICE_NAME: &[u8] = b"\x2a\x86\x48\x86\xf7\x12\x01\x02\x01\x04";
+
+/// The major statuses that are no errors.
+const COMPLETE: u32 = 0;
+const CONTINUE_NEEDED: u32 = 1;
+
+/// Makes a call, which must end with the `expected` status.
+fn call(expected: u32, function: impl FnOnce(&Library, Minor) -> u32) -> Result<(), Error> {
+    const MAJOR: c_int = 1;
+    const MINOR: c_int = 2;
+    let library = Library::get()?;
+    let mut minor = 0;
+    let major = function(library, &raw mut minor);
+    if major == expected {
+        return Ok(());
+    }
+    let describe = |status, kind| {
+        let mut text = Output::new();
+        // SAFETY: the call writes only to its three outputs.
+        unsafe { (library.gss_display_status)(&mut 0, status, kind, UNUSED, &mut 0, &raw mut text) };
+        String::from_utf8_lossy(text.bytes()).into_owned()
+    };
+    // The minor status is more exact, if the mechanism has set one.
+    let exact = Some(describe(minor, MINOR)).filter(|text| minor != 0 && !["", "Success"].contains(&text.as_str()));
+    Err(match exact {
+        Some(text) => Error::of_library(&text, minor),
+        None => Error::new(&describe(major, MAJOR)),
+    })
+}
+
+/// As [`call`], for a function that returns bytes.
+fn output(expected: u32, function: impl FnOnce(&Library, Minor, *mut Output) -> u32) -> Result<Vec<u8>, Error> {
+    let mut output = Output::new();
+    call(expected, |library, minor| function(library, minor, &raw mut output))?;
+    Ok(output.bytes().to_vec())
+}
+
+/// What `krb5.conf` and the environment say.
+pub(crate) struct Defaults {
+    pub(crate) realm: Option<String>,
+    pub(crate) keytab: String,
+}
+
+impl Defaults {
+    pub(crate) fn read() -> Result<Defaults, Error> {
+        let library = Library::get()?;
+        let mut context = null_mut();
+        let mut realm = null_mut();
+        let mut keytab = [0; 4096];
+        // SAFETY: both texts end with a zero, and are copied before they and the context are freed.
+        unsafe {
+            if (library.krb5_init_context)(&raw mut context) != 0 {
+                return Err(Error::new("the Kerberos library cannot read its settings; correct krb5.conf"));
+            }
+            let has_realm = (library.krb5_get_default_realm)(context, &raw mut realm) == 0;
+            (library.krb5_kt_default_name)(context, keytab.as_mut_ptr(), keytab.len() as c_int - 1);
+            let text = |start| CStr::from_ptr(start).to_string_lossy().into_owned();
+            let defaults = Defaults { keytab: text(keytab.as_ptr()), realm: has_realm.then(|| text(realm)) };
+            (library.krb5_free_default_realm)(context, realm);
+            (library.krb5_free_context)(context);
+            Ok(defaults)
+        }
+    }
+}
+
+pub(crate) struct Name(Handle);
+
+impl Name {
+    pub(crate) fn of_principal(text: &str) -> Result<Name, Error> {
+        Name::import(text, PRINCIPAL_NAME)
+    }
+
+    /// The host stays as it is written, and the library finds the realm.
+    pub(crate) fn of_exact_host(service: &str, host: &str) -> Result<Name, Error> {
+        Name::of_principal(&format!("{service}/{}@", host.to_lowercase()))
+    }
+
+    /// `SERVICE@HOST`, whose host the library may replace with its name in DNS.
+    /// For an acceptor, `SERVICE` stands for every host in its keytab.
+    pub(crate) fn of_service(text: &str) -> Result<Name, Error> {
+        Name::import(text, SERVICE_NAME)
+    }
+
+    fn import(text: &str, form: &[u8]) -> Result<Name, Error> {
+        let mut name = Name(null_mut());
+        // SAFETY: see the module's invariants.
+        call(COMPLETE, |library, minor| unsafe {
+            (library.gss_import_name)(minor, &Buffer::of(text.as_bytes()), &Short::of(form), &raw mut name.0)
+        })?;
+        Ok(name)
+    }
+
+    pub(crate) fn to_text(&self) -> Result<String, Error> {
+        // SAFETY: see the module's invariants.
+        let text =
+            output(COMPLETE, |library, minor, text| unsafe { (library.gss_display_name)(minor, self.0, text, UNUSED) });
+        String::from_utf8(text?).map_err(|_| Error::new("the principal's name is not UTF-8"))
+    }
+}
+
+impl Drop for Name {
+    fn drop(&mut self) {
+        // SAFETY: see the module's invariants.
+        let _was_null = call(COMPLETE, |library, minor| unsafe { (library.gss_release_name)(minor, &raw mut self.0) });
+    }
+}
+
+pub(crate) enum Usage {
+    Initiate = 1,
+    Accept = 2,
+}
+
+pub(crate) struct Credential(Handle);
+
+// SAFETY: a credential belongs to no thread.
+unsafe impl Send for Credential {}
+// SAFETY: the library guards a credential, its keytab and its caches with locks.
+unsafe impl Sync for Credential {}
+
+impl Credential {
+    /// `store` has the keytab or ticket cache to use instead of the default ones.
+    pub(crate) fn acquire(name: Option<&Name>, usage: Usage, store: &[(&CStr, String)]) -> Result<Credential, Error> {
+        const UNLIMITED: u32 = u32::MAX;
+        let values: Result<Vec<CString>, _> = store.iter().map(|(_, value)| CString::new(value.as_str())).collect();
+        let values = values.map_err(|_| Error::new("a path has a zero byte"))?;
+        let pairs = Vec::from_iter(store.iter().zip(&values).map(|((key, _), value)| [key.as_ptr(), value.as_ptr()]));
+        let mechanisms = [Short::of(KERBEROS_5)];
+        let mut credential = Credential(null_mut());
+        // SAFETY: see the module's invariants. `values` outlives the call.
+        call(COMPLETE, |library, minor| unsafe {
+            (library.gss_acquire_cred_from)(
+                minor,
+                name.map_or(null_mut(), |name| name.0),
+                UNLIMITED,
+                &Buffer::of(&mechanisms),
+                usage as c_int,
+                (!pairs.is_empty()).then_some(&Short::of(&pairs)),
+                &raw mut credential.0,
+                UNUSED,
+                UNUSED,
+            )
+        })?;
+        Ok(credential)
+    }
+}
+
+impl Drop for Credential {
+    fn drop(&mut self) {
+        // SAFETY: see the module's invariants.
+        let _was_null = call(COMPLETE, |library, minor| unsafe { (library.gss_release_cred)(minor, &raw mut self.0) });
+    }
+}
+
+/// The session key and sequence numbers of one login.
+pub(crate) struct Context(Handle);
+
+impl Context {
+    pub(crate) fn new() -> Context {
+        Context(null_mut())
+    }
+
+    /// Returns the client's name, and the acceptor's proof if the client asks for one.
+    pub(crate) fn accept(&mut self, credential: &Credential, token: &[u8]) -> Result<(Name, Vec<u8>), Error> {
+        let mut client = Name(null_mut());
+        // SAFETY: see the module's invariants.
+        let proof = output(COMPLETE, |library, minor, proof| unsafe {
+            (library.gss_accept_sec_context)(
+                minor,
+                &raw mut self.0,
+                credential.0,
+                &Buffer::of(token),
+                UNUSED,
+                &raw mut client.0,
+                UNUSED,
+                proof,
+                UNUSED,
+                UNUSED,
+                UNUSED,
+            )
+        })?;
+        Ok((client, proof))
+    }
+
+    /// Returns the first token. A second call checks the acceptor's `proof`.
+    pub(crate) fn initiate(
+        &mut self,
+        own: &Credential,
+        service: &Name,
+        proof: Option<&[u8]>,
+    ) -> Result<Vec<u8>, Error> {
+        const MUTUAL: u32 = 2;
+        const SEQUENCE: u32 = 8;
+        const INTEGRITY: u32 = 32;
+        const DEFAULT_LIFETIME: u32 = 0;
+        let expected = if proof.is_some() { COMPLETE } else { CONTINUE_NEEDED };
+        // SAFETY: see the module's invariants.
+        output(expected, |library, minor, token| unsafe {
+            (library.gss_init_sec_context)(
+                minor,
+                own.0,
+                &raw mut self.0,
+                service.0,
+                &Short::of(KERBEROS_5),
+                MUTUAL | SEQUENCE | INTEGRITY,
+                DEFAULT_LIFETIME,
+                UNUSED,
+                &Buffer::of(proof.unwrap_or_default()),
+                UNUSED,
+                token,
+                UNUSED,
+                UNUSED,
+            )
+        })
+    }
+
+    /// Wraps a message without encrypting it.
+    pub(crate) fn sign(&mut self, message: &[u8]) -> Result<Vec<u8>, Error> {
+        // SAFETY: see the module's invariants.
+        output(COMPLETE, |library, minor, token| unsafe {
+            (library.gss_wrap)(minor, self.0, 0, 0, &Buffer::of(message), UNUSED, token)
+        })
+    }
+
+    /// Returns the message that the other side has wrapped.
+    pub(crate) fn verify(&mut self, token: &[u8]) -> Result<Vec<u8>, Error> {
+        // The library may rearrange a token in place.
+        let mut token = token.to_vec();
+        // SAFETY: see the module's invariants.
+        output(COMPLETE, |library, minor, message| unsafe {
+            (library.gss_unwrap)(minor, self.0, &Buffer::writable(&mut token), message, UNUSED, UNUSED)
+        })
+    }
+
+    pub(crate) fn export(mut self) -> Result<Vec<u8>, Error> {
+        // SAFETY: see the module's invariants. The call frees the context, and sets the handle to null.
+        output(COMPLETE, |library, minor, bytes| unsafe {
+            (library.gss_export_sec_context)(minor, &raw mut self.0, bytes)
+        })
+    }
+
+    pub(crate) fn import(exported: &[u8]) -> Result<Context, Error> {
+        let mut context = Context::new();
+        // SAFETY: see the module's invariants.
+        call(COMPLETE, |library, minor| unsafe {
+            (library.gss_import_sec_context)(minor, &Buffer::of(exported), &raw mut context.0)
+        })?;
+        Ok(context)
+    }
+}
+
+impl Drop for Context {
+    fn drop(&mut self) {
+        // SAFETY: see the module's invariants.
+        let _was_null = call(COMPLETE, |library, minor| unsafe {
+            (library.gss_delete_sec_context)(minor, &raw mut self.0, UNUSED)
+        });
+    }
+}
