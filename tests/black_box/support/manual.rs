@@ -93,10 +93,7 @@ impl Manual {
     pub(crate) fn shell(&self, commands: &str) -> Output {
         let script = function("chronik-server", &Command::new(server())) + &function("chronik", &Command::new(cli()));
         // Checks that they are installed.
-        OTHER_PROGRAMS
-            .iter()
-            .filter(|name| commands.contains(*name))
-            .for_each(|name| _ = super::clients::program(name));
+        other_programs_in(commands).for_each(|name| _ = super::clients::program(name));
         let mut bash = without_test_variables(Command::new("bash"));
         bash.args(["-euo", "pipefail", "-c", &(script + commands)]).envs(self.variables.iter().cloned());
         run(bash.current_dir(self.folder.path()), &[], LIMIT)
@@ -126,10 +123,23 @@ impl Manual {
     }
 }
 
+/// Only whole words count, because a random id or folder name can contain a program's name.
+fn other_programs_in(commands: &str) -> impl Iterator<Item = &str> {
+    let words = commands.split(|it: char| it.is_whitespace() || "|;&()`".contains(it));
+    words.filter(|word| OTHER_PROGRAMS.contains(word))
+}
+
 /// A shell function that runs `command` with further arguments.
 fn function(name: &str, command: &Command) -> String {
     let words = [command.get_program()].into_iter().chain(command.get_args());
     let quoted: Vec<String> =
         words.map(|word| format!("'{}'", word.to_string_lossy().replace('\'', r"'\''"))).collect();
     format!("{name}() {{ command {} \"$@\"; }}\n", quoted.join(" "))
+}
+
+#[test]
+fn an_id_that_contains_the_name_of_a_program_needs_no_program() {
+    let found = |commands| other_programs_in(commands).collect::<Vec<_>>();
+    assert!(found("chronik-server undelete 3Xjq-jq_curlA9 -b $BROKERS").is_empty());
+    assert_eq!(found("id=$(curl -s $URL|jq .id)"), ["curl", "jq"]);
 }
