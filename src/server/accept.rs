@@ -9,10 +9,9 @@
 //! *Why* not SO_REUSEPORT: the kernel would distribute connections by hash, and could put a few large producers on the
 //! same core.
 
-mod pauses;
+mod open;
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -35,7 +34,7 @@ use runtime::{LogLimit, Rt};
 
 use crate::server::metadata_core::BlockedShards;
 use crate::server::{Setup, World};
-use pauses::RoomPauses;
+use open::{OpenConnections, Place};
 
 /// How long a new connection waits for the shards to make room.
 const ROOM_WAIT: Duration = Duration::from_secs(1);
@@ -125,12 +124,6 @@ impl Bound {
     }
 }
 
-struct Open {
-    by_shard: Vec<usize>,
-    by_listener: Vec<usize>,
-    by_ip: BTreeMap<IpAddr, usize>,
-}
-
 /// What the loops of all listeners share.
 struct Acceptor {
     world: World,
@@ -138,7 +131,7 @@ struct Acceptor {
     mesh: Mesh,
     blocked: BlockedShards,
     bounds: Bounds,
-    open: RefCell<Open>,
+    open: RefCell<OpenConnections>,
     /// The time by which `max.connection.creation.rate` allows for the connections so far.
     paced_until: Cell<Monotonic>,
     /// How many connections have left their shards.
@@ -160,11 +153,7 @@ pub(crate) fn start(
     if connections_max < limits::CONNECTIONS_MIN && !matches!(why, Bound::Configured) {
         tracing::warn!("at most {connections_max} connections of clients are accepted: {why}");
     }
-    let open = RefCell::new(Open {
-        by_shard: vec![0; setup.shards],
-        by_listener: vec![0; listeners.len()],
-        by_ip: BTreeMap::new(),
-    });
+    let open = RefCell::new(OpenConnections::new(setup.shards));
     let (setup, mesh, paced_until) = (setup.clone(), mesh.clone(), Cell::new(Monotonic(0)));
     let acceptor = Rc::new(Acceptor {
         world: world.clone(),
@@ -187,7 +176,6 @@ impl Acceptor {
         let (rt, metrics) = (&self.world.rt, &self.setup.metrics.process);
         let lines = LogLimit::new(1, limits::REFUSALS_LOGGED);
         let mut backoff = limits::ACCEPT_BACKOFF;
-        let mut pauses = RoomPauses::default();
         while !self.setup.stop.is_raised() {
             // `accept` does not wait while connections are queued, and raft runs on this core too.
             rt.yield_if_needed().await;
@@ -204,10 +192,11 @@ impl Acceptor {
                 }
             };
             backoff = limits::ACCEPT_BACKOFF;
-            if let Some((1.., bound)) = self.refusal(index, &accepted) {
-                let call = bound.room_for(index, &accepted);
-                if pauses.allow(call, rt.now()) && !self.make_room(call).await {
-                    pauses.on_no_room(call, rt.now());
+            if let Some((_, bound)) = self.refusal(index, &accepted) {
+                let limit = bound.room_for(index, &accepted);
+                let may_ask = self.open.borrow().may_ask_for_room(limit, rt.now());
+                if may_ask && !self.make_room(limit).await {
+                    self.open.borrow_mut().on_no_room(limit, rt.now());
                 }
             }
             // Refused connections do not count, or a banned client could use up the rate.
@@ -260,8 +249,7 @@ impl Acceptor {
     fn refusal(&self, listener: usize, accepted: &Accepted) -> Option<(usize, Bound)> {
         let ip = accepted.peer_address().ip();
         let exceeded = self.exceeded(&self.bounds.in_force(), listener, ip)?;
-        let has_few =
-            self.open.borrow().by_ip.get(&ip).is_none_or(|count| *count < self.bounds.at_start.reserve_of(ip));
+        let has_few = self.open.borrow().within(MakeRoom::ForAddress(ip)) < self.bounds.at_start.reserve_of(ip).max(1);
         if has_few && accepted.is_local() { self.exceeded(&self.bounds.at_start, listener, ip) } else { Some(exceeded) }
     }
 
@@ -270,15 +258,18 @@ impl Acceptor {
     fn exceeded(&self, configured: &ConnectionLimits, listener: usize, ip: IpAddr) -> Option<(usize, Bound)> {
         let (open, config) = (self.open.borrow(), &self.setup.config);
         let all = [
-            (open.by_ip.get(&ip).copied().unwrap_or(0), (configured.of_address(ip), Bound::Address)),
-            (open.by_listener[listener], (config.process.listeners[listener].max_connections, Bound::Listener)),
-            (open.by_shard.iter().sum(), self.bounds.smallest(configured)),
+            (open.within(MakeRoom::ForAddress(ip)), (configured.of_address(ip), Bound::Address)),
+            (
+                open.within(MakeRoom::AtListener(listener)),
+                (config.process.listeners[listener].max_connections, Bound::Listener),
+            ),
+            (open.within(MakeRoom::InBroker), self.bounds.smallest(configured)),
         ];
         all.into_iter().find(|(count, (max, _))| count >= max).map(|(count, (_, why))| (count, why))
     }
 
     fn hand_on(self: &Rc<Self>, client: ClientConnection) {
-        let (metrics, shard) = (&self.setup.metrics.process, fewest(&self.open.borrow().by_shard, &self.blocked));
+        let (metrics, shard) = (&self.setup.metrics.process, fewest(self.open.borrow().by_shard(), &self.blocked));
         if self.blocked.contains(ShardId(shard)) && self.setup.config.process.cluster.is_some() {
             // The client would wait for its timeout. Without the connection, it asks another broker at once.
             return metrics.connection_refused(RefusalReason::ShardsBlocked);
@@ -288,33 +279,23 @@ impl Acceptor {
     }
 
     fn hand_to(self: &Rc<Self>, ShardId(shard): ShardId, client: ClientConnection) {
-        let (acceptor, place) = (self.clone(), (shard, client.listener, client.accepted.peer_address().ip()));
-        self.open.borrow_mut().count(place, 1);
+        let acceptor = self.clone();
+        let place = Place { shard, listener: client.listener, ip: client.accepted.peer_address().ip() };
+        self.open.borrow_mut().add(place, self.world.rt.now());
         let ended = self.mesh.call(Core::Shard(ShardId(shard)), client);
         self.world.rt.spawn(async move {
             // An error means that the shard has stopped, which also closes the connection.
             let moved = ended.await;
             if let Ok(Some((wanted, client))) = moved {
                 // That shard may have agreed long ago, and to many connections.
-                let load = |shard: usize| CoreLoad { connections: acceptor.open.borrow().by_shard[shard], busy: 0.0 };
+                let load = |shard: usize| CoreLoad { connections: acceptor.open.borrow().by_shard()[shard], busy: 0.0 };
                 let has_room = load(wanted.0).has_room_for_one_of(load(shard)) && !acceptor.blocked.contains(wanted);
                 acceptor.hand_to(if has_room { wanted } else { ShardId(shard) }, client);
             }
-            acceptor.open.borrow_mut().count(place, -1);
+            acceptor.open.borrow_mut().remove(place);
             acceptor.ended.update(|count| count + 1);
             acceptor.on_ended.beat();
         });
-    }
-}
-
-impl Open {
-    fn count(&mut self, (shard, listener, ip): (usize, usize, IpAddr), change: isize) {
-        for count in [&mut self.by_shard[shard], &mut self.by_listener[listener], self.by_ip.entry(ip).or_default()] {
-            *count = count.saturating_add_signed(change);
-        }
-        if self.by_ip[&ip] == 0 {
-            self.by_ip.remove(&ip);
-        }
     }
 }
 
