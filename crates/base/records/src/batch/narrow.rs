@@ -8,10 +8,17 @@ use super::{BatchHeader, CODEC, Compression, DECOMPRESSED_BYTES_MAX, HEADER_BYTE
 use crate::compression::{Codec, Decoder, Stream, compress};
 use crate::{take_varint, take_varlong};
 
+/// [`Unpacked`] notes the position of a record after about this many bytes.
+const INDEX_INTERVAL_BYTES: usize = 16 << 10;
+
 /// `offsets` must ascend. Returns `None` if the batch is compressed or malformed, or has no record among them.
 pub fn narrowed(batch: &[u8], offsets: &[Range<i64>]) -> Option<Vec<u8>> {
     let header = BatchHeader::parse(batch).ok().filter(|it| matches!(it.compression(), Ok(Compression::None)))?;
-    let mut rest = batch.get(HEADER_BYTES..)?;
+    batch_of(header, batch.get(HEADER_BYTES..)?, offsets)
+}
+
+/// An uncompressed batch with those records of `rest` that are at `offsets`.
+fn batch_of(header: BatchHeader, mut rest: &[u8], offsets: &[Range<i64>]) -> Option<Vec<u8>> {
     let mut records = Vec::new();
     let mut record_count = 0;
     for range in offsets {
@@ -26,9 +33,26 @@ pub fn narrowed(batch: &[u8], offsets: &[Range<i64>]) -> Option<Vec<u8>> {
 
 /// Some of a batch's records, without compression.
 pub struct Unpacked {
-    pub batch: Vec<u8>,
+    header: BatchHeader,
+    records: Vec<u8>,
+    /// The offsets and positions of some records, so that a small fetch does not search through megabytes.
+    index: Vec<(i64, usize)>,
     /// No record in this range is left out.
     pub complete: Range<i64>,
+}
+
+impl Unpacked {
+    pub fn held_bytes(&self) -> usize {
+        self.records.capacity()
+    }
+
+    /// As [`narrowed`].
+    pub fn narrowed(&self, offsets: &[Range<i64>]) -> Option<Vec<u8>> {
+        let first_offset = offsets.first()?.start;
+        let earlier = &self.index[..self.index.partition_point(|(offset, _)| *offset <= first_offset)];
+        let position = earlier.last().map_or(0, |(_, position)| *position);
+        batch_of(self.header, &self.records[position..], offsets)
+    }
 }
 
 /// Decompresses the records at `offsets`, which must ascend, and about `ahead_bytes` of those after them. Holds no others.
@@ -43,7 +67,7 @@ pub fn unpacked(batch: &[u8], offsets: &[Range<i64>], ahead_bytes: usize, bytes_
     let mut ahead_left = ahead_bytes;
     let mut unparsed = Vec::new();
     let mut records = Vec::new();
-    let mut record_count = 0;
+    let mut index = Vec::new();
     'pieces: while let Some(piece) = stream.next_piece().ok()? {
         unparsed.extend_from_slice(piece);
         let mut rest = &unparsed[..];
@@ -61,16 +85,18 @@ pub fn unpacked(batch: &[u8], offsets: &[Range<i64>], ahead_bytes: usize, bytes_
             } else if records.len() + record.len() > bytes_max {
                 return None;
             }
+            if records.len() > (index.len() + 1) * INDEX_INTERVAL_BYTES {
+                index.push((offset, records.len()));
+            }
             records.extend_from_slice(record);
-            record_count += 1;
         }
         unparsed.drain(..unparsed.len() - rest.len());
         if unparsed.len() > bytes_max {
             return None;
         }
     }
-    let batch = written(BatchHeader { record_count, ..header }, Compression::None, &records);
-    unparsed.is_empty().then_some(Unpacked { batch, complete })
+    records.shrink_to_fit();
+    unparsed.is_empty().then_some(Unpacked { header, records, index, complete })
 }
 
 /// Compresses an uncompressed batch at a fast level, because the result is sent only once.
@@ -130,14 +156,30 @@ mod tests {
         intact.map(|it| it.offset).collect()
     }
 
+    fn all_in(unpacked: &Unpacked) -> Vec<i64> {
+        offsets_in(&unpacked.narrowed(&[0..500, 500..1_000]).unwrap())
+    }
+
+    #[test]
+    fn a_search_for_kept_records_begins_shortly_before_them() {
+        let mut all = unpacked(&of_1000_records(Compression::Lz4), &[0..1, 1..2], usize::MAX, 10_000).unwrap();
+        for offset in 0..998 {
+            let cut = all.narrowed(&[offset..offset + 1, 999..1_000]).unwrap();
+            assert_eq!(offsets_in(&cut), [offset, 999]);
+        }
+        // A search from the start would fail at these bytes.
+        all.records[..900 * RECORD_BYTES].fill(0xff);
+        assert_eq!(offsets_in(&all.narrowed(&[920..921, 999..1_000]).unwrap()), [920, 999]);
+    }
+
     #[test]
     fn a_batch_beyond_the_limit_yields_the_wanted_records_and_some_after_them() {
         for codec in [Compression::Gzip, Compression::Lz4] {
             let batch = of_1000_records(codec);
             let part = unpacked(&batch, &[3..4, 700..702], 2_500, 10_000).unwrap();
-            assert_eq!((offsets_in(&part.batch), part.complete), (vec![3, 700, 701, 702, 703], 700..704));
+            assert_eq!((all_in(&part), part.complete), (vec![3, 700, 701, 702, 703], 700..704));
             let end = unpacked(&batch, &[1..2, 997..998], usize::MAX, 10_000).unwrap();
-            assert_eq!((offsets_in(&end.batch), end.complete), (vec![1, 997, 998, 999], 997..1_000));
+            assert_eq!((all_in(&end), end.complete), (vec![1, 997, 998, 999], 997..1_000));
             assert!(unpacked(&batch, &[0..5, 10..20], 0, 10_000).is_none());
             assert!(unpacked(&batch[..batch.len() / 2], &[0..1, 999..1_000], 0, 10_000).is_none());
         }
@@ -147,7 +189,7 @@ mod tests {
     fn a_block_or_window_of_the_codec_counts_against_the_limit() {
         for codec in [Compression::Snappy, Compression::Zstd] {
             let cut = |bytes_max| unpacked(&of_1000_records(codec), &[3..4, 700..701], 0, bytes_max);
-            assert_eq!(offsets_in(&cut(4 << 20).unwrap().batch), [3, 700]);
+            assert_eq!(all_in(&cut(4 << 20).unwrap()), [3, 700]);
             assert!(cut(10_000).is_none(), "{codec:?}");
         }
     }

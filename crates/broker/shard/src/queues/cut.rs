@@ -5,10 +5,7 @@
 //! *Invariants*: a batch keeps its codec, and never grows. One that cannot be cut is sent whole. A shard cuts one
 //! compressed batch at a time, so the disk keeps a thread of the blocking pool.
 
-use std::ops::Range;
-
-use bytes::Bytes;
-use records::batch::{self, BatchHeader, Compression, SharedBatches};
+use records::batch::{self, BatchHeader, Compression, SharedBatches, Unpacked};
 use runtime::local::Permit;
 
 use super::Queues;
@@ -20,15 +17,15 @@ const WHOLE_BATCH_BYTES_MAX: usize = 2 << 10;
 const UNPACKED_BYTES_MAX: usize = 16 << 20;
 /// Even a shard with little memory decompresses what producers send by default: zstd's window alone takes 2 MiB.
 const UNPACKED_BYTES_MIN: usize = 4 << 20;
+/// A cut may briefly hold this many times the budget `queues`, which makes an eighth of the shard's memory.
+const UNPACKED_BYTES_PER_BUDGET_BYTE: usize = 4;
 /// More than this is compressed on another thread.
 const PACKED_HERE_BYTES_MAX: usize = 32 << 10;
 
 /// Records of a stock's batch that were decompressed for the next fetches.
-pub(super) struct Unpacked {
-    batch: Bytes,
-    /// No record in this range is left out.
-    complete: Range<i64>,
-    /// The batch has its own charge, because no share pays for the stock of a retry.
+pub(super) struct KeptRecords {
+    records: Unpacked,
+    /// The records have their own charge, because no share pays for the stock of a retry.
     _memory: Permit,
 }
 
@@ -62,11 +59,10 @@ impl Queues {
         if stock.uncut_position.get() == position {
             return None;
         }
-        let Some(unpacked) = self.unpack(stock, portion).await else {
+        let Some(narrowed) = self.unpack(stock, portion).await else {
             stock.uncut_position.set(position);
             return None;
         };
-        let narrowed = batch::narrowed(&unpacked, &portion.offsets)?;
         match narrowed.len() {
             _ if self.cx.config.injected.shares.drop_cut_batch => Some(Vec::new()),
             ..=PACKED_HERE_BYTES_MAX => batch::packed(&narrowed, codec),
@@ -74,39 +70,36 @@ impl Queues {
         }
     }
 
-    /// Returns an uncompressed batch with at least the portion's records.
-    async fn unpack(&self, stock: &Stock, portion: &Portion) -> Option<Bytes> {
+    /// Returns an uncompressed batch with the portion's records.
+    async fn unpack(&self, stock: &Stock, portion: &Portion) -> Option<Vec<u8>> {
         let wanted = portion.offsets.first()?.start..portion.offsets.last()?.end;
-        let has_all = |kept: &&Unpacked| kept.complete.start <= wanted.start && wanted.end <= kept.complete.end;
-        if let Some(kept) = stock.unpacked.borrow().as_ref().filter(has_all) {
-            return Some(kept.batch.clone());
+        let has_all =
+            |records: &&Unpacked| records.complete.start <= wanted.start && wanted.end <= records.complete.end;
+        if let Some(records) = stock.unpacked.borrow().as_ref().map(|kept| &kept.records).filter(has_all) {
+            return records.narrowed(&portion.offsets);
         }
         // A retry must not displace the new records.
-        stock.unpacked.borrow_mut().take_if(|kept| kept.complete.end < wanted.end);
+        stock.unpacked.borrow_mut().take_if(|kept| kept.records.complete.end < wanted.end);
         let keeps = stock.unpacked.borrow().is_none();
         let bytes_max = unpacked_bytes_max(self.memory.total());
         // The other half of the room is for other partitions.
         let ahead_bytes = if keeps { bytes_max.min(self.room_to_keep() / 2) } else { 0 };
         let packed = stock.bytes.slice(portion.positions.clone());
         let offsets = portion.offsets.clone();
-        let unpacked = self.cx.rt.unblock(move || batch::unpacked(&packed, &offsets, ahead_bytes, bytes_max)).await?;
-        let batch = Bytes::from(unpacked.batch);
+        let records = self.cx.rt.unblock(move || batch::unpacked(&packed, &offsets, ahead_bytes, bytes_max)).await?;
+        let narrowed = records.narrowed(&portion.offsets);
         if keeps
-            && self.may_keep(batch.len())
-            && let Some(memory) = self.memory.try_acquire(batch.len())
+            && self.may_keep(records.held_bytes())
+            && let Some(memory) = self.memory.try_acquire(records.held_bytes())
         {
-            stock.unpacked.replace(Some(Unpacked {
-                batch: batch.clone(),
-                complete: unpacked.complete,
-                _memory: memory,
-            }));
+            stock.unpacked.replace(Some(KeptRecords { records, _memory: memory }));
         }
-        Some(batch)
+        narrowed
     }
 }
 
 fn unpacked_bytes_max(budget_bytes: usize) -> usize {
-    budget_bytes.clamp(UNPACKED_BYTES_MIN, UNPACKED_BYTES_MAX)
+    budget_bytes.saturating_mul(UNPACKED_BYTES_PER_BUDGET_BYTE).clamp(UNPACKED_BYTES_MIN, UNPACKED_BYTES_MAX)
 }
 
 /// The codec of the portion's batch; `None`: the batch is small, or the portion has two thirds of its records.
@@ -121,16 +114,30 @@ fn codec_to_cut(stock: &Stock, portion: &Portion) -> Option<Compression> {
 
 #[cfg(test)]
 mod tests {
+    use std::ops::Range;
+
+    use limits::StoredMemory;
     use records::batch::{BatchBuilder, NewRecord};
+    use records::compression::{Codec, compress};
 
     use super::*;
 
+    /// Whether a shard with this much memory cuts `offsets` out of 800 records of 10 KB.
+    fn cuts(shard_mib: u64, zstd_level: i32, offsets: &[Range<i64>]) -> bool {
+        let plain = (0..800).fold(BatchBuilder::new(0), |batch, _| batch.with(NewRecord::value(&[7; 10_000]))).build();
+        let codec = Codec { compression: Compression::Zstd, level: Some(zstd_level) };
+        let header = BatchHeader { attributes: Compression::Zstd as i16, ..BatchHeader::parse(&plain).unwrap() };
+        let mut packed = Vec::new();
+        header.write(&compress(codec, &plain[batch::HEADER_BYTES..]), &mut packed);
+        let bytes_max = unpacked_bytes_max(StoredMemory::new(shard_mib << 20, 1).queues);
+        batch::unpacked(&packed, offsets, 0, bytes_max).is_some()
+    }
+
     #[test]
-    fn a_small_budget_has_room_for_the_default_window_of_zstd() {
-        let empty = BatchBuilder::new(0).compression(Compression::Zstd);
-        let large = (0..800).fold(empty, |batch, _| batch.with(NewRecord::value(&[7; 10_000]))).build();
-        let cut = |bytes_max| batch::unpacked(&large, &[0..1, 700..701], 0, bytes_max);
-        let budget_bytes = 2 << 20;
-        assert!(cut(budget_bytes).is_none() && cut(unpacked_bytes_max(budget_bytes)).is_some());
+    fn small_shards_have_room_for_the_usual_windows_of_zstd_and_for_a_default_poll() {
+        let (two_records, poll) = ([0..1, 700..701], [0..499, 700..701]);
+        assert!(cuts(16, 3, &two_records));
+        assert!(!cuts(16, 9, &two_records) && !cuts(16, 3, &poll));
+        assert!(cuts(64, 9, &poll));
     }
 }

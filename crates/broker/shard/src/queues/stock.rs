@@ -16,7 +16,7 @@ use records::batch::RecordRuns;
 use records::compression::Decoder;
 use runtime::local::Budget;
 
-use super::cut::Unpacked;
+use super::cut::KeptRecords;
 use crate::reads::Limit;
 
 /// A stock ends after the batch with which it has decompressed this much, and within one that has too many runs.
@@ -32,7 +32,7 @@ pub(super) struct Stock {
     positions: Vec<Range<usize>>,
     pub(super) bytes: Bytes,
     /// From the latest compressed batch that was cut.
-    pub(super) unpacked: RefCell<Option<Unpacked>>,
+    pub(super) unpacked: RefCell<Option<KeptRecords>>,
     /// The position of a batch that has proved too large to cut.
     pub(super) uncut_position: Cell<Option<usize>>,
     pub(super) held_bytes: usize,
