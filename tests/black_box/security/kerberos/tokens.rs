@@ -66,6 +66,10 @@ fn try_tokens(kdc: &Kdc) {
         super::await_audited(&broker, reason);
     }
 
+    let oversized = SaslAuthenticateRequest::default().with_auth_bytes(vec![0x60; 600_000].into());
+    assert!(connect().try_ask(&oversized, 2).is_none());
+    super::await_audited(&broker, "sasl.server.max.receive.size");
+
     // A stolen ticket is of no use without its session key.
     let mut thief = connect();
     let answers = [&begin().1, &sent[1], &sent[2]].map(|token| say(&mut thief, token).err());

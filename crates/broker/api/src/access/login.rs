@@ -19,7 +19,7 @@ use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ApiKey;
 use model::Monotonic;
-use runtime::{Rt, Urgency};
+use runtime::{LIBRARY_SILENCE_MAX, Rt, Unserved, Urgency};
 
 use crate::broker::Broker;
 use crate::{Close, Session};
@@ -83,6 +83,10 @@ impl Login {
     /// Whether its credentials were found to be wrong. The client learns that only after a delay.
     pub(crate) fn was_rejected(&self) -> bool {
         self.was_rejected.get()
+    }
+
+    pub(crate) fn is_exchanging(&self) -> bool {
+        matches!(*self.phase.borrow(), Phase::Exchanging { .. })
     }
 
     pub(crate) fn expects_bare_token(&self) -> bool {
@@ -155,7 +159,10 @@ pub(crate) async fn step(
     let (security, listener, image, now_ms) =
         (broker.security.clone(), session.listener, broker.image(), broker.rt.wall_ms());
     let work = move || (security.step(listener, &mut exchange, &token, &image, now_ms), exchange);
-    let (step, exchange) = broker.rt.compute(Urgency::Client, work).await.ok_or(Close::TooManyLogins)?;
+    let (step, exchange) = match mechanism {
+        Mechanism::Gssapi => broker.rt.call_library(work).await.map_err(|why| on_unserved(broker, session, why))?,
+        _ => broker.rt.compute(Urgency::Client, work).await.ok_or(Close::TooManyLogins)?,
+    };
     let (user, reason, notice) = match step {
         Step::Challenge(token) => {
             login.phase.replace(Phase::Exchanging { exchange, mechanism, is_bare });
@@ -181,6 +188,21 @@ pub(crate) async fn step(
     let Some(notice) = notice else { return Ok(Err(INVALID)) };
     login.phase.replace(Phase::Refused { is_bare });
     Ok(Ok(Reply { token: notice.to_vec(), lifetime: Duration::ZERO }))
+}
+
+/// The Kerberos library has not checked a token. The connection closes without an error, so that the client tries again.
+fn on_unserved(broker: &Broker, session: &Session, why: Unserved) -> Close {
+    match why {
+        Unserved::Busy => Close::TooManyLogins,
+        Unserved::Blocked => {
+            let reason = format!(
+                "GSSAPI: the Kerberos library has not answered for {LIBRARY_SILENCE_MAX:?}; look for a process that \
+                 locks the keytab or the replay cache (`lslocks`), or for a file system that hangs"
+            );
+            session.on_failed_login(broker, None, &reason);
+            Close::LoginFailed
+        }
+    }
 }
 
 /// The time for which a login holds. It is never zero, which would mean no limit to the client.

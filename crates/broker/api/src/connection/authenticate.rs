@@ -67,7 +67,13 @@ async fn log_in(
     let client_left = || FrameError::Io(io::ErrorKind::UnexpectedEof.into());
     for _ in 0..REQUESTS_MAX {
         let bytes = frames.next_length().await?.ok_or_else(client_left)?;
-        super::check_size(broker, bytes, (sasl.request_bytes_max, "sasl.server.max.receive.size"))?;
+        let checked = super::check_size(broker, bytes, (sasl.request_bytes_max, "sasl.server.max.receive.size"));
+        if let Err(why) = &checked
+            && session.login.is_exchanging()
+        {
+            session.on_failed_login(broker, None, &why.to_string());
+        }
+        checked?;
         if !session.login.expects_bare_token() && bytes >= 2 {
             let key = frames.peek(2).await?.get_i16();
             if sasl.kerberos.is_some() && key.to_be_bytes()[0] == gssapi::FIRST_BYTE {
