@@ -7,6 +7,8 @@ mod tokens;
 use std::fs;
 use std::process::Command;
 
+use rustix::fs::{FlockOperation, fcntl_lock};
+
 use self::kdc::{HOST, Kdc};
 use super::rig::{ACLS, Listener, SASL, Secured};
 use crate::support::access::{Kind, Operation, allow};
@@ -97,6 +99,9 @@ fn failed_logins_and_the_check_name_their_cause() {
     await_audited(&broker, "kafka.keytab cannot be read");
     kdc.files.write("kafka.keytab", "");
     assert!(chronik(&kdc, &broker, "", "topic list").stderr.contains("no broker answers"));
+    await_audited(&broker, "the keytab is damaged");
+    let unknown = chronik(&kdc, &broker, "sasl.kerberos.service.name=bus", "topic list").stderr;
+    assert!(unknown.contains(&format!("no ticket for bus/{HOST}")), "{unknown}");
     let stranger =
         chronik(&kdc, &broker, "sasl.kerberos.keytab=alice.keytab\nsasl.kerberos.principal=bob", "topic list");
     assert!(stranger.stderr.contains("has no key for bob"), "{}", stranger.stderr);
@@ -111,4 +116,21 @@ fn failed_logins_and_the_check_name_their_cause() {
         assert!(Vec::from_iter(report.split_whitespace()).join(" ").contains(finding), "{report}");
         assert_eq!(report.contains("this advertised host"), keytab == "old", "{report}");
     }
+}
+
+#[test]
+#[ignore = "needs cargo xtask tools"]
+fn a_locked_keytab_is_named_and_holds_up_no_other_mechanism() {
+    let kdc = Kdc::start();
+    let broker = secured(&kdc, SASL).started();
+    kdc.kinit("alice");
+    let keytab = fs::File::options().write(true).open(kdc.files.path("kafka.keytab")).unwrap();
+    fcntl_lock(&keytab, FlockOperation::LockExclusive).unwrap();
+    std::thread::scope(|scope| {
+        scope.spawn(|| chronik(&kdc, &broker, "", "topic list --timeout 60s"));
+        await_audited(&broker, "the Kerberos library has not answered");
+        assert_eq!(broker.login("admin").create_topic("t", 1, 1).error_code, 0);
+        drop(keytab);
+    });
+    assert!(chronik(&kdc, &broker, "", "topic list").status.success());
 }

@@ -3,6 +3,7 @@
 //! *Invariants*: no login asks the KDC or DNS. The library reads the keytab for each login, so a new key needs no restart.
 //! Its replay cache refuses a token that was used before.
 
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::{env, fs};
 
@@ -11,6 +12,7 @@ use auth::principal::kerberos::NameRules;
 use auth::sasl::gssapi::{Accepted, Refused, Tickets};
 use auth::settings::Kerberos;
 use rustix::fs::{Access, access};
+use rustix::process::geteuid;
 
 use crate::Error;
 use crate::gss::{Context, Credential, Defaults, Name, Usage};
@@ -61,11 +63,17 @@ impl Acceptor {
         }
         let folder = ["KRB5RCACHEDIR", "TMPDIR"].into_iter().find_map(|name| env::var(name).ok());
         let folder = folder.as_deref().unwrap_or("/var/tmp");
-        if let Err(error) = access(folder, Access::WRITE_OK)
+        // The library refuses a replay cache that another user owns.
+        let file = Path::new(folder).join(format!("krb5_{}.rcache2", geteuid().as_raw()));
+        let obstacle = match fs::symlink_metadata(&file) {
+            Ok(metadata) if metadata.uid() != geteuid().as_raw() => Some(format!("another user owns {}", shown(&file))),
+            _ => access(folder, Access::WRITE_OK).err().map(|error| error.to_string()),
+        };
+        if let Some(obstacle) = obstacle
             && env::var("KRB5RCACHETYPE").as_deref() != Ok("none")
         {
             doubts.push(format!(
-                "Kerberos cannot write its replay cache in {folder}: {error}; set KRB5RCACHEDIR to a writable folder"
+                "Kerberos cannot write its replay cache in {folder}: {obstacle}; set KRB5RCACHEDIR to a writable folder"
             ));
         }
         doubts

@@ -7,7 +7,7 @@ const CHARACTERS_MAX: usize = 400;
 
 /// The library adds this to the error codes of RFC 4120, 7.5.9, and numbers its own after those.
 const FIRST_CODE: u32 = 0x96c7_3a00;
-const SERVICE_UNKNOWN: u32 = 7;
+pub(crate) const SERVICE_UNKNOWN: u32 = 7;
 const BAD_INTEGRITY: u32 = 31;
 pub(crate) const TICKET_EXPIRED: u32 = 32;
 const TICKET_NOT_YET_VALID: u32 = 33;
@@ -18,7 +18,7 @@ const BAD_KEY_VERSION: u32 = 44;
 /// A keytab that is being written gives this too.
 const NO_KEY: u32 = 45;
 const OTHER_OWNER: u32 = 141;
-const KDC_UNREACHABLE: u32 = 156;
+pub(crate) const KDC_UNREACHABLE: u32 = 156;
 pub(crate) const NO_CACHE: u32 = 195;
 
 /// Its text is fit for a log line.
@@ -39,8 +39,14 @@ impl Error {
         Error { minor, ..Error::new(text) }
     }
 
+    /// Puts `context` before the library's text.
+    pub(crate) fn within(self, context: &str) -> Error {
+        Error::of_library(&format!("{context}: {}", self.text), self.minor)
+    }
+
     pub(crate) fn of_unreadable_keytab(text: &str) -> Error {
-        Error::of_library(text, FIRST_CODE + NO_KEY)
+        const EIO: u32 = 5;
+        Error::of_library(text, EIO)
     }
 
     pub(crate) fn of_silent_kdc() -> Error {
@@ -73,6 +79,7 @@ impl Error {
             TICKET_EXPIRED | NO_CACHE | OTHER_OWNER => "the client needs a new ticket, from `kinit` or a keytab",
             KDC_UNREACHABLE => "check the KDC and krb5.conf",
             TICKET_NOT_YET_VALID | CLOCK_SKEW => "synchronise the clocks of the client, the broker and the KDC",
+            NO_KEY => "the keytab is damaged or lacks this key: see `klist -k` and `chronik-server check`",
             BAD_KEY_VERSION => "the keytab needs each key version for which clients hold tickets",
             _ => return None,
         })

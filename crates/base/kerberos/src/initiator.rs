@@ -11,7 +11,7 @@ use auth::sasl::gssapi::NO_SECURITY_LAYER;
 
 use crate::Error;
 use crate::acceptor::check_readable;
-use crate::error::{NO_CACHE, TICKET_EXPIRED};
+use crate::error::{KDC_UNREACHABLE, NO_CACHE, SERVICE_UNKNOWN, TICKET_EXPIRED};
 use crate::gss::{Context, Credential, Name, Usage};
 
 /// Who logs in, and at which service.
@@ -33,20 +33,25 @@ impl Initiator {
         let _alone = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
         let service = &self.service;
         // Java asks for the first of these names, and librdkafka for the second.
-        let begun = self
-            .begin_at(Name::of_exact_host(service, host)?)
-            .or_else(|error| self.begin_at(Name::of_service(&format!("{service}@{host}"))?).map_err(|_| error));
-        begun.map_err(|error| self.explain(error))
+        let begun = match self.begin_at(Name::of_exact_host(service, host)?) {
+            Err(error) if error.code() != Some(KDC_UNREACHABLE) => {
+                self.begin_at(Name::of_service(&format!("{service}@{host}"))?).map_err(|_| error)
+            }
+            begun => begun,
+        };
+        begun.map_err(|error| self.explain(error, host))
     }
 
-    /// With a keytab, the library hides why it has got no ticket, and complains about the cache instead.
-    fn explain(&self, error: Error) -> Error {
+    /// With a keytab, the library hides why it has got no ticket, and complains about the cache instead. For an unknown
+    /// service, it may name another realm's KDC instead of that service.
+    fn explain(&self, error: Error, host: &str) -> Error {
         match (&self.keytab, error.code()) {
             (Some(_), Some(TICKET_EXPIRED)) => Error::of_silent_kdc(),
             (Some(keytab), Some(NO_CACHE)) => {
                 let principal = self.principal.as_deref().unwrap_or("any principal");
                 Error::new(&format!("the keytab {} has no key for {principal}; see `klist -k`", shown(keytab)))
             }
+            (_, Some(SERVICE_UNKNOWN)) => error.within(&format!("no ticket for {}/{host}", self.service)),
             _ => error,
         }
     }

@@ -29,6 +29,11 @@ pub struct Stream {
     unheard: Option<SocketAddr>,
 }
 
+/// The host of `host:port`.
+pub(crate) fn host_of(address: &str) -> &str {
+    address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']'])
+}
+
 impl Stream {
     /// Passes bytes on, and does nothing else.
     pub fn plain(socket: TcpStream) -> Stream {
@@ -44,7 +49,7 @@ impl Stream {
         settings: &Settings,
     ) -> Result<Stream, Error> {
         let mut stream = Stream::plain(socket);
-        let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
+        let host = host_of(address);
         if let Some(tls) = &settings.tls {
             let name = ServerName::try_from(host.to_owned()).map_err(|_| {
                 Error::Settings(format!("TLS needs a host name or an IP address, and {host} is neither"))

@@ -17,6 +17,7 @@ use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, RequestHeader, Respon
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes};
 
 use crate::error::explain_length;
+use crate::stream::host_of;
 use crate::{Error, Settings, Stream, check};
 
 const FRAME_BYTES_MAX: usize = 128 << 20;
@@ -40,7 +41,8 @@ pub struct Wire {
 impl Wire {
     /// Connects to `host:port`, and sends nothing.
     pub fn open(address: &str, client_id: &'static str) -> Result<Self> {
-        let socket = connect_for_requests(address, TIMEOUT).with_context(|| format!("cannot connect to {address}"))?;
+        let socket = connect(address, TIMEOUT).with_context(|| format!("cannot connect to {address}"))?;
+        set_limits(&socket, TIMEOUT)?;
         Ok(Self::over(Stream::plain(socket), client_id))
     }
 
@@ -70,9 +72,7 @@ impl Wire {
 
     /// Greets one broker. The connection and each answer may take `limit`.
     pub fn greet_within(address: &str, limit: Duration, client_id: &'static str, settings: &Settings) -> Result<Self> {
-        let socket = connect(address, limit)?;
-        set_limits(&socket, limit)?;
-        Self::greet_over(Stream::open(socket, address, client_id, settings)?, client_id)
+        Self::greet_over(open(address, limit, limit, client_id, settings)?, client_id)
     }
 
     fn greet_over(stream: Stream, client_id: &'static str) -> Result<Self> {
@@ -179,13 +179,23 @@ pub fn connect(address: &str, limit: Duration) -> Result<TcpStream> {
 
 /// Connects within `limit`, then does the TLS handshake and logs in if `settings` ask for that.
 pub fn secure(address: &str, limit: Duration, client_id: &'static str, settings: &Settings) -> Result<Stream> {
-    Ok(Stream::open(connect_for_requests(address, limit)?, address, client_id, settings)?)
+    open(address, limit, TIMEOUT, client_id, settings)
 }
 
-fn connect_for_requests(address: &str, limit: Duration) -> Result<TcpStream> {
-    let socket = connect(address, limit)?;
-    set_limits(&socket, TIMEOUT)?;
-    Ok(socket)
+/// As [`secure`], with a limit for each answer.
+pub fn open(
+    address: &str,
+    connect_limit: Duration,
+    answer_limit: Duration,
+    client_id: &'static str,
+    settings: &Settings,
+) -> Result<Stream> {
+    if let Some(credentials) = settings.credentials() {
+        credentials.prepare(host_of(address))?;
+    }
+    let socket = connect(address, connect_limit)?;
+    set_limits(&socket, answer_limit)?;
+    Ok(Stream::open(socket, address, client_id, settings)?)
 }
 
 /// Sets how long a read and a write may wait.

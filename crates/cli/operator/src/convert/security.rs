@@ -57,6 +57,7 @@ pub(super) fn convert(properties: &mut Properties, listeners: &Listeners, draft:
     for property in names.iter().filter_map(|(_, name)| properties.take(name)) {
         // Kafka takes these with or without the mechanism's name.
         let name = property.name.replace(".oauthbearer.sasl.oauthbearer.", ".sasl.oauthbearer.");
+        let name = name.replace(".gssapi.sasl.kerberos.", ".sasl.kerberos.");
         let (owner, plain) = match name.strip_prefix(OF_LISTENER).and_then(|rest| rest.split_once('.')) {
             Some((owner, plain)) => (Some(owner), plain),
             None => (None, &*name),

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use kafka_client::Stream;
 use kafka_client::wire::{self, Versions, Wire};
 use kafka_protocol::protocol::Request;
 
@@ -104,10 +103,8 @@ impl Brokers {
     }
 
     pub(super) fn connect_to<Kind>(&self, address: &str) -> Result<Connection<Kind>> {
-        let socket =
-            wire::connect(address, wire::CONNECT_TIMEOUT).with_context(|| format!("cannot connect to {address}"))?;
-        wire::set_limits(&socket, ANSWER_TIME_MAX)?;
-        Connection::new(Stream::open(socket, address, CLIENT_ID, &self.plan.options.login())?)
+        let stream = wire::open(address, wire::CONNECT_TIMEOUT, ANSWER_TIME_MAX, CLIENT_ID, &self.plan.options.login());
+        Connection::new(stream.with_context(|| format!("cannot connect to {address}"))?)
     }
 }
 

@@ -29,6 +29,13 @@ fn listeners_keys_and_the_authorizer_are_carried_over() {
 }
 
 #[test]
+fn a_setting_of_kerberos_may_name_its_mechanism() {
+    let converted =
+        Converted::with(&format!("{SASL}\nlistener.name.sasl_plaintext.gssapi.sasl.kerberos.service.name=bus"));
+    converted.has(&[r#""listener.name.sasl_plaintext.sasl.kerberos.service.name" = "bus""#]);
+}
+
+#[test]
 fn kerberos_is_carried_over_with_the_keytab_and_service_of_jaas() {
     let converted = Converted::with(&format!(
         "{SASL}\nsasl.kerberos.principal.to.local.rules=RULE:[1:$1@$0](.*@A)s/@.*//L,DEFAULT\n\
