@@ -25,7 +25,13 @@ pub struct Rules(Vec<Rule>);
 #[derive(Clone, Debug)]
 enum Rule {
     Default,
-    Replace { whole: Regex, pattern: Regex, replacement: Vec<Part>, case: Case },
+    Replace {
+        whole: Regex,
+        pattern: Regex,
+        replacement: Vec<Part>,
+        case: Case,
+        foreign_construct: Option<&'static str>,
+    },
 }
 
 const SYNTAX: &str = "write DEFAULT or RULE:pattern/replacement/, perhaps followed by L or U, and \\/ for a slash";
@@ -46,8 +52,23 @@ impl Rules {
         }
     }
 
-    /// A warning about the first rule that may replace less or more than the whole subject.
+    /// A warning about a rule that may give other user names than its author expects.
     pub fn doubt(&self) -> Option<String> {
+        self.doubt_about_meaning().or_else(|| self.doubt_about_anchors())
+    }
+
+    /// Such a rule is not refused, because ACLs may rely on what it gives here.
+    fn doubt_about_meaning(&self) -> Option<String> {
+        self.0.iter().zip(1..).find_map(|(rule, number)| match rule {
+            Rule::Replace { foreign_construct: Some(construct), .. } => Some(format!(
+                "ssl.principal.mapping.rules: rule {number} has {construct}, so it may admit other subjects and give \
+                 other user names than in Kafka; write the pattern without that"
+            )),
+            _ => None,
+        })
+    }
+
+    fn doubt_about_anchors(&self) -> Option<String> {
         let is_loose = |rule: &Rule| matches!(rule, Rule::Replace { pattern, .. } if !is_anchored(pattern.as_str()));
         let number = self.0.iter().position(is_loose)? + 1;
         Some(format!(
@@ -75,13 +96,14 @@ impl Rule {
         let (replacement, rest) = split_at_slash(rest).ok_or(SYNTAX)?;
         let (flag, rest) = rest.split_once(',').unwrap_or((rest, ""));
         let case = Case::of_flag(flag.trim_end()).ok_or(SYNTAX)?;
+        let foreign_construct = java::foreign_construct(pattern);
         let (pattern, whole) = compile(pattern)?;
         let replacement = parse_replacement(replacement, &pattern)?;
-        Ok((Rule::Replace { whole, pattern, replacement, case }, rest))
+        Ok((Rule::Replace { whole, pattern, replacement, case, foreign_construct }, rest))
     }
 
     fn apply(&self, subject: &str) -> Option<String> {
-        let Rule::Replace { whole, pattern, replacement, case } = self else { return Some(subject.into()) };
+        let Rule::Replace { whole, pattern, replacement, case, .. } = self else { return Some(subject.into()) };
         let name = whole.is_match(subject).then(|| replace(subject, pattern, replacement, usize::MAX))?;
         Some(case.apply(name))
     }

@@ -1,5 +1,7 @@
 //! Patterns and replacements as Java reads them, for the rules that users bring from Kafka.
 
+use std::sync::LazyLock;
+
 use regex::Regex;
 
 const LAST_BACKSLASH: &str = "a pattern or replacement ends with a backslash";
@@ -99,6 +101,31 @@ pub(super) fn compile(java: &str) -> Result<(Regex, Regex), String> {
         let cause = error.lines().last().unwrap_or_default().trim_start_matches("error: ");
         format!("cannot use the pattern {java:?}: {cause}")
     })
+}
+
+/// Names a construct of the pattern that `regex` accepts too, but with another meaning than Java gives it.
+pub(super) fn foreign_construct(java: &str) -> Option<&'static str> {
+    static ESCAPES: LazyLock<Regex> = LazyLock::new(|| constant(r"\\Q.*?(\\E|$)|\\[pPx]\{.*?\}|\\."));
+    static CLASSES: LazyLock<Regex> = LazyLock::new(|| constant(r"\[\^?\]?[^\]]*\]"));
+    static POSSESSIVE: LazyLock<Regex> = LazyLock::new(|| constant(r"[*+?}]\+"));
+    static IGNORES_CASE: LazyLock<Regex> = LazyLock::new(|| constant(r"\(\?[a-zA-Z]*i"));
+    let unescaped = ESCAPES.replace_all(java, "_");
+    let is_in_class = |text| CLASSES.find_iter(&unescaped).any(|class| class.as_str()[1..].contains(text));
+    if is_in_class("[:") {
+        Some("a class such as [[:alpha:]]")
+    } else if is_in_class("--") || is_in_class("~~") {
+        Some("-- or ~~ in a class")
+    } else if POSSESSIVE.is_match(&CLASSES.replace_all(&unescaped, "_")) {
+        Some("a possessive quantifier such as *+")
+    } else if IGNORES_CASE.is_match(&unescaped) && !java.is_ascii() {
+        Some("(?i) with letters outside ASCII")
+    } else {
+        None
+    }
+}
+
+fn constant(pattern: &str) -> Regex {
+    Regex::new(pattern).expect("the pattern is valid")
 }
 
 pub(super) fn parse_replacement(text: &str, pattern: &Regex) -> Result<Vec<Part>, String> {

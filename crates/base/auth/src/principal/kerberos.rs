@@ -110,9 +110,12 @@ impl Edit {
     }
 }
 
-/// In Java, these classes have only ASCII characters.
 fn compile(pattern: &str) -> Result<(Regex, Regex), String> {
+    if let Some(construct) = java::foreign_construct(pattern) {
+        return Err(format!("the pattern {pattern:?} has {construct}, which would give other users than in Kafka"));
+    }
     let mut pattern = pattern.to_owned();
+    // In Java, these classes have only ASCII characters.
     for class in
         ["Alnum", "Alpha", "Blank", "Cntrl", "Digit", "Graph", "Lower", "Print", "Punct", "Space", "Upper", "XDigit"]
     {
