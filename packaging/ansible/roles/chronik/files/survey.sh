@@ -22,6 +22,14 @@ has_other_data_dir() {
     [ -e $settings ] && ! grep -Eq '^[^#]*data-dir.*= *./var/lib/chronik/?.[[:space:]]*(#|$)' $settings
 }
 
+# Whether another unit or a drop-in hides the package's command, as that of an installed tarball does.
+has_other_command() {
+    start=$(systemctl show --value --property ExecStart chronik)
+    case $start in
+        '' | *"argv[]=/usr/bin/chronik-server --config $settings run ;"*) return 1 ;;
+    esac
+}
+
 existing() {
     for name; do [ ! -e "/etc/chronik/$name" ] || printf '%s ' "$name"; done
 }
@@ -40,6 +48,7 @@ cat <<END
   "settings": {"node": "$(value node-id $settings)", "cluster": "$(value cluster-id $settings)"},
   "foreign": $(is_foreign && echo true || echo false),
   "other_data_dir": $(has_other_data_dir && echo true || echo false),
+  "other_command": $(has_other_command && echo true || echo false),
   "files": "$(existing chronik.toml environment users peer-ca.pem)",
   "mount_units": "$(mount_units "$@")",
   "active": $(systemctl is-active --quiet chronik && echo true || echo false),

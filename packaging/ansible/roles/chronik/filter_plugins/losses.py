@@ -36,6 +36,9 @@ def lost_settings(old_text: str, new_text: str, named: Collection[str]) -> set[s
     ['a.b.c', 'admin-bind-addr', 'd']
     >>> lost_settings('data-dir = "/var/lib/chronik"', "", [])
     set()
+    >>> old = '"log.dirs" = ["/a/", "/b", "/var/lib/chronik"]'
+    >>> lost_settings(old, '"log.dirs" = "/c, /a"', ["log.dirs", "admin-bind-addr"])
+    {'log.dirs:/b'}
     >>> lost_settings("no TOML", "", [])
     {'chronik.toml'}
     """
@@ -47,7 +50,14 @@ def lost_settings(old_text: str, new_text: str, named: Collection[str]) -> set[s
         # The role has another default than the broker.
         old.setdefault("admin-bind-addr", "127.0.0.1")
     new = settings(tomllib.loads(new_text))
-    return {name for name, value in old.items() if name not in named and new.get(name) != value}
+    lost = {name for name, value in old.items() if name not in named and new.get(name) != value}
+    # The replicas in a directory go offline when it leaves the list.
+    return lost | {"log.dirs:" + path for path in log_dirs(old) - log_dirs(new)}
+
+
+def log_dirs(found: Mapping[str, str]) -> set[str]:
+    """The broker uses its data-dir whether or not the list has it."""
+    return {path.strip().rstrip("/") for path in found.get("log.dirs", "").split(",")} - {"", "/var/lib/chronik"}
 
 
 def settings(table: Mapping[str, object], prefix: str = "") -> dict[str, str]:

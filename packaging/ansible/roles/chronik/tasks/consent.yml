@@ -11,7 +11,8 @@
   ansible.builtin.fail:
     msg: >-
       The inventory lacks what broker {{ chronik_node_id }} has now: {{ lost | join(', ') }}.
-      Defaults may delete records, or let everyone in. Check the settings and chronik_secure.
+      Defaults may delete records or let everyone in, and the replicas of an unlisted directory go offline.
+      Check the settings and chronik_secure.
       If you mean to drop these, run once with `-e chronik_drop={{ lost | join(',') }}`.
   vars:
     texts: "{{ chronik_files.results | map(attribute='content') | map('b64decode') }}"

@@ -74,6 +74,13 @@
       Stop the broker, mount its data at /var/lib/chronik, and correct that setting.
   when: chronik_found.other_data_dir
 
+- name: Refuse a service that runs another command
+  ansible.builtin.fail:
+    msg: >-
+      The service does not run the package's program with its settings, so the role could neither upgrade nor
+      configure it. Remove the unit or drop-in that sets ExecStart (see `systemctl cat chronik`), and reload systemd.
+  when: chronik_found.other_command
+
 - name: Refuse a broker that was set up in another way
   ansible.builtin.fail:
     msg: >-

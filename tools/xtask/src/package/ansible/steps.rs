@@ -19,7 +19,7 @@ const STEPS: [(&str, &[Security], Step); 13] = [
     ("one command creates a cluster", BOTH, create),
     ("a second run changes nothing, even in another order", BOTH, repeat),
     ("swapped ids, a host that is down, a missing drive and an invalid setting are refused", PLAIN, slips),
-    ("a setting leaves only with consent", PLAIN, dropped_setting),
+    ("a setting or a data directory leaves only with consent", PLAIN, dropped_setting),
     ("a stopped broker keeps its security and its keys", &[Security::Tls], dropped_security),
     ("a broker that was set up by hand is adopted while another machine is down", PLAIN, adoption),
     ("a rolling restart and a rolling upgrade lose no record", BOTH, loaded_rollouts),
@@ -91,6 +91,8 @@ fn dropped_setting(site: &mut Site) -> Result<()> {
     fs::create_dir(site.folder.join("host_vars"))?;
     fs::write(&file, "chronik_settings: {broker.rack: a}")?;
     restarting(site, &[], |site| site.fail(&[], "chronik_settings must be the same for all hosts"))?;
+    fs::write(&file, "chronik_host_settings: {log.dirs: [/var/lib/chronik]}")?;
+    restarting(site, &[], |site| site.fail(&[], "chronik_drop=log.dirs:/disk2/chronik"))?;
     fs::write(&file, "chronik_host_settings: {log.retention.hours: -1}")?;
     restarting(site, &[1], |site| site.play(&["--limit", &address(1)]))?;
     fs::remove_file(file)?;
@@ -118,6 +120,9 @@ fn adoption(site: &mut Site) -> Result<()> {
     first.shell("systemctl stop chronik; sed -i '1d; /data-dir/s/lib/opt/' /etc/chronik/chronik.toml")?;
     site.fail(&adopt, "the role would start an empty broker")?;
     first.shell("sed -i /data-dir/s/opt/lib/ /etc/chronik/chronik.toml")?;
+    with_unit_lines(first, "[Service] ExecStart= ExecStart=/bin/true", || {
+        site.fail(&adopt, "does not run the package's")
+    })?;
     site.fail(&adopt[..2], "whose settings the role did not write")?;
     site.machines[2].shell("systemctl stop chronik")?;
     site.machines[2].set_link("down")?;
