@@ -75,7 +75,9 @@ pub(super) fn run(args: &Args) -> Outcome {
     let given = args.clone();
     let main: runtime::Main = Box::new(|rt| Box::pin(async move { _ = send.send(recover(rt, &given).await) }));
     let executor = ExecutorSpec { name: "recovery".into(), placement: None, main };
-    runtime::start(vec![executor], &runtime::Options::default()).map_err(failure)?.join();
+    // This command reads no settings, so it cannot know whether a seccomp filter kills a process that tries io_uring.
+    let options = runtime::Options { io_uring: runtime::IoUringUse::Off, ..runtime::Options::default() };
+    runtime::start(vec![executor], &options).map_err(failure)?.join();
     let report = outcome.recv().map_err(failure)??;
     print(&report, args.json);
     if report.recovered_level > report.level {
