@@ -44,6 +44,8 @@ pub(super) struct Host {
     pub(super) kernel: String,
     pub(super) user: User,
     pub(super) io_uring: IoUring,
+    /// By how much the limit on tasks should rise.
+    pub(super) tasks_shortfall: usize,
     /// The hard limits, to which a broker raises its own.
     pub(super) open_files: u64,
     pub(super) memlock_bytes: u64,

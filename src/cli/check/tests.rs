@@ -24,6 +24,7 @@ fn good_machine() -> Facts {
         kernel: "6.12.9-amd64".into(),
         user: user.clone(),
         io_uring: IoUring::Works,
+        tasks_shortfall: 0,
         open_files: 524_288,
         memlock_bytes: 8 << 20,
         memory_bytes: 64 * GIB,
@@ -141,6 +142,7 @@ fn the_script_runs_only_our_own_commands() {
 
 #[test]
 fn limits_are_measured_against_the_shards() {
+    finds("tasks", Level::Warning, "too low by about 61", |it| it.host.tasks_shortfall = 61);
     finds("open files", Warning, "LimitNOFILE=65536", |it| it.host.open_files = 1024);
     finds_with("shards = 8", ("open files", Failure, "shards alone"), |it| it.host.open_files = 1024);
     finds("locked memory", Warning, "LimitMEMLOCK", |it| it.host.memlock_bytes = 65_536);

@@ -9,8 +9,9 @@ use std::ops::DerefMut;
 use std::os::fd::{AsRawFd, IntoRawFd, OwnedFd, RawFd};
 use std::pin::Pin;
 use std::rc::Rc;
+use std::sync::{Mutex, PoisonError};
 use std::task::{Context, Poll, ready};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 
@@ -19,6 +20,9 @@ use crate::{Reactor, sleep};
 
 /// The pause before an operation is submitted again for which the kernel had no worker.
 const NO_WORKER_PAUSE: Duration = Duration::from_millis(2);
+/// An operation that has found no worker for about a second says so, and again about once a minute.
+const ATTEMPTS_BEFORE_WARNING: u64 = 500;
+const ATTEMPTS_BETWEEN_WARNINGS: u64 = 30_000;
 
 /// Waits until a socket probably has data or a connection to accept, or has ended.
 pub async fn readable(socket: &impl AsRawFd) -> io::Result<()> {
@@ -121,12 +125,31 @@ pub(crate) async fn until_begun<T, F>(mut owned: T, attempt: impl Fn(T) -> F) ->
 where
     F: Future<Output = (io::Result<usize>, T)>,
 {
+    let mut attempts = 0;
     loop {
         match attempt(owned).await {
             (Err(error), back) if error.raw_os_error() == Some(libc::ECANCELED) => owned = back,
             outcome => return outcome,
         }
+        attempts += 1;
+        if attempts % ATTEMPTS_BETWEEN_WARNINGS == ATTEMPTS_BEFORE_WARNING {
+            warn_of_missing_worker();
+        }
         sleep(NO_WORKER_PAUSE).await;
+    }
+}
+
+/// Of all operations that wait at the same time, only one writes a line.
+fn warn_of_missing_worker() {
+    const QUIET: Duration = Duration::from_secs(30);
+    static LAST_WARNING: Mutex<Option<Instant>> = Mutex::new(None);
+    let mut last = LAST_WARNING.lock().unwrap_or_else(PoisonError::into_inner);
+    if last.is_none_or(|last| last.elapsed() >= QUIET) {
+        *last = Some(Instant::now());
+        tracing::warn!(
+            "reads and writes are waiting, because the kernel cannot start a worker for io_uring; raise the limit on \
+             tasks (TasksMax, pids.max or ulimit -u), which other processes may share"
+        );
     }
 }
 

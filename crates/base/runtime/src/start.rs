@@ -40,6 +40,8 @@ pub struct Options {
     /// How long a pinned shard polls for work before it sleeps; zero: not at all.
     pub spin_before_park: Duration,
     pub io_uring: IoUringUse,
+    /// The number of data directories besides the first. Each may get a thread of its own for its flushes.
+    pub further_dirs: usize,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -53,6 +55,8 @@ pub enum StartError {
 pub struct Executors {
     /// `None`: the executors use io_uring.
     pub without_io_uring: Option<NoIoUring>,
+    /// By how much the limit on tasks should rise.
+    pub tasks_shortfall: usize,
     running: Vec<JoinHandle<()>>,
 }
 
@@ -77,9 +81,10 @@ pub fn start(specs: Vec<ExecutorSpec>, options: &Options) -> Result<Executors, S
         "limits of this process"
     );
     process::end_process_on_panic();
-    let tasks = FreeTasks::of_this_process();
-    if let shortfall @ 1.. = tasks.shortfall(specs.len()) {
-        let why = format!("the limit on tasks (TasksMax, pids.max or ulimit -u) is too low by about {shortfall}");
+    let tasks = FreeTasks::of_this_process().without(options.further_dirs);
+    let tasks_shortfall = tasks.shortfall(specs.len());
+    if tasks_shortfall > 0 {
+        let why = format!("the limit on tasks (TasksMax, pids.max or ulimit -u) is too low by about {tasks_shortfall}");
         if !tasks.suffice_for(specs.len()) {
             return Err(StartError::Executor(io::Error::other(why)));
         }
@@ -99,7 +104,7 @@ pub fn start(specs: Vec<ExecutorSpec>, options: &Options) -> Result<Executors, S
         Err(why) => (create(Mode::Epoll).map_err(StartError::Executor)?, Some(why)),
     };
     let running = waiting.into_iter().zip(specs).map(|(executor, spec)| executor.run(spec.main)).collect();
-    Ok(Executors { without_io_uring, running })
+    Ok(Executors { without_io_uring, tasks_shortfall, running })
 }
 
 /// What all executors have in common.

@@ -12,7 +12,7 @@ use rustix::process::{Resource, getrlimit, getuid};
 
 use crate::cgroup::{self, ReadFile, field, read_file};
 
-/// Workers leave this many tasks to the threads that start later: for drives, DNS, the store and the archive.
+/// Workers leave this many tasks to the threads that start later: for drives, DNS, Kerberos, the store and the archive.
 const RESERVE: usize = 48;
 /// With fewer, those threads could not even take turns.
 const RESERVE_MIN: usize = 4;
@@ -38,6 +38,10 @@ impl FreeTasks {
         });
         let free = of_cgroups.chain(user_limit.map(|limit| limit.saturating_sub(own))).min();
         FreeTasks(free.map_or(usize::MAX, |free| free as usize))
+    }
+
+    pub(super) fn without(self, taken: usize) -> FreeTasks {
+        FreeTasks(self.0.saturating_sub(taken))
     }
 
     pub(super) fn suffice_for(self, executors: usize) -> bool {
@@ -82,6 +86,7 @@ mod tests {
     #[test]
     fn workers_share_what_the_executors_and_the_reserve_leave() {
         assert_eq!([88, 89].map(|free| FreeTasks(free).suffice_for(17)), [false, true]);
+        assert!(!FreeTasks(95).without(7).suffice_for(17));
         assert_eq!([89, 269].map(|free| FreeTasks(free).shortfall(17)), [180, 0]);
         assert_eq!([89, 149, 150].map(|free| FreeTasks(free).spare_for_each(17, Mode::IoUring)), [0, 0, 1]);
         assert_eq!(FreeTasks(usize::MAX).spare_for_each(128, Mode::Epoll), 64);

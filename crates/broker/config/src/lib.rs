@@ -225,7 +225,11 @@ impl Config {
     }
 
     pub fn executor_options(&self) -> Options {
-        Options { spin_before_park: self.process.spin_before_park, io_uring: self.process.io_uring }
+        Options {
+            spin_before_park: self.process.spin_before_park,
+            io_uring: self.process.io_uring,
+            further_dirs: self.process.data_dirs().count() - 1,
+        }
     }
 
     /// The value of a setting, if the operator gave it or it was derived from other settings; `None` if it has its

@@ -13,6 +13,7 @@ pub(super) fn gather(config: &Config) -> Host {
     let limits = runtime::raise_limits();
     let governor = |cpu| read(format!("/sys/devices/system/cpu/cpu{cpu}/cpufreq/scaling_governor"));
     let governors: BTreeSet<String> = runtime::allowed_cpus().into_iter().filter_map(governor).collect();
+    let (io_uring, tasks_shortfall) = try_executors(config);
     Host {
         kernel: read("/proc/sys/kernel/osrelease").unwrap_or_default(),
         user: user(rustix::process::geteuid().as_raw()),
@@ -23,12 +24,13 @@ pub(super) fn gather(config: &Config) -> Host {
         is_clock_synchronised: is_clock_synchronised(),
         clock_source: read("/sys/devices/system/clocksource/clocksource0/current_clocksource"),
         devices: super::interrupts::gather(),
-        io_uring: try_io_uring(config),
+        io_uring,
+        tasks_shortfall,
     }
 }
 
-/// Starts as many executors as the broker has, and lets them end at once.
-fn try_io_uring(config: &Config) -> IoUring {
+/// Starts as many executors as the broker has, and lets them end at once. Also returns the shortfall of tasks.
+fn try_executors(config: &Config) -> (IoUring, usize) {
     let idle = |index: usize| ExecutorSpec {
         name: index.to_string(),
         placement: None,
@@ -37,11 +39,12 @@ fn try_io_uring(config: &Config) -> IoUring {
     match runtime::start((0..=config.process.shards).map(idle).collect(), &config.executor_options()) {
         Ok(mut executors) => {
             let missing = executors.without_io_uring.take();
+            let tasks_shortfall = executors.tasks_shortfall;
             executors.join();
-            missing.map_or(IoUring::Works, IoUring::Missing)
+            (missing.map_or(IoUring::Works, IoUring::Missing), tasks_shortfall)
         }
-        Err(StartError::IoUring(why)) => IoUring::Missing(why),
-        Err(StartError::Executor(error)) => IoUring::Failed(error.to_string()),
+        Err(StartError::IoUring(why)) => (IoUring::Missing(why), 0),
+        Err(StartError::Executor(error)) => (IoUring::Failed(error.to_string()), 0),
     }
 }
 

@@ -6,6 +6,7 @@
 //! | User | The check runs as root, so it cannot test permissions. | |
 //! | Open files | The limit is below twice the broker's reserve. | The limit is too low even for the shards alone. |
 //! | Locked memory | The limit is below what the io_uring rings need. | |
+//! | Tasks | The limit leaves the executors too few workers. | |
 //! | Memory | The memory is too small for `socket.request.max.bytes`. | |
 //! | CPU governor | The governor is not `performance`. | |
 //! | Clock | The clock is not synchronised, or has a slow source such as `hpet`. | |
@@ -38,7 +39,7 @@ pub(super) fn judge(config: &Config, host: &Host, has_broker: bool) -> Vec<Findi
         clock(host),
     ];
     let findings = findings.into_iter().chain(host.clock_source.as_deref().map(clock_source));
-    findings.chain(host.devices.iter().map(interrupts)).collect()
+    findings.chain(tasks(host)).chain(host.devices.iter().map(interrupts)).collect()
 }
 
 fn io_uring(config: &Config, host: &Host, has_broker: bool) -> Finding {
@@ -114,6 +115,12 @@ fn locked_memory(host: &Host, executors: usize) -> Finding {
     }
     let remedy = "raise memlock in /etc/security/limits.conf; a systemd unit has its own limit, LimitMEMLOCK=infinity";
     Finding::warning("locked memory", format!("{limit}, but the rings need up to {}", size(needed)), remedy)
+}
+
+fn tasks(host: &Host) -> Option<Finding> {
+    let found =
+        format!("the limit is too low by about {}, so reads and writes wait for each other", host.tasks_shortfall);
+    (host.tasks_shortfall > 0).then(|| Finding::warning("tasks", found, "raise TasksMax, pids.max or ulimit -u"))
 }
 
 fn memory(config: &Config, host: &Host) -> Finding {
