@@ -2,6 +2,7 @@
 //!
 //! *Invariants*: the header keeps its offsets, as after a compaction, so the records keep their bytes.
 
+use std::borrow::Cow;
 use std::ops::Range;
 
 use super::{BatchHeader, CODEC, Compression, DECOMPRESSED_BYTES_MAX, HEADER_BYTES};
@@ -19,15 +20,19 @@ pub fn narrowed(batch: &[u8], offsets: &[Range<i64>]) -> Option<Vec<u8>> {
 
 /// An uncompressed batch with those records of `rest` that are at `offsets`.
 fn batch_of(header: BatchHeader, mut rest: &[u8], offsets: &[Range<i64>]) -> Option<Vec<u8>> {
-    let mut records = Vec::new();
+    let mut runs = Vec::new();
     let mut record_count = 0;
     for range in offsets {
         let (_, from_first) = skip_below(rest, range.start - header.base_offset)?;
         let (count, after) = skip_below(from_first, range.end - header.base_offset)?;
-        records.extend_from_slice(&from_first[..from_first.len() - after.len()]);
+        runs.push(&from_first[..from_first.len() - after.len()]);
         record_count += count;
         rest = after;
     }
+    let records = match runs[..] {
+        [only] => Cow::Borrowed(only),
+        _ => Cow::Owned(runs.concat()),
+    };
     (record_count > 0).then(|| written(BatchHeader { record_count, ..header }, Compression::None, &records))
 }
 

@@ -17,8 +17,9 @@ const WHOLE_BATCH_BYTES_MAX: usize = 2 << 10;
 const UNPACKED_BYTES_MAX: usize = 16 << 20;
 /// Even a shard with little memory decompresses what producers send by default: zstd's window alone takes 2 MiB.
 const UNPACKED_BYTES_MIN: usize = 4 << 20;
-/// A cut may briefly hold this many times the budget `queues`, which makes an eighth of the shard's memory.
-const UNPACKED_BYTES_PER_BUDGET_BYTE: usize = 4;
+/// Between those bounds, the limit is this many times the budget `queues`: a sixteenth of the shard's memory. A cut
+/// briefly holds up to three times the limit, for the codec, the decompressed records and the new batch.
+const UNPACKED_BYTES_PER_BUDGET_BYTE: usize = 2;
 /// More than this is compressed on another thread.
 const PACKED_HERE_BYTES_MAX: usize = 32 << 10;
 
@@ -138,6 +139,6 @@ mod tests {
         let (two_records, poll) = ([0..1, 700..701], [0..499, 700..701]);
         assert!(cuts(16, 3, &two_records));
         assert!(!cuts(16, 9, &two_records) && !cuts(16, 3, &poll));
-        assert!(cuts(64, 9, &poll));
+        assert!(cuts(128, 9, &poll));
     }
 }
