@@ -99,9 +99,7 @@ pub fn run(mut config: Config) -> ExitCode {
         Ok(security) => security,
         Err(reason) => return fail(&reason),
     };
-    if config.is_protected()
-        && let Err(error) = runtime::start_compute_threads()
-    {
+    if let Err(error) = start_login_threads(&config) {
         return fail(&no_thread(&error));
     }
     let open = |url| RealStore::open(url, &remote_store::Options::from_environment());
@@ -169,6 +167,16 @@ fn start_watchdog() -> std::io::Result<mpsc::Sender<()>> {
         }
     })?;
     Ok(sender)
+}
+
+fn start_login_threads(config: &Config) -> std::io::Result<()> {
+    if config.is_protected() {
+        runtime::start_compute_threads()?;
+    }
+    if config.process.listeners.iter().flat_map(|listener| &listener.sasl).any(|sasl| sasl.kerberos.is_some()) {
+        runtime::start_library_threads()?;
+    }
+    Ok(())
 }
 
 fn no_thread(error: &std::io::Error) -> String {

@@ -7,14 +7,14 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures_channel::oneshot;
 use futures_lite::future::or;
+use model::Monotonic;
 
-use crate::Rt;
+use crate::{Rt, clock};
 
 /// Maximum number of jobs that wait in each queue.
 const JOBS_MAX: usize = 16 << 10;
@@ -41,17 +41,23 @@ pub enum Unserved {
 }
 
 type Job = Box<dyn FnOnce() + Send>;
-/// The waiting jobs of each urgency, by the number of their arrival.
-type Queues = [BTreeMap<u64, Job>; 2];
 
 struct Pool {
     thread_name: &'static str,
     /// The number of threads that have yet to start; `None` before the first attempt.
     missing_threads: Mutex<Option<usize>>,
-    queues: Mutex<Queues>,
+    work: Mutex<Work>,
     queued: Condvar,
-    arrivals: AtomicU64,
-    finished: AtomicU64,
+}
+
+struct Work {
+    /// The waiting jobs of each urgency, by the number of their arrival.
+    queues: [BTreeMap<u64, Job>; 2],
+    arrivals: u64,
+    /// The number of threads that have no job.
+    free_threads: usize,
+    /// When a job last ended, or arrived while a thread was free.
+    last_progress: Monotonic,
 }
 
 /// A job's place in its queue. Dropping it withdraws the job, unless that has begun.
@@ -64,24 +70,19 @@ struct Place {
 impl Drop for Place {
     fn drop(&mut self) {
         // The binding lets the job outlive the lock.
-        let _job = self.pool.queues()[self.urgency as usize].remove(&self.number);
+        let _job = self.pool.work().queues[self.urgency as usize].remove(&self.number);
     }
 }
 
 impl Pool {
     const fn new(thread_name: &'static str) -> Pool {
-        Pool {
-            thread_name,
-            missing_threads: Mutex::new(None),
-            queues: Mutex::new([BTreeMap::new(), BTreeMap::new()]),
-            queued: Condvar::new(),
-            arrivals: AtomicU64::new(0),
-            finished: AtomicU64::new(0),
-        }
+        let queues = [BTreeMap::new(), BTreeMap::new()];
+        let work = Work { queues, arrivals: 0, free_threads: 0, last_progress: Monotonic(0) };
+        Pool { thread_name, missing_threads: Mutex::new(None), work: Mutex::new(work), queued: Condvar::new() }
     }
 
-    fn queues(&self) -> MutexGuard<'_, Queues> {
-        self.queues.lock().unwrap_or_else(PoisonError::into_inner)
+    fn work(&self) -> MutexGuard<'_, Work> {
+        self.work.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Starts the threads that do not run yet: one for every eight processors, at least one.
@@ -89,7 +90,10 @@ impl Pool {
         let mut missing = self.missing_threads.lock().unwrap_or_else(PoisonError::into_inner);
         let missing = missing.get_or_insert_with(|| crate::usable_processors().div_ceil(8));
         while *missing > 0 {
+            // The lock keeps the new thread from taking a job before it is counted.
+            let mut work = self.work();
             reactor::spawn_unpinned(self.thread_name, || self.serve())?;
+            work.free_threads += 1;
             *missing -= 1;
         }
         Ok(())
@@ -98,11 +102,39 @@ impl Pool {
     fn serve(&self) {
         crate::give_way_to_executors();
         loop {
-            let filled = self.queued.wait_while(self.queues(), |queues| queues.iter().all(BTreeMap::is_empty));
-            let job = filled.unwrap_or_else(PoisonError::into_inner).iter_mut().find_map(BTreeMap::pop_first);
-            job.into_iter().for_each(|(_, job)| job());
-            self.finished.fetch_add(1, Ordering::Relaxed);
+            self.take_job()();
+            let mut work = self.work();
+            work.free_threads += 1;
+            work.last_progress = clock::now();
         }
+    }
+
+    fn take_job(&self) -> Job {
+        let mut work = self.work();
+        loop {
+            if let Some((_, job)) = work.queues.iter_mut().find_map(BTreeMap::pop_first) {
+                work.free_threads -= 1;
+                return job;
+            }
+            work = self.queued.wait(work).unwrap_or_else(PoisonError::into_inner);
+        }
+    }
+
+    /// Returns `None` if the queue is full.
+    fn enqueue(&'static self, urgency: Urgency, job: Job) -> Option<Place> {
+        let mut work = self.work();
+        if work.queues[urgency as usize].len() >= JOBS_MAX {
+            return None;
+        }
+        if work.free_threads > 0 {
+            work.last_progress = clock::now();
+        }
+        work.arrivals += 1;
+        let number = work.arrivals;
+        work.queues[urgency as usize].insert(number, job);
+        drop(work);
+        self.queued.notify_one();
+        Some(Place { pool: self, urgency, number })
     }
 
     async fn run<T: Send + 'static>(
@@ -112,24 +144,19 @@ impl Pool {
     ) -> Option<T> {
         self.start().ok()?;
         let (sender, outcome) = oneshot::channel();
-        let job = Box::new(move || _ = sender.send(work()));
-        let place = Place { pool: self, urgency, number: self.arrivals.fetch_add(1, Ordering::Relaxed) };
-        {
-            let queue = &mut self.queues()[urgency as usize];
-            (queue.len() < JOBS_MAX).then(|| queue.insert(place.number, job))?;
-        }
-        self.queued.notify_one();
+        let _place = self.enqueue(urgency, Box::new(move || _ = sender.send(work())))?;
         outcome.await.ok()
     }
 
-    /// A long queue that moves is no silence.
-    async fn until_silent_for(&self, rt: &Rt, time: Duration) {
+    /// A long queue that moves is no silence. The time does not count from the caller's arrival, because an impatient
+    /// client would leave before its end, again and again.
+    async fn until_silent_for(&self, time: Duration) {
         loop {
-            let finished_before = self.finished.load(Ordering::Relaxed);
-            rt.sleep(time).await;
-            if self.finished.load(Ordering::Relaxed) == finished_before {
+            let left = time.saturating_sub(clock::now().since(self.work().last_progress));
+            if left.is_zero() {
                 return;
             }
+            reactor::sleep(left).await;
         }
     }
 }
@@ -137,6 +164,11 @@ impl Pool {
 /// Call this before the executors start, because their workers may use up the limit on threads.
 pub fn start_compute_threads() -> io::Result<()> {
     COMPUTE.start()
+}
+
+/// As [`start_compute_threads`], for [`Rt::call_library`].
+pub fn start_library_threads() -> io::Result<()> {
+    LIBRARY.start()
 }
 
 /// Runs `work` on one of the threads. Returns `None` if too many jobs wait, or the threads cannot start. Any kind of
@@ -168,7 +200,7 @@ impl Rt {
         }
         let served = async { LIBRARY.run(Urgency::Client, call).await.ok_or(Unserved::Busy) };
         let blocked = async {
-            LIBRARY.until_silent_for(self, LIBRARY_SILENCE_MAX).await;
+            LIBRARY.until_silent_for(LIBRARY_SILENCE_MAX).await;
             Err(Unserved::Blocked)
         };
         or(served, blocked).await

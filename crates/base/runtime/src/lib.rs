@@ -36,7 +36,7 @@ use uuid::Uuid;
 
 pub use backoff::Backoff;
 pub use cgroup::{CpuLimit, cpu_limit};
-pub use compute::{LIBRARY_SILENCE_MAX, Unserved, Urgency, compute, start_compute_threads};
+pub use compute::{LIBRARY_SILENCE_MAX, Unserved, Urgency, compute, start_compute_threads, start_library_threads};
 pub use io_uring::{IoUringUse, NoIoUring, memlock_bytes_needed};
 pub use log_limit::{LeftOut, LogLimit};
 pub use pauses::Pauses;

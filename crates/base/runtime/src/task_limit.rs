@@ -12,7 +12,7 @@ use rustix::process::{Resource, getrlimit, getuid};
 
 use crate::cgroup::{self, ReadFile, field, read_file};
 
-/// Workers leave this many tasks to the threads that start later: for drives, DNS, Kerberos, the store and the archive.
+/// Workers leave this many tasks to the threads that start later: for drives, DNS, the store and the archive.
 const RESERVE: usize = 48;
 /// With fewer, those threads could not even take turns.
 const RESERVE_MIN: usize = 4;
