@@ -20,9 +20,8 @@ use crate::{Reactor, sleep};
 
 /// The pause before an operation is submitted again for which the kernel had no worker.
 const NO_WORKER_PAUSE: Duration = Duration::from_millis(2);
-/// An operation that has found no worker for about a second says so, and again about once a minute.
-const ATTEMPTS_BEFORE_WARNING: u64 = 500;
-const ATTEMPTS_BETWEEN_WARNINGS: u64 = 30_000;
+/// An operation that has found no worker for this long says so in the log.
+const NO_WORKER_PATIENCE: Duration = Duration::from_secs(1);
 
 /// Waits until a socket probably has data or a connection to accept, or has ended.
 pub async fn readable(socket: &impl AsRawFd) -> io::Result<()> {
@@ -125,23 +124,22 @@ pub(crate) async fn until_begun<T, F>(mut owned: T, attempt: impl Fn(T) -> F) ->
 where
     F: Future<Output = (io::Result<usize>, T)>,
 {
-    let mut attempts = 0;
+    let mut first_refusal = None;
     loop {
         match attempt(owned).await {
             (Err(error), back) if error.raw_os_error() == Some(libc::ECANCELED) => owned = back,
             outcome => return outcome,
         }
-        attempts += 1;
-        if attempts % ATTEMPTS_BETWEEN_WARNINGS == ATTEMPTS_BEFORE_WARNING {
+        if first_refusal.get_or_insert_with(Instant::now).elapsed() >= NO_WORKER_PATIENCE {
             warn_of_missing_worker();
         }
         sleep(NO_WORKER_PAUSE).await;
     }
 }
 
-/// Of all operations that wait at the same time, only one writes a line.
+/// All executors together write at most one line a minute.
 fn warn_of_missing_worker() {
-    const QUIET: Duration = Duration::from_secs(30);
+    const QUIET: Duration = Duration::from_secs(60);
     static LAST_WARNING: Mutex<Option<Instant>> = Mutex::new(None);
     let mut last = LAST_WARNING.lock().unwrap_or_else(PoisonError::into_inner);
     if last.is_none_or(|last| last.elapsed() >= QUIET) {
