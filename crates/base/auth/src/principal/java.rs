@@ -4,6 +4,9 @@ use std::sync::LazyLock;
 
 use regex::Regex;
 
+/// The long s and the Kelvin sign. With `(?i)`, `regex` takes them for s and k, and Java does not.
+pub(super) const FOLDED_INTO_ASCII: [char; 2] = ['\u{17f}', '\u{212a}'];
+
 const LAST_BACKSLASH: &str = "a pattern or replacement ends with a backslash";
 
 #[derive(Clone, Copy, Debug)]
@@ -108,16 +111,20 @@ pub(super) fn foreign_construct(java: &str) -> Option<&'static str> {
     static ESCAPES: LazyLock<Regex> = LazyLock::new(|| constant(r"\\Q.*?(\\E|$)|\\[pPx]\{.*?\}|\\."));
     static CLASSES: LazyLock<Regex> = LazyLock::new(|| constant(r"\[\^?\]?[^\]]*\]"));
     static POSSESSIVE: LazyLock<Regex> = LazyLock::new(|| constant(r"[*+?}]\+"));
-    static IGNORES_CASE: LazyLock<Regex> = LazyLock::new(|| constant(r"\(\?[a-zA-Z]*i"));
+    static POSIX_CLASS: LazyLock<Regex> = LazyLock::new(|| constant(r"\[:\^?[a-z]+:\]"));
+    static FLAGS: LazyLock<Regex> = LazyLock::new(|| constant(r"\(\?[a-zA-Z-]+[:)]"));
     let unescaped = ESCAPES.replace_all(java, "_");
-    let is_in_class = |text| CLASSES.find_iter(&unescaped).any(|class| class.as_str()[1..].contains(text));
-    if is_in_class("[:") {
+    let is_in_class = |text| CLASSES.find_iter(&unescaped).any(|class| class.as_str().contains(text));
+    let has_flag = |flag| FLAGS.find_iter(&unescaped).any(|flags| flags.as_str().contains(flag));
+    if POSIX_CLASS.is_match(&unescaped) {
         Some("a class such as [[:alpha:]]")
     } else if is_in_class("--") || is_in_class("~~") {
         Some("-- or ~~ in a class")
     } else if POSSESSIVE.is_match(&CLASSES.replace_all(&unescaped, "_")) {
         Some("a possessive quantifier such as *+")
-    } else if IGNORES_CASE.is_match(&unescaped) && !java.is_ascii() {
+    } else if has_flag('U') {
+        Some("the flag (?U)")
+    } else if has_flag('i') && (!java.is_ascii() || java.contains(r"\u") || java.contains(r"\x")) {
         Some("(?i) with letters outside ASCII")
     } else {
         None

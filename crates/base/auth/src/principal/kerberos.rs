@@ -53,6 +53,9 @@ impl NameRules {
         if fields.len() > 3 || realm.contains(['/', '@']) || principal.contains('\\') {
             return Err(MALFORMED);
         }
+        if principal.contains(java::FOLDED_INTO_ASCII) {
+            return Err("the principal has a long s or a Kelvin sign, which a rule could mistake for s or k");
+        }
         match self.0.iter().find_map(|rule| rule.apply(&fields, default_realm)) {
             None => {
                 Err("no rule of sasl.kerberos.principal.to.local.rules matches; DEFAULT admits only the default realm")

@@ -81,11 +81,19 @@ fn a_pattern_that_may_match_a_part_of_a_subject_gets_a_warning() {
 fn a_pattern_that_java_reads_differently_is_refused_for_kerberos_and_doubted_for_certificates() {
     let refusal = |pattern: &str| super::kerberos::NameRules::parse(&format!("RULE:[1:$1]s/{pattern}/a/")).err();
     let doubt = |pattern: &str| Rules::parse(&format!("RULE:^{pattern}$/a/")).unwrap().doubt();
-    for foreign in ["[[:alpha:]]+", "[a[:upper:]]", ".*+a", "a{2}+", "[ab]?+", "(?i)Ö", "[+--a-z]", "[a~~b]"] {
+    let classes = ["[[:alpha:]]+", "[a[:upper:]]", "[[a-z][:digit:]]", "[+--a-z]", "[a~~b]"];
+    for foreign in classes.into_iter().chain([".*+a", "a{2}+", "[ab]?+", "(?i)Ö", r"(?i)\u00d6", "(?U)a.*"]) {
         assert!(refusal(foreign).is_some_and(|text| text.contains("than in Kafka")), "{foreign}");
         assert!(doubt(foreign).is_some_and(|text| text.contains("than in Kafka")), "{foreign}");
     }
     for same in [r"\++", r"\p{Alpha}+", "[*+]+", r"\Q*+[[:\E", "a--b", "[a-z-]+", "[:a]", "(?i)app", "Ö+", r"[\[:]"] {
         assert_eq!((refusal(same), doubt(same)), (None, None), "{same}");
     }
+}
+
+#[test]
+fn a_principal_cannot_pass_for_another_by_unicodes_case_folding() {
+    let rules = super::kerberos::NameRules::parse("RULE:[1:$1]s/(?i)^sys$/admin/").unwrap();
+    assert_eq!(rules.apply("SYS@A", None).as_deref(), Ok("admin"));
+    assert!(rules.apply("\u{17f}ys@A", None).is_err());
 }
