@@ -68,16 +68,6 @@ impl Credentials {
             Credentials::Kerberos(_) => Mechanism::Gssapi,
         }
     }
-
-    /// Gets a Kerberos ticket before the client connects, because a slow KDC can take longer than a broker waits for a
-    /// login. A lasting error is left to the login, which first learns whether the listener has Kerberos at all.
-    pub(crate) fn prepare(&self, host: &str) -> Result<(), Error> {
-        let Credentials::Kerberos(initiator) = self else { return Ok(()) };
-        match initiator.begin(host) {
-            Err(error) if error.is_transient() => Err(error.into()),
-            Ok(_) | Err(_) => Ok(()),
-        }
-    }
 }
 
 impl Token {

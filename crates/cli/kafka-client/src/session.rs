@@ -33,13 +33,24 @@ pub(crate) struct Session {
     granted: Instant,
 }
 
+/// A login whose first message is ready. It is made before the client connects, because a slow KDC can take longer than
+/// a broker waits for a login.
+pub(crate) struct PreparedLogin<'a> {
+    credentials: &'a Credentials,
+    host: &'a str,
+    /// An error waits until the client knows whether the listener has this mechanism at all.
+    begun: Result<(Conversation<'a>, Vec<u8>), Error>,
+}
+
+impl<'a> PreparedLogin<'a> {
+    pub(crate) fn new(credentials: &'a Credentials, host: &'a str) -> PreparedLogin<'a> {
+        PreparedLogin { credentials, host, begun: Conversation::start(credentials, host) }
+    }
+}
+
 impl Stream {
-    pub(crate) fn log_in(
-        &mut self,
-        credentials: Credentials,
-        host: String,
-        client_id: &'static str,
-    ) -> Result<(), Error> {
+    pub(crate) fn log_in(&mut self, login: PreparedLogin<'_>, client_id: &'static str) -> Result<(), Error> {
+        let PreparedLogin { credentials, host, begun } = login;
         let (asked, name) = (Instant::now(), credentials.mechanism().name());
         match self.handshake(name, client_id)? {
             Some(offered) if offered.iter().any(|it| it == name) => {}
@@ -53,7 +64,7 @@ impl Stream {
                 return Err(Error::Refused("the listener has no SASL: check the port and security.protocol".into()));
             }
         }
-        let (mut conversation, mut message) = Conversation::start(&credentials, &host)?;
+        let (mut conversation, mut message) = begun?;
         for _ in 0..MESSAGES_MAX {
             let response = self.ask(&SaslAuthenticateRequest::default().with_auth_bytes(message.into()), client_id)?;
             if let Some(error) = ResponseError::try_from_code(response.error_code) {
@@ -65,7 +76,14 @@ impl Stream {
             let Some(next) = conversation.answer(&response.auth_bytes)? else {
                 let lifetime = u64::try_from(response.session_lifetime_ms).ok().filter(|ms| *ms > 0);
                 let lifetime = lifetime.map(Duration::from_millis);
-                self.session = Some(Session { credentials, host, client_id, lifetime, asked, granted: Instant::now() });
+                self.session = Some(Session {
+                    credentials: credentials.clone(),
+                    host: host.to_owned(),
+                    client_id,
+                    lifetime,
+                    asked,
+                    granted: Instant::now(),
+                });
                 return Ok(());
             };
             message = next;
@@ -83,7 +101,9 @@ impl Stream {
     pub fn renew(&mut self) -> Result<(), Error> {
         let Some(session) = &self.session else { return Ok(()) };
         std::thread::sleep(RENEW_PAUSE_MIN.saturating_sub(session.granted.elapsed()));
-        self.log_in(session.credentials.clone(), session.host.clone(), session.client_id)
+        let credentials = session.credentials.clone();
+        let host = session.host.clone();
+        self.log_in(PreparedLogin::new(&credentials, &host), session.client_id)
     }
 
     /// A listener with SASL closes the connection of a client that has not logged in, and gives no reason. This asks

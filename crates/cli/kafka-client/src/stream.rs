@@ -40,14 +40,9 @@ impl Stream {
         Stream { socket: BufReader::with_capacity(0, socket), tls: None, session: None, unheard: None }
     }
 
-    /// Does the TLS handshake and logs in, as far as `settings` ask for that. `socket` must have timeouts. The broker's
+    /// Does the TLS handshake if `settings` ask for that, and does not log in. `socket` must have timeouts. The broker's
     /// certificate must be for the host of `address`, which is `host:port`.
-    pub fn open(
-        socket: TcpStream,
-        address: &str,
-        client_id: &'static str,
-        settings: &Settings,
-    ) -> Result<Stream, Error> {
+    pub fn open(socket: TcpStream, address: &str, settings: &Settings) -> Result<Stream, Error> {
         let mut stream = Stream::plain(socket);
         let host = host_of(address);
         if let Some(tls) = &settings.tls {
@@ -61,9 +56,6 @@ impl Stream {
             stream.tls = Some(Box::new(connection));
         } else {
             stream.unheard = stream.socket().peer_addr().ok();
-        }
-        if let Some(credentials) = settings.credentials() {
-            stream.log_in(credentials.clone(), host.to_owned(), client_id)?;
         }
         Ok(stream)
     }

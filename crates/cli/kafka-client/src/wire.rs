@@ -17,6 +17,7 @@ use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, RequestHeader, Respon
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes};
 
 use crate::error::explain_length;
+use crate::session::PreparedLogin;
 use crate::stream::host_of;
 use crate::{Error, Settings, Stream, check};
 
@@ -190,12 +191,14 @@ pub fn open(
     client_id: &'static str,
     settings: &Settings,
 ) -> Result<Stream> {
-    if let Some(credentials) = settings.credentials() {
-        credentials.prepare(host_of(address))?;
-    }
+    let login = settings.credentials().map(|credentials| PreparedLogin::new(credentials, host_of(address)));
     let socket = connect(address, connect_limit)?;
     set_limits(&socket, answer_limit)?;
-    Ok(Stream::open(socket, address, client_id, settings)?)
+    let mut stream = Stream::open(socket, address, settings)?;
+    if let Some(login) = login {
+        stream.log_in(login, client_id)?;
+    }
+    Ok(stream)
 }
 
 /// Sets how long a read and a write may wait.

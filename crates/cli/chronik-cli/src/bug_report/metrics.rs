@@ -52,7 +52,7 @@ fn value<'a>(printed: &'a str, name: &str) -> Option<&'a str> {
 fn get(address: SocketAddr, certified: &str, settings: &Settings) -> Result<String, Box<dyn Error>> {
     let socket = TcpStream::connect_timeout(&address, SILENCE_MAX)?;
     kafka_client::wire::set_limits(&socket, SILENCE_MAX)?;
-    let mut stream = Stream::open(socket, certified, "chronik", &settings.without_login())?;
+    let mut stream = Stream::open(socket, certified, settings)?;
     let login = match settings.credentials().filter(|_| stream.is_encrypted()) {
         Some(Credentials::Plain { user, password } | Credentials::Scram { user, password, .. }) => {
             format!("Authorization: Basic {}\r\n", BASE64_STANDARD.encode(format!("{user}:{}", password.expose())))
