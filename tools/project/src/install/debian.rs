@@ -7,7 +7,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result, bail};
 
-use crate::command::{command, exists, quietly};
+use crate::command::{capture, command, exists, quietly};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Need {
@@ -145,7 +145,10 @@ fn is_there(probe: Probe) -> bool {
     match probe {
         Probe::Program(name) => exists(name),
         Probe::File(path) => Path::new(path).exists(),
-        Probe::Package(name) => Path::new(&format!("/var/lib/dpkg/info/{name}.md5sums")).exists(),
+        Probe::Package(name) => {
+            capture(&mut command("dpkg-query", ["--show", "--showformat=${db:Status-Status}", name]))
+                .is_ok_and(|status| status.starts_with("installed"))
+        }
         Probe::PythonModule(module) => quietly(&mut command("python3", ["-c", &format!("import {module}")])).is_ok(),
     }
 }
