@@ -210,7 +210,7 @@ kinds! {
     GroupStuck = "group-stuck", Warning, ADVISES,
         "A consumer makes no progress in a partition, although records wait.",
         "See the log of that consumer: it may hang, or fail at one record. `chronik group describe` shows its host \
-         and the offset. If it only commits rarely, raise `stall.timeout.ms` with `chronik group config`.";
+         and the offset. If it only commits rarely or has long jobs, raise `stall.timeout.ms` with `chronik group config`.";
 
     CopyRunning = "copy-running", Notice, ADVISES,
         "Topics are being taken over from Kafka.",

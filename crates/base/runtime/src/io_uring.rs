@@ -70,8 +70,8 @@ impl Circumstances {
         } else if is_forbidden && self.has_seccomp_filter {
             NoIoUring::new(
                 "a seccomp filter forbids it".into(),
-                "Allow io_uring_setup, io_uring_enter and io_uring_register in the container's profile or the unit, as \
-                 Chronik's seccomp.json does.",
+                "Allow io_uring_setup, io_uring_enter and io_uring_register in the container's profile or in the \
+                 unit's SystemCallFilter; see docs/operate/systems.md#without-io_uring.",
             )
         } else if is_forbidden {
             NoIoUring::new(
