@@ -126,11 +126,14 @@ fn a_locked_keytab_is_named_and_holds_up_no_other_mechanism() {
     kdc.kinit("alice");
     let keytab = fs::File::options().write(true).open(kdc.files.path("kafka.keytab")).unwrap();
     fcntl_lock(&keytab, FlockOperation::LockExclusive).unwrap();
-    std::thread::scope(|scope| {
-        scope.spawn(|| chronik(&kdc, &broker, "", "topic list --timeout 60s"));
-        await_audited(&broker, "the Kerberos library has not answered");
-        assert_eq!(broker.login("admin").create_topic("t", 1, 1).error_code, 0);
-        drop(keytab);
+    // Each of these clients gives up before the broker does.
+    eventually(LIMIT, "the audit log names the lock", || {
+        assert!(!chronik(&kdc, &broker, "", "topic list").status.success());
+        broker.files.read("audit.log").contains("the Kerberos library has not answered").then_some(())
     });
-    assert!(chronik(&kdc, &broker, "", "topic list").status.success());
+    assert_eq!(broker.login("admin").create_topic("t", 1, 1).error_code, 0);
+    drop(keytab);
+    eventually(LIMIT, "Kerberos works again", || {
+        chronik(&kdc, &broker, "", "topic list").status.success().then_some(())
+    });
 }
