@@ -134,8 +134,8 @@ mod tests {
         for (circumstances, errno, remedy) in [
             (filtered(2, true), libc::EPERM, "sysctl"),
             (filtered(1, false), libc::EPERM, "sysctl"),
-            (filtered(1, true), libc::EPERM, "seccomp"),
-            (filtered(0, false), libc::ENOSYS, "seccomp"),
+            (filtered(1, true), libc::EPERM, "SystemCallFilter"),
+            (filtered(0, false), libc::ENOSYS, "SystemCallFilter"),
             (filtered(0, false), libc::EINVAL, "Linux 6.1"),
             (filtered(0, false), libc::EMFILE, "open files"),
             (PLAIN, libc::EACCES, "SELinux"),
