@@ -228,8 +228,8 @@ impl SimInode {
         }
     }
     /// Applies a device flush that was issued through another file, or a write with FUA, to `blocks`.
-    /// A completed write becomes durable if its block is
-    /// durably marked as written, lies within the durable size, and is not freed by an earlier pending truncation.
+    /// A completed write becomes durable if its block is durably marked as written, lies within the durable size, and is
+    /// untouched by all earlier pending truncations. A write that overtook a truncation would be cut when that arrives.
     pub(super) fn make_durable_in_place(&mut self, upto: Sequence, blocks: Range<u64>) {
         let durable = &mut self.durable;
         let mut cut_from = u64::MAX;
@@ -244,7 +244,7 @@ impl SimInode {
                 !becomes_durable
             }
             Change::Resized(bytes) => {
-                cut_from = cut_from.min(bytes.div_ceil(BLOCK_BYTES as u64));
+                cut_from = cut_from.min(bytes / BLOCK_BYTES as u64);
                 true
             }
             Change::Allocated(_) | Change::Written(_) => true,

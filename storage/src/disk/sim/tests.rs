@@ -441,6 +441,32 @@ fn after_any_history_a_block_holds_what_was_flushed_or_something_later() {
 }
 
 #[test]
+fn after_any_history_a_flush_makes_durable_what_readers_see() {
+    for seed in 0..SEEDS {
+        let sim = SimDisk::new(seed, SimDiskOptions::default());
+        let disk = Disk::Sim(sim.clone());
+        let dice = &mut SmallRng::seed_from_u64(seed);
+        sim_block_on(&sim, async {
+            let log = prewritten(&disk, "/log", 2).await;
+            let barrier = prewritten(&disk, "/barrier", 1).await;
+            for fill in 1..100 {
+                match dice.random_range(0..6) {
+                    0 => log.set_size(dice.random_range(0..2 * BLOCK)).await.unwrap(),
+                    1 => log.allocate(0..2 * BLOCK).await.unwrap(),
+                    2 | 3 => log.write_at(filled(1, fill), dice.random_range(0..2) * BLOCK).await.unwrap(),
+                    4 => barrier.flush().await.unwrap(),
+                    _ => {
+                        log.flush().await.unwrap();
+                        let durable = sim.durable_files(path("/")).remove(path("/log"));
+                        assert!(durable == sim.file_bytes(path("/log")), "seed {seed}, step {fill}");
+                    }
+                }
+            }
+        });
+    }
+}
+
+#[test]
 fn the_same_seed_gives_the_same_history() {
     let history = |seed| {
         let sim = SimDisk::new(seed, SimDiskOptions { write_errors_per_million: 100_000, ..SimDiskOptions::default() });
