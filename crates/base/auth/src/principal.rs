@@ -30,6 +30,7 @@ enum Rule {
         pattern: Regex,
         replacement: Vec<Part>,
         case: Case,
+        ignores_case: bool,
         foreign_construct: Option<&'static str>,
     },
 }
@@ -78,8 +79,12 @@ impl Rules {
     }
 
     /// `None` if no rule matches, or if the name would have control characters. Only an empty subject may give an
-    /// empty name.
+    /// empty name. A subject is also refused if a rule with `(?i)` could mistake one of its letters for s or k.
     pub fn apply(&self, subject: &str) -> Option<String> {
+        let ignores_case = |rule: &Rule| matches!(rule, Rule::Replace { ignores_case: true, .. });
+        if self.0.iter().any(ignores_case) && subject.contains(java::FOLDED_INTO_ASCII) {
+            return None;
+        }
         let name = self.0.iter().find_map(|rule| rule.apply(subject))?;
         ((subject.is_empty() || !name.is_empty()) && !name.contains(char::is_control)).then_some(name)
     }
@@ -97,9 +102,10 @@ impl Rule {
         let (flag, rest) = rest.split_once(',').unwrap_or((rest, ""));
         let case = Case::of_flag(flag.trim_end()).ok_or(SYNTAX)?;
         let foreign_construct = java::foreign_construct(pattern);
+        let ignores_case = java::has_flag(pattern, 'i');
         let (pattern, whole) = compile(pattern)?;
         let replacement = parse_replacement(replacement, &pattern)?;
-        Ok((Rule::Replace { whole, pattern, replacement, case, foreign_construct }, rest))
+        Ok((Rule::Replace { whole, pattern, replacement, case, ignores_case, foreign_construct }, rest))
     }
 
     fn apply(&self, subject: &str) -> Option<String> {

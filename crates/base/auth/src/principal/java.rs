@@ -1,5 +1,6 @@
 //! Patterns and replacements as Java reads them, for the rules that users bring from Kafka.
 
+use std::borrow::Cow;
 use std::sync::LazyLock;
 
 use regex::Regex;
@@ -108,27 +109,35 @@ pub(super) fn compile(java: &str) -> Result<(Regex, Regex), String> {
 
 /// Names a construct of the pattern that `regex` accepts too, but with another meaning than Java gives it.
 pub(super) fn foreign_construct(java: &str) -> Option<&'static str> {
-    static ESCAPES: LazyLock<Regex> = LazyLock::new(|| constant(r"\\Q.*?(\\E|$)|\\[pPx]\{.*?\}|\\."));
     static CLASSES: LazyLock<Regex> = LazyLock::new(|| constant(r"\[\^?\]?[^\]]*\]"));
     static POSSESSIVE: LazyLock<Regex> = LazyLock::new(|| constant(r"[*+?}]\+"));
     static POSIX_CLASS: LazyLock<Regex> = LazyLock::new(|| constant(r"\[:\^?[a-z]+:\]"));
-    static FLAGS: LazyLock<Regex> = LazyLock::new(|| constant(r"\(\?[a-zA-Z-]+[:)]"));
-    let unescaped = ESCAPES.replace_all(java, "_");
+    let unescaped = without_escapes(java);
     let is_in_class = |text| CLASSES.find_iter(&unescaped).any(|class| class.as_str().contains(text));
-    let has_flag = |flag| FLAGS.find_iter(&unescaped).any(|flags| flags.as_str().contains(flag));
     if POSIX_CLASS.is_match(&unescaped) {
         Some("a class such as [[:alpha:]]")
     } else if is_in_class("--") || is_in_class("~~") {
         Some("-- or ~~ in a class")
     } else if POSSESSIVE.is_match(&CLASSES.replace_all(&unescaped, "_")) {
         Some("a possessive quantifier such as *+")
-    } else if has_flag('U') {
+    } else if has_flag(java, 'U') {
         Some("the flag (?U)")
-    } else if has_flag('i') && (!java.is_ascii() || java.contains(r"\u") || java.contains(r"\x")) {
+    } else if has_flag(java, 'i') && (!java.is_ascii() || java.contains(r"\u") || java.contains(r"\x")) {
         Some("(?i) with letters outside ASCII")
     } else {
         None
     }
+}
+
+/// Whether the pattern has the flag in a group such as `(?i)` or `(?is:…)`.
+pub(super) fn has_flag(java: &str, flag: char) -> bool {
+    static FLAGS: LazyLock<Regex> = LazyLock::new(|| constant(r"\(\?[a-zA-Z-]+[:)]"));
+    FLAGS.find_iter(&without_escapes(java)).any(|flags| flags.as_str().contains(flag))
+}
+
+fn without_escapes(java: &str) -> Cow<'_, str> {
+    static ESCAPES: LazyLock<Regex> = LazyLock::new(|| constant(r"\\Q.*?(\\E|$)|\\[pPx]\{.*?\}|\\."));
+    ESCAPES.replace_all(java, "_")
 }
 
 fn constant(pattern: &str) -> Regex {

@@ -97,3 +97,14 @@ fn a_principal_cannot_pass_for_another_by_unicodes_case_folding() {
     assert_eq!(rules.apply("SYS@A", None).as_deref(), Ok("admin"));
     assert!(rules.apply("\u{17f}ys@A", None).is_err());
 }
+
+#[test]
+fn a_subject_cannot_pass_for_another_by_unicodes_case_folding() {
+    let rules = Rules::parse("RULE:(?i)^CN=(sys|kafka)$/admin/, DEFAULT").unwrap();
+    assert_eq!(rules.apply("CN=SYS").as_deref(), Some("admin"));
+    assert_eq!(rules.apply("CN=\u{17f}ys"), None);
+    assert_eq!(rules.apply("CN=\u{212a}afka"), None);
+
+    let exact = Rules::parse("RULE:^CN=(.*)$/$1/").unwrap();
+    assert_eq!(exact.apply("CN=\u{17f}ys").as_deref(), Some("\u{17f}ys"));
+}
