@@ -15,10 +15,9 @@ use super::stock::{Portion, Stock};
 const WHOLE_BATCH_BYTES_MAX: usize = 2 << 10;
 /// For the locked records of one batch, and again for those after them.
 const UNPACKED_BYTES_MAX: usize = 16 << 20;
-/// Even a shard with little memory decompresses what producers send by default: zstd's window alone takes 2 MiB.
-const UNPACKED_BYTES_MIN: usize = 4 << 20;
-/// Between those bounds, the limit is this many times the budget `queues`: a sixteenth of the shard's memory. A cut
-/// briefly holds up to three times the limit, for the codec, the decompressed records and the new batch.
+/// Below that bound, the limit is this many times the budget `queues`: a sixteenth of the shard's memory. A cut needs three
+/// times the limit for the codec, the decompressed records and the new batch. With the freed buffers that the allocator
+/// keeps, cuts take about ten times the limit. So the limit has no minimum, and a very small shard sends zstd whole.
 const UNPACKED_BYTES_PER_BUDGET_BYTE: usize = 2;
 /// More than this is compressed on another thread.
 const PACKED_HERE_BYTES_MAX: usize = 32 << 10;
@@ -100,7 +99,7 @@ impl Queues {
 }
 
 fn unpacked_bytes_max(budget_bytes: usize) -> usize {
-    budget_bytes.saturating_mul(UNPACKED_BYTES_PER_BUDGET_BYTE).clamp(UNPACKED_BYTES_MIN, UNPACKED_BYTES_MAX)
+    budget_bytes.saturating_mul(UNPACKED_BYTES_PER_BUDGET_BYTE).min(UNPACKED_BYTES_MAX)
 }
 
 /// The codec of the portion's batch; `None`: the batch is small, or the portion has two thirds of its records.
@@ -137,8 +136,13 @@ mod tests {
     #[test]
     fn small_shards_have_room_for_the_usual_windows_of_zstd_and_for_a_default_poll() {
         let (two_records, poll) = ([0..1, 700..701], [0..499, 700..701]);
-        assert!(cuts(16, 3, &two_records));
-        assert!(!cuts(16, 9, &two_records) && !cuts(16, 3, &poll));
+        assert!(cuts(64, 3, &two_records));
+        assert!(!cuts(64, 9, &two_records) && !cuts(64, 3, &poll));
         assert!(cuts(128, 9, &poll));
+    }
+
+    #[test]
+    fn a_very_small_shard_keeps_to_its_share_of_the_memory() {
+        assert!(!cuts(32, 3, &[0..1, 700..701]));
     }
 }
