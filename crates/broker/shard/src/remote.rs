@@ -3,8 +3,8 @@
 //! *Not here*: reads for clients (`reads::tiered`), uploads and removals (`tiering`).
 
 mod blocks;
-mod confirm;
 mod epoch_ends;
+mod store_state;
 mod throttle;
 
 use std::cell::{Cell, RefCell};
@@ -14,7 +14,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use metrics::PartitionMetrics;
-use model::{Monotonic, PartitionId, TopicId};
+use model::{PartitionId, TopicId};
 use remote_store::Store;
 use runtime::LogLimit;
 use runtime::local::{Budget, Notify};
@@ -25,12 +25,13 @@ use blocks::Blocks;
 pub(super) use blocks::{Claim, Need};
 use epoch_ends::EpochEnds;
 pub(super) use epoch_ends::EpochSearch;
+use store_state::StoreState;
 use throttle::Throttle;
 
 /// The size of a block. Starting a request to the store takes about as long as sending this many bytes.
 const BLOCK_BYTES_MAX: usize = 1 << 20;
 const PAGE_ENTRIES_MAX: usize = 128;
-/// Enough for all steps and scrubbers that run at once.
+/// How many small caches of lists the budget allows for: one for each step and scrubber that can run at once.
 const STEP_CACHES: usize = 16;
 const BLOCKS_PER_PART: usize = 8;
 /// Maximum number of entries in `Remote::wanted`. Beyond it, fetches of further offsets return nothing.
@@ -47,7 +48,7 @@ pub(crate) struct Remote {
     pub(super) epoch_ends: EpochEnds,
     /// Limits the searches through lists, each of which holds a list that the cache may not have room for.
     pub(super) searches: Budget,
-    /// Also for the checks of uploads.
+    /// The memory for the parts that are being uploaded, or downloaded for a check.
     pub(super) upload_memory: Budget,
     /// Held by an upload while it reads or pauses, so that all uploads together keep to the pacer's share.
     pub(super) upload_turn: Budget,
@@ -57,8 +58,7 @@ pub(crate) struct Remote {
     pub(super) has_empty_tier: Notify,
     /// Notified when a disk needs the space of uploaded records.
     pub(super) needs_space: Notify,
-    /// The id that the store was last seen to have, and when.
-    confirmed: Cell<Option<(u64, Monotonic)>>,
+    store_state: Cell<StoreState>,
     bytes_max: usize,
     warnings: LogLimit,
 }
@@ -83,7 +83,7 @@ impl Remote {
             download_rate: Throttle::new(|config| config.remote_log_manager_fetch_max_bytes_per_second),
             has_empty_tier: Notify::default(),
             needs_space: Notify::default(),
-            confirmed: Cell::new(None),
+            store_state: Cell::default(),
             warnings: LogLimit::new(1, LOGGED_EVERY),
             bytes_max,
             cx,
@@ -160,7 +160,8 @@ impl Remote {
     }
 }
 
-/// A shard with very little memory has none: it would not hold one list.
+/// The size of the cache of one step or scrubber. On a shard with very little memory it is 0, because it would not hold
+/// one list.
 fn step_cache_bytes(bytes_max: usize) -> usize {
     if bytes_max < 1 << 20 { 0 } else { (bytes_max / 16 / STEP_CACHES).min(1 << 20) }
 }

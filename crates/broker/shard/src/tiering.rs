@@ -3,8 +3,10 @@
 //!
 //! *Invariants*: the check of all partitions never waits for the store, so full disks are freed during an outage too.
 //! It queues the steps that need the store (`lanes`). Nothing waits for a step.
+//! `access` decides whether a step may write or remove objects.
 //! *Not here*: committing a tier (`replicas::tiers`), reads (`reads::tiered`).
 
+mod access;
 mod evict;
 mod gap;
 mod identity;
@@ -23,21 +25,22 @@ mod upload;
 mod verify;
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
 use config::topic::loss;
 use futures_lite::future::or;
 use futures_util::stream::{self, StreamExt};
-use model::{BrokerId, Monotonic, PartitionId, TopicId};
+use model::{Monotonic, PartitionId, TopicId};
 use runtime::Backoff;
 use tier::TierError;
 
 use super::age_clock::AgeClock;
 use super::context::Context;
 use super::logs::Logs;
-use super::replicas::{LocalReplica, Replicas};
+use super::replicas::Replicas;
+use access::Access;
 use job::Job;
 use lanes::Lanes;
 
@@ -53,12 +56,11 @@ pub(super) struct Tiering {
     cx: Rc<Context>,
     replicas: Rc<Replicas>,
     logs: Rc<Logs>,
-    started_at: Monotonic,
+    access: Access,
     clock: RefCell<AgeClock>,
     lanes: Lanes,
-    /// The brokers that are known to use this broker's store.
-    present: RefCell<BTreeSet<BrokerId>>,
-    /// Whether inherited topics have a manifest of this cluster. Each check of all partitions finds that out anew.
+    /// For each inherited topic, whether this cluster has written a manifest of it. Each check of all partitions clears this
+    /// cache.
     written_topics: RefCell<BTreeMap<TopicId, bool>>,
     /// When the store failed to answer a check before an eviction, unless one has succeeded since.
     unreadable_at: Cell<Option<Monotonic>>,
@@ -69,29 +71,25 @@ pub(super) struct Tiering {
 impl Tiering {
     /// Starts tasks that run for as long as the shard lives.
     pub(super) fn start(cx: Rc<Context>, replicas: Rc<Replicas>, logs: Rc<Logs>) {
-        let (clock, lanes, present, written_topics, unreadable_at, short_of_space_at) = Default::default();
-        let (rt, started_at) = (cx.rt.clone(), cx.rt.now());
+        let rt = cx.rt.clone();
         let tiering = Rc::new(Tiering {
+            access: Access::new(cx.clone(), replicas.clone()),
             cx,
             replicas,
             logs,
-            started_at,
-            clock,
-            lanes,
-            present,
-            written_topics,
-            unreadable_at,
-            short_of_space_at,
+            clock: RefCell::default(),
+            lanes: Lanes::default(),
+            written_topics: RefCell::default(),
+            unreadable_at: Cell::new(None),
+            short_of_space_at: Cell::new(None),
         });
         rt.spawn(tiering.replicas.clone().commit_tiers());
         rt.spawn(tiering.clone().announce());
         tiering.start_lanes();
         tiering.start_scrubbers();
         if tiering.cx.id.0 == 0 {
-            let mut seen = None;
-            let identify = async move |it: &Tiering| it.identify_store(&mut seen).await;
-            rt.spawn(tiering.clone().repeat("use the store", identify));
-            let mut schedule = signs::SignSchedule { signed_at: started_at, checked_term_id: None };
+            rt.spawn(tiering.clone().repeat("use the store", async |it: &Tiering| it.identify_store().await));
+            let mut schedule = signs::SignSchedule { signed_at: rt.now(), checked_term_id: None };
             let sign = async move |it: &Tiering| it.keep_signed(&mut schedule).await;
             rt.spawn(tiering.clone().repeat("write to the store", sign));
             let mut leftovers = leftovers::Leftovers::default();
@@ -106,7 +104,7 @@ impl Tiering {
         self.replicas.remote.interval().saturating_mul(count)
     }
 
-    /// Pauses that double, from one task interval up to so many.
+    /// Pauses that double, from one task interval up to `intervals_max` of them.
     fn backoff(&self, intervals_max: u64) -> Backoff {
         let interval_ms = self.cx.config.broker.remote_log_manager_task_interval_ms;
         Backoff::from_millis(interval_ms, interval_ms.saturating_mul(intervals_max))
@@ -116,18 +114,20 @@ impl Tiering {
         self.clock.borrow_mut().read(self.cx.rt.now(), self.cx.rt.wall_ms())
     }
 
-    /// The latest time for which the deletion delay has passed.
+    /// The latest wall-clock time for which the deletion delay has passed. No time qualifies until removals are allowed, so
+    /// that no sweep or purge is due.
     fn delayed_ms(&self) -> i64 {
-        if self.has_awaited_signs() { self.now_ms().saturating_sub(self.delay_ms()) } else { i64::MIN }
+        if self.access.has_awaited_signs() { self.now_ms().saturating_sub(self.delay_ms()) } else { i64::MIN }
     }
 
     fn delay_ms(&self) -> i64 {
         self.cx.running(&self.cx.image()).broker().remote_delete_delay_ms()
     }
 
-    /// Repeats a duty that belongs to no partition.
+    /// Runs a duty that belongs to no partition once in each task interval. `what` completes the error "cannot …".
     async fn repeat(self: Rc<Self>, what: &str, mut duty: impl AsyncFnMut(&Tiering) -> Result<(), TierError>) {
-        let (cx, mut failed_at) = (&self.cx, None);
+        let cx = &self.cx;
+        let mut failed_at = None;
         while !cx.is_stopping() {
             cx.rt.sleep(self.intervals(1)).await;
             if let Err(error) = duty(&self).await {
@@ -146,8 +146,7 @@ impl Tiering {
             or(self.replicas.remote.needs_space.notified(), self.cx.rt.sleep(self.intervals(1))).await;
             self.replicas.remote.blocks.forget_idle();
             self.written_topics.take();
-            let concerned = |it: &&LocalReplica| it.tier.is_some() || it.log.config().is_tiered;
-            let ids = Vec::from_iter(self.replicas.table().iter().filter(concerned).map(|replica| replica.id));
+            let ids = self.replicas.tiered_ids();
             let delayed_ms = self.delayed_ms();
             for some in ids.chunks(CHECKS_AT_ONCE) {
                 stream::iter(some).for_each_concurrent(None, |id| self.check(*id, delayed_ms)).await;
@@ -184,7 +183,8 @@ impl Tiering {
     }
 
     fn refresh_flaws(&self, id: PartitionId) {
-        let (image, table) = (self.cx.view.borrow_image(), &mut *self.replicas.table_mut());
+        let image = self.cx.view.borrow_image();
+        let table = &mut *self.replicas.table_mut();
         if let (Some(topic), Some(tier), Some(leading)) = (image.topic(id.topic_id), image.tier(id), table.leading(id))
         {
             let accepted = loss::accepted(&topic.configs, id.partition).into_iter().collect();
@@ -193,9 +193,11 @@ impl Tiering {
     }
 
     fn update_metrics(&self, id: PartitionId, job: Option<&Job<'_>>) {
-        let (error, table) = (job.and_then(Job::error), self.replicas.table());
+        let error = job.and_then(Job::error);
+        let table = self.replicas.table();
         let Some(replica) = table.get(id) else { return };
-        let (metrics, now) = (&replica.metrics.tier, self.cx.rt.now());
+        let metrics = &replica.metrics.tier;
+        let now = self.cx.rt.now();
         metrics.size.set(job.and_then(|job| job.tier.stored.as_ref()).map_or(0, |it| it.bytes.cast_signed()));
         metrics.backlog.set(job.into_iter().flat_map(Job::backlog).map(|segment| segment.bytes.cast_signed()).sum());
         metrics.read_error.clear_if(|at| now.since(at) >= READ_ERROR_SHOWN);

@@ -1,62 +1,39 @@
 //! Removes objects from the store; no other code does. As in [`storage::destroy`], each removal has a reason.
 //!
-//! *Invariants*: the committed metadata proves that nothing will refer to the object again. A cluster removes only
-//! what it has written itself, unless an operator says otherwise.
+//! *Invariants*: the committed metadata proves that nothing will refer to the object again, and a [`Remover`] has allowed
+//! its removal.
 
-use std::cell::Cell;
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use metadata::image::{GcHorizon, Image, Tier};
 use remote_store::Store;
 use storage::destroy::DeleteReason;
 
-use crate::{Folder, Kind, Name, Offsets, Owners, Signs, TierError, heads, intact};
+use crate::{Folder, Kind, Name, Offsets, Remover, Signs, TierError, heads, intact};
 
 const REMOVALS_AT_ONCE: usize = 8;
-
-/// The cluster for which objects are removed.
-pub struct Remover<'a> {
-    /// The current metadata. It must know the raft terms in which the listed objects were written.
-    pub image: &'a dyn Fn() -> Arc<Image>,
-    pub owners: &'a Owners,
-    pub signs: &'a Signs,
-    /// `remote.log.delete.inherited`.
-    pub deletes_inherited: bool,
-    /// Set when an unused object stays only for want of that config.
-    pub has_kept_inherited: Cell<bool>,
-}
 
 /// Removes the objects of a partition that were unused at a GC horizon.
 pub struct Sweep<'a> {
     pub folder: &'a Folder,
-    pub by: &'a Remover<'a>,
+    pub remover: &'a Remover<'a>,
     /// A tier whose GC horizon is older than the deletion delay.
     pub ripe: &'a Tier,
-    /// The tier as it is now. `None` ends the removals.
+    /// Returns the partition's tier as it is now, or `None` if the sweep must remove nothing more.
     pub current: &'a dyn Fn() -> Option<Tier>,
 }
 
 impl Remover<'_> {
-    fn may_remove(&self, owner: u64) -> bool {
-        owner == self.owners.own || self.deletes_inherited && self.owners.is_ancestor(owner)
-    }
-
-    fn check_for_twin(&self, folder: &Folder, names: &[Name]) -> Result<(), TierError> {
-        let image = (self.image)();
-        let foreign = names.iter().find(|name| !self.deletes_inherited && self.owners.is_of_twin(&image, name));
-        foreign.map_or(Ok(()), |name| Err(TierError::Shared(format!("{}/{name}", folder.path))))
-    }
-
-    /// Removes what a purged topic has outside the folders of its partitions.
+    /// Removes what a purged topic has outside the folders of its partitions: its heads, and the entries of its owners.
     pub async fn forget_owners(&self, store: &Store, topic: model::TopicId) -> Result<(), TierError> {
-        self.signs.check(&(self.image)())?;
-        for owner in self.owners.line().filter(|owner| self.may_remove(*owner)) {
+        self.check_signs()?;
+        let owners = self.owners();
+        for owner in owners.line().filter(|owner| self.covers(*owner)) {
             store.delete_folder(&heads::folder_of(topic, owner)).await?;
         }
-        for entry in self.owners.entries.iter().filter(|(owner, _)| self.may_remove(*owner)) {
-            store.delete(&self.owners.key(*entry)).await?;
+        for entry in owners.entries.iter().filter(|(owner, _)| self.covers(*owner)) {
+            store.delete(&owners.key(*entry)).await?;
         }
         Ok(())
     }
@@ -72,6 +49,7 @@ pub fn gc_horizon(tier: &Tier, at_ms: i64) -> GcHorizon {
     }
 }
 
+/// The first offset that the tier's manifest lists. It lags behind the tier's start until the next manifest is written.
 fn listed_start(tier: &Tier) -> i64 {
     tier.stored.as_ref().map_or(tier.start_offset, |stored| stored.start_offset)
 }
@@ -82,7 +60,8 @@ fn manifest_number(tier: &Tier) -> u64 {
 
 /// Whether an object that the tier does not refer to was already unused at its GC horizon.
 fn was_unused(name: &Name, tier: &Tier) -> bool {
-    let (gc_horizon, number) = (tier.gc_horizon, name.attempt.number);
+    let gc_horizon = tier.gc_horizon;
+    let number = name.attempt.number;
     let may_have_been_used = match name.kind {
         Kind::Manifest => number == gc_horizon.manifest_number && number != manifest_number(tier),
         Kind::Volume | Kind::Page | Kind::Upload => {
@@ -96,17 +75,18 @@ impl Sweep<'_> {
     /// Removes the old manifests, and what they have named below the partition's start. The cost follows their number,
     /// and not the length of the history. Only [`Sweep::among`] finds other objects, such as those of failed uploads.
     pub async fn outdated(&self) -> Result<(), TierError> {
-        for owner in self.by.owners.line().filter(|owner| self.by.may_remove(*owner)) {
+        for owner in self.remover.owners().line().filter(|owner| self.remover.covers(*owner)) {
             self.outdated_of(owner).await?;
         }
         Ok(())
     }
 
     async fn outdated_of(&self, owner: u64) -> Result<(), TierError> {
-        let (mut oldest, mut from) = (None, None);
+        let mut oldest = None;
+        let mut from = None;
         loop {
             let (mut manifests, next) = self.folder.heads(owner, from).await?;
-            self.by.check_for_twin(self.folder, &manifests)?;
+            self.remover.check_listing(&self.folder.path, &manifests)?;
             manifests.retain(|name| was_unused(name, self.ripe) && Some(*name) != Name::of(self.ripe));
             // The oldest goes last, so that a sweep that has failed can be repeated.
             if let Some(last) = manifests.pop() {
@@ -124,9 +104,11 @@ impl Sweep<'_> {
         }
     }
 
-    /// Removes a list with the entries that end above `offset`, as far as they were deleted at the GC horizon.
+    /// Removes the list `name`, and those of its entries that end above `offset` and whose records were deleted at the GC
+    /// horizon. Each object goes only if it is unused.
     async fn below_start(&self, name: Name, offset: i64) -> Result<(), TierError> {
-        let (start_offset, mut names) = (self.ripe.gc_horizon.start_offset, Vec::new());
+        let start_offset = self.ripe.gc_horizon.start_offset;
+        let mut names = Vec::new();
         if let Some(list) = intact(self.folder.read_list(&name.to_string()).await)? {
             let offset = offset.max(list.start_offset);
             let deleted = list.from(offset).iter().take_while(|entry| entry.start_offset.max(offset) < start_offset);
@@ -143,13 +125,13 @@ impl Sweep<'_> {
 
     /// Removes those of `names` that are unused, and returns their number.
     pub async fn among(&self, mut names: Vec<Name>) -> Result<usize, TierError> {
-        self.by.check_for_twin(self.folder, &names)?;
+        self.remover.check_listing(&self.folder.path, &names)?;
         names.retain(|name| was_unused(name, self.ripe));
         let names = self.folder.unreferenced(names, self.ripe).await?;
         // A leader that mends a tier may take an object back into it.
         let Some(current) = (self.current)() else { return Ok(0) };
         let names = self.folder.unreferenced(names, &current).await?;
-        self.folder.remove(names, self.by, DeleteReason::Unreferenced).await
+        self.folder.remove(names, self.remover, DeleteReason::Unreferenced).await
     }
 }
 
@@ -157,7 +139,8 @@ impl Folder {
     /// Those of `names` that a tier certainly does not need. Reads only the lists that could name them.
     pub(crate) async fn unreferenced(&self, names: Vec<Name>, tier: &Tier) -> Result<Vec<Name>, TierError> {
         let Some(manifest) = Name::of(tier) else { return Ok(names) };
-        let (mut open, mut unknown) = (vec![(manifest, 0)], Offsets::from_bounds(&tier.flaws));
+        let mut open = vec![(manifest, 0)];
+        let mut unknown = Offsets::from_bounds(&tier.flaws);
         let listable = names.iter().filter(|it| it.kind != Kind::Manifest && it.end_offset > listed_start(tier));
         let ends = BTreeSet::from_iter(listable.map(|name| name.end_offset));
         let mut names = BTreeSet::from_iter(names);
@@ -180,32 +163,27 @@ impl Folder {
     }
 
     /// Empties the folder of a purged topic, for as long as `is_purged` holds. Returns whether it has held to the end.
-    pub async fn purge(&self, by: &Remover<'_>, is_purged: &impl AsyncFn() -> bool) -> Result<bool, TierError> {
+    pub async fn purge(&self, remover: &Remover<'_>, is_purged: &impl AsyncFn() -> bool) -> Result<bool, TierError> {
         // The manifests go first, so that no restore finds the partition half removed.
         for by_heads in [true, false] {
             let mut more = Some(None);
             while let Some(from) = more {
                 let (names, next) =
-                    if by_heads { self.heads(by.owners.own, from).await? } else { self.names(from).await? };
+                    if by_heads { self.heads(remover.owners().own, from).await? } else { self.names(from).await? };
                 if !is_purged().await {
                     return Ok(false);
                 }
-                by.check_for_twin(self, &names)?;
-                self.remove(names, by, DeleteReason::TopicDeleted).await?;
+                remover.check_listing(&self.path, &names)?;
+                self.remove(names, remover, DeleteReason::TopicDeleted).await?;
                 more = next.map(Some);
             }
         }
         Ok(true)
     }
 
-    async fn remove(&self, mut names: Vec<Name>, by: &Remover<'_>, reason: DeleteReason) -> Result<usize, TierError> {
-        for kept in names.extract_if(.., |name| !by.may_remove(name.attempt.owner)) {
-            by.has_kept_inherited.update(|has| has || by.owners.is_ancestor(kept.attempt.owner));
-        }
-        // No topic config overrides this check, because a clone of the cluster inherits the configs too.
-        if !names.is_empty() {
-            by.signs.check(&(by.image)())?;
-        }
+    /// Removes those of the `unused` objects that `remover` allows, and returns their number.
+    async fn remove(&self, unused: Vec<Name>, remover: &Remover<'_>, reason: DeleteReason) -> Result<usize, TierError> {
+        let mut names = remover.may_remove(unused)?;
         let remove = async |name: &Name| {
             let key = format!("{}/{name}", self.path);
             tracing::debug!("destroying records in {key}: {reason}");

@@ -2,9 +2,11 @@
 //! and removal. A *tier* is what the metadata holds of those objects. See `docs/internals/tiering.md`.
 //!
 //! *Which core*: any.
-//! *Invariants*: an object never changes, and is checked when it is read. Only `destroy` removes objects.
+//! *Invariants*: an object never changes, and is checked when it is read. Only `destroy` removes objects, and only
+//! those that `remover` allows.
 //! *Not here*: when anything happens, and committing it (the shard); the bytes of a block (`storage::log::Block`).
 
+mod ancestry;
 mod cache;
 pub mod destroy;
 pub mod find;
@@ -15,8 +17,8 @@ mod list;
 mod manifest;
 mod name;
 mod offsets;
-mod owners;
 mod relist;
+mod remover;
 pub mod retain;
 mod search;
 mod signs;
@@ -25,15 +27,16 @@ mod tests;
 
 use std::ops::Range;
 
+pub use ancestry::Owners;
 pub use cache::ListCache;
 pub use folder::{Folder, Part};
 pub use list::{Ancestor, Entry, List, Location, Origin};
 pub use manifest::Layout;
 pub use name::{Attempt, Kind, Name, owner};
 pub use offsets::Offsets;
-pub use owners::Owners;
 pub use relist::{Relister, Unfolded};
 use remote_store::StoreError;
+pub use remover::Remover;
 pub use search::Place;
 pub use signs::Signs;
 
@@ -49,10 +52,10 @@ pub enum TierError {
         .known_url.as_ref().map(|url| format!(", which is {url}")).unwrap_or_default()
     )]
     WrongStore { url: String, known_url: Option<String>, consent_key: String },
-    /// A part or an index.
+    /// A part or the index of an upload is missing or damaged.
     #[error("the object {key} is {flaw}")]
     Damaged { key: String, flaw: &'static str, end_offset: i64 },
-    /// A manifest, a volume or a page. The records may still be there.
+    /// A manifest, a volume or a page is missing or damaged. The records may still be there.
     #[error("the list of uploads {key} is {flaw}")]
     Unlisted { key: String, flaw: &'static str, end_offset: i64 },
     #[error("broker {broker} uses {theirs}, but this one uses {ours}: start all with the same --remote-storage")]
@@ -82,7 +85,8 @@ impl TierError {
     }
 }
 
-/// Turns a flaw into `None`. Other errors prove nothing about the object.
+/// Returns `None` if the read has shown that its object is missing or damaged. Other errors prove nothing about the
+/// object, and are passed on.
 pub fn intact<T>(read: Result<T, TierError>) -> Result<Option<T>, TierError> {
     match read {
         Err(error) if error.flawed_offset().is_some() => Ok(None),

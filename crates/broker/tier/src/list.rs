@@ -13,7 +13,6 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use bytes::Bytes;
-use metadata::image::Fork;
 use prost::Message;
 
 use crate::{Kind, Name};
@@ -60,18 +59,7 @@ pub struct Origin {
     pub tells_descent: bool,
 }
 
-impl Origin {
-    /// The value for [`metadata::image::Tier::forks`].
-    pub fn forks(&self) -> Vec<Fork> {
-        let forks = self.ancestors.iter().map(|it| Fork { owner: it.owner, end_offset: it.end_offset });
-        let mut forks = Vec::from_iter(forks.filter(|fork| fork.end_offset > 0));
-        forks.sort_by_key(|fork| -fork.end_offset);
-        forks.truncate(metadata::limits::FORKS_MAX);
-        forks
-    }
-}
-
-/// Has only its owner if only other partitions have inherited from it.
+/// An earlier writer of this topic. Only `owner` is set if this partition inherited nothing from it.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct Ancestor {
     #[prost(fixed64, tag = "1")]
@@ -82,7 +70,7 @@ pub struct Ancestor {
     pub topic: String,
     #[prost(int64, tag = "4")]
     pub written_ms: i64,
-    /// See [`Fork`].
+    /// The ancestor's uploads belong to this partition up to this offset. Its later ones are another history.
     #[prost(int64, tag = "5")]
     pub end_offset: i64,
 }

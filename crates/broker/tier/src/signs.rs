@@ -18,7 +18,7 @@ use crate::TierError;
 #[derive(Default)]
 pub struct Signs {
     folder: String,
-    /// See [`metadata::image::History::last_change_id`].
+    /// For each sign, the change of the metadata that it is named after ([`metadata::image::History::last_change_id`]).
     pub(crate) change_ids: Vec<(u32, u64)>,
 }
 

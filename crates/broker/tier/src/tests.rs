@@ -4,7 +4,6 @@ mod history;
 mod losses;
 mod restores;
 
-use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -17,7 +16,7 @@ use runtime::sim::SimRuntime;
 use storage::index::AbortEntry;
 use storage::log::{Block, ClosedSegment, NewBlock, Outline, ReadDone};
 
-use super::destroy::{self, Remover, Sweep};
+use super::destroy::{self, Sweep};
 use super::find::{Found, Scope, Survey};
 use super::retain::{self, Limits};
 use super::*;
@@ -127,14 +126,10 @@ impl Rig {
     }
 
     async fn sweep_with(&mut self, listed: BTreeSet<Name>, deletes_inherited: bool) -> Result<(), TierError> {
-        let by = Remover {
-            signs: &Signs::read(&self.folder.store, &self.image).await?,
-            image: &|| Arc::new(self.image.clone()),
-            owners: &self.owners().await,
-            deletes_inherited,
-            has_kept_inherited: Cell::new(false),
-        };
-        let sweep = Sweep { folder: &self.folder, by: &by, ripe: &self.tier, current: &|| Some(self.tier.clone()) };
+        let signs = Signs::read(&self.folder.store, &self.image).await?;
+        let image = Arc::new(self.image.clone());
+        let remover = &Remover::new(self.owners().await, signs, deletes_inherited, move || image.clone());
+        let sweep = Sweep { folder: &self.folder, remover, ripe: &self.tier, current: &|| Some(self.tier.clone()) };
         sweep.among(listed.into_iter().collect()).await?;
         sweep.outdated().await?;
         (self.tier.gc_horizon, self.tier.number) = (destroy::gc_horizon(&self.tier, 0), self.tier.number + 1);

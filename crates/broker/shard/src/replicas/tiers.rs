@@ -112,6 +112,21 @@ impl Replicas {
         error.flawed_offset().zip(table.leading(id)).is_some_and(|(offset, it)| it.tiering.flaws.suspect(offset))
     }
 
+    /// The partitions that are tiered, or still have a tier from the time when they were.
+    pub(crate) fn tiered_ids(&self) -> Vec<PartitionId> {
+        let is_tiered = |replica: &&LocalReplica| replica.tier.is_some() || replica.log.config().is_tiered;
+        self.table().iter().filter(is_tiered).map(|replica| replica.id).collect()
+    }
+
+    /// Whether any replica has records, and a tier that has none yet.
+    pub(crate) fn awaits_first_upload(&self) -> bool {
+        self.table().iter().any(|replica| {
+            let log_end_offset = replica.role.offsets().log_end().0;
+            let is_empty = |tier: &Tier| tier.stored.is_none() && tier.end_offset < log_end_offset;
+            replica.log.config().is_tiered && replica.tier.as_deref().is_some_and(is_empty)
+        })
+    }
+
     /// The offsets of the led partitions that are in neither the store nor the log.
     pub(crate) fn lost_uploads(&self) -> Vec<(PartitionId, Missing)> {
         let of = |replica: &LocalReplica| {

@@ -12,9 +12,10 @@ use metrics::PartitionMetrics;
 use model::{BrokerId, LeaderEpoch, PartitionId, TopicId, level};
 use storage::log::{ClosedSegment, Outline, ReadError};
 use tier::retain::{self, Limits};
-use tier::{Folder, Owners, TierError};
+use tier::{Attempt, Folder, Owners, Remover, TierError};
 
 use super::Tiering;
+use super::access::{Refusal, Writer};
 use crate::remote::Remote;
 use crate::replicas::{LeaderTiering, Leading, LocalReplica, Role, TierStep};
 
@@ -26,7 +27,7 @@ pub(super) struct Job<'a> {
     pub(super) tiering: &'a Tiering,
     pub(super) remote: &'a Remote,
     pub(super) id: PartitionId,
-    /// The metadata no longer has it if the topic is purged during the step.
+    /// The topic's folder in the store. The job keeps it, because the topic may be purged from the metadata during the step.
     topic_folder: TopicId,
     pub(super) leader_epoch: LeaderEpoch,
     /// The partition's tier. Its number is 0 if the partition has none yet.
@@ -36,18 +37,24 @@ pub(super) struct Job<'a> {
     pub(super) last_stable_offset: i64,
     /// Total and local retention; `None` after tiering was switched off.
     pub(super) limits: Option<(Limits, Limits)>,
-    copies: bool,
+    /// Whether closed segments are uploaded: false with `remote.log.copy.disable`.
+    uploads: bool,
+    /// The topic's config `remote.log.delete.inherited`.
     pub(super) deletes_inherited: bool,
-    /// See [`LeaderTiering`] for these.
+    /// A replica's disk needs the space of the uploaded records below this offset.
     pub(super) evict_below: i64,
+    /// The tier as of the last sweep.
     pub(super) swept: Option<Arc<Tier>>,
+    /// Whether a search of the folder for leftovers is under way.
     is_listing: bool,
+    /// Whether this leader has seen its cluster among the topic's [`Owners`].
     is_owner: bool,
     has_failed_at_gap: bool,
     /// The next mend examines the objects of this offset.
     pub(super) suspect: Option<i64>,
     /// Whether a flaw keeps the uploaded records on the disks.
     pub(super) is_held: bool,
+    /// The latest wall-clock time for which the deletion delay has passed.
     delayed_ms: i64,
     /// Whether this step has written records to the store.
     pub(super) has_uploaded: Cell<bool>,
@@ -67,6 +74,16 @@ pub(super) enum Failure {
     Outdated,
 }
 
+impl From<Refusal> for Failure {
+    fn from(refusal: Refusal) -> Failure {
+        match refusal {
+            Refusal::TooEarly => Failure::Outdated,
+            Refusal::Absent(broker) => Failure::Absent(broker),
+            Refusal::Tier(error) => Failure::Tier(error),
+        }
+    }
+}
+
 /// Whether the store may lack records that the replicas still have. The leader knows that before its tier does.
 pub(super) fn is_held(tier: &Tier, replica: &LocalReplica) -> bool {
     tier.holds_local_records()
@@ -75,9 +92,11 @@ pub(super) fn is_held(tier: &Tier, replica: &LocalReplica) -> bool {
 
 impl<'a> Job<'a> {
     pub(super) fn of(tiering: &'a Tiering, id: PartitionId, delayed_ms: i64) -> Option<Job<'a>> {
-        let (table, now_ms) = (tiering.replicas.table(), tiering.now_ms());
+        let table = tiering.replicas.table();
+        let now_ms = tiering.now_ms();
         let replica = table.get(id).filter(|replica| replica.role.serves())?;
-        let (config, offsets) = (tiering.cx.view.topic_config(id.topic_id)?, replica.role.offsets());
+        let config = tiering.cx.view.topic_config(id.topic_id)?;
+        let offsets = replica.role.offsets();
         let limits = config.tiering.map(|it| {
             let total = Limits { ms: config.retention_ms, bytes: config.retention_bytes, now_ms };
             (total, Limits { ms: it.local_retention_ms, bytes: it.local_retention_bytes, now_ms })
@@ -94,7 +113,7 @@ impl<'a> Job<'a> {
             log_start_offset: offsets.log_start().0,
             last_stable_offset: tiering.replicas.readable_end(replica, Isolation::ReadCommitted),
             limits,
-            copies: config.tiering.is_some_and(|it| it.copies),
+            uploads: config.tiering.is_some_and(|it| it.copies),
             deletes_inherited: config.deletes_inherited,
             evict_below: state.evict_below,
             swept: state.swept.clone(),
@@ -110,7 +129,7 @@ impl<'a> Job<'a> {
         })
     }
 
-    /// Fails once the leader epoch has ended.
+    /// Lends what the leader remembers between steps. Fails once the job's leader epoch has ended.
     pub(super) fn state<T>(&self, with: impl FnOnce(&mut LeaderTiering) -> T) -> Result<T, Failure> {
         let table = &mut *self.tiering.replicas.table_mut();
         let leading = table.leading(self.id).filter(|it| it.leader.leader_epoch() == self.leader_epoch);
@@ -119,10 +138,10 @@ impl<'a> Job<'a> {
 
     /// The closed segments that are yet to be uploaded.
     pub(super) fn backlog(&self) -> impl Iterator<Item = &ClosedSegment> {
-        self.log.closed.iter().filter(|segment| self.copies && segment.offsets.end > self.tier.end_offset)
+        self.log.closed.iter().filter(|segment| self.uploads && segment.offsets.end > self.tier.end_offset)
     }
 
-    /// The backlog below all open transactions.
+    /// The segments of the backlog that can be uploaded now, because they end below all open transactions.
     pub(super) fn ready(&self) -> impl Iterator<Item = &ClosedSegment> {
         self.backlog().take_while(|segment| segment.offsets.end <= self.last_stable_offset)
     }
@@ -162,7 +181,7 @@ impl<'a> Job<'a> {
         }
     }
 
-    /// False also during a pause, and without a controller that could commit the step.
+    /// Whether the step is due and not paused, and there is a controller that could commit it.
     pub(super) fn may_begin(&self, step: TierStep) -> bool {
         let cx = &self.tiering.cx;
         self.is_due(step)
@@ -202,7 +221,8 @@ impl<'a> Job<'a> {
         if let Err(Failure::Tier(TierError::Shared(_) | TierError::Twin(_))) = outcome {
             self.pause(step, self.tiering.intervals(INTERVALS_AFTER_REFUSED_SWEEP));
         }
-        // The objects of a failed step stay for the deletion delay. So each but the first doubles a pause.
+        // A failed step's objects stay in the store for the deletion delay. So from the second failure in a row, the step
+        // pauses, each time twice as long.
         if self.has_uploaded.get() {
             let wasted = self.state(|it| {
                 it.wasted_uploads = if outcome.is_ok() { 0 } else { it.wasted_uploads + 1 };
@@ -216,9 +236,7 @@ impl<'a> Job<'a> {
     }
 
     async fn execute(&self, step: TierStep) -> Result<(), Failure> {
-        if !self.remote.confirm_store().await? {
-            return Err(Failure::Outdated);
-        }
+        self.tiering.access.may_use().await?;
         match step {
             TierStep::CloseGap => Box::pin(self.close_gap()).await,
             TierStep::Mend => Box::pin(self.mend()).await,
@@ -250,9 +268,33 @@ impl<'a> Job<'a> {
     }
 
     pub(super) async fn owners(&self) -> Result<Owners, Failure> {
-        let image = self.tiering.cx.image();
-        let owners = Owners::enter(self.remote.store()?, &image, self.id.topic_id, self.topic_folder).await?;
-        self.state(|it| it.is_owner = true).map(|()| owners)
+        let owners = self.tiering.access.enter_owners(self.id.topic_id, self.topic_folder).await?;
+        self.on_entered().map(|()| owners)
+    }
+
+    /// Asks for the right to write. The attempt names all objects that the step writes.
+    pub(super) async fn attempt(&self) -> Result<Attempt, Failure> {
+        let writer = Writer {
+            id: self.id,
+            topic_folder: self.topic_folder,
+            tier: &self.tier,
+            has_entered: self.state(|it| it.is_owner)?,
+            awaits_replicas: !self.has_failed(TierStep::Upload),
+        };
+        let attempt = self.tiering.access.may_write(writer).await?;
+        self.on_entered().map(|()| attempt)
+    }
+
+    /// Asks for the right to remove the partition's unused objects.
+    pub(super) async fn remover(&self) -> Result<Remover<'a>, Failure> {
+        let deletes_inherited = self.deletes_inherited || self.tiering.cx.config.injected.inherit_adoption;
+        let remover = self.tiering.access.may_remove(self.id.topic_id, self.topic_folder, deletes_inherited).await?;
+        self.on_entered().map(|()| remover)
+    }
+
+    /// Remembers for later steps that this cluster is among the topic's owners.
+    fn on_entered(&self) -> Result<(), Failure> {
+        self.state(|it| it.is_owner = true)
     }
 
     pub(super) async fn commit(&self, change: impl Fn(&Tier, &LocalReplica) -> Option<Tier>) -> Result<(), Failure> {

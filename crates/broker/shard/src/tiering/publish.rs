@@ -10,25 +10,22 @@ use super::job::{Failure, Job};
 use crate::replicas::TierStep;
 
 impl Job<'_> {
-    /// Must precede the step's first write.
-    pub(super) async fn attempt(&self) -> Result<Attempt, Failure> {
-        if !self.state(|it| it.is_owner)? {
-            self.owners().await?;
-        }
-        let cx = &self.tiering.cx;
-        Ok(Attempt::new(&cx.image(), self.id.topic_id, self.tier.number + 1, cx.rt.random_u64()))
-    }
-
     pub(super) async fn expire(&self) -> Result<(), Failure> {
-        let (folder, (limits, _)) = (self.folder()?, self.limits.ok_or(Failure::Outdated)?);
+        let folder = self.folder()?;
+        let (limits, _) = self.limits.ok_or(Failure::Outdated)?;
         let mut manifest = folder.manifest_of(&self.tier).await?;
         folder.expire(&mut manifest, limits, self.log.bytes_from(self.tier.end_offset)).await?;
         self.publish(TierStep::Expire, self.attempt().await?, manifest).await
     }
 
     pub(super) async fn publish(&self, step: TierStep, attempt: Attempt, mut manifest: List) -> Result<(), Failure> {
-        let (folder, base, is_mended) = (self.folder()?, &*self.tier, step == TierStep::Mend);
-        manifest.origin = self.origin(&manifest);
+        let cx = &self.tiering.cx;
+        let folder = self.folder()?;
+        let base = &*self.tier;
+        let is_mended = step == TierStep::Mend;
+        let origin = Origin::of_next_manifest(&cx.image(), self.id, base, &manifest);
+        manifest.origin =
+            origin.map(|it| Origin { written_ms: cx.rt.wall_ms(), has_adopted: self.deletes_inherited, ..it });
         let forks = manifest.origin.as_ref().filter(|_| self.is_current()).map(Origin::forks).unwrap_or_default();
         let start_offset = manifest.start_offset;
         let end_offset = manifest.entries.last().map_or(base.end_offset, |last| last.end_offset);

@@ -3,14 +3,12 @@
 //! *Invariants*: the metadata remembers a folder until it is empty. A restore takes the folder off that list, so the
 //! list must be current before each removal.
 
-use std::cell::Cell;
-
 use metadata::image::PurgedTier;
 use metadata::request::ForgetTier;
-use tier::destroy::Remover;
-use tier::{Folder, ListCache, Owners, TierError};
+use tier::{Folder, ListCache, TierError};
 
 use super::Tiering;
+use super::access::Refusal;
 use super::leftovers::{self, Leftovers};
 
 enum Removal {
@@ -56,26 +54,25 @@ impl Tiering {
     }
 
     async fn remove_objects(&self, purged: &PurgedTier) -> Result<Removal, TierError> {
-        let (cx, store) = (&self.cx, self.replicas.remote.store()?);
+        let cx = &self.cx;
+        let store = self.replicas.remote.store()?;
         let is_purged = async || cx.await_current().await && cx.image().purged_tier(purged.topic_id).is_some();
-        if !self.replicas.remote.confirm_store().await? {
-            return Ok(Removal::Interrupted);
-        }
-        let owners = &Owners::enter(store, &cx.image(), purged.topic_id, purged.folder).await?;
-        let (signs, deletes_inherited) = (&self.signs().await?, purged.deletes_inherited);
-        let by =
-            Remover { image: &|| cx.image(), owners, signs, deletes_inherited, has_kept_inherited: Cell::new(false) };
+        let remover = match self.access.may_remove(purged.topic_id, purged.folder, purged.deletes_inherited).await {
+            Ok(remover) => remover,
+            Err(Refusal::Tier(error)) => return Err(error),
+            Err(Refusal::TooEarly | Refusal::Absent(_)) => return Ok(Removal::Interrupted),
+        };
         for partition in (0..purged.partitions).filter(|_| !cx.config.injected.forget_purged_tier) {
             let folder = Folder::new(store.clone(), ListCache::default(), purged.folder, partition);
-            if !folder.purge(&by, &is_purged).await? {
+            if !folder.purge(&remover, &is_purged).await? {
                 return Ok(Removal::Interrupted);
             }
         }
         // The next purge needs the owners, to tell again which objects are inherited.
-        if by.has_kept_inherited.get() {
+        if remover.has_kept_inherited() {
             return Ok(Removal::KeptInherited);
         }
-        by.forget_owners(store, purged.folder).await?;
+        remover.forget_owners(store, purged.folder).await?;
         Ok(Removal::Complete)
     }
 }

@@ -89,7 +89,7 @@ impl Tiering {
     /// Makes the next check of a pass. Returns the bytes that it has read; `None` if the store cannot be used now.
     async fn advance(&self, id: PartitionId, pass: &mut Pass, depth: Depth) -> Option<usize> {
         let remote = &self.replicas.remote;
-        remote.confirm_store().await.ok().filter(|is_confirmed| *is_confirmed)?;
+        self.access.may_use().await.ok()?;
         let (tier, metrics) =
             self.replicas.table().get(id).and_then(|it| Some((led_tier(it)?.clone(), it.metrics.clone())))?;
         pass.left.retain_mut(|left| {

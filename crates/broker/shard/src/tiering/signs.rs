@@ -1,35 +1,28 @@
-//! Writes [`Signs`] to the store, by which a cluster and its clone detect each other. One shard of one broker
+//! Writes [`tier::Signs`] to the store, by which a cluster and its clone detect each other. One shard of one broker
 //! does so.
 //!
-//! *Invariants*: signs come more often than deletion delays end, so one precedes the first removal by a copy.
+//! *Invariants*: signs come at least twice in each deletion delay, so a clone finds one before its first removal.
 
 use std::time::Duration;
 
 use metadata::request::CommitTiers;
 use model::Monotonic;
-use tier::{Signs, TierError, identity};
+use tier::{TierError, identity};
 
 use super::Tiering;
 
 /// The longest time between two signs. It is far below the default deletion delay, because the operator of a clone may
 /// shorten the delay there.
 const BETWEEN_SIGNS_MAX: Duration = Duration::from_secs(60);
-/// Task intervals from the start to the first removal. By default, a little longer than [`BETWEEN_SIGNS_MAX`].
-const INTERVALS_BEFORE_REMOVALS: u32 = 15;
 
 pub(super) struct SignSchedule {
     pub(super) signed_at: Monotonic,
-    /// The latest controller's term in which the age of the signs was checked.
+    /// The raft term in which this broker last checked that the metadata still remembers the cluster's signs.
     pub(super) checked_term_id: Option<u64>,
 }
 
 impl Tiering {
-    /// Whether this broker has run long enough to see a sign of an original cluster that started at the same time.
-    pub(super) fn has_awaited_signs(&self) -> bool {
-        self.cx.rt.now().since(self.started_at) >= self.intervals(INTERVALS_BEFORE_REMOVALS)
-    }
-
-    /// Leaves a sign if one is due, and notes its time.
+    /// Leaves a sign if one is due, or if the metadata will soon forget the term of an earlier one.
     pub(super) async fn keep_signed(&self, schedule: &mut SignSchedule) -> Result<(), TierError> {
         let between = Duration::from_millis(self.delay_ms().unsigned_abs() / 2).min(BETWEEN_SIGNS_MAX);
         let now = self.cx.rt.now();
@@ -41,7 +34,7 @@ impl Tiering {
         {
             schedule.checked_term_id = term_id;
             // A broker in a loop of crashes begins many terms, and never runs until a sign is due.
-            if is_due || self.signs().await.is_ok_and(|signs| signs.is_any_fading(&self.cx.image())) {
+            if is_due || self.access.read_signs().await.is_ok_and(|signs| signs.is_any_fading(&self.cx.image())) {
                 Box::pin(self.sign()).await?;
             }
             // An early attempt must not postpone the regular sign, for which a copy waits only so long.
@@ -60,21 +53,13 @@ impl Tiering {
         if cx.image().store().is_some() && !identity::is_marked(store, &cx.image()).await? {
             return Ok(());
         }
-        let signs = self.signs().await?;
+        let signs = self.access.read_signs().await?;
+        // An empty commit is a change of the metadata that no clone has made. The sign is named after it.
         cx.ask_controller(CommitTiers { broker: cx.me, epoch, commits: Vec::new() }).await;
         if !cx.await_current().await {
             return Ok(());
         }
         signs.check(&cx.image()).unwrap_or_else(|twin| tracing::warn!("tiered storage: {twin}"));
         signs.renew(store, &cx.image()).await
-    }
-
-    pub(super) async fn signs(&self) -> Result<Signs, TierError> {
-        let signs = Signs::read(self.cx.store.as_ref().ok_or(TierError::NoStore)?, &self.cx.image()).await?;
-        // The cluster's own sign may be newer than this shard's image.
-        if signs.check(&self.cx.image()).is_err() {
-            self.cx.await_current().await;
-        }
-        Ok(signs)
     }
 }

@@ -6,10 +6,8 @@
 //! A sweep finds the old manifests through their heads, and the deleted uploads in the oldest of them, so its cost
 //! follows the change. A long folder is listed at one page in five minutes.
 
-use std::cell::Cell;
-
 use metadata::image::Tier;
-use tier::destroy::{self, Remover, Sweep};
+use tier::destroy::{self, Sweep};
 use tier::{Name, TierError};
 
 use super::job::{Failure, Job};
@@ -21,10 +19,10 @@ const INTERVALS_BETWEEN_PAGES: u32 = 60;
 impl Job<'_> {
     pub(super) async fn sweep(&self) -> Result<(), Failure> {
         let is_long = self.with_sweep(&self.tier, async |sweep| {
-            // An earlier build has written no head, and the store may have lost it.
+            // The manifest may lack its head: earlier builds wrote none, and the store may have lost it.
             if let Some(name) = Name::of(&self.tier).filter(|it| it.attempt.owner == self.owner() && self.is_current())
             {
-                // A store that is full needs the removals first.
+                // A failure is ignored, because a full store takes no write until the sweep has removed something.
                 _ = sweep.folder.write_head(name).await;
             }
             let (names, more) = sweep.folder.names(None).await?;
@@ -69,24 +67,21 @@ impl Job<'_> {
         ripe: &Tier,
         work: impl AsyncFnOnce(&Sweep<'_>) -> Result<T, TierError>,
     ) -> Result<T, Failure> {
-        let (cx, owners, signs) = (&self.tiering.cx, self.owners().await?, self.tiering.signs().await?);
+        let cx = &self.tiering.cx;
+        let remover = &self.remover().await?;
         let seen = |tier: &Tier| Tier {
             stored: tier.stored.clone().filter(|_| !cx.config.injected.sweep_referenced),
             ..tier.clone()
         };
         let current = || {
-            let (tier, config) = (seen(cx.image().tier(self.id)?), cx.view.topic_config(self.id.topic_id)?);
+            let tier = seen(cx.image().tier(self.id)?);
+            let config = cx.view.topic_config(self.id.topic_id)?;
             let flaws = [self.state(|it| it.flaws.summary()).ok()?, tier.flaws.clone()].concat();
             (config.deletes_inherited == self.deletes_inherited).then_some(Tier { flaws, ..tier })
         };
-        let (deletes_inherited, has_kept_inherited) =
-            (self.deletes_inherited || cx.config.injected.inherit_adoption, Cell::new(false));
-        let by =
-            Remover { image: &|| cx.image(), owners: &owners, signs: &signs, deletes_inherited, has_kept_inherited };
-        let outcome =
-            work(&Sweep { folder: &self.remote.fresh_folder(self.id)?, by: &by, ripe: &seen(ripe), current: &current })
-                .await;
-        if by.has_kept_inherited.get() {
+        let folder = &self.remote.fresh_folder(self.id)?;
+        let outcome = work(&Sweep { folder, remover, ripe: &seen(ripe), current: &current }).await;
+        if remover.has_kept_inherited() {
             self.metrics.tier.keeps_inherited.set(1);
         }
         Ok(outcome?)

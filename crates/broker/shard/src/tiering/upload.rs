@@ -12,6 +12,7 @@ use futures_util::stream::{self, TryStreamExt};
 use storage::log::{NewBlock, ReadError};
 use tier::{Attempt, Entry, Kind, List, Part, Place, TierError};
 
+use super::Tiering;
 use super::job::{Failure, Job};
 use crate::log_dir::{Class, Step};
 use crate::replicas::TierStep;
@@ -30,11 +31,9 @@ impl Job<'_> {
             // Commit an empty tier first. It makes the replicas announce themselves in the store.
             return self.commit(|tier, _| Some(tier.clone())).await;
         }
-        if self.tier.stored.is_none() {
-            self.tiering.await_presence(self.id, !self.has_failed(TierStep::Upload)).await?;
-        }
-        let (mut manifest, attempt, mut bytes) =
-            (self.folder()?.manifest_of(&self.tier).await?, self.attempt().await?, 0);
+        let mut manifest = self.folder()?.manifest_of(&self.tier).await?;
+        let attempt = self.attempt().await?;
+        let mut bytes = 0;
         for segment in self.ready().take(STEP_UPLOADS_MAX) {
             // Replicas roll at different offsets, so an earlier leader may have uploaded the segment's beginning.
             let offsets =
@@ -53,8 +52,10 @@ impl Job<'_> {
                 Err(_) => break,
             }
             if self.tiering.cx.config.injected.evict_before_commit {
-                let (replicas, end_offset) = (&self.tiering.replicas, segment.offsets.end);
-                replicas.update(|table, effects| table.get_mut(self.id).map(|it| it.trim(end_offset, effects)));
+                let end_offset = segment.offsets.end;
+                self.tiering
+                    .replicas
+                    .update(|table, effects| table.get_mut(self.id).map(|it| it.trim(end_offset, effects)));
             }
             bytes += segment.bytes;
             if bytes >= STEP_BYTES {
@@ -72,14 +73,20 @@ impl Job<'_> {
         (offsets, newest_ms): (Range<i64>, i64),
         block_at: &impl AsyncFn(i64) -> Result<NewBlock, Failure>,
     ) -> Result<Entry, Failure> {
-        let (cx, remote, folder) = (&self.tiering.cx, self.remote, &self.folder()?);
-        let (end_offset, block_bytes, part_bytes) = (offsets.end, remote.block_bytes(), remote.part_bytes());
-        let (name, preceding) = (attempt.name(Kind::Upload, end_offset), folder.preceding(earlier).await?);
+        let cx = &self.tiering.cx;
+        let remote = self.remote;
+        let folder = &self.folder()?;
+        let end_offset = offsets.end;
+        let block_bytes = remote.block_bytes();
+        let part_bytes = remote.part_bytes();
+        let name = attempt.name(Kind::Upload, end_offset);
+        let preceding = folder.preceding(earlier).await?;
         let parts = stream::try_unfold((0, offsets.start), |(number, mut offset)| async move {
             if offset >= end_offset {
                 return Ok(None);
             }
-            let (mut part, mut memory) = (Part::new(number), remote.upload_memory.acquire(part_bytes).await);
+            let mut memory = remote.upload_memory.acquire(part_bytes).await;
+            let mut part = Part::new(number);
             while offset < end_offset && part.bytes() + block_bytes <= part_bytes {
                 let block = block_at(offset).await?;
                 offset = block.offsets.end;
@@ -110,7 +117,8 @@ impl Job<'_> {
     where
         F: Future<Output = Result<T, TierError>>,
     {
-        let (tiering, begun) = (self.tiering, self.tiering.cx.rt.now());
+        let tiering = self.tiering;
+        let begun = tiering.cx.rt.now();
         for repeats in 0..REPEATS_MAX {
             match write().await {
                 // An eviction may be waiting for this step's memory.
@@ -128,7 +136,8 @@ impl Job<'_> {
     }
 
     pub(super) async fn read_block(&self, offsets: Range<i64>) -> Result<NewBlock, Failure> {
-        let (cx, replicas, start) = (&self.tiering.cx, &self.tiering.replicas, offsets.start);
+        let Tiering { cx, replicas, .. } = self.tiering;
+        let start = offsets.start;
         let failed = |error: ReadError| {
             replicas.on_read_failed(self.id, &error);
             if error == ReadError::OutOfRange { Failure::Outdated } else { Failure::Log(error) }

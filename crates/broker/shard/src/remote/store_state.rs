@@ -1,0 +1,102 @@
+//! What this shard knows about whether its store is the cluster's. Nothing is written, removed or declared lost unless the
+//! store was confirmed a short time ago.
+//!
+//! ```text
+//!                the store has the object with the id in the metadata
+//! Unconfirmed  -------------------------------------------------------->  Confirmed { store_id, at }
+//!              <--------------------------------------------------------
+//!                the store answers that it lacks that object
+//! ```
+//! *Invariants*: a store that does not answer changes nothing, but the confirmation grows old.
+//! *Not here*: the other conditions for a write or removal (`tiering::access`), and recording the store in the metadata
+//! (`tiering::identity`).
+
+use std::time::Duration;
+
+use metadata::controller::STORE;
+use metadata::image::Image;
+use model::{Monotonic, level};
+use tier::{TierError, identity};
+
+use super::Remote;
+
+/// For how many task intervals [`Remote::confirm_store`] relies on a confirmation, instead of asking the store again.
+const INTERVALS_CONFIRMED: u32 = 12;
+
+#[derive(Clone, Copy, Default)]
+pub(super) enum StoreState {
+    #[default]
+    Unconfirmed,
+    /// `store_id` is 0 below [`level::KNOWN_STORE`], where the metadata gives the store no id.
+    Confirmed { store_id: u64, at: Monotonic },
+}
+
+impl Remote {
+    /// Returns true if this broker's store is the cluster's, and false while the metadata has no store with this broker's
+    /// URL. Fails if it is another store, or does not answer.
+    pub(crate) async fn confirm_store(&self) -> Result<bool, TierError> {
+        let store = self.store()?;
+        let url = self.url()?;
+        let image = self.cx.image();
+        let known = image.store().filter(|known| known.url == url);
+        self.check_urls(&image, known.map_or(&[], |known| &known.strangers))?;
+        if known.is_none() && image.level() >= level::KNOWN_STORE {
+            return Ok(false);
+        }
+        let store_id = known.map_or(0, |known| known.id);
+        if self.was_confirmed_within(store_id, INTERVALS_CONFIRMED) {
+            return Ok(true);
+        }
+        let asked_at = self.cx.rt.now();
+        let is_right = match known {
+            Some(_) => identity::is_marked(store, &image).await?,
+            None => Box::pin(identity::is_fit(store, &image)).await?,
+        };
+        self.on_store_answered(is_right.then_some(store_id), asked_at);
+        if is_right { Ok(true) } else { Err(self.wrong_store(&image)) }
+    }
+
+    /// Whether the store has proved within the last task `intervals` that it is the one with this id.
+    pub(crate) fn was_confirmed_within(&self, id: u64, intervals: u32) -> bool {
+        let age_max = self.interval().saturating_mul(intervals);
+        matches!(
+            self.store_state.get(),
+            StoreState::Confirmed { store_id, at } if store_id == id && self.cx.rt.now().since(at) < age_max
+        )
+    }
+
+    /// Records the id that the store has proved to have; `None` if it has turned out not to be the cluster's.
+    pub(crate) fn on_store_answered(&self, proven_id: Option<u64>, asked_at: Monotonic) {
+        self.store_state.set(match proven_id {
+            Some(store_id) => StoreState::Confirmed { store_id, at: asked_at },
+            None => StoreState::Unconfirmed,
+        });
+    }
+
+    /// Fails if another broker names a different store. That may be a copy to which the cluster is moving, and it would
+    /// lack what is written meanwhile. The brokers in `strangers` are exempt: their stores are known to be no copies.
+    pub(crate) fn check_urls(&self, image: &Image, strangers: &[i32]) -> Result<(), TierError> {
+        let ours = self.url()?;
+        let mut others = image.brokers().keys().filter(|it| **it != self.cx.me && !strangers.contains(&it.0));
+        match others.find_map(|broker| Some((broker.0, image.store_url(*broker).filter(|url| **url != ours)?))) {
+            Some((broker, theirs)) => Err(TierError::OtherStore { broker, theirs: theirs.clone(), ours }),
+            None => Ok(()),
+        }
+    }
+
+    /// The error that tells the operator that this broker's store is not the cluster's.
+    pub(crate) fn wrong_store(&self, image: &Image) -> TierError {
+        let Ok(url) = self.url() else { return TierError::NoStore };
+        let known_url = image.store().map(|known| known.url.clone()).filter(|known| *known != url);
+        TierError::WrongStore { url, known_url, consent_key: identity::consent_key(image) }
+    }
+
+    pub(crate) fn url(&self) -> Result<String, TierError> {
+        self.cx.config.declared().remove(STORE).ok_or(TierError::NoStore)
+    }
+
+    /// The *task interval*, `remote.log.manager.task.interval.ms`. Most pauses of tiered storage are multiples of it.
+    pub(crate) fn interval(&self) -> Duration {
+        Duration::from_millis(self.cx.config.broker.remote_log_manager_task_interval_ms)
+    }
+}
