@@ -1,4 +1,4 @@
-//! Finds the newest bytes of a log, which only the journals may have.
+//! Finds the newest bytes of a log, which may be only in the broker's journals and not yet in a segment file.
 //!
 //! Invariants: as in the broker's replay, they belong only to the log's last segment, and only while that is not sealed.
 

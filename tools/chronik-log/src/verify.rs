@@ -36,7 +36,8 @@ pub(crate) fn run(options: &Verify, json: bool, out: &mut impl Write) -> Result<
             writeln!(out, "{object}")?;
         } else {
             let verdict = if bad == 0 { "in order".to_owned() } else { format!("NOT in order, {bad} found bad") };
-            let (batches, records) = (units::count(batches, "good batch"), units::count(records, "record"));
+            let batches = units::count(batches, "good batch");
+            let records = units::count(records, "record");
             writeln!(out, "{}: {verdict}; {batches}, {records}", path.display())?;
         }
     }
