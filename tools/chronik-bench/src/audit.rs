@@ -3,7 +3,6 @@
 //! Owns: the ledger of acknowledgements, and its comparison with the records that were read back. Pure.
 //! Invariants: each partition's records are observed in offset order, from its start offset; partitions may interleave.
 //! Why: without an audit, a broker that acknowledges records without writing them would win every benchmark.
-//! Why: otherwise a broker that acknowledges records without writing them would win every benchmark.
 
 mod compare;
 mod ledger;

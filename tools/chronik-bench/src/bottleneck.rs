@@ -1,8 +1,8 @@
 //! Names the likely bottleneck of a run, with its evidence.
 //!
 //! Invariants: a cause is named only if measurements show it. A missing measurement is never evidence.
-//! Map: `observer` reads the counters of the `brokers` and of this process (`generator`) during the run. Their
-//!   differences are the `facts`, from which the pure `judge` makes the [`Verdict`].
+//! Map: `observer` reads the counters of the brokers (`brokers`) and of this process (`generator`) during the run. The
+//!   differences between the readings are the `facts`, from which `judge` makes the [`Verdict`] without any I/O.
 
 mod brokers;
 mod facts;
@@ -12,8 +12,9 @@ mod observer;
 
 use serde::{Deserialize, Serialize};
 
-pub(crate) use observer::{Observed, Observer};
+pub(crate) use observer::{Observer, StoppedObserver};
 
+/// The kind of resource or setting that has limited a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Cause {
@@ -25,12 +26,12 @@ pub(crate) enum Cause {
     Follower,
 }
 
-/// All texts are plain sentences.
+/// The likely bottleneck of a run and the evidence for it, in plain sentences for the report.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Verdict {
-    /// `None` if nothing was saturated, or the evidence is unclear.
+    /// The bottleneck. `None` if nothing was saturated, or the evidence is unclear.
     pub cause: Option<Cause>,
-    /// The finding, and what to try.
+    /// States the finding, and what the user should try next.
     pub headline: String,
     pub evidence: Vec<String>,
     /// What could not be measured, and why.
@@ -38,7 +39,8 @@ pub(crate) struct Verdict {
 }
 
 impl Verdict {
-    /// The lines of the text report: each sentence, and a label for the first one of each part.
+    /// Returns the verdict as (label, sentence) lines for the text report. Only the first sentence of the headline, of
+    /// the evidence and of the unknowns has a label.
     pub(crate) fn lines(&self) -> impl Iterator<Item = (&'static str, &str)> {
         let headline = std::slice::from_ref(&self.headline);
         let parts = [("bottleneck", headline), ("evidence", &self.evidence), ("unknown", &self.unknown)];

@@ -39,12 +39,14 @@ pub(crate) fn bootstrap(options: &Options) -> Result<Wire> {
     connect(&options.bootstrap_servers, &options.login())
 }
 
-/// Returns the reason if the bootstrap servers refuse to serve a client that does not log in, else `error`.
+/// Improves the error of a failed run. If no credentials were given and the bootstrap server closes the connection of a
+/// client that does not log in, returns that reason. Otherwise returns `error`.
 pub(crate) fn explain(error: anyhow::Error, options: &Options) -> anyhow::Error {
     let wire = options.login().credentials().is_none().then(|| bootstrap(options).ok()).flatten();
     wire.and_then(Wire::explain_close).map_or(error, Into::into)
 }
 
+/// What all clients of one run share: the options, the topics and the record values.
 pub(crate) struct Plan {
     pub options: Options,
     pub topics: Topics,
@@ -59,12 +61,12 @@ impl Plan {
         Self { options: options.clone(), topics, payloads: Payloads::new(options, period), run: rand::random() }
     }
 
-    /// The numbers of the producers that this thread serves.
-    fn producers_of(&self, thread: u32) -> impl Iterator<Item = u32> + use<> {
+    /// Returns the numbers of the producers that the given sending thread serves.
+    fn producers_of_thread(&self, thread: u32) -> impl Iterator<Item = u32> + use<> {
         (thread..self.options.producers()).step_by(self.options.threads as usize)
     }
 
-    /// Until when a client that stops sending now waits for its responses.
+    /// Returns the time until which a client that stops sending now waits for its outstanding responses.
     fn drain_deadline_ns(&self) -> u64 {
         now_ns() + nanoseconds(self.options.timeout + DRAIN_GRACE)
     }
@@ -86,10 +88,12 @@ pub(crate) enum Sender {
     Raw(Box<raw::Client>),
 }
 
-pub(crate) struct Finished {
+/// What the producers of one thread report when they have finished.
+pub(crate) struct SenderOutcome {
     /// Acknowledged records; empty unless the run is audited.
     pub ledger: Ledger,
     pub traffic: Traffic,
+    /// When the thread stopped sending, before it waited for the outstanding responses.
     pub stopped_ns: u64,
 }
 
@@ -103,7 +107,7 @@ impl Sender {
     }
 
     /// Sends until the load is done, then waits for the outstanding responses, with a timeout.
-    pub(crate) fn run(self, load: Load, window: Window, recorder: &SharedRecorder) -> Result<Finished> {
+    pub(crate) fn run(self, load: Load, window: Window, recorder: &SharedRecorder) -> Result<SenderOutcome> {
         match self {
             Self::Librdkafka(producers) => producers.run(load, window, recorder),
             Self::JavaLike(producers) => producers.run(load, recorder),

@@ -22,7 +22,8 @@ pub(crate) use latency::Latency;
 pub(crate) use recorder::{Counts, Recorder, SharedRecorder, merged};
 pub(crate) use timeline::{Interval, Timeline};
 
-/// An open loop has missed its rate below this share of it. The answers at the edges of the window vary that much.
+/// An open loop has missed its rate if it reaches less than this fraction of it. The margin allows for responses that
+/// fall just outside the measured window.
 const RATE_SHARE_MIN: f64 = 0.98;
 
 /// A period in which a thread received no successful answer.
@@ -83,11 +84,11 @@ pub(crate) struct Figures {
     pub client_cpu_s: f64,
     /// What the clients have sent and received. The modes commit and rebalance do not count it.
     pub traffic: Option<Traffic>,
-    /// How fast the backlog of `--backlog` was read.
+    /// How fast the records of `--backlog` were read. `None` without that flag.
     pub backlog: Option<Backlog>,
     /// Result of the audit, if there was one.
     pub audit: Option<Audit>,
-    /// What limited the run, as far as the measurements show.
+    /// The verdict on what limited the run, as far as the measurements show.
     pub bottleneck: Option<Verdict>,
     pub histograms: Histograms,
     pub timeline: Timeline,
@@ -122,13 +123,13 @@ impl Figures {
             unsent: recorder.unsent,
             pauses: recorder.pauses.clone(),
             histograms,
-            timeline: recorder.timeline.clone().dated(recorder.window),
+            timeline: recorder.timeline.clone().with_start_time(recorder.window),
             ..Self::default()
         };
         counted.with_percentiles()
     }
 
-    /// Computes every latency from the histograms.
+    /// Returns the figures with all latency percentiles recomputed from `histograms`.
     pub(crate) fn with_percentiles(self) -> Self {
         let Histograms { latency, send_late, ack, probe } = &self.histograms;
         let p50_ms = latency.quantile_ms(0.5);
@@ -152,7 +153,8 @@ impl Figures {
         }
     }
 
-    /// Completes the consumers' figures of an end-to-end run with what only the producers know.
+    /// Adds the producers' measurements (`acks`) to the consumers' figures of an end-to-end run: failures, the time
+    /// until the acknowledgement, and how late records were sent.
     pub(crate) fn with_acks(mut self, acks: Self) -> Self {
         self.add_failures(&acks);
         for (seconds, interval) in acks.timeline.spans() {
@@ -163,7 +165,7 @@ impl Figures {
         self.with_percentiles()
     }
 
-    /// Adds the totals of the records that failed or were never sent.
+    /// Adds the counts of failed and unsent records of `other` to these figures.
     pub(crate) fn add_failures(&mut self, other: &Self) {
         self.failed += other.failed;
         self.unsent += other.unsent;
@@ -172,7 +174,8 @@ impl Figures {
         }
     }
 
-    /// Scales the count and the rates down to those of one group, because each group receives every record.
+    /// Divides the record count and the rates by the number of consumer groups. Each group receives every record, and
+    /// the report shows the figures of one group.
     pub(crate) fn per_group(mut self, groups: u64) -> Self {
         let groups = groups.max(1);
         self.messages /= groups;
@@ -185,10 +188,10 @@ impl Figures {
         self
     }
 
-    /// Whether an open loop fell short of `rate`. The records of its last requests may be answered `beyond` the window's
-    /// end, and at a low rate they are a large share.
-    pub(crate) fn missed(&self, rate: f64, beyond: u64) -> bool {
-        ((self.messages + beyond) as f64) < rate * self.elapsed_s * RATE_SHARE_MIN
+    /// Whether an open loop fell short of `rate`. `records_in_transit` records count as answered, because the responses
+    /// to the last requests may arrive after the window's end. At a low rate, those are a large share of all records.
+    pub(crate) fn missed_rate(&self, rate: f64, records_in_transit: u64) -> bool {
+        ((self.messages + records_in_transit) as f64) < rate * self.elapsed_s * RATE_SHARE_MIN
     }
 
     /// Whether the run is valid: something was measured, nothing failed, and the audit found no fault.

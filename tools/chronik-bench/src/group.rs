@@ -1,6 +1,7 @@
 //! Sends the requests of a consumer group's member: it joins, gets its assignment, and commits offsets.
 //!
-//! Invariants: an error code of the coordinator stays a [`ResponseError`] within the error.
+//! Invariants: an error code from the coordinator is returned as a [`ResponseError`], so that callers can downcast to
+//!   it.
 //! Not here: when members join and commit (`run::commit`, `run::rebalance`, `client::java_like`).
 //! Why sending and receiving are separate functions: the response to a join comes only when the other members have
 //! joined, and one thread serves all members.
@@ -59,7 +60,7 @@ impl Connections {
         Ok(self.open.get_mut(address).expect("it was just made"))
     }
 
-    /// The connection must be open.
+    /// Returns the socket of the connection to `address`. Panics if that connection is not open.
     pub(crate) fn socket(&self, address: &str) -> BorrowedFd<'_> {
         self.open[address].as_fd()
     }
@@ -74,23 +75,27 @@ pub(crate) fn check(what: &'static str, code: i16) -> Result<()> {
     ResponseError::try_from_code(code).map_or(Ok(()), Err).context(what)
 }
 
-/// The response arrives only after the other members have also joined.
+/// Sends JoinGroup without waiting for the response, which arrives only after the other members have joined too.
 pub(crate) fn send_join(member: &Member, wire: &mut Wire, topics: &Topics, session_timeout_ms: i32) -> Result<()> {
     wire.send_agreed(&member.join_request(&topics.names, session_timeout_ms, REBALANCE_TIMEOUT_MS)?, JOIN_VERSION_MAX)
 }
 
-/// Receives the JoinGroup response, and sends SyncGroup. The group's leader deals the partitions out in turn.
+/// Receives the JoinGroup response, and sends SyncGroup. If the member is the group's leader, it assigns the partitions
+/// round-robin.
 pub(crate) fn send_sync_when_joined(member: &mut Member, wire: &mut Wire, topics: &Topics) -> Result<()> {
     let joined = wire.receive_last::<JoinGroupRequest>()?;
     member.on_joined(&joined);
     check("JoinGroup", joined.error_code)?;
     let count = joined.members.len();
-    let share = |first| topics.nest((first..topics.partitions()).step_by(count).map(|it| (it, ())), |index, ()| index);
-    let request = member.sync_request(joined.members.into_iter().map(|it| it.member_id).zip((0..).map(share)))?;
+    let assignment_of = |first| {
+        topics.group_by_topic((first..topics.partitions()).step_by(count).map(|it| (it, ())), |index, ()| index)
+    };
+    let request =
+        member.sync_request(joined.members.into_iter().map(|it| it.member_id).zip((0..).map(assignment_of)))?;
     wire.send_agreed(&request, SYNC_VERSION_MAX)
 }
 
-/// Returns the member's assignment.
+/// Receives the SyncGroup response, and returns the member's encoded assignment.
 pub(crate) fn receive_sync(wire: &mut Wire) -> Result<Bytes> {
     let synced = wire.receive_last::<SyncGroupRequest>()?;
     check("SyncGroup", synced.error_code).map(|()| synced.assignment)
@@ -106,7 +111,7 @@ pub(crate) fn must_rejoin(member: &Member, wire: &mut Wire) -> Result<bool> {
     }
 }
 
-/// `offsets` are sorted by partition.
+/// Builds the member's OffsetCommit request. `offsets` are (partition, offset) pairs, sorted by partition.
 pub(crate) fn commit_request(
     member: &Member,
     topics: &Topics,
@@ -118,13 +123,13 @@ pub(crate) fn commit_request(
     }))
 }
 
-/// The first error of a partition.
+/// Returns the first error that the response has for any partition.
 pub(crate) fn commit_error(response: &OffsetCommitResponse) -> Option<ResponseError> {
     let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
     partitions.find_map(|partition| ResponseError::try_from_code(partition.error_code))
 }
 
-/// Commits this offset for each partition.
+/// Sends a commit of `offset` for every partition, without waiting for the response.
 pub(crate) fn send_commit(member: &Member, wire: &mut Wire, topics: &Topics, offset: i64) -> Result<()> {
     let offsets = (0..topics.partitions()).map(|partition| (partition, offset));
     wire.send_agreed(&commit_request(member, topics, offsets), COMMIT_VERSION_MAX)
@@ -134,7 +139,7 @@ pub(crate) fn receive_commit(wire: &mut Wire) -> Result<Option<ResponseError>> {
     Ok(commit_error(&wire.receive_last::<OffsetCommitRequest>()?))
 }
 
-/// Creates a group whose members will start at these offsets.
+/// Creates a consumer group by committing `start_offsets` for it, so that its members will start there.
 pub(crate) fn create(name: &str, plan: &Plan, start_offsets: &[i64]) -> Result<()> {
     let member = Member::new(name);
     let request = commit_request(&member, &plan.topics, (0..).zip(start_offsets.iter().copied()));
@@ -157,7 +162,7 @@ pub(crate) fn delete(name: &str, options: &Options) -> Result<()> {
     wire.call(&request, DELETE_VERSION_MAX)?.results.iter().try_for_each(|it| check("DeleteGroups", it.error_code))
 }
 
-/// Asks once for the address of the group's coordinator.
+/// Asks for the address of the group's coordinator, without retrying.
 pub(crate) fn coordinator(member: &Member, wire: &mut Wire) -> Result<String> {
     let found = wire.call(&FindCoordinatorRequest::default().with_key(member.group().0.clone()), FIND_VERSION_MAX)?;
     check("FindCoordinator", found.error_code).map(|()| address(&found.host, found.port))

@@ -22,7 +22,7 @@ pub(crate) fn is_requested() -> bool {
     IS_REQUESTED.load(Ordering::Relaxed)
 }
 
-/// Fails after a signal.
+/// Returns an error if Ctrl-C or SIGTERM has been received.
 pub(crate) fn check() -> Result<()> {
     ensure!(!is_requested(), "interrupted");
     Ok(())

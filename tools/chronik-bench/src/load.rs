@@ -91,7 +91,8 @@ impl Load {
 /// Divides `count` among the threads and returns the share of `thread`. Shares differ by at most one, and sum to
 /// `count`.
 pub(crate) fn share(count: u64, thread: u32, threads: u32) -> u64 {
-    let (thread, threads) = (u64::from(thread), u64::from(threads));
+    let thread = u64::from(thread);
+    let threads = u64::from(threads);
     count / threads + u64::from(thread < count % threads)
 }
 

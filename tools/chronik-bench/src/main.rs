@@ -44,7 +44,7 @@ use std::process::ExitCode;
 use anyhow::Result;
 use clap::CommandFactory;
 
-use crate::options::{Options, Study};
+use crate::options::{Options, SweepAndOutputFlags};
 
 /// Exit status when the run could not be started or finished.
 const EXIT_UNUSABLE: u8 = 2;
@@ -85,6 +85,6 @@ fn execute(options: &Options, arguments: &[String]) -> Result<bool> {
         interrupt::catch_signals();
         return sweep::run(options, arguments);
     }
-    Study::check_merge(&Options::command().try_get_matches_from(arguments)?)?;
+    SweepAndOutputFlags::check_merge(&Options::command().try_get_matches_from(arguments)?)?;
     merge::run(&options.study, arguments)
 }

@@ -16,50 +16,53 @@ use anyhow::{Context, Result, bail, ensure};
 use serde_json::{Deserializer, Value};
 use units::count;
 
-use crate::options::{Study, Target};
-use crate::page::Origin;
-use crate::sweep::{Cluster, Output, Results, Run, differences, grouped};
+use crate::options::{SweepAndOutputFlags, Target};
+use crate::page::Provenance;
+use crate::sweep::{Cluster, FinishedRun, Output, SweepResults, differences, grouped};
 
-/// Runs that share less of the longest one's measured time are refused: the brokers hardly had the sum of their rates.
+/// Runs are not merged if they overlap for less than this fraction of the longest run's measured time, because the
+/// brokers then hardly ever had the sum of their loads.
 const OVERLAP_MIN: f64 = 0.5;
-/// Runs that share less get a warning.
-const OVERLAP_GOOD: f64 = 0.95;
+/// Runs that overlap for less than this fraction of the longest run's measured time are merged with a warning.
+const OVERLAP_WITHOUT_WARNING_MIN: f64 = 0.95;
 
-/// One load generator's share of a merged run.
-struct Part<'a> {
+/// One load generator's run that goes into a merge, with the name of the file that it came from.
+struct GeneratorRun<'a> {
     file: &'a str,
-    run: &'a Run,
+    run: &'a FinishedRun,
 }
 
-/// Returns whether all runs were clean.
-pub(crate) fn run(study: &Study, arguments: &[String]) -> Result<bool> {
-    let mut output = Output::open(study, Origin::new(arguments, study.broker_hardware.clone()))?;
+/// Merges the files of `--merge` and writes the outputs. Returns whether all merged runs were free of failures and
+/// audit faults.
+pub(crate) fn run(study: &SweepAndOutputFlags, arguments: &[String]) -> Result<bool> {
+    let mut output = Output::open(study, Provenance::new(arguments, study.broker_hardware.clone()))?;
     let runs = merge_files(&study.merge)?;
     for run in &runs {
-        output.say(&text(run));
-        output.add_line(run)?;
+        output.print(&text(run));
+        output.write_json_line(run)?;
     }
     let clusters = grouped(&runs, |run| &run.case.target).iter().map(|runs| cluster(runs[0])).collect();
-    let results = Results { clusters, runs, ..Results::default() };
+    let results = SweepResults { clusters, runs, ..SweepResults::default() };
     output.finish(&results)?;
     Ok(results.is_success())
 }
 
-fn merge_files(names: &[String]) -> Result<Vec<Run>> {
+fn merge_files(names: &[String]) -> Result<Vec<FinishedRun>> {
     let files = names.iter().map(|name| read(name).with_context(|| format!("cannot merge {name}")));
-    let files: Vec<Vec<Run>> = files.collect::<Result<_>>()?;
+    let files: Vec<Vec<FinishedRun>> = files.collect::<Result<_>>()?;
     let expected = files[0].len();
     for (name, runs) in names.iter().zip(&files) {
         ensure!(runs.len() == expected, "{name} has {}, but {} has {expected}", count(runs.len(), "run"), names[0]);
     }
     let merged = |index: usize| {
-        let parts = Vec::from_iter(names.iter().zip(&files).map(|(file, runs)| Part { file, run: &runs[index] }));
+        let parts =
+            Vec::from_iter(names.iter().zip(&files).map(|(file, runs)| GeneratorRun { file, run: &runs[index] }));
         merge(&parts).with_context(|| format!("cannot merge {}", parts[0].run.case.name_or("the runs")))
     };
     (0..expected).map(merged).collect()
 }
 
-fn read(name: &str) -> Result<Vec<Run>> {
+fn read(name: &str) -> Result<Vec<FinishedRun>> {
     let mut runs = Vec::new();
     for line in Deserializer::from_reader(BufReader::new(File::open(name)?)).into_iter::<Value>() {
         let line = line.context("it is not what --json writes")?;
@@ -74,7 +77,7 @@ fn read(name: &str) -> Result<Vec<Run>> {
     Ok(runs)
 }
 
-fn merge(parts: &[Part]) -> Result<Run> {
+fn merge(parts: &[GeneratorRun]) -> Result<FinishedRun> {
     check_alike(parts)?;
     check_distinct(parts)?;
     let overlap_warning = check_overlap(parts)?;
@@ -87,10 +90,10 @@ fn merge(parts: &[Part]) -> Result<Run> {
     Ok(merged)
 }
 
-/// Refuses runs whose figures mean different things.
-fn check_alike(parts: &[Part]) -> Result<()> {
+/// Refuses to merge runs that differ in their mode, target or swept values.
+fn check_alike(parts: &[GeneratorRun]) -> Result<()> {
     let first = &parts[0];
-    for Part { file, run } in parts {
+    for GeneratorRun { file, run } in parts {
         ensure!(
             run.mode == first.run.mode,
             "{file} has --mode {}, but {} has {}",
@@ -104,9 +107,10 @@ fn check_alike(parts: &[Part]) -> Result<()> {
     Ok(())
 }
 
-fn check_distinct(parts: &[Part]) -> Result<()> {
+/// Refuses to merge files that contain the same run.
+fn check_distinct(parts: &[GeneratorRun]) -> Result<()> {
     let mut files = BTreeMap::new();
-    for Part { file, run } in parts {
+    for GeneratorRun { file, run } in parts {
         for generator in &run.generators {
             if let Some(other) = files.insert(&generator.run_id, file) {
                 bail!("{other} and {file} hold the same run, which would count twice");
@@ -116,8 +120,9 @@ fn check_distinct(parts: &[Part]) -> Result<()> {
     Ok(())
 }
 
-/// Returns a warning if the runs overlap only in part.
-fn check_overlap(parts: &[Part]) -> Result<Option<String>> {
+/// Checks that the runs were measured at the same time. Fails if they hardly overlap, and returns a warning if they
+/// overlap only in part.
+fn check_overlap(parts: &[GeneratorRun]) -> Result<Option<String>> {
     let mut shared = f64::MIN..f64::MAX;
     let mut longest_s = f64::MIN_POSITIVE;
     for figures in parts.iter().map(|part| &part.run.figures) {
@@ -133,17 +138,17 @@ fn check_overlap(parts: &[Part]) -> Result<Option<String>> {
     );
     let name = parts[0].run.case.name_or("this run");
     let warning = format!("In {name}, the load generators ran together for only {share}: the sum overstates the load.");
-    Ok((overlap < OVERLAP_GOOD).then_some(warning))
+    Ok((overlap < OVERLAP_WITHOUT_WARNING_MIN).then_some(warning))
 }
 
-fn cluster(run: &Run) -> Cluster {
+fn cluster(run: &FinishedRun) -> Cluster {
     let bootstrap_servers = run.config["bootstrap_servers"].as_str().unwrap_or_default().to_owned();
     let name = run.case.target.clone().unwrap_or_else(|| bootstrap_servers.clone());
     Cluster { target: Target { name, bootstrap_servers }, brokers: None }
 }
 
-/// What the table does not say about a merged run.
-fn text(run: &Run) -> String {
+/// Describes a merged run's settings and bottleneck, which the table of figures leaves out.
+fn text(run: &FinishedRun) -> String {
     let mut lines = vec![format!("{}: {}", run.case.name_or("merged"), run.setup.join(", "))];
     if let Some(verdict) = &run.figures.bottleneck {
         lines.push(verdict.headline.clone());

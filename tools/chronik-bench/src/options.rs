@@ -23,7 +23,7 @@ use clap::{ArgAction, Parser};
 use command_config::CommandConfig;
 use help::{ABOUT, EXAMPLES, LONG_ABOUT};
 use serde::Serialize;
-pub(crate) use study::Study;
+pub(crate) use study::SweepAndOutputFlags;
 pub(crate) use target::{TARGETS_MAX, Target};
 pub(crate) use values::{Acks, Pair, Rate, SizeRange, Sweep};
 
@@ -36,11 +36,14 @@ pub(crate) const PARTITIONS_DEFAULT: i32 = 4;
 pub(crate) const CONCURRENCY_DEFAULT: u64 = 128;
 /// Default of `--warm-up`, except in consume mode, which has no warm-up.
 const WARM_UP_DEFAULT: Duration = Duration::from_secs(2);
-/// A workload usually has many new partitions, whose first writes are slow.
+/// The default of `--warm-up` with `--workload`. It is longer because a workload usually has many new partitions, whose
+/// first writes are slow.
 const WORKLOAD_WARM_UP: Duration = Duration::from_secs(5);
-/// The defaults of Java's `batch.size`, `max.in.flight.requests.per.connection` and `auto.commit.interval.ms`.
+/// Java's default of `batch.size`.
 pub(crate) const JAVA_BATCH_BYTES: u64 = 16 << 10;
+/// Java's default of `max.in.flight.requests.per.connection`.
 pub(crate) const JAVA_IN_FLIGHT: u32 = 5;
+/// Java's default of `auto.commit.interval.ms`.
 const COMMIT_INTERVAL_DEFAULT: Duration = Duration::from_secs(5);
 
 /// One run's settings, as typed and checked.
@@ -225,7 +228,7 @@ pub(crate) struct Options {
 
     #[command(flatten)]
     #[serde(skip)]
-    pub study: Study,
+    pub study: SweepAndOutputFlags,
     /// Print no progress line
     #[arg(long, help_heading = "Output")]
     #[serde(skip)]
@@ -233,7 +236,7 @@ pub(crate) struct Options {
 }
 
 impl Options {
-    /// The records per second of an open loop.
+    /// Returns the records per second of an open loop, or `None` for a closed loop.
     pub(crate) fn rate(&self) -> Option<f64> {
         self.rate.map(|rate| match rate {
             Rate::Records(records) => records,
@@ -259,7 +262,7 @@ impl Options {
         matches!(self.mode, Mode::Produce | Mode::EndToEnd)
     }
 
-    /// Whether consumers are part of the load. Those of an audit are not.
+    /// Whether the measured load has consumers. The consumer of an audit does not count.
     pub(crate) fn consumes(&self) -> bool {
         matches!(self.mode, Mode::Consume | Mode::EndToEnd) || self.backlog.is_some()
     }
@@ -280,11 +283,12 @@ impl Options {
         self.fetch_sessions.unwrap_or(self.client == ClientKind::JavaLike)
     }
 
-    /// How every connection is secured.
+    /// Returns the TLS and SASL settings that every connection uses.
     pub(crate) fn login(&self) -> kafka_client::Settings {
         self.command_config.clone().map(|config| config.0).unwrap_or_default()
     }
 
+    /// Whether each record's value begins with an `Identity`, which the audit and end-to-end latencies need.
     pub(crate) fn carries_identity(&self) -> bool {
         self.audit || self.mode == Mode::EndToEnd
     }
@@ -312,9 +316,10 @@ impl Options {
         u64::from(self.batch_records) * u64::from(self.partitions_per_request)
     }
 
-    /// The records of an open loop that even the fastest broker may leave unanswered when the window ends.
+    /// Returns how many records of an open loop may be unanswered at the end of the window even with the fastest
+    /// broker: one request, and the records that linger in batches.
     pub(crate) fn records_in_transit(&self) -> u64 {
-        // A linger as long as the run must not excuse any rate.
+        // The linger counts for at most a quarter of the run. Otherwise a long linger would let any rate count as kept.
         let linger_s = (self.linger_ms / 1e3).min(self.duration.as_secs_f64() / 4.0);
         let lingering = self.rate().unwrap_or(0.0) * linger_s;
         self.records_per_request().saturating_add(lingering as u64)

@@ -9,15 +9,15 @@ mod tables;
 
 use std::fmt::Write as _;
 
-pub(crate) use origin::{Origin, this_machine};
+pub(crate) use origin::{Provenance, this_machine};
 
 use crate::clock;
 use crate::plot::{Chart, Charts, escaped};
-use crate::sweep::{Results, grouped};
+use crate::sweep::{SweepResults, grouped};
 
 const CHART_WIDTH: f64 = 540.0;
 
-pub(crate) fn render(results: &Results, origin: &Origin) -> String {
+pub(crate) fn render(results: &SweepResults, origin: &Provenance) -> String {
     let title = escaped(&results.title());
     let setup = escaped(&results.setup().join(", "));
     let mut html = format!(
@@ -53,13 +53,13 @@ pub(crate) fn render(results: &Results, origin: &Origin) -> String {
     html + "</html>\n"
 }
 
-fn put_troubles(html: &mut String, results: &Results) {
+fn put_troubles(html: &mut String, results: &SweepResults) {
     let warnings = Vec::from_iter(results.warnings().iter().map(|warning| escaped(warning)));
     if !warnings.is_empty() {
         let _ = writeln!(html, "<p class=\"alert\">{}</p>", warnings.join("<br>\n"));
     }
     let troubled = results.runs.iter().filter(|run| !run.troubles().is_empty()).count();
-    // Every search has steps that fail.
+    // Every search has steps that fail, so the alert is shown only for a page without searches.
     if troubled > 0 && results.answers.is_empty() {
         let _ = writeln!(
             html,
@@ -87,7 +87,7 @@ fn put_grid(html: &mut String, class: &str, width: f64, charts: &[Chart]) {
     html.push_str("</div>\n");
 }
 
-fn put_origin(html: &mut String, results: &Results, origin: &Origin) {
+fn put_origin(html: &mut String, results: &SweepResults, origin: &Provenance) {
     let _ = writeln!(html, "<h2>How it was measured</h2>\n<pre>{}</pre>\n<dl>", escaped(&origin.command));
     let mut put = |term: &str, text: &str| {
         let _ = writeln!(html, "<dt>{}</dt><dd>{}</dd>", escaped(term), escaped(text));
@@ -113,8 +113,8 @@ mod tests {
     use super::*;
     use crate::sweep::tests::results;
 
-    fn page(results: &Results) -> String {
-        let origin = Origin::new(&["chronik-bench".to_owned(), "<i>".to_owned()], Some("<b>".to_owned()));
+    fn page(results: &SweepResults) -> String {
+        let origin = Provenance::new(&["chronik-bench".to_owned(), "<i>".to_owned()], Some("<b>".to_owned()));
         render(results, &origin)
     }
 
@@ -151,7 +151,8 @@ mod tests {
     #[test]
     fn a_missed_rate_is_named_at_the_top_and_in_the_table() {
         let mut results = results("--target a=x:1 --sweep rate=100,2000");
-        (results.runs[1].figures.messages, results.runs[1].figures.msgs_per_s) = (500, 500.0);
+        results.runs[1].figures.messages = 500;
+        results.runs[1].figures.msgs_per_s = 500.0;
         let html = page(&results);
         assert!(html.contains("1 of 2 runs") && html.contains("<td>missed the rate: reached 25 %</td>"));
         assert!(!html.contains(">target</th>"), "a single target leaves its room to the outcome");

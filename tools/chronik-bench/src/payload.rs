@@ -13,7 +13,8 @@ use crate::options::{Options, SizeRange};
 
 /// Size of the encoded identity at the start of a value.
 pub(crate) const IDENTITY_BYTES: usize = 28;
-/// The text is longer than what a batch of this size, or of `--batch-bytes`, takes of it.
+/// The usual size of a large batch. The generated text is sized so that no value repeats within a batch of this size,
+/// or of `--batch-bytes` if that is larger.
 const BATCH_BYTES_USUAL: u64 = 1 << 20;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,13 +57,14 @@ impl Identity {
 }
 
 pub(crate) struct Payloads {
-    source: Source,
-    is_marked: bool,
-    /// The raw client repeats so many values on every lane and partition.
+    source: ValueSource,
+    /// Whether each value begins with the record's [`Identity`].
+    carries_identity: bool,
+    /// Set for the raw client: the number of distinct values, which it repeats on every connection and partition.
     period: Option<u64>,
 }
 
-enum Source {
+enum ValueSource {
     /// Consecutive values are consecutive slices of the text.
     Generated {
         text: Vec<u8>,
@@ -75,20 +77,20 @@ impl Payloads {
     pub(crate) fn new(options: &Options, period: Option<u64>) -> Self {
         let generate = || {
             let sizes = options.message_size;
-            // Each value takes the room of the largest, which is up to twice the mean.
+            // Each value takes as much of the text as the largest value, which is up to twice the mean size.
             let room = 2 * options.batch_bytes.unwrap_or(0).max(BATCH_BYTES_USUAL) + u64::from(sizes.max);
             let bytes = if options.produces() { room as usize } else { 0 };
-            Source::Generated { text: text::generate(options.seed, options.compressibility, bytes), sizes }
+            ValueSource::Generated { text: text::generate(options.seed, options.compressibility, bytes), sizes }
         };
-        let source = options.payload_file.clone().map_or_else(generate, Source::File);
-        Self { source, is_marked: options.carries_identity(), period }
+        let source = options.payload_file.clone().map_or_else(generate, ValueSource::File);
+        Self { source, carries_identity: options.carries_identity(), period }
     }
 
-    /// The value with this number, before an identity is written over its first bytes.
+    /// Returns the value with this number, without the `Identity` that may later overwrite its first bytes.
     pub(crate) fn body(&self, number: u64) -> &[u8] {
         match &self.source {
-            Source::File(file) => file.value(number, self.is_marked),
-            Source::Generated { text, sizes } => {
+            ValueSource::File(file) => file.value(number, self.carries_identity),
+            ValueSource::Generated { text, sizes } => {
                 let room = sizes.max.max(1) as usize;
                 let start = number as usize % (text.len() / room) * room;
                 let length = u64::from(sizes.min) + scrambled(number) % u64::from(sizes.max - sizes.min + 1);
@@ -109,7 +111,7 @@ impl Payloads {
     pub(crate) fn fill(&self, identity: &Identity, value: &mut Vec<u8>) {
         value.clear();
         value.extend_from_slice(self.body_of(identity));
-        if self.is_marked {
+        if self.carries_identity {
             identity.write(value);
         }
     }

@@ -18,12 +18,12 @@ use chart::{LINE_HEIGHT, put_text, text_width};
 pub(crate) use charts::Charts;
 pub(crate) use time::over_time;
 
-use crate::sweep::Results;
+use crate::sweep::SweepResults;
 
 const WIDTH: f64 = 760.0;
 const MARGIN: f64 = 20.0;
 
-pub(crate) fn draw(results: &Results) -> String {
+pub(crate) fn draw(results: &SweepResults) -> String {
     let mut body = String::new();
     let mut y = 30.0;
     put_text(&mut body, (MARGIN, y), r#"font-size="16" font-weight="bold""#, &results.title());
@@ -108,7 +108,7 @@ mod tests {
         let mut run = results("--target a=x:1").runs.remove(0);
         run.figures.timeline.intervals[2] = crate::figures::Interval { failed: 7, ..Default::default() };
         let charts = over_time(&run);
-        assert_eq!([charts[0].heights()[2], charts[2].heights()[2]], [0.0, 7.0]);
+        assert_eq!([charts[0].y_values()[2], charts[2].y_values()[2]], [0.0, 7.0]);
         assert_eq!(charts[1].draw(WIDTH).0.matches("<polyline").count(), 4);
     }
 

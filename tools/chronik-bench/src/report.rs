@@ -13,7 +13,8 @@ use crate::figures::Figures;
 use crate::options::{ClientKind, Compression, Options};
 use crate::traffic::{Backlog, Traffic};
 
-/// The remedy, if `error` is a refusal by ACLs, in the protocol's spelling or in librdkafka's.
+/// If `error` is an authorization failure, as the protocol or librdkafka spells it, returns advice on the ACLs that the
+/// user needs.
 pub(crate) fn missing_acls(error: &str, options: &Options) -> Option<String> {
     error.to_ascii_lowercase().replace(' ', "").contains("authorizationfailed").then(|| {
         let others = if options.temporary_topic || options.topics > 1 { " as a prefix" } else { "" };

@@ -35,13 +35,14 @@ pub(crate) fn run(options: &Options) -> Result<(Options, Figures)> {
     }
     let mut created = Vec::new();
     let prepared = topic::prepare(&options, &mut created);
-    // A run that was refused deletes no topic that it has found.
-    let doomed = if options.delete_topic && prepared.is_ok() { options.topic_names() } else { created };
+    // If preparing the topics failed, only those that this run created are deleted, never one that existed before.
+    let topics_to_delete = if options.delete_topic && prepared.is_ok() { options.topic_names() } else { created };
     let outcome = prepared.and_then(|topics| measure(&options, topics));
     if (options.delete_topic || options.temporary_topic)
-        && let Err(error) = topic::delete(&options, &doomed)
+        && let Err(error) = topic::delete(&options, &topics_to_delete)
     {
-        // A script that asked for the deletion must learn of its failure, unless the run has failed first.
+        // With `--delete-topic`, a failed deletion is an error, unless the run has failed first. Otherwise it is only
+        // reported.
         if options.delete_topic && outcome.is_ok() {
             return Err(error);
         }
@@ -75,7 +76,7 @@ fn in_effect(options: &Options, topics: &Topics) -> Options {
         warm_up: Some(options.warm_up()),
         threads: if is_consume { options.threads.min(topics.partitions()) } else { options.threads },
         producers: builds_batches.then(|| options.producers()),
-        partitions: Some(topics.partitions_each() as i32),
+        partitions: Some(topics.partitions_per_topic() as i32),
         replication_factor: topics.replication_factor,
         batch_bytes: options.batch_bytes.or(builds_batches.then_some(batch_bytes)),
         in_flight: options.in_flight.or(limits_requests.then_some(JAVA_IN_FLIGHT)),

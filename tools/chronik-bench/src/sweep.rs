@@ -24,45 +24,47 @@ pub(crate) mod tests;
 
 use std::time::Duration;
 
-pub(crate) use answer::Answer;
+pub(crate) use answer::SearchResult;
 use anyhow::{Context, Result, ensure};
-pub(crate) use case::{Case, Setting, grouped};
+pub(crate) use case::{SweepCase, SweptValue, grouped};
 pub(crate) use differences::differences;
 pub(crate) use output::Output;
-pub(crate) use record::Run;
-pub(crate) use results::{Cluster, Results};
-use search::Search;
-pub(crate) use spread::{Repeated, Spread, rounded};
+pub(crate) use record::FinishedRun;
+pub(crate) use results::{Cluster, SweepResults};
+use search::RateSearch;
+pub(crate) use spread::{RepeatedCase, Spread, rounded};
 
 use crate::options::{Options, Target};
-use crate::page::Origin;
+use crate::page::Provenance;
 use crate::{interrupt, report, run, topic};
 
-/// Returns whether the command has succeeded: see [`Results::is_success`].
+/// Returns whether the command has succeeded: see [`SweepResults::is_success`].
 pub(crate) fn run(options: &Options, arguments: &[String]) -> Result<bool> {
     let points = points(options, arguments)?;
-    let mut output = Output::open(&options.study, Origin::new(arguments, options.study.broker_hardware.clone()))?;
+    let mut output = Output::open(&options.study, Provenance::new(arguments, options.study.broker_hardware.clone()))?;
     if options.study.is_single_run() && options.targets.is_empty() {
         let (options, figures) = run::run(options)?;
-        let run = Run::new(Case::default(), &options, figures)?;
-        output.say(&report::text(&options, &run.figures));
-        output.add_line(&run)?;
+        let run = FinishedRun::new(SweepCase::default(), &options, figures)?;
+        output.print(&report::text(&options, &run.figures));
+        output.write_json_line(&run)?;
         return Ok(run.figures.is_clean());
     }
     let clusters = clusters(&options_at(options, arguments, &points[0])?)?;
-    let mut sweep = Sweeper { options, arguments, output, results: Results { clusters, ..Results::default() } };
+    let mut sweep =
+        RunningSweep { options, arguments, output, results: SweepResults { clusters, ..SweepResults::default() } };
     let outcome = sweep.measure_all(&points);
     sweep.results.early_end = outcome.as_ref().err().map(|error| format!("{error:#}"));
     let finished = sweep.output.finish(&sweep.results);
     outcome.and(finished).map(|()| sweep.results.is_success())
 }
 
-/// Returns every combination of the swept values. Fails if one of them cannot be run.
-fn points(options: &Options, arguments: &[String]) -> Result<Vec<Vec<Setting>>> {
+/// Returns every combination of the swept values. Each combination is a "point" of the sweep. Fails if one of them
+/// cannot be run.
+fn points(options: &Options, arguments: &[String]) -> Result<Vec<Vec<SweptValue>>> {
     options.study.check()?;
     let mut points = vec![Vec::new()];
     for sweep in &options.study.sweep {
-        let settings = sweep.values.iter().map(|value| Setting { flag: sweep.flag.clone(), value: value.clone() });
+        let settings = sweep.values.iter().map(|value| SweptValue { flag: sweep.flag.clone(), value: value.clone() });
         let extended = |setting| points.iter().map(move |point| [point, std::slice::from_ref(&setting)].concat());
         points = settings.flat_map(extended).collect();
     }
@@ -70,7 +72,7 @@ fn points(options: &Options, arguments: &[String]) -> Result<Vec<Vec<Setting>>> 
     for point in &points {
         servers.push(options_at(options, arguments, point)?.bootstrap_servers);
         if options.study.max_p99.is_some() {
-            let step = options_at(options, arguments, &[&[Setting::rate(1.0)], &point[..]].concat())
+            let step = options_at(options, arguments, &[&[SweptValue::rate(1.0)], &point[..]].concat())
                 .context("--max-p99 needs a load that can have a --rate")?;
             ensure!(step.records.is_none(), "--max-p99 needs steps of a fixed time: give --duration, not --records");
         }
@@ -81,17 +83,19 @@ fn points(options: &Options, arguments: &[String]) -> Result<Vec<Vec<Setting>>> 
 }
 
 /// The checked options of the command line with `settings` appended.
-fn options_at(typed: &Options, arguments: &[String], settings: &[Setting]) -> Result<Options> {
+fn options_at(typed: &Options, arguments: &[String], settings: &[SweptValue]) -> Result<Options> {
     let checked = |options: Options| options.check().map(|()| options);
     if settings.is_empty() {
-        // Parsing reads the files that flags name, and a pipe can be read only once.
+        // The command line is not parsed again: parsing reads the files that flags name, and a pipe can be read only
+        // once.
         return checked(typed.clone());
     }
-    let appended = Vec::from_iter(settings.iter().map(Setting::to_string));
+    let appended = Vec::from_iter(settings.iter().map(SweptValue::to_string));
     Options::from_arguments(&[arguments, &appended].concat()).and_then(checked).context(appended.join(" "))
 }
 
-/// Contacts every target. Without `--target`, the bootstrap servers are the only one, and its name.
+/// Contacts every target to count its brokers. Without `--target`, the only target is the bootstrap servers, named by
+/// their address.
 fn clusters(options: &Options) -> Result<Vec<Cluster>> {
     let servers = &options.bootstrap_servers;
     let unnamed = [Target { name: servers.clone(), bootstrap_servers: servers.clone() }];
@@ -104,60 +108,61 @@ fn clusters(options: &Options) -> Result<Vec<Cluster>> {
     targets.iter().map(contact).collect()
 }
 
-/// The step and the cluster of each run, in the order of measuring.
-fn turns(steps: usize, clusters: usize) -> impl Iterator<Item = (usize, usize)> {
+/// Returns the (step, cluster) indexes of all runs, in the order of measuring. The clusters' order is reversed in every
+/// other step.
+fn measuring_order(steps: usize, clusters: usize) -> impl Iterator<Item = (usize, usize)> {
     (0..steps).flat_map(move |step| {
         (0..clusters).map(move |turn| (step, if step.is_multiple_of(2) { turn } else { clusters - 1 - turn }))
     })
 }
 
 /// A sweep in progress.
-struct Sweeper<'a> {
+struct RunningSweep<'a> {
     options: &'a Options,
     arguments: &'a [String],
     output: Output,
-    results: Results,
+    results: SweepResults,
 }
 
-impl Sweeper<'_> {
-    fn measure_all(&mut self, points: &[Vec<Setting>]) -> Result<()> {
+impl RunningSweep<'_> {
+    fn measure_all(&mut self, points: &[Vec<SweptValue>]) -> Result<()> {
         let study = &self.options.study;
         self.results.early_end = Some("chronik-bench was killed, or is still running".to_owned());
-        for (step, cluster) in turns(points.len() * usize::from(study.repeat), self.results.clusters.len()) {
+        for (step, cluster) in measuring_order(points.len() * usize::from(study.repeat), self.results.clusters.len()) {
             let target = self.options.targets.get(cluster).map(|target| target.name.clone());
-            let case = Case { target, swept: points[step % points.len()].clone() };
+            let case = SweepCase { target, swept: points[step % points.len()].clone() };
             match study.max_p99 {
                 Some(max_p99) => self.search(&case, max_p99)?,
                 None => {
                     let run = self.measure(case, None)?;
-                    self.keep(run)?;
+                    self.save_run(run)?;
                 }
             }
         }
         Ok(())
     }
 
-    fn search(&mut self, case: &Case, max_p99: Duration) -> Result<()> {
+    fn search(&mut self, case: &SweepCase, max_p99: Duration) -> Result<()> {
         let options = options_at(self.options, self.arguments, &case.swept)?;
         let max_p99_ms = max_p99.as_nanos() as f64 / 1e6;
-        let mut search = Search::new(options.rate(), options.duration);
+        let mut search = RateSearch::new(options.rate(), options.duration);
         let mut steps = Vec::new();
         let earlier_answers = self.results.answers.len();
         for _ in 0..options.study.search_steps {
-            let lacks_cause = self.results.answers.get(earlier_answers).is_some_and(Answer::lacks_cause);
+            let lacks_cause = self.results.answers.get(earlier_answers).is_some_and(SearchResult::lacks_cause);
             let Some(rate) = search.next_rate().or(search.overload_rate().filter(|_| lacks_cause)) else { break };
             let step = self.measure(case.at_rate(rate), Some(max_p99_ms))?;
-            search.note(rate, step.troubles().is_empty());
+            search.record_step(rate, step.troubles().is_empty());
             steps.push(step.clone());
-            // A search that ends early has the answer of its finished steps.
+            // The search's result is replaced after every step, so that a search that ends early still has one.
             self.results.answers.truncate(earlier_answers);
-            self.results.answers.push(Answer::new(case, max_p99_ms, &search, &steps));
-            self.keep(step)?;
+            self.results.answers.push(SearchResult::new(case, max_p99_ms, &search, &steps));
+            self.save_run(step)?;
         }
         Ok(())
     }
 
-    fn measure(&self, case: Case, max_p99_ms: Option<f64>) -> Result<Run> {
+    fn measure(&self, case: SweepCase, max_p99_ms: Option<f64>) -> Result<FinishedRun> {
         interrupt::check()?;
         let target = &self.results.clusters[self.results.cluster_of(&case)].target;
         let mut options = options_at(self.options, self.arguments, &case.swept)?;
@@ -166,12 +171,12 @@ impl Sweeper<'_> {
         let name = case.name_or(&target.name);
         eprintln!("chronik-bench: {name}");
         let (options, figures) = run::run(&options).context(name)?;
-        self.output.say(&report::text(&options, &figures));
-        Ok(Run { max_p99_ms, ..Run::new(case, &options, figures)? })
+        self.output.print(&report::text(&options, &figures));
+        Ok(FinishedRun { max_p99_ms, ..FinishedRun::new(case, &options, figures)? })
     }
 
-    fn keep(&mut self, run: Run) -> Result<()> {
-        let written = self.output.add_line(&run);
+    fn save_run(&mut self, run: FinishedRun) -> Result<()> {
+        let written = self.output.write_json_line(&run);
         self.results.runs.push(run);
         written.and(self.output.save(&self.results))
     }

@@ -43,10 +43,11 @@ pub(crate) fn wake_on_time() {
     let _ = rustix::thread::set_current_timer_slack(Some(NonZeroU64::MIN));
 }
 
-/// Hundreds of clients need more sockets than the usual soft limit of 1,024 allows.
+/// Raises the limit on open files to the hard limit, because hundreds of clients need more sockets than the usual soft
+/// limit of 1,024 allows.
 pub(crate) fn allow_many_sockets() {
     let limit = getrlimit(Resource::Nofile);
-    // After a failure, the connection that lacks a descriptor says so.
+    // A failure is ignored: a connection that later lacks a descriptor reports that itself.
     let _ = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit });
 }
 

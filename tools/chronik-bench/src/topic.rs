@@ -1,7 +1,7 @@
 //! The topics of a run, and their leaders.
 //!
-//! Invariants: all topics have the same number of partitions. The rest of the program numbers the partitions through all
-//!   topics, so that it needs no names.
+//! Invariants: all topics have the same number of partitions. The rest of the program identifies a partition by one
+//!   number that runs across all topics, so it needs no topic names.
 //! Not here: creating and deleting topics (`prepare`).
 
 mod offsets;
@@ -26,45 +26,47 @@ const METADATA_VERSION_MAX: i16 = 9;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Topics {
-    /// Sorted.
+    /// The topics' names, sorted.
     pub names: Vec<String>,
-    /// The broker id of each partition's leader, or -1.
+    /// The broker id of each partition's leader, or -1 if the partition has none.
     pub leaders: Vec<i32>,
-    /// Of the partition with the fewest replicas.
+    /// The number of replicas of the partition that has the fewest.
     pub replication_factor: i16,
     /// Address (host:port) of each broker, by id.
     pub brokers: BTreeMap<i32, String>,
 }
 
 impl Topics {
-    /// Of all topics together.
+    /// Returns the number of partitions of all topics together.
     pub(crate) fn partitions(&self) -> u32 {
         self.leaders.len() as u32
     }
 
-    pub(crate) fn partitions_each(&self) -> u32 {
+    pub(crate) fn partitions_per_topic(&self) -> u32 {
         self.partitions() / self.names.len() as u32
     }
 
-    pub(crate) fn are_led(&self) -> bool {
+    pub(crate) fn all_have_leaders(&self) -> bool {
         self.leaders.iter().all(|leader| self.brokers.contains_key(leader))
     }
 
-    /// A partition's topic, and its index there.
+    /// Converts a partition's number, which runs across all topics, to its topic's name and its index in that topic.
     pub(crate) fn locate(&self, partition: u32) -> (&str, i32) {
-        let each = self.partitions_each();
+        let each = self.partitions_per_topic();
         (&self.names[(partition / each) as usize], (partition % each) as i32)
     }
 
-    /// The inverse of [`Topics::locate`].
-    pub(crate) fn number(&self, name: &str, index: i32) -> Option<u32> {
-        let each = self.partitions_each();
+    /// Returns the number across all topics of partition `index` of topic `name`, or `None` if the run has no such
+    /// partition. This is the inverse of [`Topics::locate`].
+    pub(crate) fn partition_number(&self, name: &str, index: i32) -> Option<u32> {
+        let each = self.partitions_per_topic();
         let topic = self.names.binary_search_by(|known| known.as_str().cmp(name)).ok()? as u32;
         u32::try_from(index).ok().filter(|index| *index < each).map(|index| topic * each + index)
     }
 
-    /// Nests neighbouring partitions under their topic, as requests have them. `entry` gets the index in the topic.
-    pub(crate) fn nest<T, Entry>(
+    /// Groups consecutive partitions under their topic's name, as Kafka's requests list them. `entry` builds a
+    /// partition's entry from its index in the topic and its value.
+    pub(crate) fn group_by_topic<T, Entry>(
         &self,
         partitions: impl Iterator<Item = (u32, T)>,
         entry: impl Fn(i32, T) -> Entry,
@@ -81,7 +83,7 @@ impl Topics {
     }
 }
 
-/// Returns `None` if the broker does not know one of the topics yet.
+/// Requests the metadata of the named topics. Returns `None` if the broker does not know one of them yet.
 pub(crate) fn lookup(wire: &mut Wire, names: &[String], auto_create: bool) -> Result<Option<Topics>> {
     from_metadata(&metadata(wire, names, auto_create)?, names)
 }
@@ -116,7 +118,9 @@ fn from_metadata(response: &MetadataResponse, names: &[String]) -> Result<Option
         ensure!(topic.partitions.len() == each, "topic {name} has another number of partitions than the other topics");
         for partition in &topic.partitions {
             let index = partition.partition_index;
-            let number = topics.number(name, index).with_context(|| format!("topic {name} has a partition {index}"))?;
+            let number = topics
+                .partition_number(name, index)
+                .with_context(|| format!("topic {name} has a partition {index}"))?;
             topics.leaders[number as usize] = partition.leader_id.0;
             topics.replication_factor = topics.replication_factor.min(partition.replica_nodes.len() as i16);
         }
@@ -147,7 +151,7 @@ mod tests {
     }
 
     fn led(response: &MetadataResponse) -> Result<Option<Topics>> {
-        Ok(from_metadata(response, &["t".to_owned()])?.filter(Topics::are_led))
+        Ok(from_metadata(response, &["t".to_owned()])?.filter(Topics::all_have_leaders))
     }
 
     #[test]

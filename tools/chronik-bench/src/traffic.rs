@@ -5,25 +5,25 @@
 
 use serde::{Deserialize, Serialize};
 
-/// Totals of the whole run, warm-up and retries included.
+/// The totals of what the clients sent and received in the whole run, including the warm-up and retries.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Traffic {
-    /// Record batches that the producers have sent.
+    /// The number of record batches that the producers have sent.
     pub batches: u64,
-    /// The records in those batches.
+    /// The number of records in the batches that the producers have sent.
     pub records: u64,
-    /// The mean over those batches.
+    /// The mean number of records in a sent batch. `None` if no batch was sent.
     pub records_per_batch: Option<f64>,
-    /// The values of the acknowledged records, before compression.
+    /// The size of the acknowledged records' values, before compression.
     pub value_bytes: u64,
-    /// The producers' requests, without the overhead of TLS and TCP.
+    /// The size of the producers' requests, without the overhead of TLS and TCP.
     pub sent_bytes: u64,
-    /// The responses to all consumers.
+    /// The size of the responses that all consumers have received.
     pub received_bytes: u64,
     pub fetches: u64,
-    /// Fetches that continued a fetch session, and so named only the partitions that had changed.
+    /// The number of fetches that continued a fetch session, and so named only the partitions that had changed.
     pub session_fetches: u64,
-    /// Offset commits that the consumers have sent.
+    /// The number of offset commits that the consumers have sent.
     pub commits: u64,
     /// The sum of the pauses that the brokers have asked for because of quotas.
     pub throttled_ms: u64,
@@ -56,13 +56,13 @@ impl std::iter::Sum for Traffic {
     }
 }
 
-/// How a backlog was read while the producers went on.
+/// How fast the records of `--backlog` were read while the producers kept sending.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Backlog {
     pub records: u64,
-    /// Fewer than `records` if the run ended first.
+    /// The number of the backlog's records that were read. It is less than `records` if the run ended first.
     pub records_read: u64,
-    /// From the start of the measured time until the last of those records.
+    /// The time from the start of the measurement until the last record of the backlog was read.
     pub elapsed_s: f64,
     pub mb_per_s: f64,
 }

@@ -10,7 +10,7 @@ use anyhow::Result;
 
 use super::{Audit, Auditor, Ledger, Observed};
 use crate::client::Plan;
-use crate::client::consumer::{self, Consumer, Received, STALL_MAX};
+use crate::client::consumer::{self, Consumer, ReceivedRecord, STALL_MAX};
 use crate::client::librdkafka::Reader;
 use crate::interrupt;
 use crate::payload::Identity;
@@ -20,13 +20,13 @@ use crate::topic::{self, At};
 pub(crate) fn audit(plan: &Arc<Plan>, ledger: Ledger, start_offsets: &[i64]) -> Result<Audit> {
     let end_offsets = topic::offsets(&plan.options, &plan.topics, At::End)?;
     let mut auditor = Auditor::new(ledger, start_offsets);
-    // Always librdkafka, which shares no code with our broker.
-    let mut reader = Reader::connect(plan, consumer::deal(start_offsets, &end_offsets, 1).remove(0))?;
-    let mut last = Instant::now();
-    while reader.partitions() > 0 && last.elapsed() < STALL_MAX {
+    // The audit always reads with librdkafka, whatever `--client` is, because librdkafka shares no code with Chronik.
+    let mut reader = Reader::connect(plan, consumer::assign_round_robin(start_offsets, &end_offsets, 1).remove(0))?;
+    let mut last_record_at = Instant::now();
+    while reader.partitions() > 0 && last_record_at.elapsed() < STALL_MAX {
         interrupt::check()?;
         let polled = reader.poll(&mut |record| {
-            last = Instant::now();
+            last_record_at = Instant::now();
             auditor.observe(&observed(plan, &record));
         });
         if let Err(error) = polled {
@@ -37,7 +37,7 @@ pub(crate) fn audit(plan: &Arc<Plan>, ledger: Ledger, start_offsets: &[i64]) -> 
     Ok(auditor.finish(&end_offsets))
 }
 
-fn observed(plan: &Plan, record: &Received<'_>) -> Observed {
+fn observed(plan: &Plan, record: &ReceivedRecord<'_>) -> Observed {
     let identity = Identity::read(record.value).filter(|identity| identity.run == plan.run);
     Observed {
         partition: record.partition,

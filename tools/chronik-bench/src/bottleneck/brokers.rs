@@ -9,103 +9,110 @@ use kafka_client::wire::Wire;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{ApiKey, DescribeClusterRequest};
 
-use super::facts::{Broker, Delay, Process, Thread, Unseen, growth};
+use super::facts::{BrokerLoad, LatencySummary, ProcessUsage, ThreadUsage, UnmeasuredReason, growth_ratio};
 
-/// It differs from the load's, so that a quota of that client id does not delay the readings.
+/// The client id for reading counters. It differs from the load's client id, so that a quota on the load does not delay
+/// the readings.
 const CLIENT_ID: &str = "chronik-bench-observer";
 const TIMEOUT: Duration = Duration::from_secs(3);
-/// A shard has up to this many flush cycles in flight, and a wait for a processor prolongs them all.
+/// A shard has up to this many flush cycles in flight at once. While the shard waits for a processor, all of them take
+/// longer.
 const OVERLAPPING_CYCLES: f64 = 4.0;
 
-pub(super) fn connect(address: &str, login: &Settings) -> Result<Wire, Unseen> {
-    let wire = Wire::greet_within(address, TIMEOUT, CLIENT_ID, login).map_err(|_| Unseen::Silent)?;
-    wire.versions().contains_key(&(ApiKey::DescribeCluster as i16)).then_some(wire).ok_or(Unseen::Unsupported)
+pub(super) fn connect(address: &str, login: &Settings) -> Result<Wire, UnmeasuredReason> {
+    let wire = Wire::greet_within(address, TIMEOUT, CLIENT_ID, login).map_err(|_| UnmeasuredReason::NoAnswer)?;
+    wire.versions().contains_key(&(ApiKey::DescribeCluster as i16)).then_some(wire).ok_or(UnmeasuredReason::Unsupported)
 }
 
-pub(super) fn read(wire: &mut Wire) -> Result<Counters, Unseen> {
+/// Asks the broker for its counters, through a tagged field that Chronik adds to DescribeCluster.
+pub(super) fn read_counters(wire: &mut Wire) -> Result<Counters, UnmeasuredReason> {
     let question = serde_json::to_vec(&Question { counters: true, busiest: None }).expect("it is plain data");
     let request = DescribeClusterRequest::default().with_unknown_tagged_field(LOAD_TAG, question.into());
-    let response = wire.call(&request, 0).map_err(|_| Unseen::Silent)?;
+    let response = wire.call(&request, 0).map_err(|_| UnmeasuredReason::NoAnswer)?;
     match ResponseError::try_from_code(response.error_code) {
         None => {}
-        Some(ResponseError::ClusterAuthorizationFailed) => return Err(Unseen::Denied),
-        Some(_) => return Err(Unseen::Silent),
+        Some(ResponseError::ClusterAuthorizationFailed) => return Err(UnmeasuredReason::Denied),
+        Some(_) => return Err(UnmeasuredReason::NoAnswer),
     }
-    let json = response.unknown_tagged_fields.get(&LOAD_TAG).ok_or(Unseen::Unsupported)?;
-    serde_json::from_slice::<Answer>(json).ok().and_then(|answer| answer.counters).ok_or(Unseen::Unsupported)
+    let json = response.unknown_tagged_fields.get(&LOAD_TAG).ok_or(UnmeasuredReason::Unsupported)?;
+    serde_json::from_slice::<Answer>(json).ok().and_then(|answer| answer.counters).ok_or(UnmeasuredReason::Unsupported)
 }
 
-pub(super) fn between(id: i32, first: &Counters, last: &Counters) -> Result<Broker, Unseen> {
+/// Computes the load of broker `id` between two readings of its counters.
+pub(super) fn usage_between(id: i32, first: &Counters, last: &Counters) -> Result<BrokerLoad, UnmeasuredReason> {
     if first.process_id != last.process_id {
-        return Err(Unseen::Restarted);
+        return Err(UnmeasuredReason::Restarted);
     }
-    load(id, first, last).ok_or(Unseen::Incomplete)
+    compute_usage(id, first, last).ok_or(UnmeasuredReason::CountersMissing)
 }
 
-fn load(id: i32, first: &Counters, last: &Counters) -> Option<Broker> {
+/// Returns `None` if a reading lacks a counter that the broker's load is computed from.
+fn compute_usage(id: i32, first: &Counters, last: &Counters) -> Option<BrokerLoad> {
     let elapsed_ns = last.clock_ns.checked_sub(first.clock_ns)?;
     let shards = || first.shards.iter().zip(&last.shards);
     let mb_per_s = |bytes: fn(&Shard) -> u64| {
-        shards().map(|(before, after)| growth(bytes(before), bytes(after), elapsed_ns) * 1e3).sum()
+        shards().map(|(before, after)| growth_ratio(bytes(before), bytes(after), elapsed_ns) * 1e3).sum()
     };
     let threads = shards().map(|(before, after)| {
-        Some(Thread {
-            working: growth(before.working_ns, after.working_ns, elapsed_ns),
-            waiting: growth(before.waiting_ns?, after.waiting_ns?, elapsed_ns),
+        Some(ThreadUsage {
+            working: growth_ratio(before.working_ns, after.working_ns, elapsed_ns),
+            waiting: growth_ratio(before.waiting_ns?, after.waiting_ns?, elapsed_ns),
         })
     });
     let before = first.processors.as_ref()?;
     let after = last.processors.as_ref()?;
     let capacity_ns = elapsed_ns.saturating_mul(after.allowed.len() as u64);
-    let process = Process {
+    let process = ProcessUsage {
         threads: threads.collect::<Option<_>>()?,
-        used: growth(first.process_cpu_ns?, last.process_cpu_ns?, elapsed_ns),
-        allowed: after.allowed.clone(),
-        allowed_busy: 1.0 - growth(before.idle_ns, after.idle_ns, capacity_ns),
+        processors_used: growth_ratio(first.process_cpu_ns?, last.process_cpu_ns?, elapsed_ns),
+        allowed_processors: after.allowed.clone(),
+        allowed_busy: 1.0 - growth_ratio(before.idle_ns, after.idle_ns, capacity_ns),
     };
-    let stolen = growth(before.steal_ns, after.steal_ns, capacity_ns);
-    let stopped = first.cpu_quota.as_ref().zip(last.cpu_quota.as_ref()).map_or(0.0, |(before, after)| {
-        growth(before.throttled_periods, after.throttled_periods, after.periods.saturating_sub(before.periods))
+    let stolen_share = growth_ratio(before.steal_ns, after.steal_ns, capacity_ns);
+    let cpu_limited_share = first.cpu_quota.as_ref().zip(last.cpu_quota.as_ref()).map_or(0.0, |(before, after)| {
+        growth_ratio(before.throttled_periods, after.throttled_periods, after.periods.saturating_sub(before.periods))
     });
 
     let flushing =
         shards().zip(&process.threads).filter(|((before, after), _)| after.flushed_bytes > before.flushed_bytes);
-    let excused: f64 = flushing.map(|(_, shard)| stolen + OVERLAPPING_CYCLES * shard.waiting).sum();
+    let processor_wait_share: f64 = flushing.map(|(_, shard)| stolen_share + OVERLAPPING_CYCLES * shard.waiting).sum();
     let cycles = last.stages.flush.since(&first.stages.flush);
     let tail_ms = cycles.sum_ns as f64 / 1e6 / 100.0;
-    let excused_ms = excused * elapsed_ns as f64 / 1e6;
-    let held =
-        shards().map(|(before, after)| growth(before.stages.produce.sum_ns, after.stages.produce.sum_ns, elapsed_ns));
+    let processor_wait_ms = processor_wait_share * elapsed_ns as f64 / 1e6;
+    let held_requests_by_shard = shards()
+        .map(|(before, after)| growth_ratio(before.stages.produce.sum_ns, after.stages.produce.sum_ns, elapsed_ns));
     let followers = last.followers.iter().filter_map(|(id, after)| {
         let lag = after.lag.since(first.followers.get(id).map_or(&Times::default(), |before| &before.lag));
         (lag.count > 0).then(|| (*id, delay(&lag)))
     });
-    Some(Broker {
+    Some(BrokerLoad {
         id,
         process,
         is_local: last.machine_id.is_some() && last.machine_id == machine_id(),
-        stopped,
-        stolen,
+        cpu_limited_share,
+        stolen_share,
         produced_mb_per_s: mb_per_s(|shard| shard.produced_bytes),
         fetched_mb_per_s: mb_per_s(|shard| shard.fetched_bytes),
         flushed_mb_per_s: mb_per_s(|shard| shard.flushed_bytes),
         produce: delay(&last.stages.produce.since(&first.stages.produce)),
-        held_requests: held.fold(0.0, f64::max),
-        flush: Delay { p99_ms: longest_ms(&cycles, tail_ms), ..delay(&cycles) },
-        drive_p99_ms: longest_ms(&cycles, tail_ms + excused_ms),
+        held_requests: held_requests_by_shard.fold(0.0, f64::max),
+        flush: LatencySummary { p99_ms: longest_ms(&cycles, tail_ms), ..delay(&cycles) },
+        drive_p99_ms: longest_ms(&cycles, tail_ms + processor_wait_ms),
         followers: followers.collect(),
         under_replicated_partitions: first.under_replicated_partitions.max(last.under_replicated_partitions),
     })
 }
 
-fn delay(times: &Times) -> Delay {
+fn delay(times: &Times) -> LatencySummary {
     let ms = |time: Option<Duration>| time.unwrap_or_default().as_secs_f64() * 1e3;
-    // One long stall would decide the mean. A median would miss a drive that is throttled in bursts.
-    Delay { typical_ms: ms(times.mean().min(times.quantile(0.95))), p99_ms: ms(times.quantile(0.99)) }
+    // The typical time is the mean, capped at the p95. One long stall would dominate a plain mean, and a median would
+    // miss a drive that is throttled in bursts.
+    LatencySummary { typical_ms: ms(times.mean().min(times.quantile(0.95))), p99_ms: ms(times.quantile(0.99)) }
 }
 
-/// The longest flush cycle, apart from the longest ones that together took `ignored_ms`. A quantile by count would
-/// hide a stall, which is one cycle among thousands but delays every record that arrives meanwhile.
+/// Returns the duration of the longest flush cycle, after leaving out the longest cycles that together took
+/// `ignored_ms`. This is a quantile weighted by time. A quantile by count would hide a stall, which is one cycle among
+/// thousands but delays every record that arrives meanwhile.
 fn longest_ms(cycles: &Times, mut ignored_ms: f64) -> f64 {
     for (bound_us, count) in cycles.buckets.iter().rev() {
         let bound_ms = *bound_us as f64 / 1e3;
@@ -121,7 +128,7 @@ fn longest_ms(cycles: &Times, mut ignored_ms: f64) -> f64 {
 mod tests {
     use super::*;
 
-    /// Ten seconds in which one of 9,001 flush cycles took half a second.
+    /// Returns two readings that are ten seconds apart. Between them, one of 9,001 flush cycles took half a second.
     fn readings(waiting_ns: Option<u64>) -> [Counters; 2] {
         let first = Counters {
             process_cpu_ns: Some(0),
@@ -140,7 +147,7 @@ mod tests {
     fn a_stalled_flush_counts_unless_the_shard_lacked_a_processor() {
         for (waiting_ns, p99_ms) in [(0, 500.0), (500_000_000, 1.0)] {
             let [first, last] = readings(Some(waiting_ns));
-            let broker = between(1, &first, &last).unwrap();
+            let broker = usage_between(1, &first, &last).unwrap();
             assert_eq!([broker.flush.p99_ms, broker.drive_p99_ms], [500.0, p99_ms]);
             assert_eq!(broker.flushed_mb_per_s, 5.0);
         }
@@ -149,8 +156,8 @@ mod tests {
     #[test]
     fn a_missing_counter_or_a_restart_gives_no_figures() {
         let [first, mut last] = readings(None);
-        assert_eq!(between(1, &first, &last).unwrap_err(), Unseen::Incomplete);
+        assert_eq!(usage_between(1, &first, &last).unwrap_err(), UnmeasuredReason::CountersMissing);
         last.process_id = "another".to_owned();
-        assert_eq!(between(1, &first, &last).unwrap_err(), Unseen::Restarted);
+        assert_eq!(usage_between(1, &first, &last).unwrap_err(), UnmeasuredReason::Restarted);
     }
 }

@@ -6,15 +6,16 @@ use std::fs;
 
 use rustix::thread::{CpuSet, sched_getaffinity};
 
-use super::facts::{Process, Thread, growth};
+use super::facts::{ProcessUsage, ThreadUsage, growth_ratio};
 use crate::clock::now_ns;
 
-pub(super) struct Reading {
+/// The kernel's counters of processor time for this process, at one moment.
+pub(super) struct CpuReading {
     clock_ns: u64,
-    /// By thread id.
+    /// The times of each thread, by thread id.
     threads: BTreeMap<OsString, ThreadTimes>,
-    allowed: Vec<usize>,
-    /// Summed over the allowed processors.
+    allowed_processors: Vec<usize>,
+    /// The idle time of the allowed processors, summed.
     idle_ns: u64,
 }
 
@@ -24,35 +25,41 @@ struct ThreadTimes {
     waiting_ns: u64,
 }
 
-pub(super) fn read() -> Option<Reading> {
+pub(super) fn read() -> Option<CpuReading> {
     let clock_ns = now_ns();
     let affinity = sched_getaffinity(None).ok()?;
-    let allowed = Vec::from_iter((0..CpuSet::MAX_CPU).filter(|number| affinity.is_set(*number)));
-    let ticks = idle_ticks(&fs::read_to_string("/proc/stat").ok()?, &allowed)?;
+    let allowed_processors = Vec::from_iter((0..CpuSet::MAX_CPU).filter(|number| affinity.is_set(*number)));
+    let ticks = idle_ticks(&fs::read_to_string("/proc/stat").ok()?, &allowed_processors)?;
     let idle_ns = ticks.saturating_mul(1_000_000_000 / rustix::param::clock_ticks_per_second());
     let threads = BTreeMap::from_iter(fs::read_dir("/proc/self/task").ok()?.flatten().filter_map(|task| {
         let text = fs::read_to_string(task.path().join("schedstat")).ok()?;
         let mut times = numbers(&text);
         Some((task.file_name(), ThreadTimes { working_ns: times.next()?, waiting_ns: times.next()? }))
     }));
-    // A kernel that does not count these times shows only zeros.
-    threads.values().any(|times| times.working_ns > 0).then_some(Reading { clock_ns, threads, allowed, idle_ns })
+    // A kernel that does not keep scheduler statistics shows only zeros, which are no valid reading.
+    threads.values().any(|times| times.working_ns > 0).then_some(CpuReading {
+        clock_ns,
+        threads,
+        allowed_processors,
+        idle_ns,
+    })
 }
 
-pub(super) fn between(first: &Reading, last: &Reading) -> Process {
+pub(super) fn usage_between(first: &CpuReading, last: &CpuReading) -> ProcessUsage {
     let elapsed_ns = last.clock_ns - first.clock_ns;
     let threads = Vec::from_iter(last.threads.iter().map(|(id, after)| {
         let before = first.threads.get(id).copied().unwrap_or_default();
-        Thread {
-            working: growth(before.working_ns, after.working_ns, elapsed_ns),
-            waiting: growth(before.waiting_ns, after.waiting_ns, elapsed_ns),
+        ThreadUsage {
+            working: growth_ratio(before.working_ns, after.working_ns, elapsed_ns),
+            waiting: growth_ratio(before.waiting_ns, after.waiting_ns, elapsed_ns),
         }
     }));
-    Process {
-        used: threads.iter().map(|thread| thread.working).sum(),
+    ProcessUsage {
+        processors_used: threads.iter().map(|thread| thread.working).sum(),
         threads,
-        allowed: last.allowed.clone(),
-        allowed_busy: 1.0 - growth(first.idle_ns, last.idle_ns, elapsed_ns * last.allowed.len() as u64),
+        allowed_processors: last.allowed_processors.clone(),
+        allowed_busy: 1.0
+            - growth_ratio(first.idle_ns, last.idle_ns, elapsed_ns * last.allowed_processors.len() as u64),
     }
 }
 

@@ -1,7 +1,7 @@
 //! Takes readings of each broker and of this process during the measured time.
 //!
-//! Invariants: each source has a thread of its own, so a silent broker delays neither the load nor other readings. It
-//!   delays the report by at most [`LAST_ANSWER`].
+//! Invariants: each broker is read by a thread of its own, so a silent broker delays neither the load nor other
+//!   readings. It delays the report by at most [`LAST_READING_TIMEOUT`].
 //! Why there are readings between the first and the last: a run may end at any time, and a reading after its end would
 //!   include idle time. They become rarer as the run goes on.
 
@@ -10,140 +10,151 @@ use std::convert::Infallible;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::time::{Duration, Instant};
 
-use super::facts::{Broker, Facts, Process, Run, Unseen};
+use super::facts::{BrokerLoad, ClientMeasurements, ProcessUsage, RunMeasurements, UnmeasuredReason};
 use super::{brokers, generator, judge};
 use crate::clock::now_ns;
 use crate::figures::Figures;
 use crate::load::Window;
 use crate::options::Options;
 
-/// The kernel counts idle time in ticks, so a shorter time says little.
-const GAP_NS_MIN: u64 = 500_000_000;
-const GAP_NS_MAX: u64 = 5_000_000_000;
+/// The shortest time between two readings. The kernel counts idle time in ticks, so a shorter time would be imprecise.
+const READING_INTERVAL_NS_MIN: u64 = 500_000_000;
+const READING_INTERVAL_NS_MAX: u64 = 5_000_000_000;
 /// The last reading comes this long before the window ends, while the clients' threads still exist.
-const MARGIN_NS: u64 = 100_000_000;
-const LAST_ANSWER: Duration = Duration::from_secs(1);
+const END_MARGIN_NS: u64 = 100_000_000;
+const LAST_READING_TIMEOUT: Duration = Duration::from_secs(1);
 
-type Pending<T> = Receiver<Result<T, Unseen>>;
+type PendingUsage<T> = Receiver<Result<T, UnmeasuredReason>>;
 
+/// The threads that read the counters of the load generator and of each broker while a run is measured.
 pub(crate) struct Observer {
-    generator: Watch<Process>,
-    brokers: BTreeMap<i32, Watch<Broker>>,
+    generator: ObserverThread<ProcessUsage>,
+    brokers: BTreeMap<i32, ObserverThread<BrokerLoad>>,
 }
 
 impl Observer {
     /// Returns at once. `addresses` has the `host:port` of each broker, by id.
     pub(crate) fn start(options: &Options, addresses: &BTreeMap<i32, String>, window: Window) -> Self {
-        let generator = Watch::start(window, |schedule| {
-            let [first, last] = schedule.first_and_last(|| generator::read().ok_or(Unseen::Incomplete))?;
-            Ok(generator::between(&first, &last))
+        let generator = ObserverThread::start(window, |schedule| {
+            let [first, last] =
+                schedule.first_and_last(|| generator::read().ok_or(UnmeasuredReason::CountersMissing))?;
+            Ok(generator::usage_between(&first, &last))
         });
         let brokers = addresses.clone().into_iter().map(|(id, address)| {
             let login = options.login();
-            let watch = Watch::start(window, move |schedule| {
+            let watch = ObserverThread::start(window, move |schedule| {
                 let mut wire = brokers::connect(&address, &login)?;
                 let [first, last] = schedule.first_and_last(|| {
-                    brokers::read(&mut wire).or_else(|_| {
+                    brokers::read_counters(&mut wire).or_else(|_| {
                         // The broker may have closed the connection for being idle, or have restarted.
                         wire = brokers::connect(&address, &login)?;
-                        brokers::read(&mut wire)
+                        brokers::read_counters(&mut wire)
                     })
                 })?;
-                brokers::between(id, &first, &last)
+                brokers::usage_between(id, &first, &last)
             });
             (id, watch)
         });
         Self { generator, brokers: brokers.collect() }
     }
 
-    /// To be called as soon as the load has ended.
-    pub(crate) fn stop(self) -> Observed {
+    /// Stops the readings. Call this as soon as the load has ended, so that they include no idle time.
+    pub(crate) fn stop(self) -> StoppedObserver {
         let brokers = self.brokers.into_iter().map(|(id, watch)| (id, watch.stop()));
-        Observed { generator: self.generator.stop(), brokers: brokers.collect() }
+        StoppedObserver { generator: self.generator.stop(), brokers: brokers.collect() }
     }
 }
 
 /// The results of an [`Observer`] that has stopped. A last reading may still be on its way.
-pub(crate) struct Observed {
-    generator: Pending<Process>,
-    brokers: BTreeMap<i32, Pending<Broker>>,
+pub(crate) struct StoppedObserver {
+    generator: PendingUsage<ProcessUsage>,
+    brokers: BTreeMap<i32, PendingUsage<BrokerLoad>>,
 }
 
-impl Observed {
-    /// Adds the verdict to the figures, which must be complete otherwise.
-    pub(crate) fn explain(self, options: &Options, figures: Figures) -> Figures {
-        let deadline = Instant::now() + LAST_ANSWER;
-        let mut facts = Facts {
-            run: Run::new(options, &figures),
+impl StoppedObserver {
+    /// Returns `figures` with the verdict on the bottleneck added. All other figures must already be filled in.
+    pub(crate) fn add_verdict(self, options: &Options, figures: Figures) -> Figures {
+        let deadline = Instant::now() + LAST_READING_TIMEOUT;
+        let mut facts = RunMeasurements {
+            run: ClientMeasurements::new(options, &figures),
             generator: receive(&self.generator, deadline).ok(),
             brokers: Vec::new(),
-            unseen: BTreeMap::new(),
+            unmeasured_brokers: BTreeMap::new(),
         };
         for (id, result) in self.brokers {
             match receive(&result, deadline) {
                 Ok(broker) => facts.brokers.push(broker),
-                Err(reason) => facts.unseen.extend([(id, reason)]),
+                Err(reason) => facts.unmeasured_brokers.extend([(id, reason)]),
             }
         }
         Figures { bottleneck: Some(judge::judge(&facts)), ..figures }
     }
 }
 
-/// A thread that observes one source. Dropping this stops the thread.
-struct Watch<T> {
+/// The handle of a thread that takes readings of one broker or of this process. Dropping the handle stops the thread.
+struct ObserverThread<T> {
+    /// Nothing is ever sent: the thread stops when this sender is dropped.
     running: Sender<Infallible>,
-    result: Pending<T>,
+    result: PendingUsage<T>,
 }
 
-impl<T: Send + 'static> Watch<T> {
-    fn start(window: Window, observe: impl FnOnce(Schedule) -> Result<T, Unseen> + Send + 'static) -> Self {
+impl<T: Send + 'static> ObserverThread<T> {
+    fn start(
+        window: Window,
+        observe: impl FnOnce(ReadingSchedule) -> Result<T, UnmeasuredReason> + Send + 'static,
+    ) -> Self {
         let (running, stopped) = channel();
         let (report, result) = channel();
-        std::thread::spawn(move || report.send(observe(Schedule { window, stopped })));
+        std::thread::spawn(move || report.send(observe(ReadingSchedule { window, stopped })));
         Self { running, result }
     }
 
-    fn stop(self) -> Pending<T> {
+    fn stop(self) -> PendingUsage<T> {
         drop(self.running);
         self.result
     }
 }
 
-fn receive<T>(result: &Pending<T>, deadline: Instant) -> Result<T, Unseen> {
-    result.recv_timeout(deadline.saturating_duration_since(Instant::now())).unwrap_or(Err(Unseen::Silent))
+fn receive<T>(result: &PendingUsage<T>, deadline: Instant) -> Result<T, UnmeasuredReason> {
+    result.recv_timeout(deadline.saturating_duration_since(Instant::now())).unwrap_or(Err(UnmeasuredReason::NoAnswer))
 }
 
-struct Schedule {
+/// Tells an observing thread when to take its readings, and when to stop.
+struct ReadingSchedule {
     window: Window,
     stopped: Receiver<Infallible>,
 }
 
-impl Schedule {
-    fn first_and_last<T>(&self, mut read: impl FnMut() -> Result<T, Unseen>) -> Result<[T; 2], Unseen> {
+impl ReadingSchedule {
+    /// Calls `read` repeatedly during the measured time, and returns the first and the last reading.
+    fn first_and_last<T>(
+        &self,
+        mut read: impl FnMut() -> Result<T, UnmeasuredReason>,
+    ) -> Result<[T; 2], UnmeasuredReason> {
         if !self.sleep_until(self.window.from_ns) {
-            return Err(Unseen::TooShort);
+            return Err(UnmeasuredReason::TooShort);
         }
         let first = read()?;
         let first_ns = now_ns();
         let mut last = None;
-        while next_ns(self.window, first_ns, now_ns()).is_some_and(|due_ns| self.sleep_until(due_ns)) {
+        while next_reading_ns(self.window, first_ns, now_ns()).is_some_and(|due_ns| self.sleep_until(due_ns)) {
             last = Some(read()?);
         }
-        Ok([first, last.ok_or(Unseen::TooShort)?])
+        Ok([first, last.ok_or(UnmeasuredReason::TooShort)?])
     }
 
-    /// Returns false if the run ends first.
+    /// Sleeps until `due_ns`. Returns false if the run ends first.
     fn sleep_until(&self, due_ns: u64) -> bool {
         let time = Duration::from_nanos(due_ns.saturating_sub(now_ns()));
         self.stopped.recv_timeout(time) == Err(RecvTimeoutError::Timeout)
     }
 }
 
-/// When the next reading is due, if there is another.
-fn next_ns(window: Window, first_ns: u64, now_ns: u64) -> Option<u64> {
-    let last_ns = window.until_ns.saturating_sub(MARGIN_NS);
-    let gap_ns = ((now_ns - first_ns) / 2).clamp(GAP_NS_MIN, GAP_NS_MAX);
-    (now_ns < last_ns && first_ns + GAP_NS_MIN <= last_ns).then(|| last_ns.min(now_ns + gap_ns))
+/// Returns when the next reading is due, or `None` if no more readings fit into the window.
+fn next_reading_ns(window: Window, first_ns: u64, now_ns: u64) -> Option<u64> {
+    let last_ns = window.until_ns.saturating_sub(END_MARGIN_NS);
+    let gap_ns = ((now_ns - first_ns) / 2).clamp(READING_INTERVAL_NS_MIN, READING_INTERVAL_NS_MAX);
+    (now_ns < last_ns && first_ns + READING_INTERVAL_NS_MIN <= last_ns).then(|| last_ns.min(now_ns + gap_ns))
 }
 
 #[cfg(test)]
@@ -154,7 +165,7 @@ mod tests {
     fn readings_become_rarer_and_end_within_the_window() {
         let readings_ms = |until_ms: u64| {
             let window = Window { start_ns: 0, from_ns: 0, until_ns: until_ms * 1_000_000 };
-            let times_ns = std::iter::successors(Some(0), |now_ns| next_ns(window, 0, *now_ns));
+            let times_ns = std::iter::successors(Some(0), |now_ns| next_reading_ns(window, 0, *now_ns));
             Vec::from_iter(times_ns.map(|ns| ns / 1_000_000))
         };
         assert_eq!(readings_ms(5_000), [0, 500, 1_000, 1_500, 2_250, 3_375, 4_900]);
@@ -167,7 +178,7 @@ mod tests {
         let addresses = [(7, listener.local_addr().unwrap().to_string())].into();
         let options = Options::from_arguments(&["chronik-bench".to_owned()]).unwrap();
         let observer = Observer::start(&options, &addresses, Window::new(&options, now_ns()));
-        let verdict = observer.stop().explain(&options, Figures::default()).bottleneck.unwrap();
+        let verdict = observer.stop().add_verdict(&options, Figures::default()).bottleneck.unwrap();
         assert_eq!(verdict.cause, None);
         assert!(verdict.unknown[0].contains("broker 7: there was no answer"), "{verdict:?}");
     }

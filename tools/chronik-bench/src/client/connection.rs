@@ -1,7 +1,8 @@
 //! One socket: it sends requests in order, receives response frames, and knows which requests are not answered
 //! yet.
 //!
-//! Invariants: reads and writes never block, except while an idle connection renews its session. If a response arrives out of request order, the connection is dropped.
+//! Invariants: reads and writes never block, except while an idle connection renews its SASL session. If a response
+//!   arrives out of request order, the connection is dropped.
 
 use std::collections::VecDeque;
 use std::io::{ErrorKind, IoSlice, Read, Write};
@@ -34,7 +35,7 @@ pub(crate) struct InFlight<Kind> {
     pub end_position: u64,
 }
 
-/// `Kind` is what the client remembers of a request until it is answered.
+/// A non-blocking connection to a broker. `Kind` is what the client remembers of each request until it is answered.
 pub(crate) struct Connection<Kind> {
     stream: Stream,
     /// The requests that are awaiting a response, oldest first.
@@ -83,11 +84,13 @@ impl<Kind> Connection<Kind> {
         bytes
     }
 
-    /// A session that is about to expire takes no request. [`Self::write`] renews it once all are answered.
+    /// Whether the connection can take another request. It takes none while its SASL session is about to expire:
+    /// [`Self::write`] renews the session once all requests are answered.
     pub(crate) fn has_room(&self, in_flight_max: usize) -> bool {
         self.in_flight.len() < in_flight_max && !self.stream.is_expiring()
     }
 
+    /// Whether the oldest unanswered request was due more than `timeout` ago.
     pub(crate) fn is_overdue(&self, now_ns: u64, timeout: Duration) -> bool {
         self.in_flight.front().is_some_and(|request| request.due_ns + nanoseconds(timeout) < now_ns)
     }

@@ -14,43 +14,48 @@ use crate::traffic::Traffic;
 
 /// How long a poll waits for records, after which its thread checks whether the run is over.
 pub(super) const POLL_TIME: Duration = Duration::from_millis(100);
-/// If no record of a fixed range arrives for this long, the rest counts as unreadable.
+/// If a consumer of a fixed range of offsets receives no record for this long, the rest of the range counts as
+/// unreadable.
 pub(crate) const STALL_MAX: Duration = Duration::from_secs(30);
 
-/// The offsets to read, by partition. A range that ends at `i64::MAX` follows the producers.
-pub(crate) type Ranges = BTreeMap<u32, Range<i64>>;
+/// The offsets to read, by partition. A range that ends at `i64::MAX` has no end: the consumer keeps reading what the
+/// producers append.
+pub(crate) type OffsetRanges = BTreeMap<u32, Range<i64>>;
 
+/// How a consumer gets its partitions.
 pub(crate) enum Assignment {
-    /// The consumer joins no group, and commits nothing.
-    Fixed(Ranges),
+    /// The consumer reads these ranges. It joins no group, and commits nothing.
+    Fixed(OffsetRanges),
+    /// The consumer joins this group, which assigns the partitions.
     ByGroup(Arc<Group>),
 }
 
-/// What the members of a consumer group share.
+/// The state that the members of one consumer group share within this process.
 pub(crate) struct Group {
     pub name: String,
     /// For each partition, the offset after the last record that any member has received.
     next_offsets: Vec<AtomicI64>,
 }
 
-pub(crate) struct Received<'a> {
+pub(crate) struct ReceivedRecord<'a> {
     pub partition: u32,
     pub offset: i64,
     pub value: &'a [u8],
 }
 
 pub(crate) trait Consumer: Send {
-    /// Waits briefly for records. An error is the name under which the report counts it; the consumer goes on.
-    fn poll(&mut self, on_record: &mut dyn FnMut(Received<'_>)) -> Result<(), String>;
+    /// Waits briefly for records, and passes each to `on_record`. An error is returned as the name under which the
+    /// report counts it. The consumer can be polled again after an error.
+    fn poll(&mut self, on_record: &mut dyn FnMut(ReceivedRecord<'_>)) -> Result<(), String>;
 
     /// The number of partitions that the consumer has, and has not read to the end of their range.
     fn partitions(&self) -> usize;
 
-    /// Leaves the group.
+    /// Leaves the consumer's group, if it has one, and returns the consumer's counts of requests and bytes.
     fn close(self: Box<Self>) -> Traffic;
 }
 
-/// The consumer fetches nothing before its first poll.
+/// Creates a consumer of the kind that `--client` selects. It fetches nothing before its first poll.
 pub(crate) fn connect(plan: &Arc<Plan>, assignment: Assignment) -> Result<Box<dyn Consumer>> {
     Ok(match plan.options.client {
         ClientKind::JavaLike => Box::new(java_like::Reader::connect(plan, assignment)?),
@@ -58,8 +63,9 @@ pub(crate) fn connect(plan: &Arc<Plan>, assignment: Assignment) -> Result<Box<dy
     })
 }
 
-/// Deals the partitions out to so many consumers in turn. Empty ranges are left out.
-pub(crate) fn deal(start_offsets: &[i64], end_offsets: &[i64], consumers: u32) -> Vec<Assignment> {
+/// Assigns the partitions to `consumers` consumers round-robin, each with its range of offsets. Empty ranges are left
+/// out.
+pub(crate) fn assign_round_robin(start_offsets: &[i64], end_offsets: &[i64], consumers: u32) -> Vec<Assignment> {
     let ranges = (0..).zip(start_offsets.iter().zip(end_offsets).map(|(start, end)| *start..*end));
     let of_consumer = |first| ranges.clone().skip(first).step_by(consumers as usize).filter(|(_, it)| !it.is_empty());
     (0..consumers as usize).map(|consumer| Assignment::Fixed(of_consumer(consumer).collect())).collect()
@@ -74,8 +80,9 @@ impl Group {
         self.next_offsets[partition as usize].load(Ordering::Relaxed)
     }
 
-    /// Notes a record, and returns whether it is new: a rebalance delivers records again.
-    pub(crate) fn accept(&self, record: &Received<'_>) -> bool {
+    /// Notes that a member has received `record`. Returns false if the group has received it before, as happens after a
+    /// rebalance.
+    pub(crate) fn accept(&self, record: &ReceivedRecord<'_>) -> bool {
         self.next_offsets[record.partition as usize].fetch_max(record.offset + 1, Ordering::Relaxed) <= record.offset
     }
 }

@@ -17,7 +17,7 @@ use rdkafka::config::RDKafkaLogLevel;
 use rdkafka::error::KafkaError;
 
 use crate::client::{CLIENT_ID, Plan};
-use crate::options::properties::{self, Role};
+use crate::options::properties::{self, PropertyRole};
 use crate::options::{Options, Pair};
 
 /// librdkafka's default of `batch.size` and `message.max.bytes`.
@@ -43,7 +43,7 @@ fn producer_config(plan: &Plan) -> Result<ClientConfig> {
     let mut config = config(plan)?;
     // librdkafka's queue holds all outstanding records. It must have room for an open loop that falls behind.
     let queue_messages = options.concurrency().saturating_mul(2).clamp(1_000_000, 10_000_000);
-    // The producers of a thread share 1 GiB.
+    // The queues of all producers of one thread share 1 GiB, but each has room for two of the largest records.
     let queue_kib = ((1 << 20) / (options.producers() / options.threads)).max(options.message_size.max >> 9);
     config.set("acks", options.acks.code().to_string());
     config.set("linger.ms", options.linger_ms.to_string());
@@ -53,7 +53,7 @@ fn producer_config(plan: &Plan) -> Result<ClientConfig> {
     config.set("queue.buffering.max.kbytes", queue_kib.to_string());
     config.set("enable.idempotence", options.idempotence.to_string());
     config.set("compression.codec", options.compression.name());
-    // librdkafka refuses larger records, and builds no larger batches.
+    // librdkafka refuses records above `message.max.bytes`, and builds no batches above it.
     let largest = options.batch_bytes.unwrap_or(0).max(u64::from(options.message_size.max) + 1_000);
     config.set("message.max.bytes", largest.max(BATCH_BYTES_DEFAULT).to_string());
     if let Some(bytes) = options.batch_bytes {
@@ -62,10 +62,10 @@ fn producer_config(plan: &Plan) -> Result<ClientConfig> {
     if let Some(requests) = options.in_flight {
         config.set("max.in.flight.requests.per.connection", requests.to_string());
     }
-    Ok(with_properties(config, options, &[Role::Producers]))
+    Ok(with_properties(config, options, &[PropertyRole::Producers]))
 }
 
-/// Settings of a member of this group, or of a consumer with fixed partitions.
+/// Returns the settings of a consumer that is a member of `group`, or that has fixed partitions if `group` is `None`.
 fn consumer_config(plan: &Plan, group: Option<&str>) -> Result<ClientConfig> {
     let options = &plan.options;
     let mut config = config(plan)?;
@@ -73,7 +73,7 @@ fn consumer_config(plan: &Plan, group: Option<&str>) -> Result<ClientConfig> {
     config.set("enable.auto.commit", "false");
     config.set("enable.auto.offset.store", group.is_some().to_string());
     config.set("enable.partition.eof", group.is_none().to_string());
-    // The default gives the first partition of every topic to the same member.
+    // The default strategy (range) would give the first partition of every topic to the same member.
     if !options.property.iter().any(|it| it.name == "group.protocol" && it.value == "consumer") {
         config.set("partition.assignment.strategy", "roundrobin");
     }
@@ -83,15 +83,17 @@ fn consumer_config(plan: &Plan, group: Option<&str>) -> Result<ClientConfig> {
     config.set("auto.offset.reset", "error");
     config.set("check.crcs", "true");
     config.set("fetch.message.max.bytes", (u64::from(options.message_size.max) * 2).max(1_048_576).to_string());
-    Ok(with_properties(config, options, &[Role::Consumers, Role::GroupMembers]))
+    Ok(with_properties(config, options, &[PropertyRole::Consumers, PropertyRole::GroupMembers]))
 }
 
-/// Adds the user's settings (`--property`) for all clients and for these, which override the others.
-fn with_properties(mut config: ClientConfig, options: &Options, roles: &[Role]) -> ClientConfig {
+/// Adds those of the user's settings (`--property`) that apply to all clients or to one of `roles`. They override what
+/// `config` has.
+fn with_properties(mut config: ClientConfig, options: &Options, roles: &[PropertyRole]) -> ClientConfig {
     for Pair { name, value } in &options.property {
         let role = properties::role(name);
-        if role == Role::AllClients || roles.contains(&role) {
-            // librdkafka gets its settings in any order, so an alias would not reliably override ours.
+        if role == PropertyRole::AllClients || roles.contains(&role) {
+            // The alias is replaced by the name that this program sets. librdkafka gets its settings in any order, so a
+            // value under the alias would not reliably override ours.
             config.set(name.replace("max.partition.fetch.bytes", "fetch.message.max.bytes"), value);
         }
     }

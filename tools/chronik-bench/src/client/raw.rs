@@ -30,7 +30,7 @@ use self::lane::Lane;
 use self::request::Produce;
 use self::routes::Routes;
 use super::connection::{Connection, SCRATCH_BYTES};
-use super::{Finished, Plan, count_unsent};
+use super::{Plan, SenderOutcome, count_unsent};
 use crate::audit::Ledger;
 use crate::client::{CLIENT_ID, bootstrap};
 use crate::clock::{nanoseconds, now_ns, unix_ms};
@@ -87,7 +87,8 @@ impl Client {
     pub(crate) fn connect(plan: &Arc<Plan>, thread: u32) -> Result<Self> {
         let options = &plan.options;
         let wire = bootstrap(options)?;
-        let (min, max) = (request::VERSION_MIN, request::VERSION_MAX);
+        let min = request::VERSION_MIN;
+        let max = request::VERSION_MAX;
         let produce = Produce {
             version: wire::agreed_version(wire.versions(), ApiKey::Produce as i16, min, max)?,
             acks: options.acks.code(),
@@ -131,7 +132,7 @@ impl Client {
     }
 
     /// See [`super::Sender::run`].
-    pub(crate) fn run(mut self, mut load: Load, recorder: &SharedRecorder) -> Result<Finished> {
+    pub(crate) fn run(mut self, mut load: Load, recorder: &SharedRecorder) -> Result<SenderOutcome> {
         sys::wake_on_time();
         let stopped_ns = loop {
             let timeout_ns = match self.send_due(&mut load, recorder) {
@@ -150,7 +151,7 @@ impl Client {
             self.exchange(WAIT_NS_MAX, recorder)?;
         }
         self.close(&load, recorder);
-        Ok(Finished { ledger: self.ledger, traffic: self.traffic, stopped_ns })
+        Ok(SenderOutcome { ledger: self.ledger, traffic: self.traffic, stopped_ns })
     }
 
     /// At the end of the run, counts unanswered requests as failures, and the open loop's remaining records as unsent.
@@ -214,7 +215,7 @@ impl Client {
             .and_then(|mut wire| topic::lookup(&mut wire, &self.plan.topics.names, false))
             .ok()
             .flatten()
-            .filter(|topic| topic.are_led() && topic.partitions() == self.plan.topics.partitions());
+            .filter(|topic| topic.all_have_leaders() && topic.partitions() == self.plan.topics.partitions());
         let connected = found.is_some_and(|topic| {
             self.routes = Routes::new(&topic.leaders, self.plan.options.partitions_per_request);
             self.connect_missing(&topic).is_ok()

@@ -1,8 +1,9 @@
 //! The records of one producer: their topics, partitions, keys and values.
 //!
-//! Invariants: a producer is one lane, and numbers its records separately for each partition. Every topic gets the same
-//!   share of the records.
-//! Why the partition is chosen here and not by the client: a record's identity names it.
+//! Invariants: each producer numbers its records separately for each partition, so that the audit can check their
+//!   order. Every topic gets the same share of the records.
+//! Why the partition is chosen here and not by the client library: the partition is part of the `Identity` in the
+//!   record's value.
 
 use std::io::Write;
 use std::ops::Range;
@@ -14,34 +15,37 @@ use super::Plan;
 use crate::options::{JAVA_BATCH_BYTES, Partitioner};
 use crate::payload::Identity;
 
-/// About what the format adds to a value.
+/// The approximate number of bytes that Kafka's record format adds to a value.
 pub(super) const RECORD_OVERHEAD_BYTES: usize = 12;
 
-pub(super) struct Source {
+/// Generates the records of one producer.
+pub(super) struct RecordGenerator {
+    /// The producer's number, by which the audit tells the producers' streams of records apart.
     pub lane: u32,
     topics: Vec<TopicCursor>,
     next_topic: usize,
     random: SmallRng,
 }
 
-/// Where the producer stands in one of its topics.
+/// The position of a producer in one of its topics.
 struct TopicCursor {
-    /// Numbered through all topics.
+    /// The topic's partitions, in the numbering that runs across all topics of the run.
     partitions: Range<u32>,
-    /// The next sequence of each partition.
+    /// For each partition, the audit's sequence number of the next record.
     sequences: Vec<u64>,
-    /// The partition within the topic that gets the next record without a key, and the bytes that it has got.
+    /// The index, within the topic, of the partition that gets the next record without a key.
     index: u32,
+    /// The bytes of records since `index` last changed. The sticky partitioner moves on when they fill a batch.
     sticky_bytes: u64,
 }
 
-/// A thread reuses one for all its records.
+/// A generated record. Each thread reuses one `Record`, to avoid allocations.
 #[derive(Default)]
 pub(super) struct Record {
     pub partition: u32,
     pub sequence: u64,
     pub due_ns: u64,
-    /// Empty if the record has none.
+    /// The record's key, which is empty if the record has no key.
     pub key: Vec<u8>,
     pub value: Vec<u8>,
 }
@@ -52,18 +56,18 @@ impl Record {
     }
 }
 
-impl Source {
+impl RecordGenerator {
     pub(super) fn new(plan: &Plan, producer: u32) -> Self {
         let options = &plan.options;
-        let each = plan.topics.partitions_each();
-        let teams = greatest_common_divisor(options.producers(), options.topics);
+        let partitions_per_topic = plan.topics.partitions_per_topic();
+        let topic_stride = greatest_common_divisor(options.producers(), options.topics);
         let cursor = |topic| TopicCursor {
-            partitions: topic * each..(topic + 1) * each,
-            sequences: vec![0; each as usize],
-            index: producer % each,
+            partitions: topic * partitions_per_topic..(topic + 1) * partitions_per_topic,
+            sequences: vec![0; partitions_per_topic as usize],
+            index: producer % partitions_per_topic,
             sticky_bytes: 0,
         };
-        let topics = (producer % teams..options.topics).step_by(teams as usize).map(cursor).collect();
+        let topics = (producer % topic_stride..options.topics).step_by(topic_stride as usize).map(cursor).collect();
         let random = SmallRng::seed_from_u64(options.seed.rotate_left(32) ^ u64::from(producer));
         Self { lane: producer, topics, next_topic: 0, random }
     }
@@ -73,7 +77,7 @@ impl Source {
         self.topics.iter().map(|topic| topic.partitions.clone())
     }
 
-    /// Replaces `record` with the next one.
+    /// Overwrites `record` with the producer's next record.
     pub(super) fn fill(&mut self, plan: &Plan, due_ns: u64, record: &mut Record) {
         let options = &plan.options;
         self.next_topic = (self.next_topic + 1) % self.topics.len();
@@ -106,14 +110,15 @@ fn greatest_common_divisor(one: u32, other: u32) -> u32 {
     if other == 0 { one } else { greatest_common_divisor(other, one % other) }
 }
 
-/// Draws `k` from 1 to `keys` with the weight `k^-skew`, by rejection and inversion, which needs no table of the keys.
+/// Draws a number `k` from 1 to `keys` with a probability proportional to `k^-skew` (Zipf's law). It uses
+/// rejection-inversion sampling, which needs no table of the keys.
 fn zipf(keys: u64, skew: f64, random: &mut SmallRng) -> u64 {
     if skew == 0.0 {
         return random.random_range(1..=keys);
     }
     let power = 1.0 - skew;
     let is_harmonic = power.abs() < 1e-6;
-    // The area under the curve of weights, and its inverse.
+    // `area` is the integral of the weight `x^-skew`, and `inverse` is its inverse function.
     let area = |x: f64| if is_harmonic { x.ln() } else { x.powf(power) / power };
     let inverse = |area: f64| if is_harmonic { area.exp() } else { (area * power).powf(1.0 / power) };
     loop {
@@ -131,13 +136,13 @@ mod tests {
     use crate::options::tests::parse;
     use crate::topic::Topics;
 
-    /// The partitions of the first records of each producer, with topics of three partitions.
+    /// Returns, for each producer, the partitions of its first `records` records. Each topic has three partitions.
     fn partitions(arguments: &str, records: usize) -> Vec<Vec<u32>> {
         let options = parse(arguments).unwrap();
         let leaders = vec![1; 3 * options.topics as usize];
         let plan = Plan::new(&options, Topics { names: options.topic_names(), leaders, ..Topics::default() });
         let of_producer = |producer| {
-            let mut source = Source::new(&plan, producer);
+            let mut source = RecordGenerator::new(&plan, producer);
             let mut record = Record::default();
             let next = |_| {
                 source.fill(&plan, 0, &mut record);

@@ -1,7 +1,8 @@
 //! A histogram of durations: 1 us to 1 h, three significant digits; longer ones count as 1 h.
 //!
 //! In JSON it is HdrHistogram's compressed V2 format in base64, with values in nanoseconds.
-//! Why it grows with its longest duration: a run may have thousands, and the whole range takes 190 KB.
+//! Why a histogram starts small and grows with its longest duration: a run may have thousands of histograms, and one
+//!   for the whole range takes 190 KB.
 //! Not here: which durations belong in it (`recorder`).
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
@@ -72,8 +73,8 @@ impl Latency {
         (!self.0.is_empty()).then(|| self.0.value_at_quantile(quantile) as f64 / 1e6)
     }
 
-    /// The percentile curve, as pairs of nines (2 is p99, 3 is p99.9) and milliseconds. It ends where a single duration
-    /// is left above the percentile: the samples say nothing beyond that.
+    /// Returns the percentile curve as (nines, milliseconds) pairs, where 2 nines are the p99 and 3 the p99.9. The
+    /// curve ends where a single sample is left above the percentile.
     pub(crate) fn curve(&self) -> Vec<(f64, f64)> {
         let nines_max = (self.count() as f64).log10();
         let nines = (0..).map(|step| f64::from(step) / CURVE_POINTS_PER_NINE).take_while(|nines| *nines <= nines_max);
@@ -99,9 +100,12 @@ mod tests {
 
     #[test]
     fn merged_histograms_count_as_one() {
-        let (mut one, mut other, mut both) = (Latency::default(), Latency::default(), Latency::default());
+        let mut one = Latency::default();
+        let mut other = Latency::default();
+        let mut both = Latency::default();
         for n in 1..=1000_u64 {
-            let (half, ns) = (if n % 2 == 0 { &mut one } else { &mut other }, n * 10_000);
+            let half = if n % 2 == 0 { &mut one } else { &mut other };
+            let ns = n * 10_000;
             half.record(ns, 1);
             both.record(ns, 1);
         }

@@ -51,8 +51,9 @@ pub(crate) struct Recorder {
     pub recent: Counts,
     /// Latencies since the last progress line.
     pub recent_latency: Latency,
-    /// This thread's failures. The progress thread adds the answers of all threads to the timeline of one recorder, so
-    /// that a run has one histogram for each interval, however many threads it has.
+    /// The run over time. Each thread adds only its failures here. The progress thread adds the responses of all
+    /// threads to the first recorder's timeline, so that a run has one histogram for each interval, however many
+    /// threads it has.
     pub timeline: Timeline,
 }
 
@@ -121,7 +122,8 @@ impl Recorder {
         }
     }
 
-    /// Counts records that were due in the window and never sent. They waited at least until `now_ns`.
+    /// Counts records that were due in the window and never sent. Their latency is recorded as the time from `due_ns`
+    /// to `now_ns`.
     pub(crate) fn on_unsent(&mut self, due_ns: u64, now_ns: u64, count: u64) {
         self.unsent += count;
         self.latency.record(now_ns.saturating_sub(due_ns), count);
@@ -211,7 +213,8 @@ mod tests {
 
     #[test]
     fn failures_are_counted_by_code_and_make_a_run_unclean() {
-        let (mut one, mut other) = (Recorder::new(WINDOW), Recorder::new(WINDOW));
+        let mut one = Recorder::new(WINDOW);
+        let mut other = Recorder::new(WINDOW);
         one.on_failure("NotLeaderOrFollower", 2);
         other.on_failure("NotLeaderOrFollower", 1);
         other.on_failure("RequestTimedOut", 1);

@@ -28,7 +28,8 @@ pub(crate) struct Interval {
     pub p50_ms: Option<f64>,
     pub p99_ms: Option<f64>,
     pub failed: u64,
-    /// Percentiles cannot be added up, so longer intervals and merged runs need the histogram.
+    /// The latencies of this interval. They are kept because percentiles cannot be added up when intervals or runs are
+    /// merged.
     pub histogram: Option<Latency>,
 }
 
@@ -48,20 +49,21 @@ impl Interval {
 }
 
 impl Timeline {
-    /// Places the timeline on the wall clock, which is the only clock that load machines share.
-    pub(super) fn dated(self, window: Window) -> Self {
+    /// Sets the timeline's wall-clock start and the length of its warm-up. `--merge` aligns the timelines of several
+    /// machines by the wall clock.
+    pub(super) fn with_start_time(self, window: Window) -> Self {
         let age_ms = (now_ns() as i64 - window.start_ns as i64) / 1_000_000;
         let warm_up_s = window.from_ns.saturating_sub(window.start_ns) as f64 / 1e9;
         Self { start_unix_ms: unix_ms() - age_ms, warm_up_s, ..self }
     }
 
-    /// Each interval, with its seconds since the start.
+    /// Returns each interval with its time range, in seconds since the start of the run.
     pub(crate) fn spans(&self) -> impl Iterator<Item = (Range<f64>, &Interval)> {
         self.intervals.iter().enumerate().map(|(index, interval)| (self.span(index), interval))
     }
 
-    /// Adds what happened during `seconds`. The intervals that they touch share the records, and the interval in their
-    /// middle gets the latencies and failures.
+    /// Adds a sample that covers the time range `seconds`. Its rates are split among the intervals that the range
+    /// overlaps. Its latencies and failures go to the interval at the middle of the range.
     pub(crate) fn record(&mut self, seconds: Range<f64>, sample: &Interval) {
         while seconds.end > self.interval_s * INTERVALS_MAX as f64 {
             self.lengthen_intervals(self.interval_s * 2.0);

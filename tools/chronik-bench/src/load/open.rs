@@ -10,8 +10,9 @@ use super::{Step, Window};
 
 /// How long after the window closes an overdue record may still be sent. Any records left then count as unsent.
 const LATE_NS_MAX: u64 = 1_000_000_000;
-/// This share of the remaining unsent records gets one due time, because there may be billions of them.
-const UNSENT_SHARE: f64 = 1e-4;
+/// Unsent records are counted in groups with one due time each, because there may be billions of them. A group is this
+/// fraction of the records that remain.
+const UNSENT_GROUP_FRACTION: f64 = 1e-4;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Open {
@@ -56,7 +57,8 @@ impl Open {
         Step::Send { due_ns }
     }
 
-    /// The due times and counts of the measured records that were never sent. To be called when the window is over.
+    /// Returns the records that were due in the measured window but never sent, as (due time, count) pairs. Call this
+    /// when the window is over.
     pub(crate) fn unsent(mut self) -> impl Iterator<Item = (u64, u64)> {
         let window = self.window;
         std::iter::from_fn(move || {
@@ -66,7 +68,7 @@ impl Open {
             }
             let edge_ns = if due_ns < window.from_ns { window.from_ns } else { window.until_ns };
             let records_to_edge = (edge_ns - due_ns) as f64 / 1e9 * self.records_per_s;
-            let count = (records_to_edge * UNSENT_SHARE).max(1.0) as u64;
+            let count = (records_to_edge * UNSENT_GROUP_FRACTION).max(1.0) as u64;
             self.sent += count;
             Some((due_ns, count))
         })

@@ -3,28 +3,28 @@
 //! Invariants: percentiles come from the sum of the histograms. Timelines are aligned by the machines' clocks. The sum
 //!   names a bottleneck only if all generators name the same one.
 
-use super::Part;
+use super::GeneratorRun;
 use crate::audit::Audit;
 use crate::bottleneck::Verdict;
 use crate::figures::{Figures, Timeline};
-use crate::sweep::Run;
+use crate::sweep::FinishedRun;
 use crate::traffic::Backlog;
 
-const EACH: &str = "load generators (the settings are those of each)";
+const GENERATORS_LABEL: &str = "load generators (the settings are those of each)";
 
-pub(super) fn sum(parts: &[Part]) -> Run {
+pub(super) fn sum(parts: &[GeneratorRun]) -> FinishedRun {
     let mut sum = parts[0].run.clone();
-    for Part { run, .. } in &parts[1..] {
+    for GeneratorRun { run, .. } in &parts[1..] {
         add_figures(&mut sum.figures, &run.figures);
         sum.offered_per_s = sum.offered_per_s.zip(run.offered_per_s).map(|(one, other)| one + other);
-        sum.setup.retain(|setting| run.setup.contains(setting) && !setting.ends_with(EACH));
+        sum.setup.retain(|setting| run.setup.contains(setting) && !setting.ends_with(GENERATORS_LABEL));
         sum.generators.extend_from_slice(&run.generators);
         sum.merge_warnings.extend_from_slice(&run.merge_warnings);
     }
-    sum.setup.insert(0, format!("{} {EACH}", sum.generators.len()));
+    sum.setup.insert(0, format!("{} {GENERATORS_LABEL}", sum.generators.len()));
     sum.figures.timeline = timeline(parts);
     sum.figures.bottleneck = verdict(parts);
-    Run { figures: sum.figures.with_percentiles(), ..sum }
+    FinishedRun { figures: sum.figures.with_percentiles(), ..sum }
 }
 
 fn add_figures(sum: &mut Figures, other: &Figures) {
@@ -33,7 +33,8 @@ fn add_figures(sum: &mut Figures, other: &Figures) {
     sum.msgs_per_s += other.msgs_per_s;
     sum.mb_per_s += other.mb_per_s;
     if sum.msgs_per_s > 0.0 {
-        // The runs may differ in length. With this mean, the rate is still the count over the time.
+        // The runs may differ in length. The merged length is chosen so that the rate still equals the count divided by
+        // the time.
         sum.elapsed_s = sum.messages as f64 / sum.msgs_per_s;
     }
     sum.client_cpu_s += other.client_cpu_s;
@@ -79,8 +80,9 @@ fn add_audit(sum: &mut Audit, other: &Audit) {
     };
 }
 
-/// Starts with the first load generator, and warms up until the last one measures.
-fn timeline(parts: &[Part]) -> Timeline {
+/// Adds up the timelines of the runs. The sum starts when the first load generator started, and its warm-up ends when
+/// the last one began to measure.
+fn timeline(parts: &[GeneratorRun]) -> Timeline {
     let timelines = || parts.iter().map(|part| &part.run.figures.timeline);
     let start_unix_ms = timelines().map(|timeline| timeline.start_unix_ms).min().unwrap_or(0);
     let mut sum = Timeline { start_unix_ms, ..Timeline::default() };
@@ -92,10 +94,11 @@ fn timeline(parts: &[Part]) -> Timeline {
     sum
 }
 
-fn verdict(parts: &[Part]) -> Option<Verdict> {
+fn verdict(parts: &[GeneratorRun]) -> Option<Verdict> {
     let verdicts = || parts.iter().filter_map(|part| Some((part.file, part.run.figures.bottleneck.as_ref()?)));
     let (_, first) = verdicts().next()?;
-    // An equal cause is not enough: it may be another broker's, and both a kept rate and a fault have none.
+    // The headlines must be equal, not just the causes: the same cause may concern another broker, and a kept rate and
+    // a fault both have no cause.
     let is_agreed = verdicts().filter(|(_, verdict)| verdict.headline == first.headline).count() == parts.len();
     let mut sum = match is_agreed {
         true => Verdict { cause: first.cause, headline: first.headline.clone(), ..Verdict::default() },

@@ -4,16 +4,16 @@ use super::*;
 use crate::bottleneck::{Cause, Verdict};
 use crate::sweep::tests::results;
 
-/// A run of one second.
-fn measured(flags: &str, start_unix_ms: i64) -> Run {
+/// Returns a made-up run of one second that began at `start_unix_ms`.
+fn measured(flags: &str, start_unix_ms: i64) -> FinishedRun {
     let mut run = results(&format!("--target a=x:1 --rate 1000 {flags}")).runs.remove(0);
     run.figures.timeline.start_unix_ms = start_unix_ms;
     run
 }
 
-fn merged(one: &Run, other: &Run) -> Result<Run> {
+fn merged(one: &FinishedRun, other: &FinishedRun) -> Result<FinishedRun> {
     let [one, other] = [one, other].map(|run| serde_json::from_value(serde_json::to_value(run).unwrap()).unwrap());
-    merge(&[Part { file: "one", run: &one }, Part { file: "other", run: &other }])
+    merge(&[GeneratorRun { file: "one", run: &one }, GeneratorRun { file: "other", run: &other }])
 }
 
 #[test]
@@ -22,7 +22,7 @@ fn rates_are_added_and_percentiles_come_from_all_records() {
     slow.figures.histograms.latency.record(500_000_000, 100);
     slow.figures.failed = 3;
     slow.figures.bottleneck = Some(Verdict { cause: Some(Cause::LoadGenerator), ..Verdict::default() });
-    let Run { figures, offered_per_s, merge_warnings, .. } = merged(&measured("", 0), &slow).unwrap();
+    let FinishedRun { figures, offered_per_s, merge_warnings, .. } = merged(&measured("", 0), &slow).unwrap();
     assert_eq!((figures.msgs_per_s, offered_per_s, figures.latencies, figures.failed), (2000.0, Some(2000.0), 2100, 3));
     assert!(figures.p90_ms.unwrap() < 1.0 && figures.p99_ms.unwrap() >= 500.0);
     assert_eq!(figures.timeline.intervals[1].msgs_per_s.round(), 2000.0);

@@ -12,12 +12,13 @@ use crate::payload::IDENTITY_BYTES;
 /// Largest record batch that a client builds.
 const BATCH_BYTES_MAX: u64 = 64 << 20;
 const PARTITIONS_MAX: u64 = 1_000_000;
-/// Each consumer has a thread.
+/// The most consumers of a run. The limit exists because each consumer has a thread.
 const CONSUMERS_MAX: u64 = 4000;
 
-/// A flag that would have no effect.
-pub(super) struct Unused {
+/// A flag that was given but would have no effect with the other options.
+pub(super) struct IneffectiveFlag {
     pub flag: String,
+    /// What the flag needs in order to have an effect, in the words of the error message.
     needs: &'static str,
 }
 
@@ -27,7 +28,7 @@ impl Options {
         target::check(&self.targets)?;
         self.check_mode()?;
         self.check_login()?;
-        if let Some(Unused { flag, needs }) = self.unused().first() {
+        if let Some(IneffectiveFlag { flag, needs }) = self.ineffective_flags().first() {
             bail!("--{flag} would have no effect: it needs {needs}");
         }
         self.check_load()?;
@@ -36,13 +37,13 @@ impl Options {
         properties::check(self)
     }
 
-    pub(super) fn unused(&self) -> Vec<Unused> {
+    pub(super) fn ineffective_flags(&self) -> Vec<IneffectiveFlag> {
         let defaults = Self::parse_from(["chronik-bench"]);
         let mut unused = Vec::new();
         macro_rules! only_if {
             ($applies:expr, $needs:literal: $($field:ident),+) => {$(
                 if self.$field != defaults.$field && !$applies {
-                    unused.push(Unused { flag: stringify!($field).replace('_', "-"), needs: $needs });
+                    unused.push(IneffectiveFlag { flag: stringify!($field).replace('_', "-"), needs: $needs });
                 }
             )+};
         }
@@ -61,7 +62,8 @@ impl Options {
         only_if!(!is_raw, "another client than raw, which encodes its batches once (see --batch-records)":
             producers, topics, keys, partitioner, linger_ms, batch_bytes, compression, idempotence);
         only_if!(self.client == ClientKind::Librdkafka, "--client librdkafka": property);
-        // Scripts add --records to override a --duration, as its help says.
+        // `--duration` is accepted beside `--records`, because scripts override the one with the other. Only a sweep of
+        // it is refused.
         only_if!(self.records.is_none() || !self.is_swept("duration"), "a run without --records": duration);
         only_if!(self.keys.is_some(), "--keys": key_skew);
         only_if!(self.keys.is_none(), "records without --keys": partitioner);
@@ -135,7 +137,8 @@ impl Options {
         self.partitions.map_or(Ok(()), |partitions| self.check_partitions(partitions.unsigned_abs()))
     }
 
-    /// Checks the number of partitions of each topic, which without `--partitions` only the cluster knows.
+    /// Checks the number of partitions of each topic. The caller passes it in, because without `--partitions` only the
+    /// cluster knows it.
     pub(crate) fn check_partitions(&self, partitions: u32) -> Result<()> {
         let all = u64::from(self.topics) * u64::from(partitions);
         ensure!(all <= PARTITIONS_MAX, "--topics times --partitions must be at most {PARTITIONS_MAX}");

@@ -1,4 +1,4 @@
-//! The flags' values that are one of a few names.
+//! The enums for flags whose value is one of a few names, such as `--mode` and `--client`.
 
 use clap::ValueEnum;
 use serde::Serialize;

@@ -1,6 +1,7 @@
 //! Makes one set of options from the command line, a workload, and the properties that stand for flags.
 //!
-//! Why all of them become arguments: one parser and one check then serve them, and any setting can be swept.
+//! Why workloads and properties are turned into arguments: one parser and one check then serve all of them, and any
+//!   setting can be swept.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +15,7 @@ use super::workload::Workload;
 use super::{Mode, Options, Pair, Rate, properties};
 
 const SERVER_DEFAULT: &str = "localhost:9092";
-/// The steps of a sweep over one of these flags cannot share a topic.
+/// The flags that change how a topic is created. A sweep over one of them needs a new topic for each step.
 const TOPIC_FLAGS: [&str; 3] = ["partitions", "replication-factor", "topic-config"];
 
 impl Options {
@@ -22,7 +23,7 @@ impl Options {
     pub(crate) fn from_arguments(arguments: &[String]) -> Result<Self> {
         let typed = Arguments::parse(arguments)?;
         let mut options = match &typed.options.workload {
-            Some(name) => typed.over(Workload::read(name)?)?,
+            Some(name) => typed.applied_over_workload(Workload::read(name)?)?,
             None => typed.options,
         };
         let sweeps_topic_setting = TOPIC_FLAGS.iter().any(|flag| options.is_swept(flag));
@@ -35,8 +36,8 @@ impl Options {
         self.study.sweep.iter().any(|sweep| sweep.flag == flag)
     }
 
-    /// Fills in the values that follow from others.
-    fn completed(mut self) -> Self {
+    /// Fills in the options that are derived from others, such as the bootstrap servers from `--command-config`.
+    fn with_derived_values(mut self) -> Self {
         self.command_config = self.profile.take().map(CommandConfig).or(self.command_config);
         self.bootstrap_servers = self.servers_alias.take().unwrap_or(self.bootstrap_servers);
         if self.bootstrap_servers.is_empty() && self.targets.is_empty() {
@@ -53,9 +54,9 @@ impl Options {
     }
 }
 
-/// A command line, and what it says without its workload.
+/// A parsed command line, before the settings of its `--workload` are applied.
 pub(super) struct Arguments {
-    /// With the flags that properties stand for.
+    /// The arguments, followed by the flags that the `--property` settings stand for.
     words: Vec<String>,
     /// The flags that are given, without dashes.
     flags: BTreeSet<String>,
@@ -71,14 +72,14 @@ impl Arguments {
         let matches = command.try_get_matches_from_mut(words)?;
         let is_given = |flag: &&Arg| matches.value_source(flag.get_id().as_str()) == Some(ValueSource::CommandLine);
         let flags = command.get_arguments().filter(is_given).filter_map(Arg::get_long).map(str::to_owned).collect();
-        let options = Options::from_arg_matches(&matches)?.completed();
+        let options = Options::from_arg_matches(&matches)?.with_derived_values();
         let mut arguments = Self { words: words.to_vec(), flags, options };
         arguments.refuse_second_topic()?;
         arguments.options.property.clone().iter().try_for_each(|property| arguments.apply(property))?;
         Ok(arguments)
     }
 
-    /// A second `--topic` looks like a second topic, but would only override the first.
+    /// Refuses a second `--topic`. It looks as if it added a topic, but it would only override the first.
     fn refuse_second_topic(&self) -> Result<()> {
         let apart = self.words.windows(2).filter(|pair| pair[0] == "--topic").map(|pair| pair[1].as_str());
         let names = BTreeSet::from_iter(apart.chain(self.words.iter().filter_map(|it| it.strip_prefix("--topic="))));
@@ -93,7 +94,7 @@ impl Arguments {
     fn apply(&mut self, property: &Pair) -> Result<()> {
         let Some((flag, word)) = properties::as_flag(property) else { return Ok(()) };
         self.words.push(word);
-        let options = Options::try_parse_from(&self.words)?.completed();
+        let options = Options::try_parse_from(&self.words)?.with_derived_values();
         let is_same = serde_json::to_value(&options)? == serde_json::to_value(&self.options)?;
         let is_new = self.flags.insert(flag.to_owned());
         ensure!(is_new || is_same, "--property {} contradicts --{flag}: give one of them", property.name);
@@ -101,16 +102,17 @@ impl Arguments {
         Ok(())
     }
 
-    /// Adds the workload's settings. Those that the flags contradict or make pointless are left out, and reported.
-    fn over(&self, workload: Workload) -> Result<Options> {
+    /// Returns the options of the workload, overridden by this command line. Settings of the workload that the flags
+    /// contradict or make ineffective are dropped, and listed in `Options::left_out`.
+    fn applied_over_workload(&self, workload: Workload) -> Result<Options> {
         let mut settings = workload.into_settings()?;
         let names_topic = self.flags.contains("topic") || settings.iter().any(|it| it.flag == "topic");
         let mut left_out = Vec::from_iter(settings.extract_if(.., |it| self.contradicts(&it.flag)));
         loop {
             let mut words = self.words.clone();
             words.splice(1..1, settings.iter().map(|it| it.argument.clone()));
-            let options = Options::try_parse_from(words)?.completed();
-            let unused = options.unused();
+            let options = Options::try_parse_from(words)?.with_derived_values();
+            let unused = options.ineffective_flags();
             let count_before = left_out.len();
             left_out.extend(settings.extract_if(.., |it| unused.iter().any(|unused| unused.flag == it.flag)));
             if left_out.len() == count_before {
@@ -120,14 +122,15 @@ impl Arguments {
         }
     }
 
+    /// Whether a flag on the command line conflicts with the workload's setting `flag`.
     fn contradicts(&self, flag: &str) -> bool {
         let command = Options::command();
         let forbids = |one: &str, other: &str| {
             let one = command.get_arguments().filter(|it| it.get_long() == Some(one));
             one.flat_map(|it| command.get_arg_conflicts_with(it)).any(|it| it.get_long() == Some(other))
         };
-        let is_other_end = flag == "records" && self.flags.contains("duration");
-        is_other_end || self.flags.iter().any(|given| forbids(given, flag) || forbids(flag, given))
+        let is_overridden_by_duration = flag == "records" && self.flags.contains("duration");
+        is_overridden_by_duration || self.flags.iter().any(|given| forbids(given, flag) || forbids(flag, given))
     }
 }
 

@@ -1,4 +1,5 @@
-//! The flags that are no part of the load: which runs are made, and where their results go.
+//! The flags that do not describe the load: which runs are made (sweep, search, repeat, merge), and where their results
+//! go.
 
 use std::time::Duration;
 
@@ -8,12 +9,12 @@ use clap::{ArgAction, ArgGroup, ArgMatches, Args, Command, CommandFactory, value
 
 use super::{Options, Sweep};
 
-/// A chart has an axis for one swept flag, and a line for each value of another.
+/// The most `--sweep` flags. A chart can show two: one on its horizontal axis, and one as a line for each value.
 const SWEEPS_MAX: usize = 2;
 
 #[derive(Clone, Debug, Args)]
 #[command(group(ArgGroup::new("several_runs").args(["sweep", "max_p99", "merge"]).multiple(true)))]
-pub(crate) struct Study {
+pub(crate) struct SweepAndOutputFlags {
     /// Run once for each value of a flag: --sweep concurrency=1,8,64,256. With a second --sweep, run every combination
     #[arg(long, value_name = "FLAG=V1,V2,..", action = ArgAction::Append, help_heading = "Several runs")]
     pub sweep: Vec<Sweep>,
@@ -47,8 +48,8 @@ pub(crate) struct Study {
     pub broker_hardware: Option<String>,
 }
 
-impl Study {
-    /// Whether the text of one run, and perhaps its JSON, is all that these flags ask for.
+impl SweepAndOutputFlags {
+    /// Whether these flags ask for just one run, reported as text and perhaps as JSON.
     pub(crate) fn is_single_run(&self) -> bool {
         self.sweep.is_empty() && self.max_p99.is_none() && self.repeat == 1 && self.html.is_none()
     }
@@ -84,7 +85,8 @@ impl Study {
     }
 }
 
-/// Demands a unit, because a bare number counts seconds in other flags, while a p99 is mostly meant in milliseconds.
+/// Parses the value of `--max-p99`. A unit is required, because a bare number means seconds in other flags, while a p99
+/// is usually meant in milliseconds.
 fn latency(text: &str) -> Result<Duration, String> {
     let limit = super::values::duration(text)?;
     let is_valid = text.ends_with(char::is_alphabetic) && !limit.is_zero();

@@ -18,7 +18,7 @@ pub(crate) fn duration(text: &str) -> Result<Duration, String> {
     if time <= DURATION_MAX { Ok(time) } else { Err("more than 30 days".to_owned()) }
 }
 
-/// As [`duration`], but a number without a unit is milliseconds.
+/// Parses a duration like [`duration`] and returns it in milliseconds. A number without a unit is milliseconds.
 pub(crate) fn milliseconds(text: &str) -> Result<f64, String> {
     text.parse().or_else(|_| duration(text).map(|time| time.as_nanos() as f64 / 1e6))
 }
@@ -30,7 +30,8 @@ pub(crate) fn number_within(range: RangeInclusive<f64>) -> impl Fn(&str) -> Resu
     }
 }
 
-/// Parses `retention.ms=1h` into the form that brokers take.
+/// Parses a `--topic-config` value, and converts its unit to the plain number that brokers take: `retention.ms=1h`
+/// becomes `retention.ms=3600000`.
 pub(crate) fn topic_config(text: &str) -> Result<Pair, String> {
     let Pair { name, value } = text.parse()?;
     Ok(Pair { value: units::plain_value(&name, &value)?, name })
@@ -44,12 +45,12 @@ pub(crate) fn optional_seconds<S: Serializer>(time: &Option<Duration>, serialize
     time.map(|time| time.as_secs_f64()).serialize(serializer)
 }
 
-/// The load of an open loop, per second.
+/// The rate of an open loop (`--rate`), in records or bytes per second.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 #[serde(untagged)]
 pub(crate) enum Rate {
     Records(f64),
-    /// Of values, before compression.
+    /// Bytes of record values per second, before compression.
     Bytes(u64),
 }
 
@@ -59,7 +60,7 @@ impl FromStr for Rate {
     fn from_str(text: &str) -> Result<Self, String> {
         match text.trim().trim_end_matches("/s").parse() {
             Ok(records) => Ok(Self::Records(records)),
-            // `10k` may mean records or bytes.
+            // A rate in bytes must contain a `B`, because `10k` could mean records or bytes.
             Err(_) if text.contains(['B', 'b']) => units::parse_rate(text).map(Self::Bytes),
             Err(_) => Err("give records per second, such as 20000, or bytes, such as 10MB/s".to_owned()),
         }
@@ -78,7 +79,8 @@ impl FromStr for SizeRange {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let (min, max) = text.split_once('-').unwrap_or((text, text));
-        let (min, max) = (units::parse_size(min)?, units::parse_size(max)?);
+        let min = units::parse_size(min)?;
+        let max = units::parse_size(max)?;
         if min > max || max > MESSAGE_BYTES_MAX {
             return Err(format!("expected SIZE or MIN-MAX, at most {MESSAGE_BYTES_MAX} bytes"));
         }
@@ -165,7 +167,8 @@ impl FromStr for Pair {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let (name, value) = text.split_once('=').ok_or("expected NAME=VALUE")?;
-        // librdkafka's errors and the reports would repeat it.
+        // A secret under a name that does not hide it is refused, because librdkafka's errors and the reports would
+        // print it.
         if !is_secret(name) && auth::misplaced::has_secret(value) {
             return Err(auth::misplaced::REMEDY.to_owned());
         }

@@ -15,13 +15,13 @@ use clap::{Arg, Args, Command, CommandFactory};
 use toml::{Spanned, Value};
 
 use super::parse::Arguments;
-use super::{Options, Pair, Study, properties};
+use super::{Options, Pair, SweepAndOutputFlags, properties};
 
 macro_rules! from_benches {
     ($($name:literal),+) => { &[$(($name, include_str!(concat!("../../../../benches/", $name, ".toml")))),+] };
 }
 
-/// Each text begins with a comment of one line that describes it.
+/// The name and the TOML text of each built-in workload. Each text begins with a one-line comment that describes it.
 pub(super) const BUILT_IN: &[(&str, &str)] = from_benches![
     "keyed",
     "logs-lz4",
@@ -37,11 +37,13 @@ pub(super) const BUILT_IN: &[(&str, &str)] = from_benches![
 ];
 
 const FILE_BYTES_MAX: u64 = 1 << 20;
-/// Beside these, the flags of a [`Study`] and those that choose a cluster belong on the command line.
+/// Flags that a workload file must not set. The flags for sweeps and output, and those that choose a cluster, are
+/// refused too.
 const NOT_IN_FILES: [&str; 4] = ["workload", "print-workload", "delete-topic", "quiet"];
 
-/// The files that were read, so that all steps of a sweep have the same text, even if it came from a pipe.
-static TEXTS: Mutex<BTreeMap<String, String>> = Mutex::new(BTreeMap::new());
+/// The text of each workload file that was read, by path. All steps of a sweep then use the same text, even if it came
+/// from a pipe.
+static TEXTS_BY_PATH: Mutex<BTreeMap<String, String>> = Mutex::new(BTreeMap::new());
 
 pub(super) fn help() -> String {
     let lines = BUILT_IN.iter().map(|(name, text)| {
@@ -62,10 +64,11 @@ pub(super) struct Workload {
     text: String,
 }
 
-pub(super) struct Setting {
-    /// Without dashes.
+/// One setting of a workload file, as the command-line argument that it stands for.
+pub(super) struct WorkloadSetting {
+    /// The flag's name, without the leading dashes.
     pub flag: String,
-    /// As on a command line.
+    /// The whole argument, such as `--partitions=24`.
     pub argument: String,
     line: usize,
 }
@@ -79,8 +82,8 @@ impl Workload {
         Ok(Self { name: name.to_owned(), text })
     }
 
-    /// Returns the settings if each is valid, and they can be combined.
-    pub(super) fn into_settings(self) -> Result<Vec<Setting>> {
+    /// Parses the workload. Fails with a line number if a setting is invalid, or the settings cannot be combined.
+    pub(super) fn into_settings(self) -> Result<Vec<WorkloadSetting>> {
         let table: BTreeMap<Spanned<String>, Value> = toml::from_str(&self.text).map_err(|error| {
             let line = self.line_at(error.span().map_or(0, |span| span.start));
             self.error_at(
@@ -89,7 +92,7 @@ impl Workload {
             )
         })?;
         ensure!(!table.is_empty(), "workload {} has no settings; --print-workload keyed shows an example", self.name);
-        let mut settings: Vec<Setting> = Vec::new();
+        let mut settings: Vec<WorkloadSetting> = Vec::new();
         for (key, value) in &table {
             let line = self.line_at(key.span().start);
             let flag = key.get_ref().to_lowercase().replace('_', "-");
@@ -110,7 +113,7 @@ impl Workload {
         Ok(settings)
     }
 
-    /// The arguments that one key stands for.
+    /// Returns the command-line arguments that one key of the workload file stands for.
     fn arguments(&self, flag: &str, value: &Value) -> Result<Vec<String>> {
         let command = Options::command();
         let is_it = |known: &&Arg| known.get_long() == Some(flag);
@@ -119,7 +122,7 @@ impl Workload {
             let similar = refusal.and_then(|it| Some(format!(", such as {}", it.get(ContextKind::SuggestedArg)?)));
             bail!("there is no setting {flag:?}; the keys are the flags of --help{}", similar.unwrap_or_default());
         };
-        let is_of_study = Study::augment_args(Command::new("")).get_arguments().any(|it| is_it(&it));
+        let is_of_study = SweepAndOutputFlags::augment_args(Command::new("")).get_arguments().any(|it| is_it(&it));
         let is_load = known.get_help_heading().is_some() && !is_of_study && !NOT_IN_FILES.contains(&flag);
         ensure!(is_load, "{flag} is no part of a load: give --{flag} on the command line");
         let values = match (flag, value) {
@@ -137,19 +140,22 @@ impl Workload {
         Ok(values.iter().map(|value| format!("--{flag}={value}")).collect())
     }
 
-    /// Parses one argument alone. `line` is that of its key, or of its table's header.
-    fn setting(&self, flag: &str, argument: String, line: usize) -> Result<Setting> {
+    /// Checks one argument by parsing it alone. `line` is the line of its key in the workload file, or of its table's
+    /// header.
+    fn setting(&self, flag: &str, argument: String, line: usize) -> Result<WorkloadSetting> {
         let name_in_table = argument.split_once('=').and_then(|(_, pair)| Some(pair.split_once('=')?.0));
         let is_entry = |text: &str, name| text.trim_start_matches([' ', '\t', '"', '\'']).starts_with(name);
         let further = name_in_table.and_then(|name| self.text.lines().skip(line - 1).position(|it| is_entry(it, name)));
         let line = line + further.unwrap_or(0);
         let options = parse([&argument]).map_err(|error| self.error_at(line, format!("{flag}: {error}")))?;
-        if let Some(Pair { name, .. }) = options.property.first().filter(|it| properties::needs_trust(&it.name)) {
+        if let Some(Pair { name, .. }) =
+            options.property.first().filter(|it| properties::is_security_sensitive(&it.name))
+        {
             let reason = format!("{name} is no part of a load: give it with --property on the command line");
             return Err(self.error_at(line, reason));
         }
         let (flag, argument) = options.property.first().and_then(properties::as_flag).unwrap_or((flag, argument));
-        Ok(Setting { flag: flag.to_owned(), argument, line })
+        Ok(WorkloadSetting { flag: flag.to_owned(), argument, line })
     }
 
     fn line_at(&self, position: usize) -> usize {
@@ -162,7 +168,7 @@ impl Workload {
 }
 
 fn read_file(path: &str) -> Result<String> {
-    let mut texts = TEXTS.lock().expect("no thread panics while it reads a file");
+    let mut texts = TEXTS_BY_PATH.lock().expect("no thread panics while it reads a file");
     if !texts.contains_key(path) {
         let mut bytes = Vec::new();
         std::fs::File::open(path)?.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)?;
@@ -173,7 +179,8 @@ fn read_file(path: &str) -> Result<String> {
     Ok(texts[path].clone())
 }
 
-/// Reduces an error of the parser to its reason, because the usage of the command line does not help with a file.
+/// Parses a workload's arguments. An error is cut down to its reason, because the usage text of the command line does
+/// not help with a file.
 fn parse<'a>(arguments: impl IntoIterator<Item = &'a String>) -> Result<Options> {
     let words = Vec::from_iter(std::iter::once(String::new()).chain(arguments.into_iter().cloned()));
     Arguments::parse(&words).map(|it| it.options).map_err(|error| {
@@ -184,7 +191,7 @@ fn parse<'a>(arguments: impl IntoIterator<Item = &'a String>) -> Result<Options>
     })
 }
 
-fn line_of_first_flag_in(error: &str, settings: &[Setting]) -> usize {
+fn line_of_first_flag_in(error: &str, settings: &[WorkloadSetting]) -> usize {
     let line_of = |mention: &str| {
         let mut words = mention.split([' ', '\'', ',', ':', ';']);
         let flag = words.next()?;
@@ -196,7 +203,8 @@ fn line_of_first_flag_in(error: &str, settings: &[Setting]) -> usize {
     error.split("--").skip(1).find_map(line_of).unwrap_or(1)
 }
 
-/// Joins the names that TOML has split at their dots.
+/// Flattens a TOML table into `name=value` strings. TOML reads a name such as `min.insync.replicas` as nested tables,
+/// so the parts are joined again.
 fn pairs(name: &str, value: &Value) -> Result<Vec<String>> {
     let Value::Table(table) = value else { return Ok(vec![format!("{}={}", &name[1..], scalar(value)?)]) };
     let nested = table.iter().map(|(key, value)| pairs(&format!("{name}.{key}"), value));

@@ -6,14 +6,15 @@ use super::{put_grid, tables};
 use crate::bottleneck::Verdict;
 use crate::clock;
 use crate::plot::{escaped, over_time};
-use crate::sweep::{Results, grouped, rounded};
+use crate::sweep::{SweepResults, grouped, rounded};
 
-/// Three charts fit into a row.
+/// The width of a chart over time, chosen so that three fit into a row.
 const TIME_CHART_WIDTH: f64 = 370.0;
-/// A page with more runs unfolds only those with failures, and those that an answer rests on.
+/// Up to this many runs, the page shows the details of every run unfolded. With more, it unfolds only the runs with
+/// failures and those that a search's result quotes.
 const UNFOLDED_RUNS_MAX: usize = 4;
 
-pub(super) fn put_answers(html: &mut String, results: &Results) {
+pub(super) fn put_answers(html: &mut String, results: &SweepResults) {
     for answer in &results.answers {
         let class = if answer.rate.is_some() { "answer" } else { "answer alert" };
         let _ = writeln!(html, "<div class=\"{class}\"><h3>{}</h3>", escaped(&answer.headline()));
@@ -27,8 +28,9 @@ pub(super) fn put_answers(html: &mut String, results: &Results) {
     }
 }
 
-/// Without a search, each target's fastest run says most about its limit.
-pub(super) fn put_bottlenecks(html: &mut String, results: &Results) {
+/// Writes the bottleneck of each target's fastest run. On a page without a search, that run says most about the
+/// target's limit.
+pub(super) fn put_bottlenecks(html: &mut String, results: &SweepResults) {
     for runs in grouped(&results.runs, |run| &run.case.target) {
         let fastest = runs.iter().max_by(|one, other| one.figures.msgs_per_s.total_cmp(&other.figures.msgs_per_s));
         let Some((run, verdict)) = fastest.and_then(|run| Some((run, run.figures.bottleneck.as_ref()?))) else {
@@ -42,7 +44,7 @@ pub(super) fn put_bottlenecks(html: &mut String, results: &Results) {
     }
 }
 
-pub(super) fn put_runs(html: &mut String, results: &Results) {
+pub(super) fn put_runs(html: &mut String, results: &SweepResults) {
     html.push_str(
         "<h2>Each run over time, and its bottleneck</h2>\n<p>A record counts at the time of its answer, so a stall shows \
          as a dip in the throughput and then a peak in the latency.</p>\n",
@@ -50,9 +52,9 @@ pub(super) fn put_runs(html: &mut String, results: &Results) {
     let runs = results.points().concat();
     for (index, run) in runs.iter().enumerate() {
         let figures = &run.figures;
-        // The last step at a rate is the one that has decided about it.
+        // Of several steps at one rate, the last one has decided whether the rate passed.
         let is_last = runs.get(index + 1).is_none_or(|next| next.case != run.case);
-        let is_quoted = is_last && results.answers.iter().any(|answer| answer.rests_on(&run.case));
+        let is_quoted = is_last && results.answers.iter().any(|answer| answer.quotes_case(&run.case));
         let open =
             if is_quoted || figures.failed > 0 || results.runs.len() <= UNFOLDED_RUNS_MAX { " open" } else { "" };
         let name = escaped(&run.case.name_or("The run"));

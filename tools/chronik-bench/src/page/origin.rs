@@ -6,12 +6,12 @@ use std::fs;
 
 use crate::options::values::is_secret;
 
-pub(crate) struct Origin {
+pub(crate) struct Provenance {
     pub command: String,
     pub broker_hardware: Option<String>,
 }
 
-impl Origin {
+impl Provenance {
     pub(crate) fn new(arguments: &[String], broker_hardware: Option<String>) -> Self {
         Self { command: command(arguments), broker_hardware }
     }

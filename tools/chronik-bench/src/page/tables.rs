@@ -6,11 +6,11 @@ use units::{size, thousands, time};
 
 use crate::figures::Figures;
 use crate::plot::escaped;
-use crate::sweep::{Repeated, Results, Run, rounded};
+use crate::sweep::{FinishedRun, RepeatedCase, SweepResults, rounded};
 
 const MISSING: &str = "–";
 
-/// A column's name, and its cell for a run.
+/// A column of the traffic table: its name, and the function that gives its cell for a run.
 type Column = (&'static str, fn(&Figures) -> Option<String>);
 
 const TRAFFIC: [Column; 10] = [
@@ -36,7 +36,7 @@ struct Row {
     is_troubled: bool,
 }
 
-pub(super) fn put_figures(html: &mut String, results: &Results) {
+pub(super) fn put_figures(html: &mut String, results: &SweepResults) {
     let names = [results.unit(), "MB/s", "p50", "p90", "p99", "p99.9", "p99.99", "max", "client CPU", "failed"];
     let mut rows = vec![Row { outcome: Some("outcome".to_owned()), ..head(results, names) }];
     for run in results.points().concat() {
@@ -48,8 +48,8 @@ pub(super) fn put_figures(html: &mut String, results: &Results) {
     put_table(html, "Figures", about, &rows);
 }
 
-/// Leaves out the columns that no run has.
-pub(super) fn put_traffic(html: &mut String, results: &Results) {
+/// Writes the table of the clients' traffic, without the columns for which no run has a value.
+pub(super) fn put_traffic(html: &mut String, results: &SweepResults) {
     let mut columns = TRAFFIC.to_vec();
     columns.retain(|(_, cell)| results.runs.iter().any(|run| cell(&run.figures).is_some()));
     if columns.is_empty() {
@@ -65,24 +65,24 @@ pub(super) fn put_traffic(html: &mut String, results: &Results) {
     put_table(html, "Traffic", about, &rows);
 }
 
-pub(super) fn put_spreads(html: &mut String, results: &Results) {
+pub(super) fn put_spreads(html: &mut String, results: &SweepResults) {
     let row = |cells: &Vec<String>| Row { keys: cells[..1].to_vec(), numbers: cells[1..].to_vec(), ..Row::default() };
     if let Some(rows) = results.spread_rows() {
-        put_table(html, "Spread", Repeated::ABOUT, &Vec::from_iter(rows.iter().map(row)));
+        put_table(html, "Spread", RepeatedCase::ABOUT, &Vec::from_iter(rows.iter().map(row)));
     }
 }
 
-pub(super) fn outcome(run: &Run) -> String {
+pub(super) fn outcome(run: &FinishedRun) -> String {
     let troubles = run.troubles();
     let clean = if run.figures.audit.is_some() { "ok, audited" } else { "ok" };
     if troubles.is_empty() { clean.to_owned() } else { troubles.join("; ") }
 }
 
-fn head(results: &Results, names: impl IntoIterator<Item = &'static str>) -> Row {
+fn head(results: &SweepResults, names: impl IntoIterator<Item = &'static str>) -> Row {
     Row { keys: results.key_names(), numbers: names.into_iter().map(str::to_owned).collect(), ..Row::default() }
 }
 
-fn cells(Run { figures, .. }: &Run) -> Vec<String> {
+fn cells(FinishedRun { figures, .. }: &FinishedRun) -> Vec<String> {
     let shown = |number: Option<f64>| number.map_or_else(|| MISSING.to_owned(), rounded);
     let latencies = [figures.p50_ms, figures.p90_ms, figures.p99_ms, figures.p999_ms, figures.p9999_ms, figures.max_ms];
     let cpu = (figures.elapsed_s > 0.0).then(|| figures.client_cpu_s / figures.elapsed_s * 100.0);
@@ -96,7 +96,7 @@ fn positive(number: u64) -> Option<u64> {
     (number > 0).then_some(number)
 }
 
-/// The first row is the table's head.
+/// Writes a table under a heading. The first of `rows` is the table's header.
 fn put_table(html: &mut String, heading: &str, about: &str, rows: &[Row]) {
     let id = heading.to_lowercase();
     let _ = writeln!(html, "<h2 id=\"{id}\">{heading}</h2>\n<p>{about}.</p>\n<div class=\"wide\"><table>");

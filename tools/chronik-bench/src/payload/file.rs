@@ -16,40 +16,43 @@ use super::IDENTITY_BYTES;
 use crate::options::SizeRange;
 use crate::options::values::MESSAGE_BYTES_MAX;
 
-/// All values are kept in memory.
+/// The most bytes that are read from `--payload-file`, because all its values are kept in memory.
 const BYTES_MAX: u64 = 256 << 20;
 const LINES_MAX: usize = 1_000_000;
 
-/// The files that were read, so that all steps of a sweep share one copy, even if it came from a pipe.
+/// The payload files that were read. All steps of a sweep share one copy, even if it came from a pipe.
 static FILES: Mutex<Vec<PayloadFile>> = Mutex::new(Vec::new());
 
 #[derive(Clone, PartialEq)]
 pub(crate) struct PayloadFile {
     path: String,
-    /// Each begins with room for an identity.
+    /// The values, each preceded by [`IDENTITY_BYTES`] zeros that a record's identity can overwrite.
     values: Arc<[Vec<u8>]>,
 }
 
 impl PayloadFile {
-    pub(super) fn value(&self, number: u64, is_marked: bool) -> &[u8] {
+    pub(super) fn value(&self, number: u64, carries_identity: bool) -> &[u8] {
         let value = &self.values[number as usize % self.values.len()];
-        if is_marked { value } else { &value[IDENTITY_BYTES..] }
+        if carries_identity { value } else { &value[IDENTITY_BYTES..] }
     }
 
     pub(crate) fn count(&self) -> u64 {
         self.values.len() as u64
     }
 
-    fn lengths(&self, is_marked: bool) -> impl Iterator<Item = u32> {
-        (0..self.count()).map(move |number| self.value(number, is_marked).len() as u32)
+    fn lengths(&self, carries_identity: bool) -> impl Iterator<Item = u32> {
+        (0..self.count()).map(move |number| self.value(number, carries_identity).len() as u32)
     }
 
-    pub(crate) fn sizes(&self, is_marked: bool) -> SizeRange {
-        SizeRange { min: self.lengths(is_marked).min().unwrap_or(0), max: self.lengths(is_marked).max().unwrap_or(0) }
+    pub(crate) fn sizes(&self, carries_identity: bool) -> SizeRange {
+        SizeRange {
+            min: self.lengths(carries_identity).min().unwrap_or(0),
+            max: self.lengths(carries_identity).max().unwrap_or(0),
+        }
     }
 
-    pub(crate) fn mean_bytes(&self, is_marked: bool) -> f64 {
-        self.lengths(is_marked).map(f64::from).sum::<f64>() / self.count() as f64
+    pub(crate) fn mean_bytes(&self, carries_identity: bool) -> f64 {
+        self.lengths(carries_identity).map(f64::from).sum::<f64>() / self.count() as f64
     }
 }
 

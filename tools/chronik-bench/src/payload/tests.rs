@@ -14,7 +14,7 @@ fn payloads(arguments: &str) -> Payloads {
     Payloads::new(&parse(arguments).unwrap(), None)
 }
 
-/// How many times a codec shrinks so many consecutive values of one partition.
+/// Returns the compression ratio of `codec` on `records` consecutive values of one partition.
 fn ratio(payloads: &Payloads, codec: Compression, records: u64) -> f64 {
     let batch = Vec::from_iter((0..records).map(|sequence| payloads.body_of(&Identity { sequence, ..WHO }))).concat();
     batch.len() as f64 / compress(codec, &batch).len() as f64

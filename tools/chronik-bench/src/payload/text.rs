@@ -11,12 +11,12 @@ use rand::{Rng, SeedableRng};
 const WORDS: &str = "GET |POST |/api/v1/|orders/|items/|status=|200 |404 |503 |user=|alice |bob |carol |latency_ms=|\
     region=|eu-west |us-east |retry |timeout |ok |cart |payment |session=|trace=|bytes=|cache |hit |miss |queue |\
     worker-|shard-|node-";
-/// Text of a stated compressibility alternates so many random bytes with a run of one letter.
+/// With `--compressibility`, the text alternates this many random bytes with a run of one repeated letter.
 const RANDOM_BYTES: usize = 96;
-/// What a codec needs for such a run.
+/// The approximate size of a run of one repeated letter after compression.
 const RUN_BYTES_COMPRESSED: usize = 4;
 
-/// Returns at least so many bytes.
+/// Returns at least `bytes` bytes of text like that of logs, or with the given compression ratio.
 pub(super) fn generate(seed: u64, compressibility: Option<f64>, bytes: usize) -> Vec<u8> {
     let mut random = SmallRng::seed_from_u64(seed);
     let words = Vec::from_iter(WORDS.split('|'));

@@ -13,15 +13,16 @@ use crate::sweep::Spread;
 
 const COLOURS: [&str; TARGETS_MAX] =
     ["#2f81dd", "#e07b00", "#1a9e77", "#cc5fa8", "#8d6fd1", "#d64545", "#a08a1e", "#8a8a8a"];
-/// Lines beyond the number of colours differ in their dashes.
+/// The dash patterns that tell lines apart when a chart has more lines than colours.
 const DASHES: [&str; 4] = ["none", "7 5", "1 4", "7 4 1 4"];
-const LEVEL_STROKE: &str = r#"stroke="currentColor" stroke-dasharray="4 3" opacity="0.7""#;
-/// Room for the labels of the vertical axis, and for the last label of the horizontal one.
-const LEFT: f64 = 62.0;
-const RIGHT: f64 = 28.0;
-/// Height of the area within the axes. A narrow chart is lower.
+const REFERENCE_LINE_STROKE: &str = r#"stroke="currentColor" stroke-dasharray="4 3" opacity="0.7""#;
+/// The margin left of the chart's area, for the labels of the vertical axis.
+const MARGIN_LEFT: f64 = 62.0;
+/// The margin right of the chart's area, for the last label of the horizontal axis.
+const MARGIN_RIGHT: f64 = 28.0;
+/// The height of the area within the axes. A narrow chart gets less.
 const HEIGHT_MAX: f64 = 230.0;
-/// Estimates of the size of text: the font is the reader's.
+/// The estimated width of a character. The real width depends on the reader's font.
 const CHARACTER_WIDTH: f64 = 7.0;
 pub(super) const LINE_HEIGHT: f64 = 18.0;
 
@@ -30,31 +31,32 @@ pub(crate) struct Chart {
     pub(super) x: Axis,
     pub(super) y: Axis,
     pub(super) lines: Vec<Line>,
-    /// The name and height of a horizontal line to compare with.
-    pub(super) level: Option<(&'static str, f64)>,
+    /// The name and the y value of a horizontal reference line, such as the offered rate or the limit of the p99.
+    pub(super) reference_line: Option<(&'static str, f64)>,
 }
 
 pub(super) struct Line {
     pub name: String,
-    /// `None` is a gap in the line.
+    /// The points of the line. `None` is a gap in the line.
     pub points: Vec<Option<Point>>,
 }
 
 pub(super) struct Point {
     pub x: f64,
     pub y: f64,
-    /// `None` for the points of a continuous curve.
+    /// The dot at this point. `None` for the points of a continuous curve.
     pub mark: Option<Mark>,
 }
 
 /// The dot for one run, or for its repeats.
 pub(super) struct Mark {
-    /// Written beside the dot, if there is room.
+    /// The text beside the dot. It is left out if there is no room.
     pub label: Option<String>,
-    /// Shown while the pointer is over the dot.
+    /// The tooltip of the dot.
     pub hint: String,
+    /// Whether the run had errors, or missed its rate or its p99. The dot is then drawn as a cross.
     pub is_troubled: bool,
-    /// The heights of the repeats.
+    /// The range of the y values of the repeated runs, which is drawn as a bar.
     pub spread: Option<Spread>,
 }
 
@@ -64,12 +66,16 @@ impl Chart {
         let mut svg = String::new();
         put_text(&mut svg, (0.0, 16.0), r#"font-size="14" font-weight="bold""#, &self.title);
         let top = self.put_legend(&mut svg, width) + LINE_HEIGHT;
-        let frame =
-            Area { left: LEFT, right: width - RIGHT, top, bottom: top + HEIGHT_MAX.min((width * 0.43).round()) };
+        let frame = Area {
+            left: MARGIN_LEFT,
+            right: width - MARGIN_RIGHT,
+            top,
+            bottom: top + HEIGHT_MAX.min((width * 0.43).round()),
+        };
         self.put_axes(&mut svg, &frame);
-        if let Some((_, level)) = self.level {
-            let (_, y) = self.place(&frame, 0.0, level);
-            let _ = writeln!(svg, r#"<path d="M{LEFT} {y:.1}H{}" {LEVEL_STROKE}/>"#, frame.right);
+        if let Some((_, value)) = self.reference_line {
+            let (_, y) = self.place(&frame, 0.0, value);
+            let _ = writeln!(svg, r#"<path d="M{MARGIN_LEFT} {y:.1}H{}" {REFERENCE_LINE_STROKE}/>"#, frame.right);
         }
         for (index, line) in self.lines.iter().enumerate() {
             self.put_line(&mut svg, &frame, line, index);
@@ -78,9 +84,9 @@ impl Chart {
         (svg, frame.bottom + 48.0)
     }
 
-    /// The heights of all points, and of the level.
-    pub(super) fn heights(&self) -> Vec<f64> {
-        self.points().map(|point| point.y).chain(self.level.map(|(_, level)| level)).collect()
+    /// Returns the y values of all points and of the reference line.
+    pub(super) fn y_values(&self) -> Vec<f64> {
+        self.points().map(|point| point.y).chain(self.reference_line.map(|(_, value)| value)).collect()
     }
 
     fn points(&self) -> impl Iterator<Item = &Point> {
@@ -91,12 +97,12 @@ impl Chart {
         (left + self.x.place(x) * (right - left), bottom - self.y.place(y) * (bottom - top))
     }
 
-    /// Returns the baseline of the legend's last row.
+    /// Writes the legend, and returns the y coordinate of the baseline of its last row.
     fn put_legend(&self, svg: &mut String, width: f64) -> f64 {
         let sample = |stroke: &str| format!(r#"<path d="M1 0h19" {stroke}/>"#);
         let lines = self.lines.iter().enumerate();
         let mut entries = Vec::from_iter(lines.map(|(index, line)| (line.name.as_str(), sample(&stroke(index)))));
-        entries.extend(self.level.map(|(name, _)| (name, sample(LEVEL_STROKE))));
+        entries.extend(self.reference_line.map(|(name, _)| (name, sample(REFERENCE_LINE_STROKE))));
         if self.points().flat_map(|point| &point.mark).any(|mark| mark.is_troubled) {
             entries.push(("errors, or missed rate or limit", dot((14.0, 0.0), "currentColor", true)));
         }
@@ -139,7 +145,7 @@ impl Chart {
     fn put_line(&self, svg: &mut String, frame: &Area, line: &Line, index: usize) {
         for stretch in line.points.split(Option::is_none).filter(|stretch| self.x.is_continuous && !stretch.is_empty())
         {
-            // A lone point is only drawn as a line to itself.
+            // A single point is listed twice, because SVG draws no polyline that has only one point.
             let points = stretch.iter().flatten().cycle().take(stretch.len().max(2));
             let places = points.map(|point| self.place(frame, point.x, point.y));
             let path = Vec::from_iter(places.map(|(x, y)| format!("{x:.1},{y:.1}"))).join(" ");
@@ -187,7 +193,7 @@ fn stroke(line: usize) -> String {
     format!(r#"stroke="{}" stroke-width="2" stroke-linecap="round" stroke-dasharray="{dashes}""#, colour(line))
 }
 
-/// A filled circle, or a cross for a troubled run.
+/// Returns the SVG of a filled circle, or of a cross for a run that had errors or missed its rate or its p99.
 fn dot((x, y): (f64, f64), colour: &str, is_troubled: bool) -> String {
     if is_troubled {
         format!(r#"<path d="M{x:.1} {y:.1}m-5 -5l10 10m0 -10l-10 10" stroke="{colour}" stroke-width="2.5"/>"#)

@@ -7,9 +7,9 @@ use super::axis::Axis;
 use super::chart::{Chart, Line, Mark, Point};
 use crate::figures::{Figures, Latency};
 use crate::options::values;
-use crate::sweep::{Results, Run, Spread, grouped, rounded};
+use crate::sweep::{FinishedRun, Spread, SweepResults, grouped, rounded};
 
-/// The name of a latency, and its value in milliseconds.
+/// The name of a latency percentile, and the function that returns its value in milliseconds.
 type Percentile = (&'static str, fn(&Figures) -> Option<f64>);
 
 const P50: Percentile = ("p50", |figures| figures.p50_ms);
@@ -19,41 +19,44 @@ const MAX: Percentile = ("max", |figures| figures.max_ms);
 
 const LATENCY: &str = "latency, ms";
 
-/// The runs of one case, which make one dot.
-type Repeats<'a> = Vec<&'a Run>;
+/// The repeated runs with the same target and swept values, which are drawn as one dot.
+type Repeats<'a> = Vec<&'a FinishedRun>;
 
 pub(crate) struct Charts<'a> {
-    results: &'a Results,
+    results: &'a SweepResults,
     /// The axis of the first swept flag.
-    swept: Axis,
+    swept_axis: Axis,
+    /// The runs of each line of a chart: those of one target with one value of the second swept flag.
     series: Vec<Vec<Repeats<'a>>>,
 }
 
 impl<'a> Charts<'a> {
-    pub(crate) fn of(results: &'a Results) -> Self {
+    pub(crate) fn of(results: &'a SweepResults) -> Self {
         let flag = results.flags().first().copied().unwrap_or_default();
-        let swept = match results.runs.iter().map(number).collect::<Option<Vec<_>>>() {
+        let swept_axis = match results.runs.iter().map(number).collect::<Option<Vec<_>>>() {
             Some(numbers) => Axis::fitting(&quantity(flag), &numbers),
             None => {
-                let alike = grouped(&results.runs, |run| value(run));
-                Axis::categories(flag, &Vec::from_iter(alike.iter().map(|runs| value(runs[0]).to_owned())))
+                let alike = grouped(&results.runs, |run| swept_value(run));
+                Axis::categories(flag, &Vec::from_iter(alike.iter().map(|runs| swept_value(runs[0]).to_owned())))
             }
         };
-        Self { results, swept, series: grouped(results.cases(), |runs| runs[0].case.series()) }
+        Self { results, swept_axis, series: grouped(results.cases(), |runs| runs[0].case.series()) }
     }
 
-    /// Throughput over the swept flag.
+    /// Returns the chart of throughput against the first swept flag.
     pub(crate) fn throughput(&self) -> Chart {
         // With the same scale on both axes, throughput that is proportional to the flag is a straight line.
-        let y = self.throughput_axis(if self.swept.is_logarithmic { Axis::logarithmic } else { Axis::linear });
+        let y = self.throughput_axis(if self.swept_axis.is_logarithmic { Axis::logarithmic } else { Axis::linear });
         let lines = self.lines(|run| Some((self.position(run), run.figures.msgs_per_s)), false);
-        Chart { title: "Throughput".to_owned(), x: self.swept.clone(), y, lines, level: None }
+        Chart { title: "Throughput".to_owned(), x: self.swept_axis.clone(), y, lines, reference_line: None }
     }
 
-    /// Latency over the swept flag: four percentiles of a single series, or a chart each for p50 and p99 of several.
+    /// Returns the charts of latency against the first swept flag. A single series gets one chart with four
+    /// percentiles. Several series get one chart for the p50 and one for the p99.
     pub(crate) fn latency(&self) -> Vec<Chart> {
-        let point = |(_, ms): Percentile| move |run: &Run| Some((self.position(run), ms(&run.figures)?));
-        let chart = |title, y, lines| Chart { title, x: self.swept.clone(), y, lines, level: self.limit() };
+        let point = |(_, ms): Percentile| move |run: &FinishedRun| Some((self.position(run), ms(&run.figures)?));
+        let chart =
+            |title, y, lines| Chart { title, x: self.swept_axis.clone(), y, lines, reference_line: self.limit() };
         if let [series] = &self.series[..] {
             let all = [P50, P99, P999, MAX];
             let lines = all.map(|which| Line { name: which.0.to_owned(), ..self.line(series, point(which), false) });
@@ -64,7 +67,7 @@ impl<'a> Charts<'a> {
         [P50, P99].map(of).into()
     }
 
-    /// p50 and p99 over the throughput that each run has reached.
+    /// Returns the charts of the p50 and the p99 against the throughput that each run reached.
     pub(crate) fn latency_against_throughput(&self) -> Vec<Chart> {
         let Some(y) = self.latency_axis(&[P50, P99]) else { return Vec::new() };
         let chart = |(name, ms): Percentile| Chart {
@@ -72,19 +75,20 @@ impl<'a> Charts<'a> {
             x: self.throughput_axis(Axis::fitting),
             y: y.clone(),
             lines: self.lines(|run| Some((run.figures.msgs_per_s, ms(&run.figures)?)), true),
-            level: self.limit(),
+            reference_line: self.limit(),
         };
         [P50, P99].map(chart).into()
     }
 
-    /// The percentile curves: a chart for each value of the swept flag, or one for the answers of the searches.
+    /// Returns the charts of latency by percentile: one for each value of the first swept flag, or one for the highest
+    /// rates that the searches found.
     pub(crate) fn percentiles(&self) -> Vec<Chart> {
-        let Results { runs, answers, .. } = self.results;
+        let SweepResults { runs, answers, .. } = self.results;
         let mut groups = Vec::new();
         if answers.is_empty() {
-            for alike in grouped(runs, |run| value(run)) {
+            for alike in grouped(runs, |run| swept_value(run)) {
                 let title = alike[0].case.swept.first().map_or_else(|| "Latency".to_owned(), ToString::to_string);
-                groups.push((title, self.curves(|run| value(run) == value(alike[0]))));
+                groups.push((title, self.curves(|run| swept_value(run) == swept_value(alike[0]))));
             }
         } else {
             let found = Vec::from_iter(answers.iter().filter_map(|answer| Some(answer.case.at_rate(answer.rate?))));
@@ -97,12 +101,12 @@ impl<'a> Charts<'a> {
         let y = Axis::logarithmic(LATENCY, &ms);
         groups
             .into_iter()
-            .map(|(title, lines)| Chart { title, x: x.clone(), y: y.clone(), lines, level: None })
+            .map(|(title, lines)| Chart { title, x: x.clone(), y: y.clone(), lines, reference_line: None })
             .collect()
     }
 
-    /// For each series, the percentile curve over all its chosen runs.
-    fn curves(&self, is_chosen: impl Fn(&Run) -> bool) -> Vec<Line> {
+    /// Returns a percentile curve for each series, from the latencies of all its runs for which `is_chosen` is true.
+    fn curves(&self, is_chosen: impl Fn(&FinishedRun) -> bool) -> Vec<Line> {
         let curve = |series: &Vec<Repeats>| {
             let mut runs = series.concat();
             runs.retain(|run| is_chosen(run));
@@ -118,9 +122,10 @@ impl<'a> Charts<'a> {
     }
 
     /// The value of a run on the axis of the swept flag.
-    fn position(&self, run: &Run) -> f64 {
-        let category = || self.swept.ticks.iter().find(|(_, label)| label == value(run)).map(|(index, _)| *index);
-        number(run).filter(|_| self.swept.is_continuous).or_else(category).unwrap_or(0.0)
+    fn position(&self, run: &FinishedRun) -> f64 {
+        let category =
+            || self.swept_axis.ticks.iter().find(|(_, label)| label == swept_value(run)).map(|(index, _)| *index);
+        number(run).filter(|_| self.swept_axis.is_continuous).or_else(category).unwrap_or(0.0)
     }
 
     fn limit(&self) -> Option<(&'static str, f64)> {
@@ -132,7 +137,8 @@ impl<'a> Charts<'a> {
         scale(&format!("throughput, {}", self.results.unit()), &rates)
     }
 
-    /// Returns `None` if no run has measured latency.
+    /// Returns an axis that covers these percentiles of all runs and the p99 limit, or `None` if there is no such
+    /// value.
     fn latency_axis(&self, percentiles: &[Percentile]) -> Option<Axis> {
         let runs = self.results.runs.iter();
         let mut ms: Vec<f64> = runs.flat_map(|run| percentiles.iter().filter_map(|(_, ms)| ms(&run.figures))).collect();
@@ -140,12 +146,12 @@ impl<'a> Charts<'a> {
         (!ms.is_empty()).then(|| Axis::logarithmic(LATENCY, &ms))
     }
 
-    fn lines(&self, point: impl Fn(&Run) -> Option<(f64, f64)>, is_labelled: bool) -> Vec<Line> {
+    fn lines(&self, point: impl Fn(&FinishedRun) -> Option<(f64, f64)>, is_labelled: bool) -> Vec<Line> {
         self.series.iter().map(|series| self.line(series, &point, is_labelled)).collect()
     }
 
-    /// The dots of one series, by rising value of the swept flag.
-    fn line(&self, series: &[Repeats], point: impl Fn(&Run) -> Option<(f64, f64)>, is_labelled: bool) -> Line {
+    /// Returns the line of one series, with its dots in ascending order of the first swept flag.
+    fn line(&self, series: &[Repeats], point: impl Fn(&FinishedRun) -> Option<(f64, f64)>, is_labelled: bool) -> Line {
         let mut cases = series.to_vec();
         cases.sort_by(|one, other| self.position(one[0]).total_cmp(&self.position(other[0])));
         let dot = |runs: &Repeats| {
@@ -163,7 +169,7 @@ fn name(series: &[Repeats]) -> String {
     series[0][0].case.series().name_or("measured")
 }
 
-fn mark(runs: &[&Run]) -> Mark {
+fn mark(runs: &[&FinishedRun]) -> Mark {
     let median = |figure: fn(&Figures) -> Option<f64>| {
         Spread::of(runs.iter().filter_map(|run| figure(&run.figures))).map(|spread| rounded(spread.median))
     };
@@ -173,19 +179,20 @@ fn mark(runs: &[&Run]) -> Mark {
     hint.extend(median(|figures| Some(figures.msgs_per_s)).map(|rate| format!("{rate} {}", runs[0].unit())));
     hint.extend([P50, P99].into_iter().filter_map(|(name, ms)| Some(format!("{name} {} ms", median(ms)?))));
     let troubled = runs.iter().filter(|run| !run.troubles().is_empty()).count();
-    // A search accepts a rate at which most steps have passed.
+    // In a search, a rate is marked as failed only if at least half of its steps failed.
     let is_troubled = if runs[0].max_p99_ms.is_some() { 2 * troubled >= runs.len() } else { troubled > 0 };
     Mark { label: None, spread: None, is_troubled, hint: [hint, troubles].concat().join("; ") }
 }
 
 /// The value of the first swept flag, as typed.
-fn value(run: &Run) -> &str {
+fn swept_value(run: &FinishedRun) -> &str {
     run.case.swept.first().map_or("", |setting| &setting.value)
 }
 
-/// Reads that value as a number in the unit of [`quantity`]. Returns `None` for names and ranges.
-fn number(run: &Run) -> Option<f64> {
-    let value = value(run);
+/// Returns the value of the first swept flag as a number in the unit of [`quantity`], or `None` if it is a name or a
+/// range.
+fn number(run: &FinishedRun) -> Option<f64> {
+    let value = swept_value(run);
     match run.case.swept.first()?.flag.as_str() {
         "rate" => run.offered_per_s,
         "message-size" | "batch-bytes" | "backlog" => units::parse_size(value).ok().map(|bytes| bytes as f64),

@@ -40,9 +40,9 @@ impl Labels {
         Self { frame, taken: dots.map(|dot| Area::around(dot, RADIUS)).collect() }
     }
 
-    /// Keeps labels off a straight line.
+    /// Marks the straight line between `from` and `to` as taken, so that no label covers it.
     pub(super) fn avoid_line(&mut self, from: (f64, f64), to: (f64, f64)) {
-        // `hypot` would make the packages need glibc 2.35, which RHEL 9 lacks.
+        // `f64::hypot` is avoided, because it would make the released binaries need glibc 2.35, which RHEL 9 lacks.
         let length = ((to.0 - from.0).powi(2) + (to.1 - from.1).powi(2)).sqrt();
         let pieces = (2.0 * length / RADIUS).ceil();
         for share in (0..pieces as u32).map(|piece| f64::from(piece) / pieces) {
@@ -52,7 +52,8 @@ impl Labels {
         }
     }
 
-    /// Takes a free place beside the dot, and returns its centre.
+    /// Reserves a free place for `label` beside the dot, and returns the centre of that place. Returns `None` if there
+    /// is no room.
     pub(super) fn place(&mut self, (x, y): (f64, f64), label: &str) -> Option<(f64, f64)> {
         let half_width = text_width(label) / 2.0;
         let across = half_width + RADIUS + 1.0;

@@ -5,10 +5,11 @@
 use super::axis::Axis;
 use super::chart::{Chart, Line, Point};
 use crate::figures::Interval;
-use crate::sweep::Run;
+use crate::sweep::FinishedRun;
 
-/// Returns no charts for a run that is too short to draw a line.
-pub(crate) fn over_time(run: &Run) -> Vec<Chart> {
+/// Returns the charts of one run's throughput, latency and failures over time, or none if the run is too short to draw
+/// a line.
+pub(crate) fn over_time(run: &FinishedRun) -> Vec<Chart> {
     let timeline = &run.figures.timeline;
     let count = timeline.intervals.len();
     if count < 3 {
@@ -22,13 +23,13 @@ pub(crate) fn over_time(run: &Run) -> Vec<Chart> {
     };
     let time = format!("time, s (the first {:.1} are warm-up)", timeline.warm_up_s);
     let x = Axis::linear(&time, &[(count as f64 - 0.5) * timeline.interval_s]);
-    let chart = |title: &str, unit: &str, scale: fn(&str, &[f64]) -> Axis, lines: Vec<Line>, level| {
-        let mut chart = Chart { title: title.to_owned(), x: x.clone(), y: scale(unit, &[]), lines, level };
-        chart.y = scale(unit, &chart.heights());
+    let chart = |title: &str, unit: &str, scale: fn(&str, &[f64]) -> Axis, lines: Vec<Line>, reference_line| {
+        let mut chart = Chart { title: title.to_owned(), x: x.clone(), y: scale(unit, &[]), lines, reference_line };
+        chart.y = scale(unit, &chart.y_values());
         chart
     };
     let mut reached = line("reached", |interval| Some(interval.msgs_per_s));
-    // The run ends within the last interval, which would look like a stall.
+    // The last interval is left out: the run ends within it, so its low rate would look like a stall.
     reached.points.pop();
     let offered = run.offered_per_s.map(|rate| ("offered", rate));
     let mut charts = vec![chart("Throughput", run.unit(), Axis::linear, vec![reached], offered)];

@@ -6,7 +6,8 @@ use units::thousands;
 
 use crate::options::{ClientKind, Compression, Mode, Options, Partitioner};
 
-/// The settings by subject. The first subject is the load.
+/// Returns descriptions of the run's settings, grouped under subjects such as "load" and "topic". The first subject is
+/// always the load.
 pub(crate) fn by_subject(options: &Options) -> Vec<(&'static str, Vec<String>)> {
     let mut subjects = vec![("load", load(options)), ("topic", topic(options))];
     if options.produces() {

@@ -16,7 +16,7 @@ fn figures() -> Figures {
 
 #[test]
 fn the_line_of_json_has_the_names_that_scripts_read() {
-    let run = crate::sweep::Run::new(Default::default(), &options("--client raw --connections 2"), figures());
+    let run = crate::sweep::FinishedRun::new(Default::default(), &options("--client raw --connections 2"), figures());
     let line = serde_json::to_value(run.unwrap()).unwrap();
     for name in ["msgs_per_s", "mb_per_s", "p50_ms", "max_ms", "messages", "failed"] {
         assert!(line[name].is_number(), "{name}");

@@ -16,12 +16,13 @@ use crate::options::{Mode, Options};
 use crate::topic::{self, At};
 use crate::traffic::Backlog;
 
-/// The producers keep this much outstanding while they write the backlog, so that it is soon there.
+/// The bytes that the producers keep unacknowledged while they write the backlog. It is large so that the writing is
+/// fast.
 const FILLING_BYTES: f64 = 8e6;
 const FILLING_RECORDS_MAX: u64 = 100_000;
-const LOOK_PAUSE: Duration = Duration::from_millis(5);
+const CHECK_INTERVAL: Duration = Duration::from_millis(5);
 
-/// Writes so many bytes of values, and returns the consumers that will read them.
+/// Writes a backlog with `bytes` bytes of record values, and returns the consumers that will read it.
 pub(super) fn write(plan: &Arc<Plan>, bytes: u64) -> Result<BacklogReaders> {
     let start_offsets = topic::offsets(&plan.options, &plan.topics, At::End)?;
     let mut options = Options { mode: Mode::Produce, audit: false, backlog: None, rate: None, ..plan.options.clone() };
@@ -35,10 +36,11 @@ pub(super) fn write(plan: &Arc<Plan>, bytes: u64) -> Result<BacklogReaders> {
     BacklogReaders::connect(plan, &start_offsets, options.consumers)
 }
 
-/// Reads from the start of the measured time until the backlog or the load ends. Returns the readers' own figures.
+/// Reads the backlog from the start of the measured time until it is read or the load ends. Returns the figures of the
+/// backlog's readers.
 pub(super) fn read(mut readers: BacklogReaders, window: Window, is_load_over: &AtomicBool) -> Result<Figures> {
     while now_ns() < window.from_ns && !is_load_over.load(Ordering::Relaxed) {
-        std::thread::sleep(LOOK_PAUSE);
+        std::thread::sleep(CHECK_INTERVAL);
     }
     let recorders = readers.recorders(window);
     let stopped_ns = readers.read(window, &recorders, None, is_load_over)?;

@@ -15,7 +15,7 @@ use kafka_client::wire::Wire;
 use kafka_protocol::ResponseError;
 
 use super::elapsed_s;
-use super::progress::Progress;
+use super::progress::ProgressLine;
 use crate::bottleneck::Observer;
 use crate::client::Plan;
 use crate::clock::now_ns;
@@ -39,13 +39,14 @@ struct Group {
 /// A set of connections that carries at most one outstanding commit.
 struct Lane {
     connections: Connections,
-    /// Where the last commit was sent. Another lane may have found a new coordinator since.
+    /// The address to which this lane sent its last commit. Another lane may have found a new coordinator for that
+    /// group since.
     sent_to: String,
-    waits_for: Option<Waiting>,
+    waits_for: Option<PendingCommit>,
 }
 
 #[derive(Clone, Copy)]
-struct Waiting {
+struct PendingCommit {
     group: usize,
     due_ns: u64,
 }
@@ -69,7 +70,7 @@ pub(crate) fn run(plan: &Plan) -> Result<Figures> {
     let window = Window::new(&plan.options, now_ns());
     let recorder = SharedRecorder::new(window);
     let observer = Observer::start(&plan.options, &plan.topics.brokers, window);
-    let progress = Progress::new(plan, window, vec![recorder.clone()]);
+    let progress = ProgressLine::new(plan, window, vec![recorder.clone()]);
     let (stopped_ns, client_cpu_s) = thread::scope(|scope| {
         let progress = progress.start(scope);
         let stopped_ns = committers.commit(window, &recorder);
@@ -77,7 +78,7 @@ pub(crate) fn run(plan: &Plan) -> Result<Figures> {
     });
     let sum = merged(&[recorder], window);
     let figures = Figures { client_cpu_s, ..Figures::new(&sum, elapsed_s(&sum, window, stopped_ns?)) };
-    Ok(observer.stop().explain(&plan.options, figures))
+    Ok(observer.stop().add_verdict(&plan.options, figures))
 }
 
 impl Lane {
@@ -95,7 +96,8 @@ impl Lane {
 impl<'a> Committers<'a> {
     /// Creates the groups, each with one member. The members join concurrently, one per lane.
     fn join(plan: &'a Plan) -> Result<Self> {
-        let (options, mut connections) = (&plan.options, Connections::new(&plan.options));
+        let options = &plan.options;
+        let mut connections = Connections::new(&plan.options);
         let group = |number| {
             let member = Member::new(&format!("{}-{:x}-{number}", options.topic, plan.run));
             let coordinator = group::find_coordinator(&member, options, &mut connections)?;
@@ -123,10 +125,12 @@ impl<'a> Committers<'a> {
     /// Runs the load. Returns the time at which the last commit was sent.
     fn commit(&mut self, window: Window, recorder: &SharedRecorder) -> Result<u64> {
         let mut load = Load::new(&self.plan.options, window, 0);
-        let (mut next, mut stopped_ns) = (0, None);
+        let mut next = 0;
+        let mut stopped_ns = None;
         loop {
             interrupt::check()?;
-            let (now_ns, outstanding) = (now_ns(), self.lanes.len() - self.idle.len());
+            let now_ns = now_ns();
+            let outstanding = self.lanes.len() - self.idle.len();
             match load.step(now_ns, outstanding as u64, 1) {
                 Step::Send { due_ns } => {
                     self.send(next, due_ns, recorder)?;
@@ -149,7 +153,7 @@ impl<'a> Committers<'a> {
         let place = self.idle.pop().context("there are as many lanes as commits outstanding")?;
         match self.lanes[place].send(&self.plan.topics, &self.groups[group], due_ns) {
             Ok(()) => {
-                self.lanes[place].waits_for = Some(Waiting { group, due_ns });
+                self.lanes[place].waits_for = Some(PendingCommit { group, due_ns });
                 Ok(())
             }
             Err(error) => self.finish(place, group, due_ns, Err(error), recorder),
@@ -159,13 +163,14 @@ impl<'a> Committers<'a> {
     /// Waits for responses, and handles all that have come.
     fn receive(&mut self, recorder: &SharedRecorder) -> Result<()> {
         let lanes = self.lanes.iter().enumerate();
-        let waiting: Vec<(usize, Waiting)> = lanes.filter_map(|(place, lane)| Some((place, lane.waits_for?))).collect();
+        let waiting: Vec<(usize, PendingCommit)> =
+            lanes.filter_map(|(place, lane)| Some((place, lane.waits_for?))).collect();
         let interests = waiting.iter().map(|(place, _)| {
             let lane = &self.lanes[*place];
             sys::interest(lane.connections.socket(&lane.sent_to), false)
         });
         let sockets = sys::wait(interests.collect(), WAIT_NS_MAX).context("cannot wait for responses")?;
-        for ((place, Waiting { group, due_ns }), ready) in waiting.into_iter().zip(sockets) {
+        for ((place, PendingCommit { group, due_ns }), ready) in waiting.into_iter().zip(sockets) {
             if ready.read {
                 self.lanes[place].waits_for = None;
                 let outcome = self.lanes[place].receive(&self.groups[group]);
@@ -184,7 +189,9 @@ impl<'a> Committers<'a> {
         mut outcome: Outcome,
         recorder: &SharedRecorder,
     ) -> Result<()> {
-        let (group, lane, options) = (&mut self.groups[group], &mut self.lanes[place], &self.plan.options);
+        let group = &mut self.groups[group];
+        let lane = &mut self.lanes[place];
+        let options = &self.plan.options;
         self.idle.push(place);
         let until = Instant::now() + options.timeout;
         loop {

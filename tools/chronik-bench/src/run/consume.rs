@@ -1,4 +1,5 @@
-//! Reads a backlog: in consume mode all records that the topics have when the run begins.
+//! Reads the records that topics already hold. In consume mode, those are all records that they have when the run
+//! begins.
 //!
 //! Invariants: the clock starts before the first fetch; errors of the consumer count as failures, by code.
 
@@ -8,7 +9,7 @@ use std::thread;
 
 use anyhow::{Result, ensure};
 
-use super::progress::Progress;
+use super::progress::ProgressLine;
 use super::{elapsed_s, joined};
 use crate::bottleneck::Observer;
 use crate::client::Plan;
@@ -29,7 +30,7 @@ pub(crate) fn run(plan: &Arc<Plan>) -> Result<Figures> {
     let window = Window::new(options, now_ns());
     let recorders = readers.recorders(window);
     let observer = Observer::start(&plan.options, &plan.topics.brokers, window);
-    let progress = Progress::new(plan, window, recorders.clone());
+    let progress = ProgressLine::new(plan, window, recorders.clone());
     let (stopped_ns, client_cpu_s) = thread::scope(|scope| {
         let progress = progress.start(scope);
         let stopped_ns = readers.read(window, &recorders, options.records, &AtomicBool::new(false));
@@ -37,20 +38,20 @@ pub(crate) fn run(plan: &Arc<Plan>) -> Result<Figures> {
     });
     let sum = merged(&recorders, window);
     let figures = Figures { client_cpu_s, ..Figures::new(&sum, elapsed_s(&sum, window, stopped_ns?)) };
-    Ok(observer.stop().explain(options, Figures { traffic: Some(readers.close()), ..figures }))
+    Ok(observer.stop().add_verdict(options, Figures { traffic: Some(readers.close()), ..figures }))
 }
 
 pub(super) struct BacklogReaders {
     consumers: Vec<Box<dyn Consumer>>,
-    /// By their offsets.
+    /// The number of records to read, computed from the start and end offsets.
     pub records: u64,
 }
 
 impl BacklogReaders {
-    /// So many consumers will read from these offsets to the present end.
+    /// Creates `count` consumers, which together will read from `start_offsets` to the partitions' current ends.
     pub(super) fn connect(plan: &Arc<Plan>, start_offsets: &[i64], count: u32) -> Result<Self> {
         let end_offsets = topic::offsets(&plan.options, &plan.topics, At::End)?;
-        let assignments = consumer::deal(start_offsets, &end_offsets, count);
+        let assignments = consumer::assign_round_robin(start_offsets, &end_offsets, count);
         Ok(Self {
             consumers: assignments.into_iter().map(|it| consumer::connect(plan, it)).collect::<Result<_>>()?,
             records: start_offsets.iter().zip(end_offsets).map(|(start, end)| (end - start).max(0) as u64).sum(),
@@ -79,7 +80,7 @@ impl BacklogReaders {
     }
 
     pub(super) fn close(self) -> Traffic {
-        // librdkafka waits for its last statistics.
+        // The consumers close in parallel, because each librdkafka consumer waits for its last statistics report.
         let closing = Vec::from_iter(self.consumers.into_iter().map(|it| thread::spawn(move || it.close())));
         closing.into_iter().filter_map(|thread| thread.join().ok()).sum()
     }
@@ -107,7 +108,7 @@ fn read(
         });
         if let Err(error) = polled {
             recorder.lock().on_failure(&error, 1);
-            // librdkafka would ask again until the run ends.
+            // A missing ACL ends the reading, because librdkafka would retry until the run ends.
             if error == "TopicAuthorizationFailed" {
                 break;
             }

@@ -20,47 +20,50 @@ use crate::payload::Identity;
 use crate::traffic::Traffic;
 use crate::{group, interrupt, wait};
 
-/// Once sending has finished, the missing records count as lost if none arrives for `--timeout` and this long.
-/// A consumer may need that time to give up on a frozen leader, or to sit out a quota.
+/// Once sending has finished, the missing records count as lost if none arrives for `--timeout` plus this time. A
+/// consumer may need that long to give up on a frozen leader, or to wait out a quota's pause.
 const STALL_GRACE: Duration = Duration::from_secs(10);
 /// Time that the consumers get to send their first fetches before anything is produced.
 const FIRST_FETCH_TIME: Duration = Duration::from_millis(500);
-const LOOK_PAUSE: Duration = Duration::from_millis(5);
+const CHECK_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The consumers that follow the producers, each on a thread. Dropping this stops them, and deletes their groups.
 pub(super) struct Receivers {
-    shared: Arc<Shared>,
+    shared: Arc<ReceiversState>,
     groups: Vec<Arc<Group>>,
     threads: Vec<JoinHandle<Traffic>>,
 }
 
-struct Shared {
+/// The state that the run's main thread shares with the consumers' threads.
+struct ReceiversState {
     plan: Arc<Plan>,
-    /// Of each consumer, group after group.
-    statuses: Vec<Status>,
-    /// Set when the clock starts.
+    /// The status of each consumer. The members of a group are adjacent.
+    statuses: Vec<ConsumerStatus>,
+    /// Where the consumers count their records. Unset until the run's clock starts.
     recorders: OnceLock<Vec<SharedRecorder>>,
-    /// The first error before the clock started.
-    refusal: OnceLock<String>,
+    /// The first error that a consumer had before the run's clock started.
+    startup_error: OnceLock<String>,
     must_stop: AtomicBool,
 }
 
 #[derive(Default)]
-struct Status {
+struct ConsumerStatus {
+    /// The number of partitions that are assigned to the consumer.
     partitions: AtomicUsize,
+    /// The number of this run's records that the consumer has received.
     records: AtomicU64,
 }
 
 impl Receivers {
-    /// Returns when the consumers wait for records at these offsets.
+    /// Starts the consumers at `start_offsets`, and returns once all partitions are assigned.
     pub(super) fn start(plan: &Arc<Plan>, start_offsets: &[i64]) -> Result<Self> {
         let options = &plan.options;
         let group_count = options.groups.unwrap_or(1);
-        let shared = Arc::new(Shared {
+        let shared = Arc::new(ReceiversState {
             plan: plan.clone(),
-            statuses: (0..group_count * u64::from(options.consumers)).map(|_| Status::default()).collect(),
+            statuses: (0..group_count * u64::from(options.consumers)).map(|_| ConsumerStatus::default()).collect(),
             recorders: OnceLock::new(),
-            refusal: OnceLock::new(),
+            startup_error: OnceLock::new(),
             must_stop: AtomicBool::new(false),
         });
         let mut receivers = Self { shared, groups: Vec::new(), threads: Vec::new() };
@@ -71,13 +74,15 @@ impl Receivers {
                 receivers.groups.push(group.clone());
                 (0..options.consumers).map(|_| Assignment::ByGroup(group.clone())).collect()
             } else {
-                consumer::deal(start_offsets, &vec![i64::MAX; start_offsets.len()], options.consumers)
+                consumer::assign_round_robin(start_offsets, &vec![i64::MAX; start_offsets.len()], options.consumers)
             };
             assignments.into_iter().try_for_each(|assignment| receivers.spawn(assignment, group.clone()))?;
         }
-        wait::until("the consumer groups do not assign all partitions", || match receivers.shared.refusal.get() {
-            Some(error) => bail!("a consumer cannot start: {error}"),
-            None => Ok(receivers.are_assigned().then_some(())),
+        wait::until("the consumer groups do not assign all partitions", || {
+            match receivers.shared.startup_error.get() {
+                Some(error) => bail!("a consumer cannot start: {error}"),
+                None => Ok(receivers.are_assigned().then_some(())),
+            }
         })?;
         thread::sleep(FIRST_FETCH_TIME);
         Ok(receivers)
@@ -94,7 +99,7 @@ impl Receivers {
         Ok(())
     }
 
-    fn by_group(&self) -> impl Iterator<Item = &[Status]> {
+    fn by_group(&self) -> impl Iterator<Item = &[ConsumerStatus]> {
         self.shared.statuses.chunks(self.shared.plan.options.consumers as usize)
     }
 
@@ -105,19 +110,21 @@ impl Receivers {
         })
     }
 
-    /// Starts to count. Consumers share recorders, because each has large histograms.
-    pub(super) fn record(&self, window: Window) -> &[SharedRecorder] {
+    /// Makes the consumers start counting, and returns their recorders. Several consumers share a recorder, because
+    /// each recorder has large histograms.
+    pub(super) fn start_recording(&self, window: Window) -> &[SharedRecorder] {
         let count = self.threads.len().min(thread::available_parallelism().map_or(1, NonZero::get));
         self.shared.recorders.get_or_init(|| (0..count).map(|_| SharedRecorder::new(window)).collect())
     }
 
-    /// Waits until each group has so many records. Returns how many the slowest group still lacks.
+    /// Waits until each group has received `acknowledged` records, or no more arrive. Returns how many the slowest
+    /// group still lacks.
     pub(super) fn await_records(&self, acknowledged: u64) -> Result<u64> {
         let mut missing = u64::MAX;
         let mut progressed_at = Instant::now();
         while missing > 0 && progressed_at.elapsed() < self.shared.plan.options.timeout + STALL_GRACE {
             interrupt::check()?;
-            thread::sleep(LOOK_PAUSE);
+            thread::sleep(CHECK_INTERVAL);
             let received =
                 self.by_group().map(|members| members.iter().map(|it| it.records.load(Ordering::Acquire)).sum());
             let still_missing = acknowledged.saturating_sub(received.min().unwrap_or(0));
@@ -144,7 +151,7 @@ impl Drop for Receivers {
     }
 }
 
-impl Shared {
+impl ReceiversState {
     fn receive(&self, mut consumer: Box<dyn Consumer>, index: usize, group: &Group) -> Traffic {
         let recorder = || self.recorders.get().map(|all| all[index % all.len()].lock());
         let mut records = 0;
@@ -166,7 +173,7 @@ impl Shared {
             if let Err(error) = polled {
                 match recorder() {
                     Some(mut recorder) => recorder.on_failure(&error, 1),
-                    None => drop(self.refusal.set(error)),
+                    None => drop(self.startup_error.set(error)),
                 }
             }
             self.statuses[index].records.store(records, Ordering::Release);

@@ -8,11 +8,11 @@ use anyhow::Result;
 
 use super::consume::BacklogReaders;
 use super::end_to_end::Receivers;
-use super::progress::Progress;
+use super::progress::ProgressLine;
 use super::{backlog, elapsed_s, joined};
 use crate::audit::{Ledger, read_back};
-use crate::bottleneck::{Observed, Observer};
-use crate::client::{Finished, Plan, Sender};
+use crate::bottleneck::{Observer, StoppedObserver};
+use crate::client::{Plan, Sender, SenderOutcome};
 use crate::clock::now_ns;
 use crate::figures::{Figures, SharedRecorder, merged};
 use crate::load::{Load, Window};
@@ -35,7 +35,7 @@ pub(super) fn run(plan: &Arc<Plan>) -> Result<Figures> {
         eprintln!("chronik-bench: audit: reading everything back");
         figures.audit = Some(read_back::audit(plan, ledger, &start_offsets)?);
     }
-    Ok(observed.explain(options, figures))
+    Ok(observed.add_verdict(options, figures))
 }
 
 /// Starts the clock, and runs all clients until they have finished.
@@ -44,21 +44,21 @@ fn measure(
     senders: Vec<Sender>,
     receivers: Option<&Receivers>,
     backlog: Option<BacklogReaders>,
-) -> Result<(Figures, Ledger, Observed)> {
+) -> Result<(Figures, Ledger, StoppedObserver)> {
     let window = Window::new(&plan.options, now_ns());
     let acknowledged = Vec::from_iter(senders.iter().map(|_| SharedRecorder::new(window)));
-    let received = receivers.map(|receivers| receivers.record(window));
+    let received = receivers.map(|receivers| receivers.start_recording(window));
     let observer = Observer::start(&plan.options, &plan.topics.brokers, window);
     let is_load_over = AtomicBool::new(false);
     let (sent, backlog, client_cpu_s) = thread::scope(|scope| {
-        let progress = Progress::new(plan, window, received.unwrap_or(&acknowledged).to_vec()).start(scope);
+        let progress = ProgressLine::new(plan, window, received.unwrap_or(&acknowledged).to_vec()).start(scope);
         let backlog = backlog.map(|readers| scope.spawn(|| backlog::read(readers, window, &is_load_over)));
         let sent = send(plan, senders, window, &acknowledged, receivers);
         is_load_over.store(true, Ordering::Relaxed);
         let client_cpu_s = progress.stop();
         (sent, backlog.map(|thread| joined(thread)?).transpose(), client_cpu_s)
     });
-    let Finished { ledger, mut traffic, stopped_ns } = sent?;
+    let SenderOutcome { ledger, mut traffic, stopped_ns } = sent?;
     let figures_of = |recorders| {
         let sum = merged(recorders, window);
         Figures::new(&sum, elapsed_s(&sum, window, stopped_ns))
@@ -82,8 +82,8 @@ fn send(
     window: Window,
     recorders: &[SharedRecorder],
     receivers: Option<&Receivers>,
-) -> Result<Finished> {
-    let mut all = Finished { ledger: Ledger::default(), traffic: Traffic::default(), stopped_ns: 0 };
+) -> Result<SenderOutcome> {
+    let mut all = SenderOutcome { ledger: Ledger::default(), traffic: Traffic::default(), stopped_ns: 0 };
     thread::scope(|scope| {
         let threads = (0..).zip(senders).zip(recorders).map(|((index, sender), recorder)| {
             let load = Load::new(&plan.options, window, index);
@@ -91,7 +91,7 @@ fn send(
             thread.spawn_scoped(scope, move || sender.run(load, window, recorder))
         });
         for thread in Vec::from_iter(threads) {
-            let Finished { ledger, traffic, stopped_ns } = joined(thread?)??;
+            let SenderOutcome { ledger, traffic, stopped_ns } = joined(thread?)??;
             all.ledger.add(ledger);
             all.traffic.add(&traffic);
             all.stopped_ns = all.stopped_ns.max(stopped_ns);

@@ -15,24 +15,25 @@ use crate::load::Window;
 use crate::options::ClientKind;
 use crate::sys;
 
-const LINE_NS: u64 = 1_000_000_000;
+const LINE_INTERVAL_NS: u64 = 1_000_000_000;
 
-pub(crate) struct Progress {
+pub(crate) struct ProgressLine {
     label: &'static str,
     quiet: bool,
-    /// Each of so many groups receives every record. The line shows the rate of one.
+    /// The number of consumer groups. Each receives every record, so the rates are divided by it to show those of one
+    /// group.
     groups: f64,
     window: Window,
     recorders: Vec<SharedRecorder>,
 }
 
 /// Handle to the thread that prints the progress line.
-pub(crate) struct Shown<'scope> {
+pub(crate) struct ProgressThread<'scope> {
     stop: Arc<AtomicBool>,
     thread: ScopedJoinHandle<'scope, f64>,
 }
 
-impl Progress {
+impl ProgressLine {
     /// Creates a progress line that shows the totals of `recorders`.
     pub(crate) fn new(plan: &Plan, window: Window, recorders: Vec<SharedRecorder>) -> Self {
         let label = match plan.options.client {
@@ -44,15 +45,16 @@ impl Progress {
     }
 
     /// Prints the line each second until it is stopped.
-    pub(crate) fn start<'scope>(self, scope: &'scope Scope<'scope, '_>) -> Shown<'scope> {
+    pub(crate) fn start<'scope>(self, scope: &'scope Scope<'scope, '_>) -> ProgressThread<'scope> {
         let stop = Arc::new(AtomicBool::new(false));
         let stopped = stop.clone();
-        Shown { stop, thread: scope.spawn(move || self.show(&stopped)) }
+        ProgressThread { stop, thread: scope.spawn(move || self.show(&stopped)) }
     }
 
     fn show(&self, stopped: &AtomicBool) -> f64 {
         let mut cpu_from_s = None;
-        let (mut next_ns, mut last_ns) = (self.window.start_ns + LINE_NS, self.window.start_ns);
+        let mut next_ns = self.window.start_ns + LINE_INTERVAL_NS;
+        let mut last_ns = self.window.start_ns;
         loop {
             let now_ns = now_ns();
             if cpu_from_s.is_none() && now_ns >= self.window.from_ns {
@@ -67,14 +69,16 @@ impl Progress {
                 if !self.quiet {
                     eprintln!("{}", self.line(&sample, now_ns, last_ns));
                 }
-                (last_ns, next_ns) = (now_ns, next_ns + LINE_NS * (1 + (now_ns - next_ns) / LINE_NS));
+                last_ns = now_ns;
+                next_ns += LINE_INTERVAL_NS * (1 + (now_ns - next_ns) / LINE_INTERVAL_NS);
             }
             let wake_ns = if cpu_from_s.is_none() { next_ns.min(self.window.from_ns) } else { next_ns };
             std::thread::park_timeout(Duration::from_nanos(wake_ns.saturating_sub(now_ns).max(100_000)));
         }
     }
 
-    /// Takes the answers since `last_ns` from all recorders, and puts them into the timeline of the first.
+    /// Takes the responses since `last_ns` from all recorders, adds them to the first recorder's timeline, and returns
+    /// them as one interval.
     fn sample(&self, now_ns: u64, last_ns: u64) -> Interval {
         let length_s = now_ns.saturating_sub(last_ns).max(1) as f64 / 1e9;
         let mut latency = Latency::coarse();
@@ -119,9 +123,9 @@ impl Progress {
     }
 }
 
-impl Shown<'_> {
-    /// Stops the progress thread. Returns the CPU seconds that this process has used since the measurement began.
-    /// Only now do the recorders have the whole timeline.
+impl ProgressThread<'_> {
+    /// Stops the progress thread, and returns the CPU seconds that this process has used since the measurement began.
+    /// The recorders' timeline is complete only after this call.
     pub(crate) fn stop(self) -> f64 {
         self.stop.store(true, Ordering::Release);
         self.thread.thread().unpark();

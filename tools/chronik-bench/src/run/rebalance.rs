@@ -11,7 +11,7 @@ use kafka_client::group::Member;
 use kafka_client::wire::Wire;
 
 use super::elapsed_s;
-use super::progress::Progress;
+use super::progress::ProgressLine;
 use crate::bottleneck::Observer;
 use crate::client::Plan;
 use crate::client::connect;
@@ -36,7 +36,7 @@ pub(crate) fn run(plan: &Plan) -> Result<Figures> {
     let window = Window::new(options, now_ns());
     let recorder = SharedRecorder::new(window);
     let observer = Observer::start(&plan.options, &plan.topics.brokers, window);
-    let progress = Progress::new(plan, window, vec![recorder.clone()]);
+    let progress = ProgressLine::new(plan, window, vec![recorder.clone()]);
     let (stopped_ns, client_cpu_s) = thread::scope(|scope| {
         let progress = progress.start(scope);
         let stopped_ns = rebalance_all(plan, &mut members, window, &recorder);
@@ -44,7 +44,7 @@ pub(crate) fn run(plan: &Plan) -> Result<Figures> {
     });
     let sum = merged(&[recorder], window);
     let figures = Figures { client_cpu_s, ..Figures::new(&sum, elapsed_s(&sum, window, stopped_ns?)) };
-    Ok(observer.stop().explain(&plan.options, figures))
+    Ok(observer.stop().add_verdict(&plan.options, figures))
 }
 
 /// Runs the load. Returns the time at which the last rebalance ended.

@@ -134,7 +134,8 @@ fn a_probe_shows_the_extra_latency_of_a_produce_over_an_empty_request() {
     let cluster = Cluster::new(1, 1);
     let figures = cluster.run(&format!("{SHORT} --client raw --concurrency 1 --probe"));
     assert!(figures.is_clean(), "{figures:?}");
-    let (produce, probe) = (figures.p50_ms.unwrap(), figures.probe_p50_ms.unwrap());
+    let produce = figures.p50_ms.unwrap();
+    let probe = figures.probe_p50_ms.unwrap();
     assert!((figures.produce_minus_probe_p50_ms.unwrap() - (produce - probe)).abs() < 1e-9);
 }
 

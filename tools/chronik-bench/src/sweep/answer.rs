@@ -1,46 +1,49 @@
-//! The answer of a search: the highest rate that passed, and what stood in the way above it.
+//! The result of a search (`--max-p99`): the highest rate that passed, and why higher rates failed.
 
 use serde::Serialize;
 
-use super::search::Search;
-use super::{Case, Run, Spread, rounded};
+use super::search::RateSearch;
+use super::{FinishedRun, Spread, SweepCase, rounded};
 use crate::bottleneck::Verdict;
 use crate::figures::Figures;
 
 #[derive(Serialize)]
-pub(crate) struct Answer {
+pub(crate) struct SearchResult {
     #[serde(flatten)]
-    pub case: Case,
+    pub case: SweepCase,
     pub max_p99_ms: f64,
-    /// In records per second; `None` if no rate has passed.
+    /// The highest rate that passed, in records per second. `None` if no rate has passed.
     pub rate: Option<f64>,
-    /// This and the latencies are medians of the steps that passed at that rate.
+    /// The throughput at `rate`, from the steps that passed at that rate.
     pub mb_per_s: Option<f64>,
+    /// The median of the p50 latencies of the steps that passed at `rate`.
     pub p50_ms: Option<f64>,
+    /// The median of the p99 latencies of the steps that passed at `rate`.
     pub p99_ms: Option<f64>,
     pub steps: usize,
-    /// Steps that failed although their rate was not above the answer.
+    /// The number of steps that failed although their rate was not above `rate`.
     pub noisy_steps: usize,
-    /// False if the search has run out of steps, or was interrupted.
+    /// Whether the search has finished. False if it has run out of steps, or was interrupted.
     pub is_complete: bool,
-    /// The lowest higher rate at which a step has failed.
+    /// The lowest rate above `rate` at which a step has failed.
     pub failed_rate: Option<f64>,
     pub failed_because: Vec<String>,
-    /// Of the lowest failed step above the answer that names a cause, or else of the lowest. Just above the answer,
-    /// often nothing is saturated yet.
+    /// The verdict of the lowest failed step above `rate` that names a cause, or else of the lowest failed step. Just
+    /// above `rate`, often nothing is saturated yet.
     pub bottleneck: Option<Verdict>,
-    /// The rate of that step.
+    /// The rate of the step that `bottleneck` comes from.
     pub bottleneck_rate: Option<f64>,
 }
 
-impl Answer {
+impl SearchResult {
     pub(super) fn lacks_cause(&self) -> bool {
         self.bottleneck.as_ref().is_none_or(|verdict| verdict.cause.is_none())
     }
 
-    pub(super) fn new(case: &Case, max_p99_ms: f64, search: &Search, steps: &[Run]) -> Self {
+    pub(super) fn new(case: &SweepCase, max_p99_ms: f64, search: &RateSearch, steps: &[FinishedRun]) -> Self {
         let rate = search.highest_passed();
-        let (mut passed, mut failed): (Vec<&Run>, Vec<&Run>) = steps.iter().partition(|run| run.troubles().is_empty());
+        let (mut passed, mut failed): (Vec<&FinishedRun>, Vec<&FinishedRun>) =
+            steps.iter().partition(|run| run.troubles().is_empty());
         passed.retain(|run| run.offered_per_s == rate);
         let noisy_steps = failed.iter().filter(|run| run.offered_per_s <= rate).count();
         failed.retain(|run| run.offered_per_s > rate);
@@ -48,7 +51,8 @@ impl Answer {
         let median = |figure: fn(&Figures) -> Option<f64>| {
             Spread::of(passed.iter().filter_map(|run| figure(&run.figures))).map(|spread| spread.median)
         };
-        // A step that catches up on its warm-up receives more than its rate.
+        // The throughput is computed from the rate and the size of a record. The measured one can be too high, because
+        // a step that catches up on its warm-up receives more than its rate.
         let mb_per_record = median(|figures| Some(figures.mb_per_s / figures.msgs_per_s));
         let verdicts = failed.iter().filter_map(|run| run.offered_per_s.zip(run.figures.bottleneck.clone()));
         let (bottleneck_rate, bottleneck) = verdicts.min_by_key(|(_, verdict)| verdict.cause.is_none()).unzip();
@@ -107,8 +111,8 @@ impl Answer {
         details
     }
 
-    /// Whether the answer quotes the figures or the bottleneck of this case.
-    pub(crate) fn rests_on(&self, case: &Case) -> bool {
+    /// Whether this search result quotes the figures or the bottleneck of the runs of `case`.
+    pub(crate) fn quotes_case(&self, case: &SweepCase) -> bool {
         let rates = [self.rate, self.failed_rate, self.bottleneck_rate];
         rates.into_iter().flatten().any(|rate| self.case.at_rate(rate) == *case)
     }

@@ -1,18 +1,18 @@
 //! Finds the settings in which runs differ, and the other warnings that come before all figures.
 //!
-//! Why it compares the JSON of the settings: no flag can be forgotten here.
+//! Why the settings are compared as JSON: a new flag is then compared without any change here.
 
 use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use super::{Results, grouped};
+use super::{SweepResults, grouped};
 
 /// Describes each setting that the named configs do not share, such as `replication factor: 3 (a), 1 (b)`.
 pub(crate) fn differences(configs: &[(&str, Value)], ignored: &[&str]) -> Vec<String> {
     let objects = configs.iter().filter_map(|(_, config)| config.as_object());
     let mut keys: BTreeSet<&str> = objects.flat_map(|object| object.keys().map(String::as_str)).collect();
-    // Every temporary topic has a random name.
+    // The topics' names are not compared if all are temporary, because each then has a random name.
     if configs.iter().all(|(_, config)| config["temporary_topic"] == true) {
         keys.remove("topic");
     }
@@ -34,8 +34,9 @@ fn shown(value: &Value) -> String {
     }
 }
 
-impl Results {
-    /// What a reader must know before comparing the figures.
+impl SweepResults {
+    /// Returns the warnings that a reader needs before comparing figures: an early end, audit faults, and settings in
+    /// which the targets or the merged runs differ.
     pub(crate) fn warnings(&self) -> Vec<String> {
         let mut warnings = Vec::from_iter(self.early_end.iter().map(|cause| format!("The sweep ended early: {cause}")));
         if self.runs.iter().any(|run| run.has_audit_faults()) {
@@ -49,7 +50,7 @@ impl Results {
                 config.insert("brokers".to_owned(), cluster.brokers.into());
                 configs.push((cluster.target.name.as_str(), config.into()));
             }
-            // Each target's search has rates of its own.
+            // The rate is not compared, because each target's search chooses its own rates.
             let found = differences(&configs, &["bootstrap_servers", "rate"]);
             warnings.extend(found.iter().map(|difference| format!("The targets differ in {difference}.")));
         }

@@ -10,11 +10,11 @@ pub(super) fn cannot_write(file: &str) -> String {
     format!("cannot write {file}")
 }
 
-/// Fails if the file cannot be written. Leaves no trace.
+/// Fails if the file cannot be written. An existing file is not changed, and no new file is left behind.
 pub(super) fn check(file: &str) -> Result<()> {
     let open = || File::options().append(true).create(true).open(file).map(drop);
     let checked = match fs::metadata(file) {
-        // The reader of a pipe would take the closing for the end of the output.
+        // A pipe is not opened, because its reader would take the close for the end of the output.
         Ok(known) if known.file_type().is_fifo() => Ok(()),
         Ok(_) => open(),
         Err(_) => open().and_then(|()| fs::remove_file(fs::canonicalize(file)?)),
@@ -22,7 +22,8 @@ pub(super) fn check(file: &str) -> Result<()> {
     checked.with_context(|| cannot_write(file))
 }
 
-/// Whether a second write would replace the first. In a pipe or on a terminal it would follow it.
+/// Whether the path is a regular file or does not exist yet, so that a second write replaces the first. In a pipe or on
+/// a terminal, the second would follow the first.
 pub(super) fn is_replaceable(file: &str) -> bool {
     !fs::metadata(file).is_ok_and(|known| !known.is_file())
 }

@@ -9,22 +9,22 @@ use std::io::{self, Write};
 use anyhow::{Context, Result, ensure};
 use serde::Serialize;
 
-use super::{Answer, Repeated, Results, file, table};
-use crate::options::Study;
-use crate::page::{self, Origin};
+use super::{RepeatedCase, SearchResult, SweepResults, file, table};
+use crate::options::SweepAndOutputFlags;
+use crate::page::{self, Provenance};
 use crate::plot;
 
 const STANDARD_OUTPUT: &str = "-";
 
 pub(crate) struct Output {
-    study: Study,
-    origin: Origin,
-    /// Opened for the first line.
+    study: SweepAndOutputFlags,
+    origin: Provenance,
+    /// The destination of `--json`. It is opened only when the first line is written.
     json: Option<Box<dyn Write>>,
 }
 
 #[derive(Serialize)]
-struct Line<T> {
+struct JsonLine<T> {
     tool: &'static str,
     version: &'static str,
     #[serde(flatten)]
@@ -34,13 +34,13 @@ struct Line<T> {
 #[derive(Serialize)]
 #[serde(rename_all = "lowercase")]
 enum Summary<'a> {
-    Search(&'a Answer),
-    Spread(&'a Repeated),
+    Search(&'a SearchResult),
+    Spread(&'a RepeatedCase),
 }
 
 impl Output {
     /// Checks the files, so that a wrong path is noticed before the first run.
-    pub(crate) fn open(study: &Study, origin: Origin) -> Result<Self> {
+    pub(crate) fn open(study: &SweepAndOutputFlags, origin: Provenance) -> Result<Self> {
         let resolved = |name: &String| fs::canonicalize(name).or_else(|_| std::path::absolute(name)).ok();
         let mut taken = Vec::from_iter(study.merge.iter().map(resolved));
         for name in study.json.iter().filter(|name| *name != STANDARD_OUTPUT).chain(&study.svg).chain(&study.html) {
@@ -53,19 +53,21 @@ impl Output {
     }
 
     /// Prints text for people: on standard output, unless the JSON goes there.
-    pub(crate) fn say(&self, text: &str) {
-        // Merged files and brokers' errors must not steer the terminal.
+    pub(crate) fn print(&self, text: &str) {
+        // Control characters are replaced, because text from merged files or brokers' errors could contain escape
+        // sequences for the terminal.
         let text = text.replace(|character: char| character.is_control() && character != '\n', "\u{fffd}");
-        // Ctrl-C also ends a `tee` that reads this text, and the files must still be written.
+        // If standard output fails, the text goes to standard error. Ctrl-C also ends a `tee` that reads it, and the
+        // files must still be written.
         if self.study.json.as_deref() == Some(STANDARD_OUTPUT) || writeln!(io::stdout(), "{text}").is_err() {
             let _ = writeln!(io::stderr(), "{text}");
         }
     }
 
     /// Writes a line of JSON, if `--json` asks for it.
-    pub(crate) fn add_line(&mut self, content: impl Serialize) -> Result<()> {
+    pub(crate) fn write_json_line(&mut self, content: impl Serialize) -> Result<()> {
         let Some(name) = &self.study.json else { return Ok(()) };
-        let line = Line { tool: "chronik-bench", version: env!("CARGO_PKG_VERSION"), content };
+        let line = JsonLine { tool: "chronik-bench", version: env!("CARGO_PKG_VERSION"), content };
         let line = serde_json::to_string(&line)? + "\n";
         let json = match &mut self.json {
             Some(json) => json,
@@ -76,26 +78,27 @@ impl Output {
     }
 
     /// Brings the plot and the page up to date between two runs.
-    pub(super) fn save(&self, results: &Results) -> Result<()> {
+    pub(super) fn save(&self, results: &SweepResults) -> Result<()> {
         self.draw(results, file::is_replaceable)
     }
 
     /// Prints the tables and answers, and completes the files.
-    pub(crate) fn finish(&mut self, results: &Results) -> Result<()> {
+    pub(crate) fn finish(&mut self, results: &SweepResults) -> Result<()> {
         if results.runs.is_empty() {
             return Ok(());
         }
-        self.say(&table::text(results));
+        self.print(&table::text(results));
         let drawn = self.draw(results, |_| true);
-        results.answers.iter().try_for_each(|answer| self.add_line(Summary::Search(answer)))?;
-        // A value that `--sweep` names twice is a repeat too, but scripts expect only runs from such a command.
+        results.answers.iter().try_for_each(|answer| self.write_json_line(Summary::Search(answer)))?;
+        // Spreads are written only for `--repeat` and `--merge`. A value that `--sweep` names twice is a repeat too,
+        // but scripts expect only runs from such a command.
         if self.study.repeat > 1 || !self.study.merge.is_empty() {
-            results.repeated().iter().try_for_each(|repeated| self.add_line(Summary::Spread(repeated)))?;
+            results.repeated().iter().try_for_each(|repeated| self.write_json_line(Summary::Spread(repeated)))?;
         }
         drawn
     }
 
-    fn draw(&self, results: &Results, is_wanted: fn(&str) -> bool) -> Result<()> {
+    fn draw(&self, results: &SweepResults, is_wanted: fn(&str) -> bool) -> Result<()> {
         if let Some(name) = self.study.svg.as_deref().filter(|name| is_wanted(name)) {
             file::replace(name, &plot::draw(results))?;
         }

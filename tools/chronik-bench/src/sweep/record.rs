@@ -8,32 +8,33 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use units::thousands;
 
-use super::{Case, rounded};
+use super::{SweepCase, rounded};
 use crate::figures::Figures;
 use crate::options::Options;
 use crate::page;
 use crate::report::settings;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Run {
+pub(crate) struct FinishedRun {
     #[serde(flatten)]
-    pub case: Case,
+    pub case: SweepCase,
     pub client: Value,
     pub mode: Value,
     /// The rate of an open loop, over all load generators.
     pub offered_per_s: Option<f64>,
-    /// The limit of the search that this run is a step of.
+    /// The p99 limit (`--max-p99`), if this run is a step of a search.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_p99_ms: Option<f64>,
     #[serde(flatten)]
     pub figures: Figures,
-    /// With the defaults that the run used. A merged run has those of its first load generator.
+    /// The run's options as JSON, with the defaults filled in. A merged run has the options of its first load
+    /// generator.
     pub config: Value,
-    /// The main settings, in words.
+    /// Descriptions of the run's main settings, such as `acks all`, for the subtitles of plot and page.
     pub setup: Vec<String>,
-    /// Several after a merge.
+    /// The processes that generated the load: one, or several after `--merge`.
     pub generators: Vec<Generator>,
-    /// Why the merged runs do not fit together well.
+    /// Warnings about a merged run, such as differing settings or a partial overlap in time.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub merge_warnings: Vec<String>,
 }
@@ -41,14 +42,14 @@ pub(crate) struct Run {
 /// A process that has generated load.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Generator {
-    /// Random, so that a merge recognises a run that it has already counted.
+    /// A random id, by which `--merge` recognises a run that it has already counted.
     pub run_id: String,
     pub machine: String,
     pub records_in_transit: u64,
 }
 
-impl Run {
-    pub(crate) fn new(case: Case, options: &Options, figures: Figures) -> Result<Self> {
+impl FinishedRun {
+    pub(crate) fn new(case: SweepCase, options: &Options, figures: Figures) -> Result<Self> {
         let generator = Generator {
             run_id: format!("{:016x}", rand::random::<u64>()),
             machine: page::this_machine(),
@@ -80,15 +81,16 @@ impl Run {
         self.figures.audit.as_ref().is_some_and(|audit| !audit.is_clean())
     }
 
-    /// The reasons not to take the run's figures at face value. A step of a search passes if there are none.
+    /// Returns what went wrong in the run, such as failed records, a missed rate or a p99 above the limit. A step of a
+    /// search passes if the list is empty.
     pub(crate) fn troubles(&self) -> Vec<String> {
         let Figures { messages, msgs_per_s, p99_ms, unsent, errors, audit, .. } = &self.figures;
         let mut troubles = Vec::new();
         if *messages == 0 {
             troubles.push("nothing was measured".to_owned());
         } else if let Some(rate) = self.offered_per_s {
-            let beyond: u64 = self.generators.iter().map(|generator| generator.records_in_transit).sum();
-            if self.figures.missed(rate, beyond) {
+            let records_in_transit: u64 = self.generators.iter().map(|generator| generator.records_in_transit).sum();
+            if self.figures.missed_rate(rate, records_in_transit) {
                 troubles.push(format!("missed the rate: reached {:.0} %", (msgs_per_s / rate * 100.0).floor()));
             }
         }

@@ -6,43 +6,46 @@
 
 use std::time::Duration;
 
-/// The first rate, if neither `--rate` nor the workload has one.
+/// The rate of a search's first step, if neither `--rate` nor the workload gives one.
 const START_RATE: f64 = 10_000.0;
-/// The highest value of `--rate`.
+/// The highest rate that a search tries, which is the highest value that `--rate` accepts.
 const RATE_MAX: f64 = 1e9;
-/// A step with fewer records has no p99, so the search does not go lower.
+/// The fewest records in a step of a search. Fewer would give no p99, so the search tries no lower rate.
 const STEP_RECORDS_MIN: f64 = 100.0;
-/// The search ends when a failing rate is at most this many times the answer.
-const PRECISION: f64 = 1.05;
+/// The search ends when the lowest failing rate is at most this many times the highest passing rate.
+const PRECISION_FACTOR: f64 = 1.05;
+/// A rate counts as failed, or as the final result, after this many steps with that outcome.
 const STEPS_TO_DECIDE: usize = 2;
-/// Just above the answer often nothing is saturated, so a search may end with so many times the answer.
-const OVERLOADS: [f64; 2] = [2.0, 4.0];
+/// If a search has found no bottleneck, it ends with extra steps at these multiples of the highest passing rate. Just
+/// above that rate, often nothing is saturated.
+const OVERLOAD_FACTORS: [f64; 2] = [2.0, 4.0];
 
-pub(super) struct Search {
+pub(super) struct RateSearch {
     start_rate: f64,
     rate_min: f64,
     /// The rate of each step, and whether it has passed.
     steps: Vec<(f64, bool)>,
 }
 
-impl Search {
+impl RateSearch {
     pub(super) fn new(start_rate: Option<f64>, step: Duration) -> Self {
         let rate_min = (STEP_RECORDS_MIN / step.as_secs_f64()).ceil();
         Self { start_rate: start_rate.unwrap_or(START_RATE), rate_min, steps: Vec::new() }
     }
 
-    pub(super) fn note(&mut self, rate: f64, has_passed: bool) {
+    pub(super) fn record_step(&mut self, rate: f64, has_passed: bool) {
         self.steps.push((rate, has_passed));
     }
 
-    /// Returns `None` when the search is complete.
+    /// Returns the rate of the next step, or `None` if the search is complete.
     pub(super) fn next_rate(&self) -> Option<f64> {
         let Some(&(last, _)) = self.steps.last() else { return Some(self.start_rate) };
         let is_overload = self.lowest_failed().is_some_and(|failed| last > failed);
         if self.count(last, false) > 0 && !self.is_decided(last) && !is_overload {
             return Some(last);
         }
-        // The first strides are short, because the user's rate is often close.
+        // Near the start rate, the rate changes by a smaller factor, because the user's `--rate` is often close to the
+        // result.
         let stride = if (0.4..2.5).contains(&(last / self.start_rate)) { 2.0 } else { 4.0 };
         match (self.highest_passed(), self.lowest_failed()) {
             (None, _) => {
@@ -50,20 +53,21 @@ impl Search {
                 (lowest > self.rate_min).then(|| round(lowest / stride).max(self.rate_min))
             }
             (Some(passed), None) if passed < RATE_MAX => Some(round(passed * stride).min(RATE_MAX)),
-            (Some(passed), Some(failed)) if failed > passed * PRECISION => Some(round((passed * failed).sqrt())),
+            (Some(passed), Some(failed)) if failed > passed * PRECISION_FACTOR => Some(round((passed * failed).sqrt())),
             (Some(passed), _) => (!self.is_decided(passed)).then_some(passed),
         }
     }
 
-    /// For a complete search that has shown no bottleneck: a rate that may saturate something, unless one was tried.
+    /// Returns the next multiple of the highest passing rate that is above every rate tried so far. A complete search
+    /// that has shown no bottleneck tries it, in order to saturate something.
     pub(super) fn overload_rate(&self) -> Option<f64> {
         let passed = self.highest_passed()?;
         let highest_tried = self.rates().fold(passed, f64::max);
-        let rates = OVERLOADS.map(|times| round(passed * times).min(RATE_MAX));
-        rates.into_iter().find(|rate| *rate > highest_tried * PRECISION)
+        let rates = OVERLOAD_FACTORS.map(|times| round(passed * times).min(RATE_MAX));
+        rates.into_iter().find(|rate| *rate > highest_tried * PRECISION_FACTOR)
     }
 
-    /// The highest rate at which most steps have passed, below every rate that was given up.
+    /// Returns the highest rate at which most steps have passed, and which is below every rate that has failed twice.
     pub(super) fn highest_passed(&self) -> Option<f64> {
         let failed = self.lowest_failed().unwrap_or(f64::INFINITY);
         self.rates()
@@ -88,7 +92,8 @@ impl Search {
     }
 }
 
-/// Keeps three significant digits. Going through text leaves no stray digits far behind the point.
+/// Rounds a rate to three significant digits. It is formatted and parsed again, because arithmetic would leave
+/// floating-point noise in the printed rate.
 fn round(rate: f64) -> f64 {
     format!("{rate:.2e}").parse().unwrap_or(rate)
 }
@@ -97,11 +102,12 @@ fn round(rate: f64) -> f64 {
 mod tests {
     use super::*;
 
-    /// Searches brokers that keep `limit`, except that step number `noisy` has the opposite outcome.
-    fn searched(limit: f64, noisy: Option<usize>) -> Search {
-        let mut search = Search::new(None, Duration::from_secs(10));
+    /// Runs a search against simulated brokers that pass every rate up to `limit`. Only the step with the index `noisy`
+    /// has the opposite outcome.
+    fn searched(limit: f64, noisy: Option<usize>) -> RateSearch {
+        let mut search = RateSearch::new(None, Duration::from_secs(10));
         while let Some(rate) = search.next_rate() {
-            search.note(rate, (rate <= limit) != (noisy == Some(search.steps.len())));
+            search.record_step(rate, (rate <= limit) != (noisy == Some(search.steps.len())));
             assert!(search.steps.len() < 50, "{:?}", search.steps);
         }
         search
@@ -113,7 +119,7 @@ mod tests {
             assert!(searched(limit, None).steps.len() <= 24, "{limit}");
             for noisy in 0..25 {
                 let found = searched(limit, Some(noisy)).highest_passed().unwrap();
-                assert!(found <= limit && found * PRECISION >= limit, "{found} for {limit}, step {noisy}");
+                assert!(found <= limit && found * PRECISION_FACTOR >= limit, "{found} for {limit}, step {noisy}");
             }
         }
     }
@@ -124,7 +130,7 @@ mod tests {
         let answer = search.highest_passed().unwrap();
         for (times, has_passed) in [(2.0, true), (4.0, false)] {
             assert_eq!(search.overload_rate(), Some(answer * times));
-            search.note(answer * times, has_passed);
+            search.record_step(answer * times, has_passed);
             assert_eq!((search.next_rate(), search.highest_passed()), (None, Some(answer)));
         }
         assert_eq!(search.overload_rate(), None);

@@ -6,7 +6,7 @@ use std::fmt;
 
 use serde::Serialize;
 
-use super::{Answer, Case, Results, Run, grouped};
+use super::{FinishedRun, SearchResult, SweepCase, SweepResults, grouped};
 
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 pub(crate) struct Spread {
@@ -30,22 +30,22 @@ impl fmt::Display for Spread {
     }
 }
 
-/// The spreads of one case.
+/// The median and the range of the figures of one case that was run, or searched, several times.
 #[derive(Serialize)]
-pub(crate) struct Repeated {
+pub(crate) struct RepeatedCase {
     #[serde(flatten)]
-    case: Case,
+    case: SweepCase,
     repeats: usize,
-    /// A search that has found no rate counts as 0.
+    /// The spread of the rate. A search that has found no rate counts as 0.
     msgs_per_s: Option<Spread>,
     p50_ms: Option<Spread>,
     p99_ms: Option<Spread>,
 }
 
-impl Repeated {
+impl RepeatedCase {
     pub(crate) const ABOUT: &str = "The median of the repeats, and their lowest and highest value";
 
-    fn of_runs(runs: Vec<&Run>) -> Self {
+    fn of_runs(runs: Vec<&FinishedRun>) -> Self {
         Self {
             case: runs[0].case.clone(),
             repeats: runs.len(),
@@ -55,7 +55,7 @@ impl Repeated {
         }
     }
 
-    fn of_answers(answers: Vec<&Answer>) -> Self {
+    fn of_answers(answers: Vec<&SearchResult>) -> Self {
         Self {
             case: answers[0].case.clone(),
             repeats: answers.len(),
@@ -73,26 +73,28 @@ impl Repeated {
     }
 }
 
-impl Results {
-    /// The cases that were measured, or searched, more than once.
-    pub(super) fn repeated(&self) -> Vec<Repeated> {
-        let mut all: Vec<Repeated> = match self.answers.is_empty() {
-            true => self.cases().into_iter().map(Repeated::of_runs).collect(),
-            false => grouped(&self.answers, |answer| &answer.case).into_iter().map(Repeated::of_answers).collect(),
+impl SweepResults {
+    /// Returns the spreads of the cases that were measured, or searched, more than once.
+    pub(super) fn repeated(&self) -> Vec<RepeatedCase> {
+        let mut all: Vec<RepeatedCase> = match self.answers.is_empty() {
+            true => self.cases().into_iter().map(RepeatedCase::of_runs).collect(),
+            false => grouped(&self.answers, |answer| &answer.case).into_iter().map(RepeatedCase::of_answers).collect(),
         };
         all.retain(|repeated| repeated.repeats > 1);
         all
     }
 
-    /// The table of spreads, with its head; `None` if nothing was repeated.
+    /// Returns the rows of the table of repeated runs' medians and ranges, header first. `None` if nothing was
+    /// repeated.
     pub(crate) fn spread_rows(&self) -> Option<Vec<Vec<String>>> {
         let mut rows = vec![["", "repeats", self.unit(), "p50 ms", "p99 ms"].map(str::to_owned).to_vec()];
-        rows.extend(self.repeated().iter().map(Repeated::row));
+        rows.extend(self.repeated().iter().map(RepeatedCase::row));
         (rows.len() > 1).then_some(rows)
     }
 }
 
-/// Keeps three significant digits, as many as the histograms have, but all digits before the point.
+/// Formats a number with about three significant digits, as many as the histograms have. Digits before the decimal
+/// point are never dropped.
 pub(crate) fn rounded(number: f64) -> String {
     match number {
         0.0 => "0".to_owned(),

@@ -2,18 +2,19 @@
 
 use units::thousands;
 
-use super::{Answer, Repeated, Results, Run};
+use super::{FinishedRun, RepeatedCase, SearchResult, SweepResults};
 use crate::figures::Figures;
 
-pub(super) fn text(results: &Results) -> String {
+pub(super) fn text(results: &SweepResults) -> String {
     let mut paragraphs = vec![runs(results), results.warnings().join("\n")];
     paragraphs.extend(results.answers.iter().map(answer));
-    paragraphs.extend(results.spread_rows().map(|rows| format!("{}:\n{}", Repeated::ABOUT, aligned(&rows).join("\n"))));
+    paragraphs
+        .extend(results.spread_rows().map(|rows| format!("{}:\n{}", RepeatedCase::ABOUT, aligned(&rows).join("\n"))));
     paragraphs.retain(|paragraph| !paragraph.is_empty());
     paragraphs.join("\n\n")
 }
 
-fn runs(results: &Results) -> String {
+fn runs(results: &SweepResults) -> String {
     let runs = results.points().concat();
     let names = ["msg/s", "MB/s", "p50 ms", "p99 ms", "p99.9 ms", "max ms", "failed"].map(str::to_owned);
     let mut rows = vec![[results.key_names(), names.into()].concat()];
@@ -25,7 +26,7 @@ fn runs(results: &Results) -> String {
     lines.join("\n")
 }
 
-fn cells(run: &Run) -> Vec<String> {
+fn cells(run: &FinishedRun) -> Vec<String> {
     let Figures { msgs_per_s, mb_per_s, p50_ms, p99_ms, p999_ms, max_ms, failed, .. } = run.figures;
     let shown = |latency: Option<f64>| latency.map_or_else(|| "-".to_owned(), |ms| format!("{ms:.3}"));
     let mut cells = vec![thousands(msgs_per_s.round() as u64), format!("{mb_per_s:.1}")];
@@ -34,7 +35,7 @@ fn cells(run: &Run) -> Vec<String> {
     cells
 }
 
-fn answer(answer: &Answer) -> String {
+fn answer(answer: &SearchResult) -> String {
     let mut lines = [vec![answer.headline()], answer.details()].concat();
     if let Some(verdict) = &answer.bottleneck {
         lines.extend(verdict.evidence.iter().chain(&verdict.unknown).map(|sentence| format!("- {sentence}")));

@@ -18,8 +18,8 @@ fn steps(options: &Options, arguments: &[String]) -> Result<Vec<Options>> {
     points(options, arguments)?.iter().map(|point| options_at(options, arguments, point)).collect()
 }
 
-/// The results of a command line with `--target`, on brokers that keep any rate.
-pub(crate) fn results(line: &str) -> Results {
+/// Returns made-up results for a command line with `--target`, as from brokers that keep any rate.
+pub(crate) fn results(line: &str) -> SweepResults {
     let (options, arguments) = parse(line);
     let points = points(&options, &arguments).unwrap();
     let run = |(step, cluster): (usize, usize)| {
@@ -38,11 +38,13 @@ pub(crate) fn results(line: &str) -> Results {
         let mut interval = Interval { msgs_per_s, ..Interval::default() };
         interval.add_latencies(&figures.histograms.latency);
         figures.timeline.intervals = vec![interval; 5];
-        Run::new(Case { target: Some(options.targets[cluster].name.clone()), swept }, &options, figures).unwrap()
+        FinishedRun::new(SweepCase { target: Some(options.targets[cluster].name.clone()), swept }, &options, figures)
+            .unwrap()
     };
-    let runs = turns(points.len() * usize::from(options.study.repeat), options.targets.len()).map(run).collect();
+    let runs =
+        measuring_order(points.len() * usize::from(options.study.repeat), options.targets.len()).map(run).collect();
     let clusters = options.targets.into_iter().map(|target| Cluster { target, brokers: Some(3) }).collect();
-    Results { clusters, runs, ..Results::default() }
+    SweepResults { clusters, runs, ..SweepResults::default() }
 }
 
 #[test]
@@ -87,7 +89,7 @@ fn a_value_that_cannot_be_run_is_refused_before_the_first_run() {
 
 #[test]
 fn the_targets_take_turns_to_be_first() {
-    assert_eq!(turns(3, 2).collect::<Vec<_>>(), [(0, 0), (0, 1), (1, 1), (1, 0), (2, 0), (2, 1)]);
+    assert_eq!(measuring_order(3, 2).collect::<Vec<_>>(), [(0, 0), (0, 1), (1, 1), (1, 0), (2, 0), (2, 1)]);
 }
 
 #[test]
@@ -136,14 +138,14 @@ fn repeats_of_every_combination_have_their_spread() {
 #[test]
 fn an_answer_has_the_nearest_bottleneck_above_it_that_names_a_cause() {
     let mut steps = results("--target a=x:1 --sweep rate=100,800,400,200").runs;
-    let mut search = Search::new(None, Duration::from_secs(1));
+    let mut search = RateSearch::new(None, Duration::from_secs(1));
     for (step, cause) in steps.iter_mut().zip([Some(Cause::Quota), Some(Cause::OneShard), Some(Cause::Drive), None]) {
         step.max_p99_ms = Some(150.0);
         step.figures.p99_ms = step.offered_per_s;
         step.figures.bottleneck = Some(Verdict { cause, ..Verdict::default() });
-        search.note(step.offered_per_s.unwrap(), step.troubles().is_empty());
+        search.record_step(step.offered_per_s.unwrap(), step.troubles().is_empty());
     }
-    let answer = Answer::new(&Case::default(), 150.0, &search, &steps);
+    let answer = SearchResult::new(&SweepCase::default(), 150.0, &search, &steps);
     assert_eq!([answer.rate, answer.failed_rate, answer.bottleneck_rate], [100.0, 200.0, 400.0].map(Some));
     assert_eq!(answer.failed_because, ["p99 of 200 ms is above 150 ms"]);
     assert!(!answer.is_complete);

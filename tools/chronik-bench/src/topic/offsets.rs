@@ -43,7 +43,8 @@ pub(crate) fn offsets(options: &Options, topics: &Topics, at: At) -> Result<Vec<
     wait::until(&format!("topic {} has partitions whose leaders do not answer for them", options.topic), || {
         let offsets = ask_leaders(options, &topics, at)?;
         if offsets.is_none()
-            && let Some(found) = lookup(&mut bootstrap(options)?, &topics.names, false)?.filter(Topics::are_led)
+            && let Some(found) =
+                lookup(&mut bootstrap(options)?, &topics.names, false)?.filter(Topics::all_have_leaders)
         {
             ensure!(found.partitions() == topics.partitions(), "topic {} got more partitions", options.topic);
             topics = found;
@@ -79,7 +80,7 @@ fn request(topics: &Topics, broker: i32, at: At) -> ListOffsetsRequest {
     };
     let topic =
         |(name, partitions)| ListOffsetsTopic::default().with_name(topic_name(name)).with_partitions(partitions);
-    let topics = topics.nest(led, partition).into_iter().map(topic).collect();
+    let topics = topics.group_by_topic(led, partition).into_iter().map(topic).collect();
     ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(topics)
 }
 
@@ -89,7 +90,9 @@ fn collect(topics: &Topics, response: &ListOffsetsResponse, offsets: &mut BTreeM
         response.topics.iter().flat_map(|topic| topic.partitions.iter().map(|it| (&topic.name, it)))
     {
         match ResponseError::try_from_code(partition.error_code) {
-            None => offsets.extend(topics.number(name, partition.partition_index).zip(Some(partition.offset))),
+            None => {
+                offsets.extend(topics.partition_number(name, partition.partition_index).zip(Some(partition.offset)))
+            }
             Some(error) if error.is_retriable() => return Ok(false),
             Some(error) => bail!("ListOffsets, partition {}: {error}", partition.partition_index),
         }

@@ -28,8 +28,8 @@ const CONFIGS_VERSION_MAX: i16 = 4;
 const TOPIC_RESOURCE: i8 = 2;
 const REMEDY: &str = "use another --topic, or --delete-topic on the run before";
 
-/// Returns the topics once every partition has a leader that answers for it. Adds the names of those that it has created
-/// to `created`, also if it fails later.
+/// Creates the run's missing topics, checks the existing ones, and returns once every partition has a leader that
+/// serves it. The names of the topics that it creates are added to `created`, even if it fails later.
 pub(crate) fn prepare(options: &Options, created: &mut Vec<String>) -> Result<Topics> {
     let names = options.topic_names();
     let mut wire = bootstrap(options)?;
@@ -47,13 +47,13 @@ pub(crate) fn prepare(options: &Options, created: &mut Vec<String>) -> Result<To
         }
     }
     let topics = wait::until(&format!("topic {} has partitions without a leader", options.topic), || {
-        Ok(lookup(&mut wire, &names, auto_create)?.filter(Topics::are_led))
+        Ok(lookup(&mut wire, &names, auto_create)?.filter(Topics::all_have_leaders))
     })?;
     check_layout(&topics, options)?;
     for name in names.iter().filter(|name| !created.contains(name) && !options.topic_config.is_empty()) {
         check_configs(&mut wire, name, &options.topic_config)?;
     }
-    // Only records with keys can be in a compacted topic.
+    // Compaction is checked only for a run with keys, because a compacted topic refuses records without keys.
     for name in names.iter().filter(|_| options.audit && options.keys.is_some()) {
         ensure!(
             !configs(&mut wire, name)?.get("cleanup.policy").is_some_and(|policy| policy.contains("compact")),
@@ -70,7 +70,8 @@ fn missing(wire: &mut Wire, names: &[String]) -> Result<Vec<String>> {
     Ok(topics.iter().filter_map(|topic| Some(topic.name.as_ref()?.to_string())).collect())
 }
 
-/// Scripts rely on `--delete-topic` without a question, so they get only a warning.
+/// Warns before `--delete-topic` deletes a topic that already exists, and on a terminal asks for confirmation. Scripts
+/// rely on the flag without a question, so they get only the warning.
 fn confirm_deletion(existing: &[&String], options: &Options) -> Result<()> {
     if existing.is_empty() || !options.delete_topic || options.topic == TOPIC_DEFAULT {
         return Ok(());
@@ -91,7 +92,7 @@ fn confirm_deletion(existing: &[&String], options: &Options) -> Result<()> {
     Ok(())
 }
 
-/// Returns false if another client has just created the topic.
+/// Creates the topic. Returns false if another client has just created it.
 fn create(wire: &mut Wire, name: &str, options: &Options) -> Result<bool> {
     let configs = Vec::from_iter(options.topic_config.iter().map(|pair| (&*pair.name, &*pair.value)));
     let partitions = options.partitions.unwrap_or(PARTITIONS_DEFAULT);
@@ -109,13 +110,13 @@ fn create(wire: &mut Wire, name: &str, options: &Options) -> Result<bool> {
 
 fn check_layout(topics: &Topics, options: &Options) -> Result<()> {
     let name = &topics.names[0];
-    let has = topics.partitions_each();
+    let has = topics.partitions_per_topic();
     let wanted = options.partitions.map_or(has, i32::unsigned_abs);
     ensure!(has == wanted, "topic {name} has {has} partitions, not {wanted}: {REMEDY}");
     let has = topics.replication_factor;
     let wanted = options.replication_factor;
     ensure!([has, -1].contains(&wanted), "topic {name} has the replication factor {has}, not {wanted}: {REMEDY}");
-    options.check_partitions(topics.partitions_each())
+    options.check_partitions(topics.partitions_per_topic())
 }
 
 fn configs(wire: &mut Wire, topic: &str) -> Result<BTreeMap<String, String>> {
@@ -161,7 +162,7 @@ pub(crate) fn delete(options: &Options, names: &[String]) -> Result<()> {
     })
 }
 
-/// Keeps the connection if the metadata names no controller.
+/// Replaces `wire` with a connection to the controller. Keeps it if the metadata names no controller.
 fn move_to_controller(wire: &mut Wire, options: &Options) -> Result<()> {
     let metadata = metadata(wire, &[], false)?;
     if let Some(broker) = metadata.brokers.iter().find(|broker| broker.node_id == metadata.controller_id) {

@@ -1,4 +1,4 @@
-//! The tests that need our broker, with their programs and ports.
+//! The tests of chronik-bench that need a real Chronik broker. This file finds the programs and free ports for them.
 
 mod secure;
 mod workloads;
@@ -16,8 +16,9 @@ fn server() -> PathBuf {
     std::env::var_os("CHRONIK_TEST_SERVER").map_or_else(beside, Into::into)
 }
 
-/// The first port of a cluster. Each test has a hundred from 28,000 to 28,500, which lie below the ports that the system
-/// hands out, and apart from those of the black-box tests.
+/// Returns the first of enough consecutive free ports for a cluster of `nodes` brokers, from `first` on. Each test has
+/// its own hundred ports between 28,000 and 28,500, below the ephemeral ports and apart from those of the black-box
+/// tests.
 fn free_ports(first: u16, nodes: u16) -> u16 {
     let is_free =
         |port: u16| [port, port + ADMIN_OFFSET].iter().all(|it| TcpListener::bind(("127.0.0.1", *it)).is_ok());

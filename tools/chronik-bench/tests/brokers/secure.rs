@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use crate::BENCH;
 
-/// Sessions expire after 1.5 s. The user `guest` has no rights.
+/// Starts a broker with TLS, SASL and ACLs. Its SASL sessions expire after 1.5 s, and the user `guest` has no rights.
 fn start(folder: &Path, secrets: &Secrets) -> Result<Cluster> {
     let port = crate::free_ports(28_000, 1);
     let own = vec![format!("listeners=SASL_SSL://127.0.0.1:{port}"), "connections.max.reauth.ms=1500".to_owned()];

@@ -49,7 +49,8 @@ impl Rig {
     }
 }
 
-/// The JSON of each run, or else the report.
+/// Waits for chronik-bench to exit. Returns the JSON line of each run if it succeeded, and otherwise its standard
+/// error.
 fn outcome(bench: Child) -> Result<Vec<Value>, String> {
     let output = bench.wait_with_output().expect("the rig works");
     let runs =

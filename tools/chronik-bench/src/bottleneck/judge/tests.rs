@@ -1,23 +1,24 @@
-//! The judge against the facts of real runs, each with a limit that was made on purpose, and against variations of them.
+//! Tests the verdict on the recorded measurements of real runs, each with a deliberate bottleneck, and on variations of
+//! those measurements.
 
 use std::collections::BTreeMap;
 
 use super::*;
 use crate::bottleneck::Cause::{AllProcessors, Drive, Follower, LoadGenerator, OneShard, Quota};
-use crate::bottleneck::facts::{Process, Thread};
+use crate::bottleneck::facts::{ProcessUsage, ThreadUsage};
 
-/// The name in `recorded.json`, the cause, and a part of the headline.
+/// For each recorded run: its name in `recorded.json`, the expected cause, and a part of the expected headline.
 const RECORDED: [(&str, Option<Cause>, &str); 20] = [
     ("idle", None, "kept its rate"),
-    // librdkafka compresses with gzip.
+    // In the next run, librdkafka compresses with gzip.
     ("generator", Some(LoadGenerator), "a thread of the load generator"),
     ("window", Some(LoadGenerator), "Raise --concurrency"),
     ("linger", Some(LoadGenerator), "Lower --linger-ms"),
     ("quota", Some(Quota), "a quota"),
-    // One partition on 16 shards.
+    // The next run writes one partition of a broker with 16 shards.
     ("shard", Some(OneShard), "shard 1 of broker 1. Spread"),
     ("commit", Some(OneShard), "--shards"),
-    // Flush cycles are long in these four, although the data is in memory.
+    // In the next four runs, flush cycles are long although the data directory is in memory.
     ("processors", Some(AllProcessors), "all processors of broker 1"),
     ("shared", Some(AllProcessors), "brokers and load generator share"),
     ("keyed", Some(AllProcessors), "brokers and load generator share"),
@@ -27,32 +28,37 @@ const RECORDED: [(&str, Option<Cause>, &str); 20] = [
     ("drive_java", Some(Drive), "the drive of broker 1"),
     ("tail_drive", Some(Drive), "the drive of broker 1"),
     ("follower_drive", Some(Follower), "broker 3. Its drive is slow"),
-    // A link has 20 Mbit/s.
+    // In the next three runs, a network link is limited to 20 Mbit/s.
     ("follower", Some(Follower), "broker 3. Check the network"),
     ("tail_follower", Some(Follower), "broker 3. Check the network"),
     ("client_link", None, "check the network"),
-    // SIGSTOP pauses the broker, also within flush cycles.
+    // In the next two runs, SIGSTOP pauses the broker, also within flush cycles.
     ("frozen", None, "a stall"),
     ("tail_frozen", None, "Short stalls"),
 ];
 
-fn recorded(name: &str) -> Facts {
-    let mut all: BTreeMap<String, Facts> = serde_json::from_str(include_str!("tests/recorded.json")).unwrap();
+fn recorded(name: &str) -> RunMeasurements {
+    let mut all: BTreeMap<String, RunMeasurements> = serde_json::from_str(include_str!("tests/recorded.json")).unwrap();
     all.remove(name).unwrap()
 }
 
-fn varied(name: &str, change: impl FnOnce(&mut Facts)) -> Verdict {
+fn judge_with_change(name: &str, change: impl FnOnce(&mut RunMeasurements)) -> Verdict {
     let mut facts = recorded(name);
     change(&mut facts);
     judge(&facts)
 }
 
 /// A process with a machine of its own, in which the first `busy` threads are saturated.
-fn process(processors: usize, threads: usize, busy: usize) -> Process {
-    let thread = |number| Thread { working: if number < busy { 0.97 } else { 0.2 }, waiting: 0.0 };
+fn process(processors: usize, threads: usize, busy: usize) -> ProcessUsage {
+    let thread = |number| ThreadUsage { working: if number < busy { 0.97 } else { 0.2 }, waiting: 0.0 };
     let threads = Vec::from_iter((0..threads).map(thread));
-    let used = threads.iter().map(|thread| thread.working).sum();
-    Process { threads, used, allowed: Vec::from_iter(0..processors), allowed_busy: used / processors as f64 }
+    let processors_used = threads.iter().map(|thread| thread.working).sum();
+    ProcessUsage {
+        threads,
+        processors_used,
+        allowed_processors: Vec::from_iter(0..processors),
+        allowed_busy: processors_used / processors as f64,
+    }
 }
 
 #[test]
@@ -66,8 +72,10 @@ fn each_recorded_run_gets_its_cause() {
 #[test]
 fn without_the_brokers_only_what_clients_see_is_named() {
     for (name, cause, _) in RECORDED {
-        for (reason, words) in [(Unseen::Unsupported, "Kafka"), (Unseen::Denied, "Describe")] {
-            let verdict = varied(name, |it| it.unseen.extend(it.brokers.drain(..).map(|it| (it.id, reason.clone()))));
+        for (reason, words) in [(UnmeasuredReason::Unsupported, "Kafka"), (UnmeasuredReason::Denied, "Describe")] {
+            let verdict = judge_with_change(name, |it| {
+                it.unmeasured_brokers.extend(it.brokers.drain(..).map(|it| (it.id, reason.clone())))
+            });
             assert_eq!(verdict.cause, cause.filter(|_| ["generator", "linger", "quota"].contains(&name)), "{name}");
             assert!(verdict.unknown[0].contains(words), "{verdict:#?}");
         }
@@ -77,17 +85,17 @@ fn without_the_brokers_only_what_clients_see_is_named() {
 #[test]
 fn a_disturbed_run_and_a_kept_rate_have_no_cause() {
     for (name, cause, _) in RECORDED {
-        for reason in [Unseen::Restarted, Unseen::Silent] {
-            assert_eq!(varied(name, |it| it.unseen.extend([(9, reason)])).cause, None, "{name}");
+        for reason in [UnmeasuredReason::Restarted, UnmeasuredReason::NoAnswer] {
+            assert_eq!(judge_with_change(name, |it| it.unmeasured_brokers.extend([(9, reason)])).cause, None, "{name}");
         }
-        assert_eq!(varied(name, |it| it.run.outcome = Outcome::Kept).cause, None, "{name}");
-        assert_eq!(varied(name, |it| it.run.failed = 1).cause, cause.filter(|it| *it == Quota), "{name}");
+        assert_eq!(judge_with_change(name, |it| it.run.outcome = RunOutcome::MetTargets).cause, None, "{name}");
+        assert_eq!(judge_with_change(name, |it| it.run.failed = 1).cause, cause.filter(|it| *it == Quota), "{name}");
     }
 }
 
 #[test]
 fn a_second_explanation_withholds_the_name() {
-    type Change = fn(&mut Facts);
+    type Change = fn(&mut RunMeasurements);
     let cases: [(&str, &str, Change); 18] = [
         ("shard", "a backlog's reader", |it| it.run.reads_backlog = true),
         ("shard", "slow consumers", |it| it.run.outruns_consumers = true),
@@ -95,14 +103,15 @@ fn a_second_explanation_withholds_the_name() {
         ("linger", "slow consumers", |it| it.run.outruns_consumers = true),
         ("linger", "full batches", |it| it.run.batch_fill = 0.9),
         ("shard", "polling shards that have time to spare", |it| {
-            let threads = vec![Thread { working: 0.72, waiting: 0.0 }; 127];
-            it.brokers[0].process = Process { threads, used: 127.0, allowed_busy: 1.0, ..process(128, 127, 0) };
+            let threads = vec![ThreadUsage { working: 0.72, waiting: 0.0 }; 127];
+            it.brokers[0].process =
+                ProcessUsage { threads, processors_used: 127.0, allowed_busy: 1.0, ..process(128, 127, 0) };
         }),
         ("shard", "a saturated generator", |it| it.generator = Some(process(8, 4, 1))),
         ("shard", "other producers", |it| it.brokers[0].produced_mb_per_s *= 10.0),
-        ("shard", "an older broker", |it| it.unseen.extend([(2, Unseen::Unsupported)])),
+        ("shard", "an older broker", |it| it.unmeasured_brokers.extend([(2, UnmeasuredReason::Unsupported)])),
         ("generator", "a backlog's reader", |it| it.run.reads_backlog = true),
-        ("quota", "a single pause", |it| it.run.throttled = 0.01),
+        ("quota", "a single pause", |it| it.run.throttled_share = 0.01),
         ("drive", "a busy shard", |it| it.brokers[0].process.threads[0].working = 0.88),
         ("drive", "slow consumers", |it| it.run.latency.typical_ms *= 10.0),
         ("tail_drive", "waits for a processor", |it| it.brokers[0].drive_p99_ms = 1.0),
@@ -115,7 +124,7 @@ fn a_second_explanation_withholds_the_name() {
         }),
     ];
     for (name, doubt, change) in cases {
-        let verdict = varied(name, change);
+        let verdict = judge_with_change(name, change);
         assert_eq!(verdict.cause, None, "{name} with {doubt}: {verdict:#?}");
     }
 }
@@ -123,7 +132,7 @@ fn a_second_explanation_withholds_the_name() {
 #[test]
 fn under_overload_a_drive_counts_only_if_it_is_slow_and_the_queue_begins_there() {
     for (flush_ms, held_requests, cause) in [(62.0, 4.9, Some(Drive)), (8.0, 1.0, None), (0.3, 4.9, None)] {
-        let verdict = varied("drive_java", |it| {
+        let verdict = judge_with_change("drive_java", |it| {
             it.brokers[0].flush.typical_ms = flush_ms;
             it.brokers[0].produce.typical_ms = flush_ms;
             it.brokers[0].held_requests = held_requests;
@@ -134,7 +143,7 @@ fn under_overload_a_drive_counts_only_if_it_is_slow_and_the_queue_begins_there()
 
 #[test]
 fn large_machines_tell_some_shards_from_all_processors() {
-    let polling = Process { used: 127.0, allowed_busy: 1.0, ..process(128, 127, 0) };
+    let polling = ProcessUsage { processors_used: 127.0, allowed_busy: 1.0, ..process(128, 127, 0) };
     for (broker, generator, cause, words) in [
         (process(128, 127, 1), process(16, 8, 0), Some(OneShard), "shard 0 of broker 1. Spread"),
         (process(128, 127, 4), process(16, 8, 0), Some(OneShard), "with 3 other busy shards"),
@@ -143,7 +152,7 @@ fn large_machines_tell_some_shards_from_all_processors() {
         (process(128, 127, 0), process(16, 16, 16), Some(LoadGenerator), "machine"),
         (polling, process(16, 8, 0), None, "unclear"),
     ] {
-        let verdict = varied("shard", |it| {
+        let verdict = judge_with_change("shard", |it| {
             it.brokers[0].is_local = false;
             it.brokers[0].process = broker;
             it.generator = Some(generator);

@@ -6,29 +6,32 @@ use std::collections::BTreeMap;
 
 use units::count;
 
-use super::clients::STALL_MIN;
+use super::clients::STALL_SHARE_MIN;
 use super::waits::SLOW_MS;
-use super::{has_other_producers, highest, sees_everything};
-use crate::bottleneck::facts::{Broker, Facts, Outcome, Process, Run, Thread, Unseen};
+use super::{has_other_producers, is_everything_measured, max_by_figure};
+use crate::bottleneck::facts::{
+    BrokerLoad, ClientMeasurements, ProcessUsage, RunMeasurements, RunOutcome, ThreadUsage, UnmeasuredReason,
+};
 
-/// The busiest and the slowest parts, whatever the verdict is.
-pub(super) fn overview(facts: &Facts) -> impl Iterator<Item = String> {
-    let busiest = highest(&facts.brokers, |broker| broker.process.busiest().1.awake());
+/// Returns the evidence that every verdict shows: the busiest broker, the slowest leader, the load generator, and
+/// replicas that were out of sync.
+pub(super) fn overview(facts: &RunMeasurements) -> impl Iterator<Item = String> {
+    let busiest = max_by_figure(&facts.brokers, |broker| broker.process.busiest().1.awake_share());
     let leaders = facts.brokers.iter().filter(|broker| broker.produced_mb_per_s > 0.0);
-    let slowest = highest(leaders, |broker| facts.run.relevant_ms(broker.produce));
+    let slowest = max_by_figure(leaders, |broker| facts.run.relevant_ms(broker.produce));
     let out_of_sync: usize = facts.brokers.iter().map(|broker| broker.under_replicated_partitions).sum();
     let lines = [
-        busiest.map(shards),
-        slowest.map(|broker| times(&facts.run, broker)),
-        facts.generator.as_ref().map(generator),
+        busiest.map(describe_shards),
+        slowest.map(|broker| describe_times(&facts.run, broker)),
+        facts.generator.as_ref().map(describe_generator),
         (out_of_sync > 0).then(|| format!("A replica was out of sync in {}.", count(out_of_sync, "partition"))),
     ];
     lines.into_iter().flatten()
 }
 
-/// The headline if no rule has a suspect. It says where the time has passed.
-pub(super) fn without_suspect(facts: &Facts) -> String {
-    if !sees_everything(facts) {
+/// Returns the headline for a run in which no rule found a suspect, with a hint at what to try next.
+pub(super) fn headline_without_suspect(facts: &RunMeasurements) -> String {
+    if !is_everything_measured(facts) {
         return "The bottleneck is unknown, because measurements are missing.".to_owned();
     }
     let run = &facts.run;
@@ -37,11 +40,11 @@ pub(super) fn without_suspect(facts: &Facts) -> String {
         "Try more clients."
     } else if ack_ms * 2.0 < run.relevant_ms(run.latency) {
         "Most of the latency came after the acknowledgement: try more --consumers."
-    } else if run.longest_wait >= STALL_MIN && run.outcome != Outcome::MissedRate {
+    } else if run.longest_wait_share >= STALL_SHARE_MIN && run.outcome != RunOutcome::MissedRate {
         "Some records waited for much of the run: look for a stall in the brokers' logs."
-    } else if run.outcome == Outcome::Unpaced {
+    } else if run.outcome == RunOutcome::Unpaced {
         "Raise --concurrency. If the rate does not grow, check the network."
-    } else if run.outcome == Outcome::MissedP99 {
+    } else if run.outcome == RunOutcome::MissedP99 {
         "Short stalls can decide a p99: compare the times in the evidence, and repeat with a longer --duration."
     } else if facts.brokers.iter().any(|broker| broker.produce.typical_ms >= SLOW_MS) {
         "Requests were slow in a broker: compare its times in the evidence, and try larger batches."
@@ -51,20 +54,21 @@ pub(super) fn without_suspect(facts: &Facts) -> String {
     format!("The bottleneck is unclear: no measurement shows a limit. {hint}")
 }
 
-pub(super) fn unknown(facts: &Facts) -> Vec<String> {
-    let mut by_reason = BTreeMap::<&Unseen, Vec<String>>::new();
-    for (id, reason) in &facts.unseen {
+/// Returns a sentence for each thing that could not be measured.
+pub(super) fn describe_unknown(facts: &RunMeasurements) -> Vec<String> {
+    let mut by_reason = BTreeMap::<&UnmeasuredReason, Vec<String>>::new();
+    for (id, reason) in &facts.unmeasured_brokers {
         by_reason.entry(reason).or_default().push(id.to_string());
     }
     let mut lines = Vec::from_iter(by_reason.into_iter().map(|(reason, ids)| {
         let noun = if ids.len() == 1 { "broker" } else { "brokers" };
         let why = match reason {
-            Unseen::Unsupported => "Kafka and earlier builds of Chronik do not report them",
-            Unseen::Denied => "this user lacks the right Describe on the cluster",
-            Unseen::Incomplete => "the kernel there does not report the threads' times",
-            Unseen::TooShort => "the run was too short",
-            Unseen::Restarted => "there was a restart during the run",
-            Unseen::Silent => "there was no answer in time",
+            UnmeasuredReason::Unsupported => "Kafka and earlier builds of Chronik do not report them",
+            UnmeasuredReason::Denied => "this user lacks the right Describe on the cluster",
+            UnmeasuredReason::CountersMissing => "the kernel there does not report the threads' times",
+            UnmeasuredReason::TooShort => "the run was too short",
+            UnmeasuredReason::Restarted => "there was a restart during the run",
+            UnmeasuredReason::NoAnswer => "there was no answer in time",
         };
         format!("Nothing is known about the processors, drives and followers of {noun} {}: {why}.", ids.join(", "))
     }));
@@ -79,33 +83,39 @@ pub(super) fn unknown(facts: &Facts) -> Vec<String> {
     lines
 }
 
-pub(super) fn generator(process: &Process) -> String {
-    format!("The load generator {}. Its busiest thread {}.", usage(process), thread(process.busiest().1))
+pub(super) fn describe_generator(process: &ProcessUsage) -> String {
+    format!(
+        "The load generator {}. Its busiest thread {}.",
+        describe_usage(process),
+        describe_thread(process.busiest().1)
+    )
 }
 
-pub(super) fn shards(broker: &Broker) -> String {
+pub(super) fn describe_shards(broker: &BrokerLoad) -> String {
     let process = &broker.process;
     let (number, busiest) = process.busiest();
-    let mut text = format!("Broker {} {}. Shard {number} {}.", broker.id, usage(process), thread(busiest));
+    let mut text =
+        format!("Broker {} {}. Shard {number} {}.", broker.id, describe_usage(process), describe_thread(busiest));
     if let others @ 1.. = process.threads.len().saturating_sub(1) {
         let mean = (process.total().working - busiest.working) / others as f64;
         text += &format!(" Its {} worked {} on average.", count(others, "other shard"), percent(mean));
     }
-    if broker.stopped >= 0.01 {
-        text += &format!(" A CPU limit stopped it in {} of the scheduler's periods.", percent(broker.stopped));
+    if broker.cpu_limited_share >= 0.01 {
+        text +=
+            &format!(" A CPU limit stopped it in {} of the scheduler's periods.", percent(broker.cpu_limited_share));
     }
-    if broker.stolen >= 0.05 {
-        text += &format!(" The hypervisor withheld {} of its processors' time.", percent(broker.stolen));
+    if broker.stolen_share >= 0.05 {
+        text += &format!(" The hypervisor withheld {} of its processors' time.", percent(broker.stolen_share));
     }
     text
 }
 
-pub(super) fn times(run: &Run, broker: &Broker) -> String {
+pub(super) fn describe_times(run: &ClientMeasurements, broker: &BrokerLoad) -> String {
     let mut text = format!(
         "Broker {} wrote {:.1} MB/s. {}, a produce request took {} there, and a flush cycle {}.",
         broker.id,
         broker.flushed_mb_per_s,
-        if run.outcome == Outcome::MissedP99 { "At the p99" } else { "Typically" },
+        if run.outcome == RunOutcome::MissedP99 { "At the p99" } else { "Typically" },
         ms(run.relevant_ms(broker.produce)),
         ms(run.relevant_ms(broker.flush))
     );
@@ -118,12 +128,16 @@ pub(super) fn times(run: &Run, broker: &Broker) -> String {
     text
 }
 
-fn usage(process: &Process) -> String {
-    let allowed = count(process.allowed.len(), "processor");
-    format!("used {:.2} of {allowed} ({} busy in all)", process.used, percent(process.allowed_busy))
+fn describe_usage(process: &ProcessUsage) -> String {
+    let allowed_processors = count(process.allowed_processors.len(), "processor");
+    format!(
+        "used {:.2} of {allowed_processors} ({} busy in all)",
+        process.processors_used,
+        percent(process.allowed_busy)
+    )
 }
 
-fn thread(thread: Thread) -> String {
+fn describe_thread(thread: ThreadUsage) -> String {
     format!("worked {} of the time, and waited {} for a processor", percent(thread.working), percent(thread.waiting))
 }
 

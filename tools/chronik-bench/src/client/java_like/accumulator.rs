@@ -1,8 +1,8 @@
 //! The batches of one producer: when they are ready, which go into a request, and what happens after a failure.
 //!
-//! Invariants: pure, the caller passes the time. A partition whose batch has failed is parked: it sends nothing until
-//!   all its requests are answered and the backoff is over. It then sends its batches in their first order, with their
-//!   first sequences, so that an idempotent producer leaves no duplicate.
+//! Invariants: there is no I/O, and the caller passes the time. A partition whose batch has failed is "parked": it
+//!   sends nothing until all its requests are answered and the backoff is over. It then sends its batches in their
+//!   original order, with their original sequences, so that an idempotent producer leaves no duplicate.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -17,66 +17,72 @@ use crate::client::source::{RECORD_OVERHEAD_BYTES, Record};
 const REQUEST_BYTES_MAX: usize = 1 << 20;
 
 #[derive(Clone, Copy)]
-pub(super) struct Settings {
+pub(super) struct BatchSettings {
     pub batch_bytes: usize,
     pub linger_ns: u64,
     pub compression: Compression,
-    /// The Unix time of the clock's origin.
+    /// The Unix time at which the monotonic clock (`now_ns`) was zero. Record timestamps are computed from it.
     pub origin_unix_ms: i64,
 }
 
+/// Collects the records of one producer in batches, like Java's `RecordAccumulator`.
 pub(super) struct Accumulator {
-    settings: Settings,
+    settings: BatchSettings,
     /// The id and the first epoch of an idempotent producer.
     identity: Option<(ProducerId, i16)>,
-    queues: BTreeMap<u32, Queue>,
-    outboxes: BTreeMap<i32, Outbox>,
-    /// Parked partitions, with the end of their backoff.
+    queues: BTreeMap<u32, PartitionQueue>,
+    /// The partitions that have something to send, by the broker id of their leader.
+    outboxes: BTreeMap<i32, LeaderOutbox>,
+    /// The partitions that send nothing because a batch has failed, each with the time at which its backoff ends.
     parked: BTreeMap<u32, u64>,
 }
 
 /// The batches of one partition.
 #[derive(Default)]
-struct Queue {
+struct PartitionQueue {
     leader: i32,
     unsent: VecDeque<Batch>,
     in_flight: u32,
     next_sequence: i32,
+    /// How often the producer epoch was raised for this partition, to restart its sequences at 0.
     epochs_bumped: i16,
-    /// A batch was given up, so the broker may refuse the following sequences of this epoch.
-    has_gap: bool,
+    /// Whether a batch was given up. That leaves a gap in the sequences, so the broker may refuse later batches of the
+    /// same producer epoch.
+    has_sequence_gap: bool,
 }
 
-/// The partitions of one leader that have unsent batches and are not parked.
+/// The partitions of one leader that have unsent batches and are not parked after a failure.
 #[derive(Default)]
-struct Outbox {
+struct LeaderOutbox {
     partitions: VecDeque<u32>,
-    /// When the first of them is ready.
+    /// The earliest time at which a batch of these partitions is ready to be sent.
     ready_ns: u64,
 }
 
 pub(super) struct Batch {
     pub partition: u32,
-    /// In the identity of its first record. The broker's sequences differ from these after a gap.
-    pub first_number: u64,
-    /// The due time and the bytes of each value.
+    /// The number that the audit gives the batch's first record (`Identity::sequence`). It differs from the batch's
+    /// Kafka sequence once a batch was given up.
+    pub first_audit_sequence: u64,
+    /// For each record: the time at which it was due, and the size of its value.
     pub records: Vec<(u64, u32)>,
-    /// Before compression.
+    /// The estimated size of the batch before compression.
     pub bytes: usize,
     pub created_ns: u64,
-    /// Empty until the batch is sent. It takes no more records then.
+    /// The batch in its wire format. Empty until the batch is first sent; after that the batch takes no more records.
     pub encoded: Bytes,
-    /// Its last attempt left open whether the broker has it. In a new epoch, the broker would take it a second time.
-    pub is_in_doubt: bool,
+    /// Whether the broker may have appended this batch although its last attempt failed. If so, the producer epoch must
+    /// not be raised, because the broker would append the batch a second time.
+    pub may_be_appended: bool,
     builder: BatchBuilder,
 }
 
 impl Accumulator {
-    pub(super) fn new(settings: Settings, identity: Option<(ProducerId, i16)>) -> Self {
+    pub(super) fn new(settings: BatchSettings, identity: Option<(ProducerId, i16)>) -> Self {
         Self { settings, identity, queues: BTreeMap::new(), outboxes: BTreeMap::new(), parked: BTreeMap::new() }
     }
 
-    /// Returns the bytes that the record adds to its batch.
+    /// Appends the record to its partition's open batch, or to a new batch. Returns the bytes that the record adds.
     pub(super) fn append(&mut self, record: &Record, leader: i32, now_ns: u64) -> usize {
         let bytes = record.value.len() + record.key().map_or(0, <[u8]>::len) + RECORD_OVERHEAD_BYTES;
         let queue = self.queues.entry(record.partition).or_default();
@@ -95,7 +101,7 @@ impl Accumulator {
         batch.bytes += bytes;
         if !self.parked.contains_key(&record.partition) {
             let outbox = self.outboxes.entry(queue.leader).or_default();
-            outbox.hasten(queue.ready_ns(&self.settings));
+            outbox.make_ready_by(queue.ready_ns(&self.settings));
             outbox.partitions.extend(was_empty.then_some(record.partition));
         }
         bytes
@@ -107,7 +113,8 @@ impl Accumulator {
         waiting.map(|(leader, outbox)| (*leader, outbox.ready_ns))
     }
 
-    /// Takes the first batch of each of the leader's partitions, ready or not, sorted by partition.
+    /// Takes the batches for one request to `leader`: the oldest batch of each of its partitions, ready or not, up to
+    /// the request's size limit. They are sorted by partition.
     pub(super) fn drain(&mut self, leader: i32) -> Vec<Batch> {
         let outbox = self.outboxes.entry(leader).or_default();
         let mut batches = Vec::new();
@@ -135,15 +142,16 @@ impl Accumulator {
 
     pub(super) fn retry(&mut self, batch: Batch, now_ns: u64) {
         let unsent = &mut self.park(batch.partition, now_ns + BACKOFF_NS).unsent;
-        unsent.insert(unsent.partition_point(|other| other.first_number < batch.first_number), batch);
+        unsent.insert(unsent.partition_point(|other| other.first_audit_sequence < batch.first_audit_sequence), batch);
     }
 
     pub(super) fn give_up(&mut self, batch: &Batch, now_ns: u64) {
-        self.park(batch.partition, now_ns).has_gap = true;
+        self.park(batch.partition, now_ns).has_sequence_gap = true;
     }
 
-    /// Parks the partition of a batch that is no longer in flight.
-    fn park(&mut self, partition: u32, until_ns: u64) -> &mut Queue {
+    /// Notes that a batch of this partition has failed, and holds back the partition's other batches until `until_ns`
+    /// at least.
+    fn park(&mut self, partition: u32, until_ns: u64) -> &mut PartitionQueue {
         let queue = self.queues.entry(partition).or_default();
         queue.in_flight -= 1;
         self.outboxes.entry(queue.leader).or_default().partitions.retain(|other| *other != partition);
@@ -151,12 +159,14 @@ impl Accumulator {
         queue
     }
 
-    /// Whether the failure of an earlier batch explains that the broker refuses a sequence.
+    /// Whether an earlier batch of this partition has failed, which would explain that the broker refuses a later
+    /// sequence.
     pub(super) fn has_failed(&self, partition: u32) -> bool {
-        self.parked.contains_key(&partition) || self.queues[&partition].has_gap
+        self.parked.contains_key(&partition) || self.queues[&partition].has_sequence_gap
     }
 
-    /// Lets the parked partitions whose wait is over send again, to their present leaders.
+    /// Lets each parked partition send again, to its current leader, once its backoff is over and all its requests are
+    /// answered.
     pub(super) fn resume(&mut self, now_ns: u64, mut leader_of: impl FnMut(u32) -> i32) {
         self.parked.retain(|partition, until_ns| {
             let queue = self.queues.entry(*partition).or_default();
@@ -164,15 +174,15 @@ impl Accumulator {
                 return true;
             }
             queue.leader = leader_of(*partition);
-            if queue.has_gap && !queue.unsent.iter().any(|batch| batch.is_in_doubt) {
-                queue.has_gap = false;
+            if queue.has_sequence_gap && !queue.unsent.iter().any(|batch| batch.may_be_appended) {
+                queue.has_sequence_gap = false;
                 queue.epochs_bumped = queue.epochs_bumped.saturating_add(1);
                 queue.next_sequence = 0;
                 queue.unsent.iter_mut().for_each(|batch| batch.encoded.clear());
             }
             if !queue.unsent.is_empty() {
                 let outbox = self.outboxes.entry(queue.leader).or_default();
-                outbox.hasten(now_ns);
+                outbox.make_ready_by(now_ns);
                 outbox.partitions.push_back(*partition);
             }
             false
@@ -180,14 +190,14 @@ impl Accumulator {
     }
 }
 
-impl Outbox {
-    fn hasten(&mut self, ready_ns: u64) {
+impl LeaderOutbox {
+    fn make_ready_by(&mut self, ready_ns: u64) {
         self.ready_ns = if self.partitions.is_empty() { ready_ns } else { self.ready_ns.min(ready_ns) };
     }
 }
 
-impl Queue {
-    fn ready_ns(&self, settings: &Settings) -> u64 {
+impl PartitionQueue {
+    fn ready_ns(&self, settings: &BatchSettings) -> u64 {
         let first = &self.unsent[0];
         let is_full = self.unsent.len() > 1 || first.bytes >= settings.batch_bytes;
         first.created_ns + if is_full { 0 } else { settings.linger_ns }
@@ -209,16 +219,16 @@ impl Queue {
 }
 
 impl Batch {
-    fn new(first: &Record, settings: &Settings, now_ns: u64) -> Self {
+    fn new(first: &Record, settings: &BatchSettings, now_ns: u64) -> Self {
         let timestamp = settings.origin_unix_ms + (now_ns / 1_000_000) as i64;
         Self {
             partition: first.partition,
-            first_number: first.sequence,
+            first_audit_sequence: first.sequence,
             records: Vec::new(),
             bytes: 0,
             created_ns: now_ns,
             encoded: Bytes::new(),
-            is_in_doubt: false,
+            may_be_appended: false,
             builder: BatchBuilder::new(timestamp).compression(settings.compression),
         }
     }

@@ -1,7 +1,7 @@
 //! What the clients of one thread know about the cluster, and how they connect to it and send requests.
 //!
-//! Invariants: lookups and connects block the thread, so they happen only at the start and after a failure, and each
-//!   is followed by a pause that is at least as long.
+//! Invariants: metadata lookups and connects block the thread, so they happen only at the start and after a failure.
+//!   After a lookup or a failed connect, the next one waits at least as long as that one took.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,17 +18,18 @@ use crate::clock::now_ns;
 use crate::topic::{self, Topics};
 
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
-const SUSPICION_NS: u64 = 60_000_000_000;
+/// How long metadata lookups avoid a broker that has failed.
+const AVOID_FAILED_BROKER_NS: u64 = 60_000_000_000;
 
 pub(super) struct Brokers {
     plan: Arc<Plan>,
     topics: Topics,
     versions: Versions,
-    /// Counts the lookups, which go to the brokers in turn.
+    /// The number of lookups so far. It selects the broker for the next lookup, round-robin.
     lookups: usize,
     next_lookup_ns: u64,
     next_connect_ns: BTreeMap<i32, u64>,
-    suspected_until_ns: BTreeMap<i32, u64>,
+    avoided_until_ns: BTreeMap<i32, u64>,
 }
 
 impl Brokers {
@@ -40,11 +41,11 @@ impl Brokers {
             lookups: 0,
             next_lookup_ns: 0,
             next_connect_ns: BTreeMap::new(),
-            suspected_until_ns: BTreeMap::new(),
+            avoided_until_ns: BTreeMap::new(),
         }
     }
 
-    /// -1 if there is none.
+    /// Returns the broker id of the partition's leader, or -1 if it has none.
     pub(super) fn leader(&self, partition: u32) -> i32 {
         self.topics.leaders[partition as usize]
     }
@@ -54,42 +55,44 @@ impl Brokers {
         wire::agreed_version(&self.versions, R::KEY, R::VERSIONS.min, max)
     }
 
-    /// Keeps lookups away from a broker that has failed. If it is frozen, each would hold up the healthy partitions.
-    pub(super) fn suspect(&mut self, broker: i32) {
-        self.suspected_until_ns.insert(broker, now_ns() + SUSPICION_NS);
+    /// Keeps metadata lookups away from a broker that has failed. If that broker is frozen, each lookup there would
+    /// block the thread, and with it the healthy partitions.
+    pub(super) fn avoid_for_lookups(&mut self, broker: i32) {
+        self.avoided_until_ns.insert(broker, now_ns() + AVOID_FAILED_BROKER_NS);
     }
 
-    /// A blocking connection to the next broker in turn that is not suspected, or else to the one that failed first.
-    pub(super) fn any(&mut self) -> Result<Wire> {
+    /// Opens a blocking connection to the next broker, round-robin, that has not failed recently. If all have, it takes
+    /// the one whose failure is oldest.
+    pub(super) fn connect_to_any(&mut self) -> Result<Wire> {
         self.lookups += 1;
-        self.suspected_until_ns.retain(|_, until_ns| *until_ns > now_ns());
+        self.avoided_until_ns.retain(|_, until_ns| *until_ns > now_ns());
         let known = &self.topics.brokers;
         let in_turn = known.iter().cycle().skip(self.lookups % known.len()).take(known.len());
         let (&id, address) =
-            in_turn.min_by_key(|(id, _)| self.suspected_until_ns.get(id)).context("no broker is known")?;
+            in_turn.min_by_key(|(id, _)| self.avoided_until_ns.get(id)).context("no broker is known")?;
         let wire = Wire::greet_within(address, ANSWER_TIME_MAX, CLIENT_ID, &self.plan.options.login());
-        wire.inspect_err(|_| self.suspect(id))
+        wire.inspect_err(|_| self.avoid_for_lookups(id))
     }
 
-    /// Looks the leaders up again, unless it has just done so.
-    pub(super) fn refresh(&mut self) {
+    /// Looks up the partitions' leaders again, unless the pause after the previous lookup is not over.
+    pub(super) fn refresh_leaders(&mut self) {
         let began_ns = now_ns();
         if began_ns < self.next_lookup_ns {
             return;
         }
         for _ in 0..self.topics.brokers.len() {
-            let found = self.any().and_then(|mut wire| topic::lookup(&mut wire, &self.topics.names, false));
+            let found = self.connect_to_any().and_then(|mut wire| topic::lookup(&mut wire, &self.topics.names, false));
             if let Ok(Some(found)) = found {
-                // A broker that is down now may be the only one that answers later.
+                // Brokers are added but never forgotten: one that is down now may be the only one that answers later.
                 self.topics.brokers.extend(found.brokers.clone());
                 for (partition, leader) in (0..).zip(&mut self.topics.leaders) {
                     let (name, index) = self.plan.topics.locate(partition);
-                    *leader = found.number(name, index).map_or(-1, |number| found.leaders[number as usize]);
+                    *leader = found.partition_number(name, index).map_or(-1, |number| found.leaders[number as usize]);
                 }
                 break;
             }
         }
-        self.next_lookup_ns = after_pause(began_ns);
+        self.next_lookup_ns = next_attempt_ns(began_ns);
     }
 
     pub(super) fn connect<Kind>(&mut self, broker: i32) -> Result<Connection<Kind>> {
@@ -97,7 +100,7 @@ impl Brokers {
         ensure!(self.next_connect_ns.get(&broker) <= Some(&began_ns), "broker {broker} has just failed");
         let connection = self.connect_to(self.topics.brokers.get(&broker).context("a partition has no leader")?);
         if connection.is_err() {
-            self.next_connect_ns.insert(broker, after_pause(began_ns));
+            self.next_connect_ns.insert(broker, next_attempt_ns(began_ns));
         }
         connection
     }
@@ -108,7 +111,8 @@ impl Brokers {
     }
 }
 
-fn after_pause(began_ns: u64) -> u64 {
+/// Returns the earliest time at which to repeat a blocking call that began at `began_ns` and has just ended.
+fn next_attempt_ns(began_ns: u64) -> u64 {
     let now_ns = now_ns();
     now_ns + (now_ns - began_ns).max(BACKOFF_NS / 2)
 }

@@ -1,6 +1,6 @@
 //! A consumer that has one fetch outstanding at each leader. It checks and decompresses every batch, as Java's does.
 //!
-//! Invariants: each partition of `ranges` is in one leader's session, or else in `unplaced`.
+//! Invariants: each partition of `ranges` is in the fetch session of one leader, or else in `sessionless_partitions`.
 //! Not here: the group (`membership`), the content of a fetch (`session`).
 
 use std::collections::BTreeMap;
@@ -18,15 +18,16 @@ use records::{Records, RecordsError};
 use super::BACKOFF_NS;
 use super::brokers::Brokers;
 use super::membership::Membership;
-use super::session::Session;
+use super::session::FetchSession;
 use crate::client::connection::{Connection, SCRATCH_BYTES};
-use crate::client::consumer::{Assignment, Consumer, POLL_TIME, Ranges, Received, STALL_MAX};
+use crate::client::consumer::{Assignment, Consumer, OffsetRanges, POLL_TIME, ReceivedRecord, STALL_MAX};
 use crate::client::{Plan, bootstrap};
 use crate::clock::{nanoseconds, now_ns};
 use crate::sys::{self, Ready};
 use crate::traffic::Traffic;
 
-/// Later versions name topics by their ids.
+/// The highest Fetch version that names topics by name. Later versions use topic ids, which this client does not
+/// support.
 const FETCH_VERSION_MAX: i16 = 12;
 const DECOMPRESSED_BYTES_MAX: usize = 256 << 20;
 
@@ -35,19 +36,20 @@ pub(crate) struct Reader {
     brokers: Brokers,
     version: i16,
     membership: Option<Membership>,
-    /// Each starts at the next offset to read, and is removed when it is empty.
-    ranges: Ranges,
-    leaders: BTreeMap<i32, Leader>,
-    unplaced: Vec<u32>,
-    /// After a failure: when to look up the leaders of `unplaced`.
-    lookup_ns: Option<u64>,
+    /// The offsets that remain to be read in each partition. A partition is removed when its range is empty.
+    ranges: OffsetRanges,
+    leaders: BTreeMap<i32, LeaderConnection>,
+    /// The partitions that are in no leader's fetch session, because they are new or their fetch has failed.
+    sessionless_partitions: Vec<u32>,
+    /// When to look up the leaders of the partitions in `sessionless_partitions` again. Set only after a failure.
+    next_lookup_ns: Option<u64>,
     scratch: Vec<u8>,
     traffic: Traffic,
 }
 
-struct Leader {
+struct LeaderConnection {
     connection: Connection<()>,
-    session: Session,
+    session: FetchSession,
 }
 
 impl Reader {
@@ -55,17 +57,17 @@ impl Reader {
         let brokers = Brokers::new(plan, &bootstrap(&plan.options)?);
         let (ranges, membership) = match assignment {
             Assignment::Fixed(ranges) => (ranges, None),
-            Assignment::ByGroup(group) => (Ranges::new(), Some(Membership::new(plan, group, &brokers)?)),
+            Assignment::ByGroup(group) => (OffsetRanges::new(), Some(Membership::new(plan, group, &brokers)?)),
         };
         let mut reader = Self {
             plan: plan.clone(),
             version: brokers.version::<FetchRequest>(FETCH_VERSION_MAX)?,
             brokers,
             membership,
-            ranges: Ranges::new(),
+            ranges: OffsetRanges::new(),
             leaders: BTreeMap::new(),
-            unplaced: Vec::new(),
-            lookup_ns: None,
+            sessionless_partitions: Vec::new(),
+            next_lookup_ns: None,
             scratch: vec![0; SCRATCH_BYTES],
             traffic: Traffic::default(),
         };
@@ -73,50 +75,50 @@ impl Reader {
         Ok(reader)
     }
 
-    fn assign(&mut self, ranges: Ranges) {
+    fn assign(&mut self, ranges: OffsetRanges) {
         for mut leader in std::mem::take(&mut self.leaders).into_values() {
-            if let Some(request) = leader.session.last_request() {
+            if let Some(request) = leader.session.closing_request() {
                 leader.connection.send(&request, self.version, ());
-                // A session that stays expires by itself.
+                // A failure to close the fetch session is harmless: the broker lets the session expire.
                 let _ = leader.connection.write();
             }
         }
-        self.unplaced = ranges.keys().copied().collect();
+        self.sessionless_partitions = ranges.keys().copied().collect();
         self.ranges = ranges;
-        self.place();
+        self.add_to_sessions();
     }
 
-    /// Adds the unplaced partitions to the sessions of their leaders.
-    fn place(&mut self) {
-        for partition in std::mem::take(&mut self.unplaced) {
+    /// Adds each partition that is in no fetch session to that of its leader, and connects to the leader if necessary.
+    fn add_to_sessions(&mut self) {
+        for partition in std::mem::take(&mut self.sessionless_partitions) {
             let id = self.brokers.leader(partition);
-            let session = Session::new(self.plan.options.fetch_sessions());
+            let session = FetchSession::new(self.plan.options.fetch_sessions());
             let leader = match self.leaders.entry(id) {
                 Entry::Occupied(known) => Ok(known.into_mut()),
                 Entry::Vacant(new) => {
-                    self.brokers.connect(id).map(|connection| new.insert(Leader { connection, session }))
+                    self.brokers.connect(id).map(|connection| new.insert(LeaderConnection { connection, session }))
                 }
             };
             match leader {
                 Ok(leader) => leader.session.set(partition, self.ranges[&partition].start),
-                Err(_) => self.place_later([partition]),
+                Err(_) => self.retry_after_lookup([partition]),
             }
         }
     }
 
-    fn place_later(&mut self, partitions: impl IntoIterator<Item = u32>) {
-        self.unplaced.extend(partitions);
-        self.lookup_ns.get_or_insert(now_ns() + BACKOFF_NS);
+    fn retry_after_lookup(&mut self, partitions: impl IntoIterator<Item = u32>) {
+        self.sessionless_partitions.extend(partitions);
+        self.next_lookup_ns.get_or_insert(now_ns() + BACKOFF_NS);
     }
 
     fn send_fetches(&mut self) {
         let now_ns = now_ns();
-        if self.lookup_ns.take_if(|at_ns| *at_ns <= now_ns).is_some() {
-            self.brokers.refresh();
-            self.place();
+        if self.next_lookup_ns.take_if(|at_ns| *at_ns <= now_ns).is_some() {
+            self.brokers.refresh_leaders();
+            self.add_to_sessions();
         }
-        let is_broken = |_: &i32, Leader { connection, session }: &mut Leader| {
-            // The first write renews a login that is about to expire.
+        let is_broken = |_: &i32, LeaderConnection { connection, session }: &mut LeaderConnection| {
+            // `write` comes first, because it renews a SASL session that is about to expire.
             if connection.write().is_ok() && connection.has_room(1) && session.partitions().len() > 0 {
                 let request = session.next_request(&self.plan.topics);
                 self.traffic.fetches += 1;
@@ -126,12 +128,12 @@ impl Reader {
             connection.write().is_err() || connection.is_overdue(now_ns, STALL_MAX)
         };
         for (id, leader) in Vec::from_iter(self.leaders.extract_if(.., is_broken)) {
-            self.brokers.suspect(id);
-            self.place_later(leader.session.partitions());
+            self.brokers.avoid_for_lookups(id);
+            self.retry_after_lookup(leader.session.partitions());
         }
     }
 
-    fn receive(&mut self, leader: &mut Leader, ready: &Ready) -> Result<Option<FetchResponse>> {
+    fn receive(&mut self, leader: &mut LeaderConnection, ready: &Ready) -> Result<Option<FetchResponse>> {
         leader.connection.on_ready(ready, &mut self.scratch)?;
         let Some((request, mut frame)) = leader.connection.next_answer()? else { return Ok(None) };
         self.traffic.received_bytes += 4 + frame.len() as u64;
@@ -141,17 +143,18 @@ impl Reader {
         Ok(Some(response))
     }
 
-    /// A partition with an error that no retry cures is dropped, and the error is returned.
+    /// Passes the records of a fetch response to `on_record`, and advances the partitions' offsets. A partition with a
+    /// non-retriable error is read no further, and the error is returned.
     fn deliver(
         &mut self,
         response: FetchResponse,
-        session: &mut Session,
-        on_record: &mut dyn FnMut(Received<'_>),
+        session: &mut FetchSession,
+        on_record: &mut dyn FnMut(ReceivedRecord<'_>),
     ) -> Result<(), String> {
         let mut outcome = Ok(());
         for (topic, data) in response.responses.iter().flat_map(|it| it.partitions.iter().map(|data| (&it.topic, data)))
         {
-            let number = self.plan.topics.number(topic, data.partition_index);
+            let number = self.plan.topics.partition_number(topic, data.partition_index);
             let Some(partition) = number.filter(|partition| session.has(*partition)) else { continue };
             let range = self.ranges.get_mut(&partition).expect("a partition in a session has a range");
             let bytes = data.records.as_deref().unwrap_or_default();
@@ -159,7 +162,7 @@ impl Reader {
                 None => read_batches(bytes, partition, range, on_record).map_err(|_| "CorruptMessage".to_owned()),
                 Some(error) if error.is_retriable() => {
                     session.remove(partition);
-                    self.place_later([partition]);
+                    self.retry_after_lookup([partition]);
                     continue;
                 }
                 Some(error) => Err(error.to_string()),
@@ -180,7 +183,7 @@ impl Reader {
 }
 
 impl Consumer for Reader {
-    fn poll(&mut self, on_record: &mut dyn FnMut(Received<'_>)) -> Result<(), String> {
+    fn poll(&mut self, on_record: &mut dyn FnMut(ReceivedRecord<'_>)) -> Result<(), String> {
         self.send_fetches();
         if let Some(membership) = &mut self.membership
             && let Some(ranges) = membership.maintain(&self.ranges, &mut self.brokers, &mut self.scratch)?
@@ -193,7 +196,7 @@ impl Consumer for Reader {
         for (id, ready) in Vec::from_iter(self.leaders.keys().copied().zip(sockets)) {
             let mut leader = self.leaders.remove(&id).expect("its key was just listed");
             let Ok(response) = self.receive(&mut leader, &ready) else {
-                self.place_later(leader.session.partitions());
+                self.retry_after_lookup(leader.session.partitions());
                 continue;
             };
             let outcome = response.map_or(Ok(()), |response| self.deliver(response, &mut leader.session, on_record));
@@ -208,18 +211,19 @@ impl Consumer for Reader {
     }
 
     fn close(mut self: Box<Self>) -> Traffic {
-        self.assign(Ranges::new());
+        self.assign(OffsetRanges::new());
         let commits = self.membership.take().map_or(0, |membership| membership.leave(&mut self.brokers));
         Traffic { commits, ..self.traffic }
     }
 }
 
-/// Delivers the records within `range`, and moves its start past the batches.
+/// Passes the records of `bytes` that lie within `range` to `on_record`, and moves the start of `range` past the
+/// batches.
 fn read_batches(
     bytes: &[u8],
     partition: u32,
     range: &mut Range<i64>,
-    on_record: &mut dyn FnMut(Received<'_>),
+    on_record: &mut dyn FnMut(ReceivedRecord<'_>),
 ) -> Result<(), RecordsError> {
     for batch in batches(bytes) {
         let (header, bytes) = match batch {
@@ -230,7 +234,7 @@ fn read_batches(
         for record in Records::of(bytes, DECOMPRESSED_BYTES_MAX)?.iter().filter(|_| !header.is_control()) {
             let record = record?;
             if range.contains(&record.offset) {
-                on_record(Received { partition, offset: record.offset, value: record.value.unwrap_or_default() });
+                on_record(ReceivedRecord { partition, offset: record.offset, value: record.value.unwrap_or_default() });
             }
         }
         range.start = range.start.max(header.end_offset());

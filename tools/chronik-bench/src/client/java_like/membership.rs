@@ -17,17 +17,19 @@ use kafka_protocol::protocol::Decodable;
 use super::BACKOFF_NS;
 use super::brokers::Brokers;
 use crate::client::connection::Connection;
-use crate::client::consumer::{Group, Ranges, STALL_MAX};
+use crate::client::consumer::{Group, OffsetRanges, STALL_MAX};
 use crate::client::{Plan, connect};
 use crate::clock::{nanoseconds, now_ns};
 use crate::group::{self, COMMIT_VERSION_MAX, HEARTBEAT_VERSION_MAX, check};
 use crate::sys::Ready;
 
-/// Java's `session.timeout.ms` and `heartbeat.interval.ms`, and the requests that its consumer has in flight at most.
+/// Java's `session.timeout.ms`.
 const SESSION_TIMEOUT_MS: i32 = 45_000;
+/// Java's `heartbeat.interval.ms`.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(3);
+/// The most requests that Java's consumer has in flight on one connection.
 const IN_FLIGHT_MAX: usize = 100;
-/// Later versions list several members.
+/// The highest LeaveGroup version that this client sends. Later versions take a list of members.
 const LEAVE_VERSION_MAX: i16 = 1;
 
 pub(super) struct Membership {
@@ -35,7 +37,7 @@ pub(super) struct Membership {
     group: Arc<Group>,
     member: Member,
     must_join: bool,
-    coordinator: Option<Connection<Asked>>,
+    coordinator: Option<Connection<CoordinatorRequest>>,
     heartbeat_version: i16,
     commit_version: i16,
     pub has_uncommitted: bool,
@@ -45,7 +47,8 @@ pub(super) struct Membership {
     next_commit_ns: u64,
 }
 
-enum Asked {
+/// The kind of a request that awaits the coordinator's response.
+enum CoordinatorRequest {
     Heartbeat,
     Commit,
 }
@@ -68,20 +71,21 @@ impl Membership {
         })
     }
 
-    /// Does what is due. Returns the member's new partitions if they change, or an error that no retry cures.
+    /// Joins the group, or sends the heartbeat and the commit that are due. Returns the member's new partitions if they
+    /// have changed. Only non-retriable errors are returned.
     pub(super) fn maintain(
         &mut self,
-        ranges: &Ranges,
+        ranges: &OffsetRanges,
         brokers: &mut Brokers,
         scratch: &mut [u8],
-    ) -> Result<Option<Ranges>, String> {
+    ) -> Result<Option<OffsetRanges>, String> {
         use ResponseError::{IllegalGeneration, RebalanceInProgress, UnknownMemberId};
         if now_ns() < self.next_attempt_ns {
             return Ok(None);
         }
         let outcome = match self.must_join {
             true => self.join(brokers).map(Some),
-            false => self.stay(ranges, brokers, scratch).map(|()| None),
+            false => self.heartbeat_and_commit(ranges, brokers, scratch).map(|()| None),
         };
         outcome.or_else(|error| {
             self.coordinator = None;
@@ -89,7 +93,7 @@ impl Membership {
             match error.downcast_ref() {
                 Some(RebalanceInProgress | IllegalGeneration | UnknownMemberId) => {
                     self.must_join = true;
-                    Ok(Some(Ranges::new()))
+                    Ok(Some(OffsetRanges::new()))
                 }
                 Some(error) if !error.is_retriable() => Err(error.to_string()),
                 _ => Ok(None),
@@ -97,9 +101,9 @@ impl Membership {
         })
     }
 
-    fn join(&mut self, brokers: &mut Brokers) -> Result<Ranges> {
+    fn join(&mut self, brokers: &mut Brokers) -> Result<OffsetRanges> {
         let topics = &self.plan.topics;
-        let address = group::coordinator(&self.member, &mut brokers.any()?)?;
+        let address = group::coordinator(&self.member, &mut brokers.connect_to_any()?)?;
         let mut wire = connect(&address, &self.plan.options.login())?;
         group::send_join(&self.member, &mut wire, topics, SESSION_TIMEOUT_MS)?;
         group::send_sync_when_joined(&mut self.member, &mut wire, topics)?;
@@ -108,16 +112,18 @@ impl Membership {
         let assigned = ConsumerProtocolAssignment::decode(&mut bytes, version)?.assigned_partitions;
         self.must_join = false;
         self.next_heartbeat_ns = 0;
-        let partitions =
-            assigned.iter().flat_map(|it| it.partitions.iter().filter_map(|index| topics.number(&it.topic, *index)));
+        let partitions = assigned
+            .iter()
+            .flat_map(|it| it.partitions.iter().filter_map(|index| topics.partition_number(&it.topic, *index)));
         Ok(partitions.map(|partition| (partition, self.group.next_offset(partition)..i64::MAX)).collect())
     }
 
-    fn stay(&mut self, ranges: &Ranges, brokers: &mut Brokers, scratch: &mut [u8]) -> Result<()> {
+    /// Reads the coordinator's responses, and sends the heartbeat and the commit that are due.
+    fn heartbeat_and_commit(&mut self, ranges: &OffsetRanges, brokers: &mut Brokers, scratch: &mut [u8]) -> Result<()> {
         let mut connection = match self.coordinator.take() {
             Some(connection) => connection,
             None => {
-                let address = group::coordinator(&self.member, &mut brokers.any()?)?;
+                let address = group::coordinator(&self.member, &mut brokers.connect_to_any()?)?;
                 brokers.connect_to(&address)?
             }
         };
@@ -129,7 +135,7 @@ impl Membership {
         ensure!(!connection.is_overdue(now_ns, STALL_MAX), "the coordinator does not answer");
         if now_ns >= self.next_heartbeat_ns && connection.has_room(IN_FLIGHT_MAX) {
             self.next_heartbeat_ns = now_ns + nanoseconds(HEARTBEAT_INTERVAL);
-            connection.send(&self.member.heartbeat_request(), self.heartbeat_version, Asked::Heartbeat);
+            connection.send(&self.member.heartbeat_request(), self.heartbeat_version, CoordinatorRequest::Heartbeat);
         }
         if self.has_uncommitted && now_ns >= self.next_commit_ns && connection.has_room(IN_FLIGHT_MAX) {
             self.next_commit_ns = now_ns + nanoseconds(self.plan.options.commit_interval());
@@ -137,17 +143,19 @@ impl Membership {
             self.commits += 1;
             let offsets = ranges.iter().map(|(partition, range)| (*partition, range.start));
             let request = group::commit_request(&self.member, &self.plan.topics, offsets);
-            connection.send(&request, self.commit_version, Asked::Commit);
+            connection.send(&request, self.commit_version, CoordinatorRequest::Commit);
         }
         connection.write()?;
         self.coordinator = Some(connection);
         Ok(())
     }
 
-    fn check_answer(&self, asked: &Asked, mut frame: Bytes, id: i32) -> Result<()> {
-        let code = match asked {
-            Asked::Heartbeat => wire::decode::<HeartbeatRequest>(&mut frame, self.heartbeat_version, id)?.error_code,
-            Asked::Commit => {
+    fn check_answer(&self, request: &CoordinatorRequest, mut frame: Bytes, id: i32) -> Result<()> {
+        let code = match request {
+            CoordinatorRequest::Heartbeat => {
+                wire::decode::<HeartbeatRequest>(&mut frame, self.heartbeat_version, id)?.error_code
+            }
+            CoordinatorRequest::Commit => {
                 let response = wire::decode::<OffsetCommitRequest>(&mut frame, self.commit_version, id)?;
                 group::commit_error(&response).map_or(0, |error| error.code())
             }
@@ -155,11 +163,11 @@ impl Membership {
         check("the coordinator", code)
     }
 
-    /// Returns the number of commits that the member has sent.
+    /// Leaves the group, and returns the number of commits that the member has sent.
     pub(super) fn leave(self, brokers: &mut Brokers) -> u64 {
         if let Some(request) = self.member.leave_request() {
-            let address = brokers.any().and_then(|mut wire| group::coordinator(&self.member, &mut wire));
-            // After a failure, the member's session expires.
+            let address = brokers.connect_to_any().and_then(|mut wire| group::coordinator(&self.member, &mut wire));
+            // A failure to leave is ignored: the coordinator removes the member when its session expires.
             let _ = address.and_then(|it| connect(&it, &self.plan.options.login())?.call(&request, LEAVE_VERSION_MAX));
         }
         self.commits

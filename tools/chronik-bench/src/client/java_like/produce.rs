@@ -1,4 +1,5 @@
-//! The loop that serves the producers of one thread, which take turns: it appends, sends, waits and reads.
+//! The loop of one sending thread: it appends records to its producers round-robin, sends their requests, waits, and
+//! reads the responses.
 //!
 //! Invariants: every record is acknowledged, fails, or counts as not answered at the end.
 //! Not here: the connections and requests of one producer (`producer`).
@@ -14,7 +15,7 @@ use super::brokers::Brokers;
 use crate::audit::Ledger;
 use crate::client::connection::SCRATCH_BYTES;
 use crate::client::source::{RECORD_OVERHEAD_BYTES, Record};
-use crate::client::{Finished, Plan, bootstrap, count_unsent};
+use crate::client::{Plan, SenderOutcome, bootstrap, count_unsent};
 use crate::clock::now_ns;
 use crate::figures::SharedRecorder;
 use crate::load::{Load, Step};
@@ -22,13 +23,15 @@ use crate::options::Options;
 use crate::traffic::Traffic;
 use crate::{interrupt, sys};
 
-/// An open loop falls behind its schedule while the thread's batches hold this much, as with Java's `buffer.memory`.
+/// The limit on the bytes in one thread's batches, like Java's `buffer.memory`. At the limit, an open loop stops
+/// appending and falls behind its schedule.
 const BUFFER_BYTES_MAX: usize = 128 << 20;
 /// At most this many records are appended before the sockets are served again.
-const BURST: usize = 512;
+const BURST_RECORDS_MAX: usize = 512;
 const WAIT_NS_MAX: u64 = 20_000_000;
 
-/// The most records of a closed loop that fit into the threads' buffers.
+/// Returns how many unacknowledged records fit into the buffers of all threads, which limits a closed loop's
+/// concurrency.
 pub(crate) fn outstanding_max(options: &Options) -> u64 {
     let record_bytes = options.mean_value_bytes() as usize + RECORD_OVERHEAD_BYTES;
     (BUFFER_BYTES_MAX / record_bytes) as u64 * u64::from(options.threads)
@@ -37,18 +40,20 @@ pub(crate) fn outstanding_max(options: &Options) -> u64 {
 pub(crate) struct Producers {
     producers: Vec<Producer>,
     /// The index of the producer that has appended last.
-    turn: usize,
+    last_producer_index: usize,
+    /// The buffer in which each record is made, reused to avoid allocations.
     record: Record,
-    shared: Shared,
+    shared: ThreadState,
 }
 
-/// What the producers of a thread have in common.
-struct Shared {
+/// The state that all producers of one thread share.
+struct ThreadState {
     plan: Arc<Plan>,
     brokers: Brokers,
     scratch: Vec<u8>,
-    /// The records that are neither acknowledged nor given up, and their bytes.
+    /// The number of records that are neither acknowledged nor given up.
     outstanding: u64,
+    /// The size of the outstanding records.
     buffered_bytes: usize,
     ledger: Ledger,
     traffic: Traffic,
@@ -59,8 +64,8 @@ impl Producers {
         let mut wire = bootstrap(&plan.options)?;
         let mut brokers = Brokers::new(plan, &wire);
         let connect = |number| Producer::connect(plan, number, &mut wire, &mut brokers);
-        let producers = plan.producers_of(thread).map(connect).collect::<Result<_>>()?;
-        let shared = Shared {
+        let producers = plan.producers_of_thread(thread).map(connect).collect::<Result<_>>()?;
+        let shared = ThreadState {
             plan: plan.clone(),
             brokers,
             scratch: vec![0; SCRATCH_BYTES],
@@ -69,11 +74,11 @@ impl Producers {
             ledger: Ledger::default(),
             traffic: Traffic::default(),
         };
-        Ok(Self { producers, turn: 0, record: Record::default(), shared })
+        Ok(Self { producers, last_producer_index: 0, record: Record::default(), shared })
     }
 
     /// See [`crate::client::Sender::run`].
-    pub(crate) fn run(mut self, mut load: Load, recorder: &SharedRecorder) -> Result<Finished> {
+    pub(crate) fn run(mut self, mut load: Load, recorder: &SharedRecorder) -> Result<SenderOutcome> {
         sys::wake_on_time();
         while let Some(next_record_ns) = self.append_due(&mut load, recorder) {
             self.exchange(next_record_ns, recorder)?;
@@ -87,13 +92,14 @@ impl Producers {
             recorder.lock().on_failure("NotAnswered", self.shared.outstanding);
         }
         count_unsent(&load, recorder);
-        Ok(Finished { ledger: self.shared.ledger, traffic: self.shared.traffic, stopped_ns })
+        Ok(SenderOutcome { ledger: self.shared.ledger, traffic: self.shared.traffic, stopped_ns })
     }
 
-    /// Appends the records that are due. Returns when the next one is, or `None` if the load is done.
+    /// Appends the records that are due. Returns the time at which the next record is due, or `None` if the load is
+    /// done.
     fn append_due(&mut self, load: &mut Load, recorder: &SharedRecorder) -> Option<u64> {
         let is_open = matches!(load, Load::Open(_));
-        for _ in 0..BURST {
+        for _ in 0..BURST_RECORDS_MAX {
             let now_ns = now_ns();
             if is_open && self.shared.buffered_bytes >= BUFFER_BYTES_MAX {
                 return (!load.is_over(now_ns)).then_some(u64::MAX);
@@ -107,13 +113,14 @@ impl Producers {
             if is_open {
                 recorder.lock().on_sent(due_ns, now_ns, 1);
             }
-            self.turn = (self.turn + 1) % self.producers.len();
-            self.producers[self.turn].append(&mut self.record, due_ns, now_ns, &mut self.shared);
+            self.last_producer_index = (self.last_producer_index + 1) % self.producers.len();
+            self.producers[self.last_producer_index].append(&mut self.record, due_ns, now_ns, &mut self.shared);
         }
         Some(0)
     }
 
-    /// Sends the requests that are ready, and handles the answers that come before `until_ns` or the next request.
+    /// Sends the requests that are ready. Then waits for responses and handles them, at most until `until_ns` or until
+    /// the next request is ready.
     fn exchange(&mut self, mut until_ns: u64, recorder: &SharedRecorder) -> Result<()> {
         interrupt::check()?;
         for producer in self.producers.iter_mut().filter(|producer| !producer.is_idle()) {

@@ -1,6 +1,6 @@
 //! Builds a consumer's fetches for one leader. Within a session (KIP-227), a fetch names only what has changed.
 //!
-//! Invariants: pure. One fetch is outstanding at a time.
+//! Invariants: there is no I/O here. One fetch is outstanding at a time.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,23 +14,25 @@ use crate::topic::Topics;
 const WAIT_MS_MAX: i32 = 500;
 const BYTES_MAX: i32 = 50 << 20;
 const PARTITION_BYTES_MAX: i32 = 1 << 20;
-/// The epoch of a fetch that wants no session, and that of one that opens a session.
+/// The session epoch of a fetch that uses no session.
 const NO_SESSION: i32 = -1;
+/// The session epoch of a fetch that opens a session.
 const NEW_SESSION: i32 = 0;
 
 #[derive(Default)]
-pub(super) struct Session {
+pub(super) struct FetchSession {
     id: i32,
     epoch: i32,
     /// The next offset of each partition that this leader is asked for.
     offsets: BTreeMap<u32, i64>,
     /// The partitions that were added, advanced or removed since the last fetch.
     changed: BTreeSet<u32>,
-    /// A fetch begins after this partition, so that none starves when the responses are full.
-    advanced_last: u32,
+    /// The partition whose offset changed last. A fetch lists the partitions after this one first, so that no partition
+    /// starves when the responses are full.
+    last_advanced_partition: u32,
 }
 
-impl Session {
+impl FetchSession {
     pub(super) fn new(is_wanted: bool) -> Self {
         Self { epoch: if is_wanted { NEW_SESSION } else { NO_SESSION }, ..Self::default() }
     }
@@ -46,7 +48,7 @@ impl Session {
     pub(super) fn set(&mut self, partition: u32, offset: i64) {
         if self.offsets.insert(partition, offset) != Some(offset) {
             self.changed.insert(partition);
-            self.advanced_last = partition;
+            self.last_advanced_partition = partition;
         }
     }
 
@@ -61,15 +63,15 @@ impl Session {
             NO_SESSION | NEW_SESSION => (self.partitions().collect(), Vec::new()),
             _ => changed.into_iter().partition(|partition| self.has(*partition)),
         };
-        let first = named.partition_point(|partition| *partition <= self.advanced_last);
+        let first = named.partition_point(|partition| *partition <= self.last_advanced_partition);
         named.rotate_left(first);
-        let named = topics.nest(named.iter().map(|it| (*it, self.offsets[it])), |index, offset| {
+        let named = topics.group_by_topic(named.iter().map(|it| (*it, self.offsets[it])), |index, offset| {
             FetchPartition::default()
                 .with_partition(index)
                 .with_fetch_offset(offset)
                 .with_partition_max_bytes(PARTITION_BYTES_MAX)
         });
-        let forgotten = topics.nest(forgotten.iter().map(|it| (*it, ())), |index, ()| index);
+        let forgotten = topics.group_by_topic(forgotten.iter().map(|it| (*it, ())), |index, ()| index);
         let fetch = |(name, partitions)| FetchTopic::default().with_topic(topic_name(name)).with_partitions(partitions);
         let forget = |(name, indexes)| ForgottenTopic::default().with_topic(topic_name(name)).with_partitions(indexes);
         FetchRequest::default()
@@ -82,8 +84,9 @@ impl Session {
             .with_forgotten_topics_data(forgotten.into_iter().map(forget).collect())
     }
 
-    /// The fetch that ends the session, if there is one. Otherwise it would hold a place in the broker's cache.
-    pub(super) fn last_request(&self) -> Option<FetchRequest> {
+    /// Returns the fetch that closes the session, or `None` if no session is open. An unclosed session would hold a
+    /// slot in the broker's cache.
+    pub(super) fn closing_request(&self) -> Option<FetchRequest> {
         (self.id != 0).then(|| FetchRequest::default().with_session_id(self.id).with_session_epoch(NO_SESSION))
     }
 
@@ -99,8 +102,9 @@ impl Session {
 mod tests {
     use super::*;
 
-    /// The epoch of the next fetch, and the partitions that it names and forgets. The broker answers with this id.
-    fn fetch(session: &mut Session, id: i32) -> (i32, Vec<i32>, Vec<i32>) {
+    /// Builds the next fetch, and answers it with the session id `id`. Returns the fetch's session epoch, the
+    /// partitions that it names, and those that it forgets.
+    fn fetch(session: &mut FetchSession, id: i32) -> (i32, Vec<i32>, Vec<i32>) {
         let topics = Topics { names: vec!["t".to_owned()], leaders: vec![1; 3], ..Topics::default() };
         let request = session.next_request(&topics);
         session.on_response(&FetchResponse::default().with_session_id(id));
@@ -110,7 +114,7 @@ mod tests {
 
     #[test]
     fn a_session_names_only_changes_until_the_broker_ends_it() {
-        let mut session = Session::new(true);
+        let mut session = FetchSession::new(true);
         (0..3).for_each(|partition| session.set(partition, 0));
         assert_eq!(fetch(&mut session, 9), (0, vec![0, 1, 2], vec![]));
         session.set(0, 0);
@@ -122,7 +126,7 @@ mod tests {
 
     #[test]
     fn without_a_session_each_fetch_names_all_and_those_served_last() {
-        let mut session = Session::new(false);
+        let mut session = FetchSession::new(false);
         (0..3).for_each(|partition| session.set(partition, 0));
         session.set(0, 5);
         assert_eq!([(); 2].map(|()| fetch(&mut session, 9)), [(); 2].map(|()| (-1, vec![1, 2, 0], vec![])));

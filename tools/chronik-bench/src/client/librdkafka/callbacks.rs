@@ -12,14 +12,15 @@ use crate::client::CLIENT_ID;
 use crate::clock::unix_ms;
 
 /// Maximum number of librdkafka's log messages that are printed.
-const COMPLAINTS_MAX: u32 = 20;
-/// librdkafka asks for a token again before this time is over. The broker knows when it really expires.
-const TOKEN_MS: i64 = 10_000;
-static COMPLAINTS: AtomicU32 = AtomicU32::new(0);
+const LOG_MESSAGES_MAX: u32 = 20;
+/// The lifetime that librdkafka is told for an OAuth token, so that it asks for the token again within this time. The
+/// broker checks the real expiry.
+const TOKEN_LIFETIME_MS: i64 = 10_000;
+static LOG_MESSAGE_COUNT: AtomicU32 = AtomicU32::new(0);
 
 pub(super) struct Callbacks<State> {
     pub statistics: Statistics,
-    /// For the callbacks that only a producer or only a consumer has.
+    /// The state for the callbacks that only a producer or only a consumer has.
     pub state: State,
 }
 
@@ -35,33 +36,33 @@ impl<State: Send + Sync> ClientContext for Callbacks<State> {
     fn generate_oauth_token(&self, config: Option<&str>) -> Result<OAuthToken, Box<dyn std::error::Error>> {
         let token = kafka_client::Token::from_librdkafka(config.ok_or("give a token with --command-config")?).read()?;
         let token = token.expose().to_owned();
-        Ok(OAuthToken { token, principal_name: CLIENT_ID.to_owned(), lifetime_ms: unix_ms() + TOKEN_MS })
+        Ok(OAuthToken { token, principal_name: CLIENT_ID.to_owned(), lifetime_ms: unix_ms() + TOKEN_LIFETIME_MS })
     }
 
     fn log(&self, level: RDKafkaLogLevel, facility: &str, message: &str) {
         if (level as i32) <= RDKafkaLogLevel::Error as i32 {
-            complain(&format!("{facility}: {message}"));
+            print_log_message(&format!("{facility}: {message}"));
         }
     }
 
     fn stats_raw(&self, json: &[u8]) {
         if let Err(error) = self.statistics.add(json) {
-            complain(&format!("cannot read the statistics: {error}"));
+            print_log_message(&format!("cannot read the statistics: {error}"));
         }
     }
 
     fn error(&self, error: KafkaError, reason: &str) {
         if error.rdkafka_error_code() != Some(RDKafkaErrorCode::PartitionEOF) {
-            complain(&format!("{error}: {reason}"));
+            print_log_message(&format!("{error}: {reason}"));
         }
     }
 }
 
-fn complain(what: &str) {
-    let said = COMPLAINTS.fetch_add(1, Ordering::Relaxed);
-    if said < COMPLAINTS_MAX {
+fn print_log_message(what: &str) {
+    let earlier_messages = LOG_MESSAGE_COUNT.fetch_add(1, Ordering::Relaxed);
+    if earlier_messages < LOG_MESSAGES_MAX {
         eprintln!("librdkafka: {what}");
-    } else if said == COMPLAINTS_MAX {
+    } else if earlier_messages == LOG_MESSAGES_MAX {
         eprintln!("librdkafka: (more of this is not shown)");
     }
 }

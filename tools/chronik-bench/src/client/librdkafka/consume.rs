@@ -11,19 +11,20 @@ use rdkafka::message::Message;
 use rdkafka::{Offset, TopicPartitionList};
 
 use super::callbacks::Callbacks;
-use super::statistics::LastReport;
+use super::statistics::FinalReportWait;
 use super::{consumer_config, error_name};
 use crate::client::Plan;
-use crate::client::consumer::{Assignment, Consumer, POLL_TIME, Received};
+use crate::client::consumer::{Assignment, Consumer, POLL_TIME, ReceivedRecord};
 use crate::traffic::Traffic;
 
-/// librdkafka returns single records. As in Java, a poll takes up to so many.
+/// The most records that one poll delivers, like Java's `max.poll.records`. librdkafka itself returns one record at a
+/// time.
 const POLL_RECORDS_MAX: usize = 500;
 
 pub(crate) struct Reader {
     plan: Arc<Plan>,
     consumer: BaseConsumer<Callbacks<Membership>>,
-    /// A fixed range is removed when it has been read.
+    /// The partitions to read. A fixed range is removed once it has been read to its end.
     assignment: Assignment,
     has_started: bool,
     has_uncommitted: bool,
@@ -68,11 +69,12 @@ impl Reader {
     }
 
     /// Handles the next record or event, and returns whether there was one.
-    fn read(&mut self, timeout: Duration, on_record: &mut dyn FnMut(Received<'_>)) -> KafkaResult<bool> {
+    fn read(&mut self, timeout: Duration, on_record: &mut dyn FnMut(ReceivedRecord<'_>)) -> KafkaResult<bool> {
         let message = match (self.consumer.poll(timeout), &mut self.assignment) {
             (None, _) => return Ok(false),
-            // A range ends without a record if a transaction's marker is last. The event names no topic, but the
-            // numbered topics of `--topics` have no markers.
+            // If a range's last offset holds a transaction marker, no record shows that the range is read, but this
+            // event does. The event names no topic, so it is used only with a single topic. The numbered topics of
+            // `--topics` have no markers.
             (Some(Err(KafkaError::PartitionEOF(index))), Assignment::Fixed(ranges)) => {
                 let partition = index.unsigned_abs();
                 if self.plan.options.topics == 1 && ranges.get(&partition).is_some_and(|it| it.end != i64::MAX) {
@@ -82,7 +84,9 @@ impl Reader {
             }
             (Some(message), _) => message?,
         };
-        let Some(partition) = self.plan.topics.number(message.topic(), message.partition()) else { return Ok(true) };
+        let Some(partition) = self.plan.topics.partition_number(message.topic(), message.partition()) else {
+            return Ok(true);
+        };
         let offset = message.offset();
         match &mut self.assignment {
             Assignment::ByGroup(_) => self.has_uncommitted = true,
@@ -94,11 +98,11 @@ impl Reader {
                 Some(_) => {}
             },
         }
-        on_record(Received { partition, offset, value: message.payload().unwrap_or_default() });
+        on_record(ReceivedRecord { partition, offset, value: message.payload().unwrap_or_default() });
         Ok(true)
     }
 
-    fn read_and_commit(&mut self, on_record: &mut dyn FnMut(Received<'_>)) -> KafkaResult<()> {
+    fn read_and_commit(&mut self, on_record: &mut dyn FnMut(ReceivedRecord<'_>)) -> KafkaResult<()> {
         if !std::mem::replace(&mut self.has_started, true) {
             self.start()?;
         }
@@ -117,10 +121,10 @@ impl Reader {
 }
 
 impl Consumer for Reader {
-    fn poll(&mut self, on_record: &mut dyn FnMut(Received<'_>)) -> Result<(), String> {
+    fn poll(&mut self, on_record: &mut dyn FnMut(ReceivedRecord<'_>)) -> Result<(), String> {
         use RDKafkaErrorCode::{AllBrokersDown, BrokerTransportFailure};
         self.read_and_commit(on_record).or_else(|error| match error.rdkafka_error_code() {
-            // librdkafka connects again. If that fails, the run counts the missing records.
+            // librdkafka reconnects by itself. If that fails, the run counts the missing records.
             Some(BrokerTransportFailure | AllBrokersDown) => Ok(()),
             _ => Err(error_name(&error)),
         })
@@ -134,13 +138,13 @@ impl Consumer for Reader {
     }
 
     fn close(self: Box<Self>) -> Traffic {
-        // Further fetches would count, although the run is over.
+        // Pauses all partitions, because further fetches would count in the statistics although the run is over.
         let _ = self.consumer.assignment().and_then(|all| self.consumer.pause(&all));
         let callbacks = self.consumer.context();
-        let last_report = LastReport::from_now(&self.plan);
-        while last_report.is_awaited(&callbacks.statistics) {
+        let final_report = FinalReportWait::from_now(&self.plan);
+        while final_report.is_awaited(&callbacks.statistics) {
             self.consumer.poll(POLL_TIME);
         }
-        callbacks.statistics.of_consumer()
+        callbacks.statistics.consumer_traffic()
     }
 }

@@ -14,27 +14,27 @@ use rdkafka::bindings::{
 };
 use rdkafka::producer::{BaseProducer, Producer, ProducerContext};
 
-pub(super) struct Events<'a, C: ProducerContext> {
+pub(super) struct ProducerEvents<'a, C: ProducerContext> {
     producers: &'a [BaseProducer<C>],
-    /// librdkafka has the address of each, so they must not move.
-    queues: Box<[Queue]>,
+    /// The event queue of each producer. librdkafka holds a pointer to each element, so the elements must not move.
+    queues: Box<[EventQueue]>,
     /// The indexes of producers whose queues may have events.
     woken: Receiver<usize>,
 }
 
-struct Queue {
+struct EventQueue {
     native: *mut rd_kafka_queue_t,
     producer: usize,
     waker: Sender<usize>,
 }
 
-impl<'a, C: ProducerContext> Events<'a, C> {
+impl<'a, C: ProducerContext> ProducerEvents<'a, C> {
     pub(super) fn of(producers: &'a [BaseProducer<C>]) -> Self {
         let (waker, woken) = mpsc::channel();
         let queue = |producer: usize| {
             // SAFETY: the producer outlives `self`, which releases the queue.
             let native = unsafe { rd_kafka_queue_get_main(producers[producer].client().native_ptr()) };
-            Queue { native, producer, waker: waker.clone() }
+            EventQueue { native, producer, waker: waker.clone() }
         };
         let events = Self { producers, queues: (0..producers.len()).map(queue).collect(), woken };
         for queue in &events.queues {
@@ -61,17 +61,17 @@ impl<'a, C: ProducerContext> Events<'a, C> {
 
 /// librdkafka calls this on one of its threads when an empty queue gets an event.
 unsafe extern "C" fn on_event(_: *mut rd_kafka_t, queue: *mut c_void) {
-    // SAFETY: this is the address of a live `Queue`, and `wake` uses only fields that threads may share.
-    unsafe { &*queue.cast::<Queue>() }.wake();
+    // SAFETY: this is the address of a live `EventQueue`, and `wake` uses only fields that threads may share.
+    unsafe { &*queue.cast::<EventQueue>() }.wake();
 }
 
-impl Queue {
+impl EventQueue {
     fn wake(&self) {
         let _ = self.waker.send(self.producer);
     }
 }
 
-impl Drop for Queue {
+impl Drop for EventQueue {
     fn drop(&mut self) {
         // SAFETY: librdkafka runs and removes the callback under the queue's lock, so no call outlasts the first line.
         unsafe {

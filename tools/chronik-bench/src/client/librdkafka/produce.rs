@@ -1,4 +1,4 @@
-//! Produces records with librdkafka. The producers of a thread take turns.
+//! Produces records with librdkafka. A thread sends through its producers round-robin.
 //!
 //! Invariants: every record is counted once: as answered, as failed, or as not answered when the wait is over.
 //!   Closed loop: the thread that receives an acknowledgement sends the next records itself.
@@ -15,27 +15,27 @@ use rdkafka::message::Message;
 use rdkafka::producer::{BaseProducer, BaseRecord, DeliveryResult, Producer as _, ProducerContext};
 
 use super::callbacks::Callbacks;
-use super::events::Events;
-use super::statistics::LastReport;
+use super::events::ProducerEvents;
+use super::statistics::FinalReportWait;
 use super::{error_name, producer_config};
 use crate::audit::Ledger;
-use crate::client::source::{Record, Source};
-use crate::client::{Finished, Plan, count_unsent};
+use crate::client::source::{Record, RecordGenerator};
+use crate::client::{Plan, SenderOutcome, count_unsent};
 use crate::clock::now_ns;
 use crate::figures::{Counts, SharedRecorder};
 use crate::load::{Load, Step, Window};
 use crate::traffic::Traffic;
 use crate::{interrupt, sys};
 
-/// The longest wait, after which the thread checks whether the run is over.
+/// The longest time that a thread waits before it checks again whether the run is over.
 const WAIT_MAX: Duration = Duration::from_millis(20);
 /// Delay before retrying a record that was refused because librdkafka's queue was full.
 const QUEUE_FULL_PAUSE: Duration = Duration::from_micros(200);
 
-type Producer = BaseProducer<Callbacks<Arc<Answers>>>;
+type Producer = BaseProducer<Callbacks<Arc<DeliveryState>>>;
 
 /// A record that was sent and is not answered yet.
-pub(super) struct Sent {
+pub(super) struct InFlightRecord {
     due_ns: u64,
     sequence: u64,
     lane: u32,
@@ -46,20 +46,22 @@ pub(super) struct Sent {
 pub(crate) struct Producers {
     plan: Arc<Plan>,
     producers: Vec<Producer>,
-    sources: Vec<Source>,
-    answers: Arc<Answers>,
+    sources: Vec<RecordGenerator>,
+    deliveries: Arc<DeliveryState>,
 }
 
+/// The state that a thread's producers share with their delivery callbacks.
 #[derive(Default)]
-pub(super) struct Answers {
+pub(super) struct DeliveryState {
     outstanding: AtomicU64,
-    /// `None` after the run, when librdkafka reports the records that were already counted as not answered.
-    books: Mutex<Option<Books>>,
+    /// Where the delivery callbacks record their results. `None` after the run, so that records that were already
+    /// counted as not answered are not counted again.
+    recorders: Mutex<Option<DeliveryRecorders>>,
 }
 
-struct Books {
+struct DeliveryRecorders {
     recorder: SharedRecorder,
-    /// Only for an audit.
+    /// The acknowledged records. `None` unless the run is audited.
     ledger: Option<Ledger>,
 }
 
@@ -67,12 +69,13 @@ impl Producers {
     /// Creates the producers, and fetches their topics' metadata.
     pub(crate) fn connect(plan: &Arc<Plan>, thread: u32) -> Result<Self> {
         let config = producer_config(plan)?;
-        let answers = Arc::<Answers>::default();
-        let sources = Vec::from_iter(plan.producers_of(thread).map(|producer| Source::new(plan, producer)));
-        let connect = |source: &Source| {
+        let deliveries = Arc::<DeliveryState>::default();
+        let sources =
+            Vec::from_iter(plan.producers_of_thread(thread).map(|producer| RecordGenerator::new(plan, producer)));
+        let connect = |source: &RecordGenerator| {
             interrupt::check()?;
             let producer: Producer = config
-                .create_with_context(Callbacks::new(answers.clone()))
+                .create_with_context(Callbacks::new(deliveries.clone()))
                 .context("cannot make a librdkafka producer")?;
             // With OAUTHBEARER, librdkafka does not connect before a poll has given it the token.
             producer.poll(Duration::from_millis(2));
@@ -84,63 +87,74 @@ impl Producers {
             Ok(producer)
         };
         let producers = sources.iter().map(connect).collect::<Result<_>>()?;
-        Ok(Self { plan: plan.clone(), producers, sources, answers })
+        Ok(Self { plan: plan.clone(), producers, sources, deliveries })
     }
 
     /// See [`crate::client::Sender::run`].
-    pub(crate) fn run(self, load: Load, window: Window, recorder: &SharedRecorder) -> Result<Finished> {
-        let Self { plan, producers, sources, answers } = self;
-        *answers.books() = Some(Books { recorder: recorder.clone(), ledger: plan.options.audit.then(Ledger::default) });
+    pub(crate) fn run(self, load: Load, window: Window, recorder: &SharedRecorder) -> Result<SenderOutcome> {
+        let Self { plan, producers, sources, deliveries } = self;
+        *deliveries.recorders() =
+            Some(DeliveryRecorders { recorder: recorder.clone(), ledger: plan.options.audit.then(Ledger::default) });
         let record = Record::default();
-        let mut sending =
-            Sending { plan: &plan, producers: &producers, answers: &answers, recorder, sources, load, record, turn: 0 };
-        match sending.load {
-            Load::Closed(_) => sending.run_closed(),
-            Load::Open(_) => sending.run_open(window),
+        let mut send_loop = SendLoop {
+            plan: &plan,
+            producers: &producers,
+            deliveries: &deliveries,
+            recorder,
+            sources,
+            load,
+            record,
+            producer_index: 0,
+        };
+        match send_loop.load {
+            Load::Closed(_) => send_loop.run_closed(),
+            Load::Open(_) => send_loop.run_open(window),
         }
         let stopped_ns = now_ns();
         interrupt::check()?;
 
-        let events = Events::of(&producers);
+        let events = ProducerEvents::of(&producers);
         let deadline_ns = plan.drain_deadline_ns();
-        while answers.outstanding() > 0 && now_ns() < deadline_ns {
+        while deliveries.outstanding() > 0 && now_ns() < deadline_ns {
             interrupt::check()?;
             events.serve(WAIT_MAX);
         }
-        let ledger = answers.books().take().and_then(|books| books.ledger).unwrap_or_default();
-        if answers.outstanding() > 0 {
-            recorder.lock().on_failure("NotAnswered", answers.outstanding());
+        let ledger = deliveries.recorders().take().and_then(|recorders| recorders.ledger).unwrap_or_default();
+        if deliveries.outstanding() > 0 {
+            recorder.lock().on_failure("NotAnswered", deliveries.outstanding());
         }
 
-        let last_report = LastReport::from_now(&plan);
+        let final_report = FinalReportWait::from_now(&plan);
         let mut traffic = Traffic::default();
         for producer in &producers {
-            while last_report.is_awaited(&producer.context().statistics) {
+            while final_report.is_awaited(&producer.context().statistics) {
                 events.serve(WAIT_MAX);
             }
-            traffic.add(&producer.context().statistics.of_producer());
+            traffic.add(&producer.context().statistics.producer_traffic());
         }
-        Ok(Finished { ledger, traffic, stopped_ns })
+        Ok(SenderOutcome { ledger, traffic, stopped_ns })
     }
 }
 
-struct Sending<'a> {
+/// The state of one thread's send loop.
+struct SendLoop<'a> {
     plan: &'a Plan,
     producers: &'a [Producer],
-    answers: &'a Answers,
+    deliveries: &'a DeliveryState,
     recorder: &'a SharedRecorder,
-    sources: Vec<Source>,
+    sources: Vec<RecordGenerator>,
     load: Load,
-    /// The record to send, and the index of its producer.
+    /// The record that is being sent.
     record: Record,
-    turn: usize,
+    /// The index of the producer that sends `record`.
+    producer_index: usize,
 }
 
-impl Sending<'_> {
+impl SendLoop<'_> {
     fn run_closed(&mut self) {
-        let events = Events::of(self.producers);
+        let events = ProducerEvents::of(self.producers);
         while !interrupt::is_requested() {
-            match self.load.step(now_ns(), self.answers.outstanding(), 1) {
+            match self.load.step(now_ns(), self.deliveries.outstanding(), 1) {
                 Step::Send { due_ns } => {
                     self.make_record(due_ns);
                     if let Err(code) = self.send() {
@@ -159,7 +173,7 @@ impl Sending<'_> {
         let producers = self.producers;
         std::thread::scope(|scope| {
             scope.spawn(|| {
-                let events = Events::of(producers);
+                let events = ProducerEvents::of(producers);
                 while !is_over.load(Ordering::Acquire) {
                     events.serve(WAIT_MAX);
                 }
@@ -174,7 +188,7 @@ impl Sending<'_> {
         while !interrupt::is_requested() {
             let now_ns = now_ns();
             match self.load.step(now_ns, 0, 1) {
-                Step::Send { due_ns } => self.send_late_or_now(due_ns, window),
+                Step::Send { due_ns } => self.send_due_record(due_ns, window),
                 Step::AwaitTime(at_ns) => std::thread::sleep(Duration::from_nanos(at_ns - now_ns).min(WAIT_MAX)),
                 Step::AwaitAnswer => std::thread::yield_now(),
                 Step::Done => return count_unsent(&self.load, self.recorder),
@@ -183,7 +197,7 @@ impl Sending<'_> {
     }
 
     /// Open loop: sends one record. While librdkafka's queue is full the record waits, but keeps its due time.
-    fn send_late_or_now(&mut self, due_ns: u64, window: Window) {
+    fn send_due_record(&mut self, due_ns: u64, window: Window) {
         self.make_record(due_ns);
         while !interrupt::is_requested() {
             match self.send() {
@@ -203,40 +217,46 @@ impl Sending<'_> {
     }
 
     fn make_record(&mut self, due_ns: u64) {
-        self.turn = (self.turn + 1) % self.sources.len();
-        self.sources[self.turn].fill(self.plan, due_ns, &mut self.record);
+        self.producer_index = (self.producer_index + 1) % self.sources.len();
+        self.sources[self.producer_index].fill(self.plan, due_ns, &mut self.record);
     }
 
     fn send(&self) -> Result<(), RDKafkaErrorCode> {
         let Record { partition, sequence, due_ns, ref value, .. } = self.record;
-        let sent = Sent { due_ns, sequence, lane: self.sources[self.turn].lane, partition, bytes: value.len() as u32 };
+        let sent = InFlightRecord {
+            due_ns,
+            sequence,
+            lane: self.sources[self.producer_index].lane,
+            partition,
+            bytes: value.len() as u32,
+        };
         let (topic, index) = self.plan.topics.locate(partition);
         let mut record = BaseRecord::with_opaque_to(topic, Box::new(sent)).partition(index).payload(&value[..]);
         record.key = self.record.key();
-        self.answers.outstanding.fetch_add(1, Ordering::AcqRel);
-        self.producers[self.turn].send(record).map_err(|(error, _)| {
-            self.answers.outstanding.fetch_sub(1, Ordering::AcqRel);
+        self.deliveries.outstanding.fetch_add(1, Ordering::AcqRel);
+        self.producers[self.producer_index].send(record).map_err(|(error, _)| {
+            self.deliveries.outstanding.fetch_sub(1, Ordering::AcqRel);
             error.rdkafka_error_code().unwrap_or(RDKafkaErrorCode::Fail)
         })
     }
 }
 
-impl Answers {
+impl DeliveryState {
     fn outstanding(&self) -> u64 {
         self.outstanding.load(Ordering::Acquire)
     }
 
-    fn books(&self) -> MutexGuard<'_, Option<Books>> {
-        self.books.lock().expect("no thread panics while it counts")
+    fn recorders(&self) -> MutexGuard<'_, Option<DeliveryRecorders>> {
+        self.recorders.lock().expect("no thread panics while it counts")
     }
 }
 
-impl ProducerContext for Callbacks<Arc<Answers>> {
-    type DeliveryOpaque = Box<Sent>;
+impl ProducerContext for Callbacks<Arc<DeliveryState>> {
+    type DeliveryOpaque = Box<InFlightRecord>;
 
-    fn delivery(&self, result: &DeliveryResult<'_>, sent: Box<Sent>) {
+    fn delivery(&self, result: &DeliveryResult<'_>, sent: Box<InFlightRecord>) {
         let now_ns = now_ns();
-        let Some(Books { recorder, ledger }) = &mut *self.state.books() else { return };
+        let Some(DeliveryRecorders { recorder, ledger }) = &mut *self.state.recorders() else { return };
         match result {
             Ok(message) => {
                 recorder.lock().on_answer(sent.due_ns, now_ns, Counts { messages: 1, bytes: sent.bytes.into() });

@@ -1,6 +1,7 @@
-//! Adds up the statistics that librdkafka reports as JSON at a fixed interval. Nothing else tells its batches and bytes.
+//! Adds up the statistics that librdkafka reports as JSON at a fixed interval. They are the only source for its counts
+//! of batches and bytes.
 //!
-//! Invariants: the totals are complete only after [`LastReport`] has come.
+//! Invariants: the totals are complete only after the report that [`FinalReportWait`] waits for has arrived.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};
@@ -13,7 +14,8 @@ use crate::client::Plan;
 use crate::interrupt;
 use crate::traffic::Traffic;
 
-/// A run waits for one more report at its end, but each report takes time for every partition of every client.
+/// Returns the interval between librdkafka's statistics reports. A short one shortens the wait for the last report at
+/// the end of a run, but each report costs time for every partition of every client.
 pub(super) fn interval(plan: &Plan) -> Duration {
     let options = &plan.options;
     let clients = u64::from(options.producers()) + options.groups.unwrap_or(1) * u64::from(options.consumers);
@@ -24,7 +26,7 @@ pub(super) fn interval(plan: &Plan) -> Duration {
 
 #[derive(Deserialize)]
 struct Report {
-    /// CLOCK_MONOTONIC in microseconds.
+    /// When the report was made, in microseconds of CLOCK_MONOTONIC.
     ts: i64,
     brokers: BTreeMap<String, Broker>,
     topics: BTreeMap<String, Topic>,
@@ -89,11 +91,11 @@ impl Statistics {
         Ok(())
     }
 
-    pub(super) fn of_producer(&self) -> Traffic {
+    pub(super) fn producer_traffic(&self) -> Traffic {
         Traffic { received_bytes: 0, ..self.lock().traffic }
     }
 
-    pub(super) fn of_consumer(&self) -> Traffic {
+    pub(super) fn consumer_traffic(&self) -> Traffic {
         Traffic { batches: 0, records: 0, sent_bytes: 0, ..self.lock().traffic }
     }
 
@@ -102,13 +104,14 @@ impl Statistics {
     }
 }
 
-/// The wait for a report that covers everything up to now.
-pub(super) struct LastReport {
+/// Tells whether librdkafka has delivered a statistics report that was made after this value was created, and so covers
+/// the whole run.
+pub(super) struct FinalReportWait {
     after_us: i64,
     deadline: Instant,
 }
 
-impl LastReport {
+impl FinalReportWait {
     pub(super) fn from_now(plan: &Plan) -> Self {
         let now = clock_gettime(ClockId::Monotonic);
         let deadline = Instant::now() + interval(plan) + Duration::from_secs(5);

@@ -11,7 +11,7 @@ use kafka_protocol::messages::{ProduceResponse, ResponseHeader};
 use kafka_protocol::protocol::{Decodable, HeaderVersion};
 
 use super::Client;
-use super::lane::{Kind, Lane, Part};
+use super::lane::{Lane, RequestKind, SentBatch};
 use crate::client::connection::InFlight;
 use crate::clock::now_ns;
 use crate::figures::{Counts, SharedRecorder};
@@ -26,10 +26,10 @@ impl Client {
             self.outstanding -= request.kind.outstanding();
             match &request.kind {
                 // Only the time of this answer matters, not its content.
-                Kind::Probe => {
+                RequestKind::Probe => {
                     recorder.lock().on_probe(request.due_ns, now_ns);
                 }
-                Kind::Produce(parts) => self.on_produced(place, &request, parts, answer, now_ns, recorder)?,
+                RequestKind::Produce(parts) => self.on_produced(place, &request, parts, answer, now_ns, recorder)?,
             }
         }
         read
@@ -38,8 +38,8 @@ impl Client {
     fn on_produced(
         &mut self,
         place: usize,
-        request: &InFlight<Kind>,
-        parts: &[Part],
+        request: &InFlight<RequestKind>,
+        parts: &[SentBatch],
         mut answer: Bytes,
         now_ns: u64,
         recorder: &SharedRecorder,
@@ -62,7 +62,8 @@ impl Client {
                     recorder.on_answer(request.due_ns, now_ns, Counts { messages: part.records, bytes: part.bytes });
                     if self.plan.options.audit {
                         let lane = self.lanes[place].id;
-                        let (base_offset, base_sequence) = (result.base_offset, part.base_sequence);
+                        let base_offset = result.base_offset;
+                        let base_sequence = part.base_sequence;
                         self.ledger.on_acknowledged(part.partition, base_offset, lane, base_sequence, part.records);
                     }
                 }
@@ -93,7 +94,7 @@ impl Client {
             while let Some(request) = connection.next_written() {
                 any = true;
                 self.outstanding -= request.kind.outstanding();
-                if let Kind::Produce(parts) = &request.kind {
+                if let RequestKind::Produce(parts) = &request.kind {
                     for part in parts {
                         let counts = Counts { messages: part.records, bytes: part.bytes };
                         recorder.lock().on_answer(request.due_ns, now_ns, counts);

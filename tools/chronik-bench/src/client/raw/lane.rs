@@ -2,23 +2,25 @@
 
 use crate::client::connection::Connection;
 
+/// One connection of the raw client. The audit calls the ordered stream of records that it sends a "lane".
 pub(super) struct Lane {
-    pub connection: Connection<Kind>,
+    pub connection: Connection<RequestKind>,
     pub broker: i32,
-    /// Names the ordered stream of records that this connection sends.
+    /// The lane id in each record of this connection, by which the audit checks the records' order.
     pub id: u32,
-    /// The next sequence of each partition.
+    /// For each partition, the audit's sequence number of the next record on this connection.
     pub sequences: Vec<u64>,
 }
 
+/// What a request in flight is.
 #[derive(Debug)]
-pub(crate) enum Kind {
-    Produce(Vec<Part>),
+pub(crate) enum RequestKind {
+    Produce(Vec<SentBatch>),
     /// An ApiVersions request, to measure the latency of a request that writes nothing.
     Probe,
 }
 
-impl Kind {
+impl RequestKind {
     pub(crate) fn records(&self) -> u64 {
         match self {
             Self::Produce(parts) => parts.iter().map(|part| part.records).sum(),
@@ -34,9 +36,9 @@ impl Kind {
 
 /// One batch of a request.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Part {
+pub(crate) struct SentBatch {
     pub partition: u32,
-    /// Sequence of its first record.
+    /// The audit's sequence number of the batch's first record.
     pub base_sequence: u64,
     pub records: u64,
     /// Total size of the record values, in bytes.

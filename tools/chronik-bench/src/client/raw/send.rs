@@ -5,7 +5,7 @@
 //!   advance.
 
 use super::Client;
-use super::lane::{Kind, Lane, Part};
+use super::lane::{Lane, RequestKind, SentBatch};
 use crate::clock::now_ns;
 use crate::figures::SharedRecorder;
 use crate::load::{Load, Step};
@@ -69,11 +69,12 @@ impl Client {
             let lane = *id;
             let first = Identity { run: self.plan.run, partition: *partition, lane, sequence: *sequence, due_ns };
             batches.push((*partition, if options.carries_identity() { batch.marked(&first) } else { batch.plain() }));
-            let (records, bytes) = (batch.records(), batch.value_bytes());
-            parts.push(Part { partition: *partition, base_sequence: *sequence, records, bytes });
+            let records = batch.records();
+            let bytes = batch.value_bytes();
+            parts.push(SentBatch { partition: *partition, base_sequence: *sequence, records, bytes });
             *sequence += records;
         }
-        let kind = Kind::Produce(parts);
+        let kind = RequestKind::Produce(parts);
         self.outstanding += kind.outstanding();
         let correlation_id = connection.next_correlation_id();
         let frame = self.produce.encode(correlation_id, &batches);
@@ -102,7 +103,7 @@ impl Client {
         let mut frame = self.probe.clone();
         // The correlation id follows the length, API key and version.
         frame[8..12].copy_from_slice(&correlation_id.to_be_bytes());
-        self.outstanding += Kind::Probe.outstanding();
-        connection.queue(vec![frame.freeze()], correlation_id, now_ns(), Kind::Probe);
+        self.outstanding += RequestKind::Probe.outstanding();
+        connection.queue(vec![frame.freeze()], correlation_id, now_ns(), RequestKind::Probe);
     }
 }

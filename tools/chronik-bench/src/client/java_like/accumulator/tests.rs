@@ -6,10 +6,10 @@ use super::*;
 
 const LINGER_NS: u64 = 5000;
 
-/// A batch holds two records.
+/// Returns an accumulator whose batches are full with two records.
 fn accumulator() -> Accumulator {
     let settings =
-        Settings { batch_bytes: 250, linger_ns: LINGER_NS, compression: Compression::None, origin_unix_ms: 0 };
+        BatchSettings { batch_bytes: 250, linger_ns: LINGER_NS, compression: Compression::None, origin_unix_ms: 0 };
     Accumulator::new(settings, Some((ProducerId(7), 0)))
 }
 
@@ -54,12 +54,12 @@ fn the_batches_after_one_that_was_given_up_begin_a_new_epoch_once_they_are_refus
     (0..4).for_each(|sequence| append(&mut accumulator, 0, sequence, 0));
     let [first, second] = [(); 2].map(|()| accumulator.drain(1).remove(0));
     accumulator.give_up(&first, 0);
-    accumulator.retry(Batch { is_in_doubt: true, ..second }, 0);
+    accumulator.retry(Batch { may_be_appended: true, ..second }, 0);
     accumulator.resume(0, |_| 1);
     let repeated = accumulator.drain(1).remove(0);
     assert_eq!(validate(&repeated.encoded).unwrap().producer_epoch, 0);
     assert!(accumulator.has_failed(0));
-    accumulator.retry(Batch { is_in_doubt: false, ..repeated }, 0);
+    accumulator.retry(Batch { may_be_appended: false, ..repeated }, 0);
     accumulator.resume(BACKOFF_NS, |_| 1);
     assert_eq!(drained(&mut accumulator, 1), [(1, 0)]);
 }

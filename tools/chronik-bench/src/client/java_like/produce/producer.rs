@@ -15,31 +15,32 @@ use kafka_protocol::messages::{InitProducerIdRequest, ProduceRequest, ProduceRes
 use model::ProducerId;
 use rustix::event::PollFd;
 
-use super::Shared;
+use super::ThreadState;
 use crate::client::Plan;
 use crate::client::connection::Connection;
-use crate::client::java_like::accumulator::{Accumulator, Batch, Settings};
+use crate::client::java_like::accumulator::{Accumulator, Batch, BatchSettings};
 use crate::client::java_like::brokers::Brokers;
-use crate::client::source::{Record, Source};
+use crate::client::source::{Record, RecordGenerator};
 use crate::clock::{nanoseconds, now_ns, unix_ms};
 use crate::figures::{Counts, SharedRecorder};
 use crate::options::{JAVA_BATCH_BYTES, JAVA_IN_FLIGHT};
 use crate::sys::Ready;
 use crate::wait;
 
-/// Later versions name topics by their ids.
+/// The highest Produce version that this client sends. It names topics by name, and does not support topic ids.
 const PRODUCE_VERSION_MAX: i16 = 11;
-const INIT_VERSION_MAX: i16 = 4;
-/// Java's `request.timeout.ms`. A longer `--timeout` leaves time to retry at the successor of a silent leader.
+const INIT_PRODUCER_ID_VERSION_MAX: i16 = 4;
+/// Java's `request.timeout.ms`. If `--timeout` is longer, a batch that a silent leader never answers can be retried at
+/// the next leader.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The base offset of a batch, or why it has none.
-type Outcome = Result<i64, ResponseError>;
+/// The result of producing one batch: its base offset, or the error.
+type BatchResult = Result<i64, ResponseError>;
 
 pub(super) struct Producer {
-    source: Source,
+    source: RecordGenerator,
     accumulator: Accumulator,
-    /// By broker. Each request remembers its batches, sorted by partition.
+    /// The connections, by broker id. Each request in flight keeps its batches, sorted by partition.
     connections: BTreeMap<i32, Connection<Vec<Batch>>>,
     version: i16,
     outstanding: u64,
@@ -48,14 +49,14 @@ pub(super) struct Producer {
 impl Producer {
     pub(super) fn connect(plan: &Plan, number: u32, bootstrap: &mut Wire, brokers: &mut Brokers) -> Result<Self> {
         let options = &plan.options;
-        let settings = Settings {
+        let settings = BatchSettings {
             batch_bytes: options.batch_bytes.unwrap_or(JAVA_BATCH_BYTES) as usize,
             linger_ns: (options.linger_ms * 1e6) as u64,
             compression: options.compression.into(),
             origin_unix_ms: unix_ms() - (now_ns() / 1_000_000) as i64,
         };
-        let identity = options.idempotence.then(|| ask_for_id(bootstrap)).transpose()?;
-        let source = Source::new(plan, number);
+        let identity = options.idempotence.then(|| init_producer_id(bootstrap)).transpose()?;
+        let source = RecordGenerator::new(plan, number);
         let leaders = BTreeSet::from_iter(source.partitions().flatten().map(|partition| brokers.leader(partition)));
         let connections = leaders.into_iter().map(|id| Ok((id, brokers.connect(id)?))).collect::<Result<_>>()?;
         let version = brokers.version::<ProduceRequest>(PRODUCE_VERSION_MAX)?;
@@ -66,19 +67,19 @@ impl Producer {
         self.outstanding == 0
     }
 
-    /// Appends the next record, which it makes in `record`.
-    pub(super) fn append(&mut self, record: &mut Record, due_ns: u64, now_ns: u64, shared: &mut Shared) {
+    /// Generates this producer's next record in the buffer `record`, and appends it to a batch.
+    pub(super) fn append(&mut self, record: &mut Record, due_ns: u64, now_ns: u64, shared: &mut ThreadState) {
         self.source.fill(&shared.plan, due_ns, record);
         shared.buffered_bytes += self.accumulator.append(record, shared.brokers.leader(record.partition), now_ns);
         shared.outstanding += 1;
         self.outstanding += 1;
     }
 
-    /// Sends the requests that are ready, and returns when the next one is.
-    pub(super) fn send_ready(&mut self, shared: &mut Shared, recorder: &SharedRecorder) -> u64 {
+    /// Sends the requests that are ready, and returns the time at which the next request will be ready.
+    pub(super) fn send_ready(&mut self, shared: &mut ThreadState, recorder: &SharedRecorder) -> u64 {
         let now_ns = now_ns();
         self.accumulator.resume(now_ns, |partition| {
-            shared.brokers.refresh();
+            shared.brokers.refresh_leaders();
             shared.brokers.leader(partition)
         });
         while let Some((leader, _)) = self.next_request(&shared.plan).filter(|(_, ready_ns)| *ready_ns <= now_ns) {
@@ -88,26 +89,27 @@ impl Producer {
         let timeout = shared.plan.options.timeout.min(REQUEST_TIMEOUT);
         let is_broken = |_: &i32, it: &mut Connection<_>| it.write().is_err() || it.is_overdue(now_ns, timeout);
         for (broker, connection) in Vec::from_iter(self.connections.extract_if(.., is_broken)) {
-            self.on_lost(broker, connection, shared, recorder);
+            self.on_connection_lost(broker, connection, shared, recorder);
         }
         self.next_request(&shared.plan).map_or(u64::MAX, |(_, ready_ns)| ready_ns)
     }
 
-    /// Of the leaders that can take a request, the one whose request is ready first, and when.
+    /// Returns the leader whose request is ready first, and the time at which it is ready. Leaders whose connections
+    /// are at the in-flight limit are left out.
     fn next_request(&self, plan: &Plan) -> Option<(i32, u64)> {
         let in_flight_max = plan.options.in_flight.unwrap_or(JAVA_IN_FLIGHT) as usize;
         let has_room = |leader| self.connections.get(&leader).is_none_or(|it| it.has_room(in_flight_max));
         self.accumulator.waiting_leaders().filter(|(leader, _)| has_room(*leader)).min_by_key(|(_, ready_ns)| *ready_ns)
     }
 
-    fn send(&mut self, leader: i32, batches: Vec<Batch>, shared: &mut Shared, recorder: &SharedRecorder) {
+    fn send(&mut self, leader: i32, batches: Vec<Batch>, shared: &mut ThreadState, recorder: &SharedRecorder) {
         let connection = match self.connections.entry(leader) {
             Entry::Occupied(open) => Ok(open.into_mut()),
             Entry::Vacant(place) => shared.brokers.connect(leader).map(|connection| place.insert(connection)),
         };
         let Ok(connection) = connection else { return self.on_unanswered(batches, shared, recorder) };
         let options = &shared.plan.options;
-        let topics = shared.plan.topics.nest(batches.iter().map(|it| (it.partition, it)), |index, batch| {
+        let topics = shared.plan.topics.group_by_topic(batches.iter().map(|it| (it.partition, it)), |index, batch| {
             PartitionProduceData::default().with_index(index).with_records(Some(batch.encoded.clone()))
         });
         let topic =
@@ -121,61 +123,68 @@ impl Producer {
         shared.traffic.sent_bytes += connection.send(&request, self.version, batches);
     }
 
-    /// The sockets that await an answer, by broker.
+    /// Returns the sockets on which a response is awaited, each with its broker id.
     pub(super) fn interests(&self) -> impl Iterator<Item = (i32, PollFd<'_>)> {
         let waiting = self.connections.iter().filter(|(_, connection)| !connection.in_flight.is_empty());
         waiting.map(|(broker, connection)| (*broker, connection.interest()))
     }
 
-    pub(super) fn on_ready(&mut self, broker: i32, ready: &Ready, shared: &mut Shared, recorder: &SharedRecorder) {
+    pub(super) fn on_ready(&mut self, broker: i32, ready: &Ready, shared: &mut ThreadState, recorder: &SharedRecorder) {
         let Some(mut connection) = self.connections.remove(&broker) else { return };
         let read = connection.on_ready(ready, &mut shared.scratch);
         if self.take_answers(&mut connection, shared, recorder).and(read).is_ok() {
             self.connections.insert(broker, connection);
         } else {
-            self.on_lost(broker, connection, shared, recorder);
+            self.on_connection_lost(broker, connection, shared, recorder);
         }
     }
 
     fn take_answers(
         &mut self,
         connection: &mut Connection<Vec<Batch>>,
-        shared: &mut Shared,
+        shared: &mut ThreadState,
         recorder: &SharedRecorder,
     ) -> Result<()> {
         while let Some((request, mut frame)) = connection.next_answer()? {
-            // The batches of an answer that cannot be read fail like those that it does not name.
+            // A response that cannot be decoded is treated as empty, so all batches of its request fail.
             let response =
                 wire::decode::<ProduceRequest>(&mut frame, self.version, request.correlation_id).unwrap_or_default();
             shared.traffic.on_throttled(response.throttle_time_ms);
-            let outcomes = outcomes(&request.kind, &response, &shared.plan);
-            for (batch, outcome) in request.kind.into_iter().zip(outcomes) {
-                self.settle(batch, outcome, shared, recorder);
+            let batch_results = batch_results(&request.kind, &response, &shared.plan);
+            for (batch, outcome) in request.kind.into_iter().zip(batch_results) {
+                self.on_batch_result(batch, outcome, shared, recorder);
             }
         }
         Ok(())
     }
 
-    fn on_lost(
+    fn on_connection_lost(
         &mut self,
         broker: i32,
         connection: Connection<Vec<Batch>>,
-        shared: &mut Shared,
+        shared: &mut ThreadState,
         recorder: &SharedRecorder,
     ) {
-        shared.brokers.suspect(broker);
+        shared.brokers.avoid_for_lookups(broker);
         for request in connection.in_flight {
             self.on_unanswered(request.kind, shared, recorder);
         }
     }
 
-    fn on_unanswered(&mut self, batches: Vec<Batch>, shared: &mut Shared, recorder: &SharedRecorder) {
+    fn on_unanswered(&mut self, batches: Vec<Batch>, shared: &mut ThreadState, recorder: &SharedRecorder) {
         for batch in batches {
-            self.settle(batch, Err(ResponseError::NetworkException), shared, recorder);
+            self.on_batch_result(batch, Err(ResponseError::NetworkException), shared, recorder);
         }
     }
 
-    fn settle(&mut self, mut batch: Batch, outcome: Outcome, shared: &mut Shared, recorder: &SharedRecorder) {
+    /// Counts a batch as acknowledged or failed, or queues it for a retry.
+    fn on_batch_result(
+        &mut self,
+        mut batch: Batch,
+        outcome: BatchResult,
+        shared: &mut ThreadState,
+        recorder: &SharedRecorder,
+    ) {
         let options = &shared.plan.options;
         let now_ns = now_ns();
         let count = batch.records.len() as u64;
@@ -193,7 +202,13 @@ impl Producer {
                 }
                 if options.audit {
                     let lane = self.source.lane;
-                    shared.ledger.on_acknowledged(batch.partition, base_offset, lane, batch.first_number, count);
+                    shared.ledger.on_acknowledged(
+                        batch.partition,
+                        base_offset,
+                        lane,
+                        batch.first_audit_sequence,
+                        count,
+                    );
                 }
             }
             Err(error) => {
@@ -201,7 +216,7 @@ impl Producer {
                     matches!(error, ResponseError::OutOfOrderSequenceNumber | ResponseError::UnknownProducerId);
                 let follows_failure = is_out_of_sequence && self.accumulator.has_failed(batch.partition);
                 if has_time && (error.is_retriable() || follows_failure) {
-                    batch.is_in_doubt = !is_out_of_sequence;
+                    batch.may_be_appended = !is_out_of_sequence;
                     return self.accumulator.retry(batch, now_ns);
                 }
                 self.accumulator.give_up(&batch, now_ns);
@@ -214,23 +229,25 @@ impl Producer {
     }
 }
 
-fn outcomes(batches: &[Batch], response: &ProduceResponse, plan: &Plan) -> Vec<Outcome> {
-    let mut outcomes = vec![Err(ResponseError::UnknownServerError); batches.len()];
+/// Returns the result for each of `batches`, in their order. A batch that the response does not mention has failed.
+fn batch_results(batches: &[Batch], response: &ProduceResponse, plan: &Plan) -> Vec<BatchResult> {
+    let mut batch_results = vec![Err(ResponseError::UnknownServerError); batches.len()];
     for topic in &response.responses {
         for result in &topic.partition_responses {
-            let partition = plan.topics.number(&topic.name, result.index);
+            let partition = plan.topics.partition_number(&topic.name, result.index);
             if let Ok(index) = batches.binary_search_by_key(&partition, |batch| Some(batch.partition)) {
-                outcomes[index] = ResponseError::try_from_code(result.error_code).map_or(Ok(result.base_offset), Err);
+                batch_results[index] =
+                    ResponseError::try_from_code(result.error_code).map_or(Ok(result.base_offset), Err);
             }
         }
     }
-    outcomes
+    batch_results
 }
 
-fn ask_for_id(wire: &mut Wire) -> Result<(ProducerId, i16)> {
+fn init_producer_id(wire: &mut Wire) -> Result<(ProducerId, i16)> {
     let request = InitProducerIdRequest::default().with_transactional_id(None).with_transaction_timeout_ms(i32::MAX);
     wait::until("the brokers give no producer id", || {
-        let response = wire.call(&request, INIT_VERSION_MAX)?;
+        let response = wire.call(&request, INIT_PRODUCER_ID_VERSION_MAX)?;
         match ResponseError::try_from_code(response.error_code) {
             None => Ok(Some((ProducerId(response.producer_id.0), response.producer_epoch))),
             Some(error) if error.is_retriable() => Ok(None),
