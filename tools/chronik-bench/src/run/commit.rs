@@ -88,8 +88,8 @@ impl Lane {
         group::send_commit(&group.member, wire, topic, (due_ns / 1_000_000) as i64)
     }
 
-    fn receive(&mut self, group: &Group) -> Outcome {
-        group::receive_commit(self.connections.to(&group.coordinator)?)
+    fn receive(&mut self) -> Outcome {
+        group::receive_commit(self.connections.to(&self.sent_to)?)
     }
 }
 
@@ -173,7 +173,7 @@ impl<'a> Committers<'a> {
         for ((place, PendingCommit { group, due_ns }), ready) in waiting.into_iter().zip(sockets) {
             if ready.read {
                 self.lanes[place].waits_for = None;
-                let outcome = self.lanes[place].receive(&self.groups[group]);
+                let outcome = self.lanes[place].receive();
                 self.finish(place, group, due_ns, outcome, recorder)?;
             }
         }
@@ -206,11 +206,11 @@ impl<'a> Committers<'a> {
                 }
                 Ok(Some(_)) => {}
                 Err(error) if Instant::now() > until => return Err(error),
-                Err(_) => lane.connections.close(&group.coordinator),
+                Err(_) => lane.connections.close(&lane.sent_to),
             }
             thread::sleep(RETRY);
             group.coordinator = group::find_coordinator(&group.member, options, &mut self.connections)?;
-            outcome = lane.send(&self.plan.topics, group, due_ns).and_then(|()| lane.receive(group));
+            outcome = lane.send(&self.plan.topics, group, due_ns).and_then(|()| lane.receive());
         }
     }
 }
