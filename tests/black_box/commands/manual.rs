@@ -10,8 +10,16 @@ use crate::support::manual::{Manual, pages};
 use crate::support::pump::Pump;
 
 fn texts() -> Vec<String> {
-    let reference =
-        [include_str!("../../../docs/reference/from-kafka.md"), include_str!("../../../docs/reference/releases.md")];
+    let reference = [
+        include_str!("../../../docs/reference/chronik-bench.md"),
+        include_str!("../../../docs/reference/deployment.md"),
+        include_str!("../../../docs/reference/from-kafka.md"),
+        include_str!("../../../docs/reference/groups.md"),
+        include_str!("../../../docs/reference/releases.md"),
+        include_str!("../../../docs/reference/security.md"),
+        include_str!("../../../docs/reference/take-over.md"),
+        include_str!("../../../docs/reference/top.md"),
+    ];
     pages().into_iter().map(|(_, text)| text).chain(reference.map(str::to_owned)).collect()
 }
 

@@ -150,7 +150,7 @@ kinds! {
     SetAside = "set-aside", Warning, ADVISES,
         "A broker has set aside logs that may exist nowhere else.",
         "`chronik partition set-aside` lists them, brings them back, or discards them. Those named `divergent` go \
-         after eight days; see docs/operate/recovery.md#what-is-set-aside.";
+         after a week or more; see docs/operate/recovery.md#what-is-set-aside.";
 
     DiskFailed = "disk-failed", Critical, FAILS,
         "A data directory has failed.",
